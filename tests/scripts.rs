@@ -15,7 +15,8 @@
 //! - Disks: `sync N`, `outage N` (a power failure, which leaves only synced data; the node notices
 //!   at its next start), `damage N` (repaired at the next start), `disk N stalls`, `disk N works`,
 //!   `disk N marks`, `disk N loses` (while the node is down: everything since `marks`).
-//! - Network and time: `stall A B`, `partition A B`, `cut A B`, `heal`, `clock N MS`, `advance MS`,
+//! - Network and time: `stall A B`, `partition A B`, `cut A B`, `shield N` (no other node can
+//!   connect to it), `heal`, `clock N MS`, `advance MS`,
 //!   `converge MS`, `rounds N` (delivers one piece on every link, N times).
 //! - State: `table [DB]` (the value of each key on each node), `info N WORD` (lines of INFO with
 //!   the word), `leader KEY`, `led N` (how many slots it leads), `outbox N` (whether data is
@@ -113,6 +114,7 @@ impl Script {
                 self.cluster.stall(at(0), at(1));
                 self.cluster.stall(at(1), at(0));
             }
+            "shield" => self.cluster.shield(at(0)),
             "heal" => self.cluster.heal(),
             "cut" => self.cluster.cut(at(0), at(1)),
             "clock" => self.cluster.set_clock(at(0), numbers[1]),

@@ -140,6 +140,10 @@ pub enum FaultKind {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         forgotten: bool,
     },
+    /// No other node can connect to this one, though it can connect to them. Its links break.
+    Shield {
+        node: usize,
+    },
     /// The next sync fails, and what it should have written is lost in a power failure.
     SyncFails {
         node: usize,
@@ -213,6 +217,8 @@ classes! {
     Pause => "pauses",
     PowerLoss => "power losses",
     Reset => "resets",
+    /// A firewall, or a move that others have not heard of.
+    Shield => "shielded nodes",
     ShorterLog => "shorter logs",
     SlowDisk => "slow disks",
     SlowLink => "slow links",
@@ -236,6 +242,7 @@ impl FaultClass {
                 | Self::OneWay
                 | Self::Partition
                 | Self::Reset
+                | Self::Shield
                 | Self::SlowLink
         )
     }
@@ -290,6 +297,7 @@ impl FaultKind {
             | Self::OldSecret { node }
             | Self::Pause { node }
             | Self::PowerLoss { node }
+            | Self::Shield { node }
             | Self::ShorterLog { node, .. }
             | Self::SlowDisk { node, .. }
             | Self::Stop { node }
@@ -321,6 +329,7 @@ impl FaultKind {
             Self::Pause { .. } => FaultClass::Pause,
             Self::PowerLoss { .. } => FaultClass::PowerLoss,
             Self::Reset { .. } => FaultClass::Reset,
+            Self::Shield { .. } => FaultClass::Shield,
             Self::ShorterLog { .. } => FaultClass::ShorterLog,
             Self::SlowDisk { .. } => FaultClass::SlowDisk,
             Self::SlowLink { .. } => FaultClass::SlowLink,
@@ -371,6 +380,7 @@ impl fmt::Display for Fault {
             FaultKind::Pause { node } => write!(f, "n{node} stands still"),
             FaultKind::PowerLoss { node } => write!(f, "n{node} has no power"),
             FaultKind::Reset { a, b } => write!(f, "links of n{a} and n{b} break"),
+            FaultKind::Shield { node } => write!(f, "no node can connect to n{node}"),
             FaultKind::ShorterLog { node, cut: false, .. } => {
                 write!(f, "n{node} is killed, and its machine fails to write the rest of its log")
             }

@@ -45,6 +45,8 @@ pub(super) struct Host {
     pub(super) work: Work,
     pub(super) paused: bool,
     pub(super) phase: Phase,
+    /// How many faults keep other nodes from connecting to it.
+    pub(super) shields: u32,
     /// How many faults give it an old secret of the cluster.
     pub(super) old_secrets: u32,
     /// It got SIGTERM while it was paused.

@@ -312,7 +312,7 @@ impl<'c> World<'c> {
         let latency_us = 100 + self.case.config.latency_ms.1 * 500;
         let at_us = self.net.now_us + latency_us;
         let refuses = self.hosts[to].node.is_none() || self.hosts[to].phase != Phase::Serving;
-        if refuses || self.distrusts(call) {
+        if refuses || self.is_refused(call) {
             return self.net.schedule(at_us, Event::Refused(call));
         }
         // The operating system accepts, even if the process is busy.
@@ -324,10 +324,11 @@ impl<'c> World<'c> {
         }
     }
 
-    /// Whether a node finds that the one it has called is no member.
-    fn distrusts(&self, call: Call) -> bool {
+    /// Whether a node can't connect to another one, or finds that it is no member.
+    fn is_refused(&self, call: Call) -> bool {
         let Caller::Node { node, .. } = call.from else { return false };
-        self.hosts[node].old_secrets == 0 && self.hosts[call.to].old_secrets > 0
+        let to = &self.hosts[call.to];
+        to.shields > 0 || (self.hosts[node].old_secrets == 0 && to.old_secrets > 0)
     }
 
     /// A node gets a connection that the operating system has accepted, if the process still runs.

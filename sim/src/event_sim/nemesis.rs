@@ -124,6 +124,10 @@ impl World<'_> {
             }
             FaultKind::PowerLoss { node } => self.go_down(node, false),
             FaultKind::Reset { a, b } => self.cut(a, b, false),
+            FaultKind::Shield { node } => {
+                self.hosts[node].shields += 1;
+                (0..self.hosts.len()).for_each(|other| self.cut(node, other, false));
+            }
             FaultKind::ShorterLog { node, cut, .. } => self.shorten_log(node, cut),
             FaultKind::SlowDisk { node, by_ms } => {
                 self.hosts[node].drive.slower_us += by_ms * 1000;
@@ -176,6 +180,7 @@ impl World<'_> {
                 }
             }
             FaultKind::OldSecret { node } => self.hosts[node].old_secrets -= 1,
+            FaultKind::Shield { node } => self.hosts[node].shields -= 1,
             FaultKind::OneWay { from, to } => self.net.unblock(from, to),
             FaultKind::Partition { a, b } => {
                 self.net.unblock(a, b);

@@ -100,6 +100,8 @@ pub struct Cluster {
     pipes: BTreeMap<End, Pipe>,
     /// Pairs (from, to) between which nothing moves.
     stalled: BTreeSet<(usize, usize)>,
+    /// Nodes to which no other node can connect, though they can connect to others.
+    shielded: BTreeSet<usize>,
     mono: Instant,
 }
 
@@ -120,6 +122,7 @@ impl Cluster {
             clients: Vec::new(),
             pipes: BTreeMap::new(),
             stalled: BTreeSet::new(),
+            shielded: BTreeSet::new(),
             mono: Instant::ZERO,
         };
         for node in 0..setup.nodes {
@@ -240,8 +243,15 @@ impl Cluster {
         self.stalled.insert((from, to));
     }
 
+    /// No other node can connect to this one until [`Cluster::heal`], as behind a firewall or after a
+    /// move that they have not heard of.
+    pub fn shield(&mut self, node: usize) {
+        self.shielded.insert(node);
+    }
+
     /// All partitions end.
     pub fn heal(&mut self) {
+        self.shielded.clear();
         self.stalled.clear();
     }
 
@@ -532,7 +542,7 @@ impl Cluster {
             return;
         }
         let (now_from, now_to) = (self.now(from), self.now(to));
-        if self.hosts[to].node.is_none() {
+        if self.hosts[to].node.is_none() || self.shielded.contains(&to) {
             if let Some(at) = self.hosts[from].node.as_mut() {
                 at.handle_dial_failed(now_from, NodeId(to as u16));
             }

@@ -106,6 +106,7 @@ impl Plan {
             (FaultClass::ShorterLog, "shorter logs", lossy(20)),
             (FaultClass::Stop, "stops", lossy(30)),
             (FaultClass::OldSecret, "old secrets", 8),
+            (FaultClass::Shield, "shields", 8),
         ] {
             if Chance::new(seed, chance_of, 0).percent(share) {
                 classes.push(class);
@@ -245,6 +246,7 @@ impl Plan {
             FaultClass::Pause => FaultKind::Pause { node: a },
             FaultClass::PowerLoss => FaultKind::PowerLoss { node: a },
             FaultClass::Reset => FaultKind::Reset { a, b },
+            FaultClass::Shield => FaultKind::Shield { node: a },
             FaultClass::ShorterLog => {
                 let cut = Chance::new(seed, "cut", number).percent(50);
                 let forgotten = cut && Chance::new(seed, "forgotten", number).percent(70);
