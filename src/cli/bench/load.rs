@@ -42,6 +42,8 @@ pub(super) struct Pressure {
     pub(super) pipeline: usize,
     /// Requests per second of all connections together. None is a closed loop.
     pub(super) rate: Option<f64>,
+    /// Requests that are sent together are followed by WAIT for so many replicas, and count when it is answered.
+    pub(super) wait: Option<u8>,
     pub(super) end: End,
 }
 
@@ -82,6 +84,7 @@ pub(super) fn run(
         out: Vec::new(),
         input: Vec::new(),
         waiting: VecDeque::new(),
+        answered: Vec::new(),
     });
     let mut load = Load {
         plan,
@@ -117,7 +120,7 @@ struct Link<'p> {
     node: usize,
     stream: Option<Stream<TcpStream>>,
     dial_at: Instant,
-    /// AUTH and SELECT are answered.
+    /// AUTH, SELECT and WAIT are answered.
     ready: bool,
     requests: Requests<'p>,
     sent: u64,
@@ -125,11 +128,13 @@ struct Link<'p> {
     input: Vec<u8>,
     /// Requests without an answer, in order.
     waiting: VecDeque<Waiting>,
+    /// Successes that are not counted yet.
+    answered: Vec<(Kind, Instant)>,
 }
 
 #[derive(Clone, Copy)]
 struct Waiting {
-    /// None for AUTH and SELECT.
+    /// None for AUTH, SELECT and WAIT.
     kind: Option<Kind>,
     /// The latency counts from here.
     since: Instant,
@@ -146,7 +151,10 @@ impl Load<'_> {
             if over && self.links.iter().all(|link| link.waiting.is_empty()) {
                 break;
             }
-            self.issue(now, over);
+            // In a closed loop only an answer makes room for a request.
+            if self.pressure.rate.is_some() || now >= tick_at {
+                (0..self.links.len()).for_each(|at| self.issue(at, now, over));
+            }
             if now >= tick_at {
                 progress(&self.tally, now - self.begin);
                 tick_at = now + TICK;
@@ -155,6 +163,7 @@ impl Load<'_> {
             self.sleep(&mut events, over)?;
             for event in &events {
                 self.on_event(event);
+                self.issue(event.token().0, Instant::now(), over);
             }
         }
         self.finish();
@@ -187,42 +196,46 @@ impl Load<'_> {
         })
     }
 
-    /// Sends all requests that are due and have room in a pipeline.
-    fn issue(&mut self, now: Instant, over: bool) {
-        for at in 0..self.links.len() {
-            if self.links[at].stream.is_none() && now >= self.links[at].dial_at && !over {
-                self.dial(at, now);
-            }
-            let end = match self.pressure.end {
-                End::After(time) => self.begin + time,
-                End::Filled | End::Requests(_) => now,
-            };
-            while !over && self.links[at].has_room(self.pressure.pipeline) {
-                let Some(due) = self.due(&self.links[at]).filter(|due| *due <= now.min(end)) else {
-                    break;
-                };
-                let open = self.pressure.rate.is_some();
-                let link = &mut self.links[at];
-                let kind = match self.pressure.end {
-                    End::Filled => {
-                        let number = link.number + link.sent * self.pressure.clients;
-                        link.requests.fill(number, &mut link.out);
-                        Kind::Write
-                    }
-                    End::After(_) | End::Requests(_) => link.requests.next(&mut link.out),
-                };
-                link.sent += 1;
-                let since = if open { due } else { now };
-                link.waiting.push_back(Waiting { kind: Some(kind), since, sent: now });
-            }
-            self.flush(at);
+    /// Sends the requests of a link that are due and have room in its pipeline.
+    fn issue(&mut self, at: usize, now: Instant, over: bool) {
+        if self.links[at].stream.is_none() && now >= self.links[at].dial_at && !over {
+            self.dial(at, now);
         }
+        let end = match self.pressure.end {
+            End::After(time) => now.min(self.begin + time),
+            End::Filled | End::Requests(_) => now,
+        };
+        let sent = self.links[at].sent;
+        while !over && self.links[at].has_room(self.pressure.pipeline) {
+            let Some(due) = self.due(&self.links[at]).filter(|due| *due <= end) else { break };
+            let link = &mut self.links[at];
+            let kind = match self.pressure.end {
+                End::Filled => {
+                    let number = link.number + link.sent * self.pressure.clients;
+                    link.requests.fill(number, &mut link.out);
+                    Kind::Write
+                }
+                End::After(_) | End::Requests(_) => link.requests.next(&mut link.out),
+            };
+            link.sent += 1;
+            let since = if self.pressure.rate.is_some() { due } else { now };
+            link.waiting.push_back(Waiting { kind: Some(kind), since, sent: now });
+        }
+        let link = &mut self.links[at];
+        if let Some(replicas) = self.pressure.wait.filter(|_| link.sent > sent) {
+            append_request(&["WAIT", &replicas.to_string(), "0"], &mut link.out);
+            link.waiting.push_back(Waiting { kind: None, since: now, sent: now });
+            link.ready = false;
+        }
+        self.flush(at);
     }
 
     fn dial(&mut self, at: usize, now: Instant) {
         let link = &mut self.links[at];
         let (host, address) = &self.server.nodes[link.node];
         let stream = TcpStream::connect(*address).and_then(|mut stream| {
+            // A failure only makes it slower.
+            let _ = stream.set_nodelay(true);
             let interests = Interest::READABLE | Interest::WRITABLE;
             self.poll.registry().register(&mut stream, Token(at), interests)?;
             Stream::new(stream, host, self.server.access.tls())
@@ -265,31 +278,31 @@ impl Load<'_> {
         let at = event.token().0;
         let Some(link) = self.links.get_mut(at) else { return };
         let Some(stream) = link.stream.as_mut().map(Stream::socket) else { return };
-        if event.is_writable() {
-            if let Ok(Some(error)) | Err(error) = stream.take_error() {
-                return self.lose(at, &error.to_string());
-            }
-            if !link.ready {
-                // A failure only makes it slower.
-                let _ = stream.set_nodelay(true);
-            }
-            self.flush(at);
+        if event.is_error()
+            && let Ok(Some(error)) | Err(error) = stream.take_error()
+        {
+            return self.lose(at, &error.to_string());
         }
         if event.is_readable() {
-            self.read(at);
+            self.read(at, event.is_read_closed());
         }
     }
 
-    fn read(&mut self, at: usize) {
+    fn read(&mut self, at: usize, closed: bool) {
         loop {
             let link = &mut self.links[at];
             let Some(stream) = &mut link.stream else { return };
             match stream.read(&mut self.buffer) {
                 Ok(0) => return self.lose(at, "the connection was closed"),
                 Ok(size) => {
+                    // Saves the system call that would only say so.
+                    let drained = size < READ_SIZE && !closed && matches!(stream, Stream::Plain(_));
                     link.input.extend_from_slice(&self.buffer[..size]);
                     if let Err(why) = self.take_replies(at) {
                         return self.lose(at, &why);
+                    }
+                    if drained {
+                        return;
                     }
                 }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -309,18 +322,29 @@ impl Load<'_> {
             let request = link.waiting.pop_front().ok_or("an answer without a request")?;
             match (request.kind, reply) {
                 (None, Reply::Error(error)) => {
-                    let command = if link.is_opening() { "AUTH" } else { "SELECT" };
+                    let command = match link.is_opening() {
+                        true => "AUTH",
+                        false if link.answered.is_empty() => "SELECT",
+                        false => "WAIT",
+                    };
                     return Err(format!("{command}: {error}"));
                 }
                 (None, _) => link.ready = !link.is_opening(),
                 (Some(_), Reply::Error(error)) => self.tally.fail(&error),
                 (Some(kind), reply) => {
                     self.tally.misses += u64::from(reply == Reply::Null);
-                    self.tally.succeed(kind, now - request.since);
-                    self.tally.pause = self.tally.pause.max(now - self.last);
-                    self.last = now;
+                    link.answered.push((kind, request.since));
                 }
             }
+        }
+        if link.ready && !link.answered.is_empty() {
+            for alike in link.answered.chunk_by(|one, next| one == next) {
+                let (kind, since) = alike[0];
+                self.tally.succeed(kind, now - since, alike.len() as u64);
+            }
+            link.answered.clear();
+            self.tally.pause = self.tally.pause.max(now - self.last);
+            self.last = now;
         }
         link.input.drain(..taken);
         Ok(())
@@ -330,6 +354,7 @@ impl Load<'_> {
     fn lose(&mut self, at: usize, why: &str) {
         let link = &mut self.links[at];
         let unanswered = link.waiting.iter().filter(|request| request.kind.is_some()).count();
+        let unanswered = unanswered + link.answered.drain(..).count();
         if unanswered == 0 {
             self.tally.fail(&format!("no connection: {why}"));
         }
@@ -365,8 +390,8 @@ impl Load<'_> {
                 timeout = timeout.min((self.begin + time).saturating_duration_since(now));
             }
             let room = |link: &&Link<'_>| link.has_room(self.pressure.pipeline);
-            let due = self.links.iter().filter(room).filter_map(|link| self.due(link)).min();
-            if let Some(due) = due {
+            let due = || self.links.iter().filter(room).filter_map(|link| self.due(link)).min();
+            if let Some(due) = self.pressure.rate.and_then(|_| due()) {
                 timeout = timeout.min(due.saturating_duration_since(now));
             }
         }

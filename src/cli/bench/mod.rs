@@ -113,6 +113,14 @@ pub(crate) struct Bench {
     #[arg(long, value_name = "PERCENT", default_value_t = 50.0, value_parser = percent)]
     reads: f64,
 
+    /// Read this many keys at a time, with MGET [default: one, with GET]
+    #[arg(long, value_name = "KEYS", value_parser = clap::value_parser!(u16).range(1..=10_000))]
+    mget: Option<u16>,
+
+    /// Send WAIT for this many replicas behind the requests that are sent together
+    #[arg(long, value_name = "REPLICAS")]
+    wait: Option<u8>,
+
     /// Use this command for the writes
     #[arg(long, value_enum, default_value_t = plan::Write::Set)]
     write: plan::Write,
@@ -178,6 +186,7 @@ impl Bench {
         let subjects = self.subjects()?;
         let plan = Plan {
             reads: self.reads,
+            mget: self.mget,
             write: self.write,
             keys: self.keys,
             skew: self.zipf,
@@ -237,12 +246,13 @@ impl Bench {
             None => End::After(Duration::from_secs_f64(self.seconds)),
         };
         let pipeline = self.pipeline as usize;
-        Pressure { clients: self.clients, pipeline, rate: self.rate, end }
+        Pressure { clients: self.clients, pipeline, rate: self.rate, wait: self.wait, end }
     }
 
     fn fill(&self, plan: &Plan, subject: &Subject) -> Result<Tally, Failure> {
         let pipeline = FILL_PIPELINE.max(self.pipeline as usize);
-        let pressure = Pressure { clients: self.clients, pipeline, rate: None, end: End::Filled };
+        let pressure =
+            Pressure { clients: self.clients, pipeline, rate: None, wait: None, end: End::Filled };
         measure(plan, pressure, 0, subject, &format!("filling {}", subject.name))
     }
 

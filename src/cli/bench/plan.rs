@@ -1,18 +1,25 @@
 //! The requests of a benchmark, drawn from a seed.
 
 use clap::ValueEnum;
-use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
+use rand::{
+    RngExt as _, SeedableRng as _,
+    rngs::{StdRng, Xoshiro256PlusPlus},
+};
 use rand_distr::{Distribution as _, Zipf};
 
 use crate::cli::resp::append_request;
 
 /// Values are cut from a longer text, at one of so many offsets.
 const VALUE_OFFSETS: usize = 1024;
+/// Digits of the number at the end of a key.
+const DIGITS: usize = 10;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Plan {
     /// The percentage of reads.
     pub(super) reads: f64,
+    /// Keys of one MGET. With None a read is a GET.
+    pub(super) mget: Option<u16>,
     pub(super) write: Write,
     pub(super) keys: u64,
     /// The exponent of Zipf's law. With None all keys are chosen alike.
@@ -40,9 +47,13 @@ pub(super) enum Kind {
 /// The requests of one connection.
 pub(super) struct Requests<'p> {
     plan: &'p Plan,
-    rng: StdRng,
+    rng: Xoshiro256PlusPlus,
     zipf: Option<Zipf<f64>>,
     text: Vec<u8>,
+    /// The last key.
+    key: Vec<u8>,
+    /// The words of the last MGET.
+    mget: Vec<Vec<u8>>,
 }
 
 impl<'p> Requests<'p> {
@@ -52,56 +63,70 @@ impl<'p> Requests<'p> {
         for (at, part) in [plan.seed, round, connection].into_iter().enumerate() {
             seed[at * 8..][..8].copy_from_slice(&part.to_le_bytes());
         }
-        let mut rng = StdRng::from_seed(seed);
+        let mut rng = Xoshiro256PlusPlus::from_rng(&mut StdRng::from_seed(seed));
         let zipf = plan.skew.and_then(|skew| Zipf::new(plan.keys as f64, skew).ok());
         let letters = (0..plan.sizes.1 + VALUE_OFFSETS).map(|_| rng.random_range(b'a'..=b'z'));
         let text = letters.collect();
-        Self { plan, rng, zipf, text }
+        let counter = if plan.write == Write::Incr { "n:" } else { "" };
+        let key = format!("{}{counter}{:0DIGITS$}", plan.prefix, 0).into_bytes();
+        let mut mget = vec![b"MGET".to_vec()];
+        mget.resize(1 + usize::from(plan.mget.unwrap_or(0)), key.clone());
+        Self { plan, rng, zipf, text, key, mget }
     }
 
     /// Appends the next request.
     pub(super) fn next(&mut self, out: &mut Vec<u8>) -> Kind {
         let reads = self.rng.random_range(0.0..100.0) < self.plan.reads;
-        let key = self.key();
+        if reads && self.plan.mget.is_some() {
+            for at in 1..self.mget.len() {
+                renumber(self.draw(), &mut self.mget[at]);
+            }
+            append_request(&self.mget, out);
+            return Kind::Read;
+        }
+        renumber(self.draw(), &mut self.key);
         if reads {
-            append_request(&[&b"GET"[..], key.as_bytes()], out);
+            append_request(&[&b"GET"[..], &self.key], out);
             return Kind::Read;
         }
         match self.plan.write {
-            Write::Incr => append_request(&[&b"INCR"[..], key.as_bytes()], out),
-            Write::Set => self.set(&key, out),
+            Write::Incr => append_request(&[&b"INCR"[..], &self.key], out),
+            Write::Set => self.set(out),
         }
         Kind::Write
     }
 
     /// Appends the request that writes the first value of a key.
     pub(super) fn fill(&mut self, number: u64, out: &mut Vec<u8>) {
-        let key = self.name(number);
+        renumber(number, &mut self.key);
         match self.plan.write {
-            Write::Incr => append_request(&[&b"SET"[..], key.as_bytes(), b"0"], out),
-            Write::Set => self.set(&key, out),
+            Write::Incr => append_request(&[&b"SET"[..], &self.key, b"0"], out),
+            Write::Set => self.set(out),
         }
     }
 
-    fn set(&mut self, key: &str, out: &mut Vec<u8>) {
+    fn set(&mut self, out: &mut Vec<u8>) {
         let (least, most) = self.plan.sizes;
         let size = self.rng.random_range(least..=most);
         let offset = self.rng.random_range(0..VALUE_OFFSETS);
-        append_request(&[&b"SET"[..], key.as_bytes(), &self.text[offset..offset + size]], out);
+        append_request(&[&b"SET"[..], &self.key, &self.text[offset..offset + size]], out);
     }
 
-    fn key(&mut self) -> String {
-        let number = match &self.zipf {
+    /// The number of a key.
+    fn draw(&mut self) -> u64 {
+        match &self.zipf {
             // Ranks count from 1, and the first is the most frequent.
             Some(zipf) => zipf.sample(&mut self.rng) as u64 - 1,
             None => self.rng.random_range(0..self.plan.keys),
-        };
-        self.name(number)
+        }
     }
+}
 
-    fn name(&self, number: u64) -> String {
-        let counter = if self.plan.write == Write::Incr { "n:" } else { "" };
-        format!("{}{counter}{number:010}", self.plan.prefix)
+/// Replaces the number at the end of a key.
+fn renumber(mut number: u64, key: &mut [u8]) {
+    for digit in key.iter_mut().rev().take(DIGITS) {
+        *digit = b'0' + (number % 10) as u8;
+        number /= 10;
     }
 }
 
@@ -114,6 +139,7 @@ mod tests {
     fn plan() -> Plan {
         Plan {
             reads: 70.0,
+            mget: None,
             write: Write::Set,
             keys: 50,
             skew: None,
@@ -147,7 +173,7 @@ mod tests {
             let plan = Plan { reads: 100.0, skew, ..plan() };
             let mut requests = Requests::new(&plan, 1, 1);
             let mut counts = BTreeMap::new();
-            (0..20_000).for_each(|_| *counts.entry(requests.key()).or_insert(0_u32) += 1);
+            (0..20_000).for_each(|_| *counts.entry(requests.draw()).or_insert(0_u32) += 1);
             counts
         };
         let uniform = counted(None);
@@ -155,8 +181,18 @@ mod tests {
         assert!(uniform.values().all(|count| (250..550).contains(count)), "{uniform:?}");
         // With exponent 1 the first of 50 keys gets 1 / (1 + 1/2 + ... + 1/50) = 22 % of all.
         let skewed = counted(Some(1.0));
-        assert!((4_100..4_800).contains(&skewed["bench:0000000000"]), "{skewed:?}");
+        assert!((4_100..4_800).contains(&skewed[&0]), "{skewed:?}");
         assert!(skewed.keys().all(|key| uniform.contains_key(key)));
+    }
+
+    #[test]
+    fn an_mget_names_keys_that_were_filled() {
+        let plan = Plan { reads: 100.0, mget: Some(2), keys: 1, ..plan() };
+        let key = "$16\r\nbench:0000000000\r\n";
+        assert_eq!(drawn(&plan, 1, 1, 1).0, format!("*3\r\n$4\r\nMGET\r\n{key}{key}").as_bytes());
+        let mut out = Vec::new();
+        Requests::new(&plan, 0, 0).fill(1234, &mut out);
+        assert!(out.starts_with(b"*3\r\n$3\r\nSET\r\n$16\r\nbench:0000001234\r\n"));
     }
 
     #[test]

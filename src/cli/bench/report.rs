@@ -154,6 +154,7 @@ pub(super) fn json(measured: &[Measured]) -> Json {
                 "median": rates.median, "least": rates.least, "most": rates.most,
                 "rounds": one.rounds.iter().map(Tally::rate).collect::<Vec<f64>>(),
             },
+            "all": latency_json(&latencies(&all)),
             "reads": latency_json(&all.reads),
             "writes": latency_json(&all.writes),
             "misses": all.misses,
@@ -196,7 +197,7 @@ mod tests {
 
     fn round(reads: u64, took_us: u64) -> Tally {
         let mut tally = Tally::new();
-        (0..reads).for_each(|_| tally.succeed(Kind::Read, Duration::from_micros(took_us)));
+        tally.succeed(Kind::Read, Duration::from_micros(took_us), reads);
         tally.elapsed = Duration::from_secs(1);
         tally
     }

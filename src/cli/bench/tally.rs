@@ -46,11 +46,12 @@ impl Tally {
         }
     }
 
-    pub(super) fn succeed(&mut self, kind: Kind, took: Duration) {
+    /// Counts `times` successes that took equally long.
+    pub(super) fn succeed(&mut self, kind: Kind, took: Duration, times: u64) {
         let took = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         match kind {
-            Kind::Read => self.reads.saturating_record(took),
-            Kind::Write => self.writes.saturating_record(took),
+            Kind::Read => self.reads.saturating_record_n(took, times),
+            Kind::Write => self.writes.saturating_record_n(took, times),
         }
     }
 
@@ -116,8 +117,8 @@ mod tests {
     #[test]
     fn rates_are_of_successes() {
         let mut one = Tally::new();
-        one.succeed(Kind::Read, Duration::from_micros(100));
-        one.succeed(Kind::Write, Duration::from_secs(9_999));
+        one.succeed(Kind::Read, Duration::from_micros(100), 1);
+        one.succeed(Kind::Write, Duration::from_secs(9_999), 1);
         one.fail("ERR");
         one.elapsed = Duration::from_secs(2);
         let mut all = one.clone();

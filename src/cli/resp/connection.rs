@@ -162,13 +162,20 @@ impl Connection {
 
 /// Appends a request as RESP.
 pub(in crate::cli) fn append_request<W: AsRef<[u8]>>(words: &[W], out: &mut Vec<u8>) {
-    out.extend_from_slice(format!("*{}\r\n", words.len()).as_bytes());
+    append_header(b'*', words.len(), out);
     for word in words {
         let word = word.as_ref();
-        out.extend_from_slice(format!("${}\r\n", word.len()).as_bytes());
+        append_header(b'$', word.len(), out);
         out.extend_from_slice(word);
         out.extend_from_slice(b"\r\n");
     }
+}
+
+fn append_header(sigil: u8, count: usize, out: &mut Vec<u8>) {
+    out.push(sigil);
+    // Too few for a call that copies them.
+    itoa::Buffer::new().format(count).bytes().for_each(|digit| out.push(digit));
+    out.extend_from_slice(b"\r\n");
 }
 
 #[cfg(test)]
