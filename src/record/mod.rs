@@ -122,6 +122,20 @@ impl<'a> Record<'a> {
     }
 
     pub fn encode(&self, out: &mut Vec<u8>) {
+        self.write(|part| out.extend_from_slice(part));
+    }
+
+    /// Writes it at the start of `out`, which has room for it.
+    #[inline]
+    pub(crate) fn encode_into(&self, mut out: &mut [u8]) {
+        self.write(|part| {
+            let room = out.split_off_mut(..part.len()).expect("there is room");
+            room.copy_from_slice(part);
+        });
+    }
+
+    #[inline]
+    fn write(&self, mut put: impl FnMut(&[u8])) {
         debug_assert!(self.key.len() <= KEY_SIZE_MAX);
         let value = self.value.unwrap_or_default();
         debug_assert!(value.len() <= VALUE_SIZE_MAX);
@@ -132,76 +146,32 @@ impl<'a> Record<'a> {
         if self.expires_at_ms.is_some() {
             flags |= EXPIRES;
         }
-        let mut head = [0; 7];
-        head[0] = flags;
-        head[1..3].copy_from_slice(&(self.key.len() as u16).to_le_bytes());
-        head[3..7].copy_from_slice(&(value.len() as u32).to_le_bytes());
-        out.extend_from_slice(&head);
+        put(&[flags]);
+        put(&(self.key.len() as u16).to_le_bytes());
+        put(&(value.len() as u32).to_le_bytes());
         if let Some(deadline) = self.expires_at_ms {
-            out.extend_from_slice(&deadline.to_le_bytes());
+            put(&deadline.to_le_bytes());
         }
-        out.extend_from_slice(&self.version.to_bits().to_le_bytes());
-        out.extend_from_slice(self.key);
-        out.extend_from_slice(value);
+        put(&self.version.to_bits().to_le_bytes());
+        put(self.key);
+        put(value);
     }
 
     /// Reads a record that fills `bytes` exactly.
     pub fn decode(bytes: &'a [u8]) -> Result<Self, RecordError> {
-        let parts = Parts::of(bytes).ok_or(RecordError::Short)?;
-        let (flags, rest) = (parts.flags, parts.body);
+        let encoded = Encoded::by_head(bytes).ok_or(RecordError::Short)?;
+        let (flags, value_size) = (encoded.flags, encoded.value_size);
         if flags & !(TOMBSTONE | EXPIRES | DB_MASK) != 0 {
             return Err(RecordError::Flags(flags));
         }
-        let db = Db::stored((flags & DB_MASK) >> DB_SHIFT).ok_or(RecordError::Flags(flags))?;
-        if parts.value_size > VALUE_SIZE_MAX {
-            return Err(RecordError::ValueSize(parts.value_size));
+        if value_size > VALUE_SIZE_MAX {
+            return Err(RecordError::ValueSize(value_size));
         }
-        if rest.len() != parts.key_size + parts.value_size {
+        if bytes.len() != encoded.size() || (flags & TOMBSTONE != 0 && value_size > 0) {
             return Err(RecordError::Size);
         }
-        let (key, value) = rest.split_at(parts.key_size);
-        let tombstone = flags & TOMBSTONE != 0;
-        if tombstone && !value.is_empty() {
-            return Err(RecordError::Size);
-        }
-        if parts.version == Version::NONE {
-            return Err(RecordError::NoVersion);
-        }
-        let value = if tombstone { None } else { Some(value) };
-        Ok(Self { db, key, version: parts.version, expires_at_ms: parts.expires_at_ms, value })
-    }
-}
-
-/// The parts of an encoded record, not validated.
-struct Parts<'a> {
-    flags: u8,
-    key_size: usize,
-    value_size: usize,
-    expires_at_ms: Option<u64>,
-    version: Version,
-    body: &'a [u8],
-}
-
-impl<'a> Parts<'a> {
-    #[inline]
-    fn of(bytes: &'a [u8]) -> Option<Self> {
-        let (head, rest) = bytes.split_first_chunk::<7>()?;
-        let [flags, k0, k1, v0, v1, v2, v3] = *head;
-        let (expires_at_ms, rest) = if flags & EXPIRES == 0 {
-            (None, rest)
-        } else {
-            let (deadline, rest) = rest.split_first_chunk::<8>()?;
-            (Some(u64::from_le_bytes(*deadline)), rest)
-        };
-        let (version, body) = rest.split_first_chunk::<16>()?;
-        Some(Self {
-            flags,
-            key_size: usize::from(u16::from_le_bytes([k0, k1])),
-            value_size: u32::from_le_bytes([v0, v1, v2, v3]) as usize,
-            expires_at_ms,
-            version: Version::from_bits(u128::from_le_bytes(*version)),
-            body,
-        })
+        let record = encoded.record();
+        if record.version == Version::NONE { Err(RecordError::NoVersion) } else { Ok(record) }
     }
 }
 
@@ -233,79 +203,64 @@ impl fmt::Display for RecordError {
 
 impl std::error::Error for RecordError {}
 
-/// An encoded record. It is valid, because only [`Blob::of`] makes one.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Blob(Box<[u8]>);
+/// A view of an encoded record.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Encoded<'a> {
+    /// The record, and perhaps more.
+    bytes: &'a [u8],
+    flags: u8,
+    key_at: usize,
+    value_at: usize,
+    value_size: usize,
+}
 
-impl Blob {
-    pub(crate) fn of(record: &Record<'_>) -> Self {
-        let mut bytes = Vec::with_capacity(record.encoded_size());
-        record.encode(&mut bytes);
-        Self(bytes.into_boxed_slice())
-    }
-
-    /// Replaces the record, in the same memory if the size is the same.
-    pub(crate) fn replace(&mut self, record: &Record<'_>) {
-        if record.encoded_size() != self.0.len() {
-            *self = Self::of(record);
-            return;
-        }
-        let mut bytes = std::mem::take(&mut self.0).into_vec();
-        bytes.clear();
-        record.encode(&mut bytes);
-        self.0 = bytes.into_boxed_slice();
-    }
-
-    pub(crate) fn bytes(&self) -> &[u8] {
-        &self.0
+impl<'a> Encoded<'a> {
+    /// `bytes` begin with what [`Record::encode`] wrote.
+    #[inline]
+    pub(crate) fn at_start_of(bytes: &'a [u8]) -> Self {
+        Self::by_head(bytes).expect("a record was written there")
     }
 
     #[inline]
-    pub(crate) fn key(&self) -> &[u8] {
-        let parts = self.parts();
-        parts.body.get(..parts.key_size).unwrap_or_default()
+    fn by_head(bytes: &'a [u8]) -> Option<Self> {
+        let &[flags, k0, k1, v0, v1, v2, v3] = bytes.first_chunk()?;
+        let key_at = HEAD_SIZE + if flags & EXPIRES == 0 { 0 } else { EXPIRY_SIZE };
+        let value_at = key_at + usize::from(u16::from_le_bytes([k0, k1]));
+        let value_size = u32::from_le_bytes([v0, v1, v2, v3]) as usize;
+        (bytes.len() >= key_at).then_some(Self { bytes, flags, key_at, value_at, value_size })
+    }
+
+    const fn size(self) -> usize {
+        self.value_at + self.value_size
     }
 
     #[inline]
-    pub(crate) fn version(&self) -> Version {
-        self.parts().version
+    pub(crate) fn bytes(self) -> &'a [u8] {
+        &self.bytes[..self.size()]
     }
 
     #[inline]
-    pub(crate) fn record(&self) -> Record<'_> {
-        let parts = self.parts();
-        let (key, value) = parts.body.split_at(parts.key_size);
-        Record {
-            db: Db((parts.flags & DB_MASK) >> DB_SHIFT),
-            key,
-            version: parts.version,
-            expires_at_ms: parts.expires_at_ms,
-            value: if parts.flags & TOMBSTONE == 0 { Some(value) } else { None },
-        }
-    }
-
-    pub(crate) fn drop_value(&mut self) {
-        *self = Self::of(&Record { value: None, ..self.record() });
-    }
-
-    pub(crate) fn is_tombstone(&self) -> bool {
-        self.0.first().is_some_and(|flags| flags & TOMBSTONE != 0)
-    }
-
-    pub(crate) fn expires(&self) -> bool {
-        self.0.first().is_some_and(|flags| flags & EXPIRES != 0)
+    pub(crate) fn key(self) -> &'a [u8] {
+        &self.bytes[self.key_at..self.value_at]
     }
 
     /// What digests hash.
-    pub(crate) fn version_and_key(&self) -> &[u8] {
-        let parts = self.parts();
-        let end = self.0.len() - parts.value_size;
-        self.0.get(end - parts.key_size - 16..end).unwrap_or_default()
+    #[inline]
+    pub(crate) fn version_and_key(self) -> &'a [u8] {
+        &self.bytes[self.key_at - size_of::<Version>()..self.value_at]
     }
 
     #[inline]
-    fn parts(&self) -> Parts<'_> {
-        Parts::of(&self.0).expect("a blob holds an encoded record")
+    pub(crate) fn record(self) -> Record<'a> {
+        let (head, version) = self.bytes[..self.key_at].split_last_chunk().expect("in the head");
+        let expiry = head.last_chunk().filter(|_| self.flags & EXPIRES != 0);
+        Record {
+            db: Db((self.flags & DB_MASK) >> DB_SHIFT),
+            key: self.key(),
+            version: Version::from_bits(u128::from_le_bytes(*version)),
+            expires_at_ms: expiry.copied().map(u64::from_le_bytes),
+            value: (self.flags & TOMBSTONE == 0).then(|| &self.bytes()[self.value_at..]),
+        }
     }
 }
 
@@ -319,19 +274,18 @@ mod tests {
     }
 
     #[test]
-    fn blob_shows_what_it_was_made_of() {
+    fn an_encoded_record_shows_what_it_was_made_of() {
         for expires_at_ms in [None, Some(99)] {
             for value in [None, Some(&b""[..]), Some(b"john")] {
                 let made = Record { expires_at_ms, ..record(b"name", value) };
-                let mut blob = Blob::of(&made);
-                assert_eq!(blob.record(), made);
-                assert_eq!(blob.key(), b"name");
-                assert_eq!(Record::decode(blob.bytes()), Ok(made));
+                let mut bytes = [0xff; 64];
+                made.encode_into(&mut bytes);
+                let encoded = Encoded::at_start_of(&bytes);
+                assert_eq!(encoded.record(), made);
+                assert_eq!(encoded.key(), b"name");
+                assert_eq!(Record::decode(encoded.bytes()), Ok(made));
                 let side = [&made.version.to_bits().to_le_bytes()[..], b"name"].concat();
-                assert_eq!(blob.version_and_key(), side);
-                let other = record(b"name", Some(b"jane"));
-                blob.replace(&other);
-                assert_eq!(blob.record(), other);
+                assert_eq!(encoded.version_and_key(), side);
             }
         }
     }

@@ -3,7 +3,8 @@
 //! Each slot has a table that maps a key to its newest record, tombstones included. The store
 //! forgets a key only by [`Store::flush`] and [`Store::remove`]; [`Store::find_dead`] finds those
 //! that may be removed. With a table per slot, growing one rehashes a few thousandths of the data.
-//! With a digest per slot, replicas compare numbers instead of records.
+//! With a digest per slot, replicas compare numbers instead of records. Tables (`table`) have only
+//! the places of records in their database's memory (`arena`).
 //!
 //! Invariants, checked by [`Store::check`]: a slot's digest is the sum of the hashes of (version,
 //! key) over its table, the counts are those of the tables, and no record is at or below the
@@ -11,21 +12,43 @@
 
 use std::hash::{Hash, Hasher};
 
-use hashbrown::{HashTable, hash_table::Entry};
+use prefetch_index::prefetch_index;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed, xxh3_128_with_seed};
 
 use crate::{
-    record::{Blob, Db, Record, Version},
+    record::{Db, Encoded, Record, Version},
     slot::Slot,
 };
 
+mod arena;
 mod flush;
 mod page;
 mod sweep;
+mod table;
 
+use arena::{Arena, Handle};
 use flush::Garbage;
 pub use page::PageCursor;
 pub use sweep::{Found, Search};
+use table::Table;
+
+/// Keys that are prefetched together: about as many loads as a core has under way.
+pub const PREFETCH_MAX: usize = 32;
+
+/// A key, with what a store needs to find it.
+#[derive(Clone, Copy, Debug)]
+pub struct Key<'a> {
+    pub bytes: &'a [u8],
+    pub slot: Slot,
+    hash: u64,
+}
+
+impl<'a> Key<'a> {
+    #[inline]
+    fn new(bytes: &'a [u8], slots: u32, seed: u64) -> Self {
+        Self { bytes, slot: Slot::of(bytes, slots), hash: xxh3_64_with_seed(bytes, seed) }
+    }
+}
 
 #[derive(Clone, Debug, Hash)]
 pub struct Store {
@@ -41,11 +64,8 @@ pub struct Store {
 
 #[derive(Clone, Debug)]
 struct Database {
-    tables: Vec<HashTable<Blob>>,
-    /// One per table, side by side, because comparing replicas reads nothing else.
-    digests: Vec<u128>,
-    /// How often each table has moved its records without growing.
-    moves: Vec<u32>,
+    slots: Vec<SlotIndex>,
+    arena: Arena,
     /// Per table: a lower bound of the clock readings of its tombstones, and of the expired records
     /// that a sweep found. Too high only while a sweep is in the slot.
     oldest: Vec<u64>,
@@ -54,11 +74,19 @@ struct Database {
     /// Per table: no value expires before this time, in Unix milliseconds, and no expired record
     /// may be removed. Too high only while a sweep is in the slot.
     ends: Vec<u64>,
-    /// Per table: no record is newer.
-    newest: Vec<Version>,
     counts: Counts,
     /// The version of the last flush. Records up to it are dead.
     flushed: Version,
+}
+
+/// All that a write changes of its slot, in one cache line.
+#[derive(Clone, Debug)]
+#[repr(align(64))]
+struct SlotIndex {
+    table: Table,
+    digest: u128,
+    /// No record is newer.
+    newest: Version,
 }
 
 /// What a database holds.
@@ -77,46 +105,69 @@ struct Counts {
 }
 
 impl Counts {
-    fn add(&mut self, blob: &Blob) {
-        self.live += u64::from(!blob.is_tombstone());
-        self.tombstones += u64::from(blob.is_tombstone());
-        self.bytes += blob.bytes().len() as u64;
-        if blob.expires() {
-            self.expiring += u64::from(!blob.is_tombstone());
-            self.over += u64::from(blob.is_tombstone());
-            self.ends += end(blob);
-        }
+    #[inline]
+    fn add(&mut self, record: &Record<'_>) {
+        self.change(record, 1);
     }
 
-    fn drop(&mut self, blob: &Blob) {
-        self.live -= u64::from(!blob.is_tombstone());
-        self.tombstones -= u64::from(blob.is_tombstone());
-        self.bytes -= blob.bytes().len() as u64;
-        if blob.expires() {
-            self.expiring -= u64::from(!blob.is_tombstone());
-            self.over -= u64::from(blob.is_tombstone());
-            self.ends -= end(blob);
+    #[inline]
+    fn drop(&mut self, record: &Record<'_>) {
+        self.change(record, -1);
+    }
+
+    #[inline]
+    fn change(&mut self, record: &Record<'_>, by: i64) {
+        let count = |count: &mut u64| *count = count.wrapping_add_signed(by);
+        count(if record.value.is_some() { &mut self.live } else { &mut self.tombstones });
+        self.bytes = self.bytes.wrapping_add_signed(by * record.encoded_size() as i64);
+        match (record.expires_at_ms, record.value) {
+            (None, _) => {}
+            (Some(_), None) => count(&mut self.over),
+            (Some(end), Some(_)) => {
+                count(&mut self.expiring);
+                self.ends = self.ends.wrapping_add_signed(i128::from(by) * i128::from(end));
+            }
         }
     }
 }
 
-/// When a value expires, in Unix milliseconds; 0 if it does not.
-fn end(blob: &Blob) -> u128 {
-    if blob.is_tombstone() { 0 } else { blob.record().expires_at_ms.map_or(0, u128::from) }
+impl Database {
+    /// The bucket and the record of a key.
+    #[inline]
+    fn find(&self, key: Key<'_>) -> Option<(usize, Handle, Encoded<'_>)> {
+        self.slots[key.slot.index()].table.find(key.hash, |bucket, handle| {
+            let held = self.arena.get(handle);
+            (held.key() == key.bytes).then_some((bucket, handle, held))
+        })
+    }
+
+    /// Frees a record that no table has any more.
+    fn free(&mut self, handle: Handle, table_seed: u64) {
+        self.arena.remove(handle, |key, from, to| {
+            let key = Key::new(key, self.slots.len() as u32, table_seed);
+            let table = &mut self.slots[key.slot.index()].table;
+            let bucket = table.find(key.hash, |bucket, handle| (handle == from).then_some(bucket));
+            table.set(bucket.expect("each record is in its table"), to);
+        });
+    }
+
+    fn records_of(&self, index: &SlotIndex) -> impl Iterator<Item = Encoded<'_>> {
+        index.table.handles().map(|handle| self.arena.get(handle))
+    }
 }
 
 impl Store {
     /// An empty store.
     pub fn new(slots: u32, digest_seed: u64, table_seed: u64) -> Self {
+        // Not from 0, so that a cursor of an earlier incarnation or another node does not fit.
+        let table = Table::new(table_seed as u32);
+        let empty = SlotIndex { table, digest: 0, newest: Version::NONE };
         let database = || Database {
-            tables: (0..slots).map(|_| HashTable::new()).collect(),
-            digests: vec![0; slots as usize],
-            // Not from 0, so that a cursor of an earlier incarnation or another node does not fit.
-            moves: vec![table_seed as u32; slots as usize],
+            slots: vec![empty.clone(); slots as usize],
+            arena: Arena::default(),
             oldest: vec![u64::MAX; slots as usize],
             oldest_of_all: u64::MAX,
             ends: vec![u64::MAX; slots as usize],
-            newest: vec![Version::NONE; slots as usize],
             counts: Counts::default(),
             flushed: Version::NONE,
         };
@@ -128,24 +179,43 @@ impl Store {
         self.slots
     }
 
-    /// The newest record of `key`, perhaps a tombstone.
     #[inline]
-    pub fn get(&self, db: Db, key: &[u8]) -> Option<Record<'_>> {
-        self.get_in(db, Slot::of(key, self.slots), key)
+    pub fn key<'k>(&self, bytes: &'k [u8]) -> Key<'k> {
+        Key::new(bytes, self.slots, self.table_seed)
     }
 
-    /// The same for whoever knows the slot of `key`.
-    pub fn get_in(&self, db: Db, slot: Slot, key: &[u8]) -> Option<Record<'_>> {
-        debug_assert_eq!(slot, Slot::of(key, self.slots), "the slot of the key");
-        let table = self.database(db).tables.get(slot.index())?;
-        let blob = table.find(self.table_hash(key), |blob| blob.key() == key)?;
-        Some(blob.record())
+    /// The newest record of `key`, perhaps a tombstone.
+    pub fn get(&self, db: Db, key: &[u8]) -> Option<Record<'_>> {
+        self.find(db, self.key(key))
+    }
+
+    /// The same for a key that is hashed already.
+    #[inline]
+    pub fn find(&self, db: Db, key: Key<'_>) -> Option<Record<'_>> {
+        self.database(db).find(key).map(|(.., held)| held.record())
     }
 
     /// The same, encoded.
     pub fn encoded(&self, db: Db, key: &[u8]) -> Option<&[u8]> {
-        let table = self.database(db).tables.get(Slot::of(key, self.slots).index())?;
-        table.find(self.table_hash(key), |blob| blob.key() == key).map(Blob::bytes)
+        self.database(db).find(self.key(key)).map(|(.., held)| held.bytes())
+    }
+
+    /// Has the processor load the records of the first [`PREFETCH_MAX`] keys. A lookup waits for
+    /// memory three times: for slot, bucket and record. Here all keys take each step together.
+    pub fn prefetch<'k>(&self, keys: impl Iterator<Item = (Db, &'k [u8])>) {
+        let mut places = [None; PREFETCH_MAX];
+        for (place, (db, key)) in places.iter_mut().zip(keys) {
+            let (Database { slots, arena, .. }, key) = (self.database(db), self.key(key));
+            prefetch_index(slots, key.slot.index());
+            *place = Some((&slots[key.slot.index()].table, key.hash, arena));
+        }
+        let places = places.iter().map_while(|place| *place);
+        places.clone().for_each(|(table, hash, _)| table.prefetch(hash));
+        for (table, hash, arena) in places {
+            if let Some(handle) = table.find(hash, |_, handle| Some(handle)) {
+                arena.prefetch(handle);
+            }
+        }
     }
 
     /// Keys that hold a value.
@@ -182,7 +252,7 @@ impl Store {
 
     /// Records of one slot, tombstones included.
     pub fn slot_len(&self, db: Db, slot: Slot) -> usize {
-        self.database(db).tables.get(slot.index()).map_or(0, HashTable::len)
+        self.database(db).slots.get(slot.index()).map_or(0, |index| index.table.len())
     }
 
     /// The version of the last flush. Records up to it are dead.
@@ -193,13 +263,13 @@ impl Store {
     /// The sum of the digests of `count` slots from `first` on.
     pub fn digest(&self, db: Db, first: u32, count: u32) -> u128 {
         let from = first as usize;
-        let digests = self.database(db).digests.get(from..from + count as usize);
-        digests.unwrap_or_default().iter().fold(0, |sum, digest| sum.wrapping_add(*digest))
+        let slots = self.database(db).slots.get(from..from + count as usize);
+        slots.unwrap_or_default().iter().fold(0, |sum, index| sum.wrapping_add(index.digest))
     }
 
     /// Keeps the newer one of `record` and the held record. Returns whether anything changed.
     pub fn merge(&mut self, record: &Record<'_>) -> bool {
-        self.update(record.db, record.key, |held| {
+        self.update(record.db, self.key(record.key), |held| {
             let held = held.map_or(Version::NONE, |held| held.version);
             record.wins_over(held).then_some(*record)
         })
@@ -212,105 +282,82 @@ impl Store {
     pub fn update<'r>(
         &mut self,
         db: Db,
-        key: &'r [u8],
+        key: Key<'_>,
         decide: impl FnOnce(Option<Record<'_>>) -> Option<Record<'r>>,
     ) -> Option<&[u8]> {
-        let hash = self.table_hash(key);
-        let (table_seed, digest_seed) = (self.table_seed, self.digest_seed);
-        let slot = Slot::of(key, self.slots).index();
-        let database = self.databases.get_mut(db.index())?;
-        let table = database.tables.get_mut(slot)?;
-        let digest = database.digests.get_mut(slot)?;
-        let rehash = |blob: &Blob| xxh3_64_with_seed(blob.key(), table_seed);
-        if table.len() == table.capacity() {
-            // It is full, perhaps of marks that removals have left.
-            let buckets = table.num_buckets();
-            table.reserve(1, rehash);
-            let moves = database.moves.get_mut(slot)?;
-            *moves = moves.wrapping_add(u32::from(table.num_buckets() == buckets));
-        }
-        let entry = table.entry(hash, |blob| blob.key() == key, rehash);
-        let held = match &entry {
-            Entry::Occupied(held) => Some(held.get().record()),
-            Entry::Vacant(_) => None,
-        };
+        let (slot, seed) = (key.slot.index(), self.digest_seed);
+        let database = &mut self.databases[db.index()];
+        let found = database.find(key);
+        let held = found.map(|(.., held)| held.record());
         let record = decide(held)?;
-        debug_assert!(record.key == key && record.db == db);
+        debug_assert!(record.key == key.bytes && record.db == db);
         if record.version <= database.flushed {
             return None;
         }
-        let blob = match entry {
-            Entry::Occupied(held) => {
-                let blob = held.into_mut();
-                let outdated = digest_item(blob, digest_seed);
-                *digest = digest.wrapping_sub(outdated);
-                database.counts.drop(blob);
-                blob.replace(&record);
-                blob
+        let outdated = found.map_or(0, |(.., held)| digest_item(held, seed));
+        let place = found.map(|(bucket, handle, _)| (bucket, handle));
+        let handle = if let Some((bucket, old)) = place {
+            database.counts.drop(&database.arena.get(old).record());
+            if database.arena.overwrite(old, &record) {
+                old
+            } else {
+                // Of another size class, so it is not among those that may move.
+                let handle = database.arena.insert(&record);
+                database.slots[slot].table.set(bucket, handle);
+                database.free(old, self.table_seed);
+                handle
             }
-            Entry::Vacant(free) => free.insert(Blob::of(&record)).into_mut(),
+        } else {
+            let handle = database.arena.insert(&record);
+            database.slots[slot].table.insert(key.hash, handle);
+            handle
         };
-        *digest = digest.wrapping_add(digest_item(blob, digest_seed));
-        database.counts.add(blob);
-        if let Some(newest) = database.newest.get_mut(slot) {
-            *newest = (*newest).max(blob.version());
+        let (index, encoded) = (&mut database.slots[slot], database.arena.get(handle));
+        index.digest = index.digest.wrapping_sub(outdated).wrapping_add(digest_item(encoded, seed));
+        index.newest = index.newest.max(record.version);
+        database.counts.add(&record);
+        if let Some(end) = record.expires_at_ms {
+            database.ends[slot] = database.ends[slot].min(end);
+        } else if record.value.is_none() {
+            database.oldest[slot] = database.oldest[slot].min(record.version.hlc());
+            database.oldest_of_all = database.oldest_of_all.min(database.oldest[slot]);
         }
-        if blob.is_tombstone()
-            && !blob.expires()
-            && let Some(oldest) = database.oldest.get_mut(slot)
-        {
-            *oldest = (*oldest).min(blob.version().hlc());
-            database.oldest_of_all = database.oldest_of_all.min(*oldest);
-        }
-        if blob.expires()
-            && let Some(end) = blob.record().expires_at_ms
-            && let Some(earliest) = database.ends.get_mut(slot)
-        {
-            *earliest = (*earliest).min(end);
-        }
-        Some(blob.bytes())
+        Some(encoded.bytes())
     }
 
     /// Removes the record of `key` if it has this version. Returns whether it had. Unlike a flush
     /// this is not remembered: an older record that arrives later is kept. So the caller must know
     /// that there is none left anywhere.
     pub fn remove(&mut self, db: Db, key: &[u8], version: Version) -> bool {
-        let (hash, seed) = (self.table_hash(key), self.digest_seed);
-        let slot = Slot::of(key, self.slots).index();
-        let database = self.database_mut(db);
-        let (tables, digests) = (&mut database.tables, &mut database.digests);
-        let (Some(table), Some(digest)) = (tables.get_mut(slot), digests.get_mut(slot)) else {
-            return false;
-        };
-        let exactly = |blob: &Blob| blob.key() == key && blob.version() == version;
-        let Ok(held) = table.find_entry(hash, exactly) else { return false };
-        let (blob, _) = held.remove();
-        *digest = digest.wrapping_sub(digest_item(&blob, seed));
-        database.counts.drop(&blob);
-        if table.is_empty() {
-            *table = HashTable::new();
-        }
+        let key = self.key(key);
+        let database = &mut self.databases[db.index()];
+        let found = database.find(key).filter(|(.., held)| held.record().version == version);
+        let Some((bucket, handle, _)) = found else { return false };
+        let (index, held) = (&mut database.slots[key.slot.index()], database.arena.get(handle));
+        index.digest = index.digest.wrapping_sub(digest_item(held, self.digest_seed));
+        index.table.remove(bucket);
+        database.counts.drop(&held.record());
+        database.free(handle, self.table_seed);
         true
     }
 
     /// Frees the value of `key` if it has this version, for it has expired. Version and expiry
     /// stay.
     pub fn drop_value(&mut self, db: Db, key: &[u8], version: Version) {
-        let hash = self.table_hash(key);
-        let slot = Slot::of(key, self.slots).index();
-        let database = self.database_mut(db);
-        let exactly = |blob: &Blob| blob.key() == key && blob.version() == version;
-        let table = database.tables.get_mut(slot);
-        if let Some(blob) = table.and_then(|table| table.find_mut(hash, exactly)) {
-            database.counts.drop(blob);
-            blob.drop_value();
-            database.counts.add(blob);
-        }
+        let hashed = self.key(key);
+        // The sweep that found it knows better when to look again.
+        let end = self.database(db).ends[hashed.slot.index()];
+        self.update(db, hashed, |held| {
+            let expires_at_ms = held.filter(|held| held.version == version)?.expires_at_ms;
+            Some(Record { db, key, version, expires_at_ms, value: None })
+        });
+        self.database_mut(db).ends[hashed.slot.index()] = end;
     }
 
     /// All records of `db`, in no particular order.
     pub fn records(&self, db: Db) -> impl Iterator<Item = Record<'_>> {
-        self.database(db).tables.iter().flatten().map(Blob::record)
+        let database = self.database(db);
+        database.slots.iter().flat_map(|index| database.records_of(index)).map(Encoded::record)
     }
 
     /// Checks the invariants of this module.
@@ -320,18 +367,20 @@ impl Store {
     pub fn check(&self) {
         for db in Db::STORED {
             let database = self.database(db);
-            for (number, (table, digest)) in
-                database.tables.iter().zip(&database.digests).enumerate()
-            {
-                let sum = |sum: u128, blob| sum.wrapping_add(digest_item(blob, self.digest_seed));
-                assert_eq!(*digest, table.iter().fold(0, sum), "digest of slot {number}");
-                for blob in table {
-                    assert_eq!(Slot::of(blob.key(), self.slots).index(), number, "slot of a key");
-                    assert!(blob.version() > database.flushed, "a flushed record is held");
-                }
-            }
             let mut counts = Counts::default();
-            database.tables.iter().flatten().for_each(|blob| counts.add(blob));
+            for (number, index) in database.slots.iter().enumerate() {
+                let mut digest = 0_u128;
+                for held in database.records_of(index) {
+                    let (record, key) = (held.record(), self.key(held.key()));
+                    assert_eq!(key.slot.index(), number, "slot of a key");
+                    assert_eq!(self.find(db, key), Some(record), "a record is found by its key");
+                    assert!(record.version > database.flushed, "a flushed record is held");
+                    digest = digest.wrapping_add(digest_item(held, self.digest_seed));
+                    counts.add(&record);
+                }
+                assert_eq!(index.digest, digest, "digest of slot {number}");
+            }
+            assert_eq!(database.arena.len() as u64, counts.live + counts.tombstones, "none leaks");
             assert_eq!(database.counts, counts, "counts of database {}", db.number());
         }
     }
@@ -343,27 +392,24 @@ impl Store {
     const fn database_mut(&mut self, db: Db) -> &mut Database {
         &mut self.databases[db.index()]
     }
-
-    fn table_hash(&self, key: &[u8]) -> u64 {
-        xxh3_64_with_seed(key, self.table_seed)
-    }
 }
 
 /// Hashes what is held, not where in the tables it is.
 impl Hash for Database {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        for table in &self.tables {
-            let sum = |sum: u64, blob: &Blob| sum.wrapping_add(xxh3_64(blob.bytes()));
-            table.iter().fold(0, sum).hash(state);
+        for index in &self.slots {
+            let hashes = self.records_of(index).map(|held| xxh3_64(held.bytes()));
+            (hashes.fold(0, u64::wrapping_add), index.digest).hash(state);
         }
-        (&self.digests, self.counts, self.flushed).hash(state);
+        (self.counts, self.flushed).hash(state);
     }
 }
 
 /// What a record adds to its slot's digest. The value need not be part of it, since a version names
 /// one value.
-fn digest_item(blob: &Blob, seed: u64) -> u128 {
-    xxh3_128_with_seed(blob.version_and_key(), seed)
+#[inline]
+fn digest_item(record: Encoded<'_>, seed: u64) -> u128 {
+    xxh3_128_with_seed(record.version_and_key(), seed)
 }
 
 #[cfg(test)]

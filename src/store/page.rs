@@ -4,13 +4,14 @@
 //! marks that removals have left. Then reading begins anew: some records are repeated, but none is
 //! missed that was there all the time.
 
-use hashbrown::HashTable;
-
 use super::Store;
 use crate::{
-    record::{Blob, Db, Record},
+    record::{Db, Record},
     slot::Slot,
 };
+
+/// How many buckets ahead records are prefetched.
+const AHEAD: usize = 32;
 
 /// Where to go on in a slot. It is valid only for the store that returned it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -41,11 +42,7 @@ impl Store {
     /// The size of a slot's table, and how often it has moved its records. While this is the same,
     /// they stay in their places.
     pub fn layout(&self, db: Db, slot: Slot) -> u64 {
-        let database = self.database(db);
-        let buckets = database.tables.get(slot.index()).map_or(0, HashTable::num_buckets);
-        let moves = database.moves.get(slot.index()).copied().unwrap_or_default();
-        // A table of 2^32 buckets would take more memory than a node has.
-        u64::from(moves) << 32 | buckets as u64
+        self.database(db).slots.get(slot.index()).map_or(0, |index| index.table.layout())
     }
 
     /// Shows `visit` the records of `slot` from `cursor` on, until it returns false or the slot
@@ -57,17 +54,19 @@ impl Store {
         mut cursor: PageCursor,
         mut visit: impl FnMut(Record<'_>) -> bool,
     ) -> Option<PageCursor> {
-        let table = self.database(db).tables.get(slot.index())?;
-        let (buckets, layout) = (table.num_buckets(), self.layout(db, slot));
+        let database = self.database(db);
+        let (table, arena) = (&database.slots.get(slot.index())?.table, &database.arena);
+        let (buckets, layout) = (table.buckets(), table.layout());
         if cursor.layout != layout {
             cursor = PageCursor { layout, next: 0 };
         }
+        let prefetch = |bucket| table.get(bucket).into_iter().for_each(|at| arena.prefetch(at));
+        (cursor.next..buckets).take(AHEAD).for_each(prefetch);
         while cursor.next < buckets {
-            let blob = table.get_bucket(cursor.next);
+            prefetch(cursor.next + AHEAD);
+            let handle = table.get(cursor.next);
             cursor.next += 1;
-            if let Some(record) = blob.map(Blob::record)
-                && !visit(record)
-            {
+            if handle.is_some_and(|handle| !visit(arena.get(handle).record())) {
                 return Some(cursor);
             }
         }

@@ -230,19 +230,19 @@ fn digests_tell_tombstones_and_versions_apart() {
 
 /// The keys of a table of one slot, bucket by bucket.
 fn buckets(store: &Store) -> Vec<Option<u32>> {
-    let table = &store.databases[0].tables[0];
-    let number = |blob: &Blob| u32::from_le_bytes(blob.key().try_into().expect("four bytes"));
-    (0..table.num_buckets()).map(|at| table.get_bucket(at).map(number)).collect()
+    let Database { slots, arena, .. } = &store.databases[0];
+    let number = |at| u32::from_le_bytes(arena.get(at).key().try_into().expect("four bytes"));
+    (0..slots[0].table.buckets()).map(|at| slots[0].table.get(at).map(number)).collect()
 }
 
 /// A removal amid many full buckets leaves a mark that takes up room. A table full of marks is
 /// cleaned without growing, which moves records. Reading page by page must not miss them.
 #[test]
 fn pages_miss_nothing_that_a_table_moves_without_growing() {
-    // Of 32 buckets 28 may be full, and 14 of them after such a clearing.
-    const FULL: u32 = 28;
-    const GOING: usize = 15;
-    const GROUP: usize = 16;
+    // Of 32 buckets 24 may be full, and 11 of them after such a clearing.
+    const FULL: u32 = 24;
+    const GOING: usize = 13;
+    const GROUP: usize = 14;
     let version = |hlc| Version::at(hlc, NodeId(0), 1);
     let mut moved = [0, 0];
     for seed in 0..600 {
@@ -294,6 +294,36 @@ fn pages_miss_nothing_that_a_table_moves_without_growing() {
         store.check();
     }
     assert!(moved.iter().all(|tables| *tables > 20), "{moved:?} tables moved records in place");
+}
+
+/// Sizes on both sides of a class's and of the pools' limit, and more records than a chunk has.
+#[test]
+fn records_survive_moves_and_memory_follows_their_number() {
+    const KEYS: u64 = 12_000;
+    let (db, mut store, mut rng) = (Db::EVENTUAL, store(), crate::rng::Rng::new(1));
+    let mut map = BTreeMap::new();
+    for hlc in 1..=4 * KEYS {
+        let (key, version) = (rng.below(KEYS).to_le_bytes(), Version::at(hlc, NodeId(0), 1));
+        let value = vec![hlc as u8; [0, 1, 2, 1000, 2017, 2018][rng.below(6) as usize]];
+        store.merge(&Record { db, key: &key, version, expires_at_ms: None, value: Some(&value) });
+        map.insert(key, (version, value));
+        if hlc == 2 * KEYS {
+            let flushed = Version::at(KEYS, NodeId(0), 1);
+            store.flush(db, flushed);
+            map.retain(|_, (version, _)| *version > flushed);
+        }
+    }
+    let allocated = |store: &Store| store.database(db).arena.allocated();
+    let full = allocated(&store);
+    while let Some((key, (version, value))) = map.pop_first() {
+        assert_eq!(store.get(db, &key).and_then(|held| held.value), Some(&value[..]));
+        assert!(store.remove(db, &key, version));
+        if map.len() == 300 {
+            store.check();
+            assert!(allocated(&store) < full / 8, "{} of {full}", allocated(&store));
+        }
+    }
+    assert_eq!(allocated(&store), 0);
 }
 
 #[test]

@@ -8,9 +8,9 @@ use crate::{
     record::Db,
 };
 
-/// Bytes that a record uses besides its encoding: its share of a hash table, which is between half and seven
-/// eighths full, and the overhead of the allocator.
-pub(crate) const RECORD_COST: usize = 40;
+/// Bytes that a record uses besides its encoding: its share of a hash table, which is between three eighths
+/// and three quarters full, and what is left of its cell.
+pub(crate) const RECORD_COST: usize = 20;
 
 /// Redis judges nothing below this either.
 const LITTLE: u64 = 5 << 20;

@@ -17,7 +17,7 @@ use crate::{
     probe::{Hook, Mutant, planted, reached},
     proto::peer,
     record::{Db, NodeId, Record, RecordError, Version},
-    store::Store,
+    store::{Key, Store},
     time::{Instant, Millis, Now},
 };
 
@@ -147,7 +147,7 @@ impl Replica {
             let version = self.clock.assign(now, held.map(|held| held.version));
             Some(Record { db, key, version, expires_at_ms, value: Some(value) })
         };
-        let encoded = self.store.update(db, key, decide);
+        let encoded = self.store.update(db, self.store.key(key), decide);
         let encoded = encoded.expect("a new version is above that of the last flush");
         if db == Db::USERS {
             self.changed_users.push(key.into());
@@ -166,7 +166,7 @@ impl Replica {
             let version = self.clock.assign(now, Some(held.version));
             Some(Record { db, key, version, expires_at_ms: None, value: None })
         };
-        let encoded = self.store.update(db, key, decide)?;
+        let encoded = self.store.update(db, self.store.key(key), decide)?;
         if db == Db::USERS {
             self.changed_users.push(key.into());
         }
@@ -187,11 +187,16 @@ impl Replica {
     /// Accepts a record of database 0, unless there is a newer one. The caller has checked its ballot.
     /// Returns the bytes of a record that was accepted.
     pub(crate) fn accept(&mut self, record: &Record<'_>) -> Option<&[u8]> {
+        self.accept_at(self.store.key(record.key), record)
+    }
+
+    /// The same for a key that is hashed already.
+    pub(crate) fn accept_at(&mut self, key: Key<'_>, record: &Record<'_>) -> Option<&[u8]> {
         let decide = |held: Option<Record<'_>>| {
             let held = held.map_or(Version::NONE, |held| held.version);
             record.wins_over(held).then_some(*record)
         };
-        let encoded = self.store.update(Db::STRONG, record.key, decide)?;
+        let encoded = self.store.update(Db::STRONG, key, decide)?;
         self.group_commit.log_record(Db::STRONG, record.key, encoded);
         Some(encoded)
     }

@@ -34,7 +34,7 @@ use crate::{
         planted, reached,
     },
     record::{Ballot, Db, NodeId, Record, Version},
-    slot::{Slot, SlotSet},
+    slot::SlotSet,
     store::Store,
     time::Instant,
 };
@@ -426,7 +426,7 @@ fn current<'s>(
     let newest = undecided.get(slot).and_then(|undecided| undecided.newest(key));
     match newest {
         Some(bytes) => Record::decode(bytes).ok(),
-        None => store.get_in(Db::STRONG, Slot(slot), key),
+        None => store.get(Db::STRONG, key),
     }
 }
 

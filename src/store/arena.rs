@@ -1,0 +1,216 @@
+//! The memory of a database's records.
+//!
+//! Records of one size class lie side by side in the chunks of a pool, without a header and without
+//! an allocation of their own. A freed cell is a hole, which the next record of its class takes. If
+//! a pool has too many holes, its last record moves into one. So memory does not fragment, and goes
+//! back to the allocator in whatever order keys are deleted. Large records are left to the
+//! allocator.
+
+use prefetch_index::prefetch_index;
+use slab::Slab;
+
+use crate::record::{Encoded, Record};
+
+/// Sizes of cells are multiples of this.
+const STEP: usize = 8;
+/// The largest record in a pool. Each size class in use may leave most of a chunk empty.
+const CELL_SIZE_MAX: usize = 2048;
+const OFFSET_BITS: u32 = 17;
+/// A mebibyte together with the allocator's header.
+const CHUNK_SIZE: usize = (STEP << OFFSET_BITS) - 4096;
+/// Holes of one pool: enough that values which change their sizes seldom move others.
+const HOLES_MAX: usize = 64;
+
+/// Where a record is: a chunk and an offset in it, or the number of a large record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Handle(pub(super) u64);
+
+impl Handle {
+    /// Enough for 4 TiB of chunks.
+    pub(super) const BITS: u32 = 40;
+    const LARGE: u64 = 1 << (Self::BITS - 1);
+
+    const fn of_cell(chunk: usize, offset: usize) -> Self {
+        let bits = (chunk as u64) << OFFSET_BITS | (offset / STEP) as u64;
+        assert!(bits < Self::LARGE, "a database has at most 4 TiB of small records");
+        Self(bits)
+    }
+
+    const fn cell(self) -> (usize, usize) {
+        ((self.0 >> OFFSET_BITS) as usize, (self.0 % (1 << OFFSET_BITS)) as usize * STEP)
+    }
+
+    const fn large(self) -> Option<usize> {
+        if self.0 >= Self::LARGE { Some((self.0 - Self::LARGE) as usize) } else { None }
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Arena {
+    /// The length of each is the end of its last cell.
+    chunks: Slab<Vec<u8>>,
+    large: Slab<Vec<u8>>,
+    /// By size class.
+    pools: Vec<Pool>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Pool {
+    /// All but the last are full, and none is empty.
+    chunks: Vec<usize>,
+    holes: Vec<Handle>,
+    records: usize,
+}
+
+/// The size class of a record; none for a large one.
+const fn class_of(size: usize) -> Option<usize> {
+    if size <= CELL_SIZE_MAX { Some(size.div_ceil(STEP)) } else { None }
+}
+
+impl Arena {
+    #[inline]
+    pub(super) fn get(&self, handle: Handle) -> Encoded<'_> {
+        Encoded::at_start_of(self.bytes_from(handle))
+    }
+
+    /// Has the processor load the beginning of a record, without waiting for it.
+    #[inline]
+    pub(super) fn prefetch(&self, handle: Handle) {
+        let bytes = self.bytes_from(handle);
+        [0, 56, 112].into_iter().for_each(|at| prefetch_index(bytes, at));
+    }
+
+    pub(super) fn insert(&mut self, record: &Record<'_>) -> Handle {
+        let Some(class) = class_of(record.encoded_size()) else {
+            let mut bytes = Vec::with_capacity(record.encoded_size());
+            record.encode(&mut bytes);
+            return self.insert_large(bytes);
+        };
+        if self.pools.len() <= class {
+            self.pools.resize_with(class + 1, Pool::default);
+        }
+        self.pools[class].records += 1;
+        let handle = self.pools[class].holes.pop().unwrap_or_else(|| self.push_cell(class));
+        record.encode_into(self.bytes_from_mut(handle));
+        handle
+    }
+
+    /// Takes over a record of an arena that is about to be freed.
+    pub(super) fn adopt(&mut self, from: &mut Self, handle: Handle) -> Handle {
+        match handle.large() {
+            Some(number) => self.insert_large(from.large.remove(number)),
+            None => self.insert(&from.get(handle).record()),
+        }
+    }
+
+    /// Replaces a record in its place, if the new one needs as much room. Returns whether it did.
+    #[inline]
+    pub(super) fn overwrite(&mut self, handle: Handle, record: &Record<'_>) -> bool {
+        let bytes = self.bytes_from_mut(handle);
+        let (old, new) = (Encoded::at_start_of(bytes).bytes().len(), record.encoded_size());
+        let fits = old == new || class_of(old).is_some_and(|class| class_of(new) == Some(class));
+        if fits {
+            record.encode_into(bytes);
+        }
+        fits
+    }
+
+    /// Frees a record. Others of its size class may move: `moved` gets the key of each, with its
+    /// old and its new handle.
+    pub(super) fn remove(&mut self, handle: Handle, mut moved: impl FnMut(&[u8], Handle, Handle)) {
+        if let Some(number) = handle.large() {
+            self.large.remove(number);
+            return;
+        }
+        let class = self.get(handle).bytes().len().div_ceil(STEP);
+        self.pools[class].holes.push(handle);
+        self.pools[class].records -= 1;
+        while let Pool { chunks, holes, records } = &mut self.pools[class]
+            && holes.len() > HOLES_MAX.min(*records / 8)
+            && let Some(&chunk) = chunks.last()
+        {
+            let last = Handle::of_cell(chunk, self.chunks[chunk].len() - class * STEP);
+            let hole = holes.swap_remove(holes.iter().position(|hole| *hole == last).unwrap_or(0));
+            if hole != last {
+                self.copy_last_cell(last, hole);
+                moved(self.get(hole).key(), last, hole);
+            }
+            self.pop_cell(class, chunk);
+        }
+    }
+
+    /// The bytes that are allocated for records.
+    #[cfg(test)]
+    pub(super) fn allocated(&self) -> usize {
+        self.chunks.iter().chain(&self.large).map(|(_, bytes)| bytes.capacity()).sum()
+    }
+
+    /// The number of records.
+    pub(super) fn len(&self) -> usize {
+        self.large.len() + self.pools.iter().map(|pool| pool.records).sum::<usize>()
+    }
+
+    pub(super) fn into_allocations(self) -> impl Iterator<Item = Vec<u8>> {
+        self.chunks.into_iter().chain(self.large).map(|(_, bytes)| bytes)
+    }
+
+    #[inline]
+    fn bytes_from(&self, handle: Handle) -> &[u8] {
+        match (handle.large(), handle.cell()) {
+            (Some(number), _) => &self.large[number],
+            (None, (chunk, offset)) => &self.chunks[chunk][offset..],
+        }
+    }
+
+    #[inline]
+    fn bytes_from_mut(&mut self, handle: Handle) -> &mut [u8] {
+        match (handle.large(), handle.cell()) {
+            (Some(number), _) => &mut self.large[number],
+            (None, (chunk, offset)) => &mut self.chunks[chunk][offset..],
+        }
+    }
+
+    fn insert_large(&mut self, bytes: Vec<u8>) -> Handle {
+        Handle(Handle::LARGE + self.large.insert(bytes) as u64)
+    }
+
+    /// A pool's first chunk grows as it is filled, so that a few records take little memory.
+    fn push_cell(&mut self, class: usize) -> Handle {
+        let (pool, size) = (&mut self.pools[class], class * STEP);
+        let number = match pool.chunks.last() {
+            Some(&last) if self.chunks[last].len() + size <= CHUNK_SIZE => last,
+            last => {
+                let number = self.chunks.insert(Vec::with_capacity(last.map_or(0, |_| CHUNK_SIZE)));
+                pool.chunks.push(number);
+                number
+            }
+        };
+        let chunk = &mut self.chunks[number];
+        let offset = chunk.len();
+        if offset + size > chunk.capacity() {
+            chunk.reserve_exact(offset.clamp(size, CHUNK_SIZE - offset));
+        }
+        chunk.resize(offset + size, 0);
+        Handle::of_cell(number, offset)
+    }
+
+    fn pop_cell(&mut self, class: usize, number: usize) {
+        let (pool, chunk) = (&mut self.pools[class], &mut self.chunks[number]);
+        chunk.truncate(chunk.len() - class * STEP);
+        if chunk.is_empty() {
+            pool.chunks.pop();
+            self.chunks.remove(number);
+        } else if pool.chunks.len() == 1 && chunk.len() < chunk.capacity() / 4 {
+            chunk.shrink_to_fit();
+        }
+    }
+
+    fn copy_last_cell(&mut self, from: Handle, to: Handle) {
+        let ((source, from), (target, to)) = (from.cell(), to.cell());
+        if source == target {
+            return self.chunks[source].copy_within(from.., to);
+        }
+        let (source, target) = self.chunks.get2_mut(source, target).expect("both are of a pool");
+        target[to..][..source.len() - from].copy_from_slice(&source[from..]);
+    }
+}

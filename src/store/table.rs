@@ -1,0 +1,142 @@
+//! The hash table of one slot, with linear probing.
+//!
+//! A bucket is one word: the high bits of the key's hash, and the record's [`Handle`]. So a lookup
+//! reads one cache line here, whose address is known in advance, and nearly always one record. A
+//! table grows without reading any record.
+//!
+//! A record stays in its bucket until the table is rebuilt, which changes its [`Table::layout`].
+
+use prefetch_index::prefetch_index;
+
+use super::arena::Handle;
+
+const EMPTY: u64 = 0;
+/// A record was here, and a search must go on.
+const REMOVED: u64 = 1;
+const HANDLE_MASK: u64 = (1 << Handle::BITS) - 1;
+const BUCKETS_MIN: usize = 4;
+
+#[derive(Clone, Debug)]
+pub(super) struct Table {
+    /// None, or a power of two, of which at least a quarter are empty.
+    buckets: Box<[u64]>,
+    len: u32,
+    /// Buckets that are not empty.
+    used: u32,
+    /// How often it was rebuilt without growing.
+    moves: u32,
+}
+
+/// What a bucket keeps of a hash. Never zero, like that of buckets without a record.
+fn fingerprint(hash: u64) -> u64 {
+    (hash >> Handle::BITS).max(1)
+}
+
+impl Table {
+    pub(super) fn new(moves: u32) -> Self {
+        Self { buckets: Box::default(), len: 0, used: 0, moves }
+    }
+
+    pub(super) const fn len(&self) -> usize {
+        self.len as usize
+    }
+
+    pub(super) const fn buckets(&self) -> usize {
+        self.buckets.len()
+    }
+
+    pub(super) const fn layout(&self) -> u64 {
+        (self.moves as u64) << 32 | self.buckets.len() as u64
+    }
+
+    #[inline]
+    pub(super) fn get(&self, bucket: usize) -> Option<Handle> {
+        let word = *self.buckets.get(bucket)?;
+        (word > REMOVED).then_some(Handle(word & HANDLE_MASK))
+    }
+
+    pub(super) fn handles(&self) -> impl Iterator<Item = Handle> {
+        (0..self.buckets()).filter_map(|bucket| self.get(bucket))
+    }
+
+    /// Has the processor load the bucket at which a search begins, without waiting for it.
+    #[inline]
+    pub(super) fn prefetch(&self, hash: u64) {
+        prefetch_index(&self.buckets, self.home(hash));
+    }
+
+    /// Shows `look` the buckets that may be those of a key with this hash, until it finds something.
+    #[inline]
+    pub(super) fn find<T>(
+        &self,
+        hash: u64,
+        mut look: impl FnMut(usize, Handle) -> Option<T>,
+    ) -> Option<T> {
+        let mut bucket = self.home(hash);
+        loop {
+            let word = *self.buckets.get(bucket).filter(|word| **word != EMPTY)?;
+            if word >> Handle::BITS == fingerprint(hash)
+                && let Some(found) = look(bucket, Handle(word & HANDLE_MASK))
+            {
+                return Some(found);
+            }
+            bucket = self.after(bucket);
+        }
+    }
+
+    /// Adds the record of a key that has none.
+    pub(super) fn insert(&mut self, hash: u64, handle: Handle) {
+        if self.used as usize >= self.buckets() / 4 * 3 {
+            self.rebuild();
+        }
+        self.place(fingerprint(hash) << Handle::BITS | handle.0);
+        self.len += 1;
+    }
+
+    /// The record of a bucket is elsewhere now.
+    pub(super) fn set(&mut self, bucket: usize, handle: Handle) {
+        self.buckets[bucket] = self.buckets[bucket] & !HANDLE_MASK | handle.0;
+    }
+
+    pub(super) fn remove(&mut self, bucket: usize) {
+        let ends_search = self.buckets[self.after(bucket)] == EMPTY;
+        self.buckets[bucket] = if ends_search { EMPTY } else { REMOVED };
+        self.used -= u32::from(ends_search);
+        self.len -= 1;
+        if self.len == 0 {
+            self.take();
+        }
+    }
+
+    /// Leaves it empty.
+    pub(super) fn take(&mut self) -> Self {
+        std::mem::replace(self, Self::new(self.moves))
+    }
+
+    /// Doubles the table, unless clearing the marks of removals makes as much room.
+    fn rebuild(&mut self) {
+        let grows = 2 * self.len >= self.used;
+        let size = (self.buckets() << u32::from(grows)).max(BUCKETS_MIN);
+        let old = std::mem::replace(&mut self.buckets, vec![EMPTY; size].into());
+        (self.used, self.moves) = (0, self.moves.wrapping_add(u32::from(!grows)));
+        old.iter().filter(|word| **word > REMOVED).for_each(|word| self.place(*word));
+    }
+
+    fn place(&mut self, word: u64) {
+        let mut bucket = self.home(word);
+        while self.buckets[bucket] > REMOVED {
+            bucket = self.after(bucket);
+        }
+        self.used += u32::from(self.buckets[bucket] == EMPTY);
+        self.buckets[bucket] = word;
+    }
+
+    #[inline]
+    fn home(&self, hash: u64) -> usize {
+        ((fingerprint(hash) * self.buckets() as u64) >> (u64::BITS - Handle::BITS)) as usize
+    }
+
+    const fn after(&self, bucket: usize) -> usize {
+        (bucket + 1) & (self.buckets() - 1)
+    }
+}
