@@ -106,6 +106,19 @@ impl<D: Disk> Appender<D> {
         self.guarded(|this| this.sync_all(disk))
     }
 
+    /// The file of the last frame, if syncing it alone syncs the log up to that frame. The caller may
+    /// do that while more is appended, and then calls [`Appender::on_synced`]. Nothing else may sync
+    /// in between: only one of two syncs would hear of a failure.
+    pub fn unsynced_file(&self) -> Option<(&D::File, Seq)> {
+        let segment = self.current.as_ref().filter(|segment| segment.named)?;
+        self.failed.is_none().then_some((&segment.file, self.last))
+    }
+
+    /// The result of a sync that began when `last` was the last frame.
+    pub fn on_synced(&mut self, last: Seq, result: Result<(), DiskError>) -> Result<(), DiskError> {
+        self.guarded(|this| result.map(|()| this.synced = last))
+    }
+
     /// Syncs everything, and ends the log with the mark of a clean shutdown.
     pub fn close(&mut self, disk: &mut D) -> Result<(), DiskError> {
         self.guarded(|this| {

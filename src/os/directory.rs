@@ -23,10 +23,10 @@ pub struct Directory {
 }
 
 /// An open file, with its name for errors.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct OpenFile {
     name: String,
-    file: File,
+    file: Arc<File>,
 }
 
 impl Directory {
@@ -122,7 +122,7 @@ impl Disk for Directory {
         let path = self.path.join(name);
         let file = OpenOptions::new().read(true).write(true).create_new(true).open(path);
         let file = file.map_err(|e| self.error("create", name, &e))?;
-        Ok(OpenFile { name: name.to_owned(), file })
+        Ok(OpenFile { name: name.to_owned(), file: file.into() })
     }
 
     fn open(&mut self, name: &str) -> Result<OpenFile, DiskError> {
@@ -131,7 +131,7 @@ impl Disk for Directory {
         let owned = self._lock.is_some();
         let file = OpenOptions::new().read(true).write(owned).open(path);
         let file = file.map_err(|e| self.error("open", name, &e))?;
-        Ok(OpenFile { name: name.to_owned(), file })
+        Ok(OpenFile { name: name.to_owned(), file: file.into() })
     }
 
     fn size(&mut self, file: &OpenFile) -> Result<u64, DiskError> {

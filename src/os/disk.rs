@@ -203,8 +203,8 @@ impl Storage for DiskThreads {
 
     fn append(&mut self, mut append: Append<'_>) -> Appended {
         match self.write_at_once(&mut append) {
-            Ok(AtOnce::Written { first }) => {
-                if first {
+            Ok(AtOnce::Written { sooner }) => {
+                if sooner {
                     self.ask_log(LogJob::Written);
                 }
                 return Appended::Durable;
@@ -334,7 +334,7 @@ mod tests {
             assert!(entries.is_empty(), "the disk has them");
             appended
         };
-        let large = 20_000;
+        let large = 100_000;
         for (times, sync, rotate) in [(1, false, false), (1, true, false), (1, false, true)] {
             // The first begins a segment.
             assert_eq!(append(&mut disk, times, sync, rotate), Appended::UnderWay);

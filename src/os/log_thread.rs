@@ -4,8 +4,8 @@
 //! commit. With [`Fsync::Always`] a batch is durable when it is synced, with [`Fsync::EverySec`] when it is
 //! written; then the thread syncs once a second.
 //!
-//! A round trip to another thread takes longer than a small write. So under `everysec` the loop writes small
-//! batches itself, unless the log thread is busy: the loop never waits for a sync.
+//! A round trip to another thread takes longer than a write. So under `everysec` the loop writes all but huge
+//! batches itself, also while the log thread syncs earlier ones. The loop never waits for a sync.
 //!
 //! The position of the log's end is noted in memory that outlives the process ([`super::log_end`]) before any
 //! write up to there is acknowledged.
@@ -29,14 +29,17 @@ use super::{
 };
 use crate::{
     config::Fsync,
-    log::{self, Appender, Batch, DiskError},
+    log::{self, Appender, Batch, Disk as _, DiskError},
     node::{Append, Measured},
 };
 
 /// How often `everysec` syncs.
 const SYNC_EVERY: Duration = Duration::from_secs(1);
 /// A larger batch goes to the log thread, and the loop collects the next one meanwhile.
-const AT_ONCE_SIZE_MAX: usize = 16 * 1024;
+const AT_ONCE_SIZE_MAX: usize = 1024 * 1024;
+/// So many bytes are synced without waiting for the second to end. A new segment needs all before it synced, and
+/// writes wait for that.
+const UNSYNCED_MAX: u64 = 8 * 1024 * 1024;
 /// Memory of a large batch beyond this is freed.
 const SPARE_SIZE_MAX: usize = 4 * 1024 * 1024;
 
@@ -49,7 +52,7 @@ pub(super) enum LogJob {
         rotate: bool,
     },
     Close,
-    /// The loop has written something that must be synced within a second.
+    /// The loop has written something, and the next sync is due sooner.
     Written,
 }
 
@@ -78,8 +81,8 @@ impl SyncTimes {
 
 /// Whether the loop has written a batch itself.
 pub(super) enum AtOnce {
-    /// Yes. If it is the first unsynced one, the log thread must be told.
-    Written { first: bool },
+    /// Yes. If the next sync is due sooner now, the log thread must be told.
+    Written { sooner: bool },
     /// No: the log thread must write it.
     NotNow,
 }
@@ -91,6 +94,8 @@ pub(super) struct LogWriter {
     fsync: Fsync,
     /// When unsynced writes must be synced.
     sync_at: Option<Instant>,
+    /// Bytes written since the last sync began.
+    unsynced: u64,
     batches: u64,
     syncs: Arc<SyncTimes>,
     room: Room,
@@ -106,7 +111,7 @@ impl LogWriter {
     ) -> Self {
         let log_end = LogEnd::begin(disk.path(), appender.extent());
         let room = Room::new(disk.path());
-        Self { disk, appender, fsync, sync_at: None, batches: 0, syncs, room, log_end }
+        Self { disk, appender, fsync, sync_at: None, unsynced: 0, batches: 0, syncs, room, log_end }
     }
 
     /// The log has grown, or more of it is synced.
@@ -136,35 +141,52 @@ impl LogWriter {
         self.appender.append(&mut self.disk, entries, false)?;
         self.note();
         self.batches += 1;
+        let sooner = self.schedule_sync(entries.len());
         entries.clear();
-        let first = self.sync_at.is_none();
-        if first {
-            self.sync_at = Some(Instant::now() + SYNC_EVERY);
-        }
-        Ok(AtOnce::Written { first })
+        Ok(AtOnce::Written { sooner })
     }
 
     fn append(&mut self, entries: &[u8], sync: bool, rotate: bool) -> Result<(), DiskError> {
+        let begins_segment = rotate || self.appender.is_full();
         self.appender.append(&mut self.disk, entries, rotate)?;
         self.note();
         self.batches += 1;
-        let due = self.sync_at.is_some_and(|at| at <= Instant::now());
-        if sync || rotate || due || self.fsync == Fsync::Always {
-            self.sync()?;
-        } else if self.sync_at.is_none() {
-            self.sync_at = Some(Instant::now() + SYNC_EVERY);
+        if sync || begins_segment || self.fsync == Fsync::Always {
+            return self.sync();
         }
+        self.schedule_sync(entries.len());
         Ok(())
     }
 
+    /// So many bytes were written. Returns whether the next sync is due sooner than it was.
+    fn schedule_sync(&mut self, size: usize) -> bool {
+        let before = self.unsynced;
+        self.unsynced += size as u64;
+        let wait = match self.sync_at {
+            _ if before < UNSYNCED_MAX && self.unsynced >= UNSYNCED_MAX => Duration::ZERO,
+            None => SYNC_EVERY,
+            Some(_) => return false,
+        };
+        self.sync_at = Some(Instant::now() + wait);
+        true
+    }
+
     fn sync(&mut self) -> Result<(), DiskError> {
-        let before = Instant::now();
+        let began = self.begin_sync();
         self.appender.sync(&mut self.disk)?;
-        self.note();
-        self.sync_at = None;
-        self.syncs.on_sync(before.elapsed());
-        self.room.on_synced(before, self.appender.written());
+        self.end_sync(began);
         Ok(())
+    }
+
+    fn begin_sync(&mut self) -> Instant {
+        (self.sync_at, self.unsynced) = (None, 0);
+        Instant::now()
+    }
+
+    fn end_sync(&mut self, began: Instant) {
+        self.note();
+        self.syncs.on_sync(began.elapsed());
+        self.room.on_synced(began, self.appender.written());
     }
 
     fn log_statistics(&self) {
@@ -192,6 +214,20 @@ pub(super) fn run(writer: &Mutex<LogWriter>, jobs: &Receiver<LogJob>, reporter: 
     lock(writer).log_statistics();
 }
 
+/// Syncs what is written without holding the lock, so that the loop goes on writing.
+fn sync_aside(writer: &Mutex<LogWriter>) -> Result<(), DiskError> {
+    let mut held = lock(writer);
+    let Some((file, last)) = held.appender.unsynced_file() else { return held.sync() };
+    let (file, mut disk) = (file.clone(), held.disk.clone());
+    let began = held.begin_sync();
+    drop(held);
+    let result = disk.sync(&file);
+    let mut held = lock(writer);
+    held.appender.on_synced(last, result)?;
+    held.end_sync(began);
+    Ok(())
+}
+
 fn work(
     writer: &Mutex<LogWriter>,
     jobs: &Receiver<LogJob>,
@@ -213,14 +249,18 @@ fn work(
                 entries.shrink_to(SPARE_SIZE_MAX);
                 reporter.send(Ok(Report::Durable { batch, spare: entries, segment }));
             }
-            Ok(LogJob::Written) => {}
+            // A batch may wait behind this.
+            Ok(LogJob::Written) => continue,
             Ok(LogJob::Close) => {
                 let mut held = lock(writer);
                 let LogWriter { disk, appender, .. } = &mut *held;
                 return appender.close(disk);
             }
-            Err(RecvTimeoutError::Timeout) => lock(writer).sync()?,
+            Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return Ok(()),
+        }
+        if lock(writer).sync_at.is_some_and(|at| at <= Instant::now()) {
+            sync_aside(writer)?;
         }
     }
 }
