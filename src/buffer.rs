@@ -33,6 +33,7 @@ impl OutBuf {
         self.len() == 0
     }
 
+    #[inline]
     pub fn extend(&mut self, more: &[u8]) {
         self.bytes.extend_from_slice(more);
     }

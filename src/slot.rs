@@ -15,7 +15,7 @@ pub const SLOTS_MAX: u32 = 1 << 16;
 /// The longest result of [`SlotSet::to_bytes`].
 pub const SLOT_SET_SIZE_MAX: usize = SLOTS_MAX as usize / 8;
 
-const CRC: Crc<u16, Table<16>> = Crc::<u16, Table<16>>::new(&CRC_16_XMODEM);
+static CRC: Crc<u16, Table<16>> = Crc::<u16, Table<16>>::new(&CRC_16_XMODEM);
 
 /// A slot's number, below the cluster's number of slots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -25,7 +25,9 @@ impl Slot {
     /// The slot of `key`, of `slots`. There must be at least one.
     #[inline]
     pub fn of(key: &[u8], slots: u32) -> Self {
-        Self(u32::from(CRC.checksum(hash_tag(key))) % slots)
+        let checksum = u32::from(CRC.checksum(hash_tag(key)));
+        // A division takes as long as the checksum.
+        Self(if slots.is_power_of_two() { checksum & (slots - 1) } else { checksum % slots })
     }
 
     pub const fn index(self) -> usize {

@@ -15,9 +15,6 @@ use super::{
 };
 use crate::proto::Args;
 
-/// The longest name: what fits an integer of the index.
-const NAME_SIZE_MAX: usize = 16;
-
 /// All commands, without subcommands.
 pub static TABLE: [Spec; COMMANDS] = numbered(specs! {
     "get" 2 Data [1 0 1 Read] "readonly fast" "string"
@@ -313,46 +310,45 @@ pub static TABLE: [Spec; COMMANDS] = numbered(specs! {
         |_, a| connection::wait_aof(a);
 });
 
-/// Names as integers, sorted, with their positions in [`TABLE`].
-static INDEX: [(u128, usize); TABLE.len()] = index();
+/// Places of [`INDEX`]; most are empty, so that the first one tried is nearly always right.
+const PLACES: usize = 512;
+
+/// A hash table of names, with their positions in [`TABLE`].
+static INDEX: [u8; PLACES] = index();
 
 /// The command of that name, in any case.
+#[inline]
 #[must_use]
 pub fn lookup(name: &[u8]) -> Option<&'static Spec> {
-    if name.len() > NAME_SIZE_MAX {
-        return None;
-    }
-    let packed = pack(name);
-    let at = INDEX.binary_search_by_key(&packed, |entry| entry.0).ok()?;
-    let spec = TABLE.get(INDEX.get(at)?.1)?;
-    // Leading NULs don't change the integer.
-    (spec.name.len() == name.len()).then_some(spec)
-}
-
-const fn pack(mut name: &[u8]) -> u128 {
-    let mut packed = 0;
-    while let [first, rest @ ..] = name {
-        packed = packed << 8 | first.to_ascii_lowercase() as u128;
-        name = rest;
-    }
-    packed
-}
-
-/// Sorts by insertion at compile time.
-const fn index() -> [(u128, usize); TABLE.len()] {
-    let mut index = [(0, 0); TABLE.len()];
-    let mut filled = 0;
-    while filled < TABLE.len() {
-        assert!(TABLE[filled].name.len() <= NAME_SIZE_MAX);
-        let entry = (pack(TABLE[filled].name.as_bytes()), filled);
-        let mut at = filled;
-        while at > 0 && index[at - 1].0 > entry.0 {
-            index[at] = index[at - 1];
-            at -= 1;
+    let mut place = place(name);
+    loop {
+        let spec = TABLE.get(usize::from(INDEX[place]))?;
+        let is_same = |(own, given): (u8, &u8)| own == given.to_ascii_lowercase();
+        if spec.name.len() == name.len() && spec.name.bytes().zip(name).all(is_same) {
+            return Some(spec);
         }
-        assert!(at == 0 || index[at - 1].0 != entry.0, "two commands of one name");
-        index[at] = entry;
-        filled += 1;
+        place = (place + 1) % PLACES;
+    }
+}
+
+/// Where the search for a name begins. The low five bits of a letter are the same in both cases.
+const fn place(name: &[u8]) -> usize {
+    let [first, .., last] = name else { return 0 };
+    (*first as usize % 32 * 17 + *last as usize % 32 * 5 + name.len() * 67) % PLACES
+}
+
+const fn index() -> [u8; PLACES] {
+    const NONE: u8 = u8::MAX;
+    assert!(COMMANDS < NONE as usize);
+    let (mut index, mut at) = ([NONE; PLACES], 0);
+    while at < COMMANDS {
+        let mut place = place(TABLE[at].name.as_bytes());
+        while index[place] != NONE {
+            assert!(!TABLE[at].is_below(&TABLE[index[place] as usize]), "two commands of one name");
+            place = (place + 1) % PLACES;
+        }
+        index[place] = at as u8;
+        at += 1;
     }
     index
 }
@@ -383,6 +379,7 @@ impl Spec {
     ///
     /// # Errors
     /// If it does not exist, or the request has the wrong number of arguments.
+    #[inline]
     pub fn of(args: Args<'_>) -> Result<&'static Self, CommandError<'_>> {
         let unknown = CommandError::UnknownCommand { args };
         let Some(mut spec) = args.get(0).and_then(lookup) else { return Err(unknown) };

@@ -16,6 +16,9 @@ pub trait Host {
     /// Carries out a request, or begins to.
     fn execute(&mut self, request: Request<'_>) -> Done;
 
+    /// Requests for these keys will probably follow.
+    fn prefetch<'k>(&self, _db: Db, _keys: impl Iterator<Item = &'k [u8]>) {}
+
     /// Why nothing can be carried out now, if so. Requests that set up a connection, and INFO, are
     /// answered all the same.
     fn refusal(&self) -> Option<String> {
@@ -61,8 +64,14 @@ pub trait Host {
     fn end(&mut self, _called: &'static Spec, _args: Args<'_>, _failed: Option<&'static str>) {}
 
     /// The reply to a request has to wait. The note is kept until it leaves
-    /// ([`super::Connection::name_and_ended`]).
-    fn note(&mut self, _called: &'static Spec, _args: Args<'_>) -> Option<Note> {
+    /// ([`super::Connection::name_and_ended`]). `alike` is that of an earlier request
+    /// whose reply will leave together with this one; it may stand for both.
+    fn note(
+        &mut self,
+        _called: &'static Spec,
+        _args: Args<'_>,
+        _alike: Option<&mut Note>,
+    ) -> Option<Note> {
         None
     }
 
@@ -81,75 +90,14 @@ impl<F: FnMut(Request<'_>) -> Done> Host for F {
 pub struct Note {
     pub called: &'static Spec,
     pub since: Instant,
+    /// For how many requests it stands.
+    pub times: u32,
+    /// The database among whose latencies its time counts, unless the host counts it elsewhere.
+    pub timed: Option<Db>,
     /// Its arguments, as far as the host wants to show them later.
-    pub words: Words,
+    pub words: Vec<u8>,
     /// The error code of its reply.
     pub failed: Option<&'static str>,
-}
-
-/// Bytes that [`Words`] has in itself: enough for most requests without a large value.
-const FEW: usize = 95;
-
-/// Arguments of a request, in an encoding of the host's. Nearly every request has a note, so few
-/// bytes take no allocation.
-#[derive(Clone, Debug)]
-pub struct Words {
-    few: [u8; FEW],
-    size: u8,
-    /// All bytes, if there are more.
-    many: Vec<u8>,
-}
-
-impl Words {
-    pub const fn new() -> Self {
-        Self { few: [0; FEW], size: 0, many: Vec::new() }
-    }
-
-    /// Adds `bytes` after `head`, which says what they are.
-    #[inline]
-    pub fn push(&mut self, head: u8, bytes: &[u8]) {
-        let from = usize::from(self.size);
-        if self.many.capacity() == 0
-            && let Some([first, room @ ..]) = self.few.get_mut(from..=from + bytes.len())
-        {
-            *first = head;
-            room.copy_from_slice(bytes);
-            self.size += 1 + bytes.len() as u8;
-            return;
-        }
-        self.extend(&[head]);
-        self.extend(bytes);
-    }
-
-    pub fn extend(&mut self, bytes: &[u8]) {
-        let from = usize::from(self.size);
-        if self.many.capacity() == 0
-            && let Some(room) = self.few.get_mut(from..from + bytes.len())
-        {
-            room.copy_from_slice(bytes);
-            self.size += bytes.len() as u8;
-            return;
-        }
-        if self.many.is_empty() {
-            self.many.reserve(from + bytes.len());
-            self.many.extend_from_slice(self.few.get(..from).unwrap_or_default());
-        }
-        self.many.extend_from_slice(bytes);
-    }
-
-    pub fn bytes(&self) -> &[u8] {
-        if self.many.capacity() == 0 {
-            self.few.get(..usize::from(self.size)).unwrap_or_default()
-        } else {
-            &self.many
-        }
-    }
-}
-
-impl Default for Words {
-    fn default() -> Self {
-        Self::new()
-    }
 }
 
 /// It is no part of the state.

@@ -35,7 +35,20 @@ impl Connection {
     }
 
     /// Whether a request may be carried out, or queued. Otherwise it is answered with the reason.
+    #[inline]
     pub(super) fn may(
+        &mut self,
+        called: &'static Spec,
+        args: Args<'_>,
+        command: &Result<Command<'_>, CommandError<'_>>,
+        style: Style,
+        host: &mut impl Host,
+    ) -> bool {
+        matches!(self.login, Login::Default)
+            || self.may_by_rules(called, args, command, style, host)
+    }
+
+    fn may_by_rules(
         &mut self,
         called: &'static Spec,
         args: Args<'_>,

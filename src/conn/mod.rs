@@ -18,7 +18,7 @@ use std::sync::Arc;
 use dropping::{Dropped, Dropping};
 use gate::Gate;
 pub use gate::Wait;
-pub use host::{Host, Note, Words};
+pub use host::{Host, Note};
 use memchr::memchr;
 use multi::Multi;
 pub use multi::{Transaction, Watched};
@@ -45,6 +45,7 @@ mod host;
 mod login;
 mod multi;
 mod own;
+mod pipeline;
 mod replies;
 mod view;
 
@@ -52,7 +53,7 @@ mod view;
 #[derive(Debug)]
 pub struct Request<'a> {
     pub db: Db,
-    pub command: Command<'a>,
+    pub command: &'a Command<'a>,
     /// Takes the reply if that is known now, in the style of the request.
     pub reply: ReplyWriter<'a>,
     /// Names the reply if it is deferred.
@@ -368,62 +369,75 @@ impl Connection {
         let mut rest = bytes;
         self.need = 0;
         while !rest.is_empty() && self.parses() {
-            let limits = self.limits(limits);
-            let consumed = if let Some(dropping) = self.dropping {
-                let consumed = match dropping {
-                    Dropping::Array(skip) => self.skip_array(rest, skip),
-                    Dropping::Line(before) => self.drop_line(rest, before, limits),
-                };
-                if consumed == 0 {
-                    self.need = rest.len() + 1;
-                    break;
-                }
-                consumed
-            } else {
-                let (dialect, eof) = (self.dialect, self.eof);
-                let step = next_request(rest, dialect, eof, limits, workspace, &mut self.progress);
-                if dialect == Dialect::Detect {
-                    self.detect_reader(&step, rest.first() == Some(&b'*'), limits);
-                }
-                match step {
-                    Step::Broken { error, style } => {
-                        let style = self.spoken(style);
-                        self.refuse(error, style);
-                        self.shut();
-                        rest.len()
-                    }
-                    Step::Complete { args, consumed, style } => {
-                        let style = self.spoken(style);
-                        if !self.request(args, style, limits, host) {
-                            break;
-                        }
-                        self.last.1 = consumed;
-                        consumed
-                    }
-                    Step::Incomplete { need } => {
-                        self.need = need;
-                        break;
-                    }
-                    Step::Overlong => {
-                        self.dropping = Some(Dropping::Line(Dropped::default()));
-                        0
-                    }
-                    Step::Reject { error, consumed, style } => {
-                        self.refuse(error, self.spoken(style));
-                        consumed
-                    }
-                    Step::Skip { consumed } => consumed,
-                    Step::TooLarge { error, consumed, skip, style } => {
-                        self.refuse(error, self.spoken(style));
-                        self.dropping = Some(Dropping::Array(skip));
-                        consumed
-                    }
-                }
-            };
+            let mut consumed = self.take_pipeline(rest, limits, workspace, host);
+            if consumed == 0 && self.parses() {
+                let limits = self.limits(limits);
+                let Some(size) = self.take_any(rest, limits, workspace, host) else { break };
+                consumed = size;
+                self.maybe_pause(limits);
+            }
             rest = rest.split_at(consumed).1;
-            self.maybe_pause(limits);
         }
         if self.closing { bytes.len() } else { bytes.len() - rest.len() }
+    }
+
+    /// Takes whatever is at the start of `bytes`. Returns how many are done with; none if it must
+    /// wait.
+    fn take_any(
+        &mut self,
+        bytes: &[u8],
+        limits: &Limits,
+        workspace: &mut Workspace,
+        host: &mut impl Host,
+    ) -> Option<usize> {
+        if let Some(dropping) = self.dropping {
+            let consumed = match dropping {
+                Dropping::Array(skip) => self.skip_array(bytes, skip),
+                Dropping::Line(before) => self.drop_line(bytes, before, limits),
+            };
+            if consumed == 0 {
+                self.need = bytes.len() + 1;
+                return None;
+            }
+            return Some(consumed);
+        }
+        let (dialect, eof) = (self.dialect, self.eof);
+        let step = next_request(bytes, dialect, eof, limits, workspace, &mut self.progress);
+        if dialect == Dialect::Detect {
+            self.detect_reader(&step, bytes.first() == Some(&b'*'), limits);
+        }
+        Some(match step {
+            Step::Broken { error, style } => {
+                self.refuse(error, self.spoken(style));
+                self.shut();
+                bytes.len()
+            }
+            Step::Complete { args, consumed, style } => {
+                if !self.request(args, self.spoken(style), limits, host) {
+                    return None;
+                }
+                self.last.1 = consumed;
+                consumed
+            }
+            Step::Incomplete { need } => {
+                self.need = need;
+                return None;
+            }
+            Step::Overlong => {
+                self.dropping = Some(Dropping::Line(Dropped::default()));
+                0
+            }
+            Step::Reject { error, consumed, style } => {
+                self.refuse(error, self.spoken(style));
+                consumed
+            }
+            Step::Skip { consumed } => consumed,
+            Step::TooLarge { error, consumed, skip, style } => {
+                self.refuse(error, self.spoken(style));
+                self.dropping = Some(Dropping::Array(skip));
+                consumed
+            }
+        })
     }
 
     /// Takes one request. Returns false if it must wait.
@@ -434,18 +448,24 @@ impl Connection {
         limits: &Limits,
         host: &mut impl Host,
     ) -> bool {
-        let called = Spec::of(args);
-        let command = called.and_then(|called| Command::of(called, args));
-        if self.multi.is_open() && !command.is_ok_and(|command| multi::is_immediate(&command)) {
+        let (called, command);
+        match Spec::of(args) {
+            Ok(spec) => {
+                called = Some(spec);
+                command = Command::of(spec, args);
+            }
+            Err(error) => (called, command) = (None, Err(error)),
+        }
+        if self.multi.is_open() && !command.as_ref().is_ok_and(multi::is_immediate) {
             self.queue(args, command, style, limits, host);
             return true;
         }
-        if self.replies.has_open() && command.is_ok_and(|command| self.waits(&command)) {
+        if self.replies.has_open() && command.as_ref().is_ok_and(|command| self.waits(command)) {
             // It is carried out when all earlier ones are answered.
             self.pause_until_answered();
             return false;
         }
-        self.answer((called.ok(), args), command, style, limits, host);
+        self.answer((called, args), &command, style, limits, host);
         true
     }
 
@@ -462,7 +482,7 @@ impl Connection {
     fn answer(
         &mut self,
         (called, args): (Option<&'static Spec>, Args<'_>),
-        command: Result<Command<'_>, CommandError<'_>>,
+        command: &Result<Command<'_>, CommandError<'_>>,
         style: Style,
         limits: &Limits,
         host: &mut impl Host,
@@ -470,7 +490,7 @@ impl Connection {
         self.replies.set_silent(self.reply_mode.is_silent());
         self.reply_mode = self.reply_mode.next();
         if let Some(called) = called {
-            if !self.may(called, args, &command, style, host) {
+            if !self.may(called, args, command, style, host) {
                 return host.refuse(Some(called), self.replies.last().failed);
             }
             self.last.0 = Some(called);
@@ -480,11 +500,14 @@ impl Connection {
             host.begin(called, args, self.db);
         }
         match command {
-            Ok(command) => match host.refusal().filter(|_| !own::is_setup(&command)) {
+            Ok(command) => match host.refusal().filter(|_| !own::is_setup(command)) {
                 Some(refusal) => self.replies.say(style, |reply| reply.error(refusal)),
-                None => self.carry_out(command, style, limits, host),
+                None if matches!(command, Command::Op { .. }) => {
+                    self.hand_on(command, None, style, host);
+                }
+                None => self.carry_out(*command, style, limits, host),
             },
-            Err(error) => self.say_error(error, style),
+            Err(error) => self.say_error(*error, style),
         }
         let answered = self.replies.last();
         match called {
@@ -493,7 +516,7 @@ impl Connection {
                 host.end(called, args, answered.failed);
             }
             Some(called) => {
-                if let Some(note) = host.note(called, args) {
+                if let Some(note) = host.note(called, args, self.replies.alike()) {
                     self.replies.remember(note);
                 }
             }
@@ -517,6 +540,7 @@ impl Connection {
         self.paused = Some(Pause { size: usize::MAX, places: 0 });
     }
 
+    #[inline]
     fn maybe_pause(&mut self, limits: &Limits) {
         if self.is_paused() {
             return;

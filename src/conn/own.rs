@@ -148,7 +148,7 @@ impl Connection {
             of_host => {
                 let may_change_users =
                     matches!(of_host, Command::Ask(Ask::Acl(_) | Ask::ConfigSet(_)));
-                self.hand_on(of_host, None, style, host);
+                self.hand_on(&of_host, None, style, host);
                 if may_change_users {
                     self.renew_login(host);
                 }
@@ -182,9 +182,10 @@ impl Connection {
     }
 
     /// Lets the host carry out a command. Returns whether it is answered already.
-    fn hand_on(
+    #[inline]
+    pub(super) fn hand_on(
         &mut self,
-        command: Command<'_>,
+        command: &Command<'_>,
         transaction: Option<&Transaction>,
         style: Style,
         host: &mut impl Host,
@@ -273,7 +274,7 @@ impl Connection {
                         reply.error(format_args!("{code} NOPERM {denied}"));
                     });
                 }
-                self.hand_on(Command::Exec, Some(&transaction), style, host);
+                self.hand_on(&Command::Exec, Some(&transaction), style, host);
             }
             None => self.replies.say(style, |reply| reply.error(ABORTED)),
         }
@@ -289,7 +290,7 @@ impl Connection {
             let error = format!("ERR at most {} keys are watched at a time", limits.watched_max);
             return self.replies.say(style, |reply| reply.error(error));
         }
-        if self.hand_on(Command::Watch { keys }, None, style, host) {
+        if self.hand_on(&Command::Watch { keys }, None, style, host) {
             // The host never answers a WATCH at once, unless it refuses it.
             self.multi.on_refused();
         } else {

@@ -120,6 +120,7 @@ impl Replies {
 
     /// Writes the next reply, or leaves a place open for it, which has the number of
     /// [`Replies::next`].
+    #[inline]
     pub(super) fn answer(&mut self, style: Style, write: impl FnOnce(ReplyWriter<'_>) -> Done) {
         let first = self.places.is_empty() || planted(Mutant::RepliesSwapped);
         let (direct, start) = (first && !self.silent, self.end());
@@ -174,8 +175,16 @@ impl Replies {
         self.silent = silent;
     }
 
+    /// The last note, if its reply waits for the same as the last reply, and neither is an error.
+    pub(super) fn alike(&mut self) -> Option<&mut Note> {
+        let (wait, note) = self.noted.back_mut()?;
+        let failed = note.failed.or(self.last.failed).is_some();
+        (self.last.held == Held::Gate(*wait) && !failed).then_some(note)
+    }
+
     /// Keeps a note of the last request until its reply need not wait any more.
-    pub(super) fn remember(&mut self, note: Note) {
+    pub(super) fn remember(&mut self, mut note: Note) {
+        note.failed = self.last.failed;
         match self.last.held {
             Held::No => self.ended.push(note),
             Held::Gate(wait) => self.noted.push_back((wait, note)),

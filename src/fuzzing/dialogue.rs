@@ -52,7 +52,7 @@ fn talk(input: &[u8], piece: usize) -> Vec<u8> {
     let mut map: BTreeMap<(Db, Vec<u8>), Vec<u8>> = BTreeMap::new();
     let mut execute = |request: Request<'_>| {
         let Request { db, command, mut reply, .. } = request;
-        run(&mut map, db, command, &mut reply);
+        run(&mut map, db, *command, &mut reply);
         Done::Now(None)
     };
     let mut replies = Vec::new();

@@ -40,7 +40,7 @@ pub struct ReplyWriter<'a> {
     out: &'a mut OutBuf,
     style: Style,
     /// By open plain list: the elements that are missing before its `END`.
-    missing: [usize; DEPTH_MAX],
+    missing: [u32; DEPTH_MAX],
     depth: usize,
 }
 
@@ -53,8 +53,9 @@ impl<'a> ReplyWriter<'a> {
         self.style
     }
 
+    #[inline]
     pub fn ok(&mut self) {
-        self.simple("OK");
+        if self.style == Style::Plain { self.simple("OK") } else { self.out.extend(b"+OK\r\n") }
     }
 
     /// A word or a line without control characters.
@@ -118,10 +119,7 @@ impl<'a> ReplyWriter<'a> {
         if self.style != Style::Plain {
             self.out.push(b':');
         }
-        if value < 0 {
-            self.out.push(b'-');
-        }
-        self.out.extend(Decimal::of(value.unsigned_abs()).digits());
+        self.out.extend(itoa::Buffer::new().format(value).as_bytes());
         match self.style {
             Style::Plain => self.plain_line(b""),
             Style::Resp | Style::Resp3 => self.out.extend(b"\r\n"),
@@ -195,7 +193,7 @@ impl<'a> ReplyWriter<'a> {
             Style::Plain if elements == 0 => self.plain_line(b"END"),
             Style::Plain => {
                 if let Some(missing) = self.missing.get_mut(self.depth) {
-                    *missing = elements;
+                    *missing = elements as u32;
                     self.depth += 1;
                 } else {
                     debug_assert!(false, "lists nest too deep");
@@ -235,10 +233,18 @@ impl<'a> ReplyWriter<'a> {
         }
     }
 
+    #[inline]
     fn header(&mut self, sigil: u8, count: u64) {
-        self.out.push(sigil);
-        self.out.extend(Decimal::of(count).digits());
-        self.out.extend(b"\r\n");
+        let digit = |value: u64| b'0' + (value % 10) as u8;
+        match count {
+            0..10 => self.out.extend(&[sigil, digit(count), b'\r', b'\n']),
+            10..100 => self.out.extend(&[sigil, digit(count / 10), digit(count), b'\r', b'\n']),
+            _ => {
+                self.out.push(sigil);
+                self.out.extend(itoa::Buffer::new().format(count).as_bytes());
+                self.out.extend(b"\r\n");
+            }
+        }
     }
 
     /// Ends a line with `rest`. `END` follows after the last line of a list.
@@ -255,30 +261,6 @@ impl<'a> ReplyWriter<'a> {
             self.out.extend(b"END\n");
             self.depth -= 1;
         }
-    }
-}
-
-struct Decimal {
-    bytes: [u8; 20],
-    start: usize,
-}
-
-impl Decimal {
-    fn of(mut value: u64) -> Self {
-        let mut decimal = Self { bytes: [b'0'; 20], start: 20 };
-        for digit in decimal.bytes.iter_mut().rev() {
-            *digit = b'0' + (value % 10) as u8;
-            value /= 10;
-            decimal.start -= 1;
-            if value == 0 {
-                break;
-            }
-        }
-        decimal
-    }
-
-    fn digits(&self) -> &[u8] {
-        self.bytes.get(self.start..).unwrap_or_default()
     }
 }
 
@@ -308,11 +290,17 @@ fn is_printable(value: &[u8]) -> bool {
     str::from_utf8(value).is_ok_and(|text| !text.chars().any(char::is_control))
 }
 
+#[inline]
 pub(crate) fn error_code(reply: &[u8], style: Style) -> Option<&'static str> {
     let line = match style {
         Style::Plain => reply,
         Style::Resp | Style::Resp3 => reply.strip_prefix(b"-")?,
     };
+    code_at_start(line)
+}
+
+#[cold]
+fn code_at_start(line: &[u8]) -> Option<&'static str> {
     ERROR_CODES.into_iter().find(|code| {
         let rest = line.strip_prefix(code.as_bytes());
         rest.is_some_and(|rest| matches!(rest.first(), None | Some(b' ' | b'\n' | b'\r')))
@@ -405,7 +393,6 @@ mod tests {
             let expected = format!("{value}\n");
             assert_eq!(written(Style::Plain, |reply| reply.integer(value)), expected);
         }
-        assert_eq!(Decimal::of(u64::MAX).digits(), u64::MAX.to_string().as_bytes());
     }
 
     #[test]

@@ -156,6 +156,8 @@ impl Span {
 pub struct Workspace {
     pub(super) spans: Vec<Span>,
     pub(super) unescaped: Vec<u8>,
+    /// Of each request of a pipeline: its bytes, and its number of arguments.
+    pub(super) requests: Vec<(usize, usize)>,
 }
 
 /// Between requests it has nothing that matters.
@@ -165,11 +167,12 @@ impl Hash for Workspace {
 
 impl Workspace {
     pub const fn new() -> Self {
-        Self { spans: Vec::new(), unescaped: Vec::new() }
+        Self { spans: Vec::new(), unescaped: Vec::new(), requests: Vec::new() }
     }
 
     /// Forgets the last request, and frees memory if that was a huge one.
     pub(super) fn clear(&mut self) {
+        self.requests.clear();
         self.spans.clear();
         self.spans.shrink_to(SPANS_KEPT);
         self.unescaped.clear();

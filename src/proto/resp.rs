@@ -28,6 +28,39 @@ use super::{
 };
 use crate::limits::Limits;
 
+/// A pipeline takes no further request once it has so many arguments.
+const PIPELINE_ARGS_MAX: usize = 256;
+
+/// Parses up to `most` arrays at the start of `buf`, and returns each with its size. It stops before
+/// anything else than a complete and valid one, which is left to [`super::next_request`].
+pub fn pipeline<'a>(
+    buf: &'a [u8],
+    most: usize,
+    limits: &Limits,
+    workspace: &'a mut Workspace,
+) -> impl ExactSizeIterator<Item = (Args<'a>, usize)> + Clone + use<'a> {
+    workspace.clear();
+    let (Workspace { spans, requests, .. }, mut rest) = (workspace, buf);
+    while rest.first() == Some(&b'*')
+        && requests.len() < most
+        && spans.len() < PIPELINE_ARGS_MAX
+        && let Number::Valid { value: count @ 1.., next: pos } = number_line(rest, 1)
+        && let Some(missing) = usize::try_from(count).ok().filter(|n| *n <= limits.args_max)
+        && let Elements::Done { end } =
+            elements(rest, Progress { pos, missing }, limits, |span| spans.push(span))
+    {
+        requests.push((end, missing));
+        rest = rest.split_at(end).1;
+    }
+    let mut left = Args { buf, spans };
+    requests.iter().map(move |&(size, count)| {
+        let (spans, later) = left.spans.split_at(count);
+        let args = Args { buf: left.buf, spans };
+        left = Args { buf: left.buf.split_at(size).1, spans: later };
+        (args, size)
+    })
+}
+
 /// Parses the array at the start of `buf`.
 pub(super) fn next_frame<'a>(
     buf: &'a [u8],

@@ -133,7 +133,7 @@ fn split_quoted(
     max: usize,
     workspace: &mut Workspace,
 ) -> Result<(), RequestError> {
-    let Workspace { spans, unescaped } = workspace;
+    let Workspace { spans, unescaped, .. } = workspace;
     let mut rest = line;
     loop {
         while let [first, after @ ..] = rest

@@ -39,8 +39,18 @@ impl Refusal {
 impl<'a> Op<'a> {
     /// What the operation does at `wall_ms` to the held value, and what it answers. `held` is `None` if
     /// the key does not exist.
+    #[inline]
     #[must_use]
     pub fn apply<'h>(&self, held: Option<Held<'h>>, wall_ms: u64) -> (Effect<'a>, Answer<'h>) {
+        // The most common action needs no call.
+        if matches!(self.action, Action::Get) {
+            (Effect::None, shown(held))
+        } else {
+            self.apply_any(held, wall_ms)
+        }
+    }
+
+    fn apply_any<'h>(&self, held: Option<Held<'h>>, wall_ms: u64) -> (Effect<'a>, Answer<'h>) {
         match self.action {
             Action::Append { value } => append(held, value),
             Action::BitCount { range, unit } => (Effect::None, bits::count(held, range, unit)),

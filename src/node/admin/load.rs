@@ -80,10 +80,16 @@ impl Load {
         ticket: Ticket,
     ) -> Option<Absence> {
         let (since, db, absence) = asked.on_answered(ticket)?;
-        if let Some(latencies) = self.latencies.get_mut(usize::from(db.number())) {
-            latencies.record(now, now.as_micros().saturating_sub(since.as_micros()));
-        }
+        self.on_ended(now, (since, db), 1);
         absence
+    }
+
+    /// So many operations that began together are answered.
+    #[inline]
+    pub(crate) fn on_ended(&mut self, now: Instant, (since, db): (Instant, Db), count: u32) {
+        if let Some(latencies) = self.latencies.get_mut(db.index()) {
+            latencies.record(now, now.as_micros().saturating_sub(since.as_micros()), count);
+        }
     }
 
     pub(crate) fn write(&self, now: Instant, text: &mut String) {
@@ -143,12 +149,9 @@ impl Load {
 
     /// Counts `count` more operations, which were answered together with one that was begun at `since`.
     pub(crate) fn on_more(&mut self, now: Instant, (since, db): (Instant, Db), count: u64) {
-        let at = usize::from(db.number());
-        if let (Some(begun), Some(latencies)) = (self.begun.get_mut(at), self.latencies.get_mut(at))
-        {
+        if let Some(begun) = self.begun.get_mut(db.index()).filter(|_| count > 0) {
             *begun += count;
-            let micros = now.as_micros().saturating_sub(since.as_micros());
-            (0..count).for_each(|_| latencies.record(now, micros));
+            self.on_ended(now, (since, db), count as u32);
         }
     }
 }
@@ -223,7 +226,7 @@ struct Counts {
 }
 
 impl Latencies {
-    fn record(&mut self, now: Instant, micros: u64) {
+    fn record(&mut self, now: Instant, micros: u64, times: u32) {
         if now >= self.began + WINDOW {
             let current = std::mem::take(&mut self.current);
             // After a long pause the current histogram is too old to be shown.
@@ -231,7 +234,7 @@ impl Latencies {
             self.previous = if recent { current } else { Counts::default() };
             self.began = now;
         }
-        self.current.record(micros);
+        self.current.record(micros, times);
     }
 
     /// `None` if there were none recently.
@@ -257,14 +260,14 @@ impl Latencies {
 }
 
 impl Counts {
-    fn record(&mut self, micros: u64) {
+    fn record(&mut self, micros: u64, times: u32) {
         if self.buckets.is_empty() {
             self.buckets = vec![0; BUCKETS];
         }
         if let Some(count) = self.buckets.get_mut(bucket(micros)) {
-            *count += 1;
+            *count += times;
         }
-        self.total += 1;
+        self.total += u64::from(times);
         self.max = self.max.max(micros);
     }
 }
@@ -327,18 +330,18 @@ mod tests {
     fn old_latencies_are_forgotten() {
         let mut latencies = Latencies::default();
         assert_eq!(latencies.figures(at(100)), None);
-        (1..=100).for_each(|n| latencies.record(at(100), n * 10));
+        (1..=100).for_each(|n| latencies.record(at(100), n * 10, 1));
         let figures = "count=100,p50=511,p99=1000,p999=1000,max=1000";
         assert_eq!(latencies.figures(at(105)).as_deref(), Some(figures));
         assert_eq!(latencies.figures(at(119)).as_deref(), Some(figures));
         assert_eq!(latencies.figures(at(120)), None, "nobody asked for longer than two windows");
-        latencies.record(at(112), 5);
+        latencies.record(at(112), 5, 1);
         let both = latencies.figures(at(112)).expect("both windows");
         assert!(both.starts_with("count=101,"), "{both}");
-        latencies.record(at(123), 7);
+        latencies.record(at(123), 7, 1);
         let figures = latencies.figures(at(123)).expect("both windows");
         assert_eq!(figures, "count=2,p50=5,p99=7,p999=7,max=7");
-        latencies.record(at(200), 9);
+        latencies.record(at(200), 9, 1);
         let figures = latencies.figures(at(200)).expect("one window");
         assert_eq!(figures, "count=1,p50=9,p99=9,p999=9,max=9");
     }

@@ -86,8 +86,11 @@ impl Observer {
     }
 
     /// A request was answered in the turn that received it.
+    #[inline]
     pub(crate) fn count(&mut self, called: &'static Spec, failed: Option<&'static str>) {
-        self.count_error(failed);
+        if failed.is_some() {
+            self.count_error(failed);
+        }
         if let Some(calls) = self.calls.get_mut(called.number) {
             calls.calls += 1;
             calls.failed += u64::from(failed.is_some());
@@ -118,7 +121,8 @@ impl Observer {
         let micros = now.mono.as_micros().saturating_sub(note.since.as_micros());
         self.count(note.called, note.failed);
         if let Some(calls) = self.calls.get_mut(note.called.number) {
-            calls.micros += micros;
+            calls.calls += u64::from(note.times - 1);
+            calls.micros += micros * u64::from(note.times);
         }
         self.latency.note(now, "command", micros, &self.settings);
         self.slow_log.note(now, micros, &self.settings, &note.words, asker);
@@ -174,6 +178,7 @@ impl Observer {
         self.errors.values().sum()
     }
 
+    #[cold]
     fn count_error(&mut self, code: Option<&'static str>) {
         if let Some(code) = code {
             *self.errors.entry(code).or_default() += 1;

@@ -4,7 +4,6 @@ use std::{borrow::Cow, collections::VecDeque, net::SocketAddr};
 
 use crate::{
     command::{Spec, parameters::Settings},
-    conn::Words,
     proto::{Args, reply::ReplyWriter},
     time::Now,
 };
@@ -53,14 +52,14 @@ impl SlowLog {
         now: Now,
         micros: u64,
         settings: &Settings,
-        words: &Words,
+        words: &[u8],
         asker: impl FnOnce() -> Asker,
     ) {
         let slow = u64::try_from(settings.slower_than_us).is_ok_and(|least| micros >= least);
-        if slow && settings.slow_log_len > 0 && !words.bytes().is_empty() {
+        if slow && settings.slow_log_len > 0 && !words.is_empty() {
             let (id, at) = (self.next_id, now.wall_ms / 1000);
             self.next_id += 1;
-            let (words, asker) = (words.bytes().into(), asker());
+            let (words, asker) = (words.into(), asker());
             self.entries.push_front(Entry { id, at, micros, words, asker });
             self.trim(settings);
         }
@@ -101,26 +100,29 @@ pub(crate) const fn is_on(settings: &Settings) -> bool {
 }
 
 /// Packs the words of a request that are kept. They are unpacked only when SLOWLOG shows them, which is rare.
-pub(crate) fn pack(called: &'static Spec, args: Args<'_>) -> Words {
+pub(crate) fn pack(called: &'static Spec, args: Args<'_>) -> Vec<u8> {
     let secret = called.secret_from(args);
     let shown = |index: usize, word| if index >= secret { SECRET } else { word };
-    let mut words = Words::new();
+    let mut words = Vec::with_capacity(WORD_SIZE_MAX);
     let mut size = 0;
     for (index, word) in args.iter().enumerate() {
         let left = args.len() - index;
         if (index + 1 == WORDS_MAX && left > 1) || size >= SIZE_MAX {
-            words.push(MORE, &(left as u32).to_le_bytes());
+            words.push(MORE);
+            words.extend((left as u32).to_le_bytes());
             break;
         }
         let word = shown(index, word);
         if let Some((kept, cut)) =
             word.split_at_checked(WORD_SIZE_MAX).filter(|(_, cut)| !cut.is_empty())
         {
-            words.push(CUT, &(cut.len() as u32).to_le_bytes());
+            words.push(CUT);
+            words.extend((cut.len() as u32).to_le_bytes());
             words.extend(kept);
             size += kept.len();
         } else {
-            words.push(word.len() as u8, word);
+            words.push(word.len() as u8);
+            words.extend(word);
             size += word.len();
         }
     }
@@ -172,12 +174,11 @@ mod tests {
             let step = next_request(bytes, dialect, false, &limits, &mut workspace, &mut progress);
             let Step::Complete { args, .. } = step else { panic!("{step:?}") };
             let packed = pack(Spec::of(args).expect("a command"), args);
-            let unpacked: Vec<String> = unpack(packed.bytes())
-                .map(|word| String::from_utf8_lossy(&word).into_owned())
-                .collect();
+            let unpacked: Vec<String> =
+                unpack(&packed).map(|word| String::from_utf8_lossy(&word).into_owned()).collect();
             assert_eq!(unpacked, shown(&given), "{sizes:?}");
         }
-        assert_eq!(unpack(Words::new().bytes()).count(), 0);
+        assert_eq!(unpack(&[]).count(), 0);
     }
 
     /// As SLOWLOG shows them.

@@ -1,34 +1,29 @@
-//! Carries out the requests of one client in one turn. This file has what all of them need, and the
-//! operations on one key or on several independent ones.
+//! Carries out the requests of one client in one turn. Operations on keys are in
+//! [`super::operations`].
+
+use std::sync::Arc;
 
 use crate::{
-    acl::{Denial, Login, LoginError},
-    command::{
-        batch::Builder,
-        op::{Answer, Held, Op},
-    },
-    conn::{Connection, Done, Ticket, Wait},
+    acl::{Denial, Login, LoginError, User},
+    command::op::Answer,
+    conn::{Connection, Done, Ticket, Transaction, Wait},
     members::Members,
     node::{
         LinkId,
         admin::{info, load::Asked, observer::Observer, stats::Stats},
         client::{
-            Asker, Command, Host, Note, Request, Spec, Words,
+            Asker, Command, Host, Note, Request, Spec,
             accounts::Accounts,
-            background::{Job, Kind, Many, OPS_PER_SLICE},
+            background::{Job, Kind},
             fan_out::FanOuts,
             inquiry::{About, Inquiry},
-            local::{self, Way},
             rename::Renames,
             scripts::Scripts,
             slow_log,
             state::{ClientInfo, Wrote},
         },
         ctx::Ctx,
-        paxos::{
-            Paxos,
-            request::{ReplyTo, Slots},
-        },
+        paxos::{Paxos, request::ReplyTo},
         peers::{Peers, formation::Formation},
         quorum::Quorum,
         replica::{
@@ -73,6 +68,8 @@ pub(super) struct Executor<'a> {
     pub(super) wrote: &'a mut Wrote,
     /// The connection's operations that have no answer yet.
     pub(super) asked: &'a mut Asked,
+    /// For the note of the last request.
+    pub(super) timed: Option<Db>,
 }
 
 /// The context of a request.
@@ -88,13 +85,98 @@ pub(super) struct Place {
 
 impl Host for Executor<'_> {
     /// Carries out a request, or begins to. The result says what its reply must wait for.
+    #[inline]
     fn execute(&mut self, request: Request<'_>) -> Done {
         let Request { db, command, mut reply, ticket, readonly, behind, user, transaction } =
             request;
         let place = Place { db, ticket, readonly, behind };
         let reply = &mut reply;
         match command {
-            Command::Op { name, op } => self.op(place, name, &op, reply),
+            Command::Op { name, op } => self.op(place, name, op, reply),
+            other => self.dispatch(place, other, (user, transaction), reply),
+        }
+    }
+
+    fn prefetch<'k>(&self, db: Db, keys: impl Iterator<Item = &'k [u8]>) {
+        self.replica.store.prefetch(keys.map(|key| (db, key)));
+    }
+
+    fn before_login(&self) -> Login {
+        self.accounts.users.before_login()
+    }
+
+    fn log_in(&mut self, user: Option<&[u8]>, password: &[u8]) -> Result<Login, LoginError> {
+        self.accounts.users.log_in(user, password)
+    }
+
+    fn renewed(&self, login: &Login) -> Option<Login> {
+        self.accounts.users.renewed(login)
+    }
+
+    fn refuse_login(&mut self, ticket: Ticket, _: &mut ReplyWriter<'_>) -> Done {
+        self.inquire_alone(ticket, About::WrongPassword)
+    }
+
+    fn deny(&mut self, client: &Connection, denial: Denial) {
+        self.note_denial(client, denial);
+    }
+
+    #[inline]
+    fn begin(&mut self, called: &'static Spec, args: Args<'_>, db: Db) {
+        if self.observer.feed.is_on() {
+            self.show_monitors(called, args, db);
+        }
+    }
+
+    fn is_watched(&self) -> bool {
+        self.observer.feed.is_on()
+    }
+
+    #[inline]
+    fn end(&mut self, called: &'static Spec, args: Args<'_>, failed: Option<&'static str>) {
+        self.observer.count(called, failed);
+        if self.observer.settings.slower_than_us == 0 {
+            self.log_as_slow(called, args);
+        }
+    }
+
+    #[inline]
+    fn note(
+        &mut self,
+        called: &'static Spec,
+        args: Args<'_>,
+        alike: Option<&mut Note>,
+    ) -> Option<Note> {
+        let (settings, since, timed) = (&self.observer.settings, self.now.mono, self.timed.take());
+        if let Some(note) = alike
+            && (note.called.number, note.since, note.timed) == (called.number, since, timed)
+            && settings.slower_than_us != 0
+        {
+            note.times += 1;
+            return None;
+        }
+        let words =
+            if slow_log::is_on(settings) { slow_log::pack(called, args) } else { Vec::new() };
+        Some(Note { called, since, times: 1, timed, words, failed: None })
+    }
+
+    fn refuse(&mut self, called: Option<&'static Spec>, code: Option<&'static str>) {
+        self.observer.refuse(called, code);
+    }
+}
+
+impl Executor<'_> {
+    /// Kept apart from operations on one key, which should not pay for its large stack frame.
+    #[inline(never)]
+    fn dispatch(
+        &mut self,
+        place: Place,
+        command: &Command<'_>,
+        (user, transaction): (Option<Arc<User>>, Option<&Transaction>),
+        reply: &mut ReplyWriter<'_>,
+    ) -> Done {
+        let Place { db, ticket, .. } = place;
+        match *command {
             Command::Ask(ask) => self.ask(db, ticket, ask, reply),
             Command::Copy { name, from, to, how } => {
                 self.copy(place, (name, how), (from, to), reply)
@@ -156,62 +238,23 @@ impl Host for Executor<'_> {
         }
     }
 
-    fn before_login(&self) -> Login {
-        self.accounts.users.before_login()
-    }
-
-    fn log_in(&mut self, user: Option<&[u8]>, password: &[u8]) -> Result<Login, LoginError> {
-        self.accounts.users.log_in(user, password)
-    }
-
-    fn renewed(&self, login: &Login) -> Option<Login> {
-        self.accounts.users.renewed(login)
-    }
-
-    fn refuse_login(&mut self, ticket: Ticket, _: &mut ReplyWriter<'_>) -> Done {
-        self.inquire_alone(ticket, About::WrongPassword)
-    }
-
-    fn deny(&mut self, client: &Connection, denial: Denial) {
-        self.note_denial(client, denial);
-    }
-
-    fn begin(&mut self, called: &'static Spec, args: Args<'_>, db: Db) {
-        if self.observer.feed.is_on() {
-            if called.name == "reset" {
-                self.observer.feed.forget(self.link);
-            }
-            let address = self.client_info.addresses.from.to_string();
-            self.observer.feed.note(self.now, (db, &address), called, args);
+    #[cold]
+    fn show_monitors(&mut self, called: &'static Spec, args: Args<'_>, db: Db) {
+        if called.name == "reset" {
+            self.observer.feed.forget(self.link);
         }
+        let address = self.client_info.addresses.from.to_string();
+        self.observer.feed.note(self.now, (db, &address), called, args);
     }
 
-    fn is_watched(&self) -> bool {
-        self.observer.feed.is_on()
+    /// The request took no time by the node's clock, but a threshold of 0 logs every request.
+    #[cold]
+    fn log_as_slow(&mut self, called: &'static Spec, args: Args<'_>) {
+        let (settings, words) = (self.observer.settings, slow_log::pack(called, args));
+        let asker = || Asker { address: self.client_info.addresses.from, name: Box::default() };
+        self.observer.slow_log.note(self.now, 0, &settings, &words, asker);
     }
 
-    fn end(&mut self, called: &'static Spec, args: Args<'_>, failed: Option<&'static str>) {
-        self.observer.count(called, failed);
-        if self.observer.settings.slower_than_us == 0 {
-            // It took no time by the node's clock, but a threshold of 0 logs every request.
-            let (settings, words) = (self.observer.settings, slow_log::pack(called, args));
-            let asker = || Asker { address: self.client_info.addresses.from, name: Box::default() };
-            self.observer.slow_log.note(self.now, 0, &settings, &words, asker);
-        }
-    }
-
-    fn note(&mut self, called: &'static Spec, args: Args<'_>) -> Option<Note> {
-        let kept = slow_log::is_on(&self.observer.settings);
-        let words = if kept { slow_log::pack(called, args) } else { Words::new() };
-        Some(Note { called, since: self.now.mono, words, failed: None })
-    }
-
-    fn refuse(&mut self, called: Option<&'static Spec>, code: Option<&'static str>) {
-        self.observer.refuse(called, code);
-    }
-}
-
-impl Executor<'_> {
     /// RECORDS: a part of this node's copy for a backup.
     fn records(&self, db: Db, at: [u64; 3], reply: &mut ReplyWriter<'_>) -> Done {
         if reply.style() == Style::Plain {
@@ -230,9 +273,7 @@ impl Executor<'_> {
         records::write(&self.replica.store, db, at, reply);
         Done::Now(self.all_durable())
     }
-}
 
-impl Executor<'_> {
     /// TIME.
     pub(super) fn time(&self) -> Answer<'static> {
         let wall_ms = self.peers.clock.shown_ms(self.now.mono);
@@ -251,122 +292,6 @@ impl Executor<'_> {
     pub(super) fn inquire_alone(&mut self, ticket: Ticket, about: About) -> Done {
         self.inquire(ticket, about);
         Done::Alone(0)
-    }
-
-    /// One operation on one key.
-    pub(super) fn op(
-        &mut self,
-        place: Place,
-        name: &str,
-        op: &Op<'_>,
-        reply: &mut ReplyWriter<'_>,
-    ) -> Done {
-        if op.is_conditional() && place.db != Db::STRONG {
-            reply.error(needs_strong(name));
-            return Done::Now(None);
-        }
-        if !op.is_read() {
-            self.wrote.note(place.db);
-        }
-        self.stats.load.on_begun(place.db);
-        if place.db != Db::EVENTUAL && !(place.readonly && op.is_read()) {
-            self.asked.on_lookup(self.now.mono, place.ticket, place.db, op.absence());
-            let origin = ReplyTo::Client { link: self.link, ticket: place.ticket };
-            return Done::Later(self.submit(place, origin, op));
-        }
-        if op.is_read() {
-            let record = self.replica.store.get(place.db, op.key);
-            let held = record.and_then(|record| Held::of(&record, self.now.wall_ms));
-            self.stats.traffic.on_looked_up(held.is_some());
-            op.apply(held, self.now.wall_ms).1.write(reply);
-            return Done::Now(self.local_wait(place.db, op));
-        }
-        self.local(place.db, op).write(reply);
-        Done::Now(self.local_wait(place.db, op))
-    }
-
-    /// The same operation on several keys, with one joined answer.
-    pub(super) fn ops(
-        &mut self,
-        place: Place,
-        kind: Kind,
-        words: Args<'_>,
-        reply: &mut ReplyWriter<'_>,
-    ) -> Done {
-        let reads = matches!(kind, Kind::Exists | Kind::Get);
-        if !reads {
-            self.wrote.note(place.db);
-        }
-        self.stats.load.on_begun(place.db);
-        let copy = place.db == Db::EVENTUAL || (place.readonly && reads);
-        if !copy {
-            self.asked.on_lookup(self.now.mono, place.ticket, place.db, kind.absence());
-        }
-        if words.len() > OPS_PER_SLICE {
-            let way = if copy { Way::Copy } else { Way::Majority { fast: !place.behind } };
-            let many = Many::new(place.db, kind, way, words);
-            return self.inquire_alone(place.ticket, About::Job(Job::Many(many)));
-        }
-        let ops = kind.ops(words);
-        if !copy {
-            let fan_out = self.fan_outs.begin(self.link, place.ticket, kind.join(), ops.len());
-            let mut expected = 0;
-            for (index, op) in ops.enumerate() {
-                let origin = ReplyTo::Part { fan_out, index: index as u32 };
-                expected += self.submit(place, origin, &op);
-            }
-            return Done::Later(expected);
-        }
-        let mut batch = None;
-        let mut answers = Vec::with_capacity(ops.len());
-        for op in ops {
-            answers.push(self.local(place.db, &op));
-            batch = batch.max(self.replica.group_commit.wait_for_key(place.db, op.key));
-        }
-        self.stats.traffic.on_answers(kind.absence(), &answers);
-        kind.join().write(&answers, reply);
-        Done::Now(batch.map(Wait::Durable))
-    }
-
-    /// The expected size of the answer, by this node's copy.
-    pub(super) fn expected(&self, db: Db, op: &Op<'_>) -> usize {
-        if !op.shows_value() {
-            return 0;
-        }
-        let held = self.replica.store.get(db, op.key);
-        held.and_then(|record| record.value).map_or(0, <[u8]>::len)
-    }
-
-    /// Returns the expected size of the answer.
-    pub(super) fn submit(&mut self, place: Place, origin: ReplyTo, op: &Op<'_>) -> usize {
-        let Self { now, replica, peers, rng, .. } = self;
-        let mut ctx = Ctx { now: *now, replica, peers, rng };
-        let held = if place.db == Db::STRONG {
-            self.paxos.submit(&mut ctx, origin, op, !place.behind)
-        } else {
-            self.quorum.submit(&mut ctx, origin, op);
-            None
-        };
-        match held {
-            // The leader has just looked it up.
-            Some(size) if op.shows_value() => size,
-            _ => self.expected(place.db, op),
-        }
-    }
-
-    pub(super) fn submit_batch(&mut self, origin: ReplyTo, batch: Builder, slots: Slots) {
-        let Self { now, replica, peers, rng, .. } = self;
-        let mut ctx = Ctx { now: *now, replica, peers, rng };
-        self.paxos.submit_batch(&mut ctx, origin, batch.finish(), slots);
-    }
-
-    /// Carries out an operation on this node's copy.
-    pub(super) fn local(&mut self, db: Db, op: &Op<'_>) -> Answer<'static> {
-        local::carry_out(self.now, (self.replica, self.peers), db, op)
-    }
-
-    fn local_wait(&self, db: Db, op: &Op<'_>) -> Option<Wait> {
-        self.replica.group_commit.wait_for_key(db, op.key).map(Wait::Durable)
     }
 
     pub(super) fn flush(&mut self, db: Db, ticket: Ticket, reply: &mut ReplyWriter<'_>) -> Done {

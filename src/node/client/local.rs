@@ -35,12 +35,16 @@ pub(crate) fn carry_out(
         Action::Delete => Answer::Integer(i64::from(delete(now, (replica, peers), db, op.key))),
         _ => {
             debug_assert!(op.is_read(), "others are for the strong database");
-            let record = replica.store.get(db, op.key);
-            let wall_ms = if planted(Mutant::ExpiredCopyShown) { 0 } else { now.wall_ms };
-            let held = record.and_then(|record| Held::of(&record, wall_ms));
-            op.apply(held, now.wall_ms).1.into_owned()
+            op.apply(held(replica, now.wall_ms, db, op.key), now.wall_ms).1.into_owned()
         }
     }
+}
+
+/// What this node's copy shows of a key.
+#[inline]
+pub(super) fn held<'r>(replica: &'r Replica, wall_ms: u64, db: Db, key: &[u8]) -> Option<Held<'r>> {
+    let wall_ms = if planted(Mutant::ExpiredCopyShown) { 0 } else { wall_ms };
+    Held::of(&replica.store.get(db, key)?, wall_ms)
 }
 
 /// Returns whether the key existed.

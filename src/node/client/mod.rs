@@ -2,7 +2,7 @@
 
 use crate::{
     command::{Command, Spec},
-    conn::{Host, Note, Request, Words},
+    conn::{Host, Note, Request},
     node::{
         LinkId, Node,
         admin::slow_log::{self, Asker},
@@ -24,6 +24,7 @@ pub(crate) mod inquiry;
 pub(crate) mod list;
 pub(crate) mod local;
 pub(crate) mod locate;
+mod operations;
 pub(crate) mod pause;
 pub(crate) mod rename;
 pub(crate) mod scripts;
@@ -82,6 +83,7 @@ impl Node {
             inquiries: &mut self.inquiries,
             wrote,
             asked,
+            timed: None,
         };
         let host = &mut executor;
         let (limits, workspace) = (&self.limits, &mut self.workspace);
@@ -123,6 +125,9 @@ impl Node {
         let (name, ended) = connection.name_and_ended();
         for note in ended {
             let asker = || Asker { address: client_info.addresses.from, name: name.into() };
+            if let Some(db) = note.timed {
+                self.stats.load.on_ended(now.mono, (note.since, db), note.times);
+            }
             self.observer.end(now, note, asker);
         }
     }

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 
 use crate::{
     command::op::Answer,
+    log::Batch,
     node::{Ctx, Paxos, inflight::Number, paxos::request::Request, votes::Votes},
     probe::{
         Mutant,
@@ -78,6 +79,8 @@ struct Round {
     id: u64,
     slots: Vec<(u32, Ballot)>,
     votes: Votes,
+    /// See [`Reads::wait_for_log`].
+    unlogged: Option<Batch>,
     reads: Vec<Read>,
 }
 
@@ -90,6 +93,7 @@ pub(crate) struct Reads {
     rounds: Vec<Round>,
     /// Confirmed, and waiting for a write.
     blocked: BTreeMap<Number, Vec<Read>>,
+    unlogged: Option<Batch>,
     last_id: u64,
     last_number: u64,
     /// By slot: the number of the last read answered. Empty when none waits.
@@ -118,6 +122,19 @@ impl Reads {
         self.gathering.push(read);
     }
 
+    /// This batch of the log has a write that is not in flight, since no other member has to vote for
+    /// it. Later reads may show it, so they wait for the batch.
+    pub(crate) const fn wait_for_log(&mut self, batch: Batch) {
+        self.unlogged = Some(batch);
+    }
+
+    pub(crate) fn on_durable(&mut self, batch: Batch) {
+        let rounds = self.rounds.iter_mut().map(|round| &mut round.unlogged);
+        for unlogged in rounds.chain([&mut self.unlogged]) {
+            unlogged.take_if(|unlogged| *unlogged <= batch);
+        }
+    }
+
     /// Takes back the memory of reads that are answered, for the next ones.
     pub(crate) fn reuse(&mut self, reads: Vec<Read>) {
         if self.gathering.capacity() == 0 && reads.capacity() <= READS_KEPT {
@@ -142,6 +159,7 @@ impl Reads {
             id: self.last_id,
             slots,
             votes,
+            unlogged: self.unlogged,
             reads: std::mem::take(&mut self.gathering),
         });
         self.rounds.last().map(|round| (round.id, &round.slots[..]))
@@ -180,7 +198,8 @@ impl Reads {
         open: impl Fn(Number) -> bool,
     ) -> Vec<Read> {
         let quorum = if planted(Mutant::ReadUnconfirmed) { 1 } else { quorum };
-        let mut confirmed = self.rounds.extract_if(.., |round| round.votes.count() >= quorum);
+        let is_over = |round: &mut Round| round.votes.count() >= quorum && round.unlogged.is_none();
+        let mut confirmed = self.rounds.extract_if(.., is_over);
         let mut reads = confirmed.next().map_or_else(Vec::new, |round| round.reads);
         confirmed.for_each(|round| reads.extend(round.reads));
         self.free(reads, open)

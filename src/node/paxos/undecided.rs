@@ -71,6 +71,10 @@ impl UndecidedSlots {
         self.note(slot);
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.slots.is_empty()
+    }
+
     pub(crate) fn get(&self, slot: u32) -> Option<&Undecided> {
         self.slots.get(&slot)
     }

@@ -69,7 +69,7 @@ impl Hash for Touched {
 
 impl Touched {
     fn new(batch: Batch, bits: usize) -> Self {
-        let words = bits.div_ceil(64).max(1);
+        let words = bits.div_ceil(64).next_power_of_two();
         let keys = vec![0; words].into_boxed_slice();
         let exact = claims::Touched::default();
         Self { batch, keys, used: Vec::new(), flushed: [false; Db::COUNT], exact }
@@ -77,7 +77,7 @@ impl Touched {
 
     fn mark_dirty(&mut self, hash: u64) {
         self.exact.push(hash);
-        let bit = hash as usize % self.bits();
+        let bit = self.bit(hash);
         if let Some(word) = self.keys.get_mut(bit / 64) {
             if *word == 0 {
                 self.used.push((bit / 64) as u32);
@@ -87,13 +87,13 @@ impl Touched {
     }
 
     fn touches(&self, db: Db, hash: u64) -> bool {
-        let bit = hash as usize % self.bits();
+        let bit = self.bit(hash);
         let key = self.keys.get(bit / 64).is_some_and(|word| word >> (bit % 64) & 1 == 1);
         key || self.flushed.get(db.index()).is_some_and(|flushed| *flushed)
     }
 
-    const fn bits(&self) -> usize {
-        self.keys.len() * 64
+    const fn bit(&self, hash: u64) -> usize {
+        hash as usize & (self.keys.len() * 64 - 1)
     }
 
     fn clear(&mut self, batch: Batch) {

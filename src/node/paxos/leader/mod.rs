@@ -41,6 +41,7 @@ use crate::{
 use std::collections::BTreeMap;
 use xxhash_rust::xxh3::xxh3_64;
 
+mod alone;
 pub(super) mod atomic_batch;
 mod dropped;
 mod resend;
@@ -53,6 +54,7 @@ pub(crate) type LedSlot = (u32, Ballot);
 pub(crate) struct Leader {
     quorum: usize,
     led: SlotSet,
+    led_count: u32,
     /// The last sequence number.
     pub(super) seq: u64,
     /// By slot: the last sequence number of a write that somebody asked for.
@@ -81,6 +83,7 @@ impl Leader {
         Self {
             quorum,
             led: SlotSet::new(slots),
+            led_count: 0,
             seq: 0,
             last_requested: vec![0; slots as usize].into(),
             inflight: Inflight::new(me, members, quorum),
@@ -136,7 +139,7 @@ impl Leader {
 
     /// Leads the slot from now on.
     pub(crate) fn win(&mut self, slot: u32, undecided: Undecided) {
-        self.led.insert(slot);
+        self.led_count += u32::from(self.led.insert(slot));
         if !undecided.is_done() && !planted(Mutant::NoReproposal) {
             reached(Hook::WonUndecided);
             self.undecided.insert(slot, undecided);
@@ -259,6 +262,7 @@ impl Leader {
     }
 
     pub(crate) fn on_durable(&mut self, batch: crate::log::Batch) {
+        self.reads.on_durable(batch);
         let mut done = Vec::new();
         self.inflight.on_durable(batch, |number, write| done.push((number, write)));
         done.into_iter().for_each(|(number, write)| self.commit(number, write));
@@ -305,6 +309,7 @@ impl Leader {
         }
         self.undecided.on_lost(slots);
         self.led.subtract(slots);
+        self.led_count = self.led.len() as u32;
     }
 
     /// Answers the writes whose deadline has passed. Returns the requests for which nothing was done,

@@ -1,0 +1,54 @@
+//! Requests in RESP that have arrived together: they are parsed together, so that the host can load
+//! all their keys at once.
+
+use super::{Connection, Host};
+use crate::{
+    acl::Login,
+    limits::Limits,
+    proto::{Dialect, Progress, Style, Workspace, resp},
+    store::PREFETCH_MAX,
+};
+
+/// A longer first argument is seldom a key, and takes longer to hash than to find.
+const PREFETCHED_SIZE_MAX: usize = 256;
+
+impl Connection {
+    /// Takes complete requests at the start of `bytes`, and returns their size. Everything unusual
+    /// is left to the caller.
+    pub(super) fn take_pipeline(
+        &mut self,
+        bytes: &[u8],
+        limits: &Limits,
+        workspace: &mut Workspace,
+        host: &mut impl Host,
+    ) -> usize {
+        if !self.takes_pipelines()
+            || self.dropping.is_some()
+            || self.progress != Progress::default()
+        {
+            return 0;
+        }
+        let requests = resp::pipeline(bytes, PREFETCH_MAX, limits, workspace);
+        if requests.len() > 1 {
+            // A wrong guess costs only time.
+            let keys = requests.clone().filter_map(|(args, _)| args.get(1));
+            host.prefetch(self.db, keys.filter(|key| key.len() <= PREFETCHED_SIZE_MAX));
+        }
+        let mut taken = 0;
+        for (args, size) in requests {
+            if !self.takes_pipelines()
+                || !self.request(args, self.spoken(Style::Resp), limits, host)
+            {
+                break;
+            }
+            (self.last.1, taken) = (size, taken + size);
+            self.maybe_pause(limits);
+        }
+        taken
+    }
+
+    /// Any request may change this, and with it how the next one is parsed.
+    fn takes_pipelines(&self) -> bool {
+        self.parses() && self.dialect == Dialect::Resp && !matches!(self.login, Login::Nobody)
+    }
+}

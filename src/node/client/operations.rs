@@ -1,0 +1,201 @@
+//! Operations on one key, or on several independent ones. If they need no other member, the reply is
+//! written at once and waits only for the log. Otherwise it is deferred.
+
+use crate::{
+    command::{
+        batch::Builder,
+        op::{Answer, Op},
+    },
+    conn::{Done, Wait},
+    log::Batch,
+    node::{
+        client::{
+            background::{Job, Kind, Many, OPS_PER_SLICE},
+            executor::{Executor, Place, needs_strong},
+            inquiry::About,
+            local::{self, Way},
+        },
+        ctx::Ctx,
+        paxos::request::{ReplyTo, Slots},
+    },
+    proto::{Args, reply::ReplyWriter},
+    record::Db,
+};
+
+/// Who carries out an operation.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum By {
+    /// This node, on its copy.
+    Copy,
+    /// This node, as the leader of a cluster of one.
+    LoneLeader,
+    Majority,
+}
+
+impl Executor<'_> {
+    /// One operation on one key.
+    pub(super) fn op(
+        &mut self,
+        place: Place,
+        name: &str,
+        op: &Op<'_>,
+        reply: &mut ReplyWriter<'_>,
+    ) -> Done {
+        if place.db != Db::STRONG && op.is_conditional() {
+            reply.error(needs_strong(name));
+            return Done::Now(None);
+        }
+        let by = self.begin_op(place, op.is_read());
+        if by == By::Majority {
+            self.asked.on_lookup(self.now.mono, place.ticket, place.db, op.absence());
+            let origin = ReplyTo::Client { link: self.link, ticket: place.ticket };
+            return Done::Later(self.submit(place, origin, op));
+        }
+        let batch = self.at_once(by, place.db, op, |answer| answer.write(reply));
+        self.end_op(by, batch)
+    }
+
+    /// The same operation on several keys, with one joined answer.
+    pub(super) fn ops(
+        &mut self,
+        place: Place,
+        kind: Kind,
+        words: Args<'_>,
+        reply: &mut ReplyWriter<'_>,
+    ) -> Done {
+        let by = self.begin_op(place, matches!(kind, Kind::Exists | Kind::Get));
+        let is_long = words.len() > OPS_PER_SLICE;
+        if by == By::Majority || (by == By::LoneLeader && is_long) {
+            self.asked.on_lookup(self.now.mono, place.ticket, place.db, kind.absence());
+        }
+        if is_long {
+            let way =
+                if by == By::Copy { Way::Copy } else { Way::Majority { fast: !place.behind } };
+            let many = Many::new(place.db, kind, way, words);
+            return self.inquire_alone(place.ticket, About::Job(Job::Many(many)));
+        }
+        let ops = kind.ops(words);
+        if ops.len() > 1 {
+            self.replica.store.prefetch(ops.clone().map(|op| (place.db, op.key)));
+        }
+        if by == By::Majority {
+            let fan_out = self.fan_outs.begin(self.link, place.ticket, kind.join(), ops.len());
+            let mut expected = 0;
+            for (index, op) in ops.enumerate() {
+                let origin = ReplyTo::Part { fan_out, index: index as u32 };
+                expected += self.submit(place, origin, &op);
+            }
+            return Done::Later(expected);
+        }
+        let (mut answers, mut batch) = (Vec::new(), None);
+        // Reading can't fail here, so values go straight into the reply.
+        if kind == Kind::Get {
+            reply.array(ops.len());
+        }
+        for op in ops {
+            batch = batch.max(self.at_once(by, place.db, &op, |answer| match kind {
+                Kind::Get => answer.write(reply),
+                Kind::Delete | Kind::Exists | Kind::Set => {
+                    answers.push(answer.clone().into_owned())
+                }
+            }));
+        }
+        if kind != Kind::Get {
+            kind.join().write(&answers, reply);
+        }
+        self.end_op(by, batch)
+    }
+
+    #[inline]
+    fn begin_op(&mut self, place: Place, reads: bool) -> By {
+        if !reads {
+            self.wrote.note(place.db);
+        }
+        self.stats.load.on_begun(place.db);
+        if place.db == Db::EVENTUAL || (place.readonly && reads) {
+            By::Copy
+        } else if place.db == Db::STRONG && self.paxos.leads_alone() {
+            By::LoneLeader
+        } else {
+            By::Majority
+        }
+    }
+
+    /// Carries out an operation that needs no other member, and shows its answer. Returns the batch of
+    /// the log that the answer must wait for.
+    #[inline]
+    fn at_once(
+        &mut self,
+        by: By,
+        db: Db,
+        op: &Op<'_>,
+        show: impl FnOnce(&Answer<'_>),
+    ) -> Option<Batch> {
+        let (traffic, wall_ms) = (&mut self.stats.traffic, self.now.wall_ms);
+        if by == By::LoneLeader {
+            return self.paxos.execute_alone(self.replica, wall_ms, op, |answer, found| {
+                if op.absence().is_some() {
+                    traffic.on_looked_up(found);
+                }
+                show(answer);
+            });
+        }
+        if op.is_read() {
+            let held = local::held(self.replica, wall_ms, db, op.key);
+            traffic.on_looked_up(held.is_some());
+            show(&op.apply(held, wall_ms).1);
+        } else {
+            show(&self.local(db, op));
+        }
+        self.replica.group_commit.wait_for_key(db, op.key)
+    }
+
+    #[inline]
+    fn end_op(&mut self, by: By, batch: Option<Batch>) -> Done {
+        match (by, batch) {
+            (By::LoneLeader, Some(_)) => self.timed = Some(Db::STRONG),
+            (By::LoneLeader, None) => {
+                self.stats.load.on_ended(self.now.mono, (self.now.mono, Db::STRONG), 1)
+            }
+            (By::Copy | By::Majority, _) => {}
+        }
+        Done::Now(batch.map(Wait::Durable))
+    }
+
+    /// The expected size of the answer, by this node's copy.
+    pub(super) fn expected(&self, db: Db, op: &Op<'_>) -> usize {
+        if !op.shows_value() {
+            return 0;
+        }
+        let held = self.replica.store.get(db, op.key);
+        held.and_then(|record| record.value).map_or(0, <[u8]>::len)
+    }
+
+    /// Returns the expected size of the answer.
+    pub(super) fn submit(&mut self, place: Place, origin: ReplyTo, op: &Op<'_>) -> usize {
+        let Self { now, replica, peers, rng, .. } = self;
+        let mut ctx = Ctx { now: *now, replica, peers, rng };
+        let held = if place.db == Db::STRONG {
+            self.paxos.submit(&mut ctx, origin, op, !place.behind)
+        } else {
+            self.quorum.submit(&mut ctx, origin, op);
+            None
+        };
+        match held {
+            // The leader has just looked it up.
+            Some(size) if op.shows_value() => size,
+            _ => self.expected(place.db, op),
+        }
+    }
+
+    pub(super) fn submit_batch(&mut self, origin: ReplyTo, batch: Builder, slots: Slots) {
+        let Self { now, replica, peers, rng, .. } = self;
+        let mut ctx = Ctx { now: *now, replica, peers, rng };
+        self.paxos.submit_batch(&mut ctx, origin, batch.finish(), slots);
+    }
+
+    /// Carries out an operation on this node's copy.
+    pub(super) fn local(&mut self, db: Db, op: &Op<'_>) -> Answer<'static> {
+        local::carry_out(self.now, (self.replica, self.peers), db, op)
+    }
+}
