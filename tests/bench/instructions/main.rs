@@ -1,0 +1,123 @@
+//! Instructions per request on the hot path, counted by callgrind, without system calls.
+//!
+//! `cargo bench --bench instructions` writes them to `counts.txt` beside this file, so that a change shows in
+//! review. Profiles for `callgrind_annotate` stay in `target/tmp`.
+
+use std::{env, fs, hint::black_box, path::Path, process};
+
+use quorate::{
+    buffer::OutBuf,
+    command::Command,
+    fuzzing::cluster::{Cluster, Setup},
+    limits::Limits,
+    proto::{Style, Workspace, reply::ReplyWriter, resp},
+    slot::SLOTS,
+    time::Millis,
+};
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+const REQUESTS: usize = 8192;
+const VALUE: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
+/// Set for the process that callgrind runs: the name of its benchmark.
+const CHOSEN: &str = "QUORATE_BENCHMARK";
+
+const BENCHMARKS: [(&str, fn()); 13] = [
+    ("parse-set", parse),
+    ("reply-value", reply),
+    ("execute-get-p1", || serve(1, 0, "GET", 1)),
+    ("execute-set-p1", || serve(1, 0, "SET", 1)),
+    ("execute-get-p16", || serve(1, 0, "GET", 16)),
+    ("execute-set-p16", || serve(1, 0, "SET", 16)),
+    ("execute-get-p128", || serve(1, 0, "GET", 128)),
+    ("execute-set-p128", || serve(1, 0, "SET", 128)),
+    ("replicate-strong-get-p128", || serve(3, 0, "GET", 128)),
+    ("replicate-strong-set-p128", || serve(3, 0, "SET", 128)),
+    ("replicate-quorum-get-p128", || serve(3, 1, "GET", 128)),
+    ("replicate-quorum-set-p128", || serve(3, 1, "SET", 128)),
+    ("replicate-eventual-set-p128", || serve(3, 2, "SET", 128)),
+];
+
+fn main() {
+    if let Ok(chosen) = env::var(CHOSEN) {
+        return BENCHMARKS.iter().filter(|(name, _)| *name == chosen).for_each(|(_, run)| run());
+    }
+    let mut counts = String::new();
+    for (name, _) in BENCHMARKS {
+        let line = format!("{name:30}{:>6}\n", count(name) / REQUESTS);
+        print!("{line}");
+        counts += &line;
+    }
+    fs::write(Path::new(file!()).with_file_name("counts.txt"), counts).expect("a writable clone");
+}
+
+fn count(name: &str) -> usize {
+    let profile = format!("{}/{name}.callgrind", env!("CARGO_TARGET_TMPDIR"));
+    let status = process::Command::new("valgrind")
+        .args(["--quiet", "--tool=callgrind", "--toggle-collect=instructions::counted*"])
+        .arg(format!("--callgrind-out-file={profile}"))
+        .arg(env::current_exe().expect("this program"))
+        .env(CHOSEN, name)
+        .status();
+    assert!(status.expect("valgrind is installed").success(), "{name} failed");
+    let profile = fs::read_to_string(profile).expect("callgrind wrote a profile");
+    let total = profile.lines().find_map(|line| line.strip_prefix("totals: ")?.parse().ok());
+    total.filter(|total| *total > 0).expect("something was counted")
+}
+
+/// Only what runs in here is counted.
+#[inline(never)]
+fn counted(work: &mut dyn FnMut()) {
+    black_box(work)();
+    // No tail call.
+    black_box(());
+}
+
+fn pipelines(command: &str, depth: usize) -> Vec<String> {
+    let request = |number| match command {
+        "GET" => format!("*2\r\n$3\r\nGET\r\n$16\r\nkey:{number:012}\r\n"),
+        _ => format!("*3\r\n$3\r\nSET\r\n$16\r\nkey:{number:012}\r\n$64\r\n{VALUE}\r\n"),
+    };
+    (0..REQUESTS)
+        .step_by(depth)
+        .map(|first| (first..first + depth).map(request).collect())
+        .collect()
+}
+
+fn parse() {
+    let (pipelines, mut workspace) = (pipelines("SET", 16), Workspace::new());
+    counted(&mut || {
+        for bytes in &pipelines {
+            let requests = resp::pipeline(bytes.as_bytes(), 16, &Limits::DEFAULT, &mut workspace);
+            assert_eq!(requests.filter(|(args, _)| Command::parse(*args).is_ok()).count(), 16);
+        }
+    });
+}
+
+fn reply() {
+    let mut out = OutBuf::new();
+    counted(&mut || {
+        for _ in 0..REQUESTS {
+            ReplyWriter::new(&mut out, black_box(Style::Resp)).bulk(black_box(VALUE.as_bytes()));
+            black_box(&mut out).clear();
+        }
+    });
+}
+
+/// Whole turns of all nodes, with their network and disks in memory.
+fn serve(nodes: usize, db: u8, command: &str, depth: usize) {
+    let mut cluster = Cluster::new(Setup { nodes, slots: SLOTS, ..Setup::default() });
+    cluster.advance(Millis(3000));
+    let client = cluster.connect(0);
+    cluster.ask(client, format!("SELECT {db}\r\n").as_bytes());
+    pipelines("SET", 128).iter().for_each(|bytes| drop(cluster.ask(client, bytes.as_bytes())));
+    let pipelines = pipelines(command, depth);
+    let reply = if command == "GET" { format!("$64\r\n{VALUE}\r\n") } else { "+OK\r\n".into() };
+    let replies = reply.repeat(depth);
+    counted(&mut || {
+        for bytes in &pipelines {
+            assert_eq!(cluster.ask(client, bytes.as_bytes()), replies.as_bytes());
+        }
+    });
+}

@@ -1,0 +1,174 @@
+"""Starts servers with equal settings, and asks the system what they use."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import socket
+import subprocess
+import tempfile
+import time
+from dataclasses import dataclass
+from pathlib import Path
+
+KINDS = ("quorate", "redis", "redis-aof", "valkey", "valkey-aof", "pogocache", "etcd")
+START_SECONDS = 300
+CORES = sorted(os.sched_getaffinity(0))
+
+
+@dataclass(frozen=True)
+class Program:
+    name: str
+    kind: str
+    path: str
+
+    @property
+    def logs(self) -> bool:
+        return self.kind in ("quorate", "redis-aof", "valkey-aof", "etcd")
+
+
+@dataclass(frozen=True)
+class Settings:
+    nodes: int = 1
+    fsync: str = "everysec"
+    # A folder with `secret`, or with `cert.pem` and `key.pem`.
+    tls: Path | None = None
+
+
+def free_ports(count: int) -> list[int]:
+    held = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
+    ports = [one.getsockname()[1] for one in held]
+    for one in held:
+        one.close()
+    return ports
+
+
+def ask(port: int, *words: str) -> str:
+    """The reply to one request, if it is short; empty if the server does not answer."""
+    request = f"*{len(words)}\r\n" + "".join(f"${len(word)}\r\n{word}\r\n" for word in words)
+    try:
+        with socket.create_connection(("127.0.0.1", port), 30) as link:
+            link.sendall(request.encode())
+            return link.recv(1 << 16).decode()
+    except OSError:
+        return ""
+
+
+class Server:
+    """One process, or those of a cluster. One alone has the first core to itself."""
+
+    def __init__(self, program: Program, settings: Settings) -> None:
+        self.program, self.settings = program, settings
+        self.folder = Path(tempfile.mkdtemp(prefix="quorate-bench-"))
+        ports = free_ports(2 * settings.nodes)
+        self.ports, self.second_ports = ports[::2], ports[1::2]
+        self.processes: list[subprocess.Popen[bytes]] = []
+
+    def __enter__(self) -> Server:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        for process in self.processes:
+            process.terminate()
+        for process in self.processes:
+            try:
+                process.wait(2)
+            except subprocess.TimeoutExpired:
+                process.kill()
+                process.wait()
+        shutil.rmtree(self.folder, ignore_errors=True)
+
+    def start(self) -> float:
+        """Returns the seconds until it serves."""
+        began = time.monotonic()
+        pin = ["taskset", "-c", str(CORES[0])] if self.settings.nodes == 1 else []
+        with open(self.folder / "log", "ab") as log:
+            for node in range(self.settings.nodes):
+                (self.folder / str(node)).mkdir(exist_ok=True)
+                command = [*pin, self.program.path, *map(str, self.arguments(node))]
+                self.processes.append(subprocess.Popen(command, cwd=self.folder / str(node), stdout=log, stderr=log))
+        while not self.serves():
+            if time.monotonic() > began + START_SECONDS or any(one.poll() is not None for one in self.processes):
+                raise SystemExit(f"{self.program.name} does not serve:\n{(self.folder / 'log').read_text()[-2000:]}")
+            time.sleep(0.01)
+        return time.monotonic() - began
+
+    def restart(self) -> float:
+        for process in self.processes:
+            process.terminate()
+            process.wait()
+        self.processes.clear()
+        return self.start()
+
+    def arguments(self, node: int) -> list[object]:
+        port, tls = self.ports[node], self.settings.tls
+        if self.program.kind == "quorate":
+            peers = ",".join(f"localhost:{other}" for other in self.ports if other != port)
+            words: list[object] = [port, "--data", "data", "--fsync", self.settings.fsync]
+            if peers:
+                return words + ["--peers", peers] + (["--secret-file", tls / "secret"] if tls else [])
+            if tls:
+                words += ["--tls-cert", tls / "cert.pem", "--tls-key", tls / "key.pem", "--tls-ca", tls / "ca.pem"]
+            return words
+        if self.program.kind == "pogocache":
+            return ["-p", port, "--threads", 1, "--maxconns", 10_100]
+        if self.program.kind == "etcd":
+            own, urls = f"http://127.0.0.1:{port}", [f"http://127.0.0.1:{peer}" for peer in self.second_ports]
+            return [f"--name=n{node}", f"--listen-client-urls={own}", f"--advertise-client-urls={own}",
+                    f"--listen-peer-urls={urls[node]}", f"--initial-advertise-peer-urls={urls[node]}",
+                    "--initial-cluster=" + ",".join(f"n{n}={url}" for n, url in enumerate(urls)), "--log-level=error"]
+        words = ["--port", port, "--bind", "127.0.0.1", "--save", "", "--repl-diskless-sync-delay", 0]
+        words += ["--maxclients", 10_100]
+        if self.program.logs:
+            words += ["--appendonly", "yes", "--appendfsync", self.settings.fsync]
+        if tls:
+            words += ["--tls-port", self.second_ports[node], "--tls-auth-clients", "no"]
+            words += ["--tls-cert-file", tls / "cert.pem", "--tls-key-file", tls / "key.pem"]
+        return words + (["--replicaof", "127.0.0.1", self.ports[0]] if node else [])
+
+    def serves(self) -> bool:
+        if self.program.kind == "etcd":
+            return self.etcd_leader() is not None
+        if not all(ask(port, "GET", "ready").startswith("$") for port in self.ports):
+            return False
+        if self.program.kind == "quorate":
+            led = [re.search(r"slots_led:(\d+)", ask(port, "INFO")) for port in self.ports]
+            # Leaders have their shares, so none is about to hand slots over.
+            return all(one and int(one[1]) > 0.8 * 16384 / len(led) for one in led)
+        return all("master_link_status:up" in ask(port, "INFO", "replication") for port in self.ports[1:])
+
+    def etcd_metric(self, port: int, name: str) -> float:
+        try:
+            with socket.create_connection(("127.0.0.1", port), 5) as link:
+                link.sendall(b"GET /metrics HTTP/1.0\r\n\r\n")
+                found = re.search(rf"^{name} (\S+)", link.makefile().read(), re.MULTILINE)
+        except OSError:
+            return 0
+        return float(found[1]) if found else 0
+
+    def etcd_leader(self) -> int | None:
+        return next((port for port in self.ports if self.etcd_metric(port, "etcd_server_is_leader")), None)
+
+    def leader_of(self, key: str) -> int:
+        """The port of the quorate node that leads the slot of a key."""
+        found = re.search(r":(\d+): .*, leads", ask(self.ports[0], "REPLICAS", key))
+        if not found:
+            raise SystemExit(f"{key} has no leader")
+        return int(found[1])
+
+    def cpu_seconds(self) -> float:
+        """Of all threads, and of child processes that have ended."""
+        rows = [Path(f"/proc/{one.pid}/stat").read_text().rsplit(")", 1)[1].split() for one in self.processes]
+        return sum(int(ticks) for row in rows for ticks in row[11:15]) / os.sysconf("SC_CLK_TCK")
+
+    def resident_bytes(self) -> int:
+        return int(Path(f"/proc/{self.processes[0].pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
+
+    def settle(self) -> None:
+        """Waits for the end of checkpoints and rewrites, which would slow the next server down."""
+        if self.program.logs and self.program.kind != "etcd":
+            for port in self.ports:
+                while "in_progress:1" in ask(port, "INFO", "persistence"):
+                    time.sleep(0.02)
+            os.sync()
