@@ -118,6 +118,42 @@ impl Bench {
     }
 }
 
+/// With `--tls-clients required` the default user need not have a password.
+#[test]
+fn a_certificate_does_not_lead_to_the_default_user() {
+    let mut bench = Bench::new(Access::default(), None);
+    let operator = bench.open(HERE, None);
+    let users = b"ACL SETUSER joe on +acl|whoami\nACL SETUSER ann on >pw +@all\nACL SETUSER off\n";
+    assert_eq!(bench.ask(operator, users), "OK\nOK\nOK\n");
+    let joe = bench.open(ELSEWHERE, Some(&Proof::User("joe".into())));
+    assert_eq!(bench.ask(joe, b"RESET\nACL WHOAMI\n"), "RESET\njoe\n");
+    for request in [&b"AUTH default x\n"[..], b"HELLO 2 AUTH default x\n"] {
+        assert_eq!(bench.ask(joe, request), "");
+        (0..2).for_each(|_| bench.advance(Millis(250)));
+        let found = bench.ask(joe, b"ACL WHOAMI\n");
+        assert!(found.starts_with("WRONGPASS") && found.ends_with("\njoe\n"), "{found}");
+    }
+    assert_eq!(bench.ask(joe, b"AUTH ann pw\nACL WHOAMI\n"), "OK\nann\n");
+    for name in ["off", "unknown"] {
+        let link = bench.open(HERE, Some(&Proof::User(name.into())));
+        assert!(bench.ask(link, b"RESET\nPING\n").starts_with("RESET\nNOAUTH"), "{name}");
+    }
+}
+
+#[test]
+fn refused_requests_show_no_passwords() {
+    let mut bench = Bench::new(Access::default(), None);
+    let link = bench.open(HERE, None);
+    let mut shown = bench.ask(
+        link,
+        b"CONFIG SET slowlog-log-slower-than 0\nCONFIG SET masterauth sesame\nCOMMAND GETKEYS AUTH sesame\n\
+          ACL SETUSER x (>sesame)\nACL SETUSER x (>sesame\nACL SETUSER x '#sesame'\nSLOWLOG GET\n",
+    );
+    (0..10).for_each(|_| bench.advance(Millis(1)));
+    shown += &bench.ask(link, b"PING\n");
+    assert!(shown.contains("GETKEYS") && !shown.contains("sesame"), "{shown}");
+}
+
 #[test]
 fn an_open_node_serves_only_its_own_machine() {
     let closed = Access::default();

@@ -54,11 +54,16 @@ pub enum WrongRules {
 
 impl WrongRules {
     pub(super) fn of(rule: &[u8], error: RuleError) -> Self {
-        let rule = match rule {
-            [sign @ (b'<' | b'>'), ..] => format!("{}(redacted)", char::from(*sign)),
-            _ => String::from_utf8_lossy(rule).into_owned(),
-        };
-        Self::Rule { rule, error }
+        Self::Rule { rule: redacted(rule), error }
+    }
+}
+
+/// A rule up to what may be a password: also one that is given as a hash, or within a selector.
+fn redacted(rule: &[u8]) -> String {
+    let begins_word = |at: usize| at == 0 || matches!(rule[at - 1], b'(' | b' ');
+    match (0..rule.len()).find(|at| b"<>#!".contains(&rule[*at]) && begins_word(*at)) {
+        Some(at) => format!("{}(redacted)", String::from_utf8_lossy(&rule[..=at])),
+        None => String::from_utf8_lossy(rule).into_owned(),
     }
 }
 
@@ -94,7 +99,7 @@ pub(super) fn joined<'a>(
     match open {
         Some(rule) => {
             let first = rule.split(|byte| *byte == b' ').next().unwrap_or_default();
-            Err(WrongRules::Unmatched { rule: String::from_utf8_lossy(first).into_owned() })
+            Err(WrongRules::Unmatched { rule: redacted(first) })
         }
         None => Ok(rules),
     }

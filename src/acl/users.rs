@@ -147,6 +147,22 @@ impl Users {
         self.get(name).filter(|user| user.is_on()).map(Self::login_of)
     }
 
+    /// Logs in with a password on a connection that has the certificate of `holder`. It can't become
+    /// another user who has no password: nothing but certificates may protect the default user.
+    ///
+    /// # Errors
+    /// As [`Users::log_in`], and for such a user.
+    pub fn log_in_from(
+        &self,
+        holder: &[u8],
+        name: Option<&[u8]>,
+        password: &[u8],
+    ) -> Result<Login, LoginError> {
+        let login = self.log_in(name, password)?;
+        let is_open = self.get(login.name()).is_some_and(|user| user.is_open());
+        if is_open && login.name() != holder { Err(LoginError::Wrong) } else { Ok(login) }
+    }
+
     /// The present state of who a connection is; none if that user is gone.
     #[must_use]
     pub fn renewed(&self, login: &Login) -> Option<Login> {

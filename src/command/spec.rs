@@ -286,13 +286,15 @@ impl Spec {
     /// follow.
     #[must_use]
     pub fn secret_from(&self, request: Args<'_>) -> usize {
-        let before: &[u8] = match self.name {
-            "auth" | "hello" => b"auth",
-            "config|set" => b"requirepass",
+        let before: &[&str] = match self.name {
+            "auth" | "hello" => &["auth"],
+            "command|getkeys" | "command|getkeysandflags" => &["acl", "auth", "config"],
+            "config|set" => &["masterauth", "primaryauth", "requirepass", "tls-key-file-pass"],
             "acl|deluser" | "acl|dryrun" | "acl|getuser" | "acl|setuser" => return 2,
             _ => return usize::MAX,
         };
-        let is_before = |word: &[u8]| word.eq_ignore_ascii_case(before);
+        let is_before =
+            |word: &[u8]| before.iter().any(|name| word.eq_ignore_ascii_case(name.as_bytes()));
         request.iter().position(is_before).map_or(usize::MAX, |at| at + 1)
     }
 

@@ -66,6 +66,9 @@ pub(super) fn of_certificate(error: &Error, by_secret: bool) -> String {
         CertificateError::InvalidPurposeContext { .. } | CertificateError::InvalidPurpose => {
             "its certificate is not one of a server (extended key usage serverAuth)".to_owned()
         }
+        CertificateError::Other(other) if other.to_string().contains("UnsupportedCertVersion") => {
+            "its certificate is of X.509 version 1; sign it with an extension, such as subjectAltName".to_owned()
+        }
         other => format!("its certificate can't be used: {other}"),
     }
 }

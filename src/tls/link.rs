@@ -191,12 +191,13 @@ impl Link {
         connection.peer_certificates()?.first().and_then(user_of).map(Proof::User)
     }
 
-    /// Whether the other side could connect as a node again. A secret that was removed must not live on in links.
+    /// Whether the other side would be refused now. A secret that was removed must not live on in links.
     #[must_use]
     pub fn is_outdated(&self, tls: &Tls) -> bool {
         let State::Begun(connection) = &self.state else { return false };
         let chain = connection.peer_certificates().unwrap_or_default();
-        self.is_node && self.is_open && !tls.node_verifier.knows(chain)
+        self.is_open
+            && !if self.is_node { tls.node_verifier.knows(chain) } else { tls.knows_client(chain) }
     }
 
     /// Encrypts `plain` and sends it as far as `socket` takes it. Returns how many bytes of `plain` have left in

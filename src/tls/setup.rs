@@ -6,7 +6,7 @@ use rustls::{
     ClientConfig, ServerConfig,
     client::Resumption,
     crypto::{CryptoProvider, ring},
-    pki_types::UnixTime,
+    pki_types::{CertificateDer, UnixTime},
     server::{NoServerSessionStorage, WebPkiClientVerifier, danger::ClientCertVerifier},
     sign::{CertifiedKey, SingleCertAndKey},
     version::{TLS12, TLS13},
@@ -43,6 +43,7 @@ pub struct Tls {
     nodes: Arc<ServerConfig>,
     pub(super) dials: Arc<ClientConfig>,
     pub(super) node_verifier: Arc<NodeVerifier>,
+    client_verifier: Arc<dyn ClientCertVerifier>,
     refuses_plain: bool,
     pub(super) has_secret: bool,
 }
@@ -69,9 +70,13 @@ impl Tls {
                     .map_err(|error| Problem::Mismatch(error).of(certificate))?;
                 let roots = files::authorities(authorities)?;
                 let verifier = NodeVerifier::of_members(provider.clone(), roots.clone(), members);
-                if members.len() > 1 {
-                    check_own(&certified, &verifier, members)
-                        .map_err(|cause| Problem::Unfit(cause).of(certificate))?;
+                match check_own(&certified, &verifier, members) {
+                    Ok(()) => {}
+                    Err(cause) if members.len() > 1 => {
+                        return Err(Problem::Unfit(cause).of(certificate));
+                    }
+                    // They may know another name of it, or another authority.
+                    Err(cause) => tracing::warn!("clients may refuse this node: {cause}"),
                 }
                 (Identity::Own(Arc::new(certified)), verifier, roots)
             }
@@ -88,7 +93,8 @@ impl Tls {
         let node_verifier = Arc::new(node_verifier);
         let usual = identity.usual();
         Ok(Self {
-            clients: clients_config(&provider, verifier, usual)?,
+            clients: clients_config(&provider, verifier.clone(), usual)?,
+            client_verifier: verifier,
             nodes: Arc::new(nodes_config(&provider, node_verifier.clone(), usual)?),
             dials: Arc::new(dials_config(&provider, node_verifier.clone(), usual)?),
             node_verifier,
@@ -102,6 +108,13 @@ impl Tls {
     #[must_use]
     pub const fn refuses_plain(&self) -> bool {
         self.refuses_plain
+    }
+
+    /// Whether a client that has shown this chain, if any, would still be let in.
+    pub(super) fn knows_client(&self, chain: &[CertificateDer<'_>]) -> bool {
+        chain.split_first().is_none_or(|(own, intermediates)| {
+            self.client_verifier.verify_client_cert(own, intermediates, UnixTime::now()).is_ok()
+        })
     }
 
     /// For a node that connects to this one.

@@ -152,7 +152,9 @@ fn client(
         }
         client.process_new_packets().map_err(|error| format!("client: {error}"))?;
     }
-    assert!(link.is_open());
+    assert!(link.is_open() && !link.is_outdated(there));
+    let changed = node(1, &[9], AskClients::Optional);
+    assert_eq!(link.is_outdated(&changed), link.proof().is_some(), "it ends with its secret");
     Ok(link.proof())
 }
 

@@ -6,14 +6,16 @@
 use std::net::IpAddr;
 
 use crate::{
-    acl::{Passwords, User, Users},
+    acl::{Login, Passwords, User, Users},
     node::{LinkId, Node, Proof, links::End},
     record::Db,
-    time::{Millis, Now},
+    time::{Instant, Millis, Now},
 };
 
 /// How long the answer to a wrong password takes. A connection has one at a time.
 pub(crate) const GUESS_PAUSE: Millis = Millis(250);
+/// The least time between two warnings about certificates.
+const WARNING_PAUSE: Millis = Millis(60_000);
 
 /// For a client on another host, if the default user needs no password.
 pub(crate) const NOT_PROTECTED: &str = "DENIED this node takes clients from other hosts only when the user default \
@@ -24,15 +26,29 @@ pub(crate) const NOT_PROTECTED: &str = "DENIED this node takes clients from othe
 pub(crate) struct Accounts {
     pub(crate) users: Users,
     pub(crate) passwords: Passwords,
+    quiet_until: Instant,
 }
 
 impl Default for Accounts {
     fn default() -> Self {
-        Self { users: Users::default(), passwords: Passwords::new([0; 32]) }
+        Self {
+            users: Users::default(),
+            passwords: Passwords::new([0; 32]),
+            quiet_until: Instant::ZERO,
+        }
     }
 }
 
 impl Accounts {
+    /// Who a connection is at its beginning, and after RESET. One with a certificate is never the
+    /// default user by default.
+    pub(crate) fn first_login(&self, proof: Option<&Proof>) -> Login {
+        match proof {
+            Some(Proof::User(name)) => self.users.proved(name.as_bytes()).unwrap_or(Login::Nobody),
+            Some(Proof::Member) | None => self.users.before_login(),
+        }
+    }
+
     /// Whether the default user has a password.
     pub(crate) fn has_password(&self) -> bool {
         !self.users.default_user().takes_any_password()
@@ -43,7 +59,11 @@ impl Node {
     /// Sets the password that the default user has until the cluster gives it another one, and the seed
     /// of passwords for ACL GENPASS. This comes before the log is replayed.
     pub fn set_credentials(&mut self, password: Option<&[u8]>, seed: [u8; 32]) {
-        self.accounts = Accounts { users: Users::new(password), passwords: Passwords::new(seed) };
+        self.accounts = Accounts {
+            users: Users::new(password),
+            passwords: Passwords::new(seed),
+            ..Accounts::default()
+        };
         self.observer.settings.has_password = self.accounts.has_password();
     }
 
@@ -96,13 +116,19 @@ impl Node {
 
     /// The other side of an accepted link has proved who it is. This comes before its first byte.
     pub fn handle_proved(&mut self, link: LinkId, proof: &Proof) {
-        let Some(End::Client { connection, proof: known, .. }) = self.links.end_mut(link) else {
+        let Some(End::Client { connection, proof: known, client_info, .. }) =
+            self.links.end_mut(link)
+        else {
             return;
         };
         if let Proof::User(name) = proof {
-            // A certificate for somebody who is no user here proves nothing.
-            let Some(login) = self.accounts.users.proved(name.as_bytes()) else { return };
-            connection.set_login(login);
+            connection.set_login(self.accounts.first_login(Some(proof)));
+            if *connection.login() == Login::Nobody
+                && client_info.since >= self.accounts.quiet_until
+            {
+                self.accounts.quiet_until = client_info.since + WARNING_PAUSE;
+                tracing::warn!(user = ?name, "certificate of a user who is off or does not exist: the client needs AUTH");
+            }
         }
         *known = Some(proof.clone());
     }
@@ -111,7 +137,7 @@ impl Node {
     pub(crate) fn is_unprotected(&self, from: IpAddr, proof: Option<&Proof>) -> bool {
         !self.access.trusts_network
             && !is_local(from)
-            && !matches!(proof, Some(Proof::User(_)))
+            && !matches!(proof, Some(Proof::User(name)) if self.accounts.users.proved(name.as_bytes()).is_some())
             && self.accounts.users.default_user().is_open()
     }
 }

@@ -9,7 +9,7 @@ use crate::{
     conn::{Connection, Done, Ticket, Transaction, Wait},
     members::Members,
     node::{
-        LinkId,
+        LinkId, Proof,
         admin::{info, load::Asked, observer::Observer, stats::Stats},
         client::{
             Asker, Command, Host, Note, Request, Spec,
@@ -57,6 +57,7 @@ pub(super) struct Executor<'a> {
     pub(super) stats: &'a mut Stats,
     pub(super) observer: &'a mut Observer,
     pub(super) accounts: &'a mut Accounts,
+    pub(super) proof: Option<&'a Proof>,
     pub(super) client_info: ClientInfo,
     pub(super) clients: usize,
     pub(super) blocked: usize,
@@ -102,11 +103,16 @@ impl Host for Executor<'_> {
     }
 
     fn before_login(&self) -> Login {
-        self.accounts.users.before_login()
+        self.accounts.first_login(self.proof)
     }
 
     fn log_in(&mut self, user: Option<&[u8]>, password: &[u8]) -> Result<Login, LoginError> {
-        self.accounts.users.log_in(user, password)
+        match self.proof {
+            Some(Proof::User(holder)) => {
+                self.accounts.users.log_in_from(holder.as_bytes(), user, password)
+            }
+            Some(Proof::Member) | None => self.accounts.users.log_in(user, password),
+        }
     }
 
     fn renewed(&self, login: &Login) -> Option<Login> {

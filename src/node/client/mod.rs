@@ -48,7 +48,7 @@ pub(crate) enum Input<'a> {
 impl Node {
     pub(crate) fn run_client(&mut self, now: Now, link: LinkId, input: Input<'_>) {
         let (clients, blocked) = (self.client_count(), self.waits.len());
-        let Some(End::Client { connection, waits, wrote, asked, client_info, .. }) =
+        let Some(End::Client { connection, waits, wrote, asked, client_info, proof, .. }) =
             self.links.end_mut(link)
         else {
             return;
@@ -74,6 +74,7 @@ impl Node {
             stats: &mut self.stats,
             observer: &mut self.observer,
             accounts: &mut self.accounts,
+            proof: proof.as_ref(),
             client_info: *client_info,
             clients,
             blocked,
