@@ -8,6 +8,9 @@
 /// enough for 10,000 connections.
 const KEPT_WHEN_DRAINED: usize = 32 * 1024;
 
+/// Bytes that need no allocation if they are as few as those of a usual key.
+pub type ShortBytes = smallvec::SmallVec<[u8; 32]>;
+
 #[derive(Clone, Debug, Default, Hash)]
 pub struct OutBuf {
     bytes: Vec<u8>,

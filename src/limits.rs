@@ -79,7 +79,10 @@ pub struct Limits {
     /// what a restart replays in a fraction of a second. With more data, as much must be logged as
     /// the last checkpoint was long, so that checkpoints write no more than the log.
     pub checkpoint_log_min: u64,
-    /// Bytes of a checkpoint that are encoded at a time: some 50 microseconds of work.
+    /// For so long after a checkpoint the log may grow four times as much. Otherwise a node that is
+    /// written to as fast as it can would spend a third of its time on checkpoints.
+    pub checkpoint_rest: Millis,
+    /// Bytes of a checkpoint that are encoded at a time: some 200 microseconds of work.
     pub checkpoint_slice: usize,
 }
 
@@ -110,7 +113,8 @@ impl Limits {
         log_gathered_max: 64 * 1024 * 1024,
         batch_keys_bits: 1 << 16,
         checkpoint_log_min: 64 * 1024 * 1024,
-        checkpoint_slice: 32 * 1024,
+        checkpoint_rest: Millis(30_000),
+        checkpoint_slice: 128 * 1024,
     };
 
     /// Connections that only clients on this machine get, so that an operator always gets in.
@@ -168,8 +172,8 @@ pub struct Timing {
 impl Timing {
     /// Of a production node.
     pub const DEFAULT: Self = Self {
-        heartbeat: Millis(100),
-        silence: Millis(500),
+        heartbeat: Millis(90),
+        silence: Millis(450),
         dial: Millis(1000),
         redial_min: Millis(25),
         redial_max: Millis(1000),

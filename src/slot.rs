@@ -176,7 +176,12 @@ impl SlotSet {
     }
 }
 
+#[inline]
 fn hash_tag(key: &[u8]) -> &[u8] {
+    // Most keys are short and have no tag: a loop without a branch is over before a search has begun.
+    if !key.iter().fold(false, |found, byte| found | (*byte == b'{')) {
+        return key;
+    }
     let Some(open) = memchr::memchr(b'{', key) else { return key };
     let inside = &key[open + 1..];
     match memchr::memchr(b'}', inside) {

@@ -1,8 +1,10 @@
 //! The configuration of a case's nodes, for both simulators.
 
 use quorate::{
+    limits::Limits,
     members::Members,
     node::{Access, NodeConfig},
+    time::Millis,
 };
 
 use crate::{case::Case, chance::Chance};
@@ -21,7 +23,8 @@ pub fn node_config(case: &Case, id: usize, incarnation: u64) -> NodeConfig {
         members: Members::form(&name(id), &peers).expect("the names are well formed"),
         incarnation: EPOCH_MS + incarnation,
         slots: config.slots,
-        limits: config.limits,
+        // Runs are short, and should have many checkpoints.
+        limits: Limits { checkpoint_rest: Millis(0), ..config.limits },
         timing: config.timing,
         access: Access { members_prove: true, trusts_network: false },
         synced: true,

@@ -1,14 +1,11 @@
 //! What a connection needs of its owner.
 
-use std::hash::{Hash, Hasher};
-
-use super::{Connection, Done, Request, Ticket};
+use super::{Connection, Done, Note, Request, Ticket};
 use crate::{
     acl::{Denial, Login, LoginError, WRONG_PASSWORD},
     command::Spec,
     proto::{Args, reply::ReplyWriter},
     record::Db,
-    time::Instant,
 };
 
 /// The owner of a connection, which carries out requests.
@@ -64,13 +61,15 @@ pub trait Host {
     fn end(&mut self, _called: &'static Spec, _args: Args<'_>, _failed: Option<&'static str>) {}
 
     /// The reply to a request has to wait. The note is kept until it leaves
-    /// ([`super::Connection::name_and_ended`]). `alike` is that of an earlier request
-    /// whose reply will leave together with this one; it may stand for both.
+    /// ([`super::Connection::take_ended`]). `alike` is that of an earlier request
+    /// whose reply will leave together with this one; it may stand for both. What is appended to
+    /// `words` is kept with a new note.
     fn note(
         &mut self,
         _called: &'static Spec,
         _args: Args<'_>,
         _alike: Option<&mut Note>,
+        _words: &mut Vec<u8>,
     ) -> Option<Note> {
         None
     }
@@ -83,24 +82,4 @@ impl<F: FnMut(Request<'_>) -> Done> Host for F {
     fn execute(&mut self, request: Request<'_>) -> Done {
         self(request)
     }
-}
-
-/// What is remembered of a request until its reply may leave.
-#[derive(Clone, Debug)]
-pub struct Note {
-    pub called: &'static Spec,
-    pub since: Instant,
-    /// For how many requests it stands.
-    pub times: u32,
-    /// The database among whose latencies its time counts, unless the host counts it elsewhere.
-    pub timed: Option<Db>,
-    /// Its arguments, as far as the host wants to show them later.
-    pub words: Vec<u8>,
-    /// The error code of its reply.
-    pub failed: Option<&'static str>,
-}
-
-/// It is no part of the state.
-impl Hash for Note {
-    fn hash<H: Hasher>(&self, _: &mut H) {}
 }

@@ -18,10 +18,11 @@ use std::sync::Arc;
 use dropping::{Dropped, Dropping};
 use gate::Gate;
 pub use gate::Wait;
-pub use host::{Host, Note};
+pub use host::Host;
 use memchr::memchr;
 use multi::Multi;
 pub use multi::{Transaction, Watched};
+pub use notes::Note;
 use own::ReplyMode;
 use replies::{Held, Replies};
 use view::Last;
@@ -44,6 +45,7 @@ mod hold;
 mod host;
 mod login;
 mod multi;
+mod notes;
 mod own;
 mod pipeline;
 mod replies;
@@ -516,9 +518,7 @@ impl Connection {
                 host.end(called, args, answered.failed);
             }
             Some(called) => {
-                if let Some(note) = host.note(called, args, self.replies.alike()) {
-                    self.replies.remember(note);
-                }
+                self.replies.remember(|alike, words| host.note(called, args, alike, words));
             }
             None => {
                 host.refuse(command.err().and_then(|error| error.spec()), answered.failed);

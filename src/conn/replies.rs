@@ -8,11 +8,12 @@
 //! The first place is always open. Tickets are the numbers of places, which rise and are never used
 //! again.
 
-use std::{collections::VecDeque, mem, vec::Drain};
+use std::{collections::VecDeque, mem};
 
 use super::{
     Done, Gate, Note, Ticket, Wait,
     hold::{Hold, Reader, begin_frame, drop_frame, end_frame},
+    notes::Notes,
 };
 use crate::{
     buffer::OutBuf,
@@ -56,11 +57,7 @@ pub(super) struct Replies {
     silent: bool,
     /// What became of the last reply.
     last: Answered,
-    /// Requests whose replies wait in the output or behind open places, in the order of their
-    /// waits.
-    noted: VecDeque<(Wait, Note)>,
-    /// Requests whose replies need not wait any more.
-    ended: Vec<Note>,
+    notes: Notes,
 }
 
 /// What became of a reply.
@@ -175,19 +172,21 @@ impl Replies {
         self.silent = silent;
     }
 
-    /// The last note, if its reply waits for the same as the last reply, and neither is an error.
-    pub(super) fn alike(&mut self) -> Option<&mut Note> {
-        let (wait, note) = self.noted.back_mut()?;
-        let failed = note.failed.or(self.last.failed).is_some();
-        (self.last.held == Held::Gate(*wait) && !failed).then_some(note)
-    }
-
     /// Keeps a note of the last request until its reply need not wait any more.
-    pub(super) fn remember(&mut self, mut note: Note) {
+    #[inline]
+    pub(super) fn remember(
+        &mut self,
+        make: impl FnOnce(Option<&mut Note>, &mut Vec<u8>) -> Option<Note>,
+    ) {
+        let wait = match self.last {
+            Answered { held: Held::Gate(wait), failed: None, .. } => Some(wait),
+            Answered { .. } => None,
+        };
+        let Some(mut note) = self.notes.write(wait, make) else { return };
         note.failed = self.last.failed;
         match self.last.held {
-            Held::No => self.ended.push(note),
-            Held::Gate(wait) => self.noted.push_back((wait, note)),
+            Held::No => self.notes.ended.push(note),
+            Held::Gate(wait) => self.notes.held.push_back((wait, note)),
             Held::Open => {
                 if let Some(place) = self.places.back_mut() {
                     place.note = Some(note);
@@ -197,8 +196,8 @@ impl Replies {
     }
 
     /// Notes of requests whose replies need not wait any more.
-    pub(super) fn drain_ended(&mut self) -> Drain<'_, Note> {
-        self.ended.drain(..)
+    pub(super) fn take_ended(&mut self, show: impl FnMut(&Note, &[u8])) {
+        self.notes.take_ended(self.places.iter().find_map(|place| place.note.as_ref()), show);
     }
 
     /// Writes bytes that are no reply.
@@ -241,7 +240,7 @@ impl Replies {
         write(&mut ReplyWriter::new(out, style));
         if let Some(mut note) = note {
             note.failed = error_code(out.pending().get(before..).unwrap_or_default(), style);
-            self.ended.push(note);
+            self.notes.ended.push(note);
         }
         if framed {
             let size = out.len() - before;
@@ -311,7 +310,7 @@ impl Replies {
 
     /// Whether anything waits for something else than the client.
     pub(super) fn is_held(&self) -> bool {
-        self.gate.held_from().is_some() || self.has_open() || !self.noted.is_empty()
+        self.gate.held_from().is_some() || self.has_open() || !self.notes.held.is_empty()
     }
 
     pub(super) fn has_open(&self) -> bool {
@@ -325,8 +324,8 @@ impl Replies {
 
     /// Releases replies whose wait is over. Returns whether any of them was in the output.
     pub(super) fn release(&mut self, is_over: impl Fn(Wait) -> bool) -> bool {
-        while let Some((_, note)) = self.noted.pop_front_if(|(wait, _)| is_over(*wait)) {
-            self.ended.push(note);
+        while let Some((_, note)) = self.notes.held.pop_front_if(|(wait, _)| is_over(*wait)) {
+            self.notes.ended.push(note);
         }
         if self.waits > 0 {
             // This is not reported again once they are in the output.
@@ -364,7 +363,7 @@ impl Replies {
     /// Memory held, in bytes.
     pub(super) fn memory(&self) -> usize {
         let places = self.places.capacity() * size_of::<Place>();
-        let noted = self.noted.capacity() * size_of::<(Wait, Note)>();
+        let noted = self.notes.memory();
         let held = self.hold.as_ref().map_or(0, |hold| hold.memory());
         self.output.capacity() + self.fresh.capacity() + self.held + places + noted + held
     }

@@ -1,9 +1,6 @@
 //! What others see of a connection, and what they may send to its client.
 
-use std::{
-    hash::{Hash, Hasher},
-    vec::Drain,
-};
+use std::hash::{Hash, Hasher};
 
 use super::{Connection, Note};
 use crate::{command::Spec, record::Db};
@@ -73,10 +70,10 @@ impl Connection {
         self.replies.size()
     }
 
-    /// The client's name, and notes of the requests whose replies had to wait and need not any
-    /// more.
-    pub fn name_and_ended(&mut self) -> (&[u8], Drain<'_, Note>) {
-        (&self.name, self.replies.drain_ended())
+    /// Shows the requests whose replies had to wait and need not any more: each note, its words, and
+    /// the client's name.
+    pub fn take_ended(&mut self, mut show: impl FnMut(&Note, &[u8], &[u8])) {
+        self.replies.take_ended(|note, words| show(note, words, &self.name));
     }
 
     /// Sends something that is no reply, between replies.

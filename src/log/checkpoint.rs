@@ -23,7 +23,7 @@ use super::{
 const FRAME_SIZE: usize = 64 * 1024;
 /// The file is synced each time this much was written. Unwritten data of one file can delay the
 /// sync of another, and the log must not wait long.
-const SYNC_SIZE: u64 = 256 * 1024;
+const SYNC_SIZE: u64 = 1024 * 1024;
 
 #[derive(Debug)]
 pub struct CheckpointWriter<D: Disk> {

@@ -31,7 +31,7 @@ impl Node {
     pub fn end_inputs(&mut self, now: Now) {
         let now = self.peers.clock.read(now);
         self.observer.on_turn(now);
-        self.checkpoint.keep_fresh(now);
+        self.checkpoint.keep_fresh(now, self.limits.checkpoint_rest);
         self.maybe_heard(now);
         let (paxos, mut ctx) = self.paxos(now);
         paxos.end_turn(&mut ctx);

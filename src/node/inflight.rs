@@ -126,33 +126,35 @@ impl<T: Replicated> Inflight<T> {
 
     /// A member votes for one write. Returns the write if that makes a majority.
     pub(crate) fn on_vote(&mut self, by: NodeId, number: Number) -> Option<T> {
-        let mut decided = None;
-        self.vote(by, number, &mut |_, item| decided = Some(item));
-        self.trim();
-        decided
+        let index = number.checked_sub(self.first)?;
+        let pending = self.open.get_mut(index as usize)?.as_mut()?;
+        pending.votes.add(by);
+        if pending.votes.count() < self.quorum {
+            return None;
+        }
+        pending.item.on_majority(pending.votes);
+        self.take(number)
     }
 
-    /// A peer has its stream durably up to a position. Gives `done` the writes that a majority now has.
-    pub(crate) fn on_ack(&mut self, peer: NodeId, pos: u64, mut done: impl FnMut(Number, T)) {
-        while let Some(stream) = self.streams.get_mut(peer.index())
-            && let Some((end, number)) = stream.front().copied()
-            && end <= pos
-        {
-            stream.pop_front();
-            self.vote(peer, number, &mut done);
+    /// A peer has its stream durably up to a position. Takes out the next write that a majority now has.
+    pub(crate) fn next_acked(&mut self, peer: NodeId, pos: u64) -> Option<(Number, T)> {
+        loop {
+            let (_, number) =
+                self.streams.get_mut(peer.index())?.pop_front_if(|(end, _)| *end <= pos)?;
+            if let Some(item) = self.on_vote(peer, number) {
+                return Some((number, item));
+            }
         }
-        self.trim();
     }
 
-    /// The log has everything up to a batch. Gives `done` the writes that a majority now has.
-    pub(crate) fn on_durable(&mut self, batch: Batch, mut done: impl FnMut(Number, T)) {
-        while let Some((last, number)) = self.own.front().copied()
-            && last <= batch
-        {
-            self.own.pop_front();
-            self.vote(self.me, number, &mut done);
+    /// The log has everything up to a batch. Takes out the next write that a majority now has.
+    pub(crate) fn next_durable(&mut self, batch: Batch) -> Option<(Number, T)> {
+        loop {
+            let (_, number) = self.own.pop_front_if(|(last, _)| *last <= batch)?;
+            if let Some(item) = self.on_vote(self.me, number) {
+                return Some((number, item));
+            }
         }
-        self.trim();
     }
 
     /// A peer resumes its session at a position, on a new link. Returns the writes to be sent again.
@@ -226,20 +228,6 @@ impl<T: Replicated> Inflight<T> {
         self.open.iter_mut().flatten().map(|pending| &mut pending.item)
     }
 
-    fn vote(&mut self, by: NodeId, number: Number, done: &mut impl FnMut(Number, T)) {
-        let Some(index) = number.checked_sub(self.first) else { return };
-        let Some(place) = self.open.get_mut(index as usize) else { return };
-        let Some(pending) = place else { return };
-        pending.votes.add(by);
-        if pending.votes.count() >= self.quorum
-            && let Some(pending) = place.take()
-        {
-            self.count -= 1;
-            pending.item.on_majority(pending.votes);
-            done(number, pending.item);
-        }
-    }
-
     fn trim(&mut self) {
         while matches!(self.open.front(), Some(None)) {
             self.open.pop_front();
@@ -262,9 +250,7 @@ mod tests {
     const PEER: NodeId = NodeId(1);
 
     fn acked(inflight: &mut Inflight<char>, peer: NodeId, pos: u64) -> String {
-        let mut done = String::new();
-        inflight.on_ack(peer, pos, |_, item| done.push(item));
-        done
+        std::iter::from_fn(|| Some(inflight.next_acked(peer, pos)?.1)).collect()
     }
 
     #[test]
@@ -277,8 +263,8 @@ mod tests {
         inflight.sent(b, NodeId(2), 5);
         assert_eq!(acked(&mut inflight, PEER, 10), "");
         assert_eq!(acked(&mut inflight, NodeId(2), 5), "");
-        let mut done = String::new();
-        inflight.on_durable(Batch(1), |_, item| done.push(item));
+        let done: String =
+            std::iter::from_fn(|| Some(inflight.next_durable(Batch(1))?.1)).collect();
         assert_eq!((done.as_str(), inflight.len()), ("ab", 0));
         assert_eq!(acked(&mut inflight, PEER, 20), "", "nobody waits for it");
         assert_eq!(inflight.add('c', Batch(2)), 3);

@@ -82,6 +82,7 @@ impl<'v> Body<'v> {
 }
 
 /// Reads a body field by field; nothing where it is too short or malformed.
+#[derive(Clone)]
 pub(crate) struct Fields<'a>(&'a [u8]);
 
 impl<'a> Fields<'a> {

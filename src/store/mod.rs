@@ -202,11 +202,13 @@ impl Store {
 
     /// Has the processor load the records of the first [`PREFETCH_MAX`] keys. A lookup waits for
     /// memory three times: for slot, bucket and record. Here all keys take each step together.
-    pub fn prefetch<'k>(&self, keys: impl Iterator<Item = (Db, &'k [u8])>) {
+    /// `also` may prefetch something else of each slot.
+    pub fn prefetch<'k>(&self, keys: impl Iterator<Item = (Db, &'k [u8])>, also: impl Fn(Slot)) {
         let mut places = [None; PREFETCH_MAX];
         for (place, (db, key)) in places.iter_mut().zip(keys) {
             let (Database { slots, arena, .. }, key) = (self.database(db), self.key(key));
             prefetch_index(slots, key.slot.index());
+            also(key.slot);
             *place = Some((&slots[key.slot.index()].table, key.hash, arena));
         }
         let places = places.iter().map_while(|place| *place);
@@ -216,6 +218,21 @@ impl Store {
                 arena.prefetch(handle);
             }
         }
+    }
+
+    /// The keys of a peer's question, which are prefetched some at a time as they are taken.
+    pub fn prefetching<'k>(
+        &self,
+        db: Db,
+        keys: impl Iterator<Item = Option<&'k [u8]>> + Clone,
+    ) -> impl Iterator<Item = Option<&'k [u8]>> {
+        let mut ahead = keys.clone().map_while(move |key| Some((db, key?)));
+        keys.enumerate().map(move |(at, key)| {
+            if at % PREFETCH_MAX == 0 {
+                self.prefetch(&mut ahead, |_| {});
+            }
+            key
+        })
     }
 
     /// Keys that hold a value.

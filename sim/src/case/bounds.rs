@@ -52,6 +52,8 @@ pub(super) struct LimitsShape {
     #[serde(skip)]
     batch_keys_bits: usize,
     checkpoint_log_min: u64,
+    #[serde(skip)]
+    checkpoint_rest: Millis,
     checkpoint_slice: usize,
 }
 

@@ -74,6 +74,14 @@ impl<'a> Op<'a> {
         bytes.into_boxed_slice()
     }
 
+    /// The key of an encoded operation, without a look at the rest.
+    #[inline]
+    #[must_use]
+    pub fn key_of(bytes: &[u8]) -> Option<&[u8]> {
+        let ([_, k0, k1], rest) = bytes.split_first_chunk::<HEAD_SIZE>()?;
+        rest.get(..usize::from(u16::from_le_bytes([*k0, *k1])))
+    }
+
     /// Appends the encoding to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
         debug_assert!(self.key.len() <= KEY_SIZE_MAX);

@@ -426,7 +426,8 @@ impl Cluster {
         if !pipe.bytes.is_empty() {
             let End::Node(node, link) = to else {
                 let End::Client(client) = to else { return false };
-                self.clients[client].received.extend(pipe.bytes.drain(..));
+                self.clients[client].received.extend_from_slice(pipe.bytes.make_contiguous());
+                pipe.bytes.clear();
                 return true;
             };
             let wanted = self.hosts[node].node.as_ref().is_some_and(|at| at.wants_read(link));
@@ -434,7 +435,8 @@ impl Cluster {
                 return false;
             }
             let size = pipe.bytes.len().min(piece);
-            let bytes: Vec<u8> = pipe.bytes.drain(..size).collect();
+            let bytes = pipe.bytes.make_contiguous()[..size].to_vec();
+            pipe.bytes.drain(..size);
             let now = self.now(node);
             if let Some(at) = self.hosts[node].node.as_mut() {
                 at.handle_bytes(now, link, &bytes);

@@ -117,7 +117,13 @@ impl Observer {
     }
 
     /// The reply to a request may leave.
-    pub(crate) fn end(&mut self, now: Now, note: Note, asker: impl FnOnce() -> Asker) {
+    pub(crate) fn end(
+        &mut self,
+        now: Now,
+        note: &Note,
+        words: &[u8],
+        asker: impl FnOnce() -> Asker,
+    ) {
         let micros = now.mono.as_micros().saturating_sub(note.since.as_micros());
         self.count(note.called, note.failed);
         if let Some(calls) = self.calls.get_mut(note.called.number) {
@@ -125,7 +131,7 @@ impl Observer {
             calls.micros += micros * u64::from(note.times);
         }
         self.latency.note(now, "command", micros, &self.settings);
-        self.slow_log.note(now, micros, &self.settings, &note.words, asker);
+        self.slow_log.note(now, micros, &self.settings, words, asker);
     }
 
     /// A turn ends. Batches are handed to the disk at this time.

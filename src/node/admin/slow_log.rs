@@ -100,10 +100,9 @@ pub(crate) const fn is_on(settings: &Settings) -> bool {
 }
 
 /// Packs the words of a request that are kept. They are unpacked only when SLOWLOG shows them, which is rare.
-pub(crate) fn pack(called: &'static Spec, args: Args<'_>) -> Vec<u8> {
+pub(crate) fn pack(called: &'static Spec, args: Args<'_>, words: &mut Vec<u8>) {
     let secret = called.secret_from(args);
     let shown = |index: usize, word| if index >= secret { SECRET } else { word };
-    let mut words = Vec::with_capacity(WORD_SIZE_MAX);
     let mut size = 0;
     for (index, word) in args.iter().enumerate() {
         let left = args.len() - index;
@@ -126,7 +125,6 @@ pub(crate) fn pack(called: &'static Spec, args: Args<'_>) -> Vec<u8> {
             size += word.len();
         }
     }
-    words
 }
 
 fn unpack(mut packed: &[u8]) -> impl Iterator<Item = Cow<'_, [u8]>> {
@@ -173,7 +171,8 @@ mod tests {
             let bytes = request.as_bytes();
             let step = next_request(bytes, dialect, false, &limits, &mut workspace, &mut progress);
             let Step::Complete { args, .. } = step else { panic!("{step:?}") };
-            let packed = pack(Spec::of(args).expect("a command"), args);
+            let mut packed = Vec::new();
+            pack(Spec::of(args).expect("a command"), args, &mut packed);
             let unpacked: Vec<String> =
                 unpack(&packed).map(|word| String::from_utf8_lossy(&word).into_owned()).collect();
             assert_eq!(unpacked, shown(&given), "{sizes:?}");

@@ -99,7 +99,9 @@ impl Host for Executor<'_> {
     }
 
     fn prefetch<'k>(&self, db: Db, keys: impl Iterator<Item = &'k [u8]>) {
-        self.replica.store.prefetch(keys.map(|key| (db, key)));
+        self.replica
+            .store
+            .prefetch(keys.map(|key| (db, key)), |slot| self.paxos.acceptor().prefetch(slot));
     }
 
     fn before_login(&self) -> Login {
@@ -152,6 +154,7 @@ impl Host for Executor<'_> {
         called: &'static Spec,
         args: Args<'_>,
         alike: Option<&mut Note>,
+        words: &mut Vec<u8>,
     ) -> Option<Note> {
         let (settings, since, timed) = (&self.observer.settings, self.now.mono, self.timed.take());
         if let Some(note) = alike
@@ -161,9 +164,10 @@ impl Host for Executor<'_> {
             note.times += 1;
             return None;
         }
-        let words =
-            if slow_log::is_on(settings) { slow_log::pack(called, args) } else { Vec::new() };
-        Some(Note { called, since, times: 1, timed, words, failed: None })
+        if slow_log::is_on(settings) {
+            slow_log::pack(called, args, words);
+        }
+        Some(Note::new(called, since, timed))
     }
 
     fn refuse(&mut self, called: Option<&'static Spec>, code: Option<&'static str>) {
@@ -256,7 +260,8 @@ impl Executor<'_> {
     /// The request took no time by the node's clock, but a threshold of 0 logs every request.
     #[cold]
     fn log_as_slow(&mut self, called: &'static Spec, args: Args<'_>) {
-        let (settings, words) = (self.observer.settings, slow_log::pack(called, args));
+        let (settings, mut words) = (self.observer.settings, Vec::new());
+        slow_log::pack(called, args, &mut words);
         let asker = || Asker { address: self.client_info.addresses.from, name: Box::default() };
         self.observer.slow_log.note(self.now, 0, &settings, &words, asker);
     }

@@ -123,14 +123,15 @@ impl Node {
         let Some(End::Client { connection, client_info, .. }) = self.links.end_mut(link) else {
             return;
         };
-        let (name, ended) = connection.name_and_ended();
-        for note in ended {
+        let before = connection.buffered();
+        connection.take_ended(|note, words, name| {
             let asker = || Asker { address: client_info.addresses.from, name: name.into() };
             if let Some(db) = note.timed {
                 self.stats.load.on_ended(now.mono, (note.since, db), note.times);
             }
-            self.observer.end(now, note, asker);
-        }
+            self.observer.end(now, note, words, asker);
+        });
+        self.buffered = self.buffered + connection.buffered() - before;
     }
 
     /// Refuses a client because the node has too many, or is stopping.

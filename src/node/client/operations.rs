@@ -6,7 +6,7 @@ use crate::{
         batch::Builder,
         op::{Answer, Op},
     },
-    conn::{Done, Wait},
+    conn::{Done, Host as _, Wait},
     log::Batch,
     node::{
         client::{
@@ -76,7 +76,7 @@ impl Executor<'_> {
         }
         let ops = kind.ops(words);
         if ops.len() > 1 {
-            self.replica.store.prefetch(ops.clone().map(|op| (place.db, op.key)));
+            self.prefetch(place.db, ops.clone().map(|op| op.key));
         }
         if by == By::Majority {
             let fan_out = self.fan_outs.begin(self.link, place.ticket, kind.join(), ops.len());

@@ -5,11 +5,13 @@
 
 use std::collections::BTreeMap;
 
+use prefetch_index::prefetch_index;
+
 use crate::{
     log::Entry,
     probe::{Mutant, planted},
     record::Ballot,
-    slot::SlotSet,
+    slot::{Slot, SlotSet},
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -45,6 +47,11 @@ pub(crate) enum Verdict {
 }
 
 impl Acceptor {
+    /// The promise of this slot will be needed soon.
+    pub(crate) fn prefetch(&self, slot: Slot) {
+        prefetch_index(&self.promised, slot.index());
+    }
+
     pub(crate) fn new(slots: u32) -> Self {
         Self {
             promised: vec![Ballot::NONE; slots as usize],

@@ -329,7 +329,8 @@ impl Paxos {
     }
 
     pub(crate) fn answer_forwarded(ctx: &mut Ctx<'_>, node: NodeId, id: u64, answer: &Answer<'_>) {
-        let mut bytes = vec![ANSWERED];
+        let mut bytes = Vec::with_capacity(1 + answer.size());
+        bytes.push(ANSWERED);
         answer.encode(&mut bytes);
         ctx.say(node, &Frame::Answer { id, answer: &bytes });
     }

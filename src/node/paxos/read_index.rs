@@ -96,7 +96,7 @@ pub(crate) struct Reads {
     unlogged: Option<Batch>,
     last_id: u64,
     last_number: u64,
-    /// By slot: the number of the last read answered. Empty when none waits.
+    /// By slot: the number of the last read answered before an earlier one. Empty when none waits.
     answered: BTreeMap<u32, u64>,
     count: usize,
     /// Bytes of all reads.
@@ -118,7 +118,9 @@ impl Reads {
         read.number = self.last_number;
         self.count += 1;
         self.size += read.size();
-        self.slots.extend_from_slice(led);
+        if !self.slots.ends_with(led) {
+            self.slots.extend_from_slice(led);
+        }
         self.gathering.push(read);
     }
 
@@ -205,6 +207,10 @@ impl Reads {
         self.free(reads, open)
     }
 
+    pub(crate) fn waits_for(&self, number: Number) -> bool {
+        self.blocked.contains_key(&number)
+    }
+
     /// Takes out the reads that waited for this write, and now for no other.
     pub(crate) fn on_committed(
         &mut self,
@@ -251,7 +257,11 @@ impl Reads {
         if self.is_empty() {
             return self.answered.clear();
         }
-        for (slot, number) in placed(reads) {
+        // Nearly always all reads that still wait came later, and none is overtaken.
+        let next = self.rounds.first().and_then(|round| round.reads.first());
+        let oldest =
+            if self.blocked.is_empty() { next.map_or(u64::MAX, |read| read.number) } else { 0 };
+        for (slot, number) in placed(reads).filter(|(_, number)| *number > oldest) {
             let last = self.answered.entry(slot).or_default();
             *last = number.max(*last);
         }

@@ -15,7 +15,6 @@ use crate::{
     },
     probe::{Hook, reached},
     record::{Ballot, NodeId},
-    slot::Slot,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -35,7 +34,8 @@ impl Paxos {
         op: &Op<'_>,
         fast: bool,
     ) -> Option<usize> {
-        let slot = Slot::of(op.key, self.slots).0;
+        let key = ctx.replica.store.key(op.key);
+        let slot = key.slot.0;
         let deadline = ctx.now.mono + self.timing.request;
         if !fast {
             self.end_follower_reads(ctx, slot);
@@ -44,7 +44,7 @@ impl Paxos {
         let must_queue = self.must_queue(slot, route);
         match route {
             Route::Here(ballot) if !must_queue && !self.is_full() => {
-                return Some(self.leader.execute(ctx, (slot, ballot), op, (origin, deadline)));
+                return Some(self.leader.execute(ctx, (key, ballot), op, (origin, deadline)));
             }
             Route::There(leader) if !must_queue => {
                 let request = Request::new(origin, op, slot, deadline);
@@ -192,7 +192,12 @@ impl Paxos {
             }
             Work::One(op) => {
                 let ballot = self.acceptor.promised(slot);
-                self.leader.execute(ctx, (slot, ballot), &op, (origin, deadline));
+                self.leader.execute(
+                    ctx,
+                    (ctx.replica.store.key(op.key), ballot),
+                    &op,
+                    (origin, deadline),
+                );
             }
         }
     }

@@ -36,9 +36,9 @@ impl Paxos {
         ballot: Ballot,
         record: &Record<'_>,
     ) {
-        let slot = Slot::of(record.key, self.slots).0;
-        if self.accepts(ctx, from, slot, ballot) {
-            ctx.replica.accept(record);
+        let key = ctx.replica.store.key(record.key);
+        if self.accepts(ctx, from, key.slot.0, ballot) {
+            ctx.replica.accept_at(key, record);
         }
     }
 
@@ -257,7 +257,7 @@ impl Paxos {
             return Ok(());
         }
         let (mut entries, mut wait) = (Vec::new(), None);
-        for key in peer::keys(keys) {
+        for key in ctx.replica.store.prefetching(Db::STRONG, peer::keys(keys)) {
             let key = key.ok_or(Hangup::Unexpected)?;
             let (version, accepted) = self.held(ctx, key);
             claim_shown(ctx, key, version);
@@ -291,7 +291,8 @@ impl Paxos {
             }
             Work::One(op) => op,
         };
-        let slot = Slot::of(op.key, self.slots).0;
+        let key = ctx.replica.store.key(op.key);
+        let slot = key.slot.0;
         let Some(peer) = ctx.peers.get_mut(from) else { return Ok(()) };
         let sent = peer.refusals_sent.get(&slot).copied().unwrap_or_default();
         match self.route(ctx.peers, slot) {
@@ -299,7 +300,7 @@ impl Paxos {
                 reached(Hook::ForwardTaken);
                 let deadline = ctx.now.mono + self.timing.request;
                 let origin = ReplyTo::Peer { node: from, id };
-                self.leader.execute(ctx, (slot, ballot), &op, (origin, deadline));
+                self.leader.execute(ctx, (key, ballot), &op, (origin, deadline));
             }
             route @ (Route::Here(_) | Route::Nowhere | Route::There(_)) => {
                 reached(Hook::ForwardRefused);

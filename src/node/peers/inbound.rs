@@ -7,6 +7,7 @@
 use std::fmt;
 
 use crate::{
+    command::op::Op,
     node::{
         LinkId, Node,
         links::{End, PeerLink, Side},
@@ -85,10 +86,13 @@ impl Node {
             &held
         };
         let before = self.inbound_pos(link);
-        let mut at = 0;
+        let (mut at, mut prefetched) = (0, 0);
         loop {
             let Some(open) = self.links.peer(link).filter(|open| !open.closing) else { return };
             let limit = if open.has_said_hello() { FRAME_SIZE_MAX } else { HELLO_SIZE_MAX };
+            if at >= prefetched {
+                prefetched = at + self.prefetch(input.get(at..).unwrap_or_default(), limit);
+            }
             let outcome = match Frame::next(input.get(at..).unwrap_or_default(), limit) {
                 FrameStep::Complete { frame, consumed } => {
                     at += consumed;
@@ -116,6 +120,29 @@ impl Node {
         if self.inbound_pos(link) != before {
             self.owe_ack(link);
         }
+    }
+
+    /// Prefetches the keys of the first frames. Returns the size of these frames.
+    fn prefetch(&self, frames: &[u8], limit: usize) -> usize {
+        let mut size = 0;
+        let frames = std::iter::from_fn(|| {
+            let FrameStep::Complete { frame, consumed } = Frame::next(frames.get(size..)?, limit)
+            else {
+                return None;
+            };
+            size += consumed;
+            Some(frame)
+        });
+        let keys = frames.filter_map(|frame| match frame {
+            Frame::Copy { record } | Frame::Record { record, .. } => {
+                Record::decode(record).ok().map(|record| (record.db, record.key))
+            }
+            // After the count of refusals.
+            Frame::Forward { request, .. } => Some((Db::STRONG, Op::key_of(request.get(4..)?)?)),
+            _ => None,
+        });
+        self.replica.store.prefetch(keys, |slot| self.paxos.acceptor().prefetch(slot));
+        size
     }
 
     /// A heartbeat. The answer is one for the dialer, and tells what this node's clock shows.

@@ -147,6 +147,9 @@ impl Outbox {
 /// The size of the frames at the start of `frames` that together have `least` bytes or more, or of
 /// all of them.
 fn whole_frames(frames: &[u8], least: usize) -> usize {
+    if frames.len() <= least {
+        return frames.len();
+    }
     let mut size = 0;
     while size < least
         && let Some((head, _)) = frames.get(size..).and_then(|rest| rest.split_first_chunk())

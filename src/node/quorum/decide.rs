@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
@@ -24,7 +25,7 @@ use crate::{
         planted, reached,
     },
     proto::peer::{self, Frame, Watermark},
-    record::{Db, NodeId, Version},
+    record::{Db, NodeId, Record, Version},
 };
 
 /// The answer if a member has a record that can't be accepted.
@@ -168,7 +169,7 @@ impl Quorum {
     fn decide(&mut self, ctx: &mut Ctx<'_>, number: Number) -> Option<Number> {
         let barred = self.waits_for_flush(number);
         let task = self.tasks.get(number).filter(|_| self.votes && !barred)?;
-        let own = Report::of(ctx.replica, task.key());
+        let own = || Report::of(ctx.replica, task.key());
         let need = if planted(Mutant::QuorumReadOne) { self.quorum - 1 } else { self.quorum };
         match task.next_step(own, need) {
             Step::Wait => None,
@@ -208,7 +209,9 @@ impl Quorum {
         let best = querying.tally.best().version;
         let watermark = Version::at(querying.tally.watermark(), self.me, 0);
         let above = best.max(watermark);
-        let Some(op) = task.op() else { return self.assign(ctx, number, above) };
+        let Some(op) = task.looks.then(|| task.op()).flatten() else {
+            return self.assign(ctx, number, above);
+        };
         let (key, store) = (op.key, &ctx.replica.store);
         let record = store.get(Db::QUORUM, key);
         let visible = record.and_then(|record| Held::of(&record, ctx.now.wall_ms));
@@ -216,10 +219,10 @@ impl Quorum {
         if !op.is_read() && !deletes_nothing {
             return self.assign(ctx, number, above);
         }
-        let version = Report::of(ctx.replica, key).version;
+        let version = record.map_or_else(|| store.flushed(Db::QUORUM), |record| record.version);
         let holders = querying.tally.holders(version);
         let answer = op.apply(visible, ctx.now.wall_ms).1.into_owned();
-        let charge = store.encoded(Db::QUORUM, key).map_or(0, <[u8]>::len);
+        let charge = record.map_or(0, |record| record.encoded_size());
         if holders.count() < self.quorum && !self.charge(number, charge) {
             return Decided::Queued;
         }
@@ -237,7 +240,7 @@ impl Quorum {
         let Some(task) = self.tasks.get(number) else { return Decided::Queued };
         let batch = ctx.replica.group_commit.gathering();
         let (db, now) = (Db::QUORUM, ctx.now);
-        let mut sent = Vec::new();
+        let mut sent = SmallVec::<[_; 4]>::new();
         let (version, answer) = match task.op() {
             None => {
                 let version = ctx.replica.flush(now, db);
@@ -264,7 +267,7 @@ impl Quorum {
                         .iter_mut()
                         .filter_map(|peer| Some((peer.id, peer.outbox.push_record(record)?))),
                 );
-                (Report::of(ctx.replica, op.key).version, answer)
+                (Record::decode(record).map_or(best, |record| record.version), answer)
             }
         };
         self.tasks.logged(number, batch);

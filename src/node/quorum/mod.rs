@@ -212,15 +212,15 @@ impl Quorum {
 
     /// A peer that votes has durably applied this node's stream up to `pos`.
     pub(crate) fn on_ack(&mut self, peer: NodeId, pos: u64) {
-        let mut done = Vec::new();
-        self.tasks.on_ack(peer, pos, |_, task| done.push(task));
-        done.into_iter().for_each(|task| self.on_replicated(task));
+        while let Some((_, task)) = self.tasks.next_acked(peer, pos) {
+            self.on_replicated(task);
+        }
     }
 
     pub(crate) fn on_durable(&mut self, ctx: &mut Ctx<'_>, batch: Batch) {
-        let mut done = Vec::new();
-        self.tasks.on_durable(batch, |_, task| done.push(task));
-        done.into_iter().for_each(|task| self.on_replicated(task));
+        while let Some((_, task)) = self.tasks.next_durable(batch) {
+            self.on_replicated(task);
+        }
         while let Some(first) = self.own.first_entry()
             && first.key().0 <= batch
         {

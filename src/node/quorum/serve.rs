@@ -11,6 +11,7 @@ use crate::{
     probe::{Hook, reached},
     proto::peer::{self, Frame},
     record::{Db, NodeId, Record, Version},
+    store::PREFETCH_MAX,
 };
 
 impl Quorum {
@@ -28,7 +29,7 @@ impl Quorum {
         }
         let (mut entries, mut wait) = (Vec::new(), None);
         let mut show = |shown: Report| peer::push_state(&mut entries, shown.version, shown.record);
-        for key in peer::keys(keys) {
+        for key in ctx.replica.store.prefetching(Db::QUORUM, peer::keys(keys)) {
             let key = key.ok_or(Hangup::Unexpected)?;
             show(Report::of(ctx.replica, key));
             wait = wait.max(ctx.replica.group_commit.wait_for_key(Db::QUORUM, key));
@@ -98,8 +99,13 @@ impl Quorum {
             self.try_flush(ctx);
             return Some(());
         }
-        for (number, shown) in tasks.into_iter().zip(shown) {
-            self.on_report(ctx, from, number, shown);
+        for (numbers, shown) in tasks.chunks(PREFETCH_MAX).zip(shown.chunks(PREFETCH_MAX)) {
+            let tasks = numbers.iter().filter_map(|number| self.tasks.get(*number));
+            let keys = tasks.filter(|task| task.is_querying()).map(|task| (Db::QUORUM, task.key()));
+            ctx.replica.store.prefetch(keys, |_| {});
+            for (number, shown) in numbers.iter().zip(shown) {
+                self.on_report(ctx, from, *number, *shown);
+            }
         }
         self.try_flush(ctx);
         Some(())

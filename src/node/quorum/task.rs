@@ -23,6 +23,8 @@ pub(crate) struct Task {
     pub(crate) deadline: Instant,
     /// As [`Op::encode`] writes it; none for a flush.
     op: Option<Box<[u8]>>,
+    /// It depends on what the key holds.
+    pub(crate) looks: bool,
     pub(crate) stage: Stage,
     /// Members that were sent the record, on their present links.
     pub(crate) sent: Votes,
@@ -80,9 +82,10 @@ impl Replicated for Task {
 
 impl Task {
     pub(crate) fn new(origin: ReplyTo, op: Option<&Op<'_>>, deadline: Instant) -> Self {
+        let looks = op.is_some_and(|op| op.is_read() || matches!(op.action, Action::Delete));
         let op = op.map(Op::encoded);
         let stage = Stage::Querying(Querying::default());
-        Self { origin, deadline, op, stage, sent: Votes::default(), charge: 0 }
+        Self { origin, deadline, op, looks, stage, sent: Votes::default(), charge: 0 }
     }
 
     /// None for a flush.
@@ -92,7 +95,7 @@ impl Task {
 
     /// Empty for a flush.
     pub(crate) fn key(&self) -> &[u8] {
-        self.op().map_or(&[], |op| op.key)
+        self.op.as_deref().and_then(Op::key_of).unwrap_or_default()
     }
 
     pub(crate) const fn is_flush(&self) -> bool {
@@ -120,15 +123,14 @@ impl Task {
 
     /// `own` is what this node has of the key, `need` how many answers are enough. A SET only needs
     /// to know above which version to write; all others depend on what the key holds.
-    pub(crate) fn next_step(&self, own: Report, need: usize) -> Step {
+    pub(crate) fn next_step(&self, own: impl FnOnce() -> Report, need: usize) -> Step {
         let Stage::Querying(querying) = &self.stage else { return Step::Wait };
         let waits = querying.behind || querying.queued || querying.fetching.is_some();
         if waits || querying.tally.answered().count() < need {
             return Step::Wait;
         }
         let best = querying.tally.best();
-        let looks = self.op().is_some_and(|op| op.is_read() || matches!(op.action, Action::Delete));
-        if !looks || own.reaches(best.version) {
+        if !self.looks || own().reaches(best.version) {
             Step::Decide
         } else if best.record {
             Step::Fetch(best.version)

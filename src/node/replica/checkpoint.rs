@@ -2,8 +2,8 @@
 //!
 //! A checkpoint begins with a new segment of the log, when all entries before it are applied. Each
 //! record is written as it is at some moment after that, and replaying the log from the new segment on
-//! gives the rest, for records are merged by version. So no copy or pause is needed: a slice takes some
-//! tens of microseconds, and waits until the disk has room.
+//! gives the rest, for records are merged by version. So no copy or pause is needed: a slice takes a
+//! fraction of a millisecond, and waits until the disk has room.
 
 use crate::{
     log::{Batch, Entry},
@@ -20,6 +20,9 @@ const SLOTS_PER_SLICE: u32 = 1024;
 /// that common alerts allow.
 const AGE_MAX: Millis = Millis(20 * 60 * 60 * 1000);
 
+/// See [`crate::limits::Limits::checkpoint_rest`].
+const GROWTH_AT_REST: u64 = 4;
+
 /// The checkpoint in progress, and facts about the last one.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Checkpoint {
@@ -35,6 +38,8 @@ pub(crate) struct Checkpoint {
     /// How many were completed in this incarnation, and when the last one was.
     completed: u64,
     completed_at_ms: u64,
+    /// The last one was completed a moment ago.
+    rests: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -92,15 +97,18 @@ impl Checkpoint {
     }
 
     /// Begins a checkpoint if the last one is old. The log would do, but monitoring expects recent ones.
-    pub(crate) fn keep_fresh(&mut self, now: Now) {
-        if now.wall_ms.abs_diff(self.completed_at_ms) >= AGE_MAX.0 {
+    pub(crate) fn keep_fresh(&mut self, now: Now, rest: Millis) {
+        let age = Millis(now.wall_ms.abs_diff(self.completed_at_ms));
+        self.rests = self.completed > 0 && age < rest;
+        if age >= AGE_MAX {
             self.want();
         }
     }
 
     /// Whether the log has grown enough for another checkpoint.
     pub(crate) fn is_due(&self, logged: u64, log_min: u64) -> bool {
-        self.is_idle() && self.log_size(logged) >= self.last_size.max(log_min)
+        let growth = if self.rests { GROWTH_AT_REST } else { 1 };
+        self.is_idle() && self.log_size(logged) / growth >= self.last_size.max(log_min)
     }
 
     /// Bytes that a restart would replay after the checkpoint.
@@ -262,6 +270,15 @@ fn write_slice(
 mod tests {
     use super::*;
     use crate::time::Instant;
+
+    #[test]
+    fn soon_after_a_checkpoint_the_log_may_grow_more_but_not_without_end() {
+        let mut checkpoint = Checkpoint { completed: 1, last_size: 100, ..Checkpoint::default() };
+        for (wall_ms, due_at) in [(999, 400), (1000, 100)] {
+            checkpoint.keep_fresh(Now { mono: Instant::ZERO, wall_ms }, Millis(1000));
+            assert!(!checkpoint.is_due(due_at - 1, 10) && checkpoint.is_due(due_at, 10));
+        }
+    }
 
     /// A backup has checkpoint and log. If the log lacked records of the checkpoint, the backup could
     /// have the later of two writes without the earlier one.

@@ -46,7 +46,7 @@ pub fn push_key(keys: &mut Vec<u8>, key: &[u8]) {
 }
 
 /// Keys, each after its size in 16 bits.
-pub fn keys(keys: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
+pub fn keys(keys: &[u8]) -> impl Iterator<Item = Option<&[u8]>> + Clone {
     list(keys, Fields::sized)
 }
 
@@ -132,8 +132,8 @@ pub fn set_bit(bits: &mut Vec<u8>, index: usize) {
 
 fn list<'a, T>(
     entries: &'a [u8],
-    read: impl Fn(&mut Fields<'a>) -> Option<T>,
-) -> impl Iterator<Item = Option<T>> {
+    read: impl Fn(&mut Fields<'a>) -> Option<T> + Clone,
+) -> impl Iterator<Item = Option<T>> + Clone {
     let mut fields = Fields::of(entries);
     std::iter::from_fn(move || {
         if fields.is_empty() {

@@ -65,7 +65,7 @@ impl Paxos {
     ) -> Batch {
         let (leader, batch) = (&mut self.leader, replica.group_commit.gathering());
         leader.seq += 1;
-        leader.last_requested[key.slot.index()] = leader.seq;
+        leader.on_requested(key.slot.0, leader.seq);
         leader.reads.wait_for_log(batch);
         let version = Version::accepted(self.acceptor.promised(key.slot.0), leader.seq);
         if value.is_none() {

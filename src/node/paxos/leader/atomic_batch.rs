@@ -148,10 +148,10 @@ impl Leader {
         waiting: (ReplyTo, Answer<'static>, Instant),
     ) {
         let slots = self.led.slots();
-        if let ([written], [], [(slot, _)]) = (written, riders, led.0) {
+        if let ([written], [], [_]) = (written, riders, led.0) {
             let Written { key, version, expires_at_ms, value } = written;
             let body = Body { value: value.as_deref(), expires_at_ms: *expires_at_ms };
-            self.assign_as(ctx, (*version, *slot), key, body, waiting);
+            self.assign_as(ctx, *version, ctx.replica.store.key(key), body, waiting);
             return;
         }
         reached(Hook::AtomicBatchAssigned);
@@ -159,16 +159,12 @@ impl Leader {
         for record in riders.iter().filter_map(|key| ctx.replica.store.encoded(Db::STRONG, key)) {
             peer::push_record(&mut records, record);
         }
-        for (index, written) in written.iter().enumerate() {
+        for written in written {
             if written.value.is_none() {
                 let slot = led.of(&written.key, slots).0;
                 self.tombstones.push((slot, written.key.clone(), written.version));
             }
-            let record = written.record();
-            let encoded = match index {
-                0 => ctx.replica.accept(&record),
-                _ => ctx.replica.accept(&record),
-            };
+            let encoded = ctx.replica.accept(&written.record());
             peer::push_record(&mut records, encoded.expect("a new version is above all others"));
         }
         let Some((Written { key, version, .. }, others)) = written.split_first() else { return };
@@ -184,7 +180,7 @@ impl Leader {
         self.answers += answer.size() + atomic_batch.size();
         self.batches += 1;
         let hashes: Vec<u64> = written.iter().map(|written| xxh3_64(&written.key)).collect();
-        let (key, key_hash, version) = (key.clone(), xxh3_64(key), *version);
+        let (key, key_hash, version) = (key[..].into(), xxh3_64(key), *version);
         let sent = atomic_batch.clone();
         let atomic_batch = Some(Box::new(atomic_batch));
         let write = Write { slot, key_hash, key, version, origin, answer, deadline, atomic_batch };

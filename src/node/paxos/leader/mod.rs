@@ -11,6 +11,7 @@
 //! step-down leaves undecided is answered INDOUBT and never executed again.
 
 use crate::{
+    buffer::ShortBytes,
     command::op::{Answer, Effect, Held, Op},
     node::{
         admin::count::Count,
@@ -35,7 +36,7 @@ use crate::{
     },
     record::{Ballot, Db, NodeId, Record, Version},
     slot::SlotSet,
-    store::Store,
+    store::{Key, Store},
     time::Instant,
 };
 use std::collections::BTreeMap;
@@ -57,7 +58,7 @@ pub(crate) struct Leader {
     led_count: u32,
     /// The last sequence number.
     pub(super) seq: u64,
-    /// By slot: the last sequence number of a write that somebody asked for.
+    /// By slot: the last sequence number of a write that somebody asked for while reads waited.
     last_requested: Box<[u64]>,
     inflight: Inflight<Write>,
     /// By hash of the key: its last write in flight. Keys with the same hash wait for each other.
@@ -150,13 +151,13 @@ impl Leader {
     pub(crate) fn execute(
         &mut self,
         ctx: &mut Ctx<'_>,
-        led: LedSlot,
+        (key, ballot): (Key<'_>, Ballot),
         op: &Op<'_>,
         (origin, deadline): (ReplyTo, Instant),
     ) -> usize {
-        let slot = led.0;
+        let (slot, led) = (key.slot.0, (key.slot.0, ballot));
         let wall_ms = ctx.now.wall_ms;
-        let held = current(&self.undecided, &ctx.replica.store, slot, op.key);
+        let held = current(&self.undecided, &ctx.replica.store, key);
         let has_value = held.is_some_and(|record| record.value.is_some());
         let held_size = held.and_then(|record| record.value).map_or(0, <[u8]>::len);
         let visible = held.and_then(|record| {
@@ -177,7 +178,9 @@ impl Leader {
             Effect::None => None,
         };
         if let Some(body) = body {
-            self.assign(ctx, led, op.key, body, (origin, answer, deadline));
+            self.seq += 1;
+            let version = Version::accepted(ballot, self.seq);
+            self.assign_as(ctx, version, key, body, (origin, answer, deadline));
             return held_size;
         }
         let after = if expired {
@@ -198,7 +201,7 @@ impl Leader {
     /// Writes the newest record of a key again with a new version, so that it can be shown.
     pub(crate) fn repropose(&mut self, ctx: &mut Ctx<'_>, led: LedSlot, key: &[u8]) -> Number {
         reached(Hook::Reproposed);
-        let held = current(&self.undecided, &ctx.replica.store, led.0, key);
+        let held = current(&self.undecided, &ctx.replica.store, ctx.replica.store.key(key));
         let mut bytes = Vec::new();
         let (value, expires_at_ms) = match held {
             Some(Record { value: Some(value), expires_at_ms, .. }) => {
@@ -256,16 +259,16 @@ impl Leader {
     }
 
     pub(crate) fn on_ack(&mut self, peer: NodeId, pos: u64) {
-        let mut done = Vec::new();
-        self.inflight.on_ack(peer, pos, |number, write| done.push((number, write)));
-        done.into_iter().for_each(|(number, write)| self.commit(number, write));
+        while let Some((number, write)) = self.inflight.next_acked(peer, pos) {
+            self.commit(number, write);
+        }
     }
 
     pub(crate) fn on_durable(&mut self, batch: crate::log::Batch) {
         self.reads.on_durable(batch);
-        let mut done = Vec::new();
-        self.inflight.on_durable(batch, |number, write| done.push((number, write)));
-        done.into_iter().for_each(|(number, write)| self.commit(number, write));
+        while let Some((number, write)) = self.inflight.next_durable(batch) {
+            self.commit(number, write);
+        }
     }
 
     /// A member may have lost what it acknowledged in an earlier incarnation.
@@ -337,33 +340,37 @@ impl Leader {
     fn assign(
         &mut self,
         ctx: &mut Ctx<'_>,
-        (slot, ballot): LedSlot,
+        (_, ballot): LedSlot,
         key: &[u8],
         body: Body<'_>,
         waiting: (ReplyTo, Answer<'static>, Instant),
     ) -> Number {
         self.seq += 1;
         let version = Version::accepted(ballot, self.seq);
-        self.assign_as(ctx, (version, slot), key, body, waiting)
+        self.assign_as(ctx, version, ctx.replica.store.key(key), body, waiting)
     }
 
     fn on_asked_for(&mut self, slot: u32, origin: ReplyTo, version: Version) {
-        if let Some(last) = self.last_requested.get_mut(slot as usize)
-            && origin != ReplyTo::Nobody
-        {
-            *last = version.seq();
+        if origin != ReplyTo::Nobody {
+            self.on_requested(slot, version.seq());
+        }
+    }
+
+    fn on_requested(&mut self, slot: u32, seq: u64) {
+        if !self.reads.is_empty() {
+            self.last_requested[slot as usize] = seq;
         }
     }
 
     fn assign_as(
         &mut self,
         ctx: &mut Ctx<'_>,
-        (version, slot): (Version, u32),
-        key: &[u8],
+        version: Version,
+        hashed: Key<'_>,
         body: Body<'_>,
         waiting: (ReplyTo, Answer<'static>, Instant),
     ) -> Number {
-        let Body { value, expires_at_ms } = body;
+        let (Body { value, expires_at_ms }, key, slot) = (body, hashed.bytes, hashed.slot.0);
         let record = Record { db: Db::STRONG, key, version, expires_at_ms, value };
         if value.is_none() {
             self.tombstones.push((slot, key.into(), version));
@@ -372,12 +379,13 @@ impl Leader {
         let (origin, answer, deadline) = waiting;
         self.on_asked_for(slot, origin, version);
         self.answers += answer.size();
-        let (owned, atomic_batch) = (key.into(), None);
+        let (owned, atomic_batch) = (ShortBytes::from_slice(key), None);
         let write =
             Write { slot, key_hash, key: owned, version, origin, answer, deadline, atomic_batch };
         let batch = ctx.replica.group_commit.gathering();
         let number = self.inflight.add(write, batch);
-        let encoded = ctx.replica.accept(&record).expect("a new version is above all others");
+        let encoded =
+            ctx.replica.accept_at(hashed, &record).expect("a new version is above all others");
         for peer in ctx.peers.iter_mut() {
             if !self.send_batches(peer) {
                 self.send_later(peer.id, number);
@@ -399,6 +407,9 @@ impl Leader {
         self.forget(number, &write);
         if write.origin != ReplyTo::Nobody {
             self.answer(write.origin, write.answer);
+        }
+        if !self.reads.waits_for(number) {
+            return;
         }
         let inflight = &self.inflight;
         let free = self.reads.on_committed(number, |number| inflight.is_open(number));
@@ -425,13 +436,12 @@ impl Leader {
 fn current<'s>(
     undecided: &'s UndecidedSlots,
     store: &'s Store,
-    slot: u32,
-    key: &[u8],
+    key: Key<'_>,
 ) -> Option<Record<'s>> {
-    let newest = undecided.get(slot).and_then(|undecided| undecided.newest(key));
+    let newest = undecided.get(key.slot.0).and_then(|undecided| undecided.newest(key.bytes));
     match newest {
         Some(bytes) => Record::decode(bytes).ok(),
-        None => store.get(Db::STRONG, key),
+        None => store.find(Db::STRONG, key),
     }
 }
 

@@ -1,6 +1,7 @@
 //! A write in flight: one record, or an atomic batch of several.
 
 use crate::{
+    buffer::ShortBytes,
     command::op::Answer,
     node::{inflight::Replicated, paxos::request::ReplyTo, votes::Votes},
     probe::claims::held_by,
@@ -13,7 +14,7 @@ use crate::{
 pub(super) struct Write {
     pub(super) slot: u32,
     pub(super) key_hash: u64,
-    pub(super) key: Box<[u8]>,
+    pub(super) key: ShortBytes,
     pub(super) version: Version,
     pub(super) origin: ReplyTo,
     pub(super) answer: Answer<'static>,
