@@ -208,7 +208,9 @@ impl Paxos {
 
     /// A leader asks this node to stand for slots that it leads.
     pub(crate) fn on_transfer(&mut self, ctx: &mut Ctx<'_>, ballot: Ballot, slots: SlotSet) {
-        if !self.votes() || !self.may_lead() {
+        // Its own links may not be up yet. It could only promise itself, and that promise would
+        // refuse the leader's next write.
+        if !self.may_campaign() {
             return;
         }
         let asked = slots.clone();
