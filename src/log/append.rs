@@ -8,6 +8,10 @@
 //! A segment is created only when everything before it is synced. A frame counts as synced only
 //! when the name of its segment is synced too. After a failure nothing more is written, because
 //! nobody knows what the disk has: the process ends, and the next start finds out.
+//!
+//! A sync is several times as fast if the file has not grown, for then the file system has no journal
+//! to write. So small frames may be followed by padding: zeros, which later frames overwrite. A start
+//! cuts them off like a torn write. Finished segments have none.
 
 use super::{
     disk::{Disk, DiskError},
@@ -20,7 +24,9 @@ use crate::probe::{Mutant, planted};
 /// covers are removed as a whole.
 pub const SEGMENT_SIZE: u64 = 64 * 1024 * 1024;
 /// A larger scratch buffer is freed after use.
-const SCRATCH_KEPT: usize = 1024 * 1024;
+const SCRATCH_KEPT: usize = 8 * 1024 * 1024;
+/// Padding doubles the bytes written. It pays if it has room for at least so many frames.
+const PADDED_FRAMES_MIN: u64 = 4;
 
 /// How far the log of an incarnation was.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -48,6 +54,7 @@ pub struct Appender<D: Disk> {
     clean: bool,
     written: u64,
     segment_size: u64,
+    padding: u64,
     /// The first failure. Nothing is written after it.
     failed: Option<DiskError>,
     scratch: Vec<u8>,
@@ -58,7 +65,9 @@ struct Segment<F> {
     file: F,
     first: Seq,
     seed: u64,
+    /// Where its frames end, and where its last padding does.
     size: u64,
+    padded: u64,
     /// Its name is synced.
     named: bool,
 }
@@ -80,6 +89,7 @@ impl<D: Disk> Appender<D> {
             clean: false,
             written: 0,
             segment_size: SEGMENT_SIZE,
+            padding: 0,
             failed: None,
             scratch: Vec::new(),
         }
@@ -87,6 +97,11 @@ impl<D: Disk> Appender<D> {
 
     pub const fn set_segment_size(&mut self, bytes: u64) {
         self.segment_size = bytes;
+    }
+
+    /// Segments that are larger than this grow by so many bytes at a time.
+    pub const fn set_padding(&mut self, bytes: u64) {
+        self.padding = bytes;
     }
 
     /// Writes one frame. If `rotate` is set or the segment is full, this syncs what was written
@@ -125,7 +140,7 @@ impl<D: Disk> Appender<D> {
             if this.clean {
                 return Ok(());
             }
-            this.sync_all(disk)?;
+            this.finish_segment(disk)?;
             this.write(disk, b"", false, true)?;
             this.sync_all(disk)?;
             this.clean = true;
@@ -195,16 +210,25 @@ impl<D: Disk> Appender<D> {
             Some(segment) if !full && !rotate => segment,
             left => {
                 self.current = left;
-                self.sync_all(disk)?;
+                self.finish_segment(disk)?;
                 self.begin(disk)?
             }
         };
         let seq = self.last.next();
         let mark = if clean { seq } else { self.synced };
         encode_frame(segment.seed, seq, mark, payload, &mut self.scratch);
+        let size = self.scratch.len() as u64;
+        let end = segment.size + size;
+        if end > segment.padded.max(self.padding)
+            && size * PADDED_FRAMES_MIN <= self.padding
+            && !clean
+        {
+            segment.padded = end + self.padding;
+            self.scratch.resize((size + self.padding) as usize, 0);
+        }
         disk.write(&segment.file, segment.size, &self.scratch)?;
-        segment.size += self.scratch.len() as u64;
-        self.written += self.scratch.len() as u64;
+        segment.size = end;
+        self.written += size;
         self.current = Some(segment);
         self.last = seq;
         self.clean = false;
@@ -222,7 +246,19 @@ impl<D: Disk> Appender<D> {
         disk.write(&file, 0, &header.encode())?;
         let size = HEADER_SIZE as u64;
         self.written += size;
-        Ok(Segment { file, first, seed: header.seed(), size, named: false })
+        Ok(Segment { file, first, seed: header.seed(), size, padded: 0, named: false })
+    }
+
+    /// Syncs the segment, and removes its padding.
+    fn finish_segment(&mut self, disk: &mut D) -> Result<(), DiskError> {
+        self.sync_all(disk)?;
+        if let Some(segment) = self.current.as_mut().filter(|segment| segment.padded > segment.size)
+        {
+            disk.truncate(&segment.file, segment.size)?;
+            disk.sync(&segment.file)?;
+            segment.padded = 0;
+        }
+        Ok(())
     }
 
     fn sync_all(&mut self, disk: &mut D) -> Result<(), DiskError> {

@@ -156,6 +156,18 @@ impl<F> FrameReader<F> {
         }
     }
 
+    /// Reads a bad frame anew, and tells whether it is intact now: a running node overwrites padding.
+    pub(super) fn has_appeared<D: Disk<File = F>>(
+        &mut self,
+        disk: &mut D,
+    ) -> Result<bool, DiskError> {
+        let (at, next) = (self.at, self.next);
+        self.window.clear();
+        let step = self.step(disk)?;
+        self.go(at, next);
+        Ok(matches!(step, Step::Frame(_)))
+    }
+
     /// An intact frame that was written to the wrong place of its own file has another number.
     fn is_next(&self, head: &FrameHead) -> bool {
         head.seq == self.next

@@ -444,6 +444,9 @@ impl<D: Disk> Scanner<'_, '_, D> {
                         self.found.cut = Some(Cut { file: kind.name(first), offset, bytes, seq });
                         return Ok(());
                     }
+                    if reader.has_appeared(self.disk)? {
+                        continue;
+                    }
                     self.find(kind, first, offset, seq, Fault::Bad);
                     if !self.resume(kind, first, &mut reader)? {
                         return Ok(());

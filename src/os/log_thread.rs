@@ -39,9 +39,11 @@ const SYNC_EVERY: Duration = Duration::from_secs(1);
 const AT_ONCE_SIZE_MAX: usize = 1024 * 1024;
 /// So many bytes are synced without waiting for the second to end. A new segment needs all before it synced, and
 /// writes wait for that.
-const UNSYNCED_MAX: u64 = 8 * 1024 * 1024;
+const UNSYNCED_MAX: u64 = 2 * 1024 * 1024;
 /// Memory of a large batch beyond this is freed.
-const SPARE_SIZE_MAX: usize = 4 * 1024 * 1024;
+const SPARE_SIZE_MAX: usize = 8 * 1024 * 1024;
+/// See [`Appender::set_padding`]: room for some dozens of syncs under load, and written in a millisecond.
+const PADDING: u64 = 256 * 1024;
 
 #[derive(Debug)]
 pub(super) enum LogJob {
@@ -105,10 +107,11 @@ pub(super) struct LogWriter {
 impl LogWriter {
     pub(super) fn new(
         disk: Directory,
-        appender: Appender<Directory>,
+        mut appender: Appender<Directory>,
         fsync: Fsync,
         syncs: Arc<SyncTimes>,
     ) -> Self {
+        appender.set_padding(if fsync == Fsync::Always { PADDING } else { 0 });
         let log_end = LogEnd::begin(disk.path(), appender.extent());
         let room = Room::new(disk.path());
         Self { disk, appender, fsync, sync_at: None, unsynced: 0, batches: 0, syncs, room, log_end }

@@ -93,6 +93,16 @@ fn exhaust_script(index: usize) {
 }
 
 #[test]
+fn no_crash_with_padding_or_a_sync_aside_loses_what_was_synced() {
+    use Step::{Append, Close, Pad, Reopen, Rotate, Sync, SyncAside};
+    // An empty frame is small enough to be padded, and the next one overwrites some of that.
+    let padded = [Pad(400), Append(2), Sync, Append(0), Sync, Append(0), Sync];
+    for rest in [&[Append(1), SyncAside, Reopen][..], &[Rotate(1), Sync], &[Close]] {
+        exhaust(&[&padded, rest].concat(), &mut Tally::default());
+    }
+}
+
+#[test]
 fn no_crash_loses_what_was_synced() {
     exhaust_script(0);
 }

@@ -8,6 +8,7 @@ mod boot;
 mod crash;
 mod kinds;
 mod misdirected;
+mod padding;
 mod rot;
 mod world;
 

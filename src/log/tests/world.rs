@@ -3,7 +3,7 @@
 
 use super::{
     super::{
-        Appender, CheckpointWriter, Mode, OpenError, Seq,
+        Appender, CheckpointWriter, Disk as _, Mode, OpenError, Seq,
         memory::{Fate, MemoryDisk, Misdirection},
     },
     Replayed, entry, replay,
@@ -16,6 +16,10 @@ pub(super) enum Step {
     /// The same in a new segment.
     Rotate(u64),
     Sync,
+    /// Sync as another thread does, with a frame between the sync and its report.
+    SyncAside,
+    /// Pad frames from now on, until the next start.
+    Pad(u64),
     /// Begin a checkpoint of everything so far.
     Image,
     /// Write half of it.
@@ -109,6 +113,16 @@ impl World {
             (Step::Append(count), Some(_)) => return self.append(count, false),
             (Step::Rotate(count), Some(_)) => return self.append(count, true),
             (Step::Sync, Some(appender)) => appender.sync(disk),
+            (Step::SyncAside, Some(appender)) => {
+                let (file, last) = appender.unsynced_file().expect("its name is synced");
+                let result = disk.sync(file);
+                self.append(1, false);
+                self.appender.as_mut().expect("open").on_synced(last, result)
+            }
+            (Step::Pad(bytes), Some(appender)) => {
+                appender.set_padding(bytes);
+                Ok(())
+            }
             (Step::Close, Some(appender)) => appender.close(disk),
             (Step::Image, Some(appender)) => {
                 let parts =
