@@ -68,7 +68,9 @@ impl OutBuf {
 
     pub fn clear(&mut self) {
         self.bytes.clear();
-        self.bytes.shrink_to(KEPT_WHEN_DRAINED);
+        if self.bytes.capacity() > KEPT_WHEN_DRAINED {
+            self.bytes = Vec::new();
+        }
         self.head = 0;
     }
 

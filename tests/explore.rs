@@ -26,6 +26,10 @@ const COMPLETE: &[&str] = &[
     "takeover",
 ];
 
+/// A search copies nodes all the time.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 #[test]
 fn no_order_of_events_breaks_an_invariant() {
     let mut states = 0;

@@ -110,10 +110,7 @@ impl Script {
             "disk" => self.cluster.stall_disk(at(0), rest.ends_with("stalls")),
             "stop" => self.cluster.shut_down(at(0)),
             "stall" => self.cluster.stall(at(0), at(1)),
-            "partition" => {
-                self.cluster.stall(at(0), at(1));
-                self.cluster.stall(at(1), at(0));
-            }
+            "partition" => (0..2).for_each(|from| self.cluster.stall(at(from), at(1 - from))),
             "shield" => self.cluster.shield(at(0)),
             "heal" => self.cluster.heal(),
             "cut" => self.cluster.cut(at(0), at(1)),

@@ -23,7 +23,7 @@ pub struct Told(pub Answer<'static>);
 
 impl Asked {
     pub fn new(op: &Op<'_>) -> Self {
-        Self(op.encoded())
+        Self(op.encoded().into_boxed_slice())
     }
 
     pub fn op(&self) -> Op<'_> {

@@ -35,7 +35,7 @@ pub(super) enum Number {
 }
 
 /// Reads the number and the CRLF at `at`. Nearly all numbers have one digit or two.
-#[inline]
+#[inline(always)]
 pub(super) fn number_line(buf: &[u8], at: usize) -> Number {
     match buf.get(at..).unwrap_or_default() {
         [ones @ b'0'..=b'9', b'\r', b'\n', ..] => {

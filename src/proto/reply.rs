@@ -91,6 +91,8 @@ impl<'a> ReplyWriter<'a> {
             Style::Plain => self.quoted(value),
             Style::Resp | Style::Resp3 => {
                 self.header(b'$', value.len() as u64);
+                // Or a large value would be moved for the sake of its line end.
+                self.out.tail().reserve(value.len() + 2);
                 self.out.extend(value);
                 self.out.extend(b"\r\n");
             }

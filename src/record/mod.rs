@@ -250,7 +250,7 @@ impl<'a> Encoded<'a> {
         &self.bytes[self.key_at - size_of::<Version>()..self.value_at]
     }
 
-    #[inline]
+    #[inline(always)]
     pub(crate) fn record(self) -> Record<'a> {
         let (head, version) = self.bytes[..self.key_at].split_last_chunk().expect("in the head");
         let expiry = head.last_chunk().filter(|_| self.flags & EXPIRES != 0);

@@ -133,7 +133,7 @@ impl Counts {
 
 impl Database {
     /// The bucket and the record of a key.
-    #[inline]
+    #[inline(always)]
     fn find(&self, key: Key<'_>) -> Option<(usize, Handle, Encoded<'_>)> {
         self.slots[key.slot.index()].table.find(key.hash, |bucket, handle| {
             let held = self.arena.get(handle);

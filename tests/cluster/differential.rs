@@ -317,9 +317,10 @@ fn users_are_changed_and_held_to_their_rules_like_in_redis() {
 }
 
 /// A reply without words about denials that each version of Redis puts differently.
+/// Redis repeats a refused password or hash; quorate hides it.
 fn told(reply: &[u8]) -> &[u8] {
     let after = |words: &[u8]| reply.windows(words.len()).position(|window| window == words);
-    match after(b"has no permissions") {
+    match after(b"has no permissions").or_else(|| after(b"': The password")) {
         _ if reply.starts_with(b"-NO") => reply.split(|byte| *byte == b' ').next().unwrap_or(reply),
         Some(at) => &reply[at..],
         None => reply,

@@ -94,7 +94,8 @@ fn a_monitor_client_that_does_not_read_is_closed() {
     let _ = sleeps.stream().read_to_end(&mut rest);
     assert!(rest.len() < UNREAD + SYSTEM_BUFFERS, "closed: {} bytes", rest.len());
     assert!(asks.info("stats").contains("stalled_connections:1\r"));
-    let grown = nodes.process(0).memory_peak() - before;
+    // Linux counts pages lazily, so even a peak may fall a little.
+    let grown = nodes.process(0).memory_peak().saturating_sub(before);
     assert!(grown < 64 << 20, "{grown} bytes more");
 }
 

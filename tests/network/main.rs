@@ -126,7 +126,9 @@ fn live(network: &mut Network, args: &str, login: &str) {
     network.machine(2).start(args);
     step("moved to another address");
 
-    // The system notices clients that vanish.
+    // The system notices clients that vanish. It shows that timer only of a link that is idle.
+    let _idle = std::net::TcpStream::connect((ALL[0], 9000)).expect("it listens");
+    expect(ALL[0], "GET moved", "1");
     let links = network.machine(1).run("ss --tcp --numeric --options state established");
     let links = links.expect("it has some");
     assert!(

@@ -18,6 +18,7 @@ use super::{
     },
     number::is_float,
 };
+use crate::buffer::ShortBytes;
 use crate::record::{KEY_SIZE_MAX, VALUE_SIZE_MAX};
 
 /// Bytes of an encoded operation: a SET with the largest value and operand.
@@ -60,10 +61,14 @@ const REPLY_MASK: u8 = 0b11;
 
 impl<'a> Op<'a> {
     #[must_use]
-    pub fn encoded(&self) -> Box<[u8]> {
+    pub fn encoded(&self) -> ShortBytes {
         // Exact for the most frequent ones, whose memory is then allocated once.
         let more = match self.action {
-            Action::Delete | Action::Exists | Action::Get => 0,
+            Action::Delete | Action::Exists | Action::Get => {
+                let mut bytes = ShortBytes::from_slice(&self.head());
+                bytes.extend_from_slice(self.key);
+                return bytes;
+            }
             Action::Set { value, condition: Condition::Always, expiry: Expiry::Never, .. } => {
                 1 + value.len()
             }
@@ -71,7 +76,12 @@ impl<'a> Op<'a> {
         };
         let mut bytes = Vec::with_capacity(HEAD_SIZE + self.key.len() + more);
         self.encode(&mut bytes);
-        bytes.into_boxed_slice()
+        bytes.into()
+    }
+
+    fn head(&self) -> [u8; HEAD_SIZE] {
+        let [low, high] = (self.key.len() as u16).to_le_bytes();
+        [self.action.kind(), low, high]
     }
 
     /// The key of an encoded operation, without a look at the rest.
@@ -85,8 +95,7 @@ impl<'a> Op<'a> {
     /// Appends the encoding to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
         debug_assert!(self.key.len() <= KEY_SIZE_MAX);
-        out.push(self.action.kind());
-        out.extend_from_slice(&(self.key.len() as u16).to_le_bytes());
+        out.extend_from_slice(&self.head());
         out.extend_from_slice(self.key);
         match self.action {
             Action::Append { value } | Action::IncrementFloat { by: value } => {

@@ -161,10 +161,10 @@ mod tests {
         account.records[0] = 1;
         account.write(&mut ReplyWriter::new(&mut out, Style::Resp3));
         let text = String::from_utf8_lossy(out.pending()).into_owned();
-        let database = "$4\r\ndb.0\r\n%1\r\n$23\r\noverhead.hashtable.main\r\n:40\r\n";
+        let database = "$4\r\ndb.0\r\n%1\r\n$23\r\noverhead.hashtable.main\r\n:20\r\n";
         assert!(text.starts_with("%8\r\n$19\r\nreplication.backlog\r\n:0\r\n"), "{text}");
-        assert!(text.contains("$14\r\noverhead.total\r\n:47\r\n"), "{text}");
-        assert!(text.contains("$18\r\nkeys.bytes-per-key\r\n:65\r\n"), "{text}");
+        assert!(text.contains("$14\r\noverhead.total\r\n:27\r\n"), "{text}");
+        assert!(text.contains("$18\r\nkeys.bytes-per-key\r\n:45\r\n"), "{text}");
         assert!(text.ends_with(database), "{text}");
     }
 

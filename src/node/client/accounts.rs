@@ -127,7 +127,7 @@ impl Node {
                 && client_info.since >= self.accounts.quiet_until
             {
                 self.accounts.quiet_until = client_info.since + WARNING_PAUSE;
-                tracing::warn!(user = ?name, "certificate of a user who is off or does not exist: the client needs AUTH");
+                tracing::warn!(user = ?name, "certificate of an unknown or disabled user: the client needs AUTH");
             }
         }
         *known = Some(proof.clone());
@@ -135,9 +135,10 @@ impl Node {
 
     /// Whether a client is refused because it comes from another host, and anybody could do everything.
     pub(crate) fn is_unprotected(&self, from: IpAddr, proof: Option<&Proof>) -> bool {
+        let is_user = |name: &str| self.accounts.users.proved(name.as_bytes()).is_some();
         !self.access.trusts_network
             && !is_local(from)
-            && !matches!(proof, Some(Proof::User(name)) if self.accounts.users.proved(name.as_bytes()).is_some())
+            && !matches!(proof, Some(Proof::User(name)) if is_user(name))
             && self.accounts.users.default_user().is_open()
     }
 }

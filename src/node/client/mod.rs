@@ -86,8 +86,7 @@ impl Node {
             asked,
             timed: None,
         };
-        let host = &mut executor;
-        let (limits, workspace) = (&self.limits, &mut self.workspace);
+        let (limits, workspace, host) = (&self.limits, &mut self.workspace, &mut executor);
         match input {
             Input::Bytes(bytes) => connection.handle_bytes(bytes, limits, workspace, host),
             Input::Eof => connection.handle_eof(limits, workspace, host),

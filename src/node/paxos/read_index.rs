@@ -88,6 +88,8 @@ struct Round {
 pub(crate) struct Reads {
     /// Not asked about yet.
     gathering: Vec<Read>,
+    /// Memory for the reads after these.
+    spare: Vec<Read>,
     /// What to ask for them, as they arrived.
     slots: Vec<(u32, Ballot)>,
     rounds: Vec<Round>,
@@ -139,8 +141,8 @@ impl Reads {
 
     /// Takes back the memory of reads that are answered, for the next ones.
     pub(crate) fn reuse(&mut self, reads: Vec<Read>) {
-        if self.gathering.capacity() == 0 && reads.capacity() <= READS_KEPT {
-            self.gathering = reads;
+        if (self.spare.capacity()..=READS_KEPT).contains(&reads.capacity()) {
+            self.spare = reads;
         }
     }
 
@@ -162,7 +164,7 @@ impl Reads {
             slots,
             votes,
             unlogged: self.unlogged,
-            reads: std::mem::take(&mut self.gathering),
+            reads: std::mem::replace(&mut self.gathering, std::mem::take(&mut self.spare)),
         });
         self.rounds.last().map(|round| (round.id, &round.slots[..]))
     }

@@ -1,6 +1,7 @@
 //! Requests: an operation on one key or a batch on several, who wants the answer, and until when.
 
 use crate::{
+    buffer::ShortBytes,
     command::{
         batch::{Builder, Step, Work},
         op::{Answer, Op},
@@ -43,7 +44,7 @@ pub(crate) struct Request {
     /// neither.
     pub(super) number: u64,
     /// As [`Work::decode`] reads it.
-    work: Box<[u8]>,
+    work: ShortBytes,
     /// The lowest slot of its keys.
     pub(crate) slot: u32,
     /// The other slots of its keys, ascending.
@@ -61,7 +62,7 @@ impl Hash for Request {
 
 impl Request {
     pub(crate) fn new(origin: ReplyTo, op: &Op<'_>, slot: u32, deadline: Instant) -> Self {
-        Self::of_work(origin, op.encoded(), (slot, Box::default()), deadline)
+        Self { origin, number: 0, work: op.encoded(), slot, others: Box::default(), deadline }
     }
 
     pub(crate) fn of_work(
@@ -70,7 +71,7 @@ impl Request {
         (slot, others): Slots,
         deadline: Instant,
     ) -> Self {
-        Self { origin, number: 0, work, slot, others, deadline }
+        Self { origin, number: 0, work: work.into_vec().into(), slot, others, deadline }
     }
 
     /// The slots of its keys, ascending.

@@ -2,6 +2,7 @@
 //! or output here: [`Task::next_step`] says what comes next.
 
 use crate::{
+    buffer::ShortBytes,
     command::op::{Action, Answer, Op},
     node::{
         inflight::{Number, Replicated},
@@ -22,7 +23,7 @@ pub(crate) struct Task {
     pub(crate) origin: ReplyTo,
     pub(crate) deadline: Instant,
     /// As [`Op::encode`] writes it; none for a flush.
-    op: Option<Box<[u8]>>,
+    op: Option<ShortBytes>,
     /// It depends on what the key holds.
     pub(crate) looks: bool,
     pub(crate) stage: Stage,

@@ -127,16 +127,8 @@ impl Plan {
         if scenario.is_some() || outages || rolling {
             classes = vec![FaultClass::PowerLoss];
         }
-        Self {
-            classes,
-            count,
-            scenario,
-            outages,
-            rolling,
-            one_victim: chance.percent(40),
-            on_hook_percent,
-            alone,
-        }
+        let one_victim = chance.percent(40);
+        Self { classes, count, scenario, outages, rolling, one_victim, on_hook_percent, alone }
     }
 
     /// Whether its faults suit any case.
