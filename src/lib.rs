@@ -21,12 +21,13 @@
 //!
 //! 1. `os::reactor` reads the socket and calls [`node::Node::handle_bytes`].
 //! 2. [`conn::Connection`] parses the request ([`proto`]), finds its [`command`], and gives it to the
-//!    node: `Executor::execute` in `node/client/executor.rs`.
+//!    node: `Executor::op` in `node/client/operations.rs`.
 //! 3. Database 0: `Paxos::submit` (`node/paxos/route.rs`) finds the leader of the key's slot. If that is
 //!    another node, `Paxos::forward` (`forward.rs`) sends the request there, where `Paxos::on_forward`
 //!    (`serve.rs`) takes it. `Leader::execute` (`node/paxos/leader/`) assigns a version under its ballot.
 //!    Database 1: `Quorum::submit` asks a majority for versions first. Database 2:
-//!    `node/client/local.rs` assigns a version from this node's clock.
+//!    `node/client/local.rs` assigns a version from this node's clock. A node without peers takes a
+//!    shorter way for database 0 (`node/paxos/leader/alone.rs`).
 //! 4. The record goes into the [`store`] of the node that assigned the version, the next batch of its
 //!    [`log`] (`node/replica/`), and the outbox of each peer (`node/peers/outbox.rs`).
 //! 5. The answer is complete when the log has the record, in databases 0 and 1 the logs of a majority.

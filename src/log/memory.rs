@@ -146,6 +146,14 @@ impl MemoryDisk {
         self.misdirected.clear();
     }
 
+    fn overwrite_misdirected(&mut self, file: MemoryFile, offset: usize, bytes: &[u8]) {
+        for (_, at, right) in self.misdirected.iter_mut().filter(|(id, ..)| *id == file.0) {
+            let newer = bytes.iter().skip(at.saturating_sub(offset));
+            let older = right.iter_mut().skip(offset.saturating_sub(*at));
+            older.zip(newer).for_each(|(older, newer)| *older = *newer);
+        }
+    }
+
     /// Undoes misdirected writes. Returns whether there were any.
     pub fn mend(&mut self) -> bool {
         let mended = self.has_misdirected();
@@ -404,6 +412,8 @@ impl Disk for MemoryDisk {
             }
             let part = bytes.get(..part).unwrap_or_default();
             self.inode(*file)?.write(offset as usize, part);
+            // It may replace the padding of a misdirected write, which must not come back.
+            self.overwrite_misdirected(*file, offset as usize, part);
         }
         changed?;
         if full {
@@ -416,6 +426,10 @@ impl Disk for MemoryDisk {
     fn truncate(&mut self, file: &MemoryFile, size: u64) -> Result<(), DiskError> {
         self.change("truncate", file.0)?;
         self.inode(*file)?.truncate(size as usize);
+        for (_, at, right) in self.misdirected.iter_mut().filter(|(id, ..)| *id == file.0) {
+            right.truncate((size as usize).saturating_sub(*at));
+            *at = (*at).min(size as usize);
+        }
         Ok(())
     }
 

@@ -142,8 +142,8 @@ impl Drive {
         let found = Found::of(&opened, disaster);
         let mut appender = opened.appender;
         appender.set_segment_size(segment_size);
-        // Little, so that short runs pad their logs too.
-        appender.set_padding(if self.everysec { 0 } else { segment_size.min(1000) });
+        // Not in all cases: writes into padding are never misdirected.
+        appender.set_padding(if self.everysec || segment_size > 1 << 20 { 0 } else { 1000 });
         self.seen = Some(appender.extent());
         self.appender = Some(appender);
         Ok(found)
