@@ -24,13 +24,14 @@
 //!    node: `Executor::op` in `node/client/operations.rs`.
 //! 3. Database 0: `Paxos::submit` (`node/paxos/route.rs`) finds the leader of the key's slot. If that is
 //!    another node, `Paxos::forward` (`forward.rs`) sends the request there, where `Paxos::on_forward`
-//!    (`serve.rs`) takes it. `Leader::execute` (`node/paxos/leader/`) assigns a version under its ballot.
+//!    (`serve.rs`) takes it. `Leader::execute` (`leader/mod.rs`) assigns a version under its ballot.
 //!    Database 1: `Quorum::submit` asks a majority for versions first. Database 2:
 //!    `node/client/local.rs` assigns a version from this node's clock. A node without peers takes a
 //!    shorter way for database 0 (`node/paxos/leader/alone.rs`).
 //! 4. The record goes into the [`store`] of the node that assigned the version, the next batch of its
 //!    [`log`] (`node/replica/`), and the outbox of each peer (`node/peers/outbox.rs`).
-//! 5. The answer is complete when the log has the record, in databases 0 and 1 the logs of a majority.
+//! 5. The answer is complete when the log has the record, in databases 0 and 1 the logs of a majority
+//!    (`node/inflight.rs` counts them, then `Leader::commit`).
 //!    `node/deliver.rs` gives it to the client at the end of a turn, or sends it back to the node that
 //!    forwarded the request (`Paxos::on_forward_answered` in `forward.rs`).
 //!
@@ -38,7 +39,7 @@
 //!
 //! 1. `Node::refill` (`node/peers/outbound.rs`) moves records from a peer's outbox into its link.
 //! 2. There `Node::on_record` (`node/peers/inbound.rs`) merges a record into the replica. In database 0
-//!    the acceptor accepts it first (`node/paxos/serve.rs`).
+//!    the acceptor accepts it instead (`node/paxos/serve.rs`).
 //! 3. When the log has it, `Node::handle_durable` (`node/durable.rs`) sends one acknowledgement for all
 //!    records so far.
 //! 4. `Node::on_ack` (`node/peers/outbound.rs`) drops them from the outbox, and counts a vote for each

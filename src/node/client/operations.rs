@@ -114,7 +114,7 @@ impl Executor<'_> {
         self.stats.load.on_begun(place.db);
         if place.db == Db::EVENTUAL || (place.readonly && reads) {
             By::Copy
-        } else if place.db == Db::STRONG && self.paxos.leads_alone() {
+        } else if place.db == Db::STRONG && self.paxos.leads_alone(self.replica) {
             By::LoneLeader
         } else {
             By::Majority

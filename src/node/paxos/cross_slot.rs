@@ -59,7 +59,7 @@ impl Paxos {
         let sent = refusals_of(&peer.refusals_sent, slots());
         let refused = slots().find(|slot| peer.refusals_sent.contains_key(slot));
         let leads = slots().all(|slot| matches!(self.route(ctx.peers, slot), Route::Here(_)));
-        if leads && !self.is_full() && sent == seen {
+        if leads && !self.is_full(ctx) && sent == seen {
             let led = self.ballots(slots());
             let waiting = (ReplyTo::Peer { node: from, id }, ctx.now.mono + self.timing.request);
             match self.leader.execute_batch(ctx, Led(&led), (batch, bytes), waiting) {
@@ -77,7 +77,7 @@ impl Paxos {
                 }
                 Err(BatchError::ReadsInFlight) => {}
             }
-        } else if leads && !self.is_full() {
+        } else if leads && !self.is_full(ctx) {
             say(Word::TurnedAway { peer: from.0, slot: refused.unwrap_or(first) });
         }
         reached(Hook::ForwardRefused);

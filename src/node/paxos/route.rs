@@ -43,7 +43,7 @@ impl Paxos {
         let route = self.route(ctx.peers, slot);
         let must_queue = self.must_queue(slot, route);
         match route {
-            Route::Here(ballot) if !must_queue && !self.is_full() => {
+            Route::Here(ballot) if !must_queue && !self.is_full(ctx) => {
                 return Some(self.leader.execute(ctx, (key, ballot), op, (origin, deadline)));
             }
             Route::There(leader) if !must_queue => {
@@ -113,14 +113,15 @@ impl Paxos {
     }
 
     /// Whether the leader starts no more operations until some have ended.
-    pub(super) const fn is_full(&self) -> bool {
-        self.leader.under_way() > self.limits.requests_max
+    pub(super) const fn is_full(&self, ctx: &Ctx<'_>) -> bool {
+        ctx.replica.group_commit.is_half_a_frame()
+            || self.leader.under_way() > self.limits.requests_max
             || self.leader.size() > self.limits.requests_size_max
     }
 
     /// Tries requests again soon that wait for room.
     pub(super) fn retry_when_full(&mut self, ctx: &Ctx<'_>) {
-        if self.is_full() && self.retry_at.is_none() {
+        if self.is_full(ctx) && self.retry_at.is_none() {
             reached(Hook::LeaderFull);
             self.retry_at = Some(ctx.now.mono + RETRY);
         }
@@ -133,7 +134,9 @@ impl Paxos {
         };
         let must_queue = request.slots().any(|slot| self.must_queue(slot, route));
         match route {
-            Route::Here(_) if !must_queue && !self.is_full() => self.execute_request(ctx, request),
+            Route::Here(_) if !must_queue && !self.is_full(ctx) => {
+                self.execute_request(ctx, request)
+            }
             Route::There(leader) if !must_queue => self.forward(ctx, leader, request),
             Route::Here(_) | Route::Nowhere | Route::There(_) if request.is_cross_slot() => {
                 self.park(ctx, request);

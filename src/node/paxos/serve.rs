@@ -296,7 +296,7 @@ impl Paxos {
         let Some(peer) = ctx.peers.get_mut(from) else { return Ok(()) };
         let sent = peer.refusals_sent.get(&slot).copied().unwrap_or_default();
         match self.route(ctx.peers, slot) {
-            Route::Here(ballot) if sent == seen && !self.is_full() => {
+            Route::Here(ballot) if sent == seen && !self.is_full(ctx) => {
                 reached(Hook::ForwardTaken);
                 let deadline = ctx.now.mono + self.timing.request;
                 let origin = ReplyTo::Peer { node: from, id };
@@ -304,7 +304,7 @@ impl Paxos {
             }
             route @ (Route::Here(_) | Route::Nowhere | Route::There(_)) => {
                 reached(Hook::ForwardRefused);
-                if matches!(route, Route::Here(_)) && !self.is_full() {
+                if matches!(route, Route::Here(_)) && !self.is_full(ctx) {
                     say(Word::TurnedAway { peer: from.0, slot });
                 }
                 self.refuse(ctx, (from, id), std::iter::once(slot));

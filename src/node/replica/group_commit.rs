@@ -15,7 +15,7 @@ use std::hash::{Hash, Hasher};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
-    log::{Batch, Entry, Seq},
+    log::{Batch, Entry, PAYLOAD_SIZE_MAX, Seq},
     probe::{Hook, Mutant, claims, planted, reached},
     proto::peer,
     record::{Ballot, Db, NodeId, Version},
@@ -273,6 +273,12 @@ impl GroupCommit {
     /// Whether the disk has a batch.
     fn is_at_work(&self) -> bool {
         self.durable < self.handed.batch
+    }
+
+    /// Whether the batch that grows may soon be too large for the log. To stop reading is not enough:
+    /// each APPEND of one read may log the largest value.
+    pub(crate) const fn is_half_a_frame(&self) -> bool {
+        self.bytes.len() > PAYLOAD_SIZE_MAX / 2
     }
 
     /// Bytes of the batch that grows.

@@ -19,11 +19,12 @@ use crate::{
 impl Paxos {
     /// Whether [`Paxos::execute_alone`] may be used, for any key.
     #[inline]
-    pub(crate) fn leads_alone(&self) -> bool {
+    pub(crate) fn leads_alone(&self, replica: &Replica) -> bool {
         self.members == 1
             && self.leader.led_count == self.slots
             && self.leader.undecided.is_empty()
             && self.forwards.len() == 0
+            && !replica.group_commit.is_half_a_frame()
     }
 
     /// Executes an operation, and shows its answer and whether the key existed. Returns the batch
