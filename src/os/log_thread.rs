@@ -107,11 +107,10 @@ pub(super) struct LogWriter {
 impl LogWriter {
     pub(super) fn new(
         disk: Directory,
-        mut appender: Appender<Directory>,
+        appender: Appender<Directory>,
         fsync: Fsync,
         syncs: Arc<SyncTimes>,
     ) -> Self {
-        appender.set_padding(if fsync == Fsync::Always { PADDING } else { 0 });
         let log_end = LogEnd::begin(disk.path(), appender.extent());
         let room = Room::new(disk.path());
         Self { disk, appender, fsync, sync_at: None, unsynced: 0, batches: 0, syncs, room, log_end }
@@ -150,6 +149,9 @@ impl LogWriter {
     }
 
     fn append(&mut self, entries: &[u8], sync: bool, rotate: bool) -> Result<(), DiskError> {
+        // Padding must not fill the disk before there was a warning.
+        let pads = self.fsync == Fsync::Always && self.room.until_low > 4 * PADDING;
+        self.appender.set_padding(if pads { PADDING } else { 0 });
         let begins_segment = rotate || self.appender.is_full();
         self.appender.append(&mut self.disk, entries, rotate)?;
         self.note();

@@ -23,11 +23,19 @@ pub(super) struct Room {
     /// The size of the log at which we ask again.
     look_at_size: u64,
     low: bool,
+    /// Bytes that could be written at the last look before space is low.
+    pub(super) until_low: u64,
 }
 
 impl Room {
     pub(super) fn new(path: &Path) -> Self {
-        Self { path: path.to_owned(), look_at: Instant::now(), look_at_size: 0, low: false }
+        Self {
+            path: path.to_owned(),
+            look_at: Instant::now(),
+            look_at_size: 0,
+            low: false,
+            until_low: 0,
+        }
     }
 
     /// This incarnation has written so many bytes to the log.
@@ -56,8 +64,8 @@ impl Room {
         };
         let [left, of] = [found.f_bavail, found.f_blocks].map(|blocks| blocks * found.f_frsize);
         // Halfway to where space is low, so that a fast writer can't run past that unseen.
-        let until_low = left.saturating_sub(low(of));
-        self.look_at_size = written + (until_low / 2).max(LOOK_SIZE_MIN);
+        self.until_low = left.saturating_sub(low(of));
+        self.look_at_size = written + (self.until_low / 2).max(LOOK_SIZE_MIN);
         if self.is_news(left, of) {
             warn!(
                 "the disk of {} is filling up: {:.1} of {:.1} MiB are left; free some space, because \
