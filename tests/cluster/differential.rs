@@ -358,7 +358,11 @@ fn answered_like_in_redis(requests: &str) {
                 continue;
             }
             let [ours, theirs] = servers.each_mut().map(Server::reply);
-            if told(&ours) != told(&theirs) {
+            // Redis 7.0 lists the rules about single commands in an order that changes with each start.
+            let sorted = |reply: &[u8]| {
+                told(reply).escape_ascii().to_string().replace("+select|0 -get", "-get +select|0")
+            };
+            if sorted(&ours) != sorted(&theirs) {
                 let (ours, theirs) = (ours.escape_ascii(), theirs.escape_ascii());
                 differ.push(format!("{line}\n    ours  {ours}\n    Redis {theirs}"));
             }
