@@ -2,9 +2,8 @@
 //!
 //! A reader stops at the first frame that is damaged or has another number than expected. From
 //! there it can search for the next intact one. Bytes that look like heads of large frames could
-//! make that search quadratic, so there is a limit to the bytes that it checksums. An undamaged
-//! file stays far below, because intact frames don't overlap and random bytes hardly ever have a
-//! plausible number.
+//! make that search quadratic, so there is a limit to the bytes that it checksums. Bitmaps and
+//! arrays of small numbers stay below it: their heads are of empty frames, or have no plausible mark.
 
 use super::{
     disk::{Disk, DiskError},
@@ -188,21 +187,26 @@ impl<F> FrameReader<F> {
         Ok(head.filter(|_| intact))
     }
 
-    /// Moves to the next intact frame, from a position where the next frame is damaged.
-    pub(super) fn search<D: Disk<File = F>>(&mut self, disk: &mut D) -> Result<Search, DiskError> {
+    /// Moves to the next intact frame, from a position where the next frame is damaged. It may pass
+    /// over frames whose mark is below `mark`.
+    pub(super) fn search<D: Disk<File = F>>(
+        &mut self,
+        disk: &mut D,
+        mark: Seq,
+    ) -> Result<Search, DiskError> {
         let mut budget = self.size.saturating_mul(2).saturating_add(BUDGET_MIN);
         let (start, from) = (self.at, self.next);
         // If only the payload is damaged, the length in the head leads to the next frame. So bytes
         // in a client's value that look like a frame are not found.
         if let Some(head) = self.head(disk, start)? {
             let behind = start.saturating_add(head.frame_size() as u64);
-            if let Some(found) = self.try_at(disk, behind, from, &mut budget)? {
+            if let Some(found) = self.try_at(disk, behind, (from, Seq(0)), &mut budget)? {
                 return Ok(found);
             }
         }
         let mut at = start;
         while at < self.size {
-            if let Some(found) = self.try_at(disk, at, from, &mut budget)? {
+            if let Some(found) = self.try_at(disk, at, (from, mark), &mut budget)? {
                 return Ok(found);
             }
             at += 1;
@@ -218,13 +222,13 @@ impl<F> FrameReader<F> {
         disk: &mut D,
     ) -> Result<Search, DiskError> {
         let from = self.next;
-        let found = self.search(disk)?;
+        let found = self.search(disk, Seq(0))?;
         let (at, seq) = (self.at, self.next);
         if found != Search::Found || seq == from || self.leads_on(disk)? {
             return Ok(found);
         }
         self.go(self.at, from);
-        if self.search(disk)? == Search::Found && self.next < seq {
+        if self.search(disk, Seq(0))? == Search::Found && self.next < seq {
             return Ok(Search::Found);
         }
         self.go(at, seq);
@@ -244,21 +248,21 @@ impl<F> FrameReader<F> {
         Ok(leads_on)
     }
 
-    /// Whether there is an intact frame at `at` with the number `from` or a later one.
+    /// Whether there is an intact frame at `at` with at least this number and mark.
     fn try_at<D: Disk<File = F>>(
         &mut self,
         disk: &mut D,
         at: u64,
-        from: Seq,
+        (from, mark): (Seq, Seq),
         budget: &mut u64,
     ) -> Result<Option<Search>, DiskError> {
         // A larger gap can't be: the frames in it would not fit into the file.
         let room = self.size / FRAME_HEAD_SIZE as u64;
         let Some(head) = self.head(disk, at)? else { return Ok(None) };
-        if head.seq < from || head.seq.0.saturating_sub(from.0) > room {
+        if head.seq < from || head.mark < mark || head.seq.0.saturating_sub(from.0) > room {
             return Ok(None);
         }
-        match budget.checked_sub(head.frame_size() as u64) {
+        match budget.checked_sub(head.size as u64) {
             Some(left) => *budget = left,
             None => return Ok(Some(Search::TooMuch)),
         }

@@ -469,7 +469,7 @@ impl<D: Disk> Scanner<'_, '_, D> {
                 whole = true;
                 break;
             }
-            match reader.search(self.disk)? {
+            match reader.search(self.disk, seq)? {
                 Search::Nothing => break,
                 Search::TooMuch => whole = true,
                 Search::Found => {

@@ -210,6 +210,25 @@ fn a_live_directory_can_be_read_while_checkpoints_complete() {
     }
 }
 
+/// Bitmaps and arrays of small numbers look like heads of frames in many places.
+#[test]
+fn a_large_frame_that_a_kill_cut_short_is_a_torn_end() {
+    let sparse = [&[0, 0, 1, 0, 8][..], &[0; 59]].concat();
+    for pattern in [&sparse[..], &9_u64.to_le_bytes()] {
+        let mut disk = MemoryDisk::default();
+        let mut appender = reopen(&mut disk).0.appender;
+        put(&mut appender, &mut disk, 1, false);
+        appender.sync(&mut disk).expect("a healthy disk");
+        let payload = pattern.repeat((1 << 20) / pattern.len());
+        appender.append(&mut disk, &payload, false).expect("a healthy disk");
+        let name = Kind::Segment.name(Seq(1));
+        let written = disk.bytes(&name).expect("a segment")[..1 << 20].to_vec();
+        disk.put(&name, &written);
+        let (opened, entries) = reopen(&mut disk);
+        assert_eq!((opened.report.cut.map(|cut| cut.seq), entries.len()), (Some(Seq(2)), 1));
+    }
+}
+
 /// Heads of large frames at every byte: a search that checksummed them all would never end.
 #[test]
 fn crafted_bytes_cost_bounded_work() {
@@ -217,7 +236,7 @@ fn crafted_bytes_cost_bounded_work() {
     drop(reopen(&mut disk));
     let size: u32 = 1 << 20;
     let mut bytes = Header::new(Kind::Segment, home().owner(), Seq(1)).encode();
-    let head = [&[0; 8][..], &size.to_le_bytes(), &2_u64.to_le_bytes(), &[0; 8]].concat();
+    let head = [&[0; 8][..], &size.to_le_bytes(), &2_u64.to_le_bytes().repeat(2)].concat();
     while bytes.len() < 4 * size as usize {
         bytes.extend_from_slice(&head);
     }
