@@ -58,12 +58,19 @@ fn one_client_too_many_gets_an_error() {
     assert!(served[0].info("clients").contains(&limit), "{limit}");
     let said = format!("serves at most {} clients", served.len());
     assert!(nodes.process(0).logged().contains(&said), "{said}");
-    // Silent connections use file descriptors too, until further ones are refused.
-    let silent: Vec<Client> = (0..100).map(|_| nodes.client(0)).collect();
-    for mut client in silent.into_iter().skip(10) {
-        let refused = client.line().expect("an answer");
-        assert_eq!(refused.as_deref(), Some("-ERR max number of clients reached\r"));
-    }
+    // Silent connections use file descriptors too, until further ones are refused. Any of them may get the
+    // descriptor of the client above.
+    let mut silent: Vec<Client> = (0..100).map(|_| nodes.client(0)).collect();
+    silent.iter().for_each(|client| client.stream().set_nonblocking(true).expect("it is open"));
+    wait_until("an error for all but ten", || {
+        silent.retain_mut(|client| {
+            let Ok(refused) = client.line() else { return true };
+            assert_eq!(refused.as_deref(), Some("-ERR max number of clients reached\r"));
+            false
+        });
+        silent.len() <= 10
+    });
+    silent.clear();
     assert_eq!(served[0].ask("SET k 1"), "OK", "there are files left for the log");
     served.clear();
     wait_until("room for others", || nodes.client(0).ask("GET k") == "1");

@@ -49,7 +49,7 @@ fn damage_is_reported_and_repaired_from_the_peers() {
     args.push("--repair".to_owned());
     nodes.adopt(0, Process::start(&args));
     let process = nodes.process(0);
-    wait_until("its first lines", || process.printed().lines().count() == 4);
+    wait_until("its first lines", || process.printed().contains("\ntry "));
     assert!(process.printed().contains("with losses; this node recovers them from its peers"));
     let told = format!("damage: {damaged}, byte ");
     wait_until("word of the damage", || process.logged().contains(&told));
@@ -67,10 +67,11 @@ fn damage_is_reported_and_repaired_from_the_peers() {
             .is_ok_and(|text| text.contains("lost no"))
     });
     nodes.kill(0);
-    assert_eq!(quorate(&verify).code, Some(0));
+    let verified = quorate(&verify);
+    assert_eq!(verified.code, Some(0), "{}{}", verified.stdout, verified.stderr);
     nodes.restart(0);
     let process = nodes.process(0);
-    wait_until("its first lines", || process.printed().lines().count() == 4);
+    wait_until("its first lines", || process.printed().contains("\ntry "));
     assert!(!process.printed().contains("with losses"), "{}", process.printed());
     assert_eq!(nodes.client(0).table(&keys), table, "it needs no peer to know them");
 }

@@ -45,7 +45,7 @@ fn a_single_node_reports_a_possible_loss() {
     nodes.kill(0);
     nodes.restart(0);
     let process = nodes.process(0);
-    wait_until("its first lines", || process.printed().lines().count() == 4);
+    wait_until("its first lines", || process.printed().contains("\ntry "));
     assert!(!process.printed().contains("losses"), "{}", process.printed());
     nodes.wait_for_value(&format!("k{}", KEYS - 1), &format!("of-{}", KEYS - 1));
     write(&nodes, 0);
