@@ -1,0 +1,86 @@
+//! Accepted links: whether they are let in, and whether a client or a member is at the other end.
+
+use crate::{
+    conn::{Connection, Ticket},
+    node::{
+        Addresses, LinkId, Node, Proof,
+        admin::load::Asked,
+        client::{
+            Input, accounts,
+            state::{ClientInfo, Wrote},
+        },
+        links::{End, PeerLink, Side},
+    },
+    probe::{Hook, Mutant, planted, reached},
+    proto::peer::PEER_BYTE,
+    time::Now,
+};
+
+impl Node {
+    pub(crate) fn open_client(&mut self, now: Now, link: LinkId, addresses: Addresses) {
+        // Link ids are used again. A late answer must not reach another connection with the same id.
+        let first = Ticket(self.stats.connections << 32);
+        let mut connection = Box::new(Connection::numbered(self.stats.connections + 1, first));
+        connection.set_login(self.accounts.users.before_login());
+        let (wrote, client_info) = (Wrote::default(), ClientInfo::new(addresses, now));
+        let asked = Asked::default();
+        let end = End::Client {
+            connection,
+            fresh: true,
+            proof: None,
+            waits: false,
+            wrote,
+            client_info,
+            asked,
+        };
+        self.links.insert(link, end);
+        self.stats.connections += 1;
+        // Only its first bytes tell a peer from a client, so there is a reserve for peers.
+        let links_max = self.observer.settings.clients_max + self.members.links_reserved();
+        if self.draining.is_some() || self.links.len() > links_max {
+            return self.turn_away(link);
+        }
+        self.expect_login(now, link);
+    }
+
+    /// Whether this link may not speak as a member.
+    fn refuses_member(&self, link: LinkId) -> bool {
+        let end = self.links.end(link);
+        let proved = matches!(end, Some(End::Client { proof: Some(Proof::Member), .. }));
+        self.access.members_prove && !proved && !planted(Mutant::UnprovedAccepted)
+    }
+
+    /// The first bytes of a link tell whether it is from a client or a peer.
+    pub(crate) fn identify(&mut self, now: Now, link: LinkId, bytes: &[u8]) {
+        if let Some((&PEER_BYTE, rest)) = bytes.split_first() {
+            if self.refuses_member(link) {
+                reached(Hook::MemberRefused);
+                // The driver warns, who knows where it comes from.
+                tracing::debug!("node connection refused: it has not proved to be a member's");
+                return self.close(now, link);
+            }
+            if self.accepted.len() >= self.members.links_reserved() {
+                tracing::warn!("node connection refused: too many are open");
+                return self.close(now, link);
+            }
+            let peer = PeerLink::new(Side::Accepted { from: None, begun: false }, now);
+            self.links.remove(link);
+            self.links.insert(link, End::Peer(Box::new(peer)));
+            self.accepted.push(link);
+            return self.read_frames(now, link, rest);
+        }
+        let Some(End::Client { fresh, client_info, proof, .. }) = self.links.end_mut(link) else {
+            return;
+        };
+        *fresh = false;
+        let (from, proof) = (client_info.addresses.from.ip(), proof.clone());
+        let reserved = if accounts::is_local(from) { 0 } else { self.limits.clients_reserved() };
+        if self.client_count() + reserved > self.observer.settings.clients_max {
+            return self.turn_away(link);
+        }
+        if self.is_unprotected(from, proof.as_ref()) {
+            return self.reject(link, accounts::NOT_PROTECTED);
+        }
+        self.run_client(now, link, Input::Bytes(bytes));
+    }
+}
