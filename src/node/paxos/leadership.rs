@@ -117,6 +117,15 @@ impl Leadership {
         }
     }
 
+    /// Nobody is left time in these slots any longer.
+    pub(crate) fn stop_waiting(&mut self, slots: impl Iterator<Item = u32>, now: Instant) {
+        for slot in slots {
+            for times in [&mut self.not_before, &mut self.candidate_until] {
+                times[slot as usize] = times[slot as usize].min(now);
+            }
+        }
+    }
+
     pub(crate) fn has_candidate(&self, slot: u32, now: Instant) -> bool {
         self.candidate_until.get(slot as usize).is_some_and(|until| *until > now)
     }

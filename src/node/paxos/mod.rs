@@ -380,6 +380,9 @@ impl Paxos {
     /// The link from a peer is gone, and with it the peer's claims to lead slots.
     pub(crate) fn on_inbound_lost(&mut self, ctx: &mut Ctx<'_>, peer: NodeId) {
         self.leadership.claim(ctx.now.mono, peer, Vec::new());
+        // It got time in each slot that it repaired or stood for, which would make an election of each.
+        let its = (0..self.slots).filter(|slot| self.acceptor.promised(*slot).node() == peer);
+        self.leadership.stop_waiting(its, ctx.now.mono);
         self.slot_flushes.forget(peer);
         self.jitter = Millis(ctx.rng.below(leadership::RANK_DELAY.0));
         self.reschedule(ctx);
