@@ -26,7 +26,7 @@ pub fn node_config(case: &Case, id: usize, incarnation: u64) -> NodeConfig {
         // Runs are short, and should have many checkpoints.
         limits: Limits { checkpoint_rest: Millis(0), ..config.limits },
         timing: config.timing,
-        access: Access { members_prove: true, trusts_network: false },
+        access: Access { members_prove: true, ..Access::default() },
         synced: true,
         seed: Chance::new(case.seed, "node", (id as u64) << 32 | incarnation).bits(),
     }

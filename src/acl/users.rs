@@ -86,6 +86,11 @@ impl Users {
         Self { by_name, initial }
     }
 
+    /// Gives the default user another password from the next [`Users::remove`] of it on.
+    pub fn set_initial(&mut self, password: Option<&[u8]>) {
+        self.initial = Self::new(password).initial;
+    }
+
     /// Adds or replaces a user.
     pub fn put(&mut self, user: User) {
         self.by_name.insert(user.name().into(), Arc::new(user));

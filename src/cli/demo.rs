@@ -71,7 +71,7 @@ impl Demo {
             let (timing, access) = (Timing::DEFAULT, AccessOptions::default());
             let mut reactor =
                 Reactor::new(listeners, members, links_max, timing, access, &options, &mut |_| {})?;
-            reactor.catch_signals()?;
+            reactor.catch_signals(None)?;
             reactors.push((name, reactor));
         }
         say(format_args!("{}", what_to_try(self.port, self.data.as_deref())));

@@ -1,21 +1,26 @@
-//! The log, and its filter in the variable `QUORATE_LOG`.
+//! The log, its filter, its format and its file.
 //!
 //! The filter of tracing takes every word that is not a level for the name of a module, and then logs nothing
 //! else. So that no misspelling turns the log off, we translate the levels of other programs and refuse unknown
 //! names.
 
 use std::{
-    env::{self, VarError},
-    fmt::Display,
-    io::{self, IsTerminal as _},
+    env,
+    fs::File,
+    io::{self, IsTerminal as _, Write},
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use tracing::level_filters::LevelFilter;
+use clap::{Args, ValueEnum};
+use tracing::{error, level_filters::LevelFilter};
 use tracing_appender::non_blocking::{NonBlockingBuilder, WorkerGuard};
-use tracing_subscriber::EnvFilter;
+use tracing_subscriber::{EnvFilter, Registry, fmt, prelude::*, reload};
 
 use super::failure::Failure;
 
+/// Lines that wait for a slow file. More are dropped.
+const LINES_MAX: usize = 16 * 1024;
 const VARIABLE: &str = "QUORATE_LOG";
 
 /// Levels of Redis and other programs, and ours.
@@ -32,29 +37,135 @@ const LEVELS: [(&str, &str); 8] = [
 /// The crates that log.
 const SOURCES: [&str; 3] = ["mio", "quorate", "rustyline"];
 
-/// Logs to stderr until the guard is dropped. `level` is the default of the variable.
-pub(super) fn start(level: &str) -> Result<WorkerGuard, Failure> {
-    let wanted = match env::var(VARIABLE) {
-        Ok(wanted) if !wanted.trim().is_empty() => wanted,
-        Ok(_) | Err(VarError::NotPresent) => level.to_owned(),
-        Err(error @ VarError::NotUnicode(_)) => return Err(invalid(&error)),
-    };
-    let wanted = normal(&wanted).map_err(|error| invalid(&error))?;
-    let filter = EnvFilter::try_new(wanted).map_err(|error| invalid(&error))?;
-    let (writer, guard) = NonBlockingBuilder::default().lossy(true).finish(io::stderr());
-    tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_ansi(io::stderr().is_terminal())
-        .with_writer(writer)
-        .init();
-    Ok(guard)
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Logs")]
+pub(super) struct LogFlags {
+    /// Log this much: off, error, warn, info, debug, trace, or a filter like quorate::os=debug
+    #[arg(long, value_name = "LEVEL", default_value = "info", value_parser = checked)]
+    log: String,
+
+    /// Write each event as a line of text or of JSON
+    #[arg(long, value_name = "FORMAT", value_enum, default_value_t = Format::Text)]
+    log_format: Format,
+
+    /// Append to this file; SIGHUP opens it again, so it can be rotated [default: stderr]
+    #[arg(long, value_name = "FILE")]
+    log_file: Option<PathBuf>,
 }
 
-fn invalid(error: &dyn Display) -> Failure {
-    Failure::Refused(format!(
-        "the variable {VARIABLE} is invalid: {error}; set it to off, error, warn, info, debug or trace, \
-         or to a filter like quorate=debug"
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Format {
+    Text,
+    Json,
+}
+
+impl LogFlags {
+    /// Those of a command that is no node: the variable, or else `level`.
+    pub(super) fn of_variable(level: &str) -> Result<Self, Failure> {
+        let wanted = env::var_os(VARIABLE).unwrap_or_default();
+        let wanted = wanted.to_string_lossy();
+        let log = checked(if wanted.trim().is_empty() { level } else { &wanted });
+        let log = log.map_err(|why| {
+            Failure::Refused(format!("the variable {VARIABLE} is invalid: {why}"))
+        })?;
+        Ok(Self { log, log_format: Format::Text, log_file: None })
+    }
+
+    /// Whether readers of the log would miss a line of text on stderr.
+    pub(super) fn is_for_programs(&self) -> bool {
+        self.log_file.is_some() || self.log_format == Format::Json
+    }
+}
+
+/// The log of this process.
+pub(super) struct Logs {
+    filter: reload::Handle<EnvFilter, Registry>,
+    level: &'static str,
+    file: Option<(PathBuf, Sink)>,
+}
+
+#[derive(Clone)]
+struct Sink(Arc<Mutex<Box<dyn Write + Send>>>);
+
+impl Sink {
+    fn lock(&self) -> MutexGuard<'_, Box<dyn Write + Send>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Write for Sink {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.lock().write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.lock().flush()
+    }
+}
+
+impl Logs {
+    /// Logs until the guard is dropped.
+    pub(super) fn start(flags: &LogFlags) -> Result<(Self, WorkerGuard), Failure> {
+        let file = flags.log_file.as_deref().map(open).transpose().map_err(Failure::Refused)?;
+        let is_coloured = file.is_none() && io::stderr().is_terminal();
+        let sink = Sink(Arc::new(Mutex::new(file.unwrap_or_else(|| Box::new(io::stderr())))));
+        let queue = NonBlockingBuilder::default().lossy(true).buffered_lines_limit(LINES_MAX);
+        let (writer, guard) = queue.finish(sink.clone());
+        let lines = fmt::layer().with_writer(writer);
+        let lines = match flags.log_format {
+            Format::Text => lines.with_ansi(is_coloured).boxed(),
+            Format::Json => lines.json().flatten_event(true).boxed(),
+        };
+        let (layer, filter) = reload::Layer::new(EnvFilter::default());
+        tracing_subscriber::registry().with(layer).with(lines).init();
+        let mut logs =
+            Self { filter, level: "", file: flags.log_file.clone().map(|path| (path, sink)) };
+        logs.set_filter(&flags.log);
+        Ok((logs, guard))
+    }
+
+    /// The level by the name that CONFIG GET shows.
+    pub(super) const fn level(&self) -> &'static str {
+        self.level
+    }
+
+    /// `wanted` has been checked.
+    pub(super) fn set_filter(&mut self, wanted: &str) {
+        let filter = EnvFilter::new(normal(wanted).unwrap_or_default());
+        self.level = match filter.max_level_hint() {
+            _ if wanted == "verbose" => "verbose",
+            Some(LevelFilter::OFF) => "nothing",
+            Some(LevelFilter::ERROR | LevelFilter::WARN) => "warning",
+            Some(LevelFilter::INFO) => "notice",
+            _ => "debug",
+        };
+        // It fails only if there is no log any more.
+        let _ = self.filter.reload(filter);
+    }
+
+    /// Goes on in the file that has the name now.
+    pub(super) fn reopen(&self) {
+        let Some((path, sink)) = &self.file else { return };
+        match open(path) {
+            Ok(file) => *sink.lock() = file,
+            Err(why) => error!("{why}; the log goes on in the old file"),
+        }
+    }
+}
+
+fn open(path: &Path) -> Result<Box<dyn Write + Send>, String> {
+    let file = File::options().append(true).create(true).open(path);
+    Ok(Box::new(
+        file.map_err(|error| format!("can't open the log file {}: {error}", path.display()))?,
     ))
+}
+
+fn checked(wanted: &str) -> Result<String, String> {
+    let filter =
+        normal(wanted).and_then(|text| EnvFilter::try_new(text).map_err(|error| error.to_string()));
+    filter.map(|_| wanted.to_owned()).map_err(|why| {
+        format!("{why}; set it to off, error, warn, info, debug or trace, or to a filter like quorate=debug")
+    })
 }
 
 /// Translates a filter into the language of tracing.

@@ -17,22 +17,24 @@ mod login;
 mod logs;
 mod merged_copy;
 mod network;
+mod node_flags;
 mod output;
 mod pipeline;
 mod resp;
 mod restore;
 mod secret;
 mod serve;
+mod settings;
 mod shell;
 mod status;
 mod tls_flags;
 mod top;
-mod variables;
 mod verify;
 
-use clap::{CommandFactory as _, Parser, Subcommand};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand, error::ErrorKind};
 
 pub(crate) use failure::Failure;
+use logs::{LogFlags, Logs};
 use output::say;
 
 const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("QUORATE_BUILT_FROM"), ")");
@@ -43,6 +45,7 @@ Examples:
   quorate 9000                                             run a single node
   quorate 9000 --peers localhost:9001,localhost:9002       run one node of three
   quorate 9000 --data /var/lib/quorate --fsync everysec    choose the directory; sync once a second
+  quorate --config /etc/quorate/quorate.toml               take the port and flags from a file
   nc localhost 9000                                        type SET name john, then GET name
   quorate cli -p 9000                                      the same with history and completion
   quorate status localhost:9000                            show the cluster as that node sees it
@@ -63,12 +66,6 @@ QUORATE_PEERS is --peers, and so on.";
 struct Cli {
     #[command(subcommand)]
     command: Option<Command>,
-
-    #[command(flatten)]
-    serve: Option<serve::Serve>,
-
-    #[command(flatten)]
-    network: network::Network,
 }
 
 #[derive(Debug, Subcommand)]
@@ -87,6 +84,8 @@ enum Command {
     Cli(shell::Cli),
     /// Prints a script that lets a shell complete the arguments of quorate
     Completions(completions::Completions),
+    /// Prints the settings that a node would have, each with its origin, and checks them
+    Config(settings::Show),
     /// Runs a cluster of three nodes in this terminal, to try things out
     Demo(demo::Demo),
     /// Restores a backup into a new data directory or a running cluster
@@ -101,46 +100,48 @@ enum Command {
     Verify(verify::Verify),
 }
 
+/// The subcommands, and the flags of a node.
+fn command_line() -> clap::Command {
+    settings::with_flags(Cli::command())
+}
+
 /// Runs the command that the arguments name.
 pub(crate) fn run() -> Result<(), Failure> {
-    let mut arguments = arguments::normal(std::env::args_os());
-    let mut parsed = Cli::try_parse_from(&arguments);
-    if matches!(&parsed, Ok(cli) if cli.serve.is_some()) {
-        let flags = variables::flags(&Cli::command(), &arguments);
-        if !flags.is_empty() {
-            arguments.extend(flags);
-            parsed = Cli::try_parse_from(&arguments);
-        }
-    }
-    let cli = match parsed {
-        Ok(cli) => cli,
+    let arguments = arguments::normal(std::env::args_os());
+    let is_node =
+        arguments.get(1).is_some_and(|first| !Command::has_subcommand(&first.to_string_lossy()));
+    let matches = command_line().try_get_matches_from(&arguments);
+    let command = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
+        Ok(cli) => cli.command,
         Err(answer) if !answer.use_stderr() => {
             say(format_args!("{}", answer.render()));
             return Ok(());
         }
+        // It may be in a variable or in the file.
+        Err(error) if is_node && error.kind() == ErrorKind::MissingRequiredArgument => None,
         Err(error) => return Err(Failure::Usage(error)),
     };
+    let Some(command) = command else { return serve::run(&arguments[1..]) };
     // The demo prints what to try, which the logs of three nodes would hide.
-    let level = if matches!(cli.command, Some(Command::Demo(_))) { "warn" } else { "info" };
-    let _flushes_logs_when_dropped = logs::start(level)?;
-    match (cli.command, cli.serve) {
-        (Some(Command::Backup(backup)), _) => backup.run(),
-        (Some(Command::Bench(bench)), _) => bench.run(),
-        (Some(Command::Ca(ca)), _) => ca.run(),
-        (Some(Command::Certificate(certificate)), _) => certificate.run(),
-        (Some(Command::Check(check)), _) => check.run(),
-        (Some(Command::Cli(shell)), _) => shell.run(),
-        (Some(Command::Completions(completions)), _) => {
-            completions.run(Cli::command());
+    let level = if matches!(command, Command::Demo(_)) { "warn" } else { "info" };
+    let _flushes_logs_when_dropped = Logs::start(&LogFlags::of_variable(level)?)?;
+    match command {
+        Command::Backup(backup) => backup.run(),
+        Command::Bench(bench) => bench.run(),
+        Command::Ca(ca) => ca.run(),
+        Command::Certificate(certificate) => certificate.run(),
+        Command::Check(check) => check.run(),
+        Command::Cli(shell) => shell.run(),
+        Command::Completions(completions) => {
+            completions.run(command_line());
             Ok(())
         }
-        (Some(Command::Demo(demo)), _) => demo.run(),
-        (Some(Command::Restore(restore)), _) => restore.run(),
-        (Some(Command::Secret(secret)), _) => secret.run(),
-        (Some(Command::Status(status)), _) => status.run(),
-        (Some(Command::Top(top)), _) => top.run(),
-        (Some(Command::Verify(verify)), _) => verify.run(),
-        (None, Some(serve)) => serve.run(&cli.network),
-        (None, None) => unreachable!("arg_required_else_help prints the help"),
+        Command::Config(show) => show.run(),
+        Command::Demo(demo) => demo.run(),
+        Command::Restore(restore) => restore.run(),
+        Command::Secret(secret) => secret.run(),
+        Command::Status(status) => status.run(),
+        Command::Top(top) => top.run(),
+        Command::Verify(verify) => verify.run(),
     }
 }

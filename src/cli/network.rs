@@ -36,6 +36,11 @@ pub(super) struct Network {
     #[arg(long)]
     trust_network: bool,
 
+    /// Serve the status page, /metrics, /healthz and /readyz at this address, to everybody; a port alone is one
+    /// of localhost. The node's own port serves them to its users
+    #[arg(long, value_name = "[IP:]PORT", value_parser = http_address)]
+    http: Option<SocketAddr>,
+
     #[command(flatten)]
     tls: TlsFlags,
 }
@@ -49,8 +54,7 @@ impl Network {
     ) -> Result<(Config, AccessOptions), Failure> {
         let refused = |error: &dyn std::fmt::Display| Failure::Refused(error.to_string());
         let listen = listen_addresses(&self.listen).map_err(|error| refused(&error))?;
-        let password = self.password_file.as_deref().map(Password::read).transpose();
-        let password = password.map_err(|error| refused(&error))?;
+        let password = self.password()?;
         let tls = self.tls.options()?;
         let protection = Protection {
             members: tls.is_some(),
@@ -63,8 +67,23 @@ impl Network {
         if self.trust_network {
             warn!("--trust-network: whoever reaches this node can read and change all data");
         }
-        let access = Access { members_prove: false, trusts_network: self.trust_network };
+        let access = Access { trusts_network: self.trust_network, ..Access::default() };
         Ok((config, AccessOptions { access, password, tls }))
+    }
+
+    pub(super) fn password(&self) -> Result<Option<Password>, Failure> {
+        let password = self.password_file.as_deref().map(Password::read).transpose();
+        password.map_err(|error| Failure::Refused(error.to_string()))
+    }
+
+    pub(super) fn http(&self, config: &Config) -> Result<Option<SocketAddr>, Failure> {
+        let mut ports = config.listen().iter().map(SocketAddr::port).chain([config.port()]);
+        match self.http.map(|address| address.port()) {
+            Some(port @ 1..) if ports.any(|other| other == port) => Err(Failure::Refused(format!(
+                "--http needs a port of its own; port {port} serves the same pages already, to users"
+            ))),
+            _ => Ok(self.http),
+        }
     }
 
     /// Where others reach this node, unless it is localhost.
@@ -101,6 +120,13 @@ impl Network {
     }
 }
 
+fn http_address(text: &str) -> Result<SocketAddr, &'static str> {
+    let local = text.strip_prefix("localhost:").unwrap_or(text).parse::<u16>();
+    let address = local.map(|port| ([127, 0, 0, 1], port).into()).or_else(|_| text.parse());
+    address
+        .map_err(|_| "expected a port, or an IP address with one, like 0.0.0.0:9121 or [::]:9121")
+}
+
 /// An address with a port of its own, or else with this one.
 fn with_port(name: &str, port: u16) -> String {
     match Address::parse(name) {
@@ -125,7 +151,7 @@ mod tests {
         let peers: Vec<String> = peers.iter().map(|peer| (*peer).to_owned()).collect();
         let advertise = advertise.map(str::to_owned);
         let (password_file, trust_network, tls) = (None, false, TlsFlags::default());
-        let network = Network { listen, advertise, password_file, trust_network, tls };
+        let network = Network { listen, advertise, password_file, trust_network, http: None, tls };
         network.own_name(9000, &addresses, &peers).map_err(|failure| failure.to_string())
     }
 

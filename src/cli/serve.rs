@@ -3,108 +3,63 @@
 //! It prints four lines once clients can connect: where it listens, its peers, its data, and what to try. A
 //! recovery that takes more than a second prints its progress.
 
-use std::path::{Path, PathBuf};
+use std::{ffi::OsString, net::SocketAddr, path::Path, sync::Arc};
 
-use clap::{Args, ValueEnum};
 use quorate::{
     config::{Config, Fsync},
-    limits::Timing,
     members::Members,
-    os::{AccessOptions, DataOptions, Listeners, Reactor, Recovered, Recovering, links_max},
-    time::Millis,
+    os::{AccessOptions, Listeners, Reactor, Recovered, Recovering, links_max},
     tls::TlsFiles,
 };
+use signal_hook::consts::SIGHUP;
 
 use super::{
     failure::Failure,
-    network::Network,
+    logs::Logs,
     output::{say, size},
+    settings::{Loaded, Running},
 };
 
-#[derive(Debug, Args)]
-pub(crate) struct Serve {
-    /// Listen on this port of localhost; with 0 the system picks one
-    #[arg(value_parser = port)]
-    port: u16,
-
-    /// Form a cluster with these nodes; the list may contain this node [default: none]
-    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',')]
-    peers: Vec<String>,
-
-    /// Keep this node's data in this directory [default: ./quorate-PORT]
-    #[arg(long, value_name = "DIR")]
-    data: Option<PathBuf>,
-
-    /// Choose when a write is durable and can be acknowledged
-    #[arg(long, value_enum, default_value_t = FsyncFlag::Always)]
-    fsync: FsyncFlag,
-
-    /// Suspect another node after this many milliseconds of silence, 100 to 60000; heartbeats are five
-    /// times as frequent
-    #[arg(long, value_name = "MS", default_value_t = Timing::DEFAULT.silence.0)]
-    #[arg(value_parser = clap::value_parser!(u64).range(SUSPECT_MS))]
-    suspect_timeout: u64,
-
-    /// Set damaged files aside, start with the intact data, and recover the rest from the peers
-    #[arg(long)]
-    repair: bool,
-
-    /// Allow a disaster recovery start: if too many nodes have lost writes, go on from what all disks
-    /// have. The last writes may be lost. Use it for the nodes that `quorate status` names
-    #[arg(long = "cold-start")]
-    disaster_start: bool,
-}
-
-const SUSPECT_MS: std::ops::RangeInclusive<u64> = Timing::SILENCE_MIN.0..=Timing::SILENCE_MAX.0;
-
-/// [`Fsync`] as a flag.
-#[derive(Clone, Copy, Debug, ValueEnum)]
-enum FsyncFlag {
-    /// When it is synced to disk: it survives a power failure
-    Always,
-    /// When it is written: it survives a crash of the node; synced about once a second
-    Everysec,
-}
-
-impl FsyncFlag {
-    const fn fsync(self) -> Fsync {
-        match self {
-            Self::Always => Fsync::Always,
-            Self::Everysec => Fsync::EverySec,
+pub(super) fn run(arguments: &[OsString]) -> Result<(), Failure> {
+    // Nor does SIGHUP end a node that still reads its data.
+    signal_hook::flag::register(SIGHUP, Arc::default())?;
+    let loaded = Loaded::of(arguments)?;
+    let (logs, _flushes_when_dropped) = Logs::start(&loaded.logs)?;
+    let logs_elsewhere = loaded.logs.is_for_programs();
+    serve(arguments, loaded, logs).inspect_err(|failure| {
+        if logs_elsewhere {
+            tracing::error!("{failure}");
         }
-    }
+    })
 }
 
-impl Serve {
-    pub(crate) fn run(self, network: &Network) -> Result<(), Failure> {
-        let (config, access) = network.settle(self.port, &self.peers)?;
-        let listeners = listen(&config)?;
-        let port = listeners.port();
-        let members = config.into_members(port);
-        let options = DataOptions {
-            path: self.data.unwrap_or_else(|| PathBuf::from(format!("./quorate-{port}"))),
-            fsync: self.fsync.fsync(),
-            repair: self.repair,
-            disaster_start: self.disaster_start,
-        };
-        let timing = Timing::with_silence(Millis(self.suspect_timeout)).unwrap_or_default();
-        let cluster = cluster_lines(&listeners, &members);
-        let alone = members.len() == 1;
-        let first = try_line(port, &access);
-        let say_progress = &mut say_progress;
-        let mut reactor =
-            Reactor::new(listeners, members, links_max(1), timing, access, &options, say_progress)?;
-        reactor.catch_signals()?;
-        let data = data_line(&options.path, options.fsync, reactor.recovered(), alone);
-        say(format_args!("{cluster}{data}{first}"));
-        Ok(reactor.run()?)
-    }
-}
-
-/// Parses the port, in whose place a misspelled command may stand.
-fn port(text: &str) -> Result<u16, String> {
-    let number: u64 = text.parse().map_err(|_| "it is neither a command nor a port".to_owned())?;
-    u16::try_from(number).map_err(|_| format!("{number} is not in 0..=65535"))
+fn serve(arguments: &[OsString], loaded: Loaded, logs: Logs) -> Result<(), Failure> {
+    loaded.warn_of_misspellings();
+    let Loaded { node, network, .. } = &loaded;
+    let (config, mut access) = network.settle(node.port, &node.peers)?;
+    let mut listeners = listen(&config)?;
+    let (port, http) = (listeners.port(), network.http(&config)?);
+    let members = config.into_members(port);
+    let cluster = cluster_lines(&listeners, &members);
+    let http = http.map(|address| listeners.add(address)).transpose()?;
+    access.access.http_port = http.as_ref().map(SocketAddr::port);
+    let pages =
+        http.map(|address| format!("pages      http://{address}/ and /metrics, without a login\n"));
+    let (options, alone) = (node.data(port), members.len() == 1);
+    let (first, password) = (try_line(port, &access), access.password.clone());
+    let mut reactor = Reactor::new(
+        listeners,
+        members,
+        links_max(1),
+        node.timing(),
+        access,
+        &options,
+        &mut say_progress,
+    )?;
+    reactor.catch_signals(Some(Box::new(Running::new(arguments, loaded, password, logs))))?;
+    let data = data_line(&options.path, options.fsync, reactor.recovered(), alone);
+    say(format_args!("{cluster}{data}{}{first}", pages.unwrap_or_default()));
+    Ok(reactor.run()?)
 }
 
 /// Listens where `config` says.

@@ -30,6 +30,10 @@ pub(crate) struct Status {
     #[arg(value_name = "HOST:PORT", default_value = "localhost:9000")]
     node: String,
 
+    /// Print JSON, the same as /status.json
+    #[arg(long)]
+    json: bool,
+
     #[command(flatten)]
     login: Login,
 }
@@ -40,13 +44,16 @@ impl Status {
         let access = self.login.access()?.to(&node)?;
         let open = Connection::enter(&node, &access, TIMEOUT);
         let mut connection = open.map_err(|error| node.unreachable(&error))?;
-        let status = connection.ask(&["STATUS"]).map_err(|error| node.unreachable(&error))?;
+        let request: &[&str] = if self.json { &["STATUS", "JSON"] } else { &["STATUS"] };
+        let status = connection.ask(request).map_err(|error| node.unreachable(&error))?;
         if let Some(error) = status.error() {
             return Err(Failure::Remote(format!("{node} refused to show its status: {error}")));
         }
         let text = String::from_utf8_lossy(status.text().unwrap_or_default()).replace('\r', "");
         say(format_args!("{}\n", text.trim_end()));
-        if text.lines().any(|line| line.starts_with(REACHED)) {
+        let json: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
+        if json["majority"]["reached"] == true || text.lines().any(|line| line.starts_with(REACHED))
+        {
             return Ok(());
         }
         Err(Failure::Remote(format!(

@@ -7,6 +7,7 @@
 
 pub mod about;
 pub mod batch;
+pub mod eviction;
 pub mod facts;
 pub mod glob;
 pub mod help;

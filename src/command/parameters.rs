@@ -7,6 +7,7 @@
 use std::{fmt, net::SocketAddr};
 
 use super::{
+    eviction::{Caches, Policy},
     glob,
     tuning::{self, Knob, NOT_AN_INTEGER, Reason, Tuning, within},
 };
@@ -26,6 +27,9 @@ const IMMUTABLE: &str = "can't set immutable config";
 /// What CONFIG GET shows in place of a password. Set again, it changes nothing.
 const HIDDEN: &str = "(hidden)";
 
+/// Redis' names.
+const LOG_LEVELS: [&str; 5] = ["debug", "verbose", "notice", "warning", "nothing"];
+
 /// What can be set while a node runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
@@ -38,6 +42,14 @@ pub struct Settings {
     /// The highest maxclients: the node has memory for as many as it was started with.
     pub clients_ceiling: usize,
     pub acl_log_len: usize,
+    /// Bytes of data; zero is no limit.
+    pub memory_max: u64,
+    pub policy: Policy,
+    pub caches: Caches,
+    /// By Redis' name. The driver applies it.
+    pub log_level: &'static str,
+    /// Whether the driver has a file for CONFIG REWRITE.
+    pub has_file: bool,
     /// Whether the default user needs a password.
     pub has_password: bool,
     /// Whether a write is acknowledged only after the disk has synced it.
@@ -54,9 +66,25 @@ impl Settings {
             clients_max: limits.clients_max,
             clients_ceiling: limits.clients_max,
             acl_log_len: 128,
+            memory_max: 0,
+            policy: Policy::NONE,
+            caches: Caches::DEFAULT,
+            log_level: "notice",
+            has_file: false,
             has_password: false,
             synced,
         }
+    }
+
+    /// The value of a parameter that can be set, by its name.
+    pub fn named(&self, name: &str) -> Option<String> {
+        Some(self.value(Parameter::named(name)?, SocketAddr::from(([0; 4], 0))))
+    }
+
+    /// # Errors
+    /// If CONFIG SET would not take the value.
+    pub fn set_named(&mut self, name: &str, value: &str) -> Result<(), Reason> {
+        self.set(Parameter::named(name).ok_or(IMMUTABLE)?, value.as_bytes())
     }
 
     fn set(&mut self, parameter: Parameter, value: &[u8]) -> Result<(), Reason> {
@@ -76,6 +104,19 @@ impl Settings {
             Parameter::SlowLogMaxLen => {
                 self.slow_log_len = number(0, SLOW_LOG_MAX as i64)? as usize;
             }
+            Parameter::MaxMemory => {
+                self.memory_max =
+                    tuning::bytes(value).ok_or("argument must be a memory value")? as u64;
+            }
+            Parameter::Policy => self.policy = String::from_utf8_lossy(value).parse()?,
+            Parameter::Caches => self.caches = String::from_utf8_lossy(value).parse()?,
+            Parameter::LogLevel => {
+                let named =
+                    LOG_LEVELS.iter().find(|name| value.eq_ignore_ascii_case(name.as_bytes()));
+                self.log_level = named.ok_or_else(|| {
+                    format!("argument(s) must be one of the following: {}", LOG_LEVELS.join(", "))
+                })?;
+            }
             _ => return Err(IMMUTABLE.into()),
         }
         Ok(())
@@ -90,6 +131,10 @@ impl Settings {
             Parameter::Databases => Db::COUNT.to_string(),
             Parameter::LatencyMonitorThreshold => self.latency_threshold.0.to_string(),
             Parameter::MaxClients => self.clients_max.to_string(),
+            Parameter::MaxMemory => self.memory_max.to_string(),
+            Parameter::Policy => self.policy.to_string(),
+            Parameter::Caches => self.caches.to_string(),
+            Parameter::LogLevel => self.log_level.to_owned(),
             Parameter::Never(value) | Parameter::Set(value) => value.to_owned(),
             Parameter::Password if self.has_password => HIDDEN.to_owned(),
             Parameter::Password => String::new(),
@@ -180,13 +225,17 @@ enum Parameter {
     AclLogMaxLen,
     AppendFsync,
     Bind,
+    Caches,
     Databases,
     LatencyMonitorThreshold,
+    LogLevel,
     MaxClients,
+    MaxMemory,
     /// Redis can't change it at runtime either.
     Never(&'static str),
     /// Of the default user.
     Password,
+    Policy,
     Port,
     /// Redis could change it at runtime, a node can't.
     Set(&'static str),
@@ -194,7 +243,13 @@ enum Parameter {
     SlowLogMaxLen,
 }
 
-static TABLE: [(&str, Parameter); 24] = [
+impl Parameter {
+    fn named(name: &str) -> Option<Self> {
+        TABLE.iter().find(|(known, _)| *known == name).map(|(_, parameter)| *parameter)
+    }
+}
+
+static TABLE: [(&str, Parameter); 26] = [
     ("acllog-max-len", Parameter::AclLogMaxLen),
     ("activedefrag", Parameter::Set("no")),
     ("appendfsync", Parameter::AppendFsync),
@@ -206,9 +261,11 @@ static TABLE: [(&str, Parameter); 24] = [
     ("io-threads", Parameter::Never("1")),
     ("latency-monitor-threshold", Parameter::LatencyMonitorThreshold),
     ("latency-tracking", Parameter::Set("no")),
+    ("loglevel", Parameter::LogLevel),
     ("maxclients", Parameter::MaxClients),
-    ("maxmemory", Parameter::Set("0")),
-    ("maxmemory-policy", Parameter::Set("noeviction")),
+    ("maxmemory", Parameter::MaxMemory),
+    ("maxmemory-databases", Parameter::Caches),
+    ("maxmemory-policy", Parameter::Policy),
     ("min-replicas-to-write", Parameter::Set("0")),
     ("port", Parameter::Port),
     ("proto-max-bulk-len", Parameter::Set(BULK_SIZE_MAX)),
@@ -240,7 +297,11 @@ pub fn parameters() -> impl Iterator<Item = (&'static str, &'static str)> {
             Entry::Own(
                 Parameter::AclLogMaxLen
                 | Parameter::LatencyMonitorThreshold
+                | Parameter::Caches
+                | Parameter::LogLevel
                 | Parameter::MaxClients
+                | Parameter::MaxMemory
+                | Parameter::Policy
                 | Parameter::Password
                 | Parameter::SlowLogLogSlowerThan
                 | Parameter::SlowLogMaxLen,

@@ -146,6 +146,8 @@ pub enum Command<'a> {
         db: Db,
     },
     Status,
+    /// STATUS JSON.
+    StatusJson,
     Time,
     Unwatch,
     Watch {
@@ -273,6 +275,7 @@ pub enum Ask<'a> {
     ClientList(List<'a>),
     ConfigGet(Args<'a>),
     ConfigResetStat,
+    ConfigRewrite,
     /// Names and values in turn.
     ConfigSet(Args<'a>),
     LatencyDoctor,

@@ -171,10 +171,10 @@ pub(super) static SUBCOMMANDS: [Spec; 92] = numbered(specs! {
         "CONFIG RESETSTAT" "Reset the counters of INFO"
         |_, _| Ok(Command::Ask(Ask::ConfigResetStat));
     "config|rewrite" 2 Server [] "admin noscript loading stale" ""
-        "CONFIG REWRITE" "Return an error: there is no configuration file"
-        |_, _| Ok(Command::Fact(Fact::Error("ERR The server is running without a config file")));
+        "CONFIG REWRITE" "Save the parameters in the configuration file"
+        |_, _| Ok(Command::Ask(Ask::ConfigRewrite));
     "config|set" -4 Server [] "admin noscript loading stale" ""
-        "CONFIG SET name value [name value ...]" "Set parameters until the node stops"
+        "CONFIG SET name value [name value ...]" "Set parameters of this node until it stops"
         |_, a| admin::config_set(a);
     "debug|help" 2 Server [] "loading stale" ""
         "DEBUG HELP" "Print this help"

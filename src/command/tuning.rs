@@ -174,19 +174,19 @@ pub(super) fn within(number: i64, least: i64, most: i64) -> Result<(), Reason> {
     Err(format!("argument must be between {least} and {most} inclusive").into())
 }
 
-/// A number of bytes with a unit of Redis.
-fn bytes(text: &[u8]) -> Option<i64> {
+/// A number of bytes with a unit of Redis, or a binary one.
+pub(super) fn bytes(text: &[u8]) -> Option<i64> {
     let text = text.to_ascii_lowercase();
     let digits = text.iter().take_while(|byte| byte.is_ascii_digit()).count();
     let (number, unit) = text.split_at(digits);
-    let unit = match unit {
+    let unit = match unit.trim_ascii_start() {
         b"" | b"b" => 1,
         b"k" => 1000,
-        b"kb" => 1 << 10,
+        b"kb" | b"kib" => 1 << 10,
         b"m" => 1_000_000,
-        b"mb" => 1 << 20,
+        b"mb" | b"mib" => 1 << 20,
         b"g" => 1_000_000_000,
-        b"gb" => 1 << 30,
+        b"gb" | b"gib" => 1 << 30,
         _ => return None,
     };
     integer(number)?.checked_mul(unit)

@@ -4,7 +4,11 @@ use super::{Connection, Done, Note, Request, Ticket};
 use crate::{
     acl::{Denial, Login, LoginError, WRONG_PASSWORD},
     command::Spec,
-    proto::{Args, reply::ReplyWriter},
+    proto::{
+        Args,
+        http::{Get, Page, Refusal},
+        reply::ReplyWriter,
+    },
     record::Db,
 };
 
@@ -40,10 +44,36 @@ pub trait Host {
         Some(login.clone())
     }
 
-    /// Answers a failed login, perhaps late: whoever guesses passwords has to wait.
-    fn refuse_login(&mut self, _ticket: Ticket, reply: &mut ReplyWriter<'_>) -> Done {
-        reply.error(WRONG_PASSWORD);
+    /// Answers a failed login, for a page if there is `get`. It may do so late: whoever guesses
+    /// passwords has to wait.
+    fn refuse_login(
+        &mut self,
+        get: Option<Get>,
+        _ticket: Ticket,
+        reply: &mut ReplyWriter<'_>,
+    ) -> Done {
+        match get {
+            Some(get) => get.refuse(reply, Refusal::LOGIN),
+            None => reply.error(WRONG_PASSWORD),
+        }
         Done::Now(None)
+    }
+
+    /// Answers a request for a page. A host that has none is alive, and no more.
+    fn page(&mut self, get: Get, _ticket: Ticket, reply: &mut ReplyWriter<'_>) -> Done {
+        match get.page {
+            Page::Health => get.answer(reply, "ok\n"),
+            _ => get.refuse(reply, Refusal::unavailable(&self.refusal().unwrap_or_default())),
+        }
+        Done::Now(None)
+    }
+
+    /// A request is about to be carried out, or queued.
+    ///
+    /// # Errors
+    /// If there is no room for what it may write.
+    fn admit(&mut self, _called: &'static Spec, _args: Args<'_>) -> Result<(), &'static str> {
+        Ok(())
     }
 
     /// A client may not do what it has asked for.

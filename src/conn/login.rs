@@ -44,8 +44,14 @@ impl Connection {
         style: Style,
         host: &mut impl Host,
     ) -> bool {
-        matches!(self.login, Login::Default)
-            || self.may_by_rules(called, args, command, style, host)
+        if !matches!(self.login, Login::Default)
+            && !self.may_by_rules(called, args, command, style, host)
+        {
+            return false;
+        }
+        let Err(error) = host.admit(called, args) else { return true };
+        self.replies.say(style, |reply| reply.error(error));
+        false
     }
 
     fn may_by_rules(
@@ -88,19 +94,23 @@ impl Connection {
         }
     }
 
-    /// What EXEC may not carry out, because the rules of the user have changed since it was queued.
+    /// Why EXEC is refused, if the rules of the user or the room for writes have changed since MULTI.
     pub(super) fn denied_since(
         &self,
         transaction: &Transaction,
         host: &mut impl Host,
     ) -> Option<String> {
-        let Login::User(user) = &self.login else { return None };
         for args in transaction.requests.iter() {
             let Ok(called) = Spec::of(args) else { continue };
-            if let Err(denied) = user.check(called, args, self.db) {
+            if let Login::User(user) = &self.login
+                && let Err(denied) = user.check(called, args, self.db)
+            {
                 let context = Context::Transaction;
                 host.deny(self, Denial::new(denied, context, called.name, user.name()));
-                return Some(self.error(denied, called));
+                return Some(format!("NOPERM {}", self.error(denied, called)));
+            }
+            if let Err(error) = host.admit(called, args) {
+                return Some(error.to_owned());
             }
         }
         None
@@ -138,7 +148,7 @@ impl Connection {
             Err(LoginError::Wrong) => {
                 host.deny(self, Denial::login(command, user.unwrap_or(DEFAULT_USER)));
                 let ticket = self.replies.next();
-                self.replies.answer(style, |mut reply| host.refuse_login(ticket, &mut reply));
+                self.replies.answer(style, |mut reply| host.refuse_login(None, ticket, &mut reply));
             }
         }
         false

@@ -43,6 +43,7 @@ mod dropping;
 mod gate;
 mod hold;
 mod host;
+mod http;
 mod login;
 mod multi;
 mod notes;
@@ -92,6 +93,8 @@ pub enum Done {
 pub struct Connection {
     dialect: Dialect,
     login: Login,
+    /// It came to the port for HTTP.
+    only_pages: bool,
     db: Db,
     /// Set by READONLY and READWRITE.
     readonly: bool,
@@ -144,6 +147,7 @@ impl Connection {
         Self {
             dialect: Dialect::Detect,
             login: Login::Default,
+            only_pages: false,
             db: Db::STRONG,
             readonly: false,
             resp3: false,
@@ -402,6 +406,9 @@ impl Connection {
                 return None;
             }
             return Some(consumed);
+        }
+        if self.is_http(bytes, limits) {
+            return self.take_http(bytes, host);
         }
         let (dialect, eof) = (self.dialect, self.eof);
         let step = next_request(bytes, dialect, eof, limits, workspace, &mut self.progress);

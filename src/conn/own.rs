@@ -271,7 +271,7 @@ impl Connection {
                 if let Some(denied) = self.denied_since(&transaction, host) {
                     let code = "EXECABORT Transaction discarded because of:";
                     return self.replies.say(style, |reply| {
-                        reply.error(format_args!("{code} NOPERM {denied}"));
+                        reply.error(format_args!("{code} {denied}"));
                     });
                 }
                 self.hand_on(&Command::Exec, Some(&transaction), style, host);

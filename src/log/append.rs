@@ -116,6 +116,16 @@ impl<D: Disk> Appender<D> {
         })
     }
 
+    /// Writes one frame to a segment that is not full. False if the disk has no room: then the same
+    /// payload must be the next, which overwrites what there is of it.
+    pub fn append_if_room(&mut self, disk: &mut D, payload: &[u8]) -> Result<bool, DiskError> {
+        assert!(!self.is_full(), "a sync that has failed must not be repeated");
+        self.guarded(|this| match this.write(disk, payload, false, false) {
+            Err(error) if error.full => Ok(false),
+            written => written.map(|()| true),
+        })
+    }
+
     /// Syncs all frames. Later ones carry the new mark.
     pub fn sync(&mut self, disk: &mut D) -> Result<(), DiskError> {
         self.guarded(|this| this.sync_all(disk))
@@ -226,10 +236,10 @@ impl<D: Disk> Appender<D> {
             segment.padded = end + self.padding;
             self.scratch.resize((size + self.padding) as usize, 0);
         }
+        let segment = self.current.insert(segment);
         disk.write(&segment.file, segment.size, &self.scratch)?;
         segment.size = end;
         self.written += size;
-        self.current = Some(segment);
         self.last = seq;
         self.clean = false;
         if self.scratch.capacity() > SCRATCH_KEPT {

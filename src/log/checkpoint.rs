@@ -48,9 +48,7 @@ pub struct Saved {
 impl<D: Disk> CheckpointWriter<D> {
     /// Begins a checkpoint of everything before `start`. It replaces an unfinished one.
     pub fn begin(disk: &mut D, owner: Owner, start: Seq) -> Result<Self, DiskError> {
-        if disk.names()?.iter().any(|name| name == UNFINISHED) {
-            disk.remove(UNFINISHED)?;
-        }
+        Self::discard(disk)?;
         let file = disk.create(UNFINISHED)?;
         let header = Header::new(Kind::Checkpoint, owner, start);
         disk.write(&file, 0, &header.encode())?;
@@ -65,6 +63,14 @@ impl<D: Disk> CheckpointWriter<D> {
             gathered: Vec::new(),
             scratch: Vec::new(),
         })
+    }
+
+    /// Removes an unfinished checkpoint, if there is one.
+    pub fn discard(disk: &mut D) -> Result<(), DiskError> {
+        if disk.names()?.iter().any(|name| name == UNFINISHED) {
+            disk.remove(UNFINISHED)?;
+        }
+        Ok(())
     }
 
     /// Adds whole entries.

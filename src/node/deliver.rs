@@ -33,6 +33,9 @@ impl Node {
         self.observer.on_turn(now);
         self.checkpoint.keep_fresh(now, self.limits.checkpoint_rest);
         self.maybe_heard(now);
+        if self.observer.settings.memory_max > 0 || self.capacity.eviction.due_at.is_some() {
+            self.evict(now);
+        }
         let (paxos, mut ctx) = self.paxos(now);
         paxos.end_turn(&mut ctx);
         let (quorum, mut ctx) = self.quorum(now);

@@ -32,6 +32,7 @@ impl Node {
                 Frame::Begin { generation, pos },
             ) => self.on_begin(link, from, generation, pos)?,
             (Side::Accepted { from: Some(from), begun: true }, frame) => {
+                self.note_usage(&frame);
                 if let Some(pos) = frame.stream_pos() {
                     self.in_order(from, pos)?;
                     self.on_stream(now, from, frame)?;

@@ -45,6 +45,8 @@ pub struct Access {
     pub members_prove: bool,
     /// Clients on other hosts may do what the default user may, even if that has no password.
     pub trusts_network: bool,
+    /// Connections to this port get pages without a login, and nothing else.
+    pub http_port: Option<u16>,
 }
 
 /// What the node wants its driver to do.

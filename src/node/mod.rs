@@ -7,12 +7,13 @@
 //! Bytes of a client go to `client`, frames of a peer through `dispatch` to `peers`, `paxos` (database 0)
 //! or `quorum` (database 1). All of them read and write the `replica`, this node's copy of the data.
 //! `timers` has the timers, `durable` the disk, `deliver` the end of a turn, `voting` the way to the
-//! first vote, and `admin` what the node tells about itself.
+//! first vote, `capacity` the limits of memory and disk, and `admin` what the node tells about itself.
 
 use std::collections::VecDeque;
 
 pub use crate::node::{
-    admin::load::Measured,
+    admin::{histogram::Histogram, load::Measured},
+    capacity::disk::{Fullness, Space},
     client::{list::Connected, state::Addresses},
     driver::{Access, Action, LinkId, NodeConfig, Origin, Proof},
     durable::{Append, Found},
@@ -23,6 +24,7 @@ use crate::{
     members::Members,
     node::{
         admin::{observer::Observer, stats::Stats},
+        capacity::Capacity,
         client::{
             Input, accounts::Accounts, background::Background, fan_out::FanOuts, inquiry::Inquiry,
             locate::Locates, rename::Renames, scripts::Scripts, sleep::Sleeps,
@@ -47,6 +49,7 @@ use crate::{
 };
 
 mod admin;
+mod capacity;
 mod chains;
 mod claims;
 mod client;
@@ -98,6 +101,7 @@ pub struct Node {
     accounts: Accounts,
     strangers: Strangers,
     observer: Observer,
+    capacity: Capacity,
     /// Clients that were answered since their finished requests were last counted.
     answered: Vec<LinkId>,
     links: Links,
@@ -165,6 +169,7 @@ impl Node {
             accounts: Accounts::default(),
             strangers: Strangers::default(),
             observer: Observer::new(&limits, synced, access),
+            capacity: Capacity::default(),
             answered: Vec::new(),
             links: Links::default(),
             accepted: Vec::new(),
@@ -496,9 +501,11 @@ impl Node {
         count > self.limits.requests_max || size > self.limits.requests_size_max
     }
 
-    /// Whether so much waits for the disk that nothing more may be written.
+    /// Whether so much waits for the disk that nothing more may be read. A node that a full disk has cut
+    /// off takes no writes anyway.
     const fn is_log_full(&self) -> bool {
         self.replica.group_commit.gathered() > self.limits.log_gathered_max
+            && !self.capacity.disk.is_cut_off
     }
 
     /// How many bytes are kept for a client that sends without reading its replies. It is a share of

@@ -22,11 +22,15 @@ impl Node {
         let first = Ticket(self.stats.connections << 32);
         let mut connection = Box::new(Connection::numbered(self.stats.connections + 1, first));
         connection.set_login(self.accounts.users.before_login());
+        let only_pages = self.access.http_port == Some(addresses.to.port());
+        if only_pages {
+            connection.serve_only_pages();
+        }
         let (wrote, client_info) = (Wrote::default(), ClientInfo::new(addresses, now));
         let asked = Asked::default();
         let end = End::Client {
             connection,
-            fresh: true,
+            fresh: !only_pages,
             proof: None,
             waits: false,
             wrote,
@@ -57,6 +61,9 @@ impl Node {
                 reached(Hook::MemberRefused);
                 // The driver warns, who knows where it comes from.
                 tracing::debug!("node connection refused: it has not proved to be a member's");
+                return self.close(now, link);
+            }
+            if self.capacity.disk.is_cut_off {
                 return self.close(now, link);
             }
             if self.accepted.len() >= self.members.links_reserved() {

@@ -128,6 +128,7 @@ impl Node {
         due.maybe(self.removal.next_timer());
         due.maybe(self.sleeps.next_timer());
         due.maybe(self.strangers.next_timer());
+        due.maybe(self.capacity.eviction.due_at);
         due.get()
     }
 
@@ -149,6 +150,7 @@ impl Node {
         };
         match due {
             Due::Nothing => {}
+            Due::Dial if self.capacity.disk.is_cut_off => self.on_unreachable(now, id),
             Due::Dial => {
                 peer.dialing = Dialing::Connecting { until: now.mono + timing.dial };
                 self.actions.push_back(Action::Dial(id));

@@ -8,6 +8,7 @@ use std::{
     sync::Arc,
 };
 
+use super::room::Room;
 use crate::log::{Disk, DiskError};
 
 /// The process that holds this file's lock owns the directory. The file is never removed: a lock on a
@@ -20,6 +21,8 @@ pub struct Directory {
     path: PathBuf,
     /// Held until the last clone or the process is gone. None for who only reads.
     _lock: Option<Arc<File>>,
+    /// Where writes wait if the disk is full. None if they fail.
+    room: Option<Arc<Room>>,
 }
 
 /// An open file, with its name for errors.
@@ -32,7 +35,7 @@ pub struct OpenFile {
 impl Directory {
     /// Opens a directory as its owner, and creates it if there is none.
     pub fn own(path: &Path) -> Result<Self, DiskError> {
-        let mut directory = Self { path: path.to_owned(), _lock: None };
+        let mut directory = Self { path: path.to_owned(), _lock: None, room: None };
         let made = folders_above(path).take_while(|folder| !folder.exists()).count();
         fs::create_dir_all(path).map_err(|e| directory.error("create", "", &e))?;
         // An earlier start may have created some of the folders and ended before it synced them, so all
@@ -63,13 +66,25 @@ impl Directory {
 
     /// Opens a directory to read, whoever owns it.
     pub fn look(path: &Path) -> Result<Self, DiskError> {
-        let directory = Self { path: path.to_owned(), _lock: None };
+        let directory = Self { path: path.to_owned(), _lock: None, room: None };
         fs::read_dir(path).map_err(|e| directory.error("read", "", &e))?;
         Ok(directory)
     }
 
     pub fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// The same directory, whose writes wait for room.
+    pub(super) fn waiting_for(&self, room: &Arc<Room>) -> Self {
+        Self { room: Some(Arc::clone(room)), ..self.clone() }
+    }
+
+    fn with_room<T>(&self, mut act: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+        match &self.room {
+            Some(room) => room.insist(act),
+            None => act(),
+        }
     }
 
     fn error(&self, action: &'static str, name: &str, error: &io::Error) -> DiskError {
@@ -120,7 +135,8 @@ impl Disk for Directory {
 
     fn create(&mut self, name: &str) -> Result<OpenFile, DiskError> {
         let path = self.path.join(name);
-        let file = OpenOptions::new().read(true).write(true).create_new(true).open(path);
+        let file = self
+            .with_room(|| OpenOptions::new().read(true).write(true).create_new(true).open(&path));
         let file = file.map_err(|e| self.error("create", name, &e))?;
         Ok(OpenFile { name: name.to_owned(), file: file.into() })
     }
@@ -154,7 +170,8 @@ impl Disk for Directory {
     }
 
     fn write(&mut self, file: &OpenFile, offset: u64, bytes: &[u8]) -> Result<(), DiskError> {
-        file.file.write_all_at(bytes, offset).map_err(|e| self.error("write", &file.name, &e))
+        self.with_room(|| file.file.write_all_at(bytes, offset))
+            .map_err(|e| self.error("write", &file.name, &e))
     }
 
     fn truncate(&mut self, file: &OpenFile, size: u64) -> Result<(), DiskError> {

@@ -12,7 +12,8 @@
 //! The log thread, and when the loop writes the log itself: [`super::log_thread`]. Checkpoints (images) have
 //! a thread of their own, so that the log never waits for one.
 //!
-//! The first failure ends both threads. The loop gets it once, and the node must end with it.
+//! The first failure ends both threads. The loop gets it once, and the node must end with it. A full disk
+//! is none ([`super::room`]).
 
 use std::{
     io,
@@ -24,12 +25,13 @@ use std::{
     time::Instant,
 };
 
-use tracing::debug;
+use tracing::{debug, info};
 
 use super::{
     directory::Directory,
     log_thread::{self, AtOnce, LogJob, LogWriter, SyncTimes},
     reports::{Report, Reporter, ReportsPanic},
+    room::Room,
     stop::Stopper,
 };
 use crate::{
@@ -52,6 +54,8 @@ pub(super) enum Done {
     Durable(Batch),
     /// A checkpoint is complete.
     Saved,
+    /// There was no room for a checkpoint.
+    NotSaved,
     /// A part of a checkpoint is written; there is room for another.
     Written,
 }
@@ -73,6 +77,7 @@ pub(super) struct DiskThreads {
     /// Parts of a checkpoint under way.
     parts: usize,
     syncs: Arc<SyncTimes>,
+    pub(super) room: Arc<Room>,
 }
 
 #[derive(Debug)]
@@ -98,7 +103,14 @@ impl DiskThreads {
         let reporter = Reporter { sender, waker: waker.clone() };
         let owner = appender.owner();
         let syncs = Arc::new(SyncTimes::default());
-        let writer = LogWriter::new(directory.clone(), appender, fsync, Arc::clone(&syncs));
+        let room = Arc::new(Room::new(directory.path(), waker));
+        let writer = LogWriter::new(
+            directory.clone(),
+            Arc::clone(&room),
+            appender,
+            fsync,
+            Arc::clone(&syncs),
+        );
         let writer = Arc::new(Mutex::new(writer));
         let log_thread = thread::Builder::new().name("log".to_owned());
         let panics = ReportsPanic(reporter.clone());
@@ -106,11 +118,11 @@ impl DiskThreads {
         let log_thread = log_thread.spawn(move || {
             log_thread::run(&log_writer, &log_jobs, &panics.0);
         })?;
-        let mut disk = directory.clone();
+        let disks = (directory.clone(), directory.waiting_for(&room));
         let image_thread = thread::Builder::new().name("checkpoint".to_owned());
         let panics = ReportsPanic(reporter.clone());
         let image_thread = image_thread.spawn(move || {
-            if let Err(error) = run_image(&mut disk, owner, &image_jobs, &panics.0) {
+            if let Err(error) = run_image(disks, owner, &image_jobs, &panics.0) {
                 panics.0.send(Err(error));
             }
         })?;
@@ -126,11 +138,13 @@ impl DiskThreads {
             segment: None,
             parts: 0,
             syncs,
+            room,
         })
     }
 
     pub(super) fn measure(&self, measured: &mut Measured) {
-        self.syncs.measure(measured);
+        measured.log_syncs = *log_thread::lock(&self.syncs);
+        measured.space = self.room.look();
     }
 
     /// The next thing that the disk has done, if there is one.
@@ -147,6 +161,10 @@ impl DiskThreads {
                 self.parts -= 1;
                 Done::Saved
             }
+            Report::NotSaved => {
+                self.parts -= 1;
+                Done::NotSaved
+            }
             Report::Written => {
                 self.parts -= 1;
                 Done::Written
@@ -157,6 +175,7 @@ impl DiskThreads {
     /// Closes the log for a clean stop and waits for both threads. A checkpoint under way is left
     /// unfinished.
     pub(super) fn close(mut self) -> Result<(), DiskError> {
+        self.room.give_up();
         self.ask_log(LogJob::Close);
         self.log = None;
         self.image = None;
@@ -243,38 +262,46 @@ impl Storage for DiskThreads {
     }
 }
 
-/// Writes checkpoints until the loop ends.
+/// Writes checkpoints until the loop ends. One that finds no room is given up: the log needs the room more.
 fn run_image(
-    disk: &mut Directory,
+    (mut disk, mut waiting_disk): (Directory, Directory),
     owner: log::Owner,
     jobs: &Receiver<ImageJob>,
     reporter: &Reporter,
 ) -> Result<(), DiskError> {
-    let mut checkpoint_writer = None;
+    let (mut writer, disk) = (None, &mut disk);
     while let Ok(job) = jobs.recv() {
         let started = Instant::now();
-        match job {
+        let mut report =
+            if matches!(job, ImageJob::End) { Report::NotSaved } else { Report::Written };
+        let outcome = match job {
             ImageJob::Begin(start) => {
-                checkpoint_writer = Some(CheckpointWriter::begin(disk, owner, start)?)
+                CheckpointWriter::begin(disk, owner, start).map(|begun| writer = Some(begun))
             }
             ImageJob::Entries(entries) => {
-                if let Some(checkpoint_writer) = &mut checkpoint_writer {
-                    checkpoint_writer.write(disk, &entries)?;
-                }
+                writer.as_mut().map_or(Ok(()), |writer| writer.write(disk, &entries))
             }
-            ImageJob::Recovered => log::recovered(disk)?,
-            ImageJob::End => {
-                if let Some(checkpoint_writer) = checkpoint_writer.take() {
-                    let saved = checkpoint_writer.finish(disk)?;
-                    debug!(bytes = saved.bytes, entries = saved.records, "checkpoint synced");
-                }
-                reporter.send(Ok(Report::Saved));
-                continue;
+            ImageJob::End => writer.take().map_or(Ok(()), |writer| {
+                let saved = writer.finish(disk)?;
+                debug!(bytes = saved.bytes, entries = saved.records, "checkpoint synced");
+                report = Report::Saved;
+                Ok(())
+            }),
+            ImageJob::Recovered => Ok(log::recovered(&mut waiting_disk)?),
+        };
+        match outcome {
+            Err(error) if error.full => {
+                info!("checkpoint given up: {}", error.reason);
+                writer = None;
+                CheckpointWriter::discard(disk)?;
             }
+            outcome => outcome?,
         }
-        // The log needs the same disk, and the same processor if there is only one.
-        thread::sleep(started.elapsed() * IMAGE_PACE);
-        reporter.send(Ok(Report::Written));
+        if matches!(report, Report::Written) {
+            // The log needs the same disk, and the same processor if there is only one.
+            thread::sleep(started.elapsed() * IMAGE_PACE);
+        }
+        reporter.send(Ok(report));
     }
     Ok(())
 }

@@ -177,7 +177,8 @@ impl EarlyClients<'_> {
     /// Reads once from a link that has unread bytes, and replies.
     fn read(&mut self, link: LinkId) {
         let Some(early) = self.links.open.get_mut(&link) else { return };
-        if early.connection.is_none() {
+        let only_pages = self.sockets.http_port == Some(early.addresses.to.port());
+        if early.connection.is_none() && !only_pages {
             match self.sockets.first_byte(link) {
                 Some(TLS_BYTE) => return self.shake_hands(link),
                 first => early.is_member |= first == Some(PEER_BYTE),
@@ -193,7 +194,11 @@ impl EarlyClients<'_> {
         let connection = early.connection.get_or_insert_with(|| {
             let first = Ticket(self.links.count << 32);
             self.links.count += 1;
-            Box::new(Connection::numbered(self.links.count, first))
+            let mut connection = Box::new(Connection::numbered(self.links.count, first));
+            if only_pages {
+                connection.serve_only_pages();
+            }
+            connection
         });
         if !connection.wants_read() {
             return;

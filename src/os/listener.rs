@@ -95,12 +95,29 @@ impl Listeners {
                 Err(error) => debug!("not listening on [::1]:{port}: {}", error.error),
             }
         }
-        if let Some(Listener { address, .. }) = listeners.get(LISTENERS_MAX) {
-            let error = io::Error::other(format!("a node has at most {LISTENERS_MAX} addresses"));
+        // One more is for HTTP.
+        let most = LISTENERS_MAX - 1;
+        if let Some(Listener { address, .. }) = listeners.get(most) {
+            let error = io::Error::other(format!("a node has at most {most} addresses"));
             return Err(BindError { address: *address, error });
         }
         let spare = File::open("/dev/null").ok();
         Ok(Self { listeners, port, spare, paused_until: None, warned_at: None })
+    }
+
+    /// Listens on the address for HTTP too. Returns it with the port that it has got.
+    ///
+    /// # Errors
+    /// Also if clients have that port on any address: it is the port that tells HTTP from them.
+    pub fn add(&mut self, address: SocketAddr) -> Result<SocketAddr, BindError> {
+        assert!(self.listeners.len() < LISTENERS_MAX, "there is one such address");
+        let listener = Listener::bind(address)?;
+        let address = listener.address;
+        if self.addresses().any(|other| other.port() == address.port()) {
+            return Err(BindError { address, error: io::ErrorKind::AddrInUse.into() });
+        }
+        self.listeners.push(listener);
+        Ok(address)
     }
 
     pub const fn port(&self) -> u16 {

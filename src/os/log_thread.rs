@@ -13,7 +13,6 @@
 use std::{
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicU64, Ordering},
         mpsc::{Receiver, RecvTimeoutError},
     },
     time::{Duration, Instant},
@@ -30,7 +29,7 @@ use super::{
 use crate::{
     config::Fsync,
     log::{self, Appender, Batch, Disk as _, DiskError},
-    node::{Append, Measured},
+    node::{Append, Histogram},
 };
 
 /// How often `everysec` syncs.
@@ -58,28 +57,8 @@ pub(super) enum LogJob {
     Written,
 }
 
-/// Count and duration of the log's syncs, written by the log thread and read by the loop.
-#[derive(Debug, Default)]
-pub(super) struct SyncTimes {
-    count: AtomicU64,
-    total_us: AtomicU64,
-    max_us: AtomicU64,
-}
-
-impl SyncTimes {
-    fn on_sync(&self, took: Duration) {
-        let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
-        self.count.fetch_add(1, Ordering::Relaxed);
-        self.total_us.fetch_add(micros, Ordering::Relaxed);
-        self.max_us.fetch_max(micros, Ordering::Relaxed);
-    }
-
-    pub(super) fn measure(&self, measured: &mut Measured) {
-        measured.log_syncs = self.count.load(Ordering::Relaxed);
-        measured.log_sync_us = self.total_us.load(Ordering::Relaxed);
-        measured.log_sync_us_max = self.max_us.load(Ordering::Relaxed);
-    }
-}
+/// The log's syncs, written by the log thread and read by the loop.
+pub(super) type SyncTimes = Mutex<Histogram>;
 
 /// Whether the loop has written a batch itself.
 pub(super) enum AtOnce {
@@ -91,7 +70,9 @@ pub(super) enum AtOnce {
 
 /// The log. One thread at a time writes it.
 pub(super) struct LogWriter {
+    /// Its writes wait for room, and those of the loop don't.
     disk: Directory,
+    loop_disk: Directory,
     appender: Appender<Directory>,
     fsync: Fsync,
     /// When unsynced writes must be synced.
@@ -100,25 +81,36 @@ pub(super) struct LogWriter {
     unsynced: u64,
     batches: u64,
     syncs: Arc<SyncTimes>,
-    room: Room,
+    room: Arc<Room>,
     log_end: Option<LogEnd>,
 }
 
 impl LogWriter {
     pub(super) fn new(
-        disk: Directory,
+        loop_disk: Directory,
+        room: Arc<Room>,
         appender: Appender<Directory>,
         fsync: Fsync,
         syncs: Arc<SyncTimes>,
     ) -> Self {
+        let disk = loop_disk.waiting_for(&room);
         let log_end = LogEnd::begin(disk.path(), appender.extent());
-        let room = Room::new(disk.path());
-        Self { disk, appender, fsync, sync_at: None, unsynced: 0, batches: 0, syncs, room, log_end }
+        Self {
+            disk,
+            loop_disk,
+            appender,
+            fsync,
+            sync_at: None,
+            unsynced: 0,
+            batches: 0,
+            syncs,
+            room,
+            log_end,
+        }
     }
 
     /// The log has grown, or more of it is synced.
-    fn note(&mut self) {
-        self.room.on_written(self.appender.written());
+    fn note(&self) {
         if let Some(log_end) = &self.log_end {
             log_end.note(self.appender.extent());
         }
@@ -140,7 +132,10 @@ impl LogWriter {
         if self.fsync == Fsync::Always || *sync || *rotate || !is_small || self.appender.is_full() {
             return Ok(AtOnce::NotNow);
         }
-        self.appender.append(&mut self.disk, entries, false)?;
+        if !self.appender.append_if_room(&mut self.loop_disk, entries)? {
+            return Ok(AtOnce::NotNow);
+        }
+        self.room.on_written(entries.len());
         self.note();
         self.batches += 1;
         let sooner = self.schedule_sync(entries.len());
@@ -150,10 +145,11 @@ impl LogWriter {
 
     fn append(&mut self, entries: &[u8], sync: bool, rotate: bool) -> Result<(), DiskError> {
         // Padding must not fill the disk before there was a warning.
-        let pads = self.fsync == Fsync::Always && self.room.until_low > 4 * PADDING;
+        let pads = self.fsync == Fsync::Always && self.room.has_spare(PADDING);
         self.appender.set_padding(if pads { PADDING } else { 0 });
         let begins_segment = rotate || self.appender.is_full();
         self.appender.append(&mut self.disk, entries, rotate)?;
+        self.room.on_written(entries.len());
         self.note();
         self.batches += 1;
         if sync || begins_segment || self.fsync == Fsync::Always {
@@ -190,25 +186,24 @@ impl LogWriter {
 
     fn end_sync(&mut self, began: Instant) {
         self.note();
-        self.syncs.on_sync(began.elapsed());
-        self.room.on_synced(began, self.appender.written());
+        lock(&self.syncs).record(began.elapsed().as_micros() as u64, 1);
     }
 
     fn log_statistics(&self) {
-        let syncs = self.syncs.count.load(Ordering::Relaxed);
+        let syncs = *lock(&self.syncs);
         info!(
             batches = self.batches,
             bytes = self.appender.written(),
-            syncs,
-            mean_sync_us = self.syncs.total_us.load(Ordering::Relaxed) / syncs.max(1),
+            syncs = syncs.count(),
+            mean_sync_us = syncs.mean_us(),
             "log closed"
         );
     }
 }
 
-/// Locks the log. If a thread has panicked with the lock, it has reported that, and the node ends.
-pub(super) fn lock(writer: &Mutex<LogWriter>) -> MutexGuard<'_, LogWriter> {
-    writer.lock().unwrap_or_else(PoisonError::into_inner)
+/// If a thread has panicked with the lock, it has reported that, and the node ends.
+pub(super) fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
+    shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The log thread: does its jobs until the loop ends.

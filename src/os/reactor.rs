@@ -4,7 +4,7 @@
 //! failures and events, accept, read every ready link once, run timers, [`finish_turn`], free closed links.
 //! Every step is bounded, so no client can starve others; the rest is done next turn without sleeping.
 //!
-//! SIGTERM, SIGINT, SIGHUP or a [`Stopper`] close the listeners and shut the node down. Turns go on until the
+//! SIGTERM, SIGINT or a [`Stopper`] close the listeners and shut the node down. Turns go on until the
 //! node has sent what its clients and peers wait for; then the log is closed. A second SIGTERM or SIGINT stops
 //! at once. A disk failure ends the reactor with its error: memory may hold what is not durable.
 
@@ -25,6 +25,7 @@ use super::{
     loading::Loading,
     memory,
     open_files::clients_max,
+    service::{Configuration, Service},
     sockets::{Change, Read, Sockets},
     stop::{StopSignals, Stopper},
     tokens::{LISTENERS, RESERVED, SIGNALS, WAKER},
@@ -46,8 +47,10 @@ const SLOW_TURN: Millis = Millis(50);
 /// Bytes of replies that are held back until it is known whether the client reads them: replies to four million
 /// writes.
 const HELD_MAX: usize = 32 * 1024 * 1024;
-/// How often the system is asked for memory and processor time, which takes 30 microseconds.
+/// How often the system is asked for memory, processor time and disk space, which takes 30 microseconds.
 const MEASURE_EVERY: Millis = Millis(250);
+/// An idle loop wakes for that so much later.
+const MEASURE_DELAY: Millis = Millis(750);
 
 /// A node with its sockets, disk, clocks and signals.
 pub struct Reactor {
@@ -61,6 +64,7 @@ pub struct Reactor {
     listeners: Option<Listeners>,
     links_max: usize,
     signals: Option<StopSignals>,
+    service: Option<Service>,
     /// SIGTERM or SIGINT has come once.
     signalled: bool,
     stopper: Stopper,
@@ -98,21 +102,19 @@ impl Reactor {
         listeners.register(poll.registry(), LISTENERS)?;
         let tls = Encryption::of(access.tls.as_ref(), &members)?;
         let mut sockets = Sockets::new(poll.registry().try_clone()?, &members, &stopper, tls);
+        sockets.http_port = access.access.http_port;
+        let clients_max = clients_max(links_max, &members);
+        let limits = Limits { clients_max, held_max: HELD_MAX, ..Limits::DEFAULT };
         let config = NodeConfig {
             members: members.clone(),
             incarnation: 0,
             slots: SLOTS,
-            limits: Limits {
-                clients_max: clients_max(links_max, &members),
-                held_max: HELD_MAX,
-                ..Limits::DEFAULT
-            },
+            limits,
             timing,
             access: access.of_node(),
             synced: options.fsync == Fsync::Always,
             seed: clock::seed()?,
         };
-        let limits = config.limits;
         let mut node = Node::new(config, now);
         let password = access.password.as_ref().map(Password::as_bytes);
         node.set_credentials(password, clock::password_seed()?);
@@ -145,6 +147,7 @@ impl Reactor {
             listeners: Some(listeners),
             links_max,
             signals: None,
+            service: None,
             signalled: false,
             stopper,
             phase: Phase::Serving,
@@ -153,11 +156,18 @@ impl Reactor {
         })
     }
 
-    /// Makes SIGTERM, SIGINT and a closed terminal stop this reactor instead of killing the process. Each
-    /// reactor of a process must do this.
-    pub fn catch_signals(&mut self) -> io::Result<()> {
+    /// Makes SIGTERM and SIGINT stop this reactor instead of killing the process. Each reactor of a process must
+    /// do this. SIGHUP reloads the configuration; without one it stops the reactor too.
+    pub fn catch_signals(
+        &mut self,
+        configuration: Option<Box<dyn Configuration>>,
+    ) -> io::Result<()> {
         self.signals =
-            Some(StopSignals::catch(self.poll.registry(), SIGNALS, self.sockets.has_tls())?);
+            Some(StopSignals::catch(self.poll.registry(), SIGNALS, configuration.is_some())?);
+        if let Some(mut configuration) = configuration {
+            configuration.apply(&mut self.node);
+            self.service = Some(Service::begin(configuration));
+        }
         Ok(())
     }
 
@@ -176,7 +186,7 @@ impl Reactor {
         self.turn(self.clock.now(), &events)?;
         loop {
             let timeout = self.sleep_time();
-            match self.poll.poll(&mut events, timeout) {
+            match self.poll.poll(&mut events, Some(timeout)) {
                 Err(error) if error.kind() != io::ErrorKind::Interrupted => {
                     return Err(error.into());
                 }
@@ -205,6 +215,7 @@ impl Reactor {
             match done {
                 Done::Durable(batch) => self.node.handle_durable(now, batch),
                 Done::Saved => self.node.handle_saved(now),
+                Done::NotSaved => self.node.handle_not_saved(now),
                 Done::Written => {}
             }
         }
@@ -235,6 +246,12 @@ impl Reactor {
         if self.node.wants_to_stop() {
             self.stop(now);
         }
+        if self.node.wants_rewrite()
+            && let Some(service) = &mut self.service
+        {
+            let outcome = service.configuration.rewrite(self.node.settings());
+            self.node.handle_rewritten(&outcome);
+        }
         finish_turn(&mut self.node, now, &mut self.sockets, &mut self.disk);
         self.sockets.reap();
         let took = self.clock.mono().since(now.mono);
@@ -244,10 +261,9 @@ impl Reactor {
         Ok(())
     }
 
-    /// Hands the node figures of the system, at most every [`MEASURE_EVERY`]. An idle loop does not wake for
-    /// that.
+    /// Hands the node figures of the system every [`MEASURE_EVERY`], and when the disk fills up.
     fn measure(&mut self, now: Now) {
-        if now.mono >= self.measure_at {
+        if now.mono >= self.measure_at || self.disk.room.has_changed() {
             let (resident_bytes, peak_bytes) = memory::resident_bytes();
             let (system_bytes, allowed_bytes) = self.memory;
             let mut measured = Measured {
@@ -258,11 +274,15 @@ impl Reactor {
                 processor_us: memory::processor_us(),
                 system: (std::env::consts::OS, std::env::consts::ARCH),
                 process_id: std::process::id(),
+                certificate_end_s: self.sockets.certificate_end_s(),
                 ..Measured::default()
             };
             self.disk.measure(&mut measured);
             self.node.handle_measured(now, measured);
             self.measure_at = now.mono + MEASURE_EVERY;
+            if let Some(service) = &mut self.service {
+                service.tick(now.mono, self.node.settings());
+            }
         }
     }
 
@@ -337,8 +357,12 @@ impl Reactor {
         let signalled = self.signals.as_mut().map(StopSignals::take).unwrap_or_default();
         if signalled.stop && self.signalled {
             self.phase = Phase::Forced;
-        } else if signalled.hang_up && !signalled.stop && self.sockets.reload() {
-            // Read again.
+        } else if signalled.hang_up
+            && !signalled.stop
+            && let Some(service) = &mut self.service
+        {
+            service.configuration.reload(&mut self.node);
+            self.sockets.reload();
         } else if signalled.stop || signalled.hang_up {
             self.signalled |= signalled.stop;
             self.stop(now);
@@ -348,6 +372,7 @@ impl Reactor {
     fn stop(&mut self, now: Now) {
         if self.phase == Phase::Serving {
             info!("stopping");
+            self.service.iter().for_each(Service::on_stop);
             self.phase = Phase::Draining;
             // Closed: new clients are refused at once and can try another node.
             self.listeners = None;
@@ -355,25 +380,18 @@ impl Reactor {
         }
     }
 
-    /// How long to sleep; `None` is until an event.
-    fn sleep_time(&self) -> Option<Duration> {
+    fn sleep_time(&self) -> Duration {
         let unread = self.sockets.all_ready().iter().any(|link| self.node.wants_read(*link));
         if unread || self.sockets.has_failures() {
-            return Some(Duration::ZERO);
+            return Duration::ZERO;
         }
         let accept_at = self.listeners.as_ref().and_then(Listeners::due_at);
-        let due = earliest(self.node.poll_timeout(), accept_at);
-        let due = earliest(due, self.sockets.due_at())?;
+        let due =
+            [self.node.poll_timeout(), accept_at, self.sockets.due_at()].into_iter().flatten();
+        let due = due.fold(self.measure_at + MEASURE_DELAY, Instant::min);
         let left = due.as_micros().saturating_sub(self.clock.mono().as_micros());
         // The system sleeps in whole milliseconds; rounded down, the loop would spin through the last one.
-        Some(Duration::from_millis(left.div_ceil(1000)))
-    }
-}
-
-fn earliest(a: Option<Instant>, b: Option<Instant>) -> Option<Instant> {
-    match (a, b) {
-        (Some(a), Some(b)) => Some(a.min(b)),
-        (a, b) => a.or(b),
+        Duration::from_millis(left.div_ceil(1000))
     }
 }
 
@@ -404,15 +422,5 @@ mod tests {
         // An end or a reset, depending on whether the connection was accepted before the stop.
         assert_eq!(client.read(&mut [0]).unwrap_or(0), 0);
         TcpStream::connect(("127.0.0.1", port)).expect_err("nobody listens any more");
-    }
-
-    #[test]
-    fn the_earlier_deadline_counts() {
-        let (soon, late) = (Some(Instant::from_micros(1)), Some(Instant::from_micros(2)));
-        assert_eq!(earliest(soon, late), soon);
-        assert_eq!(earliest(late, soon), soon);
-        assert_eq!(earliest(None, late), late);
-        assert_eq!(earliest(soon, None), soon);
-        assert_eq!(earliest(None, None), None);
     }
 }

@@ -10,6 +10,7 @@ use crate::log::{Batch, DiskError, Seq};
 pub(super) enum Report {
     Durable { batch: Batch, spare: Vec<u8>, segment: Option<Seq> },
     Saved,
+    NotSaved,
     Written,
 }
 

@@ -1,118 +1,184 @@
-//! Free space on the disk: warns before there is none, because a full disk ends the node.
+//! Free space on the disk, and what happens when there is none.
+//!
+//! A node refuses writes while less than a reserve is free. Another program may take that too, so as much
+//! again is held in a ballast file, which is given up when a write finds no room. If that is used up as
+//! well, the write is repeated until it succeeds. That is safe for a write, unlike for a sync.
 
 use std::{
+    fs::File,
     path::{Path, PathBuf},
-    time::{Duration, Instant},
+    sync::{
+        Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
+    thread,
+    time::Duration,
 };
 
-use tracing::{debug, warn};
+use rustix::{fs::FallocateFlags, io::Errno};
 
-/// How often we ask the system, because others may write to the disk too.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// We also ask each time the log has grown by half of the distance to low space, but at least by this.
-const LOOK_SIZE_MIN: u64 = 16 << 10;
+use super::stop::Stopper;
+use crate::node::{Fullness, Space};
+
 /// Space is low when less than a tenth is left, and less than [`LOW_MAX`].
 const LOW_PART: u64 = 10;
 const LOW_MAX: u64 = 4 << 30;
-const MIB: f64 = 1024.0 * 1024.0;
+/// The reserve has room for the largest batch, unless the disk is small.
+const RESERVE_PART: u64 = 32;
+const RESERVE_MAX: u64 = 64 << 20;
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// Watches the disk that a directory is on.
+/// Watches the disk that a directory is on. The loop and the threads that write share it.
+#[derive(Debug)]
 pub(super) struct Room {
     path: PathBuf,
-    look_at: Instant,
-    /// The size of the log at which we ask again.
-    look_at_size: u64,
-    low: bool,
-    /// Bytes that could be written at the last look before space is low.
-    pub(super) until_low: u64,
+    state: Mutex<State>,
+    /// The loop should call [`Room::look`].
+    has_changed: AtomicBool,
+    waker: Stopper,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// It has no name, so the system frees it when the process ends.
+    ballast: Option<File>,
+    fullness: Fullness,
+    /// Bytes that can be written before the next look is due.
+    unwatched: u64,
+    /// Writes that wait for room.
+    waiting: usize,
+    gives_up: bool,
 }
 
 impl Room {
-    pub(super) fn new(path: &Path) -> Self {
-        Self {
-            path: path.to_owned(),
-            look_at: Instant::now(),
-            look_at_size: 0,
-            low: false,
-            until_low: 0,
-        }
+    pub(super) fn new(path: &Path, waker: &Stopper) -> Self {
+        let (path, waker) = (path.to_owned(), waker.clone());
+        Self { path, state: Mutex::default(), has_changed: AtomicBool::new(false), waker }
     }
 
-    /// This incarnation has written so many bytes to the log.
-    pub(super) fn on_written(&mut self, written: u64) {
-        if written >= self.look_at_size {
-            self.look(written);
-        }
+    pub(super) fn has_changed(&self) -> bool {
+        self.has_changed.load(Ordering::Relaxed)
     }
 
-    pub(super) fn on_synced(&mut self, now: Instant, written: u64) {
-        if now >= self.look_at {
-            self.look_at = now + LOOK_EVERY;
-            self.look(written);
+    /// Asks the system, and takes the ballast if there is room for it.
+    pub(super) fn look(&self) -> Space {
+        self.has_changed.store(false, Ordering::Relaxed);
+        let found = rustix::fs::statvfs(&self.path).ok().filter(|found| found.f_blocks > 0);
+        let bytes =
+            found.map(|found| (found.f_bavail * found.f_frsize, found.f_blocks * found.f_frsize));
+        let (mut free, total) = bytes.unwrap_or((u64::MAX, u64::MAX));
+        let (mut state, reserve) = (self.lock(), reserve(total));
+        let mut lacks_ballast = state.ballast.is_none();
+        if lacks_ballast && state.waiting == 0 && free >= 2 * reserve {
+            let taken = self.take_ballast(reserve);
+            lacks_ballast = matches!(taken, Err(Some(Errno::NOSPC | Errno::DQUOT)));
+            free -= if taken.is_ok() { reserve } else { 0 };
+            state.ballast = taken.ok();
         }
-    }
-
-    /// Warns if space has become low.
-    fn look(&mut self, written: u64) {
-        let found = match rustix::fs::statvfs(&self.path) {
-            Ok(found) => found,
-            Err(error) => {
-                debug!("can't read the free space of the disk: {error}");
-                self.look_at_size = u64::MAX;
-                return;
-            }
+        state.unwatched = free.saturating_sub(reserve) / 2;
+        state.fullness = match state.waiting {
+            0 if lacks_ballast => Fullness::Full,
+            0 => judge(state.fullness, free, total),
+            _ => Fullness::Stalled,
         };
-        let [left, of] = [found.f_bavail, found.f_blocks].map(|blocks| blocks * found.f_frsize);
-        // Halfway to where space is low, so that a fast writer can't run past that unseen.
-        self.until_low = left.saturating_sub(low(of));
-        self.look_at_size = written + (self.until_low / 2).max(LOOK_SIZE_MIN);
-        if self.is_news(left, of) {
-            warn!(
-                "the disk of {} is filling up: {:.1} of {:.1} MiB are left; free some space, because \
-                 this node ends when the disk is full",
-                self.path.display(),
-                left as f64 / MIB,
-                of as f64 / MIB
-            );
+        Space { fullness: state.fullness, bytes }
+    }
+
+    /// The log has grown. A fast writer must not run past the reserve between two looks.
+    pub(super) fn on_written(&self, bytes: usize) {
+        let mut state = self.lock();
+        state.unwatched = state.unwatched.saturating_sub(bytes as u64);
+        if state.unwatched == 0 && state.fullness < Fullness::Full {
+            self.has_changed.store(true, Ordering::Relaxed);
         }
     }
 
-    /// Whether space has become low. True again only after there was half as much more in between.
-    fn is_news(&mut self, left: u64, of: u64) -> bool {
-        let low = low(of);
-        if left >= low + low / 2 {
-            self.low = false;
+    /// Whether so many bytes are far from filling the disk.
+    pub(super) fn has_spare(&self, bytes: u64) -> bool {
+        self.lock().unwatched > 4 * bytes
+    }
+
+    /// Repeats what has found no room until it does, or fails otherwise, or the node stops.
+    pub(super) fn insist<T>(
+        &self,
+        mut act: impl FnMut() -> std::io::Result<T>,
+    ) -> std::io::Result<T> {
+        let is_full = |outcome: &std::io::Result<T>| {
+            matches!(
+                outcome.as_ref().err().and_then(Errno::from_io_error),
+                Some(Errno::NOSPC | Errno::DQUOT)
+            )
+        };
+        let mut outcome = act();
+        if !is_full(&outcome) {
+            return outcome;
         }
-        left < low && !std::mem::replace(&mut self.low, true)
+        self.change(|state| (state.ballast, state.waiting) = (None, state.waiting + 1));
+        outcome = act();
+        while is_full(&outcome) && !self.lock().gives_up {
+            thread::sleep(RETRY_PAUSE);
+            outcome = act();
+        }
+        self.change(|state| state.waiting -= 1);
+        outcome
+    }
+
+    /// The node stops: no write waits any longer.
+    pub(super) fn give_up(&self) {
+        self.lock().gives_up = true;
+    }
+
+    fn change(&self, change: impl FnOnce(&mut State)) {
+        change(&mut self.lock());
+        self.has_changed.store(true, Ordering::Relaxed);
+        self.waker.wake();
+    }
+
+    fn take_ballast(&self, size: u64) -> Result<File, Option<Errno>> {
+        let file =
+            tempfile::tempfile_in(&self.path).map_err(|error| Errno::from_io_error(&error))?;
+        // A larger file would kill the process.
+        let allowed = rlimit::getrlimit(rlimit::Resource::FSIZE).map_or(size, |(soft, _)| soft);
+        match rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, size.min(allowed)) {
+            Err(error @ (Errno::NOSPC | Errno::DQUOT)) => Err(Some(error)),
+            // Not all file systems can set space aside.
+            Ok(()) | Err(_) => Ok(file),
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Below how many free bytes a disk of this size is low on space.
-fn low(of: u64) -> u64 {
-    LOW_MAX.min(of / LOW_PART)
+fn reserve(total: u64) -> u64 {
+    RESERVE_MAX.min(total / RESERVE_PART)
+}
+
+/// A state ends only with half as much room again as it began with.
+fn judge(was: Fullness, free: u64, total: u64) -> Fullness {
+    let bounds = [(Fullness::Full, reserve(total)), (Fullness::Low, LOW_MAX.min(total / LOW_PART))];
+    let holds =
+        |(state, bound): &(Fullness, u64)| free < bound + if was >= *state { bound / 2 } else { 0 };
+    bounds.into_iter().find(holds).map_or(Fullness::Fine, |(state, _)| state)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{
+        Fullness::{Fine, Full, Low},
+        judge,
+    };
 
     #[test]
-    fn a_filling_disk_is_news_once_until_there_was_room() {
-        let mut room = Room::new(Path::new("."));
-        let mut told = |left: u64| room.is_news(left << 20, 1000 << 20);
-        let left = [500, 101, 99, 50, 0, 120, 90, 160, 99, 98];
-        assert_eq!(left.map(&mut told).map(u8::from), [0, 0, 1, 0, 0, 0, 0, 0, 1, 0]);
-        let mut large = Room::new(Path::new("."));
-        let mut told = |left: u64| large.is_news(left << 30, 10_000 << 30);
-        assert_eq!([told(500), told(4), told(3)], [false, false, true]);
-    }
-
-    #[test]
-    fn the_next_look_comes_before_room_can_be_low() {
-        let mut room = Room::new(Path::new("."));
-        room.on_written(1000);
-        let found = rustix::fs::statvfs(".").expect("a file system");
-        let left = found.f_bavail * found.f_frsize;
-        assert!(room.look_at_size > 1000 && room.look_at_size <= 1000 + left.max(LOOK_SIZE_MIN));
+    fn a_state_lasts_until_there_is_clearly_more_room() {
+        let mut state = Fine;
+        let states = [500, 101, 99, 120, 31, 45, 48, 149, 151, 101].map(|mib: u64| {
+            state = judge(state, mib << 20, 1000 << 20);
+            state
+        });
+        assert_eq!(states, [Fine, Fine, Low, Low, Full, Full, Low, Low, Fine, Fine]);
+        let large = [5000, 4000, 65, 63].map(|mib: u64| judge(Fine, mib << 20, 10_000 << 30));
+        assert_eq!(large, [Fine, Low, Low, Full]);
     }
 }

@@ -60,6 +60,8 @@ pub(super) struct Sockets {
     /// None if this node has no TLS.
     encryption: Option<Box<Encryption>>,
     notices: Notices,
+    /// Connections to it are never encrypted.
+    pub(super) http_port: Option<u16>,
     /// When this turn began.
     now: Instant,
     scratch: Box<[u8]>,
@@ -112,6 +114,7 @@ impl Sockets {
             lingering: LingeringCloses::default(),
             encryption,
             notices: Notices::default(),
+            http_port: None,
             now: Instant::ZERO,
             scratch: vec![0; SCRATCH_SIZE].into_boxed_slice(),
         }
@@ -126,6 +129,9 @@ impl Sockets {
         stream.set_nodelay(true)?;
         let addresses = Addresses { from: stream.peer_addr()?, to: stream.local_addr()? };
         let link = self.insert(stream, State::Open, READS)?;
+        if self.http_port == Some(addresses.to.port()) {
+            self.slab[key(link)].layer = Layer::Plain;
+        }
         Ok((link, addresses))
     }
 
@@ -246,8 +252,9 @@ impl Sockets {
         count.is_ok_and(|count| count > 0).then_some(first[0])
     }
 
-    pub(super) const fn has_tls(&self) -> bool {
-        self.encryption.is_some()
+    /// See [`crate::tls::Tls::end_s`].
+    pub(super) fn certificate_end_s(&self) -> Option<u64> {
+        self.encryption.as_ref()?.tls.end_s
     }
 
     /// Whether the other side has closed the link, or its direction of it.

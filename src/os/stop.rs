@@ -1,7 +1,7 @@
 //! The two ways to stop a reactor: signals, and a [`Stopper`]. Both only set a flag and wake the loop.
 //!
-//! A terminal that closes sends SIGHUP, often twice: from the shell and from the system. A node that was
-//! started with SIGHUP ignored, as by nohup, outlives its terminal.
+//! SIGHUP makes a node reload its configuration. Only the demo, which has none, ends with its terminal, unless
+//! it was started with SIGHUP ignored, as by nohup.
 
 use std::fmt;
 use std::io;

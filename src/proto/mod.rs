@@ -10,6 +10,7 @@
 
 #![deny(clippy::indexing_slicing)]
 
+pub mod http;
 pub mod peer;
 pub mod reply;
 pub mod resp;

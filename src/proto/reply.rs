@@ -27,8 +27,8 @@ use crate::buffer::OutBuf;
 const REPLY_WORDS: [&[u8]; 6] = [b"END", b"Not Found", b"Not Set", b"OK", b"PONG", b"QUEUED"];
 /// The first word of every error. [`ReplyWriter::error`] writes no other.
 #[rustfmt::skip]
-const ERROR_CODES: [&str; 17] = [
-    "CROSSSLOT", "DENIED", "ERR", "EXECABORT", "INDOUBT", "LOADING", "NOAUTH", "NOPERM", "NOPROTO",
+const ERROR_CODES: [&str; 18] = [
+    "CROSSSLOT", "DENIED", "ERR", "EXECABORT", "INDOUBT", "LOADING", "MISCONF", "NOAUTH", "NOPERM", "NOPROTO",
     "NOREPLICAS", "NOSCRIPT", "NOTBUSY", "OOM", "READONLY", "TRYAGAIN", "WRONGPASS", "WRONGTYPE",
 ];
 /// How deep lists can nest. COMMAND needs the most.
@@ -56,6 +56,11 @@ impl<'a> ReplyWriter<'a> {
     #[inline]
     pub fn ok(&mut self) {
         if self.style == Style::Plain { self.simple("OK") } else { self.out.extend(b"+OK\r\n") }
+    }
+
+    /// Bytes of another protocol.
+    pub(super) fn raw(&mut self, bytes: &[u8]) {
+        self.out.extend(bytes);
     }
 
     /// A word or a line without control characters.

@@ -88,6 +88,8 @@ pub struct Args<'a> {
 }
 
 impl<'a> Args<'a> {
+    pub const NONE: Self = Self { buf: &[], spans: &[] };
+
     pub const fn len(self) -> usize {
         self.spans.len()
     }

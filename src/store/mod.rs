@@ -35,6 +35,10 @@ use table::Table;
 /// Keys that are prefetched together: about as many loads as a core has under way.
 pub const PREFETCH_MAX: usize = 32;
 
+/// Bytes that a record uses besides its encoding: its share of a hash table, which is between three eighths
+/// and three quarters full, and what is left of its cell.
+pub const RECORD_COST: usize = 20;
+
 /// A key, with what a store needs to find it.
 #[derive(Clone, Copy, Debug)]
 pub struct Key<'a> {
@@ -102,6 +106,8 @@ struct Counts {
     over: u64,
     /// Of all records.
     bytes: u64,
+    /// Of the tombstones among them.
+    dead_bytes: u64,
 }
 
 impl Counts {
@@ -119,7 +125,11 @@ impl Counts {
     fn change(&mut self, record: &Record<'_>, by: i64) {
         let count = |count: &mut u64| *count = count.wrapping_add_signed(by);
         count(if record.value.is_some() { &mut self.live } else { &mut self.tombstones });
-        self.bytes = self.bytes.wrapping_add_signed(by * record.encoded_size() as i64);
+        let size = by * record.encoded_size() as i64;
+        self.bytes = self.bytes.wrapping_add_signed(size);
+        if record.value.is_none() {
+            self.dead_bytes = self.dead_bytes.wrapping_add_signed(size);
+        }
         match (record.expires_at_ms, record.value) {
             (None, _) => {}
             (Some(_), None) => count(&mut self.over),
@@ -265,6 +275,15 @@ impl Store {
     /// Bytes of all records, tombstones included, without the overhead of tables and allocator.
     pub const fn bytes(&self, db: Db) -> u64 {
         self.database(db).counts.bytes
+    }
+
+    /// Bytes of memory for the values and for the tombstones of all databases of clients.
+    pub fn memory(&self) -> (u64, u64) {
+        Db::ALL.into_iter().fold((0, 0), |(values, dead), db| {
+            let Counts { live, tombstones, bytes, dead_bytes, .. } = self.database(db).counts;
+            let cost = RECORD_COST as u64;
+            (values + bytes - dead_bytes + live * cost, dead + dead_bytes + tombstones * cost)
+        })
     }
 
     /// Records of one slot, tombstones included.

@@ -9,6 +9,7 @@ use rustls::{
     pki_types::{CertificateDer, PrivateKeyDer},
     sign::{CertifiedKey, SigningKey},
 };
+use x509_cert::{Certificate, der::Decode as _};
 
 use super::{
     authority::{Authority, Role, new_key},
@@ -51,6 +52,14 @@ impl Identity {
             Self::Cluster(signer) => &signer.usual,
             Self::Own(key) => key,
         }
+    }
+
+    pub(super) fn end_s(&self) -> Option<u64> {
+        let Self::Own(key) = self else { return None };
+        let chain = key.cert.iter().filter_map(|der| Certificate::from_der(der).ok());
+        chain
+            .map(|one| one.tbs_certificate().validity().not_after.to_unix_duration().as_secs())
+            .min()
     }
 
     /// The certificate for a client that has reached this node by `name`.

@@ -46,6 +46,8 @@ pub struct Tls {
     client_verifier: Arc<dyn ClientCertVerifier>,
     refuses_plain: bool,
     pub(super) has_secret: bool,
+    /// When the first of the operator's certificates for this node expires, in Unix seconds.
+    pub end_s: Option<u64>,
 }
 
 impl Tls {
@@ -98,6 +100,7 @@ impl Tls {
             nodes: Arc::new(nodes_config(&provider, node_verifier.clone(), usual)?),
             dials: Arc::new(dials_config(&provider, node_verifier.clone(), usual)?),
             node_verifier,
+            end_s: identity.end_s(),
             identity,
             refuses_plain: options.refuses_plain(),
             has_secret: matches!(options.files, TlsFiles::Secret(_)),

@@ -2,13 +2,12 @@
 
 use std::{
     io,
-    process::Command,
     sync::atomic::{AtomicBool, AtomicUsize, Ordering},
     thread,
     time::Instant,
 };
 
-use super::common::{Client, Nodes, PATIENCE, Process, wait_until};
+use super::common::{Client, Nodes, PATIENCE, wait_until};
 
 /// Requests in flight at a time.
 const WINDOW: usize = 64;
@@ -63,32 +62,6 @@ fn sigterm_under_load_loses_no_acknowledged_write() {
         let missing = (0..*count).filter(|at| held[*at] != at.to_string()).count();
         assert_eq!(missing, 0, "of {count} acknowledged writes of client {n}");
     }
-}
-
-/// A closing terminal sends SIGHUP, and the shell may send it too.
-#[test]
-fn a_closed_terminal_stops_a_node_in_order() {
-    let mut nodes = Nodes::start(1);
-    assert_eq!(nodes.client(0).ask("SET k 1"), "OK");
-    nodes.process(0).signal("HUP");
-    let status = nodes.process(0).wait();
-    let log = nodes.process(0).logged();
-    assert_eq!(status.code(), Some(0), "{log}");
-    assert!(log.contains("log closed") && log.trim_end().ends_with("stopped"), "{log}");
-}
-
-/// nohup starts programs with SIGHUP ignored.
-#[test]
-fn a_node_under_nohup_survives_its_terminal() {
-    let mut nodes = Nodes::prepare(1, &[]);
-    let mut command = Command::new("nohup");
-    command.arg(env!("CARGO_BIN_EXE_quorate")).args(nodes.args(0));
-    nodes.adopt(0, Process::spawn(command));
-    nodes.process(0).signal("HUP");
-    assert_eq!(nodes.client(0).ask("PING"), "PONG");
-    nodes.process(0).signal("TERM");
-    assert_eq!(nodes.process(0).wait().code(), Some(0));
-    assert!(!nodes.process(0).logged().contains("SIGHUP"));
 }
 
 /// Sends SETs of the strong database until told to stop. Each must succeed.

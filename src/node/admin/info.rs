@@ -12,6 +12,7 @@ use crate::{
             stats::Stats,
             status::{Part, Slots},
         },
+        capacity::{self, Capacity, disk::Fullness},
         paxos::Paxos,
         peers::{Peers, formation::Formation},
         replica::{Replica, checkpoint::Checkpoint, hlc_ms, removal::Removal},
@@ -34,6 +35,7 @@ pub(crate) struct Source<'a> {
     pub(crate) formation: &'a Formation,
     pub(crate) stats: &'a Stats,
     pub(crate) observer: &'a Observer,
+    pub(crate) capacity: &'a Capacity,
     pub(crate) checkpoint: &'a Checkpoint,
     pub(crate) removal: &'a Removal,
     pub(crate) clients: usize,
@@ -124,12 +126,17 @@ fn clients(source: &Source<'_>, text: &mut String) {
 }
 
 fn memory(source: &Source<'_>, text: &mut String) {
-    let store = &source.replica.store;
-    source.stats.load.write_memory(text);
+    let (store, settings) = (&source.replica.store, &source.observer.settings);
+    source.stats.load.write_memory(settings.memory_max, text);
     let bytes: u64 = Db::ALL.into_iter().map(|db| store.bytes(db)).sum();
     // Keys, values and versions, without the overhead of tables and buffers.
     line(text, format_args!("used_memory_dataset:{bytes}"));
-    line(text, format_args!("maxmemory_policy:noeviction"));
+    line(text, format_args!("maxmemory_policy:{}", settings.policy));
+    let counted = capacity::counted(store);
+    line(text, format_args!("mem_counted_for_evict:{counted}"));
+    if let Some(resident) = source.stats.load.resident() {
+        line(text, format_args!("mem_not_counted_for_evict:{}", resident.saturating_sub(counted)));
+    }
 }
 
 fn cluster(_: &Source<'_>, text: &mut String) {
@@ -140,22 +147,28 @@ fn persistence(source: &Source<'_>, text: &mut String) {
     let (checkpoint, group_commit) = (source.checkpoint, &source.replica.group_commit);
     let saving = u8::from(!checkpoint.is_idle());
     let percent = checkpoint.percent(source.replica.store.slots());
-    // In Redis' fields the log is the append-only file, and a checkpoint is the snapshot. The status is always ok,
-    // since a node stops when its disk fails.
+    let space = source.capacity.disk.space;
+    let [saves, writes] = [checkpoint.has_no_room, space.fullness >= Fullness::Full]
+        .map(|no| if no { "err" } else { "ok" });
+    // In Redis' fields the log is the append-only file, and a checkpoint is the snapshot.
     line(text, format_args!("loading:0"));
     line(text, format_args!("rdb_bgsave_in_progress:{saving}"));
     line(text, format_args!("rdb_last_save_time:{}", checkpoint.completed_at_ms() / 1000));
-    line(text, format_args!("rdb_last_bgsave_status:ok"));
+    line(text, format_args!("rdb_last_bgsave_status:{saves}"));
     line(text, format_args!("rdb_saves:{}", checkpoint.completed()));
     line(text, format_args!("aof_enabled:1"));
     line(text, format_args!("aof_rewrite_in_progress:{saving}"));
-    line(text, format_args!("aof_last_bgrewrite_status:ok"));
-    line(text, format_args!("aof_last_write_status:ok"));
+    line(text, format_args!("aof_last_bgrewrite_status:{saves}"));
+    line(text, format_args!("aof_last_write_status:{writes}"));
     line(text, format_args!("log_bytes:{}", checkpoint.log_size(group_commit.logged())));
     line(text, format_args!("log_gathered_bytes:{}", group_commit.gathered()));
     line(text, format_args!("log_written_bytes:{}", group_commit.logged()));
     line(text, format_args!("checkpoint_percent:{percent}"));
     line(text, format_args!("checkpoint_bytes:{}", checkpoint.last_size()));
+    if let Some((free, total)) = space.bytes {
+        line(text, format_args!("disk_free_bytes:{free}"));
+        line(text, format_args!("disk_total_bytes:{total}"));
+    }
 }
 
 fn stats(source: &Source<'_>, text: &mut String) {
@@ -170,8 +183,9 @@ fn stats(source: &Source<'_>, text: &mut String) {
     for (reason, count) in observer.acl_log.counts() {
         line(text, format_args!("acl_access_denied_{reason}:{count}"));
     }
-    // There is no eviction, no publish and subscribe, and no fork.
-    for name in ["evicted_keys", "pubsub_channels", "pubsub_patterns", "latest_fork_usec"] {
+    line(text, format_args!("evicted_keys:{}", source.capacity.eviction.evicted));
+    // There is no publish and subscribe, and no fork.
+    for name in ["pubsub_channels", "pubsub_patterns", "latest_fork_usec"] {
         line(text, format_args!("{name}:0"));
     }
     line(text, format_args!("stamps_refused_ahead:{}", stats.ahead));

@@ -1,6 +1,6 @@
 //! The load of a node: operations by database, and their latencies.
 //!
-//! Latencies are those of databases 0 and 1, from the turn that received a request to the turn that has the answer.
+//! Latencies are counted from the turn that received a request to the turn that has the answer.
 //! They include peers and disks, but not the client's network. INFO shows those of the last 10 to 20 seconds, from a
 //! histogram whose buckets are at most an eighth wide.
 //!
@@ -8,7 +8,6 @@
 
 use std::{
     collections::VecDeque,
-    fmt::Write as _,
     hash::{Hash, Hasher},
 };
 
@@ -18,7 +17,12 @@ use crate::{
     limits::Limits,
     node::{
         Node,
-        admin::lines::{human, line},
+        admin::{
+            histogram::Histogram,
+            lag::Lag,
+            lines::{human, line},
+        },
+        capacity::disk::Space,
     },
     record::Db,
     time::{Instant, Millis, Now},
@@ -37,11 +41,10 @@ const BUCKETS: usize = EXACT as usize + ((BITS_MAX - EXACT.ilog2()) << PARTS_BIT
 /// What the driver measures.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Measured {
-    /// How often the log was synced to disk.
-    pub log_syncs: u64,
-    /// The total time of that.
-    pub log_sync_us: u64,
-    pub log_sync_us_max: u64,
+    pub log_syncs: Histogram,
+    pub space: Space,
+    /// When the node's own certificate expires, in Unix seconds.
+    pub certificate_end_s: Option<u64>,
     /// Memory of the process. `None` if the system does not report it, here and below.
     pub resident_bytes: Option<u64>,
     /// The highest `resident_bytes` so far.
@@ -60,9 +63,9 @@ pub struct Measured {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Load {
     /// Operations by database.
-    begun: [u64; Db::COUNT],
+    pub(super) begun: [u64; Db::COUNT],
     latencies: [Latencies; Db::COUNT],
-    measured: Option<Measured>,
+    pub(super) measured: Option<Measured>,
 }
 
 impl Load {
@@ -92,6 +95,14 @@ impl Load {
         }
     }
 
+    pub(super) fn histogram(&self, db: Db) -> &Histogram {
+        &self.latencies[db.index()].ever
+    }
+
+    pub(super) fn recent(&self, now: Instant, db: Db) -> Option<[(&'static str, u64); 5]> {
+        self.latencies[db.index()].recent(now)
+    }
+
     pub(crate) fn write(&self, now: Instant, text: &mut String) {
         for (db, begun) in Db::ALL.into_iter().zip(self.begun) {
             line(text, format_args!("requests_{}:{begun}", db.name()));
@@ -102,13 +113,13 @@ impl Load {
             }
         }
         let Some(measured) = self.measured else { return };
-        line(text, format_args!("log_syncs:{}", measured.log_syncs));
-        line(text, format_args!("log_sync_us:{}", measured.log_sync_us));
-        line(text, format_args!("log_sync_us_max:{}", measured.log_sync_us_max));
+        line(text, format_args!("log_syncs:{}", measured.log_syncs.count()));
+        line(text, format_args!("log_sync_us:{}", measured.log_syncs.sum_us));
+        line(text, format_args!("log_sync_us_max:{}", measured.log_syncs.max_us));
     }
 
     /// In Redis `used_memory` is what the allocator has handed out. Here it is the memory of the process.
-    pub(crate) fn write_memory(&self, text: &mut String) {
+    pub(crate) fn write_memory(&self, limit: u64, text: &mut String) {
         let measured = self.measured.unwrap_or_default();
         let mut figure = |name: &str, bytes: Option<u64>| {
             if let Some(bytes) = bytes {
@@ -120,8 +131,8 @@ impl Load {
         figure("used_memory_rss", measured.resident_bytes);
         figure("used_memory_peak", measured.peak_bytes);
         figure("total_system_memory", measured.system_bytes);
-        // Alerts compare the used memory with this limit, which only the system sets.
-        figure("maxmemory", Some(measured.allowed_bytes.unwrap_or(0)));
+        // Alerts compare the used memory with it, so without a limit it is the system's.
+        figure("maxmemory", measured.allowed_bytes.filter(|_| limit == 0).or(Some(limit)));
     }
 
     pub(crate) fn write_process(&self, text: &mut String) {
@@ -158,8 +169,17 @@ impl Load {
 
 impl Node {
     pub fn handle_measured(&mut self, now: Now, measured: Measured) {
+        let now = self.peers.clock.read(now);
         self.stats.load.measured = Some(measured);
         self.stats.traffic.look(now.mono, self.observer.calls());
+        self.stats.lags.resize_with(self.members.len() - 1, Lag::default);
+        self.stats
+            .lags
+            .iter_mut()
+            .zip(self.peers.iter())
+            .for_each(|(lag, peer)| lag.look(now.mono, peer));
+        self.on_space(now, measured.space);
+        self.log_problems(now);
     }
 }
 
@@ -215,6 +235,7 @@ struct Latencies {
     began: Instant,
     current: Counts,
     previous: Counts,
+    ever: Histogram,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -235,10 +256,15 @@ impl Latencies {
             self.began = now;
         }
         self.current.record(micros, times);
+        self.ever.record(micros, times.into());
+    }
+
+    fn figures(&self, now: Instant) -> Option<String> {
+        Some(self.recent(now)?.map(|(name, figure)| format!("{name}={figure}")).join(","))
     }
 
     /// `None` if there were none recently.
-    fn figures(&self, now: Instant) -> Option<String> {
+    fn recent(&self, now: Instant) -> Option<[(&'static str, u64); 5]> {
         let age = now.since(self.began);
         let current = (age < Millis(2 * WINDOW.0)).then_some(&self.current);
         let previous = (age < WINDOW).then_some(&self.previous);
@@ -248,14 +274,14 @@ impl Latencies {
             return None;
         }
         let max = counts.iter().map(|counts| counts.max).max().unwrap_or(0);
-        let mut text = format!("count={total}");
-        for (name, permille) in [("p50", 500), ("p99", 990), ("p999", 999)] {
-            let micros = quantile(&counts, (total * permille).div_ceil(1000)).min(max);
-            // Writing to a string can't fail.
-            let _ = write!(text, ",{name}={micros}");
-        }
-        let _ = write!(text, ",max={max}");
-        Some(text)
+        let at = |permille: u64| quantile(&counts, (total * permille).div_ceil(1000)).min(max);
+        Some([
+            ("count", total),
+            ("p50", at(500)),
+            ("p99", at(990)),
+            ("p999", at(999)),
+            ("max", max),
+        ])
     }
 }
 
@@ -360,11 +386,11 @@ mod tests {
         load.write(at(5), &mut text);
         assert!(text.contains("latency_us_strong:count=2,p50=2"), "{text}");
         assert!(!text.contains("latency_us_quorum") && !text.contains("log_syncs"), "{text}");
-        load.measured = Some(Measured { log_syncs: 3, ..Measured::default() });
+        load.measured.get_or_insert_default().log_syncs.record(100, 3);
         load.on_begun(Db::QUORUM);
         text.clear();
         load.write(at(5), &mut text);
-        load.write_memory(&mut text);
+        load.write_memory(0, &mut text);
         assert!(!text.contains("used_memory"), "nobody has told: {text}");
         assert!(
             text.contains("requests_quorum:1\r\n") && text.contains("log_syncs:3\r\n"),

@@ -6,11 +6,8 @@ use crate::{
     node::{LinkId, Node, links::End},
     proto::reply::ReplyWriter,
     record::Db,
+    store::RECORD_COST,
 };
-
-/// Bytes that a record uses besides its encoding: its share of a hash table, which is between three eighths
-/// and three quarters full, and what is left of its cell.
-pub(crate) const RECORD_COST: usize = 20;
 
 /// Redis judges nothing below this either.
 const LITTLE: u64 = 5 << 20;
@@ -63,6 +60,22 @@ impl Node {
     pub(crate) fn judge_memory(&mut self, (link, ticket): (LinkId, Ticket)) {
         let text = self.account().judge();
         self.reply(link, ticket, |reply| reply.lines(&text));
+    }
+
+    /// Bytes by purpose. With `other` they add up to the memory of the process.
+    pub(crate) fn memory_by_purpose(&self) -> [(&'static str, u64); 7] {
+        let Account { resident, peers, buffers, log, .. } = self.account();
+        let ((values, dead), usage) = (self.replica.store.memory(), self.capacity.usage.size());
+        let known = values + dead + usage + peers + buffers + log;
+        [
+            ("data", values),
+            ("tombstones", dead),
+            ("eviction", usage),
+            ("replication", peers),
+            ("clients", buffers),
+            ("log", log),
+            ("other", resident.unwrap_or(0).saturating_sub(known)),
+        ]
     }
 
     fn account(&self) -> Account {

@@ -1,13 +1,19 @@
-//! What operators ask for: INFO, STATUS, the slow log, latencies, memory and MONITOR.
+//! What operators ask for: INFO, STATUS, metrics and pages, the slow log, latencies, memory and MONITOR.
 
 pub(crate) mod count;
+pub(crate) mod histogram;
 pub(crate) mod info;
+mod lag;
 pub(crate) mod latency;
 pub(crate) mod lines;
 pub(crate) mod load;
 pub(crate) mod memory;
+mod metrics;
 pub(crate) mod monitor;
 pub(crate) mod observer;
+mod pages;
+mod problems;
+mod settings;
 pub(crate) mod slow_log;
 pub(crate) mod stats;
 pub(crate) mod status;

@@ -16,10 +16,10 @@ use std::{
 use crate::{
     acl::AclLog,
     command::{Spec, parameters::Settings, tuning::Tuning},
-    conn::Note,
+    conn::{Note, Ticket},
     limits::Limits,
     node::{
-        Access,
+        Access, LinkId,
         admin::{
             latency::Latency,
             monitor::Feed,
@@ -40,10 +40,12 @@ pub(crate) struct Observer {
     pub(crate) latency: Latency,
     pub(crate) feed: Feed,
     pub(crate) reach: Reach,
+    /// Who waits for CONFIG REWRITE.
+    pub(crate) rewrites: Vec<(LinkId, Ticket)>,
     /// By [`Spec::number`].
     calls: Vec<Calls>,
     /// By code.
-    errors: BTreeMap<&'static str, u64>,
+    pub(super) errors: BTreeMap<&'static str, u64>,
     /// When the turn began, and when the disk got the batch that it is writing.
     turn_at: Instant,
     handed_at: Option<Instant>,
@@ -72,6 +74,7 @@ impl Observer {
             latency: Latency::default(),
             feed: Feed::default(),
             reach: Reach::default(),
+            rewrites: Vec::new(),
             calls: vec![Calls::default(); Spec::COUNT],
             errors: BTreeMap::new(),
             turn_at: Instant::ZERO,
@@ -167,6 +170,18 @@ impl Observer {
                  rejected_calls={rejected},failed_calls={failed}\r\n"
             );
         }
+    }
+
+    /// Commands that were sent, with each outcome and how often it was theirs.
+    pub(super) fn outcomes(&self) -> impl Iterator<Item = (&'static str, &'static str, u64)> {
+        let all = Spec::all().map(|spec| (spec.name, self.calls[spec.number]));
+        all.filter(|(_, of)| of.calls + of.rejected > 0).flat_map(|(name, of)| {
+            [
+                (name, "ok", of.calls - of.failed),
+                (name, "failed", of.failed),
+                (name, "rejected", of.rejected),
+            ]
+        })
     }
 
     /// INFO errorstats.

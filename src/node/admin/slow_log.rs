@@ -78,6 +78,20 @@ impl SlowLog {
         self.entries.len()
     }
 
+    /// For the status page, which shows no keys or values.
+    pub(super) fn latest(&self) -> impl Iterator<Item = serde_json::Value> {
+        self.entries.iter().map(|entry| {
+            let command = unpack(&entry.words).next().unwrap_or_default().to_ascii_uppercase();
+            serde_json::json!({
+                "at": entry.at,
+                "took_us": entry.micros,
+                "command": String::from_utf8_lossy(&command),
+                "client": entry.asker.address.to_string(),
+                "client_name": String::from_utf8_lossy(&entry.asker.name),
+            })
+        })
+    }
+
     pub(crate) fn show(&self, count: Option<usize>, reply: &mut ReplyWriter<'_>) {
         let count = count.unwrap_or(usize::MAX).min(self.entries.len());
         reply.array(count);

@@ -4,7 +4,7 @@ use std::hash::{Hash, Hasher};
 
 use crate::{
     node::{
-        admin::{load::Load, observer::Observer, traffic::Traffic},
+        admin::{lag::Lag, load::Load, observer::Observer, problems::ProblemLog, traffic::Traffic},
         client::fan_out::Counts,
     },
     time::{Instant, Now},
@@ -29,6 +29,9 @@ pub(crate) struct Stats {
     /// Records and flushes that were refused because their version was too far in the future.
     pub(crate) ahead: u64,
     pub(crate) load: Load,
+    /// In the order of the peers.
+    pub(super) lags: Vec<Lag>,
+    pub(super) problem_log: ProblemLog,
 }
 
 /// Statistics don't distinguish states.
@@ -50,6 +53,8 @@ impl Stats {
             behind: 0,
             ahead: 0,
             load: Load::default(),
+            lags: Vec::new(),
+            problem_log: ProblemLog::default(),
         }
     }
 

@@ -99,25 +99,14 @@ impl Node {
         };
         line(format_args!("node       {me} {}, {}", members.name(me), own.name()));
         line(format_args!("majority   {reach}: {reached} of {count} nodes vote, {needed} needed"));
-        if let Some(obstacle) = self.paxos.obstacle(&self.peers) {
-            line(format_args!("stuck      {obstacle}"));
-        }
-        if self.peers.clock.is_wrong() {
-            let error = self.peers.clock.error();
-            line(format_args!(
-                "clock      {error}; until it is set right, this node leads no slots and refuses writes to \
-                 databases 1 and 2"
-            ));
+        for problem in self.problems(now) {
+            if let Some(label) = problem.kind.label() {
+                line(format_args!("{label:<10} {}", problem.text));
+            }
         }
         if self.access.trusts_network {
             line(format_args!(
                 "network    trusted (--trust-network): whoever reaches this node can read and change all data"
-            ));
-        }
-        if self.stats.cold_starts > 0 {
-            line(format_args!(
-                "warning    disaster recovery start since this node started: the last acknowledged writes may \
-                 be lost"
             ));
         }
         line(format_args!(
@@ -152,7 +141,7 @@ impl Node {
         text
     }
 
-    fn state(&self, now: Now, peer: &Peer) -> String {
+    pub(super) fn state(&self, now: Now, peer: &Peer) -> String {
         let link = peer.link().filter(|_| peer.live).and_then(|link| self.links.peer(link));
         let Some(link) = link else { return "unreachable".to_owned() };
         let silence = Millis(self.timing.heartbeat.0 * MISSED);

@@ -17,13 +17,13 @@ const LOOKS_MAX: usize = 8;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Traffic {
     /// From and to clients.
-    received: u64,
-    sent: u64,
+    pub(super) received: u64,
+    pub(super) sent: u64,
     /// From and to other nodes.
     peers_received: u64,
     peers_sent: u64,
-    hits: u64,
-    misses: u64,
+    pub(super) hits: u64,
+    pub(super) misses: u64,
     looks: VecDeque<Look>,
 }
 
@@ -92,7 +92,7 @@ impl Traffic {
     }
 
     /// Per second: requests, bytes received, bytes sent.
-    fn rates(&self) -> [f64; 3] {
+    pub(super) fn rates(&self) -> [f64; 3] {
         let (Some(first), Some(last)) = (self.looks.front(), self.looks.back()) else {
             return [0.0; 3];
         };

@@ -5,11 +5,15 @@ use crate::{
     command::{Ask, parameters::Parameters},
     conn::{Done, Ticket, Wait},
     node::{
-        admin::{memory::RECORD_COST, observer::Observer},
-        client::{executor::Executor, inquiry::About},
+        admin::observer::Observer,
+        client::{
+            executor::{Executor, NO_ROOM_TO_SAVE},
+            inquiry::About,
+        },
     },
     proto::{Args, integer, reply::ReplyWriter},
     record::Db,
+    store::RECORD_COST,
 };
 
 impl Executor<'_> {
@@ -29,6 +33,7 @@ impl Executor<'_> {
                 let ids = list.ids.iter().filter_map(integer).map(|id| id as u64);
                 About::ClientList(Some(ids.collect()).filter(|ids: &Vec<u64>| !ids.is_empty()))
             }
+            Ask::ConfigRewrite if self.observer.settings.has_file => About::ConfigRewrite,
             Ask::MemoryDoctor => About::MemoryDoctor,
             Ask::MemoryStats => About::MemoryStats,
             Ask::Monitor => About::Monitor(reply.style()),
@@ -61,8 +66,10 @@ impl Executor<'_> {
                 observer.reset();
                 let expired = self.paxos.expired() + self.removal.removed().expired;
                 self.stats.reset(expired);
+                self.capacity.eviction.evicted = 0;
                 reply.ok();
             }
+            Ask::ConfigRewrite => reply.error("ERR The server is running without a config file"),
             Ask::LatencyDoctor => reply.lines(&observer.latency.diagnose(&observer.settings)),
             Ask::LatencyHistory(event) => observer.latency.show_history(event, reply),
             Ask::LatencyLatest => observer.latency.show_latest(reply),
@@ -84,6 +91,7 @@ impl Executor<'_> {
     fn set_parameters(&mut self, pairs: Args<'_>, reply: &mut ReplyWriter<'_>) -> Done {
         match self.parameters().set(pairs) {
             Ok(password) => {
+                self.capacity.eviction.is_asked = true;
                 self.observer.slow_log.trim(&self.observer.settings);
                 if let Some(password) = password {
                     return self.set_password(password, reply);
@@ -112,7 +120,9 @@ impl Executor<'_> {
 
     /// BGREWRITEAOF: writes a checkpoint, which replaces the log before it.
     fn rewrite(&mut self, reply: &mut ReplyWriter<'_>) {
-        if self.checkpoint.is_idle() {
+        if self.checkpoint.has_no_room {
+            reply.error(NO_ROOM_TO_SAVE);
+        } else if self.checkpoint.is_idle() {
             self.checkpoint.want();
             reply.simple("Background append only file rewriting started");
         } else {

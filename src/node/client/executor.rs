@@ -11,6 +11,7 @@ use crate::{
     node::{
         LinkId, Proof,
         admin::{info, load::Asked, observer::Observer, stats::Stats},
+        capacity::Capacity,
         client::{
             Asker, Command, Host, Note, Request, Spec,
             accounts::Accounts,
@@ -34,11 +35,14 @@ use crate::{
             removal::Removal,
         },
     },
-    proto::{Args, Style, reply::ReplyWriter},
+    proto::{Args, Style, http::Get, reply::ReplyWriter},
     record::Db,
     rng::Rng,
     time::Now,
 };
+
+pub(super) const NO_ROOM_TO_SAVE: &str =
+    "ERR the disk has no room for a checkpoint; free some space";
 
 /// The parts of the node that requests need.
 pub(super) struct Executor<'a> {
@@ -56,6 +60,7 @@ pub(super) struct Executor<'a> {
     pub(super) members: &'a Members,
     pub(super) stats: &'a mut Stats,
     pub(super) observer: &'a mut Observer,
+    pub(super) capacity: &'a mut Capacity,
     pub(super) accounts: &'a mut Accounts,
     pub(super) proof: Option<&'a Proof>,
     pub(super) client_info: ClientInfo,
@@ -121,8 +126,17 @@ impl Host for Executor<'_> {
         self.accounts.users.renewed(login)
     }
 
-    fn refuse_login(&mut self, ticket: Ticket, _: &mut ReplyWriter<'_>) -> Done {
-        self.inquire_alone(ticket, About::WrongPassword)
+    fn refuse_login(&mut self, get: Option<Get>, ticket: Ticket, _: &mut ReplyWriter<'_>) -> Done {
+        self.inquire_alone(ticket, About::WrongPassword(get))
+    }
+
+    fn page(&mut self, get: Get, ticket: Ticket, _: &mut ReplyWriter<'_>) -> Done {
+        self.inquire(ticket, About::Page(get))
+    }
+
+    #[inline]
+    fn admit(&mut self, called: &'static Spec, args: Args<'_>) -> Result<(), &'static str> {
+        self.capacity.admit((&self.replica.store, &self.observer.settings), called, args)
     }
 
     fn deny(&mut self, client: &Connection, denial: Denial) {
@@ -235,6 +249,7 @@ impl Executor<'_> {
                 Done::Now(None)
             }
             Command::Status => self.inquire(ticket, About::Status),
+            Command::StatusJson => self.inquire(ticket, About::StatusJson),
             Command::Time => {
                 self.time().write(reply);
                 Done::Now(None)
@@ -355,6 +370,7 @@ impl Executor<'_> {
             formation: self.formation,
             stats: self.stats,
             observer: self.observer,
+            capacity: self.capacity,
             checkpoint: self.checkpoint,
             removal: self.removal,
             clients: self.clients,
@@ -369,6 +385,10 @@ impl Executor<'_> {
     pub(super) fn save(&mut self, background: bool, reply: &mut ReplyWriter<'_>) -> Option<Wait> {
         if !self.checkpoint.is_idle() {
             reply.error("ERR Background save already in progress");
+            return None;
+        }
+        if self.checkpoint.has_no_room {
+            reply.error(NO_ROOM_TO_SAVE);
             return None;
         }
         self.checkpoint.want();

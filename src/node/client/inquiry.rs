@@ -2,15 +2,16 @@
 //! connection are carried out, and answered right after that, when the whole node is accessible.
 
 use crate::{
-    acl::WRONG_PASSWORD,
     command::Kill,
     conn::Ticket,
     node::{
         LinkId, Node,
         admin::monitor::MONITORS_MAX,
-        client::{accounts::GUESS_PAUSE, background::Job, state::Wrote, wait::Wanted},
+        client::{
+            accounts::GUESS_PAUSE, background::Job, sleep::Delayed, state::Wrote, wait::Wanted,
+        },
     },
-    proto::Style,
+    proto::{Style, http::Get},
     record::Db,
     time::{Millis, Now},
 };
@@ -34,14 +35,17 @@ pub(crate) enum About {
     ClientKill(Kill<Box<[u8]>>),
     /// Of the connections with these IDs, or of all.
     ClientList(Option<Vec<u64>>),
+    ConfigRewrite,
     MemoryDoctor,
     MemoryStats,
     /// MONITOR, in the style of the connection.
     Monitor(Style),
+    Page(Get),
     Shutdown,
     /// DEBUG SLEEP.
     Sleep(Millis),
     Status,
+    StatusJson,
     Wait {
         wrote: Wrote,
         replicas: u64,
@@ -53,8 +57,8 @@ pub(crate) enum About {
         replicas: u64,
         timeout: Option<Millis>,
     },
-    /// AUTH has failed.
-    WrongPassword,
+    /// AUTH has failed, or the login for a page.
+    WrongPassword(Option<Get>),
 }
 
 impl Node {
@@ -89,15 +93,21 @@ impl Node {
                     self.shut_client(link);
                     self.stops = true;
                 }
-                About::Sleep(span) => self.sleeps.begin(now.mono + span, place, None),
-                About::WrongPassword => {
-                    self.sleeps.begin(now.mono + GUESS_PAUSE, place, Some(WRONG_PASSWORD));
+                About::Sleep(span) => self.sleeps.begin(now.mono + span, place, Delayed::Ok),
+                About::WrongPassword(get) => {
+                    self.sleeps.begin(now.mono + GUESS_PAUSE, place, Delayed::WrongPassword(get));
                 }
                 About::Replicas { db, key } => self.begin_locate(now, (link, ticket), db, &key),
                 About::Status => {
                     let text = self.status(now);
                     self.reply(link, ticket, |writer| writer.lines(&text));
                 }
+                About::StatusJson => {
+                    let text = self.status_json(now);
+                    self.reply(link, ticket, |writer| writer.lines(&text));
+                }
+                About::Page(get) => self.serve_page(now, place, get),
+                About::ConfigRewrite => self.observer.rewrites.push(place),
                 About::Wait { wrote, replicas, timeout } => {
                     let wanted = Wanted { local: None, replicas };
                     self.begin_wait(now, place, wrote, (wanted, timeout));

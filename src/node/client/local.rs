@@ -48,7 +48,12 @@ pub(super) fn held<'r>(replica: &'r Replica, wall_ms: u64, db: Db, key: &[u8]) -
 }
 
 /// Returns whether the key existed.
-fn delete(now: Now, (replica, peers): (&mut Replica, &mut Peers), db: Db, key: &[u8]) -> bool {
+pub(crate) fn delete(
+    now: Now,
+    (replica, peers): (&mut Replica, &mut Peers),
+    db: Db,
+    key: &[u8],
+) -> bool {
     let Some(record) = replica.delete(now, db, key) else { return false };
     peers.iter_mut().for_each(|peer| {
         peer.outbox.push_record(record);

@@ -73,6 +73,7 @@ impl Node {
             members: &self.members,
             stats: &mut self.stats,
             observer: &mut self.observer,
+            capacity: &mut self.capacity,
             accounts: &mut self.accounts,
             proof: proof.as_ref(),
             client_info: *client_info,
@@ -97,11 +98,10 @@ impl Node {
             self.held_clients.push(link);
         }
         let (after, stalls) = (connection.buffered(), connection.may_stall());
-        let (finished, idle) = (connection.is_finished(), connection.output().is_empty());
         self.buffered = self.buffered + after - before;
-        if finished {
+        if connection.is_finished() {
             self.close(now, link);
-        } else if !idle {
+        } else if !connection.output().is_empty() {
             self.links.mark_dirty(link);
         }
         if self.buffered > self.limits.buffers_total && after > before {

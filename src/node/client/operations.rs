@@ -52,7 +52,7 @@ impl Executor<'_> {
             return Done::Later(self.submit(place, origin, op));
         }
         let batch = self.at_once(by, place.db, op, |answer| answer.write(reply));
-        self.end_op(by, batch)
+        self.end_op(by, place.db, batch)
     }
 
     /// The same operation on several keys, with one joined answer.
@@ -103,7 +103,7 @@ impl Executor<'_> {
         if kind != Kind::Get {
             kind.join().write(&answers, reply);
         }
-        self.end_op(by, batch)
+        self.end_op(by, place.db, batch)
     }
 
     #[inline]
@@ -151,13 +151,12 @@ impl Executor<'_> {
     }
 
     #[inline]
-    fn end_op(&mut self, by: By, batch: Option<Batch>) -> Done {
-        match (by, batch) {
-            (By::LoneLeader, Some(_)) => self.timed = Some(Db::STRONG),
-            (By::LoneLeader, None) => {
-                self.stats.load.on_ended(self.now.mono, (self.now.mono, Db::STRONG), 1)
-            }
-            (By::Copy | By::Majority, _) => {}
+    fn end_op(&mut self, by: By, db: Db, batch: Option<Batch>) -> Done {
+        match batch {
+            // READONLY reads have no level.
+            _ if by == By::Copy && db != Db::EVENTUAL => {}
+            Some(_) => self.timed = Some(db),
+            None => self.stats.load.on_ended(self.now.mono, (self.now.mono, db), 1),
         }
         Done::Now(batch.map(Wait::Durable))
     }

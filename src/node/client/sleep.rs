@@ -1,13 +1,22 @@
 //! DEBUG SLEEP and wrong passwords: delays the reply to one client. All others are served meanwhile.
 
 use crate::{
+    acl::WRONG_PASSWORD,
     conn::Ticket,
     node::{LinkId, Node},
+    proto::http::{Get, Refusal},
     time::{Instant, Now},
 };
 
-/// Until when, whose reply, and the error if it is one.
-type Sleep = (Instant, LinkId, Ticket, Option<&'static str>);
+type Sleep = (Instant, LinkId, Ticket, Delayed);
+
+/// The reply.
+#[derive(Clone, Copy, Debug, Hash)]
+pub(crate) enum Delayed {
+    Ok,
+    /// To AUTH, or to a request for a page.
+    WrongPassword(Option<Get>),
+}
 
 /// Delayed replies. Each connection has at most one.
 #[derive(Clone, Debug, Default, Hash)]
@@ -20,9 +29,9 @@ impl Sleeps {
         &mut self,
         until: Instant,
         (link, ticket): (LinkId, Ticket),
-        error: Option<&'static str>,
+        reply: Delayed,
     ) {
-        self.open.push((until, link, ticket, error));
+        self.open.push((until, link, ticket, reply));
     }
 
     pub(crate) fn next_timer(&self) -> Option<Instant> {
@@ -41,10 +50,11 @@ impl Node {
         let stops = self.draining.is_some();
         let over = |(until, ..): &Sleep| stops || *until <= now.mono;
         let over: Vec<_> = self.sleeps.open.extract_if(.., |sleep| over(sleep)).collect();
-        for (_, link, ticket, error) in over {
-            self.reply(link, ticket, |writer| match error {
-                Some(error) => writer.error(error),
-                None => writer.ok(),
+        for (_, link, ticket, reply) in over {
+            self.reply(link, ticket, |writer| match reply {
+                Delayed::Ok => writer.ok(),
+                Delayed::WrongPassword(None) => writer.error(WRONG_PASSWORD),
+                Delayed::WrongPassword(Some(get)) => get.refuse(writer, Refusal::LOGIN),
             });
         }
     }

@@ -289,6 +289,7 @@ impl Paxos {
         }
         let ballot = Ballot::new(highest.counter() + 1, self.me);
         self.highest = ballot;
+        self.elections.add();
         self.acceptor.prepare(ballot, &slots);
         ctx.replica.group_commit.log_promise(ballot, &slots);
         // Nothing to step down from: this node leads none of these slots, and its other campaigns

@@ -8,7 +8,7 @@
 use crate::{
     node::{
         ctx::Ctx,
-        paxos::{Paxos, request::ReplyTo},
+        paxos::{Paxos, request::ReplyTo, route::Route},
     },
     probe::{Hook, reached},
     record::Db,
@@ -43,6 +43,23 @@ impl ExpiryScan {
 }
 
 impl Paxos {
+    /// Whether this node may evict keys of a slot now.
+    pub(crate) fn may_evict(&self, ctx: &Ctx<'_>, slot: u32) -> bool {
+        matches!(self.route(ctx.peers, slot), Route::Here(_)) && !self.is_full(ctx)
+    }
+
+    /// Deletes a key to free memory. Returns whether it could.
+    pub(crate) fn evict(&mut self, ctx: &mut Ctx<'_>, key: &[u8]) -> bool {
+        let slot = Slot::of(key, self.slots).0;
+        // The chosen value of an undecided key may be one that must stay.
+        let may = self.may_evict(ctx, slot) && !self.leader.is_key_undecided(slot, key);
+        if may {
+            let led = (slot, self.acceptor.promised(slot));
+            self.leader.delete(ctx, led, key, (ReplyTo::Nobody, Instant::ZERO));
+        }
+        may
+    }
+
     /// Starts the scan if there may be something to find.
     pub(super) fn start_expiry_scan(&mut self, ctx: &Ctx<'_>) {
         let some = ctx.replica.store.expiring(Db::STRONG) > 0 && !self.led().is_empty();

@@ -16,6 +16,7 @@ use crate::{
     log::{Batch, Entry},
     members::Members,
     node::{
+        admin::count::Count,
         ctx::Ctx,
         paxos::{
             acceptor::Acceptor,
@@ -91,6 +92,8 @@ pub(crate) struct Paxos {
     forwards: Forwards,
     campaigns: Vec<Campaign>,
     last_campaign: u64,
+    /// Campaigns that went beyond the pre-vote.
+    pub(crate) elections: Count,
     /// Campaigns lost in a row.
     failed_campaigns: u32,
     /// If no campaign fails before, failed ones count no longer from then on.
@@ -159,6 +162,7 @@ impl Paxos {
             forwards: Forwards::new(seed / 2),
             campaigns: Vec::new(),
             last_campaign: 0,
+            elections: Count::default(),
             failed_campaigns: 0,
             backoff_ends_at: None,
             jitter: Millis(0),

@@ -24,6 +24,12 @@ impl Refusal {
     }
 }
 
+impl std::fmt::Display for Refusal {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
 impl Paxos {
     /// `else_why` is the reason if this node votes and reaches a majority.
     pub(crate) fn refusal(&self, peers: &Peers, else_why: &str) -> Refusal {

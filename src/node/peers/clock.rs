@@ -152,6 +152,11 @@ impl Clock {
         self.instead.map_or(0, |offset| self.own - offset)
     }
 
+    /// By how many milliseconds at least a member's clock is ahead of the own one, or behind if negative.
+    pub(crate) fn offset_ms(&self, member: NodeId) -> Option<i64> {
+        Some((*self.others.get(member.index())?)?.away_from(self.own))
+    }
+
     /// How far the own clock is off, as text.
     pub(crate) fn error(&self) -> String {
         let ahead_ms = self.ahead_ms();

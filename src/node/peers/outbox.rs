@@ -126,6 +126,15 @@ impl Outbox {
         self.frames.len()
     }
 
+    /// Frames that are not acknowledged. They are counted now, so that writes need not.
+    pub(crate) fn frames(&self) -> usize {
+        let (mut rest, mut count) = (self.frames.pending(), 0);
+        while !rest.is_empty() {
+            (rest, count) = (&rest[whole_frames(rest, 1)..], count + 1);
+        }
+        count
+    }
+
     fn is_between_frames(&self, pos: u64) -> bool {
         let Some(size) = pos.checked_sub(self.acked) else { return false };
         pos <= self.end() && whole_frames(self.frames.pending(), size as usize) as u64 == size

@@ -29,7 +29,7 @@ impl Reach {
 impl Node {
     /// A node that does not vote logs something else.
     pub(crate) fn log_reach(&mut self, now: Now) {
-        if !self.paxos.votes() || self.draining.is_some() {
+        if !self.paxos.votes() || self.draining.is_some() || self.capacity.disk.is_cut_off {
             return;
         }
         let (reached, needed) = (self.peers.voters() + 1, self.members.quorum());

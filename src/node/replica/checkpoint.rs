@@ -40,6 +40,8 @@ pub(crate) struct Checkpoint {
     completed_at_ms: u64,
     /// The last one was completed a moment ago.
     rests: bool,
+    /// None begins, because it would not fit on the disk.
+    pub(crate) has_no_room: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -89,9 +91,9 @@ impl Checkpoint {
         self.stage == Stage::Idle
     }
 
-    /// Begins a checkpoint, unless one is in progress.
+    /// Begins a checkpoint, unless one is in progress or there is no room.
     pub(crate) fn want(&mut self) {
-        if self.is_idle() {
+        if self.is_idle() && !self.has_no_room {
             self.stage = Stage::Wanted;
         }
     }
@@ -171,6 +173,11 @@ impl Checkpoint {
             self.completed += 1;
             self.completed_at_ms = now.wall_ms;
         }
+    }
+
+    /// The disk had no room for it.
+    pub(crate) const fn on_failed(&mut self) {
+        (self.stage, self.has_no_room) = (Stage::Idle, true);
     }
 
     /// Whether a new segment is needed even if there is nothing to log.

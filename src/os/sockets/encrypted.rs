@@ -165,9 +165,9 @@ impl Sockets {
         self.on_dial_failed(peer)
     }
 
-    /// Reads the files for TLS again. False if there are none.
-    pub(in crate::os) fn reload(&mut self) -> bool {
-        let Some(encryption) = &mut self.encryption else { return false };
+    /// Reads the files for TLS again, if there are any.
+    pub(in crate::os) fn reload(&mut self) {
+        let Some(encryption) = &mut self.encryption else { return };
         encryption.reload();
         for (key, socket) in &mut self.slab {
             let Layer::Tls(tls) = &socket.layer else { continue };
@@ -177,7 +177,6 @@ impl Sockets {
                 self.dead.extend(link_of(Token(key)));
             }
         }
-        true
     }
 
     /// Marks links as failed that have not finished their handshake in time.

@@ -1,0 +1,91 @@
+//! The flags that say which node this is, and where its data are.
+
+use std::path::PathBuf;
+
+use clap::{Args, ValueEnum};
+use quorate::{config::Fsync, limits::Timing, os::DataOptions, time::Millis};
+
+#[derive(Debug, Args)]
+pub(super) struct NodeFlags {
+    /// Listen on this port of localhost; with 0 the system picks one
+    #[arg(value_parser = port)]
+    pub(super) port: u16,
+
+    /// Read settings from this TOML file, the port too; its keys are the names of flags. SIGHUP reads it again
+    #[arg(long, value_name = "FILE")]
+    pub(super) config: Option<PathBuf>,
+
+    /// Form a cluster with these nodes; the list may contain this node [default: none]
+    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',')]
+    pub(super) peers: Vec<String>,
+
+    /// Keep this node's data in this directory [default: ./quorate-PORT]
+    #[arg(long, value_name = "DIR")]
+    data: Option<PathBuf>,
+
+    /// Choose when a write is durable and can be acknowledged
+    #[arg(long, value_enum, default_value_t = FsyncFlag::Always)]
+    fsync: FsyncFlag,
+
+    /// Suspect another node after this many milliseconds of silence, 100 to 60000; heartbeats are five
+    /// times as frequent
+    #[arg(long, value_name = "MS", default_value_t = Timing::DEFAULT.silence.0)]
+    #[arg(value_parser = clap::value_parser!(u64).range(SUSPECT_MS))]
+    suspect_timeout: u64,
+
+    /// Set damaged files aside, start with the intact data, and recover the rest from the peers
+    #[arg(long)]
+    repair: bool,
+
+    /// Allow a disaster recovery start: if too many nodes have lost writes, go on from what all disks
+    /// have. The last writes may be lost. Use it for the nodes that `quorate status` names
+    #[arg(long = "cold-start")]
+    disaster_start: bool,
+}
+
+const SUSPECT_MS: std::ops::RangeInclusive<u64> = Timing::SILENCE_MIN.0..=Timing::SILENCE_MAX.0;
+
+/// [`Fsync`] as a flag.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum FsyncFlag {
+    /// When it is synced to disk: it survives a power failure
+    Always,
+    /// When it is written: it survives a crash of the node; synced about once a second
+    Everysec,
+}
+
+impl FsyncFlag {
+    const fn fsync(self) -> Fsync {
+        match self {
+            Self::Always => Fsync::Always,
+            Self::Everysec => Fsync::EverySec,
+        }
+    }
+}
+
+impl NodeFlags {
+    /// `port` is the one that the node has got.
+    pub(super) fn directory(&self, port: u16) -> PathBuf {
+        self.data.clone().unwrap_or_else(|| PathBuf::from(format!("./quorate-{port}")))
+    }
+
+    pub(super) fn data(&self, port: u16) -> DataOptions {
+        let Self { repair, disaster_start, .. } = *self;
+        DataOptions {
+            path: self.directory(port),
+            fsync: self.fsync.fsync(),
+            repair,
+            disaster_start,
+        }
+    }
+
+    pub(super) fn timing(&self) -> Timing {
+        Timing::with_silence(Millis(self.suspect_timeout)).unwrap_or_default()
+    }
+}
+
+/// Parses the port, in whose place a misspelled command may stand.
+fn port(text: &str) -> Result<u16, String> {
+    let number: u64 = text.parse().map_err(|_| "it is neither a command nor a port".to_owned())?;
+    u16::try_from(number).map_err(|_| format!("{number} is not in 0..=65535"))
+}

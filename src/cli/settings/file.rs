@@ -1,0 +1,119 @@
+//! The configuration file: TOML without tables, whose keys are the names of flags.
+
+use std::{
+    error::Error,
+    fs::{self, File},
+    io::Write as _,
+    os::unix::fs::{MetadataExt as _, fchown},
+    path::Path,
+};
+
+use clap::Arg;
+use quorate::text_file;
+use tempfile::NamedTempFile;
+use toml_edit::{Document, DocumentMut, Item, Value};
+
+use super::{CONFIG, FOR_ONE_START, Origin, Setting, is_switch, name_of};
+use crate::cli::failure::Failure;
+
+/// Names of redis.conf that resemble none of ours.
+const OF_REDIS: [(&str, &str); 5] = [
+    ("appendfsync", "fsync"),
+    ("bind", "listen"),
+    ("dir", "data"),
+    ("loglevel", "log"),
+    ("requirepass", "password-file"),
+];
+
+pub(super) fn read(path: &Path, flags: &[&Arg]) -> Result<Vec<Setting>, Failure> {
+    let text = text_file::read(path).map_err(|error| Failure::Refused(error.to_string()))?;
+    let origin = |span: Option<std::ops::Range<usize>>| {
+        let before = text.bytes().take(span.unwrap_or_default().start);
+        Origin::File {
+            path: path.to_owned(),
+            line: before.filter(|byte| *byte == b'\n').count() + 1,
+        }
+    };
+    // The line is not shown: the file may be another one, with a secret.
+    let document = Document::parse(&text).map_err(|error| {
+        let (origin, why) = (origin(error.span()), error.message());
+        Failure::Refused(format!(
+            "{origin}: this is not TOML: {why}; lines look like fsync = \"always\""
+        ))
+    })?;
+    let mut settings = Vec::new();
+    for (name, item) in document.iter() {
+        let origin = origin(document.key(name).and_then(toml_edit::Key::span));
+        let refuse = |why: String| Failure::Refused(format!("{origin}: {why}"));
+        let flag = flag_of(name, item, flags).map_err(refuse)?;
+        let value =
+            value_of(flag, item).map_err(|kind| refuse(format!("{name} must be {kind}")))?;
+        let value = match flag.get_value_names() {
+            _ if value.is_empty() => continue,
+            Some([kind]) if kind == "FILE" || kind == "DIR" => path.with_file_name(value).into(),
+            _ => value.into(),
+        };
+        settings.push(Setting { name: name.to_owned(), value, origin });
+    }
+    Ok(settings)
+}
+
+fn flag_of<'a>(name: &str, item: &Item, flags: &[&'a Arg]) -> Result<&'a Arg, String> {
+    if !item.is_value() {
+        return Err(format!("{name:?} is a table, but all settings are at the top level"));
+    }
+    if name == CONFIG || FOR_ONE_START.contains(&name) {
+        return Err(format!("{name} can't be in a file; use --{name}"));
+    }
+    flags.iter().copied().find(|flag| name_of(flag) == name).ok_or_else(|| {
+        let typed = name.to_lowercase();
+        let names = flags.iter().map(|flag| (name_of(flag), name_of(flag))).chain(OF_REDIS);
+        let likeness = |(known, _): &(&str, &str)| strsim::jaro_winkler(known, &typed);
+        let (_, nearest) =
+            names.max_by(|a, b| likeness(a).total_cmp(&likeness(b))).unwrap_or_default();
+        format!("there is no setting {name:?}; the nearest is {nearest}")
+    })
+}
+
+/// The value as after its flag, or what it should have been.
+fn value_of(flag: &Arg, item: &Item) -> Result<String, &'static str> {
+    if is_switch(flag) {
+        return item.as_bool().map(|on| on.to_string()).ok_or("true or false");
+    }
+    let single = |value: &Value| match value {
+        Value::String(text) => Some(text.value().clone()),
+        other => other.as_integer().map(|number| number.to_string()),
+    };
+    let is_list = matches!(flag.get_value_names(), Some([kind]) if kind.ends_with("..."));
+    match item.as_array().filter(|_| is_list) {
+        Some(list) => {
+            let all: Option<Vec<String>> = list.iter().map(single).collect();
+            all.map(|all| all.join(",")).ok_or("a list of texts or whole numbers")
+        }
+        None => item.as_value().and_then(single).ok_or("a text or a whole number"),
+    }
+}
+
+/// Sets keys, and keeps all else, comments too. A crash leaves the old file or the new one.
+pub(super) fn rewrite(path: &Path, changes: &[(&str, String)]) -> Result<(), Box<dyn Error>> {
+    // A link stays one.
+    let path = fs::canonicalize(path)?;
+    let document = text_file::read(&path)?.parse::<DocumentMut>();
+    let mut document = document.map_err(|error| format!("it is not TOML: {}", error.message()))?;
+    for (name, text) in changes {
+        let mut value = text.parse::<i64>().map_or_else(|_| Value::from(text), Value::from);
+        if let Some(old) = document.get(name).and_then(Item::as_value) {
+            *value.decor_mut() = old.decor().clone();
+        }
+        document[name] = value.into();
+    }
+    let (folder, old) = (path.parent().unwrap_or(&path), fs::metadata(&path)?);
+    let mut new = NamedTempFile::new_in(folder)?;
+    new.write_all(document.to_string().as_bytes())?;
+    // Only root can give a file away.
+    let _ = fchown(&new, Some(old.uid()), Some(old.gid()));
+    new.as_file().set_permissions(old.permissions())?;
+    new.as_file().sync_all()?;
+    new.persist(&path)?;
+    Ok(File::open(folder)?.sync_all()?)
+}

@@ -1,0 +1,208 @@
+//! The settings of a node. Each is a flag, a variable and a key of the configuration file, which count in
+//! this order: `--max-memory`, `QUORATE_MAX_MEMORY`, `max-memory`.
+//!
+//! The flags are the only declaration. Variables and keys are turned into flags, and parsed with them.
+
+mod file;
+mod parameters;
+mod reload;
+mod show;
+
+use std::{
+    env,
+    ffi::OsString,
+    fmt,
+    path::{Path, PathBuf},
+};
+
+use clap::{
+    Arg, ArgMatches, Args as _, Command, FromArgMatches as _,
+    error::{ContextKind, ErrorKind},
+    parser::ValueSource,
+};
+pub(super) use reload::Running;
+pub(super) use show::Show;
+
+use super::{failure::Failure, logs::LogFlags, network::Network, node_flags::NodeFlags};
+
+/// They are for one start, and a variable or a file is there at each.
+const FOR_ONE_START: [&str; 2] = ["cold-start", "repair"];
+const PORT: &str = "port";
+const CONFIG: &str = "config";
+
+/// Adds all flags of a node.
+pub(super) fn with_flags(command: Command) -> Command {
+    let command = Network::augment_args(NodeFlags::augment_args(command));
+    LogFlags::augment_args(command.args(parameters::flags()))
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Origin {
+    Flag,
+    Variable(String),
+    File { path: PathBuf, line: usize },
+    Default,
+}
+
+impl fmt::Display for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Flag => write!(f, "command line"),
+            Self::Variable(name) => write!(f, "variable {name}"),
+            Self::File { path, line } => write!(f, "{}, line {line}", path.display()),
+            Self::Default => write!(f, "default"),
+        }
+    }
+}
+
+#[derive(Clone, Debug)]
+struct Setting {
+    name: String,
+    /// As after a flag; empty if there is none.
+    value: OsString,
+    origin: Origin,
+}
+
+/// All settings of a node, valid each by itself.
+#[derive(Debug)]
+pub(super) struct Loaded {
+    pub(super) node: NodeFlags,
+    pub(super) network: Network,
+    pub(super) logs: LogFlags,
+    all: Vec<Setting>,
+}
+
+impl Loaded {
+    /// `arguments` are without the name of the program.
+    pub(super) fn of(arguments: &[OsString]) -> Result<Self, Failure> {
+        Self::with_port(arguments, None)
+    }
+
+    /// The same, with a port for the case that nothing names one.
+    fn with_port(arguments: &[OsString], port: Option<&str>) -> Result<Self, Failure> {
+        let command = with_flags(Command::new("quorate")).no_binary_name(true);
+        // What a flag requires may come from elsewhere.
+        let given = command.clone().ignore_errors(true).try_get_matches_from(arguments);
+        let given = given.map_err(Failure::Usage)?;
+        let flags: Vec<&Arg> = command
+            .get_arguments()
+            .filter(|flag| !FOR_ONE_START.contains(&name_of(flag)))
+            .collect();
+        let set =
+            flags.iter().filter_map(|flag| of_flag(flag, &given).or_else(|| of_variable(flag)));
+        let mut set: Vec<Setting> = set.collect();
+        if let Some(path) = set.iter().find(|setting| setting.name == CONFIG) {
+            set.extend(file::read(Path::new(&path.value), &flags)?);
+        }
+        set.extend(port.map(|port| Setting {
+            name: PORT.to_owned(),
+            value: port.into(),
+            origin: Origin::Default,
+        }));
+        let (mut all, mut words) = (Vec::new(), Vec::new());
+        for flag in &flags {
+            let found = set.iter().find(|setting| setting.name == name_of(flag));
+            let added = found.filter(|setting| setting.origin != Origin::Flag);
+            words.extend(added.and_then(|setting| word(flag, setting)));
+            all.push(found.cloned().unwrap_or_else(|| by_default(flag)));
+        }
+        let parse = |matches: ArgMatches| {
+            let (node, network) =
+                (NodeFlags::from_arg_matches(&matches)?, Network::from_arg_matches(&matches)?);
+            Ok(Self {
+                node,
+                network,
+                logs: LogFlags::from_arg_matches(&matches)?,
+                all: all.clone(),
+            })
+        };
+        let matches = command.clone().try_get_matches_from(words.iter().chain(arguments));
+        matches.and_then(parse).map_err(|error| blame(error, &all))
+    }
+
+    /// Warns of variables that are nearly those of settings. Other programs set some with the same beginning.
+    pub(super) fn warn_of_misspellings(&self) {
+        let known: Vec<String> = self.all.iter().map(|setting| variable(&setting.name)).collect();
+        let names = env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+        for name in names.filter(|name| !known.contains(name)) {
+            if let Some(meant) = known.iter().find(|known| strsim::osa_distance(known, &name) == 1)
+            {
+                tracing::warn!("the variable {name:?} has no effect; did you mean {meant}?");
+            }
+        }
+    }
+}
+
+fn name_of(flag: &Arg) -> &str {
+    flag.get_long().unwrap_or(PORT)
+}
+
+fn variable(name: &str) -> String {
+    format!("QUORATE_{}", name.to_uppercase().replace('-', "_"))
+}
+
+fn is_switch(flag: &Arg) -> bool {
+    !flag.get_action().takes_values()
+}
+
+fn of_flag(flag: &Arg, given: &ArgMatches) -> Option<Setting> {
+    let id = flag.get_id().as_str();
+    let values =
+        given.get_raw(id).filter(|_| given.value_source(id) == Some(ValueSource::CommandLine))?;
+    let value = values.collect::<Vec<_>>().join(",".as_ref());
+    Some(Setting { name: name_of(flag).to_owned(), value, origin: Origin::Flag })
+}
+
+fn of_variable(flag: &Arg) -> Option<Setting> {
+    let (name, variable) = (name_of(flag), variable(name_of(flag)));
+    let mut value = env::var_os(&variable)?;
+    let text = value.as_encoded_bytes().trim_ascii();
+    // Kubernetes and Docker set it for a service that is called quorate.
+    if text.is_empty() || (name == PORT && text.starts_with(b"tcp://")) {
+        return None;
+    }
+    if is_switch(flag) {
+        value =
+            ["1", "true", "yes"].iter().any(|on| value.eq_ignore_ascii_case(on)).to_string().into();
+    }
+    Some(Setting { name: name.to_owned(), value, origin: Origin::Variable(variable) })
+}
+
+fn by_default(flag: &Arg) -> Setting {
+    let declared = flag.get_default_values().first().map(OsString::from);
+    let value = if is_switch(flag) { "false".into() } else { declared.unwrap_or_default() };
+    Setting { name: name_of(flag).to_owned(), value, origin: Origin::Default }
+}
+
+/// A setting as it would be typed, unless it is off.
+fn word(flag: &Arg, Setting { name, value, .. }: &Setting) -> Option<OsString> {
+    if is_switch(flag) {
+        return (value == "true").then(|| format!("--{name}").into());
+    }
+    let mut word = OsString::from(if name == PORT { String::new() } else { format!("--{name}=") });
+    word.push(value);
+    Some(word)
+}
+
+/// An error of the parser, with the variable or the line that has caused it.
+fn blame(error: clap::Error, all: &[Setting]) -> Failure {
+    let flag = error.get(ContextKind::InvalidArg).map(ToString::to_string).unwrap_or_default();
+    let name =
+        flag.split(' ').next().unwrap_or_default().trim_matches(['-', '<', '>']).to_lowercase();
+    let is_value = matches!(error.kind(), ErrorKind::InvalidValue | ErrorKind::ValueValidation);
+    let Some(Setting { origin, value, .. }) =
+        all.iter().find(|setting| is_value && setting.name == name)
+    else {
+        return Failure::Usage(error);
+    };
+    let choices = error.get(ContextKind::ValidValue).map(|all| format!("it must be one of {all}"));
+    let why =
+        std::error::Error::source(&error).map(ToString::to_string).or(choices).unwrap_or_default();
+    match origin {
+        Origin::Variable(_) => Failure::Refused(format!("the {origin} is invalid: {why}")),
+        Origin::File { .. } => {
+            Failure::Refused(format!("{origin}: {name} can't be {value:?}: {why}"))
+        }
+        Origin::Flag | Origin::Default => Failure::Usage(error),
+    }
+}

@@ -1,0 +1,52 @@
+//! Flags for the parameters of CONFIG SET. The node's own table checks their values.
+
+use clap::Arg;
+use quorate::{command::parameters::Settings, limits::Limits};
+
+pub(super) const DEFAULTS: Settings = Settings::new(&Limits::DEFAULT, true);
+
+/// The flag, its name for CONFIG, the name of its value, and its help.
+pub(super) const PARAMETERS: [[&str; 4]; 8] = [
+    [
+        "max-memory",
+        "maxmemory",
+        "SIZE",
+        "Evict keys or refuse writes when the data take more memory, like 2gb; 0 is no limit",
+    ],
+    [
+        "max-memory-policy",
+        "maxmemory-policy",
+        "POLICY",
+        "Evict by this policy of Redis: allkeys-lru, -lfu or -random; volatile-lru, -lfu, -random or -ttl",
+    ],
+    ["max-memory-databases", "maxmemory-databases", "DB,...", "Evict keys of these databases only"],
+    ["max-clients", "maxclients", "N", "Refuse more connections than this"],
+    [
+        "slowlog-log-slower-than",
+        "slowlog-log-slower-than",
+        "US",
+        "Keep requests of so many microseconds for SLOWLOG; -1 is none",
+    ],
+    ["slowlog-max-len", "slowlog-max-len", "N", "Keep so many of them"],
+    [
+        "latency-monitor-threshold",
+        "latency-monitor-threshold",
+        "MS",
+        "Keep events of so many milliseconds for LATENCY; 0 is none",
+    ],
+    ["acllog-max-len", "acllog-max-len", "N", "Keep so many denied requests for ACL LOG"],
+];
+
+pub(super) fn flags() -> [Arg; PARAMETERS.len()] {
+    PARAMETERS.map(|[flag, parameter, value, help]| {
+        let check = move |text: &str| { DEFAULTS }.set_named(parameter, text).map_err(String::from);
+        Arg::new(flag)
+            .long(flag)
+            .value_name(value)
+            .value_parser(check)
+            .default_value(DEFAULTS.named(parameter).unwrap_or_default())
+            .allow_negative_numbers(true)
+            .help(help)
+            .help_heading("Limits (CONFIG SET and SIGHUP change them)")
+    })
+}

@@ -1,0 +1,143 @@
+//! The settings of a running node: SIGHUP and CONFIG REWRITE.
+//!
+//! A reload applies only what has changed in the file. So the SIGHUP of a log rotation does not undo a
+//! CONFIG SET.
+
+use std::ffi::OsString;
+
+use quorate::{command::parameters::Settings, config::Password, node::Node, os::Configuration};
+use tracing::{error, info, warn};
+
+use super::{
+    Loaded, Origin, Setting, file,
+    parameters::{DEFAULTS, PARAMETERS},
+};
+use crate::cli::logs::Logs;
+
+const LOG: &str = "log";
+const PASSWORD_FILE: &str = "password-file";
+
+pub(in crate::cli) struct Running {
+    arguments: Vec<OsString>,
+    /// With the values that were last applied or saved.
+    loaded: Loaded,
+    /// The node's settings without what clients have changed since.
+    saved: Settings,
+    password: Option<Password>,
+    logs: Logs,
+}
+
+impl Running {
+    pub(in crate::cli) fn new(
+        arguments: &[OsString],
+        loaded: Loaded,
+        password: Option<Password>,
+        logs: Logs,
+    ) -> Self {
+        Self { arguments: arguments.to_vec(), loaded, saved: DEFAULTS, password, logs }
+    }
+
+    /// False if it can't be changed while the node runs.
+    fn set(&mut self, Setting { name, value, .. }: &Setting, settings: &mut Settings) -> bool {
+        let value = value.to_string_lossy();
+        if name == LOG {
+            self.logs.set_filter(&value);
+            (settings.log_level, self.saved.log_level) = (self.logs.level(), self.logs.level());
+            return true;
+        }
+        let Some([_, parameter, ..]) = PARAMETERS.iter().find(|[flag, ..]| flag == name) else {
+            return name == PASSWORD_FILE && !value.is_empty();
+        };
+        for settings in [settings, &mut self.saved] {
+            // The value is valid, but the system may allow fewer clients. The start has said so.
+            if settings.set_named(parameter, &value).is_err() {
+                settings.clients_max = settings.clients_ceiling;
+            }
+        }
+        true
+    }
+
+    fn reload_password(&mut self, loaded: &Loaded, node: &mut Node) {
+        match loaded.network.password() {
+            Ok(Some(password)) if Some(&password) != self.password.as_ref() => {
+                if node.set_password(password.as_bytes()) {
+                    info!("password changed");
+                } else {
+                    warn!(
+                        "the new password file has no effect: the user default was changed by a command; use \
+                         CONFIG SET requirepass"
+                    );
+                }
+                self.password = Some(password);
+            }
+            Ok(_) => {}
+            Err(failure) => error!("the password stays as it was: {failure}"),
+        }
+    }
+}
+
+impl Configuration for Running {
+    fn apply(&mut self, node: &mut Node) {
+        let mut settings =
+            Settings { has_file: self.loaded.node.config.is_some(), ..*node.settings() };
+        self.saved = settings;
+        for setting in self.loaded.all.clone() {
+            self.set(&setting, &mut settings);
+        }
+        node.set_settings(settings);
+    }
+
+    fn reload(&mut self, node: &mut Node) {
+        self.logs.reopen();
+        let loaded = match Loaded::of(&self.arguments) {
+            Ok(loaded) => loaded,
+            Err(failure) => return error!("the configuration stays as it was: {failure}"),
+        };
+        self.reload_password(&loaded, node);
+        let mut settings = *node.settings();
+        for (at, new) in loaded.all.into_iter().enumerate() {
+            if new.value == self.loaded.all[at].value {
+                continue;
+            }
+            let (setting, value) = (&new.name, new.value.to_string_lossy());
+            if self.set(&new, &mut settings) {
+                info!(setting, value = &*value, "setting changed");
+                self.loaded.all[at] = new;
+            } else {
+                warn!(setting, "setting not changed: it needs a restart");
+            }
+        }
+        node.set_settings(settings);
+        info!("configuration reloaded");
+    }
+
+    fn rewrite(&mut self, settings: &Settings) -> Result<(), String> {
+        let names =
+            PARAMETERS.iter().map(|[flag, name, ..]| (*flag, *name)).chain([(LOG, "loglevel")]);
+        let changed = names.filter(|(_, name)| settings.named(name) != self.saved.named(name));
+        let changes: Vec<_> =
+            changed.filter_map(|(flag, name)| Some((flag, settings.named(name)?))).collect();
+        let path = self.loaded.node.config.as_ref().ok_or("there is none")?;
+        file::rewrite(path, &changes).map_err(|error| format!("{}: {error}", path.display()))?;
+        self.saved = *settings;
+        for Setting { name, value, origin } in &mut self.loaded.all {
+            match (changes.iter().find(|(flag, _)| flag == name), &origin) {
+                (Some(_), Origin::Flag | Origin::Variable(_)) => {
+                    warn!(
+                        setting = name,
+                        "setting saved, but the {origin} overrides it at the next start"
+                    );
+                }
+                (Some((_, new)), Origin::File { .. } | Origin::Default) => *value = new.into(),
+                (None, _) => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn follow(&mut self, settings: &Settings) {
+        if settings.log_level != self.logs.level() {
+            self.logs.set_filter(settings.log_level);
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! `quorate config`: prints the settings that a node would have, and checks them as a start would.
+
+use std::ffi::OsString;
+
+use clap::Args;
+use quorate::tls::Tls;
+use serde_json::{Map, Value, json};
+
+use super::{Loaded, Setting};
+use crate::cli::{failure::Failure, output::say};
+
+const EXAMPLES: &str = "\
+Examples:
+  quorate config                                       all settings with their defaults
+  quorate config --config /etc/quorate/quorate.toml    check a file, and the files that it names
+  quorate config 9000 --max-memory 2gb --json
+
+Flags override variables, which override the file. With exit code 2 a node would refuse to start.";
+
+/// Columns up to which values are aligned.
+const ALIGNED_MAX: usize = 40;
+
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(in crate::cli) struct Show {
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+
+    /// The port and flags, as for a node
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+    flags: Vec<OsString>,
+}
+
+impl Show {
+    pub(in crate::cli) fn run(mut self) -> Result<(), Failure> {
+        self.json |= self.flags.extract_if(.., |flag| flag == "--json").count() > 0;
+        // Without arguments nothing is being checked.
+        let mut loaded = Loaded::with_port(&self.flags, self.flags.is_empty().then_some("0"))?;
+        loaded.warn_of_misspellings();
+        let port = loaded.node.port;
+        let (config, access) = loaded.network.settle(port, &loaded.node.peers)?;
+        loaded.network.http(&config)?;
+        if let Some(tls) = &access.tls {
+            Tls::read(tls, &config.into_members(port))
+                .map_err(|error| Failure::Refused(error.to_string()))?;
+        }
+        for Setting { name, value, origin } in &mut loaded.all {
+            match name.as_str() {
+                "data" if port != 0 => *value = loaded.node.directory(port).into(),
+                "port" if *origin == super::Origin::Default => value.clear(),
+                _ => {}
+            }
+        }
+        say(format_args!(
+            "{}",
+            if self.json { as_json(&loaded.all) } else { as_table(&loaded.all) }
+        ));
+        Ok(())
+    }
+}
+
+fn as_json(all: &[Setting]) -> String {
+    let entry = |Setting { name, value, origin }: &Setting| {
+        let value = (!value.is_empty()).then(|| value.to_string_lossy());
+        (name.clone(), json!({ "value": value, "origin": origin.to_string() }))
+    };
+    format!("{}\n", Value::from(all.iter().map(entry).collect::<Map<_, _>>()))
+}
+
+fn as_table(all: &[Setting]) -> String {
+    let names = all.iter().map(|setting| setting.name.len()).max().unwrap_or(0);
+    let values = all.iter().map(|setting| setting.value.len()).max().unwrap_or(0).min(ALIGNED_MAX);
+    let line = |Setting { name, value, origin }: &Setting| {
+        let value = if value.is_empty() {
+            "-".to_owned()
+        } else {
+            value.to_string_lossy().escape_debug().to_string()
+        };
+        format!("{name:<names$}  {value:<values$}  {origin}\n")
+    };
+    all.iter().map(line).collect()
+}

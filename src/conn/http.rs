@@ -1,0 +1,79 @@
+//! A connection that begins with an HTTP request: who may see the page.
+
+use super::{Connection, Host};
+use crate::{
+    acl::{Context, DEFAULT_USER, Denial, Login},
+    command::Spec,
+    limits::Limits,
+    proto::{
+        Args, Dialect, Style,
+        http::{self, Get, Refusal, Request},
+    },
+};
+
+impl Connection {
+    /// From now on it takes nothing but HTTP, and asks for no login.
+    pub fn serve_only_pages(&mut self) {
+        (self.only_pages, self.login) = (true, Login::Nobody);
+    }
+
+    pub(super) fn is_http(&self, bytes: &[u8], limits: &Limits) -> bool {
+        let is_first = self.dialect == Dialect::Detect && self.replies.is_new();
+        self.only_pages || (is_first && http::begins_request(bytes, limits.line_size_max))
+    }
+
+    /// Answers the request and shuts, so that no header is taken for a command. None if it is
+    /// incomplete.
+    pub(super) fn take_http(&mut self, bytes: &[u8], host: &mut impl Host) -> Option<usize> {
+        self.need = bytes.len() + 1;
+        let Request { get, refusal, login } = http::parse(bytes)?;
+        self.shut();
+        let ticket = self.replies.next();
+        let is_open = self.only_pages || host.refusal().is_some();
+        if let Some(refusal) = refusal {
+            self.refuse_page(get, refusal);
+        } else if is_open || self.may_see(get, login, host) {
+            self.replies.answer(Style::Resp, |mut reply| host.page(get, ticket, &mut reply));
+        }
+        Some(bytes.len())
+    }
+
+    /// If not, the request is answered.
+    fn may_see(
+        &mut self,
+        get: Get,
+        login: Option<(Vec<u8>, Vec<u8>)>,
+        host: &mut impl Host,
+    ) -> bool {
+        if let Some((user, password)) = login {
+            let user = if user.is_empty() { DEFAULT_USER } else { &user };
+            let Ok(login) = host.log_in(Some(user), &password) else {
+                host.deny(self, Denial::login("auth", user));
+                let ticket = self.replies.next();
+                self.replies.answer(Style::Resp, |mut reply| {
+                    host.refuse_login(Some(get), ticket, &mut reply)
+                });
+                return false;
+            };
+            self.login = login;
+        }
+        let called = Spec::named(get.page.command().as_bytes()).expect("the table has it");
+        let checked = match &self.login {
+            Login::Default => Ok(()),
+            Login::User(user) => user.check(called, Args::NONE, self.db),
+            Login::Nobody => {
+                self.refuse_page(get, Refusal::LOGIN);
+                return false;
+            }
+        };
+        let Err(denied) = checked else { return true };
+        host.deny(self, Denial::new(denied, Context::Alone, called.name, self.login.name()));
+        let why = format!("this page is for users who may run {}", called.title());
+        self.refuse_page(get, Refusal::forbidden(&why));
+        false
+    }
+
+    fn refuse_page(&mut self, get: Get, refusal: Refusal<'_>) {
+        self.replies.say(Style::Resp, |reply| get.refuse(reply, refusal));
+    }
+}

@@ -1,0 +1,108 @@
+//! What HTTP serves, and STATUS JSON. Nothing here shows a key or a value.
+
+use serde_json::{Map, Value, json};
+
+use crate::{
+    conn::Ticket,
+    node::{
+        LinkId, Node,
+        admin::status::{Part, Slots},
+        capacity,
+    },
+    proto::http::{Get, Page, Refusal},
+    record::Db,
+    time::Now,
+};
+
+const SLOW_SHOWN: usize = 10;
+
+impl Node {
+    pub(crate) fn serve_page(&mut self, now: Now, (link, ticket): (LinkId, Ticket), get: Get) {
+        let page = match get.page {
+            Page::Home => Ok(include_str!("status.html").to_owned()),
+            Page::Script => Ok(include_str!("status.js").to_owned()),
+            Page::Status => Ok(self.status_json(now)),
+            Page::Metrics => Ok(self.metrics(now)),
+            Page::Health => Ok("ok\n".to_owned()),
+            Page::Ready => self.unready(now).map_or_else(|| Ok("ok\n".to_owned()), Err),
+        };
+        self.reply(link, ticket, |reply| match &page {
+            Ok(body) => get.answer(reply, body),
+            Err(why) => get.refuse(reply, Refusal::unavailable(why)),
+        });
+    }
+
+    pub(crate) fn status_json(&self, now: Now) -> String {
+        let (store, load, settings) =
+            (&self.replica.store, &self.stats.load, &self.observer.settings);
+        let slots = Slots::count(&self.paxos, self.members.len(), self.slots);
+        let (voters, needed) =
+            (self.peers.voters() + usize::from(self.votes()), self.members.quorum());
+        let problems = self.problems(now).into_iter().map(|problem| {
+            json!({ "name": problem.kind.name(), "critical": problem.kind.is_critical(), "text": problem.text })
+        });
+        let databases = Db::ALL.map(|db| {
+            let named = |(name, figure): (&str, u64)| (name.to_owned(), figure.into());
+            json!({
+                "number": db.number(),
+                "level": db.name(),
+                "keys": store.live(db),
+                "requests": load.begun[db.index()],
+                "latency_us": load.recent(now.mono, db).map(|all| Map::from_iter(all.map(named))),
+            })
+        });
+        let (free, total) = self.capacity.disk.space.bytes.unzip();
+        let status = json!({
+            "node": self.members.name(self.members.me()),
+            "version": env!("CARGO_PKG_VERSION"),
+            "uptime_ms": now.mono.since(self.stats.started).0,
+            "ready": self.unready(now).is_none(),
+            "trusts_network": self.access.trusts_network,
+            "problems": problems.collect::<Value>(),
+            "majority": { "reached": voters >= needed, "voters": voters, "needed": needed },
+            "slots": { "all": self.slots, "without_leader": slots.vacant },
+            "highest_ballot": self.paxos.highest().to_string(),
+            "members": self.members_json(now, &slots),
+            "databases": databases,
+            "clients": self.client_count(),
+            "requests": {
+                "per_second": self.stats.traffic.rates()[0].round() as u64,
+                "in_progress": self.under_way().0,
+                "bytes": self.under_way().1,
+                "waiting_for_leader": self.paxos.parked(),
+            },
+            "memory": {
+                "data_bytes": capacity::counted(store),
+                "limit_bytes": (settings.memory_max > 0).then_some(settings.memory_max),
+                "resident_bytes": load.resident(),
+            },
+            "disk": { "free_bytes": free, "total_bytes": total },
+            "slow": self.observer.slow_log.latest().take(SLOW_SHOWN).collect::<Value>(),
+        });
+        format!("{status}\n")
+    }
+
+    fn members_json(&self, now: Now, slots: &Slots) -> Vec<Value> {
+        let peers = self.peers.iter().enumerate().map(|(at, peer)| {
+            json!({
+                "name": self.members.name(peer.id),
+                "state": self.state(now, peer),
+                "up": peer.live,
+                "slots_led": slots.led_by(peer.id),
+                "catching_up": !peer.is_whole(),
+                "lag_bytes": peer.outbox.len(),
+                "lag_ms": self.stats.lags.get(at).map(|lag| lag.age(now.mono, peer).0),
+                "clock_offset_ms": self.peers.clock.offset_ms(peer.id),
+            })
+        });
+        let (mut members, me) = (peers.collect::<Vec<_>>(), self.members.me());
+        let own = json!({
+            "name": self.members.name(me),
+            "state": format!("this node, {}", Part::own(&self.paxos, &self.formation).name()),
+            "up": true,
+            "slots_led": slots.led_by(me),
+        });
+        members.insert(me.index(), own);
+        members
+    }
+}

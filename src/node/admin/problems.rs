@@ -1,0 +1,217 @@
+//! What is wrong with a node and what to do about it: one list for STATUS, pages, metrics and the log.
+
+use crate::{
+    node::{
+        Node,
+        capacity::{self, disk::Fullness},
+    },
+    time::{Instant, Millis, Now},
+};
+
+/// A problem that comes back sooner is the same one.
+const OVER_AFTER: Millis = Millis(5000);
+const DAY_S: u64 = 24 * 60 * 60;
+/// Less than the time at which automatic renewals begin.
+const CERTIFICATE_DAYS: u64 = 14;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Stuck,
+    NoMajority,
+    MemberDown,
+    ClockWrong,
+    DisasterStart,
+    DiskLow,
+    DiskFull,
+    MemoryLow,
+    MemoryFull,
+    CertificateExpires,
+}
+
+impl Kind {
+    /// In the order of their declaration.
+    pub(super) const NAMES: [&str; 10] = [
+        "stuck",
+        "no_majority",
+        "member_down",
+        "clock_wrong",
+        "disaster_start",
+        "disk_low",
+        "disk_full",
+        "memory_low",
+        "memory_full",
+        "certificate_expires",
+    ];
+
+    pub(super) const fn name(self) -> &'static str {
+        Self::NAMES[self as usize]
+    }
+
+    /// The first word of its line in STATUS. None if other lines show it.
+    pub(super) const fn label(self) -> Option<&'static str> {
+        match self {
+            Self::NoMajority | Self::MemberDown => None,
+            Self::Stuck => Some("stuck"),
+            Self::ClockWrong => Some("clock"),
+            Self::DiskLow | Self::DiskFull => Some("disk"),
+            Self::MemoryLow | Self::MemoryFull => Some("memory"),
+            Self::DisasterStart | Self::CertificateExpires => Some("warning"),
+        }
+    }
+
+    /// Whether requests are refused because of it.
+    pub(super) const fn is_critical(self) -> bool {
+        matches!(
+            self,
+            Self::Stuck | Self::NoMajority | Self::ClockWrong | Self::DiskFull | Self::MemoryFull
+        )
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Problem {
+    pub(super) kind: Kind,
+    /// What is wrong, and what to do.
+    pub(super) text: String,
+}
+
+/// Problems that were logged, and when each was last seen.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ProblemLog(Vec<(Kind, Instant)>);
+
+impl Node {
+    pub(super) fn problems(&self, now: Now) -> Vec<Problem> {
+        let stuck = self.paxos.obstacle(&self.peers).map(|text| (Kind::Stuck, text));
+        let clock = self.peers.clock.is_wrong().then(|| {
+            let until = "until it is set right, this node leads no slots and refuses writes to databases 1 and 2";
+            (Kind::ClockWrong, format!("{}; {until}", self.peers.clock.error()))
+        });
+        let disaster = (self.stats.cold_starts > 0).then(|| {
+            let text = "disaster recovery start since this node started: the last acknowledged writes may be lost";
+            (Kind::DisasterStart, text.to_owned())
+        });
+        let all = [stuck.or_else(|| self.member_problem()), clock, disaster].into_iter().flatten();
+        all.chain(self.shortages(now)).map(|(kind, text)| Problem { kind, text }).collect()
+    }
+
+    /// Why clients should use another node, if so.
+    pub(super) fn unready(&self, now: Now) -> Option<String> {
+        // Where disk or memory are short, all nodes are alike, and must go on serving reads.
+        let keeps_away = |problem: &Problem| match problem.kind {
+            Kind::DiskFull => self.capacity.disk.is_cut_off && self.members.len() > 1,
+            kind => kind.is_critical() && kind != Kind::MemoryFull,
+        };
+        let problem = self.problems(now).into_iter().find(keeps_away);
+        problem.map(|problem| format!("{}: {}", problem.kind.name(), problem.text))
+    }
+
+    /// Logs each shortage once, and its end. The other problems are logged where they are found.
+    pub(super) fn log_problems(&mut self, now: Now) {
+        let shortages = self.shortages(now);
+        let ProblemLog(logged) = &mut self.stats.problem_log;
+        for (kind, text) in shortages {
+            if let Some((_, seen)) = logged.iter_mut().find(|(known, _)| *known == kind) {
+                *seen = now.mono;
+            } else {
+                tracing::warn!(problem = kind.name(), "{text}");
+                logged.push((kind, now.mono));
+            }
+        }
+        for (kind, _) in logged.extract_if(.., |(_, seen)| *seen + OVER_AFTER <= now.mono) {
+            tracing::info!(problem = kind.name(), "problem over");
+        }
+    }
+
+    fn shortages(&self, now: Now) -> impl Iterator<Item = (Kind, String)> + use<> {
+        let ([disk_full, disk_low], [full, low]) = (self.disk_problems(), self.memory_problems());
+        [disk_full, disk_low, full, low, self.certificate_problem(now)].into_iter().flatten()
+    }
+
+    fn member_problem(&self) -> Option<(Kind, String)> {
+        let down = self.peers.iter().filter(|peer| !peer.live);
+        let down = down.map(|peer| self.members.name(peer.id)).collect::<Vec<_>>().join(", ");
+        if self.capacity.disk.is_cut_off {
+            None
+        } else if !self.paxos.votes() || self.peers.voters() + 1 < self.members.quorum() {
+            let why = self.paxos.refusal(&self.peers, "this node does not vote");
+            let advice = if down.is_empty() {
+                "wait".to_owned()
+            } else {
+                format!("start {down}, or check the network")
+            };
+            Some((
+                Kind::NoMajority,
+                format!("{why}; databases 0 and 1 refuse requests here; {advice}"),
+            ))
+        } else {
+            let text = format!("can't reach {down}; start what is down, or check the network");
+            (!down.is_empty()).then_some((Kind::MemberDown, text))
+        }
+    }
+
+    fn disk_problems(&self) -> [Option<(Kind, String)>; 2] {
+        let disk = &self.capacity.disk;
+        let is_low = disk.space.fullness >= Fullness::Low || self.checkpoint.has_no_room;
+        let low = disk.space.bytes.filter(|_| is_low).map(|(free, total)| {
+            let [free, total, needed] = [free, total, self.checkpoint_estimate()].map(size);
+            let left = format!("{free} of {total} are left, and a checkpoint needs {needed}");
+            (Kind::DiskLow, format!("the disk is filling up: {left}; free some space"))
+        });
+        let full = (disk.space.fullness >= Fullness::Full).then(|| {
+            let is_apart = disk.is_cut_off && self.members.len() > 1;
+            let apart = if is_apart { " and has disconnected from its peers" } else { "" };
+            let advice = "free some space, and it goes on by itself";
+            (
+                Kind::DiskFull,
+                format!("the disk is full, so this node refuses writes{apart}; {advice}"),
+            )
+        });
+        [full, low]
+    }
+
+    fn memory_problems(&self) -> [Option<(Kind, String)>; 2] {
+        let (store, settings) = (&self.replica.store, &self.observer.settings);
+        let (counted, limit) = (capacity::counted(store), settings.memory_max);
+        let is_near = |used: u64, limit: u64| limit > 0 && used > limit / 10 * 9;
+        let full = self.capacity.is_out_of_memory(store, settings).then(|| {
+            let text = format!(
+                "the data exceed max-memory, so writes are refused; delete keys, raise the limit, or change \
+                 max-memory-policy ({}) or max-memory-databases ({})",
+                settings.policy, settings.caches
+            );
+            (Kind::MemoryFull, text)
+        });
+        let measured = self.stats.load.measured.unwrap_or_default();
+        let low = match measured.resident_bytes.zip(measured.allowed_bytes) {
+            Some((resident, allowed)) if is_near(resident, allowed) => Some(format!(
+                "the process uses {} of the {} that the system allows; add memory, or lower max-memory",
+                size(resident),
+                size(allowed)
+            )),
+            _ if is_near(counted, limit) && settings.policy.order.is_none() => Some(format!(
+                "the data take {}, and max-memory is {}; delete keys, or raise the limit",
+                size(counted),
+                size(limit)
+            )),
+            _ => None,
+        };
+        [full, low.map(|text| (Kind::MemoryLow, text))]
+    }
+
+    fn certificate_problem(&self, now: Now) -> Option<(Kind, String)> {
+        let end = self.stats.load.measured?.certificate_end_s?;
+        let when = match end.saturating_sub(now.wall_ms / 1000).div_ceil(DAY_S) {
+            0 => "has expired".to_owned(),
+            1 => "expires within a day".to_owned(),
+            days @ ..=CERTIFICATE_DAYS => format!("expires within {days} days"),
+            _ => return None,
+        };
+        let advice = "replace the files of tls-cert and tls-key, and send SIGHUP";
+        Some((Kind::CertificateExpires, format!("the certificate of this node {when}; {advice}")))
+    }
+}
+
+fn size(bytes: u64) -> String {
+    let mib = bytes as f64 / f64::from(1 << 20);
+    if mib < 1024.0 { format!("{mib:.1} MiB") } else { format!("{:.1} GiB", mib / 1024.0) }
+}

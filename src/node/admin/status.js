@@ -1,0 +1,86 @@
+// Fills status.html from status.json. Whatever the node says is inserted as text, never as markup.
+"use strict";
+
+const EVERY_MS = 2000;
+const NONE = "–";
+
+function element(name, children, className = "") {
+  const made = Object.assign(document.createElement(name), { className });
+  made.append(...[children].flat());
+  return made;
+}
+
+/** Leaves what has not changed, so that it stays selected and is not read aloud again. */
+function fill(id, children) {
+  const place = document.getElementById(id);
+  if (place.innerHTML !== element("div", children).innerHTML) place.replaceChildren(...children);
+}
+
+function scaled(value, units) {
+  if (value == null) return NONE;
+  const [unit, size] = units.findLast(([, size]) => Math.abs(value) >= size) ?? units[0];
+  return `${(value / size).toLocaleString("en", { maximumFractionDigits: 1 })}\u00a0${unit}`;
+}
+
+const count = (value) => Math.round(value).toLocaleString("en");
+const bytes = (value) => scaled(value, ["B", "KiB", "MiB", "GiB", "TiB"].map((unit, at) => [unit, 1024 ** at]));
+const time = (ms) => scaled(ms, [["ms", 1], ["s", 1e3], ["min", 6e4], ["h", 36e5], ["days", 864e5]]);
+const small = (text) => element("small", text);
+const row = (cells, tone) => element("tr", cells.map((cell) => element("td", cell)), tone);
+const notice = (tone, title, text) => element("p", [element("b", title), text], tone);
+const figure = (name, value, note) => element("div", [small(name), element("b", value), small(note)]);
+
+function lag({ lag_bytes, lag_ms, catching_up }) {
+  if (lag_bytes == null) return NONE;
+  return [catching_up ? "must catch up" : bytes(lag_bytes), small(lag_ms ? `for ${time(lag_ms)}` : "")];
+}
+
+function show(status, before) {
+  const { majority, memory, disk, slots } = status;
+  document.title = `${status.problems.length ? "⚠ " : ""}${status.node} · quorate`;
+  document.querySelector("h1").textContent = status.node;
+  fill("about", [`quorate ${status.version}, up for ${time(status.uptime_ms)}`]);
+  const problems = status.problems.map(({ critical, name, text }) =>
+    notice(critical ? "critical" : "warning", name.replaceAll("_", " "), text));
+  fill("problems", problems.length ? problems : [notice("good", "healthy", "This node knows of no problem.")]);
+  const limit = memory.limit_bytes ? `of ${bytes(memory.limit_bytes)}, ` : "";
+  const leaderless = slots.without_leader ? `, ${count(slots.without_leader)} slots without a leader` : "";
+  fill("figures", [
+    figure("voting nodes", `${majority.voters} of ${status.members.length}`, `${majority.needed} needed${leaderless}`),
+    figure("requests/s", count(status.requests.per_second), `connections: ${count(status.clients)}`),
+    figure("data", bytes(memory.data_bytes), `${limit}process: ${bytes(memory.resident_bytes)}`),
+    figure("free disk", bytes(disk.free_bytes), `of ${bytes(disk.total_bytes)}`),
+  ]);
+  fill("members", status.members.map((member) => row(
+    [[member.name, small(member.state)], count(member.slots_led), lag(member), time(member.clock_offset_ms)],
+    member.up ? "" : "critical")));
+  const seconds = before ? (status.uptime_ms - before.uptime_ms) / 1000 : 0;
+  fill("databases", status.databases.map(({ number, level, keys, requests, latency_us }) => row([
+    `${number} ${level}`,
+    count(keys),
+    seconds > 0 ? count(Math.max(0, requests - before.databases[number].requests) / seconds) : NONE,
+    ...["p50", "p99"].map((name) => time(latency_us && latency_us[name] / 1000)),
+  ])));
+  const slow = status.slow.map(({ command, client, client_name, took_us, at }) => row(
+    [[command, small(`${client} ${client_name}`)], time(took_us / 1000), new Date(at * 1000).toLocaleString()]));
+  fill("slow", slow.length ? slow : [row(["none", "", ""])]);
+}
+
+async function update(before) {
+  let status;
+  try {
+    // A relative address would have the password of the page's own, which fetch refuses.
+    const address = new URL("status.json", location.origin + location.pathname);
+    const response = await fetch(address, { signal: AbortSignal.timeout(2 * EVERY_MS) });
+    if (!response.ok) throw new Error(await response.text());
+    status = await response.json();
+    show(status, before);
+  } catch (error) {
+    document.title = "⚠ no answer · quorate";
+    fill("problems", [notice("critical", "this node does not answer", `The figures below are old. ${error.message}`)]);
+  }
+  document.body.classList.toggle("stale", !status);
+  setTimeout(update, EVERY_MS, status);
+}
+
+update();

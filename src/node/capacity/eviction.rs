@@ -1,0 +1,190 @@
+//! Eviction: a cursor goes round all keys, and of each sample the worst eighth is deleted.
+//!
+//! An eviction is a deletion like a client's, or repair would bring the key back. In database 0 only the
+//! key's leader evicts. In the others the node does whose clients are active, for it knows what they read.
+
+use super::{counted, excess, tracks_usage, usage::Usage};
+use crate::{
+    buffer::ShortBytes,
+    command::{eviction::Order, op::Op, parameters::Settings},
+    node::{Node, client::local},
+    proto::peer::{self, Frame},
+    record::{Db, Record, Version},
+    slot::Slot,
+    store::{PageCursor, Store},
+    time::{Instant, Millis, Now},
+};
+
+const SAMPLE: usize = 64;
+const VICTIMS_PART: usize = 8;
+/// Records and slots that a turn looks at, a fraction of a millisecond of work; and as many more as it
+/// has written bytes, so that eviction keeps up.
+const LOOKS_PER_TURN: u64 = 4096;
+const LOOKS_MAX: u64 = 1 << 18;
+/// After a round in which nothing could be evicted.
+const PAUSE: Millis = Millis(100);
+/// A node without active clients leaves this part of the limit for others to evict.
+const SLACK_PART: u64 = 16;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Eviction {
+    pub(crate) evicted: u64,
+    /// A client has used a key or changed the limit in this turn.
+    pub(crate) is_asked: bool,
+    /// When to go on, while the data are above the limit.
+    pub(crate) due_at: Option<Instant>,
+    /// Bytes that counted after the last turn.
+    counted: u64,
+    /// Counts through the databases of each slot.
+    table: usize,
+    page: PageCursor,
+    /// Tables that the sample is of.
+    tables: usize,
+    sample: Vec<Candidate>,
+    /// The worst last.
+    victims: Vec<Candidate>,
+}
+
+#[derive(Clone, Debug)]
+struct Candidate {
+    worth: u64,
+    db: Db,
+    key: ShortBytes,
+    version: Version,
+}
+
+/// Whether the policy allows any key to be evicted.
+pub(super) fn has_candidates(store: &Store, Settings { policy, caches, .. }: &Settings) -> bool {
+    let keys = |db| if policy.volatile { store.expiring(db) } else { store.live(db) };
+    policy.order.is_some() && caches.iter().any(|db| keys(db) > 0)
+}
+
+/// How much a record deserves to stay. None if it must.
+fn worth(record: &Record<'_>, settings: &Settings, usage: &Usage) -> Option<u64> {
+    let Settings { policy, caches, .. } = settings;
+    let may_go = caches.has(record.db) && (!policy.volatile || record.expires_at_ms.is_some());
+    record.value.filter(|_| may_go)?;
+    Some(match policy.order? {
+        Order::Lru => u64::from(!usage.of(record.key).idle),
+        Order::Lfu => {
+            let used = usage.of(record.key);
+            u64::from(used.count) << 32 | u64::from(!used.idle)
+        }
+        // Tables are in the order of hashes.
+        Order::Random => 0,
+        Order::Ttl => record.expires_at_ms?,
+    })
+}
+
+impl Node {
+    /// Evicts keys until the data are within the limit, or this turn has done its share.
+    pub(crate) fn evict(&mut self, now: Now) {
+        let (settings, store) = (self.observer.settings, &self.replica.store);
+        let eviction = &mut self.capacity.eviction;
+        let (is_asked, due_at) = (std::mem::take(&mut eviction.is_asked), eviction.due_at.take());
+        let leaves_it = !is_asked && due_at.is_none() && !settings.caches.has(Db::STRONG);
+        let slack = if leaves_it { settings.memory_max / SLACK_PART } else { 0 };
+        if excess(store, &settings) <= slack || !has_candidates(store, &settings) {
+            return;
+        }
+        if due_at.is_some_and(|due| due > now.mono) {
+            eviction.due_at = due_at;
+            return;
+        }
+        let grown = counted(store).saturating_sub(eviction.counted.max(settings.memory_max));
+        let mut looks = (LOOKS_PER_TURN + grown).min(LOOKS_MAX);
+        self.capacity.eviction.due_at = loop {
+            if excess(&self.replica.store, &settings) == 0 {
+                break None;
+            } else if self.is_log_full()
+                || self.capacity.disk.is_stalled()
+                || self.peers.clock.is_wrong()
+            {
+                break Some(now.mono + PAUSE);
+            } else if let Some(victim) = self.capacity.eviction.victims.pop() {
+                self.evict_one(now, &victim);
+            } else if looks == 0 {
+                break Some(now.mono);
+            } else if !self.sample(now, &mut looks) {
+                break Some(now.mono + PAUSE);
+            }
+        };
+        self.capacity.eviction.counted = counted(&self.replica.store);
+    }
+
+    /// Looks at the next table, and chooses victims if the sample is complete. False after a whole round
+    /// without a candidate.
+    fn sample(&mut self, now: Now, looks: &mut u64) -> bool {
+        let table = self.capacity.eviction.table;
+        let (db, slot) = (Db::ALL[table % Db::COUNT], (table / Db::COUNT) as u32);
+        let is_ours = self.observer.settings.caches.has(db) && {
+            let (paxos, ctx) = self.paxos(now);
+            db != Db::STRONG || paxos.may_evict(&ctx, slot)
+        };
+        let Eviction { table, page, tables, sample, victims, .. } = &mut self.capacity.eviction;
+        *looks -= 1;
+        let look = |record: Record<'_>| {
+            *looks = looks.saturating_sub(1);
+            if let Some(worth) = worth(&record, &self.observer.settings, &self.capacity.usage) {
+                sample.push(Candidate {
+                    worth,
+                    db,
+                    key: record.key.into(),
+                    version: record.version,
+                });
+            }
+            sample.len() < SAMPLE && *looks > 0
+        };
+        let rest = is_ours.then(|| self.replica.store.page(db, Slot(slot), *page, look)).flatten();
+        let round = self.slots as usize * Db::COUNT;
+        *page = rest.unwrap_or_default();
+        if rest.is_none() {
+            (*table, *tables) = ((*table + 1) % round, *tables + 1);
+        }
+        if sample.len() < SAMPLE && *tables < round {
+            return true;
+        }
+        *tables = 0;
+        sample.sort_by_key(|candidate| candidate.worth);
+        sample.truncate(sample.len().div_ceil(VICTIMS_PART));
+        victims.extend(sample.drain(..).rev());
+        !victims.is_empty()
+    }
+
+    /// Deletes a key, unless it was written or used, or the policy has changed, since it was chosen.
+    fn evict_one(&mut self, now: Now, Candidate { worth: was, db, key, version }: &Candidate) {
+        let held = self.replica.store.get(*db, key).filter(|held| held.version == *version);
+        let is = held.and_then(|held| worth(&held, &self.observer.settings, &self.capacity.usage));
+        if is.is_none_or(|is| is > *was) {
+            return;
+        }
+        let evicted = if *db == Db::STRONG {
+            let (paxos, mut ctx) = self.paxos(now);
+            paxos.evict(&mut ctx, key)
+        } else {
+            local::delete(now, (&mut self.replica, &mut self.peers), *db, key)
+        };
+        self.capacity.eviction.evicted += u64::from(evicted);
+    }
+
+    /// Notes which keys the clients of a peer use, as far as a frame shows it.
+    #[inline]
+    pub(crate) fn note_usage(&mut self, frame: &Frame<'_>) {
+        if !tracks_usage(&self.observer.settings) {
+            return;
+        }
+        let touch = |key| self.capacity.usage.touch(&self.replica.store, key);
+        match *frame {
+            Frame::Record { record, .. } => {
+                let written = Record::decode(record).ok().filter(|record| record.value.is_some());
+                written.map(|record| record.key).into_iter().for_each(touch);
+            }
+            // After the count of refusals.
+            Frame::Forward { request, .. } => {
+                request.get(4..).and_then(Op::key_of).into_iter().for_each(touch)
+            }
+            Frame::Query { keys, .. } => peer::keys(keys).map_while(|key| key).for_each(touch),
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! How recently and how often keys were used: a count-min sketch, so that records need no room for it.
+//!
+//! A key has two cells in one cache line, which it shares with others. So it may seem to be used more
+//! than it is, but never less. Time is counted in uses, and counts are halved as it passes, as in TinyLFU
+//! (Einziger, Friedman and Manes 2017).
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::{record::Db, store::Store};
+
+/// The sketch grows one shard at a time.
+const SHARDS: usize = 256;
+const LINE: usize = 16;
+/// Between two and four cells for each key.
+const KEYS_PER_LINE: usize = LINE / 2;
+/// So many ticks pass in as many uses as there are keys.
+const TICKS_PER_ROUND: usize = 64;
+/// Counts are halved each 2^10 ticks.
+const PERIOD_BITS: u32 = 10;
+/// A cell has the tick of its last use above a count of so many bits.
+const COUNT_BITS: u32 = 8;
+const COUNT_MAX: u32 = (1 << COUNT_BITS) - 1;
+const TICK_MAX: u32 = u32::MAX >> COUNT_BITS;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Usage {
+    shards: Vec<Vec<[u32; LINE]>>,
+    tick: u32,
+    /// Since the last tick.
+    uses: usize,
+}
+
+/// What is known of a key.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Used {
+    /// Ticks since the last use.
+    pub(super) idle: u32,
+    pub(super) count: u32,
+}
+
+impl Usage {
+    pub(crate) fn touch(&mut self, store: &Store, key: &[u8]) {
+        let keys = Db::ALL.into_iter().map(|db| store.live(db)).sum::<u64>() as usize;
+        self.uses += 1;
+        if self.uses > keys / TICKS_PER_ROUND {
+            (self.uses, self.tick) = (0, (self.tick + 1) & TICK_MAX);
+        }
+        if self.shards.is_empty() {
+            self.shards = vec![vec![[0; LINE]]; SHARDS];
+        }
+        let (shard, line, cells) = place(key);
+        let shard = &mut self.shards[shard];
+        while shard.len() * SHARDS * KEYS_PER_LINE < keys {
+            shard.extend_from_within(..);
+        }
+        let line = line & (shard.len() - 1);
+        let counts = cells.map(|cell| read(shard[line][cell], self.tick).count);
+        let own = (counts[0].min(counts[1]) + 1).min(COUNT_MAX);
+        for (cell, count) in cells.into_iter().zip(counts) {
+            shard[line][cell] = self.tick << COUNT_BITS | count.max(own);
+        }
+    }
+
+    pub(super) fn of(&self, key: &[u8]) -> Used {
+        let (shard, line, cells) = place(key);
+        let line =
+            self.shards.get(shard).map_or(&[0; LINE], |shard| &shard[line & (shard.len() - 1)]);
+        let [a, b] = cells.map(|cell| read(line[cell], self.tick));
+        Used { idle: a.idle.max(b.idle), count: a.count.min(b.count) }
+    }
+
+    /// In bytes.
+    pub(crate) fn size(&self) -> u64 {
+        self.shards.iter().map(|shard| size_of_val(&shard[..]) as u64).sum()
+    }
+}
+
+/// The shard of a key, its line modulo their number, and its cells.
+fn place(key: &[u8]) -> (usize, usize, [usize; 2]) {
+    let hash = xxh3_64(key);
+    let [shard, a, b, ..] = hash.to_le_bytes().map(usize::from);
+    (shard % SHARDS, (hash >> 32) as usize, [a % LINE, b % LINE])
+}
+
+fn read(cell: u32, now: u32) -> Used {
+    let then = cell >> COUNT_BITS;
+    let idle = now.wrapping_sub(then) & TICK_MAX;
+    let periods = ((then + idle) >> PERIOD_BITS) - (then >> PERIOD_BITS);
+    Used { idle, count: (cell & COUNT_MAX).checked_shr(periods).unwrap_or(0) }
+}
