@@ -14,7 +14,8 @@
 //!   incarnation).
 //! - Disks: `sync N`, `outage N` (a power failure, which leaves only synced data; the node notices
 //!   at its next start), `damage N` (repaired at the next start), `disk N stalls`, `disk N works`,
-//!   `disk N marks`, `disk N loses` (while the node is down: everything since `marks`).
+//!   `disk N marks`, `disk N loses` (while the node is down: everything since `marks`),
+//!   `space N fine|low|full|stalled MIB` (what the driver measures of a disk of 1000 MiB).
 //! - Network and time: `stall A B`, `partition A B`, `cut A B`, `shield N` (no other node can
 //!   connect to it), `heal`, `clock N MS`, `advance MS`,
 //!   `converge MS`, `rounds N` (delivers one piece on every link, N times).
@@ -24,6 +25,7 @@
 
 use quorate::{
     fuzzing::cluster::{Cluster, Setup},
+    node::{Fullness, Measured, Space},
     record::Db,
     slot::Slot,
     time::Millis,
@@ -108,6 +110,7 @@ impl Script {
             "disk" if rest.ends_with("marks") => self.cluster.mark_disk(at(0)),
             "disk" if rest.ends_with("loses") => self.cluster.lose_tail(at(0)),
             "disk" => self.cluster.stall_disk(at(0), rest.ends_with("stalls")),
+            "space" => self.measure(at(0), rest, at(1) as u64),
             "stop" => self.cluster.shut_down(at(0)),
             "stall" => self.cluster.stall(at(0), at(1)),
             "partition" => (0..2).for_each(|from| self.cluster.stall(at(from), at(1 - from))),
@@ -134,6 +137,16 @@ impl Script {
         }
         self.cluster.settle();
         String::new()
+    }
+
+    fn measure(&mut self, node: usize, words: &str, free_mib: u64) {
+        let all = [Fullness::Fine, Fullness::Low, Fullness::Full, Fullness::Stalled];
+        let named =
+            all.into_iter().find(|state| words.contains(&format!("{state:?}").to_lowercase()));
+        let space =
+            Space { fullness: named.expect("a state"), bytes: Some((free_mib << 20, 1000 << 20)) };
+        let (node, now) = self.cluster.drive(node).expect("the node is up");
+        node.handle_measured(now, Measured { space, ..Measured::default() });
     }
 
     /// Sends a line with the node's own text client, and returns the reply.

@@ -260,7 +260,7 @@ impl Node {
         }
         for _ in 0..self.resumable.len() {
             // The requests of all of them could make a batch that is too large for the log.
-            if self.is_log_full() || self.is_loaded() {
+            if self.holds_clients() {
                 break;
             }
             let Some(link) = self.resumable.pop_front() else { break };
@@ -345,21 +345,19 @@ impl Node {
     /// Whether the driver should read from a link now. To be asked again after each turn.
     #[must_use]
     pub fn wants_read(&self, link: LinkId) -> bool {
-        let full = self.is_log_full();
         match self.links.end(link) {
             // It may be from the very peer that operations in progress wait for.
             Some(End::Client { fresh: true, .. }) if !planted(Mutant::HelloNotRead) => true,
             Some(End::Client { connection, .. }) => {
                 (connection.wants_read() || connection.reads_ahead(self.room_ahead()))
-                    && !full
-                    && !self.is_loaded()
+                    && !self.holds_clients()
             }
             // Questions wait while a peer does not read the answers. Answers are always read, or two
             // nodes with full links would wait for each other. What answers make this node send is
             // bounded, since repair asks one question at a time.
             Some(End::Peer(peer)) => {
                 let answers = matches!(peer.side, Side::Dialed { .. });
-                answers || (peer.out.len() < self.limits.output_pause && !full)
+                answers || (peer.out.len() < self.limits.output_pause && !self.is_log_full())
             }
             None => false,
         }
@@ -368,7 +366,7 @@ impl Node {
     /// When `handle_timeout` must be called. A past instant means at once.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
-        let can_resume = !self.resumable.is_empty() && !self.is_log_full() && !self.is_loaded();
+        let can_resume = !self.resumable.is_empty() && !self.holds_clients();
         let can_go_on = !self.runnable.is_empty() || can_resume || self.can_write_image();
         let can_go_on = can_go_on || self.can_sweep() || self.replica.store.has_garbage();
         let can_go_on = can_go_on || self.can_run_background();
@@ -501,11 +499,14 @@ impl Node {
         count > self.limits.requests_max || size > self.limits.requests_size_max
     }
 
-    /// Whether so much waits for the disk that nothing more may be read. A node that a full disk has cut
-    /// off takes no writes anyway.
+    /// Whether requests of clients must wait. While the disk takes nothing, their writes are refused instead.
+    fn holds_clients(&self) -> bool {
+        self.is_loaded() || (self.is_log_full() && !self.capacity.disk.is_stalled())
+    }
+
+    /// Whether so much waits for the disk that nothing more may be written.
     const fn is_log_full(&self) -> bool {
         self.replica.group_commit.gathered() > self.limits.log_gathered_max
-            && !self.capacity.disk.is_cut_off
     }
 
     /// How many bytes are kept for a client that sends without reading its replies. It is a share of

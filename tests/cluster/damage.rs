@@ -1,14 +1,13 @@
-//! Disk problems: changed bytes, missing ends of files, no space.
+//! Disk problems: changed bytes, missing ends of files.
 
 use std::{
     collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
-    process::Command,
 };
 
 use super::{
-    common::{Client, Nodes, Process, quorate, wait_until},
+    common::{Nodes, Process, quorate, wait_until},
     directory::{expect_refusal, files, killed_node, name},
 };
 
@@ -97,85 +96,4 @@ fn an_incomplete_last_frame_is_removed_and_reported() {
     nodes.kill(0);
     nodes.restart(0);
     assert_eq!(nodes.client(0).ask("GET k19"), "again");
-}
-
-/// Writes until the node is gone. Returns how many writes it acknowledged.
-fn fill(client: &mut Client) -> usize {
-    let value = "v".repeat(10_000);
-    for key in 0..10_000 {
-        let request = format!("SET k{key} {value}\n");
-        let sent = std::io::Write::write_all(&mut client.stream(), request.as_bytes());
-        match (sent, client.line()) {
-            (Ok(()), Ok(Some(reply))) => assert_eq!(reply, "OK"),
-            _ => return key,
-        }
-    }
-    panic!("there was room for everything");
-}
-
-/// A node without disk space ends. With space again, it has everything that it acknowledged.
-fn run_out_of_room(nodes: &mut Nodes, words: &[&str], make_room: impl FnOnce()) {
-    let acknowledged = fill(&mut nodes.client(0));
-    assert!(acknowledged > 10, "only {acknowledged}");
-    let mut process = nodes.take(0);
-    assert_eq!(process.wait().code(), Some(3));
-    wait_until("its last words", || process.logged().contains("quorate: the disk failed"));
-    let logged = process.logged();
-    for part in [words, &["log-", "free some space and start again"]].concat() {
-        assert!(logged.contains(part), "no {part:?} in {logged}");
-    }
-    make_room();
-    nodes.restart(0);
-    let mut client = nodes.client(0);
-    let keys: Vec<String> = (0..acknowledged).map(|key| format!("k{key}")).collect();
-    assert!(client.table(&keys).iter().all(|value| value.len() == 10_000), "a lost write");
-    assert_eq!(client.ask("SET more 1"), "OK");
-}
-
-#[test]
-fn a_file_size_limit_ends_the_node_without_loss() {
-    let mut nodes = Nodes::prepare(1, &[]);
-    let mut limited = Command::new("sh");
-    let script = "trap '' XFSZ; ulimit -f 600; exec \"$0\" \"$@\"";
-    limited.args(["-c", script, env!("CARGO_BIN_EXE_quorate")]).args(nodes.args(0));
-    nodes.adopt(0, Process::spawn(limited));
-    run_out_of_room(&mut nodes, &["File too large"], || {});
-}
-
-/// A file system of a MiB. Dropping it unmounts it.
-struct Mounted(PathBuf);
-
-impl Mounted {
-    fn new(path: PathBuf) -> Option<Self> {
-        fs::create_dir_all(&path).expect("a place for tests");
-        let mounted = mount(&["-t", "tmpfs", "-o", "size=1m", "none"], &path);
-        mounted.then_some(Self(path))
-    }
-}
-
-impl Drop for Mounted {
-    fn drop(&mut self) {
-        let unmounted = Command::new("umount").arg("-l").arg(&self.0).status();
-        assert!(unmounted.is_ok_and(|status| status.success()), "{} stays", self.0.display());
-    }
-}
-
-fn mount(args: &[&str], path: &Path) -> bool {
-    let output = Command::new("mount").args(args).arg(path).output();
-    output.is_ok_and(|output| output.status.success())
-}
-
-#[test]
-fn a_full_disk_ends_the_node_without_loss() {
-    let mut nodes = Nodes::prepare(1, &[]);
-    let Some(mounted) = Mounted::new(nodes.directory(0)) else {
-        eprintln!("SKIPPED: no right to mount a small file system");
-        return;
-    };
-    nodes.start_all();
-    let words = ["WARN", "is filling up", "of 1.0 MiB are left", "No space left on device"];
-    run_out_of_room(&mut nodes, &words, || {
-        assert!(mount(&["-o", "remount,size=32m"], &mounted.0), "more room");
-    });
-    nodes.kill(0);
 }

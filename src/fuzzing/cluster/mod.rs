@@ -270,10 +270,15 @@ impl Cluster {
         self.hosts[node].wall_offset_ms = offset_ms;
     }
 
+    /// A node that is up, and its time, for inputs that only a real driver has.
+    pub fn drive(&mut self, node: usize) -> Option<(&mut Node, Now)> {
+        let now = self.now(node);
+        Some((self.hosts[node].node.as_mut()?, now))
+    }
+
     /// Tells a node to stop. It has stopped when [`Node::is_drained`].
     pub fn shut_down(&mut self, node: usize) {
-        let now = self.now(node);
-        if let Some(at) = self.hosts[node].node.as_mut() {
+        if let Some((at, now)) = self.drive(node) {
             at.handle_shutdown(now);
         }
     }

@@ -1,0 +1,118 @@
+//! Eviction, on a cluster in memory: which keys go, which never do, and that replicas agree.
+
+use quorate::{
+    fuzzing::cluster::{Cluster, Setup},
+    record::Db,
+    rng::Rng,
+    time::Millis,
+};
+
+/// Room for about a thousand keys.
+const LIMIT: u64 = 160_000;
+
+struct Cache {
+    cluster: Cluster,
+    policy: &'static str,
+    db: Db,
+    clients: [usize; 3],
+}
+
+impl Cache {
+    fn new(policy: &'static str, db: Db) -> Self {
+        let mut cache =
+            Self { cluster: Cluster::new(Setup::default()), policy, db, clients: [0; 3] };
+        cache.cluster.advance(Millis(1000));
+        (0..3).for_each(|node| cache.connect(node));
+        cache
+    }
+
+    fn connect(&mut self, node: usize) {
+        let (policy, db) = (self.policy, self.db.number());
+        self.clients[node] = self.cluster.connect(node);
+        let set = format!(
+            "CONFIG SET maxmemory {LIMIT} maxmemory-policy {policy} maxmemory-databases {db}"
+        );
+        assert_eq!(self.ask(node, &format!("{set}\nSELECT {db}")), "OK\nOK\n");
+    }
+
+    fn ask(&mut self, node: usize, requests: &str) -> String {
+        let reply = self.cluster.ask(self.clients[node], format!("{requests}\n").as_bytes());
+        String::from_utf8(reply).expect("text")
+    }
+
+    /// Sends a request for each of a hundred keys. `{}` stands for their numbers.
+    fn hundred(&mut self, node: usize, request: &str) -> String {
+        let request = request.replace("VALUE", &"v".repeat(100));
+        let all: Vec<String> = (0..100).map(|n| request.replace("{}", &n.to_string())).collect();
+        self.ask(node, &all.join("\n"))
+    }
+
+    /// How many keys begin so, once all replicas are the same and within the limit.
+    fn left(&mut self, prefix: &str) -> usize {
+        assert!(self.cluster.advance_until(Millis(60_000), Cluster::agrees));
+        let store = self.cluster.node(0).expect("it is up").store();
+        assert!(store.memory().0 <= LIMIT + LIMIT / 16, "{:?}", store.memory());
+        let values = store.records(self.db).filter(|record| record.value.is_some());
+        values.filter(|record| record.key.starts_with(prefix.as_bytes())).count()
+    }
+}
+
+/// Writes three times what fits, and reads a hundred older keys in some of the 30 rounds. Returns how many
+/// of these are left.
+fn survivors(policy: &'static str, db: Db, reads: fn(u32) -> u32) -> usize {
+    let mut cache = Cache::new(policy, db);
+    cache.hundred(0, "SET old{} VALUE EX 9000");
+    for round in 0..30 {
+        (0..reads(round)).for_each(|_| drop(cache.hundred(0, "GET old{}")));
+        assert_eq!(
+            cache.hundred(0, &format!("SET new{round}.{{}} VALUE EX 1000")),
+            "OK\n".repeat(100)
+        );
+    }
+    assert!(cache.left("") > 850, "{policy} evicts too much: {}", cache.left(""));
+    cache.left("old")
+}
+
+#[test]
+fn each_policy_keeps_what_it_values() {
+    let (always, at_first) = (|_| 1, |round| if round == 0 { 10 } else { 0 });
+    for db in Db::ALL {
+        let kept = [
+            survivors("allkeys-lru", db, always),
+            survivors("allkeys-lfu", db, at_first),
+            survivors("volatile-ttl", db, |_| 0),
+        ];
+        let lost =
+            [survivors("allkeys-lru", db, at_first), survivors("allkeys-random", db, always)];
+        assert!(
+            kept == [100; 3] && lost.iter().all(|left| *left < 50),
+            "{db:?}: {kept:?} {lost:?}"
+        );
+    }
+}
+
+#[test]
+fn keys_without_an_expiry_outlast_volatile_eviction_and_faults() {
+    for seed in 0..6 {
+        let (mut rng, mut cache) =
+            (Rng::new(seed), Cache::new("volatile-lru", Db::ALL[seed as usize % 3]));
+        cache.hundred(0, "SET lock{} VALUE");
+        for round in 0..40 {
+            let [a, b] = [rng.below(3), rng.below(3)].map(|node| node as usize);
+            match rng.below(8) {
+                0 => {
+                    cache.cluster.crash(a);
+                    cache.cluster.restart(a);
+                    cache.connect(a);
+                }
+                1 if a != b => cache.cluster.stall(a, b),
+                2 => cache.cluster.heal(),
+                _ => cache.cluster.advance(Millis(rng.below(600))),
+            }
+            cache.hundred(b, &format!("SET page{round}.{{}} VALUE EX 1000"));
+        }
+        cache.cluster.heal();
+        cache.cluster.advance(Millis(5000));
+        assert_eq!(cache.left("lock"), 100, "seed {seed}");
+    }
+}

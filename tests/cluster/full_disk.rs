@@ -1,0 +1,154 @@
+//! Disks without room, on small file systems of their own.
+
+use std::{
+    fs,
+    io::Write as _,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use super::common::{Client, Nodes, Process, wait_until};
+
+const VALUE_SIZE: usize = 10_000;
+
+/// Writes until that fails. Returns how many writes were acknowledged, and the reply to the next.
+fn fill(client: &mut Client) -> (usize, String) {
+    for key in 0..10_000 {
+        let sent = client.stream().write_all(set(key).as_bytes());
+        match sent.and_then(|()| client.line()).ok().flatten().unwrap_or_default() {
+            reply if reply == "OK" => {}
+            reply => return (key, reply),
+        }
+    }
+    panic!("there was room for everything");
+}
+
+fn set(key: usize) -> String {
+    format!("SET k{key} {}\n", "v".repeat(VALUE_SIZE))
+}
+
+fn has_all(client: &mut Client, count: usize) -> bool {
+    let keys: Vec<String> = (0..count).map(|key| format!("k{key}")).collect();
+    client.table(&keys).iter().all(|value| value.len() == VALUE_SIZE)
+}
+
+/// A file system of 4 MiB. Dropping it unmounts it.
+struct Mounted(PathBuf);
+
+impl Mounted {
+    fn new(path: PathBuf) -> Option<Self> {
+        fs::create_dir_all(&path).expect("a place for tests");
+        let mounted = mount(&["-t", "tmpfs", "-o", "size=4m", "none"], &path);
+        if !mounted {
+            eprintln!("SKIPPED: no right to mount a small file system");
+        }
+        mounted.then(|| Self(path))
+    }
+
+    /// Another program takes all that is free.
+    fn crowd(&self) {
+        fs::write(self.0.join("other"), vec![1; 4 << 20]).expect_err("there is less room");
+    }
+
+    fn enlarge(&self) {
+        assert!(mount(&["-o", "remount,size=64m"], &self.0), "more room");
+    }
+}
+
+impl Drop for Mounted {
+    fn drop(&mut self) {
+        let unmounted = Command::new("umount").arg("-l").arg(&self.0).status();
+        assert!(unmounted.is_ok_and(|status| status.success()), "{} stays", self.0.display());
+    }
+}
+
+fn mount(args: &[&str], path: &Path) -> bool {
+    let output = Command::new("mount").args(args).arg(path).output();
+    output.is_ok_and(|output| output.status.success())
+}
+
+#[test]
+fn a_file_size_limit_ends_the_node_without_loss() {
+    let mut nodes = Nodes::prepare(1, &[]);
+    let mut limited = Command::new("sh");
+    let script = "trap '' XFSZ; ulimit -f 1600; exec \"$0\" \"$@\"";
+    limited.args(["-c", script, env!("CARGO_BIN_EXE_quorate")]).args(nodes.args(0));
+    nodes.adopt(0, Process::spawn(limited));
+    let (acknowledged, _) = fill(&mut nodes.client(0));
+    let mut process = nodes.take(0);
+    assert_eq!(process.wait().code(), Some(3));
+    for part in
+        ["quorate: the disk failed", "File too large", "log-", "free some space and start again"]
+    {
+        wait_until(part, || process.logged().contains(part));
+    }
+    nodes.restart(0);
+    assert!(acknowledged > 10 && has_all(&mut nodes.client(0), acknowledged));
+    assert_eq!(nodes.client(0).ask("SET more 1"), "OK");
+}
+
+#[test]
+fn a_node_that_fills_its_disk_warns_refuses_and_goes_on() {
+    let mut nodes = Nodes::prepare(1, &[]);
+    let Some(_disk) = Mounted::new(nodes.directory(0)) else { return };
+    nodes.start_all();
+    let (acknowledged, refusal) = fill(&mut nodes.client(0));
+    assert!(acknowledged > 300 && refusal.starts_with("MISCONF "), "{acknowledged}: {refusal}");
+    wait_until("a warning", || nodes.process(0).logged().contains("disk_full"));
+    let log = nodes.process(0).logged();
+    let warnings: Vec<&str> = log.lines().filter(|line| line.contains("WARN")).collect();
+    assert!(matches!(warnings[..], [low, _] if low.contains("of 4.0 MiB are left")), "{log}");
+    nodes.kill(0);
+    nodes.restart(0);
+    let mut client = nodes.client(0);
+    assert!(has_all(&mut client, acknowledged));
+    assert_eq!(client.ask(&format!("GET k{acknowledged}")), "Not Found");
+    // A checkpoint of what is left replaces the log.
+    assert_eq!(client.ask("FLUSHDB"), "OK");
+    client.wait_for("SET more 1", "OK");
+}
+
+#[test]
+fn a_disk_that_another_program_fills_loses_nothing() {
+    for fsync in ["always", "everysec"] {
+        let mut nodes = Nodes::prepare(3, &["--fsync", fsync]);
+        let Some(disk) = Mounted::new(nodes.directory(0)) else { return };
+        nodes.start_all();
+        let (mut own, mut other, mut count) = (nodes.client(0), nodes.client(1), 0);
+        assert_eq!(own.ask("SET before 1"), "OK");
+        disk.crowd();
+        wait_until("a refusal", || own.ask("SET refused 1").starts_with("MISCONF "));
+        assert_eq!(own.ask("GET before"), "1");
+        wait_until("the node to disconnect", || {
+            count += usize::from(other.ask(set(count).trim_end()) == "OK");
+            own.info("strong").contains("voters:1")
+        });
+        (count..count + 20).for_each(|key| other.wait_for(set(key).trim_end(), "OK"));
+        disk.enlarge();
+        own.wait_for("SET after 1", "OK");
+        assert_eq!(own.ask("READONLY"), "OK");
+        wait_until("its own copy to have all", || has_all(&mut own, count + 20));
+        nodes.kill_all(&[0, 1, 2]);
+        nodes.restart(0);
+        let mut own = nodes.client(0);
+        assert!(own.ask("READONLY") == "OK" && has_all(&mut own, count + 20), "{fsync}");
+    }
+}
+
+#[test]
+fn a_node_whose_write_waits_for_room_can_be_stopped() {
+    let mut nodes = Nodes::prepare(1, &["--fsync", "everysec"]);
+    let Some(disk) = Mounted::new(nodes.directory(0)) else { return };
+    nodes.start_all();
+    let (mut reader, writer) = (nodes.client(0), nodes.client(0));
+    assert_eq!(reader.ask("SET before 1"), "OK");
+    writer.send(b"SETRANGE large 5000000 x\n");
+    wait_until("a full disk", || reader.info("persistence").contains("aof_last_write_status:err"));
+    assert_eq!(reader.ask("GET before"), "1");
+    nodes.process(0).signal("TERM");
+    assert_eq!(nodes.take(0).wait().code(), Some(3));
+    assert_eq!(writer.finish(), b"");
+    disk.enlarge();
+    nodes.restart(0);
+    assert_eq!(nodes.client(0).ask("EXISTS before large"), "1");
+}

@@ -1,0 +1,142 @@
+//! HTTP: who gets which page, and that metrics say what has happened.
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use rcgen::{CertificateParams, KeyPair, date_time_ymd};
+
+use super::common::{Client, Nodes, Process, free_ports, private_file, quorate, wait_until};
+
+fn exchange(port: u16, request: &[u8]) -> String {
+    let Some(client) = Client::try_connect(port) else { return String::new() };
+    client.send(request);
+    String::from_utf8(client.finish()).expect("text")
+}
+
+/// The status and the body.
+fn get(port: u16, path: &str, login: &str) -> (u16, String) {
+    let header = format!("authorization: basic {}\r\n", STANDARD.encode(login));
+    let header = if login.is_empty() { "" } else { &header };
+    let reply = exchange(
+        port,
+        format!("GET {path} HTTP/1.1\r\nHost: db1\r\n{header}\r\nSET smuggled 1\r\n").as_bytes(),
+    );
+    let Some((head, body)) = reply.split_once("\r\n\r\n") else { return (0, reply) };
+    assert!(head.contains(&format!("Content-Length: {}\r\n", body.len())), "{reply}");
+    (head[9..12].parse().expect("a status"), body.to_owned())
+}
+
+fn metric(port: u16, name: &str) -> f64 {
+    let (_, text) = get(port, "/metrics", "");
+    let value = text.lines().find_map(|line| line.strip_prefix(&format!("quorate_{name} ")));
+    value.unwrap_or_else(|| panic!("no {name} in {text}")).parse().expect("a number")
+}
+
+#[test]
+fn the_port_of_clients_shows_pages_by_the_rules_of_users() {
+    let nodes = Nodes::start(1);
+    let (port, mut admin) = (nodes.ports[0], nodes.client(0));
+    assert_eq!(get(port, "/healthz?verbose", ""), (200, "ok\n".to_owned()));
+    assert_eq!(get(port, "/nothing", "").0, 404);
+    assert!(exchange(port, b"HEAD / HTTP/1.0\r\n\r\n").ends_with("\r\n\r\n"));
+    assert_eq!(exchange(port, b"GET /metrics\n"), "Not Found\n", "a key");
+    assert_eq!(admin.ask("ACL SETUSER prometheus on >a:b +info"), "OK");
+    assert_eq!(admin.ask("CONFIG SET requirepass sesame"), "OK");
+    for path in ["/", "/status.json", "/metrics", "/healthz", "/readyz"] {
+        let logins = ["", "default:wrong", "default:sesame", ":sesame", "prometheus:a:b"];
+        let limited = if path == "/metrics" { 200 } else { 403 };
+        assert_eq!(
+            logins.map(|login| get(port, path, login).0),
+            [401, 401, 200, 200, limited],
+            "{path}"
+        );
+    }
+    assert!(admin.info("stats").contains("acl_access_denied_auth:5"));
+    assert_eq!(admin.ask("GET smuggled"), "Not Found");
+}
+
+#[test]
+fn the_port_for_http_serves_pages_and_nothing_else() {
+    let http = free_ports(1)[0];
+    let nodes =
+        Nodes::start_with(1, &["--http", &http.to_string(), "--slowlog-log-slower-than", "0"]);
+    let too_large = format!("GET / HTTP/1.1\r\nCookie: {}", "a".repeat(40_000));
+    for (request, status) in [
+        ("SET smuggled 1\r\n\r\n", 400),
+        ("*1\r\n$4\r\nPING\r\n", 400),
+        ("\0as a member\n", 400),
+        ("POST / HTTP/1.1\r\n\r\nSET smuggled 1\n", 405),
+        (&too_large, 431),
+    ] {
+        let reply = exchange(http, request.as_bytes());
+        assert!(reply.starts_with(&format!("HTTP/1.1 {status} ")), "{reply}");
+    }
+    let mut admin = nodes.client(0);
+    assert_eq!(admin.ask("GET smuggled"), "Not Found");
+    assert_eq!(admin.ask("CONFIG SET requirepass sesame maxclients 1"), "OK");
+    let (_, status) = get(http, "/status.json", "");
+    assert!(status.contains("\"command\":\"GET\"") && !status.contains("smuggled"), "{status}");
+}
+
+#[test]
+fn metrics_and_readiness_follow_the_cluster() {
+    let mut nodes = Nodes::start_eventual(3);
+    let (port, mut client) = (nodes.ports[0], nodes.client(0));
+    let of_peer =
+        |name: &str| metric(port, &format!("peer_{name}{{peer=\"localhost:{}\"}}", port + 2));
+    wait_until("a peer that has all", || of_peer("catching_up") == 0.0);
+    nodes.kill(2);
+    (0..30).for_each(|n| assert_eq!(client.ask(&format!("SET k{n} 1")), "OK"));
+    assert!(client.ask("INCR k0").starts_with("ERR "));
+    assert_eq!(metric(port, "commands_total{command=\"set\",outcome=\"ok\"}"), 30.0);
+    assert_eq!(metric(port, "commands_total{command=\"incr\",outcome=\"failed\"}"), 1.0);
+    assert_eq!(metric(port, "request_duration_seconds_count{level=\"eventual\"}"), 30.0);
+    assert!((30.0..60.0).contains(&of_peer("lag_records")));
+    wait_until("a lag", || of_peer("lag_seconds") > 0.1 && of_peer("up") == 0.0);
+    wait_until("readiness", || get(port, "/readyz", "").0 == 200);
+    nodes.kill(1);
+    wait_until(
+        "a reason",
+        || matches!(get(port, "/readyz", ""), (503, why) if why.contains("only 1 of 3")),
+    );
+    assert_eq!(
+        (get(port, "/healthz", "").0, metric(port, "problem{problem=\"no_majority\"}")),
+        (200, 1.0)
+    );
+    let status = quorate(&["status", &port.to_string(), "--json"]);
+    let json: serde_json::Value = serde_json::from_str(&status.stdout).expect("JSON");
+    assert_eq!((status.code, json["majority"]["voters"].as_u64()), (Some(1), Some(1)));
+    nodes.restart(2);
+    wait_until("no lag", || of_peer("lag_seconds") == 0.0);
+    wait_until("a majority", || quorate(&["status", &port.to_string(), "--json"]).code == Some(0));
+}
+
+#[test]
+fn an_expired_certificate_is_a_problem_until_it_is_renewed() {
+    let (nodes, http) = (Nodes::prepare(1, &["--tls-only"]), free_ports(1)[0]);
+    let key = KeyPair::generate().expect("randomness");
+    let certify = |year| {
+        let mut params = CertificateParams::new(["localhost".to_owned()]).expect("valid");
+        params.not_after = date_time_ymd(year, 1, 1);
+        private_file(
+            nodes.data.path(),
+            "own.pem",
+            &params.self_signed(&key).expect("it signs").pem(),
+        )
+    };
+    let (own, key_file) =
+        (certify(2020), private_file(nodes.data.path(), "key.pem", &key.serialize_pem()));
+    let flags = format!("--http {http} --tls-cert {own} --tls-ca {own} --tls-key {key_file}");
+    let node =
+        Process::start(&[nodes.args(0), flags.split(' ').map(str::to_owned).collect()].concat());
+    wait_until("a warning", || {
+        node.logged().contains("the certificate of this node has expired; replace")
+    });
+    assert_eq!(metric(http, "certificate_expiry_time_seconds"), 1_577_836_800.0);
+    certify(2999);
+    node.signal("HUP");
+    wait_until("no problem", || metric(http, "problem{problem=\"certificate_expires\"}") == 0.0);
+    assert_eq!(
+        node.logged().matches("certificate_expires").count()
+            - node.logged().matches("problem over").count(),
+        1
+    );
+}

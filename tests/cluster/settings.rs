@@ -1,0 +1,183 @@
+//! Flags, variables and the configuration file; SIGHUP, CONFIG REWRITE, the log's file, and systemd.
+
+use std::{fs, os::unix::net::UnixDatagram, path::Path, process::Command};
+
+use serde_json::Value;
+
+use super::common::{Client, PATIENCE, Process, free_ports, private_file, quorate, wait_until};
+
+fn program(args: &[&str]) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+    command.args(args);
+    command
+}
+
+fn parameter(client: &mut Client, name: &str) -> String {
+    assert_eq!(client.ask(&format!("CONFIG GET {name}")), name);
+    let [value, _end] = [(); 2].map(|()| client.line().expect("a reply").expect("a line"));
+    value
+}
+
+/// A node that has nothing but its file, once it serves.
+fn start(file: &str, notify: &Path) -> Process {
+    let mut command = Command::new("env");
+    command.args(["-u", "QUORATE_LOG", "sh", "-c", "WATCHDOG_PID=$$ exec \"$0\" --config \"$1\""]);
+    command
+        .args([env!("CARGO_BIN_EXE_quorate"), file])
+        .env("NOTIFY_SOCKET", notify)
+        .env("WATCHDOG_USEC", "4000000");
+    let node = Process::spawn(command);
+    wait_until("its first lines", || node.printed().contains("\ntry "));
+    node
+}
+
+#[test]
+fn flags_override_variables_which_override_the_file_however_it_was_saved() {
+    let folder = tempfile::tempdir().expect("a place for tests");
+    let text = "port = 7\nmax-clients = 1\nmax-memory = '1 GiB'\ntrust-network = true\n\
+                peers = ['localhost:8', 'localhost:9']\ndata = 'über'\n";
+    let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
+    let wide: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for bytes in [text.as_bytes(), windows.as_bytes(), &wide] {
+        let file = folder.path().join("q.toml");
+        fs::write(&file, bytes).expect("a place for tests");
+        let mut command = program(&["config", "--max-clients", "3", "--json"]);
+        command.env("QUORATE_CONFIG", &file).env("QUORATE_PORT", "tcp://10.0.0.1:9000");
+        command.envs([
+            ("QUORATE_MAX_CLIENTS", "2"),
+            ("QUORATE_TRUST_NETWORK", "0"),
+            ("QUORATE_DATA", ""),
+        ]);
+        let output = command.env("QUORATE_REPAIR", "yes").output().expect("it runs");
+        let all: Value =
+            serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
+        for (name, value, origin) in [
+            ("max-clients", "3", "command line"),
+            ("trust-network", "false", "variable QUORATE_TRUST_NETWORK"),
+            ("port", "7", "q.toml, line 1"),
+            ("peers", "localhost:8,localhost:9", "q.toml, line 5"),
+            ("data", &folder.path().join("über").display().to_string(), "line 6"),
+            ("fsync", "always", "default"),
+        ] {
+            assert_eq!(all[name]["value"], value);
+            assert!(
+                all[name]["origin"].as_str().is_some_and(|text| text.ends_with(origin)),
+                "{all}"
+            );
+        }
+        assert!(all["repair"].is_null() && !folder.path().join("über").exists());
+    }
+}
+
+#[test]
+fn a_wrong_file_is_refused_with_its_line() {
+    let folder = tempfile::tempdir().expect("a place for tests");
+    for (line, said) in [
+        (
+            "Max_Memory = 1",
+            "line 2: there is no setting \"Max_Memory\"; the nearest is max-memory\n",
+        ),
+        ("requirepass = 'sesame'", "the nearest is password-file"),
+        ("requirepass sesame", "line 2: this is not TOML"),
+        ("port = 8", "line 2: this is not TOML: duplicate key"),
+        ("fsync = 'no'", "line 2: fsync can't be \"no\": it must be one of always, everysec"),
+        ("max-memory = '1.5gb'", "must be a memory value"),
+        ("tls-only = 'yes'", "line 2: tls-only must be true or false"),
+        ("[limits]", "all settings are at the top level"),
+        ("cold-start = true", "use --cold-start"),
+        ("secret-file = 'missing'", "missing"),
+        ("http = 7", "--http needs a port of its own"),
+    ] {
+        let file = private_file(folder.path(), "q.toml", &format!("port = 7\n{line}\n"));
+        let refused = quorate(&["config", "--config", &file]);
+        assert_eq!(refused.code, Some(2), "{line}");
+        assert!(
+            refused.stderr.contains(said) && !refused.stderr.contains("sesame"),
+            "{}",
+            refused.stderr
+        );
+    }
+}
+
+#[test]
+fn sighup_reloads_what_it_can_and_names_the_rest() {
+    let (folder, port) = (tempfile::tempdir().expect("a place for tests"), free_ports(1)[0]);
+    let write = |name, text: &str| private_file(folder.path(), name, text);
+    let fixed = format!(
+        "port = {port}\ndata = 'd'\npassword-file = 'word'\nlog-file = 'log'\nlog-format = 'json'\n"
+    );
+    write("word", "old");
+    let node =
+        start(&write("q.toml", &format!("{fixed}max-clients = 20")), &folder.path().join("none"));
+    let log = folder.path().join("log");
+    let rotate_and_reload = |text: &str, awaited: &str| {
+        write("q.toml", &format!("{fixed}{text}"));
+        fs::rename(&log, folder.path().join("log.1")).expect("there is a log");
+        node.signal("HUP");
+        wait_until(awaited, || fs::read_to_string(&log).is_ok_and(|text| text.contains(awaited)));
+        let text = fs::read_to_string(&log).expect("it is there");
+        text.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect::<Vec<Value>>()
+    };
+    let mut client = Client::connect(port);
+    assert_eq!([client.ask("AUTH old"), client.ask("CONFIG SET slowlog-max-len 7")], ["OK", "OK"]);
+    assert_eq!(parameter(&mut client, "maxclients"), "20");
+
+    write("word", "new");
+    let events = rotate_and_reload(
+        "max-memory = '1mb'\nfsync = 'everysec'\nlog = 'debug'",
+        "configuration reloaded",
+    );
+    assert!(
+        events.iter().any(|event| event["level"] == "WARN" && event["setting"] == "fsync"),
+        "{events:?}"
+    );
+    let names = ["maxmemory", "appendfsync", "slowlog-max-len", "loglevel"];
+    assert_eq!(names.map(|name| parameter(&mut client, name)), ["1048576", "always", "7", "debug"]);
+    assert_ne!(parameter(&mut client, "maxclients"), "20");
+    assert!(client.ask("AUTH old").starts_with("WRONGPASS") && client.ask("AUTH new") == "OK");
+    assert_eq!(client.ask("SAVE"), "OK");
+    wait_until("more detail", || {
+        fs::read_to_string(&log).is_ok_and(|text| text.contains("checkpoint synced"))
+    });
+
+    rotate_and_reload("max-memory = '2mb'\nnonsense = 1", "the configuration stays as it was");
+    assert_eq!(parameter(&mut client, "maxmemory"), "1048576");
+}
+
+#[test]
+fn config_rewrite_keeps_comments_and_lasts_and_systemd_is_told() {
+    let (folder, port) = (tempfile::tempdir().expect("a place for tests"), free_ports(1)[0]);
+    let text = format!(
+        "port = {port}\ndata = 'd'\n\n# Half of the machine.\nmax-memory = '1gb'  # for now\n"
+    );
+    let (file, notify) =
+        (private_file(folder.path(), "q.toml", &text), folder.path().join("notify"));
+    let systemd = UnixDatagram::bind(&notify).expect("a place for tests");
+    systemd.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    let mut heard = std::iter::repeat_with(|| {
+        let mut bytes = [0; 100];
+        let size = systemd.recv(&mut bytes).expect("word of the node");
+        String::from_utf8_lossy(&bytes[..size]).trim().to_owned()
+    });
+    let mut node = start(&file, &notify);
+    assert_eq!(heard.by_ref().take(3).collect::<Vec<_>>(), ["READY=1", "WATCHDOG=1", "WATCHDOG=1"]);
+    let mut client = Client::connect(port);
+    assert_eq!(
+        client.ask("CONFIG SET maxmemory 2m maxmemory-policy allkeys-lfu loglevel warning"),
+        "OK"
+    );
+    assert_eq!(client.ask("CONFIG REWRITE"), "OK");
+    let wanted = text.replace("'1gb'", "2000000")
+        + "max-memory-policy = \"allkeys-lfu\"\nlog = \"warning\"\n";
+    assert_eq!(fs::read_to_string(&file).expect("it is there"), wanted);
+    node.signal("TERM");
+    assert!(heard.take(100).any(|word| word == "STOPPING=1") && node.wait().success());
+    let _node = start(&file, &folder.path().join("none"));
+    let mut client = Client::connect(port);
+    assert_eq!(
+        ["maxmemory", "loglevel"].map(|name| parameter(&mut client, name)),
+        ["2000000", "warning"]
+    );
+    fs::remove_file(&file).expect("it is there");
+    assert!(client.ask("CONFIG REWRITE").starts_with("ERR Rewriting config file: "));
+}
