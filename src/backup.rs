@@ -8,8 +8,11 @@
 //! A deletion that all nodes have is forgotten. So a node that is asked late may know nothing of a
 //! key that another node still showed when it was asked. By then that node has forgotten the key,
 //! too. So where copies differ all nodes are asked once more, and only what is still shown counts.
+//!
+//! All this holds for each key alone. So a database is copied in ranges of slots, and only one range
+//! need be in memory.
 
-use std::{collections::VecDeque, fmt};
+use std::{collections::VecDeque, fmt, ops::Range};
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -20,6 +23,10 @@ use crate::{
     slot::Slot,
     store::{PageCursor, Store},
 };
+
+/// A range ends with the slot in which its first node has shown this many bytes. Each node sends up to
+/// a page beyond it in vain.
+const RANGE_SIZE: usize = 4 * 1024 * 1024;
 
 /// What a copy needs to go on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,16 +67,22 @@ pub struct ClusterCopy {
     nodes: Vec<usize>,
     /// The databases that are not complete yet.
     wanted: VecDeque<Db>,
+    /// The slots that are being copied. Its end comes closer when they prove too large.
+    range: Range<u32>,
     pass: Pass,
+    /// The range that the last answer has completed.
+    complete: Option<(Db, Range<u32>)>,
 }
 
-/// One pass over the copies of a database, node by node.
+/// One pass over the copies of a range, node by node.
 #[derive(Debug, Default)]
 struct Pass {
     slots: Vec<bool>,
     /// The position in `nodes` of the one that is asked, and where to go on.
     turn: usize,
     at: [u64; 3],
+    /// Bytes that this node has shown.
+    bytes: usize,
     /// In the first pass: the sum of the hashes that each node has shown of each slot.
     sums: Vec<Vec<u64>>,
     /// In the second pass: the hashes of all that was shown.
@@ -86,9 +99,10 @@ impl ClusterCopy {
         nodes: Vec<usize>,
         wanted: &[Db],
     ) -> Self {
-        let pass = Pass::at(vec![true; store.slots() as usize], None);
+        let range = 0..store.slots();
+        let pass = Pass::over(&range);
         let wanted = wanted.iter().copied().collect();
-        Self { store, seed, members, quorum, nodes, wanted, pass }
+        Self { store, seed, members, quorum, nodes, wanted, range, pass, complete: None }
     }
 
     /// What is needed now.
@@ -115,7 +129,7 @@ impl ClusterCopy {
     /// A node does not answer any more. Another one may take its place.
     pub fn lose(&mut self, node: usize) {
         self.nodes.retain(|other| *other != node);
-        self.pass = Pass::at(vec![true; self.store.slots() as usize], None);
+        self.pass = Pass::over(&self.range);
     }
 
     /// Takes the answer of the node that was to be asked: where to go on, and entries.
@@ -124,6 +138,8 @@ impl ClusterCopy {
         if next == at {
             return Err(MalformedAnswer);
         }
+        self.complete = None;
+        self.pass.bytes += entries.len();
         while let Some(entry) = Entry::split_first(&mut entries).map_err(|_| MalformedAnswer)? {
             match entry {
                 Entry::Record(record) if record.db == db => {
@@ -140,6 +156,15 @@ impl ClusterCopy {
             }
         }
         self.pass.at = next;
+        // Later nodes end it only if they have much more, for what was read beyond the end is lost.
+        let size_max = if self.pass.turn == 0 { RANGE_SIZE } else { 2 * RANGE_SIZE };
+        if let Ok(slot) = u32::try_from(next[0])
+            && self.range.contains(&slot)
+            && self.pass.bytes >= size_max
+        {
+            self.range.end = slot + 1;
+            self.pass.slots.truncate(self.range.end as usize);
+        }
         if !self.pass.go_on() {
             self.pass.next_node();
             if self.pass.turn >= self.needed(db) {
@@ -170,14 +195,35 @@ impl ClusterCopy {
                 let merged = merged.fold(0, u64::wrapping_add);
                 self.pass.sums.iter().any(|sum| sum.get(slot as usize) != Some(&merged))
             };
-            let differing: Vec<bool> = (0..slots).map(differs).collect();
+            let differing: Vec<bool> =
+                (0..self.range.end).map(|slot| slot >= self.range.start && differs(slot)).collect();
             if differing.contains(&true) {
                 self.pass = Pass::at(differing, Some(Vec::new()));
                 return;
             }
         }
-        self.wanted.pop_front();
-        self.pass = Pass::at(vec![true; slots as usize], None);
+        if self.range.end == slots {
+            self.wanted.pop_front();
+        }
+        let next = self.range.end % slots..slots;
+        self.pass = Pass::over(&next);
+        self.complete = Some((db, std::mem::replace(&mut self.range, next)));
+    }
+
+    /// If the last answer has completed a range, passes on its entries and forgets them. To be called
+    /// after each answer, or never. A flush also covers the records of earlier ranges.
+    pub fn drain<E>(&mut self, mut visit: impl FnMut(Entry<'_>) -> Result<(), E>) -> Result<(), E> {
+        let Some((db, range)) = self.complete.take() else { return Ok(()) };
+        let (slots, version) = (self.store.slots(), self.store.flushed(db));
+        if version > Version::NONE {
+            visit(Entry::Flush { db, version })?;
+        }
+        self.store
+            .records(db)
+            .filter(|record| range.contains(&Slot::of(record.key, slots).0))
+            .try_for_each(|record| visit(Entry::Record(record)))?;
+        self.store = Store::new(slots, 0, self.seed);
+        Ok(())
     }
 
     fn versions(&self, db: Db, slot: u32) -> Vec<(Vec<u8>, Version)> {
@@ -189,12 +235,17 @@ impl ClusterCopy {
         versions
     }
 
+    /// All of a copy that was never drained.
     pub fn into_store(self) -> Store {
         self.store
     }
 }
 
 impl Pass {
+    fn over(range: &Range<u32>) -> Self {
+        Self::at((0..range.end).map(|slot| slot >= range.start).collect(), None)
+    }
+
     fn at(slots: Vec<bool>, shown: Option<Vec<u64>>) -> Self {
         let mut pass = Self { slots, shown, ..Self::default() };
         pass.go_on();
@@ -228,7 +279,7 @@ impl Pass {
         if self.shown.is_none() {
             self.sums.resize(self.turn + 1, vec![0; self.slots.len()]);
         }
-        (self.turn, self.at) = (self.turn + 1, [0; 3]);
+        (self.turn, self.at, self.bytes) = (self.turn + 1, [0; 3], 0);
         self.go_on();
     }
 }
@@ -299,6 +350,46 @@ mod tests {
         assert_eq!(play(&mut whole, &[&both, &one, &one, &one]), [0, 1, 0, 1]);
         assert_eq!(whole.next(), Next::Nothing);
         assert_eq!(held(whole), [("a".to_owned(), 1)]);
+    }
+
+    /// The first node lacks most keys, the second is lost on the way, and the third has old versions.
+    #[test]
+    fn ranges_bound_the_memory_and_have_each_key_once() {
+        let (db, slots, value) = (Db::QUORUM, 256, vec![7; 32 * 1024]);
+        let mut stores = [0, 1, 2].map(|seed| Store::new(slots, 0, seed));
+        for number in 0..1000_u64 {
+            let held = if number % 10 == 0 { [2, 2, 1] } else { [0, 2, 2] };
+            for (store, hlc) in stores.iter_mut().zip(held).filter(|(_, hlc)| *hlc > 0) {
+                let (key, version) = (&number.to_le_bytes(), Version::at(hlc, NodeId(0), 1));
+                store.merge(&Record { db, key, version, expires_at_ms: None, value: Some(&value) });
+            }
+        }
+        let mut copy = ClusterCopy::new(Store::new(slots, 0, 1), 2, (3, 2), vec![0, 1, 2], &[db]);
+        let mut keys = std::collections::BTreeSet::new();
+        for _ in 0..10_000 {
+            let Next::Answer { node, at: [slot, ..], .. } = copy.next() else { break };
+            if node == 1 && slot > 100 {
+                copy.lose(1);
+                continue;
+            }
+            let (mut page, end) = (Vec::new(), slots.min(slot as u32 + 3));
+            for slot in slot as u32..end {
+                stores[node].page(db, Slot(slot), PageCursor::default(), |record| {
+                    Entry::Record(record).encode(&mut page);
+                    true
+                });
+            }
+            copy.take([end.into(), 0, 0], &page).unwrap();
+            assert!(copy.store.bytes(db) < 4 * RANGE_SIZE as u64);
+            let drained = copy.drain(|entry| match entry {
+                Entry::Record(one) if one.version.hlc() == 2 && keys.insert(one.key.to_vec()) => {
+                    Ok(())
+                }
+                _ => Err("old, or there twice"),
+            });
+            drained.unwrap();
+        }
+        assert_eq!((copy.next(), keys.len()), (Next::Nothing, 1000));
     }
 
     #[test]
