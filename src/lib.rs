@@ -61,6 +61,7 @@
 //! | [`store`], [`log`], [`backup`] | tables in memory; log, checkpoints and recovery; a copy of a running cluster |
 //! | [`acl`], [`conn`] | users and what each may do; the connection of one client |
 //! | [`node`], [`turn`] | the node, and the order of a turn |
+//! | [`archive`], [`rdb`] | the format of backups; the files of Redis |
 //! | [`text_file`], [`config`], [`tls`] | files that people write; settings; certificates and encryption |
 //! | [`os`] | sockets, files, clocks and signals |
 //! | [`fuzzing`], [`check`], [`explore`] | a cluster in memory, a linearizability checker, an exhaustive search |
@@ -87,6 +88,7 @@
 
 pub mod acl;
 pub mod address;
+pub mod archive;
 pub mod backup;
 pub mod buffer;
 pub mod check;
@@ -102,6 +104,7 @@ pub mod node;
 pub mod os;
 pub mod probe;
 pub mod proto;
+pub mod rdb;
 pub mod record;
 pub mod rng;
 pub mod slot;

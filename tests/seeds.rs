@@ -45,6 +45,16 @@ fn model() {
     run("model", fuzzing::model);
 }
 
+#[test]
+fn backup() {
+    run("backup", fuzzing::backup);
+}
+
+#[test]
+fn rdb() {
+    run("rdb", fuzzing::rdb);
+}
+
 proptest! {
     #[test]
     fn random_clients(data in proptest::collection::vec(any::<u8>(), 0..300)) {

@@ -34,6 +34,8 @@ const ROOMS: &[(&str, u8)] = &[
     ("conn", 6),
     ("node", 7),
     ("turn", 8),
+    ("archive", 9),
+    ("rdb", 9),
     ("text_file", 9),
     ("config", 10),
     ("tls", 11),

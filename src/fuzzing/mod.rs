@@ -3,12 +3,14 @@
 
 pub mod cluster;
 mod dialogue;
+mod dumps;
 mod log;
 mod memory;
 mod model;
 mod peer;
 
 pub use dialogue::{resp, text};
+pub use dumps::{backup, rdb};
 pub use log::log;
 pub use memory::MemoryLog;
 pub use model::model;

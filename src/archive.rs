@@ -1,0 +1,175 @@
+//! The format of a backup: entries in compressed blocks, written and read in one pass.
+//!
+//! ```text
+//! header   0  magic     8 bytes  "quorabak"
+//!          8  version   u16
+//!         10  begun     u64      Unix milliseconds
+//! block    0  size      u32      bytes of its entries; 0 in the last block, and only there
+//!          4  packed    u32      bytes of the payload
+//!          8  payload            whole entries as in the log, in LZ4's block format
+//!             checksum  u64      xxh3 of the block, seeded with that of the block or header before it
+//! ```
+//! Integers are little-endian. The chain of checksums finds blocks that are missing, swapped or of
+//! another backup. Format 1 is a checkpoint without an owner, which [`crate::log::verify`] reads.
+
+use std::{
+    fmt::Display,
+    io::{self, ErrorKind, Read, Write},
+};
+
+use lz4_flex::block::{compress, decompress_into, get_maximum_output_size};
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+use crate::{
+    log::Entry,
+    record::{
+        RECORD_SIZE_MAX,
+        fields::{Body, Fields},
+    },
+};
+
+pub const MAGIC: &[u8] = b"quorabak";
+pub const FORMAT: u16 = 2;
+const HEADER_SIZE: usize = 18;
+const HEAD_SIZE: usize = 8;
+const CHECKSUM_SIZE: usize = 8;
+/// A block ends with the entry that takes it to this size. LZ4 looks no further back.
+const BLOCK_SIZE: usize = 64 * 1024;
+const BLOCK_SIZE_MAX: usize = 2 * BLOCK_SIZE + RECORD_SIZE_MAX;
+
+/// Bytes of a backup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Sizes {
+    pub written: u64,
+    pub uncompressed: u64,
+}
+
+#[derive(Debug)]
+pub struct Writer<W> {
+    out: W,
+    entries: Vec<u8>,
+    checksum: u64,
+    sizes: Sizes,
+}
+
+impl<W: Write> Writer<W> {
+    pub fn new(mut out: W, begun_ms: u64) -> io::Result<Self> {
+        let mut header = Vec::new();
+        Body::of(&mut header).rest(MAGIC).u16(FORMAT).u64(begun_ms);
+        out.write_all(&header)?;
+        let sizes = Sizes { written: HEADER_SIZE as u64, uncompressed: 0 };
+        Ok(Self { out, entries: Vec::new(), checksum: xxh3_64(&header), sizes })
+    }
+
+    pub fn push(&mut self, entry: Entry<'_>) -> io::Result<()> {
+        entry.encode(&mut self.entries);
+        if self.entries.len() >= BLOCK_SIZE { self.end_block() } else { Ok(()) }
+    }
+
+    /// Writes the last block, without which no reader accepts the backup.
+    pub fn finish(mut self) -> io::Result<(W, Sizes)> {
+        if !self.entries.is_empty() {
+            self.end_block()?;
+        }
+        self.write_block(0, &[])?;
+        self.out.flush()?;
+        Ok((self.out, self.sizes))
+    }
+
+    fn end_block(&mut self) -> io::Result<()> {
+        // Taken, so that the memory of one large value is not kept.
+        let entries = std::mem::take(&mut self.entries);
+        self.write_block(entries.len(), &compress(&entries))
+    }
+
+    pub(crate) fn write_block(&mut self, size: usize, payload: &[u8]) -> io::Result<()> {
+        let mut block = Vec::with_capacity(HEAD_SIZE + payload.len() + CHECKSUM_SIZE);
+        Body::of(&mut block).u32(size as u32).u32(payload.len() as u32).rest(payload);
+        self.checksum = xxh3_64_with_seed(&block, self.checksum);
+        block.extend_from_slice(&self.checksum.to_le_bytes());
+        self.sizes.written += block.len() as u64;
+        self.sizes.uncompressed += size as u64;
+        self.out.write_all(&block)
+    }
+}
+
+/// Its errors about the content have the kind [`ErrorKind::InvalidData`], and name the byte.
+#[derive(Debug)]
+pub struct Reader<R> {
+    input: R,
+    /// Where the next block begins.
+    pub offset: u64,
+    pub begun_ms: u64,
+    checksum: u64,
+    block: Vec<u8>,
+    entries: Vec<u8>,
+}
+
+impl<R: Read> Reader<R> {
+    pub fn new(input: R) -> io::Result<Self> {
+        let (block, entries) = (Vec::new(), Vec::new());
+        let mut reader = Self { input, offset: 0, begun_ms: 0, checksum: 0, block, entries };
+        reader.fill(HEADER_SIZE)?;
+        let mut fields = Fields::of(reader.block.strip_prefix(MAGIC).unwrap_or_default());
+        let (format, begun_ms) =
+            fields.u16().zip(fields.u64()).ok_or_else(|| invalid(0, "it is no backup"))?;
+        if format != FORMAT {
+            let known = format!("this version of quorate reads formats 1 to {FORMAT}");
+            return Err(invalid(0, format_args!("in format {format}; {known}")));
+        }
+        let checksum = xxh3_64(&reader.block);
+        Ok(Self { offset: HEADER_SIZE as u64, begun_ms, checksum, ..reader })
+    }
+
+    /// The entries of the next block. None says that the backup was complete and intact.
+    pub fn next_block(&mut self) -> io::Result<Option<Vec<Entry<'_>>>> {
+        let at = self.offset;
+        let damaged = || invalid(at, "damaged: not the bytes that were written");
+        self.block.clear();
+        self.fill(HEAD_SIZE)?;
+        let mut head = Fields::of(&self.block);
+        let (size, packed) = head.u32().zip(head.u32()).ok_or_else(damaged)?;
+        let (size, packed) = (size as usize, packed as usize);
+        if size > BLOCK_SIZE_MAX || packed > get_maximum_output_size(size) {
+            return Err(damaged());
+        }
+        self.fill(packed + CHECKSUM_SIZE)?;
+        let (checked, stored) = self.block.split_at(HEAD_SIZE + packed);
+        self.checksum = xxh3_64_with_seed(checked, self.checksum);
+        if stored != self.checksum.to_le_bytes() {
+            return Err(damaged());
+        }
+        self.offset += self.block.len() as u64;
+        if size == 0 {
+            return match self.input.read(&mut [0])? {
+                0 => Ok(None),
+                _ => Err(invalid(self.offset, "damaged: more follows the end of the backup")),
+            };
+        }
+        self.entries.resize(size, 0);
+        if decompress_into(&checked[HEAD_SIZE..], &mut self.entries).ok() != Some(size) {
+            return Err(damaged());
+        }
+        let (mut rest, mut entries) = (&self.entries[..], Vec::new());
+        while let Some(entry) = Entry::split_first(&mut rest).map_err(|error| invalid(at, error))? {
+            if entry.is_of_replica() {
+                return Err(damaged());
+            }
+            entries.push(entry);
+        }
+        Ok(Some(entries))
+    }
+
+    fn fill(&mut self, count: usize) -> io::Result<()> {
+        self.block.reserve(count);
+        if self.input.by_ref().take(count as u64).read_to_end(&mut self.block)? < count {
+            let end = self.offset + self.block.len() as u64;
+            return Err(invalid(end, "cut off: the end of the backup is missing"));
+        }
+        Ok(())
+    }
+}
+
+fn invalid(offset: u64, what: impl Display) -> io::Error {
+    io::Error::new(ErrorKind::InvalidData, format!("byte {offset}: {what}"))
+}

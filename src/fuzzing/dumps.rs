@@ -1,0 +1,54 @@
+//! Arbitrary bytes as a backup and as an RDB file.
+
+use std::io::{self, BufReader};
+
+use crate::{archive, rdb};
+
+/// What is read as a backup is the same when it is written and read again.
+pub fn backup(data: &[u8]) {
+    // A fuzzer finds no checksums, so the bytes are also put behind a valid one.
+    let sealed = written(|writer| match data.split_first() {
+        Some((size, payload)) => writer.write_block((*size).into(), payload),
+        None => Ok(()),
+    });
+    for file in [data, &sealed] {
+        let Ok(entries) = entries_of(file) else { continue };
+        let again = written(|writer| {
+            let mut reader = archive::Reader::new(file)?;
+            while let Some(block) = reader.next_block()? {
+                block.into_iter().try_for_each(|entry| writer.push(entry))?;
+            }
+            Ok(())
+        });
+        assert_eq!(entries_of(&again).expect("it was just written"), entries);
+    }
+}
+
+fn written(fill: impl FnOnce(&mut archive::Writer<Vec<u8>>) -> io::Result<()>) -> Vec<u8> {
+    let mut writer = archive::Writer::new(Vec::new(), 0).expect("memory takes it");
+    fill(&mut writer).and_then(|()| writer.finish()).expect("memory takes it").0
+}
+
+fn entries_of(file: &[u8]) -> io::Result<Vec<u8>> {
+    let (mut reader, mut entries) = (archive::Reader::new(file)?, Vec::new());
+    while let Some(block) = reader.next_block()? {
+        block.iter().for_each(|entry| entry.encode(&mut entries));
+    }
+    Ok(entries)
+}
+
+/// Keys and errors don't depend on the parts in which an RDB file arrives.
+pub fn rdb(data: &[u8]) {
+    let read = |part_size| {
+        let mut keys = Vec::new();
+        let end =
+            rdb::Reader::new(BufReader::with_capacity(part_size, data)).and_then(|mut reader| {
+                while let Some(key) = reader.next_key()? {
+                    keys.push(format!("{key:?}"));
+                }
+                Ok(reader.verified)
+            });
+        (keys, end.map_err(|error| error.to_string()))
+    };
+    assert_eq!(read(3), read(data.len() + 1));
+}
