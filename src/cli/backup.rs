@@ -2,36 +2,41 @@
 //!
 //! `--from` merges the copies of several nodes ([`super::backup_from`]). DIR is read as it is on the
 //! disk, checkpoint and log, up to some frame of the log: the copy is the state of the node at that
-//! moment, whatever it writes meanwhile. Everything is merged in memory, so the file has each key
-//! once, with its version; deleted keys are in it as tombstones.
-//!
-//! FILE appears complete or not at all: it is written in a hidden directory beside it, synced, and
-//! renamed. It never replaces another file.
+//! moment, whatever it writes meanwhile. Either way the file has each key once, with its version;
+//! deleted keys are in it as tombstones.
 
 use super::{
-    Failure, backup_from,
+    Failure,
+    backup_file::Contents,
+    backup_from,
     login::Login,
-    merged_copy::MergedCopy,
+    merged_copy::{MEMORY_MAX, MergedCopy},
+    output::{count, duration, now_ms, size},
+    output_file::OutputFile,
+    progress::Progress,
     restore::DbFlag,
     say,
-    verify::{check_is_data, faults, look},
+    verify::{faults, read_directory},
 };
 use clap::Args;
 use quorate::{
     address::without_password,
-    log::{self, Verified},
+    archive::{Sizes, Writer},
+    log::{Entry, Verified},
     node::hlc_ms,
-    slot::SLOTS,
 };
+use serde_json::json;
 use std::{
+    io::{self, Write as _},
     path::{Path, PathBuf},
-    time::SystemTime,
+    time::{Instant, SystemTime},
 };
 
 const EXAMPLES: &str = "\
 Examples:
   quorate backup --from localhost:9000 monday.backup   copy the data of a running cluster
   quorate backup ./quorate-9000 monday.backup          copy the data of one node, running or not
+  quorate backup --from localhost:9000 - | gpg -e ...  write it to standard output
   quorate restore monday.backup --data ./new-9000      start a new cluster from the copy
 
 With --from, any node of the cluster will do: it names the others. The file has every write that was
@@ -39,7 +44,9 @@ acknowledged before the backup began, and perhaps later ones. Databases 0 and 1 
 the nodes, database 2 needs all. If too many are down, no file is written and the exit code is 1.
 
 With DIR, the file has the data of this one node, which may lack writes that other nodes have
-acknowledged. The output says how much it may lack. Both ways need as much memory as the data.";
+acknowledged. The output says how much it may lack.
+
+The backup is compressed. It gets its name only when it is complete.";
 
 /// What to copy, and where to.
 #[derive(Debug, Args)]
@@ -48,7 +55,7 @@ pub(crate) struct Backup {
     /// Copy this data directory of a node
     #[arg(required_unless_present = "from", conflicts_with = "from")]
     dir: Option<PathBuf>,
-    /// Write the backup to this new file; an existing file is never overwritten
+    /// Write the backup to this new file, or with - to standard output; an existing file is never overwritten
     #[arg(required = true)]
     file: PathBuf,
 
@@ -67,6 +74,10 @@ pub(crate) struct Backup {
     )]
     db: Vec<DbFlag>,
 
+    /// Print the result as JSON
+    #[arg(long)]
+    json: bool,
+
     #[command(flatten)]
     login: Login,
 }
@@ -74,45 +85,91 @@ pub(crate) struct Backup {
 impl Backup {
     /// Writes the file.
     pub(crate) fn run(self) -> Result<(), Failure> {
-        let file = self.file.display();
-        if self.file.symlink_metadata().is_ok() {
-            return Err(Failure::Refused(format!("{file} exists; choose another name")));
-        }
-        let Some(dir) = &self.dir else {
-            let from = self.from.as_deref().unwrap_or_default();
-            let wanted = DbFlag::wanted(&self.db);
-            let gathered = backup_from::gather(from, &self.login.access()?, &wanted)?;
-            let text = gathered.write(&self.file)?;
-            say(format_args!(
-                "{text}; complete: all writes that the cluster of {} had acknowledged at the start\n",
-                without_password(from)
-            ));
-            return Ok(());
+        let (begun, mut contents) = (Instant::now(), Contents::default());
+        let mut output = OutputFile::create(&self.file)?;
+        let failed = |error| output.failure(&error);
+        let mut writer = Writer::new(&output.file, now_ms()).map_err(failed)?;
+        let mut push = |entry: Entry<'_>| {
+            contents.note(entry);
+            writer.push(entry)
         };
-        let shown = dir.display().to_string();
-        let mut gathered = MergedCopy::new(SLOTS);
-        let mut directory = look(dir)?;
-        let verified = log::verify(&mut directory, &mut |entry| gathered.take(entry))?;
-        check_is_data(&shown, &verified)?;
-        if faults(&verified) > 0 {
-            return Err(Failure::Refused(format!(
-                "{shown} is damaged, and a backup would hide that; run `quorate verify {shown}`"
-            )));
+        let (origin, complete, frame) = if let Some(dir) = &self.dir {
+            let verified = copy_directory(dir, &output, push)?;
+            let origin = format!("{}\n{}", moment(&verified), completeness(dir, &verified));
+            let alone = verified.home.is_none_or(|home| home.members.len() <= 1);
+            (origin, alone && !verified.lost, Some(verified.last.0))
+        } else {
+            let (from, wanted) = (self.from.unwrap_or_default(), DbFlag::wanted(&self.db));
+            let push = |entry: Entry<'_>| push(entry).map_err(failed);
+            backup_from::gather(&from, &self.login.access()?, &wanted, push)?;
+            let cluster = format!("the cluster of {}", without_password(&from));
+            (
+                format!("complete: all writes that {cluster} had acknowledged at the start"),
+                true,
+                None,
+            )
+        };
+        let (_, Sizes { written, uncompressed }) = writer.finish().map_err(failed)?;
+        output.publish()?;
+        let (Contents { records, tombstones, .. }, took) = (contents, begun.elapsed());
+        let report = if self.json {
+            let told = json!({
+                "file": self.file.to_string_lossy(), "records": records, "tombstones": tombstones,
+                "bytes": written, "uncompressed_bytes": uncompressed, "complete": complete,
+                "frame": frame, "seconds": took.as_secs_f64(),
+            });
+            format!("{told}\n")
+        } else {
+            format!(
+                "{}: {records} records, {tombstones} of them tombstones, {written} bytes; {origin}\n\
+                 compressed {} to {} in {}\n",
+                output.name,
+                size(uncompressed),
+                size(written),
+                duration(took)
+            )
+        };
+        match output.path {
+            Some(_) => say(format_args!("{report}")),
+            // Standard output has the backup. A closed stderr is no error.
+            None => drop(io::stderr().write_all(report.as_bytes())),
         }
-        let text = gathered.write(&self.file)?;
-        let (moment, complete) = (moment(&verified), completeness(dir, &verified));
-        say(format_args!("{text}; {moment}\n{complete}\n"));
         Ok(())
     }
+}
+
+fn copy_directory(
+    dir: &Path,
+    output: &OutputFile,
+    mut push: impl FnMut(Entry<'_>) -> io::Result<()>,
+) -> Result<Verified, Failure> {
+    let (mut copy, mut taken) = (MergedCopy::new(&output.folder, MEMORY_MAX), Ok(()));
+    let verified = read_directory(dir, &mut |entry| {
+        if taken.is_ok() {
+            taken = copy.take(entry);
+        }
+    })?;
+    taken.map_err(|e| Failure::disk("write temporary files in", output.folder.display(), &e))?;
+    if faults(&verified) > 0 {
+        let shown = dir.display();
+        return Err(Failure::Refused(format!(
+            "{shown} is damaged, and a backup would hide that; run `quorate verify {shown}`"
+        )));
+    }
+    let (mut progress, mut written) = (Progress::new("writing"), 0);
+    let finished = copy.finish(&mut |entry, share| {
+        progress.show((share * 1e6) as u64, 1_000_000, || format!("{} records", count(written)));
+        written += 1;
+        push(entry)
+    });
+    finished.map_err(|error| output.failure(&error))?;
+    Ok(verified)
 }
 
 /// How complete the copy of one node is, as far as its files tell.
 fn completeness(dir: &Path, verified: &Verified) -> String {
     let end = if verified.clean { "was stopped" } else { "runs or was killed" };
-    let ago = |time_ms: u64| {
-        let since = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-        (since.as_millis() as u64).saturating_sub(time_ms) / 1000
-    };
+    let ago = |time_ms: u64| now_ms().saturating_sub(time_ms) / 1000;
     let written = last_written_ms(dir).map_or_else(String::new, |time_ms| {
         format!(", and last wrote to its log {} seconds ago", ago(time_ms))
     });

@@ -1,66 +1,129 @@
-//! A backup file as a read-only [`Disk`] that holds one checkpoint. So the code that reads and checks data
-//! directories also reads and checks backups.
+//! Reads and checks a backup of any format.
 
 use std::{
     fs::File,
     io::{self, ErrorKind},
     os::unix::fs::FileExt as _,
-    path::{Path, PathBuf},
+    path::Path,
 };
 
-use quorate::log::{self, Disk, DiskError, Entry, Owner, Verified};
+use quorate::{
+    archive::{self, Reader},
+    log::{self, Disk, DiskError, Entry, Owner},
+    record::{Db, Version},
+};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::{failure::Failure, verify::faults};
+use super::{failure::Failure, input_file::InputFile, progress::Progress};
 
-/// The name that [`log::backup`] gives.
-pub(super) const NAME: &str = "checkpoint-0000000000000001";
+/// A backup in format 1 is the checkpoint of this name, and begins with these bytes.
+const NAME: &str = "checkpoint-0000000000000001";
+const CHECKPOINT_MAGIC: &[u8] = b"quorachk";
+const ADVICE: &str = "restore takes a file that `quorate backup` wrote, import one of Redis";
 
-/// One file.
+type Visit<'a> = dyn FnMut(Entry<'_>) -> Result<(), Failure> + 'a;
+
+/// What a backup has.
+#[derive(Debug, Default)]
+pub(super) struct Contents {
+    pub(super) records: u64,
+    pub(super) tombstones: u64,
+    /// Records with a value, by database.
+    pub(super) keys: [u64; Db::STORED_COUNT],
+    /// Records up to these versions are dead, wherever in the file they are.
+    pub(super) flushed: [Option<Version>; Db::STORED_COUNT],
+    /// Of keys and versions in their order.
+    pub(super) digest: u64,
+}
+
+impl Contents {
+    pub(super) fn note(&mut self, entry: Entry<'_>) {
+        if let Entry::Record(record) = entry {
+            self.records += 1;
+            self.tombstones += u64::from(record.value.is_none());
+            self.keys[record.db.index()] += u64::from(record.value.is_some());
+            for part in [record.key, &record.version.to_bits().to_le_bytes()] {
+                self.digest = xxh3_64_with_seed(part, self.digest);
+            }
+        } else if let Entry::Flush { db, version } = entry {
+            self.flushed[db.index()] = self.flushed[db.index()].max(Some(version));
+        }
+    }
+}
+
+/// A backup that was found intact.
 #[derive(Debug)]
 pub(super) struct BackupFile {
-    path: PathBuf,
+    pub(super) input: InputFile,
+    pub(super) contents: Contents,
+    /// None in format 1.
+    pub(super) begun_ms: Option<u64>,
 }
 
 impl BackupFile {
     /// Opens a backup and reads it from end to end.
-    pub(super) fn check(path: &Path) -> Result<(Self, Verified), Failure> {
-        let mut backup = Self { path: path.to_owned() };
-        let shown = path.display();
-        match File::open(path).and_then(|file| file.metadata()) {
-            Err(error) => return Err(Failure::Refused(format!("can't open {shown}: {error}"))),
-            Ok(metadata) if !metadata.is_file() => {
-                return Err(Failure::Refused(format!("{shown} is no backup: it is not a file")));
-            }
-            Ok(_) => {}
-        }
-        let verified = backup.walk(&mut |_| {})?;
-        let first = verified.findings.first();
-        let nothing = verified.frames == 0 && first.is_none_or(|first| first.fault.is_damage());
-        // The checkpoint of a node is not a backup: the newest data is in the node's log.
-        if nothing || verified.owner != Some(Owner::NOBODY) {
-            return Err(Failure::Refused(format!(
-                "{shown} is no backup; restore takes a file that `quorate backup` wrote"
-            )));
-        }
-        if let Some(finding) = first {
-            let (offset, fault) = (finding.offset, &finding.fault);
-            let more = faults(&verified) - 1;
-            let more = if more > 0 { format!(", and {more} more") } else { String::new() };
-            return Err(Failure::Refused(format!(
-                "{shown}, byte {offset}: {fault}{more}; nothing was restored, use another backup"
-            )));
-        }
-        Ok((backup, verified))
+    pub(super) fn check(path: &Path) -> Result<Self, Failure> {
+        let input = InputFile::open(path, &[archive::MAGIC, CHECKPOINT_MAGIC], "backup", ADVICE)?;
+        let (mut contents, mut progress) = (Contents::default(), Progress::new("checking"));
+        let mut note = |entry: Entry<'_>| {
+            contents.note(entry);
+            Ok(())
+        };
+        let begun_ms = read(&input, &mut note, &mut |offset| progress.bytes(offset, input.size))?;
+        Ok(Self { input, contents, begun_ms })
     }
 
-    /// Calls `visit` with every entry.
-    pub(super) fn walk(&mut self, visit: &mut dyn FnMut(Entry<'_>)) -> Result<Verified, DiskError> {
-        log::verify(self, visit)
+    /// Calls `visit` with every entry, and `progress` now and then with the bytes that were read.
+    pub(super) fn walk(
+        &self,
+        visit: &mut Visit<'_>,
+        progress: &mut dyn FnMut(u64),
+    ) -> Result<(), Failure> {
+        read(&self.input, visit, progress).map(drop)
+    }
+}
+
+/// Returns when the backup was begun, if it tells.
+fn read(
+    input: &InputFile,
+    visit: &mut Visit<'_>,
+    progress: &mut dyn FnMut(u64),
+) -> Result<Option<u64>, Failure> {
+    if input.start == CHECKPOINT_MAGIC {
+        return Checkpoint(input).walk(visit, progress).map(|()| None);
+    }
+    let failed = |error| input.failure(&error);
+    let mut reader = Reader::new(input.rewound()?).map_err(failed)?;
+    while let Some(block) = reader.next_block().map_err(failed)? {
+        block.into_iter().try_for_each(&mut *visit)?;
+        progress(reader.offset);
+    }
+    Ok(Some(reader.begun_ms))
+}
+
+/// A backup in format 1 as a read-only [`Disk`], for the code that reads data directories.
+struct Checkpoint<'a>(&'a InputFile);
+
+impl Checkpoint<'_> {
+    fn walk(mut self, visit: &mut Visit<'_>, progress: &mut dyn FnMut(u64)) -> Result<(), Failure> {
+        let mut visited = Ok(());
+        let mut pass = |entry: Entry<'_>| {
+            if visited.is_ok() {
+                visited = visit(entry);
+            }
+        };
+        let verified = log::verify_with(&mut self, &mut pass, &mut |read| progress(read.bytes))?;
+        let name = &self.0.name;
+        // The checkpoint of a node is not a backup: the newest data is in the node's log.
+        if verified.owner != Some(Owner::NOBODY) {
+            return Err(Failure::Refused(format!("{name} is no backup; {ADVICE}")));
+        }
+        let Some(found) = verified.findings.first() else { return visited };
+        Err(Failure::Refused(format!("{name}, byte {}: {}", found.offset, found.fault)))
     }
 
     fn error(&self, action: &'static str, error: &io::Error) -> DiskError {
-        let file = self.path.display().to_string();
-        DiskError { action, file, reason: error.to_string(), full: false }
+        DiskError { action, file: self.0.name.clone(), reason: error.to_string(), full: false }
     }
 
     fn refuse<T>(&self, action: &'static str) -> Result<T, DiskError> {
@@ -68,7 +131,7 @@ impl BackupFile {
     }
 }
 
-impl Disk for BackupFile {
+impl Disk for Checkpoint<'_> {
     type File = File;
 
     fn names(&mut self) -> Result<Vec<String>, DiskError> {
@@ -80,7 +143,7 @@ impl Disk for BackupFile {
     }
 
     fn open(&mut self, _name: &str) -> Result<File, DiskError> {
-        File::open(&self.path).map_err(|e| self.error("open", &e))
+        self.0.rewound().and_then(File::try_clone).map_err(|e| self.error("open", &e))
     }
 
     fn size(&mut self, file: &File) -> Result<u64, DiskError> {

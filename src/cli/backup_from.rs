@@ -9,12 +9,16 @@ use std::{
 
 use quorate::{
     backup::{ClusterCopy, MalformedAnswer, Next},
+    log::Entry,
     record::Db,
+    slot::SLOTS_MAX,
+    store::Store,
 };
 
 use super::{
     Failure,
-    merged_copy::MergedCopy,
+    output::keys,
+    progress::Progress,
     resp::{Access, Connection, Target, Value},
     top::Sample,
 };
@@ -39,15 +43,28 @@ struct Nodes {
     all: usize,
     quorum: usize,
     slots: u32,
+    /// By database, as the first node counts them.
+    keys: [u64; Db::COUNT],
 }
 
 /// Copies these databases from the cluster of the node at `from`.
-pub(super) fn gather(from: &str, access: &Access, wanted: &[Db]) -> Result<MergedCopy, Failure> {
+pub(super) fn gather(
+    from: &str,
+    access: &Access,
+    wanted: &[Db],
+    mut visit: impl FnMut(Entry<'_>) -> Result<(), Failure>,
+) -> Result<(), Failure> {
     let target = Target::parse(from)?;
     // The others will want the same.
     let mut nodes = Nodes::find(&target, &access.to(&target)?)?;
-    let empty = MergedCopy::new(nodes.slots).store;
+    // Rather now than after the other databases are copied.
+    if wanted.contains(&Db::EVENTUAL) && (nodes.quorum..nodes.all).contains(&nodes.sources.len()) {
+        return Err(nodes.too_few(Db::EVENTUAL, nodes.all));
+    }
+    let total = wanted.iter().map(|db| nodes.keys[db.index()]).fold(0, u64::saturating_add);
+    let (mut progress, mut copied) = (Progress::new("copying"), 0);
     let seed = RandomState::new().hash_one(nodes.slots);
+    let empty = Store::new(nodes.slots, 0, seed);
     let sources = (0..nodes.sources.len()).collect();
     let mut copy = ClusterCopy::new(empty, seed, (nodes.all, nodes.quorum), sources, wanted);
     loop {
@@ -58,9 +75,14 @@ pub(super) fn gather(from: &str, access: &Access, wanted: &[Db]) -> Result<Merge
                     let name = nodes.sources.get(node).map_or("", |source| &source.name);
                     nodes.missing.push(format!("{name}: {error}"));
                 }
+                copy.drain(|entry| {
+                    copied += u64::from(matches!(entry, Entry::Record(one) if one.value.is_some()));
+                    visit(entry)
+                })?;
+                progress.show(copied, total, || keys(copied));
             }
             Next::Nodes { db, needed } => return Err(nodes.too_few(db, needed)),
-            Next::Nothing => return Ok(MergedCopy::of(copy.into_store())),
+            Next::Nothing => return Ok(()),
         }
     }
 }
@@ -75,8 +97,13 @@ impl Nodes {
             sample.number(name).ok_or_else(missing)
         };
         let (quorum, slots) = (figure("voters_needed")? as usize, figure("slots")? as u32);
+        if !(1..=SLOTS_MAX).contains(&slots) {
+            return Err(failed(io::Error::other(format!("INFO tells {slots} slots"))));
+        }
+        let keys =
+            Db::ALL.map(|db| sample.part(&format!("db{}", db.number()), "keys").unwrap_or(0));
         let all = sample.members().len();
-        let mut nodes = Self { sources: Vec::new(), missing: Vec::new(), all, quorum, slots };
+        let mut nodes = Self { sources: Vec::new(), missing: Vec::new(), all, quorum, slots, keys };
         for member in sample.members() {
             let name = member.name.clone();
             let met = Target::parse(&name).map_err(|error| io::Error::other(error.to_string()));

@@ -30,6 +30,20 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
+    /// A file that is open can't be read or written.
+    pub(super) fn disk(action: &'static str, file: impl fmt::Display, error: &io::Error) -> Self {
+        let full = error.kind() == io::ErrorKind::StorageFull;
+        DiskError { action, file: file.to_string(), reason: error.to_string(), full }.into()
+    }
+
+    /// Adds to a refusal what follows from it.
+    pub(super) fn and(self, consequence: &str) -> Self {
+        match self {
+            Self::Refused(text) => Self::Refused(format!("{text}; {consequence}")),
+            other => other,
+        }
+    }
+
     /// Prints it on stderr.
     pub(crate) fn report(&self) {
         // If stderr is closed, the exit code is left.

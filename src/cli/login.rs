@@ -2,7 +2,6 @@
 
 use std::{
     env,
-    io::{self, Write as _},
     path::{Path, PathBuf},
 };
 
@@ -11,6 +10,7 @@ use quorate::config::Password;
 
 use super::{
     failure::Failure,
+    output::warn,
     resp::{Access, TlsFlags},
 };
 
@@ -49,12 +49,10 @@ impl Login {
     pub(super) fn access(&self) -> Result<Access, Failure> {
         let password = if let Some(password) = &self.password {
             if !self.no_auth_warning {
-                // A closed stderr is no error.
-                let _ = writeln!(
-                    io::stderr(),
-                    "quorate: warning: others may see a password in the arguments; --askpass, \
-                     --password-file and {PASSWORD_VARIABLE} hide it"
-                );
+                warn(format_args!(
+                    "others may see a password in the arguments; --askpass, --password-file and \
+                     {PASSWORD_VARIABLE} hide it"
+                ));
             }
             Some(password.clone())
         } else if let Some(file) = &self.password_file {
@@ -77,7 +75,7 @@ impl Login {
     }
 }
 
-fn read(file: &Path) -> Result<String, Failure> {
+pub(super) fn read(file: &Path) -> Result<String, Failure> {
     let password = Password::read(file).map_err(|error| Failure::Refused(error.to_string()))?;
     Ok(String::from_utf8_lossy(password.as_bytes()).into_owned())
 }

@@ -1,50 +1,71 @@
-//! The data of a backup, merged in memory, and how it becomes a file.
+//! Replays the entries of a data directory to one record per key, in bounded memory.
+//!
+//! When the records outgrow the limit, they and all later entries are spread over temporary files by a hash of
+//! the key. Each file has the entries of its keys in their order, and is then replayed in the same way.
 
 use std::{
     fs::File,
-    hash::{BuildHasher as _, Hasher as _, RandomState},
+    hash::{BuildHasher as _, RandomState},
+    io::{self, Seek as _},
     path::Path,
 };
 
 use quorate::{
-    log::{self, Disk as _, Entry, Saved},
-    os::Directory,
-    record::{Db, Version},
+    archive::{Reader, Writer},
+    log::Entry,
+    record::{Db, RECORD_SIZE_MAX, Record, Version},
     store::Store,
 };
-use tempfile::TempPath;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::Failure;
+/// Bytes of records in memory. One key can't be spread, so each must fit.
+pub(super) const MEMORY_MAX: u64 = RECORD_SIZE_MAX as u64;
+/// Temporary files of one level. Each level takes this many times more data.
+const PARTS: usize = 64;
 
-/// What a node would hold after a start.
-pub(super) struct MergedCopy {
-    pub(super) store: Store,
+/// Takes an entry, and the share of the work that is done, from 0 to 1.
+type Visit<'a> = dyn FnMut(Entry<'_>, f64) -> io::Result<()> + 'a;
+
+pub(super) struct MergedCopy<'a> {
+    folder: &'a Path,
+    memory_max: u64,
+    /// Nobody who knows the keys can aim at one part or bucket.
+    seed: u64,
+    store: Store,
+    parts: Vec<Writer<File>>,
+    flushed: [Version; Db::STORED_COUNT],
     bound: u64,
 }
 
-impl MergedCopy {
-    pub(super) fn new(slots: u32) -> Self {
-        // Nobody who knows the keys can aim at one bucket of these tables.
-        let seed = RandomState::new().build_hasher().finish();
-        Self::of(Store::new(slots, 0, seed))
+impl<'a> MergedCopy<'a> {
+    pub(super) fn new(folder: &'a Path, memory_max: u64) -> Self {
+        let seed = RandomState::new().hash_one(0);
+        let (store, flushed) = (Store::new(1, 0, seed), [Version::NONE; Db::STORED_COUNT]);
+        Self { folder, memory_max, seed, store, parts: Vec::new(), flushed, bound: 0 }
     }
 
-    pub(super) const fn of(store: Store) -> Self {
-        Self { store, bound: 0 }
-    }
-
-    pub(super) fn take(&mut self, entry: Entry<'_>) {
+    pub(super) fn take(&mut self, entry: Entry<'_>) -> io::Result<()> {
         match entry {
-            Entry::Bound { hlc } => self.bound = self.bound.max(hlc),
+            Entry::Record(Record { db: Db::USERS, .. }) => {}
+            Entry::Record(Record { key, .. }) | Entry::Drop { key, .. }
+                if !self.parts.is_empty() =>
+            {
+                self.parts[xxh3_64_with_seed(key, self.seed) as usize % PARTS].push(entry)?;
+            }
+            Entry::Record(record) => {
+                self.store.merge(&record);
+                // The same key in several databases stays together, so the limit is for each.
+                if self.store.bytes(record.db) > self.memory_max {
+                    self.spill()?;
+                }
+            }
             Entry::Drop { db, key, version } => {
                 self.store.remove(db, key, version);
             }
             Entry::Flush { db, version } => {
-                self.store.flush(db, version);
+                self.flushed[db.index()] = self.flushed[db.index()].max(version);
             }
-            Entry::Record(record) => {
-                self.store.merge(&record);
-            }
+            Entry::Bound { hlc } => self.bound = self.bound.max(hlc),
             // Of this replica alone; the cluster that the backup ends up in makes its own.
             Entry::Copied { .. }
             | Entry::Watermark { .. }
@@ -52,41 +73,94 @@ impl MergedCopy {
             | Entry::Known { .. }
             | Entry::Promise { .. } => {}
         }
+        Ok(())
     }
 
-    fn entries(&self) -> impl Iterator<Item = Entry<'_>> {
-        let flushed = Db::ALL.into_iter().map(|db| (db, self.store.flushed(db)));
-        let flushes = flushed.filter(|(_, version)| *version > Version::NONE);
-        let flushes = flushes.map(|(db, version)| Entry::Flush { db, version });
-        let records = Db::ALL.into_iter().flat_map(|db| self.store.records(db));
-        let bound = [Entry::Bound { hlc: self.bound }];
-        bound.into_iter().chain(flushes).chain(records.map(Entry::Record))
+    /// Passes on what a node would hold after a start.
+    pub(super) fn finish(self, visit: &mut Visit<'_>) -> io::Result<()> {
+        visit(Entry::Bound { hlc: self.bound }, 0.0)?;
+        for (db, version) in Db::ALL.into_iter().zip(self.flushed) {
+            if version > Version::NONE {
+                visit(Entry::Flush { db, version }, 0.0)?;
+            }
+        }
+        self.drain(0.0, 1.0, visit)
     }
 
-    /// Writes the file, and says what is in it.
-    pub(super) fn write(&self, file: &Path) -> Result<String, Failure> {
-        let saved = self.save(file)?;
-        let tombstones: u64 = Db::ALL.iter().map(|db| self.store.tombstones(*db)).sum();
-        let records = tombstones + Db::ALL.iter().map(|db| self.store.live(*db)).sum::<u64>();
-        let (file, bytes) = (file.display(), saved.bytes);
-        Ok(format!("{file}: {records} records, {tombstones} of them tombstones, {bytes} bytes"))
+    fn spill(&mut self) -> io::Result<()> {
+        let part = |_| Writer::new(tempfile::tempfile_in(self.folder)?, 0);
+        self.parts = (0..PARTS).map(part).collect::<Result<_, _>>()?;
+        let store = std::mem::replace(&mut self.store, Store::new(1, 0, self.seed));
+        records(&store).try_for_each(|record| self.take(Entry::Record(record)))
     }
 
-    fn save(&self, file: &Path) -> Result<Saved, Failure> {
-        let parent = file.parent().filter(|parent| !parent.as_os_str().is_empty());
-        let parent = parent.unwrap_or_else(|| Path::new("."));
-        let cant = |error: &dyn std::fmt::Display| {
-            Failure::Refused(format!("can't write {}: {error}", file.display()))
-        };
-        let beside = tempfile::Builder::new().prefix(".quorate-backup-").tempdir_in(parent);
-        let beside = beside.map_err(|error| cant(&error))?;
-        let mut directory = Directory::own(beside.path())?;
-        let saved = log::backup(&mut directory, self.entries())?;
-        let names = directory.names()?;
-        let name = names.first().ok_or_else(|| cant(&"it vanished while it was written"))?;
-        let written = TempPath::try_from_path(beside.path().join(name))?;
-        written.persist_noclobber(file).map_err(|error| cant(&error))?;
-        File::open(parent)?.sync_all()?;
-        Ok(saved)
+    /// Passes on the records, which are `share` of all and come after `done` of them.
+    fn drain(self, done: f64, share: f64, visit: &mut Visit<'_>) -> io::Result<()> {
+        let Self { folder, memory_max, store, parts, flushed, .. } = self;
+        let mut alive =
+            records(&store).filter(|record| record.version > flushed[record.db.index()]);
+        alive.try_for_each(|record| visit(Entry::Record(record), done))?;
+        let files: Vec<_> = parts.into_iter().map(Writer::finish).collect::<Result<_, _>>()?;
+        let share = share / PARTS as f64;
+        for (index, (mut file, _)) in files.into_iter().enumerate() {
+            let mut part = Self { flushed, ..Self::new(folder, memory_max) };
+            file.rewind()?;
+            let mut reader = Reader::new(file)?;
+            while let Some(block) = reader.next_block()? {
+                block.into_iter().try_for_each(|entry| part.take(entry))?;
+            }
+            drop(reader);
+            part.drain(done + share * index as f64, share, visit)?;
+        }
+        Ok(())
+    }
+}
+
+fn records(store: &Store) -> impl Iterator<Item = Record<'_>> {
+    Db::ALL.into_iter().flat_map(|db| store.records(db))
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate::{record::NodeId, rng::Rng};
+
+    use super::*;
+
+    /// The limits lead to no, one and two levels of files.
+    #[test]
+    fn the_result_is_that_of_a_store_whatever_the_limit() {
+        let folder = tempfile::tempdir().unwrap();
+        for memory_max in [MEMORY_MAX, 2000, 200] {
+            let (mut rng, mut store) = (Rng::new(memory_max), Store::new(1, 0, 0));
+            let mut copy = MergedCopy::new(folder.path(), memory_max);
+            for step in 1..3000 {
+                let (db, key) = (Db::ALL[rng.below(3) as usize], &rng.below(300).to_le_bytes());
+                let version = Version::at(step + rng.below(500), NodeId(0), step);
+                let held = store.get(db, key).map(|held| held.version);
+                let entry = if step == 1500 {
+                    store.flush(db, version);
+                    Entry::Flush { db, version }
+                } else if let Some(version) = held.filter(|_| step % 4 == 0) {
+                    store.remove(db, key, version);
+                    Entry::Drop { db, key, version }
+                } else {
+                    let value = (step % 5 > 0).then_some(&b"v"[..]);
+                    let record = Record { db, key, version, expires_at_ms: None, value };
+                    store.merge(&record);
+                    Entry::Record(record)
+                };
+                copy.take(entry).unwrap();
+                assert!(copy.store.bytes(db) <= memory_max);
+            }
+            let mut tick_off = |entry: Entry<'_>, _| {
+                if let Entry::Record(record) = entry {
+                    assert_eq!(store.get(record.db, record.key), Some(record));
+                    store.remove(record.db, record.key, record.version);
+                }
+                Ok(())
+            };
+            copy.finish(&mut tick_off).unwrap();
+            assert_eq!(records(&store).count(), 0);
+        }
     }
 }

@@ -12,13 +12,18 @@ mod check;
 mod completions;
 mod demo;
 mod failure;
+mod import;
+mod input_file;
 mod level;
+mod loader;
 mod login;
 mod logs;
 mod merged_copy;
 mod network;
 mod output;
+mod output_file;
 mod pipeline;
+mod progress;
 mod resp;
 mod restore;
 mod secret;
@@ -89,6 +94,8 @@ enum Command {
     Completions(completions::Completions),
     /// Runs a cluster of three nodes in this terminal, to try things out
     Demo(demo::Demo),
+    /// Copies the strings of an RDB file or of a running Redis into a cluster
+    Import(import::Import),
     /// Restores a backup into a new data directory or a running cluster
     Restore(restore::Restore),
     /// Makes a new secret for a cluster, so that its links are encrypted
@@ -135,6 +142,7 @@ pub(crate) fn run() -> Result<(), Failure> {
             Ok(())
         }
         (Some(Command::Demo(demo)), _) => demo.run(),
+        (Some(Command::Import(import)), _) => import.run(),
         (Some(Command::Restore(restore)), _) => restore.run(),
         (Some(Command::Secret(secret)), _) => secret.run(),
         (Some(Command::Status(status)), _) => status.run(),

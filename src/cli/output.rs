@@ -3,7 +3,11 @@
 use std::{
     fmt,
     io::{self, Write as _},
+    time::{Duration, UNIX_EPOCH},
 };
+
+/// Bytes of a key that are shown.
+pub(super) const KEY_SHOWN_MAX: usize = 100;
 
 /// Prints to stdout at once. A closed stdout is no error: a node must not end because of it.
 pub(super) fn say(text: fmt::Arguments<'_>) {
@@ -21,6 +25,52 @@ pub(super) fn size(bytes: u64) -> String {
     match bytes {
         0..1024 => format!("{bytes} B"),
         1024..1_048_576 => format!("{:.1} KiB", bytes as f64 / 1024.0),
-        _ => format!("{:.1} MiB", bytes as f64 / 1_048_576.0),
+        1_048_576..1_073_741_824 => format!("{:.1} MiB", bytes as f64 / 1_048_576.0),
+        _ => format!("{:.1} GiB", bytes as f64 / 1_073_741_824.0),
     }
+}
+
+/// A count for people, like `1,250,000`.
+pub(super) fn count(number: u64) -> String {
+    match number {
+        0..1000 => number.to_string(),
+        _ => format!("{},{:03}", count(number / 1000), number % 1000),
+    }
+}
+
+/// Like `1 key` or `2,000 keys`.
+pub(super) fn keys(number: u64) -> String {
+    format!("{} key{}", count(number), if number == 1 { "" } else { "s" })
+}
+
+/// A duration for people, like `2.5 s` or `3 min 20 s`.
+pub(super) fn duration(time: Duration) -> String {
+    match time.as_secs() {
+        0..60 => format!("{:.1} s", time.as_secs_f64()),
+        seconds @ 60..3600 => format!("{} min {} s", seconds / 60, seconds % 60),
+        seconds @ 3600..86_400 => format!("{} h {} min", seconds / 3600, seconds / 60 % 60),
+        seconds => format!("{} d {} h", seconds / 86_400, seconds / 3600 % 24),
+    }
+}
+
+/// The time in Unix milliseconds.
+pub(super) fn now_ms() -> u64 {
+    UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64
+}
+
+/// Text with its control characters escaped, which a terminal would obey.
+pub(super) fn plain(text: impl fmt::Display) -> String {
+    let shown = |c: char| if c.is_control() { c.escape_debug().to_string() } else { c.into() };
+    text.to_string().chars().map(shown).collect()
+}
+
+/// The start of a key, in ASCII.
+pub(super) fn shown_key(key: &[u8]) -> String {
+    let more = if key.len() > KEY_SHOWN_MAX { "..." } else { "" };
+    format!("{}{more}", key.get(..KEY_SHOWN_MAX).unwrap_or(key).escape_ascii())
+}
+
+/// Prints a warning to stderr. A closed stderr is no error.
+pub(super) fn warn(text: fmt::Arguments<'_>) {
+    let _ = writeln!(io::stderr(), "quorate: warning: {text}");
 }

@@ -5,7 +5,10 @@ use std::{collections::VecDeque, io, time::Duration};
 
 use quorate::record::Db;
 
-use super::resp::{Access, Connection, Target, Value, append_request};
+use super::{
+    output::{KEY_SHOWN_MAX, plain, shown_key},
+    resp::{Access, Connection, Target, Value, append_request},
+};
 
 /// The most requests without a reply.
 const WINDOW: usize = 1024;
@@ -15,14 +18,17 @@ const SEND_SIZE: usize = 64 * 1024;
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Refusals beyond this many are only counted.
 const REFUSALS_MAX: usize = 10;
-/// Bytes of a key that are shown.
-const KEY_SHOWN_MAX: usize = 100;
+/// Errors that are about the cluster and not the key. After a window of them in a row it is no use to go on.
+const UNAVAILABLE: [&str; 5] = ["INDOUBT", "LOADING", "MISCONF", "NOREPLICAS", "OOM"];
 
 pub(super) struct Pipeline {
     connection: Connection,
     out: Vec<u8>,
     waiting: VecDeque<Asked>,
     db: Db,
+    unavailable_in_a_row: usize,
+    /// The position of the last SET that was acknowledged before any was refused.
+    pub(super) acknowledged: u64,
     /// SETs that were acknowledged.
     pub(super) written: u64,
     /// SETs that were answered with an error.
@@ -31,9 +37,10 @@ pub(super) struct Pipeline {
     pub(super) refusals: Vec<String>,
 }
 
-enum Asked {
-    Select(Db),
-    Set { db: Db, key: Vec<u8> },
+struct Asked {
+    position: u64,
+    /// Enough of it for a message.
+    key: Vec<u8>,
 }
 
 impl Pipeline {
@@ -43,6 +50,8 @@ impl Pipeline {
             out: Vec::new(),
             waiting: VecDeque::new(),
             db: Db::STRONG,
+            unavailable_in_a_row: 0,
+            acknowledged: 0,
             written: 0,
             refused: 0,
             refusals: Vec::new(),
@@ -52,16 +61,14 @@ impl Pipeline {
     /// Sets a key. The request may be sent later.
     pub(super) fn set(
         &mut self,
+        position: u64,
         db: Db,
         key: &[u8],
         value: &[u8],
         expires_at_ms: Option<u64>,
     ) -> io::Result<()> {
-        if db != self.db {
-            self.db = db;
-            self.ask(&[b"SELECT", db.number().to_string().as_bytes()], Asked::Select(db))?;
-        }
-        let asked = Asked::Set { db, key: key.to_vec() };
+        self.select(db)?;
+        let asked = Asked { position, key: key.get(..=KEY_SHOWN_MAX).unwrap_or(key).to_vec() };
         match expires_at_ms {
             Some(deadline) => {
                 let deadline = deadline.to_string();
@@ -82,7 +89,27 @@ impl Pipeline {
 
     /// The number of SETs without a reply.
     pub(super) fn unanswered(&self) -> usize {
-        self.waiting.iter().filter(|asked| matches!(asked, Asked::Set { .. })).count()
+        self.waiting.len()
+    }
+
+    /// Whether the node says that a key does not exist.
+    pub(super) fn lacks(&mut self, db: Db, key: &[u8]) -> io::Result<bool> {
+        self.select(db)?;
+        self.finish()?;
+        Ok(self.connection.ask(&[b"EXISTS", key])? == Value::Integer(0))
+    }
+
+    /// Not pipelined: if it is refused, the requests behind it would go to the wrong database.
+    fn select(&mut self, db: Db) -> io::Result<()> {
+        if db != self.db {
+            self.finish()?;
+            let number = db.number().to_string();
+            if let Some(error) = self.connection.ask(&["SELECT", &number])?.error() {
+                return Err(io::Error::other(format!("SELECT {number}: {}", plain(error))));
+            }
+            self.db = db;
+        }
+        Ok(())
     }
 
     fn ask(&mut self, args: &[&[u8]], asked: Asked) -> io::Result<()> {
@@ -114,26 +141,27 @@ impl Pipeline {
             Value::Error(error) => Some(error.escape_debug().to_string()),
             other => Some(format!("unexpected reply {other:?}")),
         };
-        match (self.waiting.pop_front(), error) {
-            (Some(Asked::Set { .. }), None) => self.written += 1,
-            (Some(Asked::Set { db, key }), Some(error)) => self.refuse(db, &key, &error),
-            (Some(Asked::Select(_)), None) => {}
-            // The requests that follow would go to the wrong database.
-            (Some(Asked::Select(db)), Some(error)) => {
-                return Err(io::Error::other(format!("SELECT {}: {error}", db.number())));
-            }
-            (None, _) => return Err(io::Error::other("a reply without a request")),
+        let asked = self.waiting.pop_front();
+        let asked = asked.ok_or_else(|| io::Error::other("a reply without a request"))?;
+        if let Some(error) = error {
+            return self.refuse(&asked.key, error);
+        }
+        self.written += 1;
+        self.unavailable_in_a_row = 0;
+        if self.refused == 0 {
+            self.acknowledged = asked.position;
         }
         Ok(())
     }
 
-    fn refuse(&mut self, db: Db, key: &[u8], error: &str) {
+    fn refuse(&mut self, key: &[u8], error: String) -> io::Result<()> {
         self.refused += 1;
         if self.refusals.len() < REFUSALS_MAX {
-            let shown = key.get(..KEY_SHOWN_MAX).unwrap_or(key).escape_ascii();
-            let more = if key.len() > KEY_SHOWN_MAX { "..." } else { "" };
-            let db = db.number();
-            self.refusals.push(format!("database {db}, key {shown}{more}: {error}"));
+            let (db, key) = (self.db.number(), shown_key(key));
+            self.refusals.push(format!("database {db}, key {key}: {error}"));
         }
+        self.unavailable_in_a_row +=
+            usize::from(UNAVAILABLE.iter().any(|code| error.starts_with(code)));
+        if self.unavailable_in_a_row > WINDOW { Err(io::Error::other(error)) } else { Ok(()) }
     }
 }

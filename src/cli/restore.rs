@@ -8,27 +8,27 @@
 
 use std::{
     path::{Path, PathBuf},
-    time::{SystemTime, UNIX_EPOCH},
+    time::Instant,
 };
 
 use clap::{Args, ValueEnum};
 use quorate::{
-    log::{Disk as _, Entry, OpenError, Verified},
+    log::{CheckpointWriter, Disk as _, Entry, OpenError, Owner, Seq},
     os::{Directory, NodeError},
     record::{Db, Record},
 };
+use serde_json::json;
 
 use super::{
-    backup_file::{BackupFile, NAME},
+    backup_file::{BackupFile, Contents},
     failure::Failure,
+    loader::{Loader, ResumeFlags},
     login::Login,
-    output::say,
-    pipeline::Pipeline,
-    resp::{Access, Target},
+    output::{keys, now_ms, plain, say},
+    progress::Progress,
+    resp::Target,
 };
 
-/// Bytes copied at a time.
-const CHUNK: usize = 1024 * 1024;
 /// The name of the copy until it is complete. A node removes such a file at its start.
 const UNFINISHED: &str = "checkpoint.tmp";
 
@@ -38,6 +38,10 @@ Examples:
   quorate 9000 --peers ... --data ./new-9000           cluster with it; the other nodes start empty
   quorate restore monday.backup --to localhost:9000    write the keys to a running cluster
   quorate restore monday.backup --to localhost:9000 --db 0,2
+  quorate restore monday.backup --to localhost:9000 --resume    go on after an interruption
+  gpg -d monday.gpg | quorate restore - --data ./new-9000       read it from standard input
+
+The whole backup is checked before anything is written.
 
 With --data, one restored directory is enough for a new cluster: it serves databases 0 and 1 once all
 nodes have the data. If several nodes start from backups, the newest version of each key wins. Don't
@@ -48,11 +52,12 @@ With --to, keys of the backup overwrite those of the cluster. Deleted and expire
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Restore {
-    /// Restore this backup, which `quorate backup` wrote
+    /// Restore this backup, which `quorate backup` wrote; - is standard input
     file: PathBuf,
 
     /// Create this data directory; it must be empty or not exist
     #[arg(long, value_name = "DIR", required_unless_present = "to", conflicts_with = "to")]
+    #[arg(conflicts_with_all = ["resume", "resume_file"])]
     data: Option<PathBuf>,
 
     /// Write to the cluster of this running node
@@ -69,6 +74,13 @@ pub(crate) struct Restore {
         conflicts_with = "data"
     )]
     db: Vec<DbFlag>,
+
+    #[command(flatten)]
+    resume: ResumeFlags,
+
+    /// Print the result as JSON
+    #[arg(long)]
+    json: bool,
 
     #[command(flatten)]
     login: Login,
@@ -88,13 +100,11 @@ pub(super) enum DbFlag {
 impl DbFlag {
     /// The databases of these flags; all if there are none.
     pub(super) fn wanted(flags: &[Self]) -> Vec<Db> {
-        if flags.is_empty() {
-            return Db::ALL.to_vec();
-        }
-        flags.iter().map(|flag| flag.db()).collect()
+        let named = |db: &Db| flags.is_empty() || flags.iter().any(|flag| flag.db() == *db);
+        Db::ALL.into_iter().filter(named).collect()
     }
 
-    const fn db(self) -> Db {
+    pub(super) const fn db(self) -> Db {
         match self {
             Self::Strong => Db::STRONG,
             Self::Quorum => Db::QUORUM,
@@ -105,88 +115,103 @@ impl DbFlag {
 
 impl Restore {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        if let Some(data) = &self.data {
-            return to_directory(&self.file, data);
+        match &self.data {
+            Some(data) => self.fill_directory(data),
+            None => self.fill_cluster(&Target::parse(self.to.as_deref().unwrap_or_default())?),
         }
-        let to = Target::parse(self.to.as_deref().unwrap_or_default())?;
-        let access = self.login.access()?.to(&to)?;
-        to_cluster(&self.file, &to, &access, &DbFlag::wanted(&self.db))
     }
-}
 
-fn to_directory(file: &Path, data: &Path) -> Result<(), Failure> {
-    let (mut backup, verified) = BackupFile::check(file)?;
-    let failed = |error| NodeError::Data { path: data.to_owned(), error: OpenError::Disk(error) };
-    let mut directory = Directory::own(data).map_err(failed)?;
-    if let Some(name) = directory.names().map_err(failed)?.first() {
-        let data = data.display();
-        return Err(Failure::Refused(format!(
-            "{data} is not empty, it has {name}; choose a new directory"
-        )));
+    fn check(&self) -> Result<BackupFile, Failure> {
+        BackupFile::check(&self.file).map_err(|failure| failure.and("nothing was restored"))
     }
-    copy(&mut backup, &mut directory)?;
-    let Verified { records, tombstones, .. } = verified;
-    let data = data.display();
-    say(format_args!(
-        "{data}: {records} records, {tombstones} of them tombstones\n\
-         Now start one node of a new cluster with --data {data}, and the others without data.\n"
-    ));
-    Ok(())
-}
 
-fn copy(from: &mut BackupFile, to: &mut Directory) -> Result<(), Failure> {
-    let source = from.open(NAME)?;
-    let copy = to.create(UNFINISHED)?;
-    let mut chunk = vec![0; CHUNK];
-    let mut offset = 0;
-    loop {
-        let read = from.read(&source, offset, &mut chunk)?;
-        let Some(bytes) = chunk.get(..read).filter(|bytes| !bytes.is_empty()) else { break };
-        to.write(&copy, offset, bytes)?;
-        offset += read as u64;
-    }
-    to.sync(&copy)?;
-    to.rename(UNFINISHED, NAME)?;
-    to.sync_names()?;
-    Ok(())
-}
-
-fn to_cluster(file: &Path, to: &Target, access: &Access, wanted: &[Db]) -> Result<(), Failure> {
-    let (mut backup, _) = BackupFile::check(file)?;
-    let mut pipeline = Pipeline::connect(to, access).map_err(|error| to.unreachable(&error))?;
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let wall_ms = since.as_millis() as u64;
-    let (mut tombstones, mut expired) = (0_u64, 0_u64);
-    let mut outcome = Ok(());
-    backup.walk(&mut |entry| {
-        let Entry::Record(record) = entry else { return };
-        if outcome.is_err() || !wanted.contains(&record.db) {
-            return;
+    fn fill_directory(&self, data: &Path) -> Result<(), Failure> {
+        let (begun, backup, shown) = (Instant::now(), self.check()?, plain(data.display()));
+        let failed =
+            |error| NodeError::Data { path: data.to_owned(), error: OpenError::Disk(error) };
+        let mut directory = Directory::own(data).map_err(failed)?;
+        if let Some(name) =
+            directory.names().map_err(failed)?.iter().find(|name| *name != UNFINISHED)
+        {
+            return Err(Failure::Refused(format!(
+                "{shown} is not empty, it has {}; choose a new directory",
+                plain(name)
+            )));
         }
-        let Record { db, key, expires_at_ms, value, .. } = record;
-        match (value, record.visible(wall_ms)) {
-            (_, Some(value)) => outcome = pipeline.set(db, key, value, expires_at_ms),
-            (Some(_), None) => expired += 1,
-            (None, None) => tombstones += 1,
+        let mut checkpoint = CheckpointWriter::begin(&mut directory, Owner::NOBODY, Seq(1))?;
+        let (mut progress, mut encoded) = (Progress::new("writing"), Vec::new());
+        let mut write = |entry: Entry<'_>| {
+            encoded.clear();
+            entry.encode(&mut encoded);
+            Ok(checkpoint.write(&mut directory, &encoded)?)
+        };
+        backup.walk(&mut write, &mut |offset| progress.bytes(offset, backup.input.size))?;
+        let saved = checkpoint.finish(&mut directory)?;
+        drop(progress);
+        let Contents { records, tombstones, .. } = backup.contents;
+        if self.json {
+            let told = json!({
+                "directory": data.to_string_lossy(), "records": records, "tombstones": tombstones,
+                "bytes": saved.bytes, "seconds": begun.elapsed().as_secs_f64(),
+            });
+            say(format_args!("{told}\n"));
+        } else {
+            say(format_args!(
+                "{shown}: {records} records, {tombstones} of them tombstones\n\
+                 Now start one node of a new cluster with --data {shown}, and the others without data.\n"
+            ));
         }
-    })?;
-    let outcome = outcome.and_then(|()| pipeline.finish());
-    let (written, refused) = (pipeline.written, pipeline.refused);
-    say(format_args!(
-        "{to}: {written} records written; left out {tombstones} deleted and {expired} expired keys\n"
-    ));
-    if let Err(error) = outcome {
-        let unanswered = pipeline.unanswered();
-        return Err(Failure::Remote(format!(
-            "{to}: {error}; {unanswered} more records may or may not be written. Run the same \
-             restore again"
-        )));
+        Ok(())
     }
-    if refused > 0 {
-        let list = pipeline.refusals.join("\n");
-        return Err(Failure::Remote(format!(
-            "{refused} records were refused and not written; the first of them:\n{list}"
-        )));
+
+    fn fill_cluster(&self, to: &Target) -> Result<(), Failure> {
+        let (access, wanted) = (self.login.access()?.to(to)?, DbFlag::wanted(&self.db));
+        let (begun, backup) = (Instant::now(), self.check()?);
+        let contents = &backup.contents;
+        let total = wanted.iter().map(|db| contents.keys[db.index()]).sum();
+        let mut loader = Loader::connect(to, &access, total)?;
+        loader.resumable(
+            &self.resume,
+            &backup.input,
+            &format!("{} {wanted:?}", contents.digest),
+        )?;
+        let (wall_ms, mut deleted, mut expired) = (now_ms(), 0_u64, 0_u64);
+        let mut write = |entry: Entry<'_>| {
+            let Entry::Record(record) = entry else { return Ok(()) };
+            let Record { db, key, version, expires_at_ms, value } = record;
+            if !wanted.contains(&db) {
+                return Ok(());
+            }
+            if value.is_none() || Some(version) <= contents.flushed[db.index()] {
+                deleted += 1;
+            } else if let Some(value) = record.visible(wall_ms) {
+                return loader.set(db, key, value, expires_at_ms);
+            } else {
+                expired += 1;
+            }
+            if value.is_some() {
+                loader.pass();
+            }
+            Ok(())
+        };
+        let read = backup.walk(&mut write, &mut |_| {});
+        let outcome = loader.finish(read);
+        let (written, before) = (loader.pipeline.written, loader.written_before);
+        if self.json {
+            let told = json!({
+                "to": to.to_string(), "complete": outcome.is_ok(), "written": written,
+                "written_before": before, "refused": loader.pipeline.refused, "deleted": deleted,
+                "expired": expired, "seconds": begun.elapsed().as_secs_f64(),
+            });
+            say(format_args!("{told}\n"));
+            return outcome;
+        }
+        say(format_args!(
+            "{to}: {written} records written; left out {deleted} deleted and {expired} expired keys\n"
+        ));
+        if before > 0 {
+            say(format_args!("resumed after {}\n", keys(before)));
+        }
+        outcome
     }
-    Ok(())
 }

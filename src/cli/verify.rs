@@ -1,4 +1,4 @@
-//! `quorate verify DIR`: reads a whole data directory, and reports what is in it and what is damaged.
+//! `quorate verify`: reads a whole data directory or backup, and reports what is in it and what is damaged.
 //!
 //! It changes nothing. If the node runs, the check may miss what the node writes meanwhile, or see it as an
 //! unfinished end of the log, which is no damage.
@@ -6,23 +6,30 @@
 use std::{
     fmt::{Display, Write as _},
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use clap::Args;
 use quorate::{
+    archive,
     log::{self, Entry, Verified},
     os::Directory,
-    record::Version,
+    record::{Db, Version},
 };
+use serde_json::{Value as Json, json};
 
 use super::{
+    backup_file::BackupFile,
     failure::Failure,
-    output::{say, size},
+    input_file::STANDARD,
+    output::{count, duration, keys, now_ms, say, size},
+    progress::Progress,
 };
 
 const EXAMPLES: &str = "\
 Examples:
   quorate verify ./quorate-9000
+  quorate verify monday.backup
 
 With exit code 0 the data is intact. With exit code 2 it is damaged, or there is no data. The node may
 run meanwhile. Each damage is shown with its file and byte. To repair it, start the node with --repair.";
@@ -30,45 +37,61 @@ run meanwhile. Each damage is shown with its file and byte. To repair it, start 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Verify {
-    /// Check this data directory of a node
-    dir: PathBuf,
+    /// Check this data directory of a node, or this backup; - is standard input
+    #[arg(value_name = "DIR|FILE")]
+    path: PathBuf,
+
+    /// Print the result as JSON
+    #[arg(long)]
+    json: bool,
 }
 
 impl Verify {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        let shown = self.dir.display().to_string();
-        let mut directory = look(&self.dir)?;
+        if self.path == Path::new(STANDARD) || (self.path.exists() && !self.path.is_dir()) {
+            say(format_args!("{}\n", describe_backup(&BackupFile::check(&self.path)?, self.json)));
+            return Ok(());
+        }
+        let shown = self.path.display().to_string();
         let mut flushes = 0;
-        let verified = log::verify(&mut directory, &mut |entry| {
+        let verified = read_directory(&self.path, &mut |entry| {
             // A checkpoint also has an entry for each database that was never flushed.
             let flushed = matches!(entry, Entry::Flush { version, .. } if version > Version::NONE);
             flushes += u64::from(flushed);
         })?;
-        check_is_data(&shown, &verified)?;
-        say(format_args!("directory   {shown}\n{}", describe(&verified, flushes)));
         let faults = faults(&verified);
+        if self.json {
+            say(format_args!("{}\n", to_json(&shown, &verified, flushes)));
+        } else {
+            let result = if faults == 0 { "result      intact\n" } else { "" };
+            say(format_args!("directory   {shown}\n{}{result}", describe(&verified, flushes)));
+        }
         if faults > 0 {
             let can_repair = verified.findings.iter().all(|finding| finding.fault.is_damage());
             let advice =
                 if can_repair { "; to repair it, start its node with --repair" } else { "" };
             return Err(Failure::Refused(format!("{shown} is not intact: {faults} found{advice}")));
         }
-        say(format_args!("result      intact\n"));
         Ok(())
     }
 }
 
-/// Opens a data directory to read it, also if a node uses it.
-pub(super) fn look(path: &Path) -> Result<Directory, Failure> {
-    Directory::look(path).map_err(|error| Failure::Refused(error.to_string()))
-}
-
-/// Refuses a directory without data: more likely its name is wrong than the node is empty.
-pub(super) fn check_is_data(shown: &str, verified: &Verified) -> Result<(), Failure> {
+/// Reads a data directory, also if a node uses it. Refuses one without data: more likely its name is wrong than
+/// the node is empty.
+pub(super) fn read_directory(
+    path: &Path,
+    visit: &mut dyn FnMut(Entry<'_>),
+) -> Result<Verified, Failure> {
+    let mut directory =
+        Directory::look(path).map_err(|error| Failure::Refused(error.to_string()))?;
+    let mut progress = Progress::new("reading");
+    let mut show = |read: log::Progress| progress.bytes(read.bytes, read.bytes_total);
+    let verified = log::verify_with(&mut directory, visit, &mut show)?;
     let files = verified.checkpoint.is_some() || verified.segments > 0;
-    if files || verified.home.is_some() || faults(verified) > 0 {
-        return Ok(());
+    if files || verified.home.is_some() || faults(&verified) > 0 {
+        return Ok(verified);
     }
+    let shown = path.display();
     Err(Failure::Refused(format!(
         "{shown} is no data directory of quorate: it has no identity, checkpoint or log"
     )))
@@ -138,4 +161,53 @@ fn describe(verified: &Verified, flushes: u64) -> String {
         line("found", &format_args!("{} more", verified.findings_more));
     }
     text
+}
+
+fn to_json(directory: &str, verified: &Verified, flushes: u64) -> Json {
+    let owner = verified.home.as_ref().map(|home| {
+        let (node, cluster) = (home.node.index(), format!("{:016x}", home.cluster));
+        json!({ "node": node, "name": home.members.get(node), "cluster": cluster })
+    });
+    let torn =
+        |cut: &log::Cut| json!({ "file": cut.file, "offset": cut.offset, "bytes": cut.bytes });
+    let found = |found: &log::Finding| {
+        let fault = found.fault.to_string();
+        json!({ "file": found.file, "offset": found.offset, "frame": found.seq.0, "fault": fault })
+    };
+    json!({
+        "directory": directory, "intact": faults(verified) == 0, "owner": owner, "lost": verified.lost,
+        "incarnation": verified.incarnation, "first_incarnation": verified.directory_id,
+        "checkpoint": verified.checkpoint.map(|start| start.0), "segments": verified.segments,
+        "last_frame": verified.last.0, "synced_frame": verified.synced.0, "closed": verified.clean,
+        "frames": verified.frames, "bytes": verified.bytes, "records": verified.records,
+        "tombstones": verified.tombstones, "flushes": flushes, "promises": verified.promises,
+        "drops": verified.drops, "copied": verified.copied,
+        "formed_nodes": verified.directory_ids.as_ref().map(Vec::len),
+        "versions": verified.versions.map(|(low, high)| [low.to_string(), high.to_string()]),
+        "torn_end": verified.cut.as_ref().map(torn), "faults": faults(verified),
+        "findings": verified.findings.iter().map(found).collect::<Json>(),
+    })
+}
+
+fn describe_backup(backup: &BackupFile, json: bool) -> String {
+    let BackupFile { input, contents, begun_ms } = backup;
+    let format = begun_ms.map_or(1, |_| archive::FORMAT);
+    let held = &contents.keys[..Db::COUNT];
+    if json {
+        let told = json!({
+            "file": input.name, "intact": true, "format": format, "bytes": input.size,
+            "begun_unix_ms": begun_ms, "keys": held, "records": contents.records,
+            "tombstones": contents.tombstones,
+        });
+        return told.to_string();
+    }
+    let mut lines =
+        vec![format!("backup      {}, {} in format {format}", input.name, size(input.size))];
+    let age = begun_ms.map(|ms| Duration::from_millis(now_ms().saturating_sub(ms)));
+    lines.extend(age.map(|age| format!("begun       {} ago", duration(age))));
+    lines.extend(
+        held.iter().enumerate().map(|(db, held)| format!("database {db}  {}", keys(*held))),
+    );
+    lines.push(format!("tombstones  {}\nresult      intact", count(contents.tombstones)));
+    lines.join("\n")
 }

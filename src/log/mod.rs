@@ -57,7 +57,7 @@ pub use identity::{Home, Loss, RunInfo, recovered};
 pub use loss::{UncertainEnd, ended};
 pub use recover::{Mode, OpenError, Opened, Report, Salvaged, open, open_with};
 pub use scan::{Cut, Fault, Finding, Progress};
-pub use verify::{Verified, backup, verify};
+pub use verify::{Verified, backup, verify, verify_with};
 
 #[cfg(test)]
 mod tests;

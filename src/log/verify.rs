@@ -12,7 +12,7 @@ use super::{
     frame_reader::FrameReader,
     header::{HEADER_SIZE, Header, Kind, Owner},
     identity::{Home, IDENTITY, Identity, Loss},
-    scan::{Cut, Fault, Files, Finding, Scan},
+    scan::{Cut, Fault, Files, Finding, Progress, Scan},
 };
 use crate::record::Version;
 
@@ -101,6 +101,15 @@ pub fn verify<D: Disk>(
     disk: &mut D,
     visit: &mut dyn FnMut(Entry<'_>),
 ) -> Result<Verified, DiskError> {
+    verify_with(disk, visit, &mut |_| {})
+}
+
+/// The same, and tells how much has been read.
+pub fn verify_with<D: Disk>(
+    disk: &mut D,
+    visit: &mut dyn FnMut(Entry<'_>),
+    progress: &mut dyn FnMut(Progress),
+) -> Result<Verified, DiskError> {
     let mut verified = Verified::default();
     let (mut findings, mut had) = (Vec::new(), None);
     let identified = disk.names()?.iter().any(|name| name == IDENTITY);
@@ -136,7 +145,7 @@ pub fn verify<D: Disk>(
         visit(entry);
         Ok(())
     };
-    let scan = Scan::run(disk, owner, &mut files, &mut show, &mut |_| {})?;
+    let scan = Scan::run(disk, owner, &mut files, &mut show, progress)?;
     findings.extend(scan.findings);
     let last = scan.next.previous();
     if let Some(had) = had.filter(|had| *had > last) {
@@ -154,8 +163,8 @@ pub fn verify<D: Disk>(
     Ok(verified)
 }
 
-/// Writes a backup: one checkpoint without an owner, for a node without data. Entries about one
-/// replica are left out. Fails if there is data already.
+/// Writes a restored backup: one checkpoint without an owner, for a node without data. Entries about
+/// one replica are left out. Fails if there is data already.
 pub fn backup<'a, D: Disk>(
     disk: &mut D,
     entries: impl Iterator<Item = Entry<'a>>,

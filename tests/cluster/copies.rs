@@ -9,20 +9,18 @@ use std::{
     thread,
 };
 
-use quorate::log::{self, Entry, memory::MemoryDisk};
-use xxhash_rust::xxh3::xxh3_64;
+use quorate::log::Entry;
 
 use super::{
     common::{Client, Nodes, Outcome, free_ports, quorate, wait_for_strong, wait_until},
     directory::{expect_refusal, files},
+    formats::read_backup,
 };
 
-/// The name of an unused checkpoint in a directory.
-const CHECKPOINT: &str = "checkpoint-0000000000000001";
 /// The keys of a client that writes during a backup.
 const KEYS: u64 = 500;
 
-fn run(args: &[&str]) -> Outcome {
+pub(super) fn run(args: &[&str]) -> Outcome {
     let outcome = quorate(args);
     assert_eq!(outcome.code, Some(0), "{args:?}: {}{}", outcome.stdout, outcome.stderr);
     outcome
@@ -34,15 +32,13 @@ fn numbers(backup: &[u8]) -> BTreeMap<u64, u64> {
         let text = std::str::from_utf8(bytes).expect("text");
         text.trim_start_matches('k').parse().expect("a number")
     };
-    let mut disk = MemoryDisk::default();
-    disk.put(CHECKPOINT, backup);
     let mut numbers = BTreeMap::new();
-    let verified = log::verify(&mut disk, &mut |entry| {
+    let read = read_backup(backup, |entry| {
         let Entry::Record(record) = entry else { return };
         let value = number(record.value.expect("nothing was deleted"));
         assert_eq!(numbers.insert(number(record.key), value), None, "a key stands there twice");
     });
-    assert_eq!(verified.expect("a disk in memory").findings, []);
+    read.expect("an intact backup");
     numbers
 }
 
@@ -90,14 +86,12 @@ fn a_backup_of_a_running_node_is_consistent() {
 /// The values in a backup by database and key. Deleted keys have none.
 fn values(file: &str) -> BTreeMap<(u8, String), Option<String>> {
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).expect("text");
-    let mut disk = MemoryDisk::default();
-    disk.put(CHECKPOINT, &fs::read(file).expect("a backup"));
     let mut values = BTreeMap::new();
-    let verified = log::verify(&mut disk, &mut |entry| {
+    let read = read_backup(&fs::read(file).expect("a backup"), |entry| {
         let Entry::Record(record) = entry else { return };
         values.insert((record.db.number(), text(record.key)), record.value.map(text));
     });
-    assert_eq!(verified.expect("a disk in memory").findings, []);
+    read.expect("an intact backup");
     values
 }
 
@@ -380,7 +374,7 @@ fn other_files_are_refused() {
     let refused = |args: &[&str], code, part: &str| expect_refusal(&quorate(args), code, &[part]);
     refused(&["verify", &path("none")], 2, "No such file or directory");
     refused(&["verify", &path("empty")], 2, "is no data directory");
-    refused(&["verify", &file], 2, "Not a directory");
+    refused(&["backup", &file, &path("new")], 2, "Not a directory");
     refused(&["backup", &path("none"), &path("new")], 2, "No such file or directory");
     refused(&["backup", &path("empty"), &path("new")], 2, "is no data directory");
     refused(&["backup", &directory, &file], 2, "exists; choose another name");
@@ -396,6 +390,7 @@ fn other_files_are_refused() {
         path(name)
     };
     let text = write("text", b"this is nothing that quorate wrote, but long enough for a header");
+    refused(&["verify", &text], 2, "is no backup");
     refused(&["restore", &text, "--data", &path("new")], 2, "is no backup");
     refused(&["restore", &write("nothing", b""), "--data", &path("new")], 2, "is no backup");
     let cut = write("cut", &good[..good.len() - 9]);
@@ -407,8 +402,6 @@ fn other_files_are_refused() {
     refused(&["restore", &write("flip", &flipped), "--data", &path("new")], 2, "damaged");
     let mut newer = good;
     newer[8] = 9;
-    let checksum = xxh3_64(&newer[..32]).to_le_bytes();
-    newer[32..40].copy_from_slice(&checksum);
     refused(&["restore", &write("newer", &newer), "--data", &path("new")], 2, "in format 9");
     // A node's own checkpoint is not all of its data.
     assert_eq!(nodes.client(0).ask("SAVE"), "OK");

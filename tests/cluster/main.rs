@@ -4,6 +4,7 @@
 //! id when its guard is dropped. Tests that need a tool which is not installed print a line and
 //! skip it; other tests cover the same behaviour without the tool.
 
+mod backups;
 mod common;
 mod copies;
 mod crash;
@@ -14,7 +15,9 @@ mod differential;
 mod directory;
 mod encrypted;
 mod failover;
+mod formats;
 mod hostile;
+mod imports;
 mod ledger;
 mod lines;
 mod logins;

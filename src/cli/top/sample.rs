@@ -61,7 +61,7 @@ impl Sample {
     }
 
     /// A number in a line of INFO like `count=3,p50=17`.
-    pub(super) fn part(&self, name: &str, part: &str) -> Option<u64> {
+    pub(in crate::cli) fn part(&self, name: &str, part: &str) -> Option<u64> {
         let parts = self.fields.get(name)?.split(',');
         let value = parts.filter_map(|field| field.split_once('=')).find(|(key, _)| *key == part);
         value?.1.parse().ok()

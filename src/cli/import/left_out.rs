@@ -1,0 +1,94 @@
+//! What an import leaves out: counts and examples by reason, and on request a list of all keys.
+
+use std::{
+    collections::BTreeMap,
+    fmt,
+    fs::File,
+    io::{BufWriter, Write as _},
+    path::Path,
+};
+
+use serde_json::{Value as Json, json};
+
+use crate::cli::{
+    failure::Failure,
+    output::{keys, shown_key},
+    output_file::OutputFile,
+};
+
+/// Keys that are named for each reason.
+const EXAMPLES_MAX: usize = 3;
+/// Further reasons are counted as one: a source may have any number of databases and types.
+const REASONS_MAX: usize = 64;
+
+pub(super) struct LeftOut {
+    reasons: BTreeMap<String, Tally>,
+    list: Option<(BufWriter<File>, OutputFile)>,
+    /// Of Lua functions.
+    pub(super) libraries: u64,
+}
+
+#[derive(Default)]
+struct Tally {
+    count: u64,
+    examples: Vec<String>,
+}
+
+impl LeftOut {
+    pub(super) fn new(list: Option<&Path>) -> Result<Self, Failure> {
+        let list = match list.map(OutputFile::create).transpose()? {
+            Some(output) => Some((BufWriter::new(output.file.try_clone()?), output)),
+            None => None,
+        };
+        Ok(Self { reasons: BTreeMap::new(), list, libraries: 0 })
+    }
+
+    pub(super) fn add(&mut self, reason: &str, db: u64, key: &[u8]) -> Result<(), Failure> {
+        let examples = &mut self.count(reason, 1).examples;
+        if examples.len() < EXAMPLES_MAX {
+            examples.push(shown_key(key));
+        }
+        let Some((list, output)) = &mut self.list else { return Ok(()) };
+        writeln!(list, "{db}\t{reason}\t{}", key.escape_ascii()).map_err(|e| output.failure(&e))
+    }
+
+    pub(super) fn add_unnamed(&mut self, reason: &str, count: u64) {
+        self.count(reason, count);
+    }
+
+    fn count(&mut self, reason: &str, count: u64) -> &mut Tally {
+        let fits = self.reasons.len() < REASONS_MAX || self.reasons.contains_key(reason);
+        let tally = self.reasons.entry(if fits { reason } else { "other" }.to_owned()).or_default();
+        tally.count = tally.count.saturating_add(count);
+        tally
+    }
+
+    /// Completes the list.
+    pub(super) fn publish(&mut self) -> Result<(), Failure> {
+        let Some((list, output)) = &mut self.list else { return Ok(()) };
+        list.flush().map_err(|error| output.failure(&error))?;
+        output.publish()
+    }
+
+    pub(super) fn json(&self) -> Json {
+        let told = |tally: &Tally| json!({ "keys": tally.count, "examples": tally.examples });
+        self.reasons.iter().map(|(reason, tally)| (reason, told(tally))).collect()
+    }
+}
+
+impl fmt::Display for LeftOut {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (reason, Tally { count, examples }) in &self.reasons {
+            write!(f, "left out    {reason}: {}", keys(*count))?;
+            if !examples.is_empty() {
+                let more = if *count > examples.len() as u64 { ", ..." } else { "" };
+                write!(f, " (\"{}\"{more})", examples.join("\", \""))?;
+            }
+            writeln!(f)?;
+        }
+        match self.libraries {
+            0 => Ok(()),
+            count => writeln!(f, "left out    libraries of functions: {count}"),
+        }
+    }
+}

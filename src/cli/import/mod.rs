@@ -1,0 +1,291 @@
+//! `quorate import`: copies the strings of an RDB file or of a running Redis into a running cluster.
+
+mod left_out;
+mod scan;
+
+use std::{
+    collections::BTreeMap,
+    io::BufReader,
+    path::{Path, PathBuf},
+    time::Instant,
+};
+
+use clap::{Args, ValueEnum as _};
+use quorate::{
+    rdb::{self, Content, Key},
+    record::Db,
+};
+use serde_json::json;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::{
+    failure::Failure,
+    input_file::InputFile,
+    loader::{Loader, ResumeFlags},
+    login::{self, Login},
+    output::{duration, keys, now_ms, say, warn},
+    progress::Progress,
+    resp::Target,
+    restore::DbFlag,
+};
+use left_out::LeftOut;
+use scan::Server;
+
+/// Bytes of a file that are read at a time.
+const READ_SIZE: usize = 64 * 1024;
+
+const EXAMPLES: &str = "\
+Examples:
+  quorate import dump.rdb --dry-run                 check the file, and list what would be left out
+  quorate import dump.rdb --to localhost:9000       import database 0 of the file
+  quorate import redis://db1:6379 --db 0,5=2        from a server: database 0, and 5 into 2
+  redis-cli -h db1 --rdb - | quorate import -       a snapshot of a server
+
+Strings are imported with their expiry times, and replace keys of the same name. Other types are left
+out and listed. Here a database is a consistency level, so only Redis' database 0 is imported unless
+--db or the URL names others. A file is checked to its end before the first key is written.
+
+The flags for login are for the cluster. The source has its password in the URL or in
+--source-password-file. It uses TLS, with the flags for that, if its URL begins with rediss://.";
+
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Import {
+    /// Import this RDB file (- is standard input), or the server at this redis:// or rediss:// URL
+    source: PathBuf,
+
+    /// Write to the cluster of this running node
+    #[arg(long, value_name = "HOST:PORT", default_value = "localhost:9000")]
+    to: String,
+
+    /// Import these databases of Redis, each into database TO, or 0 [default: that of the URL, or 0]
+    #[arg(long, value_name = "FROM[=TO],...", value_delimiter = ',', value_parser = mapping)]
+    db: Vec<(u64, Db)>,
+
+    /// Only read the source and report; no cluster is needed
+    #[arg(long, conflicts_with_all = ["resume", "resume_file"])]
+    dry_run: bool,
+
+    /// List all keys that are left out in this new file: database, reason and key, with tabs between
+    #[arg(long, value_name = "FILE")]
+    left_out: Option<PathBuf>,
+
+    /// Log in to the source with the password in this file
+    #[arg(long, value_name = "FILE")]
+    source_password_file: Option<PathBuf>,
+
+    /// Log in to the source as this user [default: its default user]
+    #[arg(long, value_name = "USER", requires = "source_password_file")]
+    source_user: Option<String>,
+
+    #[command(flatten)]
+    resume: ResumeFlags,
+
+    /// Print the result as JSON
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    login: Login,
+}
+
+/// An import that is under way.
+struct Run {
+    begun: Instant,
+    to: Target,
+    databases: BTreeMap<u64, Db>,
+    /// None in a dry run.
+    loader: Option<Loader>,
+    /// Keys that can be imported.
+    taken: u64,
+    left_out: LeftOut,
+}
+
+impl Import {
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        // A mistyped URL may have a password, which an error about a file would show.
+        let url = self.source.to_str().filter(|text| text.contains(':') && !self.source.exists());
+        let server = url.map(Target::parse).transpose()?;
+        let to = Target::parse(&self.to)?;
+        if to.database.is_some_and(|db| db != 0) {
+            return Err(Failure::Refused("--to takes no database; use --db FROM=TO".to_owned()));
+        }
+        let databases = self.databases(server.as_ref().and_then(|server| server.database))?;
+        let left_out = LeftOut::new(self.left_out.as_deref())?;
+        let run = Run { begun: Instant::now(), to, databases, loader: None, taken: 0, left_out };
+        match server {
+            Some(server) => self.import_server(&server, run),
+            None => self.import_file(&self.source, run),
+        }
+    }
+
+    fn databases(&self, of_url: Option<u16>) -> Result<BTreeMap<u64, Db>, Failure> {
+        let mut databases = BTreeMap::new();
+        for (from, to) in &self.db {
+            if databases.values().any(|taken| taken == to) || databases.insert(*from, *to).is_some()
+            {
+                let text = "--db names a database twice, and keys could overwrite each other; give \
+                            each its own, as in --db 0,1=1, or import them one after the other";
+                return Err(Failure::Refused(text.to_owned()));
+            }
+        }
+        if databases.is_empty() {
+            databases.insert(of_url.unwrap_or(0).into(), Db::STRONG);
+        }
+        Ok(databases)
+    }
+
+    fn connect(&self, to: &Target, total: u64) -> Result<Loader, Failure> {
+        Loader::connect(to, &self.login.access()?.to(to)?, total)
+    }
+
+    fn import_file(&self, path: &Path, mut run: Run) -> Result<(), Failure> {
+        let advice = "import takes a file that Redis or Valkey saved, or a redis:// URL";
+        let input = InputFile::open(path, &rdb::MAGICS, "RDB file", advice)?;
+        let (mut progress, mut total, mut digest) = (Progress::new("checking"), 0, 0);
+        let checked = read_file(&input, |key, offset| {
+            progress.bytes(offset, input.size);
+            total += 1;
+            digest = xxh3_64_with_seed(key.name, digest ^ key.db ^ key.expires_at_ms.unwrap_or(0));
+            if let Content::String(value) = key.content {
+                digest = xxh3_64_with_seed(value, digest);
+            }
+            if self.dry_run { run.take(key) } else { Ok(()) }
+        });
+        drop(progress);
+        let (verified, libraries) =
+            checked.map_err(|failure| failure.and("nothing was imported"))?;
+        run.left_out.libraries = libraries;
+        if !verified {
+            warn(format_args!("{} has no checksum, so damage may go unnoticed", input.name));
+        }
+        let mut read = Ok(());
+        if !self.dry_run {
+            let job = format!("{digest} {:?}", run.databases);
+            run.loader.insert(self.connect(&run.to, total)?).resumable(
+                &self.resume,
+                &input,
+                &job,
+            )?;
+            read = read_file(&input, |key, _| run.take(key)).map(drop);
+        }
+        run.finish(&input.name, read, self.json)
+    }
+
+    fn import_server(&self, source: &Target, mut run: Run) -> Result<(), Failure> {
+        if self.resume.resume || self.resume.resume_file.is_some() {
+            let text = "only the import of a file can be resumed; that of a server starts over";
+            return Err(Failure::Refused(text.to_owned()));
+        }
+        let mut access = self.login.elsewhere(None);
+        if let Some(file) = &self.source_password_file {
+            access.log_in_as(self.source_user.clone(), login::read(file)?);
+        }
+        let mut server = Server::connect(source, &access.to(source)?)?;
+        let mut total = 0_u64;
+        for (db, count) in server.databases()? {
+            if run.databases.contains_key(&db) {
+                total = total.saturating_add(count);
+            } else {
+                run.left_out.add_unnamed(&unchosen(db), count);
+            }
+        }
+        if !self.dry_run {
+            run.loader = Some(self.connect(&run.to, total)?);
+        }
+        let (mut progress, mut seen) = (Progress::new("reading"), 0);
+        let read = run.databases.clone().into_keys().try_for_each(|db| {
+            server.scan(db, &mut |key| {
+                seen += 1;
+                if self.dry_run {
+                    progress.show(seen, total, || keys(seen));
+                }
+                run.take(key)
+            })
+        });
+        drop(progress);
+        run.finish(&source.to_string(), read, self.json)
+    }
+}
+
+impl Run {
+    fn take(&mut self, key: Key<'_>) -> Result<(), Failure> {
+        let reason = match (self.databases.get(&key.db), key.content) {
+            (None, _) => unchosen(key.db),
+            _ if key.expires_at_ms.is_some_and(|end| end <= now_ms()) => "expired".to_owned(),
+            (_, Content::Other(name)) => format!("type {}", name.escape_debug()),
+            (_, Content::TooLarge) => "too large".to_owned(),
+            (Some(db), Content::String(value)) => {
+                self.taken += 1;
+                let set = |loader: &mut Loader| loader.set(*db, key.name, value, key.expires_at_ms);
+                return self.loader.as_mut().map_or(Ok(()), set);
+            }
+        };
+        self.loader.iter_mut().for_each(Loader::pass);
+        self.left_out.add(&reason, key.db, key.name)
+    }
+
+    fn finish(
+        mut self,
+        source: &str,
+        read: Result<(), Failure>,
+        json: bool,
+    ) -> Result<(), Failure> {
+        let (outcome, written, before, refused) = match &mut self.loader {
+            Some(loader) => {
+                let outcome = loader.finish(read);
+                (outcome, loader.pipeline.written, loader.written_before, loader.pipeline.refused)
+            }
+            None => (read, 0, 0, 0),
+        };
+        let outcome = outcome.and_then(|()| self.left_out.publish());
+        let (to, took) = (self.loader.map(|_| self.to.to_string()), self.begun.elapsed());
+        if json {
+            let told = json!({
+                "source": source, "to": to, "complete": outcome.is_ok(), "importable": self.taken,
+                "written": written, "written_before": before, "refused": refused,
+                "left_out": self.left_out.json(), "function_libraries": self.left_out.libraries,
+                "seconds": took.as_secs_f64(),
+            });
+            say(format_args!("{told}\n"));
+            return outcome;
+        }
+        let result = match to {
+            Some(to) => format!("imported    {} into {to} in {}", keys(written), duration(took)),
+            None => format!("importable  {}; nothing was written", keys(self.taken)),
+        };
+        say(format_args!("source      {source}\n{result}\n"));
+        if before > 0 {
+            say(format_args!("resumed     after {}\n", keys(before)));
+        }
+        say(format_args!("{}", self.left_out));
+        outcome
+    }
+}
+
+/// Passes on each key with its offset. Returns whether the file has a checksum, and its libraries of functions.
+fn read_file(
+    input: &InputFile,
+    mut visit: impl FnMut(Key<'_>, u64) -> Result<(), Failure>,
+) -> Result<(bool, u64), Failure> {
+    let failed = |error| input.failure(&error);
+    let bytes = BufReader::with_capacity(READ_SIZE, input.rewound()?);
+    let mut reader = rdb::Reader::new(bytes).map_err(failed)?;
+    loop {
+        let offset = reader.offset();
+        match reader.next_key().map_err(failed)? {
+            Some(key) => visit(key, offset)?,
+            None => return Ok((reader.verified, reader.libraries)),
+        }
+    }
+}
+
+fn unchosen(db: u64) -> String {
+    format!("database {db} not in --db")
+}
+
+fn mapping(text: &str) -> Result<(u64, Db), &'static str> {
+    let (from, to) = text.split_once('=').unwrap_or((text, "0"));
+    let pair = from.parse().ok().zip(DbFlag::from_str(to, false).ok().map(DbFlag::db));
+    pair.ok_or("it must be a database of Redis, and perhaps = and 0, 1 or 2, like 5=2")
+}

@@ -1,0 +1,210 @@
+//! Writes the keys of a file or another server to a running cluster, and notes how far it is.
+//!
+//! Keys are numbered as they come, with those that are left out, so a number means the same in a later run. The
+//! resume file has the number up to which all are acknowledged. It may lag: a key can be written twice.
+
+use std::{
+    fs::{self, File},
+    io::{self, ErrorKind, Read as _},
+    path::{Path, PathBuf},
+    time::{Duration, Instant},
+};
+
+use clap::Args;
+use quorate::record::Db;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::{
+    failure::Failure,
+    input_file::InputFile,
+    output::{count, plain, warn},
+    pipeline::Pipeline,
+    progress::Progress,
+    resp::{Access, Target},
+};
+
+const SAVE_INTERVAL: Duration = Duration::from_millis(500);
+/// What a resume file begins with.
+const MAGIC: &str = "quorate-resume-1 ";
+const RESUME_FILE_SIZE_MAX: u64 = 128;
+
+#[derive(Debug, Args)]
+pub(super) struct ResumeFlags {
+    /// Go on where an interrupted run with the same file, --to and --db stopped
+    #[arg(long)]
+    pub(super) resume: bool,
+
+    /// Note in this file how far the run is [default: the name of the input with .resume added]
+    #[arg(long, value_name = "FILE")]
+    pub(super) resume_file: Option<PathBuf>,
+}
+
+pub(super) struct Loader {
+    to: Target,
+    pub(super) pipeline: Pipeline,
+    /// Why the pipeline has stopped.
+    broken: Option<io::Error>,
+    /// The resume file, and what it has before the number.
+    note: Option<(PathBuf, String)>,
+    saved: Option<Instant>,
+    progress: Option<Progress>,
+    position: u64,
+    total: u64,
+    /// The position that an earlier run has reached.
+    resumed_at: u64,
+    /// Keys that were not sent because of that.
+    pub(super) written_before: u64,
+    /// The last of these that does not expire.
+    sample: Option<(Db, Vec<u8>)>,
+}
+
+impl Loader {
+    /// Connects. About `total` keys will come.
+    pub(super) fn connect(to: &Target, access: &Access, total: u64) -> Result<Self, Failure> {
+        Ok(Self {
+            pipeline: Pipeline::connect(to, access).map_err(|error| to.unreachable(&error))?,
+            to: to.clone(),
+            broken: None,
+            note: None,
+            saved: None,
+            progress: None,
+            position: 0,
+            total,
+            resumed_at: 0,
+            written_before: 0,
+            sample: None,
+        })
+    }
+
+    /// Keeps a resume file. `job` differs for runs that write different keys.
+    pub(super) fn resumable(
+        &mut self,
+        flags: &ResumeFlags,
+        input: &InputFile,
+        job: &str,
+    ) -> Result<(), Failure> {
+        let beside = || Some(input.path.as_ref()?.with_added_extension("resume"));
+        let Some(path) = flags.resume_file.clone().or_else(beside) else {
+            let text = "input from a pipe can be resumed only if each run has --resume-file";
+            return if flags.resume { Err(Failure::Refused(text.to_owned())) } else { Ok(()) };
+        };
+        let head = format!("{MAGIC}{:016x} ", xxh3_64(format!("{job} {}", self.to).as_bytes()));
+        let refuse = |why: &str| Failure::Refused(format!("{}: {why}", plain(path.display())));
+        let text = read_note(&path).map_err(|error| refuse(&error.to_string()))?;
+        if !text.is_empty() && !text.starts_with(MAGIC) {
+            return Err(refuse("it is no resume file; choose another with --resume-file"));
+        }
+        if flags.resume && !text.is_empty() {
+            let position = text.strip_prefix(&head).and_then(|rest| rest.trim_end().parse().ok());
+            self.resumed_at = position.ok_or_else(|| {
+                refuse("it is of another file, --to or --db; to start over, leave out --resume")
+            })?;
+        }
+        self.note = Some((path, head));
+        Ok(())
+    }
+
+    /// Counts a key that is left out.
+    pub(super) fn pass(&mut self) {
+        self.position += 1;
+        let Self { position, total, resumed_at, .. } = *self;
+        if position > resumed_at {
+            let progress = self.progress.get_or_insert_with(|| Progress::new("writing"));
+            let detail = || format!("{} of {} keys", count(position), count(total));
+            progress.show(position - resumed_at, total.saturating_sub(resumed_at), detail);
+        }
+    }
+
+    /// Writes a key. After a failure only [`Self::finish`] may be called.
+    pub(super) fn set(
+        &mut self,
+        db: Db,
+        key: &[u8],
+        value: &[u8],
+        expires_at_ms: Option<u64>,
+    ) -> Result<(), Failure> {
+        self.pass();
+        if self.position <= self.resumed_at {
+            self.written_before += 1;
+            if expires_at_ms.is_none() {
+                self.sample = Some((db, key.to_vec()));
+            }
+            return Ok(());
+        }
+        self.check_sample()?;
+        if let Err(error) = self.pipeline.set(self.position, db, key, value, expires_at_ms) {
+            return Err(self.to.unreachable(self.broken.insert(error)));
+        }
+        let due = self.saved.is_none_or(|saved| saved.elapsed() >= SAVE_INTERVAL);
+        if due && self.pipeline.acknowledged > 0 {
+            self.save();
+        }
+        Ok(())
+    }
+
+    /// Waits for all replies. `read` is how reading the keys has ended.
+    pub(super) fn finish(&mut self, read: Result<(), Failure>) -> Result<(), Failure> {
+        let read = read.and_then(|()| self.check_sample());
+        let broken = self.broken.take().or_else(|| self.pipeline.finish().err());
+        self.progress = None;
+        let refused = self.pipeline.refused;
+        if read.is_ok() && broken.is_none() && refused == 0 {
+            // Mostly there is none. One that stays does harm only with --resume.
+            let _ = self.note.as_ref().map(|(path, _)| fs::remove_file(path));
+            return Ok(());
+        }
+        self.save();
+        let how = if self.note.is_some() { ", with --resume to go on from there" } else { "" };
+        if let Some(error) = broken {
+            let (to, unanswered) = (&self.to, self.pipeline.unanswered());
+            return Err(Failure::Remote(format!(
+                "{to}: {error}; {unanswered} more records may or may not be written. Run the same \
+                 command again{how}"
+            )));
+        }
+        read?;
+        let list = self.pipeline.refusals.join("\n");
+        Err(Failure::Remote(format!(
+            "{refused} records were refused and not written; the first of them:\n{list}"
+        )))
+    }
+
+    /// A cluster that was emptied or replaced between two runs has the same address.
+    fn check_sample(&mut self) -> Result<(), Failure> {
+        let Some((db, key)) = self.sample.take() else { return Ok(()) };
+        if self.pipeline.lacks(db, &key).map_err(|error| self.to.unreachable(&error))? {
+            return Err(Failure::Refused(format!(
+                "{} lacks a key that the interrupted run wrote; to start over, leave out --resume",
+                self.to
+            )));
+        }
+        Ok(())
+    }
+
+    /// Not atomic: a file that is empty or lacks digits makes the next run begin earlier.
+    fn save(&mut self) {
+        self.saved = Some(Instant::now());
+        let Some((path, head)) = &self.note else { return };
+        let position = self.pipeline.acknowledged.max(self.resumed_at);
+        if let Err(error) = fs::write(path, format!("{head}{position}\n")) {
+            let path = plain(path.display());
+            self.progress = None;
+            warn(format_args!(
+                "can't write {path}: {error}; to be able to resume, use --resume-file"
+            ));
+            self.note = None;
+        }
+    }
+}
+
+/// Empty if there is no such file.
+fn read_note(path: &Path) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    match path.metadata() {
+        Err(error) if error.kind() == ErrorKind::NotFound => {}
+        // It would be removed in the end.
+        Ok(about) if !about.is_file() => return Err(io::Error::other("it is not a file")),
+        _ => drop(File::open(path)?.take(RESUME_FILE_SIZE_MAX).read_to_end(&mut bytes)?),
+    }
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
+}

@@ -1,0 +1,105 @@
+//! Standard output, or a new file that gets its name only when it is complete and synced.
+
+use std::{
+    env,
+    fs::{File, Permissions},
+    io::{self, IsTerminal as _},
+    os::{
+        fd::{AsFd as _, AsRawFd as _},
+        unix::fs::PermissionsExt as _,
+    },
+    path::{Path, PathBuf},
+};
+
+use rustix::fs::{AtFlags, CWD, linkat};
+use tempfile::TempPath;
+
+use super::{failure::Failure, input_file::STANDARD, output::plain};
+
+/// Less the umask, as for any new file.
+const MODE: u32 = 0o666;
+
+pub(super) struct OutputFile {
+    pub(super) file: File,
+    /// None for standard output.
+    pub(super) path: Option<PathBuf>,
+    /// For people.
+    pub(super) name: String,
+    /// Where temporary files belong.
+    pub(super) folder: PathBuf,
+    /// Its name meanwhile, where a file must have one.
+    hidden: Option<TempPath>,
+}
+
+impl OutputFile {
+    pub(super) fn create(path: &Path) -> Result<Self, Failure> {
+        if path == Path::new(STANDARD) {
+            if io::stdout().is_terminal() {
+                let text = "standard output is a terminal; redirect it, or name a file";
+                return Err(Failure::Refused(text.to_owned()));
+            }
+            let file = io::stdout().as_fd().try_clone_to_owned()?.into();
+            let name = "standard output".to_owned();
+            return Ok(Self { file, path: None, name, folder: env::temp_dir(), hidden: None });
+        }
+        let name = plain(path.display());
+        if path.symlink_metadata().is_ok() {
+            return Err(Failure::Refused(format!("{name} exists; choose another name")));
+        }
+        let folder = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+        let folder = folder.unwrap_or_else(|| Path::new(".")).to_owned();
+        let (file, hidden) = if let Some(file) = unnamed(&folder) {
+            (file, None)
+        } else {
+            let mut builder = tempfile::Builder::new();
+            builder.prefix(".quorate-backup-").permissions(Permissions::from_mode(MODE));
+            let made = builder.tempfile_in(&folder).map_err(|error| refusal(&name, &error))?;
+            let (file, hidden) = made.into_parts();
+            (file, Some(hidden))
+        };
+        Ok(Self { file, path: Some(path.to_owned()), name, folder, hidden })
+    }
+
+    pub(super) fn failure(&self, error: &io::Error) -> Failure {
+        if error.kind() == io::ErrorKind::BrokenPipe {
+            return Failure::Remote(format!("{} was closed before all was written", self.name));
+        }
+        Failure::disk("write", &self.name, error)
+    }
+
+    /// Gives the file its name, unless another file has taken that meanwhile.
+    pub(super) fn publish(&mut self) -> Result<(), Failure> {
+        if self.file.metadata()?.is_file() {
+            self.file.sync_all().map_err(|error| self.failure(&error))?;
+        }
+        let Some(path) = &self.path else { return Ok(()) };
+        let named = match self.hidden.take() {
+            Some(hidden) => hidden.persist_noclobber(path).map_err(io::Error::from),
+            None => linkat(CWD, handle(&self.file), CWD, path, AtFlags::SYMLINK_FOLLOW)
+                .map_err(io::Error::from),
+        };
+        named.map_err(|error| refusal(&self.name, &error))?;
+        Ok(File::open(&self.folder)?.sync_all()?)
+    }
+}
+
+fn refusal(name: &str, error: &io::Error) -> Failure {
+    Failure::Refused(format!("can't write {name}: {error}"))
+}
+
+fn handle(file: &File) -> PathBuf {
+    format!("/proc/self/fd/{}", file.as_raw_fd()).into()
+}
+
+/// A file of which nothing is left after a kill.
+#[cfg(target_os = "linux")]
+fn unnamed(folder: &Path) -> Option<File> {
+    use rustix::fs::{OFlags, open};
+    let file = open(folder, OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC, MODE.into());
+    file.ok().map(File::from).filter(|file| handle(file).exists())
+}
+
+#[cfg(not(target_os = "linux"))]
+fn unnamed(_folder: &Path) -> Option<File> {
+    None
+}

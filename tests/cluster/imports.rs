@@ -1,0 +1,90 @@
+//! `quorate import` of RDB files and of a running Redis.
+
+use std::fs;
+
+use serde_json::json;
+
+use super::{
+    backups::{PROGRAM, address, held, json_of, path},
+    common::{Nodes, installed, private_file, quorate, run_with_input},
+    copies::run,
+    differential::both,
+    directory::expect_refusal,
+    formats::{Strings, all_strings, fixture},
+};
+
+#[test]
+fn a_file_is_checked_and_then_imported() {
+    let nodes = Nodes::start(1);
+    let (file, list, to) = (path(&nodes, "dump.rdb"), path(&nodes, "list"), address(&nodes));
+    let good = fs::read(fixture("rdb/redis-8.8")).unwrap();
+    let mut changed = good.clone();
+    changed[good.windows(5).position(|part| part == b"hello").unwrap()] = b'j';
+    for (bytes, why) in [
+        (&changed[..], "checksum does not match; nothing was imported"),
+        (&good[..good.len() - 1], "cut off"),
+        (b"REDIS0099\x63", "unknown type 99"),
+        (b"", "is no RDB file"),
+    ] {
+        fs::write(&file, bytes).unwrap();
+        expect_refusal(&quorate(&["import", &file, "--to", &to]), 2, &[why]);
+    }
+    fs::write(&file, b"REDIS0004\xfd\x01\x00\x00\x00\x00\x01k\x01v\xff").unwrap();
+    let old = run(&["import", &file, "--to", &to]);
+    assert!(old.stdout.contains("expired: 1 key") && old.stderr.contains("has no checksum"));
+    fs::write(&file, &good).unwrap();
+    expect_refusal(&quorate(&["import", &file, "--to", &to, "--db", "0,5"]), 2, &["twice"]);
+    let told = run(&["import", &file, "--to", &to, "--dry-run", "--left-out", &list]).stdout;
+    for part in ["importable  11 keys", "type hash: 4 keys", r"list:\x1b[2J", "functions: 1"] {
+        assert!(told.contains(part), "no {part} in {told}");
+    }
+    let list = fs::read_to_string(list).unwrap();
+    assert!(list.lines().count() == 15 && list.ends_with("5\tdatabase 5 not in --db\tfive\n"));
+    assert_eq!(held(&nodes), Strings::new());
+    run_with_input(PROGRAM, &["import", "-", "--to", &to, "--db", "0,5=2"], &good);
+    assert_eq!(held(&nodes), all_strings(2));
+}
+
+#[test]
+fn a_running_redis_is_imported() {
+    if !installed("redis-server") {
+        return;
+    }
+    let (nodes, port, _redis) = both();
+    let more = "SETRANGE huge 16777216 x\nSELECT 7\nDEBUG POPULATE 2500\n\
+                ACL SETUSER old on >sesame ~* +@all -pexpiretime\nCONFIG SET requirepass sesame\n";
+    let commands = [include_str!("all_types.txt"), more].concat();
+    run_with_input("redis-cli", &["-p", &port.to_string()], commands.as_bytes());
+    let (to, url) = (address(&nodes), |start: &str| format!("{start}127.0.0.1:{port}"));
+    for (start, code) in [("redis://", 1), ("redis://:guessed@", 1), ("redis:/:guessed@", 2)] {
+        let refused = quorate(&["import", &url(start), "--to", &to]);
+        expect_refusal(&refused, code, &[if code == 1 { "--source-password-file" } else { "bad" }]);
+        assert!(!refused.stderr.contains("guessed"), "{}", refused.stderr);
+    }
+    let told = json_of(&["import", &url("redis://:sesame@"), "--to", &to, "--db", "0,5=quorum"]);
+    assert_eq!(held(&nodes), all_strings(1));
+    assert_eq!(told["left_out"]["too large"], json!({ "keys": 1, "examples": ["huge"] }));
+    assert_eq!(told["left_out"]["type set"]["keys"], 3);
+    assert_eq!(told["left_out"]["database 7 not in --db"]["keys"], 2500);
+    assert!(!told.to_string().contains("sesame"));
+
+    let mut client = nodes.client(0);
+    assert_eq!(client.ask("FLUSHALL"), "OK");
+    let password = private_file(nodes.data.path(), "password", "sesame\n");
+    for db in [0, 7] {
+        let source = format!("{}/{db}", url("redis://"));
+        run(&[
+            "import",
+            &source,
+            "--to",
+            &to,
+            "--source-user",
+            "old",
+            "--source-password-file",
+            &password,
+        ]);
+    }
+    assert_eq!(client.ask("DBSIZE"), "2511");
+    // By PTTL, so only as exact as the request is fast.
+    assert!(client.ask("PEXPIRETIME expiring").starts_with("4102444"));
+}
