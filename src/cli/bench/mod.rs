@@ -9,11 +9,7 @@ mod replies;
 mod report;
 mod tally;
 
-use std::{
-    io::{self, IsTerminal as _, Write as _},
-    net::SocketAddr,
-    time::Duration,
-};
+use std::{net::SocketAddr, time::Duration};
 
 use clap::Args;
 
@@ -21,7 +17,8 @@ use super::{
     failure::Failure,
     level::Level,
     login::Login,
-    output::say,
+    output::{count, say},
+    progress::Progress,
     resp::{Access, Connection, Target},
 };
 use load::{End, Pressure};
@@ -295,24 +292,21 @@ fn measure(
     subject: &Subject,
     name: &str,
 ) -> Result<Tally, Failure> {
-    let shows = io::stderr().is_terminal();
+    let mut line = Progress::new(name);
     let mut progress = |tally: &Tally, elapsed: Duration| {
-        if shows {
-            let seconds = elapsed.as_secs_f64().max(0.001);
-            let (rate, failed) = (tally.done() as f64 / seconds, tally.failed());
-            // A closed stderr does not end the measurement.
-            let _ = write!(
-                io::stderr(),
-                "\r\x1b[K{name}: {seconds:.1} s, {rate:.0} ops/s, {failed} errors"
-            );
-        }
+        let answered = tally.done() + tally.failed();
+        let (done, total) = match pressure.end {
+            End::After(time) => (elapsed.as_millis() as u64, time.as_millis() as u64),
+            End::Requests(requests) => (answered, requests),
+            End::Filled => (answered, plan.keys),
+        };
+        let rate = tally.done() as f64 / elapsed.as_secs_f64().max(0.001);
+        line.show(done, total, || {
+            format!("{} ops/s, {} errors", count(rate as u64), tally.failed())
+        });
     };
     let server = load::Server { nodes: &subject.nodes, access: &subject.access, db: subject.db };
-    let tally = load::run(plan, pressure, round, server, &mut progress)?;
-    if shows {
-        let _ = write!(io::stderr(), "\r\x1b[K");
-    }
-    Ok(tally)
+    Ok(load::run(plan, pressure, round, server, &mut progress)?)
 }
 
 /// The address of a server. A wrong password fails here, once, and not for each connection.

@@ -22,11 +22,13 @@ use quorate::check::{
     Budget,
     keys::{self, Event, Fate, Judgement},
 };
+use serde_json::{Value as Json, json};
 
 use super::{
     failure::Failure,
     login::Login,
     output::say,
+    progress::Progress,
     resp::{Access, Connection, Target},
 };
 use client::Client;
@@ -70,6 +72,10 @@ pub(crate) struct Check {
     #[arg(long, value_name = "FILE")]
     history: Option<PathBuf>,
 
+    /// Print the result as JSON
+    #[arg(long)]
+    json: bool,
+
     #[command(flatten)]
     login: Login,
 }
@@ -91,9 +97,20 @@ impl Check {
             events.iter().try_for_each(|event| history::write(event, &mut file)).map_err(failed)?;
             file.flush().map_err(failed)?;
         }
+        let mut progress = Progress::new("checking");
+        progress.show(0, 0, || format!("{} requests", events.len()));
         let judgement = keys::judge(&events, &Budget::default());
-        say(format_args!("{}", summary(&events, &judgement, self.clients, took)));
-        verdict(&events, &judgement)
+        drop(progress);
+        let verdict = verdict(&events, &judgement);
+        if self.json {
+            let mut told = to_json(&events, &judgement, self.clients, took);
+            told["passed"] = verdict.is_ok().into();
+            say(format_args!("{told}\n"));
+        } else {
+            let result = if verdict.is_ok() { "result      linearizable\n" } else { "" };
+            say(format_args!("{}{result}", summary(&events, &judgement, self.clients, took)));
+        }
+        verdict
     }
 
     /// The nodes, and how to log in there. A login that none of them takes fails here, and not for each client.
@@ -137,6 +154,12 @@ impl Check {
                 })
             };
             let threads: Vec<_> = (0..self.clients).map(client).collect();
+            let mut progress = Progress::new("sending");
+            while Instant::now() < until {
+                let (done, total) = (began.elapsed().as_millis(), (until - began).as_millis());
+                progress.show(done as u64, total as u64, || format!("{} clients", self.clients));
+                thread::sleep(PAUSE);
+            }
             let events = threads.into_iter().map(|thread| thread.join().expect("no client panics"));
             events.flatten().collect()
         })
@@ -160,12 +183,32 @@ fn count(events: &[Event], which: impl Fn(&Fate) -> bool) -> usize {
     events.iter().filter(|event| which(&event.fate)).count()
 }
 
-fn summary(events: &[Event], judgement: &Judgement, clients: u64, took: Duration) -> String {
-    let mut text = String::new();
+/// The numbers of answers, refusals and unknown outcomes, and the longest wait in milliseconds.
+fn figures(events: &[Event]) -> (usize, usize, usize, u64) {
     let known = count(events, |fate| matches!(fate, Fate::Ok(_)));
     let failed = count(events, |fate| matches!(fate, Fate::Failed(_)));
     let unknown = count(events, |fate| matches!(fate, Fate::Unknown(_)));
     let longest = events.iter().map(|event| event.end - event.start).max().unwrap_or(0) / 1_000_000;
+    (known, failed, unknown, longest)
+}
+
+fn to_json(events: &[Event], judgement: &Judgement, clients: u64, took: Duration) -> Json {
+    let (known, failed, unknown, longest) = figures(events);
+    let undecided = judgement.undecided.iter().map(|key| key.escape_ascii().to_string());
+    let violations = judgement.violations.iter().map(|(key, violation)| {
+        json!({ "key": key.escape_ascii().to_string(), "violation": violation.to_string() })
+    });
+    json!({
+        "requests": events.len(), "clients": clients, "keys": judgement.keys,
+        "seconds": took.as_secs_f64(), "answers": known, "refusals": failed, "unknown": unknown,
+        "longest_ms": longest, "undecided": undecided.collect::<Json>(),
+        "violations": violations.collect::<Json>(),
+    })
+}
+
+fn summary(events: &[Event], judgement: &Judgement, clients: u64, took: Duration) -> String {
+    let mut text = String::new();
+    let (known, failed, unknown, longest) = figures(events);
     let keys = judgement.keys;
     // Writing to a string does not fail.
     let _ = writeln!(
@@ -205,7 +248,6 @@ fn verdict(events: &[Event], judgement: &Judgement) -> Result<(), Failure> {
         let why = why.unwrap_or("no node could be reached");
         return Err(Failure::Remote(format!("no request was answered: {why}")));
     }
-    say(format_args!("result      linearizable\n"));
     Ok(())
 }
 
