@@ -12,14 +12,19 @@ mod check;
 mod completions;
 mod demo;
 mod failure;
+mod import;
+mod input_file;
 mod level;
+mod loader;
 mod login;
 mod logs;
 mod merged_copy;
 mod network;
 mod node_flags;
 mod output;
+mod output_file;
 mod pipeline;
+mod progress;
 mod resp;
 mod restore;
 mod secret;
@@ -88,6 +93,8 @@ enum Command {
     Config(settings::Show),
     /// Runs a cluster of three nodes in this terminal, to try things out
     Demo(demo::Demo),
+    /// Copies the strings of an RDB file or of a running Redis into a cluster
+    Import(import::Import),
     /// Restores a backup into a new data directory or a running cluster
     Restore(restore::Restore),
     /// Makes a new secret for a cluster, so that its links are encrypted
@@ -96,7 +103,7 @@ enum Command {
     Status(status::Status),
     /// Shows load, latency, lag and memory of all nodes, and updates them until you press q
     Top(top::Top),
-    /// Checks a data directory for damage and changes nothing
+    /// Checks a data directory or a backup for damage and changes nothing
     Verify(verify::Verify),
 }
 
@@ -138,6 +145,7 @@ pub(crate) fn run() -> Result<(), Failure> {
         }
         Command::Config(show) => show.run(),
         Command::Demo(demo) => demo.run(),
+        Command::Import(import) => import.run(),
         Command::Restore(restore) => restore.run(),
         Command::Secret(secret) => secret.run(),
         Command::Status(status) => status.run(),

@@ -4,6 +4,7 @@
 //! id when its guard is dropped. Tests that need a tool which is not installed print a line and
 //! skip it; other tests cover the same behaviour without the tool.
 
+mod backups;
 mod common;
 mod copies;
 mod crash;
@@ -15,8 +16,10 @@ mod directory;
 mod encrypted;
 mod eviction;
 mod failover;
+mod formats;
 mod full_disk;
 mod hostile;
+mod imports;
 mod ledger;
 mod lines;
 mod logins;
