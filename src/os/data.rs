@@ -169,7 +169,7 @@ fn checkpoint_size(directory: &mut Directory) -> Result<u64, DiskError> {
 
 fn log_report(report: &Report) {
     if let Some(Cut { file, offset, bytes, .. }) = &report.cut {
-        warn!(%file, offset, bytes, "cut off the end of the log, which is padding or was not written completely");
+        info!(%file, offset, bytes, "cut off the end of the log, which is padding or was not written completely");
     }
     if let Some(salvaged) = &report.salvaged {
         for finding in &salvaged.findings {

@@ -17,7 +17,7 @@ use std::{
 /// Set in the namespaces.
 const INSIDE: &str = "QUORATE_TEST_INSIDE";
 /// Seconds for a whole test: several times what it takes.
-const TEST_MAX: &str = "90";
+const TEST_MAX: &str = "180";
 /// The longest wait for a condition.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 const PORT: u16 = 9000;

@@ -1,5 +1,6 @@
 //! Nodes on several machines: they form a cluster over a network, and survive what happens to networks.
 
+mod handbook;
 mod machines;
 
 use std::{fs, time::Instant};
@@ -55,7 +56,7 @@ fn the_docs_lead_to_the_first_set() {
     if !is_inside("the_docs_lead_to_the_first_set") {
         return;
     }
-    let docs = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/operations.md");
+    let docs = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/nodes.md");
     let docs = fs::read_to_string(docs).expect("it is there");
     let section =
         docs.split("\n## Three machines\n").nth(1).and_then(|rest| rest.split("\n## ").next());

@@ -1,0 +1,92 @@
+//! Replays `docs/operations.md`, each section after the fault that it is about.
+
+use std::{
+    thread,
+    time::{Duration, Instant},
+};
+
+use super::machines::{Machine, Network, PATIENCE, is_inside};
+
+const HANDBOOK: &str = include_str!("../../docs/operations.md");
+const PREPARE: &str = "all# mkdir -p /etc/{quorate,cron.daily} /var/lib/quorate && set_clock +0 && \
+    mount -t tmpfs -o size=256m none /var/lib/quorate";
+const FAULTS: [(&str, &str); 6] = [
+    ("Restore", "db1# quorate cli SET name wrong\nOK"),
+    ("One node lost", "db3# end KILL"),
+    ("Majority lost", "db2# end KILL; rm /var/lib/quorate/*\ndb3# end KILL; rm /var/lib/quorate/*"),
+    ("Disk full", "db1# ! cat /dev/zero > /var/lib/quorate/log-1.damaged-1"),
+    ("Memory full", "db1# quorate cli CONFIG SET maxmemory 1"),
+    ("Clock wrong", "db2# set_clock +3600"),
+];
+
+#[test]
+fn each_section_mends_its_fault() {
+    if !is_inside("handbook::each_section_mends_its_fault") {
+        return;
+    }
+    let mut network = Network::new(3);
+    if network
+        .machine(1)
+        .run("command -v curl && ls /usr/lib/*/faketime/libfaketimeMT.so.1")
+        .is_err()
+    {
+        return eprintln!("SKIPPED: curl or libfaketime is not installed");
+    }
+    for number in 1..=3 {
+        network.machine(number).write("stand_ins.sh", &in_folder(include_str!("stand_ins.sh")));
+    }
+    let nightly = in_folder(include_str!("../../docs/deploy/backup-nightly"));
+    network.machine(1).write("backup-nightly", &nightly);
+    replay(&mut network, PREPARE);
+    let mut faults = FAULTS.iter().peekable();
+    for section in HANDBOOK.split("\n## ").skip(1) {
+        if let Some((_, fault)) = faults.next_if(|(title, _)| section.starts_with(title)) {
+            replay(&mut network, "all# quorate status\nreached: 3 of 3");
+            replay(&mut network, fault);
+        }
+        for block in section.split("```").skip(1).step_by(2) {
+            match block.split_once('\n') {
+                Some(("toml", text)) => {
+                    network.machine(1).write("quorate.toml", &text.replace("/var/", "../../var/"))
+                }
+                Some(("console", lines)) => replay(&mut network, lines),
+                _ => panic!("a block of another kind: {block}"),
+            }
+        }
+    }
+    assert_eq!(faults.next(), None, "each fault has its section");
+}
+
+fn in_folder(text: &str) -> String {
+    text.replace("/etc/", "$PWD/etc/")
+        .replace("/var/", "$PWD/var/")
+        .replace("/usr/share/quorate/", "")
+}
+
+/// Commands after their prompts, each perhaps with a line of its output.
+fn replay(network: &mut Network, lines: &str) {
+    let mut lines = lines.lines().peekable();
+    while let Some(line) = lines.next() {
+        let (host, command) = line.split_once("# ").expect("a prompt");
+        let shown = lines.next_if(|next| !next.contains("# "));
+        for number in (1..=3).filter(|number| host == "all" || host == format!("db{number}")) {
+            run(network.machine(number), command, shown);
+        }
+    }
+}
+
+/// A command must succeed; or it is repeated until it prints what is shown.
+fn run(machine: &Machine, command: &str, shown: Option<&str>) {
+    let quoted = in_folder(command).replace('\'', r"'\''");
+    let start = Instant::now();
+    loop {
+        let outcome =
+            machine.run(&format!("no_proxy='*' timeout 60 bash -c '. ./stand_ins.sh; {quoted}'"));
+        match (&outcome, shown) {
+            (Ok(_), None) => return,
+            (Ok(text) | Err(text), Some(shown)) if text.contains(shown) => return,
+            _ => assert!(shown.is_some() && start.elapsed() < PATIENCE, "{command}: {outcome:?}"),
+        }
+        thread::sleep(Duration::from_millis(50));
+    }
+}
