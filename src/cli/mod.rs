@@ -15,6 +15,7 @@ mod failure;
 mod level;
 mod login;
 mod logs;
+mod manual;
 mod merged_copy;
 mod network;
 mod node_flags;
@@ -88,6 +89,8 @@ enum Command {
     Config(settings::Show),
     /// Runs a cluster of three nodes in this terminal, to try things out
     Demo(demo::Demo),
+    /// Writes the man pages of quorate and its commands into a directory
+    Manual(manual::Manual),
     /// Restores a backup into a new data directory or a running cluster
     Restore(restore::Restore),
     /// Makes a new secret for a cluster, so that its links are encrypted
@@ -138,6 +141,7 @@ pub(crate) fn run() -> Result<(), Failure> {
         }
         Command::Config(show) => show.run(),
         Command::Demo(demo) => demo.run(),
+        Command::Manual(manual) => manual.run(command_line()),
         Command::Restore(restore) => restore.run(),
         Command::Secret(secret) => secret.run(),
         Command::Status(status) => status.run(),
