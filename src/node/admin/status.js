@@ -25,6 +25,7 @@ function scaled(value, units) {
 const count = (value) => Math.round(value).toLocaleString("en");
 const bytes = (value) => scaled(value, ["B", "KiB", "MiB", "GiB", "TiB"].map((unit, at) => [unit, 1024 ** at]));
 const time = (ms) => scaled(ms, [["ms", 1], ["s", 1e3], ["min", 6e4], ["h", 36e5], ["days", 864e5]]);
+const took = (us) => scaled(us, [["µs", 1], ["ms", 1e3], ["s", 1e6]]);
 const small = (text) => element("small", text);
 const row = (cells, tone) => element("tr", cells.map((cell) => element("td", cell)), tone);
 const notice = (tone, title, text) => element("p", [element("b", title), text], tone);
@@ -59,28 +60,33 @@ function show(status, before) {
     `${number} ${level}`,
     count(keys),
     seconds > 0 ? count(Math.max(0, requests - before.databases[number].requests) / seconds) : NONE,
-    ...["p50", "p99"].map((name) => time(latency_us && latency_us[name] / 1000)),
+    ...["p50", "p99"].map((name) => took(latency_us?.[name])),
   ])));
   const slow = status.slow.map(({ command, client, client_name, took_us, at }) => row(
-    [[command, small(`${client} ${client_name}`)], time(took_us / 1000), new Date(at * 1000).toLocaleString()]));
+    [[command, small(`${client} ${client_name}`)], took(took_us), new Date(at * 1000).toLocaleString()]));
   fill("slow", slow.length ? slow : [row(["none", "", ""])]);
 }
 
-async function update(before) {
-  let status;
+async function update(before, shownAt) {
+  let status, response;
   try {
     // A relative address would have the password of the page's own, which fetch refuses.
     const address = new URL("status.json", location.origin + location.pathname);
-    const response = await fetch(address, { signal: AbortSignal.timeout(2 * EVERY_MS) });
+    response = await fetch(address, { signal: AbortSignal.timeout(2 * EVERY_MS) });
     if (!response.ok) throw new Error(await response.text());
     status = await response.json();
     show(status, before);
+    shownAt = new Date();
   } catch (error) {
     document.title = "⚠ no answer · quorate";
-    fill("problems", [notice("critical", "this node does not answer", `The figures below are old. ${error.message}`)]);
+    const [title, why] = response
+      ? ["this node gives no status", error.message]
+      : ["this node does not answer", "Try the page of another member."];
+    const age = shownAt ? `The figures below are from ${shownAt.toLocaleString()}. ` : "";
+    fill("problems", [notice("critical", title, age + why)]);
   }
   document.body.classList.toggle("stale", !status);
-  setTimeout(update, EVERY_MS, status);
+  setTimeout(update, EVERY_MS, status, shownAt);
 }
 
 update();
