@@ -18,6 +18,7 @@ mod level;
 mod loader;
 mod login;
 mod logs;
+mod manual;
 mod merged_copy;
 mod network;
 mod node_flags;
@@ -95,6 +96,8 @@ enum Command {
     Demo(demo::Demo),
     /// Copies the strings of an RDB file or of a running Redis into a cluster
     Import(import::Import),
+    /// Writes the man pages of quorate and its commands into a directory
+    Manual(manual::Manual),
     /// Restores a backup into a new data directory or a running cluster
     Restore(restore::Restore),
     /// Makes a new secret for a cluster, so that its links are encrypted
@@ -146,6 +149,7 @@ pub(crate) fn run() -> Result<(), Failure> {
         Command::Config(show) => show.run(),
         Command::Demo(demo) => demo.run(),
         Command::Import(import) => import.run(),
+        Command::Manual(manual) => manual.run(command_line()),
         Command::Restore(restore) => restore.run(),
         Command::Secret(secret) => secret.run(),
         Command::Status(status) => status.run(),
