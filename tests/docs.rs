@@ -233,7 +233,8 @@ fn anchors(text: &str) -> BTreeSet<String> {
 #[test]
 fn links_lead_to_existing_sections() {
     let pages = fs::read_dir(folder()).expect("a folder");
-    for path in pages.map(|entry| entry.expect("readable").path()).chain([readme()]) {
+    let pages = pages.map(|entry| entry.expect("readable").path()).filter(|path| path.is_file());
+    for path in pages.chain([readme()]) {
         let text = fs::read_to_string(&path).expect("a readable document");
         let from = path.parent().expect("a folder");
         for link in text.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {

@@ -71,6 +71,21 @@ impl LogFlags {
         Ok(Self { log, log_format: Format::Text, log_file: None })
     }
 
+    /// Creates nothing, since it may run as another user than the node.
+    pub(super) fn check(&self) -> Result<(), Failure> {
+        match self
+            .log_file
+            .as_ref()
+            .filter(|path| path.is_dir() || !path.with_file_name(".").is_dir())
+        {
+            Some(path) => Err(Failure::Refused(format!(
+                "the log file {} must be a file in an existing folder",
+                path.display()
+            ))),
+            None => Ok(()),
+        }
+    }
+
     /// Whether readers of the log would miss a line of text on stderr.
     pub(super) fn is_for_programs(&self) -> bool {
         self.log_file.is_some() || self.log_format == Format::Json

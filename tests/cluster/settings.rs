@@ -86,6 +86,7 @@ fn a_wrong_file_is_refused_with_its_line() {
         ("[limits]", "all settings are at the top level"),
         ("cold-start = true", "use --cold-start"),
         ("secret-file = 'missing'", "missing"),
+        ("log-file = 'missing/log'", "in an existing folder"),
         ("http = 7", "--http needs a port of its own"),
     ] {
         let file = private_file(folder.path(), "q.toml", &format!("port = 7\n{line}\n"));

@@ -38,6 +38,7 @@ impl Show {
         // Without arguments nothing is being checked.
         let mut loaded = Loaded::with_port(&self.flags, self.flags.is_empty().then_some("0"))?;
         loaded.warn_of_misspellings();
+        loaded.logs.check()?;
         let port = loaded.node.port;
         let (config, access) = loaded.network.settle(port, &loaded.node.peers)?;
         loaded.network.http(&config)?;
