@@ -11,7 +11,7 @@ use std::{
     rc::Rc,
 };
 
-use xxhash_rust::xxh3::Xxh3Default;
+use xxhash_rust::xxh3::{Xxh3Default, xxh3_64};
 
 use super::{
     outcomes::{Fate, Outcomes},
@@ -353,7 +353,7 @@ impl World {
     }
 
     fn seal(&mut self, at: usize) {
-        let mut hasher = Xxh3Default::new();
+        let mut hasher = Gathered(Vec::with_capacity(8192));
         self.host(at).hash(&mut hasher);
         self.hosts[at].0 = hasher.finish();
     }
@@ -464,5 +464,19 @@ impl World {
                 Ok(())
             }
         }
+    }
+}
+
+/// Hashes at the end: a node is thousands of small fields, and a streaming hash is slow at those.
+struct Gathered(Vec<u8>);
+
+impl Hasher for Gathered {
+    #[inline]
+    fn write(&mut self, bytes: &[u8]) {
+        self.0.extend_from_slice(bytes);
+    }
+
+    fn finish(&self) -> u64 {
+        xxh3_64(&self.0)
     }
 }
