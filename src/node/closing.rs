@@ -80,6 +80,7 @@ impl Node {
             Side::Accepted { from: Some(from), .. } => {
                 if let Some(peer) = self.peers.get_mut(from).filter(|p| p.inbound == Some(link)) {
                     peer.inbound = None;
+                    self.capacity.eviction.current.retract(from);
                     self.replica.watermarks.on_link_lost(from);
                     let (paxos, mut ctx) = self.paxos(now);
                     paxos.on_inbound_lost(&mut ctx, from);

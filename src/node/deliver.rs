@@ -89,6 +89,7 @@ impl Node {
                 self.reply(link, ticket, |writer| answer.write(writer));
             }
             ReplyTo::SlotFlush { .. } | ReplyTo::Nobody => {}
+            ReplyTo::Eviction { size, .. } => self.capacity.eviction.on_answer(now, size, &answer),
             ReplyTo::Rename { number } => self.on_move(now, number, answer),
             ReplyTo::Part { fan_out, index } => {
                 if let Some(joined) = self.fan_outs.on_part(fan_out, index, answer) {

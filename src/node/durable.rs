@@ -153,6 +153,7 @@ impl Node {
     /// A repair pass of a peer is over: it has shown this node all that it held.
     pub(crate) fn on_full_pass(&mut self, from: NodeId) {
         self.replica.watermarks.on_shown(from);
+        self.capacity.eviction.current.add(from);
         say(Word::RepairPassEnded(from.0));
         if let Some(peer) = self.peers.get_mut(from) {
             peer.has_full_pass = true;

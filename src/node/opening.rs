@@ -39,9 +39,13 @@ impl Node {
         };
         self.links.insert(link, end);
         self.stats.connections += 1;
+        if only_pages {
+            self.expect_http(now, link);
+        }
         // Only its first bytes tell a peer from a client, so there is a reserve for peers.
         let links_max = self.observer.settings.clients_max + self.members.links_reserved();
-        if self.draining.is_some() || self.links.len() > links_max {
+        if self.draining.is_some() || self.links.len() - self.strangers.for_pages.len() > links_max
+        {
             return self.turn_away(link);
         }
         self.expect_login(now, link);

@@ -112,7 +112,34 @@ fn keys_without_an_expiry_outlast_volatile_eviction_and_faults() {
             cache.hundred(b, &format!("SET page{round}.{{}} VALUE EX 1000"));
         }
         cache.cluster.heal();
-        cache.cluster.advance(Millis(5000));
+        cache.cluster.advance(Millis(15_000));
         assert_eq!(cache.left("lock"), 100, "seed {seed}");
+    }
+}
+
+#[test]
+fn an_outdated_replica_evicts_no_key_whose_expiry_was_removed() {
+    for (db, hears) in
+        [(Db::STRONG, false), (Db::QUORUM, false), (Db::QUORUM, true), (Db::EVENTUAL, false)]
+    {
+        let mut cache = Cache::new("volatile-lru", db);
+        cache.hundred(0, "SET lock{} VALUE EX 1000");
+        cache.cluster.advance(Millis(1000));
+        // Node 2 gets no stream of the others, but may still ask them.
+        cache.cluster.shield(2);
+        for other in 0..2 {
+            cache.cluster.cut(other, 2);
+            if !hears {
+                cache.cluster.stall(2, other);
+            }
+        }
+        cache.cluster.advance(Millis(2000));
+        assert_eq!(cache.hundred(0, "SET lock{} VALUE"), "OK\n".repeat(100));
+        cache.cluster.advance(Millis(100));
+        assert_eq!(cache.ask(2, "CONFIG SET maxmemory 1000"), "OK\n");
+        cache.cluster.advance(Millis(3000));
+        cache.cluster.heal();
+        cache.cluster.advance(Millis(5000));
+        assert_eq!(cache.left("lock"), 100, "{db:?}");
     }
 }

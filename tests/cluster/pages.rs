@@ -71,7 +71,10 @@ fn the_port_for_http_serves_pages_and_nothing_else() {
     }
     let mut admin = nodes.client(0);
     assert_eq!(admin.ask("GET smuggled"), "Not Found");
-    assert_eq!(admin.ask("CONFIG SET requirepass sesame maxclients 1"), "OK");
+    assert_eq!(admin.ask("CONFIG SET requirepass sesame maxclients 3"), "OK");
+    let mut idle: Vec<Client> = (0..50).map(|_| Client::connect(http)).collect();
+    assert_eq!(idle[0].line().expect("it is closed"), None);
+    assert_eq!(nodes.client(0).ask("AUTH sesame"), "OK");
     let (_, status) = get(http, "/status.json", "");
     assert!(status.contains("\"command\":\"GET\"") && !status.contains("smuggled"), "{status}");
 }

@@ -45,7 +45,7 @@ fn flags_override_variables_which_override_the_file_however_it_was_saved() {
         command.env("QUORATE_CONFIG", &file).env("QUORATE_PORT", "tcp://10.0.0.1:9000");
         command.envs([
             ("QUORATE_MAX_CLIENTS", "2"),
-            ("QUORATE_TRUST_NETWORK", "0"),
+            ("QUORATE_TRUST_NETWORK", "Off "),
             ("QUORATE_DATA", ""),
         ]);
         let output = command.env("QUORATE_REPAIR", "yes").output().expect("it runs");
@@ -70,7 +70,10 @@ fn flags_override_variables_which_override_the_file_however_it_was_saved() {
 }
 
 #[test]
-fn a_wrong_file_is_refused_with_its_line() {
+fn a_wrong_setting_is_refused_with_its_origin() {
+    let output =
+        program(&["config", "7"]).env("QUORATE_TLS_ONLY", "sure").output().expect("it runs");
+    assert!(output.stderr.ends_with(b"QUORATE_TLS_ONLY is invalid: it must be yes or no\n"));
     let folder = tempfile::tempdir().expect("a place for tests");
     for (line, said) in [
         (
@@ -87,6 +90,7 @@ fn a_wrong_file_is_refused_with_its_line() {
         ("cold-start = true", "use --cold-start"),
         ("secret-file = 'missing'", "missing"),
         ("log-file = 'missing/log'", "in an existing folder"),
+        ("max-memory-databases = []", "a list of databases"),
         ("http = 7", "--http needs a port of its own"),
     ] {
         let file = private_file(folder.path(), "q.toml", &format!("port = 7\n{line}\n"));

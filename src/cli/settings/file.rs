@@ -49,7 +49,7 @@ pub(super) fn read(path: &Path, flags: &[&Arg]) -> Result<Vec<Setting>, Failure>
         let value =
             value_of(flag, item).map_err(|kind| refuse(format!("{name} must be {kind}")))?;
         let value = match flag.get_value_names() {
-            _ if value.is_empty() => continue,
+            _ if value.is_empty() && flag.get_default_values().is_empty() => continue,
             Some([kind]) if kind == "FILE" || kind == "DIR" => path.with_file_name(value).into(),
             _ => value.into(),
         };

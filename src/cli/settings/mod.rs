@@ -27,6 +27,8 @@ use super::{failure::Failure, logs::LogFlags, network::Network, node_flags::Node
 
 /// They are for one start, and a variable or a file is there at each.
 const FOR_ONE_START: [&str; 2] = ["cold-start", "repair"];
+const SWITCH_WORDS: [[&str; 5]; 2] =
+    [["true", "1", "yes", "y", "on"], ["false", "0", "no", "n", "off"]];
 const PORT: &str = "port";
 const CONFIG: &str = "config";
 
@@ -103,6 +105,15 @@ impl Loaded {
         for flag in &flags {
             let found = set.iter().find(|setting| setting.name == name_of(flag));
             let added = found.filter(|setting| setting.origin != Origin::Flag);
+            if let Some(Setting { value, origin, .. }) = added
+                && is_switch(flag)
+                && value != "true"
+                && value != "false"
+            {
+                return Err(Failure::Refused(format!(
+                    "the {origin} is invalid: it must be yes or no"
+                )));
+            }
             words.extend(added.and_then(|setting| word(flag, setting)));
             all.push(found.cloned().unwrap_or_else(|| by_default(flag)));
         }
@@ -161,9 +172,12 @@ fn of_variable(flag: &Arg) -> Option<Setting> {
     if text.is_empty() || (name == PORT && text.starts_with(b"tcp://")) {
         return None;
     }
-    if is_switch(flag) {
-        value =
-            ["1", "true", "yes"].iter().any(|on| value.eq_ignore_ascii_case(on)).to_string().into();
+    let is_among =
+        |words: &[&str]| words.iter().any(|word| text.eq_ignore_ascii_case(word.as_bytes()));
+    if is_switch(flag)
+        && let Some([meant, ..]) = SWITCH_WORDS.iter().find(|words| is_among(*words))
+    {
+        value = meant.into();
     }
     Some(Setting { name: name.to_owned(), value, origin: Origin::Variable(variable) })
 }

@@ -174,6 +174,11 @@ impl Node {
         let (counted, limit) = (capacity::counted(store), settings.memory_max);
         let is_near = |used: u64, limit: u64| limit > 0 && used > limit / 10 * 9;
         let full = self.capacity.is_out_of_memory(store, settings).then(|| {
+            if counted > store.memory().0 {
+                let text = "tombstones fill max-memory, so writes are refused; none is removed while a member is \
+                            down: start it, or raise the limit";
+                return (Kind::MemoryFull, text.to_owned());
+            }
             let text = format!(
                 "the data exceed max-memory, so writes are refused; delete keys, raise the limit, or change \
                  max-memory-policy ({}) or max-memory-databases ({})",

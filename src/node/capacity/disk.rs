@@ -99,7 +99,9 @@ impl Node {
         checkpoint.has_no_room = size > free || save_at.is_some_and(|at| now.mono < at);
         let files =
             checkpoint.last_size() + checkpoint.log_size(self.replica.group_commit.logged());
-        let pays = files > 2 * size && files > free;
+        // Soon it would not fit any more.
+        let is_last_chance = free < 2 * size && files > size + size / 4;
+        let pays = is_last_chance || files > free.max(2 * size);
         if !checkpoint.has_no_room && (save_at.take().is_some() || pays) {
             checkpoint.want();
         }

@@ -2,16 +2,23 @@
 //!
 //! An eviction is a deletion like a client's, or repair would bring the key back. In database 0 only the
 //! key's leader evicts. In the others the node does whose clients are active, for it knows what they read.
+//!
+//! A key that has an expiry in an outdated copy may have none by now. So database 1 asks a majority first,
+//! and in database 2 a volatile policy waits until this node has caught up.
 
 use super::{counted, excess, tracks_usage, usage::Usage};
 use crate::{
     buffer::ShortBytes,
-    command::{eviction::Order, op::Op, parameters::Settings},
-    node::{Node, client::local},
+    command::{
+        eviction::Order,
+        op::{Action, Answer, Op},
+        parameters::Settings,
+    },
+    node::{Node, client::local, paxos::request::ReplyTo, votes::Votes},
     proto::peer::{self, Frame},
     record::{Db, Record, Version},
     slot::Slot,
-    store::{PageCursor, Store},
+    store::{PageCursor, RECORD_COST, Store},
     time::{Instant, Millis, Now},
 };
 
@@ -33,6 +40,10 @@ pub(crate) struct Eviction {
     pub(crate) is_asked: bool,
     /// When to go on, while the data are above the limit.
     pub(crate) due_at: Option<Instant>,
+    /// Peers that have shown this node all they had, on their present link.
+    pub(crate) current: Votes,
+    /// Bytes of database 1 whose eviction waits for a majority.
+    pending: u64,
     /// Bytes that counted after the last turn.
     counted: u64,
     /// Counts through the databases of each slot.
@@ -51,6 +62,16 @@ struct Candidate {
     db: Db,
     key: ShortBytes,
     version: Version,
+}
+
+impl Eviction {
+    pub(crate) fn on_answer(&mut self, now: Now, size: u32, answer: &Answer<'_>) {
+        let evicted = *answer == Answer::Integer(1);
+        self.pending -= u64::from(size);
+        self.evicted += u64::from(evicted);
+        self.due_at =
+            Some(if evicted { now.mono } else { self.due_at.unwrap_or(now.mono + PAUSE) });
+    }
 }
 
 /// Whether the policy allows any key to be evicted.
@@ -94,7 +115,7 @@ impl Node {
         let grown = counted(store).saturating_sub(eviction.counted.max(settings.memory_max));
         let mut looks = (LOOKS_PER_TURN + grown).min(LOOKS_MAX);
         self.capacity.eviction.due_at = loop {
-            if excess(&self.replica.store, &settings) == 0 {
+            if excess(&self.replica.store, &settings) <= self.capacity.eviction.pending {
                 break None;
             } else if self.is_log_full()
                 || self.capacity.disk.is_stalled()
@@ -117,10 +138,7 @@ impl Node {
     fn sample(&mut self, now: Now, looks: &mut u64) -> bool {
         let table = self.capacity.eviction.table;
         let (db, slot) = (Db::ALL[table % Db::COUNT], (table / Db::COUNT) as u32);
-        let is_ours = self.observer.settings.caches.has(db) && {
-            let (paxos, ctx) = self.paxos(now);
-            db != Db::STRONG || paxos.may_evict(&ctx, slot)
-        };
+        let is_ours = self.may_evict(now, db, slot);
         let Eviction { table, page, tables, sample, victims, .. } = &mut self.capacity.eviction;
         *looks -= 1;
         let look = |record: Record<'_>| {
@@ -151,18 +169,45 @@ impl Node {
         !victims.is_empty()
     }
 
+    fn may_evict(&mut self, now: Now, db: Db, slot: u32) -> bool {
+        let Settings { policy, caches, .. } = self.observer.settings;
+        let (current, quorum) = (self.capacity.eviction.current, self.members.quorum());
+        match db {
+            _ if !caches.has(db) => false,
+            Db::STRONG => {
+                let (paxos, ctx) = self.paxos(now);
+                paxos.may_evict(&ctx, slot)
+            }
+            Db::QUORUM => self.votes() && self.peers.voters() + 1 >= quorum && !self.is_crowded(),
+            _ if policy.volatile => {
+                current.count() + 1 >= quorum && self.peers.in_reach().without(current).count() == 0
+            }
+            _ => true,
+        }
+    }
+
     /// Deletes a key, unless it was written or used, or the policy has changed, since it was chosen.
     fn evict_one(&mut self, now: Now, Candidate { worth: was, db, key, version }: &Candidate) {
         let held = self.replica.store.get(*db, key).filter(|held| held.version == *version);
         let is = held.and_then(|held| worth(&held, &self.observer.settings, &self.capacity.usage));
-        if is.is_none_or(|is| is > *was) {
+        let size = held.map_or(0, |held| held.encoded_size() + RECORD_COST) as u32;
+        let slot = Slot::of(key, self.slots).0;
+        if is.is_none_or(|is| is > *was) || !self.may_evict(now, *db, slot) {
             return;
         }
-        let evicted = if *db == Db::STRONG {
-            let (paxos, mut ctx) = self.paxos(now);
-            paxos.evict(&mut ctx, key)
-        } else {
-            local::delete(now, (&mut self.replica, &mut self.peers), *db, key)
+        let evicted = match *db {
+            Db::STRONG => {
+                let (paxos, mut ctx) = self.paxos(now);
+                paxos.evict(&mut ctx, slot, key)
+            }
+            Db::QUORUM => {
+                self.capacity.eviction.pending += u64::from(size);
+                let origin =
+                    ReplyTo::Eviction { size, volatile: self.observer.settings.policy.volatile };
+                let (quorum, mut ctx) = self.quorum(now);
+                return quorum.submit(&mut ctx, origin, &Op::new(key, Action::Delete));
+            }
+            db => local::delete(now, (&mut self.replica, &mut self.peers), db, key),
         };
         self.capacity.eviction.evicted += u64::from(evicted);
     }

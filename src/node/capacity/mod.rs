@@ -61,12 +61,11 @@ impl Capacity {
         called: &Spec,
         args: Args<'_>,
     ) -> Result<(), &'static str> {
-        let adds = || called.is("denyoom") || called.runs_script();
-        match self.disk.space.fullness {
-            Fullness::Stalled if adds() || called.is("write") => return Err(NO_DISK),
-            Fullness::Full if adds() => return Err(NO_DISK),
-            _ if self.is_out_of_memory(store, settings) && adds() => return Err(NO_MEMORY),
-            _ => {}
+        if let Some(error) = self.shortage(store, settings)
+            && (called.is("denyoom")
+                || self.disk.is_stalled() && (called.is("write") || called.runs_script()))
+        {
+            return Err(error);
         }
         if tracks_usage(settings) {
             match (called.key_range(), args.get(1)) {
@@ -78,7 +77,12 @@ impl Capacity {
         Ok(())
     }
 
-    /// Whether writes that add data are refused.
+    /// The error for writes that add data, if they are refused.
+    pub(crate) fn shortage(&self, store: &Store, settings: &Settings) -> Option<&'static str> {
+        let disk = (self.disk.space.fullness >= Fullness::Full).then_some(NO_DISK);
+        disk.or_else(|| self.is_out_of_memory(store, settings).then_some(NO_MEMORY))
+    }
+
     pub(crate) fn is_out_of_memory(&self, store: &Store, settings: &Settings) -> bool {
         let excess = excess(store, settings);
         excess > 0

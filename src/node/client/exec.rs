@@ -373,6 +373,11 @@ impl Executor<'_> {
         if place.db != Db::STRONG {
             return Err(needs_strong("EVAL"));
         }
+        if let Some(error) = self.capacity.shortage(&self.replica.store, &self.observer.settings)
+            && matches!(known, script::KnownScript::Acquire | script::KnownScript::Count { .. })
+        {
+            return Err(error.to_owned());
+        }
         let action = known.action(keys, operands).map_err(|unfit| unfit.error())?;
         Ok(Op::new(keys.get(0).unwrap_or_default(), action))
     }

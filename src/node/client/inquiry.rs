@@ -121,6 +121,7 @@ impl Node {
 
     /// A connection is closed.
     pub(crate) fn forget_inquiries(&mut self, link: LinkId) {
+        self.strangers.for_pages.retain(|open| *open != link);
         self.waits.forget(link);
         self.locates.forget(link);
         self.background.forget(link);

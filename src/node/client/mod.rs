@@ -149,9 +149,9 @@ impl Node {
         self.links.mark_dirty(link);
     }
 
-    /// Open links, without those that are known to lead to members.
+    /// Open links, without those that are known to lead to members, or to pages.
     pub(crate) fn client_count(&self) -> usize {
         let dialed = self.peers.iter().filter(|peer| peer.link().is_some()).count();
-        self.links.len() - self.accepted.len() - dialed
+        self.links.len() - self.accepted.len() - dialed - self.strangers.for_pages.len()
     }
 }

@@ -15,6 +15,8 @@ use crate::{
 
 /// Enough for all clients of a large installation to connect at the same moment.
 const STRANGERS_MAX: usize = 1000;
+/// Connections to the port for HTTP, each of which lasts for one request.
+const FOR_PAGES_MAX: usize = 32;
 /// Enough for a person who types AUTH and a password.
 const LOGIN_WITHIN: Millis = Millis(60_000);
 
@@ -22,6 +24,8 @@ const LOGIN_WITHIN: Millis = Millis(60_000);
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Strangers {
     queue: VecDeque<Stranger>,
+    /// Those at the port for HTTP. They don't count as clients, or they could keep clients out.
+    pub(crate) for_pages: VecDeque<LinkId>,
 }
 
 #[derive(Clone, Copy, Debug, Hash)]
@@ -67,6 +71,13 @@ impl Node {
             && let Some(oldest) = strangers.queue.pop_front()
         {
             self.close(now, oldest.link);
+        }
+    }
+
+    pub(crate) fn expect_http(&mut self, now: Now, link: LinkId) {
+        self.strangers.for_pages.push_back(link);
+        if self.strangers.for_pages.len() > FOR_PAGES_MAX {
+            self.close(now, self.strangers.for_pages[0]);
         }
     }
 

@@ -48,11 +48,10 @@ impl Paxos {
         matches!(self.route(ctx.peers, slot), Route::Here(_)) && !self.is_full(ctx)
     }
 
-    /// Deletes a key to free memory. Returns whether it could.
-    pub(crate) fn evict(&mut self, ctx: &mut Ctx<'_>, key: &[u8]) -> bool {
-        let slot = Slot::of(key, self.slots).0;
+    /// Deletes a key of such a slot to free memory. Returns whether it could.
+    pub(crate) fn evict(&mut self, ctx: &mut Ctx<'_>, slot: u32, key: &[u8]) -> bool {
         // The chosen value of an undecided key may be one that must stay.
-        let may = self.may_evict(ctx, slot) && !self.leader.is_key_undecided(slot, key);
+        let may = !self.leader.is_key_undecided(slot, key);
         if may {
             let led = (slot, self.acceptor.promised(slot));
             self.leader.delete(ctx, led, key, (ReplyTo::Nobody, Instant::ZERO));

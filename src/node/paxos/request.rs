@@ -26,6 +26,8 @@ pub(crate) enum ReplyTo {
     Client { link: LinkId, ticket: Ticket },
     /// Part of emptying a slot for a FLUSHDB, which the member `by` asked for.
     SlotFlush { by: NodeId, slot: u32, number: u64 },
+    /// The eviction of so many bytes in database 1; if `volatile`, only of a value with an expiry.
+    Eviction { size: u32, volatile: bool },
     /// Nobody waits, or nobody waits any longer.
     Nobody,
     /// A RENAME from one slot to another, which continues with the answer.

@@ -225,6 +225,7 @@ impl Node {
         }
         let Some(peer) = self.peers.get_mut(hello.from) else { return };
         peer.forget_acks();
+        self.capacity.eviction.current.retract(hello.from);
         // For a node that recovers, only what a voting peer shows counts. So it has to show all again if
         // it votes since this link opened.
         let anew = hello.formed && !peer.voted && !self.paxos.votes();

@@ -10,6 +10,7 @@ use crate::{
     node::{
         ctx::Ctx,
         inflight::Number,
+        paxos::request::ReplyTo,
         peers::Peer,
         quorum::{
             Quorum,
@@ -215,6 +216,10 @@ impl Quorum {
         let (key, store) = (op.key, &ctx.replica.store);
         let record = store.get(Db::QUORUM, key);
         let visible = record.and_then(|record| Held::of(&record, ctx.now.wall_ms));
+        let is_volatile = matches!(task.origin, ReplyTo::Eviction { volatile: true, .. });
+        if is_volatile && visible.is_some_and(|held| held.expires_at_ms.is_none()) {
+            return Decided::Over(Answer::Integer(0));
+        }
         let deletes_nothing = matches!(op.action, Action::Delete) && visible.is_none();
         if !op.is_read() && !deletes_nothing {
             return self.assign(ctx, number, above);
