@@ -14,6 +14,12 @@ use std::{
     time::{Duration, Instant},
 };
 
+use quorate::{
+    fuzzing::cluster::{Cluster, Setup},
+    node::Node,
+    time::Millis,
+};
+
 use super::common::{Client, Nodes, PATIENCE, wait_until};
 
 /// Clients of each remaining node.
@@ -99,4 +105,19 @@ fn one_of_three_killed() {
 fn one_of_three_stopped() {
     let stop: fn(&mut Nodes, usize) = |nodes, victim| nodes.process(victim).signal("STOP");
     measure("SIGSTOP", stop, |nodes, victim| nodes.process(victim).signal("CONT"));
+}
+
+/// In simulated time.
+#[test]
+fn nobody_waits_for_a_dead_leader_that_has_just_won() {
+    let mut cluster = Cluster::new(Setup::default());
+    let led = |cluster: &Cluster, node| cluster.node(node).map_or(0, Node::slots_led);
+    cluster.advance(Millis(1000));
+    cluster.crash(2);
+    cluster.advance(Millis(1000));
+    cluster.restart(2);
+    assert!(cluster.advance_until(Millis(20_000), |cluster| led(cluster, 2) > 0));
+    cluster.crash(2);
+    cluster.advance(Millis(50));
+    assert_eq!(led(&cluster, 0) + led(&cluster, 1), 16);
 }

@@ -67,13 +67,35 @@ fn mount(args: &[&str], path: &Path) -> bool {
     output.is_ok_and(|output| output.status.success())
 }
 
-#[test]
-fn a_file_size_limit_ends_the_node_without_loss() {
+/// A node whose files can't exceed 800 KiB.
+fn with_small_files() -> Nodes {
     let mut nodes = Nodes::prepare(1, &[]);
-    let mut limited = Command::new("sh");
-    let script = "trap '' XFSZ; ulimit -f 1600; exec \"$0\" \"$@\"";
+    let mut limited = Command::new("bash");
+    let script = "trap '' XFSZ; ulimit -f 800; exec \"$0\" \"$@\"";
     limited.args(["-c", script, env!("CARGO_BIN_EXE_quorate")]).args(nodes.args(0));
     nodes.adopt(0, Process::spawn(limited));
+    nodes
+}
+
+#[test]
+fn a_checkpoint_without_room_is_given_up() {
+    let mut nodes = with_small_files();
+    let mut client = nodes.client(0);
+    for (keys, save) in [(0..45, "SAVE"), (45..90, "BGSAVE")] {
+        keys.for_each(|key| client.wait_for(set(key).trim_end(), "OK"));
+        assert!(!client.ask(save).starts_with("ERR"));
+    }
+    wait_until("a failure", || client.info("persistence").contains("rdb_last_bgsave_status:err"));
+    assert!(!nodes.directory(0).join("checkpoint.tmp").exists());
+    assert_eq!(client.ask(set(90).trim_end()), "OK");
+    nodes.kill(0);
+    nodes.restart(0);
+    assert!(has_all(&mut nodes.client(0), 91));
+}
+
+#[test]
+fn a_file_size_limit_ends_the_node_without_loss() {
+    let mut nodes = with_small_files();
     let (acknowledged, _) = fill(&mut nodes.client(0));
     let mut process = nodes.take(0);
     assert_eq!(process.wait().code(), Some(3));

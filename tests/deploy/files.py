@@ -17,7 +17,7 @@ def check_configuration(program: str, place: Path) -> None:
     (place / "cluster.secret").write_text(run(program, "secret"))
     (place / "client.password").write_text("sesame\n")
     shipped = (DEPLOY / "quorate.toml").read_text()
-    examples = re.sub(r"(?m)^#(?=\w)", "", shipped).replace("/etc/quorate", str(place))
+    examples = re.sub(r"(?m)^#(?=\w)", "", shipped).replace("/var/log/", "/etc/").replace("/etc/quorate", str(place))
     for text in (shipped, re.sub(r"db(\d):9000", lambda db: f"localhost:{8999 + int(db[1])}", examples)):
         (place / "quorate.toml").write_text(text)
         run(program, "config", "--config", place / "quorate.toml")

@@ -28,7 +28,7 @@ const VICTIMS_PART: usize = 8;
 /// has written bytes, so that eviction keeps up.
 const LOOKS_PER_TURN: u64 = 4096;
 const LOOKS_MAX: u64 = 1 << 18;
-/// After a round in which nothing could be evicted.
+/// After a round in which nothing could be evicted; and for the evictions of others to arrive.
 const PAUSE: Millis = Millis(100);
 /// A node without active clients leaves this part of the limit for others to evict.
 const SLACK_PART: u64 = 16;
@@ -108,8 +108,8 @@ impl Node {
         if excess(store, &settings) <= slack || !has_candidates(store, &settings) {
             return;
         }
-        if due_at.is_some_and(|due| due > now.mono) {
-            eviction.due_at = due_at;
+        if leaves_it || due_at.is_some_and(|due| due > now.mono) {
+            eviction.due_at = Some(due_at.unwrap_or(now.mono + PAUSE));
             return;
         }
         let grown = counted(store).saturating_sub(eviction.counted.max(settings.memory_max));
