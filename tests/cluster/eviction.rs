@@ -21,8 +21,8 @@ impl Cache {
     fn new(policy: &'static str, db: Db) -> Self {
         let mut cache =
             Self { cluster: Cluster::new(Setup::default()), policy, db, clients: [0; 3] };
-        cache.cluster.advance(Millis(1000));
         (0..3).for_each(|node| cache.connect(node));
+        cache.cluster.advance(Millis(1000));
         cache
     }
 

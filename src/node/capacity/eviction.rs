@@ -38,6 +38,8 @@ pub(crate) struct Eviction {
     pub(crate) evicted: u64,
     /// A client has used a key or changed the limit in this turn.
     pub(crate) is_asked: bool,
+    /// What that client writes has arrived by then.
+    active_until: Instant,
     /// When to go on, while the data are above the limit.
     pub(crate) due_at: Option<Instant>,
     /// Peers that have shown this node all they had, on their present link.
@@ -66,11 +68,10 @@ struct Candidate {
 
 impl Eviction {
     pub(crate) fn on_answer(&mut self, now: Now, size: u32, answer: &Answer<'_>) {
-        let evicted = *answer == Answer::Integer(1);
         self.pending -= u64::from(size);
-        self.evicted += u64::from(evicted);
-        self.due_at =
-            Some(if evicted { now.mono } else { self.due_at.unwrap_or(now.mono + PAUSE) });
+        self.evicted += u64::from(*answer == Answer::Integer(1));
+        let failed = matches!(answer, Answer::Error(_));
+        self.due_at = Some(if failed { now.mono + PAUSE } else { now.mono });
     }
 }
 
@@ -102,8 +103,11 @@ impl Node {
     pub(crate) fn evict(&mut self, now: Now) {
         let (settings, store) = (self.observer.settings, &self.replica.store);
         let eviction = &mut self.capacity.eviction;
-        let (is_asked, due_at) = (std::mem::take(&mut eviction.is_asked), eviction.due_at.take());
-        let leaves_it = !is_asked && due_at.is_none() && !settings.caches.has(Db::STRONG);
+        if std::mem::take(&mut eviction.is_asked) {
+            eviction.active_until = now.mono + PAUSE;
+        }
+        let (is_idle, due_at) = (now.mono >= eviction.active_until, eviction.due_at.take());
+        let leaves_it = is_idle && due_at.is_none() && !settings.caches.has(Db::STRONG);
         let slack = if leaves_it { settings.memory_max / SLACK_PART } else { 0 };
         if excess(store, &settings) <= slack || !has_candidates(store, &settings) {
             return;
@@ -143,7 +147,10 @@ impl Node {
         *looks -= 1;
         let look = |record: Record<'_>| {
             *looks = looks.saturating_sub(1);
-            if let Some(worth) = worth(&record, &self.observer.settings, &self.capacity.usage) {
+            // Elsewhere an expired value can't be deleted; a sweep frees it.
+            if (db == Db::STRONG || record.visible(now.wall_ms).is_some())
+                && let Some(worth) = worth(&record, &self.observer.settings, &self.capacity.usage)
+            {
                 sample.push(Candidate {
                     worth,
                     db,
