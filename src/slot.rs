@@ -178,11 +178,7 @@ impl SlotSet {
 
 #[inline]
 fn hash_tag(key: &[u8]) -> &[u8] {
-    // Most keys have no tag, and a loop without a branch looks at many bytes at once.
-    if !key.iter().fold(false, |found, byte| found | (*byte == b'{')) {
-        return key;
-    }
-    let Some(open) = key.iter().position(|byte| *byte == b'{') else { return key };
+    let Some(open) = memchr::memchr(b'{', key) else { return key };
     let inside = &key[open + 1..];
     match inside.iter().position(|byte| *byte == b'}') {
         Some(0) | None => key,

@@ -35,7 +35,7 @@ impl Connection {
     }
 
     /// Whether a request may be carried out, or queued. Otherwise it is answered with the reason.
-    #[inline]
+    #[inline(always)]
     pub(super) fn may(
         &mut self,
         called: &'static Spec,
@@ -50,10 +50,11 @@ impl Connection {
             return false;
         }
         let Err(error) = host.admit(called, args) else { return true };
-        self.replies.say(style, |reply| reply.error(error));
+        self.say_error(CommandError::Fixed(error), style);
         false
     }
 
+    #[inline(never)]
     fn may_by_rules(
         &mut self,
         called: &'static Spec,

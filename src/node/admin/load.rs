@@ -95,6 +95,20 @@ impl Load {
         }
     }
 
+    /// An operation is answered in the turn that it came in, as most are.
+    #[inline]
+    pub(crate) fn on_instant(&mut self, now: Instant, db: Db) {
+        let latencies = &mut self.latencies[db.index()];
+        match latencies.current.buckets.first_mut() {
+            Some(first) if now < latencies.began + WINDOW => {
+                *first += 1;
+                latencies.current.total += 1;
+                latencies.ever.record(0, 1);
+            }
+            _ => latencies.record(now, 0, 1),
+        }
+    }
+
     pub(super) fn histogram(&self, db: Db) -> &Histogram {
         &self.latencies[db.index()].ever
     }

@@ -55,6 +55,7 @@ impl Capacity {
         self.admit_within_limits((store, settings), called, args)
     }
 
+    #[inline(never)]
     fn admit_within_limits(
         &mut self,
         (store, settings): (&Store, &Settings),

@@ -156,7 +156,7 @@ impl Executor<'_> {
             // READONLY reads have no level.
             _ if by == By::Copy && db != Db::EVENTUAL => {}
             Some(_) => self.timed = Some(db),
-            None => self.stats.load.on_ended(self.now.mono, (self.now.mono, db), 1),
+            None => self.stats.load.on_instant(self.now.mono, db),
         }
         Done::Now(batch.map(Wait::Durable))
     }
