@@ -44,8 +44,8 @@ impl Status {
         let access = self.login.access()?.to(&node)?;
         let open = Connection::enter(&node, &access, TIMEOUT);
         let mut connection = open.map_err(|error| node.unreachable(&error))?;
-        let request: &[&str] = if self.json { &["STATUS", "JSON"] } else { &["STATUS"] };
-        let status = connection.ask(request).map_err(|error| node.unreachable(&error))?;
+        let request = if self.json { "STATUSJSON" } else { "STATUS" };
+        let status = connection.ask(&[request]).map_err(|error| node.unreachable(&error))?;
         if let Some(error) = status.error() {
             return Err(Failure::Remote(format!("{node} refused to show its status: {error}")));
         }

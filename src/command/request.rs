@@ -146,7 +146,6 @@ pub enum Command<'a> {
         db: Db,
     },
     Status,
-    /// STATUS JSON.
     StatusJson,
     Time,
     Unwatch,

@@ -245,13 +245,12 @@ pub static TABLE: [Spec; COMMANDS] = numbered(specs! {
     "help" -1 Server [] "loading stale" ""
         "HELP [command]" "Show all commands, or one"
         |s, a| Ok(Command::Help { topic: at_most_one(s, a)? });
-    "status" -1 Server [] "loading stale" ""
-        "STATUS [JSON]" "Show the state of this node and its peers"
-        |s, a| match a.len() {
-            1 => Ok(Command::Status),
-            2 if word(a, 1).eq_ignore_ascii_case(b"json") => Ok(Command::StatusJson),
-            _ => Err(arity(s)),
-        };
+    "status" 1 Server [] "loading stale" ""
+        "STATUS" "Show the state of this node and its peers"
+        |_, _| Ok(Command::Status);
+    "statusjson" 1 Server [] "loading stale" ""
+        "STATUSJSON" "Show that state, the load and all problems as JSON"
+        |_, _| Ok(Command::StatusJson);
     "info" -1 Server [] "loading stale" "dangerous"
         "INFO [section]" "Show counters and settings of this node"
         |_, a| Ok(Command::Info { sections: a.from(1) });

@@ -1,4 +1,4 @@
-//! What HTTP serves, and STATUS JSON. Nothing here shows a key or a value.
+//! What HTTP serves, and STATUSJSON. Nothing here shows a key or a value.
 
 use serde_json::{Map, Value, json};
 
