@@ -9,9 +9,10 @@
 //! ```text
 //!   sockets -> handle_open, _bytes, _eof, _close, _writable --+
 //!   clock   -> handle_timeout --------------------------------+-> Node
-//!   disk    -> handle_durable, handle_saved ------------------+     |
+//!   disk    -> handle_durable, _saved, _not_saved ------------+     |
+//!   system  -> handle_measured, set_settings (reactor only) --+     |
 //!                                                                   v
-//!   finish_turn:  1. end_inputs                -> answers and frames into their links
+//!   finish_turn:  1. end_inputs                -> evictions; answers and frames into their links
 //!                 2. poll_append, poll_image   -> log and checkpoint
 //!                 3. output, consume           -> sockets; replies that show what is not durable wait
 //!                 4. poll_action               -> dial, close
@@ -21,7 +22,8 @@
 //!
 //! 1. `os::reactor` reads the socket and calls [`node::Node::handle_bytes`].
 //! 2. [`conn::Connection`] parses the request ([`proto`]), finds its [`command`], and gives it to the
-//!    node: `Executor::op` in `node/client/operations.rs`.
+//!    node, unless memory or disk are full (`node/capacity/`):
+//!    `Executor::op` in `node/client/operations.rs`.
 //! 3. Database 0: `Paxos::submit` (`node/paxos/route.rs`) finds the leader of the key's slot. If that is
 //!    another node, `Paxos::forward` (`forward.rs`) sends the request there, where `Paxos::on_forward`
 //!    (`serve.rs`) takes it. `Leader::execute` (`leader/mod.rs`) assigns a version under its ballot.
@@ -49,14 +51,15 @@
 //!
 //! # Modules
 //!
-//! Each uses only those above it in this table (`tests/tidy.rs`).
+//! Each uses only those above it in this table (`tests/tidy.rs`). The program, with its flags and its
+//! configuration file, is in `src/cli`.
 //!
 //! | module | what it has |
 //! |---|---|
 //! | [`time`], [`rng`], [`buffer`], [`probe`] | time and randomness as arguments; output; hooks for simulations |
 //! | [`slot`], [`record`], [`address`] | the slot of a key; a key's version and value; addresses as people write them |
 //! | [`limits`], [`members`] | every bound with its reason; the members of a cluster |
-//! | [`proto`] | requests, replies, and frames between nodes |
+//! | [`proto`] | requests, replies, HTTP, and frames between nodes |
 //! | [`command`] | the command table, and what commands do to keys |
 //! | [`store`], [`log`], [`backup`] | tables in memory; log, checkpoints and recovery; a copy of a running cluster |
 //! | [`acl`], [`conn`] | users and what each may do; the connection of one client |

@@ -1,7 +1,7 @@
 //! The program: runs the command line, prints its error if there is one, and sets the exit code.
 //!
 //! 0: success; 1: a failure at run time; 2: something to correct first, as flags, addresses, a port in use or
-//! damaged data; 3: the disk failed or is full.
+//! damaged data; 3: the disk failed, or had no room to start or stop.
 
 mod cli;
 

@@ -44,7 +44,7 @@ pub trait Storage {
     /// Whether the disk takes another part of a checkpoint now.
     fn has_image_room(&self) -> bool;
 
-    /// Takes a part of a checkpoint. [`Node::handle_saved`] follows the last one.
+    /// Takes a part of a checkpoint. [`Node::handle_saved`] or [`Node::handle_not_saved`] follows the last one.
     fn write_image(&mut self, part: ImagePart<'_>);
 
     /// The node has recovered what its disk had lost.

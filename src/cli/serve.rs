@@ -21,7 +21,7 @@ use super::{
 };
 
 pub(super) fn run(arguments: &[OsString]) -> Result<(), Failure> {
-    // Nor does SIGHUP end a node that still reads its data.
+    // The reactor catches SIGHUP only after the recovery, which may take minutes.
     signal_hook::flag::register(SIGHUP, Arc::default())?;
     let loaded = Loaded::of(arguments)?;
     let (logs, _flushes_when_dropped) = Logs::start(&loaded.logs)?;

@@ -26,6 +26,7 @@ const LOW_MAX: u64 = 4 << 30;
 /// The reserve has room for the largest batch, unless the disk is small.
 const RESERVE_PART: u64 = 32;
 const RESERVE_MAX: u64 = 64 << 20;
+/// The system has no event for space that becomes free.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Watches the disk that a directory is on. The loop and the threads that write share it.

@@ -48,6 +48,7 @@ fn flags_override_variables_which_override_the_file_however_it_was_saved() {
             ("QUORATE_TRUST_NETWORK", "Off "),
             ("QUORATE_DATA", ""),
         ]);
+        command.env("QUORATE_COLD_START", "yes");
         let output = command.env("QUORATE_REPAIR", "yes").output().expect("it runs");
         let all: Value =
             serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
@@ -65,7 +66,8 @@ fn flags_override_variables_which_override_the_file_however_it_was_saved() {
                 "{all}"
             );
         }
-        assert!(all["repair"].is_null() && !folder.path().join("über").exists());
+        assert!(all["repair"].is_null() && all["cold-start"].is_null());
+        assert!(!folder.path().join("über").exists());
     }
 }
 

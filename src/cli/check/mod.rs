@@ -154,6 +154,7 @@ impl Check {
                 })
             };
             let threads: Vec<_> = (0..self.clients).map(client).collect();
+            // The run lasts a fixed time; this thread only redraws the progress.
             let mut progress = Progress::new("sending");
             while Instant::now() < until {
                 let (done, total) = (began.elapsed().as_millis(), (until - began).as_millis());
