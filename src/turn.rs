@@ -4,6 +4,7 @@
 //! The order of outputs is decided here and nowhere else. The mio reactor and the simulators share this code, so
 //! the simulators find its bugs.
 
+use crate::members::{Map, Members};
 use crate::node::{Action, Append, ImagePart, LinkId, Node};
 use crate::record::NodeId;
 use crate::time::Now;
@@ -21,6 +22,9 @@ pub trait Transport {
     /// calls [`Node::handle_writable`] as soon as the link takes more. A failed link takes nothing; the driver
     /// then calls [`Node::handle_close`] after the turn.
     fn send(&mut self, link: LinkId, bytes: &[u8]) -> usize;
+
+    /// From now on these are the members to dial.
+    fn set_members(&mut self, _: &Members) {}
 
     /// Closes a link. [`Node::handle_close`] is not called for it.
     fn close(&mut self, link: LinkId);
@@ -49,6 +53,9 @@ pub trait Storage {
 
     /// The node has recovered what its disk had lost.
     fn set_recovered(&mut self);
+
+    /// See [`Action::SaveMap`].
+    fn save_map(&mut self, _: &Map) {}
 }
 
 /// Whether a batch is durable.
@@ -98,6 +105,8 @@ where
             Action::Close(link) => transport.close(link),
             Action::Dial(peer) => transport.dial(peer),
             Action::HangUp(link) => transport.hang_up(link),
+            Action::SetMembers => transport.set_members(node.members()),
+            Action::SaveMap => storage.save_map(node.map()),
         }
     }
 }

@@ -206,7 +206,7 @@ fn moment(verified: &Verified) -> String {
     let lost = if verified.lost { ", which lacks what a repair has lost" } else { "" };
     match &verified.home {
         Some(home) => {
-            let name = home.members.get(home.node.index()).map_or("unknown", String::as_str);
+            let name = home.name();
             format!("{frame} of {} {name}{lost}", home.node)
         }
         None => frame,

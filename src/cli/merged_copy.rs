@@ -71,6 +71,8 @@ impl<'a> MergedCopy<'a> {
             | Entry::Watermark { .. }
             | Entry::Formed { .. }
             | Entry::Known { .. }
+            | Entry::Map { .. }
+            | Entry::Protocol { .. }
             | Entry::Promise { .. } => {}
         }
         Ok(())

@@ -19,12 +19,14 @@ mod loader;
 mod login;
 mod logs;
 mod manual;
+mod members;
 mod merged_copy;
 mod network;
 mod node_flags;
 mod output;
 mod output_file;
 mod pipeline;
+mod place;
 mod progress;
 mod resp;
 mod restore;
@@ -50,6 +52,7 @@ Examples:
   quorate demo                                             run three nodes on ports 9000-9002
   quorate 9000                                             run a single node
   quorate 9000 --peers localhost:9001,localhost:9002       run one node of three
+  quorate 9003 --join localhost:9000                       add a node to a running cluster
   quorate 9000 --data /var/lib/quorate --fsync everysec    choose the directory; sync once a second
   quorate --config /etc/quorate/quorate.toml               take the port and flags from a file
   nc localhost 9000                                        type SET name john, then GET name
@@ -98,6 +101,8 @@ enum Command {
     Import(import::Import),
     /// Writes the man pages of quorate and its commands into a directory
     Manual(manual::Manual),
+    /// Shows the members of a cluster, or adds, replaces or removes one while it serves
+    Members(members::Members),
     /// Restores a backup into a new data directory or a running cluster
     Restore(restore::Restore),
     /// Makes a new secret for a cluster, so that its links are encrypted
@@ -150,6 +155,7 @@ pub(crate) fn run() -> Result<(), Failure> {
         Command::Demo(demo) => demo.run(),
         Command::Import(import) => import.run(),
         Command::Manual(manual) => manual.run(command_line()),
+        Command::Members(members) => members.run(),
         Command::Restore(restore) => restore.run(),
         Command::Secret(secret) => secret.run(),
         Command::Status(status) => status.run(),

@@ -5,14 +5,14 @@ use std::{net::SocketAddr, path::PathBuf};
 use clap::Args;
 use quorate::{
     address::Address,
-    config::{Config, Password, Place, Protection},
+    config::{Config, ConfigError, Password, Place, Protection},
     node::Access,
     os::{AccessOptions, listen_addresses, own_members},
     tls::TlsOptions,
 };
 use tracing::warn;
 
-use super::{failure::Failure, tls_flags::TlsFlags};
+use super::{failure::Failure, node_flags::NodeFlags, tls_flags::TlsFlags};
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Other machines")]
@@ -25,7 +25,7 @@ pub(super) struct Network {
     /// Use this address of this node in the cluster, as the peers' lists have it [default: the one in --peers
     /// that is this machine's, else that of --listen, else localhost]
     #[arg(long, value_name = "HOST[:PORT]")]
-    advertise: Option<String>,
+    pub(super) advertise: Option<String>,
 
     /// Ask clients for the password in this file, until the cluster has another one for the user default
     #[arg(long, value_name = "FILE")]
@@ -47,11 +47,13 @@ pub(super) struct Network {
 
 impl Network {
     /// The node's place among others, and who may connect to it.
-    pub(super) fn settle(
-        &self,
-        port: u16,
-        peers: &[String],
-    ) -> Result<(Config, AccessOptions), Failure> {
+    pub(super) fn settle(&self, node: &NodeFlags) -> Result<(Config, AccessOptions), Failure> {
+        let (port, peers) = (node.port, &node.peers[..]);
+        let others: Vec<String> =
+            peers.iter().cloned().chain(node.join.iter().map(ToString::to_string)).collect();
+        if port == 0 && !node.join.is_empty() {
+            return Err(ConfigError::PortUnknownToPeers.into());
+        }
         let refused = |error: &dyn std::fmt::Display| Failure::Refused(error.to_string());
         let listen = listen_addresses(&self.listen).map_err(|error| refused(&error))?;
         let password = self.password()?;
@@ -61,7 +63,7 @@ impl Network {
             clients: password.is_some() || tls.as_ref().is_some_and(TlsOptions::asks_clients),
             trusts_network: self.trust_network,
         };
-        let advertise = self.own_name(port, &listen, peers)?;
+        let advertise = self.own_name(port, &listen, &others)?;
         let advertise = advertise.as_deref();
         let config = Config::new(Place { port, listen: &listen, advertise, peers, protection })?;
         if self.trust_network {

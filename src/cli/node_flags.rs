@@ -3,7 +3,9 @@
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
-use quorate::{config::Fsync, limits::Timing, os::DataOptions, time::Millis};
+use quorate::{
+    config::Fsync, limits::Timing, members::MemberAddress, os::DataOptions, time::Millis,
+};
 
 #[derive(Debug, Args)]
 pub(super) struct NodeFlags {
@@ -18,6 +20,10 @@ pub(super) struct NodeFlags {
     /// Form a cluster with these nodes; the list may contain this node [default: none]
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',')]
     pub(super) peers: Vec<String>,
+
+    /// Join the running cluster of one of these nodes, with an empty directory [default: none]
+    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = MemberAddress::parse)]
+    pub(super) join: Vec<MemberAddress>,
 
     /// Keep this node's data in this directory [default: ./quorate-PORT]
     #[arg(long, value_name = "DIR")]

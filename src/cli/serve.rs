@@ -17,6 +17,7 @@ use super::{
     failure::Failure,
     logs::Logs,
     output::{say, size},
+    place::Place,
     settings::{Loaded, Running},
 };
 
@@ -36,16 +37,20 @@ pub(super) fn run(arguments: &[OsString]) -> Result<(), Failure> {
 fn serve(arguments: &[OsString], loaded: Loaded, logs: Logs) -> Result<(), Failure> {
     loaded.warn_of_misspellings();
     let Loaded { node, network, .. } = &loaded;
-    let (config, mut access) = network.settle(node.port, &node.peers)?;
+    let (config, mut access) = network.settle(node)?;
     let mut listeners = listen(&config)?;
     let (port, http) = (listeners.port(), network.http(&config)?);
-    let members = config.into_members(port);
+    let (flagged, options, advertises) =
+        (config.into_members(port), node.data(port), network.advertise.is_some());
+    let members =
+        Place { flagged, join: &node.join, advertises, data: &options, tls: access.tls.as_ref() }
+            .members()?;
     let cluster = cluster_lines(&listeners, &members);
     let http = http.map(|address| listeners.add(address)).transpose()?;
     access.access.http_port = http.as_ref().map(SocketAddr::port);
     let pages =
         http.map(|address| format!("pages      http://{address}/ and /metrics, without a login\n"));
-    let (options, alone) = (node.data(port), members.len() == 1);
+    let alone = members.len() == 1;
     let (first, password) = (try_line(port, &access), access.password.clone());
     let mut reactor = Reactor::new(
         listeners,
@@ -120,7 +125,8 @@ fn cluster_lines(listeners: &Listeners, members: &Members) -> String {
         members.peers().map(|peer| format!("{peer} {}", members.name(peer))).collect();
     let peers = if peers.is_empty() { "none".to_owned() } else { peers.join(", ") };
     let (me, name) = (members.me(), members.name(members.me()));
-    let majority = match (members.len(), members.quorum()) {
+    let majority = match (members.map().voters().count(), members.quorum()) {
+        _ if !members.own().is_voter => "it votes once it has all data".to_owned(),
         (1, _) => "it is a majority by itself".to_owned(),
         (2, _) => "a majority is 2 of 2: while one node is down, databases 0 and 1 refuse requests"
             .to_owned(),

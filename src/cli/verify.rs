@@ -109,7 +109,7 @@ fn describe(verified: &Verified, flushes: u64) -> String {
         let _ = writeln!(text, "{name:<11} {content}");
     };
     if let Some(home) = &verified.home {
-        let name = home.members.get(home.node.index()).map_or("unknown", String::as_str);
+        let name = home.name();
         line("owner", &format_args!("{} {name} of cluster {:016x}", home.node, home.cluster));
         let (incarnation, first) = (verified.incarnation, verified.directory_id);
         line("incarnation", &format_args!("{incarnation}; the first was {first}"));
@@ -166,7 +166,7 @@ fn describe(verified: &Verified, flushes: u64) -> String {
 fn to_json(directory: &str, verified: &Verified, flushes: u64) -> Json {
     let owner = verified.home.as_ref().map(|home| {
         let (node, cluster) = (home.node.index(), format!("{:016x}", home.cluster));
-        json!({ "node": node, "name": home.members.get(node), "cluster": cluster })
+        json!({ "node": node, "name": home.name(), "cluster": cluster })
     });
     let torn =
         |cut: &log::Cut| json!({ "file": cut.file, "offset": cut.offset, "bytes": cut.bytes });

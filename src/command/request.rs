@@ -282,6 +282,11 @@ pub enum Ask<'a> {
     LatencyLatest,
     /// Of all events if it is empty.
     LatencyReset(Args<'a>),
+    Members {
+        json: bool,
+    },
+    /// The words after MEMBERS.
+    MembersChange(Args<'a>),
     MemoryDoctor,
     MemoryStats,
     MemoryUsage(&'a [u8]),

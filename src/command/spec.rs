@@ -4,7 +4,7 @@ use super::{error::CommandError, request::Command};
 use crate::proto::{Args, integer};
 
 /// How many commands the table has, without subcommands.
-pub(super) const COMMANDS: usize = 97;
+pub(super) const COMMANDS: usize = 98;
 
 pub(super) type Parsed<'a> = Result<Command<'a>, CommandError<'a>>;
 /// Parses the arguments of a request, whose number the table has checked.

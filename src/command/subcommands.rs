@@ -18,7 +18,7 @@ const NOT_TRACKING: &str = "ERR CLIENT CACHING can be called only when the clien
     mode with OPTIN or OPTOUT mode enabled";
 
 /// Sorted by command.
-pub(super) static SUBCOMMANDS: [Spec; 92] = numbered(specs! {
+pub(super) static SUBCOMMANDS: [Spec; 99] = numbered(specs! {
     "acl|cat" -2 Server [] "noscript loading stale" ""
         "ACL CAT [category]" "List the categories of commands, or the commands in one"
         |s, a| Ok(Command::Fact(Fact::AclCat(of_subcommand(s, a)?)));
@@ -231,6 +231,27 @@ pub(super) static SUBCOMMANDS: [Spec; 92] = numbered(specs! {
     "latency|reset" -2 Server [] "admin noscript loading stale" ""
         "LATENCY RESET [event ...]" "Forget the samples of events and return how many events"
         |_, a| Ok(Command::Ask(Ask::LatencyReset(a.from(2))));
+    "members|add" 3 Server [] "admin noscript loading stale" ""
+        "MEMBERS ADD host:port" "Add a node, which is then started with --join"
+        |_, a| Ok(Command::Ask(Ask::MembersChange(a.from(1))));
+    "members|help" 2 Server [] "loading stale" ""
+        "MEMBERS HELP" "Print this help"
+        help;
+    "members|json" 2 Server [] "loading stale" ""
+        "MEMBERS JSON" "Show the members and the progress of a change as JSON"
+        |_, _| Ok(Command::Ask(Ask::Members { json: true }));
+    "members|remove" -3 Server [] "admin noscript loading stale" ""
+        "MEMBERS REMOVE id [DEAD]" "Remove a member; DEAD if it never comes back"
+        |_, a| Ok(Command::Ask(Ask::MembersChange(a.from(1))));
+    "members|replace" -4 Server [] "admin noscript loading stale" ""
+        "MEMBERS REPLACE id host:port [DEAD]" "Add a node and remove a member in one step"
+        |_, a| Ok(Command::Ask(Ask::MembersChange(a.from(1))));
+    "members|rescue" -3 Server [] "admin noscript loading stale" ""
+        "MEMBERS RESCUE id,... [ACCEPT-LOSS]" "Go on without a majority that is gone for good"
+        |_, a| Ok(Command::Ask(Ask::MembersChange(a.from(1))));
+    "members|stop" 2 Server [] "admin noscript loading stale" ""
+        "MEMBERS STOP" "Take back the change that is under way"
+        |_, a| Ok(Command::Ask(Ask::MembersChange(a.from(1))));
     "memory|doctor" 2 Server [] "" ""
         "MEMORY DOCTOR" "Explain what uses more memory than it should"
         |_, _| Ok(Command::Ask(Ask::MemoryDoctor));
@@ -308,7 +329,7 @@ const fn cluster_off<'a>(_: &'static Spec, _: Args<'a>) -> Parsed<'a> {
 }
 
 /// Numbers the subcommands after the commands.
-const fn numbered(mut specs: [Spec; 92]) -> [Spec; 92] {
+const fn numbered(mut specs: [Spec; 99]) -> [Spec; 99] {
     let mut at = 0;
     while at < specs.len() {
         specs[at].number = COMMANDS + at;

@@ -251,6 +251,9 @@ pub static TABLE: [Spec; COMMANDS] = numbered(specs! {
     "statusjson" 1 Server [] "loading stale" ""
         "STATUSJSON" "Show that state, the load and all problems as JSON"
         |_, _| Ok(Command::StatusJson);
+    "members" -1 Server [] "loading stale" ""
+        "MEMBERS [ADD|REMOVE|REPLACE|STOP|...]" "Show the members of the cluster, or change them"
+        |_, _| Ok(Command::Ask(Ask::Members { json: false }));
     "info" -1 Server [] "loading stale" "dangerous"
         "INFO [section]" "Show counters and settings of this node"
         |_, a| Ok(Command::Info { sections: a.from(1) });

@@ -58,7 +58,13 @@ fn replay(disk: &mut MemoryDisk, mode: &Mode) -> Result<Vec<Vec<u8>>, OpenError>
 }
 
 fn home() -> Home {
-    Home { cluster: 7, node: NodeId(0), slots: 8, members: vec!["localhost:9000".to_owned()] }
+    Home {
+        cluster: 7,
+        node: NodeId(0),
+        slots: 8,
+        map: None,
+        members: vec!["localhost:9000".to_owned()],
+    }
 }
 
 /// A directory with two incarnations, a checkpoint and three segments.

@@ -7,8 +7,8 @@ use crate::{
     members::Members,
     node::{Access, Addresses, LinkId, Node, NodeConfig, Origin},
     proto::peer::{
-        self, FRAME_SIZE_MAX, Frame, FrameStep, Hello, PEER_BYTE, PROTOCOL, Promise, Watermark,
-        Welcome,
+        self, FRAME_SIZE_MAX, Frame, FrameStep, Hello, PEER_BYTE, PROTOCOL_OLDEST, Promise,
+        Watermark, Welcome,
     },
     record::NodeId,
     time::{Instant, Now},
@@ -136,7 +136,7 @@ fn greet(node: &Node, dialed: bool, input: &mut Vec<u8>) {
         return Frame::Welcome(welcome).encode(input);
     }
     let hello = Hello {
-        protocol: PROTOCOL,
+        protocol: PROTOCOL_OLDEST,
         cluster: node.members().cluster_id(),
         slots: 8,
         from: NodeId(1),

@@ -12,6 +12,8 @@
 //!                7 formed     directory ids, u64 each
 //!                8 known      member u16, incarnation u64
 //!                9 watermark  hybrid logical clock u64, incarnations, u64 each
+//!               10 map        ballot u64, map
+//!                8 protocol   32768 + member u16, version u64
 //! ```
 //! Integers are little-endian; slots are the bytes of a [`crate::slot::SlotSet`]. Format 1 has only
 //! the first three kinds.
@@ -23,7 +25,7 @@
 use std::fmt;
 
 use crate::{
-    members::MEMBERS_MAX,
+    members::{IDS_MAX, Map},
     record::{
         Ballot, Db, KEY_SIZE_MAX, NodeId, RECORD_SIZE_MAX, Record, RecordError, Version,
         fields::{Body, Fields},
@@ -41,8 +43,13 @@ const COPIED: u8 = 6;
 const FORMED: u8 = 7;
 const KNOWN: u8 = 8;
 const WATERMARK: u8 = 9;
+const MAP: u8 = 10;
+
+/// Releases of protocol 9 skip what is known of so high an id. So they can still open the log after an
+/// upgrade, until something new is used.
+const PROTOCOL_OF: u16 = 1 << 15;
 /// The longest list with a u64 for each member.
-const MEMBERS_SIZE_MAX: usize = MEMBERS_MAX * 8;
+const MEMBERS_SIZE_MAX: usize = IDS_MAX * 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Entry<'a> {
@@ -69,7 +76,7 @@ pub enum Entry<'a> {
     /// counts.
     Watermark {
         hlc: u64,
-        /// A u64 for each member, in the order of their ids; at most [`MEMBERS_MAX`].
+        /// A u64 for each id; at most [`IDS_MAX`].
         incarnations: &'a [u8],
     },
     /// All records of a database up to this version are dead.
@@ -79,7 +86,7 @@ pub enum Entry<'a> {
     },
     /// The cluster has formed with these data directories.
     Formed {
-        /// A u64 for each member, in the order of their ids; at most [`MEMBERS_MAX`].
+        /// A u64 for each id; at most [`IDS_MAX`].
         directory_ids: &'a [u8],
     },
     /// Earlier incarnations of a member are over, and may have lost what they acknowledged.
@@ -87,6 +94,16 @@ pub enum Entry<'a> {
         member: NodeId,
         /// The first one that counts.
         incarnation: u64,
+    },
+    /// A [`Map`] that was accepted under a ballot or, without one, is chosen.
+    Map {
+        ballot: Ballot,
+        map: &'a [u8],
+    },
+    /// The newest protocol that a member spoke when it was last met.
+    Protocol {
+        member: NodeId,
+        version: u64,
     },
     /// Nothing below this ballot is accepted in these slots any more.
     Promise {
@@ -115,6 +132,10 @@ impl<'a> Entry<'a> {
             Self::Formed { directory_ids } => (FORMED, body.rest(directory_ids)),
             Self::Known { member, incarnation } => (KNOWN, body.node(member).u64(incarnation)),
             Self::Promise { ballot, slots } => (PROMISE, body.ballot(ballot).rest(slots)),
+            Self::Map { ballot, map } => (MAP, body.ballot(ballot).rest(map)),
+            Self::Protocol { member, version } => {
+                (KNOWN, body.u16(PROTOCOL_OF | member.0).u64(version))
+            }
             Self::Record(_) => (RECORD, body),
             Self::Watermark { hlc, incarnations } => (WATERMARK, body.u64(hlc).rest(incarnations)),
         };
@@ -162,7 +183,7 @@ impl<'a> Entry<'a> {
         if kind == RECORD {
             return Record::decode(body).map(Self::Record).map_err(EntryError::Record);
         }
-        if !(RECORD..=WATERMARK).contains(&kind) {
+        if !(RECORD..=MAP).contains(&kind) {
             return Err(EntryError::Kind(kind));
         }
         let mut fields = Fields::of(body);
@@ -191,7 +212,16 @@ impl<'a> Entry<'a> {
                 slots: fields.rest().filter(up_to(SLOT_SET_SIZE_MAX))?,
             },
             FORMED => Self::Formed { directory_ids: fields.rest().filter(each_u64)? },
-            KNOWN => Self::Known { member: fields.node()?, incarnation: fields.u64()? },
+            KNOWN => match (fields.u16()?, fields.u64()?) {
+                (id @ PROTOCOL_OF.., version) => {
+                    Self::Protocol { member: NodeId(id - PROTOCOL_OF), version }
+                }
+                (id, incarnation) => Self::Known { member: NodeId(id), incarnation },
+            },
+            MAP => Self::Map {
+                ballot: fields.ballot()?,
+                map: fields.rest().filter(|map| Map::decode(map).is_some())?,
+            },
             WATERMARK => Self::Watermark {
                 hlc: fields.u64()?,
                 incarnations: fields.rest().filter(each_u64)?,

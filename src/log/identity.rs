@@ -29,7 +29,9 @@
 //! - `ended` is there after a clean shutdown: the last frame before its mark.
 //! - `unheard` is an earlier incarnation whose log may have been longer, and its last frame, until
 //!   the peers have been asked about it.
-//! - `members` is for messages only. `checksum` is the xxh3 of the lines before it.
+//! - `members` are the founders. Once the members have changed, the format is 3, and a line `map` follows
+//!   with the map in Base64. The log may have a later one.
+//! - `checksum` is the xxh3 of the lines before it.
 //!
 //! The file is replaced as a whole: written under another name, synced and renamed.
 
@@ -40,7 +42,11 @@ use super::{
     header::{FORMAT, FORMAT_OLDEST, Owner},
     scan::Fault,
 };
-use crate::record::NodeId;
+use crate::{
+    members::{Map, MemberAddress, Members},
+    record::NodeId,
+};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use xxhash_rust::xxh3::xxh3_64;
 
 pub(super) const IDENTITY: &str = "identity";
@@ -49,6 +55,9 @@ pub(super) const UNFINISHED_IDENTITY: &str = "identity.tmp";
 const SIZE_MAX: u64 = 64 * 1024;
 /// The first format that has a directory id.
 const WITH_DIRECTORY_ID: u16 = 2;
+/// The format of a directory that releases of protocol 9 can't read.
+const WITH_MAP: u16 = 3;
+
 const TITLE: &str = "quorate identity";
 const EVERYSEC: &str = "everysec";
 const ALWAYS: &str = "always";
@@ -62,6 +71,8 @@ pub struct Home {
     pub slots: u32,
     /// The names of all members, in the order of their ids.
     pub members: Vec<String>,
+    /// None as long as releases of protocol 9 can use the directory.
+    pub map: Option<Map>,
 }
 
 /// How an incarnation runs, as far as the next one needs it to tell what is lost.
@@ -78,6 +89,36 @@ pub struct RunInfo {
 }
 
 impl Home {
+    pub fn of(members: &Members, slots: u32) -> Self {
+        let map = Some(members.map().clone()).filter(|map| !map.is_first());
+        Self {
+            cluster: members.cluster_id(),
+            node: members.me(),
+            slots,
+            members: members.names(),
+            map,
+        }
+    }
+
+    /// Whose a directory is, if it says so.
+    pub fn read<D: Disk>(disk: &mut D) -> Option<Self> {
+        Some(Identity::load(disk).ok()?.ok()?.home)
+    }
+
+    /// The last map that it has.
+    pub fn last_map(&self) -> Option<Map> {
+        let founders = self.members.iter().map(|name| MemberAddress::parse(name).ok());
+        self.map.clone().or_else(|| founders.collect::<Option<_>>().map(Map::first))
+    }
+
+    /// The name of the node.
+    pub fn name(&self) -> &str {
+        match &self.map {
+            Some(map) => map.get(self.node).map_or("removed", |member| &member.name),
+            None => self.members.get(self.node.index()).map_or("unknown", String::as_str),
+        }
+    }
+
     /// The owner in the headers of files.
     pub const fn owner(&self) -> Owner {
         Owner { cluster: self.cluster, node: self.node, slots: self.slots }
@@ -108,6 +149,14 @@ impl Loss {
         let named = [Self::Tail, Self::More].into_iter().find(|loss| loss.name() == name);
         named.unwrap_or_default()
     }
+}
+
+/// Records a map that the log has, for the next start.
+pub fn save_map<D: Disk>(disk: &mut D, map: Map) -> Result<(), DiskError> {
+    Identity::change(disk, |identity| Identity {
+        home: Home { members: map.names(), map: Some(map), ..identity.home },
+        ..identity
+    })
 }
 
 /// Records that nothing is lost: the node has recovered, or its peers know of no longer log.
@@ -182,10 +231,7 @@ impl Identity {
 
     /// Why `home` must not use the directory, if so.
     pub(super) fn refusal(&self, home: &Home) -> Option<Fault> {
-        let name = |of: &Home, at: NodeId| {
-            let name = of.members.get(at.index()).map_or("unknown", String::as_str);
-            format!("{at} ({name})")
-        };
+        let name = |of: &Home| format!("{} ({})", of.node, of.name());
         let own = &self.home;
         if own.cluster != home.cluster {
             let (found, ours) = (own.members.join(" "), home.members.join(" "));
@@ -193,7 +239,7 @@ impl Identity {
             return Some(Fault::Cluster { found, ours: format!("{:016x} ({ours})", home.cluster) });
         }
         if own.node != home.node {
-            let (found, ours) = (name(own, own.node), name(home, home.node));
+            let (found, ours) = (name(own), name(home));
             return Some(Fault::Node { found, ours });
         }
         let (found, ours) = (own.slots, home.slots);
@@ -201,7 +247,10 @@ impl Identity {
     }
 
     fn text(&self) -> String {
-        let Home { cluster, node, slots, members } = &self.home;
+        let Home { cluster, node, slots, members, map } = &self.home;
+        let format = if map.is_some() { WITH_MAP } else { FORMAT };
+        let map = map.as_ref().map(|map| format!("map {}\n", BASE64_STANDARD.encode(map.encode())));
+        let map = map.unwrap_or_default();
         let (incarnation, directory_id) = (self.incarnation, self.directory_id);
         let members = members.join(" ");
         let lost = self.loss.name();
@@ -211,9 +260,9 @@ impl Identity {
         let unheard = self.unheard.map(|(earlier, last)| format!("unheard {earlier} {last}\n"));
         let unheard = unheard.unwrap_or_default();
         let text = format!(
-            "{TITLE} {FORMAT}\ncluster {cluster:016x}\nnode {}\nslots {slots}\n\
+            "{TITLE} {format}\ncluster {cluster:016x}\nnode {}\nslots {slots}\n\
              incarnation {incarnation}\nbirth {directory_id}\nlost {lost}\nbegun {}\nfsync {fsync}\n\
-             boot {boot}\nmembers {members}\n{ended}{unheard}",
+             boot {boot}\nmembers {members}\n{map}{ended}{unheard}",
             node.0, self.begun
         );
         let checksum = xxh3_64(text.as_bytes());
@@ -228,8 +277,8 @@ impl Identity {
         };
         let title = value(TITLE).and_then(|format| format.parse::<u16>().ok());
         let format = match title {
-            Some(format) if (FORMAT_OLDEST..=FORMAT).contains(&format) => format,
-            Some(found) => return Err(Fault::Format { found, known: FORMAT }),
+            Some(format) if (FORMAT_OLDEST..=WITH_MAP).contains(&format) => format,
+            Some(found) => return Err(Fault::Format { found, known: WITH_MAP }),
             None => return Err(Fault::Identity),
         };
         let mut read = || {
@@ -248,7 +297,11 @@ impl Identity {
             let boot = value("boot").filter(|boot| *boot != NO_BOOT).unwrap_or_default();
             let run_info = RunInfo { everysec, boot: boot.to_owned(), ..RunInfo::default() };
             let members = value("members")?.split_whitespace().map(str::to_owned).collect();
-            let home = Home { cluster, node, slots, members };
+            let map = match format {
+                WITH_MAP => Some(Map::decode(&BASE64_STANDARD.decode(value("map")?).ok()?)?),
+                _ => None,
+            };
+            let home = Home { cluster, node, slots, members, map };
             let ended = value("ended").and_then(|last| last.parse().ok()).map(Seq);
             let unheard = value("unheard").and_then(|unheard| unheard.split_once(' '));
             let unheard = unheard

@@ -53,7 +53,7 @@ pub use disk::{Disk, DiskError};
 pub use entry::{Entry, EntryError};
 pub use frame::{PAYLOAD_SIZE_MAX, Seq};
 pub use header::Owner;
-pub use identity::{Home, Loss, RunInfo, recovered};
+pub use identity::{Home, Loss, RunInfo, recovered, save_map};
 pub use loss::{UncertainEnd, ended};
 pub use recover::{Mode, OpenError, Opened, Report, Salvaged, open, open_with};
 pub use scan::{Cut, Fault, Finding, Progress};

@@ -271,7 +271,10 @@ fn next_incarnation(found: &Found, home: &Home, run_info: &RunInfo, wall_ms: u64
             (incarnation, incarnation, loss, Seq(u64::MAX))
         }
     };
-    let (home, run_info) = (home.clone(), run_info.clone());
+    let (mut home, run_info) = (home.clone(), run_info.clone());
+    if let Found::Mine(last) = found {
+        home.map = home.map.or_else(|| last.home.map.clone());
+    }
     Identity { home, incarnation, directory_id, loss, begun, run_info, ended: None, unheard: None }
 }
 

@@ -79,7 +79,7 @@ impl Verified {
                 self.directory_ids = Some(ids.map(|id| u64::from_le_bytes(*id)).collect());
             }
             // Which incarnations of other members are over is of no use to readers.
-            Entry::Known { .. } => {}
+            Entry::Known { .. } | Entry::Map { .. } | Entry::Protocol { .. } => {}
             Entry::Watermark { hlc, incarnations } => {
                 self.watermark = (!incarnations.is_empty()).then_some(*hlc)
             }

@@ -75,7 +75,7 @@ impl Node {
         }
     }
 
-    fn on_peer_link_gone(&mut self, now: Now, link: LinkId, side: Side) {
+    pub(crate) fn on_peer_link_gone(&mut self, now: Now, link: LinkId, side: Side) {
         match side {
             Side::Accepted { from: Some(from), .. } => {
                 if let Some(peer) = self.peers.get_mut(from).filter(|p| p.inbound == Some(link)) {
@@ -102,6 +102,7 @@ impl Node {
                 paxos.on_lost(&mut ctx, to);
                 let (quorum, mut ctx) = self.quorum(now);
                 quorum.on_lost(&mut ctx, to);
+                self.on_relay_lost(now, to);
             }
         }
     }

@@ -11,6 +11,7 @@ use crate::{
             Paxos,
             request::{Outcome, ReplyTo},
         },
+        peers::Service,
     },
     probe::{Hook, Mutant, planted, reached},
     proto::reply::ReplyWriter,
@@ -33,6 +34,12 @@ impl Node {
         self.observer.on_turn(now);
         self.checkpoint.keep_fresh(now, self.limits.checkpoint_rest);
         self.maybe_heard(now);
+        if self.membership.due_at.is_some() {
+            self.run_membership(now);
+        }
+        if self.peers.service != Service::Full {
+            self.run_relays(now);
+        }
         if self.observer.settings.memory_max > 0 || self.capacity.eviction.due_at.is_some() {
             self.evict(now);
         }
@@ -175,7 +182,7 @@ impl Node {
 
     /// Moves questions and answers for other members into their links, and notes links whose stream has
     /// grown. If the outbox of a peer has overflowed, its link is closed and the session ends.
-    fn send_frames(&mut self, now: Now) {
+    pub(crate) fn send_frames(&mut self, now: Now) {
         let (mut behind, position) = (Vec::new(), self.position());
         for peer in self.peers.iter_mut() {
             let grown = !peer.asks.is_empty() || peer.outbox.has_unsent();

@@ -25,8 +25,12 @@ impl Node {
     ) -> Result<(), Hangup> {
         match (side, frame) {
             (Side::Accepted { from: None, .. }, Frame::Hello(hello)) => {
-                self.on_hello(now, link, &hello);
+                self.on_hello(now, link, &hello)?;
             }
+            (Side::Accepted { from: None, .. }, Frame::Join { add, address }) => {
+                self.on_join(now, link, add, address)?
+            }
+            (_, Frame::Map { map }) => self.on_map(now, side, map)?,
             (
                 Side::Accepted { from: Some(from), begun: false },
                 Frame::Begin { generation, pos },
@@ -92,7 +96,7 @@ impl Node {
         let Self { paxos, quorum, replica, peers, rng, .. } = self;
         let ctx = &mut Ctx { now, replica, peers, rng };
         match frame {
-            Frame::Ping { asked_ms } => self.on_ping(now, link, asked_ms),
+            Frame::Ping { asked_ms } => self.on_ping(now, (link, from), asked_ms),
             Frame::Watermark(watermark) => self.on_watermark(now, from, &watermark)?,
             Frame::Compare { db, flushed, first, span, digests } => {
                 self.on_flushed_at(now, db, flushed)?;
@@ -117,11 +121,13 @@ impl Node {
             Frame::Transfer { ballot, slots } => paxos.on_transfer(ctx, ballot, paxos.set(slots)?),
             Frame::Forward { id, request } => paxos.on_forward(ctx, from, id, request)?,
             Frame::FlushSlots { id, slots } => paxos.flush_slots(from, id, &paxos.set(slots)?),
-            Frame::Recover { nonce } => {
-                paxos.on_recover(ctx, from, nonce);
-                self.discard_outlived(now);
+            Frame::Recover { nonce } => self.on_recover(now, from, nonce, false),
+            Frame::Gather { nonce } => self.on_recover(now, from, nonce, true),
+            Frame::Suggest { map } => self.on_suggest(now, map)?,
+            Frame::Propose { id, epoch, ballot, map } => {
+                self.on_propose(now, (from, id), (epoch, ballot), map)?
             }
-            Frame::Gather { nonce } => paxos.on_gather(ctx, from, nonce),
+            Frame::Relay { id, db, op } => self.on_relay(now, (from, id), db, op)?,
             Frame::Query { id, db: Db::STRONG, keys } => paxos.on_query(ctx, from, id, keys)?,
             Frame::Query { id, db: Db::QUORUM, keys } => quorum.on_query(ctx, from, id, keys)?,
             Frame::QueryFull { id, db: Db::QUORUM, keys } => {
@@ -133,7 +139,9 @@ impl Node {
             Frame::Query { .. } | Frame::QueryFull { .. } | Frame::Flushed { .. } => {
                 return Err(Hangup::Unexpected);
             }
-            opening!() | stream!() | answers!() => return Err(Hangup::Unexpected),
+            opening!() | stream!() | answers!() | Frame::Map { .. } => {
+                return Err(Hangup::Unexpected);
+            }
         }
         Ok(())
     }
@@ -178,7 +186,7 @@ impl Node {
             Frame::Surveyed { id, same, copied } => {
                 paxos.on_surveyed(ctx, from, id, &paxos.set(same)?, &paxos.set(copied)?);
             }
-            Frame::Answer { id, answer } => paxos.on_forward_answered(ctx, from, id, answer),
+            Frame::Answer { id, answer } => self.on_answered(now, from, id, answer),
             Frame::SlotsFlushed { id, done, failed } => {
                 let told = FlushReport { id, done: paxos.set(done)?, failed: paxos.set(failed)? };
                 paxos.on_slots_flushed(ctx, from, &told);
@@ -205,14 +213,34 @@ impl Node {
             Frame::Answers { .. } | Frame::FullAnswers { .. } | Frame::Flushed { .. } => {
                 return Err(Hangup::Unexpected);
             }
-            opening!() | stream!() | questions!() => return Err(Hangup::Unexpected),
+            Frame::Accepted { id, ballot, map } => {
+                self.on_accepted(now, (from, id), ballot, map)?
+            }
+            Frame::Report { epoch, shown, bytes, synced } => {
+                self.on_report(from, epoch, (shown, bytes), synced)?
+            }
+            opening!() | stream!() | questions!() | Frame::Map { .. } => {
+                return Err(Hangup::Unexpected);
+            }
         }
         Ok(())
     }
 
+    /// A member recovers, or merges all disks in a disaster recovery start.
+    fn on_recover(&mut self, now: Now, from: NodeId, nonce: u64, merges: bool) {
+        self.share_accepted(from);
+        let (paxos, ctx) = &mut self.paxos(now);
+        if merges {
+            paxos.on_gather(ctx, from, nonce)
+        } else {
+            paxos.on_recover(ctx, from, nonce)
+        }
+        self.discard_outlived(now);
+    }
+
     /// Members have lost what they acknowledged, so database 1 must not count it.
     fn discard_outlived(&mut self, now: Now) {
-        for member in self.paxos.take_new_losses().iter() {
+        for member in self.paxos.take_new_losses().iter(self.peers.ids) {
             let (quorum, mut ctx) = self.quorum(now);
             quorum.discard(&mut ctx, member);
         }

@@ -58,6 +58,10 @@ pub enum Action {
     /// Close this link for writing. The other side may still be sending, and must be able to read the
     /// last replies.
     HangUp(LinkId),
+    /// The members or their addresses have changed.
+    SetMembers,
+    /// The log has a new map, which the next start needs before it reads the log.
+    SaveMap,
 }
 
 /// What a node is created with.

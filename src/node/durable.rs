@@ -78,6 +78,7 @@ impl Node {
     /// Replays an entry of the log. All entries are replayed in order, before anything else happens.
     pub fn recover(&mut self, entry: Entry<'_>) {
         self.paxos.recover(&entry);
+        self.membership.recover(&entry);
         if let Entry::Formed { directory_ids } = entry {
             self.formation.recover(directory_ids);
         }
@@ -88,6 +89,7 @@ impl Node {
     pub fn recovered(&mut self, now: Now, found: Found) {
         self.replica.begin_incarnation(found.incarnation);
         self.replica.group_commit.begin_at(found.next);
+        self.resume_map(now);
         let lost = found.loss != Loss::None;
         self.formation.set_directory_id(found.directory_id, found.loss);
         let restored = self.replica.has_chosen();
@@ -161,7 +163,7 @@ impl Node {
         self.maybe_refilled();
     }
 
-    fn maybe_refilled(&mut self) {
+    pub(crate) fn maybe_refilled(&mut self) {
         if self.lost_data == LostData::RepairPasses
             && self.peers.iter().all(|peer| peer.has_full_pass)
         {
@@ -215,13 +217,14 @@ impl Node {
         let unlogged = self.replica.group_commit.wait_for_all();
         let size = self.limits.checkpoint_slice;
         let (hlc, incarnations) = self.replica.watermark_kept();
-        let Self { paxos, formation, checkpoint, replica, slice, .. } = self;
+        let Self { paxos, formation, checkpoint, replica, slice, membership, members, .. } = self;
         let others = |out: &mut Vec<u8>| {
             if let Some(directory_ids) = formation.kept() {
                 Entry::Formed { directory_ids }.encode(out);
             }
             Entry::Watermark { hlc, incarnations: &incarnations }.encode(out);
             paxos.log(out);
+            membership.log(members.map(), out);
         };
         checkpoint.part(&replica.store, bound, unlogged, slice, size, others)
     }
@@ -308,6 +311,7 @@ impl Node {
             .iter_mut()
             .for_each(|peer| peer.release_answers(|batch| group_commit.is_durable(batch)));
         self.pay_parts(now);
+        self.release_relayed(now);
         let directory_id = self.formation.directory_id();
         let (paxos, mut ctx) = self.paxos(now);
         paxos.on_durable(&mut ctx, batch, directory_id);

@@ -9,7 +9,11 @@
 
 use std::collections::VecDeque;
 
-use crate::{log::Batch, node::votes::Votes, record::NodeId};
+use crate::{
+    log::Batch,
+    node::votes::{Quorums, Votes},
+    record::NodeId,
+};
 
 /// Numbers of writes rise.
 pub(crate) type Number = u64;
@@ -24,7 +28,7 @@ pub(crate) trait Replicated {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Inflight<T> {
     me: NodeId,
-    quorum: usize,
+    quorums: Quorums,
     /// The number of the first one in `open`.
     first: Number,
     /// In the order of their numbers. A place is empty once its write needs no more votes.
@@ -42,13 +46,13 @@ struct Pending<T> {
 }
 
 impl<T: Replicated> Inflight<T> {
-    pub(crate) fn new(me: NodeId, members: usize, quorum: usize) -> Self {
+    pub(crate) fn new(me: NodeId, quorums: Quorums) -> Self {
         Self {
             me,
-            quorum,
+            quorums,
             first: 1,
             open: VecDeque::new(),
-            streams: (0..members).map(|_| VecDeque::new()).collect(),
+            streams: Vec::new(),
             own: VecDeque::new(),
             count: 0,
         }
@@ -86,9 +90,24 @@ impl<T: Replicated> Inflight<T> {
 
     /// The write is in a peer's stream, which has this position behind it.
     pub(crate) fn sent(&mut self, number: Number, peer: NodeId, end: u64) {
-        if let Some(stream) = self.streams.get_mut(peer.index()) {
-            stream.push_back((end, number));
+        if self.streams.len() <= peer.bit() {
+            self.streams.resize_with(peer.bit() + 1, VecDeque::new);
         }
+        self.streams[peer.bit()].push_back((end, number));
+    }
+
+    /// Counts by other quorums, and voids the votes of all peers (M3). Takes out the writes for which this
+    /// node's own is enough.
+    pub(crate) fn set_quorums(&mut self, quorums: Quorums) -> Vec<(Number, T)> {
+        (self.quorums, self.streams) = (quorums, Vec::new());
+        let own = Votes::from_iter([self.me]);
+        self.open.iter_mut().flatten().for_each(|pending| pending.votes = pending.votes.among(own));
+        let logged: Vec<Number> =
+            self.numbers().filter(|number| self.votes(*number) == Some(own)).collect();
+        logged
+            .into_iter()
+            .filter_map(|number| Some((number, self.on_vote(self.me, number)?)))
+            .collect()
     }
 
     /// Whether a write still needs votes.
@@ -129,7 +148,7 @@ impl<T: Replicated> Inflight<T> {
         let index = number.checked_sub(self.first)?;
         let pending = self.open.get_mut(index as usize)?.as_mut()?;
         pending.votes.add(by);
-        if pending.votes.count() < self.quorum {
+        if !self.quorums.is_met(pending.votes) {
             return None;
         }
         pending.item.on_majority(pending.votes);
@@ -140,7 +159,7 @@ impl<T: Replicated> Inflight<T> {
     pub(crate) fn next_acked(&mut self, peer: NodeId, pos: u64) -> Option<(Number, T)> {
         loop {
             let (_, number) =
-                self.streams.get_mut(peer.index())?.pop_front_if(|(end, _)| *end <= pos)?;
+                self.streams.get_mut(peer.bit())?.pop_front_if(|(end, _)| *end <= pos)?;
             if let Some(item) = self.on_vote(peer, number) {
                 return Some((number, item));
             }
@@ -160,7 +179,7 @@ impl<T: Replicated> Inflight<T> {
     /// A peer resumes its session at a position, on a new link. Returns the writes to be sent again.
     pub(crate) fn on_resumed(&mut self, peer: NodeId, pos: u64) -> Vec<Number> {
         let mut again = Vec::new();
-        while let Some(stream) = self.streams.get_mut(peer.index())
+        while let Some(stream) = self.streams.get_mut(peer.bit())
             && let Some((end, number)) = stream.front().copied()
             && end <= pos
         {
@@ -175,7 +194,7 @@ impl<T: Replicated> Inflight<T> {
     /// A peer's stream starts anew, or the peer begins to vote. Returns the writes to be sent again: all
     /// that it has not voted for.
     pub(crate) fn on_restarted(&mut self, peer: NodeId) -> Vec<Number> {
-        if let Some(stream) = self.streams.get_mut(peer.index()) {
+        if let Some(stream) = self.streams.get_mut(peer.bit()) {
             stream.clear();
         }
         let numbered = self.open.iter().enumerate();
@@ -255,7 +274,7 @@ mod tests {
 
     #[test]
     fn a_majority_of_durable_copies_completes_a_write() {
-        let mut inflight = Inflight::new(ME, 3, 2);
+        let mut inflight = Inflight::new(ME, Quorums::any(2, 3));
         let a = inflight.add('a', Batch(1));
         inflight.sent(a, PEER, 10);
         let b = inflight.add('b', Batch(1));
@@ -272,7 +291,7 @@ mod tests {
 
     #[test]
     fn what_a_lost_link_carried_is_sent_again() {
-        let mut inflight = Inflight::new(ME, 3, 3);
+        let mut inflight = Inflight::new(ME, Quorums::any(3, 3));
         for (item, end) in [('a', 10), ('b', 20), ('c', 30)] {
             let number = inflight.add(item, Batch(1));
             inflight.sent(number, PEER, end);

@@ -7,7 +7,8 @@
 //! Bytes of a client go to `client`, frames of a peer through `dispatch` to `peers`, `paxos` (database 0)
 //! or `quorum` (database 1). All of them read and write the `replica`, this node's copy of the data.
 //! `timers` has the timers, `durable` the disk, `deliver` the end of a turn, `voting` the way to the
-//! first vote, `capacity` the limits of memory and disk, and `admin` what the node tells about itself.
+//! first vote, `membership` changes of the members,
+//! `capacity` the limits of memory and disk, and `admin` what the node tells about itself.
 
 use std::collections::VecDeque;
 
@@ -34,6 +35,7 @@ use crate::{
         deliver::Overfull,
         links::{End, Links, Side},
         loss::LostData,
+        membership::Membership,
         paxos::Paxos,
         peers::{Dialing, Peers, formation::Formation, log_end::Hearing},
         quorum::Quorum,
@@ -62,10 +64,12 @@ mod durable;
 mod inflight;
 mod links;
 mod loss;
+mod membership;
 mod opening;
 mod paxos;
 mod peers;
 mod quorum;
+mod relays;
 mod replica;
 mod timers;
 mod votes;
@@ -88,6 +92,7 @@ pub struct Node {
     paxos: Paxos,
     quorum: Quorum,
     formation: Formation,
+    membership: Membership,
     hearing: Hearing,
     fan_outs: FanOuts,
     renames: Renames,
@@ -157,6 +162,7 @@ impl Node {
             paxos: Paxos::new(&members, slots, limits, timing, now, rng.bits()),
             quorum: Quorum::new(&members, limits, timing),
             formation: Formation::new(&members, incarnation),
+            membership: Membership::default(),
             hearing: Hearing::default(),
             fan_outs: FanOuts::default(),
             renames: Renames::default(),
@@ -395,7 +401,7 @@ impl Node {
         !owed && self.paxos.has_stopped(&self.peers)
     }
 
-    /// Whether a client has sent SHUTDOWN. The driver then calls `handle_shutdown`.
+    /// Whether a client has sent SHUTDOWN, or this node is removed. The driver then calls `handle_shutdown`.
     #[must_use]
     pub const fn wants_to_stop(&self) -> bool {
         self.stops
@@ -467,7 +473,8 @@ impl Node {
     #[must_use]
     pub fn under_way(&self) -> (usize, usize) {
         let (paxos, quorum) = (self.paxos.load(), self.quorum.load());
-        (paxos.0 + quorum.0, paxos.1 + quorum.1)
+        let relays = self.peers.relays.load();
+        (paxos.0 + quorum.0 + relays.0, paxos.1 + quorum.1 + relays.1)
     }
 
     /// Bytes in the buffers of all clients.

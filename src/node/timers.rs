@@ -8,7 +8,8 @@ use crate::{
     node::{
         Action, LinkId, Node,
         links::{End, Side},
-        peers::{Dialing, clock, repair::RepairPass},
+        peers::{Dialing, Service, clock, repair::RepairPass},
+        votes::Votes,
     },
     probe::{Hook, reached},
     proto::peer::Frame,
@@ -57,7 +58,7 @@ impl Node {
         // up once per heartbeat, however many peers it has.
         let due = self.peers.iter().any(|peer| peer.ping_at <= now.mono);
         let early = Millis(if due { self.timing.heartbeat.0 / 2 } else { 0 });
-        for id in self.members.peers() {
+        for id in self.members.peers().collect::<Votes>().iter(self.peers.ids) {
             self.run_peer_timers(now, id, now.mono + early);
         }
         // A peer's link may be silent because this node does not read from it, while answers wait for
@@ -121,6 +122,10 @@ impl Node {
         due.maybe(self.draining.filter(|_| !self.overdue));
         due.maybe(self.next_look());
         due.maybe(self.hearing.until);
+        due.maybe(self.membership.due_at);
+        if self.peers.service != Service::Full {
+            due.maybe(self.peers.relays.oldest().map(|since| since + self.timing.request));
+        }
         due.maybe(self.paxos.next_timer());
         due.maybe(self.quorum.next_deadline());
         due.maybe(self.waits.next_timer());
@@ -134,7 +139,7 @@ impl Node {
 
     /// Does what is due for a peer. It is pinged if that is due by `pings`.
     fn run_peer_timers(&mut self, now: Now, id: NodeId, pings: Instant) {
-        let timing = self.timing;
+        let (timing, is_apart) = (self.timing, self.capacity.disk.is_cut_off || self.is_removed());
         let Some(peer) = self.peers.get_mut(id) else { return };
         let due = match peer.dialing {
             Dialing::Waiting { until } if until <= now.mono => Due::Dial,
@@ -150,7 +155,7 @@ impl Node {
         };
         match due {
             Due::Nothing => {}
-            Due::Dial if self.capacity.disk.is_cut_off => self.on_unreachable(now, id),
+            Due::Dial if is_apart => self.on_unreachable(now, id),
             Due::Dial => {
                 peer.dialing = Dialing::Connecting { until: now.mono + timing.dial };
                 self.actions.push_back(Action::Dial(id));

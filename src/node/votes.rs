@@ -1,6 +1,9 @@
-//! A set of members, to count votes with.
+//! Sets of members, and which of them are quorums.
 
-use crate::record::NodeId;
+use crate::{
+    members::{MEMBERS_MAX, Map},
+    record::NodeId,
+};
 
 /// The members that have voted; each counts once.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -31,9 +34,24 @@ impl Votes {
         self.0
     }
 
-    /// In the order of the members' ids.
-    pub(crate) fn iter(self) -> impl Iterator<Item = NodeId> {
-        (0..64).map(NodeId).filter(move |node| self.contains(*node))
+    pub(crate) const fn with(self, others: Self) -> Self {
+        Self(self.0 | others.0)
+    }
+
+    pub(crate) const fn among(self, others: Self) -> Self {
+        Self(self.0 & others.0)
+    }
+
+    pub(crate) const fn includes(self, others: Self) -> bool {
+        others.0 & !self.0 == 0
+    }
+
+    pub(crate) fn iter(mut self, ids: Ids) -> impl Iterator<Item = NodeId> {
+        std::iter::from_fn(move || {
+            let id = *ids.0.get(self.0.trailing_zeros() as usize)?;
+            self.retract(id);
+            Some(id)
+        })
     }
 
     pub(crate) const fn count(self) -> usize {
@@ -50,9 +68,69 @@ impl FromIterator<NodeId> for Votes {
     }
 }
 
-/// There are at most [`crate::members::MEMBERS_MAX`] members, 64.
+/// Whose each bit is.
+#[derive(Clone, Copy, Debug, Hash)]
+pub(crate) struct Ids([NodeId; MEMBERS_MAX]);
+
+impl Ids {
+    pub(crate) fn of(members: impl Iterator<Item = NodeId>) -> Self {
+        let mut ids = std::array::from_fn(|bit| NodeId(bit as u16));
+        members.for_each(|id| ids[id.bit()] = id);
+        Self(ids)
+    }
+}
+
+/// A quorum is a majority of each of two sets. They differ only in a joint map.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Quorums([(Votes, usize); 2]);
+
+impl Quorums {
+    pub(crate) fn of(map: &Map) -> Self {
+        let sets: [Votes; 2] = [map.voters().collect(), map.candidates().collect()];
+        Self(sets.map(|set| (set, set.count() / 2 + 1)))
+    }
+
+    #[cfg(test)]
+    pub(crate) const fn any(needed: usize, of: u16) -> Self {
+        Self([(Votes((1 << of) - 1), needed); 2])
+    }
+
+    #[inline]
+    pub(crate) fn is_met(&self, votes: Votes) -> bool {
+        let [old, new] = self.0;
+        let has = |(set, needed): (Votes, usize)| votes.among(set).count() >= needed;
+        has(old) && (new.0 == old.0 || has(new))
+    }
+
+    /// Whether every majority of either set has one of these members.
+    pub(crate) fn is_covered(&self, by: Votes) -> bool {
+        self.0.iter().all(|(set, needed)| set.without(by).count() < *needed)
+    }
+
+    /// The members whose votes count.
+    pub(crate) const fn voters(&self) -> Votes {
+        self.0[0].0.with(self.0[1].0)
+    }
+
+    /// How many of these members vote, of how many, and how many must: in the set where they are too few.
+    pub(crate) fn tally(&self, votes: Votes) -> (usize, usize, usize) {
+        let [old, new] =
+            self.0.map(|(set, needed)| (votes.among(set).count(), set.count(), needed));
+        if new.0 < new.2 { new } else { old }
+    }
+
+    /// For planted bugs.
+    pub(crate) fn off_by(self, votes: isize, is_planted: bool) -> Self {
+        if is_planted {
+            Self(self.0.map(|(set, needed)| (set, needed.saturating_add_signed(votes))))
+        } else {
+            self
+        }
+    }
+}
+
 const fn bit(node: NodeId) -> u64 {
-    1 << (node.0 % 64)
+    1 << node.bit()
 }
 
 #[cfg(test)]
@@ -65,7 +143,10 @@ mod tests {
         assert!(votes.add(NodeId(0)) && votes.add(NodeId(63)));
         assert!(!votes.add(NodeId(0)));
         assert_eq!(votes.count(), 2);
-        assert_eq!(votes.iter().collect::<Vec<_>>(), [NodeId(0), NodeId(63)]);
+        assert_eq!(
+            votes.iter(Ids::of(std::iter::empty())).collect::<Vec<_>>(),
+            [NodeId(0), NodeId(63)]
+        );
         votes.retract(NodeId(0));
         assert!(votes.contains(NodeId(63)) && !votes.contains(NodeId(0)));
         assert_eq!(votes.count(), 1);

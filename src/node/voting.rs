@@ -45,7 +45,9 @@ impl Node {
         if let Some(directory_ids) = self.formation.learn(directory_ids, batch) {
             self.replica.group_commit.log_formed(directory_ids);
         } else if self.formation.is_lost() && !known {
-            tracing::warn!("this node has lost the data that it had when the cluster formed");
+            if self.members.own().is_voter {
+                tracing::warn!("this node has lost the data that it had when the cluster formed");
+            }
             let (paxos, mut ctx) = self.paxos(now);
             paxos.on_formed_without(&mut ctx);
             self.begin_recovery(now);
@@ -76,18 +78,18 @@ impl Node {
         if !self.paxos.is_recovered() {
             return;
         }
-        let needed = (self.members.len() - self.members.quorum() + 1).min(self.members.len() - 1);
-        // So many members include one of each majority that has acknowledged a write of database 1.
+
+        // The sources must include one of each majority that has acknowledged a write of database 1.
         // Each must have voted, and known that this node's earlier acknowledgements count no more.
         let counts = |id| self.paxos.has_recorded_loss(id);
         let sources = self.peers.iter().filter(|p| p.has_full_pass && p.voted && counts(p.id));
         let sources: Votes = sources.map(|peer| peer.id).collect();
         // Records whose deletion all others have forgotten must be gone from this node.
         let clean = self.replica.watermarks.is_clean();
-        if sources.count() < needed || !clean || !self.paxos.take_recovered() {
+        if !self.peers.quorums.is_covered(sources) || !clean || !self.paxos.take_recovered() {
             return;
         }
-        sources.iter().for_each(|peer| say(Word::RecoveredFrom(peer.0)));
+        sources.iter(self.peers.ids).for_each(|peer| say(Word::RecoveredFrom(peer.0)));
         tracing::info!("this node has recovered from the other members, and votes");
         let batch = self.replica.group_commit.gathering();
         let directory_ids = self.formation.rejoin(batch);
@@ -170,6 +172,9 @@ impl Node {
 
     /// This node votes from now on, and tells all members.
     pub(crate) fn begin_voting(&mut self, now: Now) {
+        if self.is_removed() {
+            return;
+        }
         let (paxos, mut ctx) = self.paxos(now);
         if paxos.start_voting(&mut ctx) {
             reached(Hook::DisasterStartEnded);
@@ -187,6 +192,10 @@ impl Node {
         for peer in self.peers.iter_mut() {
             peer.ask(&Frame::Formation { directory_ids });
             peer.say(&voting);
+            // Earlier passes lacked what this node has recovered (M7).
+            if self.members.map().is_changing() {
+                peer.show_anew(now);
+            }
         }
     }
 }

@@ -118,12 +118,7 @@ pub(super) fn open(
         return Err(failed(OpenError::Empty));
     }
     let mut directory = Directory::own(&options.path).map_err(|e| failed(OpenError::Disk(e)))?;
-    let home = Home {
-        cluster: members.cluster_id(),
-        node: members.me(),
-        slots,
-        members: members.names().to_vec(),
-    };
+    let home = Home::of(members, slots);
     let mode = if options.repair {
         Mode::Repair { suffix: now.wall_ms.to_string() }
     } else {

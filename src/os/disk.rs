@@ -37,6 +37,7 @@ use super::{
 use crate::{
     config::Fsync,
     log::{self, Appender, Batch, CheckpointWriter, DiskError, Seq},
+    members::Map,
     node::{Append, ImagePart, Measured},
     turn::{Appended, Storage},
 };
@@ -87,6 +88,8 @@ enum ImageJob {
     End,
     /// Not about a checkpoint, but nothing waits for it either.
     Recovered,
+    /// The same.
+    Map(Map),
 }
 
 impl DiskThreads {
@@ -257,6 +260,10 @@ impl Storage for DiskThreads {
         }
     }
 
+    fn save_map(&mut self, map: &Map) {
+        self.send_image(ImageJob::Map(map.clone()));
+    }
+
     fn set_recovered(&mut self) {
         self.send_image(ImageJob::Recovered);
     }
@@ -287,6 +294,7 @@ fn run_image(
                 report = Report::Saved;
                 Ok(())
             }),
+            ImageJob::Map(map) => Ok(log::save_map(&mut waiting_disk, map)?),
             ImageJob::Recovered => Ok(log::recovered(&mut waiting_disk)?),
         };
         match outcome {
@@ -321,7 +329,7 @@ mod tests {
     fn open(path: &std::path::Path) -> (Directory, Opened<Directory>, u64) {
         let mut directory = Directory::own(path).expect("it is ours");
         let members = vec!["a:1".to_owned()];
-        let home = Home { cluster: 1, node: NodeId(0), slots: 8, members };
+        let home = Home { cluster: 1, node: NodeId(0), slots: 8, map: None, members };
         let mut found = 0;
         let mut replay =
             |entry: Entry<'_>| found += u64::from(matches!(entry, Entry::Known { .. }));

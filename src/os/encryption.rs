@@ -33,6 +33,11 @@ impl Encryption {
         })))
     }
 
+    pub(super) fn set_members(&mut self, members: &Members) {
+        self.members.clone_from(members);
+        self.tls.set_members(members);
+    }
+
     /// Reads the files again, for links that open from now on. If they can't be used, what was read before stays.
     pub(super) fn reload(&mut self) {
         match Tls::read(&self.options, &self.members) {

@@ -37,7 +37,7 @@ use crate::{
     node::{Measured, Node, NodeConfig, Origin},
     slot::SLOTS,
     time::{Instant, Millis, Now},
-    turn::finish_turn,
+    turn::{Transport as _, finish_turn},
 };
 
 /// Events taken from the system at a time; 16 KiB.
@@ -135,6 +135,7 @@ impl Reactor {
         };
         let (opened, early) = early_clients.serve_while(&stopper, recover)?;
         let opened = opened?;
+        sockets.set_members(node.members());
         early.hand_over(&mut node, clock.now());
         let disk = DiskThreads::start(&opened.directory, opened.appender, options.fsync, &stopper)?;
         Ok(Self {

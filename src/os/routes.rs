@@ -4,7 +4,7 @@
 //! each gets its turn: one that refuses is followed by the next at once, one that does not answer at the next
 //! dial. The one that has carried a link for long stays the first.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 
 use tracing::{info, warn};
@@ -28,7 +28,8 @@ const LASTING: Millis = Millis(2 * Timing::SILENCE_MAX.0);
 
 /// The ways to all members.
 pub(super) struct Routes {
-    routes: Vec<Route>,
+    /// Those of former members stay, for their dials and lookups may still end.
+    routes: BTreeMap<NodeId, Route>,
     resolver: Resolver,
 }
 
@@ -55,14 +56,22 @@ enum Lookup {
 
 impl Routes {
     pub(super) fn new(members: &Members, waker: &Stopper) -> Self {
-        let ids = (0..=u16::MAX).map(NodeId).take(members.len());
-        let routes = ids.map(|id| Route::new(members.address(id).clone())).collect();
-        Self { routes, resolver: Resolver::new(waker) }
+        let mut routes = Self { routes: BTreeMap::new(), resolver: Resolver::new(waker) };
+        routes.set_members(members);
+        routes
+    }
+
+    pub(super) fn set_members(&mut self, members: &Members) {
+        for (id, address) in members.ids().zip(members.addresses()) {
+            if self.routes.get(&id).is_none_or(|route| route.address != *address) {
+                self.routes.insert(id, Route::new(address.clone()));
+            }
+        }
     }
 
     /// Begins a dial. Its addresses come from [`Routes::next`], perhaps after a lookup.
     pub(super) fn begin(&mut self, now: Instant, member: NodeId) {
-        let route = &mut self.routes[member.index()];
+        let Some(route) = self.routes.get_mut(&member) else { return };
         if route.begin(now)
             && let MemberAddress::Name(host, port) = &route.address
         {
@@ -72,28 +81,32 @@ impl Routes {
 
     /// The address of a member as its cluster knows it.
     pub(super) fn address(&self, member: NodeId) -> &MemberAddress {
-        &self.routes[member.index()].address
+        &self.routes[&member].address
     }
 
     /// The next address for the present dial.
     pub(super) fn next(&mut self, member: NodeId) -> Option<SocketAddr> {
-        self.routes[member.index()].next()
+        self.routes.get_mut(&member)?.next()
     }
 
     /// Whether the present dial waits for a lookup.
     pub(super) fn is_looking_up(&self, member: NodeId) -> bool {
-        self.routes[member.index()].lookup == Lookup::UnderWay
+        self.routes.get(&member).is_some_and(|route| route.lookup == Lookup::UnderWay)
     }
 
     /// The last address that [`Routes::next`] gave has been reached.
     pub(super) fn on_opened(&mut self, now: Instant, member: NodeId) {
-        self.routes[member.index()].opened = Some(now);
+        self.routes.entry(member).and_modify(|route| route.opened = Some(now));
     }
 
     /// A member whose lookup has ended, so that its dial can go on.
     pub(super) fn poll(&mut self, now: Instant) -> Option<NodeId> {
         let (member, found) = self.resolver.poll()?;
-        self.routes[member.index()].on_found(now, found);
+        // The member may have moved meanwhile.
+        self.routes
+            .get_mut(&member)
+            .filter(|route| route.lookup == Lookup::UnderWay)?
+            .on_found(now, found);
         Some(member)
     }
 }

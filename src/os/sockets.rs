@@ -8,6 +8,7 @@
 //!   of that turn can reach another link.
 //! - `ready` holds exactly the open links with something unread, each once.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::{Shutdown, SocketAddr};
 
@@ -46,7 +47,7 @@ pub(super) struct Sockets {
     routes: Routes,
     slab: Slab<Socket>,
     /// The dial under way, by member.
-    dialing: Vec<Option<LinkId>>,
+    dialing: BTreeMap<NodeId, LinkId>,
     /// Open links with unread bytes, in the order in which they are served.
     ready: Vec<LinkId>,
     /// Links with a failed write that the node does not know of yet.
@@ -106,7 +107,7 @@ impl Sockets {
             registry,
             routes: Routes::new(members, waker),
             slab: Slab::new(),
-            dialing: vec![None; members.len()],
+            dialing: BTreeMap::new(),
             ready: Vec::new(),
             dead: Vec::new(),
             failed_dials: Vec::new(),
@@ -190,14 +191,14 @@ impl Sockets {
     }
 
     fn on_dialed(&mut self, link: LinkId, peer: NodeId) -> Change {
-        self.dialing[peer.index()] = None;
+        self.dialing.remove(&peer);
         self.slab[key(link)].state = State::Open;
         self.routes.on_opened(self.now, peer);
         Change::Opened(link, peer)
     }
 
     fn on_dial_failed(&mut self, peer: NodeId) -> Change {
-        self.dialing[peer.index()] = None;
+        self.dialing.remove(&peer);
         if self.dial_next(peer) { Change::None } else { Change::DialFailed(peer) }
     }
 
@@ -372,7 +373,7 @@ impl Sockets {
         while let Some(address) = self.routes.next(peer) {
             match self.connect(peer, address) {
                 Ok(link) => {
-                    self.dialing[peer.index()] = Some(link);
+                    self.dialing.insert(peer, link);
                     return true;
                 }
                 Err(error) => debug!("can't reach {peer} at {address}: {error}"),
@@ -412,8 +413,13 @@ impl Sockets {
 }
 
 impl Transport for Sockets {
+    fn set_members(&mut self, members: &Members) {
+        self.routes.set_members(members);
+        self.encryption.iter_mut().for_each(|encryption| encryption.set_members(members));
+    }
+
     fn dial(&mut self, peer: NodeId) {
-        if let Some(earlier) = self.dialing[peer.index()].take() {
+        if let Some(earlier) = self.dialing.remove(&peer) {
             self.retire(earlier);
         }
         self.failed_dials.retain(|failed| *failed != peer);
@@ -440,7 +446,9 @@ impl Transport for Sockets {
         match socket.state {
             State::Closed => return,
             State::Dead => self.dead.retain(|dead| *dead != link),
-            State::Dialing(peer) => self.dialing[peer.index()] = None,
+            State::Dialing(peer) => {
+                self.dialing.remove(&peer);
+            }
             State::Open => {
                 socket.say_end();
                 socket.discard_unread(&mut self.scratch);

@@ -2,13 +2,18 @@
 
 use std::fmt;
 
-/// A member's position in the sorted list of members.
+/// A member's id. A founder's is its position in the sorted list of founders; later ones count on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(pub u16);
 
 impl NodeId {
     pub const fn index(self) -> usize {
         self.0 as usize
+    }
+
+    /// Its place in a set of members, which is one 64-bit word.
+    pub const fn bit(self) -> usize {
+        self.index() % 64
     }
 }
 

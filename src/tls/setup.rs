@@ -107,6 +107,11 @@ impl Tls {
         })
     }
 
+    /// From now on these are the nodes that may connect.
+    pub fn set_members(&self, members: &Members) {
+        self.node_verifier.set_members(members);
+    }
+
     /// Whether clients that speak plain text are refused.
     #[must_use]
     pub const fn refuses_plain(&self) -> bool {

@@ -1,6 +1,9 @@
 //! Checks that the other side of a link is a node of this cluster.
 
-use std::{net::IpAddr, sync::Arc};
+use std::{
+    net::IpAddr,
+    sync::{Arc, Mutex},
+};
 
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
@@ -28,7 +31,7 @@ pub(super) struct NodeVerifier {
     authorities: RootCertStore,
     /// The hosts of all members, one of which a certificate must name. None if the authorities sign for nodes of
     /// this cluster only.
-    hosts: Option<Vec<ServerName<'static>>>,
+    hosts: Option<Mutex<Vec<ServerName<'static>>>>,
 }
 
 impl NodeVerifier {
@@ -47,13 +50,23 @@ impl NodeVerifier {
         members: &Members,
     ) -> Self {
         let hosts = members.addresses().flat_map(names_of).collect();
-        Self { provider, authorities, hosts: Some(hosts) }
+        Self { provider, authorities, hosts: Some(Mutex::new(hosts)) }
+    }
+
+    pub(super) fn set_members(&self, members: &Members) {
+        if let Some(Ok(mut hosts)) = self.hosts.as_ref().map(Mutex::lock) {
+            *hosts = members.addresses().flat_map(names_of).collect();
+        }
+    }
+
+    fn hosts(&self) -> Vec<ServerName<'static>> {
+        self.hosts.as_ref().and_then(|hosts| Some(hosts.lock().ok()?.clone())).unwrap_or_default()
     }
 
     /// Whether the authority behind a certificate that was believed before is still known.
     pub(super) fn knows(&self, chain: &[CertificateDer<'_>]) -> bool {
         let Some((certificate, intermediates)) = chain.split_first() else { return false };
-        let hosts = self.hosts.as_deref().unwrap_or_default();
+        let hosts = &self.hosts();
         let checked = self.check(certificate, intermediates, hosts, UnixTime::now());
         let is_unknown = |problem: &CertificateError| {
             matches!(problem, CertificateError::UnknownIssuer | CertificateError::BadSignature)
@@ -165,7 +178,7 @@ impl ClientCertVerifier for NodeVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let hosts = self.hosts.as_deref().unwrap_or_default();
+        let hosts = &self.hosts();
         self.check(end_entity, intermediates, hosts, now).map(|()| ClientCertVerified::assertion())
     }
 

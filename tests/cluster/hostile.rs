@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use quorate::proto::peer::{Frame, Hello, PEER_BYTE, PROTOCOL};
+use quorate::proto::peer::{Frame, Hello, PEER_BYTE, PROTOCOL_OLDEST};
 use quorate::record::NodeId;
 use socket2::SockRef;
 
@@ -55,7 +55,7 @@ fn send_and_leave(port: u16, bytes: &[u8]) {
 fn hello(cluster: u64, from: u16, members: &[u8]) -> Vec<u8> {
     let (from, to) = (NodeId(from), NodeId(0));
     let hello = Hello {
-        protocol: PROTOCOL,
+        protocol: PROTOCOL_OLDEST,
         cluster,
         slots: 16_384,
         from,

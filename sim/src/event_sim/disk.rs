@@ -360,12 +360,7 @@ impl World<'_> {
     pub(super) fn recover(&mut self, id: usize, disaster: bool) -> Option<Box<Node>> {
         let now = self.now(id);
         let config = node_config(self.case, id, 0);
-        let home = Home {
-            cluster: config.members.cluster_id(),
-            node: config.members.me(),
-            slots: config.slots,
-            members: config.members.names().to_vec(),
-        };
+        let home = Home::of(&config.members, config.slots);
         let seed = Chance::new(config.seed, "life", self.hosts[id].incarnation).bits();
         let segment_size = self.case.config.disks.segment_size;
         let mut mode = Mode::Normal;

@@ -40,7 +40,7 @@ impl Show {
         loaded.warn_of_misspellings();
         loaded.logs.check()?;
         let port = loaded.node.port;
-        let (config, access) = loaded.network.settle(port, &loaded.node.peers)?;
+        let (config, access) = loaded.network.settle(&loaded.node)?;
         loaded.network.http(&config)?;
         if let Some(tls) = &access.tls {
             Tls::read(tls, &config.into_members(port))

@@ -15,7 +15,7 @@ mod world;
 /// Whose directory it is, in all tests.
 fn home() -> Home {
     let members = vec!["localhost:9000".to_owned(), "localhost:9001".to_owned()];
-    Home { cluster: 0xc1, node: NodeId(1), slots: 8, members }
+    Home { cluster: 0xc1, node: NodeId(1), slots: 8, map: None, members }
 }
 
 /// The bytes of entry `number`, as the incarnation `incarnation` writes it.

@@ -273,22 +273,22 @@ fn removal(source: &Source<'_>, text: &mut String) {
 fn paxos(source: &Source<'_>, text: &mut String) {
     let Source { members, peers, paxos, formation, replica, .. } = source;
     let part = Part::own(paxos, formation);
-    let voters = peers.voters() + usize::from(part == Part::Voting);
-    let slots = Slots::count(paxos, members.len(), replica.store.slots());
+    let (voters, _, needed) = peers.tally(paxos.votes());
+    let slots = Slots::count(paxos, members, replica.store.slots());
     let (operations, size) = source.in_progress;
     line(text, format_args!("state:{}", part.name().replace(' ', "_")));
     line(text, format_args!("cold_starts:{}", source.stats.cold_starts));
     if let Some(obstacle) = paxos.obstacle(peers) {
         line(text, format_args!("obstacle:{obstacle}"));
     }
-    line(text, format_args!("majority_reached:{}", u8::from(voters >= members.quorum())));
+    line(text, format_args!("majority_reached:{}", u8::from(voters >= needed)));
     line(text, format_args!("voters:{voters}"));
-    line(text, format_args!("voters_needed:{}", members.quorum()));
+    line(text, format_args!("voters_needed:{needed}"));
     line(text, format_args!("slots:{}", replica.store.slots()));
     line(text, format_args!("slots_led:{}", slots.led_by(members.me())));
     line(text, format_args!("slots_vacant:{}", slots.vacant));
-    for (index, led) in slots.led.iter().enumerate() {
-        line(text, format_args!("slots_led_by_n{index}:{led}"));
+    for (id, led) in &slots.led {
+        line(text, format_args!("slots_led_by_{id}:{led}"));
     }
     line(text, format_args!("highest_ballot:{}", paxos.highest()));
     line(text, format_args!("operations:{operations}"));

@@ -130,10 +130,9 @@ impl Node {
     }
 
     fn cluster_metrics(&self, now: Now, out: &mut Metrics) {
-        let slots = Slots::count(&self.paxos, self.members.len(), self.slots);
+        let slots = Slots::count(&self.paxos, &self.members, self.slots);
         out.begin("members", "Nodes of the cluster.").is(self.members.len());
-        out.begin("voters", "Voting nodes in reach.")
-            .is(self.peers.voters() + usize::from(self.votes()));
+        out.begin("voters", "Voting nodes in reach.").is(self.peers.tally(self.votes()).0);
         out.begin("slots_led", "Slots that this node leads.").is(self.slots_led());
         out.begin("slots_without_leader", "Slots of which it knows no leader.").is(slots.vacant);
         out.begin("elections_total", "Elections that it has begun.").is(self.paxos.elections.get());

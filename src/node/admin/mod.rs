@@ -12,7 +12,7 @@ mod metrics;
 pub(crate) mod monitor;
 pub(crate) mod observer;
 mod pages;
-mod problems;
+pub(crate) mod problems;
 mod settings;
 pub(crate) mod slow_log;
 pub(crate) mod stats;

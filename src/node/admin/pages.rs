@@ -35,9 +35,8 @@ impl Node {
     pub(crate) fn status_json(&self, now: Now) -> String {
         let (store, load, settings) =
             (&self.replica.store, &self.stats.load, &self.observer.settings);
-        let slots = Slots::count(&self.paxos, self.members.len(), self.slots);
-        let (voters, needed) =
-            (self.peers.voters() + usize::from(self.votes()), self.members.quorum());
+        let slots = Slots::count(&self.paxos, &self.members, self.slots);
+        let (voters, _, needed) = self.peers.tally(self.votes());
         let problems = self.problems(now).into_iter().map(|problem| {
             json!({ "name": problem.kind.name(), "critical": problem.kind.is_critical(), "text": problem.text })
         });
@@ -102,7 +101,7 @@ impl Node {
             "up": true,
             "slots_led": slots.led_by(me),
         });
-        members.insert(me.index(), own);
+        members.insert(self.members.ids().filter(|id| *id < me).count(), own);
         members
     }
 }

@@ -96,6 +96,9 @@ impl Node {
 
     /// Why clients should use another node, if so.
     pub(super) fn unready(&self, now: Now) -> Option<String> {
+        if !self.members.own().stays() {
+            return Some("leaving: this node is being removed from the cluster".to_owned());
+        }
         // Where disk or memory are short, all nodes are alike, and must go on serving reads.
         let keeps_away = |problem: &Problem| match problem.kind {
             Kind::DiskFull => self.capacity.disk.is_cut_off && self.members.len() > 1,
@@ -132,7 +135,7 @@ impl Node {
         let down = down.map(|peer| self.members.name(peer.id)).collect::<Vec<_>>().join(", ");
         if self.capacity.disk.is_cut_off {
             None
-        } else if !self.paxos.votes() || self.peers.voters() + 1 < self.members.quorum() {
+        } else if !self.paxos.votes() || !self.peers.have_quorum() {
             let why = self.paxos.refusal(&self.peers, "this node does not vote");
             let advice = if down.is_empty() {
                 "wait".to_owned()
@@ -216,7 +219,7 @@ impl Node {
     }
 }
 
-fn size(bytes: u64) -> String {
+pub(crate) fn size(bytes: u64) -> String {
     let mib = bytes as f64 / f64::from(1 << 20);
     if mib < 1024.0 { format!("{mib:.1} MiB") } else { format!("{:.1} GiB", mib / 1024.0) }
 }

@@ -40,6 +40,11 @@ impl Hash for Stats {
 }
 
 impl Stats {
+    /// The peers have changed.
+    pub(crate) fn forget_lags(&mut self) {
+        self.lags.clear();
+    }
+
     pub(crate) fn new(now: Now) -> Self {
         Self {
             started: now.mono,

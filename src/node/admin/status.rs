@@ -1,8 +1,9 @@
 //! STATUS: the cluster as this node sees it. INFO has the same figures.
 
-use std::fmt::Write as _;
+use std::{collections::BTreeMap, fmt::Write as _};
 
 use crate::{
+    members::Members,
     node::{
         Node,
         paxos::Paxos,
@@ -61,16 +62,16 @@ impl Part {
 /// How many slots each member leads, and how many have no leader.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Slots {
-    pub(crate) led: Vec<usize>,
+    pub(crate) led: BTreeMap<NodeId, usize>,
     pub(crate) vacant: usize,
 }
 
 impl Slots {
-    pub(crate) fn count(paxos: &Paxos, members: usize, slots: u32) -> Self {
-        let mut count = Self { led: vec![0; members], vacant: 0 };
+    pub(crate) fn count(paxos: &Paxos, members: &Members, slots: u32) -> Self {
+        let mut count = Self { led: members.ids().map(|id| (id, 0)).collect(), vacant: 0 };
         for slot in SlotSet::full(slots).iter() {
             let leader = paxos.leader_of(slot);
-            match leader.and_then(|leader| count.led.get_mut(leader.index())) {
+            match leader.and_then(|leader| count.led.get_mut(&leader)) {
                 Some(led) => *led += 1,
                 None => count.vacant += 1,
             }
@@ -79,18 +80,17 @@ impl Slots {
     }
 
     pub(crate) fn led_by(&self, member: NodeId) -> usize {
-        self.led.get(member.index()).copied().unwrap_or_default()
+        self.led.get(&member).copied().unwrap_or_default()
     }
 }
 
 impl Node {
     pub(crate) fn status(&self, now: Now) -> String {
         let (members, me) = (&self.members, self.members.me());
-        let (needed, count) = (members.quorum(), members.len());
+        let (reached, count, needed) = self.peers.tally(self.votes());
         let own = Part::own(&self.paxos, &self.formation);
-        let reached = self.peers.voters() + usize::from(own == Part::Voting);
         let reach = if reached >= needed { "reached" } else { "not reached" };
-        let slots = Slots::count(&self.paxos, count, self.slots);
+        let slots = Slots::count(&self.paxos, members, self.slots);
         let (requests, size) = self.under_way();
         let mut text = String::new();
         // Writing to a string can't fail.
@@ -119,8 +119,8 @@ impl Node {
             "requests   {requests} in progress with {size} bytes, {} waiting for a leader",
             self.paxos.parked()
         ));
-        for (index, name) in members.names().iter().enumerate() {
-            let member = NodeId(index as u16);
+        for member in members.ids() {
+            let name = members.name(member);
             let leads = slots.led_by(member);
             match self.peers.iter().find(|peer| peer.id == member) {
                 Some(peer) => {

@@ -185,7 +185,7 @@ impl Node {
                 let (paxos, ctx) = self.paxos(now);
                 paxos.may_evict(&ctx, slot)
             }
-            Db::QUORUM => self.votes() && self.peers.voters() + 1 >= quorum && !self.is_crowded(),
+            Db::QUORUM => self.votes() && self.peers.have_quorum() && !self.is_crowded(),
             _ if policy.volatile => {
                 current.count() + 1 >= quorum && self.peers.in_reach().without(current).count() == 0
             }

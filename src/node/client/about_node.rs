@@ -4,6 +4,7 @@
 use crate::{
     command::{Ask, parameters::Parameters},
     conn::{Done, Ticket, Wait},
+    members::Change,
     node::{
         admin::observer::Observer,
         client::{
@@ -34,6 +35,18 @@ impl Executor<'_> {
                 About::ClientList(Some(ids.collect()).filter(|ids: &Vec<u64>| !ids.is_empty()))
             }
             Ask::ConfigRewrite if self.observer.settings.has_file => About::ConfigRewrite,
+            Ask::Members { json } => About::Members { json },
+            Ask::MembersChange(words) => {
+                let words: Vec<String> =
+                    words.iter().map(|word| String::from_utf8_lossy(word).into()).collect();
+                match Change::parse(&words) {
+                    Ok(change) => About::MembersChange(change),
+                    Err(why) => {
+                        reply.error(format_args!("ERR {why}"));
+                        return Done::Now(None);
+                    }
+                }
+            }
             Ask::MemoryDoctor => About::MemoryDoctor,
             Ask::MemoryStats => About::MemoryStats,
             Ask::Monitor => About::Monitor(reply.style()),

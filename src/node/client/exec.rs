@@ -20,6 +20,7 @@ use crate::{
             fan_out::{Counts, Element, Join, Shape, Tally},
         },
         paxos::request::{ReplyTo, WHOLE, slots_of},
+        peers::Service,
     },
     proto::{Args, Style, reply::ReplyWriter},
     record::Db,
@@ -247,7 +248,7 @@ impl Executor<'_> {
             self.wrote.note(place.db);
         }
         self.stats.load.on_begun(place.db);
-        if place.db == Db::EVENTUAL {
+        if place.db == Db::EVENTUAL && self.peers.service == Service::Full {
             let (mut answers, mut batch) = (Vec::new(), None);
             for part in parts {
                 let Part::Step(Step::Op(op)) = part else { continue };

@@ -25,7 +25,7 @@ use crate::{
         },
         ctx::Ctx,
         paxos::{Paxos, request::ReplyTo},
-        peers::{Peers, formation::Formation},
+        peers::{Peers, Service, formation::Formation},
         quorum::Quorum,
         replica::{
             Replica,
@@ -136,6 +136,9 @@ impl Host for Executor<'_> {
 
     #[inline]
     fn admit(&mut self, called: &'static Spec, args: Args<'_>) -> Result<(), &'static str> {
+        if self.peers.service != Service::Full {
+            self.peers.service.admit(called)?;
+        }
         self.capacity.admit((&self.replica.store, &self.observer.settings), called, args)
     }
 
@@ -331,7 +334,7 @@ impl Executor<'_> {
             self.quorum.flush(&mut ctx, ReplyTo::Client { link: self.link, ticket });
             return Done::Alone(0);
         }
-        if let Some(refusal) = self.peers.clock.refusal() {
+        if let Some(refusal) = self.peers.refusal() {
             refusal.write(reply);
             return Done::Now(None);
         }
@@ -344,7 +347,7 @@ impl Executor<'_> {
     }
 
     pub(super) fn flush_all(&mut self, ticket: Ticket, reply: &mut ReplyWriter<'_>) -> Done {
-        if let Some(refusal) = self.peers.clock.refusal() {
+        if let Some(refusal) = self.peers.refusal() {
             refusal.write(reply);
             return Done::Now(None);
         }

@@ -4,6 +4,7 @@
 use crate::{
     command::Kill,
     conn::Ticket,
+    members::Change,
     node::{
         LinkId, Node,
         admin::monitor::MONITORS_MAX,
@@ -36,6 +37,10 @@ pub(crate) enum About {
     /// Of the connections with these IDs, or of all.
     ClientList(Option<Vec<u64>>),
     ConfigRewrite,
+    Members {
+        json: bool,
+    },
+    MembersChange(Change),
     MemoryDoctor,
     MemoryStats,
     /// MONITOR, in the style of the connection.
@@ -74,6 +79,12 @@ impl Node {
                     self.tell_clients(now, place, |_, client| ids.contains(&client.id()));
                 }
                 About::Job(job) => self.background.begin(place, job),
+                About::Members { json } => {
+                    let text =
+                        if json { self.list_members_json(now) } else { self.list_members(now) };
+                    self.reply(link, ticket, |writer| writer.lines(&text));
+                }
+                About::MembersChange(change) => self.begin_change(now, place, change),
                 About::MemoryDoctor => self.judge_memory(place),
                 About::MemoryStats => self.tell_memory(place),
                 About::Monitor(style) => {

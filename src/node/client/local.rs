@@ -2,7 +2,13 @@
 
 use crate::{
     command::op::{Action, Answer, Held, Op},
-    node::{Node, ctx::Ctx, paxos::request::ReplyTo, peers::Peers, replica::Replica},
+    node::{
+        Node,
+        ctx::Ctx,
+        paxos::request::ReplyTo,
+        peers::{Peers, Service},
+        replica::Replica,
+    },
     probe::{Mutant, planted},
     record::Db,
     time::Now,
@@ -16,7 +22,7 @@ pub(crate) fn carry_out(
     op: &Op<'_>,
 ) -> Answer<'static> {
     if !op.is_read()
-        && let Some(refusal) = peers.clock.refusal()
+        && let Some(refusal) = peers.refusal()
     {
         return refusal;
     }
@@ -80,7 +86,7 @@ impl Node {
         op: &Op<'_>,
     ) {
         let origin = ReplyTo::Part { fan_out, index };
-        let Self { paxos, quorum, replica, peers, rng, fan_outs, .. } = self;
+        let Self { paxos, replica, peers, rng, fan_outs, .. } = self;
         match way {
             Way::Copy => {
                 let answer = carry_out(now, (replica, peers), db, op);
@@ -90,8 +96,11 @@ impl Node {
             Way::Majority { fast } if db == Db::STRONG => {
                 paxos.submit(&mut Ctx { now, replica, peers, rng }, origin, op, fast);
             }
+            Way::Majority { .. } if peers.service == Service::Relayed => {
+                peers.relays.submit(now.mono, origin, db, op)
+            }
             Way::Majority { .. } => {
-                quorum.submit(&mut Ctx { now, replica, peers, rng }, origin, op);
+                self.execute_here(now, origin, db, op);
             }
         }
     }

@@ -129,8 +129,8 @@ impl Node {
 
     fn show(&self, locate: &Locate) -> String {
         let mut text = String::new();
-        for (index, name) in self.members.names().iter().enumerate() {
-            let member = NodeId(index as u16);
+        for member in self.members.ids() {
+            let name = self.members.name(member);
             let leads =
                 locate.db == Db::STRONG && self.paxos.leader_of(locate.slot) == Some(member);
             let leads = if leads { ", leads" } else { "" };

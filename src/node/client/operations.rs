@@ -17,6 +17,7 @@ use crate::{
         },
         ctx::Ctx,
         paxos::request::{ReplyTo, Slots},
+        peers::Service,
     },
     proto::{Args, reply::ReplyWriter},
     record::Db,
@@ -112,7 +113,9 @@ impl Executor<'_> {
             self.wrote.note(place.db);
         }
         self.stats.load.on_begun(place.db);
-        if place.db == Db::EVENTUAL || (place.readonly && reads) {
+        if (place.db == Db::EVENTUAL || (place.readonly && reads))
+            && self.peers.service == Service::Full
+        {
             By::Copy
         } else if place.db == Db::STRONG && self.paxos.leads_alone(self.replica) {
             By::LoneLeader
@@ -176,6 +179,9 @@ impl Executor<'_> {
         let mut ctx = Ctx { now: *now, replica, peers, rng };
         let held = if place.db == Db::STRONG {
             self.paxos.submit(&mut ctx, origin, op, !place.behind)
+        } else if ctx.peers.service != Service::Full {
+            ctx.peers.relays.submit(now.mono, origin, place.db, op);
+            None
         } else {
             self.quorum.submit(&mut ctx, origin, op);
             None

@@ -17,7 +17,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
     log::Batch,
-    node::paxos::undecided::Undecided,
+    node::{
+        paxos::undecided::Undecided,
+        votes::{Quorums, Votes},
+    },
     record::{Ballot, Db, NodeId, Record, Version},
     slot::{Slot, SlotSet},
     store::{PageCursor, Store},
@@ -125,11 +128,10 @@ impl Campaign {
     }
 
     /// The slots that a majority would promise.
-    pub(crate) fn pre_voted_slots(&self, quorum: usize) -> SlotSet {
+    pub(crate) fn pre_voted_slots(&self, quorums: Quorums) -> SlotSet {
         let mut backed = self.slots.clone();
         for slot in self.slots.iter() {
-            let count = self.pre_votes.iter().filter(|(_, slots)| slots.contains(slot)).count();
-            if count < quorum {
+            if !quorums.is_met(with_slot(&self.pre_votes, slot)) {
                 backed.remove(slot);
             }
         }
@@ -153,8 +155,8 @@ impl Campaign {
         &mut self,
         from: NodeId,
         granted: &SlotSet,
-        quorum: usize,
-        reached: usize,
+        quorums: Quorums,
+        reached: Votes,
     ) -> SlotSet {
         let mut refused = self.slots.clone();
         refused.subtract(granted);
@@ -162,8 +164,7 @@ impl Campaign {
         let mut lost = refused.clone();
         self.refused.push((from, refused));
         for slot in self.slots.iter() {
-            let count = self.refused.iter().filter(|(_, slots)| slots.contains(slot)).count();
-            if reached >= quorum + count {
+            if quorums.is_met(reached.without(with_slot(&self.refused, slot))) {
                 lost.remove(slot);
             }
         }
@@ -184,11 +185,13 @@ impl Campaign {
         from: NodeId,
         copied: bool,
         same: bool,
-        quorum: usize,
+        quorums: Quorums,
     ) -> bool {
         let poll = self.slot_promises.entry(slot).or_default();
-        let known = poll.promises.iter().any(|promise| promise.from == from);
-        if known || poll.promises.len() >= quorum {
+        let promised = poll.promised();
+        // The first one is this node's own, which may be a learner's.
+        let counts = poll.promises.is_empty() || quorums.voters().without(promised).contains(from);
+        if !counts || quorums.is_met(promised) {
             return false;
         }
         let listing = if same { Listing::Same } else { Listing::Partial(BTreeMap::new()) };
@@ -246,10 +249,10 @@ impl Campaign {
 
     /// `store` is this node's own table. Nothing is written in the slot meanwhile, because this
     /// node's promise refuses all other leaders.
-    pub(crate) fn next(&mut self, slot: u32, quorum: usize, store: &Store) -> Next {
+    pub(crate) fn next(&mut self, slot: u32, quorums: Quorums, store: &Store) -> Next {
         let Some(poll) = self.slot_promises.get_mut(&slot) else { return Next::Wait };
         let partial = |promise: &Promise| matches!(promise.listing, Listing::Partial(_));
-        if poll.promises.len() < quorum || poll.promises.iter().any(partial) {
+        if !quorums.is_met(poll.promised()) || poll.promises.iter().any(partial) {
             return Next::Wait;
         }
         let copied = poll.promises.iter().any(|promise| promise.copied);
@@ -272,7 +275,16 @@ impl Campaign {
     }
 }
 
+/// The members that have named a slot.
+fn with_slot(answers: &[(NodeId, SlotSet)], slot: u32) -> Votes {
+    answers.iter().filter(|(_, slots)| slots.contains(slot)).map(|(from, _)| *from).collect()
+}
+
 impl SlotPromises {
+    fn promised(&self) -> Votes {
+        self.promises.iter().map(|promise| promise.from).collect()
+    }
+
     /// Finds the records newer than this node's, and who has them.
     fn newest_elsewhere(
         &mut self,
@@ -332,7 +344,7 @@ pub(super) fn own_versions(store: &Store, slot: u32) -> BTreeMap<Box<[u8]>, Vers
 mod tests {
     use super::*;
 
-    const QUORUM: usize = 2;
+    const QUORUM: Quorums = Quorums::any(2, 3);
     const ME: NodeId = NodeId(0);
     const PEER: NodeId = NodeId(1);
 
@@ -356,7 +368,7 @@ mod tests {
         campaign.on_pre_voted(PEER, backed.clone());
         campaign.on_pre_voted(PEER, SlotSet::full(3));
         assert_eq!(campaign.pre_voted_slots(QUORUM), backed);
-        assert!(campaign.pre_voted_slots(3).is_empty());
+        assert!(campaign.pre_voted_slots(Quorums::any(3, 3)).is_empty());
     }
 
     #[test]

@@ -31,9 +31,6 @@ use crate::{
 /// used, and clients have seen versions of theirs, which must not be assigned again. There were
 /// never so many, and the counter has room for 65,000 starts.
 const BALLOT_RAISE: u64 = 1 << 32;
-/// The member that leads a disaster recovery start, as it leads the formation.
-const FIRST: NodeId = NodeId(0);
-
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Disaster {
     /// This node asks all others whether it has lost anything, before it votes.
@@ -110,6 +107,11 @@ impl Disaster {
 }
 
 impl Paxos {
+    /// The member that leads a disaster recovery start, as it leads the formation.
+    fn first(&self) -> NodeId {
+        self.members.ids().next().unwrap_or(self.me)
+    }
+
     pub(crate) const fn set_not_voting(&mut self, why: NotVoting) {
         self.disaster.own = Some(why);
     }
@@ -150,19 +152,19 @@ impl Paxos {
         ctx: &mut Ctx<'_>,
         directory_id: u64,
     ) -> Option<Vec<u8>> {
-        if self.me != FIRST || self.disaster.own.is_none() {
+        if self.me != self.first() || self.disaster.own.is_none() {
             return None;
         }
         let silent = |peer: &Peer| peer.live && !peer.votes && !peer.formed && peer.waits.is_some();
         let count = ctx.peers.iter().filter(|peer| silent(peer)).count();
-        let enough = self.members;
+        let enough = self.members.len();
         if count + 1 < enough || !self.blockers(ctx.peers).is_empty() {
             self.disaster.round = None;
             return None;
         }
         let Some(round) = &mut self.disaster.round else {
             let nonce = ctx.rng.bits();
-            let (directory_ids, merged) = ([(FIRST, directory_id)].into(), Votes::default());
+            let (directory_ids, merged) = ([(self.me, directory_id)].into(), Votes::default());
             self.disaster.round = Some(Round { nonce, directory_ids, merging: false, merged });
             ctx.ask_all(&Frame::DisasterStart { nonce, directory_ids: &[] });
             self.join_start(ctx, nonce);
@@ -170,7 +172,7 @@ impl Paxos {
         };
         if !round.merging && round.directory_ids.len() >= enough {
             let mut directory_ids = Vec::new();
-            for member in (0..self.members).map(|index| NodeId(index as u16)) {
+            for member in (0..self.members.map().next_id).map(NodeId) {
                 let directory_id = round.directory_ids.get(&member).copied().unwrap_or_default();
                 peer::push_directory_id(&mut directory_ids, directory_id);
             }
@@ -192,7 +194,7 @@ impl Paxos {
         (nonce, directory_ids): (u64, &[u8]),
         directory_id: u64,
     ) {
-        if from != FIRST || self.disaster.own.is_none() {
+        if from != self.first() || self.disaster.own.is_none() {
             return;
         }
         if directory_ids.is_empty() {
@@ -286,10 +288,10 @@ impl Paxos {
         }
         part.stage = Stage::Ready;
         let nonce = part.nonce;
-        if self.me == FIRST {
-            self.on_disaster_starting(FIRST, nonce, directory_id, true);
+        if self.me == self.first() {
+            self.on_disaster_starting(self.first(), nonce, directory_id, true);
         } else {
-            ctx.say(FIRST, &Frame::DisasterStarting { nonce, directory_id, merged: true });
+            ctx.say(self.first(), &Frame::DisasterStarting { nonce, directory_id, merged: true });
         }
     }
 
@@ -312,7 +314,7 @@ impl Paxos {
 
     fn merge(&mut self, ctx: &mut Ctx<'_>, directory_ids: Vec<u8>) {
         reached(Hook::DisasterStartBegun);
-        let count = self.members;
+        let count = self.members.len();
         if self.forms_restored(ctx.peers) {
             tracing::info!("the cluster forms from restored data: merging what all nodes have");
         } else {
@@ -327,8 +329,7 @@ impl Paxos {
     }
 
     pub(super) fn merge_disks(&mut self, ctx: &mut Ctx<'_>) {
-        let others = self.members - 1;
-        let recovery = Recovery::of_all(ctx.rng.bits(), others);
+        let recovery = Recovery::of_all(ctx.rng.bits());
         self.ask_states(ctx, recovery);
         self.maybe_recover_slots(ctx);
     }
@@ -336,7 +337,8 @@ impl Paxos {
     /// All slots are merged. This node promises a ballot above all earlier ones, and marks
     /// everything as copied unless the cluster forms for the first time.
     pub(super) fn finish_merge(&mut self, ctx: &mut Ctx<'_>) {
-        let first = self.reasons(ctx.peers).len() == self.members && self.forms_restored(ctx.peers);
+        let first =
+            self.reasons(ctx.peers).len() == self.members.len() && self.forms_restored(ctx.peers);
         let all = SlotSet::full(self.slots);
         let promised = all.iter().map(|slot| self.acceptor.promised(slot));
         let highest = promised.max().unwrap_or_default().max(self.highest);
@@ -345,7 +347,8 @@ impl Paxos {
         // may be restored into one cluster some day.
         let nonce = self.disaster.part.as_ref().filter(|_| first).map_or(0, |part| part.nonce);
         let raise = raise + nonce % BALLOT_RAISE;
-        let ballot = Ballot::new((highest.counter() + raise).min(Ballot::COUNTER_MAX), FIRST);
+        let ballot =
+            Ballot::new((highest.counter() + raise).min(Ballot::COUNTER_MAX), self.first());
         self.highest = ballot;
         self.acceptor.recall(ballot, &all);
         if !first {

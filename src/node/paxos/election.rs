@@ -40,14 +40,14 @@ impl Paxos {
         id: u64,
         slots: SlotSet,
     ) {
-        let voters = ctx.peers.voters() + 1;
-        let quorum = self.quorum;
+        let voters = ctx.peers.voting().count();
+        let quorums = self.quorums;
         let Some(campaign) = self.campaign(id) else { return };
         if campaign.stage != Stage::PreVoting {
             return;
         }
         campaign.on_pre_voted(from, slots);
-        let backed = campaign.pre_voted_slots(quorum);
+        let backed = campaign.pre_voted_slots(quorums);
         if backed == campaign.slots || campaign.pre_vote_answers() >= voters {
             self.start_election_if_leaderless(ctx, id, backed);
         }
@@ -64,13 +64,14 @@ impl Paxos {
         let copied = SlotSet::from_bytes(self.slots, copied)?;
         let (digests, []) = digests.as_chunks::<16>() else { return None };
         self.highest = self.highest.max(highest);
-        let (quorum, reached) = (self.quorum, ctx.peers.voters() + 1);
+        self.sync.on_promise(from, id, &granted);
+        let (quorums, reached) = (self.quorums, ctx.peers.voting());
         let Some(campaign) = self.campaign(id).filter(|campaign| campaign.ballot == ballot) else {
             return Some(());
         };
         let mut wanted = campaign.slots.clone();
         wanted.intersect_with(&granted);
-        let lost = campaign.on_refused(from, &granted, quorum, reached);
+        let lost = campaign.on_refused(from, &granted, quorums, reached);
         let mut pulls = Vec::new();
         for (slot, digest) in granted.iter().zip(digests) {
             if !wanted.contains(slot) {
@@ -78,7 +79,7 @@ impl Paxos {
             }
             let ours = ctx.digest(slot);
             let same = ours == u128::from_le_bytes(*digest);
-            if campaign.on_promise(slot, from, copied.contains(slot), same, quorum) {
+            if campaign.on_promise(slot, from, copied.contains(slot), same, quorums) {
                 pulls.push(slot);
             }
         }
@@ -185,13 +186,13 @@ impl Paxos {
         });
         let ready: Vec<u64> = ready.map(|campaign| campaign.id).collect();
         for id in ready {
-            let quorum = self.quorum;
+            let quorums = self.quorums;
             let copied = self.acceptor.copied().clone();
             let Some(campaign) = self.campaign(id) else { continue };
             campaign.stage = Stage::Preparing;
             let (ballot, slots) = (campaign.ballot, campaign.slots.clone());
             for slot in slots.iter() {
-                campaign.on_promise(slot, me, copied.contains(slot), true, quorum);
+                campaign.on_promise(slot, me, copied.contains(slot), true, quorums);
             }
             ctx.ask_all(&Frame::Prepare { id, ballot, slots: &slots.to_vec() });
             reached(Hook::PrepareSent);
@@ -202,12 +203,12 @@ impl Paxos {
 
     /// Starts campaigns that are due, and gives up those that took too long.
     pub(super) fn run_campaigns(&mut self, ctx: &mut Ctx<'_>) {
-        let (now, quorum) = (ctx.now.mono, self.quorum);
+        let (now, quorums) = (ctx.now.mono, self.quorums);
         let late = self.campaigns.iter().filter(|campaign| campaign.until <= now);
         let late: Vec<u64> = late.map(|campaign| campaign.id).collect();
         for id in late {
             let Some(campaign) = self.campaign(id) else { continue };
-            let backed = campaign.pre_voted_slots(quorum);
+            let backed = campaign.pre_voted_slots(quorums);
             if campaign.stage == Stage::PreVoting && !backed.is_empty() {
                 self.start_election_if_leaderless(ctx, id, backed);
             } else {
@@ -245,7 +246,7 @@ impl Paxos {
         self.campaigns.push(Campaign::new(id, self.me, slots.clone(), until));
         ctx.ask_all(&Frame::PreVote { id, slots: &slots.to_vec() });
         reached(Hook::PreVoteSent);
-        if self.quorum == 1 {
+        if self.quorums.is_met([self.me].into_iter().collect()) {
             self.start_election(ctx, id, slots);
         }
         self.reschedule(ctx);
@@ -306,12 +307,12 @@ impl Paxos {
 
     /// Continues with a slot as far as the answers allow.
     fn advance(&mut self, ctx: &mut Ctx<'_>, ballot: Ballot, slot: u32) {
-        let (quorum, timeout) = (self.quorum, self.campaign_timeout());
+        let (quorums, timeout) = (self.quorums, self.campaign_timeout());
         let campaign = self.campaigns.iter_mut().find(|campaign| campaign.ballot == ballot);
         let Some(campaign) = campaign.filter(|campaign| campaign.slots.contains(slot)) else {
             return;
         };
-        match campaign.next(slot, quorum, &ctx.replica.store) {
+        match campaign.next(slot, quorums, &ctx.replica.store) {
             Next::Wait => {}
             Next::Fetch(wanted) => {
                 for (from, keys) in wanted {

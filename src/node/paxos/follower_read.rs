@@ -11,7 +11,11 @@ use std::collections::BTreeMap;
 
 use crate::{
     command::op::Held,
-    node::{Ctx, Paxos, paxos::request::Request, votes::Votes},
+    node::{
+        Ctx, Paxos,
+        paxos::request::Request,
+        votes::{Quorums, Votes},
+    },
     probe::{
         Hook, Mutant,
         claims::{HEARD, accepted_by, held_by_majority, must},
@@ -93,7 +97,7 @@ impl FollowerReads {
         from: NodeId,
         id: u64,
         answers: impl Iterator<Item = (Version, bool)>,
-        quorum: usize,
+        quorums: Quorums,
     ) -> Decided {
         let mut decided = Decided::default();
         let Some(batch) = self.asked.get_mut(&id) else { return decided };
@@ -105,13 +109,13 @@ impl FollowerReads {
             } else {
                 read.other.add(from);
             }
-            let (same, to_come) = (read.same.count(), read.to_come(batch.asked).count());
-            if same >= quorum {
+            let to_come = read.to_come(batch.asked);
+            if quorums.is_met(read.same) {
                 decided.chosen.extend(place.take());
-            } else if same + to_come < quorum {
+            } else if !quorums.is_met(read.same.with(to_come)) {
                 decided.unclear.extend(place.take().map(|read| read.request));
             } else {
-                must(|| to_come > 0, "a read waits only for members that were asked");
+                must(|| to_come.count() > 0, "a read waits only for members that were asked");
             }
         }
         if batch.reads.iter().all(Option::is_none) {
@@ -251,7 +255,7 @@ impl Paxos {
         entries: &[u8],
     ) -> Option<()> {
         let answers: Vec<_> = peer::states(entries).collect::<Option<_>>()?;
-        let decided = self.follower_reads.on_answers(from, id, answers.into_iter(), self.quorum);
+        let decided = self.follower_reads.on_answers(from, id, answers.into_iter(), self.quorums);
         for read in decided.chosen {
             let Some(op) = read.request.op() else { continue };
             // This node's record may have changed since: then it is not the one that the others
@@ -309,7 +313,8 @@ mod tests {
     #[test]
     fn a_majority_of_the_same_accepted_version_decides() {
         let (mut reads, id) = asked(version(1));
-        let decided = reads.on_answers(OTHERS[0], id, [(version(1), true)].into_iter(), 2);
+        let decided =
+            reads.on_answers(OTHERS[0], id, [(version(1), true)].into_iter(), Quorums::any(2, 5));
         assert_eq!((decided.chosen.len(), decided.unclear.len()), (1, 0));
         assert_eq!(reads.next_deadline(), None);
     }
@@ -318,11 +323,11 @@ mod tests {
     fn nothing_else_does() {
         for answer in [(version(2), true), (version(1), false), (Version::NONE, true)] {
             let (mut reads, id) = asked(version(1));
-            let first = reads.on_answers(OTHERS[0], id, [answer].into_iter(), 2);
+            let first = reads.on_answers(OTHERS[0], id, [answer].into_iter(), Quorums::any(2, 5));
             assert_eq!(first, Decided::default(), "the third may still be the same");
-            let again = reads.on_answers(OTHERS[0], id, [answer].into_iter(), 2);
+            let again = reads.on_answers(OTHERS[0], id, [answer].into_iter(), Quorums::any(2, 5));
             assert_eq!(again, Decided::default(), "a member counts once");
-            let second = reads.on_answers(OTHERS[1], id, [answer].into_iter(), 2);
+            let second = reads.on_answers(OTHERS[1], id, [answer].into_iter(), Quorums::any(2, 5));
             assert_eq!((second.chosen.len(), second.unclear.len()), (0, 1));
         }
         let (mut reads, _) = asked(version(1));
@@ -341,7 +346,8 @@ mod tests {
             let asked = Votes::from_iter([OTHERS[0]]);
             let id = reads.ask(Instant::from_micros(5), asked).map(|(id, _)| id);
             let id = id.expect("there is one");
-            let decided = reads.on_answers(OTHERS[0], id, [(answer, true)].into_iter(), 2);
+            let decided =
+                reads.on_answers(OTHERS[0], id, [(answer, true)].into_iter(), Quorums::any(2, 5));
             assert_eq!((decided.chosen.len(), decided.unclear.len()), outcome);
         }
     }
@@ -356,7 +362,8 @@ mod tests {
         }
         assert_eq!(reads.take_slot(0).len(), 2);
         assert_eq!(reads.take_slot(0).len(), 0);
-        let late = reads.on_answers(OTHERS[0], id, [(version(1), true)].into_iter(), 2);
+        let late =
+            reads.on_answers(OTHERS[0], id, [(version(1), true)].into_iter(), Quorums::any(2, 5));
         assert_eq!(late, Decided::default());
         assert_eq!((reads.next_deadline(), reads.take_slot(1).len()), (None, 1));
         assert_eq!(reads.ask(Instant::ZERO, Votes::default()).map(|(id, _)| id), None);

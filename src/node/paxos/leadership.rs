@@ -5,6 +5,8 @@
 //! order of preference (rendezvous hashing, Thaler and Ravishankar 1996), each a little later than
 //! the one before, so that usually only one does.
 
+use std::collections::BTreeMap;
+
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::{
@@ -24,11 +26,13 @@ pub(crate) const RANK_DELAY: Millis = Millis(20);
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Leadership {
     me: NodeId,
-    members: usize,
+    /// The members that may lead, and whether this node is one.
+    candidates: Vec<NodeId>,
+    pub(super) is_candidate: bool,
     /// By slot, then by rank.
     order: Vec<NodeId>,
     /// By member.
-    claims: Vec<Vec<(Ballot, SlotSet)>>,
+    claims: BTreeMap<NodeId, Vec<(Ballot, SlotSet)>>,
     /// By slot.
     leaders: Vec<Option<NodeId>>,
     leaderless: SlotSet,
@@ -41,18 +45,34 @@ pub(crate) struct Leadership {
 }
 
 impl Leadership {
-    pub(crate) fn new(me: NodeId, members: usize, slots: u32, seed: u64, from: Instant) -> Self {
-        let order = (0..slots).flat_map(|slot| order_of(slot, members, seed)).collect();
+    pub(crate) fn new(
+        me: NodeId,
+        candidates: Vec<NodeId>,
+        slots: u32,
+        seed: u64,
+        from: Instant,
+    ) -> Self {
+        let order = (0..slots).flat_map(|slot| order_of(slot, &candidates, seed)).collect();
         Self {
             me,
-            members,
+            is_candidate: candidates.contains(&me),
+            candidates,
             order,
-            claims: vec![Vec::new(); members],
+            claims: BTreeMap::new(),
             leaders: vec![None; slots as usize],
             leaderless: SlotSet::full(slots),
             not_before: vec![from; slots as usize],
             candidate_until: vec![Instant::ZERO; slots as usize],
             due_at: None,
+        }
+    }
+
+    pub(crate) fn set_candidates(&mut self, candidates: Vec<NodeId>, seed: u64) {
+        if candidates != self.candidates {
+            self.order = (0..self.leaders.len() as u32)
+                .flat_map(|slot| order_of(slot, &candidates, seed))
+                .collect();
+            (self.is_candidate, self.candidates) = (candidates.contains(&self.me), candidates);
         }
     }
 
@@ -66,27 +86,26 @@ impl Leadership {
 
     /// The member that leads a slot when all are up.
     pub(crate) fn preferred(&self, slot: u32) -> NodeId {
-        self.order.get(slot as usize * self.members).copied().unwrap_or(self.me)
+        self.order.get(slot as usize * self.candidates.len()).copied().unwrap_or(self.me)
     }
 
     /// The first of these members in the slot's order of preference.
     pub(crate) fn first_of(&self, slot: u32, among: &[NodeId]) -> Option<NodeId> {
-        let first = slot as usize * self.members;
-        let order = self.order.get(first..first + self.members).unwrap_or_default();
+        let first = slot as usize * self.candidates.len();
+        let order = self.order.get(first..first + self.candidates.len()).unwrap_or_default();
         order.iter().copied().find(|node| among.contains(node))
     }
 
     /// Replaces all claims of a member.
     pub(crate) fn claim(&mut self, now: Instant, node: NodeId, claims: Vec<(Ballot, SlotSet)>) {
-        if let Some(place) = self.claims.get_mut(node.index()) {
-            *place = claims;
-        }
+        self.claims.insert(node, claims);
+        self.claims.retain(|_, claims| !claims.is_empty());
         self.repropose(now);
     }
 
     /// Adds one slot to the claims of a member, at the cost of that slot alone.
     pub(crate) fn add_claim(&mut self, now: Instant, node: NodeId, ballot: Ballot, slot: u32) {
-        let Some(claims) = self.claims.get_mut(node.index()) else { return };
+        let claims = self.claims.entry(node).or_default();
         match claims.iter_mut().find(|(known, _)| *known == ballot) {
             Some((_, slots)) => {
                 slots.insert(slot);
@@ -96,11 +115,13 @@ impl Leadership {
                 claims.push((ballot, SlotSet::of(slots, [slot])));
             }
         }
-        let all = self.claims.iter().enumerate();
-        let all = all.flat_map(|(index, claims)| claims.iter().map(move |claim| (index, claim)));
+        let all = self
+            .claims
+            .iter()
+            .flat_map(|(node, claims)| claims.iter().map(move |claim| (*node, claim)));
         let of_slot = all.filter(|(_, (_, slots))| slots.contains(slot));
         let best = of_slot.max_by_key(|(_, (ballot, _))| *ballot);
-        self.set_leader(now, slot, best.map(|(index, _)| NodeId(index as u16)));
+        self.set_leader(now, slot, best.map(|(node, _)| node));
     }
 
     /// A candidate is active in these slots: it gets time before this node stands for them.
@@ -168,8 +189,8 @@ impl Leadership {
     }
 
     fn due(&self, slot: u32, jitter: Millis, connected: &impl Fn(NodeId) -> bool) -> Instant {
-        let first = slot as usize * self.members;
-        let order = self.order.get(first..first + self.members).unwrap_or_default();
+        let first = slot as usize * self.candidates.len();
+        let order = self.order.get(first..first + self.candidates.len()).unwrap_or_default();
         let before = order.iter().take_while(|node| **node != self.me);
         let rank = before.filter(|node| connected(**node)).count() as u64;
         let from = self.not_before.get(slot as usize).copied().unwrap_or_default();
@@ -180,11 +201,11 @@ impl Leadership {
     fn repropose(&mut self, now: Instant) {
         let mut best: Vec<(Ballot, Option<NodeId>)> =
             vec![(Ballot::NONE, None); self.leaders.len()];
-        for (index, claims) in self.claims.iter().enumerate() {
+        for (node, claims) in &self.claims {
             for (ballot, slots) in claims {
                 for slot in slots.iter() {
                     if let Some(best) = best.get_mut(slot as usize).filter(|b| b.0 < *ballot) {
-                        *best = (*ballot, Some(NodeId(index as u16)));
+                        *best = (*ballot, Some(*node));
                     }
                 }
             }
@@ -214,17 +235,18 @@ impl Leadership {
 /// Whether a member can be given slots: it votes, is in reach, and its clock is not wrong.
 pub(super) fn can_lead(peers: &Peers, member: NodeId) -> bool {
     let mut all = peers.iter();
-    all.any(|peer| peer.id == member && peer.votes_in_reach()) && !peers.clock.is_wrong_at(member)
+    all.any(|peer| peer.id == member && peer.is_candidate && peer.votes_in_reach())
+        && !peers.clock.is_wrong_at(member)
 }
 
 /// The order in which members are to lead a slot; the same on all nodes.
-fn order_of(slot: u32, members: usize, seed: u64) -> Vec<NodeId> {
+fn order_of(slot: u32, candidates: &[NodeId], seed: u64) -> Vec<NodeId> {
     let weight = |node: &NodeId| {
         let [a, b, c, d] = slot.to_le_bytes();
         let [e, f] = node.0.to_le_bytes();
         xxh3_64_with_seed(&[a, b, c, d, e, f], seed)
     };
-    let mut nodes: Vec<NodeId> = (0..members).map(|index| NodeId(index as u16)).collect();
+    let mut nodes = candidates.to_vec();
     nodes.sort_by_key(weight);
     nodes
 }
@@ -260,7 +282,7 @@ mod tests {
     #[test]
     fn the_higher_ballot_counts_and_a_claim_ends_with_its_link() {
         let at = Instant::from_micros;
-        let mut leadership = Leadership::new(NodeId(0), 3, 8, 1, at(0));
+        let mut leadership = Leadership::new(NodeId(0), (0..3).map(NodeId).collect(), 8, 1, at(0));
         let (low, high) = (Ballot::new(1, NodeId(1)), Ballot::new(2, NodeId(2)));
         leadership.claim(at(1), NodeId(1), vec![(low, set(&[0, 1]))]);
         leadership.claim(at(2), NodeId(2), vec![(high, set(&[1, 2]))]);
@@ -282,8 +304,11 @@ mod tests {
 
     #[test]
     fn members_stand_one_after_the_other_and_absent_ones_are_passed_over() {
-        let mut leadership = Leadership::new(NodeId(0), 3, 8, 1, Instant::ZERO);
-        let rank = (0..8).map(|slot| order_of(slot, 3, 1).iter().position(|n| n.0 == 0));
+        let mut leadership =
+            Leadership::new(NodeId(0), (0..3).map(NodeId).collect(), 8, 1, Instant::ZERO);
+        let rank = (0..8).map(|slot| {
+            order_of(slot, &(0..3).map(NodeId).collect::<Vec<_>>(), 1).iter().position(|n| n.0 == 0)
+        });
         let ranks: Vec<u64> = rank.map(|rank| rank.expect("a member") as u64).collect();
         let all = |_| true;
         for slot in 0..8 {
@@ -314,7 +339,8 @@ mod tests {
 
     #[test]
     fn slots_are_spread_evenly() {
-        let leadership = Leadership::new(NodeId(0), 3, 16_384, 7, Instant::ZERO);
+        let leadership =
+            Leadership::new(NodeId(0), (0..3).map(NodeId).collect(), 16_384, 7, Instant::ZERO);
         let mut counts = [0_i32; 3];
         (0..16_384).for_each(|slot| counts[leadership.preferred(slot).index()] += 1);
         assert!(counts.iter().all(|count| (count - 5461).abs() < 300), "{counts:?}");

@@ -5,6 +5,7 @@
 //! - A read passes [`route`], then [`follower_read`], or [`leader`] and [`read_index`].
 //! - A slot without a leader passes [`leadership`], [`election`], [`candidate`] and [`undecided`].
 //! - A leader keeps all members equal: [`survey`], [`repair`], [`tombstones`].
+//! - A change of the members passes [`reconfigure`] and [`sync`].
 //! - A node that has lost data passes [`recovery`], or [`disaster`] if too many have.
 //!
 //! Time, chance, the replica and the peers are handed in ([`Ctx`]). No link and no client is known
@@ -13,7 +14,7 @@
 use crate::{
     command::op::Answer,
     limits::{Limits, Timing},
-    log::{Batch, Entry},
+    log::Batch,
     members::Members,
     node::{
         admin::count::Count,
@@ -35,15 +36,16 @@ use crate::{
             repair::Repair,
             request::{IN_DOUBT, OVERTAKEN, Outcome, ReplyTo, Request},
             survey::Surveys,
+            sync::SlotSync,
             tombstones::Tombstones,
             transfer::Transfer,
         },
-        votes::Votes,
+        votes::{Quorums, Votes},
     },
     probe::{Hook, Mutant, claims::must, planted, reached},
     proto::peer::{self, Frame},
     record::{Ballot, Db, NodeId},
-    slot::{Slot, SlotSet},
+    slot::SlotSet,
     time::{Earliest, Instant, Millis, Now},
 };
 use std::collections::BTreeMap;
@@ -52,6 +54,7 @@ pub(crate) mod acceptor;
 pub(crate) mod candidate;
 pub(crate) mod cross_slot;
 pub(crate) mod disaster;
+pub(crate) mod durable;
 pub(crate) mod election;
 pub(crate) mod expire;
 pub(crate) mod flush;
@@ -62,6 +65,7 @@ pub(crate) mod leader;
 pub(crate) mod leadership;
 pub(crate) mod obstacle;
 pub(crate) mod read_index;
+pub(crate) mod reconfigure;
 pub(crate) mod recovery;
 pub(crate) mod refusal;
 pub(crate) mod repair;
@@ -69,6 +73,7 @@ pub(crate) mod request;
 pub(crate) mod route;
 pub(crate) mod serve;
 pub(crate) mod survey;
+pub(crate) mod sync;
 pub(crate) mod tombstones;
 pub(crate) mod transfer;
 pub(crate) mod undecided;
@@ -79,9 +84,8 @@ const OUTCOMES_KEPT: usize = 1024;
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Paxos {
     me: NodeId,
-    names: Vec<Box<str>>,
-    members: usize,
-    quorum: usize,
+    members: Members,
+    quorums: Quorums,
     slots: u32,
     limits: Limits,
     timing: Timing,
@@ -109,6 +113,9 @@ pub(crate) struct Paxos {
     /// Refused requests are tried again then.
     retry_at: Option<Instant>,
     surveys: Surveys,
+    pub(crate) sync: SlotSync,
+    /// Slots that are no longer copied, which the log does not have yet.
+    cleaned: Vec<u32>,
     /// By member: slots in which it differs.
     repairs: BTreeMap<NodeId, Repair>,
     tombstones: Tombstones,
@@ -125,7 +132,7 @@ pub(crate) struct Paxos {
     /// Members whose loss of data the quorum database has not been told yet.
     new_losses: Votes,
     /// By member: incarnations before this one may have lost what they acknowledged.
-    known_losses: Vec<u64>,
+    known_losses: BTreeMap<NodeId, u64>,
     /// This node gives its slots away and stands for no others: it stops.
     stopping: bool,
     /// The same while its clock is wrong.
@@ -145,19 +152,18 @@ impl Paxos {
         now: Now,
         seed: u64,
     ) -> Self {
-        let (me, count, quorum) = (members.me(), members.len(), members.quorum());
-        let quorum = if planted(Mutant::QuorumOffByOne) { quorum - 1 } else { quorum };
+        let (me, candidates) = (members.me(), members.map().candidates().collect());
+        let quorums = Quorums::of(members.map()).off_by(-1, planted(Mutant::QuorumOffByOne));
         Self {
             me,
-            names: members.names().iter().map(|name| name.as_str().into()).collect(),
-            members: count,
-            quorum,
+            members: members.clone(),
+            quorums,
             slots,
             limits,
             timing,
             acceptor: Acceptor::new(slots),
-            leadership: Leadership::new(me, count, slots, members.cluster_id(), now.mono),
-            leader: Leader::new(me, count, quorum, slots),
+            leadership: Leadership::new(me, candidates, slots, members.cluster_id(), now.mono),
+            leader: Leader::new(me, quorums, slots),
             follower_reads: FollowerReads::default(),
             forwards: Forwards::new(seed / 2),
             campaigns: Vec::new(),
@@ -172,6 +178,8 @@ impl Paxos {
             no_quorum_since: None,
             retry_at: None,
             surveys: Surveys::default(),
+            sync: SlotSync::new(members.map(), slots),
+            cleaned: Vec::new(),
             repairs: BTreeMap::new(),
             tombstones: Tombstones::default(),
             transfers: Vec::new(),
@@ -182,7 +190,7 @@ impl Paxos {
             obstacle_log: ObstacleLog::default(),
             loss_recorded_by: Votes::default(),
             new_losses: Votes::default(),
-            known_losses: vec![0; count],
+            known_losses: BTreeMap::new(),
             stopping: false,
             clock_is_wrong: false,
             flushes: Flushes::default(),
@@ -192,49 +200,12 @@ impl Paxos {
         }
     }
 
-    /// Replays an entry of the log or of a checkpoint.
-    pub(crate) fn recover(&mut self, entry: &Entry<'_>) {
-        match entry {
-            Entry::Promise { ballot, slots } => {
-                if let Some(slots) = SlotSet::from_bytes(self.slots, slots)
-                    && !planted(Mutant::PromiseNotDurable)
-                {
-                    self.acceptor.recall(*ballot, &slots);
-                    self.highest = self.highest.max(*ballot);
-                }
-            }
-            Entry::Copied { slots, set } => {
-                if let Some(slots) = SlotSet::from_bytes(self.slots, slots) {
-                    self.acceptor.set_copied(&slots, *set);
-                }
-            }
-            // What was accepted had been promised.
-            Entry::Record(record) if record.db == Db::STRONG => {
-                let ballot = record.version.ballot();
-                let slot = Slot::of(record.key, self.slots).0;
-                self.acceptor.raise(slot, ballot);
-                self.highest = self.highest.max(ballot);
-            }
-            Entry::Known { member, incarnation } => {
-                if let Some(known) = self.known_losses.get_mut(member.index()) {
-                    *known = (*known).max(*incarnation);
-                }
-            }
-            Entry::Bound { .. }
-            | Entry::Drop { .. }
-            | Entry::Watermark { .. }
-            | Entry::Flush { .. }
-            | Entry::Formed { .. }
-            | Entry::Record(_) => {}
-        }
-    }
-
     /// This node votes from now on. Returns whether after a disaster recovery start.
     pub(crate) fn start_voting(&mut self, ctx: &mut Ctx<'_>) -> bool {
         let disaster = self.disaster.end();
         self.recovery = None;
         self.acceptor.votes = true;
-        let spread = if self.members == 1 { 1 } else { leadership::RANK_DELAY.0 };
+        let spread = if self.members.len() == 1 { 1 } else { leadership::RANK_DELAY.0 };
         self.jitter = Millis(ctx.rng.below(spread));
         self.on_reach_changed(ctx);
         self.reschedule(ctx);
@@ -266,17 +237,6 @@ impl Paxos {
 
     pub(crate) fn parked(&self) -> usize {
         self.forwards.parked()
-    }
-
-    /// All durable state besides records, for a checkpoint.
-    pub(crate) fn log(&self, out: &mut Vec<u8>) {
-        self.acceptor.log(out);
-        for (index, incarnation) in
-            self.known_losses.iter().enumerate().filter(|(_, known)| **known > 0)
-        {
-            let member = NodeId(index as u16);
-            Entry::Known { member, incarnation: *incarnation }.encode(out);
-        }
     }
 
     pub(crate) const fn led(&self) -> &SlotSet {
@@ -414,12 +374,15 @@ impl Paxos {
     /// Sends the questions that the requests of this turn depend on.
     pub(crate) fn end_turn(&mut self, ctx: &mut Ctx<'_>) {
         self.leader.send_again(ctx);
+        if !self.cleaned.is_empty() {
+            self.log_cleaned(ctx);
+        }
         self.report_slot_flushes(ctx);
         self.note_tombstones(ctx);
         self.start_expiry_scan(ctx);
         self.run_transfers(ctx);
         if let Some((id, slots)) = self.leader.reads.begin_round(self.me) {
-            if self.members > 1 {
+            if self.members.len() > 1 {
                 let entries = encode_slots(slots);
                 ctx.ask_all(&Frame::Confirm { id, entries: &entries });
             }

@@ -27,7 +27,7 @@ impl Paxos {
         let told = reasons.iter().any(|(_, why)| *why == NotVoting::Requested)
             || self.forms_restored(peers);
         let fresh = reasons.iter().all(|(_, why)| *why == NotVoting::Empty);
-        let alone = self.members == 1;
+        let alone = self.members.len() == 1;
         let blocks = |why| match why {
             NotVoting::Damaged => !alone,
             NotVoting::Empty => fresh || !told,
@@ -35,7 +35,7 @@ impl Paxos {
             NotVoting::UnsyncedTail | NotVoting::Requested => false,
         };
         let advise = |(member, why): &(NodeId, NotVoting)| {
-            let name = self.name(*member);
+            let name = self.members.name(*member);
             match why {
                 NotVoting::Empty => format!(
                     "{name} has no data (is its directory the right one? if so, restart the others \
@@ -50,7 +50,8 @@ impl Paxos {
                 }
             }
         };
-        reasons.iter().filter(|(_, why)| blocks(*why)).map(advise).collect()
+        let counts = |member| self.quorums.voters().contains(member);
+        reasons.iter().filter(|(member, why)| counts(*member) && blocks(*why)).map(advise).collect()
     }
 
     /// As far as members have said.
@@ -59,35 +60,34 @@ impl Paxos {
         self.disaster.own.map(|why| (self.me, why)).into_iter().chain(others).collect()
     }
 
-    fn name(&self, member: NodeId) -> &str {
-        self.names.get(member.index()).map_or("unknown", AsRef::as_ref)
-    }
-
     /// What keeps the cluster from continuing if members have lost too much for it to recover by
     /// itself, and what to do about it.
     pub(crate) fn obstacle(&self, peers: &Peers) -> Option<String> {
-        let (count, me) = (self.members, self.votes());
+        let (me, voting) = (self.votes(), peers.voting().without([self.me].into_iter().collect()));
+        let (voters, count, quorum) = self.quorums.tally(voting);
         let forgetful =
             peers.iter().filter(|peer| peer.live && !peer.votes && peer.waits.is_some());
-        let forgetful = forgetful.count() + usize::from(!me);
+        let forgetful = forgetful.map(|peer| peer.id).chain((!me).then_some(self.me));
+        let forgetful = forgetful.filter(|member| self.quorums.voters().contains(*member)).count();
         let formed = || self.reasons(peers).iter().any(|(_, why)| *why != NotVoting::Empty);
-        let well = if me { forgetful < self.quorum } else { !(self.is_recovering() || formed()) };
+        let well = if me { forgetful < quorum } else { !(self.is_recovering() || formed()) };
         if well || self.forms_restored(peers) {
             return None;
         }
         let named = |which: &dyn Fn(&Peer) -> bool| {
-            let names = peers.iter().filter(|peer| which(peer)).map(|peer| self.name(peer.id));
+            let names =
+                peers.iter().filter(|peer| which(peer)).map(|peer| self.members.name(peer.id));
             names.collect::<Vec<_>>().join(", ")
         };
-        let (voters, needed) = (peers.voters(), self.recovers_from());
+        let needed = count - quorum + 1;
         let absent = named(&|peer| !peer.live || !(peer.votes || peer.waits.is_some()));
-        if !me && voters >= needed && count > 1 {
+        if !me && self.quorums.is_covered(voting) {
             return None;
         }
         let stuck =
             format!("{forgetful} of {count} nodes may have lost writes, too many to recover");
         if !absent.is_empty() {
-            return Some(if forgetful >= self.quorum {
+            return Some(if forgetful >= quorum {
                 format!("{stuck}; a disaster recovery start waits for {absent}")
             } else {
                 format!(
@@ -96,7 +96,8 @@ impl Paxos {
                 )
             });
         }
-        let voting = if me { self.name(self.me).to_owned() } else { named(&|peer| peer.votes) };
+        let voting =
+            if me { self.members.name(self.me).to_owned() } else { named(&|peer| peer.votes) };
         if !voting.is_empty() {
             return Some(format!(
                 "{stuck}; restart {voting} with --cold-start to go on from all disks"

@@ -11,7 +11,12 @@ use std::collections::BTreeMap;
 use crate::{
     command::op::Answer,
     log::Batch,
-    node::{Ctx, Paxos, inflight::Number, paxos::request::Request, votes::Votes},
+    node::{
+        Ctx, Paxos,
+        inflight::Number,
+        paxos::request::Request,
+        votes::{Quorums, Votes},
+    },
     probe::{
         Mutant,
         claims::{Word, say},
@@ -169,6 +174,14 @@ impl Reads {
         self.rounds.last().map(|round| (round.id, &round.slots[..]))
     }
 
+    /// Voids all confirmations, also those on their way.
+    pub(crate) fn restart_rounds(&mut self, me: NodeId) {
+        for round in &mut self.rounds {
+            self.last_id += 1;
+            (round.id, round.votes) = (self.last_id, Votes::from_iter([me]));
+        }
+    }
+
     /// The rounds that a peer has not answered.
     pub(crate) fn unanswered(&self, peer: NodeId) -> impl Iterator<Item = (u64, &[(u32, Ballot)])> {
         let rounds = self.rounds.iter().filter(move |round| !round.votes.contains(peer));
@@ -198,11 +211,11 @@ impl Reads {
     /// whether a write is not committed.
     pub(crate) fn take_confirmed(
         &mut self,
-        quorum: usize,
+        quorums: Quorums,
         open: impl Fn(Number) -> bool,
     ) -> Vec<Read> {
-        let quorum = if planted(Mutant::ReadUnconfirmed) { 1 } else { quorum };
-        let is_over = |round: &mut Round| round.votes.count() >= quorum && round.unlogged.is_none();
+        let is_met = |votes| quorums.is_met(votes) || planted(Mutant::ReadUnconfirmed);
+        let is_over = |round: &mut Round| is_met(round.votes) && round.unlogged.is_none();
         let mut confirmed = self.rounds.extract_if(.., is_over);
         let mut reads = confirmed.next().map_or_else(Vec::new, |round| round.reads);
         confirmed.for_each(|round| reads.extend(round.reads));

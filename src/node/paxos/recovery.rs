@@ -32,8 +32,6 @@ const WINDOW: usize = 32;
 pub(crate) struct Recovery {
     /// Tells the answers to this attempt from those to earlier ones.
     nonce: u64,
-    /// How many others must answer.
-    needed: usize,
     /// In a disaster recovery start nobody votes, and what any disk has counts, this node's
     /// included.
     disaster: bool,
@@ -61,12 +59,8 @@ struct SlotRecovery {
 }
 
 impl Recovery {
-    fn of_voters(nonce: u64, needed: usize) -> Self {
-        Self { nonce, needed, ..Self::default() }
-    }
-
-    pub(super) fn of_all(nonce: u64, others: usize) -> Self {
-        Self { disaster: true, ..Self::of_voters(nonce, others) }
+    pub(super) fn of_all(nonce: u64) -> Self {
+        Self { nonce, disaster: true, ..Self::default() }
     }
 
     const fn question(&self) -> Frame<'static> {
@@ -78,7 +72,7 @@ impl Recovery {
 impl Paxos {
     pub(crate) fn begin_recovery(&mut self, ctx: &mut Ctx<'_>) {
         reached(Hook::RecoveryBegun);
-        let recovery = Recovery::of_voters(ctx.rng.bits(), self.recovers_from());
+        let recovery = Recovery { nonce: ctx.rng.bits(), ..Recovery::default() };
         self.ask_states(ctx, recovery);
     }
 
@@ -87,11 +81,13 @@ impl Paxos {
         self.recovery = Some(recovery);
     }
 
-    /// How many others that vote must answer: N-q+1.
-    pub(super) fn recovers_from(&self) -> usize {
-        let needed = self.members - self.members.min(self.quorum) + 1;
-        let needed = if planted(Mutant::RecoversFromFew) { needed - 1 } else { needed };
-        needed.min(self.members - 1)
+    /// There is a new map, under which other members may have to answer (M8).
+    pub(super) fn restart_recovery(&mut self, ctx: &mut Ctx<'_>) {
+        match self.recovery.as_ref().map(|recovery| recovery.disaster) {
+            Some(true) => self.merge_disks(ctx),
+            None if !self.take_recovered() => {}
+            Some(false) | None => self.begin_recovery(ctx),
+        }
     }
 
     pub(crate) const fn is_recovering(&self) -> bool {
@@ -173,16 +169,17 @@ impl Paxos {
         if member == self.me || planted(Mutant::NoIncarnationCheck) {
             return;
         }
-        let Some(known) = self.known_losses.get_mut(member.index()) else { return };
-        if incarnation <= *known {
+        let known = self.known_losses.get(&member).copied().unwrap_or_default();
+        if incarnation <= known || self.members.map().get(member).is_none() {
             return;
         }
-        *known = incarnation;
+        self.known_losses.insert(member, incarnation);
         reached(Hook::RecoveryLearnt);
         ctx.replica.group_commit.log_known(member, incarnation);
         self.leader.retract(member);
         self.follower_reads.retract(member);
         self.surveys.on_loss();
+        self.sync.on_loss();
         self.tombstones.on_loss();
         for campaign in &mut self.campaigns {
             campaign.on_loss(member);
@@ -202,17 +199,19 @@ impl Paxos {
     /// A peer has introduced itself. It is told which incarnations are over before anything else.
     pub(crate) fn tell_known_losses(&self, ctx: &mut Ctx<'_>, to: NodeId) {
         let Some(peer) = ctx.peers.get_mut(to) else { return };
-        for (index, incarnation) in self.known_losses.iter().enumerate() {
-            if *incarnation > 0 {
-                let member = NodeId(index as u16);
-                peer.say(&Frame::Known { member, incarnation: *incarnation });
-            }
+        for (&member, &incarnation) in &self.known_losses {
+            peer.say(&Frame::Known { member, incarnation });
         }
+    }
+
+    /// Changes whenever another loss becomes known.
+    pub(crate) fn losses(&self) -> u64 {
+        self.known_losses.values().fold(0, |sum, incarnation| sum.wrapping_add(*incarnation))
     }
 
     /// Whether this incarnation of a member is known to be over, with a possible loss.
     pub(crate) fn has_known_loss(&self, member: NodeId, incarnation: u64) -> bool {
-        self.known_losses.get(member.index()).is_some_and(|known| incarnation < *known)
+        self.known_losses.get(&member).is_some_and(|known| incarnation < *known)
     }
 
     /// Part of a member's promises and digests.
@@ -252,7 +251,9 @@ impl Paxos {
         };
         let whole = recovery.states.iter().filter(|(_, state)| state.len() == self.slots as usize);
         let sources: Vec<NodeId> = whole.map(|(member, _)| *member).collect();
-        if sources.len() >= recovery.needed {
+        let quorums = self.quorums.off_by(1, planted(Mutant::RecoversFromFew));
+        let covers = !recovery.disaster && quorums.is_covered(sources.iter().copied().collect());
+        if covers || (recovery.disaster && sources.len() + 1 == self.members.len()) {
             recovery.begun = true;
             recovery.sources = sources;
             recovery.slots = (0..self.slots).collect();

@@ -33,7 +33,9 @@ impl std::fmt::Display for Refusal {
 impl Paxos {
     /// `else_why` is the reason if this node votes and reaches a majority.
     pub(crate) fn refusal(&self, peers: &Peers, else_why: &str) -> Refusal {
-        let why = if let Some(obstacle) = self.obstacle(peers) {
+        let why = if !self.votes() && !self.members.own().is_voter {
+            "this node is joining the cluster".to_owned()
+        } else if let Some(obstacle) = self.obstacle(peers) {
             obstacle
         } else if self.forms_restored(peers) {
             self.unformed(peers, "merging the restored backups")
@@ -46,7 +48,7 @@ impl Paxos {
         } else if self.reaches_quorum(peers) {
             else_why.to_owned()
         } else {
-            let (needed, count, reached) = (self.quorum, self.members, peers.voters() + 1);
+            let (reached, count, needed) = self.quorums.tally(peers.voting());
             format!("only {reached} of {count} nodes reachable, {needed} needed")
         };
         Refusal::new(why)
@@ -55,8 +57,7 @@ impl Paxos {
     /// The members that must connect before the cluster can form; `else_why` if all are connected.
     fn unformed(&self, peers: &Peers, else_why: &str) -> String {
         let missing = peers.iter().filter(|peer| !peer.live);
-        let missing = missing.filter_map(|peer| self.names.get(peer.id.index()));
-        let missing: Vec<&str> = missing.map(AsRef::as_ref).collect();
+        let missing: Vec<&str> = missing.map(|peer| self.members.name(peer.id)).collect();
         if missing.is_empty() {
             return format!("the cluster has not formed yet: {else_why}");
         }

@@ -212,7 +212,7 @@ impl Paxos {
 
     /// Whether enough voting members are in reach to commit a write.
     pub(super) fn reaches_quorum(&self, peers: &Peers) -> bool {
-        peers.voters() + 1 >= self.quorum
+        self.quorums.is_met(peers.voting())
     }
 
     pub(super) fn on_reach_changed(&mut self, ctx: &Ctx<'_>) {

@@ -127,6 +127,7 @@ impl Paxos {
         let removable = !self.tombstones.is_empty() && may_remove(ctx.peers);
         let pause = if removable { self.tombstone_pause() } else { self.timing.repair };
         self.surveys.next_at = Some(now + pause);
+        self.begin_sync(ctx);
         self.survey(ctx);
     }
 
@@ -249,6 +250,7 @@ impl Paxos {
             let Some(votes) = round.same.get_mut(&slot) else { continue };
             if same.contains(slot) {
                 votes.add(from);
+                self.sync.on_equal(from, slot);
             } else {
                 differ.push(slot);
             }
@@ -297,15 +299,15 @@ impl Paxos {
     ) {
         let same = ctx.digest(slot) == digest;
         if self.votes() && self.acceptor.promised(slot) == ballot && same {
-            self.set_clean(ctx, slot);
+            self.set_clean(slot);
         }
     }
 
-    fn set_clean(&mut self, ctx: &mut Ctx<'_>, slot: u32) {
+    fn set_clean(&mut self, slot: u32) {
         if self.acceptor.copied().contains(slot) {
             let only = self.only(slot);
             self.acceptor.set_copied(&only, false);
-            ctx.replica.group_commit.log_copied(&only, false);
+            self.cleaned.push(slot);
         }
     }
 
@@ -317,14 +319,15 @@ impl Paxos {
             return;
         }
         if std::mem::take(&mut round.changed) {
-            self.finish_equal_slots(ctx);
+            self.finish_equal_slots();
         }
         self.remove_tombstones(ctx);
     }
 
-    fn finish_equal_slots(&mut self, ctx: &mut Ctx<'_>) {
+    fn finish_equal_slots(&mut self) {
         let Some(round) = &mut self.surveys.round else { return };
-        let needed = if planted(Mutant::DroppedEarly) { self.quorum } else { self.members };
+        let needed =
+            if planted(Mutant::DroppedEarly) { self.members.quorum() } else { self.members.len() };
         let seq = round.seq;
         let all = round.same.extract_if(.., |_, votes| votes.count() >= needed);
         let mut all: Vec<(u32, Votes)> = all.collect();
@@ -337,7 +340,7 @@ impl Paxos {
         }
         for (slot, _) in all {
             if self.leader.is_decided(slot) {
-                self.set_clean(ctx, slot);
+                self.set_clean(slot);
                 self.leader.undecided.decide_absent(slot);
             }
             self.tombstones.on_equal(slot, self.acceptor.promised(slot), seq);

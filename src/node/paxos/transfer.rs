@@ -63,9 +63,9 @@ impl Paxos {
         self.begin_transfer(ctx, to, slots);
     }
 
-    /// Whether this node may lead: it is not stopping, and its clock is not wrong.
+    /// Whether this node may lead: the map lets it, it is not stopping, and its clock is not wrong.
     pub(super) const fn may_lead(&self) -> bool {
-        !self.stopping && !self.clock_is_wrong
+        !self.stopping && !self.clock_is_wrong && self.leadership.is_candidate
     }
 
     /// While this node's clock is wrong others are to lead.
@@ -228,7 +228,12 @@ impl Paxos {
         slots.is_empty()
     }
 
-    fn start_requested_election(&mut self, ctx: &mut Ctx<'_>, ballot: Ballot, mut slots: SlotSet) {
+    pub(super) fn start_requested_election(
+        &mut self,
+        ctx: &mut Ctx<'_>,
+        ballot: Ballot,
+        mut slots: SlotSet,
+    ) {
         for campaign in &mut self.campaigns {
             // A pre-vote there has become pointless: the leader itself wants a successor.
             if campaign.stage == Stage::PreVoting {

@@ -13,6 +13,7 @@ use std::hash::{Hash, Hasher};
 
 use crate::{
     command::op::Answer,
+    members::MEMBERS_MAX,
     node::votes::Votes,
     probe::{Mutant, planted},
     record::NodeId,
@@ -92,6 +93,12 @@ impl Clock {
         }
     }
 
+    /// The members have changed.
+    pub(crate) fn set_quorum(&mut self, quorum: usize) {
+        self.quorum = quorum;
+        self.others.resize(MEMBERS_MAX, None);
+    }
+
     /// The time to use in a turn, from what the clocks of this machine show.
     #[inline]
     pub(crate) fn read(&mut self, shown: Now) -> Now {
@@ -114,7 +121,7 @@ impl Clock {
 
     /// What a member's wall clock showed at some time since `asked_ms` by the monotonic clock.
     pub(crate) fn on_told(&mut self, now: Instant, from: NodeId, asked_ms: u64, wall_ms: u64) {
-        let Some(held) = self.others.get_mut(from.index()) else { return };
+        let Some(held) = self.others.get_mut(from.bit()) else { return };
         let wall_ms = wall_ms.min(WALL_MAX) as Offset;
         let most = wall_ms - asked_ms.min(millis(now)) as Offset;
         let told = Seen { least: wall_ms - millis(now) as Offset, most };
@@ -131,7 +138,7 @@ impl Clock {
 
     /// A member can't be reached, and its clock may have been set since.
     pub(crate) fn forget(&mut self, now: Instant, member: NodeId) {
-        if self.others.get_mut(member.index()).and_then(Option::take).is_some() {
+        if self.others.get_mut(member.bit()).and_then(Option::take).is_some() {
             self.decide(now);
         }
     }
@@ -154,7 +161,7 @@ impl Clock {
 
     /// By how many milliseconds at least a member's clock is ahead of the own one, or behind if negative.
     pub(crate) fn offset_ms(&self, member: NodeId) -> Option<i64> {
-        Some((*self.others.get(member.index())?)?.away_from(self.own))
+        Some((*self.others.get(member.bit())?)?.away_from(self.own))
     }
 
     /// How far the own clock is off, as text.

@@ -23,7 +23,8 @@ use crate::{
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Formation {
     me: NodeId,
-    members: usize,
+    /// How many founders there are; none once the members have changed.
+    founders: Option<usize>,
     /// The id of this node's data directory.
     directory_id: u64,
     /// What this node may have lost. The end of the log can't have had the forming, which is synced at
@@ -56,7 +57,7 @@ impl Formation {
     pub(crate) const fn new(members: &Members, directory_id: u64) -> Self {
         Self {
             me: members.me(),
-            members: members.len(),
+            founders: Some(members.len()),
             directory_id,
             loss: Loss::None,
             restored: false,
@@ -78,7 +79,7 @@ impl Formation {
     fn is_new(&self) -> bool {
         let forgets = self.loss == Loss::More;
         let restored = self.restored && !planted(Mutant::RestoredCountsAsNew);
-        self.stage == Stage::New && (self.members == 1 || !(forgets || restored))
+        self.stage == Stage::New && (self.founders == Some(1) || !(forgets || restored))
     }
 
     /// This node has data from before the forming, which others may lack.
@@ -115,7 +116,10 @@ impl Formation {
     /// Whether the log should name these members as missing: the cluster has not formed, and they are
     /// others than last time.
     pub(crate) fn waits_for(&mut self, missing: &[NodeId]) -> bool {
-        let news = self.stage == Stage::New && !missing.is_empty() && self.missing != missing;
+        let news = self.stage == Stage::New
+            && self.founders.is_some()
+            && !missing.is_empty()
+            && self.missing != missing;
         if news {
             self.missing = missing.to_vec();
         }
@@ -125,6 +129,21 @@ impl Formation {
     /// Whether the cluster has formed with this node's data.
     pub(crate) fn is_formed(&self) -> bool {
         self.stage == Stage::Formed
+    }
+
+    /// Whether the cluster has formed, with this node's data or without.
+    pub(crate) fn has_formed(&self) -> bool {
+        self.stage != Stage::New
+    }
+
+    /// A cluster whose members have changed never forms again.
+    pub(crate) const fn on_members_changed(&mut self) {
+        self.founders = None;
+    }
+
+    /// The ids of data directories that this cluster has had.
+    pub(crate) fn known_ids(&self) -> impl Iterator<Item = u64> {
+        peer::directory_ids(&self.directory_ids).flatten().filter(|id| *id != 0)
     }
 
     /// Whether this node has lost data since the cluster formed.
@@ -148,7 +167,7 @@ impl Formation {
             return None;
         }
         let others: Vec<u64> = directory_ids.collect::<Option<_>>()?;
-        if others.len() + 1 < self.members {
+        if others.len() + 1 < self.founders? {
             return None;
         }
         let mut all = Vec::new();
@@ -184,13 +203,11 @@ impl Formation {
 
     /// The ids of the others' data directories, with ` ours` for this node.
     fn with_ours(&self, directory_ids: &[u8], ours: u64) -> Vec<u8> {
+        let mut ids: Vec<u64> = peer::directory_ids(directory_ids).flatten().collect();
+        ids.resize(ids.len().max(self.me.index() + 1), 0);
+        ids[self.me.index()] = ours;
         let mut all = Vec::new();
-        for (index, directory_id) in peer::directory_ids(directory_ids).flatten().enumerate() {
-            peer::push_directory_id(
-                &mut all,
-                if index == self.me.index() { ours } else { directory_id },
-            );
-        }
+        ids.into_iter().for_each(|id| peer::push_directory_id(&mut all, id));
         all
     }
     pub(crate) const fn directory_id(&self) -> u64 {

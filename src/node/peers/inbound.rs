@@ -1,6 +1,6 @@
-//! What a peer says on the link that it dialed: its hello, its stream, heartbeats and repair.
+//! What a peer says on the link that it dialed: its stream, heartbeats and repair.
 //!
-//! A hello that doesn't fit is refused with a reason that names both values. The stream is applied
+//! The stream is applied
 //! strictly in order: a frame at another position than the next closes the link. One acknowledgement
 //! covers all frames that arrived together.
 
@@ -10,7 +10,7 @@ use crate::{
     command::op::Op,
     node::{
         LinkId, Node,
-        links::{End, PeerLink, Side},
+        links::{PeerLink, Side},
         loss::NotVoting,
         peers::{
             Peer, StopNotice,
@@ -19,9 +19,7 @@ use crate::{
         replica::Refused,
     },
     probe::{Hook, reached},
-    proto::peer::{
-        FRAME_SIZE_MAX, Frame, FrameError, FrameStep, HELLO_SIZE_MAX, Hello, PROTOCOL, Welcome,
-    },
+    proto::peer::{FRAME_SIZE_MAX, Frame, FrameError, FrameStep, HELLO_SIZE_MAX},
     record::{Db, NodeId, Record, Version},
     time::Now,
 };
@@ -35,6 +33,8 @@ const NO_NODE: &[u8] =
 pub(crate) enum Hangup {
     /// The stream did not continue at the next position.
     Gap { cursor: u64, pos: u64 },
+    /// Its map is of another cluster.
+    Foreign,
     /// The bytes are no frame.
     Malformed(FrameError),
     /// A record or flush is invalid.
@@ -48,6 +48,9 @@ impl fmt::Display for Hangup {
         match self {
             Self::Gap { cursor, pos } => {
                 write!(f, "its stream continues at {pos} instead of {cursor}")
+            }
+            Self::Foreign => {
+                write!(f, "it is of another cluster that was founded at the same addresses")
             }
             Self::Malformed(error) => write!(f, "{error}"),
             Self::Refused(Refused::Ahead) => write!(f, "a version is later than any clock shows"),
@@ -146,7 +149,8 @@ impl Node {
     }
 
     /// A heartbeat. The answer is one for the dialer, and tells what this node's clock shows.
-    pub(crate) fn on_ping(&mut self, now: Now, link: LinkId, asked_ms: u64) {
+    pub(crate) fn on_ping(&mut self, now: Now, (link, from): (LinkId, NodeId), asked_ms: u64) {
+        self.send_report(from);
         let wall_ms = self.peers.clock.shown_ms(now.mono);
         self.say(link, Frame::Pong { asked_ms, wall_ms });
     }
@@ -211,104 +215,6 @@ impl Node {
             taken.inspect_err(|_| self.stats.ahead += 1)?;
         }
         Ok(())
-    }
-
-    pub(crate) fn on_hello(&mut self, now: Now, link: LinkId, hello: &Hello<'_>) {
-        if let Some(reason) = self.objection(hello) {
-            tracing::warn!("refused a node: {reason}");
-            let incarnation = self.peers.get_mut(hello.from).map_or(0, |p| p.cursor.incarnation);
-            self.say(link, Frame::Refuse { incarnation, reason: reason.as_bytes() });
-            if let Some(open) = self.links.peer_mut(link) {
-                open.closing = true;
-            }
-            return;
-        }
-        let Some(peer) = self.peers.get_mut(hello.from) else { return };
-        peer.forget_acks();
-        self.capacity.eviction.current.retract(hello.from);
-        // For a node that recovers, only what a voting peer shows counts. So it has to show all again if
-        // it votes since this link opened.
-        let anew = hello.formed && !peer.voted && !self.paxos.votes();
-        peer.on_formed(hello.directory_id, hello.formed);
-        (peer.voted, peer.waits) = (hello.formed, None);
-        let restarted = hello.incarnation > peer.cursor.incarnation;
-        peer.on_sign_of_life(now);
-        if restarted || anew {
-            self.on_restarted(hello.from, hello.incarnation);
-        }
-        self.replica.watermarks.on_link_lost(hello.from);
-        let Some(peer) = self.peers.get_mut(hello.from) else { return };
-        let older = peer.inbound.replace(link);
-        let (generation, pos) = (peer.cursor.generation, peer.cursor.pos);
-        let peer_logged = peer.logs.theirs;
-        // This node's own link may still lead to the peer's earlier incarnation, which never answers.
-        let outdated = peer.link().filter(|_| peer.peer_incarnation != hello.incarnation);
-        if let Some(older) = older {
-            self.drop_link(older);
-        }
-        if let Some(outdated) = outdated
-            && self.links.peer(outdated).is_some_and(PeerLink::is_live)
-        {
-            reached(Hook::OutdatedClosed);
-            self.close(now, outdated);
-            if let Some(peer) = self.peers.get_mut(hello.from) {
-                peer.on_sign_of_life(now);
-            }
-        }
-        if let Some(End::Peer(open)) = self.links.end_mut(link) {
-            open.side = Side::Accepted { from: Some(hello.from), begun: false };
-        }
-        if restarted {
-            // It leads nothing any more.
-            let (paxos, mut ctx) = self.paxos(now);
-            paxos.on_inbound_lost(&mut ctx, hello.from);
-        }
-        let incarnation = self.replica.incarnation();
-        let (directory_id, formed) = (self.formation.directory_id_told(), self.paxos.votes());
-        let (wall_ms, logged) = (self.peers.clock.shown_ms(now.mono), peer_logged);
-        let welcome =
-            Welcome { incarnation, generation, pos, wall_ms, directory_id, formed, logged };
-        self.say(link, Frame::Welcome(welcome));
-        let (paxos, mut ctx) = self.paxos(now);
-        paxos.tell_known_losses(&mut ctx, hello.from);
-    }
-
-    /// Why a hello is refused, if it is. Both nodes log this text, so it names both.
-    fn objection(&mut self, hello: &Hello<'_>) -> Option<String> {
-        let (me, own) = (self.members.me(), self.members.name(self.members.me()).to_owned());
-        let theirs = String::from_utf8_lossy(hello.members);
-        let caller = theirs.split('\n').nth(hello.from.index()).filter(|name| !name.is_empty());
-        let caller = caller.unwrap_or("the caller").escape_debug();
-        if hello.protocol != PROTOCOL {
-            let theirs = hello.protocol;
-            return Some(format!(
-                "{caller} uses version {theirs} of the protocol between nodes, and {own} uses version \
-                 {PROTOCOL}; run the same release on all nodes"
-            ));
-        }
-        if hello.cluster != self.members.cluster_id() || hello.slots != self.slots {
-            let theirs = theirs.replace('\n', ", ");
-            return Some(format!(
-                "{caller} was started for cluster {:016x} ({}; {} slots), and {own} for cluster \
-                 {:016x} ({}; {} slots); start all nodes with the same list",
-                hello.cluster,
-                theirs.escape_debug(),
-                hello.slots,
-                self.members.cluster_id(),
-                self.members.names().join(", "),
-                self.slots,
-            ));
-        }
-        if hello.to != me {
-            return Some(format!("{caller} wanted to reach {}, but {own} is {me}", hello.to));
-        }
-        let Some(peer) = self.peers.get_mut(hello.from) else {
-            let from = hello.from;
-            return Some(format!("{caller} says that it is {from}, which is no peer of {own}"));
-        };
-        let (theirs, known) = (hello.incarnation, peer.cursor.incarnation);
-        (theirs < known)
-            .then(|| format!("{caller} is of incarnation {theirs}, {own} has seen {known}"))
     }
 
     pub(crate) fn on_begin(
@@ -409,6 +315,14 @@ impl Node {
         if let Some(open) = self.links.peer_mut(link) {
             frame.encode(open.out.tail());
             self.links.mark_dirty(link);
+        }
+    }
+
+    /// The same, and closes the link behind it.
+    pub(crate) fn say_last(&mut self, link: LinkId, frame: Frame<'_>) {
+        self.say(link, frame);
+        if let Some(open) = self.links.peer_mut(link) {
+            open.closing = true;
         }
     }
 

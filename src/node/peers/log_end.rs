@@ -147,29 +147,29 @@ impl Node {
             "this node's log ends at frame {ends}, but {from} knows that it went on to {last}: this \
              node recovers the missing writes from its peers"
         );
-        self.lose_end(now);
+        self.lose_data(now, NotVoting::Damaged);
         true
     }
 
     /// Continues like a start that has found a loss by itself. All links are closed, so that the peers
     /// begin again and show all that they have.
-    fn lose_end(&mut self, now: Now) {
+    pub(crate) fn lose_data(&mut self, now: Now, why: NotVoting) {
         // Where even the forming is gone the log has nothing that would tell of a loss.
         self.hearing.lost_in = Batch(u64::MAX);
         if let Some(directory_ids) = self.formation.lose() {
             self.replica.group_commit.log_formed(directory_ids);
             self.hearing.lost_in = self.replica.group_commit.gathering();
         }
-        let members: Vec<(NodeId, u64)> =
-            self.peers.iter().map(|peer| (peer.id, peer.cursor.incarnation)).collect();
+        let sessions = self.peers.sessions();
         let links = self.peers.iter().flat_map(|peer| [peer.inbound, peer.link()]);
         let links: Vec<LinkId> = links.flatten().collect();
         links.into_iter().for_each(|link| self.close(now, link));
-        members.into_iter().for_each(|(id, incarnation)| self.on_restarted(id, incarnation));
+        sessions.into_iter().for_each(|(id, incarnation, _)| self.on_restarted(id, incarnation));
         self.replica.watermarks.lose();
         self.replica.log_watermark();
         self.lost_data = LostData::RepairPasses;
-        self.paxos.set_not_voting(NotVoting::Damaged);
+        self.maybe_refilled();
+        self.paxos.set_not_voting(why);
         if self.formation.is_lost() {
             self.begin_recovery(now);
         }

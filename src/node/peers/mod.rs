@@ -5,6 +5,7 @@
 //! generation rises with each session of an incarnation.
 
 use crate::{
+    command::op::Answer,
     limits::{Limits, Timing},
     log::{Batch, Seq},
     members::Members,
@@ -17,11 +18,13 @@ use crate::{
             outbox::Outbox,
             repair::{Repair, RepairPass, Unexpected},
         },
-        votes::Votes,
+        relays::Relays,
+        votes::{Ids, Quorums, Votes},
     },
     proto::peer::Frame,
     record::{Db, NodeId},
     rng::Rng,
+    slot::SlotSet,
     time::{Instant, Millis, Now},
 };
 use std::{
@@ -31,12 +34,16 @@ use std::{
 
 pub(crate) mod clock;
 pub(crate) mod formation;
+mod hello;
 pub(crate) mod inbound;
 pub(crate) mod log_end;
 pub(crate) mod outbound;
 pub(crate) mod outbox;
 pub(crate) mod reach;
 pub(crate) mod repair;
+mod service;
+
+pub(crate) use service::Service;
 
 /// The last watermark frame that a peer was sent. It follows from the rest of the state, so it is not
 /// hashed.
@@ -100,6 +107,22 @@ pub(crate) struct Peer {
     /// A repair pass has shown this node everything that it had, in this node's incarnation.
     pub(crate) has_full_pass: bool,
     pub(crate) logs: Logs,
+    /// The map lets it lead.
+    pub(crate) is_candidate: bool,
+    /// Of the last map that it has sent on its own link.
+    pub(crate) epoch: u32,
+    /// Under this node's map, on the present link.
+    pub(crate) report: Option<Report>,
+}
+
+/// How far a member is with a change of the members.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Report {
+    /// It has done its part of M7.
+    pub(crate) shown: bool,
+    /// Of its data.
+    pub(crate) bytes: u64,
+    pub(crate) synced: SlotSet,
 }
 
 /// Whether a peer knows that this node stops.
@@ -164,6 +187,9 @@ impl Peer {
             voted: false,
             has_full_pass: false,
             logs: Logs::default(),
+            is_candidate: true,
+            epoch: 1,
+            report: None,
         }
     }
 
@@ -231,7 +257,7 @@ impl Peer {
     /// The link dialed by this node is gone, and with it all questions.
     pub(crate) fn on_link_gone(&mut self) {
         self.repair.on_close();
-        (self.live, self.votes) = (false, false);
+        (self.live, self.votes, self.report) = (false, false, None);
         self.refusals_seen.clear();
         self.leaving = false;
         self.watermark_told = LastTold::default();
@@ -335,6 +361,10 @@ pub(crate) struct Peers {
     all: Vec<Peer>,
     me: NodeId,
     pub(crate) clock: Clock,
+    pub(crate) ids: Ids,
+    pub(crate) quorums: Quorums,
+    pub(crate) service: Service,
+    pub(crate) relays: Relays,
 }
 
 impl Peers {
@@ -343,21 +373,67 @@ impl Peers {
         // By then each member has heard of clocks that were set.
         let patience = Millis(timing.silence.0.max(2 * timing.heartbeat.0));
         let clock = Clock::new(members.len(), timing.skew_max, patience, now);
-        Self { all, me: members.me(), clock }
+        let (ids, quorums) = (Ids::of(members.ids()), Quorums::of(members.map()));
+        Self {
+            all,
+            me: members.me(),
+            clock,
+            ids,
+            quorums,
+            service: Service::Full,
+            relays: Relays::default(),
+        }
+    }
+
+    /// There is a new map, under which every peer is to be shown everything (M7, M10).
+    pub(crate) fn set_members(&mut self, members: &Members, limits: &Limits, now: Now) {
+        let mut before: BTreeMap<NodeId, Peer> =
+            self.all.drain(..).map(|peer| (peer.id, peer)).collect();
+        for id in members.peers() {
+            let mut peer = before.remove(&id).unwrap_or_else(|| Peer::new(id, limits, now));
+            peer.is_candidate = members.map().candidates().any(|candidate| candidate == id);
+            (peer.report, peer.watermark_told) = (None, LastTold::default());
+            peer.show_anew(now);
+            self.all.push(peer);
+        }
+        (self.ids, self.quorums) = (Ids::of(members.ids()), Quorums::of(members.map()));
+        self.clock.set_quorum(members.quorum());
+        before.into_keys().for_each(|gone| self.clock.forget(now.mono, gone));
     }
 
     pub(crate) fn get_mut(&mut self, id: NodeId) -> Option<&mut Peer> {
-        let index = match id.cmp(&self.me) {
-            std::cmp::Ordering::Less => id.index(),
-            std::cmp::Ordering::Equal => return None,
-            std::cmp::Ordering::Greater => id.index() - 1,
-        };
-        self.all.get_mut(index)
+        self.all.iter_mut().find(|peer| peer.id == id)
     }
 
-    /// How many peers vote and can be asked.
-    pub(crate) fn voters(&self) -> usize {
-        self.all.iter().filter(|peer| peer.votes_in_reach()).count()
+    /// This node, and the peers that answer as acceptors and can be asked.
+    pub(crate) fn voting(&self) -> Votes {
+        self.all
+            .iter()
+            .filter(|peer| peer.votes_in_reach())
+            .map(|peer| peer.id)
+            .chain([self.me])
+            .collect()
+    }
+
+    /// Whether a quorum is in reach, if this node votes.
+    pub(crate) fn have_quorum(&self) -> bool {
+        self.quorums.is_met(self.voting())
+    }
+
+    /// See [`Quorums::tally`]. `votes` is whether this node does.
+    pub(crate) fn tally(&self, votes: bool) -> (usize, usize, usize) {
+        self.quorums.tally(self.voting().without((!votes).then_some(self.me).into_iter().collect()))
+    }
+
+    /// The error for writes that this node would make alone, if it makes none.
+    pub(crate) fn refusal(&self) -> Option<Answer<'static>> {
+        let leaving = || Answer::Error(service::LEAVING.into());
+        self.clock.refusal().or_else(|| (self.service == Service::None).then(leaving))
+    }
+
+    /// Each peer, with the incarnation and the link from which its stream comes.
+    pub(crate) fn sessions(&self) -> Vec<(NodeId, u64, Option<LinkId>)> {
+        self.all.iter().map(|peer| (peer.id, peer.cursor.incarnation, peer.inbound)).collect()
     }
 
     /// The peers that can be asked.

@@ -13,7 +13,7 @@ use crate::{
         claims::{acknowledged, must},
         reached,
     },
-    proto::peer::{Frame, Hello, PEER_BYTE, PROTOCOL, Welcome},
+    proto::peer::{Frame, Greeting, Hello, PEER_BYTE, Welcome},
     record::{Db, NodeId},
     time::Now,
 };
@@ -21,7 +21,8 @@ use crate::{
 impl Node {
     /// A link that this node dialed is open: it says hello.
     pub(crate) fn open_dialed(&mut self, now: Now, link: LinkId, to: NodeId) {
-        let Some(peer) = self.peers.get_mut(to) else {
+        let is_member = !self.is_removed();
+        let Some(peer) = self.peers.get_mut(to).filter(|_| is_member) else {
             return self.actions.push_back(Action::Close(link));
         };
         let stale = peer.link();
@@ -29,9 +30,9 @@ impl Node {
         peer.dialing = Dialing::Connected { link };
         let mut opened = PeerLink::new(Side::Dialed { to, live: false }, now);
         opened.out.push(PEER_BYTE);
-        let members = self.members.names().join("\n");
+        let (protocol, greeting) = Greeting::encode(&self.members);
         let hello = Hello {
-            protocol: PROTOCOL,
+            protocol,
             cluster: self.members.cluster_id(),
             slots: self.slots,
             from: self.members.me(),
@@ -39,7 +40,7 @@ impl Node {
             incarnation: self.replica.incarnation(),
             directory_id: self.formation.directory_id_told(),
             formed: self.paxos.votes(),
-            members: members.as_bytes(),
+            members: &greeting,
         };
         Frame::Hello(hello).encode(opened.out.tail());
         self.links.insert(link, End::Peer(Box::new(opened)));

@@ -32,7 +32,7 @@ impl Node {
         if !self.paxos.votes() || self.draining.is_some() || self.capacity.disk.is_cut_off {
             return;
         }
-        let (reached, needed) = (self.peers.voters() + 1, self.members.quorum());
+        let (reached, count, needed) = self.peers.tally(true);
         match self.observer.reach.on_look(now.mono, reached >= needed, self.timing.silence) {
             Some(true) => tracing::info!("majority reached again"),
             Some(false) => {
@@ -41,7 +41,7 @@ impl Node {
                 tracing::warn!(
                     "majority lost: {reached} of {} nodes reached, {needed} needed; databases 0 and 1 \
                      refuse requests until {} can be reached again",
-                    self.members.len(),
+                    count,
                     gone.join(" or ")
                 );
             }

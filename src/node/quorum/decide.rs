@@ -171,8 +171,8 @@ impl Quorum {
         let barred = self.waits_for_flush(number);
         let task = self.tasks.get(number).filter(|_| self.votes && !barred)?;
         let own = || Report::of(ctx.replica, task.key());
-        let need = if planted(Mutant::QuorumReadOne) { self.quorum - 1 } else { self.quorum };
-        match task.next_step(own, need) {
+        let quorums = self.quorums.off_by(-1, planted(Mutant::QuorumReadOne));
+        match task.next_step(own, quorums) {
             Step::Wait => None,
             Step::Fetch(version) => {
                 self.fetch(ctx, number, version);
@@ -228,7 +228,7 @@ impl Quorum {
         let holders = querying.tally.holders(version);
         let answer = op.apply(visible, ctx.now.wall_ms).1.into_owned();
         let charge = record.map_or(0, |record| record.encoded_size());
-        if holders.count() < self.quorum && !self.charge(number, charge) {
+        if !self.quorums.is_met(holders) && !self.charge(number, charge) {
             return Decided::Queued;
         }
         Decided::Read(version, answer)
@@ -338,7 +338,7 @@ impl Quorum {
         holders: Votes,
     ) {
         let holders = if planted(Mutant::QuorumReadNoWriteBack) { answered } else { holders };
-        for node in holders.iter() {
+        for node in holders.iter(ctx.peers.ids) {
             if let Some(task) = self.tasks.on_vote(node, number) {
                 return self.on_replicated(task);
             }
@@ -353,7 +353,7 @@ impl Quorum {
                 return self.on_replicated(task);
             }
         }
-        for node in answered.iter() {
+        for node in answered.iter(ctx.peers.ids) {
             if !holders.contains(node) && node != self.me {
                 self.write_back(ctx, number, node);
             }
@@ -370,7 +370,7 @@ impl Quorum {
         let mut keys = Vec::new();
         peer::push_key(&mut keys, task.key());
         let Some(querying) = task.querying() else { return };
-        for node in querying.tally.holders(version).iter() {
+        for node in querying.tally.holders(version).iter(ctx.peers.ids) {
             if let Some(peer) = ctx.peers.get_mut(node).filter(|peer| peer.votes_in_reach()) {
                 reached(Hook::QuorumFetched);
                 querying.fetching = Some((node, version));

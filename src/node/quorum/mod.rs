@@ -36,7 +36,7 @@ use crate::{
             tally::Report,
             task::{Stage, Task},
         },
-        votes::Votes,
+        votes::{Quorums, Votes},
     },
     probe::{Hook, reached},
     proto::peer::{self, Frame},
@@ -67,7 +67,7 @@ const QUESTION_SIZE: usize = 64 * 1024;
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Quorum {
     me: NodeId,
-    quorum: usize,
+    quorums: Quorums,
     limits: Limits,
     timing: Timing,
     /// The cluster has formed, with the data that this node has.
@@ -94,14 +94,14 @@ pub(crate) struct Quorum {
 
 impl Quorum {
     pub(crate) fn new(members: &Members, limits: Limits, timing: Timing) -> Self {
-        let (me, quorum) = (members.me(), members.quorum());
+        let (me, quorums) = (members.me(), Quorums::of(members.map()));
         Self {
             me,
-            quorum,
+            quorums,
             limits,
             timing,
             votes: false,
-            tasks: Inflight::new(me, members.len(), quorum),
+            tasks: Inflight::new(me, quorums),
             chains: Chains::default(),
             flushes: VecDeque::new(),
             gathering: Vec::new(),
@@ -152,6 +152,24 @@ impl Quorum {
         for number in self.all() {
             self.ask(ctx, number);
         }
+    }
+
+    pub(crate) const fn stop_voting(&mut self) {
+        self.votes = false;
+    }
+
+    /// Counts by a new map, and asks everything again that is not decided (M3).
+    pub(crate) fn set_members(&mut self, ctx: &mut Ctx<'_>, members: &Members) {
+        self.quorums = Quorums::of(members.map());
+        self.own.clear();
+        for querying in self.tasks.iter_mut().filter_map(Task::querying) {
+            (querying.tally, querying.fetching) = Default::default();
+        }
+        for (_, task) in self.tasks.set_quorums(self.quorums) {
+            self.on_replicated(task);
+        }
+        members.peers().for_each(|peer| self.on_live(ctx, peer, false));
+        self.all().into_iter().for_each(|number| self.restart(ctx, number));
     }
 
     /// The link to a peer that votes is live, or the peer votes from now on. `resumed` says that
@@ -343,7 +361,7 @@ impl Quorum {
 
     fn put_one(&mut self, ctx: &mut Ctx<'_>, to: Votes, tasks: Vec<Number>, keys: &[u8]) {
         let id = self.questions.ask(to, tasks);
-        for node in to.iter() {
+        for node in to.iter(ctx.peers.ids) {
             ctx.ask(node, &Frame::Query { id, db: Db::QUORUM, keys });
         }
     }

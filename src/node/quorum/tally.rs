@@ -99,7 +99,7 @@ mod tests {
     }
 
     fn ids(votes: Votes) -> Vec<u16> {
-        votes.iter().map(|node| node.0).collect()
+        votes.iter(crate::node::votes::Ids::of(std::iter::empty())).map(|node| node.0).collect()
     }
 
     #[test]

@@ -8,7 +8,7 @@ use crate::{
         inflight::{Number, Replicated},
         paxos::request::ReplyTo,
         quorum::tally::{Report, Tally},
-        votes::Votes,
+        votes::{Quorums, Votes},
     },
     probe::claims::{HEARD, held_by},
     record::{Db, NodeId, Version},
@@ -122,12 +122,12 @@ impl Task {
         matches!(self.stage, Stage::Querying(_))
     }
 
-    /// `own` is what this node has of the key, `need` how many answers are enough. A SET only needs
+    /// `own` is what this node has of the key. A SET only needs
     /// to know above which version to write; all others depend on what the key holds.
-    pub(crate) fn next_step(&self, own: impl FnOnce() -> Report, need: usize) -> Step {
+    pub(crate) fn next_step(&self, own: impl FnOnce() -> Report, quorums: Quorums) -> Step {
         let Stage::Querying(querying) = &self.stage else { return Step::Wait };
         let waits = querying.behind || querying.queued || querying.fetching.is_some();
-        if waits || querying.tally.answered().count() < need {
+        if waits || !quorums.is_met(querying.tally.answered()) {
             return Step::Wait;
         }
         let best = querying.tally.best();

@@ -191,13 +191,22 @@ impl GroupCommit {
         Entry::Formed { directory_ids }.encode(&mut self.bytes);
     }
 
+    /// A map that is proposed under a ballot, or chosen: then peers hear nothing before it is synced (M2).
+    pub(crate) fn log_map(&mut self, ballot: Ballot, map: &[u8]) {
+        self.sync = true;
+        if ballot == Ballot::NONE {
+            self.peers_wait = self.gathering.batch;
+        }
+        Entry::Map { ballot, map }.encode(&mut self.bytes);
+    }
+
     /// A version was assigned. Keeps the bound at least half of `reach` above it.
     pub(crate) fn bound(&mut self, hlc: u64, reach: u64) {
         if hlc.saturating_add(reach / 2) > self.bound && !planted(Mutant::BoundNotAhead) {
             self.log_bound(hlc.saturating_add(reach));
         }
         if hlc > self.bound_durable {
-            self.peers_wait = self.bound_batch;
+            self.peers_wait = self.peers_wait.max(self.bound_batch);
         }
     }
 

@@ -17,7 +17,8 @@ use crate::{
     probe::{Hook, Mutant, planted, reached},
     proto::peer,
     record::{Db, NodeId, Record, RecordError, Version},
-    store::{Key, Store},
+    slot::Slot,
+    store::{Key, PageCursor, Store},
     time::{Instant, Millis, Now},
 };
 
@@ -102,10 +103,12 @@ impl Replica {
                 self.note_user(record.db, record.key);
                 if record.db == Db::STRONG { 0 } else { record.version.hlc() }
             }
-            // Only about database 0.
+            // Only about database 0 or the members.
             Entry::Copied { .. }
             | Entry::Formed { .. }
             | Entry::Known { .. }
+            | Entry::Map { .. }
+            | Entry::Protocol { .. }
             | Entry::Promise { .. } => 0,
         };
         self.clock.hlc = self.clock.hlc.max(hlc);
@@ -210,6 +213,27 @@ impl Replica {
             self.group_commit.log_removal(db, key, version);
         }
         removed
+    }
+
+    /// Removes the records outside database 0 whose versions these nodes have assigned.
+    pub(crate) fn remove_versions_of(&mut self, nodes: &[NodeId]) {
+        let slots = self.store.slots();
+        for (db, slot) in
+            removal::SWEPT.into_iter().flat_map(|db| (0..slots).map(move |slot| (db, Slot(slot))))
+        {
+            let mut theirs = Vec::new();
+            self.store.page(db, slot, PageCursor::default(), |record| {
+                theirs.extend(
+                    nodes
+                        .contains(&record.version.node())
+                        .then(|| (record.key.to_vec(), record.version)),
+                );
+                true
+            });
+            for (key, version) in theirs {
+                self.remove(db, &key, version);
+            }
+        }
     }
 
     /// Logs the GC watermark, before anything is removed or refused because of it.

@@ -34,7 +34,7 @@ use crate::{
 use std::hash::{Hash, Hasher};
 
 /// In database 0 the leaders remove tombstones.
-const SWEPT: [Db; 3] = [Db::QUORUM, Db::EVENTUAL, Db::USERS];
+pub(super) const SWEPT: [Db; 3] = [Db::QUORUM, Db::EVENTUAL, Db::USERS];
 /// Records that one slice looks at. They take some tens of microseconds.
 const LOOKED_AT_PER_SLICE: usize = 1024;
 /// The watermark is raised at most once in so many heartbeats, for each time a sweep follows.
@@ -185,7 +185,7 @@ impl Node {
         if begins {
             say(Word::RepairPassBegun(from.0));
         }
-        let incarnation = peer.cursor.incarnation;
+        let (incarnation, epoch) = (peer.cursor.incarnation, peer.epoch);
         match self.replica.watermarks.on_told(from, told) {
             News::Donor => {
                 reached(Hook::WatermarkDonorFound);
@@ -197,6 +197,10 @@ impl Node {
                 self.removal.begin();
             }
             News::None => {}
+        }
+        // Marks are about the members of one map (M10).
+        if epoch != self.members.map().epoch {
+            return Ok(());
         }
         if !row.is_empty() {
             let marks =

@@ -22,7 +22,7 @@ use std::{
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Watermark {
     pub(crate) hlc: u64,
-    /// By member: the incarnation that has promised it. Without any the watermark covers nothing.
+    /// By id: the incarnation that has promised it. Without any the watermark covers nothing.
     pub(crate) incarnations: Vec<u64>,
 }
 
@@ -72,6 +72,10 @@ pub(crate) struct Watermarks {
     me: NodeId,
     stage: Stage,
     watermark: Watermark,
+    /// The members, in the order of rows, marks and `shows`.
+    ids: Vec<NodeId>,
+    /// See [`crate::members::Map::next_id`].
+    next_id: u16,
     rows: Vec<Row>,
     shows: Vec<Shows>,
     /// Marks that count once a batch is durable, at most one for each origin and batch.
@@ -140,10 +144,25 @@ impl Watermarks {
             me,
             stage: Stage::Bare(None),
             watermark: Watermark::default(),
+            ids: (0..members as u16).map(NodeId).collect(),
+            next_id: members as u16,
             rows: (0..members).map(|_| row()).collect(),
             shows: vec![Shows::default(); members],
             pending: VecDeque::new(),
         }
+    }
+
+    /// There is a new map, which voids all marks (M10).
+    pub(crate) fn set_members(&mut self, ids: Vec<NodeId>, next_id: u16) {
+        let before = || ids.iter().map(|id| place(&self.ids, *id));
+        let row = |at: usize| Row {
+            incarnation: self.rows.get(at).map_or(0, |row| row.incarnation),
+            marks: vec![Mark::default(); ids.len()],
+        };
+        self.rows = before().map(row).collect();
+        self.shows = before().map(|at| self.shows.get(at).copied().unwrap_or_default()).collect();
+        (self.ids, self.next_id) = (ids, next_id);
+        self.pending.clear();
     }
 
     /// Replays a watermark from the log. The last one counts.
@@ -156,6 +175,12 @@ impl Watermarks {
     /// This node has lost data.
     pub(crate) fn lose(&mut self) {
         (self.stage, self.watermark) = (Stage::Bare(None), Watermark::default());
+    }
+
+    pub(crate) fn forget_donor_among(&mut self, nodes: &[NodeId]) {
+        if matches!(&self.stage, Stage::Bare(Some(donor)) if nodes.contains(&donor.from)) {
+            self.lose();
+        }
     }
 
     /// This node's watermark, which is empty while it is bare.
@@ -231,13 +256,13 @@ impl Watermarks {
     pub(crate) fn on_incarnation(&mut self, member: NodeId, incarnation: u64) {
         self.begin(member, incarnation);
         self.on_link_lost(member);
-        if let Some(shows) = self.shows.get_mut(member.index()) {
+        if let Some(shows) = self.shows.get_mut(place(&self.ids, member)) {
             *shows = Shows::default();
         }
     }
 
     fn begin(&mut self, member: NodeId, incarnation: u64) {
-        if let Some(row) = self.rows.get_mut(member.index()) {
+        if let Some(row) = self.rows.get_mut(place(&self.ids, member)) {
             row.incarnation = incarnation;
             row.marks.fill(Mark::default());
         }
@@ -246,7 +271,7 @@ impl Watermarks {
     /// The link with a member's repair passes is gone. If it was the donor, and has not shown everything,
     /// another member becomes the donor. The others must then show again what was refused meanwhile.
     pub(crate) fn on_link_lost(&mut self, member: NodeId) {
-        if let Some(shows) = self.shows.get_mut(member.index()) {
+        if let Some(shows) = self.shows.get_mut(place(&self.ids, member)) {
             shows.began = false;
         }
         if let Stage::Bare(Some(donor)) = &self.stage
@@ -261,13 +286,12 @@ impl Watermarks {
         }
     }
     pub(crate) fn on_told(&mut self, from: NodeId, told: Told) -> News {
-        let members = self.rows.len();
-        let Some(shows) = self.shows.get_mut(from.index()) else { return News::None };
+        let Some(shows) = self.shows.get_mut(place(&self.ids, from)) else { return News::None };
         shows.sound = told.sound;
         if told.begins {
             shows.began = true;
         }
-        if told.watermark.incarnations.len() != members {
+        if !(1..=usize::from(self.next_id)).contains(&told.watermark.incarnations.len()) {
             return News::None;
         }
         match &mut self.stage {
@@ -287,7 +311,7 @@ impl Watermarks {
 
     /// A repair pass of a member is over.
     pub(crate) fn on_shown(&mut self, from: NodeId) {
-        let Some(shows) = self.shows.get_mut(from.index()) else { return };
+        let Some(shows) = self.shows.get_mut(place(&self.ids, from)) else { return };
         shows.complete = shows.began;
         shows.done |= shows.complete;
         let complete = shows.complete;
@@ -312,7 +336,7 @@ impl Watermarks {
     /// the result has the clock above which it must assign versions.
     pub(crate) fn poll_whole(&mut self) -> Option<Option<u64>> {
         let mut others = self.shows.iter().enumerate();
-        let done = others.all(|(index, shows)| shows.done || index == self.me.index());
+        let done = others.all(|(index, shows)| shows.done || index == place(&self.ids, self.me));
         if !done || self.is_whole() || !self.is_clean() {
             return None;
         }
@@ -333,7 +357,7 @@ impl Watermarks {
 
     /// All versions of an origin up to a mark are applied here, and durable after a batch.
     pub(crate) fn on_mark(&mut self, origin: NodeId, mark: Mark, wait: Option<Batch>) {
-        let shown = self.shows.get(origin.index()).is_some_and(|shows| shows.complete);
+        let shown = self.shows.get(place(&self.ids, origin)).is_some_and(|shows| shows.complete);
         if !shown && origin != self.me {
             return;
         }
@@ -356,22 +380,22 @@ impl Watermarks {
     }
 
     fn set(&mut self, origin: NodeId, mark: Mark) {
-        let row = self.rows.get_mut(self.me.index());
-        if let Some(held) = row.and_then(|row| row.marks.get_mut(origin.index())) {
+        let row = self.rows.get_mut(place(&self.ids, self.me));
+        if let Some(held) = row.and_then(|row| row.marks.get_mut(place(&self.ids, origin))) {
             *held = (*held).max_of(mark);
         }
     }
 
     /// This node's marks by origin; none while it is bare.
     pub(crate) fn row(&self) -> &[Mark] {
-        let row = self.rows.get(self.me.index()).filter(|_| self.is_sound());
+        let row = self.rows.get(place(&self.ids, self.me)).filter(|_| self.is_sound());
         row.map_or(&[], |row| &row.marks)
     }
 
     /// A member tells its marks.
     pub(crate) fn on_row(&mut self, from: NodeId, incarnation: u64, marks: Vec<Mark>) {
         let members = self.rows.len();
-        let row = self.rows.get_mut(from.index());
+        let row = self.rows.get_mut(place(&self.ids, from));
         if let Some(row) =
             row.filter(|row| row.incarnation <= incarnation && marks.len() == members)
         {
@@ -381,7 +405,7 @@ impl Watermarks {
 
     /// How high the watermark may be raised. `is_over` tells whether an incarnation of a member is over.
     pub(crate) fn reach(&self, is_over: impl Fn(NodeId, u64) -> bool) -> Watermark {
-        let (members, nobody) = (self.rows.len(), Mark::default());
+        let nobody = Mark::default();
         let of_origin = |row: &Row, origin: usize| row.marks.get(origin).copied().unwrap_or(nobody);
         if self.incarnations_told().any(|(member, incarnation)| is_over(member, incarnation)) {
             return Watermark::default();
@@ -391,14 +415,19 @@ impl Watermarks {
         let least = least.skip(usize::from(planted(Mutant::WatermarkMajority)));
         let incarnation =
             |origin| self.rows.iter().map(|row| of_origin(row, origin).incarnation).min();
-        let incarnations = (0..members).map(|origin| incarnation(origin).unwrap_or(0)).collect();
+        // What any member had of those that are gone, it has shown to all before its mark.
+        let covered = |id| self.ids.binary_search(&NodeId(id)).map_or(Some(u64::MAX), incarnation);
+        let incarnations = (0..self.next_id).map(|id| covered(id).unwrap_or(0)).collect();
         Watermark { hlc: least.min().unwrap_or(0), incarnations }
     }
 
     /// The incarnations of the other members whose marks count.
     pub(crate) fn incarnations_told(&self) -> impl Iterator<Item = (NodeId, u64)> {
-        let others = self.rows.iter().enumerate().filter(|(index, _)| *index != self.me.index());
-        others.map(|(index, row)| (NodeId(index as u16), row.incarnation))
+        self.ids
+            .iter()
+            .zip(&self.rows)
+            .filter(|(id, _)| **id != self.me)
+            .map(|(id, row)| (*id, row.incarnation))
     }
 
     /// The member that holds the watermark back: the one whose newest promise or newest mark is lowest.
@@ -413,7 +442,7 @@ impl Watermarks {
         let all: Vec<u64> = self.rows.iter().enumerate().map(of_member).collect();
         let (least, most) = (all.iter().min()?, all.iter().max()?);
         let slowest = all.iter().position(|hlc| hlc == least)?;
-        (least < most).then_some(NodeId(slowest as u16))
+        (least < most).then_some(self.ids[slowest])
     }
 
     /// Raises the watermark to a result of [`Watermarks::reach`]. Returns whether that is higher.
@@ -424,6 +453,11 @@ impl Watermarks {
         }
         higher
     }
+}
+
+/// The position of a member; beyond the end if it is none.
+fn place(ids: &[NodeId], member: NodeId) -> usize {
+    ids.binary_search(&member).unwrap_or(ids.len())
 }
 
 impl Mark {

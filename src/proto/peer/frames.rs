@@ -126,6 +126,10 @@ frames! {
         /// The stream of session `generation` goes on at `pos`, or begins, at 0. Each new session of
         /// an incarnation has a higher generation.
         2 Begin { generation: u64, pos: u64 }
+        /// Instead of a hello: a node that starts asks for the map, and perhaps to be added to it.
+        58 Join { add: flag, address: rest }
+        /// To a `Join`, unless that is refused. `delay` is why the node can't be added yet, in plain text.
+        59 Joined { from: node, address: sized, delay: sized, map: rest }
     }
 
     /// The dialer's stream. `pos` is where the frame begins in it, in bytes.
@@ -200,6 +204,12 @@ frames! {
         33 Query { id: u64, db: db, keys: rest }
         /// Asks for the records of these keys.
         34 QueryFull { id: u64, db: db, keys: rest }
+        /// Asks the coordinator to propose this as the next map.
+        60 Suggest { map: rest }
+        /// The coordinator proposes the map after `epoch`. Without one it asks what was accepted.
+        61 Propose { id: u64, epoch: u32, ballot: ballot, map: rest }
+        /// An operation in database 1 or 2, from a learner without data. It gets an `Answer`.
+        62 Relay { id: u64, db: db, op: rest }
     }
 
     /// What the other side answers.
@@ -249,6 +259,11 @@ frames! {
         16 Answers { id: u64, db: db, watermark: u64, entries: rest }
         /// To a `QueryFull`, one entry a key, empty if no record is held. See [`records`](super::records).
         27 FullAnswers { id: u64, db: db, records: rest }
+        /// To a `Propose`, or with id 0 to a `Recover` or `Gather`: the next map that is accepted, if any.
+        63 Accepted { id: u64, ballot: ballot, map: rest }
+        /// To a `Ping` while the members change: whether the sender has handed over databases 1 and 2, the
+        /// size of its data, and the slots that it has synced.
+        64 Report { epoch: u32, shown: flag, bytes: u64, synced: rest }
     }
 
     /// What either side says.
@@ -258,6 +273,8 @@ frames! {
         /// The side that answers stops, and takes no more of `Forward`; the dialer says the same in
         /// return, and sends none.
         55 Stopping
+        /// The sender's map, before all that it says under it, also before a `Welcome` or `Refuse`.
+        57 Map { map: rest }
         /// The version of the last flush that the sender knows.
         44 Flushed { db: db, version: version }
     }
@@ -303,9 +320,9 @@ macro_rules! structs {
 structs! {
     /// Who dials, whom it means to reach, and what it knows. On the wire [`MAGIC`] is before it.
     introduction Hello<'a> {
-        /// [`PROTOCOL`](super::PROTOCOL) of the dialer.
+        /// The oldest protocol in which the dialer can serve its cluster.
         protocol: u16,
-        /// The hash of the dialer's list of members.
+        /// The hash of the list of founders.
         cluster: u64,
         /// How many slots its cluster has.
         slots: u32,
@@ -317,7 +334,7 @@ structs! {
         directory_id: u64,
         /// Whether the dialer votes, as the cluster has formed with its data.
         formed: flag,
-        /// The dialer's list of members, one a line, so that a mismatch can be explained.
+        /// See [`Greeting`](super::Greeting).
         members: rest,
     }
 

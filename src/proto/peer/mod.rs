@@ -14,16 +14,18 @@
 #![deny(clippy::indexing_slicing)]
 
 use crate::{
-    members::{MEMBERS_MAX, NAME_SIZE_MAX},
+    members::MAP_SIZE_MAX,
     record::{KEY_SIZE_MAX, RECORD_SIZE_MAX, fields},
 };
 
 mod frames;
+mod greeting;
 mod lists;
 mod step;
 
 pub use frames::{Frame, Hello, Promise, Watermark, Welcome};
 pub(crate) use frames::{answers, notices, opening, questions, stream};
+pub use greeting::{Greeting, PROTOCOL, PROTOCOL_OLDEST};
 pub use lists::{
     bit, confirms, digests, directory_ids, incarnations, keys, leads, marks, offers, push_confirm,
     push_digest, push_directory_id, push_incarnation, push_key, push_lead, push_mark, push_offer,
@@ -31,8 +33,6 @@ pub use lists::{
 };
 pub use step::{FrameError, FrameStep};
 
-/// Nodes with different versions of this protocol refuse each other.
-pub const PROTOCOL: u16 = 9;
 /// The first bytes of a hello's body.
 pub const MAGIC: [u8; 8] = *b"quorate\x01";
 /// The first byte of a link between members. A client begins with text or `*`.
@@ -42,7 +42,7 @@ pub const FRAME_HEAD: usize = 5;
 /// The longest frame has the records of an atomic batch, or one record or offer with a long key.
 pub const FRAME_SIZE_MAX: usize = RECORD_SIZE_MAX + 2 * KEY_SIZE_MAX + 1024;
 /// The longest frame before the other side is known: a hello with its list of members.
-pub const HELLO_SIZE_MAX: usize = MEMBERS_MAX * (NAME_SIZE_MAX + 1) + 1024;
+pub const HELLO_SIZE_MAX: usize = MAP_SIZE_MAX + 2048;
 
 /// Bytes of a [`Frame::Record`] besides the record, and of any other frame of the stream besides
 /// what

@@ -20,7 +20,7 @@ impl Paxos {
     /// Whether [`Paxos::execute_alone`] may be used, for any key.
     #[inline]
     pub(crate) fn leads_alone(&self, replica: &Replica) -> bool {
-        self.members == 1
+        self.members.len() == 1
             && self.leader.led_count == self.slots
             && self.leader.undecided.is_empty()
             && self.forwards.len() == 0

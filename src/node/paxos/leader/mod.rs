@@ -28,6 +28,7 @@ use crate::{
             request::{IN_DOUBT, OVERTAKEN, Outcome, ReplyTo, Request},
             undecided::{Undecided, UndecidedSlots},
         },
+        votes::Quorums,
     },
     probe::{
         Hook, Mutant,
@@ -53,7 +54,7 @@ pub(crate) type LedSlot = (u32, Ballot);
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Leader {
-    quorum: usize,
+    quorums: Quorums,
     led: SlotSet,
     led_count: u32,
     /// The last sequence number.
@@ -80,14 +81,14 @@ pub(crate) struct Leader {
 }
 
 impl Leader {
-    pub(crate) fn new(me: NodeId, members: usize, quorum: usize, slots: u32) -> Self {
+    pub(crate) fn new(me: NodeId, quorums: Quorums, slots: u32) -> Self {
         Self {
-            quorum,
+            quorums,
             led: SlotSet::new(slots),
             led_count: 0,
             seq: 0,
             last_requested: vec![0; slots as usize].into(),
-            inflight: Inflight::new(me, members, quorum),
+            inflight: Inflight::new(me, quorums),
             last_writes: Chains::default(),
             reads: Reads::default(),
             undecided: UndecidedSlots::default(),
@@ -254,7 +255,7 @@ impl Leader {
     /// Answers the reads that need not wait any longer.
     pub(crate) fn release_reads(&mut self) {
         let inflight = &mut self.inflight;
-        let free = self.reads.take_confirmed(self.quorum, |number| inflight.is_open(number));
+        let free = self.reads.take_confirmed(self.quorums, |number| inflight.is_open(number));
         self.answer_reads(free);
     }
 
@@ -453,7 +454,7 @@ mod tests {
     /// Only in a decided slot may a member be told that its copies count as accepted.
     #[test]
     fn a_slot_is_decided_when_no_key_of_it_is_undecided_or_in_flight() {
-        let mut leader = Leader::new(NodeId(0), 3, 2, 3);
+        let mut leader = Leader::new(NodeId(0), Quorums::any(2, 3), 3);
         let doubt = Undecided::new([(b"key"[..].into(), None)].into(), false);
         for (slot, undecided) in
             [doubt, Undecided::default(), Undecided::default()].into_iter().enumerate()

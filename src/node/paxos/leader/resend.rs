@@ -7,6 +7,7 @@ use crate::{
         ctx::Ctx,
         inflight::Number,
         paxos::leader::{Leader, write::Write},
+        votes::Quorums,
     },
     proto::peer::STREAM_OVERHEAD,
     record::{Db, NodeId},
@@ -38,6 +39,17 @@ impl Leader {
         }
         self.resends.insert(peer, waiting);
         self.send_again(ctx);
+    }
+
+    /// There is a new map: all peers vote again for what is in progress (M3).
+    pub(crate) fn set_quorums(&mut self, me: NodeId, quorums: Quorums) {
+        self.quorums = quorums;
+        self.resends.clear();
+        self.reads.restart_rounds(me);
+        for (number, write) in self.inflight.set_quorums(quorums) {
+            self.commit(number, write);
+        }
+        self.release_reads();
     }
 
     pub(super) fn send_later(&mut self, peer: NodeId, number: Number) {

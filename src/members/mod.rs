@@ -1,47 +1,28 @@
 //! The members of a cluster, and which of them is this node.
 //!
-//! A member's name is the address at which others reach it, in one spelling: `localhost`,
-//! `127.0.0.1` and `[::1]` are the same host, and so are `DB1.` and `db1`. All nodes are given the
-//! same members and sort their names, and so agree on each [`NodeId`] and on the cluster's id. A list
-//! of peers may contain the node itself, so that all nodes can be given the same list.
-//!
-//! Host names are not resolved here: a member keeps its name when its IP address changes.
+//! The founders are all given the same list and sort it, and so agree on each [`NodeId`] and on the
+//! cluster's id. The list may contain the node itself. Each later [`Map`] comes from a [`Change`].
 
-use std::fmt;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, SocketAddr};
 
-use xxhash_rust::xxh3::xxh3_64;
+use crate::record::NodeId;
 
-use crate::{
-    address::{Address, AddressError, without_password},
-    record::NodeId,
-};
+mod address;
+mod change;
+mod map;
 
-/// The most members of a cluster. Each has a link to every other one and a copy of every key, and a
-/// set of members is one 64-bit word.
-pub const MEMBERS_MAX: usize = 64;
-/// Bytes of a host name: the limit of DNS.
-const HOST_SIZE_MAX: usize = 253;
-/// Bytes of a member's name: a host name, a colon and a port.
-pub const NAME_SIZE_MAX: usize = HOST_SIZE_MAX + 6;
+pub use address::{MEMBERS_MAX, MemberAddress, MembersError, NAME_SIZE_MAX};
+pub use change::Change;
+pub use map::{IDS_MAX, Intent, MAP_SIZE_MAX, Map, Member, Stage};
 
-/// Separates names when they are hashed. No name can contain it.
-const SEPARATOR: &str = "\n";
-
-/// The members of a cluster, sorted by name, without duplicates.
+/// A map, as one of its members sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Members {
-    names: Vec<String>,
-    addresses: Vec<MemberAddress>,
+    map: Map,
     me: NodeId,
-}
-
-/// Where a member is reached. Its text is the member's name.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum MemberAddress {
-    Ip(SocketAddr),
-    /// A host name in lower case, which may get another IP address at any time, and a port.
-    Name(Box<str>, u16),
+    /// Where each member is. The map lags behind when one has moved.
+    addresses: BTreeMap<NodeId, MemberAddress>,
 }
 
 impl Members {
@@ -49,59 +30,98 @@ impl Members {
     /// include the node itself.
     pub fn form(advertise: &str, peers: &[String]) -> Result<Self, MembersError> {
         let own = MemberAddress::parse(advertise)?;
-        let me = own.to_string();
-        let mut all = vec![(me.clone(), own)];
-        let mut listed = false;
+        let (mut all, mut listed) = (vec![own.clone()], false);
         for peer in peers {
             let address = MemberAddress::parse(peer)?;
-            let name = address.to_string();
-            match all.iter().position(|(known, _)| *known == name) {
+            match all.iter().position(|known| *known == address) {
                 Some(0) if !listed => listed = true,
-                Some(_) => return Err(MembersError::Duplicate { peer: peer.clone(), name }),
-                None => all.push((name, address)),
+                Some(_) => {
+                    return Err(MembersError::Duplicate {
+                        peer: peer.clone(),
+                        name: address.to_string(),
+                    });
+                }
+                None => all.push(address),
             }
         }
-        let count = all.len();
-        if count > MEMBERS_MAX {
-            return Err(MembersError::TooMany { count });
+        if all.len() > MEMBERS_MAX {
+            return Err(MembersError::TooMany { count: all.len() });
         }
-        all.sort();
-        let me = all.iter().position(|(name, _)| *name == me);
-        let me = node_id(me.expect("our own address was put first"));
-        let (names, addresses) = all.into_iter().unzip();
-        Ok(Self { names, addresses, me })
+        Ok(Self::joining(Map::first(all), &own).expect("our own address was put first"))
     }
 
     /// A node without peers, listening on `port`.
     pub fn single(port: u16) -> Self {
-        let address = MemberAddress::Ip(SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port));
-        Self { names: vec![address.to_string()], addresses: vec![address], me: NodeId(0) }
+        let own = MemberAddress::Ip(SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port));
+        Self::joining(Map::first(vec![own.clone()]), &own).expect("it is the one member")
+    }
+
+    /// The view of the member at this address, if the map lists one.
+    pub fn joining(map: Map, address: &MemberAddress) -> Option<Self> {
+        let me = map.at(address)?.id;
+        Self::of(map, me)
+    }
+
+    /// The view of this member, if the map lists it.
+    pub fn of(map: Map, me: NodeId) -> Option<Self> {
+        let addresses =
+            map.members.iter().map(|member| (member.id, member.address.clone())).collect();
+        map.get(me).is_some().then_some(Self { map, me, addresses })
+    }
+
+    /// The view of a later map, if that lists this node.
+    pub fn under(&self, map: Map) -> Option<Self> {
+        let mut next = Self::of(map, self.me)?;
+        for (id, address) in &self.addresses {
+            if *id == self.me || next.name(*id) == self.name(*id) {
+                next.set_address(*id, address);
+            }
+        }
+        Some(next)
+    }
+
+    /// A member is at this address, whatever the map says. Returns whether that is new.
+    pub fn set_address(&mut self, node: NodeId, address: &MemberAddress) -> bool {
+        let known = self.addresses.get_mut(&node).filter(|known| *known != address);
+        known.map(|known| known.clone_from(address)).is_some()
+    }
+
+    pub const fn map(&self) -> &Map {
+        &self.map
     }
 
     pub const fn me(&self) -> NodeId {
         self.me
     }
 
-    /// All names (`host:port`), sorted. The index is the node id.
-    pub fn names(&self) -> &[String] {
-        &self.names
+    /// What the map says of this node.
+    pub fn own(&self) -> &Member {
+        self.map.get(self.me).expect("a view is that of a member")
+    }
+
+    /// All names (`host:port`), in the order of the ids.
+    pub fn names(&self) -> Vec<String> {
+        self.map.names()
     }
 
     pub fn name(&self, node: NodeId) -> &str {
-        &self.names[node.index()]
+        self.map.get(node).map_or("a former member", |member| &member.name)
     }
 
     /// Where others reach a member.
+    ///
+    /// # Panics
+    /// If it is no member.
     pub fn address(&self, node: NodeId) -> &MemberAddress {
-        &self.addresses[node.index()]
+        &self.addresses[&node]
     }
 
     pub fn addresses(&self) -> impl Iterator<Item = &MemberAddress> {
-        self.addresses.iter()
+        self.addresses.values()
     }
 
     pub const fn len(&self) -> usize {
-        self.names.len()
+        self.map.members.len()
     }
 
     /// The most links with other members: one in each direction, and those that they replace.
@@ -111,145 +131,37 @@ impl Members {
 
     /// Never, because this node is a member.
     pub const fn is_empty(&self) -> bool {
-        self.names.is_empty()
+        self.map.members.is_empty()
     }
 
-    pub const fn quorum(&self) -> usize {
-        self.len() / 2 + 1
+    /// A majority of the voters.
+    pub fn quorum(&self) -> usize {
+        self.map.voters().count() / 2 + 1
+    }
+
+    /// All members, in order.
+    pub fn ids(&self) -> impl Iterator<Item = NodeId> {
+        self.map.members.iter().map(|member| member.id)
     }
 
     /// All other members.
-    pub fn peers(&self) -> impl Iterator<Item = NodeId> + use<> {
-        let me = self.me;
-        (0..self.len()).map(node_id).filter(move |node| *node != me)
+    pub fn peers(&self) -> impl Iterator<Item = NodeId> {
+        self.ids().filter(|node| *node != self.me)
     }
 
-    /// Clusters with different members have different ids.
-    pub fn cluster_id(&self) -> u64 {
-        xxh3_64(self.names.join(SEPARATOR).as_bytes())
+    /// Clusters with different founders have different ids.
+    pub const fn cluster_id(&self) -> u64 {
+        self.map.cluster
     }
-}
-
-impl MemberAddress {
-    /// Parses the address of a member. All spellings of this host become 127.0.0.1. Other loopback
-    /// addresses stay as they are.
-    pub fn parse(text: &str) -> Result<Self, MembersError> {
-        let shown = || without_password(text).to_owned();
-        let bad = |problem| MembersError::BadAddress { address: shown(), problem };
-        let address = Address::parse(text).map_err(bad)?;
-        let port = address.port.ok_or_else(|| bad(AddressError::NoPort))?;
-        if address.password.is_some() || address.database.is_some() || address.tls == Some(true) {
-            return Err(bad(AddressError::TooMuch));
-        }
-        let host = address.host.strip_suffix('.').unwrap_or(&address.host).to_ascii_lowercase();
-        let no_member = |why| MembersError::NoMember { address: shown(), why };
-        if host == "localhost" {
-            return Ok(Self::Ip(SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port)));
-        }
-        if host.contains('%') {
-            return Err(no_member(LINK_LOCAL));
-        }
-        match host.parse().map(|ip: IpAddr| ip.to_canonical()) {
-            Ok(IpAddr::V6(Ipv6Addr::LOCALHOST)) => {
-                Ok(Self::Ip(SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port)))
-            }
-            Ok(IpAddr::V6(ip)) if ip.is_unicast_link_local() => Err(no_member(LINK_LOCAL)),
-            Ok(ip) if ip.is_unspecified() || ip.is_multicast() => Err(no_member(MANY)),
-            Ok(ip) => Ok(Self::Ip(SocketAddr::new(ip, port))),
-            Err(_) if fits_dns(&host) => Ok(Self::Name(host.into(), port)),
-            Err(_) => Err(no_member(NO_NAME)),
-        }
-    }
-
-    pub const fn port(&self) -> u16 {
-        match self {
-            Self::Ip(address) => address.port(),
-            Self::Name(_, port) => *port,
-        }
-    }
-
-    /// Whether only this machine can mean it.
-    pub const fn is_loopback(&self) -> bool {
-        match self {
-            Self::Ip(address) => address.ip().is_loopback(),
-            Self::Name(..) => false,
-        }
-    }
-}
-
-/// The member's name: the one spelling of its address.
-impl fmt::Display for MemberAddress {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Ip(address) if address.ip() == IpAddr::V4(Ipv4Addr::LOCALHOST) => {
-                write!(f, "localhost:{}", address.port())
-            }
-            Self::Ip(address) => address.fmt(f),
-            Self::Name(host, port) => write!(f, "{host}:{port}"),
-        }
-    }
-}
-
-/// Whether DNS could have this name: parts of 1 to 63 bytes.
-fn fits_dns(host: &str) -> bool {
-    host.len() <= HOST_SIZE_MAX && host.split('.').all(|part| (1..=63).contains(&part.len()))
-}
-
-const LINK_LOCAL: &str = "a link-local address means another machine on each network interface; \
-                          give a host name or another address";
-const MANY: &str = "that is not the address of one machine; give the one at which others reach it";
-const NO_NAME: &str = "a host name has at most 253 characters, and 1 to 63 between two dots";
-
-/// What is wrong with a list of members.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum MembersError {
-    BadAddress {
-        address: String,
-        problem: AddressError,
-    },
-    /// A peer is listed twice.
-    Duplicate {
-        /// The second spelling.
-        peer: String,
-        name: String,
-    },
-    /// A valid address, but not one that all members can use.
-    NoMember {
-        address: String,
-        why: &'static str,
-    },
-    TooMany {
-        count: usize,
-    },
-}
-
-impl fmt::Display for MembersError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::BadAddress { address, problem } => {
-                write!(f, "bad address {address:?}: {problem}; expected host:port, like ")?;
-                write!(f, "localhost:9001, db1:9000, 10.0.0.1:9000 or [2001:db8::1]:9000")
-            }
-            Self::Duplicate { peer, name } => {
-                write!(f, "peer {peer:?} is listed twice (as {name}); list each node once")
-            }
-            Self::NoMember { address, why } => write!(f, "bad address {address:?}: {why}"),
-            Self::TooMany { count } => {
-                write!(f, "{count} members are too many; a cluster has at most {MEMBERS_MAX}")
-            }
-        }
-    }
-}
-
-impl std::error::Error for MembersError {}
-
-fn node_id(index: usize) -> NodeId {
-    NodeId(u16::try_from(index).expect("there are at most MEMBERS_MAX members"))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{
+        address::{LINK_LOCAL, MANY, NO_NAME},
+        *,
+    };
+    use crate::address::{AddressError, without_password};
 
     fn form(advertise: &str, peers: &[&str]) -> Result<Members, MembersError> {
         let peers: Vec<String> = peers.iter().map(|peer| (*peer).to_owned()).collect();

@@ -1,0 +1,198 @@
+//! `quorate members`: shows the members of a cluster, and changes them with the command MEMBERS.
+
+use std::{
+    thread,
+    time::{Duration, Instant},
+};
+
+use clap::{Args, Subcommand};
+use serde_json::{Value, json};
+
+use super::{
+    failure::Failure,
+    login::Login,
+    output::say,
+    resp::{Access, Connection, Target},
+};
+
+/// How long a node may take to answer.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// While it waits: how often it asks, how often it prints progress, and how long all members may be silent.
+const ASK_EVERY: Duration = Duration::from_millis(100);
+const SAY_EVERY: Duration = Duration::from_secs(1);
+const SILENCE_MAX: Duration = Duration::from_secs(60);
+
+const EXAMPLES: &str = "\
+Examples:
+  quorate members localhost:9000                      show the members, and how far a change is
+  quorate 9003 --join localhost:9000                  add a node
+  quorate members remove 2 --at db1:9000 --wait       remove member 2, and wait until it is gone
+  quorate members replace 2 --with db4:9000 --dead    replace a dead machine; then start db4 with --join
+
+Any member can be asked, and every command may be repeated. Exit code 0: done or under way. 1: the node or a
+majority did not answer. 2: refused.";
+
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES, mut_args(|arg| if arg.is_positional() { arg } else { arg.global(true) }))]
+pub(crate) struct Members {
+    /// Ask this node of the cluster
+    #[arg(value_name = "HOST:PORT", default_value = "localhost:9000")]
+    node: String,
+
+    /// The same, after a command
+    #[arg(long, value_name = "HOST:PORT")]
+    at: Option<String>,
+
+    /// Wait until no change is under way
+    #[arg(long)]
+    wait: bool,
+
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    login: Login,
+
+    #[command(subcommand)]
+    change: Option<Change>,
+}
+
+#[derive(Debug, Subcommand)]
+enum Change {
+    /// Adds a node that is then started with --join. Needed only with certificates of your own
+    Add {
+        /// Its address
+        #[arg(value_name = "HOST:PORT")]
+        address: String,
+    },
+    /// Removes a member, which hands over what it has and stops
+    Remove(Leaver),
+    /// Adds a node that is then started with --join, and removes a member once the new one has all data
+    Replace {
+        #[command(flatten)]
+        leaver: Leaver,
+        /// The address of the new node
+        #[arg(long, value_name = "HOST:PORT")]
+        with: String,
+    },
+    /// Takes back the change that is under way
+    Stop,
+    /// Goes on without a majority that is gone for good. Acknowledged writes may be lost
+    Rescue {
+        /// Ask this survivor
+        #[arg(value_name = "HOST:PORT")]
+        survivor: Option<String>,
+        /// The members that never come back
+        #[arg(long, value_name = "ID,...", required = true)]
+        dead: Vec<String>,
+        /// Do it, knowing what the command says without this flag
+        #[arg(long)]
+        accept_loss: bool,
+    },
+}
+
+#[derive(Debug, Args)]
+struct Leaver {
+    /// Its id in the list of members
+    id: String,
+    /// It never comes back. Writes to database 2 that only it has are lost
+    #[arg(long)]
+    dead: bool,
+}
+
+impl Change {
+    fn request(&self) -> Vec<String> {
+        let list;
+        let (words, flag) = match self {
+            Self::Add { address } => (vec!["ADD", address], None),
+            Self::Remove(Leaver { id, dead }) => (vec!["REMOVE", id], dead.then_some("DEAD")),
+            Self::Replace { leaver: Leaver { id, dead }, with } => {
+                (vec!["REPLACE", id, with], dead.then_some("DEAD"))
+            }
+            Self::Stop => (vec!["STOP"], None),
+            Self::Rescue { dead, accept_loss, .. } => {
+                list = dead.join(",");
+                (vec!["RESCUE", &list], accept_loss.then_some("ACCEPT-LOSS"))
+            }
+        };
+        ["MEMBERS"].into_iter().chain(words).chain(flag).map(str::to_owned).collect()
+    }
+}
+
+impl Members {
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        self.change_and_show().inspect_err(|failure| {
+            if self.json {
+                say(format_args!("{}\n", json!({ "error": failure.to_string() })));
+            }
+        })
+    }
+
+    fn change_and_show(&self) -> Result<(), Failure> {
+        let mut node = Target::parse(match &self.change {
+            Some(Change::Rescue { survivor: Some(survivor), .. }) => survivor,
+            _ => self.at.as_ref().unwrap_or(&self.node),
+        })?;
+        let access = self.login.access()?.to(&node)?;
+        if let Some(change) = &self.change {
+            ask(&node, &access, &change.request().iter().map(String::as_str).collect::<Vec<_>>())?;
+        }
+        if self.wait {
+            node = self.follow(node, &access)?;
+        }
+        let request: &[&str] = if self.json { &["MEMBERS", "JSON"] } else { &["MEMBERS"] };
+        say(format_args!("{}\n", ask(&node, &access, request)?.trim_end()));
+        Ok(())
+    }
+
+    /// Returns a node that knows the change to be over. The first one may leave or fail meanwhile.
+    fn follow(&self, mut node: Target, access: &Access) -> Result<Target, Failure> {
+        let (mut last, mut failures) = (list(&node, access)?, 0);
+        let (mut heard_at, mut said_at, mut said) = (Instant::now(), Instant::now(), String::new());
+        while let Some(progress) = last["change"]["text"].as_str() {
+            if !self.json && said_at.elapsed() >= SAY_EVERY && said != progress {
+                say(format_args!("{progress}\n"));
+                (said_at, said) = (Instant::now(), progress.to_owned());
+            }
+            thread::sleep(ASK_EVERY);
+            match list(&node, access) {
+                Ok(next) if next["epoch"].as_u64() >= last["epoch"].as_u64() => {
+                    (last, heard_at) = (next, Instant::now())
+                }
+                Err(failure) if heard_at.elapsed() > SILENCE_MAX => return Err(failure),
+                Ok(_) | Err(_) => {
+                    let next =
+                        last["members"].as_array().and_then(|all| all.iter().cycle().nth(failures));
+                    node = Target::parse(
+                        next.and_then(|member| member["address"].as_str()).unwrap_or_default(),
+                    )?;
+                    failures += 1;
+                }
+            }
+        }
+        Ok(node)
+    }
+}
+
+fn list(node: &Target, access: &Access) -> Result<Value, Failure> {
+    let text = ask(node, access, &["MEMBERS", "JSON"])?;
+    serde_json::from_str(&text)
+        .map_err(|_| Failure::Remote(format!("{node} sent no list of members")))
+}
+
+fn ask(node: &Target, access: &Access, request: &[&str]) -> Result<String, Failure> {
+    let reply =
+        Connection::enter(node, access, TIMEOUT).and_then(|mut connection| connection.ask(request));
+    let reply = reply.map_err(|error| node.unreachable(&error))?;
+    let Some(error) = reply.error() else {
+        return Ok(String::from_utf8_lossy(reply.text().unwrap_or_default()).replace('\r', ""));
+    };
+    Err(match error.strip_prefix("ERR ") {
+        Some(why) if why.starts_with("unknown command") => {
+            Failure::Refused(format!("{node} runs a release that can't change members; upgrade it"))
+        }
+        Some(why) => Failure::Refused(why.to_owned()),
+        None => Failure::Remote(format!("{node} says: {error}")),
+    })
+}

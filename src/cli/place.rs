@@ -1,0 +1,168 @@
+//! Which member a starting node is: its directory says so, or the cluster that it joins, or its flags.
+
+use std::{
+    thread,
+    time::{Duration, Instant},
+};
+
+use quorate::{
+    log::{Disk as _, Home},
+    members::{MemberAddress, Members},
+    os::{DataOptions, Directory, JoinAnswer, NodeError, ask_to_join},
+    tls::{Tls, TlsOptions},
+};
+
+use super::{failure::Failure, output::say};
+
+/// How long a new node waits for a cluster that may be starting too.
+const PATIENCE: Duration = Duration::from_secs(60);
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// What the flags say.
+pub(super) struct Place<'a> {
+    /// This node and its `--peers`.
+    pub(super) flagged: Members,
+    pub(super) join: &'a [MemberAddress],
+    /// Its address is given by `--advertise`, so it may be a new one.
+    pub(super) advertises: bool,
+    pub(super) data: &'a DataOptions,
+    pub(super) tls: Option<&'a TlsOptions>,
+}
+
+impl Place<'_> {
+    pub(super) fn members(&self) -> Result<Members, Failure> {
+        let home = Directory::look(&self.data.path)
+            .ok()
+            .and_then(|mut directory| Home::read(&mut directory));
+        match home {
+            Some(home) if home.map.is_some() || !self.join.is_empty() || self.has_moved(&home) => {
+                self.resume(&home)
+            }
+            None if !self.join.is_empty() => self.join(),
+            // Opening the directory finds out if it is another node's.
+            Some(_) | None => Ok(self.flagged.clone()),
+        }
+    }
+
+    fn own(&self) -> &MemberAddress {
+        &self.flagged.own().address
+    }
+
+    /// Whether the flags are those of the directory's node, but for its own address.
+    fn has_moved(&self, home: &Home) -> bool {
+        let peers = self
+            .flagged
+            .peers()
+            .map(|peer| self.flagged.name(peer))
+            .filter(|name| *name != home.name());
+        self.advertises && peers.eq(home.members.iter().filter(|name| *name != home.name()))
+    }
+
+    fn refuse(&self, why: std::fmt::Arguments<'_>) -> Failure {
+        Failure::Refused(format!("data directory {}: {why}", self.data.path.display()))
+    }
+
+    fn resume(&self, home: &Home) -> Result<Members, Failure> {
+        let (id, name, own) = (home.node.0, home.name(), self.own());
+        let Some(mut members) = home.last_map().and_then(|map| Members::of(map, home.node)) else {
+            return Err(self.refuse(format_args!(
+                "member {id} was removed from its cluster; to add this node again, start it with --join and an \
+                 empty directory"
+            )));
+        };
+        let is_taken = members.map().at(own).is_some();
+        if members.set_address(home.node, own) && (!self.advertises || is_taken) {
+            let advice = if is_taken {
+                "choose an address that no other member has"
+            } else {
+                "add --advertise"
+            };
+            return Err(self.refuse(format_args!(
+                "it belongs to member {id} ({name}), and this node is {own}; choose another directory with --data \
+                 or, if the member has moved, {advice}"
+            )));
+        }
+        if self.flagged.len() > 1 && self.flagged.names() != members.names() {
+            tracing::info!(
+                "--peers only forms a new cluster; the members are {}",
+                members.names().join(", ")
+            );
+        }
+        let mut tls = self.tls()?;
+        for member in self.join.iter().filter(|member| *member != own) {
+            let Ok(JoinAnswer::Map { map, from, .. }) =
+                ask_to_join(member, (own, false), tls.as_mut())
+            else {
+                continue;
+            };
+            if map.cluster != home.cluster {
+                return Err(self.refuse(format_args!(
+                    "it has the data of another cluster than {member}; a node joins with an empty directory"
+                )));
+            }
+            // The node must learn a later map from its peers, but it may need these addresses to find them.
+            let later = map.members.iter().filter(|_| map.epoch > members.map().epoch);
+            let known: Vec<_> =
+                later.map(|member| (member.id, member.address.clone())).chain([from]).collect();
+            for (id, address) in known.iter().filter(|(id, _)| *id != home.node) {
+                members.set_address(*id, address);
+            }
+        }
+        Ok(members)
+    }
+
+    fn tls(&self) -> Result<Option<Tls>, NodeError> {
+        Ok(self
+            .tls
+            .filter(|_| !self.join.is_empty())
+            .map(|tls| Tls::read(tls, &self.flagged))
+            .transpose()?)
+    }
+
+    fn join(&self) -> Result<Members, Failure> {
+        // Also shows that the directory can be used, before the cluster counts on this node.
+        let names = Directory::own(&self.data.path)?.names()?;
+        if names.iter().any(|name| name.starts_with("checkpoint-") || name.starts_with("log-"))
+            && !self.data.repair
+        {
+            return Err(self.refuse(format_args!(
+                "it has data, but no readable identity; a node joins with an empty directory, or with --repair"
+            )));
+        }
+        let (mut tls, own, until) = (self.tls()?, self.own(), Instant::now() + PATIENCE);
+        let (mut said, mut why) = (Vec::new(), "--join names only this node itself".to_owned());
+        for member in self
+            .join
+            .iter()
+            .filter(|member| *member != own)
+            .cycle()
+            .take_while(|_| Instant::now() < until)
+        {
+            why = match ask_to_join(member, (own, true), tls.as_mut()) {
+                Ok(JoinAnswer::Map { map, delay, .. }) if delay.is_empty() => {
+                    match Members::joining(map, own) {
+                        Some(members) => {
+                            let id = members.me().0;
+                            say(format_args!(
+                                "joined     as member {id}; it copies the data in the background: quorate members {own}\n"
+                            ));
+                            return Ok(members);
+                        }
+                        None => format!("{member} is adding this node"),
+                    }
+                }
+                Ok(JoinAnswer::Map { delay, .. }) => format!("{member} says: {delay}"),
+                Ok(JoinAnswer::Refused(why)) => {
+                    return Err(Failure::Refused(format!("can't join {member}: {why}")));
+                }
+                Err(error) => format!("{member}: {error}"),
+            };
+            if !said.contains(&why) {
+                tracing::info!("waiting to join: {why}");
+                said.push(why.clone());
+            }
+            thread::sleep(PAUSE);
+        }
+        Err(Failure::Remote(format!("can't join: {why}")))
+    }
+}

@@ -1,0 +1,286 @@
+//! What an operator can ask of the members, and the map that follows. Asking twice changes nothing more.
+
+use super::{
+    address::{MEMBERS_MAX, MemberAddress, MembersError},
+    map::{IDS_MAX, Intent, Map, Member, Stage},
+};
+use crate::record::NodeId;
+
+/// A rescue leaps over the epochs that only the lost majority knew of.
+const RESCUE_EPOCHS: u32 = 1 << 10;
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Change {
+    Add(MemberAddress),
+    /// A member goes, and perhaps another one comes in the same step.
+    Remove {
+        id: NodeId,
+        is_dead: bool,
+        successor: Option<MemberAddress>,
+    },
+    Move(NodeId, MemberAddress),
+    /// Takes back what is under way.
+    Stop,
+    /// Goes on without these members, though they are a majority.
+    Rescue {
+        dead: Vec<NodeId>,
+        accepts_loss: bool,
+    },
+}
+
+impl Change {
+    /// Reads the words after MEMBERS.
+    pub fn parse(words: &[String]) -> Result<Self, String> {
+        let words: Vec<String> = words.iter().map(|word| word.to_ascii_lowercase()).collect();
+        let words: Vec<&str> = words.iter().map(String::as_str).collect();
+        let address = |text| MemberAddress::parse(text).map_err(|error| error.to_string());
+        let id = |text: &str| {
+            let id = text.strip_prefix('n').unwrap_or(text).parse().map(NodeId);
+            id.map_err(|_| "a member is named by its id in the list of members, like 2".to_owned())
+        };
+        let (is_dead, accepts_loss) =
+            (words.last() == Some(&"dead"), words.last() == Some(&"accept-loss"));
+        Ok(match words[..] {
+            ["add", new] => Self::Add(address(new)?),
+            ["remove", old] | ["remove", old, "dead"] => {
+                Self::Remove { id: id(old)?, is_dead, successor: None }
+            }
+            ["replace", old, new] | ["replace", old, new, "dead"] => {
+                Self::Remove { id: id(old)?, is_dead, successor: Some(address(new)?) }
+            }
+            ["stop"] => Self::Stop,
+            ["rescue", dead] | ["rescue", dead, "accept-loss"] => Self::Rescue {
+                dead: dead.split(',').map(id).collect::<Result<_, _>>()?,
+                accepts_loss,
+            },
+            _ => return Err("syntax error; see MEMBERS HELP".to_owned()),
+        })
+    }
+
+    /// The map after `map`, or nothing if that is as wanted. `answers` tells whether a member is in reach.
+    pub fn apply(
+        &self,
+        map: &Map,
+        answers: impl Fn(NodeId) -> bool,
+    ) -> Result<Option<Map>, String> {
+        let mut next = Map { epoch: map.epoch + 1, stage: Stage::Steady, ..map.clone() };
+        match self {
+            Self::Add(address) => add(&mut next, address)?,
+            Self::Remove { id, is_dead, successor } => {
+                successor.iter().try_for_each(|address| succeed(&mut next, *id, address))?;
+                remove(&mut next, *id, *is_dead, &answers)?;
+            }
+            Self::Move(id, address) => {
+                if let Some(member) = find(&mut next, *id)? {
+                    (member.name, member.address) = (address.to_string(), address.clone());
+                }
+            }
+            Self::Stop => {
+                for member in &mut next.members {
+                    member.intent = match (member.is_voter, answers(member.id)) {
+                        (true, _) => Intent::Stays,
+                        (false, true) if member.intent != Intent::Dead => Intent::Leaves,
+                        (false, _) => Intent::Dead,
+                    };
+                }
+            }
+            Self::Rescue { dead, .. } => rescue(&mut next, dead, &answers)?,
+        }
+        Ok((next.members != map.members).then_some(next))
+    }
+}
+
+/// Nothing if the member is gone.
+fn find(map: &mut Map, id: NodeId) -> Result<Option<&mut Member>, String> {
+    if id.0 >= map.next_id {
+        return Err(format!("there is no member {}; see the list of members", id.0));
+    }
+    Ok(map.members.iter_mut().find(|member| member.id == id))
+}
+
+fn add(map: &mut Map, address: &MemberAddress) -> Result<(), String> {
+    match map.at(address) {
+        Some(member) if member.stays() => return Ok(()),
+        Some(_) => {
+            return Err(format!(
+                "{address} is being removed; wait for that, or take it back: members stop"
+            ));
+        }
+        None => {}
+    }
+    if let Some(other) =
+        map.members.iter().find(|other| other.address.is_loopback() != address.is_loopback())
+    {
+        let near = if address.is_loopback() { address } else { &other.address };
+        return Err(format!(
+            "{address} and {} can't be in one cluster: {near} means another node on each machine; start that \
+             one with --listen and --advertise",
+            other.name
+        ));
+    }
+    if map.members.len() == MEMBERS_MAX {
+        return Err(MembersError::TooMany { count: MEMBERS_MAX + 1 }.to_string());
+    }
+    let is_free = |id: &NodeId| map.members.iter().all(|member| member.id.bit() != id.bit());
+    let id = (map.next_id..IDS_MAX as u16).map(NodeId).find(is_free);
+    let id = id.ok_or_else(|| {
+        format!("all {IDS_MAX} ids are used up; restore a backup into a new cluster")
+    })?;
+    map.next_id = id.0 + 1;
+    map.members.push(Member::new(id, address.clone(), false));
+    Ok(())
+}
+
+fn succeed(map: &mut Map, old: NodeId, address: &MemberAddress) -> Result<(), String> {
+    match map.at(address) {
+        Some(new) if new.id == old => Err(format!(
+            "a new machine at the same address needs no change: start {address} with --join and an empty directory"
+        )),
+        Some(new) if new.is_voter && map.get(old).is_some() => Err(format!(
+            "{address} is a member already; to go on with one node less: members remove {}",
+            old.0
+        )),
+        _ => add(map, address),
+    }
+}
+
+fn remove(
+    map: &mut Map,
+    id: NodeId,
+    is_dead: bool,
+    answers: impl Fn(NodeId) -> bool,
+) -> Result<(), String> {
+    let Some(Member { name, intent, .. }) = find(map, id)? else { return Ok(()) };
+    *intent = match (*intent, is_dead, answers(id)) {
+        (Intent::Dead, ..) | (Intent::Leaves, false, _) => return Ok(()),
+        (_, true, true) => {
+            return Err(format!("{name} answers, so it is not dead; leave out --dead"));
+        }
+        (_, false, false) => {
+            return Err(format!(
+                "{name} is not in reach; start it, or add --dead if it never comes back. Then writes to \
+                 database 2 that only it has are lost"
+            ));
+        }
+        (_, true, false) => Intent::Dead,
+        (_, false, true) => Intent::Leaves,
+    };
+    let staying = || map.members.iter().filter(|member| member.stays());
+    let away = staying().filter(|member| member.is_voter && !answers(member.id));
+    let away: Vec<&str> = away.map(|member| &member.name[..]).collect();
+    match staying().count() {
+        0 => Err("the last member would take all data with it; add another one first".to_owned()),
+        count if away.len() * 2 >= count => Err(format!(
+            "the others have no majority without {}; start what is down, or remove that first, with --dead",
+            away.join(", ")
+        )),
+        _ => Ok(()),
+    }
+}
+
+fn rescue(map: &mut Map, dead: &[NodeId], answers: impl Fn(NodeId) -> bool) -> Result<(), String> {
+    dead.iter().try_for_each(|id| find(map, *id).map(drop))?;
+    if dead.iter().all(|id| map.get(*id).is_none()) {
+        return Ok(());
+    }
+    for Member { id, name, .. } in &map.members {
+        match (dead.contains(id), answers(*id)) {
+            (true, true) => {
+                return Err(format!("{name} answers, so it is not dead; leave out {}", id.0));
+            }
+            (false, false) => {
+                return Err(format!(
+                    "{name} is not in reach; start it, or name {} as dead too",
+                    id.0
+                ));
+            }
+            _ => {}
+        }
+    }
+    map.members.retain(|member| !dead.contains(&member.id));
+    map.members
+        .iter_mut()
+        .for_each(|member| (member.is_voter, member.intent) = (true, Intent::Stays));
+    (map.epoch, map.stage) = (map.epoch + RESCUE_EPOCHS, Stage::Rescued);
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn three() -> Map {
+        Map::first(
+            ["a:1", "b:1", "c:1"].map(|name| MemberAddress::parse(name).expect("valid")).into(),
+        )
+    }
+
+    fn ask(map: &Map, words: &str, away: &[u16]) -> Result<Option<Map>, String> {
+        let words: Vec<String> = words.split(' ').map(str::to_owned).collect();
+        Change::parse(&words)?.apply(map, |id| !away.contains(&id.0))
+    }
+
+    fn changed(map: &Map, words: &str, away: &[u16]) -> Map {
+        ask(map, words, away).expect("allowed").expect("new")
+    }
+
+    #[test]
+    fn a_command_that_is_repeated_at_any_stage_changes_nothing() {
+        for (words, away, names) in [
+            ("ADD D:1", &[][..], "a:1 b:1 c:1 d:1"),
+            ("remove n1", &[], "a:1 c:1"),
+            ("remove 2 DEAD", &[2], "a:1 b:1"),
+            ("replace 0 d:1 dead", &[0], "b:1 c:1 d:1"),
+            ("rescue 0,1", &[0, 1], "c:1"),
+        ] {
+            let mut map = changed(&three(), words, away);
+            for _ in 0..3 {
+                assert_eq!(ask(&map, words, away), Ok(None), "{words}");
+                assert_eq!(Map::decode(&map.encode()).as_ref(), Some(&map));
+                map = map.advanced();
+            }
+            assert_eq!(map.names().join(" "), names);
+        }
+    }
+
+    #[test]
+    fn refusals_say_why() {
+        for (words, away, why) in [
+            ("add localhost:1", &[][..], "another node on each machine"),
+            ("add d", &[], "bad address"),
+            ("remove 3", &[], "no member 3"),
+            ("remove c:1", &[], "by its id"),
+            ("remove 2 now", &[], "syntax"),
+            ("remove 2", &[2], "c:1 is not in reach"),
+            ("remove 2 dead", &[], "c:1 answers"),
+            ("remove 1", &[2], "no majority without c:1"),
+            ("replace 2 c:1 dead", &[2], "needs no change"),
+            ("replace 2 a:1", &[], "a member already"),
+            ("rescue 1,2", &[2], "b:1 answers"),
+            ("rescue 2", &[1, 2], "name 1 as dead"),
+        ] {
+            let refusal = ask(&three(), words, away).expect_err(words);
+            assert!(refusal.contains(why), "{words}: {refusal}");
+        }
+        let one_stays = changed(&changed(&three(), "remove 0", &[]), "remove 1", &[]);
+        assert!(ask(&one_stays, "remove 2", &[]).is_err_and(|why| why.contains("last member")));
+    }
+
+    #[test]
+    fn a_stop_leads_back_to_the_voters() {
+        let joint = changed(&three(), "replace 1 d:1", &[]).advanced();
+        let stopped = changed(&joint, "stop", &[3]);
+        assert_eq!(stopped.stage, Stage::Steady);
+        assert_eq!(stopped.advanced().advanced().members, three().members);
+    }
+
+    #[test]
+    fn no_id_comes_twice_and_no_two_members_share_a_bit() {
+        let mut map = three();
+        for port in 1..200 {
+            let old = map.members[2].id;
+            map = changed(&map, &format!("replace {old} d:{port}"), &[]).advanced().advanced();
+            assert!(map.members[2].id > old && map.members[2].id.bit() > 1);
+        }
+    }
+}

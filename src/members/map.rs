@@ -1,0 +1,203 @@
+//! The map: who the members are in one epoch (`docs/reconfiguration.md`).
+//!
+//! ```text
+//!  cluster u64, formed u64, epoch u32, next id u16, stage u8
+//!  for each member: id u16, voter u8, intent u8, size of its name u16, name
+//! ```
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::address::{MEMBERS_MAX, MemberAddress, NAME_SIZE_MAX};
+use crate::record::{
+    NodeId,
+    fields::{Body, Fields},
+};
+
+/// The ids of one cluster's life. Each takes 8 bytes of a heartbeat for ever.
+pub const IDS_MAX: usize = 8000;
+
+/// Bytes of an encoded map.
+pub const MAP_SIZE_MAX: usize = 23 + MEMBERS_MAX * (6 + NAME_SIZE_MAX);
+
+/// Leaves room to count on from any map that was read.
+const EPOCH_MAX: u32 = u32::MAX / 2;
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Map {
+    /// The hash of the founders' names.
+    pub cluster: u64,
+    /// The highest directory id at the first change, 0 before. It tells this cluster from one that is
+    /// founded later at the same addresses.
+    pub formed: u64,
+    pub epoch: u32,
+    /// Lower ids that are not listed are gone for good.
+    pub next_id: u16,
+    pub stage: Stage,
+    /// By id. No two have the same [bit](NodeId::bit).
+    pub members: Vec<Member>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Stage {
+    /// A quorum is a majority of the voters.
+    Steady,
+    /// It is also one of the members that stay.
+    Joint,
+    /// No quorum has chosen this map, but an operator. Its members merge their disks before they vote.
+    Rescued,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Member {
+    pub id: NodeId,
+    pub address: MemberAddress,
+    /// The address as text.
+    pub name: String,
+    /// Otherwise it is a learner.
+    pub is_voter: bool,
+    pub intent: Intent,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Intent {
+    Stays,
+    /// It goes once it has handed over what it has.
+    Leaves,
+    /// It goes, and nobody waits for it.
+    Dead,
+}
+
+impl Member {
+    pub(super) fn new(id: NodeId, address: MemberAddress, is_voter: bool) -> Self {
+        Self { id, name: address.to_string(), address, is_voter, intent: Intent::Stays }
+    }
+
+    pub fn stays(&self) -> bool {
+        self.intent == Intent::Stays
+    }
+
+    /// Whether it is a learner that is to become a voter.
+    pub fn joins(&self) -> bool {
+        self.stays() && !self.is_voter
+    }
+
+    pub const fn state(&self) -> &'static str {
+        match self.intent {
+            Intent::Stays if self.is_voter => "active",
+            Intent::Stays => "joining",
+            Intent::Leaves => "leaving",
+            Intent::Dead => "dead",
+        }
+    }
+}
+
+impl Map {
+    /// The map of epoch 1.
+    pub fn first(mut founders: Vec<MemberAddress>) -> Self {
+        founders.sort_by_cached_key(ToString::to_string);
+        let next_id = founders.len() as u16;
+        let members =
+            (0..).zip(founders).map(|(id, address)| Member::new(NodeId(id), address, true));
+        let map = Self {
+            cluster: 0,
+            formed: 0,
+            epoch: 1,
+            next_id,
+            stage: Stage::Steady,
+            members: members.collect(),
+        };
+        Self { cluster: xxh3_64(map.names().join("\n").as_bytes()), ..map }
+    }
+
+    pub const fn is_first(&self) -> bool {
+        self.epoch == 1
+    }
+
+    pub fn get(&self, id: NodeId) -> Option<&Member> {
+        self.members.iter().find(|member| member.id == id)
+    }
+
+    pub fn at(&self, address: &MemberAddress) -> Option<&Member> {
+        self.members.iter().find(|member| member.address == *address)
+    }
+
+    pub fn names(&self) -> Vec<String> {
+        self.members.iter().map(|member| member.name.clone()).collect()
+    }
+
+    /// The ids of some members.
+    pub fn those(&self, which: impl Fn(&Member) -> bool) -> impl Iterator<Item = NodeId> {
+        self.members.iter().filter(move |member| which(member)).map(|member| member.id)
+    }
+
+    pub fn voters(&self) -> impl Iterator<Item = NodeId> {
+        self.those(|member| member.is_voter)
+    }
+
+    /// Who may lead slots: the voters, but in a joint map the next ones.
+    pub fn candidates(&self) -> impl Iterator<Item = NodeId> {
+        self.those(
+            |member| if self.stage == Stage::Joint { member.stays() } else { member.is_voter },
+        )
+    }
+
+    /// Whether members are about to come or go.
+    pub fn is_changing(&self) -> bool {
+        self.members.iter().any(|member| !(member.stays() && member.is_voter))
+    }
+
+    /// The next step of what is under way (M4).
+    #[must_use]
+    pub fn advanced(&self) -> Self {
+        let mut next = Self { epoch: self.epoch + 1, stage: Stage::Steady, ..self.clone() };
+        match self.stage {
+            Stage::Steady => next.stage = Stage::Joint,
+            Stage::Joint => {
+                next.members.retain(Member::stays);
+                next.members.iter_mut().for_each(|member| member.is_voter = true);
+            }
+            Stage::Rescued => {}
+        }
+        next
+    }
+
+    pub fn encode(&self) -> Vec<u8> {
+        let mut out = Vec::new();
+        Body::of(&mut out)
+            .u64(self.cluster)
+            .u64(self.formed)
+            .u32(self.epoch)
+            .u16(self.next_id)
+            .u8(self.stage as u8);
+        for Member { id, name, is_voter, intent, .. } in &self.members {
+            Body::of(&mut out).node(*id).flag(*is_voter).u8(*intent as u8).sized(name.as_bytes());
+        }
+        out
+    }
+
+    /// Nothing if the bytes are no map that a cluster can have.
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        let mut fields = Fields::of(bytes);
+        let (cluster, formed, epoch, next_id) =
+            (fields.u64()?, fields.u64()?, fields.u32()?, fields.u16()?);
+        let stage =
+            *[Stage::Steady, Stage::Joint, Stage::Rescued].get(usize::from(fields.u8()?))?;
+        let mut members: Vec<Member> = Vec::new();
+        while !fields.is_empty() {
+            let (id, is_voter) = (fields.node()?, fields.flag()?);
+            let intent =
+                *[Intent::Stays, Intent::Leaves, Intent::Dead].get(usize::from(fields.u8()?))?;
+            let address = MemberAddress::decode(fields.sized()?)?;
+            if id.0 >= next_id
+                || members.iter().any(|other| other.id >= id || other.id.bit() == id.bit())
+            {
+                return None;
+            }
+            members.push(Member { intent, ..Member::new(id, address, is_voter) });
+        }
+        let can_serve =
+            members.iter().any(|member| member.is_voter) && members.iter().any(Member::stays);
+        let fits = (1..=EPOCH_MAX).contains(&epoch) && usize::from(next_id) <= IDS_MAX;
+        (can_serve && fits).then_some(Self { cluster, formed, epoch, next_id, stage, members })
+    }
+}

@@ -1,0 +1,183 @@
+//! What a node does with a chosen map (M2, M3, M10, M11).
+
+use crate::{
+    members::{Map, Members, Stage},
+    node::{
+        LinkId, Node,
+        driver::Action,
+        links::{End, Side},
+        loss::NotVoting,
+        peers::{Service, inbound::Hangup},
+    },
+    proto::peer::Frame,
+    record::{Ballot, NodeId},
+    time::Now,
+};
+
+impl Node {
+    /// Begins with the newest map that the directory has.
+    pub(crate) fn resume_map(&mut self, now: Now) {
+        let Self { membership, members, .. } = self;
+        membership.newer.take_if(|map| map.epoch <= members.map().epoch);
+        membership.unsaved = membership.newer.as_ref().map(|_| Default::default());
+        if let Some(members) = self.members.under(self.map().clone()) {
+            self.membership.newer = None;
+            if !members.map().is_first() {
+                self.set_members(now, members);
+            }
+        }
+        self.stops = self.is_removed();
+        self.update_service();
+        if self.membership.accepted.is_some() || self.has_moved() {
+            self.membership.due_at = Some(now.mono);
+        }
+    }
+
+    /// The first change says in which formation it is made.
+    pub(super) fn name_formation(&self, map: &mut Map) {
+        if map.formed == 0 {
+            map.formed = self.formation.known_ids().max().unwrap_or_default();
+        }
+    }
+
+    /// Whether a map is of another cluster, perhaps an earlier one with the same founders.
+    pub(crate) fn is_foreign(&self, map: &Map) -> bool {
+        let own = self.members.map();
+        let is_other = if own.is_first() {
+            self.formation.known_ids().min().is_some_and(|oldest| oldest > map.formed)
+        } else {
+            map.formed != own.formed
+        };
+        map.cluster != own.cluster || is_other
+    }
+
+    pub(crate) fn on_map(&mut self, now: Now, side: Side, map: &[u8]) -> Result<(), Hangup> {
+        let map = Map::decode(map).ok_or(Hangup::Unexpected)?;
+        if self.is_foreign(&map) {
+            return Err(Hangup::Foreign);
+        }
+        if let Side::Accepted { from, .. } = side {
+            from.and_then(|from| self.peers.get_mut(from)).ok_or(Hangup::Unexpected)?.epoch =
+                map.epoch;
+        }
+        self.adopt(now, map);
+        Ok(())
+    }
+
+    pub(crate) fn adopt(&mut self, now: Now, map: Map) {
+        if map.epoch <= self.map().epoch {
+            return;
+        }
+        let all = map
+            .members
+            .iter()
+            .map(|member| format!("{} {} {}", member.id, member.name, member.state()));
+        tracing::info!(epoch = map.epoch, stage = ?map.stage, "members: {}", all.collect::<Vec<_>>().join(", "));
+        let bytes = map.encode();
+        self.replica.group_commit.log_map(Ballot::NONE, &bytes);
+        self.membership.unsaved = Some(self.replica.group_commit.gathering());
+        self.send_frames(now);
+        let (mut told, mut outdated) = (Vec::new(), Vec::new());
+        for peer in self.peers.iter() {
+            let links = if self.is_upgraded(peer.id) { &mut told } else { &mut outdated };
+            links.extend(peer.inbound.into_iter().chain(peer.link()));
+        }
+        told.into_iter().for_each(|link| self.say(link, Frame::Map { map: &bytes }));
+        outdated.into_iter().for_each(|link| self.close(now, link));
+        let Some(members) = self.members.under(map.clone()) else { return self.leave(now, map) };
+        let gone: Vec<NodeId> = self.members.peers().filter(|id| map.get(*id).is_none()).collect();
+        if !self.votes() && map.stage != Stage::Rescued {
+            self.distrust(&gone);
+        }
+        gone.into_iter().for_each(|id| self.part_from(now, id));
+        let merges = map.stage == Stage::Rescued && self.formation.has_formed();
+        if merges {
+            self.stop_voting(now);
+        }
+        self.set_members(now, members);
+        if merges {
+            self.lose_data(now, NotVoting::Requested);
+        } else if !self.votes() {
+            // What they have shown under another map may be too little under this one (M8).
+            for (id, incarnation, link) in self.peers.sessions() {
+                link.into_iter().for_each(|link| self.close(now, link));
+                self.on_restarted(id, incarnation);
+            }
+        }
+    }
+
+    fn set_members(&mut self, now: Now, members: Members) {
+        let (map, membership) = (members.map(), &mut self.membership);
+        membership.accepted.take_if(|(_, accepted)| accepted.epoch <= map.epoch);
+        membership.protocols.retain(|id, _| map.get(*id).is_some());
+        (membership.round, membership.since, membership.due_at) = (None, now.mono, Some(now.mono));
+        self.peers.set_members(&members, &self.limits, now);
+        self.replica.watermarks.set_members(members.ids().collect(), map.next_id);
+        self.formation.on_members_changed();
+        self.stats.forget_lags();
+        let (paxos, mut ctx) = self.paxos(now);
+        paxos.set_members(&mut ctx, &members);
+        let (quorum, mut ctx) = self.quorum(now);
+        quorum.set_members(&mut ctx, &members);
+        self.members = members;
+        self.update_service();
+        self.maybe_refilled();
+        self.actions.push_back(Action::SetMembers);
+    }
+
+    pub(crate) fn update_service(&mut self) {
+        let own = self.members.own();
+        self.peers.service =
+            if self.is_removed() || (self.map().stage == Stage::Joint && !own.stays()) {
+                Service::None
+            } else if (!own.is_voter && !self.votes()) || self.peers.relays.load().0 > 0 {
+                Service::Relayed
+            } else {
+                Service::Full
+            };
+    }
+
+    /// A node that has lost its map with its disk may have copied from nodes that were removed long ago (M11).
+    /// What the members have of their versions, they show again.
+    fn distrust(&mut self, gone: &[NodeId]) {
+        self.replica.watermarks.forget_donor_among(gone);
+        let has_met =
+            self.peers.iter().any(|peer| gone.contains(&peer.id) && peer.cursor.incarnation > 0);
+        if has_met && self.formation.directory_id() == self.replica.incarnation() {
+            self.replica.remove_versions_of(gone);
+        }
+    }
+
+    /// Ends the links with a node. Its own one stays until it has the map.
+    fn part_from(&mut self, now: Now, id: NodeId) {
+        let Some(peer) = self.peers.get_mut(id) else { return };
+        let (inbound, dialed): (Option<LinkId>, _) = (peer.inbound, peer.link());
+        if let Some(link) = inbound
+            && let Some(End::Peer(open)) = self.links.end_mut(link)
+        {
+            open.closing = true;
+            let side = open.side;
+            self.on_peer_link_gone(now, link, side);
+        }
+        dialed.into_iter().for_each(|link| self.close(now, link));
+    }
+
+    fn stop_voting(&mut self, now: Now) {
+        let (paxos, mut ctx) = self.paxos(now);
+        paxos.stop_voting(&mut ctx);
+        self.quorum.stop_voting();
+        self.hearing.until = None;
+    }
+
+    fn leave(&mut self, now: Now, map: Map) {
+        tracing::info!(
+            "this node is removed from the cluster, and stops; its data directory can be deleted"
+        );
+        self.stop_voting(now);
+        let peers: Vec<NodeId> = self.members.peers().collect();
+        peers.into_iter().for_each(|id| self.part_from(now, id));
+        (self.membership.newer, self.membership.due_at) = (Some(map), Some(now.mono));
+        self.update_service();
+        self.stops = true;
+    }
+}

@@ -1,0 +1,133 @@
+//! MEMBERS: who the members are, and how far a change is, as this node sees it.
+
+use serde_json::{Value, json};
+
+use crate::{
+    members::{Member, Stage},
+    node::{Node, admin::problems::size, membership::report::Pending, votes::Votes},
+    time::Now,
+};
+
+/// What a change is doing.
+struct Progress {
+    text: String,
+    /// Of the copy, while there is one.
+    percent: Option<u64>,
+    seconds_left: Option<u64>,
+}
+
+impl Node {
+    pub(crate) fn list_members(&self, now: Now) -> String {
+        let map = self.members.map();
+        let width =
+            map.members.iter().map(|member| member.name.len()).fold("address".len(), usize::max);
+        let row = |[id, name, state, votes, link, protocol]: [&str; 6]| {
+            format!("{id:<4} {name:<width$}  {state:<7}  {votes:<5}  {link:<11}  {protocol}\n")
+        };
+        let (reached, count, needed) = self.peers.tally(self.votes());
+        let mut text =
+            format!("epoch {}: {reached} of {count} nodes vote, {needed} needed\n", map.epoch);
+        text += &row(["id", "address", "state", "votes", "link", "protocol"]);
+        for member in &map.members {
+            let votes = if self.has_vote(member) { "yes" } else { "no" };
+            let protocol = self
+                .protocol_of(member.id)
+                .map_or_else(|| "-".to_owned(), |version| version.to_string());
+            text += &row([
+                &member.id.0.to_string(),
+                &member.name,
+                member.state(),
+                votes,
+                self.link_to(member),
+                &protocol,
+            ]);
+        }
+        text + &self
+            .progress(now)
+            .map(|progress| format!("change: {}\n", progress.text))
+            .unwrap_or_default()
+    }
+
+    pub(crate) fn list_members_json(&self, now: Now) -> String {
+        let map = self.members.map();
+        let members = map.members.iter().map(|member| {
+            json!({
+                "id": member.id.0,
+                "address": member.name,
+                "state": member.state(),
+                "votes": self.has_vote(member),
+                "link": self.link_to(member),
+                "protocol": self.protocol_of(member.id),
+            })
+        });
+        let change = self.progress(now).map(|Progress { text, percent, seconds_left }| {
+            json!({ "text": text, "joint": map.stage == Stage::Joint, "percent": percent, "seconds_left": seconds_left })
+        });
+        let (members, coordinator) =
+            (members.collect::<Value>(), self.paxos.coordinator().map(|id| id.0));
+        format!(
+            "{}\n",
+            json!({ "epoch": map.epoch, "coordinator": coordinator, "members": members, "change": change })
+        )
+    }
+
+    fn has_vote(&self, member: &Member) -> bool {
+        let voting = self.peers.voting().among(self.peers.quorums.voters());
+        voting.contains(member.id) && (member.id != self.members.me() || self.votes())
+    }
+
+    fn link_to(&self, member: &Member) -> &'static str {
+        match member.id {
+            id if id == self.members.me() => "this node",
+            id if self.peers.in_reach().contains(id) => "up",
+            _ => "unreachable",
+        }
+    }
+
+    fn names_of(&self, members: Votes) -> String {
+        members.iter(self.peers.ids).map(|id| self.members.name(id)).collect::<Vec<_>>().join(", ")
+    }
+
+    fn progress(&self, now: Now) -> Option<Progress> {
+        let map = self.members.map();
+        let text = match self.pending() {
+            _ if map.stage == Stage::Rescued => {
+                "merging the disks of the rescued members".to_owned()
+            }
+            _ if !map.is_changing() => return None,
+            Some(Pending::Copying(learners)) => return Some(self.copy_progress(now, learners)),
+            Some(Pending::Away(members)) => {
+                format!(
+                    "waiting for {}; start what is down, or take the change back: members stop",
+                    self.names_of(members)
+                )
+            }
+            Some(Pending::Slots(count)) => {
+                format!("syncing database 0, {count} of {} slots left", self.slots)
+            }
+            Some(Pending::Passes(members)) => {
+                format!("syncing databases 1 and 2 from {}", self.names_of(members))
+            }
+            None => "choosing the next map".to_owned(),
+        };
+        Some(Progress { text, percent: None, seconds_left: None })
+    }
+
+    /// By the learner that has least.
+    fn copy_progress(&self, now: Now, learners: Votes) -> Progress {
+        let reports = self.reports();
+        let all = reports.iter().map(|(_, report)| report.bytes).max().unwrap_or_default();
+        let copied =
+            reports.iter().filter(|(id, _)| learners.contains(*id)).map(|(_, report)| report.bytes);
+        let copied = copied.min().unwrap_or_default();
+        let rate = copied.saturating_mul(1000) / now.mono.since(self.membership.since).0.max(1);
+        let (percent, seconds_left) =
+            (copied.saturating_mul(100) / all.max(1), (all - copied).checked_div(rate));
+        let left = seconds_left
+            .map(|left| format!(", {}/s, about {left} s left", size(rate)))
+            .unwrap_or_default();
+        let text =
+            format!("copying {} to {}: {percent} %{left}", size(all), self.names_of(learners));
+        Progress { text, percent: Some(percent), seconds_left }
+    }
+}

@@ -1,0 +1,74 @@
+//! Operations in databases 1 and 2 that a learner without data leaves to a member.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use crate::{
+    buffer::ShortBytes,
+    command::op::{Answer, Op},
+    log::Batch,
+    node::paxos::request::ReplyTo,
+    record::{Db, NodeId},
+    time::Instant,
+};
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct Relays {
+    waiting: VecDeque<Relay>,
+    /// By id. All are with one member, so they keep their order, and clients read their own writes.
+    sent: BTreeMap<u64, Relay>,
+    pub(crate) to: Option<NodeId>,
+    last_id: u64,
+    size: usize,
+    /// Answers of database 2 that wait for a batch of this node's log.
+    pub(crate) owed: VecDeque<(Batch, ReplyTo, Answer<'static>)>,
+}
+
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Relay {
+    pub(crate) origin: ReplyTo,
+    pub(crate) db: Db,
+    pub(crate) op: ShortBytes,
+    pub(crate) is_read: bool,
+    since: Instant,
+}
+
+impl Relays {
+    pub(crate) fn submit(&mut self, since: Instant, origin: ReplyTo, db: Db, op: &Op<'_>) {
+        let relay = Relay { origin, db, op: op.encoded(), is_read: op.is_read(), since };
+        self.size += relay.op.len();
+        self.waiting.push_back(relay);
+    }
+
+    /// Operations in progress, and the bytes they hold.
+    pub(crate) fn load(&self) -> (usize, usize) {
+        (self.waiting.len() + self.sent.len(), self.size)
+    }
+
+    pub(crate) fn has_sent(&self) -> bool {
+        !self.sent.is_empty()
+    }
+
+    /// When the oldest operation came.
+    pub(crate) fn oldest(&self) -> Option<Instant> {
+        self.sent.values().next().or_else(|| self.waiting.front()).map(|relay| relay.since)
+    }
+
+    /// The next operation to send, with its id. Ids begin by `chance`, above those of forwarded requests, for
+    /// a member may still answer an earlier incarnation.
+    pub(crate) fn send(&mut self, chance: impl FnOnce() -> u64) -> Option<(u64, &Relay)> {
+        let relay = self.waiting.pop_front()?;
+        self.last_id = if self.last_id == 0 { 3 << 62 | chance() >> 3 } else { self.last_id + 1 };
+        Some((self.last_id, self.sent.entry(self.last_id).or_insert(relay)))
+    }
+
+    pub(crate) fn take(&mut self, id: u64) -> Option<Relay> {
+        self.sent.remove(&id).inspect(|relay| self.size -= relay.op.len())
+    }
+
+    /// The oldest operation, and whether it was sent.
+    pub(crate) fn take_oldest(&mut self) -> Option<(Relay, bool)> {
+        let sent = self.sent.pop_first().map(|(_, relay)| (relay, true));
+        sent.or_else(|| Some((self.waiting.pop_front()?, false)))
+            .inspect(|(relay, _)| self.size -= relay.op.len())
+    }
+}

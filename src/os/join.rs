@@ -1,0 +1,98 @@
+//! Asks a member for the map, before this node runs. It proves itself as it will on its links.
+
+use std::{
+    io::{self, Read as _, Write as _},
+    net::TcpStream,
+    time::Duration,
+};
+
+use super::resolver::addresses_of;
+use crate::{
+    members::{Map, MemberAddress},
+    proto::peer::{Frame, FrameStep, HELLO_SIZE_MAX, PEER_BYTE},
+    record::NodeId,
+    tls::{Link, Tls},
+};
+
+/// For a connection, and for each part of the answer.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+const NO_MEMBER: &str =
+    "it does not answer as a member; does it run this release, with the same secret or authority?";
+
+/// What a member answers.
+#[derive(Clone, Debug)]
+pub enum JoinAnswer {
+    Map {
+        map: Map,
+        /// Who has answered, and where it is.
+        from: (NodeId, MemberAddress),
+        /// Why this node can't be added yet; empty if nothing is against it.
+        delay: String,
+    },
+    Refused(String),
+}
+
+/// With `add`, the member also begins to add this node, which is at `own`.
+pub fn ask_to_join(
+    member: &MemberAddress,
+    (own, add): (&MemberAddress, bool),
+    tls: Option<&mut Tls>,
+) -> io::Result<JoinAnswer> {
+    let (mut stream, mut request, mut answer) = (connect(member)?, vec![PEER_BYTE], Vec::new());
+    Frame::Join { add, address: own.to_string().as_bytes() }.encode(&mut request);
+    let tls = tls.map(|tls| Link::dial(tls, member).map(|link| (link, tls))).transpose();
+    let mut tls = tls.map_err(|failed| io::Error::other(failed.0))?;
+    let mut buffer = [0; 4096];
+    loop {
+        match &mut tls {
+            Some((link, _)) if link.is_open() && !request.is_empty() => {
+                link.send(&std::mem::take(&mut request), &mut stream)?;
+            }
+            Some((link, _)) => link.flush(&mut stream).map(drop)?,
+            None => stream.write_all(&std::mem::take(&mut request))?,
+        }
+        let count = stream.read(&mut buffer)?;
+        match &mut tls {
+            Some((link, tls)) if count > 0 => {
+                link.receive(tls, &buffer[..count], &mut answer)
+                    .map_err(|failed| io::Error::other(failed.0))?;
+            }
+            Some(_) | None => answer.extend_from_slice(&buffer[..count]),
+        }
+        let answer = match Frame::next(&answer, HELLO_SIZE_MAX) {
+            FrameStep::Incomplete { .. } if count > 0 => continue,
+            FrameStep::Complete { frame, .. } => read_answer(frame),
+            FrameStep::Incomplete { .. } | FrameStep::Broken(_) => None,
+        };
+        return answer.ok_or_else(|| io::Error::other(NO_MEMBER));
+    }
+}
+
+fn read_answer(frame: Frame<'_>) -> Option<JoinAnswer> {
+    let text = |bytes| String::from_utf8_lossy(bytes).replace(char::is_control, " ");
+    Some(match frame {
+        Frame::Joined { from, address, delay, map } => JoinAnswer::Map {
+            map: Map::decode(map)?,
+            from: (from, MemberAddress::decode(address)?),
+            delay: text(delay),
+        },
+        Frame::Refuse { reason, .. } => JoinAnswer::Refused(text(reason)),
+        _ => return None,
+    })
+}
+
+fn connect(member: &MemberAddress) -> io::Result<TcpStream> {
+    let addresses = match member {
+        MemberAddress::Ip(address) => vec![*address],
+        MemberAddress::Name(host, port) => addresses_of(host, *port)?,
+    };
+    let mut outcome = Err(io::ErrorKind::AddrNotAvailable.into());
+    for address in addresses {
+        outcome = outcome.or_else(|_| TcpStream::connect_timeout(&address, TIMEOUT));
+    }
+    let stream = outcome?;
+    stream.set_nodelay(true)?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    Ok(stream)
+}

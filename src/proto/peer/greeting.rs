@@ -1,0 +1,65 @@
+//! Versions of the protocol, and the end of a hello, which tells them.
+//!
+//! ```text
+//!  version 9    the founders, one a line; from later releases also an empty line and "NEWEST ADDRESS"
+//!  version 10   newest version u16, size of the address u16, address, map
+//! ```
+//! Releases of version 9 refuse any other, and use the lines only in messages. So a hello is of that
+//! version until the members have changed.
+
+use crate::{
+    members::{Map, MemberAddress, Members},
+    record::fields::{Body, Fields},
+};
+
+/// The newest version. What it adds is used once all members speak it.
+pub const PROTOCOL: u16 = 10;
+
+/// The version of the release before, which has no frames from kind 57 on.
+pub const PROTOCOL_OLDEST: u16 = 9;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Greeting {
+    /// The newest version that the dialer speaks.
+    pub newest: u16,
+    /// Where it is reached.
+    pub address: Option<MemberAddress>,
+    /// Its members, for messages.
+    pub names: Vec<String>,
+    /// None in epoch 1.
+    pub map: Option<Map>,
+}
+
+impl Greeting {
+    /// The version of a node's hello, and its end.
+    pub fn encode(members: &Members) -> (u16, Vec<u8>) {
+        let address = members.address(members.me()).to_string();
+        if members.map().is_first() {
+            return (
+                PROTOCOL_OLDEST,
+                format!("{}\n\n{PROTOCOL} {address}", members.names().join("\n")).into(),
+            );
+        }
+        let mut out = Vec::new();
+        Body::of(&mut out).u16(PROTOCOL).sized(address.as_bytes()).rest(&members.map().encode());
+        (PROTOCOL, out)
+    }
+
+    pub fn decode(version: u16, bytes: &[u8]) -> Option<Self> {
+        if version == PROTOCOL {
+            let mut fields = Fields::of(bytes);
+            let (newest, address) = (fields.u16()?, MemberAddress::decode(fields.sized()?));
+            let map = Map::decode(fields.rest()?)?;
+            return Some(Self { newest, address, names: map.names(), map: Some(map) });
+        }
+        let text = String::from_utf8_lossy(bytes);
+        let (names, more) = text.split_once("\n\n").unwrap_or((&text, ""));
+        let (newest, address) = more.split_once(' ').unwrap_or_default();
+        Some(Self {
+            newest: newest.parse().unwrap_or(version),
+            address: MemberAddress::decode(address.as_bytes()),
+            names: names.split('\n').map(str::to_owned).collect(),
+            map: None,
+        })
+    }
+}
