@@ -243,6 +243,9 @@ impl Node {
         for member in self.paxos.take_new_losses().iter(self.peers.ids) {
             let (quorum, mut ctx) = self.quorum(now);
             quorum.discard(&mut ctx, member);
+            if !self.members.own().is_voter && self.formation.is_lost() {
+                self.replica.watermarks.forget_donor_among(&[member]);
+            }
         }
     }
 }

@@ -86,7 +86,10 @@ impl Node {
         outdated.into_iter().for_each(|link| self.close(now, link));
         let Some(members) = self.members.under(map.clone()) else { return self.leave(now, map) };
         let gone: Vec<NodeId> = self.members.peers().filter(|id| map.get(*id).is_none()).collect();
-        if !self.votes() && map.stage != Stage::Rescued {
+        if self.formation.may_start_disaster()
+            && !self.paxos.is_ready()
+            && map.stage != Stage::Rescued
+        {
             self.distrust(&gone);
         }
         gone.into_iter().for_each(|id| self.part_from(now, id));
@@ -144,6 +147,9 @@ impl Node {
         let has_met =
             self.peers.iter().any(|peer| gone.contains(&peer.id) && peer.cursor.incarnation > 0);
         if has_met && self.formation.directory_id() == self.replica.incarnation() {
+            // Under a watermark they would count as deleted.
+            self.replica.watermarks.lose();
+            self.replica.log_watermark();
             self.replica.remove_versions_of(gone);
         }
     }

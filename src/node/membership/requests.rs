@@ -75,6 +75,9 @@ impl Node {
     /// The next map, or nothing if the present one is as wanted.
     pub(super) fn plan(&self, change: &Change) -> Result<Option<Map>, Objection> {
         let (reached, count, needed) = self.peers.tally(self.votes());
+        if self.is_removed() && change.apply(self.map(), |_| false) == Ok(None) {
+            return Ok(None);
+        }
         if !self.formation.has_formed() || self.is_removed() {
             return Err(Objection::Unavailable(self.paxos.refusal(&self.peers, "").to_string()));
         }
@@ -127,6 +130,18 @@ impl Node {
         let planned = match listed {
             Some(id) if add && (id == from || self.peers.in_reach().contains(id)) => {
                 Err(Objection::Unavailable(format!("another node answers at {address}")))
+            }
+            Some(id)
+                if add
+                    && self
+                        .members
+                        .map()
+                        .get(id)
+                        .is_some_and(|member| member.intent == Intent::Dead) =>
+            {
+                Err(Objection::Unavailable(format!(
+                    "the last member at {address} is still being removed"
+                )))
             }
             None if add => self.plan(&Change::Add(address)),
             Some(_) | None => Ok(None),

@@ -189,6 +189,8 @@ impl Paxos {
         {
             peer.votes = false;
             self.new_losses.add(member);
+            // It may have been the only one that knew of this node (M8).
+            self.on_source_lost(ctx, member);
         }
         for peer in ctx.peers.iter_mut() {
             peer.say(&Frame::Known { member, incarnation });

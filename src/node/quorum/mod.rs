@@ -73,6 +73,8 @@ pub(crate) struct Quorum {
     /// The cluster has formed, with the data that this node has.
     votes: bool,
     tasks: Inflight<Task>,
+    /// Peers whose streams have records from before the map, for which no acknowledgement counts.
+    voided: Votes,
     chains: Chains,
     /// Flushes that are not decided, oldest first.
     flushes: VecDeque<Number>,
@@ -102,6 +104,7 @@ impl Quorum {
             timing,
             votes: false,
             tasks: Inflight::new(me, quorums),
+            voided: Votes::default(),
             chains: Chains::default(),
             flushes: VecDeque::new(),
             gathering: Vec::new(),
@@ -162,6 +165,7 @@ impl Quorum {
     pub(crate) fn set_members(&mut self, ctx: &mut Ctx<'_>, members: &Members) {
         self.quorums = Quorums::of(members.map());
         self.own.clear();
+        self.voided = members.peers().collect();
         for querying in self.tasks.iter_mut().filter_map(Task::querying) {
             (querying.tally, querying.fetching) = Default::default();
         }
@@ -175,6 +179,7 @@ impl Quorum {
     /// The link to a peer that votes is live, or the peer votes from now on. `resumed` says that
     /// the stream continues where it was. The peer is asked what it has not answered.
     pub(crate) fn on_live(&mut self, ctx: &mut Ctx<'_>, peer: NodeId, resumed: bool) {
+        let resumed = resumed && !self.voided.contains(peer);
         if !resumed {
             // Positions in an earlier stream mean nothing any more, nor does what an earlier
             // incarnation had.
@@ -184,6 +189,7 @@ impl Quorum {
         if !ctx.peers.get_mut(peer).is_some_and(|peer| peer.votes_in_reach()) {
             return;
         }
+        self.voided.retract(peer);
         for number in self.all() {
             let Some(task) = self.tasks.get(number) else { continue };
             let voted = self.tasks.votes(number).is_some_and(|votes| votes.contains(peer));
