@@ -47,7 +47,8 @@
 //! 4. `Node::on_ack` (`node/peers/outbound.rs`) drops them from the outbox, and counts a vote for each
 //!    write that waits for a majority.
 //!
-//! `docs/protocol.md` is the specification. Comments cite its invariants by number (I1 to I18).
+//! `docs/protocol.md` is the specification. Comments cite its invariants by number (I1 to I18), and the
+//! rules of `docs/reconfiguration.md` (M1 to M11), which `node/membership/` follows.
 //!
 //! # Modules
 //!
@@ -76,6 +77,8 @@
 //! | slot | one of 16,384 groups of keys, as in Redis Cluster; each has its own leader in database 0 |
 //! | ballot | (counter, node): the term of a leader |
 //! | version | the order of a key's records: (ballot, number) or (hybrid logical clock, node, incarnation) |
+//! | map, epoch | the list of members, and its number |
+//! | voter, learner | a member that majorities count; one that they don't count yet |
 //! | incarnation | one run of a node, from start to stop |
 //! | stream | the writes that a node sends to a peer, in order, over any number of links |
 //! | session | the life of a stream: it ends when a peer restarts or falls too far behind |

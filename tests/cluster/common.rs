@@ -410,7 +410,7 @@ impl Client {
         Ok(Some(String::from_utf8(line).expect("plain replies are text")))
     }
 
-    fn try_ask(&mut self, request: &str) -> io::Result<String> {
+    pub(crate) fn try_ask(&mut self, request: &str) -> io::Result<String> {
         self.stream().write_all(format!("{request}\n").as_bytes())?;
         self.line()?.ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
     }

@@ -10,13 +10,14 @@ use super::machines::{Machine, Network, PATIENCE, is_inside};
 const HANDBOOK: &str = include_str!("../../docs/operations.md");
 const PREPARE: &str = "all# mkdir -p /etc/{quorate,cron.daily} /var/lib/quorate && set_clock +0 && \
     mount -t tmpfs -o size=256m none /var/lib/quorate";
-const FAULTS: [(&str, &str); 6] = [
+const FAULTS: [(&str, &str); 7] = [
     ("Restore", "db1# quorate cli SET name wrong\nOK"),
     ("One node lost", "db3# end KILL"),
     ("Majority lost", "db2# end KILL; rm /var/lib/quorate/*\ndb3# end KILL; rm /var/lib/quorate/*"),
     ("Disk full", "db1# ! cat /dev/zero > /var/lib/quorate/log-1.damaged-1"),
     ("Memory full", "db1# quorate cli CONFIG SET maxmemory 1"),
     ("Clock wrong", "db2# set_clock +3600"),
+    ("Replace a machine", "db3# end KILL"),
 ];
 
 #[test]
@@ -24,7 +25,7 @@ fn each_section_mends_its_fault() {
     if !is_inside("handbook::each_section_mends_its_fault") {
         return;
     }
-    let mut network = Network::new(3);
+    let mut network = Network::new(4);
     if network
         .machine(1)
         .run("command -v curl && ls /usr/lib/*/faketime/libfaketimeMT.so.1")
@@ -32,12 +33,13 @@ fn each_section_mends_its_fault() {
     {
         return eprintln!("SKIPPED: curl or libfaketime is not installed");
     }
-    for number in 1..=3 {
+    for number in 1..=4 {
         network.machine(number).write("stand_ins.sh", &in_folder(include_str!("stand_ins.sh")));
     }
     let nightly = in_folder(include_str!("../../docs/deploy/backup-nightly"));
     network.machine(1).write("backup-nightly", &nightly);
     replay(&mut network, PREPARE);
+    replay(&mut network, &PREPARE.replace("all#", "db4#"));
     let mut faults = FAULTS.iter().peekable();
     for section in HANDBOOK.split("\n## ").skip(1) {
         if let Some((_, fault)) = faults.next_if(|(title, _)| section.starts_with(title)) {
@@ -69,7 +71,9 @@ fn replay(network: &mut Network, lines: &str) {
     while let Some(line) = lines.next() {
         let (host, command) = line.split_once("# ").expect("a prompt");
         let shown = lines.next_if(|next| !next.contains("# "));
-        for number in (1..=3).filter(|number| host == "all" || host == format!("db{number}")) {
+        for number in
+            (1..=4).filter(|number| (host == "all" && *number < 4) || host == format!("db{number}"))
+        {
             run(network.machine(number), command, shown);
         }
     }

@@ -20,7 +20,7 @@ end() {
 systemctl() {
     case $1 in
     enable | start) launch quorate --config /etc/quorate/quorate.toml ;;
-    stop) end TERM ;;
+    disable | stop) end TERM ;;
     restart) end TERM && systemctl start ;;
     reload) quorate config --config /etc/quorate/quorate.toml && kill -HUP "$(cat pid)" ;;
     *) return 1 ;;
