@@ -52,6 +52,19 @@ fn no_order_of_events_breaks_an_invariant() {
     assert!(states >= 100_000, "only {states} states");
 }
 
+#[test]
+fn the_members_change_and_no_order_of_events_breaks_an_invariant() {
+    for setup in setups::CHANGES {
+        let Found { states, changed, complete, violation, .. } = explore(setup, STATES_MAX);
+        println!("{:28} {states:6} states, {changed:6} after the change", setup.name);
+        if let Some(violation) = violation {
+            panic!("{}: {violation}", setup.name);
+        }
+        assert!(complete, "{} is cut", setup.name);
+        assert!(changed > 0, "{}: the change is never complete", setup.name);
+    }
+}
+
 #[cfg(feature = "mutants")]
 mod planted {
     use super::{explore, setups};

@@ -12,8 +12,8 @@ const STATES_MAX: usize = 4_000_000;
 
 /// Searches the small or large setups. Returns whether no invariant was violated.
 pub fn search(large: bool, states_max: Option<usize>, out: &mut impl Write) -> io::Result<bool> {
-    let (setups, mut states, mut good) =
-        (if large { setups::LARGE } else { setups::SMALL }, 0, true);
+    let setups = if large { setups::LARGE } else { &[setups::SMALL, setups::CHANGES].concat()[..] };
+    let (mut states, mut good) = (0, true);
     for setup in setups {
         let began = Instant::now();
         let found = explore(setup, states_max.unwrap_or(STATES_MAX));

@@ -10,6 +10,9 @@ use super::{
 };
 use crate::proto::peer::{FRAME_SIZE_MAX, Frame, FrameStep};
 
+/// The most events that may follow from one choice without taking time.
+const PROMPT_MAX: usize = 1_000;
+
 /// One event. Everything that follows from it by itself belongs to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Choice {
@@ -17,6 +20,8 @@ pub(super) enum Choice {
     Ask(usize),
     /// A link breaks, with everything in flight on it.
     Break(usize),
+    /// A client asks for the change of the members.
+    Change,
     /// Two hosts connect.
     Connect(usize, usize),
     Crash(usize, Loss),
@@ -42,6 +47,7 @@ impl World {
         let mut choices = Vec::new();
         let (setup, spent) = (&*self.setup, self.spent);
         self.add_asks(setup, &mut choices);
+        choices.extend(self.change_to_ask().map(|_| Choice::Change));
         for (index, wire) in self.wires.iter().enumerate() {
             let sides = [Side::Accepter, Side::Dialer];
             let ends = (wire.end(Side::Dialer).host, wire.end(Side::Accepter).host);
@@ -63,7 +69,7 @@ impl World {
         }
         for (at, host) in self.hosts().enumerate() {
             if host.node.is_none() {
-                choices.push(Choice::Start(at));
+                choices.extend(self.may_start(at).then_some(Choice::Start(at)));
                 continue;
             }
             if self.is_working(at) {
@@ -79,8 +85,7 @@ impl World {
             }
             if let Some(due) = host.next_timer() {
                 let near = due <= host.now().mono + NEAR;
-                let mut tickers = setup.tickers.iter().take(setup.nodes);
-                if near && spent.ticks < setup.ticks && tickers.any(|role| self.at(*role) == at) {
+                if near && spent.ticks < setup.ticks && self.may_tick(at) {
                     choices.push(Choice::Tick(at));
                 } else if !near && spent.lates < setup.lates {
                     choices.push(Choice::Late(at));
@@ -102,6 +107,14 @@ impl World {
             choices.extend(muters.filter(heard).map(Choice::Mute));
         }
         choices
+    }
+
+    fn may_tick(&self, at: usize) -> bool {
+        let mut tickers = self.setup.tickers.iter().take(self.setup.nodes);
+        // The heartbeats of followers take no change further, and would multiply its states.
+        let leader = self.node(at).and_then(|node| node.leader_of(0));
+        let is_idle = self.setup.change.is_some() && leader.is_some_and(|id| id.index() != at);
+        !is_idle && tickers.any(|role| self.at(*role) == at)
     }
 
     fn is_in(&self, links: &[(Role, Role)], ends: (usize, usize)) -> bool {
@@ -126,6 +139,29 @@ impl World {
 
     /// Applies a choice. Fails if that breaks a rule.
     pub(super) fn apply(&mut self, choice: Choice) -> Result<(), String> {
+        self.apply_one(choice)?;
+        if self.setup.slow_links.is_empty() {
+            return Ok(());
+        }
+        // A node that is refused dials again at once, so each pair gets one attempt.
+        let mut tried = Vec::new();
+        for _ in 0..PROMPT_MAX {
+            let is_next = |choice: &Choice| self.is_prompt(*choice) && !tried.contains(choice);
+            let Some(next) = self.choices().into_iter().find(is_next) else { return Ok(()) };
+            tried.extend(matches!(next, Choice::Connect(..)).then_some(next));
+            self.apply_one(next)?;
+        }
+        Err("the cluster does not come to rest".to_owned())
+    }
+
+    /// Whether this takes no time in a setup with slow links.
+    fn is_prompt(&self, choice: Choice) -> bool {
+        let Choice::Deliver(wire, _) = choice else { return matches!(choice, Choice::Connect(..)) };
+        let host = |side| self.wires.get(wire).end(side).host;
+        !self.is_in(self.setup.slow_links, (host(Side::Dialer), host(Side::Accepter)))
+    }
+
+    fn apply_one(&mut self, choice: Choice) -> Result<(), String> {
         match choice {
             Choice::Ask(index) => {
                 let setup = &self.setup;
@@ -136,6 +172,7 @@ impl World {
                 self.spent.breaks += 1;
                 self.break_wire(wire)?;
             }
+            Choice::Change => self.ask_change()?,
             Choice::Connect(a, b) => self.connect(a, b)?,
             Choice::Crash(at, loss) => {
                 self.spent.crashes += 1;
@@ -202,6 +239,10 @@ impl World {
                 format!("a client asks n{}: {}", self.at(*role), act.words())
             }
             Choice::Break(wire) => format!("the link {} breaks", ends(wire)),
+            Choice::Change => {
+                let words = self.change_to_ask().unwrap_or_default();
+                format!("a client asks n{}: {words}", self.at(Role::Leader))
+            }
             Choice::Connect(a, b) => format!("n{a} and n{b} connect"),
             Choice::Crash(at, loss) => format!("n{at} crashes, losing {loss:?}"),
             Choice::Deliver(wire, side) => {
@@ -218,7 +259,7 @@ impl World {
             Choice::Durable(at) => format!("the disk of n{at} completes a batch"),
             Choice::Late(at) => format!("a far timer of n{at} fires"),
             Choice::Mute(at) => format!("the others take n{at} for dead"),
-            Choice::Start(at) => format!("n{at} starts again"),
+            Choice::Start(at) => format!("n{at} starts"),
             Choice::Tick(at) => format!("a timer of n{at} fires"),
         }
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{outcomes::Fate, setup::KEY, world::World};
 use crate::{
+    members::{Member, Stage},
     node::Node,
     record::{Db, NodeId, Version},
 };
@@ -42,8 +43,9 @@ impl World {
     fn judge_leaders(&self) -> Result<(), String> {
         for (at, node) in self.voters() {
             let ballot = node.promised(0);
-            let forgotten = self.voters().filter(|(_, voter)| voter.promised(0) < ballot).count();
-            if node.slots_led() > 0 && self.setup.nodes - forgotten < self.quorum() {
+            let may_have_promised =
+                |id| self.voter(id).is_none_or(|voter| voter.promised(0) >= ballot);
+            if node.slots_led() > 0 && !is_majority(node.map().voters(), may_have_promised) {
                 return Err(format!(
                     "I14: n{at} leads under {ballot:?}, which no majority promised"
                 ));
@@ -71,24 +73,26 @@ impl World {
         Ok(())
     }
 
-    /// The values that majorities of the voting members would show.
+    /// The values that quorums would show. A map counts while a quorum of it knows no later one.
     fn shown(&self) -> BTreeSet<Option<&[u8]>> {
-        let quorum = self.quorum();
-        let voters: Vec<(usize, &Node)> = self.voters().collect();
-        let mut shown: BTreeSet<Option<&[u8]>> = BTreeSet::new();
-        for chosen in 0_u32..1 << voters.len() {
-            if chosen.count_ones() as usize != quorum {
-                continue;
+        let mut shown = BTreeSet::new();
+        for map in self.maps.values() {
+            let answer = |id| self.voter(id).filter(|node| node.map().epoch <= map.epoch).map(held);
+            for (newest, value) in map.members.iter().filter_map(|member| answer(member.id)) {
+                let is_asked = |id| answer(id).is_some_and(|(version, _)| version <= newest);
+                if is_majority(map.voters(), is_asked)
+                    && (map.stage != Stage::Joint
+                        || is_majority(map.those(Member::stays), is_asked))
+                {
+                    shown.insert(value);
+                }
             }
-            let asked = voters.iter().enumerate().filter(|(i, _)| chosen >> i & 1 == 1);
-            let newest = asked.map(|(_, (_, node))| held(node)).max_by_key(|(version, _)| *version);
-            shown.insert(newest.and_then(|(_, value)| value));
         }
         shown
     }
 
-    fn quorum(&self) -> usize {
-        self.setup.nodes / 2 + 1
+    fn voter(&self, id: NodeId) -> Option<&Node> {
+        self.node(id.index()).filter(|node| node.votes())
     }
 
     fn voters(&self) -> impl Iterator<Item = (usize, &Node)> {
@@ -101,6 +105,10 @@ impl World {
         let over = |fate: &Fate| !matches!(fate, Fate::Asked { .. } | Fate::Unasked);
         self.outcomes.fates.iter().all(over)
     }
+}
+
+fn is_majority(of: impl Iterator<Item = NodeId>, counts: impl Fn(NodeId) -> bool) -> bool {
+    of.map(|id| if counts(id) { 1 } else { -1 }).sum::<i32>() > 0
 }
 
 /// The version and value of the key at a node.

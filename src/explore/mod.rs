@@ -15,9 +15,13 @@
 //! To keep a search small, a setup may let disks complete and answers arrive at once. The handshake
 //! of a new link is one step, heartbeats and the repair of the other databases are none, and all
 //! nodes learn of a crash at once. All nodes are connected when the search begins.
+//!
+//! A change of the members (`members`) takes hundreds of messages. Its setups name the few links on
+//! which the order is searched.
 
 mod choice;
 mod judge;
+mod members;
 mod outcomes;
 mod search;
 mod setup;
@@ -26,4 +30,4 @@ mod wires;
 mod world;
 
 pub use search::{Found, Violation, explore};
-pub use setup::{Act, Ask, Loss, Pace, Role, Setup};
+pub use setup::{Act, Ask, Change, Loss, Pace, Role, Setup};

@@ -11,10 +11,10 @@ use std::{
 
 use super::{
     choice::Choice,
-    setup::{NEAR, Setup},
+    setup::{NEAR, Role, Setup},
     world::World,
 };
-use crate::time::Millis;
+use crate::{members::Stage, time::Millis};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Found {
@@ -25,6 +25,8 @@ pub struct Found {
     pub depth: usize,
     /// Worlds in which every operation was sent and answered.
     pub told: usize,
+    /// Those of them in which a change of the members is complete.
+    pub changed: usize,
     /// Nothing is left to search.
     pub complete: bool,
     /// What is wrong, and a shortest way to it.
@@ -68,9 +70,16 @@ impl Hasher for Plain {
 
 /// Searches until `states_max` worlds are found.
 pub fn explore(setup: &Setup, states_max: usize) -> Found {
-    let mut found =
-        Found { states: 1, steps: 0, depth: 0, told: 0, complete: false, violation: None };
-    let first = match guarded(|| begin(setup)) {
+    let mut found = Found {
+        states: 1,
+        steps: 0,
+        depth: 0,
+        told: 0,
+        changed: 0,
+        complete: false,
+        violation: None,
+    };
+    let mut first = match guarded(|| begin(setup)) {
         Ok(first) => first,
         Err(reason) => {
             found.violation = Some(Violation { reason, steps: Vec::new() });
@@ -107,6 +116,7 @@ pub fn explore(setup: &Setup, states_max: usize) -> Found {
             }
             found.depth = found.depth.max(depth + 1);
             found.told += usize::from(next.is_told());
+            found.changed += usize::from(next.is_told() && next.has_changed_members());
             ways.push((at, choice));
             open.push_back((ways.len() - 1, depth + 1, next));
             found.states += 1;
@@ -143,11 +153,11 @@ fn narrate(first: &World, way: &[Choice]) -> Vec<String> {
 /// The first world: the cluster has formed, and the first operations are completed.
 fn begin(setup: &Setup) -> Result<World, String> {
     // Partitions begin with the search.
-    let free = Setup { stalled: &[], reconnects: true, ..*setup };
+    let free = Setup { stalled: &[], slow_links: &[], reconnects: true, ..*setup };
     let mut world = World::new(free)?;
     run_to_rest(&mut world)?;
     let votes = |world: &World, at| world.node(at).is_some_and(|node| node.votes());
-    if !(0..setup.nodes).all(|at| votes(&world, at)) {
+    if !(0..setup.founders()).all(|at| votes(&world, at)) {
         return Err("the cluster does not form".to_owned());
     }
     if setup.led {
@@ -157,6 +167,9 @@ fn begin(setup: &Setup) -> Result<World, String> {
         let at = world.at(*role);
         world.ask(at, index)?;
         run_to_rest(&mut world)?;
+    }
+    if setup.joint {
+        run_to_joint(&mut world)?;
     }
     world.setup = Rc::new(*setup);
     Ok(world)
@@ -182,6 +195,21 @@ fn elect(world: &mut World) -> Result<(), String> {
         world.fire(first)?;
     }
     Err("nobody is elected".to_owned())
+}
+
+/// Asks for the change of the members, and lets time pass until the map is joint.
+fn run_to_joint(world: &mut World) -> Result<(), String> {
+    world.ask_change()?;
+    run_to_rest(world)?;
+    (world.setup.founders()..world.setup.nodes).try_for_each(|at| world.start(at))?;
+    for _ in 0..100 {
+        run_to_rest(world)?;
+        if world.maps.values().any(|map| map.stage == Stage::Joint) {
+            return Ok(());
+        }
+        world.fire(world.at(Role::Leader))?;
+    }
+    Err("the map does not become joint".to_owned())
 }
 
 /// Lets everything happen that needs no time and is no fault.

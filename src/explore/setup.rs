@@ -64,6 +64,16 @@ pub enum Role {
 /// An operation, and the node to which its client sends it.
 pub type Ask = (Role, Act);
 
+/// A change of the members. A node that joins is the last of the setup's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Change {
+    Add,
+    Remove(Role),
+    /// Asked for only while the node is down. It may start again all the same.
+    RemoveDead(Role),
+    Replace(Role),
+}
+
 /// When something happens that takes time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Pace {
@@ -99,6 +109,10 @@ pub struct Setup {
     pub asks: &'static [Ask],
     /// They are sent in this order.
     pub in_order: bool,
+    /// Asked of the first leader, once, at any time.
+    pub change: Option<Change>,
+    /// The change has got to its joint map before the search begins.
+    pub joint: bool,
     /// The highest ballot's counter.
     pub ballots: u64,
     /// Who may crash, and what is lost then.
@@ -115,6 +129,8 @@ pub struct Setup {
     pub mutes: u8,
     /// Links, by dialer and accepter, on which no question arrives: a one-way partition.
     pub stalled: &'static [(Role, Role)],
+    /// If any are named, questions take time only on these links, and nodes connect at once.
+    pub slow_links: &'static [(Role, Role)],
     /// Nodes connect again when a link has ended, unless one of their links is stalled.
     pub reconnects: bool,
     /// Whose near timers fire, at any time.
@@ -140,6 +156,8 @@ impl Setup {
         before: &[],
         asks: &[],
         in_order: false,
+        change: None,
+        joint: false,
         ballots: 2,
         crashers: &[],
         crashes: 0,
@@ -148,6 +166,7 @@ impl Setup {
         muters: &[],
         mutes: 0,
         stalled: &[],
+        slow_links: &[],
         reconnects: true,
         tickers: &[Role::Leader, Role::Other(0), Role::Other(1), Role::Other(2), Role::Other(3)],
         ticks: u8::MAX,
@@ -156,6 +175,10 @@ impl Setup {
         answers: Pace::AtOnce,
         surveys: false,
     };
+
+    pub(super) const fn founders(&self) -> usize {
+        self.nodes - matches!(self.change, Some(Change::Add | Change::Replace(_))) as usize
+    }
 
     /// Small, so that a node is cheap to copy.
     pub(super) const fn limits() -> Limits {

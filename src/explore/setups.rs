@@ -1,6 +1,6 @@
 //! The setups that are searched: small ones for every day, larger ones for when there is time.
 
-use super::setup::{Act, Loss, Pace, Role, Setup};
+use super::setup::{Act, Change, Loss, Pace, Role, Setup};
 
 const L: Role = Role::Leader;
 const A: Role = Role::Other(0);
@@ -202,6 +202,93 @@ pub const SMALL: &[Setup] = &[
     },
 ];
 
+/// A change takes four heartbeats of its coordinator.
+const CHANGE: Setup = Setup {
+    asks: &[(L, Act::Increment)],
+    in_order: true,
+    surveys: true,
+    tickers: &[L],
+    ticks: 4,
+    ..Setup::PLAIN
+};
+/// C takes the place of B, so the old majority L, B and the new one A, C have nobody in common.
+const REPLACE: Setup = Setup { nodes: 4, change: Some(Change::Replace(B)), joint: true, ..CHANGE };
+
+/// One change of the members.
+pub const CHANGES: &[Setup] = &[
+    // A key is deleted while a learner copies it.
+    Setup {
+        name: "add",
+        nodes: 4,
+        change: Some(Change::Add),
+        before: &[(L, Act::Increment)],
+        asks: &[(L, Act::Delete)],
+        slow_links: &[(C, L)],
+        ..CHANGE
+    },
+    // The coordinator leaves, while a request is on its way to it.
+    Setup {
+        name: "remove the leader",
+        change: Some(Change::Remove(L)),
+        asks: &[(A, Act::Increment)],
+        slow_links: &[(A, L)],
+        tickers: &[L, A, B],
+        ..CHANGE
+    },
+    // A member that was called dead comes back, before or after the last step.
+    Setup {
+        name: "remove the dead",
+        change: Some(Change::RemoveDead(B)),
+        crashers: &[(B, Loss::Undurable)],
+        crashes: 1,
+        slow_links: &[(B, L)],
+        ..CHANGE
+    },
+    // A write reaches the old majority first.
+    Setup { name: "replace", slow_links: &[(L, A), (L, C)], ticks: 2, ..REPLACE },
+    // A read at the learner lasts until it is a voter.
+    Setup {
+        name: "replace and read",
+        asks: &[(L, Act::Increment), (C, Act::Get)],
+        slow_links: &[(C, A), (C, L)],
+        ticks: 2,
+        ..REPLACE
+    },
+    // A member of the new majority loses its data, and the map with it.
+    Setup {
+        name: "replace and lose data",
+        crashers: &[(A, Loss::Everything), (C, Loss::Everything)],
+        crashes: 1,
+        slow_links: &[(B, A)],
+        ticks: 3,
+        ..REPLACE
+    },
+    // The coordinator is deposed while a write is on its way to the learner.
+    Setup {
+        name: "replace and take over",
+        muters: &[L],
+        mutes: 1,
+        stalled: &[(A, L), (B, L), (C, L)],
+        slow_links: &[(L, C)],
+        tickers: &[L, A],
+        ..REPLACE
+    },
+    // The coordinator crashes while it proposes the last map.
+    Setup {
+        name: "coordinator restarts",
+        change: Some(Change::Remove(B)),
+        joint: true,
+        before: &[(L, Act::Increment)],
+        asks: &[],
+        crashers: &[(L, Loss::Undurable)],
+        crashes: 1,
+        ballots: 3,
+        slow_links: &[(L, A)],
+        tickers: &[L, A],
+        ..CHANGE
+    },
+];
+
 /// Larger limits, which take much time and memory.
 pub const LARGE: &[Setup] = &[
     Setup {
@@ -279,5 +366,5 @@ pub const LARGE: &[Setup] = &[
 ];
 
 pub fn named(name: &str) -> Option<&'static Setup> {
-    SMALL.iter().chain(LARGE).find(|setup| setup.name == name)
+    SMALL.iter().chain(CHANGES).chain(LARGE).find(|setup| setup.name == name)
 }

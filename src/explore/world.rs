@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     fuzzing::MemoryLog,
-    members::Members,
+    members::Map,
     node::{Access, Addresses, LinkId, Node, NodeConfig, Origin},
     record::{Ballot, Db, NodeId, Version},
     time::{Instant, Millis, Now},
@@ -59,6 +59,12 @@ impl Host {
     pub(super) fn next_timer(&self) -> Option<Instant> {
         self.node.as_ref()?.poll_timeout().filter(|due| *due > self.mono)
     }
+
+    fn fingerprint(&self) -> u64 {
+        let mut hasher = Gathered(Vec::with_capacity(8192));
+        self.hash(&mut hasher);
+        hasher.finish()
+    }
 }
 
 /// How often each event has happened that a setup limits.
@@ -76,10 +82,13 @@ pub(super) struct World {
     pub(super) setup: Rc<Setup>,
     /// What clients send, also before the search.
     pub(super) acts: Rc<[Act]>,
-    hosts: Vec<(u64, Rc<Host>)>,
+    /// Each with its hash, unless it has changed since the last fingerprint.
+    hosts: Vec<(Option<u64>, Rc<Host>)>,
     pub(super) wires: Wires,
     /// By operation: the link on which its client waits.
     clients: Vec<Option<(usize, LinkId)>>,
+    /// The link of the client that has asked for the change of the members.
+    pub(super) operator: Option<(usize, LinkId)>,
     pub(super) outcomes: Outcomes,
     pub(super) spent: Spent,
     /// The hosts by their roles.
@@ -87,6 +96,8 @@ pub(super) struct World {
     /// Every version that was seen on the way here, with a hash of its value. It is not compared,
     /// because it is only about the past.
     bodies: Rc<BTreeMap<Version, u64>>,
+    /// The same for maps, by epoch.
+    pub(super) maps: Rc<BTreeMap<u32, Map>>,
 }
 
 /// What a turn of a node did to links.
@@ -128,17 +139,19 @@ impl World {
             promised_durably: Ballot::NONE,
         };
         let mut world = Self {
-            hosts: vec![(0, Rc::new(host)); setup.nodes],
+            hosts: vec![(None, Rc::new(host)); setup.nodes],
             wires: Wires::default(),
             clients: vec![None; acts.len()],
             outcomes: Outcomes::new(acts.len()),
             spent: Spent::default(),
             roles: (0..setup.nodes).collect(),
             bodies: Rc::new(BTreeMap::new()),
+            maps: Rc::default(),
+            operator: None,
             setup: Rc::new(setup),
             acts,
         };
-        for at in 0..setup.nodes {
+        for at in 0..setup.founders() {
             world.start(at)?;
         }
         Ok(world)
@@ -170,10 +183,12 @@ impl World {
     }
 
     /// A hash of everything that can matter from here on.
-    pub(super) fn fingerprint(&self) -> u64 {
+    pub(super) fn fingerprint(&mut self) -> u64 {
         let mut hasher = Xxh3Default::new();
-        self.hosts.iter().for_each(|(hash, _)| hash.hash(&mut hasher));
-        (&self.wires, &self.clients, &self.outcomes, self.spent).hash(&mut hasher);
+        for (hash, host) in &mut self.hosts {
+            hash.get_or_insert_with(|| host.fingerprint()).hash(&mut hasher);
+        }
+        (&self.wires, &self.clients, self.operator, &self.outcomes, self.spent).hash(&mut hasher);
         hasher.finish()
     }
 
@@ -182,7 +197,12 @@ impl World {
         self.outcomes.ask(index);
         let link = self.free_link(at);
         self.clients[index] = Some((at, link));
-        let words = format!("{}\r\n", self.acts[index].words());
+        self.send(at, link, &self.acts[index].words())
+    }
+
+    /// A new client connects, and sends one request.
+    pub(super) fn send(&mut self, at: usize, link: LinkId, words: &str) -> Result<(), String> {
+        let words = format!("{words}\r\n");
         self.input(at, |node, now| {
             node.handle_open(now, link, Origin::Accepted(Addresses::UNKNOWN));
             node.handle_bytes(now, link, words.as_bytes());
@@ -246,7 +266,12 @@ impl World {
             self.input(from, |node, now| node.handle_open(now, here, dialed))?;
             // Hello, and then Welcome.
             let place = |world: &Self| world.wires.find(from, here);
-            debug_assert_eq!(place(self), Some((wire, Side::Dialer)));
+            let is_gone = |at| {
+                self.node(from).is_some_and(|node| node.map().get(NodeId(at as u16)).is_none())
+            };
+            debug_assert!(
+                place(self) == Some((wire, Side::Dialer)) || is_gone(from) || is_gone(to)
+            );
             if let Some((wire, _)) = place(self) {
                 self.deliver(wire, Side::Accepter)?;
             }
@@ -293,7 +318,6 @@ impl World {
             host.promised_durably = Ballot::NONE;
         }
         host.wishes.fill(false);
-        self.seal(at);
         for (index, client) in self.clients.iter_mut().enumerate() {
             if client.is_some_and(|(host, _)| host == at) {
                 *client = None;
@@ -314,9 +338,7 @@ impl World {
 
     /// A node starts in a new incarnation, with what is on its disk.
     pub(super) fn start(&mut self, at: usize) -> Result<(), String> {
-        let name = |at: usize| format!("localhost:{}", 9000 + at);
-        let peers: Vec<String> = (0..self.hosts.len()).filter(|n| *n != at).map(name).collect();
-        let members = Members::form(&name(at), &peers).map_err(|why| why.to_string())?;
+        let members = self.members_at_start(at).ok_or_else(|| format!("no map lists n{at}"))?;
         let setup = Rc::clone(&self.setup);
         let host = self.host_mut(at);
         host.incarnation += 1;
@@ -349,18 +371,14 @@ impl World {
     }
 
     fn host_mut(&mut self, at: usize) -> &mut Host {
+        self.hosts[at].0 = None;
         Rc::make_mut(&mut self.hosts[at].1)
     }
 
-    fn seal(&mut self, at: usize) {
-        let mut hasher = Gathered(Vec::with_capacity(8192));
-        self.host(at).hash(&mut hasher);
-        self.hosts[at].0 = hasher.finish();
-    }
-
-    fn free_link(&self, host: usize) -> LinkId {
+    pub(super) fn free_link(&self, host: usize) -> LinkId {
         let taken = |link| self.clients.contains(&Some((host, link))) || self.wires.has(host, link);
-        let mut free = (0..).map(LinkId).filter(|link| !taken(*link));
+        let mut free =
+            (0..).map(LinkId).filter(|link| !taken(*link) && self.operator != Some((host, *link)));
         free.next().unwrap_or(LinkId(u32::MAX))
     }
 
@@ -387,13 +405,14 @@ impl World {
             let at_once = !self.setup.slow_disks.iter().any(|role| self.at(*role) == at);
             let host = self.host_mut(at);
             let now = host.now();
-            let Host { node: Some(node), disk, .. } = host else { break };
+            let Host { node: Some(node), disk, .. } = host else { return Ok(()) };
             finish_turn(node, now, &mut outlet, disk);
             let worked = if at_once { disk.finish() } else { None };
             if let Some(batch) = worked {
                 node.handle_durable(now, batch);
             }
-            let due = node.poll_timeout().is_some_and(|due| due <= now.mono);
+            // A removed node is about to stop. Its timer for dialing, without a pause here, would spin.
+            let due = !node.is_removed() && node.poll_timeout().is_some_and(|due| due <= now.mono);
             if worked.is_none() && due {
                 node.handle_timeout(now);
             }
@@ -405,7 +424,7 @@ impl World {
             let quiet = self.carry_out(at, outlet)?;
             if quiet && worked.is_none() && !due {
                 self.note_bodies(at)?;
-                self.seal(at);
+                self.note_map(at)?;
                 return Ok(());
             }
         }

@@ -1,0 +1,69 @@
+//! One change of the members: the client that asks for it, the node that joins, and the maps on the
+//! way (`docs/reconfiguration.md`). A host's number is the id of its member.
+
+use std::rc::Rc;
+
+use super::{
+    setup::{Change, Role},
+    world::World,
+};
+use crate::{
+    members::{Map, MemberAddress, Members},
+    node::Node,
+};
+
+impl World {
+    /// The request, if a client may send it now.
+    pub(super) fn change_to_ask(&self) -> Option<String> {
+        let is_open = self.operator.is_none() && self.node(self.at(Role::Leader)).is_some();
+        let new = || name(self.setup.founders());
+        Some(match self.setup.change.filter(|_| is_open)? {
+            Change::Add => format!("MEMBERS ADD {}", new()),
+            Change::Remove(role) => format!("MEMBERS REMOVE {}", self.at(role)),
+            Change::RemoveDead(role) if self.node(self.at(role)).is_some() => return None,
+            Change::RemoveDead(role) => format!("MEMBERS REMOVE {} DEAD", self.at(role)),
+            Change::Replace(role) => format!("MEMBERS REPLACE {} {}", self.at(role), new()),
+        })
+    }
+
+    pub(super) fn ask_change(&mut self) -> Result<(), String> {
+        let (at, words) = (self.at(Role::Leader), self.change_to_ask().expect("it was a choice"));
+        let link = self.free_link(at);
+        self.operator = Some((at, link));
+        self.send(at, link, &words)
+    }
+
+    pub(super) fn may_start(&self, at: usize) -> bool {
+        at < self.setup.founders() || self.members_at_start(at).is_some()
+    }
+
+    /// A node starts with the first map that lists it. Later ones are in its log.
+    pub(super) fn members_at_start(&self, at: usize) -> Option<Members> {
+        if at < self.setup.founders() {
+            let founders: Vec<String> = (0..self.setup.founders()).map(name).collect();
+            return Members::form(&name(at), &founders).ok();
+        }
+        let address = MemberAddress::parse(&name(at)).ok()?;
+        self.maps.values().find_map(|map| Members::joining(map.clone(), &address))
+    }
+
+    /// M1: an epoch has one map. Remembers the one that a node has.
+    pub(super) fn note_map(&mut self, at: usize) -> Result<(), String> {
+        let is_new = |map: &&Map| self.maps.get(&map.epoch) != Some(map);
+        let Some(map) = self.node(at).map(Node::map).filter(is_new).cloned() else { return Ok(()) };
+        let other = Rc::make_mut(&mut self.maps).insert(map.epoch, map);
+        other.map_or(Ok(()), |other| Err(format!("M1: epoch {} has two maps", other.epoch)))
+    }
+
+    /// Whether all members of the last map of the change have it, and vote.
+    pub(super) fn has_changed_members(&self) -> bool {
+        self.maps.values().filter(|map| !map.is_first() && !map.is_changing()).any(|map| {
+            let is_there = |node: &Node| node.votes() && node.map() == map;
+            map.voters().all(|id| self.node(id.index()).is_some_and(is_there))
+        })
+    }
+}
+
+fn name(at: usize) -> String {
+    format!("localhost:{}", 9000 + at)
+}
