@@ -96,7 +96,7 @@ impl Backup {
         let (origin, complete, frame) = if let Some(dir) = &self.dir {
             let verified = copy_directory(dir, &output, push)?;
             let origin = format!("{}\n{}", moment(&verified), completeness(dir, &verified));
-            let alone = verified.home.is_none_or(|home| home.members.len() <= 1);
+            let alone = verified.home.is_none_or(|home| home.others() == 0);
             (origin, alone && !verified.lost, Some(verified.last.0))
         } else {
             let (from, wanted) = (self.from.unwrap_or_default(), DbFlag::wanted(&self.db));
@@ -174,7 +174,7 @@ fn completeness(dir: &Path, verified: &Verified) -> String {
         format!(", and last wrote to its log {} seconds ago", ago(time_ms))
     });
     let node = format!("this node {end}{written}");
-    let others = verified.home.as_ref().map_or(0, |home| home.members.len().saturating_sub(1));
+    let others = verified.home.as_ref().map_or(0, |home| home.others());
     if others == 0 {
         return format!("complete: {node}, and is the only one");
     }

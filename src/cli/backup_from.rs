@@ -103,6 +103,12 @@ impl Nodes {
         let keys =
             Db::ALL.map(|db| sample.part(&format!("db{}", db.number()), "keys").unwrap_or(0));
         let all = sample.members().len();
+        // Learners may lack what a majority of the voters has.
+        let quorum = if figure("members_changing").is_ok_and(|changing| changing > 0) {
+            all
+        } else {
+            quorum
+        };
         let mut nodes = Self { sources: Vec::new(), missing: Vec::new(), all, quorum, slots, keys };
         for member in sample.members() {
             let name = member.name.clone();

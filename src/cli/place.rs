@@ -9,7 +9,7 @@ use quorate::{
     log::{Disk as _, Home},
     members::{MemberAddress, Members},
     os::{DataOptions, Directory, JoinAnswer, NodeError, ask_to_join},
-    tls::{Tls, TlsOptions},
+    tls::{Tls, TlsFiles, TlsOptions},
 };
 
 use super::{failure::Failure, output::say};
@@ -144,7 +144,7 @@ impl Place<'_> {
                         Some(members) => {
                             let id = members.me().0;
                             say(format_args!(
-                                "joined     as member {id}; it copies the data in the background: quorate members {own}\n"
+                                "joined     as member {id}; to watch the copy: quorate members {own}\n"
                             ));
                             return Ok(members);
                         }
@@ -154,6 +154,13 @@ impl Place<'_> {
                 Ok(JoinAnswer::Map { delay, .. }) => format!("{member} says: {delay}"),
                 Ok(JoinAnswer::Refused(why)) => {
                     return Err(Failure::Refused(format!("can't join {member}: {why}")));
+                }
+                Err(error)
+                    if self.tls.is_some_and(|tls| matches!(tls.files, TlsFiles::Own { .. })) =>
+                {
+                    format!(
+                        "{member}: {error}; a new host is let in after: quorate members add {own}"
+                    )
                 }
                 Err(error) => format!("{member}: {error}"),
             };

@@ -144,7 +144,8 @@ fn describe(verified: &Verified, flushes: u64) -> String {
         );
     }
     if let Some(directory_ids) = &verified.directory_ids {
-        line("formed", &format_args!("a cluster of {} nodes", directory_ids.len()));
+        let count = verified.home.as_ref().map_or(directory_ids.len(), |home| home.members.len());
+        line("formed", &format_args!("a cluster of {count} nodes"));
     }
     if let Some((low, high)) = verified.versions {
         line("versions", &format_args!("{low} to {high}"));

@@ -4,7 +4,7 @@
 use super::memory::MemoryLog;
 use crate::{
     limits::{Limits, Timing},
-    members::Members,
+    members::{Map, Members},
     node::{Access, Addresses, LinkId, Node, NodeConfig, Origin},
     proto::peer::{
         self, FRAME_SIZE_MAX, Frame, FrameStep, Hello, PEER_BYTE, PROTOCOL_OLDEST, Promise,
@@ -103,6 +103,10 @@ fn list_round_trip(frame: Frame<'_>) {
             let read = peer::offers(entries).flatten();
             read.for_each(|(version, key)| peer::push_offer(out, version, key));
             entries
+        }
+        Frame::Map { map } | Frame::Joined { map, .. } | Frame::Propose { map, .. } => {
+            out.extend(Map::decode(map).iter().flat_map(Map::encode));
+            map
         }
         _ => &[],
     };

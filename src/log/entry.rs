@@ -290,6 +290,11 @@ mod tests {
             Entry::Watermark { hlc: 9, incarnations: &[7; 24] },
             Entry::Watermark { hlc: 0, incarnations: &[] },
             Entry::Formed { directory_ids: &[] },
+            Entry::Protocol { member: NodeId(2), version: 10 },
+            Entry::Map {
+                ballot: Ballot::NONE,
+                map: &crate::members::Members::single(1).map().encode(),
+            },
         ];
         let mut bytes = Vec::new();
         entries.iter().for_each(|entry| entry.encode(&mut bytes));
@@ -309,8 +314,8 @@ mod tests {
         for cut in 1..one.len() {
             assert!(Entry::split_first(&mut &one[..cut]).is_err(), "cut at {cut}");
         }
-        one[4] = 10;
-        assert_eq!(Entry::split_first(&mut &one[..]), Err(EntryError::Kind(10)));
+        one[4] = 99;
+        assert_eq!(Entry::split_first(&mut &one[..]), Err(EntryError::Kind(99)));
         for entry in entries {
             let mut whole = Vec::new();
             entry.encode(&mut whole);
@@ -338,6 +343,7 @@ mod tests {
             (COPIED, vec![0, 1 + SLOT_SET_SIZE_MAX + 1]),
             (FORMED, vec![9, MEMBERS_SIZE_MAX + 8]),
             (KNOWN, vec![1, 11]),
+            (MAP, vec![7, 8, 31]),
             (WATERMARK, vec![7, 17, 8 + MEMBERS_SIZE_MAX + 8]),
         ] {
             for size in sizes {
@@ -347,7 +353,7 @@ mod tests {
         for (kind, first, size) in [(FLUSH, 4, 17), (DROP, 4, 20), (COPIED, 2, 2)] {
             assert_eq!(refused(kind, first, size), EntryError::Body { kind });
         }
-        for kind in [0, WATERMARK + 1] {
+        for kind in [0, MAP + 1] {
             assert_eq!(refused(kind, 0, 0), EntryError::Kind(kind));
         }
     }

@@ -111,6 +111,11 @@ impl Home {
         self.map.clone().or_else(|| founders.collect::<Option<_>>().map(Map::first))
     }
 
+    /// How many other nodes the cluster has. This one may be removed from it.
+    pub fn others(&self) -> usize {
+        self.members.iter().filter(|name| *name != self.name()).count()
+    }
+
     /// The name of the node.
     pub fn name(&self) -> &str {
         match &self.map {

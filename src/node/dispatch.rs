@@ -9,7 +9,7 @@ use crate::{
         LinkId, Node, Quorum, ctx::Ctx, links::Side, paxos::flush::FlushReport,
         peers::inbound::Hangup, replica::Refused,
     },
-    proto::peer::{self, Frame, answers, notices, opening, questions, stream},
+    proto::peer::{self, Frame, answers, membership, notices, opening, questions, stream},
     record::{Db, NodeId, Record},
     time::Now,
 };
@@ -30,7 +30,7 @@ impl Node {
             (Side::Accepted { from: None, .. }, Frame::Join { add, address }) => {
                 self.on_join(now, link, add, address)?
             }
-            (_, Frame::Map { map }) => self.on_map(now, side, map)?,
+            (_, membership!()) => self.on_membership(now, side, frame)?,
             (
                 Side::Accepted { from: Some(from), begun: false },
                 Frame::Begin { generation, pos },
@@ -57,6 +57,26 @@ impl Node {
         Ok(())
     }
 
+    fn on_membership(&mut self, now: Now, side: Side, frame: Frame<'_>) -> Result<(), Hangup> {
+        match (side, frame) {
+            (_, Frame::Map { map }) => self.on_map(now, side, map),
+            (Side::Accepted { begun: true, .. }, Frame::Suggest { map }) => {
+                self.on_suggest(now, map)
+            }
+            (
+                Side::Accepted { from: Some(from), .. },
+                Frame::Propose { id, epoch, ballot, map },
+            ) => self.on_propose(now, (from, id), (epoch, ballot), map),
+            (Side::Dialed { to, live: true }, Frame::Accepted { id, ballot, map }) => {
+                self.on_accepted(now, (to, id), ballot, map)
+            }
+            (Side::Dialed { to, live: true }, Frame::Report { epoch, shown, bytes, synced }) => {
+                self.on_report(to, epoch, (shown, bytes), synced)
+            }
+            _ => Err(Hangup::Unexpected),
+        }
+    }
+
     /// The next frame of a peer's stream.
     fn on_stream(&mut self, now: Now, from: NodeId, frame: Frame<'_>) -> Result<(), Hangup> {
         let (paxos, ctx) = &mut self.paxos(now);
@@ -79,7 +99,9 @@ impl Node {
                 paxos.on_survey(ctx, from, id, slots, digests)?;
             }
             Frame::Flush { db, version, .. } => self.on_flush(now, db, version)?,
-            opening!() | questions!() | answers!() | notices!() => return Err(Hangup::Unexpected),
+            opening!() | questions!() | answers!() | membership!() | notices!() => {
+                return Err(Hangup::Unexpected);
+            }
         }
         Ok(())
     }
@@ -123,10 +145,6 @@ impl Node {
             Frame::FlushSlots { id, slots } => paxos.flush_slots(from, id, &paxos.set(slots)?),
             Frame::Recover { nonce } => self.on_recover(now, from, nonce, false),
             Frame::Gather { nonce } => self.on_recover(now, from, nonce, true),
-            Frame::Suggest { map } => self.on_suggest(now, map)?,
-            Frame::Propose { id, epoch, ballot, map } => {
-                self.on_propose(now, (from, id), (epoch, ballot), map)?
-            }
             Frame::Relay { id, db, op } => self.on_relay(now, (from, id), db, op)?,
             Frame::Query { id, db: Db::STRONG, keys } => paxos.on_query(ctx, from, id, keys)?,
             Frame::Query { id, db: Db::QUORUM, keys } => quorum.on_query(ctx, from, id, keys)?,
@@ -139,9 +157,7 @@ impl Node {
             Frame::Query { .. } | Frame::QueryFull { .. } | Frame::Flushed { .. } => {
                 return Err(Hangup::Unexpected);
             }
-            opening!() | stream!() | answers!() | Frame::Map { .. } => {
-                return Err(Hangup::Unexpected);
-            }
+            opening!() | stream!() | answers!() | membership!() => return Err(Hangup::Unexpected),
         }
         Ok(())
     }
@@ -213,13 +229,7 @@ impl Node {
             Frame::Answers { .. } | Frame::FullAnswers { .. } | Frame::Flushed { .. } => {
                 return Err(Hangup::Unexpected);
             }
-            Frame::Accepted { id, ballot, map } => {
-                self.on_accepted(now, (from, id), ballot, map)?
-            }
-            Frame::Report { epoch, shown, bytes, synced } => {
-                self.on_report(from, epoch, (shown, bytes), synced)?
-            }
-            opening!() | stream!() | questions!() | Frame::Map { .. } => {
+            opening!() | stream!() | questions!() | membership!() => {
                 return Err(Hangup::Unexpected);
             }
         }
@@ -243,9 +253,7 @@ impl Node {
         for member in self.paxos.take_new_losses().iter(self.peers.ids) {
             let (quorum, mut ctx) = self.quorum(now);
             quorum.discard(&mut ctx, member);
-            if !self.members.own().is_voter && self.formation.is_lost() {
-                self.replica.watermarks.forget_donor_among(&[member]);
-            }
+            self.distrust_donor(member);
         }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! For more rounds with kills: `QUORATE_MEMBERS_ROUNDS=50 cargo test --test cluster killed_at_random -- --nocapture`
 
-use std::{env, thread, time::Duration};
+use std::{env, fs, thread, time::Duration};
 
 use quorate::{rng::Rng, tls::Secret};
 
@@ -232,4 +232,21 @@ fn data_of_another_cluster_are_kept_out() {
     fleet.join(a, &[b]);
     wait_for_members(&[a, b]);
     everywhere(a, "GET name", "john");
+}
+
+/// `tests/golden/joined` is the directory of a node that has replaced the only founder, with identity format 3.
+#[test]
+fn a_stored_directory_with_a_map_opens() {
+    let mut fleet = Fleet::found(0, &[]);
+    let [a, b, ..] = six(&fleet);
+    fs::create_dir(fleet.directory(a)).unwrap();
+    for file in
+        fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/joined")).unwrap().flatten()
+    {
+        fs::copy(file.path(), fleet.directory(a).join(file.file_name())).unwrap();
+    }
+    assert_says(&quorate(&fleet.command(a, &[])), 2, "add --advertise");
+    fleet.relocate(a, b, &[]);
+    assert_eq!(id_of(b, b), 1);
+    everywhere(b, "GET name", "john");
 }

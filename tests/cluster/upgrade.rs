@@ -22,10 +22,11 @@ fn wait_for_all(nodes: &Nodes) {
 }
 
 #[test]
-#[ignore = "needs the release before: run tests/upgrade"]
 fn nodes_are_upgraded_one_after_the_other_and_back() {
-    let (old, new) =
-        (&env::var("QUORATE_PREVIOUS").expect("a program")[..], env!("CARGO_BIN_EXE_quorate"));
+    let Ok(old) = env::var("QUORATE_PREVIOUS") else {
+        return eprintln!("SKIPPED: run tests/upgrade");
+    };
+    let (old, new) = (&old[..], env!("CARGO_BIN_EXE_quorate"));
     let mut nodes = Nodes::prepare(3, &["--suspect-timeout", "3000"]);
     (0..3).for_each(|node| nodes.adopt(node, start(&nodes, node, old)));
     wait_for_all(&nodes);

@@ -282,6 +282,8 @@ fn paxos(source: &Source<'_>, text: &mut String) {
         line(text, format_args!("obstacle:{obstacle}"));
     }
     line(text, format_args!("majority_reached:{}", u8::from(voters >= needed)));
+    line(text, format_args!("members_epoch:{}", members.map().epoch));
+    line(text, format_args!("members_changing:{}", u8::from(members.map().is_changing())));
     line(text, format_args!("voters:{voters}"));
     line(text, format_args!("voters_needed:{needed}"));
     line(text, format_args!("slots:{}", replica.store.slots()));

@@ -104,6 +104,9 @@ impl Node {
                 line(format_args!("{label:<10} {}", problem.text));
             }
         }
+        if let Some(progress) = self.progress(now) {
+            line(format_args!("change     {}", progress.text));
+        }
         if self.access.trusts_network {
             line(format_args!(
                 "network    trusted (--trust-network): whoever reaches this node can read and change all data"

@@ -154,6 +154,13 @@ impl Node {
         }
     }
 
+    /// A member may have lost its data, and with it the only map that lists this learner (M8).
+    pub(crate) fn distrust_donor(&mut self, member: NodeId) {
+        if !self.members.own().is_voter && self.formation.is_lost() {
+            self.replica.watermarks.forget_donor_among(&[member]);
+        }
+    }
+
     /// Ends the links with a node. Its own one stays until it has the map.
     fn part_from(&mut self, now: Now, id: NodeId) {
         let Some(peer) = self.peers.get_mut(id) else { return };

@@ -9,8 +9,8 @@ use crate::{
 };
 
 /// What a change is doing.
-struct Progress {
-    text: String,
+pub(crate) struct Progress {
+    pub(crate) text: String,
     /// Of the copy, while there is one.
     percent: Option<u64>,
     seconds_left: Option<u64>,
@@ -61,7 +61,8 @@ impl Node {
             })
         });
         let change = self.progress(now).map(|Progress { text, percent, seconds_left }| {
-            json!({ "text": text, "joint": map.stage == Stage::Joint, "percent": percent, "seconds_left": seconds_left })
+            let joint = map.stage == Stage::Joint;
+            json!({ "text": text, "joint": joint, "percent": percent, "seconds_left": seconds_left })
         });
         let (members, coordinator) =
             (members.collect::<Value>(), self.paxos.coordinator().map(|id| id.0));
@@ -88,7 +89,7 @@ impl Node {
         members.iter(self.peers.ids).map(|id| self.members.name(id)).collect::<Vec<_>>().join(", ")
     }
 
-    fn progress(&self, now: Now) -> Option<Progress> {
+    pub(crate) fn progress(&self, now: Now) -> Option<Progress> {
         let map = self.members.map();
         let text = match self.pending() {
             _ if map.stage == Stage::Rescued => {

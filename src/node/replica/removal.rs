@@ -115,6 +115,7 @@ impl Node {
         peer.has_full_pass = false;
         peer.cursor = Cursor { incarnation, generation: 0, pos: 0 };
         self.replica.watermarks.on_incarnation(from, incarnation);
+        self.distrust_donor(from);
     }
 
     /// A peer's welcome shows its incarnation. If that is new, the link that its earlier incarnation has

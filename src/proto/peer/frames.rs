@@ -204,10 +204,6 @@ frames! {
         33 Query { id: u64, db: db, keys: rest }
         /// Asks for the records of these keys.
         34 QueryFull { id: u64, db: db, keys: rest }
-        /// Asks the coordinator to propose this as the next map.
-        60 Suggest { map: rest }
-        /// The coordinator proposes the map after `epoch`. Without one it asks what was accepted.
-        61 Propose { id: u64, epoch: u32, ballot: ballot, map: rest }
         /// An operation in database 1 or 2, from a learner without data. It gets an `Answer`.
         62 Relay { id: u64, db: db, op: rest }
     }
@@ -259,6 +255,16 @@ frames! {
         16 Answers { id: u64, db: db, watermark: u64, entries: rest }
         /// To a `QueryFull`, one entry a key, empty if no record is held. See [`records`](super::records).
         27 FullAnswers { id: u64, db: db, records: rest }
+    }
+
+    /// Changes of the members. Either side says `Map`, the dialer the next two, and the other side the rest.
+    membership {
+        /// The sender's map, before all that it says under it, also before a `Welcome` or `Refuse`.
+        57 Map { map: rest }
+        /// Asks the coordinator to propose this as the next map.
+        60 Suggest { map: rest }
+        /// The coordinator proposes the map after `epoch`. Without one it asks what was accepted.
+        61 Propose { id: u64, epoch: u32, ballot: ballot, map: rest }
         /// To a `Propose`, or with id 0 to a `Recover` or `Gather`: the next map that is accepted, if any.
         63 Accepted { id: u64, ballot: ballot, map: rest }
         /// To a `Ping` while the members change: whether the sender has handed over databases 1 and 2, the
@@ -273,8 +279,6 @@ frames! {
         /// The side that answers stops, and takes no more of `Forward`; the dialer says the same in
         /// return, and sends none.
         55 Stopping
-        /// The sender's map, before all that it says under it, also before a `Welcome` or `Refuse`.
-        57 Map { map: rest }
         /// The version of the last flush that the sender knows.
         44 Flushed { db: db, version: version }
     }
@@ -421,7 +425,7 @@ impl<'a> Frame<'a> {
             | Self::SlotClean { pos, .. }
             | Self::Survey { pos, .. }
             | Self::Flush { pos, .. } => Some(pos),
-            opening!() | questions!() | answers!() | notices!() => None,
+            opening!() | questions!() | answers!() | membership!() | notices!() => None,
         }
     }
 
