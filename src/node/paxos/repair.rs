@@ -12,19 +12,23 @@ use crate::{
     store::PageCursor,
 };
 
+/// Slots whose versions a member is asked for at a time. Each answer takes a round trip and a sync.
+const WINDOW: usize = 16;
+
+type Listed = BTreeMap<Box<[u8]>, Version>;
+
 /// The slots in which one member differs.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Repair {
     slots: VecDeque<u32>,
-    /// The slot whose versions the member is sending, and those that have arrived.
-    at: Option<(u32, Ballot)>,
-    listed: BTreeMap<Box<[u8]>, Version>,
+    /// By slot whose versions the member is sending: those that have arrived.
+    asked: BTreeMap<u32, (Ballot, Listed)>,
 }
 
 impl Paxos {
     /// Whether a member's versions are awaited.
     pub(super) fn is_repairing(&self) -> bool {
-        self.repairs.values().any(|repair| repair.at.is_some())
+        self.repairs.values().any(|repair| !repair.asked.is_empty())
     }
 
     /// A member differs in these slots.
@@ -38,7 +42,7 @@ impl Paxos {
         self.repair_next(ctx, member);
     }
 
-    /// Asks a member for its versions in the next slot in which it differs.
+    /// Asks a member for its versions in the next slots in which it differs.
     fn repair_next(&mut self, ctx: &mut Ctx<'_>, member: NodeId) {
         let Some(to) = ctx.peers.get_mut(member) else { return };
         let Some(repair) = self.repairs.get_mut(&member) else { return };
@@ -46,15 +50,13 @@ impl Paxos {
         if !to.outbox.has_room(0) {
             repair.slots.clear();
         }
-        if repair.at.is_some() {
-            return;
-        }
-        repair.listed.clear();
-        while let Some(slot) = repair.slots.pop_front() {
-            if self.leader.led().contains(slot) {
+        while repair.asked.len() < WINDOW
+            && let Some(slot) = repair.slots.pop_front()
+        {
+            if self.leader.led().contains(slot) && !repair.asked.contains_key(&slot) {
                 let ballot = self.acceptor.promised(slot);
-                repair.at = Some((slot, ballot));
-                return to.ask(&Frame::Pull { ballot, slot, cursor: (0, 0) });
+                repair.asked.insert(slot, (ballot, Listed::new()));
+                to.ask(&Frame::Pull { ballot, slot, cursor: (0, 0) });
             }
         }
     }
@@ -70,16 +72,16 @@ impl Paxos {
     ) {
         let (ballot, slot) = place;
         let Some(repair) = self.repairs.get_mut(&from) else { return };
-        if repair.at != Some((slot, ballot)) {
+        let Some((_, listed)) = repair.asked.get_mut(&slot).filter(|(asked, _)| *asked == ballot)
+        else {
             return;
-        }
-        repair.listed.extend(entries.into_iter().map(|(version, key)| (key.into(), version)));
+        };
+        listed.extend(entries.into_iter().map(|(version, key)| (key.into(), version)));
         if let Some(cursor) = next {
             ctx.ask(from, &Frame::Pull { ballot, slot, cursor });
             return;
         }
-        repair.at = None;
-        let listed = std::mem::take(&mut repair.listed);
+        let (_, listed) = repair.asked.remove(&slot).unwrap_or_default();
         if self.led().contains(slot) && self.acceptor.promised(slot) == ballot {
             self.repair_slot(ctx, from, (ballot, slot), &listed);
         }
@@ -89,9 +91,8 @@ impl Paxos {
     /// A member has refused to send its versions, or can't any more.
     pub(crate) fn on_listing_lost(&mut self, ctx: &mut Ctx<'_>, from: NodeId, slot: u32) {
         if let Some(repair) = self.repairs.get_mut(&from)
-            && repair.at.is_some_and(|(at, _)| at == slot)
+            && repair.asked.remove(&slot).is_some()
         {
-            repair.at = None;
             self.repair_next(ctx, from);
         }
     }
@@ -103,7 +104,7 @@ impl Paxos {
         ctx: &mut Ctx<'_>,
         member: NodeId,
         (ballot, slot): (Ballot, u32),
-        listed: &BTreeMap<Box<[u8]>, Version>,
+        listed: &Listed,
     ) {
         let mut lacking: Vec<Box<[u8]>> = Vec::new();
         ctx.replica.store.page(Db::STRONG, Slot(slot), PageCursor::default(), |record| {

@@ -248,21 +248,30 @@ impl Repair {
     }
 
     fn next_slot(&mut self, repair_pass: &mut RepairPass<'_>) {
-        while let Some(slot) = self.slots.pop_front() {
-            if self.offer(repair_pass, slot, PageCursor::default()) {
-                return;
-            }
+        let slot = self.slots.pop_front();
+        if !slot.is_some_and(|slot| self.offer(repair_pass, slot, PageCursor::default())) {
+            self.next_span(repair_pass);
         }
-        self.next_span(repair_pass);
     }
 
-    /// Offers the next page of a slot. Returns false if there is none.
-    fn offer(&mut self, repair_pass: &mut RepairPass<'_>, slot: u32, cursor: PageCursor) -> bool {
+    /// Offers the next page of a slot, filled up from the following ones: a round trip for each slot would take
+    /// minutes between zones. Returns false if the span has nothing more.
+    fn offer(
+        &mut self,
+        repair_pass: &mut RepairPass<'_>,
+        mut slot: u32,
+        mut cursor: PageCursor,
+    ) -> bool {
         let mut entries = Vec::new();
-        let next = repair_pass.store.page(self.database(), Slot(slot), cursor, |record| {
-            peer::push_offer(&mut entries, record.version, record.key);
-            entries.len() < repair_pass.offer_size
-        });
+        let next = loop {
+            let next = repair_pass.store.page(self.database(), Slot(slot), cursor, |record| {
+                peer::push_offer(&mut entries, record.version, record.key);
+                entries.len() < repair_pass.offer_size
+            });
+            let has_room = next.is_none() && entries.len() < repair_pass.offer_size.max(1);
+            let Some(following) = self.slots.pop_front_if(|_| has_room) else { break next };
+            (slot, cursor) = (following, PageCursor::default());
+        };
         if entries.is_empty() {
             return false;
         }
