@@ -122,6 +122,16 @@ named! {
         /// A leader re-proposed its own record over one of an earlier ballot that only a member
         /// has.
         LeftoverReproposed => "leftover_overwritten",
+        /// A node adopts a map of the members.
+        MapAdopted => "map_adopted",
+        /// The coordinator finds that a quorum has accepted a map.
+        MapChosen => "map_chosen",
+        /// A node adopts a joint map.
+        MapJoint => "map_joint",
+        /// The coordinator proposes a map.
+        MapProposed => "map_proposed",
+        /// A node adopts the map of a rescue.
+        MapRescued => "map_rescued",
         /// A link was refused because it did not prove that it is a member's.
         MemberRefused => "member_refused",
         /// A write found no leader in time.

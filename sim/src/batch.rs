@@ -36,12 +36,19 @@ const LONG_FROM: u64 = 5000;
 /// of one slot than its outbox can hold (a script).
 const RARE_HOOKS: [Hook; 3] =
     [Hook::BelowWatermarkRefused, Hook::RecoveryRemoved, Hook::RepairPaused];
+/// Hooks that only changes of the members reach.
+const MAP_HOOKS: [Hook; 5] =
+    [Hook::MapAdopted, Hook::MapChosen, Hook::MapJoint, Hook::MapProposed, Hook::MapRescued];
+/// From this many seeds with such changes on, a batch must reach these.
+const MAPS_FROM: u64 = 300;
 
 /// Where the case of a seed comes from.
 #[derive(Clone, Copy, Debug)]
 pub enum Source<'a> {
     /// Drawn from the seed, with this size.
     Drawn(Size),
+    /// Drawn from the seed, with changes of the members.
+    Members,
     /// A variant of one of these cases.
     Near(&'a [Case]),
 }
@@ -50,6 +57,7 @@ impl Source<'_> {
     pub fn case(self, seed: u64) -> Case {
         match self {
             Self::Drawn(size) => Case::draw_sized(seed, size),
+            Self::Members => Case::draw_members(seed),
             Self::Near(kept) => Case::near(seed, kept),
         }
     }
@@ -87,6 +95,8 @@ pub struct Summary {
     pub failures: Vec<(u64, Failure)>,
     /// The cases are variants of regression cases. These reach many rare hooks, but not all.
     pub near: bool,
+    /// The members change in them.
+    pub members: bool,
 }
 
 /// The command that runs a seed again.
@@ -96,6 +106,7 @@ pub fn replay_command(simulator: Simulator, seed: u64, source: Source<'_>) -> St
     };
     let more = match source {
         Source::Drawn(size) => flag("nodes", size.nodes) + &flag("operations", size.operations),
+        Source::Members => " --members".to_owned(),
         Source::Near(_) => " --near".to_owned(),
     };
     format!("cargo run --release -p sim -- --tier {simulator} --seed {seed}{more}")
@@ -115,7 +126,8 @@ impl Batch<'_> {
         let started = Instant::now();
         let mut shown = started;
         let near = matches!(self.source, Source::Near(_));
-        let mut summary = Summary { near, ..Summary::default() };
+        let members = matches!(self.source, Source::Members);
+        let mut summary = Summary { near, members, ..Summary::default() };
         let (next, stop) = (AtomicU64::new(0), AtomicBool::new(false));
         let (results, played) = mpsc::sync_channel(64);
         thread::scope(|scope| {
@@ -191,12 +203,15 @@ impl Summary {
 
     /// Hooks that a batch of this length should have reached, and did not.
     pub fn idle_hooks(&self) -> Vec<Hook> {
-        if self.seeds < LONG_FROM || self.near || self.coverage.hooks.is_empty() {
+        let long_from = if self.members { MAPS_FROM } else { LONG_FROM };
+        if self.seeds < long_from || self.near || self.coverage.hooks.is_empty() {
             return Vec::new();
         }
         let hooks = Hook::ALL.iter().zip(&self.coverage.hooks);
         let idle = hooks.filter(|(hook, count)| **count == 0 && !RARE_HOOKS.contains(hook));
-        idle.map(|(hook, _)| *hook).collect()
+        idle.map(|(hook, _)| *hook)
+            .filter(|hook| MAP_HOOKS.contains(hook) == self.members)
+            .collect()
     }
     pub fn exit_code(&self) -> u8 {
         match self.failures.first() {
@@ -271,6 +286,9 @@ impl Summary {
         writeln!(out, "  {undecided} histories too long to check")?;
         let (slowest_ms, seed) = self.slowest;
         writeln!(out, "  replicas identical after at most {slowest_ms} ms (seed {seed})")?;
+        if let (pause_ms @ 1.., seed) = self.coverage.pause {
+            writeln!(out, "  changes alone: a request took at most {pause_ms} ms (seed {seed})")?;
+        }
         if let Some(class) = self.idle_class() {
             writeln!(out, "{} never struck, so the batch proves nothing", class.name())?;
         }

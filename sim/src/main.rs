@@ -91,6 +91,9 @@ struct Flags {
     /// that bug is left out.
     #[arg(long, conflicts_with_all = ["replay", "mutants", "nodes", "operations"])]
     near: bool,
+    /// Draw cases in which the members change. Event simulator only.
+    #[arg(long, conflicts_with_all = ["replay", "mutants", "nodes", "operations", "near"])]
+    members: bool,
     /// The number of threads.
     #[arg(long, default_value_t = 1)]
     jobs: usize,
@@ -145,7 +148,13 @@ impl Flags {
     fn source<'a>(&self, regressions: &'a [Case]) -> Source<'a> {
         let nodes = self.nodes.map(|nodes| nodes as usize);
         let size = Size { nodes, operations: self.operations };
-        if self.near { Source::Near(regressions) } else { Source::Drawn(size) }
+        if self.members {
+            Source::Members
+        } else if self.near {
+            Source::Near(regressions)
+        } else {
+            Source::Drawn(size)
+        }
     }
 
     fn regression_cases(&self) -> Result<Vec<Case>, String> {
@@ -213,6 +222,9 @@ const SEARCHED: &str = "Shown by the exhaustive search";
 fn case_of(flags: &Flags) -> Result<Option<(Case, String)>, String> {
     if flags.wants_page() && flags.simulator == Simulator::Turmoil {
         return Err("--html and --shiviz need the event simulator: use --tier event".to_owned());
+    }
+    if flags.members && flags.simulator == Simulator::Turmoil {
+        return Err("--members needs the event simulator: use --tier event".to_owned());
     }
     let case = match (&flags.replay, flags.seed) {
         (Some(path), _) => {

@@ -2,8 +2,9 @@
 
 use quorate::{
     limits::Limits,
-    members::Members,
+    members::{Map, MemberAddress, Members},
     node::{Access, NodeConfig},
+    record::NodeId,
     time::Millis,
 };
 
@@ -12,15 +13,30 @@ use crate::{case::Case, chance::Chance};
 /// The wall-clock time at which simulations begin, in Unix milliseconds.
 pub const EPOCH_MS: u64 = 1_700_000_000_000;
 
-/// The configuration of node `id` for its incarnation number `incarnation`, counted from 1.
+/// The port of node 0. The addresses sort like the node numbers, so node ids equal them.
+pub const FIRST_PORT: u16 = 9000;
+
+/// No real connection is made to it.
+pub fn address(port: u16) -> MemberAddress {
+    MemberAddress::Ip(([127, 0, 0, 1], port).into())
+}
+
+pub fn first_map(case: &Case) -> Map {
+    let founders = case.config.founders.unwrap_or(case.config.nodes);
+    Map::first((FIRST_PORT..).take(founders).map(address).collect())
+}
+
+/// The configuration of founder `id` for its incarnation number `incarnation`, counted from 1.
 pub fn node_config(case: &Case, id: usize, incarnation: u64) -> NodeConfig {
-    let config = &case.config;
-    // The addresses sort like the node numbers, so node ids equal them. Nothing connects to these
-    // addresses.
-    let name = |node: usize| format!("localhost:{}", 9000 + node);
-    let peers: Vec<String> = (0..config.nodes).filter(|node| *node != id).map(name).collect();
+    let members = Members::of(first_map(case), NodeId(id as u16)).expect("it is a founder");
+    member_config(case, members, incarnation)
+}
+
+/// The same for any member.
+pub fn member_config(case: &Case, members: Members, incarnation: u64) -> NodeConfig {
+    let (config, id) = (&case.config, members.me().index());
     NodeConfig {
-        members: Members::form(&name(id), &peers).expect("the names are well formed"),
+        members,
         incarnation: EPOCH_MS + incarnation,
         slots: config.slots,
         // Runs are short, and should have many checkpoints.

@@ -37,6 +37,8 @@ pub struct Coverage {
     pub answered: u64,
     /// Histories that were too long to check.
     pub undecided: u64,
+    /// The slowest request while only the members changed, in milliseconds, and its seed.
+    pub pause: (u64, u64),
     /// How often each hook was reached, in the order of [`quorate::probe::Hook::ALL`].
     pub hooks: Vec<u64>,
 }
@@ -48,6 +50,7 @@ impl Coverage {
         self.copied += other.copied;
         self.answered += other.answered;
         self.undecided += other.undecided;
+        self.pause = self.pause.max(other.pause);
         self.hooks.resize(self.hooks.len().max(other.hooks.len()), 0);
         for (sum, count) in self.hooks.iter_mut().zip(&other.hooks) {
             *sum += count;

@@ -43,6 +43,12 @@ impl Node {
         self.paxos.acceptor().copied().contains(Slot::of(key, slots).0)
     }
 
+    /// Whether this node has anything left to do about a change of the members.
+    #[must_use]
+    pub const fn works_on_members(&self) -> bool {
+        self.membership.due_at.is_some()
+    }
+
     /// Whether the last change of a key is not durable yet.
     #[must_use]
     pub fn is_under_way(&self, db: Db, key: &[u8]) -> bool {

@@ -19,6 +19,9 @@ pub(super) const SURVEYED_FROM: usize = 4 << 10;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Config {
     pub nodes: usize,
+    /// If the members change: how many of the nodes found the cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub founders: Option<usize>,
     pub clients: usize,
     /// Slots per database.
     pub slots: u32,
@@ -141,6 +144,9 @@ impl fmt::Display for Config {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { nodes, slots, clients, span_ms, latency_ms: (least, most), .. } = self;
         write!(f, "{nodes} nodes, {slots} slots, {clients} clients, {span_ms} ms; ")?;
+        if let Some(founders) = self.founders {
+            write!(f, "{founders} founders; ")?;
+        }
         write!(f, "latency {least}-{most} ms")?;
         if let Some((a, b, latency)) = self.slow_link {
             write!(f, " (n{a}-n{b} {latency} ms)")?;

@@ -4,6 +4,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::Command;
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fault {
     pub when: When,
@@ -58,6 +60,17 @@ pub enum FaultKind {
     ColdRestart {
         node: usize,
     },
+    /// An operator gives a command to a node, and while the fault lasts to others until one confirms.
+    Command {
+        node: usize,
+        command: Command,
+    },
+    /// A machine is gone for good, if the others are a majority.
+    Death {
+        node: usize,
+        /// Also if they are not.
+        fatal: bool,
+    },
     DiskFull {
         node: usize,
     },
@@ -85,6 +98,10 @@ pub enum FaultKind {
         /// the process is restarted at once.
         #[serde(default)]
         twin: bool,
+    },
+    /// A process is killed, and started at another address.
+    Move {
+        node: usize,
     },
     /// A node has an old secret of the cluster, so it can't prove that it is a member.
     OldSecret {
@@ -202,15 +219,18 @@ classes! {
     ClockJump => "clock jumps",
     ClocksSet => "clocks set",
     ColdRestart => "cold restarts",
+    Command => "commands",
     /// A read returned fewer bytes than there were.
     CutRead => "cut reads",
     /// A write took fewer bytes than offered.
     CutWrite => "cut writes",
+    Death => "dead machines",
     DiskFull => "full disks",
     HalfOpen => "half-open links",
     Isolation => "isolations",
     Kill => "kills",
     MisdirectedWrite => "misdirected writes",
+    Move => "moves",
     OldSecret => "old secrets",
     OneWay => "one-way partitions",
     Partition => "partitions",
@@ -270,7 +290,9 @@ impl FaultKind {
             self,
             Self::Blackout
                 | Self::ColdRestart { .. }
+                | Self::Death { .. }
                 | Self::Kill { .. }
+                | Self::Move { .. }
                 | Self::PowerLoss { .. }
                 | Self::ShorterLog { .. }
                 | Self::Stop { .. }
@@ -290,10 +312,13 @@ impl FaultKind {
             Self::BitRot { node }
             | Self::ClockJump { node, .. }
             | Self::ColdRestart { node }
+            | Self::Command { node, .. }
+            | Self::Death { node, .. }
             | Self::DiskFull { node }
             | Self::Isolation { node, .. }
             | Self::Kill { node }
             | Self::Misdirected { node, .. }
+            | Self::Move { node }
             | Self::OldSecret { node }
             | Self::Pause { node }
             | Self::PowerLoss { node }
@@ -318,11 +343,14 @@ impl FaultKind {
             Self::ClockJump { .. } => FaultClass::ClockJump,
             Self::ClocksSet { .. } => FaultClass::ClocksSet,
             Self::ColdRestart { .. } => FaultClass::ColdRestart,
+            Self::Command { .. } => FaultClass::Command,
+            Self::Death { .. } => FaultClass::Death,
             Self::DiskFull { .. } => FaultClass::DiskFull,
             Self::HalfOpen { .. } => FaultClass::HalfOpen,
             Self::Isolation { .. } => FaultClass::Isolation,
             Self::Kill { .. } => FaultClass::Kill,
             Self::Misdirected { .. } => FaultClass::MisdirectedWrite,
+            Self::Move { .. } => FaultClass::Move,
             Self::OldSecret { .. } => FaultClass::OldSecret,
             Self::OneWay { .. } => FaultClass::OneWay,
             Self::Partition { .. } => FaultClass::Partition,
@@ -358,6 +386,8 @@ impl fmt::Display for Fault {
             }
             FaultKind::ClocksSet { by_ms } => write!(f, "all wall clocks jump by {by_ms} ms"),
             FaultKind::ColdRestart { node } => write!(f, "n{node} is restarted with --cold-start"),
+            FaultKind::Command { node, command } => write!(f, "n{node} gets {command}"),
+            FaultKind::Death { node, .. } => write!(f, "n{node} is gone for good"),
             FaultKind::DiskFull { node } => write!(f, "the disk of n{node} is full"),
             FaultKind::HalfOpen { node, other } => {
                 write!(f, "links of n{node} and n{other} end without n{other} being told")
@@ -374,6 +404,7 @@ impl fmt::Display for Fault {
             FaultKind::Misdirected { node, twin: true } => {
                 write!(f, "a write of n{node} lands on an earlier one of its size")
             }
+            FaultKind::Move { node } => write!(f, "n{node} moves to another address"),
             FaultKind::OldSecret { node } => write!(f, "n{node} has an old secret"),
             FaultKind::OneWay { from, to } => write!(f, "n{from} can't reach n{to}"),
             FaultKind::Partition { a, b } => write!(f, "n{a} and n{b} are cut off from each other"),

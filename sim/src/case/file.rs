@@ -27,6 +27,9 @@ impl Case {
                 case.version
             ));
         }
+        if case.config.founders.is_some_and(|count| !(1..=case.config.nodes).contains(&count)) {
+            return Err(format!("the founders must be 1 to {} nodes", case.config.nodes));
+        }
         match case.unknown_nodes().first() {
             Some(node) => Err(format!("there is no node {node} among {}", case.config.nodes)),
             None => Ok(case),

@@ -7,6 +7,7 @@
 pub use config::{Chop, Config, Disks};
 pub use draw::Size;
 pub use faults::{Fault, FaultClass, FaultKind, Way, When};
+pub use members::Command;
 pub use ops::{Condition, Op, Part};
 pub use restored::BackupRecord;
 use serde::{Deserialize, Serialize};
@@ -18,6 +19,7 @@ mod config;
 mod draw;
 mod faults;
 mod file;
+mod members;
 mod ops;
 mod restored;
 mod smaller;
@@ -76,7 +78,7 @@ impl Case {
             }
             _ => false,
         };
-        self.config.nodes > 2 && self.faults.iter().all(alone)
+        !self.changes_members() && self.config.nodes > 2 && self.faults.iter().all(alone)
     }
 
     /// The nodes whose clocks are set back during the run, so that they show some time twice.
@@ -93,6 +95,7 @@ impl Case {
     pub fn for_turmoil(mut self) -> Self {
         self.faults.retain(|fault| fault.kind.class().in_turmoil() && fault.at_ms().is_some());
         self.config.turn_us = 0;
+        self.config.founders = None;
         self.config.restored.clear();
         self.workload.steps.retain(|step| !step.is_backup());
         // There a dropped connection ends in order, which also ends a line of text.

@@ -17,7 +17,9 @@ impl Case {
         let named = self.faults.iter().any(strikes)
             || self.workload.steps.iter().any(|step| step.node == gone)
             || self.config.slow_link.is_some_and(|(a, b, _)| a == gone || b == gone);
-        if named || self.config.nodes < 2 {
+        // Ids are given in order, so only the last spare machine can go.
+        let is_needed = |founders| gone < founders || gone + 1 < self.config.nodes;
+        if named || self.config.founders.is_some_and(is_needed) || self.config.nodes < 2 {
             return None;
         }
         let mut case = self.clone();

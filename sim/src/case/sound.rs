@@ -34,7 +34,7 @@ impl Config {
     }
 
     /// Whether no request fails without a fault.
-    fn is_sound(&self) -> bool {
+    pub(super) fn is_sound(&self) -> bool {
         let Limits {
             output_pause, outbox_size_max, link_output, log_gathered_max, offer_size, ..
         } = self.limits;
@@ -68,6 +68,10 @@ impl Case {
             true
         });
         let torn = self.classes().contains(&FaultClass::TornRequest);
-        one_by_one && !self.faults.is_empty() && !torn && self.config.is_sound()
+        !self.changes_members()
+            && one_by_one
+            && !self.faults.is_empty()
+            && !torn
+            && self.config.is_sound()
     }
 }

@@ -115,6 +115,7 @@ impl World<'_> {
             | Event::Begin(_)
             | Event::Closed(..)
             | Event::End(_)
+            | Event::Errand(_)
             | Event::Free(_)
             | Event::GiveUp(..)
             | Event::Respawn(..)

@@ -1,6 +1,6 @@
 //! Compares what nodes claim in a turn with what all nodes have.
 
-use super::{World, host::Host};
+use super::{World, host::Host, members::hosts};
 use crate::oracle::{
     Failure,
     audit::{self, Session},
@@ -46,9 +46,9 @@ impl World<'_> {
             return;
         }
         let mut majority_evidence = std::mem::take(&mut self.majority_evidence);
-        let stores = self.stores(Node::votes);
-        let lacking_max = self.hosts.len() - self.quorum();
-        let voters = Voters { stores: &stores, lacking_max, copies: 0 };
+        let mut stores = self.stores(Node::votes);
+        stores.retain(|(id, _)| self.roster.is_member(*id));
+        let voters = Voters::under(self.roster.maps.newest(), &stores);
         let mut claims = claims.into_iter();
         let judged = claims.try_for_each(|claim| {
             let copies = self.copies(id, &claim);
@@ -157,18 +157,21 @@ impl World<'_> {
 
     /// After a recovery: the nodes that the member recovered from must know of it.
     pub(super) fn check_recovery(&mut self, id: usize) {
-        let Some(node) = &self.hosts[id].node else { return };
+        // Members forget the losses of a node that they have removed.
+        let Some(node) = self.node(id).filter(|_| self.roster.is_member(id)) else { return };
         let (member, incarnation) = (NodeId(id as u16), node.incarnation());
         let knows = |host: &Host| {
             let knows =
                 host.node.as_ref().map(|node| node.knows_to_be_outlived(member, incarnation));
             host.has_lost || knows != Some(false)
         };
-        let others = self.hosts.iter().enumerate().filter(|(other, _)| *other != id);
-        let know = others.filter(|(_, host)| knows(host)).count();
-        let members = self.hosts.len();
-        let needed = (members - self.quorum() + 1).min(members - 1);
-        self.note_claim(audit::check_recovery(id, know, needed));
+        let sides = [hosts(node.map().voters()), hosts(node.map().candidates())];
+        let judged = sides.iter().try_for_each(|side| {
+            let others = || side.iter().filter(|other| **other != id);
+            let know = others().filter(|other| self.hosts.get(**other).is_some_and(knows)).count();
+            audit::check_recovery(id, know, side.len().div_ceil(2).min(others().count()))
+        });
+        self.note_claim(judged);
     }
 
     /// Checks that a member has applied what it has acknowledged. One that is down or has lost data

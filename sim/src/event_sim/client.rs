@@ -92,7 +92,8 @@ impl World<'_> {
         if at_ms > now_ms {
             return self.net.schedule(at_ms * 1000, Event::Wake(id));
         }
-        let Some(step) = sim_client.steps.pop_front() else { return };
+        let Some(mut step) = sim_client.steps.pop_front() else { return };
+        step.node = self.roster.stand_in(step.node);
         sim_client.begun += 1;
         let patience_us = self.patience_ms(step.node) * 1000;
         let sim_client = &mut self.sim_clients[id];
@@ -273,14 +274,25 @@ impl World<'_> {
                 self.refused_select |= !accepted;
                 continue;
             }
-            let Some(current) = &mut sim_client.current else { return };
+            let Some(current) = &sim_client.current else { return };
             let Some(Range { start: first, end }) = current.asked else { return };
             let answered = first + current.answered;
             if answered == end {
                 break;
             }
-            let entry = &mut self.history[answered];
-            let decoded = dialect::decode(dialect, &entry.op, &sim_client.received);
+            let (entry, received) = (&self.history[answered], &self.sim_clients[id].received);
+            let decoded = dialect::decode(dialect, &entry.op, received);
+            let unclear = match &decoded {
+                Some((Outcome::Refused, _)) => &[],
+                Some((_, size)) => &received[..*size],
+                None => &received[..],
+            };
+            if self.turns_away(entry.node, unclear) {
+                // Within a transaction or instead of a list: the client goes to another node.
+                return self.give_up(id);
+            }
+            let (entry, sim_client) = (&mut self.history[answered], &mut self.sim_clients[id]);
+            let Some(current) = &mut sim_client.current else { return };
             let Some((outcome, size)) = decoded else { return };
             let reply: Vec<u8> = sim_client.received.drain(..size).collect();
             (entry.end_us, entry.outcome) = (Some(self.net.now_us), outcome);
@@ -312,6 +324,7 @@ impl World<'_> {
         let keeps = !self.lost && self.disaster_loss == DisasterLoss::default();
         if is_wait && keeps && self.overcounted.is_none() {
             let stores = self.hosts.iter().map(|host| host.node.as_ref().map(|node| node.store()));
+            let stores = stores.take(self.roster.maps.newest().next_id.into());
             self.overcounted = wait::check(go, &stores.collect::<Vec<_>>()).err();
         }
     }

@@ -5,21 +5,21 @@
 //! was not synced is kept, lost or torn.
 
 use super::{World, net::Event};
-use crate::{case::FaultClass, chance::Chance, node_config::node_config, trace::EventKind};
+use crate::{case::FaultClass, chance::Chance, node_config::member_config, trace::EventKind};
 use quorate::{
     log::{
         self, Appender, Batch, CheckpointWriter, Disk as _, DiskError, Entry, Extent, Home, Loss,
         Mode, OpenError, RunInfo, Seq,
         memory::{Fate, MemoryDisk, Trouble},
     },
-    node::{Append, Found, ImagePart, Node, NodeConfig},
+    members::{Map, Members},
+    node::{Append, Found, Node, NodeConfig},
     record::Db,
-    turn::{Appended, Storage},
 };
 use std::collections::VecDeque;
 
-/// Parts of a checkpoint that may wait for the disk.
-const PARTS_MAX: usize = 4;
+mod storage;
+
 /// With `everysec`: the interval of syncs.
 const SYNC_EVERY_US: u64 = 1_000_000;
 /// With `everysec`: the percentage of turns that can write the log at once.
@@ -93,6 +93,7 @@ enum Part {
     Entries(Vec<u8>),
     End,
     Recovered,
+    Map(Map),
 }
 
 impl Drive {
@@ -224,6 +225,7 @@ impl Drive {
                 return Ok(true);
             }
             Some(Part::Recovered) => log::recovered(&mut self.medium)?,
+            Some(Part::Map(map)) => log::save_map(&mut self.medium, map)?,
             None => {}
         }
         Ok(false)
@@ -357,9 +359,10 @@ impl Drive {
 
 impl World<'_> {
     /// Starts a node from its disk. None if it can't start now.
-    pub(super) fn recover(&mut self, id: usize, disaster: bool) -> Option<Box<Node>> {
+    pub(super) fn recover(&mut self, members: Members, disaster: bool) -> Option<Box<Node>> {
+        let id = members.me().index();
         let now = self.now(id);
-        let config = node_config(self.case, id, 0);
+        let config = member_config(self.case, members, 0);
         let home = Home::of(&config.members, config.slots);
         let seed = Chance::new(config.seed, "life", self.hosts[id].incarnation).bits();
         let segment_size = self.case.config.disks.segment_size;
@@ -551,44 +554,5 @@ impl World<'_> {
         if host.node.is_none() && host.incarnation == incarnation && self.down[id] == 0 && !gone {
             self.start(id);
         }
-    }
-}
-
-impl Storage for Drive {
-    fn is_idle(&self) -> bool {
-        self.job.is_none() && self.failed.is_none()
-    }
-
-    fn append(&mut self, append: Append<'_>) -> Appended {
-        let at_once_us = self.takes_at_once(&append);
-        let Append { batch, entries, sync, rotate } = append;
-        let entries = std::mem::take(entries);
-        self.job = Some(Job { batch, entries, sync, rotate });
-        if let Some(now_us) = at_once_us {
-            match self.work(now_us) {
-                Ok(_) => return Appended::Durable,
-                Err(error) => (self.failed, self.excused) = (Some(error), self.may_fail()),
-            }
-        }
-        self.asked.0 = true;
-        Appended::UnderWay
-    }
-
-    fn has_image_room(&self) -> bool {
-        self.parts.len() < PARTS_MAX
-    }
-
-    fn write_image(&mut self, part: ImagePart<'_>) {
-        self.asked.1 |= self.parts.is_empty();
-        self.parts.push_back(match part {
-            ImagePart::Begin => Part::Begin,
-            ImagePart::Entries(entries) => Part::Entries(entries.to_vec()),
-            ImagePart::End => Part::End,
-        });
-    }
-
-    fn set_recovered(&mut self) {
-        self.asked.1 |= self.parts.is_empty();
-        self.parts.push_back(Part::Recovered);
     }
 }

@@ -57,6 +57,7 @@ impl World<'_> {
                 self.net.dark[node] = true;
             }
         }
+        let core = if self.case.changes_members() { self.complete_changes()? } else { core };
         let (quiet_ms, settle_ms) = (self.net.now_us / 1000, self.case.settle_ms());
         let mut probes = self.probes(&core);
         let mut agreed = false;
@@ -65,6 +66,7 @@ impl World<'_> {
             let waited_ms = self.net.now_us / 1000 - quiet_ms;
             self.restart_stuck_cluster(&core);
             let served = self.ask_again(&mut probes);
+            let served = served && self.kept_tombstone().is_none();
             // Twice in a row, since messages may still have been in flight.
             match (served && self.agrees(&core) && self.agrees_on_users(), agreed) {
                 (true, true) => return Ok(waited_ms),
@@ -213,8 +215,8 @@ impl World<'_> {
         }
     }
 
-    pub(super) const fn quorum(&self) -> usize {
-        self.case.config.nodes / 2 + 1
+    pub(super) fn quorum(&self) -> usize {
+        self.roster.maps.newest().voters().count() / 2 + 1
     }
 
     /// What was not done in time.
@@ -227,7 +229,10 @@ impl World<'_> {
             return difference;
         }
         let Some(Probe { node, db, .. }) = unserved else {
-            return Failure::new(Kind::Liveness, "convergence", "replicas do not come to rest");
+            let restless = "replicas do not come to rest";
+            return self
+                .kept_tombstone()
+                .unwrap_or_else(|| Failure::new(Kind::Liveness, "convergence", restless));
         };
         let last = self.history.iter().rev().take(1000);
         let mut last = last.filter(|entry| entry.node == *node && entry.db == *db);
@@ -273,12 +278,9 @@ impl World<'_> {
         same && (counts || convergence::difference(&self.replicas(), dbs).is_none())
     }
 
-    /// The data of all running nodes.
+    /// The data of all running members.
     pub(super) fn replicas(&self) -> Vec<(usize, Replica)> {
-        let hosts = self.hosts.iter().enumerate();
-        hosts
-            .filter_map(|(id, host)| Some((id, Replica::of(host.node.as_ref()?.store()))))
-            .collect()
+        self.members().map(|(id, node)| (id, Replica::of(node.store()))).collect()
     }
 
     pub(super) fn check(&mut self, settled: bool) -> Result<(), Failure> {
@@ -303,6 +305,7 @@ impl World<'_> {
             settled,
             no_data_lost: !self.lost && self.case.config.core.len() == self.hosts.len(),
             voting: voting.map(|(id, _)| id).collect(),
+            dropped: self.dropped(),
             quorum: self.quorum(),
             lost: self.disaster_loss,
             skew_us: self.case.skew_us(self.net.now_us),
@@ -342,15 +345,14 @@ impl World<'_> {
     pub(super) fn check_removed(&mut self, id: usize) {
         for (db, key, version) in self.version_monotonicity.take_removed() {
             let hlc = Version::from_bits(version).hlc();
-            let lacks = self.hosts.iter().enumerate().position(|(at, host)| {
-                let Some(node) = &host.node else { return false };
+            let lacks = self.members().find(|&(at, node)| {
                 let removed = self.version_monotonicity.has_removed(at, db, &key, version);
                 let held = node.store().get(db, &key).map_or(0, |held| held.version.to_bits());
                 let flushed = node.store().flushed(db).to_bits();
                 let lacks = held.max(flushed) < version && !removed;
                 lacks && node.watermark().is_some_and(|watermark| watermark < hlc)
             });
-            if let Some(other) = lacks {
+            if let Some((other, _)) = lacks {
                 let detail =
                     format!("n{id} removed the tombstone {version:x} before n{other} had it");
                 self.version_monotonicity.fail(db, &key, detail);

@@ -13,6 +13,7 @@ use crate::{
     trace::EventKind,
 };
 use quorate::{
+    members::Members,
     node::{LinkId, Node, Origin, Proof},
     probe::take_reached,
     record::NodeId,
@@ -41,6 +42,8 @@ pub(super) struct Host {
     freed: Vec<u32>,
     /// Connection attempts, by member. Only the last one counts.
     attempts: Vec<u64>,
+    /// Where the node has said that its peers are.
+    routes: Option<Members>,
     timer_us: Option<u64>,
     pub(super) work: Work,
     pub(super) paused: bool,
@@ -85,18 +88,9 @@ pub(super) struct Host {
 }
 
 impl Host {
-    pub(super) fn new(nodes: usize, rate_ppm: i64, offset_ms: i64, drive: Drive) -> Self {
-        let attempts = vec![0; nodes];
+    pub(super) fn new(rate_ppm: i64, offset_ms: i64, drive: Drive) -> Self {
         let base_offset_ms = offset_ms;
-        Self {
-            attempts,
-            rate_ppm,
-            offset_ms,
-            base_offset_ms,
-            drive,
-            fresh: true,
-            ..Self::default()
-        }
+        Self { rate_ppm, offset_ms, base_offset_ms, drive, fresh: true, ..Self::default() }
     }
 
     /// It may lack data from now on.
@@ -156,6 +150,9 @@ impl World<'_> {
     }
 
     fn start_as(&mut self, id: usize, disaster: bool) {
+        if !self.roster.exists(id) {
+            return;
+        }
         let host = &mut self.hosts[id];
         assert!(host.node.is_none(), "a node has one incarnation at a time");
         host.incarnation += 1;
@@ -164,7 +161,9 @@ impl World<'_> {
         host.freed.clear();
         host.timer_us = None;
         (host.voted, host.fresh) = (false, true);
-        let Some(node) = self.recover(id, disaster) else { return };
+        let Some(members) = self.place_of(id) else { return };
+        self.hosts[id].routes = Some(members.clone());
+        let Some(node) = self.recover(members, disaster) else { return };
         self.hosts[id].node = Some(node);
         self.back(id);
         self.version_monotonicity.forget(id);
@@ -372,14 +371,22 @@ impl World<'_> {
 
     fn dial(&mut self, id: usize, peer: usize) {
         let host = &mut self.hosts[id];
+        host.attempts.resize(host.attempts.len().max(peer + 1), 0);
         host.attempts[peer] += 1;
-        let from =
-            Caller::Node { node: id, incarnation: host.incarnation, attempt: host.attempts[peer] };
+        let from = Caller::Node {
+            node: id,
+            incarnation: host.incarnation,
+            attempt: host.attempts[peer],
+            peer,
+        };
+        let peer = NodeId(peer as u16);
+        let routes = host.routes.as_ref().filter(|routes| routes.map().get(peer).is_some());
+        let to = routes.and_then(|routes| self.roster.host_at(routes.address(peer)));
         // A connection attempt takes as long as a message of average latency.
         let latency_us = 100 + self.case.config.latency_ms.1 * 500;
-        if !self.net.is_blocked(id, peer) {
+        if let Some(to) = to.filter(|to| !self.net.is_blocked(id, *to)) {
             let at_us = self.net.now_us + latency_us;
-            self.net.schedule(at_us, Event::Syn(Call { from, to: peer }));
+            self.net.schedule(at_us, Event::Syn(Call { from, to }));
         }
     }
 
@@ -391,11 +398,12 @@ impl World<'_> {
         let Some(mut node) = self.hosts[id].node.take() else { return };
         let now = self.now(id);
         let at_once = self.may_log_at_once(id);
-        let Host { links, freed, drive, .. } = &mut self.hosts[id];
+        let Host { links, freed, drive, routes, .. } = &mut self.hosts[id];
         drive.at_once_us = at_once.then_some(self.net.now_us);
-        let mut wires = Wires { links, freed, net: &mut self.net, dials: Vec::new() };
+        let (net, dials) = (&mut self.net, Vec::new());
+        let mut wires = Wires { links, freed, routes, net, dials, lowest: usize::MAX };
         finish_turn(&mut node, now, &mut wires, drive);
-        let dials = wires.dials;
+        let (dials, spoken) = (wires.dials, wires.lowest < self.case.config.nodes);
         self.use_disk(id);
         let host = &mut self.hosts[id];
         host.work.lasts_until(self.net.now_us + self.case.config.turn_us);
@@ -424,6 +432,15 @@ impl World<'_> {
             }
         }
         dials.into_iter().for_each(|peer| self.dial(id, peer.index()));
+        self.check_turn(id, node, (spoken, unwanted));
+        if self.node(id).is_some_and(Node::wants_to_stop) && self.hosts[id].phase == Phase::Serving
+        {
+            self.signal(id);
+        }
+    }
+
+    /// Puts a node back after its turn, in which it may have spoken to a peer or left bytes unread.
+    fn check_turn(&mut self, id: usize, node: Box<Node>, (spoken, unwanted): (bool, bool)) {
         self.bounds(id, &node);
         let watermark = node.watermark();
         self.version_monotonicity.note_watermark(id, watermark, node.is_durable());
@@ -434,6 +451,7 @@ impl World<'_> {
         let looked = self.version_monotonicity.sample(id, incarnation, node.store(), watermark);
         self.with_recording(|recording, now_us| recording.on_turn(now_us, id, &node));
         self.hosts[id].node = Some(node);
+        self.follow_map(id, spoken);
         if looked {
             self.check_promises(id);
             self.check_removed(id);
@@ -465,7 +483,10 @@ struct Wires<'a> {
     links: &'a mut [Option<EndId>],
     freed: &'a mut Vec<u32>,
     net: &'a mut Net,
+    routes: &'a mut Option<Members>,
     dials: Vec<NodeId>,
+    /// The lowest host that was sent anything. Nodes come before clients.
+    lowest: usize,
 }
 
 impl Transport for Wires<'_> {
@@ -475,9 +496,16 @@ impl Transport for Wires<'_> {
 
     fn send(&mut self, link: LinkId, bytes: &[u8]) -> usize {
         match self.links.get(link.index()) {
-            Some(Some(end)) => self.net.send(*end, bytes),
+            Some(Some(end)) => {
+                self.lowest = self.lowest.min(self.net.caller(*end));
+                self.net.send(*end, bytes)
+            }
             Some(None) | None => 0,
         }
+    }
+
+    fn set_members(&mut self, members: &Members) {
+        *self.routes = Some(members.clone());
     }
 
     fn close(&mut self, link: LinkId) {

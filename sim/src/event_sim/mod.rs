@@ -25,6 +25,7 @@ use client::SimClient;
 use disk::Drive;
 use ending::COMPARE_MS;
 use host::Host;
+use members::Roster;
 use net::{Call, Caller, Event, Net, Owner, PROBES};
 use quorate::{
     node::{Addresses, Node},
@@ -41,6 +42,7 @@ mod damage;
 mod disk;
 mod ending;
 mod host;
+mod members;
 mod nemesis;
 mod net;
 mod restored;
@@ -59,6 +61,7 @@ struct World<'c> {
     case: &'c Case,
     net: Net,
     hosts: Vec<Host>,
+    roster: Roster,
     sim_clients: Vec<SimClient>,
     history: Vec<Entry>,
     backups: Vec<Taken>,
@@ -130,7 +133,7 @@ impl<'c> World<'c> {
         let host = |id: usize| {
             let everysec = config.disks.everysec;
             let (rate, offset) = (config.clock_rates_ppm[id], config.clock_offsets_ms[id]);
-            Host::new(config.nodes, rate, offset, Drive::new(everysec))
+            Host::new(rate, offset, Drive::new(everysec))
         };
         let sim_client = |id: usize| {
             let steps = case.workload.steps.iter().filter(|step| step.client == id).cloned();
@@ -141,6 +144,7 @@ impl<'c> World<'c> {
             net: Net::new(case),
             hosts: (0..config.nodes).map(host).collect(),
             sim_clients: (0..config.clients + PROBES * config.nodes).map(sim_client).collect(),
+            roster: Roster::new(case),
             history: Vec::new(),
             backups: Vec::new(),
             trace: if events { Trace::default() } else { Trace::hash_only() },
@@ -192,6 +196,9 @@ impl<'c> World<'c> {
             }
             Err(failure) => Some(failure.clone()),
         };
+        let pause = self.longest_pause_ms();
+        let failure = failure.or_else(|| pause.clone().err());
+        let (pause, undecided) = ((pause.unwrap_or(0), self.case.seed), self.undecided);
         let settled_ms = outcome.ok();
         let is_looked_at = failure.is_some() || self.net.recording.is_some();
         self.fired[FaultClass::CutRead as usize] = self.net.cut_reads;
@@ -208,7 +215,7 @@ impl<'c> World<'c> {
             simulated_ms: self.net.now_us / 1000,
             settled_ms,
             fired: self.fired,
-            coverage: Coverage { behind, copied, answered, undecided: self.undecided, hooks },
+            coverage: Coverage { behind, copied, answered, undecided, pause, hooks },
             history: std::mem::take(&mut self.history),
             failure,
         }
@@ -261,6 +268,7 @@ impl<'c> World<'c> {
             Event::Closed(node, incarnation) => self.closed(node, incarnation),
             Event::Disk(node, incarnation) => self.disk_worked(node, incarnation),
             Event::End(index) => self.end_fault(index),
+            Event::Errand(index) => self.run_errand(index),
             Event::Free(node) => self.handle_waiting(node),
             Event::GiveUp(client, token) => self.lose_patience(client, token),
             Event::Image(node, incarnation) => self.image_worked(node, incarnation),
@@ -270,8 +278,8 @@ impl<'c> World<'c> {
                 Caller::BackupClient { client, session } => {
                     self.backup_connected(client, session, call.to, None);
                 }
-                Caller::Node { node, incarnation, attempt } => {
-                    self.dial_failed(node, incarnation, attempt, call.to);
+                Caller::Node { node, incarnation, attempt, peer } => {
+                    self.dial_failed(node, incarnation, attempt, peer);
                 }
             },
             Event::Respawn(node, incarnation) => self.respawn(node, incarnation),
@@ -348,9 +356,9 @@ impl<'c> World<'c> {
             Caller::BackupClient { client, session } => {
                 self.backup_connected(client, session, call.to, Some(end));
             }
-            Caller::Node { node, incarnation, attempt } => {
-                if self.is_current(node, incarnation, attempt, call.to) {
-                    let peer = quorate::record::NodeId(call.to as u16);
+            Caller::Node { node, incarnation, attempt, peer } => {
+                if self.is_current(node, incarnation, attempt, peer) {
+                    let peer = quorate::record::NodeId(peer as u16);
                     self.open(node, end, quorate::node::Origin::Dialed(peer));
                 } else {
                     self.net.close(end);

@@ -13,7 +13,7 @@ use crate::{
     trace::EventKind,
 };
 use quorate::record::NodeId;
-use quorate::{probe::Hook, record::Ballot};
+use quorate::{node::Node, probe::Hook, record::Ballot};
 
 /// Through a narrower link, nodes may need more time to connect than a starting node waits for
 /// them.
@@ -37,7 +37,8 @@ impl World<'_> {
         if hook == Hook::Recovered {
             self.check_recovery(node);
         }
-        if hook == Hook::Recovered && self.hosts.iter().all(|host| host.node.is_some()) {
+        let are_up = |own: &Node| own.members().ids().all(|id| self.node(id.index()).is_some());
+        if hook == Hook::Recovered && self.node(node).is_some_and(are_up) {
             let judged = MajorityEvidence::on_recovered(node, &self.stores(|_| true));
             self.note_claim(judged);
         }
@@ -86,6 +87,10 @@ impl World<'_> {
         self.fired[fault.kind.class() as usize] += 1;
         self.faults_on += 1;
         self.net.schedule(self.net.now_us + fault.for_ms * 1000, Event::End(index));
+        self.strike(index, fault);
+    }
+
+    fn strike(&mut self, index: usize, fault: &Fault) {
         match fault.kind {
             FaultKind::BitRot { node } => self.rot(node),
             FaultKind::Blackout => {
@@ -100,11 +105,19 @@ impl World<'_> {
                 self.hosts[node].cold_start = true;
                 self.go_down(node, true);
             }
+            FaultKind::Command { node, command } => {
+                self.command(node, command.to_string(), fault.for_ms)
+            }
+            FaultKind::Death { node, fatal } => self.die(node, fatal),
             FaultKind::DiskFull { node } => self.hosts[node].drive.full += 1,
             FaultKind::HalfOpen { node, other } => self.cut(node, other, true),
             FaultKind::Isolation { node, way } => self.isolate(node, way, Net::block),
             FaultKind::Kill { node } => self.go_down(node, true),
             FaultKind::Misdirected { node, twin } => self.misdirect(node, twin),
+            FaultKind::Move { node } => {
+                self.go_down(node, true);
+                self.relocate(node, index);
+            }
             FaultKind::OldSecret { node } => {
                 self.hosts[node].old_secrets += 1;
                 // Links that are open stay so, in reality too. Its process was started again.
@@ -157,6 +170,8 @@ impl World<'_> {
             }
             FaultKind::ClocksSet { by_ms } => self.set_clocks(-by_ms),
             FaultKind::BitRot { .. }
+            | FaultKind::Command { .. }
+            | FaultKind::Death { .. }
             | FaultKind::HalfOpen { .. }
             | FaultKind::Reset { .. }
             | FaultKind::SyncFails { .. } => {}
@@ -165,6 +180,7 @@ impl World<'_> {
             FaultKind::Misdirected { node, .. } => self.restart_if_damaged(node),
             FaultKind::ColdRestart { node }
             | FaultKind::Kill { node }
+            | FaultKind::Move { node }
             | FaultKind::PowerLoss { node }
             | FaultKind::Stop { node }
             | FaultKind::Wipe { node } => self.come_up(node),
@@ -271,17 +287,24 @@ impl World<'_> {
             return false;
         }
         let harmed = self.hosts.iter().any(|host| host.drive.may_be_harmed());
-        let lacks = |id: &usize| *id == node || self.hosts[*id].lacks;
-        let lacking = (0..self.hosts.len()).filter(lacks).count();
-        !harmed && (self.hosts.len() == 1 || lacking <= self.hosts.len() / 2)
+        !harmed && (self.hosts.len() == 1 || self.can_spare(node, |id| self.lacks(id)))
+    }
+
+    fn lacks(&self, id: usize) -> bool {
+        self.hosts.get(id).is_none_or(|host| host.lacks)
+    }
+
+    /// Whether a node and those that lack data are no majority, of the voters or of the next ones.
+    fn can_spare(&self, node: usize, lacks: impl Fn(usize) -> bool) -> bool {
+        let lacking = |side: &[usize]| side.iter().filter(|id| **id == node || lacks(**id)).count();
+        let spares = |side: &Vec<usize>| !side.contains(&node) || lacking(side) <= side.len() / 2;
+        self.roster.exists(node) && self.roster.sides().iter().all(spares)
     }
 
     /// Whether a node may lose data: with it, less than a majority does. Nodes that are down or do
     /// not vote count as having lost something.
     fn may_lose(&self, node: usize) -> bool {
-        let votes = |id: &usize| self.hosts[*id].node.as_ref().is_some_and(|node| node.votes());
-        let whole = (0..self.hosts.len()).filter(|id| *id != node && votes(id)).count();
-        self.hosts.len() - whole <= self.hosts.len() / 2
+        self.can_spare(node, |id| !self.votes(id))
     }
 
     /// Kills a process and removes the end of its log. Data that was not synced is lost as in a
@@ -306,6 +329,7 @@ impl World<'_> {
         let disturbs =
             |fault: &Fault| fault.at_ms().is_none_or(|at_ms| meeting_ms.contains(&at_ms));
         let calm = self.faults_on == 0 && !self.case.faults.iter().any(disturbs);
+        let calm = calm && !self.case.changes_members();
         if !calm || config.core.len() < config.nodes || config.window_bytes < WINDOW_MIN {
             return;
         }
@@ -381,8 +405,8 @@ impl World<'_> {
     /// If so many nodes lack data that they may have had the last copies of a majority, earlier
     /// claims about majorities no longer hold.
     fn forget_majorities(&mut self) {
-        let lacking = self.hosts.iter().filter(|host| host.lacks).count();
-        if lacking > self.hosts.len() - self.quorum() {
+        let [voters, _] = self.roster.sides();
+        if voters.iter().filter(|id| self.lacks(**id)).count() > voters.len() - self.quorum() {
             self.majority_evidence.forget();
         }
     }

@@ -35,6 +35,8 @@ pub(super) enum Event {
     /// A log batch has reached the disk.
     Disk(usize, u64),
     End(usize),
+    /// The operator looks after a command.
+    Errand(usize),
     /// A turn is over, and input is waiting.
     Free(usize),
     /// The timeout of a client's step.
@@ -83,6 +85,8 @@ pub(super) enum Caller {
         node: usize,
         incarnation: u64,
         attempt: u64,
+        /// The member that it expects there.
+        peer: usize,
     },
 }
 

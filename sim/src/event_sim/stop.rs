@@ -43,7 +43,7 @@ impl World<'_> {
         Stops { away, clients: config.clients, patience_us: config.patience_ms() * 1000 }
     }
 
-    fn signal(&mut self, id: usize) {
+    pub(super) fn signal(&mut self, id: usize) {
         let now = self.now(id);
         let host = &mut self.hosts[id];
         let Some(node) = host.node.as_mut() else { return };

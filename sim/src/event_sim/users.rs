@@ -10,7 +10,7 @@ use crate::{
 impl World<'_> {
     /// Whether the nodes that are up hold clients to the same rules.
     pub(super) fn agrees_on_users(&self) -> bool {
-        let mut users = self.hosts.iter().filter_map(|host| host.node.as_ref()).map(|n| n.users());
+        let mut users = self.members().map(|(_, node)| node.users());
         let first = users.next();
         users.all(|users| Some(users) == first)
     }

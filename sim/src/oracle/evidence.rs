@@ -1,10 +1,13 @@
 //! What oracles know about a run.
 
-use std::collections::BTreeMap;
+use std::{borrow::Cow, collections::BTreeMap};
 
 use quorate::{record::Db, store::Store};
 
-use crate::history::{Entry, Outcome};
+use crate::{
+    case::Op,
+    history::{Entry, Outcome},
+};
 
 /// The evidence of a run.
 #[derive(Clone, Debug, Default)]
@@ -21,6 +24,8 @@ pub struct Observed {
     pub replicas: Vec<(usize, Replica)>,
     /// The nodes that voted in the end.
     pub voting: Vec<usize>,
+    /// The members that were removed as dead.
+    pub dropped: Vec<usize>,
     /// The size of a majority.
     pub quorum: usize,
     /// What databases 0 and 1 may have lost.
@@ -114,6 +119,19 @@ impl State {
 }
 
 impl Observed {
+    /// The evidence without what members that were removed as dead answered from their own copy.
+    pub(super) fn without_dropped(&self) -> Cow<'_, Self> {
+        let mut rest = Cow::Borrowed(self);
+        for (index, entry) in self.history.iter().enumerate() {
+            let lists = matches!(entry.outcome, Outcome::Page { .. });
+            let is_flush = matches!(entry.op, Op::FlushAll);
+            if self.dropped.contains(&entry.node) && (entry.db == 2 || lists || is_flush) {
+                rest.to_mut().history[index].outcome = Outcome::Unknown;
+            }
+        }
+        rest
+    }
+
     /// An expired record may be removed if some clock showed its expiry before this time.
     pub(super) const fn gone_until_us(&self) -> u64 {
         // A clock that jumps skips a part of that time.

@@ -18,6 +18,7 @@
 use std::collections::BTreeMap;
 
 use quorate::{
+    members::Map,
     probe::claims::{Claim, Says},
     record::Db,
     store::Store,
@@ -44,10 +45,19 @@ pub struct MajorityEvidence {
 pub struct Voters<'a> {
     /// The data of those that are up.
     pub stores: &'a [(usize, &'a Store)],
+    /// A bit for each of them that majorities count: a learner has none.
+    pub counted: u64,
     /// How many of them may lack what a majority has.
     pub lacking_max: usize,
     /// A bit for each member whose record of the key in question is only a copy.
     pub copies: u64,
+}
+
+impl<'a> Voters<'a> {
+    pub fn under(map: &Map, stores: &'a [(usize, &'a Store)]) -> Self {
+        let counted = map.voters().fold(0, |counted, id| counted | 1 << id.bit());
+        Self { stores, counted, lacking_max: (map.voters().count() - 1) / 2, copies: 0 }
+    }
 }
 
 /// The values of a voter in the strong database.
@@ -199,7 +209,7 @@ fn judge(
         may_go |= store.flushed(db).to_bits() >= version
             || record.is_some_and(|r| r.value.is_none() || r.expires_at_ms.is_some());
         held |= newest >= version;
-        if newest < version {
+        if newest < version && voters.counted >> node & 1 == 1 {
             lacking.push(format!("n{node}"));
         }
     }
@@ -271,7 +281,7 @@ mod tests {
     }
 
     fn of_three<'a>(stores: &'a [(usize, &'a Store)]) -> Voters<'a> {
-        Voters { stores, lacking_max: 1, copies: 0 }
+        Voters { stores, counted: 0b111, lacking_max: 1, copies: 0 }
     }
 
     #[test]

@@ -18,6 +18,7 @@ mod failure;
 pub mod flushed;
 pub mod linear;
 pub mod majority_evidence;
+pub mod maps;
 pub mod monotonic_reads;
 pub mod orderly_stop;
 pub mod scan;
@@ -39,6 +40,7 @@ pub fn check(observed: &Observed) -> Result<u64, Failure> {
     orderly_stop::check(observed)?;
     scan::check(observed)?;
     if observed.no_data_lost {
+        let observed = &*observed.without_dropped();
         acknowledged::check(observed)?;
         flushed::check(observed)?;
         monotonic_reads::check(observed)?;

@@ -39,7 +39,7 @@ pub(crate) fn describe_entry(entry: &Entry) -> String {
 }
 
 /// Whether a request failed or is in doubt.
-fn failed(entry: &Entry) -> bool {
+pub(crate) fn failed(entry: &Entry) -> bool {
     let fails = |outcome: &Outcome| {
         matches!(outcome, Outcome::InDoubt | Outcome::Refused | Outcome::Unknown)
     };

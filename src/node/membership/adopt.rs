@@ -9,6 +9,7 @@ use crate::{
         loss::NotVoting,
         peers::{Service, inbound::Hangup},
     },
+    probe::{Hook, reached},
     proto::peer::Frame,
     record::{Ballot, NodeId},
     time::Now,
@@ -73,6 +74,12 @@ impl Node {
             .iter()
             .map(|member| format!("{} {} {}", member.id, member.name, member.state()));
         tracing::info!(epoch = map.epoch, stage = ?map.stage, "members: {}", all.collect::<Vec<_>>().join(", "));
+        reached(Hook::MapAdopted);
+        match map.stage {
+            Stage::Joint => reached(Hook::MapJoint),
+            Stage::Rescued => reached(Hook::MapRescued),
+            Stage::Steady => {}
+        }
         let bytes = map.encode();
         self.replica.group_commit.log_map(Ballot::NONE, &bytes);
         self.membership.unsaved = Some(self.replica.group_commit.gathering());

@@ -4,6 +4,7 @@ use crate::{
     log::Batch,
     members::Map,
     node::{Node, peers::inbound::Hangup, votes::Votes},
+    probe::{Hook, reached},
     proto::peer::Frame,
     record::{Ballot, NodeId},
     time::Now,
@@ -94,8 +95,10 @@ impl Node {
             return;
         };
         if proposed.is_some() {
+            reached(Hook::MapChosen);
             return self.adopt(now, best.1);
         }
+        reached(Hook::MapProposed);
         self.accept_map(now, ballot, best.1.clone());
         self.begin_phase(ballot, best, Some(self.replica.group_commit.gathering()));
     }

@@ -93,6 +93,7 @@ impl Config {
         let skew = timing.skew_max.0.min(4000) / 3;
         let offset = |chance: &mut Chance| chance.between(0, skew) as i64 - (skew / 2) as i64;
         let skewed = chance.percent(60);
+let offset = |chance: &mut Chance| if skewed { offset(chance) } else { 0 };
         // Through a narrow window an operation takes many round trips. At the end every database
         // has to serve, whichever the clients used.
         let quick = slowest_ms <= 50;
@@ -101,6 +102,7 @@ impl Config {
             if quick { &[200, 2000, 64 << 10, 64 << 10] } else { &[4000, 64 << 10] };
         let mut config = Self {
             nodes,
+            founders: None,
             clients,
             slots,
             span_ms,
@@ -112,9 +114,7 @@ impl Config {
             shuffle: chance.percent(50),
             window: chance.pick(&[64, 128, 1024]),
             chop: Chop::draw(seed, nodes, &mut chance),
-            clock_offsets_ms: (0..nodes)
-                .map(|_| if skewed { offset(&mut chance) } else { 0 })
-                .collect(),
+            clock_offsets_ms: (0..nodes).map(|_| offset(&mut chance)).collect(),
             clock_rates_ppm: draw_rates(seed, nodes),
             window_bytes: if tight { 200 } else { chance.pick(windows) },
             core,

@@ -5,6 +5,7 @@ use super::{Case, Config, VERSION, Workload, restored};
 mod backups;
 mod brief;
 mod config;
+mod members;
 mod mixed;
 mod near;
 mod outages;
@@ -142,6 +143,7 @@ mod tests {
     #[test]
     fn every_class_of_faults_is_drawn() {
         let mut classes: Vec<FaultClass> = (0..400).flat_map(|s| Case::draw(s).classes()).collect();
+        classes.extend((0..100).flat_map(|seed| Case::draw_members(seed).classes()));
         classes.sort_unstable();
         classes.dedup();
         assert_eq!(classes, FaultClass::ALL);

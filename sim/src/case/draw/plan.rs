@@ -255,9 +255,7 @@ impl Plan {
             FaultClass::SyncFails => FaultKind::SyncFails { node: a },
             FaultClass::Unreadable => FaultKind::Unreadable { node: a },
             FaultClass::Wipe => FaultKind::Wipe { node: a },
-            FaultClass::CutRead | FaultClass::CutWrite | FaultClass::TornRequest => {
-                unreachable!("not in a plan")
-            }
+            other => unreachable!("{other:?} is in no plan"),
         };
         let when = self.when(&mut chance, at_ms, kind, [a, b]);
         Fault { when, for_ms, kind }

@@ -48,7 +48,7 @@ pub(super) fn adapt(seed: u64, config: &mut Config) {
     config.span_ms = ends.max().unwrap_or(config.span_ms) + 500;
 }
 
-fn make_sound(config: &mut Config, chance: &mut Chance) {
+pub(super) fn make_sound(config: &mut Config, chance: &mut Chance) {
     let before_ms = config.slowest_ms();
     config.slow_link = None;
     config.latency_ms = chance.pick(&[(0, 10), (0, 10), (1, SLOWEST_MS)]);

@@ -1,0 +1,280 @@
+//! Cases in which the members change.
+//!
+//! An operator gives several commands, often before the last one is carried out. Some cases have
+//! nothing else. The others have the faults of an ordinary seed, faults that are aimed at the steps
+//! of a change, or both.
+
+use quorate::{probe::Hook, time::Millis};
+
+use super::{plan::Plan, rolling, scans, schedule::Schedule, users, waits};
+use crate::{
+    case::{
+        Case, Command, Config, Dialect, Fault, FaultKind, Op, Step, VERSION, Way, When, Workload,
+        config::SURVEYED_FROM, value_of,
+    },
+    chance::Chance,
+    node_config::FIRST_PORT,
+};
+
+const STEP_HOOKS: [Hook; 5] =
+    [Hook::MapProposed, Hook::MapChosen, Hook::MapChosen, Hook::MapAdopted, Hook::MapJoint];
+
+impl Case {
+    pub fn draw_members(seed: u64) -> Self {
+        let mut chance = Chance::new(seed, "members", 0);
+        let (ordinary, plan) = loop {
+            let ordinary = chance.bits();
+            let plan = Plan::draw(ordinary);
+            if plan.suits_any_case() {
+                break (ordinary, plan);
+            }
+        };
+        let founders = chance.pick(&[1, 2, 3, 3, 3, 3, 3, 4, 5]);
+        let nodes = (founders + chance.pick(&[1, 2, 2, 3])).clamp(3, 7);
+        let calm = chance.percent(15);
+        let mut config = Config::draw(ordinary, &plan, Some(nodes));
+        config.founders = Some(founders);
+        adapt(&mut config, &mut chance, calm);
+        let mut story = Story::new(seed, &config, founders);
+        (0..chance.between(1, 4)).for_each(|_| story.change(calm));
+        let span_ms = story.schedule.at_ms + config.change_ms();
+        let mut faults = story.schedule.finish();
+        config.span_ms = span_ms;
+        if !calm && chance.percent(50) {
+            faults.extend(plan.faults(ordinary, &config));
+            faults.sort_by_key(|fault| fault.at_ms().unwrap_or(0));
+        }
+        let mut workload = Workload::draw(ordinary, &config, &faults);
+        scans::add(ordinary, &mut config, &mut workload);
+        waits::add(ordinary, &config, &mut workload);
+        users::add(ordinary, &config, &mut workload);
+        add_steady_clients(&mut chance, &mut config, &mut workload, &faults);
+        if calm {
+            workload.steps.iter_mut().for_each(|step| step.torn = None);
+        }
+        Self { version: VERSION, why: String::new(), seed, config, workload, faults }
+    }
+}
+
+impl Config {
+    /// About how long an undisturbed change takes.
+    fn change_ms(&self) -> u64 {
+        6 * self.timing.heartbeat.0 + 20 * (self.slowest_ms() + self.disks.batch_us.1 / 2000)
+    }
+}
+
+fn adapt(config: &mut Config, chance: &mut Chance, calm: bool) {
+    if calm || chance.percent(70) {
+        config.disks.batch_us = chance.pick(&[(50, 200), (500, 5000)]);
+        rolling::make_sound(config, chance);
+    }
+    // Small pieces and many slots cost much time, for each map has everything compared again.
+    config.chop = config.chop.filter(|chop| chop.whole_percent >= 90);
+    config.slots = config.slots.min(16);
+    config.core = (0..config.nodes).collect();
+    config.limits.outbox_size_max = config.limits.outbox_size_max.max(SURVEYED_FROM);
+    config.timing.heartbeat = Millis(config.timing.silence.0 / chance.pick(&[3, 5]));
+    config.timing.repair = Millis(chance.between(2, 12) * config.timing.silence.0);
+    config.start_ms = config.start_ms.max(2 * config.join_ms());
+}
+
+/// Clients that go on through all changes. Many of their keys are written once or twice, so that
+/// no later write hides a lost one.
+fn add_steady_clients(
+    chance: &mut Chance,
+    config: &mut Config,
+    workload: &mut Workload,
+    faults: &[Fault],
+) {
+    let (keys, shared) = (chance.pick(&[2, 8, 20]), chance.pick(&[0, 0, 1, 2]));
+    for db in chance.pick(&[[0, 0, 1, 2], [shared; 4]]) {
+        let client = config.clients;
+        config.clients += 1;
+        workload.databases.push(db);
+        workload.dialects.push(Dialect::Resp);
+        for number in 0..chance.between(8, 24) {
+            let mut at_ms = chance.between(config.start_ms, config.span_ms);
+            let mut nodes = vec![chance.below(config.nodes as u64) as usize];
+            let near = faults.get(chance.below(2 * faults.len() as u64 + 1) as usize);
+            if let Some((fault, begin_ms)) = near.and_then(|fault| Some((fault, fault.at_ms()?))) {
+                at_ms = begin_ms + chance.below(fault.for_ms.min(config.change_ms()) + 1);
+                nodes.extend(fault.kind.nodes());
+            }
+            let key = format!("m{}", chance.below(keys));
+            let ops = vec![match chance.below(10) {
+                ..5 => Op::Set { key, value: value_of(client, number, 0) },
+                5 | 6 => Op::Del { key },
+                7.. => Op::Get { key },
+            }];
+            let node = chance.pick(&nodes);
+            let step = Step { at_ms, client, node, fresh: false, ops, db: None, torn: None };
+            workload.steps.push(step);
+        }
+    }
+    workload.steps.sort_by_key(|step| step.at_ms);
+}
+
+/// The commands of a case, and the faults that belong to them.
+struct Story<'a> {
+    schedule: Schedule<'a>,
+    /// Who the members are if all commands so far succeed.
+    members: Vec<usize>,
+    next_id: usize,
+    change_ms: u64,
+    aimed_percent: u64,
+}
+
+impl<'a> Story<'a> {
+    fn new(seed: u64, config: &'a Config, founders: usize) -> Self {
+        let mut schedule = Schedule::new(Chance::new(seed, "members", 1), config);
+        let (change_ms, aimed_percent) = (config.change_ms(), schedule.chance.pick(&[0, 50, 70]));
+        schedule.at_ms += schedule.chance.below(change_ms);
+        let members = (0..founders).collect();
+        Self { schedule, members, next_id: founders, change_ms, aimed_percent }
+    }
+
+    fn change(&mut self, calm: bool) {
+        let before = self.members.clone();
+        match self.schedule.chance.below(if calm { 8 } else { 13 }) {
+            0 | 1 => (0..self.schedule.chance.between(1, 2)).for_each(|_| self.add()),
+            2 | 3 if before.len() == 1 => (0..2).for_each(|_| self.add()),
+            2 | 3 => (0..self.schedule.chance.between(1, 2)).for_each(|_| self.part(false)),
+            4..=6 => (0..self.schedule.chance.between(1, 3)).for_each(|_| self.part(true)),
+            7 => {
+                self.part(true);
+                self.schedule.at_ms += self.schedule.chance.below(self.change_ms);
+                self.command(Command::Stop);
+                self.members.clone_from(&before);
+            }
+            8..=10 => self.part_from_dead(),
+            11 => {
+                let (node, for_ms) = (self.member(), self.duration());
+                self.strike(for_ms, FaultKind::Move { node });
+            }
+            _ => self.lose_majority(),
+        }
+        let involved = [before, self.members.clone()].concat();
+        while !calm && self.schedule.chance.percent(self.aimed_percent) {
+            self.aim(&involved);
+        }
+        let most_ms = self.change_ms * self.schedule.chance.pick(&[1, 2, 2]);
+        self.schedule.at_ms += self.schedule.chance.between(most_ms - self.change_ms, most_ms);
+    }
+
+    fn member(&mut self) -> usize {
+        self.schedule.chance.pick(&self.members)
+    }
+
+    /// Too short to be noticed, long enough for an election, or for several changes.
+    fn duration(&mut self) -> u64 {
+        let silence_ms = self.schedule.config.timing.silence.0;
+        let most_ms = [silence_ms, 3 * silence_ms, 3 * silence_ms + 3 * self.change_ms];
+        let most_ms = self.schedule.chance.pick(&most_ms);
+        self.schedule.chance.between(most_ms / 8, most_ms)
+    }
+
+    fn strike(&mut self, for_ms: u64, kind: FaultKind) {
+        self.schedule.add(When::At(self.schedule.at_ms), for_ms, kind);
+    }
+
+    fn command(&mut self, command: Command) {
+        for _ in 0..self.schedule.chance.pick(&[1, 1, 1, 2]) {
+            let node = self.member();
+            self.strike(2 * self.change_ms, FaultKind::Command { node, command });
+            self.schedule.at_ms += self.schedule.chance.pick(&[0, 0, self.change_ms / 8]);
+        }
+    }
+
+    /// The port of the next machine, if one is left. It may be that of a former member.
+    fn newcomer(&mut self) -> Option<u16> {
+        let id = Some(self.next_id).filter(|id| *id < self.schedule.config.nodes)?;
+        let former = (0..id).find(|id| !self.members.contains(id));
+        let former = former.filter(|_| self.schedule.chance.percent(10));
+        self.next_id += 1;
+        self.members.push(id);
+        Some(FIRST_PORT + former.unwrap_or(id) as u16)
+    }
+
+    fn add(&mut self) {
+        match self.newcomer() {
+            Some(port) => self.command(Command::Add { port }),
+            None => self.part(false),
+        }
+    }
+
+    fn part(&mut self, replaces: bool) {
+        let nodes = [self.member(), self.member()];
+        self.remove(nodes[0].min(nodes[1]), replaces, false);
+    }
+
+    fn remove(&mut self, node: usize, replaces: bool, dead: bool) {
+        match replaces.then(|| self.newcomer()).flatten() {
+            Some(port) => self.command(Command::Replace { node, port, dead }),
+            None => self.command(Command::Remove { node, dead }),
+        }
+        if self.members.len() > 1 {
+            self.members.retain(|member| *member != node);
+        }
+    }
+
+    /// A member is taken for dead. It may still run, or come back.
+    fn part_from_dead(&mut self) {
+        let (node, other) = (self.member(), self.member());
+        let silence_ms = self.schedule.config.timing.silence.0;
+        let for_ms = 2 * silence_ms + self.change_ms + self.duration();
+        if node != other && self.schedule.chance.percent(50) {
+            // Its last writes reach only some.
+            self.strike(for_ms, FaultKind::OneWay { from: node, to: other });
+            self.schedule.at_ms += self.schedule.chance.below(self.change_ms);
+        }
+        let kind = self.schedule.chance.pick(&[
+            FaultKind::Death { node, fatal: false },
+            FaultKind::Isolation { node, way: Way::Both },
+            FaultKind::Isolation { node, way: Way::Both },
+            FaultKind::Kill { node },
+            FaultKind::Pause { node },
+        ]);
+        self.strike(for_ms, kind);
+        self.schedule.at_ms += silence_ms;
+        let replaces = self.schedule.chance.percent(60);
+        self.remove(node, replaces, true);
+    }
+
+    fn lose_majority(&mut self) {
+        for _ in 0..self.members.len().div_ceil(2) {
+            let node = self.member();
+            self.strike(1, FaultKind::Death { node, fatal: true });
+        }
+    }
+
+    /// A fault during the last change, or at one of its steps.
+    fn aim(&mut self, involved: &[usize]) {
+        let (for_ms, schedule) = (self.duration(), &mut self.schedule);
+        let (node, other) = (schedule.chance.pick(involved), schedule.chance.pick(involved));
+        let (choice, by_ms) = (schedule.chance.below(14), schedule.config.timing.silence.0 / 4);
+        let kind = |node| match choice {
+            0 | 1 if node != other => FaultKind::Partition { a: node, b: other },
+            2 if node != other => FaultKind::OneWay { from: node, to: other },
+            3 if node != other => FaultKind::SlowLink { a: node, b: other, by_ms },
+            4 => FaultKind::Kill { node },
+            5 => FaultKind::PowerLoss { node },
+            6 | 7 => FaultKind::Wipe { node },
+            8 => FaultKind::Pause { node },
+            9 => FaultKind::SlowDisk { node, by_ms: 4 * by_ms },
+            10 => FaultKind::Blackout,
+            _ => FaultKind::Isolation { node, way: Way::Both },
+        };
+        if schedule.chance.percent(40) {
+            let at_ms = schedule.at_ms + schedule.chance.below(2 * self.change_ms);
+            let at_ms = at_ms.saturating_sub(self.change_ms).max(schedule.config.start_ms);
+            return schedule.add(When::At(at_ms), for_ms, kind(node));
+        }
+        let (hook, nth) = (schedule.chance.pick(&STEP_HOOKS), schedule.chance.pick(&[1, 1, 2, 3]));
+        // Any node may be the coordinator.
+        let coordinates = matches!(hook, Hook::MapProposed | Hook::MapChosen);
+        for node in if coordinates { 0..self.next_id } else { node..node + 1 } {
+            let when = When::OnNth { node, hook: hook.name().to_owned(), nth };
+            schedule.add(when, for_ms, kind(node));
+        }
+    }
+}

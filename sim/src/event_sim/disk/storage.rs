@@ -1,0 +1,56 @@
+//! What a node asks of its disk during a turn.
+
+use quorate::{
+    members::Map,
+    node::{Append, ImagePart},
+    turn::{Appended, Storage},
+};
+
+use super::{Drive, Job, Part};
+
+/// Parts of a checkpoint that may wait for the disk.
+const PARTS_MAX: usize = 4;
+
+impl Storage for Drive {
+    fn is_idle(&self) -> bool {
+        self.job.is_none() && self.failed.is_none()
+    }
+
+    fn append(&mut self, append: Append<'_>) -> Appended {
+        let at_once_us = self.takes_at_once(&append);
+        let Append { batch, entries, sync, rotate } = append;
+        let entries = std::mem::take(entries);
+        self.job = Some(Job { batch, entries, sync, rotate });
+        if let Some(now_us) = at_once_us {
+            match self.work(now_us) {
+                Ok(_) => return Appended::Durable,
+                Err(error) => (self.failed, self.excused) = (Some(error), self.may_fail()),
+            }
+        }
+        self.asked.0 = true;
+        Appended::UnderWay
+    }
+
+    fn has_image_room(&self) -> bool {
+        self.parts.len() < PARTS_MAX
+    }
+
+    fn write_image(&mut self, part: ImagePart<'_>) {
+        self.asked.1 |= self.parts.is_empty();
+        self.parts.push_back(match part {
+            ImagePart::Begin => Part::Begin,
+            ImagePart::Entries(entries) => Part::Entries(entries.to_vec()),
+            ImagePart::End => Part::End,
+        });
+    }
+
+    fn save_map(&mut self, map: &Map) {
+        self.asked.1 |= self.parts.is_empty();
+        self.parts.push_back(Part::Map(map.clone()));
+    }
+
+    fn set_recovered(&mut self) {
+        self.asked.1 |= self.parts.is_empty();
+        self.parts.push_back(Part::Recovered);
+    }
+}

@@ -1,0 +1,213 @@
+//! Changes of the members: which machine is which member, where it is, and when it runs.
+//!
+//! The number of a host is its id. Without changes the first map stays, and lists them all.
+
+use quorate::{
+    log::Home,
+    members::{Map, Member, MemberAddress, Members},
+    node::Node,
+    record::{Ballot, NodeId},
+};
+
+use super::World;
+use crate::{
+    case::{Case, FaultClass},
+    chance::Chance,
+    node_config::{FIRST_PORT, address, first_map},
+    oracle::maps::Maps,
+};
+use operator::Errand;
+
+mod checks;
+mod operator;
+
+/// Nodes move to ports from this one on.
+const MOVED_PORT: u16 = FIRST_PORT + 500;
+
+pub(super) struct Roster {
+    pub(super) maps: Maps,
+    machines: Vec<Machine>,
+    errands: Vec<Errand>,
+    /// By slot: the highest ballot of a leader when the last joint map was chosen.
+    led: Vec<Ballot>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Machine {
+    /// Where it listens. None before a map lists it, and when it is gone for good.
+    address: Option<MemberAddress>,
+    has_moved: bool,
+    /// Of its node's map after the last turn.
+    epoch: u32,
+    /// The highest epoch under which it has sent a peer anything.
+    spoken: u32,
+    /// When it first ran, and when a map first had it leave.
+    since_us: Option<u64>,
+    leaves_us: Option<u64>,
+    /// It was removed without handing over what it had.
+    is_dropped: bool,
+}
+
+impl Roster {
+    pub(super) fn new(case: &Case) -> Self {
+        let first = first_map(case);
+        let mut machines = vec![Machine::default(); case.config.nodes];
+        for (machine, member) in machines.iter_mut().zip(&first.members) {
+            machine.address = Some(member.address.clone());
+        }
+        Self { maps: Maps::new(first), machines, errands: Vec::new(), led: Vec::new() }
+    }
+
+    pub(super) fn exists(&self, id: usize) -> bool {
+        self.machines.get(id).is_some_and(|machine| machine.address.is_some())
+    }
+
+    pub(super) fn is_member(&self, id: usize) -> bool {
+        self.maps.newest().get(NodeId(id as u16)).is_some()
+    }
+
+    pub(super) fn host_at(&self, address: &MemberAddress) -> Option<usize> {
+        self.machines.iter().position(|machine| machine.address.as_ref() == Some(address))
+    }
+
+    /// The machine that is asked instead of one that does not exist.
+    pub(super) fn stand_in(&self, id: usize) -> usize {
+        let all = || (0..self.machines.len()).filter(|id| self.exists(*id));
+        if self.exists(id) { id } else { all().cycle().nth(id).unwrap_or(id) }
+    }
+
+    /// The voters, and the members that stay.
+    pub(super) fn sides(&self) -> [Vec<usize>; 2] {
+        let map = self.maps.newest();
+        [hosts(map.voters()), hosts(map.those(Member::stays))]
+    }
+}
+
+pub(super) fn hosts(ids: impl Iterator<Item = NodeId>) -> Vec<usize> {
+    ids.map(NodeId::index).collect()
+}
+
+/// Whether these hosts are a quorum under a map.
+fn is_quorum(map: &Map, counts: impl Fn(usize) -> bool) -> bool {
+    let sides = [hosts(map.voters()), hosts(map.candidates())];
+    sides.iter().all(|side| side.iter().filter(|id| counts(**id)).count() > side.len() / 2)
+}
+
+impl World<'_> {
+    pub(super) fn node(&self, id: usize) -> Option<&Node> {
+        self.hosts.get(id)?.node.as_deref()
+    }
+
+    pub(super) fn votes(&self, id: usize) -> bool {
+        self.node(id).is_some_and(Node::votes)
+    }
+
+    /// The running nodes that the newest map lists.
+    pub(super) fn members(&self) -> impl Iterator<Item = (usize, &Node)> {
+        let ids = self.roster.maps.newest().those(|_| true).map(NodeId::index);
+        ids.filter_map(|id| Some((id, self.node(id)?)))
+    }
+
+    /// Who a starting node is, as the program finds out: by its directory, by the founders' list, or
+    /// by asking a member. None if it can't start now.
+    pub(super) fn place_of(&mut self, id: usize) -> Option<Members> {
+        let (me, first) = (NodeId(id as u16), self.roster.maps.first().clone());
+        if !self.case.changes_members() {
+            return Members::of(first, me);
+        }
+        let Machine { address, has_moved, .. } = self.roster.machines[id].clone();
+        let (own, mut medium) = (address?, self.hosts[id].drive.medium.clone());
+        medium.set_trouble(None);
+        if let Some(home) = Home::read(&mut medium) {
+            let Some(mut members) = Members::of(home.last_map()?, me) else {
+                self.scrap(id);
+                return None;
+            };
+            members.set_address(me, &own);
+            // What `--join` tells a node that has moved.
+            for (_, other) in self.members().filter(|_| has_moved) {
+                let other = other.members();
+                members.set_address(other.me(), other.address(other.me()));
+            }
+            return Some(members);
+        }
+        if !self.roster.is_member(id) {
+            self.scrap(id);
+            return None;
+        }
+        let mut chance = Chance::new(self.case.seed, "join", self.hosts[id].incarnation);
+        // A node that was given no peers would found another cluster.
+        let by_list =
+            self.roster.maps.newest().is_first() || (first.members.len() > 1 && chance.percent(50));
+        let mut maps: Vec<&Map> = self.members().map(|(_, node)| node.map()).collect();
+        let asked = chance.below(maps.len().max(1) as u64) as usize;
+        maps.rotate_left(asked);
+        let mut maps = by_list.then_some(&first).into_iter().chain(maps);
+        let listing = maps.find(|map| map.at(&own).is_some_and(|member| member.id == me)).cloned();
+        if listing.is_none() {
+            // Only a directory can move, so without one it goes back to where it is listed.
+            let listed = self.roster.maps.newest().get(me);
+            self.roster.machines[id].address = listed.map(|member| member.address.clone());
+            self.try_again(id);
+        }
+        Members::joining(listing?, &own)
+    }
+
+    /// After a turn, in which a node may have `spoken` to a peer.
+    pub(super) fn follow_map(&mut self, id: usize, spoken: bool) {
+        let Some(node) = self.hosts[id].node.as_deref() else { return };
+        let (machine, epoch) = (&mut self.roster.machines[id], node.map().epoch);
+        machine.since_us.get_or_insert(self.net.now_us);
+        machine.spoken = machine.spoken.max(if spoken { epoch } else { 0 });
+        if std::mem::replace(&mut machine.epoch, epoch) == epoch {
+            return;
+        }
+        let (map, before) = (node.map().clone(), self.roster.maps.newest().clone());
+        let judged = self.roster.maps.note(id, &map).and_then(|()| self.check_spoken(id));
+        self.note_claim(judged);
+        if epoch > before.epoch {
+            self.provide_machines(&before, &map);
+            let judged = self.check_step(&before, &map);
+            self.note_claim(judged);
+        }
+    }
+
+    fn provide_machines(&mut self, before: &Map, map: &Map) {
+        for member in map.members.iter().filter(|member| member.id.0 >= before.next_id) {
+            self.roster.host_at(&member.address).into_iter().for_each(|former| self.scrap(former));
+            if let Some(machine) = self.roster.machines.get_mut(member.id.index()) {
+                machine.address = Some(member.address.clone());
+                self.try_again(member.id.index());
+            }
+        }
+    }
+
+    /// A machine is turned off for good.
+    fn scrap(&mut self, id: usize) {
+        self.end_incarnation(id, id.is_multiple_of(2));
+        self.roster.machines[id].address = None;
+    }
+
+    /// A machine dies: if the others are a majority, or with `fatal` if any voter is left.
+    pub(super) fn die(&mut self, node: usize, fatal: bool) {
+        let is_whole = |id: usize| self.votes(id) && !self.hosts[id].drive.may_be_harmed();
+        let is_enough = |side: &Vec<usize>| {
+            let left = side.iter().filter(|id| **id != node && is_whole(**id)).count();
+            left > if fatal { 0 } else { side.len() / 2 }
+        };
+        if self.roster.exists(node) && self.roster.sides().iter().all(is_enough) {
+            self.scrap(node);
+            self.hosts[node].lose();
+        } else {
+            self.fired[FaultClass::Death as usize] -= 1;
+        }
+    }
+
+    /// A machine gets another address, which the number of the fault makes unique.
+    pub(super) fn relocate(&mut self, node: usize, fault: usize) {
+        let machine = &mut self.roster.machines[node];
+        if let Some(own) = &mut machine.address {
+            (*own, machine.has_moved) = (address(MOVED_PORT + fault as u16), true);
+        }
+    }
+}

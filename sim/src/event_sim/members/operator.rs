@@ -1,0 +1,159 @@
+//! The operator: gives the commands of a case, and in the end does what the handbook says about
+//! machines that are gone.
+
+use quorate::{
+    members::{Intent, Map, Stage},
+    node::{Addresses, Node, Origin},
+};
+
+use super::{hosts, is_quorum};
+use crate::{
+    case::{Command, FaultClass},
+    event_sim::{
+        World,
+        ending::COMPARE_MS,
+        net::{EndId, Event, Segment},
+        stop::Phase,
+    },
+    oracle::{Failure, Kind},
+};
+
+/// A command that is given to one node after the other, until one confirms it.
+pub(super) struct Errand {
+    line: String,
+    node: usize,
+    until_us: u64,
+    /// The connection of the present attempt, and when that is given up.
+    attempt: Option<(EndId, u64)>,
+    reply: String,
+}
+
+impl World<'_> {
+    pub(in crate::event_sim) fn command(&mut self, node: usize, line: String, for_ms: u64) {
+        let until_us = self.net.now_us + for_ms * 1000;
+        self.net.schedule(self.net.now_us, Event::Errand(self.roster.errands.len()));
+        let errand = Errand { line, node, until_us, attempt: None, reply: String::new() };
+        self.roster.errands.push(errand);
+    }
+
+    pub(in crate::event_sim) fn run_errand(&mut self, index: usize) {
+        let (now_us, config) = (self.net.now_us, &self.case.config);
+        let next_us = now_us + config.timing.heartbeat.0 * 1000;
+        let errand = &mut self.roster.errands[index];
+        if let Some((end, until_us)) = errand.attempt {
+            errand.reply += &String::from_utf8_lossy(&self.net.read(end, usize::MAX));
+            if !errand.reply.ends_with('\n') && !self.net.ends[end].fin && now_us < until_us {
+                return self.net.schedule(next_us, Event::Errand(index));
+            }
+            self.net.close(end);
+            errand.attempt = None;
+        }
+        if errand.reply == "OK\n" || now_us > errand.until_us {
+            return;
+        }
+        self.net.schedule(next_us, Event::Errand(index));
+        let listens = |id: &usize| {
+            let host = &self.hosts[*id];
+            host.node.is_some() && !host.paused && host.phase == Phase::Serving
+        };
+        let mut nodes = (0..config.nodes).map(|step| (errand.node + step) % config.nodes);
+        let Some(node) = nodes.find(listens) else { return };
+        let (here, there) = self.net.connect(config.nodes + config.clients, node);
+        errand.attempt = Some((here, now_us + config.patience_ms() * 1000));
+        (errand.node, errand.reply) = (node + 1, String::new());
+        self.net.transmit(here, Segment::Bytes(format!("{}\n", errand.line).into_bytes()));
+        self.open(node, there, Origin::Accepted(Addresses::UNKNOWN));
+    }
+
+    /// Waits until all members have a map that needs no further step. Returns the members.
+    pub(in crate::event_sim) fn complete_changes(&mut self) -> Result<Vec<usize>, Failure> {
+        let (quiet_ms, settle_ms) = (self.net.now_us / 1000, self.case.settle_ms());
+        let pause_ms = self.case.config.reconnect_ms();
+        let (mut helped_ms, mut quorate_ms) = (quiet_ms, quiet_ms);
+        loop {
+            self.advance(COMPARE_MS)?;
+            let now_ms = self.net.now_us / 1000;
+            let is_idle = self.roster.errands.iter().all(|errand| errand.attempt.is_none());
+            if is_idle && self.is_complete() {
+                return Ok(hosts(self.roster.maps.newest().voters()));
+            }
+            // A change compares all data under two maps, and one more may follow for the dead.
+            if now_ms > quiet_ms + 2 * settle_ms {
+                return Err(self.incomplete().after(now_ms - quiet_ms));
+            }
+            let running = (0..self.hosts.len()).filter_map(|id| self.node(id));
+            let known = running.map(Node::map).max_by_key(|map| map.epoch);
+            let Some(map) = known.filter(|_| is_idle && now_ms > helped_ms + pause_ms).cloned()
+            else {
+                continue;
+            };
+            helped_ms = now_ms;
+            if is_quorum(&map, |id| self.votes(id)) {
+                quorate_ms = now_ms;
+                self.remove_dead(&map);
+            } else if now_ms > quorate_ms + settle_ms / 4 {
+                quorate_ms = now_ms;
+                self.restore_quorum(&map);
+            }
+        }
+    }
+
+    fn is_complete(&self) -> bool {
+        let map = self.roster.maps.newest();
+        let rests = |node: &Node| node.map() == map && node.votes() && !node.works_on_members();
+        let mut members = map.members.iter().map(|member| (member.id.index(), &member.address));
+        (map.stage == Stage::Steady && !map.is_changing())
+            && members.all(|(id, address)| {
+                self.node(id).is_some_and(rests) && self.roster.host_at(address) == Some(id)
+            })
+    }
+
+    fn remove_dead(&mut self, map: &Map) {
+        let exists = |id: usize| self.roster.exists(id);
+        let gone = map.those(|member| member.intent != Intent::Dead && !exists(member.id.index()));
+        let (gone, number) = (hosts(gone), self.roster.errands.len());
+        let Some(node) = gone.iter().copied().cycle().nth(number) else { return };
+        let stay = hosts(map.those(|member| member.stays() && member.id.index() != node));
+        let are_enough = stay.iter().filter(|id| exists(**id)).count() > stay.len() / 2;
+        let command = if are_enough { Command::Remove { node, dead: true } } else { Command::Stop };
+        self.command(number, command.to_string(), 0);
+    }
+
+    /// A rescue or a disaster recovery start, if faults explain why no quorum votes.
+    fn restore_quorum(&mut self, map: &Map) {
+        let (alive, gone): (Vec<usize>, Vec<usize>) =
+            hosts(map.those(|_| true)).into_iter().partition(|id| self.roster.exists(*id));
+        let struck = |class: FaultClass| self.fired[class as usize] > 0;
+        if !(self.lost || struck(FaultClass::Death) || struck(FaultClass::ColdRestart)) {
+            return;
+        }
+        if gone.is_empty() {
+            for id in alive {
+                self.end_incarnation(id, true);
+                self.start_disaster(id);
+            }
+        } else if let Some(node) = alive.into_iter().cycle().nth(self.roster.errands.len()) {
+            let gone: Vec<String> = gone.iter().map(usize::to_string).collect();
+            self.command(node, format!("MEMBERS RESCUE {} ACCEPT-LOSS", gone.join(",")), 0);
+        }
+    }
+
+    fn incomplete(&self) -> Failure {
+        let map = self.roster.maps.newest();
+        let mut detail = format!("epoch {} is {:?}:", map.epoch, map.stage);
+        for member in &map.members {
+            let state = self.node(member.id.index()).map_or_else(
+                || "is down".to_owned(),
+                |node| {
+                    let votes = if node.votes() { "votes" } else { "does not vote" };
+                    format!("{votes} in {}, leads {}", node.map().epoch, node.slots_led())
+                },
+            );
+            detail += &format!(" {} {} {state};", member.id, member.state());
+        }
+        if let Some(Errand { line, reply, .. }) = self.roster.errands.last() {
+            detail += &format!(" {line} -> {}", reply.trim_end());
+        }
+        Failure::new(Kind::Liveness, "completion", &detail)
+    }
+}
