@@ -64,7 +64,10 @@ impl Paxos {
         let copied = SlotSet::from_bytes(self.slots, copied)?;
         let (digests, []) = digests.as_chunks::<16>() else { return None };
         self.highest = self.highest.max(highest);
-        self.sync.on_promise(from, id, &granted);
+        // Without a write in such a slot no `Nack` would ever come, and it could not be synced.
+        for slot in self.sync.on_promise(from, (id, ballot), &granted) {
+            self.on_nack(ctx, from, slot, (ballot, highest));
+        }
         let (quorums, reached) = (self.quorums, ctx.peers.voting());
         let Some(campaign) = self.campaign(id).filter(|campaign| campaign.ballot == ballot) else {
             return Some(());

@@ -10,7 +10,7 @@ use crate::{
     members::{Map, Member},
     node::{ctx::Ctx, paxos::Paxos, votes::Votes},
     proto::peer::Frame,
-    record::NodeId,
+    record::{Ballot, NodeId},
     slot::SlotSet,
 };
 
@@ -30,6 +30,7 @@ pub(crate) struct SlotSync {
 
 #[derive(Clone, Copy, Debug, Hash)]
 struct Answers {
+    ballot: Ballot,
     equal: Votes,
     promised: Votes,
 }
@@ -46,12 +47,23 @@ impl SlotSync {
         }
     }
 
-    pub(super) fn on_promise(&mut self, from: NodeId, id: u64, granted: &SlotSet) {
-        for (slot, answers) in &mut self.answers {
-            if id == self.id && granted.contains(*slot) {
+    /// Returns the slots that were refused.
+    pub(super) fn on_promise(
+        &mut self,
+        from: NodeId,
+        (id, ballot): (u64, Ballot),
+        granted: &SlotSet,
+    ) -> Vec<u32> {
+        let mut refused = Vec::new();
+        let asked = self.answers.iter_mut().take_while(|_| id == self.id);
+        for (slot, answers) in asked.filter(|(_, answers)| answers.ballot == ballot) {
+            if granted.contains(*slot) {
                 answers.promised.add(from);
+            } else {
+                refused.push(*slot);
             }
         }
+        refused
     }
 
     /// A member may have lost what it has shown (M8).
@@ -79,7 +91,7 @@ impl Paxos {
             let decided = slots.iter().filter(|slot| self.leader.undecided(*slot, 1).is_empty());
             self.sync
                 .answers
-                .extend(decided.map(|slot| (slot, Answers { equal: own, promised: own })));
+                .extend(decided.map(|slot| (slot, Answers { ballot, equal: own, promised: own })));
             ctx.ask_all(&Frame::Prepare { id, ballot, slots: &slots.to_vec() });
             self.survey_soon(ctx.now.mono);
         }
@@ -91,7 +103,7 @@ impl Paxos {
         if own.is_some_and(|batch| !ctx.replica.group_commit.is_durable(batch)) {
             return;
         }
-        for (slot, Answers { equal, promised }) in answers {
+        for (slot, Answers { equal, promised, .. }) in answers {
             if quorums.is_met(equal.among(*promised)) && equal.includes(*joining) {
                 synced.insert(*slot);
             }
