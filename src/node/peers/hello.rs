@@ -101,7 +101,9 @@ impl Node {
         };
         // Only a member's directory can move, and only away from where it was.
         let known = self.members.address(from);
-        let is_new = hello.directory_id != 0 && caller != self.members.name(from);
+        // One that has not recovered yet counts as new, but its own map shows whether it has moved.
+        let has_moved = greeting.names.iter().all(|name| name != caller);
+        let is_new = hello.directory_id != 0 && !has_moved && caller != self.members.name(from);
         if greeting
             .address
             .as_ref()
