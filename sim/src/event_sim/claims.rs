@@ -32,6 +32,10 @@ impl World<'_> {
             self.note_claim(judged);
         }
         let claims = heard.map(|heard| heard.claims).unwrap_or_default();
+        if self.case.changes_members() {
+            let judged = claims.iter().try_for_each(|claim| self.check_counted(id, claim));
+            self.note_claim(judged.and_then(|()| self.check_chosen()));
+        }
         self.check_majority_claims(id, claims, begins_to_vote);
         if !votes {
             self.majority_evidence.forget_voter(id);
@@ -186,6 +190,10 @@ impl World<'_> {
         let Some((incarnation, generation, pos)) = other.applied(NodeId(id as u16)) else {
             return Ok(());
         };
+        // A new map has a node that recovers forget its sessions, so that it is shown all again.
+        if generation == 0 && self.roster.has_begun_anew(by.into()) {
+            return Ok(());
+        }
         audit::check_acknowledged(
             (id, sent),
             (usize::from(by), Session { incarnation, generation, pos }),

@@ -305,6 +305,7 @@ impl World<'_> {
             settled,
             no_data_lost: !self.lost && self.case.config.core.len() == self.hosts.len(),
             voting: voting.map(|(id, _)| id).collect(),
+            members_change: self.case.changes_members(),
             dropped: self.dropped(),
             quorum: self.quorum(),
             lost: self.disaster_loss,

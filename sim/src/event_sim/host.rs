@@ -442,6 +442,9 @@ impl World<'_> {
     /// Puts a node back after its turn, in which it may have spoken to a peer or left bytes unread.
     fn check_turn(&mut self, id: usize, node: Box<Node>, (spoken, unwanted): (bool, bool)) {
         self.bounds(id, &node);
+        if self.roster.is_rescued_now(id, &node) {
+            self.version_monotonicity.note_loss(id);
+        }
         let watermark = node.watermark();
         self.version_monotonicity.note_watermark(id, watermark, node.is_durable());
         self.version_monotonicity.note_flushes(id, node.store(), node.is_durable());

@@ -229,7 +229,7 @@ impl<'c> World<'c> {
             && self.net.now_us / 1000 >= quiet_at_ms
             && self.sim_clients.iter().all(SimClient::is_done))
         {
-            if self.net.now_us / 1000 > quiet_at_ms + HANG_MS {
+            if self.net.now_us / 1000 > quiet_at_ms + HANG_MS && self.faults_on == 0 {
                 return Err(Failure::new(Kind::Harness, "workload", "clients don't end"));
             }
             self.advance(COMPARE_MS)?;

@@ -34,6 +34,7 @@ impl World<'_> {
         self.hosts[node].log_end_unknown &=
             !matches!(hook, Hook::DisasterStartEnded | Hook::Recovered);
         self.check_disaster_start(node, hook);
+        self.note_claim(self.check_informed(node, hook));
         if hook == Hook::Recovered {
             self.check_recovery(node);
         }

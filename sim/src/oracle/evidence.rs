@@ -24,6 +24,8 @@ pub struct Observed {
     pub replicas: Vec<(usize, Replica)>,
     /// The nodes that voted in the end.
     pub voting: Vec<usize>,
+    /// Then `quorum` is that of the last map.
+    pub members_change: bool,
     /// The members that were removed as dead.
     pub dropped: Vec<usize>,
     /// The size of a majority.

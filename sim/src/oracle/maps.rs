@@ -24,6 +24,11 @@ impl Maps {
         &self.0[self.0.len() - 1]
     }
 
+    /// The map before the newest.
+    pub fn previous(&self) -> Option<&Map> {
+        self.0.iter().nth_back(1)
+    }
+
     /// Checks the map that a node has.
     pub fn note(&mut self, node: usize, map: &Map) -> Result<(), Failure> {
         let wrong = if map.epoch > self.newest().epoch {

@@ -233,7 +233,7 @@ impl<'h> Known<'h> {
     /// What a reply shows about the data of its node.
     fn learn(&mut self, observed: &Observed, entry: &'h Entry) {
         let Some(end_us) = entry.end_us else { return };
-        let alone = observed.quorum == 1;
+        let alone = observed.quorum == 1 && !observed.members_change;
         let keys: Vec<&[u8]> = match (&entry.op, &entry.outcome) {
             (Op::Set { key, .. }, Outcome::Done) if entry.db != 0 || alone => vec![key.as_bytes()],
             (Op::Get { key }, Outcome::Value(_)) if entry.db == 2 => vec![key.as_bytes()],

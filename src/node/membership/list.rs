@@ -17,7 +17,9 @@ pub(crate) struct Progress {
 }
 
 impl Node {
-    pub(crate) fn list_members(&self, now: Now) -> String {
+    /// The reply to MEMBERS.
+    #[must_use]
+    pub fn list_members(&self, now: Now) -> String {
         let map = self.members.map();
         let width =
             map.members.iter().map(|member| member.name.len()).fold("address".len(), usize::max);

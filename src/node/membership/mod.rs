@@ -97,6 +97,12 @@ impl Node {
         self.membership.newer.as_ref().unwrap_or_else(|| self.members.map())
     }
 
+    /// The proposal of the next map that this node has accepted.
+    #[must_use]
+    pub fn accepted_map(&self) -> Option<&Map> {
+        self.membership.accepted.as_ref().map(|(_, map)| map)
+    }
+
     /// Whether this node is no member any more. It then serves nothing, and wants to stop.
     #[must_use]
     pub fn is_removed(&self) -> bool {

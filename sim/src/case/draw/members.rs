@@ -49,6 +49,9 @@ impl Case {
         waits::add(ordinary, &config, &mut workload);
         users::add(ordinary, &config, &mut workload);
         add_steady_clients(&mut chance, &mut config, &mut workload, &faults);
+        if chance.percent(40) {
+            add_early_client(&mut chance, &mut config, &mut workload, &faults);
+        }
         if calm {
             workload.steps.iter_mut().for_each(|step| step.torn = None);
         }
@@ -88,10 +91,7 @@ fn add_steady_clients(
 ) {
     let (keys, shared) = (chance.pick(&[2, 8, 20]), chance.pick(&[0, 0, 1, 2]));
     for db in chance.pick(&[[0, 0, 1, 2], [shared; 4]]) {
-        let client = config.clients;
-        config.clients += 1;
-        workload.databases.push(db);
-        workload.dialects.push(Dialect::Resp);
+        let client = add_client(config, workload, db);
         for number in 0..chance.between(8, 24) {
             let mut at_ms = chance.between(config.start_ms, config.span_ms);
             let mut nodes = vec![chance.below(config.nodes as u64) as usize];
@@ -110,6 +110,42 @@ fn add_steady_clients(
             let step = Step { at_ms, client, node, fresh: false, ops, db: None, torn: None };
             workload.steps.push(step);
         }
+    }
+    workload.steps.sort_by_key(|step| step.at_ms);
+}
+
+fn add_client(config: &mut Config, workload: &mut Workload, db: u8) -> usize {
+    workload.databases.push(db);
+    workload.dialects.push(Dialect::Resp);
+    config.clients += 1;
+    config.clients - 1
+}
+
+/// A client that reads its own writes without a pause, at the first node that joins or leaves.
+fn add_early_client(
+    chance: &mut Chance,
+    config: &mut Config,
+    workload: &mut Workload,
+    faults: &[Fault],
+) {
+    let joiner = config.founders.unwrap_or_default();
+    let first = faults.iter().find_map(|fault| {
+        let FaultKind::Command { command, .. } = fault.kind else { return None };
+        let node = match command {
+            Command::Remove { node, .. } => node,
+            Command::Replace { node, .. } => chance.pick(&[node, joiner]),
+            Command::Add { .. } | Command::Stop => joiner,
+        };
+        Some((node, fault.at_ms()?))
+    });
+    let Some((node, begin_ms)) = first else { return };
+    let client = add_client(config, workload, chance.pick(&[0, 1, 2, 2]));
+    for number in 0..40 {
+        let key = |number| format!("e{}", number % 10);
+        let set = Op::Set { key: key(number + 1), value: value_of(client, number, 0) };
+        let ops = vec![Op::Get { key: key(number) }, set];
+        let at_ms = begin_ms + config.change_ms() * number / 40;
+        workload.steps.push(Step { at_ms, client, node, fresh: false, ops, db: None, torn: None });
     }
     workload.steps.sort_by_key(|step| step.at_ms);
 }
@@ -154,6 +190,9 @@ impl<'a> Story<'a> {
             _ => self.lose_majority(),
         }
         let involved = [before, self.members.clone()].concat();
+        if !calm && self.schedule.chance.percent(30) {
+            self.hold_back(&involved);
+        }
         while !calm && self.schedule.chance.percent(self.aimed_percent) {
             self.aim(&involved);
         }
@@ -244,6 +283,20 @@ impl<'a> Story<'a> {
         for _ in 0..self.members.len().div_ceil(2) {
             let node = self.member();
             self.strike(1, FaultKind::Death { node, fatal: true });
+        }
+    }
+
+    /// Some members miss what one of them writes, from before the last change until after it.
+    fn hold_back(&mut self, involved: &[usize]) {
+        let (for_ms, schedule) = (2 * self.change_ms + self.duration(), &mut self.schedule);
+        let at_ms = schedule.at_ms.saturating_sub(self.change_ms).max(schedule.config.start_ms);
+        let (a, by_ms) = (schedule.chance.pick(involved), schedule.config.timing.silence.0 / 3);
+        for b in (0..self.next_id).filter(|b| *b != a) {
+            match schedule.chance.below(5) {
+                0 | 1 => schedule.add(When::At(at_ms), for_ms, FaultKind::Partition { a, b }),
+                2 => schedule.add(When::At(at_ms), for_ms, FaultKind::SlowLink { a, b, by_ms }),
+                _ => {}
+            }
         }
     }
 

@@ -3,7 +3,11 @@
 use quorate::{
     members::{Intent, Map, Stage},
     node::Node,
-    record::{Ballot, Db},
+    probe::{
+        Hook,
+        claims::{Claim, Says},
+    },
+    record::{Ballot, Db, Record},
 };
 
 use super::{hosts, is_quorum};
@@ -25,6 +29,108 @@ impl World<'_> {
             return Ok(());
         }
         Err(maps::failure(&format!("n{id} is back in epoch {epoch}, and has spoken in {spoken}")))
+    }
+
+    /// The newest map stays with a quorum of the one before, as far as its members vote (M1).
+    pub(in crate::event_sim) fn check_chosen(&self) -> Result<(), Failure> {
+        let map = self.roster.maps.newest();
+        let lacks = |node: &Node| {
+            node.votes() && node.map().epoch < map.epoch && node.accepted_map() != Some(map)
+        };
+        let has = |id| !self.node(id).is_some_and(lacks);
+        let is_kept = |before: &Map| {
+            before.those(|_| true).all(|id| has(id.index())) || is_quorum(before, has)
+        };
+        if map.stage == Stage::Rescued || self.roster.maps.previous().is_none_or(is_kept) {
+            return Ok(());
+        }
+        Err(maps::failure(&format!("no quorum has accepted the map of epoch {}", map.epoch)))
+    }
+
+    /// The map under which a node has done all of its last turn, unless that is the first.
+    fn map_of_turn(&self, id: usize) -> Option<&Map> {
+        let map = self.node(id)?.map();
+        (!map.is_first() && !self.roster.machines[id].has_adopted).then_some(map)
+    }
+
+    /// Whether a node can have answered under a map.
+    fn has_spoken_under(&self, id: usize, map: &Map) -> bool {
+        let machine = self.roster.machines.get(id);
+        machine.is_some_and(|machine| machine.spoken.max(machine.epoch) >= map.epoch)
+    }
+
+    /// A write or read counts only answers that a quorum has given under its node's map (M2, M3).
+    pub(in crate::event_sim) fn check_counted(
+        &self,
+        id: usize,
+        claim: &Claim,
+    ) -> Result<(), Failure> {
+        let (Says::HeldBy(votes) | Says::AcceptedBy(votes), Some(map)) =
+            (claim.says, self.map_of_turn(id))
+        else {
+            return Ok(());
+        };
+        let counts = |other: usize| votes >> other & 1 == 1;
+        let mut counted = (0..self.hosts.len()).filter(|other| counts(*other));
+        // A read makes its claim with each answer.
+        let are_enough = matches!(claim.says, Says::AcceptedBy(_)) || is_quorum(map, counts);
+        if are_enough && counted.all(|other| self.has_spoken_under(other, map)) {
+            return Ok(());
+        }
+        let (db, epoch) = (claim.db, map.epoch);
+        Err(maps::failure(&format!(
+            "n{id} counted {votes:#b} in database {db}, no quorum that has epoch {epoch}"
+        )))
+    }
+
+    /// The same for an election (M3). Tombstones go by the answers of all members (M9, M10).
+    pub(in crate::event_sim) fn check_informed(
+        &self,
+        id: usize,
+        hook: Hook,
+    ) -> Result<(), Failure> {
+        let Some(map) = self.map_of_turn(id) else { return Ok(()) };
+        let has_map = |other| self.has_spoken_under(other, map);
+        let are_enough = match hook {
+            Hook::Elected => is_quorum(map, has_map),
+            Hook::TombstoneDropped | Hook::WatermarkRaised => {
+                hosts(map.those(|_| true)).into_iter().all(has_map)
+            }
+            _ => true,
+        };
+        if are_enough {
+            return Ok(());
+        }
+        Err(maps::failure(&format!(
+            "n{id} passed {} before enough had epoch {}",
+            hook.name(),
+            map.epoch
+        )))
+    }
+
+    /// A majority of the new voters has the values that a leaver has written in database 2 (M7).
+    fn check_handed_over(&self, before: &Map, map: &Map) -> Result<(), Failure> {
+        let lacks = |node: &Node, record: &Record<'_>| {
+            let held = node.store().get(record.db, record.key).map(|held| held.version);
+            held.max(Some(node.store().flushed(record.db))) < Some(record.version)
+        };
+        for id in before.those(|member| member.intent == Intent::Leaves).filter(|_| !self.lost) {
+            let records = self
+                .node(id.index())
+                .into_iter()
+                .flat_map(|node| node.store().records(Db::EVENTUAL));
+            let lasting = records.filter(|own| own.value.is_some() && own.expires_at_ms.is_none());
+            for own in lasting.filter(|record| record.version.node() == id) {
+                if !is_quorum(map, |other| !self.node(other).is_some_and(|node| lacks(node, &own)))
+                {
+                    return Err(maps::failure(&format!(
+                        "{id} leaves, and no majority has its {}",
+                        own.version
+                    )));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// The first node has adopted `map`.
@@ -51,6 +157,7 @@ impl World<'_> {
                 stores.retain(|(id, _)| hosts(before.those(|_| true)).contains(id));
                 self.majority_evidence.on_voting(Voters::under(map, &stores))?;
                 self.check_promised(map)?;
+                self.check_handed_over(before, map)?;
             }
             Stage::Steady => {}
         }

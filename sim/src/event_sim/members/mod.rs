@@ -4,7 +4,7 @@
 
 use quorate::{
     log::Home,
-    members::{Map, Member, MemberAddress, Members},
+    members::{Map, Member, MemberAddress, Members, Stage},
     node::Node,
     record::{Ballot, NodeId},
 };
@@ -39,6 +39,10 @@ struct Machine {
     has_moved: bool,
     /// Of its node's map after the last turn.
     epoch: u32,
+    /// That turn has brought it the map.
+    has_adopted: bool,
+    /// It has adopted a map when it did not vote.
+    has_begun_anew: bool,
     /// The highest epoch under which it has sent a peer anything.
     spoken: u32,
     /// When it first ran, and when a map first had it leave.
@@ -64,6 +68,15 @@ impl Roster {
 
     pub(super) fn is_member(&self, id: usize) -> bool {
         self.maps.newest().get(NodeId(id as u16)).is_some()
+    }
+
+    pub(super) fn has_begun_anew(&self, id: usize) -> bool {
+        self.machines[id].has_begun_anew
+    }
+
+    /// Whether the turn that is being checked has made a node give up its data as lost.
+    pub(super) fn is_rescued_now(&self, id: usize, node: &Node) -> bool {
+        node.map().stage == Stage::Rescued && self.machines[id].epoch != node.map().epoch
     }
 
     pub(super) fn host_at(&self, address: &MemberAddress) -> Option<usize> {
@@ -146,8 +159,11 @@ impl World<'_> {
         let listing = maps.find(|map| map.at(&own).is_some_and(|member| member.id == me)).cloned();
         if listing.is_none() {
             // Only a directory can move, so without one it goes back to where it is listed.
-            let listed = self.roster.maps.newest().get(me);
-            self.roster.machines[id].address = listed.map(|member| member.address.clone());
+            let listed = self.members().find_map(|(_, node)| node.map().get(me));
+            let listed = listed.map_or(&own, |member| &member.address).clone();
+            if self.roster.host_at(&listed).is_none() {
+                self.roster.machines[id].address = Some(listed);
+            }
             self.try_again(id);
         }
         Members::joining(listing?, &own)
@@ -159,7 +175,9 @@ impl World<'_> {
         let (machine, epoch) = (&mut self.roster.machines[id], node.map().epoch);
         machine.since_us.get_or_insert(self.net.now_us);
         machine.spoken = machine.spoken.max(if spoken { epoch } else { 0 });
-        if std::mem::replace(&mut machine.epoch, epoch) == epoch {
+        machine.has_adopted = std::mem::replace(&mut machine.epoch, epoch) != epoch;
+        machine.has_begun_anew |= machine.has_adopted && !node.votes() && !self.hosts[id].fresh;
+        if !machine.has_adopted {
             return;
         }
         let (map, before) = (node.map().clone(), self.roster.maps.newest().clone());

@@ -102,10 +102,20 @@ impl World<'_> {
         let map = self.roster.maps.newest();
         let rests = |node: &Node| node.map() == map && node.votes() && !node.works_on_members();
         let mut members = map.members.iter().map(|member| (member.id.index(), &member.address));
-        (map.stage == Stage::Steady && !map.is_changing())
+        (map.stage == Stage::Steady && !map.is_changing() && self.untold().is_none())
             && members.all(|(id, address)| {
                 self.node(id).is_some_and(rests) && self.roster.host_at(address) == Some(id)
             })
+    }
+
+    /// A removed node that still runs, though it knows where a member is (M11).
+    fn untold(&self) -> Option<usize> {
+        let finds_member = |node: &Node| {
+            let mut found = node.members().addresses().filter_map(|at| self.roster.host_at(at));
+            found.any(|id| self.roster.is_member(id))
+        };
+        (0..self.hosts.len())
+            .find(|id| !self.roster.is_member(*id) && self.node(*id).is_some_and(finds_member))
     }
 
     fn remove_dead(&mut self, map: &Map) {
@@ -150,6 +160,11 @@ impl World<'_> {
                 },
             );
             detail += &format!(" {} {} {state};", member.id, member.state());
+        }
+        detail.extend(self.untold().map(|id| format!(" n{id} is removed and runs;")));
+        if let Some((id, node)) = self.members().next() {
+            let list = node.list_members(self.now(id));
+            detail.extend(list.split_once("change:").map(|(_, state)| state.replace('\n', ";")));
         }
         if let Some(Errand { line, reply, .. }) = self.roster.errands.last() {
             detail += &format!(" {line} -> {}", reply.trim_end());
