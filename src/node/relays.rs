@@ -1,4 +1,7 @@
-//! Operations in databases 1 and 2 that a learner without data leaves to a member.
+//! Operations in databases 1 and 2 at a learner without data.
+//!
+//! A member carries out those of database 1. For database 2 it only sends its record of the key: clients read
+//! their own writes there because one copy serves them, before and after the learner has all data.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,10 +14,13 @@ use crate::{
     time::Instant,
 };
 
+/// Forwarded requests have lower ids.
+pub(crate) const FIRST_ID: u64 = 3 << 62;
+
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Relays {
     waiting: VecDeque<Relay>,
-    /// By id. All are with one member, so they keep their order, and clients read their own writes.
+    /// By id. All are with one member, so they keep their order.
     sent: BTreeMap<u64, Relay>,
     pub(crate) to: Option<NodeId>,
     last_id: u64,
@@ -57,7 +63,7 @@ impl Relays {
     /// a member may still answer an earlier incarnation.
     pub(crate) fn send(&mut self, chance: impl FnOnce() -> u64) -> Option<(u64, &Relay)> {
         let relay = self.waiting.pop_front()?;
-        self.last_id = if self.last_id == 0 { 3 << 62 | chance() >> 3 } else { self.last_id + 1 };
+        self.last_id = if self.last_id == 0 { FIRST_ID | chance() >> 3 } else { self.last_id + 1 };
         Some((self.last_id, self.sent.entry(self.last_id).or_insert(relay)))
     }
 

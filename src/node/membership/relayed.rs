@@ -7,7 +7,7 @@ use crate::{
         client::local,
         paxos::request::{IN_DOUBT, ReplyTo},
         peers::{Peer, inbound::Hangup},
-        relays::Relay,
+        relays::{FIRST_ID, Relay},
     },
     proto::peer::Frame,
     record::{Db, NodeId},
@@ -51,7 +51,7 @@ impl Node {
     }
 
     fn give_up_relay(&mut self, now: Now) {
-        let Some((Relay { origin, is_read, .. }, was_sent)) = self.peers.relays.take_oldest()
+        let Some((Relay { origin, db, is_read, .. }, was_sent)) = self.peers.relays.take_oldest()
         else {
             return;
         };
@@ -59,7 +59,11 @@ impl Node {
         self.deliver_answer(
             now,
             origin,
-            if was_sent && !is_read { IN_DOUBT } else { refusal.reply(is_read) },
+            if was_sent && !is_read && db == Db::QUORUM {
+                IN_DOUBT
+            } else {
+                refusal.reply(is_read)
+            },
         );
     }
 
@@ -73,12 +77,27 @@ impl Node {
     /// The answer to a request that was relayed or forwarded.
     pub(crate) fn on_answered(&mut self, now: Now, from: NodeId, id: u64, bytes: &[u8]) {
         if let Some(relay) = self.peers.relays.take(id) {
+            if relay.db == Db::EVENTUAL {
+                return self.on_fetched(now, from, &relay, bytes);
+            }
             let answer =
                 bytes.get(1..).and_then(Answer::decode).map_or(IN_DOUBT, Answer::into_owned);
             return self.deliver_answer(now, relay.origin, answer);
         }
-        let (paxos, mut ctx) = self.paxos(now);
-        paxos.on_forward_answered(&mut ctx, from, id, bytes);
+        // A record that comes too late could pass for a refusal there.
+        if id < FIRST_ID {
+            let (paxos, mut ctx) = self.paxos(now);
+            paxos.on_forward_answered(&mut ctx, from, id, bytes);
+        }
+    }
+
+    fn on_fetched(&mut self, now: Now, from: NodeId, relay: &Relay, record: &[u8]) {
+        if !record.is_empty() && self.replica.merge_fetched(now, from, record).is_err() {
+            let refusal = self.paxos.refusal(&self.peers, "a member sent a bad record");
+            return self.deliver_answer(now, relay.origin, refusal.reply(relay.is_read));
+        }
+        let op = Op::decode(&relay.op).expect("encoded by ourselves");
+        self.execute_here(now, relay.origin, relay.db, &op);
     }
 
     pub(crate) fn on_relay(
@@ -90,7 +109,15 @@ impl Node {
     ) -> Result<(), Hangup> {
         let op = Op::decode(op)
             .filter(|op| !op.is_conditional() && matches!(db, Db::QUORUM | Db::EVENTUAL));
-        self.execute_here(now, ReplyTo::Peer { node, id }, db, &op.ok_or(Hangup::Unexpected)?);
+        let op = op.ok_or(Hangup::Unexpected)?;
+        if db == Db::QUORUM {
+            self.execute_here(now, ReplyTo::Peer { node, id }, db, &op);
+        } else if let Some(peer) = self.peers.get_mut(node) {
+            let answer = self.replica.store.encoded(db, op.key).unwrap_or_default();
+            // Not only for this key, or answers would overtake each other.
+            let wait = self.replica.group_commit.wait_for_all();
+            peer.answer_when_durable(wait, &Frame::Answer { id, answer });
+        }
         Ok(())
     }
 

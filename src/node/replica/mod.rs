@@ -277,12 +277,33 @@ impl Replica {
     /// Merges a peer's record of database 1 or 2. It is ignored if there is a newer one, or if its key is
     /// known to be deleted.
     pub(crate) fn merge(&mut self, now: Now, from: NodeId, encoded: &[u8]) -> Result<(), Refused> {
+        self.merge_from(now, Some(from), encoded)
+    }
+
+    /// The same for what a member that votes holds now. Without a watermark of its own this node has removed no
+    /// tombstone, so a key that it lacks is only not copied yet.
+    pub(crate) fn merge_fetched(
+        &mut self,
+        now: Now,
+        from: NodeId,
+        encoded: &[u8],
+    ) -> Result<(), Refused> {
+        self.merge_from(now, self.watermarks.is_sound().then_some(from), encoded)
+    }
+
+    #[inline]
+    fn merge_from(
+        &mut self,
+        now: Now,
+        doubted: Option<NodeId>,
+        encoded: &[u8],
+    ) -> Result<(), Refused> {
         let record = Record::decode(encoded).map_err(Refused::Malformed)?;
         if record.db == Db::STRONG {
             return Err(Refused::Paxos);
         }
         self.witness(now, record.version)?;
-        if self.refuses(from, record.db, record.key, record.version) {
+        if doubted.is_some_and(|from| self.refuses(from, record.db, record.key, record.version)) {
             reached(Hook::BelowWatermarkRefused);
             return Ok(());
         }
