@@ -30,7 +30,9 @@ pub fn all_but(mutant: Option<Mutant>) -> Result<Vec<Case>, String> {
     let mut paths = paths.map_err(error)?;
     paths.retain(|path| own.as_ref().is_none_or(|own| !path.ends_with(own)));
     paths.sort();
-    paths.iter().map(|path| read(path)).collect()
+    // Variants would give the nodes other ids than their commands name.
+    let cases = paths.iter().map(|path| read(path));
+    cases.filter(|case| !case.as_ref().is_ok_and(Case::changes_members)).collect()
 }
 
 #[cfg(test)]

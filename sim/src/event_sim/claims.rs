@@ -148,6 +148,7 @@ impl World<'_> {
                 let other = self.hosts.get(usize::from(peer)).and_then(|host| host.node.as_ref());
                 let votes = other.is_some_and(|other| other.votes());
                 self.repair_passes.on_begun(id, peer, votes);
+                self.roster.on_pass(peer.into(), id);
                 Ok(())
             }
             Word::RepairPassEnded(peer) => {

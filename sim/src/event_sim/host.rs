@@ -443,7 +443,7 @@ impl World<'_> {
     fn check_turn(&mut self, id: usize, node: Box<Node>, (spoken, unwanted): (bool, bool)) {
         self.bounds(id, &node);
         if self.roster.is_rescued_now(id, &node) {
-            self.version_monotonicity.note_loss(id);
+            self.version_monotonicity.note_watermark(id, None, false);
         }
         let watermark = node.watermark();
         self.version_monotonicity.note_watermark(id, watermark, node.is_durable());

@@ -9,12 +9,14 @@ use quorate::{probe::Hook, time::Millis};
 use super::{plan::Plan, rolling, scans, schedule::Schedule, users, waits};
 use crate::{
     case::{
-        Case, Command, Config, Dialect, Fault, FaultKind, Op, Step, VERSION, Way, When, Workload,
-        config::SURVEYED_FROM, value_of,
+        Case, Command, Config, Dialect, Fault, FaultClass, FaultKind, Op, Step, VERSION, Way, When,
+        Workload, config::SURVEYED_FROM, value_of,
     },
     chance::Chance,
     node_config::FIRST_PORT,
 };
+
+mod plots;
 
 const STEP_HOOKS: [Hook; 5] =
     [Hook::MapProposed, Hook::MapChosen, Hook::MapChosen, Hook::MapAdopted, Hook::MapJoint];
@@ -29,25 +31,35 @@ impl Case {
                 break (ordinary, plan);
             }
         };
-        let founders = chance.pick(&[1, 2, 3, 3, 3, 3, 3, 4, 5]);
+        let has_plot = chance.percent(30);
+        let founders = chance.pick(&[1, 2, 3, 3, 3, 3, 3, 4, 5][if has_plot { 4 } else { 0 }..]);
         let nodes = (founders + chance.pick(&[1, 2, 2, 3])).clamp(3, 7);
-        let calm = chance.percent(15);
+        let calm = !has_plot && chance.percent(20);
         let mut config = Config::draw(ordinary, &plan, Some(nodes));
         config.founders = Some(founders);
-        adapt(&mut config, &mut chance, calm);
+        adapt(&mut config, &mut chance, calm || has_plot);
+        if has_plot {
+            plots::adapt(&mut config);
+        }
         let mut story = Story::new(seed, &config, founders);
-        (0..chance.between(1, 4)).for_each(|_| story.change(calm));
+        if has_plot {
+            story.plot();
+        } else {
+            (0..chance.between(1, 4)).for_each(|_| story.change(calm));
+        }
         let span_ms = story.schedule.at_ms + config.change_ms();
-        let mut faults = story.schedule.finish();
+        let (mut faults, bursts) = (story.schedule.finish(), story.bursts);
         config.span_ms = span_ms;
-        if !calm && chance.percent(50) {
+        if !calm && chance.percent(if has_plot { 20 } else { 50 }) {
             faults.extend(plan.faults(ordinary, &config));
             faults.sort_by_key(|fault| fault.at_ms().unwrap_or(0));
         }
+        keep_cuts_detectable(&mut faults);
         let mut workload = Workload::draw(ordinary, &config, &faults);
         scans::add(ordinary, &mut config, &mut workload);
         waits::add(ordinary, &config, &mut workload);
         users::add(ordinary, &config, &mut workload);
+        plots::add_bursts(&mut chance, &mut config, &mut workload, &bursts);
         add_steady_clients(&mut chance, &mut config, &mut workload, &faults);
         if chance.percent(40) {
             add_early_client(&mut chance, &mut config, &mut workload, &faults);
@@ -66,8 +78,8 @@ impl Config {
     }
 }
 
-fn adapt(config: &mut Config, chance: &mut Chance, calm: bool) {
-    if calm || chance.percent(70) {
+fn adapt(config: &mut Config, chance: &mut Chance, sound: bool) {
+    if sound || chance.percent(70) {
         config.disks.batch_us = chance.pick(&[(50, 200), (500, 5000)]);
         rolling::make_sound(config, chance);
     }
@@ -79,6 +91,17 @@ fn adapt(config: &mut Config, chance: &mut Chance, calm: bool) {
     config.timing.heartbeat = Millis(config.timing.silence.0 / chance.pick(&[3, 5]));
     config.timing.repair = Millis(chance.between(2, 12) * config.timing.silence.0);
     config.start_ms = config.start_ms.max(2 * config.join_ms());
+}
+
+/// If the power fails before the next start, nobody may know any more that a log was longer.
+fn keep_cuts_detectable(faults: &mut [Fault]) {
+    let outages = [FaultClass::Blackout, FaultClass::PowerLoss, FaultClass::Wipe];
+    let has_outage = faults.iter().any(|fault| outages.contains(&fault.kind.class()));
+    for fault in faults {
+        if let FaultKind::ShorterLog { cut, .. } = &mut fault.kind {
+            *cut &= !has_outage;
+        }
+    }
 }
 
 /// Clients that go on through all changes. Many of their keys are written once or twice, so that
@@ -158,6 +181,10 @@ struct Story<'a> {
     next_id: usize,
     change_ms: u64,
     aimed_percent: u64,
+    /// When a client writes many keys, at which node, and in which database.
+    bursts: Vec<(u64, usize, u8)>,
+    /// That of the next burst.
+    db: u8,
 }
 
 impl<'a> Story<'a> {
@@ -166,7 +193,15 @@ impl<'a> Story<'a> {
         let (change_ms, aimed_percent) = (config.change_ms(), schedule.chance.pick(&[0, 50, 70]));
         schedule.at_ms += schedule.chance.below(change_ms);
         let members = (0..founders).collect();
-        Self { schedule, members, next_id: founders, change_ms, aimed_percent }
+        Self {
+            schedule,
+            members,
+            next_id: founders,
+            change_ms,
+            aimed_percent,
+            bursts: Vec::new(),
+            db: 0,
+        }
     }
 
     fn change(&mut self, calm: bool) {
@@ -304,7 +339,7 @@ impl<'a> Story<'a> {
     fn aim(&mut self, involved: &[usize]) {
         let (for_ms, schedule) = (self.duration(), &mut self.schedule);
         let (node, other) = (schedule.chance.pick(involved), schedule.chance.pick(involved));
-        let (choice, by_ms) = (schedule.chance.below(14), schedule.config.timing.silence.0 / 4);
+        let (choice, by_ms) = (schedule.chance.below(15), schedule.config.timing.silence.0 / 4);
         let kind = |node| match choice {
             0 | 1 if node != other => FaultKind::Partition { a: node, b: other },
             2 if node != other => FaultKind::OneWay { from: node, to: other },
@@ -315,6 +350,7 @@ impl<'a> Story<'a> {
             8 => FaultKind::Pause { node },
             9 => FaultKind::SlowDisk { node, by_ms: 4 * by_ms },
             10 => FaultKind::Blackout,
+            11 => FaultKind::Shield { node },
             _ => FaultKind::Isolation { node, way: Way::Both },
         };
         if schedule.chance.percent(40) {

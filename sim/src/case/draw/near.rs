@@ -81,7 +81,7 @@ impl Case {
             timing.repair.0 = if repairs { shifted(timing.repair.0, 1) } else { timing.repair.0 };
         }
         near.seed = self.seed.wrapping_add(chance.below(1 << 20));
-        if percent > 10 && !self.changes_members() {
+        if percent > 10 {
             let first = chance.below(self.config.nodes as u64) as usize;
             near.rotate_nodes(first);
         }

@@ -91,18 +91,20 @@ impl World<'_> {
     ) -> Result<(), Failure> {
         let Some(map) = self.map_of_turn(id) else { return Ok(()) };
         let has_map = |other| self.has_spoken_under(other, map);
+        let has_shown =
+            |other| other == id || self.roster.passes.get(&(other, id)) >= Some(&map.epoch);
+        let mut all = map.members.iter().map(|member| member.id.index());
         let are_enough = match hook {
             Hook::Elected => is_quorum(map, has_map),
-            Hook::TombstoneDropped | Hook::WatermarkRaised => {
-                hosts(map.those(|_| true)).into_iter().all(has_map)
-            }
+            Hook::TombstoneDropped => all.all(has_map),
+            Hook::WatermarkRaised => all.all(has_shown),
             _ => true,
         };
         if are_enough {
             return Ok(());
         }
         Err(maps::failure(&format!(
-            "n{id} passed {} before enough had epoch {}",
+            "n{id} passed {} on too few answers of epoch {}",
             hook.name(),
             map.epoch
         )))

@@ -2,6 +2,8 @@
 //!
 //! The number of a host is its id. Without changes the first map stays, and lists them all.
 
+use std::collections::BTreeMap;
+
 use quorate::{
     log::Home,
     members::{Map, Member, MemberAddress, Members, Stage},
@@ -30,6 +32,8 @@ pub(super) struct Roster {
     errands: Vec<Errand>,
     /// By slot: the highest ballot of a leader when the last joint map was chosen.
     led: Vec<Ballot>,
+    /// By sender and receiver: the epoch of the sender when its last repair pass began.
+    passes: BTreeMap<(usize, usize), u32>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -59,7 +63,13 @@ impl Roster {
         for (machine, member) in machines.iter_mut().zip(&first.members) {
             machine.address = Some(member.address.clone());
         }
-        Self { maps: Maps::new(first), machines, errands: Vec::new(), led: Vec::new() }
+        Self {
+            maps: Maps::new(first),
+            machines,
+            errands: Vec::new(),
+            led: Vec::new(),
+            passes: BTreeMap::new(),
+        }
     }
 
     pub(super) fn exists(&self, id: usize) -> bool {
@@ -68,6 +78,10 @@ impl Roster {
 
     pub(super) fn is_member(&self, id: usize) -> bool {
         self.maps.newest().get(NodeId(id as u16)).is_some()
+    }
+
+    pub(super) fn on_pass(&mut self, from: usize, to: usize) {
+        self.passes.insert((from, to), self.machines[from].spoken);
     }
 
     pub(super) fn has_begun_anew(&self, id: usize) -> bool {
@@ -176,9 +190,15 @@ impl World<'_> {
         machine.since_us.get_or_insert(self.net.now_us);
         machine.spoken = machine.spoken.max(if spoken { epoch } else { 0 });
         machine.has_adopted = std::mem::replace(&mut machine.epoch, epoch) != epoch;
-        machine.has_begun_anew |= machine.has_adopted && !node.votes() && !self.hosts[id].fresh;
+        let host = &self.hosts[id];
+        machine.has_begun_anew |=
+            machine.has_adopted && !(host.fresh || (host.voted && node.votes()));
         if !machine.has_adopted {
             return;
+        }
+        if node.watermark().is_none() && !node.map().is_first() {
+            // It may have dropped copies from removed nodes, which it may only while it has no watermark.
+            self.version_monotonicity.look(id, self.hosts[id].incarnation, node.store(), None);
         }
         let (map, before) = (node.map().clone(), self.roster.maps.newest().clone());
         let judged = self.roster.maps.note(id, &map).and_then(|()| self.check_spoken(id));
