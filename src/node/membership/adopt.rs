@@ -45,7 +45,9 @@ impl Node {
     pub(crate) fn is_foreign(&self, map: &Map) -> bool {
         let own = self.members.map();
         let is_other = if own.is_first() {
-            self.formation.known_ids().min().is_some_and(|oldest| oldest > map.formed)
+            // A proposal can outlive all directories that its author knew.
+            self.accepted_map().is_none_or(|accepted| accepted.formed != map.formed)
+                && self.formation.known_ids().min().is_some_and(|oldest| oldest > map.formed)
         } else {
             map.formed != own.formed
         };
