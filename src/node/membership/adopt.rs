@@ -93,7 +93,13 @@ impl Node {
         }
         told.into_iter().for_each(|link| self.say(link, Frame::Map { map: &bytes }));
         outdated.into_iter().for_each(|link| self.close(now, link));
-        let Some(members) = self.members.under(map.clone()) else { return self.leave(now, map) };
+        let Some(mut members) = self.members.under(map.clone()) else {
+            return self.leave(now, map);
+        };
+        // The map may bring an address that a member has left again, and no hello would correct it.
+        for peer in self.peers.iter().filter(|peer| peer.live || peer.inbound.is_some()) {
+            members.set_address(peer.id, self.members.address(peer.id));
+        }
         let gone: Vec<NodeId> = self.members.peers().filter(|id| map.get(*id).is_none()).collect();
         if self.formation.may_start_disaster()
             && !self.paxos.is_ready()
