@@ -93,7 +93,7 @@ impl Config {
         let skew = timing.skew_max.0.min(4000) / 3;
         let offset = |chance: &mut Chance| chance.between(0, skew) as i64 - (skew / 2) as i64;
         let skewed = chance.percent(60);
-let offset = |chance: &mut Chance| if skewed { offset(chance) } else { 0 };
+        let offset = |chance: &mut Chance| if skewed { offset(chance) } else { 0 };
         // Through a narrow window an operation takes many round trips. At the end every database
         // has to serve, whichever the clients used.
         let quick = slowest_ms <= 50;
