@@ -63,7 +63,7 @@
 //! | [`proto`] | requests, replies, HTTP, and frames between nodes |
 //! | [`command`] | the command table, and what commands do to keys |
 //! | [`store`], [`log`], [`backup`] | tables in memory; log, checkpoints and recovery; a copy of a running cluster |
-//! | [`acl`], [`conn`] | users and what each may do; the connection of one client |
+//! | [`acl`], [`conn`], [`lua`] | users and what each may do; the connection of one client; scripts |
 //! | [`node`], [`turn`] | the node, and the order of a turn |
 //! | [`archive`], [`rdb`] | the format of backups; the files of Redis |
 //! | [`text_file`], [`config`], [`tls`] | files that people write; settings; certificates and encryption |
@@ -105,6 +105,7 @@ pub mod explore;
 pub mod fuzzing;
 pub mod limits;
 pub mod log;
+pub mod lua;
 pub mod members;
 pub mod node;
 pub mod os;

@@ -41,8 +41,16 @@ pub struct Limits {
     pub queue_size_max: usize,
     /// Keys that a connection watches.
     pub watched_max: usize,
-    /// Scripts that are known by their hashes: a client has a handful.
+    /// Scripts that are known by their hashes: a client has a handful. Beyond this those that only
+    /// EVAL has brought are evicted.
     pub scripts_max: usize,
+    /// Bytes of a script: a hundred times those of lock libraries, and compiled in milliseconds.
+    pub script_size_max: usize,
+    /// Instructions of the scripts of one request, with the work of the functions that they call:
+    /// some 40 ms, during which all other clients wait. They also end after [`Timing::heartbeat`].
+    pub script_steps_max: u64,
+    /// Bytes that a script holds: enough to read the largest value and compute another.
+    pub script_memory_max: usize,
     /// Operations in databases 0 and 1 in progress, before no client is read any more: each takes
     /// some hundred bytes here, and an entry in a frame to each member.
     pub requests_max: usize,
@@ -101,6 +109,9 @@ impl Limits {
         queue_size_max: VALUE_SIZE_MAX / 2,
         watched_max: 1024,
         scripts_max: 1024,
+        script_size_max: 128 * 1024,
+        script_steps_max: 5_000_000,
+        script_memory_max: 4 * VALUE_SIZE_MAX,
         requests_max: 65_536,
         requests_size_max: 64 * 1024 * 1024,
         output_stall: Millis(60_000),

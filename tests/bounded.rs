@@ -3,6 +3,7 @@
 
 use quorate::{
     fuzzing::cluster::{Cluster, Setup},
+    record::Db,
     time::Millis,
 };
 
@@ -134,4 +135,31 @@ fn the_requests_of_a_closed_client_end() {
     assert!(cluster.advance_until(Millis(3000), |cluster| {
         cluster.node(0).is_some_and(quorate::node::Node::is_drained)
     }));
+}
+
+/// A turn has room for one long script, also at a leader that gets them from a peer.
+#[test]
+fn long_scripts_take_turns() {
+    let request = "EVAL \"for i = 1, 5000 do end return redis.call('incr', KEYS[1])\" 1 n\r\n";
+    for (nodes, asked) in [(1, 0), (3, 0), (3, 1)] {
+        let mut setup = Setup { nodes, piece: 1 << 20, ..Setup::default() };
+        setup.limits.script_steps_max = 10_000;
+        let mut cluster = Cluster::new(setup);
+        cluster.advance(Millis(1000));
+        let (greedy, modest) = (cluster.connect(asked), cluster.connect(asked));
+        cluster.send(greedy, request.repeat(20).as_bytes());
+        // No timer runs.
+        while cluster.deliver() {}
+        let store = cluster.node(asked).expect("it runs").store();
+        assert_eq!(store.get(Db::STRONG, b"n").and_then(|record| record.value), Some(&b"1"[..]));
+        cluster.send(modest, request.as_bytes());
+        cluster.advance(Millis(1000));
+        let [many, one] = [greedy, modest].map(|client| {
+            let replies = text(&cluster.take_received(client));
+            replies.lines().map(|line| line[1..].parse().expect(line)).collect::<Vec<u32>>()
+        });
+        assert!(many.is_sorted() && many.len() == 20, "{many:?}");
+        assert_eq!(many.iter().chain(&one).sum::<u32>(), (1..=21).sum::<u32>(), "each runs once");
+        assert!(nodes > 1 || one == [3], "clients take turns: {one:?}");
+    }
 }

@@ -102,7 +102,14 @@ impl Stage {
 #[test]
 fn sessions_print_what_the_documents_show() {
     let mut sessions = 0;
-    for name in ["levels.md", "locks.md", "moving-from-redis.md", "nodes.md", "transactions.md"] {
+    for name in [
+        "levels.md",
+        "locks.md",
+        "moving-from-redis.md",
+        "nodes.md",
+        "scripts.md",
+        "transactions.md",
+    ] {
         let path = folder().join(name);
         let text = fs::read_to_string(&path).expect("a readable document");
         let (mut stage, mut inside, mut played) = (Stage::new(), false, String::new());

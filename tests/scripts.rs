@@ -59,6 +59,8 @@ impl Script {
                 "buffers" => setup.limits.buffers_total = number,
                 "repair" => setup.timing.repair = Millis(number as u64),
                 "skew" => setup.timing.skew_max = Millis(number as u64),
+                "scripts" => setup.limits.scripts_max = number,
+                "steps" => setup.limits.script_steps_max = number as u64,
                 "down" => down = Some(number),
                 other => panic!("no setting {other}"),
             }

@@ -55,7 +55,17 @@ fn rdb() {
     run("rdb", fuzzing::rdb);
 }
 
+#[test]
+fn lua() {
+    run("lua", fuzzing::lua);
+}
+
 proptest! {
+    #[test]
+    fn random_scripts(data in proptest::collection::vec(any::<u8>(), 1..40)) {
+        fuzzing::lua(&data);
+    }
+
     #[test]
     fn random_clients(data in proptest::collection::vec(any::<u8>(), 0..300)) {
         fuzzing::resp(&data);

@@ -32,6 +32,7 @@ const ROOMS: &[(&str, u8)] = &[
     ("acl", 5),
     ("backup", 5),
     ("conn", 6),
+    ("lua", 6),
     ("node", 7),
     ("turn", 8),
     ("archive", 9),

@@ -145,7 +145,11 @@ fn encode_transaction(dialect: Dialect, op: &Op, out: &mut Vec<u8>) {
             let sets: Vec<Vec<&str>> = keys.iter().map(|key| vec!["SET", key, value]).collect();
             transaction(dialect, &sets, out);
         }
-        Op::Discard { key, value } => {
+        Op::Discard { key, value, abort: Some(abort) } => {
+            scripts::encode_aborted(dialect, *abort, (key, value), out);
+        }
+        Op::Transact { parts, script: true, .. } => scripts::encode_parts(dialect, op, parts, out),
+        Op::Discard { key, value, .. } => {
             words(dialect, &["MULTI"], out);
             words(dialect, &["SET", key, value], out);
             words(dialect, &["DISCARD"], out);
@@ -155,7 +159,7 @@ fn encode_transaction(dialect: Dialect, op: &Op, out: &mut Vec<u8>) {
             words(dialect, &["GET", key], out);
             transaction(dialect, &[vec!["SET", key, value]], out);
         }
-        Op::Transact { watched, parts } => {
+        Op::Transact { watched, parts, .. } => {
             if *watched {
                 let keys = op.keys();
                 words(dialect, &[&["WATCH"], &keys[..]].concat(), out);

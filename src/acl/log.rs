@@ -22,6 +22,7 @@ const SHOWN_MAX: usize = 128;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Context {
     Alone,
+    Script,
     Transaction,
 }
 
@@ -59,7 +60,6 @@ impl Denial {
     pub fn new(denied: Denied<'_>, context: Context, command: &str, user: &[u8]) -> Self {
         let (reason, object) = match denied {
             Denied::Command => (Reason::Command, command.as_bytes()),
-            Denied::InScript(command) => (Reason::Command, command.as_bytes()),
             Denied::Database => (Reason::Database, command.as_bytes()),
             Denied::Key(_, key) => (Reason::Key, key),
         };
@@ -147,6 +147,7 @@ impl AclLog {
             let Entry { id, denial, count, first_ms, last_ms, client } = entry;
             let context = match denial.context {
                 Context::Alone => "toplevel",
+                Context::Script => "lua",
                 Context::Transaction => "multi",
             };
             let age = wall_ms.saturating_sub(*last_ms) as f64 / 1000.0;

@@ -1,8 +1,8 @@
 //! Users, and what each may do, by the rules of Redis' ACL.
 //!
 //! A [`User`] is made of rules ([`User::apply`]), and writes them again for lists and for the log.
-//! [`User::check`] decides whether a request may be carried out. It is asked in one place, by the
-//! connection, before anything happens.
+//! [`User::check`] decides whether a request may be carried out. The connection asks before anything
+//! happens, and a script before each of its commands.
 
 mod commands;
 mod log;

@@ -18,8 +18,6 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Denied<'a> {
     Command,
-    /// A command that a script may call.
-    InScript(&'static str),
     Database,
     /// One that the user may access in a way does not count as one that it may access in another.
     /// The number is its place among the keys of the request.
@@ -27,12 +25,24 @@ pub enum Denied<'a> {
 }
 
 impl Denied<'_> {
+    /// For the user, who is not told the key.
+    #[must_use]
+    pub fn error(&self, called: &Spec, user: &[u8]) -> String {
+        match self {
+            Self::Command => {
+                let user = String::from_utf8_lossy(user);
+                format!("User {user} has no permissions to {}", self.explain(called))
+            }
+            Self::Database => "No permissions to access database".to_owned(),
+            Self::Key(..) => "No permissions to access a key".to_owned(),
+        }
+    }
+
     /// What the user has no permissions to do.
     #[must_use]
     pub fn explain(&self, called: &Spec) -> String {
         match self {
             Self::Command => format!("run the '{}' command", called.name),
-            Self::InScript(name) => format!("run the '{name}' command in a script"),
             Self::Database => "access the database".to_owned(),
             Self::Key(_, key) => format!("access the '{}' key", String::from_utf8_lossy(key)),
         }
@@ -56,9 +66,6 @@ struct KeyPattern {
     writes: bool,
     pattern: Box<[u8]>,
 }
-
-/// What a script may do to its key.
-const OF_SCRIPTS: [&str; 5] = ["del", "get", "incrby", "pexpire", "set"];
 
 const ALL_DATABASES: u8 = (1 << Db::COUNT) - 1;
 
@@ -168,14 +175,6 @@ impl Selector {
     ) -> Result<(), Denied<'a>> {
         if !self.commands.allows(called, request) {
             return Err(Denied::Command);
-        }
-        let allows = |name: &str| {
-            Spec::named(name.as_bytes()).is_some_and(|spec| self.commands.allows(spec, request))
-        };
-        if called.runs_script()
-            && let Some(denied) = OF_SCRIPTS.into_iter().find(|name| !allows(name))
-        {
-            return Err(Denied::InScript(denied));
         }
         let scope = called.scope();
         let allowed = match scope {

@@ -32,7 +32,6 @@ fn check(user: &User, db: Db, line: &str) -> String {
     match user.check(Spec::of(args).expect("a command"), args, db) {
         Ok(()) => "ok".to_owned(),
         Err(Denied::Command) => "command".to_owned(),
-        Err(Denied::InScript(command)) => format!("{command} in a script"),
         Err(Denied::Database) => "database".to_owned(),
         Err(Denied::Key(_, key)) => String::from_utf8_lossy(key).into_owned(),
     }
@@ -56,7 +55,7 @@ fn commands_are_allowed_by_name_category_and_first_argument() {
     checks("+config|get", &[("CONFIG GET a", "ok"), ("CONFIG HELP", "command")]);
     checks("+select|1", &[("SELECT 1", "ok"), ("SELECT 2", "command")]);
     checks("+select|1 -select", &[("SELECT 1", "command")]);
-    checks("~* +@scripting +get +del", &[("EVAL x 1 a", "incrby in a script")]);
+    checks("~* +@scripting +get +del", &[("EVAL x 1 a", "ok"), ("EVAL_RO x 1 a", "ok")]);
     checks("~* +eval +@write +@read", &[("EVAL x 1 a", "ok"), ("EVALSHA x 1 a", "command")]);
     checks("-@all", &[("AUTH a", "ok"), ("QUIT", "ok"), ("PING", "command")]);
 }

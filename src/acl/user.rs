@@ -183,6 +183,13 @@ impl User {
         Err(closest)
     }
 
+    /// Whether a command of this user may read and write a key of database 0.
+    #[must_use]
+    pub fn may_update(&self, called: &Spec, key: &[u8]) -> bool {
+        let keys = [(key, Access::Update)];
+        self.all_selectors().any(|one| one.check(called, Args::NONE, Db::STRONG, &keys).is_ok())
+    }
+
     /// Whether the names of all keys may be shown to this user.
     #[must_use]
     pub fn sees_all(&self) -> bool {
@@ -219,11 +226,28 @@ impl User {
     pub fn rules(&self) -> Vec<u8> {
         let mut rules: Vec<Vec<u8>> = self.flags().map(|flag| flag.as_bytes().to_vec()).collect();
         rules.extend(self.passwords.iter().map(|hash| format!("#{}", hash.hex()).into_bytes()));
-        rules.push(self.root.rules());
-        rules.extend(
+        self.with_selectors(rules)
+    }
+
+    /// The name and what the user may do, for the node that runs its script.
+    #[must_use]
+    pub fn permissions(&self) -> Vec<u8> {
+        self.with_selectors(vec![self.name.to_vec()])
+    }
+
+    /// Reads what [`User::permissions`] has written.
+    #[must_use]
+    pub fn with_permissions(permissions: &[u8]) -> Option<Self> {
+        let (name, rules) = permissions.split_at(memchr::memchr(b' ', permissions)?);
+        Self::with_rules(name, rules).ok()
+    }
+
+    fn with_selectors(&self, mut words: Vec<Vec<u8>>) -> Vec<u8> {
+        words.push(self.root.rules());
+        words.extend(
             self.selectors.iter().map(|selector| [b"(", &selector.rules()[..], b")"].concat()),
         );
-        rules.join(&b' ')
+        words.join(&b' ')
     }
 
     /// Answers ACL GETUSER.

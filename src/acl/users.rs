@@ -53,11 +53,11 @@ impl Login {
         }
     }
 
-    /// The user, if there are keys whose names it may not see.
+    /// The user, unless it may do everything.
     #[must_use]
     pub fn limited(&self) -> Option<&Arc<User>> {
         match self {
-            Self::User(user) if !user.sees_all() => Some(user),
+            Self::User(user) if !user.is_free() => Some(user),
             _ => None,
         }
     }

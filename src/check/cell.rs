@@ -107,7 +107,7 @@ impl Display for Asked {
 impl Display for Told {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
-            Answer::Bulk(value) => value.escape_ascii().fmt(f),
+            Answer::Bulk(value) | Answer::Written(value) => value.escape_ascii().fmt(f),
             Answer::Error(text) | Answer::Status(text) | Answer::Text(text) => f.write_str(text),
             Answer::Integer(number) => number.fmt(f),
             Answer::List(answers) => {

@@ -26,7 +26,9 @@ mod subcommands;
 
 pub use self::{
     error::{CommandError, ForPeople},
-    request::{AclAsk, Ask, ClientAsk, Command, CommandAsk, Fact, Kill, List, Script, ScriptAsk},
+    request::{
+        AclAsk, Ask, ClientAsk, Command, CommandAsk, Eval, Fact, Kill, List, Script, ScriptAsk,
+    },
     spec::Spec,
 };
 

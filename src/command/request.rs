@@ -45,13 +45,7 @@ pub enum Command<'a> {
     Echo {
         message: &'a [u8],
     },
-    /// EVAL, EVALSHA.
-    Eval {
-        script: Script<'a>,
-        keys: Args<'a>,
-        /// KEYS followed by ARGV.
-        operands: Args<'a>,
-    },
+    Eval(Eval<'a>),
     Exec,
     /// EXISTS, TOUCH.
     Exists {
@@ -208,6 +202,24 @@ pub enum AclAsk<'a> {
         rules: Args<'a>,
     },
     Users,
+}
+
+/// EVAL, EVALSHA and their read-only forms.
+#[derive(Clone, Copy, Debug)]
+pub struct Eval<'a> {
+    pub script: Script<'a>,
+    /// KEYS followed by ARGV.
+    pub(super) operands: Args<'a>,
+    pub(super) key_count: usize,
+    pub read_only: bool,
+}
+
+impl<'a> Eval<'a> {
+    /// KEYS and ARGV.
+    #[must_use]
+    pub fn operands(&self) -> (Args<'a>, Args<'a>) {
+        (self.operands.first(self.key_count), self.operands.from(self.key_count))
+    }
 }
 
 /// The script of EVAL or EVALSHA.

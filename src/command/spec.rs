@@ -4,7 +4,7 @@ use super::{error::CommandError, request::Command};
 use crate::proto::{Args, integer};
 
 /// How many commands the table has, without subcommands.
-pub(super) const COMMANDS: usize = 98;
+pub(super) const COMMANDS: usize = 102;
 
 pub(super) type Parsed<'a> = Result<Command<'a>, CommandError<'a>>;
 /// Parses the arguments of a request, whose number the table has checked.
@@ -226,7 +226,7 @@ impl Spec {
     pub fn is_of(&self, category: &[u8]) -> bool {
         let is = |name: &str| category.eq_ignore_ascii_case(name.as_bytes());
         self.categories.split_ascii_whitespace().any(is)
-            || is("read") && self.is("readonly")
+            || is("read") && self.is("readonly") && !self.runs_script()
             || is("write") && self.is("write")
             || (is("admin") || is("dangerous")) && self.is("admin")
             || is(if self.is("fast") { "fast" } else { "slow" })
@@ -279,7 +279,7 @@ impl Spec {
     /// Whether it carries out commands that its own name does not tell.
     #[must_use]
     pub fn runs_script(&self) -> bool {
-        self.name.starts_with("eval")
+        self.name.starts_with("eval") || self.name.starts_with("fcall")
     }
 
     /// The index of the first word that must not be shown to others: a password or a user may

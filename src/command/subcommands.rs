@@ -13,12 +13,14 @@ use super::{
 };
 use crate::proto::Args;
 
+pub(super) const NO_FUNCTIONS: CommandError<'static> =
+    CommandError::Fixed("ERR functions are not supported; send the code with EVAL or SCRIPT LOAD");
 const NOT_BUSY: &str = "NOTBUSY No scripts in execution right now.";
 const NOT_TRACKING: &str = "ERR CLIENT CACHING can be called only when the client is in tracking \
     mode with OPTIN or OPTOUT mode enabled";
 
 /// Sorted by command.
-pub(super) static SUBCOMMANDS: [Spec; 99] = numbered(specs! {
+pub(super) static SUBCOMMANDS: [Spec; 100] = numbered(specs! {
     "acl|cat" -2 Server [] "noscript loading stale" ""
         "ACL CAT [category]" "List the categories of commands, or the commands in one"
         |s, a| Ok(Command::Fact(Fact::AclCat(of_subcommand(s, a)?)));
@@ -210,6 +212,9 @@ pub(super) static SUBCOMMANDS: [Spec; 99] = numbered(specs! {
     "function|list" -2 Data [] "noscript" "scripting"
         "FUNCTION LIST [LIBRARYNAME pattern] [WITHCODE]" "Return an empty list: there are no functions"
         |_, a| admin::function_list(a);
+    "function|load" -3 Data [] "write denyoom noscript" "scripting"
+        "FUNCTION LOAD [REPLACE] code" "Return an error: there are no functions"
+        |_, _| Err(NO_FUNCTIONS);
     "function|stats" 2 Data [] "noscript allow_busy" "scripting"
         "FUNCTION STATS" "Show that there are no functions"
         |_, _| Ok(Command::Fact(Fact::FunctionStats));
@@ -304,7 +309,7 @@ pub(super) static SUBCOMMANDS: [Spec; 99] = numbered(specs! {
         "SCRIPT KILL" "Return an error: no script is running"
         |_, _| Err(CommandError::Fixed(NOT_BUSY));
     "script|load" 3 Data [] "noscript stale" "scripting"
-        "SCRIPT LOAD script" "Load a known script and return its SHA-1"
+        "SCRIPT LOAD script" "Store a script on all nodes and return its SHA-1"
         |_, a| Ok(Command::Script(ScriptAsk::Load { text: word(a, 2) }));
     "slowlog|get" -2 Server [] "admin loading stale" ""
         "SLOWLOG GET [count]" "Show the latest slow requests"
@@ -329,7 +334,7 @@ const fn cluster_off<'a>(_: &'static Spec, _: Args<'a>) -> Parsed<'a> {
 }
 
 /// Numbers the subcommands after the commands.
-const fn numbered(mut specs: [Spec; 99]) -> [Spec; 99] {
+const fn numbered(mut specs: [Spec; 100]) -> [Spec; 100] {
     let mut at = 0;
     while at < specs.len() {
         specs[at].number = COMMANDS + at;

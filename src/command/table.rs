@@ -11,7 +11,7 @@ use super::{
     },
     request::{Ask, Command, CommandAsk, Fact, Script},
     spec::{Access, COMMANDS, Group, Keys, Parsed, Spec, specs},
-    subcommands::SUBCOMMANDS,
+    subcommands::{NO_FUNCTIONS, SUBCOMMANDS},
 };
 use crate::proto::Args;
 
@@ -194,12 +194,23 @@ pub static TABLE: [Spec; COMMANDS] = numbered(specs! {
         "UNWATCH" "Stop watching keys"
         |_, _| Ok(Command::Unwatch);
     "eval" -3 Data [2 0 0 Update] "noscript stale skip_monitor no_mandatory_keys movablekeys" "scripting"
-        "EVAL script numkeys [key ...] [arg ...]"
-        "Run a known script, which takes, extends or releases a lock, or counts"
-        |_, a| several::eval(a, Script::Text(word(a, 1)));
+        "EVAL script numkeys [key ...] [arg ...]" "Run a Lua script atomically"
+        |_, a| several::eval(a, Script::Text(word(a, 1)), false);
     "evalsha" -3 Data [2 0 0 Update] "noscript stale skip_monitor no_mandatory_keys movablekeys" "scripting"
-        "EVALSHA sha1 numkeys [key ...] [arg ...]" "Run a known script by its SHA-1"
-        |_, a| several::eval(a, Script::Hash(word(a, 1)));
+        "EVALSHA sha1 numkeys [key ...] [arg ...]" "Run a script by its SHA-1"
+        |_, a| several::eval(a, Script::Hash(word(a, 1)), false);
+    "eval_ro" -3 Data [2 0 0 Read] "readonly noscript stale skip_monitor no_mandatory_keys movablekeys" "scripting"
+        "EVAL_RO script numkeys [key ...] [arg ...]" "Run a script that may not write"
+        |_, a| several::eval(a, Script::Text(word(a, 1)), true);
+    "evalsha_ro" -3 Data [2 0 0 Read] "readonly noscript stale skip_monitor no_mandatory_keys movablekeys" "scripting"
+        "EVALSHA_RO sha1 numkeys [key ...] [arg ...]" "Run a script that may not write by its SHA-1"
+        |_, a| several::eval(a, Script::Hash(word(a, 1)), true);
+    "fcall" -3 Data [2 0 0 Update] "noscript stale skip_monitor no_mandatory_keys movablekeys" "scripting"
+        "FCALL function numkeys ..." "Return an error: there are no functions"
+        |_, _| Err(NO_FUNCTIONS);
+    "fcall_ro" -3 Data [2 0 0 Read] "readonly noscript stale skip_monitor no_mandatory_keys movablekeys" "scripting"
+        "FCALL_RO function numkeys ..." "Return an error: there are no functions"
+        |_, _| Err(NO_FUNCTIONS);
     "script" -2 Data [] "" ""
         "SCRIPT LOAD|EXISTS|FLUSH ..." "Load a script, show which ones this node knows, or forget them"
         |s, _| Err(arity(s));

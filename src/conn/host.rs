@@ -76,6 +76,12 @@ pub trait Host {
         Ok(())
     }
 
+    /// Whether a request that runs or compiles a script must wait. The owner calls
+    /// [`Connection::resume`] later then.
+    fn defers_script(&mut self) -> bool {
+        false
+    }
+
     /// A client may not do what it has asked for.
     fn deny(&mut self, _client: &Connection, _denial: Denial) {}
 

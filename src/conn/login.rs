@@ -78,21 +78,10 @@ impl Connection {
         };
         let Some(denied) = denied else { return true };
         let context = if self.multi.is_open() { Context::Transaction } else { Context::Alone };
-        let error = self.error(denied, called);
+        let error = denied.error(called, self.login.name());
         host.deny(self, Denial::new(denied, context, called.name, self.login.name()));
         self.replies.say(style, |reply| reply.error(format_args!("NOPERM {error}")));
         false
-    }
-
-    fn error(&self, denied: Denied<'_>, called: &Spec) -> String {
-        match denied {
-            Denied::Command | Denied::InScript(_) => {
-                let user = String::from_utf8_lossy(self.login.name());
-                format!("User {user} has no permissions to {}", denied.explain(called))
-            }
-            Denied::Database => "No permissions to access database".to_owned(),
-            Denied::Key(..) => "No permissions to access a key".to_owned(),
-        }
     }
 
     /// Why EXEC is refused, if the rules of the user or the room for writes have changed since MULTI.
@@ -108,7 +97,7 @@ impl Connection {
             {
                 let context = Context::Transaction;
                 host.deny(self, Denial::new(denied, context, called.name, user.name()));
-                return Some(format!("NOPERM {}", self.error(denied, called)));
+                return Some(format!("NOPERM {}", denied.error(called, user.name())));
             }
             if let Err(error) = host.admit(called, args) {
                 return Some(error.to_owned());

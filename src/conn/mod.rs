@@ -65,7 +65,7 @@ pub struct Request<'a> {
     pub readonly: bool,
     /// Earlier requests of the connection are not answered yet.
     pub behind: bool,
-    /// Who asks, if there are keys whose names that user may not see.
+    /// Who asks, unless that user may do everything.
     pub user: Option<Arc<User>>,
     /// What EXEC is to carry out. None with other commands.
     pub transaction: Option<&'a Transaction>,
@@ -472,6 +472,14 @@ impl Connection {
         if self.replies.has_open() && command.as_ref().is_ok_and(|command| self.waits(command)) {
             // It is carried out when all earlier ones are answered.
             self.pause_until_answered();
+            return false;
+        }
+        if let Ok(command) = &command
+            && !matches!(command, Command::Op { .. })
+            && self.has_script(command)
+            && host.defers_script()
+        {
+            self.paused = Some(Pause { size: usize::MAX, places: usize::MAX });
             return false;
         }
         self.answer((called, args), &command, style, limits, host);

@@ -188,7 +188,7 @@ fn may_queue(command: &Command<'_>, selected: Db) -> Result<(), NotQueued> {
         Command::Copy { .. }
         | Command::Del { .. }
         | Command::Echo { .. }
-        | Command::Eval { .. }
+        | Command::Eval(_)
         | Command::Exists { .. }
         | Command::Lcs { .. }
         | Command::MGet { .. }

@@ -86,6 +86,16 @@ impl Connection {
         }
     }
 
+    #[inline(never)]
+    pub(super) fn has_script(&self, command: &Command<'_>) -> bool {
+        let is_script = |args| Spec::of(args).is_ok_and(Spec::runs_script);
+        match command {
+            Command::Eval(_) | Command::Script(_) => true,
+            Command::Exec => self.multi.requests().is_some_and(|all| all.iter().any(is_script)),
+            _ => false,
+        }
+    }
+
     /// Carries out a command that concerns only this connection, and hands others to the host.
     pub(super) fn carry_out(
         &mut self,

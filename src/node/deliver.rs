@@ -59,6 +59,7 @@ impl Node {
         }
         self.expect_expiry(now);
         self.deliver(now);
+        self.end_turn_of_scripts(now);
     }
 
     /// Answers finished requests, and moves frames for other members into their links.

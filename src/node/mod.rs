@@ -278,6 +278,7 @@ impl Node {
         self.replica.store.free_garbage();
         self.run_background(now);
         self.tick(now);
+        self.resume_scripts(now);
     }
 
     /// Stops the node: it takes no new requests, answers those that it has, and sends connected peers
@@ -372,7 +373,8 @@ impl Node {
     /// When `handle_timeout` must be called. A past instant means at once.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
-        let can_resume = !self.resumable.is_empty() && !self.holds_clients();
+        let can_resume = !self.resumable.is_empty() || self.scripts.has_waiting();
+        let can_resume = can_resume && !self.holds_clients();
         let can_go_on = !self.runnable.is_empty() || can_resume || self.can_write_image();
         let can_go_on = can_go_on || self.can_sweep() || self.replica.store.has_garbage();
         let can_go_on = can_go_on || self.can_run_background();

@@ -1,10 +1,11 @@
 //! The system's clocks and randomness, as the integers that a node takes as arguments. Nothing else in
 //! the library reads them.
 
-use std::io;
 use std::time::{Instant as StdInstant, SystemTime, UNIX_EPOCH};
+use std::{cell::Cell, io};
 
 use rand::{TryRng as _, rngs::SysRng};
+use rustix::time::{ClockId, clock_gettime};
 
 use crate::time::{Instant, Now};
 
@@ -28,6 +29,21 @@ impl Clock {
         // 64 bits of microseconds last for 584,000 years.
         Instant::from_micros(self.origin.elapsed().as_micros() as u64)
     }
+}
+
+/// The processor time of this thread, which stands still while the machine runs others. Reading it is a
+/// system call, so that is done at most once in a millisecond.
+pub(super) fn cpu_micros() -> u64 {
+    thread_local!(static LAST: Cell<(u64, u64)> = const { Cell::new((0, 0)) });
+    let micros = |clock| {
+        let time = clock_gettime(clock);
+        time.tv_sec as u64 * 1_000_000 + time.tv_nsec as u64 / 1000
+    };
+    let now = micros(ClockId::Monotonic);
+    if now >= LAST.get().0 {
+        LAST.set((now + 1000, micros(ClockId::ThreadCPUTime)));
+    }
+    LAST.get().1
 }
 
 /// A seed that clients can't guess.

@@ -118,6 +118,7 @@ impl Reactor {
         let mut node = Node::new(config, now);
         let password = access.password.as_ref().map(Password::as_bytes);
         node.set_credentials(password, clock::password_seed()?);
+        node.set_cpu_clock(clock::cpu_micros);
         let loading = Loading::begin(clock);
         let early_clients = EarlyClients {
             poll: &mut poll,

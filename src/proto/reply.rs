@@ -185,6 +185,15 @@ impl<'a> ReplyWriter<'a> {
         self.out.extend(replies);
     }
 
+    /// The same for exactly one reply, which may be plain.
+    #[cold]
+    pub fn one_written(&mut self, reply: &[u8]) {
+        match self.style {
+            Style::Plain => self.plain_line(reply.strip_suffix(b"\n").unwrap_or(reply)),
+            Style::Resp | Style::Resp3 => self.out.extend(reply),
+        }
+    }
+
     /// A map of `count` keys and their values, which the caller writes next, in turn.
     pub fn map(&mut self, count: usize) {
         self.list(b'%', count, 2 * count);

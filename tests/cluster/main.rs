@@ -24,6 +24,7 @@ mod imports;
 mod ledger;
 mod lines;
 mod logins;
+mod lua;
 mod members;
 mod monitoring;
 mod pages;

@@ -28,7 +28,7 @@ pub(super) struct LimitsShape {
     #[serde(skip)]
     held_max: usize,
     requests_open_max: usize,
-    /// Not varied by cases, nor are the next three.
+    /// Not varied by cases, nor are the next five.
     #[serde(skip)]
     queue_max: usize,
     #[serde(skip)]
@@ -37,6 +37,11 @@ pub(super) struct LimitsShape {
     watched_max: usize,
     #[serde(skip)]
     scripts_max: usize,
+    #[serde(skip)]
+    script_size_max: usize,
+    #[serde(skip)]
+    script_memory_max: usize,
+    script_steps_max: u64,
     requests_max: usize,
     requests_size_max: usize,
     #[serde(with = "MillisShape")]

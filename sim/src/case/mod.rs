@@ -7,7 +7,7 @@
 pub use config::{Chop, Config, Disks};
 pub use draw::Size;
 pub use faults::{Fault, FaultClass, FaultKind, Way, When};
-pub use ops::{Condition, Op, Part};
+pub use ops::{Abort, Condition, Op, Part};
 pub use restored::BackupRecord;
 use serde::{Deserialize, Serialize};
 use std::fmt;

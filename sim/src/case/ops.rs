@@ -38,6 +38,9 @@ pub enum Op {
     Discard {
         key: String,
         value: String,
+        /// Instead, SET in a script that fails like this.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        abort: Option<Abort>,
     },
     Exists {
         keys: Vec<String>,
@@ -175,6 +178,9 @@ pub enum Op {
         /// Whether all keys are watched and read first.
         watched: bool,
         parts: Vec<Part>,
+        /// Whether a script makes the requests, instead of MULTI and EXEC. It watches nothing.
+        #[serde(default, skip_serializing_if = "is_false")]
+        script: bool,
     },
     Ttl {
         key: String,
@@ -188,6 +194,15 @@ pub enum Op {
         replicas: u64,
         for_ms: u64,
     },
+}
+
+/// Why a script fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Abort {
+    EndlessLoop,
+    Error,
+    ReadOnly,
+    UndeclaredKey,
 }
 
 /// A request of [`Op::InOrder`] or [`Op::Transact`].

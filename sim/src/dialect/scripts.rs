@@ -1,9 +1,9 @@
-//! The lock scripts of the Redis documentation of SET.
+//! Scripts: those of locks, transactions on several keys, and scripts that fail.
 
-use quorate::command::script::hash;
+use quorate::command::script::{hash, hex};
 
 use super::{line, resp, words};
-use crate::case::Dialect;
+use crate::case::{Abort, Dialect, Op, Part};
 
 /// How the scripts begin; the rest is executed if the key has the value of the first argument.
 const IF_HELD: &str = "if redis.call('get', KEYS[1]) == ARGV[1] then return ";
@@ -19,15 +19,61 @@ pub(super) fn encode(
     out: &mut Vec<u8>,
 ) {
     let script = format!("{IF_HELD}{then} else return 0 end");
-    let quoted = format!("\"{script}\"");
-    let word = if dialect == Dialect::Text { &quoted } else { &script };
+    let word = &word(dialect, &script);
     if by_hash {
-        let hash = hash(script.as_bytes());
-        let digits: String = hash.iter().map(|byte| format!("{byte:02x}")).collect();
+        let digits = hex(&hash(script.as_bytes()));
         words(dialect, &["SCRIPT", "LOAD", word], out);
         words(dialect, &[&["EVALSHA", &digits, "1"], rest].concat(), out);
     } else {
         words(dialect, &[&["EVAL", word, "1"], rest].concat(), out);
+    }
+}
+
+fn word(dialect: Dialect, script: &str) -> String {
+    if dialect == Dialect::Text { format!("\"{script}\"") } else { script.to_owned() }
+}
+
+/// A script that answers as EXEC does. It computes sums itself, so what it writes depends on what it
+/// has read.
+pub(super) fn encode_parts(dialect: Dialect, op: &Op, parts: &[Part], out: &mut Vec<u8>) {
+    const EACH: &str = "local r,c={},redis.call for i,k in ipairs(KEYS) do local a=ARGV[i] \
+        if tonumber(a) then r[i]=(c('get',k) or 0)+a c('set',k,r[i]) \
+        elseif a=='get' or a=='del' then r[i]=c(a,k) else r[i]=c('set',k,a) end end return r";
+    let name = if op.is_read() { "EVAL_RO" } else { "EVAL" };
+    let mut all = vec![name.to_owned(), word(dialect, EACH), parts.len().to_string()];
+    all.extend(parts.iter().map(|part| part.key().to_owned()));
+    all.extend(parts.iter().map(|part| match part {
+        Part::Add { by, .. } => by.to_string(),
+        Part::Del { .. } => "del".to_owned(),
+        Part::Get { .. } => "get".to_owned(),
+        Part::Set { value, .. } => value.clone(),
+    }));
+    words(dialect, &all.iter().map(String::as_str).collect::<Vec<_>>(), out);
+}
+
+pub(super) fn encode_aborted(
+    dialect: Dialect,
+    abort: Abort,
+    (key, value): (&str, &str),
+    out: &mut Vec<u8>,
+) {
+    let (name, then) = match abort {
+        Abort::EndlessLoop => ("EVAL", "while 1 do pcall(function() while 1 do end end) end"),
+        // The message must be the same in two runs.
+        Abort::Error => ("EVAL", "error(math.random()..tostring({})..redis.call('time')[2])"),
+        Abort::ReadOnly => ("EVAL_RO", ""),
+        Abort::UndeclaredKey => ("EVAL", "redis.call('get','other')"),
+    };
+    let script = word(dialect, &format!("redis.call('set',KEYS[1],ARGV[1]) {then}"));
+    words(dialect, &[name, &script, "1", key, value], out);
+}
+
+pub(super) const fn error_of(abort: Abort) -> &'static str {
+    match abort {
+        Abort::EndlessLoop => "instructions; nothing written",
+        Abort::Error => "Nothing was written",
+        Abort::ReadOnly => "read-only",
+        Abort::UndeclaredKey => "undeclared key 'other'",
     }
 }
 
@@ -45,7 +91,6 @@ mod tests {
 
     use super::*;
     use crate::{
-        case::Op,
         dialect::{decode, encode},
         history::Outcome,
     };

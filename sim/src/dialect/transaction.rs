@@ -1,6 +1,6 @@
 //! Decodes the replies to transactions. There are several; the last one says what happened.
 
-use super::{LIST_END, NOT_FOUND, NOT_SET, error, line};
+use super::{IN_DOUBT, LIST_END, NOT_FOUND, NOT_SET, error, line, scripts};
 use crate::{
     case::{self, Dialect, Op},
     history::Outcome,
@@ -16,9 +16,28 @@ type List = Result<Option<Vec<Option<Vec<u8>>>>, String>;
 pub(super) fn decode(dialect: Dialect, op: &Op, bytes: &[u8]) -> Option<(Outcome, usize)> {
     let mut replies = Replies { dialect, bytes, at: 0 };
     match op {
+        Op::Discard { abort: Some(abort), .. } => {
+            let outcome = match replies.one()? {
+                Err(why) if why.contains(scripts::error_of(*abort)) => Outcome::Done,
+                // Even in doubt it has written nothing.
+                Err(why) if error(op, &why).is_some() || why.starts_with(IN_DOUBT) => {
+                    Outcome::Refused
+                }
+                other => Outcome::Wrong(format!("{other:?}")),
+            };
+            return Some((outcome, replies.at));
+        }
+        Op::Transact { parts, script: true, .. } => {
+            let outcome = match replies.list()? {
+                Ok(Some(done)) if done.len() == parts.len() => Outcome::List(done),
+                Err(why) => error(op, &why).unwrap_or(Outcome::Wrong(why)),
+                other => Outcome::Wrong(format!("{other:?}")),
+            };
+            return Some((outcome, replies.at));
+        }
         Op::Discard { .. } => return discarded(&mut replies),
         Op::InOrder { parts } => return in_order(&mut replies, op, parts),
-        Op::Transact { watched, parts } => {
+        Op::Transact { watched, parts, .. } => {
             let before = if *watched { op.keys().len() } else { 0 };
             return transacted(&mut replies, op, (*watched, before, parts.len()));
         }
@@ -341,7 +360,7 @@ mod tests {
     }
     #[test]
     fn discarded_writes() {
-        let op = Op::Discard { key: "k".to_owned(), value: "v".to_owned() };
+        let op = Op::Discard { key: "k".to_owned(), value: "v".to_owned(), abort: None };
         assert_eq!(outcome_of(&op, "+OK\n+QUEUED\n+OK\n", "OK\nQUEUED\nOK\n"), Outcome::Done);
         let resp = b"+OK\r\n+QUEUED\r\n*1\r\n";
         assert!(matches!(decode(Dialect::Resp, &op, resp), Some((Outcome::Wrong(_), _))));
@@ -351,7 +370,7 @@ mod tests {
     fn transactions_that_read_and_write() {
         let key = || "a".to_owned();
         let parts = vec![Queued::Add { key: key(), by: 2 }, Queued::Get { key: "b".to_owned() }];
-        let plain = Op::Transact { watched: false, parts: parts.clone() };
+        let plain = Op::Transact { watched: false, parts: parts.clone(), script: false };
         let list = |values: &[&str]| {
             let value = |value: &&str| (!value.is_empty()).then(|| value.as_bytes().to_vec());
             Outcome::List(values.iter().map(value).collect())
@@ -367,7 +386,7 @@ mod tests {
         assert_eq!(done, list(&["7", ""]));
         let doubt = with(&plain, none, ["-INDOUBT x\n", "INDOUBT x\n"]);
         assert_eq!(doubt, Outcome::InDoubt);
-        let op = Op::Transact { watched: true, parts };
+        let op = Op::Transact { watched: true, parts, script: false };
         let before = ["+OK\n$1\n5\n$-1\n", "OK\n5\nNot Found\n"];
         let done = with(&op, before, ["*2\n:7\n$-1\n", "7\nNot Found\nEND\n"]);
         assert_eq!(done, list(&["5", "", "7", ""]));

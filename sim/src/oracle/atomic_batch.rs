@@ -162,7 +162,7 @@ fn push(entry: &Entry, until: u64, operations: &mut Vec<Operation<Two>>) {
                 _ => [0, 1].into_iter().for_each(|place| add(Did::SetOneFree(place, value), None)),
             }
         }
-        (Op::Transact { watched, parts }, outcome) => {
+        (Op::Transact { watched, parts, .. }, outcome) => {
             transact(entry, (*watched, parts), outcome, &mut add);
         }
         (Op::Set { key, value }, _) => {

@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, marker::PhantomData};
 
-use super::codec::{Batch, How, Step, pairs};
+use super::{
+    call::Call,
+    codec::{Batch, How, Step, pairs},
+};
 use crate::{
     command::op::{ANSWER_SIZE_MAX, Answer, Effect, Held},
     probe::{Mutant, claims::absent_since, planted},
@@ -29,6 +32,17 @@ pub struct LastVersions<'a> {
     /// The highest sequence number of a tombstone of this key's slot that may have been removed.
     pub dropped: &'a dyn Fn(&[u8]) -> u64,
 }
+
+/// The keys as a script sees them.
+pub trait Keyspace {
+    /// Returns the answer, and how many bytes of values were gone through.
+    fn execute(&mut self, step: &Step<'_>) -> (Answer<'static>, usize);
+    fn has_written(&self) -> bool;
+}
+
+/// The answer of a script that has returned, or of one that has failed.
+pub type ScriptResult = Result<Answer<'static>, Answer<'static>>;
+pub type Interpreter<'a> = dyn FnMut(&Call<'_>, &mut dyn Keyspace) -> ScriptResult + 'a;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Applied {
@@ -79,9 +93,9 @@ impl Batch<'_> {
         wall_ms: u64,
         versions: LastVersions<'_>,
         assign: impl FnMut(&[u8]) -> Version,
+        interpreter: &mut Interpreter<'_>,
     ) -> Result<Applied, Answer<'static>> {
-        let (changed, records) = (BTreeMap::new(), PhantomData);
-        let mut view = View { held, wall_ms, versions, assign, changed, looked_at: 0, records };
+        let mut view = View::new(held, wall_ms, versions, assign);
         let changed = self.watches().any(|(key, watched)| view.has_changed(key, watched));
         if changed && !planted(Mutant::WatchIgnored) {
             return Ok(Applied { answer: Answer::NilList, written: Vec::new() });
@@ -89,7 +103,10 @@ impl Batch<'_> {
         self.watches().for_each(|(key, watched)| claim_absent(key, watched));
         let (mut answers, mut size) = (Vec::new(), 0);
         for step in self.steps() {
-            let answer = view.step(&step);
+            let answer = match &step {
+                Step::Script(call) => view.script(call, interpreter),
+                other => view.step(other),
+            };
             size += 4 + answer.size();
             if size >= ANSWER_SIZE_MAX {
                 return Err(too_much("return", ANSWER_SIZE_MAX));
@@ -99,12 +116,27 @@ impl Batch<'_> {
             }
             answers.push(answer);
         }
-        let written: Vec<Written> = view.changed.into_values().collect();
-        let applied = Applied { answer: Answer::List(answers), written };
-        if applied.size() > BATCH_RECORDS_MAX {
-            return Err(too_much("write", BATCH_RECORDS_MAX));
-        }
-        Ok(applied)
+        view.finish(Answer::List(answers))
+    }
+}
+
+impl Call<'_> {
+    /// As [`Batch::apply`] for this step alone, with its own answer.
+    ///
+    /// # Errors
+    /// If it writes too much.
+    pub fn apply<'s>(
+        &self,
+        held: impl Fn(&[u8]) -> Option<Record<'s>>,
+        wall_ms: u64,
+        assign: impl FnMut(&[u8]) -> Version,
+        interpreter: &mut Interpreter<'_>,
+    ) -> Result<Applied, Answer<'static>> {
+        // Only WATCH needs them.
+        let versions = LastVersions { last: &|_| Version::NONE, dropped: &|_| 0 };
+        let mut view = View::new(held, wall_ms, versions, assign);
+        let answer = view.script(self, interpreter);
+        view.finish(answer)
     }
 }
 
@@ -120,13 +152,56 @@ struct View<'s, 'd, H: Fn(&[u8]) -> Option<Record<'s>>, S> {
     versions: LastVersions<'d>,
     assign: S,
     changed: BTreeMap<Box<[u8]>, Written>,
+    /// While a script runs: the changes before it. `changed` has only its own then.
+    earlier: BTreeMap<Box<[u8]>, Written>,
     /// Bytes of values that were read.
     looked_at: usize,
+    /// Bytes of values that were written.
+    copied: usize,
     /// The lifetime of the records from `held`.
     records: PhantomData<&'s [u8]>,
 }
 
-impl<'s, H: Fn(&[u8]) -> Option<Record<'s>>, S: FnMut(&[u8]) -> Version> View<'s, '_, H, S> {
+impl<'s, H: Fn(&[u8]) -> Option<Record<'s>>, S: FnMut(&[u8]) -> Version> Keyspace
+    for View<'s, '_, H, S>
+{
+    fn execute(&mut self, step: &Step<'_>) -> (Answer<'static>, usize) {
+        let before = self.looked_at + self.copied;
+        (self.step(step), self.looked_at + self.copied - before)
+    }
+
+    fn has_written(&self) -> bool {
+        !self.changed.is_empty()
+    }
+}
+
+impl<'s, 'd, H: Fn(&[u8]) -> Option<Record<'s>>, S: FnMut(&[u8]) -> Version> View<'s, 'd, H, S> {
+    fn new(held: H, wall_ms: u64, versions: LastVersions<'d>, assign: S) -> Self {
+        let (changed, earlier, records) = (BTreeMap::new(), BTreeMap::new(), PhantomData);
+        Self { held, wall_ms, versions, assign, changed, earlier, looked_at: 0, copied: 0, records }
+    }
+
+    fn finish(self, answer: Answer<'static>) -> Result<Applied, Answer<'static>> {
+        let applied = Applied { answer, written: self.changed.into_values().collect() };
+        if applied.size() > BATCH_RECORDS_MAX {
+            return Err(too_much("write", BATCH_RECORDS_MAX));
+        }
+        Ok(applied)
+    }
+
+    fn script(&mut self, call: &Call<'_>, interpreter: &mut Interpreter<'_>) -> Answer<'static> {
+        std::mem::swap(&mut self.earlier, &mut self.changed);
+        let answer = interpreter(call, self).unwrap_or_else(|error| {
+            self.changed.clear();
+            error
+        });
+        if !self.earlier.is_empty() {
+            std::mem::swap(&mut self.earlier, &mut self.changed);
+            self.changed.extend(std::mem::take(&mut self.earlier));
+        }
+        answer
+    }
+
     fn step(&mut self, step: &Step<'_>) -> Answer<'static> {
         match step {
             Step::Copy { from, to, how } => self.copy(from, to, *how),
@@ -146,6 +221,7 @@ impl<'s, H: Fn(&[u8]) -> Option<Record<'s>>, S: FnMut(&[u8]) -> Version> View<'s
                 }
                 answer
             }
+            Step::Script(_) => unreachable!("a script calls no script"),
             Step::SetAll { pairs: all } => {
                 let free = pairs(all).all(|(key, _)| self.seen(key).is_none());
                 if free {
@@ -181,7 +257,7 @@ impl<'s, H: Fn(&[u8]) -> Option<Record<'s>>, S: FnMut(&[u8]) -> Version> View<'s
     }
 
     fn seen(&self, key: &[u8]) -> Option<Held<'_>> {
-        let record = match self.changed.get(key) {
+        let record = match self.changed.get(key).or_else(|| self.earlier.get(key)) {
             Some(written) => written.record(),
             None => (self.held)(key)?,
         };
@@ -223,6 +299,7 @@ impl<'s, H: Fn(&[u8]) -> Option<Record<'s>>, S: FnMut(&[u8]) -> Version> View<'s
     }
 
     fn write(&mut self, key: &[u8], value: Option<Vec<u8>>, expires_at_ms: Option<u64>) {
+        self.copied += value.as_ref().map_or(0, Vec::len);
         let written =
             Written { key: key.into(), version: (self.assign)(key), expires_at_ms, value };
         self.changed.insert(key.into(), written);

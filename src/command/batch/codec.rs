@@ -8,6 +8,7 @@
 //! Integers are little-endian. A batch is checked as a whole when it is decoded, so that it can be
 //! iterated without errors.
 
+use super::call::{Call, next_sized, push_sized};
 use crate::{
     command::op::{Answer, Op},
     record::{KEY_SIZE_MAX, RECORD_SIZE_MAX, VALUE_SIZE_MAX, Version},
@@ -22,6 +23,7 @@ const OP: u8 = 1;
 const COPY: u8 = 2;
 const SET_ALL: u8 = 3;
 const WATCH: u8 = 4;
+const SCRIPT: u8 = 14;
 
 /// A request to the leader of a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +49,8 @@ pub enum Step<'a> {
         how: How,
     },
     Op(Op<'a>),
+    /// EVAL. If it fails, it has written nothing.
+    Script(Call<'a>),
     /// MSETNX.
     SetAll {
         /// See [`push_pair`].
@@ -130,6 +134,10 @@ impl Builder {
                 self.bytes.push(OP);
                 op.encode(&mut self.bytes);
             }
+            Step::Script(call) => {
+                self.bytes.push(SCRIPT);
+                call.encode(&mut self.bytes);
+            }
             Step::SetAll { pairs } => {
                 self.bytes.push(SET_ALL);
                 self.bytes.extend_from_slice(pairs);
@@ -192,6 +200,11 @@ impl<'a> Batch<'a> {
         self.watches.is_empty() && !watches && self.steps().count() > 1
     }
 
+    #[must_use]
+    pub fn has_script(&self) -> bool {
+        self.steps().any(|step| matches!(step, Step::Script(_)))
+    }
+
     /// All keys, some of them several times.
     pub fn keys(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
         let watched = self.watches().map(|(key, _)| key);
@@ -206,26 +219,30 @@ impl<'a> Step<'a> {
         match self {
             Self::Copy { .. } | Self::SetAll { .. } => false,
             Self::Op(op) => op.is_read(),
+            Self::Script(call) => call.read_only,
             Self::Watch { .. } => true,
         }
     }
 
     pub fn keys(self) -> impl Iterator<Item = &'a [u8]> {
-        let (one, other, pairs) = match self {
-            Self::Copy { from, to, .. } => (Some(from), Some(to), None),
-            Self::Op(op) => (Some(op.key), None, None),
-            Self::SetAll { pairs: all } => (None, None, Some(pairs(all).map(|(key, _)| key))),
-            Self::Watch { key } => (Some(key), None, None),
-        };
-        one.into_iter().chain(other).chain(pairs.into_iter().flatten())
+        let (mut one, mut other, mut all, mut declared) = (None, None, &[][..], None);
+        match self {
+            Self::Copy { from, to, .. } => (one, other) = (Some(from), Some(to)),
+            Self::Op(Op { key, .. }) | Self::Watch { key } => one = Some(key),
+            Self::Script(call) => declared = Some(call.keys.iter()),
+            Self::SetAll { pairs } => all = pairs,
+        }
+        std::iter::from_fn(move || match &mut declared {
+            Some(keys) => keys.next(),
+            None => one.take().or_else(|| other.take()).or_else(|| Some(next_pair(&mut all)?.0)),
+        })
     }
 }
 
 /// Appends a key and its value to the pairs of [`Step::SetAll`].
 pub fn push_pair(pairs: &mut Vec<u8>, key: &[u8], value: &[u8]) {
     push_key(pairs, key);
-    pairs.extend_from_slice(&(value.len() as u32).to_le_bytes());
-    pairs.extend_from_slice(value);
+    push_sized(pairs, value);
 }
 
 pub(super) fn pairs(pairs: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
@@ -244,13 +261,6 @@ fn next_key<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
     let (key, rest) = rest.split_at_checked(usize::from(u16::from_le_bytes(*size)))?;
     *bytes = rest;
     Some(key)
-}
-
-fn next_sized<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
-    let (size, rest) = bytes.split_first_chunk::<4>()?;
-    let (body, rest) = rest.split_at_checked(u32::from_le_bytes(*size) as usize)?;
-    *bytes = rest;
-    Some(body)
 }
 
 fn next_pair<'a>(bytes: &mut &'a [u8]) -> Option<(&'a [u8], &'a [u8])> {
@@ -274,6 +284,7 @@ fn next_step<'a>(bytes: &mut &'a [u8]) -> Option<Step<'a>> {
             Step::Copy { from: next_key(&mut body)?, to: next_key(&mut body)?, how }
         }
         OP => Step::Op(Op::decode(std::mem::take(&mut body))?),
+        SCRIPT => Step::Script(Call::decode(std::mem::take(&mut body))?),
         SET_ALL => {
             let pairs = body;
             while !body.is_empty() {

@@ -4,9 +4,13 @@
 //! write. Slots, leaders and waiting are the caller's business.
 
 mod apply;
+mod call;
 mod codec;
 
-pub use apply::{Applied, BATCH_RECORDS_MAX, LastVersions, Written};
+pub use apply::{
+    Applied, BATCH_RECORDS_MAX, Interpreter, Keyspace, LastVersions, ScriptResult, Written,
+};
+pub use call::{Call, EncodedCall, Words};
 pub use codec::{BATCH_SIZE_MAX, Batch, Builder, How, Step, Work, push_pair, watched};
 
 #[cfg(test)]

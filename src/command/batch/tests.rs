@@ -45,10 +45,11 @@ fn apply(
     };
     let mut seq = 99;
     let versions = LastVersions { last: &|_| version(50), dropped: &|_| 40 };
-    batch.apply(look, NOW, versions, |_| {
+    let assign = |_: &[u8]| {
         seq += 1;
         version(seq)
-    })
+    };
+    batch.apply(look, NOW, versions, assign, &mut |_, _| panic!("no scripts here"))
 }
 
 /// What it answers and writes, in one line.

@@ -26,6 +26,7 @@ const TEXT: u8 = 7;
 const STATUS: u8 = 8;
 const LIST: u8 = 9;
 const NIL_LIST: u8 = 10;
+const WRITTEN: u8 = 20;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Answer<'a> {
@@ -44,11 +45,20 @@ pub enum Answer<'a> {
     /// A word that is not data, such as a type.
     Status(Cow<'a, str>),
     Text(Cow<'a, str>),
+    /// The reply of a script, in the style of its client.
+    Written(Cow<'a, [u8]>),
 }
 
 impl<'a> Answer<'a> {
     pub(super) const fn error(text: &'static str) -> Self {
         Self::Error(Cow::Borrowed(text))
+    }
+
+    /// To TIME.
+    #[must_use]
+    pub fn time(wall_ms: u64) -> Self {
+        let text = |number: u64| Self::Bulk(number.to_string().into_bytes().into());
+        Self::List(vec![text(wall_ms / 1000), text(wall_ms % 1000 * 1000)])
     }
 
     pub fn write(&self, reply: &mut ReplyWriter<'_>) {
@@ -66,6 +76,7 @@ impl<'a> Answer<'a> {
             Self::Ok => reply.ok(),
             Self::Status(word) => reply.simple(word),
             Self::Text(text) => reply.lines(text),
+            Self::Written(bytes) => reply.one_written(bytes),
         }
     }
 
@@ -73,7 +84,7 @@ impl<'a> Answer<'a> {
     #[must_use]
     pub fn size(&self) -> usize {
         1 + match self {
-            Self::Bulk(value) => value.len(),
+            Self::Bulk(bytes) | Self::Written(bytes) => bytes.len(),
             Self::Error(text) | Self::Status(text) | Self::Text(text) => text.len(),
             Self::Integer(_) => 8,
             Self::List(answers) => answers.iter().map(|answer| 4 + answer.size()).sum(),
@@ -115,6 +126,10 @@ impl<'a> Answer<'a> {
                 out.push(TEXT);
                 out.extend_from_slice(text.as_bytes());
             }
+            Self::Written(bytes) => {
+                out.push(WRITTEN);
+                out.extend_from_slice(bytes);
+            }
         }
     }
 
@@ -137,6 +152,7 @@ impl<'a> Answer<'a> {
             OK => bare(Self::Ok),
             STATUS if !body.iter().any(u8::is_ascii_control) => Some(Self::Status(text(body)?)),
             TEXT => Some(Self::Text(text(body)?)),
+            WRITTEN if body.ends_with(b"\n") => Some(Self::Written(Cow::Borrowed(body))),
             _ => None,
         }
     }
@@ -156,6 +172,7 @@ impl<'a> Answer<'a> {
             Self::Ok => Answer::Ok,
             Self::Status(word) => Answer::Status(Cow::Owned(word.into_owned())),
             Self::Text(text) => Answer::Text(Cow::Owned(text.into_owned())),
+            Self::Written(bytes) => Answer::Written(Cow::Owned(bytes.into_owned())),
         }
     }
 }

@@ -7,7 +7,7 @@ use crate::{
         error::CommandError,
         lcs::LcsAsk,
         op::errors::NOT_AN_INTEGER,
-        request::{Command, Script},
+        request::{Command, Eval, Script},
         spec::{Parsed, Spec},
     },
     proto::{Args, integer},
@@ -86,7 +86,11 @@ pub(in crate::command) fn lcs(args: Args<'_>) -> Parsed<'_> {
     Ok(Command::Lcs { keys, ask })
 }
 
-pub(in crate::command) fn eval<'a>(args: Args<'a>, script: Script<'a>) -> Parsed<'a> {
+pub(in crate::command) fn eval<'a>(
+    args: Args<'a>,
+    script: Script<'a>,
+    read_only: bool,
+) -> Parsed<'a> {
     let (count, operands) = (number(args, 2)?, args.from(3));
     if count > operands.len() as i64 {
         let error = "ERR Number of keys can't be greater than number of args";
@@ -97,5 +101,5 @@ pub(in crate::command) fn eval<'a>(args: Args<'a>, script: Script<'a>) -> Parsed
     let keys = operands.first(count);
     keys.iter().try_for_each(|key| checked_key(key).map(drop))?;
     operands.from(count).iter().try_for_each(|value| checked_value(value).map(drop))?;
-    Ok(Command::Eval { script, keys, operands })
+    Ok(Command::Eval(Eval { script, operands, key_count: count, read_only }))
 }

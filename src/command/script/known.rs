@@ -55,8 +55,8 @@ impl Unfit {
     }
 }
 
-pub const NO_LUA: &str = "ERR this script is not supported: there is no Lua engine, only the scripts of common lock \
-    libraries (compare a key with a value, then DEL, PEXPIRE or SET it) and the counter script of django-redis";
+pub const NO_LUA: &str = "ERR this script is not supported until all members are upgraded: some have no Lua engine, \
+    only the scripts of common lock libraries and the counter script of django-redis";
 pub const FULL: &str = "ERR too many scripts are loaded; SCRIPT FLUSH removes them";
 /// For an unknown hash. Clients send the script then.
 pub const NO_SCRIPT: &str = "NOSCRIPT No matching script. Please use EVAL.";
@@ -66,8 +66,7 @@ impl KnownScript {
     ///
     /// # Errors
     /// If the keys or arguments do not fit the script.
-    pub fn action<'a>(self, keys: Args<'a>, operands: Args<'a>) -> Result<Action<'a>, Unfit> {
-        let arguments = operands.from(keys.len());
+    pub fn action<'a>(self, keys: Args<'a>, arguments: Args<'a>) -> Result<Action<'a>, Unfit> {
         let (Some(value), 1) = (arguments.get(0), keys.len()) else {
             return Err(Unfit::Arguments);
         };

@@ -26,6 +26,11 @@ pub fn hash(text: &[u8]) -> Hash {
     hash
 }
 
+#[must_use]
+pub fn hex(hash: &Hash) -> String {
+    hash.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
 /// Reads 40 hexadecimal digits, in any case.
 #[must_use]
 pub fn hash_of_hex(digits: &[u8]) -> Option<Hash> {

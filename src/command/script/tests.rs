@@ -203,11 +203,10 @@ fn shown(known: KnownScript, rest: &str) -> String {
         &mut progress,
     );
     let Step::Complete { args, .. } = step else { panic!("{step:?}") };
-    let Ok(Command::Eval { script: Script::Hash(b"0"), keys, operands }) = Command::parse(args)
-    else {
-        panic!("{line}")
-    };
-    match known.action(keys, operands) {
+    let Ok(Command::Eval(eval)) = Command::parse(args) else { panic!("{line}") };
+    assert_eq!(eval.script, Script::Hash(b"0"));
+    let (keys, arguments) = eval.operands();
+    match known.action(keys, arguments) {
         Ok(action) => {
             let mut bytes = Vec::new();
             Op::new(keys.get(0).unwrap_or_default(), action).encode(&mut bytes);

@@ -41,6 +41,7 @@ pub(crate) struct Source<'a> {
     pub(crate) clients: usize,
     /// Clients that wait for a WAIT.
     pub(crate) blocked: usize,
+    pub(crate) scripts: usize,
     /// The number of operations in progress, and their bytes.
     pub(crate) in_progress: (usize, usize),
     /// The default sections if it is empty.
@@ -131,6 +132,7 @@ fn memory(source: &Source<'_>, text: &mut String) {
     let bytes: u64 = Db::ALL.into_iter().map(|db| store.bytes(db)).sum();
     // Keys, values and versions, without the overhead of tables and buffers.
     line(text, format_args!("used_memory_dataset:{bytes}"));
+    line(text, format_args!("number_of_cached_scripts:{}", source.scripts));
     line(text, format_args!("maxmemory_policy:{}", settings.policy));
     let counted = capacity::counted(store);
     line(text, format_args!("mem_counted_for_evict:{counted}"));

@@ -69,7 +69,8 @@ impl Node {
 
     /// Reads the rules of users that have changed, and applies them to open connections.
     pub(crate) fn read_changed_users(&mut self, now: Now) {
-        let changed = std::mem::take(&mut self.replica.changed_users);
+        let mut changed = std::mem::take(&mut self.replica.changed_users);
+        changed.retain(|key| !self.scripts.on_changed(&self.replica.store, key));
         if changed.is_empty() {
             return;
         }

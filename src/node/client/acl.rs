@@ -74,7 +74,8 @@ impl Executor<'_> {
             return Done::Now(None);
         }
         let mut deleted = 0;
-        for name in names.iter() {
+        // The records of scripts have a zero in their keys.
+        for name in names.iter().filter(|name| !name.contains(&0)) {
             match self.local(Db::USERS, &Op::new(name, Action::Delete)) {
                 Answer::Integer(count) => {
                     self.accounts.users.remove(name);

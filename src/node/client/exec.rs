@@ -5,17 +5,18 @@
 //! the reply waits for all of them. A request that must be atomic and can't be is refused.
 
 use crate::{
+    acl::User,
     command::{
-        Command, Script, ScriptAsk, Spec,
+        Command, Eval, Spec,
         batch::{self, BATCH_SIZE_MAX, Builder, How, Step},
         lcs::LcsAsk,
         op::{Absence, Action, Answer, Op},
-        script,
     },
     conn::{Done, Transaction, Wait, Watched},
     node::{
         client::{
             background::Kind,
+            eval::Prepared,
             executor::{Executor, Place, needs_strong},
             fan_out::{Counts, Element, Join, Shape, Tally},
         },
@@ -120,10 +121,15 @@ impl Executor<'_> {
         &mut self,
         place: Place,
         transaction: Option<&Transaction>,
+        user: Option<&User>,
         reply: &mut ReplyWriter<'_>,
     ) -> Done {
         let Some(transaction) = transaction else { return Done::Now(None) };
-        let mut plan = Plan::default();
+        let Some(scripts) = self.prepare_all(place, transaction, (user, reply.style())) else {
+            reply.error(TOO_LARGE);
+            return Done::Now(None);
+        };
+        let (mut plan, mut scripts) = (Plan::default(), scripts.iter());
         let mut called = Vec::with_capacity(transaction.requests.len());
         let mut absences = Vec::with_capacity(called.capacity());
         for args in transaction.requests.iter() {
@@ -131,6 +137,9 @@ impl Executor<'_> {
             let command = Command::parse(args);
             absences.push(command.as_ref().ok().and_then(absence));
             match command {
+                Ok(Command::Eval(_)) => {
+                    self.plan_script(scripts.next().expect("each is prepared"), &mut plan);
+                }
                 Ok(command) => self.plan(place, command, &mut plan),
                 Err(error) if reply.style() == Style::Plain => plan.error(error.for_people()),
                 Err(error) => plan.error(error),
@@ -176,12 +185,6 @@ impl Executor<'_> {
             Command::MGet { keys } => plan.join(Join::List, ops(keys, Action::Get)),
             Command::MSet { pairs } => plan.join(Join::AllOk, pairs.pairs().map(set)),
             Command::Lcs { keys, ask } => plan.join(Join::Lcs(ask), ops(keys, Action::Get)),
-            Command::Eval { script, keys, operands } => {
-                match self.script_op(place, script, keys, operands) {
-                    Ok(op) => plan.join(Join::One, std::iter::once(Part::Step(Step::Op(op)))),
-                    Err(error) => plan.error(error),
-                }
-            }
             Command::Echo { message } | Command::Ping { message: Some(message) } => {
                 plan.known(Answer::Bulk(message.to_vec().into()));
             }
@@ -342,16 +345,23 @@ impl Executor<'_> {
         self.atomic_batch(place, &[], Shape::Joined(Join::One), &[part], reply)
     }
 
-    /// EVAL, EVALSHA.
     pub(super) fn eval(
         &mut self,
         place: Place,
-        script: Script<'_>,
-        (keys, operands): (Args<'_>, Args<'_>),
+        eval: Eval<'_>,
+        user: Option<&User>,
         reply: &mut ReplyWriter<'_>,
     ) -> Done {
-        match self.script_op(place, script, keys, operands) {
-            Ok(op) => self.op(place, "EVAL", &op, reply),
+        self.paxos.lua().begin_request();
+        match self.prepare(place, eval, (user, reply.style())) {
+            Ok(Prepared::Op(op)) => self.op(place, "EVAL", &op, reply),
+            Ok(Prepared::Call(encoded)) => {
+                let call = encoded.call();
+                if eval.operands().0.is_empty() || self.paxos.leads_alone(self.replica) {
+                    return self.script_at_once(&call, reply);
+                }
+                self.alone(place, "EVAL", Part::Step(Step::Script(call)), reply)
+            }
             Err(error) => {
                 reply.error(error);
                 Done::Now(None)
@@ -359,49 +369,39 @@ impl Executor<'_> {
         }
     }
 
-    /// The operation that a script does.
-    fn script_op<'a>(
+    /// The scripts of a transaction, in order; none if their texts and arguments are too large.
+    fn prepare_all<'a>(
         &mut self,
         place: Place,
-        script: Script<'_>,
-        keys: Args<'a>,
-        operands: Args<'a>,
-    ) -> Result<Op<'a>, String> {
-        let known = match script {
-            Script::Hash(digits) => self.scripts.of(digits).ok_or(script::NO_SCRIPT)?,
-            Script::Text(text) => self.scripts.learn(text, self.scripts_max)?.0,
-        };
-        if place.db != Db::STRONG {
-            return Err(needs_strong("EVAL"));
+        transaction: &'a Transaction,
+        client: (Option<&User>, Style),
+    ) -> Option<Vec<Result<Prepared<'a>, String>>> {
+        self.paxos.lua().begin_request();
+        let (mut all, mut room) = (Vec::new(), BATCH_SIZE_MAX);
+        for args in transaction.requests.iter() {
+            let called = Spec::of(args).ok().filter(|called| called.runs_script());
+            if let Some(Ok(Command::Eval(eval))) = called.map(|called| Command::of(called, args)) {
+                let prepared = self.prepare(place, eval, client);
+                if let Ok(Prepared::Call(call)) = &prepared {
+                    room = room.checked_sub(call.size())?;
+                }
+                all.push(prepared);
+            }
         }
-        if let Some(error) = self.capacity.shortage(&self.replica.store, &self.observer.settings)
-            && matches!(known, script::KnownScript::Acquire | script::KnownScript::Count { .. })
-        {
-            return Err(error.to_owned());
-        }
-        let action = known.action(keys, operands).map_err(|unfit| unfit.error())?;
-        Ok(Op::new(keys.get(0).unwrap_or_default(), action))
+        Some(all)
     }
 
-    pub(super) fn script(&mut self, ask: ScriptAsk<'_>, reply: &mut ReplyWriter<'_>) {
-        match ask {
-            ScriptAsk::Exists { hashes } => {
-                reply.array(hashes.len());
-                for digits in hashes.iter() {
-                    reply.integer(i64::from(self.scripts.of(digits).is_some()));
-                }
+    fn plan_script<'a>(&mut self, script: &'a Result<Prepared<'_>, String>, plan: &mut Plan<'a>) {
+        let step = match script {
+            Ok(Prepared::Call(call)) => Step::Script(call.call()),
+            Ok(Prepared::Op(op)) => Step::Op(*op),
+            Err(error) => return plan.error(error),
+        };
+        match step {
+            Step::Script(call) if step.keys().next().is_none() => {
+                plan.known(self.run_here(&call).0)
             }
-            ScriptAsk::Flush => {
-                self.scripts.clear();
-                reply.ok();
-            }
-            ScriptAsk::Load { text } => match self.scripts.learn(text, self.scripts_max) {
-                Ok((_, hash)) => {
-                    let digits: String = hash.iter().map(|byte| format!("{byte:02x}")).collect();
-                    reply.bulk(digits.as_bytes());
-                }
-                Err(error) => reply.error(error),
-            },
+            _ => plan.join(Join::One, std::iter::once(Part::Step(step))),
         }
     }
 
@@ -409,6 +409,9 @@ impl Executor<'_> {
     fn expected_of(&self, db: Db, part: &Part<'_>) -> usize {
         match part {
             Part::Step(Step::Op(op)) => self.expected(db, op),
+            Part::Step(Step::Script(call)) => {
+                call.keys.iter().map(|key| self.expected(db, &Op::new(key, Action::Get))).sum()
+            }
             Part::SetAll(_) | Part::Step(_) => 0,
         }
     }

@@ -54,6 +54,7 @@ pub(super) struct Executor<'a> {
     pub(super) renames: &'a mut Renames,
     pub(super) scripts: &'a mut Scripts,
     pub(super) scripts_max: usize,
+    pub(super) all_run_lua: bool,
     pub(super) rng: &'a mut Rng,
     pub(super) replica: &'a mut Replica,
     pub(super) peers: &'a mut Peers,
@@ -142,6 +143,10 @@ impl Host for Executor<'_> {
         self.capacity.admit((&self.replica.store, &self.observer.settings), called, args)
     }
 
+    fn defers_script(&mut self) -> bool {
+        self.scripts.defer(self.link, self.paxos.lua().is_busy())
+    }
+
     fn deny(&mut self, client: &Connection, denial: Denial) {
         self.note_denial(client, denial);
     }
@@ -203,6 +208,7 @@ impl Executor<'_> {
         reply: &mut ReplyWriter<'_>,
     ) -> Done {
         let Place { db, ticket, .. } = place;
+        let viewer = user.clone().filter(|user| !user.sees_all());
         match *command {
             Command::Ask(ask) => self.ask(db, ticket, ask, reply),
             Command::Copy { name, from, to, how } => {
@@ -213,16 +219,14 @@ impl Executor<'_> {
                 Done::Now(self.all_durable())
             }
             Command::Del { keys } => self.ops(place, Kind::Delete, keys, reply),
-            Command::Eval { script, keys, operands } => {
-                self.eval(place, script, (keys, operands), reply)
-            }
-            Command::Exec => self.exec(place, transaction, reply),
+            Command::Eval(eval) => self.eval(place, eval, user.as_deref(), reply),
+            Command::Exec => self.exec(place, transaction, user.as_deref(), reply),
             Command::Exists { keys } => self.ops(place, Kind::Exists, keys, reply),
             Command::FlushAll => self.flush_all(ticket, reply),
             Command::FlushDb => self.flush(db, ticket, reply),
             Command::Info { sections } => self.info(sections, reply),
             Command::Keys { pattern } => {
-                let search = KeySearch::new(db, pattern, reply.style()).only_for(user);
+                let search = KeySearch::new(db, pattern, reply.style()).only_for(viewer);
                 self.inquire_alone(ticket, About::Job(Job::Keys(search)))
             }
             Command::LastSave => {
@@ -234,7 +238,7 @@ impl Executor<'_> {
             Command::MSet { pairs } => self.ops(place, Kind::Set, pairs, reply),
             Command::MSetNx { pairs } => self.set_all(place, pairs, reply),
             Command::RandomKey => {
-                let search = RandomSearch::new(&self.replica.store, db, self.rng).only_for(user);
+                let search = RandomSearch::new(&self.replica.store, db, self.rng).only_for(viewer);
                 self.inquire_alone(ticket, About::Job(Job::Random(Box::new(search))))
             }
             Command::Records { at } => self.records(db, at, reply),
@@ -243,14 +247,11 @@ impl Executor<'_> {
             }
             Command::Save { background } => Done::Now(self.save(background, reply)),
             Command::Scan { cursor, pattern, count, nothing } => {
-                let scan = Scan { cursor, pattern, count, nothing, user: user.as_deref() };
+                let scan = Scan { cursor, pattern, count, nothing, user: viewer.as_deref() };
                 scan.run(&self.replica.store, db, self.now.wall_ms, reply);
                 Done::Now(self.all_durable())
             }
-            Command::Script(ask) => {
-                self.script(ask, reply);
-                Done::Now(None)
-            }
+            Command::Script(ask) => self.script(ticket, ask, reply),
             Command::Status => self.inquire(ticket, About::Status),
             Command::StatusJson => self.inquire(ticket, About::StatusJson),
             Command::Time => {
@@ -305,10 +306,7 @@ impl Executor<'_> {
 
     /// TIME.
     pub(super) fn time(&self) -> Answer<'static> {
-        let wall_ms = self.peers.clock.shown_ms(self.now.mono);
-        let (seconds, millis) = (wall_ms / 1000, wall_ms % 1000);
-        let text = |number: u64| Answer::Bulk(number.to_string().into_bytes().into());
-        Answer::List(vec![text(seconds), text(millis * 1000)])
+        Answer::time(self.peers.clock.shown_ms(self.now.mono))
     }
 
     /// Leaves a request to the whole node, which answers it in the same turn or later.
@@ -378,6 +376,7 @@ impl Executor<'_> {
             removal: self.removal,
             clients: self.clients,
             blocked: self.blocked,
+            scripts: self.scripts.len(),
             in_progress: (paxos.0 + quorum.0, paxos.1 + quorum.1),
             sections,
         });

@@ -2,7 +2,7 @@
 //! connection are carried out, and answered right after that, when the whole node is accessible.
 
 use crate::{
-    command::Kill,
+    command::{Kill, op::Answer},
     conn::Ticket,
     members::Change,
     node::{
@@ -46,6 +46,8 @@ pub(crate) enum About {
     /// MONITOR, in the style of the connection.
     Monitor(Style),
     Page(Get),
+    /// The answer to a change of scripts, for when the members in reach have it.
+    Replicated(Answer<'static>),
     Shutdown,
     /// DEBUG SLEEP.
     Sleep(Millis),
@@ -109,6 +111,7 @@ impl Node {
                     self.sleeps.begin(now.mono + GUESS_PAUSE, place, Delayed::WrongPassword(get));
                 }
                 About::Replicas { db, key } => self.begin_locate(now, (link, ticket), db, &key),
+                About::Replicated(answer) => self.answer_when_replicated(now, place, answer),
                 About::Status => {
                     let text = self.status(now);
                     self.reply(link, ticket, |writer| writer.lines(&text));
@@ -134,6 +137,7 @@ impl Node {
     pub(crate) fn forget_inquiries(&mut self, link: LinkId) {
         self.strangers.for_pages.retain(|open| *open != link);
         self.waits.forget(link);
+        self.scripts.forget(link);
         self.locates.forget(link);
         self.background.forget(link);
         self.sleeps.forget(link);

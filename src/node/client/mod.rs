@@ -16,6 +16,7 @@ pub(crate) mod about_node;
 pub(crate) mod accounts;
 mod acl;
 pub(crate) mod background;
+mod eval;
 pub(crate) mod exec;
 pub(crate) mod executor;
 pub(crate) mod fan_out;
@@ -48,6 +49,7 @@ pub(crate) enum Input<'a> {
 impl Node {
     pub(crate) fn run_client(&mut self, now: Now, link: LinkId, input: Input<'_>) {
         let (clients, blocked) = (self.client_count(), self.waits.len());
+        let all_run_lua = self.all_run_lua();
         let Some(End::Client { connection, waits, wrote, asked, client_info, proof, .. }) =
             self.links.end_mut(link)
         else {
@@ -67,6 +69,7 @@ impl Node {
             renames: &mut self.renames,
             scripts: &mut self.scripts,
             scripts_max: self.limits.scripts_max,
+            all_run_lua,
             rng: &mut self.rng,
             replica: &mut self.replica,
             peers: &mut self.peers,

@@ -3,7 +3,7 @@
 
 use crate::{
     command::{
-        batch::Builder,
+        batch::{Builder, Call},
         op::{Answer, Op},
     },
     conn::{Done, Host as _, Wait},
@@ -105,6 +105,17 @@ impl Executor<'_> {
             kind.join().write(&answers, reply);
         }
         self.end_op(by, place.db, batch)
+    }
+
+    /// A script that needs no other member.
+    pub(super) fn script_at_once(&mut self, call: &Call<'_>, reply: &mut ReplyWriter<'_>) -> Done {
+        if !call.read_only {
+            self.wrote.note(Db::STRONG);
+        }
+        self.stats.load.on_begun(Db::STRONG);
+        let (answer, batch) = self.run_here(call);
+        answer.write(reply);
+        self.end_op(By::LoneLeader, Db::STRONG, batch)
     }
 
     #[inline]

@@ -1,38 +1,157 @@
-//! The known scripts that clients have sent, by hash. They are not stored: clients send a script again when
-//! its hash is unknown.
+//! The scripts that are known by their hashes, and the clients that wait to run one.
+//!
+//! Each script is a record in the database of users, under a key that is no user's name. So it is logged,
+//! sent to all members and repaired as they are. Its value is a byte that says whether SCRIPT LOAD
+//! brought it, then its text.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+};
 
-use crate::command::script::{self, Hash, KnownScript};
+use crate::{
+    command::script::{self, Hash, KnownScript},
+    lua::CpuClock,
+    node::{LinkId, Node, client::Input},
+    record::Db,
+    store::Store,
+    time::Now,
+};
+
+/// Before the hash in the key of a record.
+const PREFIX: &[u8] = b"\0script ";
+
+#[derive(Clone, Debug, Hash)]
+pub(super) struct Cached {
+    pub(super) text: Arc<[u8]>,
+    pub(super) known: Option<KnownScript>,
+    /// By SCRIPT LOAD: it is never evicted.
+    pub(super) is_loaded: bool,
+    /// Whether it has a record. Otherwise only this node knows it, until it stops.
+    pub(super) is_stored: bool,
+    used: u64,
+}
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Scripts {
-    known: BTreeMap<Hash, KnownScript>,
+    cached: BTreeMap<Hash, Cached>,
+    uses: u64,
+    /// Clients whose next request needs the interpreter, which has had its share of a turn.
+    waiting: VecDeque<LinkId>,
+    /// The first of them goes on just now.
+    is_resuming: bool,
+}
+
+pub(super) fn key_of(hash: &Hash) -> Vec<u8> {
+    [PREFIX, hash].concat()
+}
+
+impl Cached {
+    pub(super) fn value(&self) -> Vec<u8> {
+        [&[u8::from(self.is_loaded)], &*self.text].concat()
+    }
 }
 
 impl Scripts {
-    /// # Errors
-    /// If the script is not recognized, or there are too many.
-    pub(crate) fn learn(
-        &mut self,
-        text: &[u8],
-        most: usize,
-    ) -> Result<(KnownScript, Hash), &'static str> {
-        let known = script::recognize(text).ok_or(script::NO_LUA)?;
-        let hash = script::hash(text);
-        if self.known.len() >= most && !self.known.contains_key(&hash) {
-            return Err(script::FULL);
+    pub(crate) fn len(&self) -> usize {
+        self.cached.len()
+    }
+
+    pub(super) fn contains(&self, hash: &Hash) -> bool {
+        self.cached.contains_key(hash)
+    }
+
+    /// Counts as a use.
+    pub(super) fn get(&mut self, hash: &Hash) -> Option<&mut Cached> {
+        let cached = self.cached.get_mut(hash)?;
+        self.uses += 1;
+        cached.used = self.uses;
+        Some(cached)
+    }
+
+    pub(super) fn insert(&mut self, hash: Hash, text: &[u8]) -> &mut Cached {
+        self.uses += 1;
+        self.cached.entry(hash).or_insert_with(|| {
+            let (known, used) = (script::recognize(text), self.uses);
+            Cached { text: text.into(), known, is_loaded: false, is_stored: false, used }
+        })
+    }
+
+    pub(super) fn remove(&mut self, hash: &Hash) {
+        self.cached.remove(hash);
+    }
+
+    pub(super) fn hashes(&self) -> Vec<Hash> {
+        self.cached.keys().copied().collect()
+    }
+
+    /// The least recently used script that only EVAL has brought.
+    pub(super) fn evictable(&self) -> Option<Hash> {
+        let of_eval = self.cached.iter().filter(|(_, cached)| !cached.is_loaded);
+        of_eval.min_by_key(|(_, cached)| cached.used).map(|(hash, _)| *hash)
+    }
+
+    /// A record of the database of users has changed. Returns whether it is that of a script.
+    pub(super) fn on_changed(&mut self, store: &Store, key: &[u8]) -> bool {
+        let Some(Ok(hash)) = key.strip_prefix(PREFIX).map(Hash::try_from) else { return false };
+        match store.get(Db::USERS, key).and_then(|record| record.value?.split_first()) {
+            Some((loaded, text)) => {
+                let cached = self.insert(hash, text);
+                (cached.is_loaded, cached.is_stored) = (*loaded == 1, true);
+            }
+            None => self.remove(&hash),
         }
-        self.known.insert(hash, known);
-        Ok((known, hash))
+        true
     }
 
-    /// `digits` are hexadecimal.
-    pub(crate) fn of(&self, digits: &[u8]) -> Option<KnownScript> {
-        self.known.get(&script::hash_of_hex(digits)?).copied()
+    /// Whether a client must wait for a later turn. It is queued then, and nobody passes it.
+    pub(super) fn defer(&mut self, link: LinkId, is_busy: bool) -> bool {
+        let waits = is_busy || (self.has_waiting() && !self.is_resuming);
+        if waits && !self.waiting.contains(&link) {
+            self.waiting.push_back(link);
+        }
+        waits
     }
 
-    pub(crate) fn clear(&mut self) {
-        self.known.clear();
+    pub(crate) fn has_waiting(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    /// A connection is closed.
+    pub(super) fn forget(&mut self, link: LinkId) {
+        self.waiting.retain(|waiting| *waiting != link);
+    }
+}
+
+impl Node {
+    /// Whether all members understand scripts in batches, their answers and their records. Until then
+    /// only the scripts of [`script::recognize`] run.
+    pub(crate) const fn all_run_lua(&self) -> bool {
+        true
+    }
+
+    /// Limits scripts by time too. Without a clock only their steps and memory are, and a run can be
+    /// repeated exactly.
+    pub const fn set_cpu_clock(&mut self, clock: CpuClock) {
+        self.paxos.lua().set_clock(clock);
+    }
+
+    pub(crate) fn resume_scripts(&mut self, now: Now) {
+        self.scripts.is_resuming = true;
+        while !self.paxos.lua().is_busy()
+            && !self.holds_clients()
+            && let Some(link) = self.scripts.waiting.pop_front()
+        {
+            self.run_client(now, link, Input::Resume);
+        }
+        self.scripts.is_resuming = false;
+    }
+
+    pub(crate) fn end_turn_of_scripts(&mut self, now: Now) {
+        for denial in self.paxos.lua().end_turn() {
+            // The client may be one of another node.
+            let most = self.observer.settings.acl_log_len;
+            self.observer.acl_log.note(now.wall_ms, denial, String::new(), most);
+        }
     }
 }

@@ -10,6 +10,7 @@
 //! so it counts itself only if all members must acknowledge.
 
 use crate::{
+    command::op::Answer,
     conn::Ticket,
     log::Batch,
     node::{LinkId, Node, client::state::Wrote, peers::Peers},
@@ -25,6 +26,7 @@ const NOT_SYNCED: &str = "ERR WAITAOF cannot count other nodes with --fsync ever
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Waits {
     open: Vec<Waiting>,
+    replicating: Vec<Replicating>,
 }
 
 impl Waits {
@@ -40,6 +42,17 @@ struct Waiting {
     wanted: Wanted,
     until: Option<Instant>,
     wrote: Wrote,
+    marks: Vec<Mark>,
+}
+
+/// An answer that waits for the log, and for a while for the peers that are connected.
+#[derive(Clone, Debug, Hash)]
+struct Replicating {
+    place: (LinkId, Ticket),
+    answer: Answer<'static>,
+    batch: Option<Batch>,
+    /// None once that time is over.
+    until: Option<Instant>,
     marks: Vec<Mark>,
 }
 
@@ -99,16 +112,54 @@ impl Waiting {
 
 impl Waits {
     pub(crate) fn next_timer(&self) -> Option<Instant> {
-        self.open.iter().filter_map(|waiting| waiting.until).min()
+        let replicating = self.replicating.iter().filter_map(|waiting| waiting.until);
+        self.open.iter().filter_map(|waiting| waiting.until).chain(replicating).min()
     }
 
     /// A connection is closed.
     pub(crate) fn forget(&mut self, link: LinkId) {
         self.open.retain(|waiting| waiting.link != link);
+        self.replicating.retain(|waiting| waiting.place.0 != link);
     }
 }
 
 impl Node {
+    fn marks(&self) -> Vec<Mark> {
+        let marks = self.peers.iter().map(|peer| {
+            let (generation, end) = (peer.generation, peer.outbox.end());
+            Mark { peer: peer.id, generation, end }
+        });
+        marks.collect()
+    }
+
+    /// A client may send its next request to another node.
+    pub(crate) fn answer_when_replicated(
+        &mut self,
+        now: Now,
+        place: (LinkId, Ticket),
+        answer: Answer<'static>,
+    ) {
+        let (batch, marks) = (self.replica.group_commit.wait_for_all(), self.marks());
+        let until = Some(now.mono + self.timing.heartbeat);
+        self.waits.replicating.push(Replicating { place, answer, batch, until, marks });
+    }
+
+    fn answer_replicated(&mut self, now: Now) {
+        let lacks = |mark: &Mark| {
+            let mut live = self.peers.iter().filter(|peer| peer.live && peer.id == mark.peer);
+            live.any(|peer| peer.generation == mark.generation && peer.outbox.acked() < mark.end)
+        };
+        let over =
+            self.waits.replicating.extract_if(.., |Replicating { batch, until, marks, .. }| {
+                until.take_if(|until| *until <= now.mono || !marks.iter().any(lacks));
+                until.is_none()
+                    && batch.is_none_or(|batch| self.replica.group_commit.is_durable(batch))
+            });
+        for Replicating { place: (link, ticket), answer, .. } in over.collect::<Vec<_>>() {
+            self.reply(link, ticket, |writer| answer.write(writer));
+        }
+    }
+
     pub(crate) fn begin_wait(
         &mut self,
         now: Now,
@@ -116,11 +167,7 @@ impl Node {
         wrote: Wrote,
         (wanted, timeout): (Wanted, Option<Millis>),
     ) {
-        let marks = self.peers.iter().map(|peer| {
-            let (generation, end) = (peer.generation, peer.outbox.end());
-            Mark { peer: peer.id, generation, end }
-        });
-        let marks = marks.collect();
+        let marks = self.marks();
         let until = timeout.map(|timeout| now.mono + timeout);
         self.waits.open.push(Waiting { link, ticket, wanted, until, wrote, marks });
         self.run_waits(now);
@@ -150,6 +197,9 @@ impl Node {
 
     /// Replies to requests that are complete or late.
     pub(crate) fn run_waits(&mut self, now: Now) {
+        if !self.waits.replicating.is_empty() {
+            self.answer_replicated(now);
+        }
         if self.waits.open.is_empty() {
             return;
         }

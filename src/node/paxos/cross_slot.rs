@@ -62,7 +62,8 @@ impl Paxos {
         if leads && !self.is_full(ctx) && sent == seen {
             let led = self.ballots(slots());
             let waiting = (ReplyTo::Peer { node: from, id }, ctx.now.mono + self.timing.request);
-            match self.leader.execute_batch(ctx, Led(&led), (batch, bytes), waiting) {
+            match self.leader.execute_batch(ctx, &mut self.lua, Led(&led), (batch, bytes), waiting)
+            {
                 Ok(()) => {
                     reached(Hook::ForwardTaken);
                     return Ok(());
@@ -75,7 +76,7 @@ impl Paxos {
                     self.answer(waiting.0, why);
                     return Ok(());
                 }
-                Err(BatchError::ReadsInFlight) => {}
+                Err(BatchError::ReadsInFlight | BatchError::ScriptsBusy) => {}
             }
         } else if leads && !self.is_full(ctx) {
             say(Word::TurnedAway { peer: from.0, slot: refused.unwrap_or(first) });

@@ -15,6 +15,7 @@ use crate::{
     command::op::Answer,
     limits::{Limits, Timing},
     log::Batch,
+    lua::Engine,
     members::Members,
     node::{
         admin::count::Count,
@@ -92,6 +93,7 @@ pub(crate) struct Paxos {
     acceptor: Acceptor,
     leadership: Leadership,
     leader: Leader,
+    lua: Engine,
     follower_reads: FollowerReads,
     forwards: Forwards,
     campaigns: Vec<Campaign>,
@@ -164,6 +166,7 @@ impl Paxos {
             acceptor: Acceptor::new(slots),
             leadership: Leadership::new(me, candidates, slots, members.cluster_id(), now.mono),
             leader: Leader::new(me, quorums, slots),
+            lua: Engine::new(&limits, timing.heartbeat),
             follower_reads: FollowerReads::default(),
             forwards: Forwards::new(seed / 2),
             campaigns: Vec::new(),

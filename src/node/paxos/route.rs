@@ -183,10 +183,16 @@ impl Paxos {
         match request.work() {
             Work::Batch(batch) => {
                 let (led, work) = (self.ballots(request.slots()), (&batch, request.bytes()));
-                match self.leader.execute_batch(ctx, Led(&led), work, (origin, deadline)) {
+                match self.leader.execute_batch(
+                    ctx,
+                    &mut self.lua,
+                    Led(&led),
+                    work,
+                    (origin, deadline),
+                ) {
                     Ok(()) => {}
                     Err(BatchError::TooLarge(why)) => self.execute_separately(ctx, &request, why),
-                    Err(BatchError::ReadsInFlight) => {
+                    Err(BatchError::ReadsInFlight | BatchError::ScriptsBusy) => {
                         reached(Hook::Parked);
                         self.retry_at.get_or_insert(ctx.now.mono + RETRY);
                         self.forwards.park(request);

@@ -70,7 +70,7 @@ impl Mixed {
     /// A request on a pair of keys that is atomic also if their slots have different leaders: it
     /// watches its keys, or fails with CROSSSLOT.
     pub(super) fn atomic(&self, chance: &mut Chance, op: Op) -> Op {
-        let watched = |parts| Op::Transact { watched: true, parts };
+        let watched = |parts| Op::Transact { watched: true, parts, script: false };
         match op {
             op if !self.apart => op,
             Op::Both { keys, value } => {
@@ -94,7 +94,9 @@ impl Mixed {
         let dice = chance.below(100);
         match op {
             Op::FlushAll | Op::FlushDb | Op::Save => op,
-            Op::Set { key, value } if dice < self.discards_percent => Op::Discard { key, value },
+            Op::Set { key, value } if dice < self.discards_percent => {
+                Op::Discard { key, value, abort: None }
+            }
             op if transact => self.transaction(chance, &op, opening),
             Op::Get { key } if key.starts_with("hot") && chance.percent(self.scripts_percent) => {
                 // The value is chosen once all writes are known.
@@ -159,7 +161,7 @@ impl Mixed {
             let key = parts.remove(0).key().to_owned();
             parts.push(Part::Del { key });
         }
-        Op::Transact { watched, parts }
+        Op::Transact { watched, parts, script: false }
     }
 
     /// A request on databases 1 and 2, perhaps on `other` too.
@@ -185,7 +187,7 @@ impl Mixed {
                 Op::SetFor { key, value, for_ms: chance.pick(&[1, 30, 300, 2000]) }
             }
             Op::Set { key, value } if chance.percent(self.discards_percent) => {
-                Op::Discard { key, value }
+                Op::Discard { key, value, abort: None }
             }
             op => op,
         }

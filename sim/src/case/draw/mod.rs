@@ -13,6 +13,7 @@ mod rolling;
 mod scans;
 mod scenario;
 mod schedule;
+mod scripts;
 mod sizes;
 mod style;
 mod users;
@@ -46,6 +47,7 @@ impl Case {
         scans::add(seed, &mut config, &mut workload);
         waits::add(seed, &config, &mut workload);
         users::add(seed, &config, &mut workload);
+        scripts::add(seed, &mut config, &mut workload);
         if !sound {
             restored::add(seed, &mut config, &faults);
             backups::add(seed, &mut config, &mut workload, &faults);

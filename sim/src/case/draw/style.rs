@@ -329,7 +329,7 @@ fn unless(chance: &mut Chance, keys: Vec<String>, value: String) -> Op {
         1 => Op::Del { key: one() },
         2 | 3 => {
             let parts = keys.into_iter().map(|key| Part::Del { key }).collect();
-            Op::Transact { watched: false, parts }
+            Op::Transact { watched: false, parts, script: false }
         }
         4 | 5 => Op::GetBoth { keys },
         _ => Op::MSetNx { keys, value },

@@ -102,7 +102,7 @@ fn part(kind: &str, index: usize, value: &str) -> Part {
 fn run(watched: bool, parts: &[Part], span: (u64, u64), replies: Option<&[&str]>) -> Entry {
     let value = |value: &&str| (!value.is_empty()).then(|| value.as_bytes().to_vec());
     let replies = replies.map(|replies| Outcome::List(replies.iter().map(value).collect()));
-    let op = Op::Transact { watched, parts: parts.to_vec() };
+    let op = Op::Transact { watched, parts: parts.to_vec(), script: false };
     entry(op, span, replies.unwrap_or(Outcome::InDoubt))
 }
 

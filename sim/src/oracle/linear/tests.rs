@@ -213,7 +213,7 @@ fn a_majority_keeps_expired_records_for_a_while() {
 
 #[test]
 fn a_discarded_write_has_no_effect() {
-    let discard = Op::Discard { key: "k".to_owned(), value: "v1".to_owned() };
+    let discard = Op::Discard { key: "k".to_owned(), value: "v1".to_owned(), abort: None };
     let discard = with(discard, (1, 2), Outcome::Done);
     assert_eq!(wrong(vec![discard.clone(), lacks((3, 4))], &[]), None);
     assert!(wrong(vec![discard, read("v1", (3, 4))], &[]).is_some());

@@ -5,9 +5,14 @@
 //! confirmed.
 
 use crate::{
-    command::op::{Effect, Held, Op},
+    command::{
+        batch::Call,
+        op::{Action, Effect, Held, Op},
+    },
     log::Batch,
+    lua::Engine,
     node::{
+        ctx::Ctx,
         paxos::{Answer, Paxos},
         replica::Replica,
     },
@@ -57,6 +62,39 @@ impl Paxos {
         Some(self.write_alone(replica, key, value, expires_at_ms))
     }
 
+    pub(crate) const fn lua(&mut self) -> &mut Engine {
+        &mut self.lua
+    }
+
+    /// The same for a script. Any node may run one that has no keys. What it writes is atomic because it
+    /// is in one batch of the log.
+    pub(crate) fn run_script_alone(
+        &mut self,
+        ctx: &mut Ctx<'_>,
+        call: &Call<'_>,
+    ) -> (Answer<'static>, Option<Batch>) {
+        let (wall_ms, mut wait) = (ctx.now.wall_ms, None);
+        for key in call.keys.iter() {
+            // This deletes an expired value for good, whatever the clock does later.
+            let look = Op::new(key, Action::Exists);
+            wait = wait.max(self.execute_alone(ctx.replica, wall_ms, &look, |_, _| {}));
+        }
+        let store = &ctx.replica.store;
+        let assign = |key: &[u8]| {
+            self.leader.seq += 1;
+            Version::accepted(self.acceptor.promised(store.key(key).slot.0), self.leader.seq)
+        };
+        let held = |key: &[u8]| store.get(Db::STRONG, key);
+        let applied = call.apply(held, wall_ms, assign, &mut |call, keyspace| {
+            self.lua.run(call, keyspace, (wall_ms, ctx.rng))
+        });
+        for written in applied.iter().flat_map(|applied| &applied.written) {
+            let key = ctx.replica.store.key(&written.key);
+            wait = Some(self.accept_alone(ctx.replica, key, &written.record()));
+        }
+        (applied.map_or_else(|error| error, |applied| applied.answer), wait)
+    }
+
     fn write_alone(
         &mut self,
         replica: &mut Replica,
@@ -64,16 +102,21 @@ impl Paxos {
         value: Option<&[u8]>,
         expires_at_ms: Option<u64>,
     ) -> Batch {
+        self.leader.seq += 1;
+        let version = Version::accepted(self.acceptor.promised(key.slot.0), self.leader.seq);
+        let record = Record { db: Db::STRONG, key: key.bytes, version, expires_at_ms, value };
+        self.accept_alone(replica, key, &record)
+    }
+
+    #[inline(always)]
+    fn accept_alone(&mut self, replica: &mut Replica, key: Key<'_>, record: &Record<'_>) -> Batch {
         let (leader, batch) = (&mut self.leader, replica.group_commit.gathering());
-        leader.seq += 1;
         leader.on_requested(key.slot.0, leader.seq);
         leader.reads.wait_for_log(batch);
-        let version = Version::accepted(self.acceptor.promised(key.slot.0), leader.seq);
-        if value.is_none() {
-            leader.tombstones.push((key.slot.0, key.bytes.into(), version));
+        if record.value.is_none() {
+            leader.tombstones.push((key.slot.0, key.bytes.into(), record.version));
         }
-        let record = Record { db: Db::STRONG, key: key.bytes, version, expires_at_ms, value };
-        replica.accept_at(key, &record).expect("a new version is above all others");
+        replica.accept_at(key, record).expect("a new version is above all others");
         batch
     }
 }

@@ -11,6 +11,7 @@ use crate::{
         batch::{BATCH_RECORDS_MAX, Batch, LastVersions, Written},
         op::Answer,
     },
+    lua::Engine,
     node::{
         ctx::Ctx,
         inflight::Number,
@@ -67,12 +68,15 @@ pub(in crate::node::paxos) enum BatchError {
     TooLarge(Answer<'static>),
     /// It has read records in flight that don't fit into its frame. They will be committed soon.
     ReadsInFlight,
+    /// It has a script, and scripts have had their share of this turn.
+    ScriptsBusy,
 }
 
 impl Leader {
     pub(in crate::node::paxos) fn execute_batch(
         &mut self,
         ctx: &mut Ctx<'_>,
+        lua: &mut Engine,
         led: Led<'_>,
         (batch, bytes): (&Batch<'_>, &[u8]),
         (origin, deadline): (ReplyTo, Instant),
@@ -81,6 +85,10 @@ impl Leader {
         if led.0.len() > ATOMIC_BATCH_SLOTS_MAX && ctx.peers.iter().next().is_some() {
             return Err(BatchError::TooLarge(Answer::Error(TOO_MANY_SLOTS.into())));
         }
+        if lua.is_busy() && batch.has_script() {
+            return Err(BatchError::ScriptsBusy);
+        }
+        lua.begin_request();
         let keys: BTreeSet<&[u8]> = batch.keys().collect();
         for key in &keys {
             self.make_current(ctx, led.of(key, slots), key);
@@ -95,7 +103,10 @@ impl Leader {
             Version::accepted(led.of(key, slots).1, seq)
         };
         let held = |key: &[u8]| store.get(Db::STRONG, key);
-        let applied = batch.apply(held, ctx.now.wall_ms, versions, assign);
+        let applied =
+            batch.apply(held, ctx.now.wall_ms, versions, assign, &mut |call, keyspace| {
+                lua.run(call, keyspace, (ctx.now.wall_ms, ctx.rng))
+            });
         self.seq = seq;
         let mut applied = applied.map_err(BatchError::TooLarge)?;
         applied.written.truncate(if planted(Mutant::BatchHalfWritten) { 1 } else { usize::MAX });

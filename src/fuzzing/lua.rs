@@ -1,0 +1,98 @@
+//! Arbitrary bytes as a script, and as the input of each parser that scripts have.
+
+use crate::{
+    buffer::OutBuf,
+    command::batch::Call,
+    limits::Limits,
+    lua::Engine,
+    proto::{Style, Workspace, reply::ReplyWriter},
+    record::Version,
+    rng::Rng,
+    time::Millis,
+};
+
+/// Whether `b` is `a` after encoding and decoding, which round numbers and cut deep tables.
+const SAME: &str = "local function same(a, b, depth)
+      if type(a) == 'number' then return a == b or a ~= a or math.abs(a - b) <= math.abs(a) * 1e-13 or b == 2 * b end
+      if type(a) ~= 'table' then return a == b end
+      if depth == 16 then return true end
+      for key, value in pairs(a) do
+        if type(key) ~= 'table' and not same(value, b[key], depth + 1) then return false end
+      end
+      return true
+    end";
+const JSON: &str =
+    "cjson.encode_invalid_numbers(true) local ok, value = pcall(cjson.decode, ARGV[1])
+    return not ok or same(value, cjson.decode(cjson.encode(value)), 0)";
+const MSGPACK: &str = "local ok, value = pcall(cmsgpack.unpack, ARGV[1])
+    return not ok or same(value, cmsgpack.unpack(cmsgpack.pack(value)), 0)";
+const STRUCT: &str = "local values = {pcall(struct.unpack, ARGV[1], ARGV[2])}
+    local packs, packed = pcall(struct.pack, ARGV[1], unpack(values, 2))
+    local is_fixed, size = pcall(struct.size, ARGV[1])
+    return not (values[1] and is_fixed) or packs and #packed == size and values[#values] == size + 1";
+/// The result of each function on patterns, as one text.
+const PATTERNS: &str = "local pattern, text = ... local all = ''
+    local function note(ok, ...)
+      for i = 1, ok and select('#', ...) or 0 do all = all .. tostring((select(i, ...))) .. ',' end
+      all = all .. tostring(ok) .. ';'
+    end
+    note(pcall(string.find, text, pattern)) note(pcall(string.match, text, pattern, -3))
+    note(pcall(string.gsub, text, pattern, '<%1%0%%>')) note(pcall(string.gsub, text, pattern, {a = 1}, 2))
+    note(pcall(string.gsub, text, pattern, function(...) return select('#', ...) end))
+    note(pcall(function() for a, b in text:gmatch(pattern) do note(true, a, b) end end))
+    return all";
+
+/// The first byte chooses what the rest is. Nothing may crash or go on without end, what is decoded must
+/// survive encoding, and patterns must match as in Lua's own library.
+///
+/// # Panics
+/// If not.
+pub fn lua(data: &[u8]) {
+    let Some((choice, rest)) = data.split_first() else { return };
+    let limits = Limits { script_steps_max: 50_000, script_memory_max: 1 << 20, ..Limits::DEFAULT };
+    let run =
+        |text: &[u8], words: &[&[u8]]| eval(&mut Engine::new(&limits, Millis(0)), text, words);
+    let mut lines = rest.splitn(2, |byte| *byte == b'\n');
+    let two = [(); 2].map(|()| lines.next().unwrap_or_default());
+    let is_over = |reply: &[u8]| reply.starts_with(b"-ERR the script exceeded");
+    let holds = |script: &str, words: &[&[u8]]| {
+        let reply = run(format!("{SAME} {script}").as_bytes(), words);
+        assert!(reply == b":1\r\n" || is_over(&reply), "{}", reply.escape_ascii());
+    };
+    match choice % 8 {
+        0 => holds(JSON, &[rest]),
+        1 => holds(MSGPACK, &[rest]),
+        2 => holds(STRUCT, &two),
+        3 => {
+            let script = format!("return (function(...) {PATTERNS} end)(unpack(ARGV))");
+            let reply = run(script.as_bytes(), &two);
+            // Lua's own ends a pattern at a zero, and has no limit of depth.
+            if !is_over(&reply) && !two[0].contains(&0) && two[0].len() < 200 {
+                let (own, [pattern, text]) = (mlua::Lua::new(), two.map(mlua::BString::from));
+                let all: mlua::BString =
+                    own.load(PATTERNS).call((pattern, text)).expect("it catches errors");
+                let expected = format!("${}\\r\\n{}\\r\\n", all.len(), all.escape_ascii());
+                assert_eq!(reply.escape_ascii().to_string(), expected);
+            }
+        }
+        _ => assert!(run(rest, &[b"1"]).ends_with(b"\r\n")),
+    }
+}
+
+/// The reply in RESP3 to a script whose one key is `k`, and does not exist.
+pub fn eval(engine: &mut Engine, text: &[u8], arguments: &[&[u8]]) -> Vec<u8> {
+    let mut words = Workspace::new();
+    for word in [&b"k"[..]].iter().chain(arguments) {
+        words.push(word);
+    }
+    let (keys, arguments, style) = (words.pushed().first(1), words.pushed().from(1), Style::Resp3);
+    let call = Call { text, keys, arguments, style, read_only: false, user: b"", shortage: None };
+    let applied =
+        call.encoded().call().apply(|_| None, 0, |_| Version::NONE, &mut |call, keyspace| {
+            engine.run(call, keyspace, (0, &mut Rng::new(0)))
+        });
+    let mut out = OutBuf::new();
+    let answer = applied.map_or_else(|error| error, |applied| applied.answer);
+    answer.write(&mut ReplyWriter::new(&mut out, style));
+    out.pending().to_vec()
+}

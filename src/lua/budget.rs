@@ -1,0 +1,269 @@
+//! Bounds the steps, time and memory of scripts.
+//!
+//! A step is an instruction of the interpreter, or about as much work in a library. Steps are the same
+//! on every machine, but one instruction can compare or copy megabytes. So the driver's clock is read
+//! too, and the more often the larger a script's objects are.
+//!
+//! The garbage collector runs only when it is called: then the growth of memory bounds the size of a
+//! new object, and weak tables don't depend on earlier scripts.
+
+use std::cell::RefCell;
+
+use mlua::{Error, HookTriggers, Lua, Result, VmState};
+
+use crate::{limits::Limits, time::Millis};
+
+/// The processor time of this thread, in microseconds. It is read very often.
+pub type CpuClock = fn() -> u64;
+
+/// Instructions between two checks, at most.
+const INTERVAL_MAX: usize = 32;
+/// Bytes that the instructions between two checks may go through.
+const INTERVAL_BYTES: usize = 8 << 20;
+/// Bytes that are copied in the time of a step.
+const BYTES_PER_STEP: usize = 32;
+/// No more scripts begin in a turn that has used one part in so many of a request's budget.
+const TURN_SHARE: u64 = 8;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Exceeded {
+    Memory,
+    Steps,
+    Time,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Cost {
+    steps: u64,
+    micros: u64,
+}
+
+const NOTHING: Cost = Cost { steps: 0, micros: 0 };
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Budget {
+    pub(super) clock: Option<CpuClock>,
+    most: Cost,
+    memory_max: usize,
+    text_max: usize,
+    /// Since the turn began.
+    used: Cost,
+    /// What was used when the request began.
+    before: Cost,
+}
+
+impl Budget {
+    pub(super) const fn new(limits: &Limits, time_max: Millis) -> Self {
+        Self {
+            clock: None,
+            most: Cost { steps: limits.script_steps_max, micros: time_max.0 * 1000 },
+            memory_max: limits.script_memory_max,
+            text_max: limits.script_size_max,
+            used: NOTHING,
+            before: NOTHING,
+        }
+    }
+
+    pub(super) const fn begin_request(&mut self) {
+        self.before = self.used;
+    }
+
+    pub(super) const fn end_turn(&mut self) {
+        (self.used, self.before) = (NOTHING, NOTHING);
+    }
+
+    pub(super) const fn is_turn_spent(&self) -> bool {
+        self.used.steps > self.most.steps / TURN_SHARE
+            || self.used.micros > self.most.micros / TURN_SHARE
+    }
+
+    const fn exceeded(&self) -> Option<Exceeded> {
+        if self.used.steps - self.before.steps > self.most.steps {
+            Some(Exceeded::Steps)
+        } else if self.used.micros - self.before.micros > self.most.micros {
+            Some(Exceeded::Time)
+        } else {
+            None
+        }
+    }
+}
+
+/// The budget of the script that runs on this thread.
+struct Meter {
+    budget: Budget,
+    /// Once it is set, every check fails, so a script can't catch it.
+    exceeded: Option<Exceeded>,
+    clock_read: u64,
+    /// Steps since the last check.
+    unchecked: usize,
+    interval: usize,
+    /// The interpreter's bytes at the last check.
+    memory: usize,
+    memory_limit: usize,
+    collect_at: usize,
+}
+
+thread_local! {
+    static METER: RefCell<Meter> =
+        const { RefCell::new(Meter::new(Budget::new(&Limits::DEFAULT, Millis(0)))) };
+}
+
+impl Meter {
+    const fn new(budget: Budget) -> Self {
+        Self {
+            budget,
+            exceeded: budget.exceeded(),
+            clock_read: 0,
+            unchecked: 0,
+            interval: INTERVAL_MAX,
+            memory: 0,
+            memory_limit: usize::MAX,
+            collect_at: usize::MAX,
+        }
+    }
+
+    fn account(&mut self) {
+        // No single charge counts for more than it takes to end the request.
+        let steps = (std::mem::take(&mut self.unchecked) as u64).min(self.budget.most.steps + 1);
+        self.budget.used.steps += steps;
+        if let Some(clock) = self.budget.clock {
+            let before = std::mem::replace(&mut self.clock_read, clock());
+            self.budget.used.micros += self.clock_read.saturating_sub(before);
+        }
+    }
+
+    /// Halfway to the limit, but not so soon that a full heap is collected over and over.
+    fn plan_collection(&mut self, memory: usize) {
+        let room = self.memory_limit.saturating_sub(memory);
+        self.collect_at = memory + (room / 2).max(self.budget.memory_max / 16);
+        self.memory = memory;
+    }
+}
+
+/// Does work at the expense of a budget.
+pub(super) fn spend<T>(budget: &mut Budget, work: impl FnOnce() -> T) -> T {
+    let clock_read = budget.clock.map_or(0, |clock| clock());
+    METER.set(Meter { clock_read, ..Meter::new(*budget) });
+    let result = work();
+    METER.with_borrow_mut(|meter| {
+        meter.account();
+        *budget = meter.budget;
+    });
+    result
+}
+
+/// A script begins: what the interpreter holds now is not its own.
+pub(super) fn begin_script(lua: &Lua) -> Result<()> {
+    let memory = lua.used_memory();
+    METER.with_borrow_mut(|meter| {
+        meter.memory_limit = memory + meter.budget.memory_max;
+        meter.plan_collection(memory);
+    });
+    check_every(lua, INTERVAL_MAX)
+}
+
+/// Sets the instructions between checks, also for coroutines that are created from now on.
+pub(super) fn check_every(lua: &Lua, interval: usize) -> Result<()> {
+    METER.with_borrow_mut(|meter| meter.interval = interval);
+    let triggers = HookTriggers::new().every_nth_instruction(interval as u32);
+    lua.set_global_hook(triggers, move |lua, _| charge(lua, interval).map(|()| VmState::Continue))
+}
+
+/// Makes values without the allocator's limit, with which each one costs a protected call. The caller
+/// has charged for their bytes. The limit holds afterwards.
+pub(super) fn unlimited<T>(lua: &Lua, make: impl FnOnce() -> Result<T>) -> Result<T> {
+    lua.set_memory_limit(0)?;
+    let made = make();
+    lua.set_memory_limit(METER.with_borrow(|meter| meter.memory_limit))?;
+    check(lua)?;
+    made
+}
+
+pub(super) const fn steps_of(bytes: usize) -> usize {
+    bytes / BYTES_PER_STEP
+}
+
+pub(super) fn charge(lua: &Lua, steps: usize) -> Result<()> {
+    let is_due = METER.with_borrow_mut(|meter| {
+        meter.unchecked = meter.unchecked.saturating_add(steps);
+        meter.unchecked >= meter.interval
+    });
+    if is_due { check(lua) } else { Ok(()) }
+}
+
+/// The same where a check follows soon anyway.
+pub(super) fn add(steps: usize) {
+    METER.with_borrow_mut(|meter| meter.unchecked = meter.unchecked.saturating_add(steps));
+}
+
+/// To be asked before a buffer outside the interpreter grows to `size` bytes.
+pub(super) fn reserve(size: usize) -> Result<()> {
+    let fits = METER.with_borrow(|meter| size <= meter.budget.memory_max);
+    if fits { Ok(()) } else { Err(exceed(Exceeded::Memory)) }
+}
+
+/// Appends to such a buffer.
+pub(super) fn append(lua: &Lua, buffer: &mut Vec<u8>, bytes: &[u8]) -> Result<()> {
+    reserve(buffer.len() + bytes.len())?;
+    buffer.extend_from_slice(bytes);
+    charge(lua, 1 + steps_of(bytes.len()))
+}
+
+pub(super) fn check(lua: &Lua) -> Result<()> {
+    let memory = lua.used_memory();
+    let (exceeded, shorter, collects) = METER.with_borrow_mut(|meter| {
+        meter.account();
+        let growth = memory.saturating_sub(std::mem::replace(&mut meter.memory, memory));
+        let is_large = meter.budget.clock.is_some() && growth * meter.interval > INTERVAL_BYTES;
+        let exceeded = meter.exceeded.or_else(|| meter.budget.exceeded());
+        (exceeded, is_large.then(|| INTERVAL_BYTES / growth), memory > meter.collect_at)
+    });
+    if let Some(exceeded) = exceeded {
+        return Err(exceed(exceeded));
+    }
+    if let Some(interval) = shorter {
+        check_every(lua, interval.max(1))?;
+    }
+    if collects { collect(lua) } else { Ok(()) }
+}
+
+pub(super) fn collect(lua: &Lua) -> Result<()> {
+    let collected = lua.gc_collect();
+    lua.gc_stop();
+    let memory = lua.used_memory();
+    let fits = METER.with_borrow_mut(|meter| {
+        meter.plan_collection(memory);
+        memory <= meter.memory_limit
+    });
+    if fits { collected } else { Err(exceed(Exceeded::Memory)) }
+}
+
+/// Ends the script.
+#[cold]
+pub(super) fn exceed(what: Exceeded) -> Error {
+    METER.with_borrow_mut(|meter| meter.exceeded = meter.exceeded.or(Some(what)));
+    Error::runtime("limit exceeded")
+}
+
+/// The error of a script that has exceeded a limit.
+pub(super) fn error() -> Option<String> {
+    METER.with_borrow(|Meter { budget, exceeded, .. }| {
+        let limit = match (*exceeded)? {
+            Exceeded::Memory => format!("{} bytes of memory", budget.memory_max),
+            Exceeded::Steps => format!("{} instructions", budget.most.steps),
+            Exceeded::Time => format!("{} ms of processor time", budget.most.micros / 1000),
+        };
+        Some(format!("ERR the script exceeded the limit of {limit}; nothing written"))
+    })
+}
+
+pub(super) fn text_max() -> usize {
+    METER.with_borrow(|meter| meter.budget.text_max)
+}
+
+/// If not, the next check ends the script.
+pub(super) fn has_steps() -> bool {
+    METER.with_borrow(|Meter { budget, unchecked, .. }| {
+        budget.used.steps - budget.before.steps + *unchecked as u64 <= budget.most.steps
+    })
+}

@@ -1,0 +1,245 @@
+//! `cjson`: its settings, which last for one script, and encoding. Scripts store what it writes and
+//! compare it, so the bytes are those of Lua CJSON, which a general JSON library does not write.
+
+use std::{cell::Cell, ops::RangeInclusive};
+
+use mlua::{Lua, Result, Table, Value};
+
+use super::{
+    NESTING_MAX,
+    json_parser::{self, ARRAY_MARK},
+};
+use crate::lua::{
+    budget,
+    native::{self, Arguments, Library, VALUE_STEPS, fail, type_name},
+};
+
+#[derive(Clone, Copy)]
+struct Settings {
+    decoding: json_parser::Options,
+    depth_max: usize,
+    precision: usize,
+    invalid_numbers: bool,
+    /// Has no effect.
+    keeps_buffer: bool,
+    /// An array is too sparse if it is longer than `sparse_safe`, and `sparse_ratio` times its values.
+    sparse_as_object: bool,
+    sparse_ratio: usize,
+    sparse_safe: usize,
+}
+
+const DEFAULT: Settings = Settings {
+    decoding: json_parser::Options {
+        depth_max: NESTING_MAX,
+        invalid_numbers: true,
+        marks_arrays: false,
+    },
+    depth_max: NESTING_MAX,
+    precision: 14,
+    invalid_numbers: false,
+    keeps_buffer: true,
+    sparse_as_object: false,
+    sparse_ratio: 2,
+    sparse_safe: 10,
+};
+const SETTING_MAX: usize = i32::MAX as usize;
+
+thread_local! {
+    static SETTINGS: Cell<Settings> = const { Cell::new(DEFAULT) };
+}
+
+pub(super) fn reset() {
+    SETTINGS.set(DEFAULT);
+}
+
+pub(super) fn install(json: &Library<'_>) -> Result<()> {
+    json.table.raw_set("null", Value::NULL)?;
+    json.add("decode", |args| {
+        check_one(args)?;
+        json_parser::parse(args.lua, &args.string(1)?.as_bytes(), SETTINGS.get().decoding)
+    })?;
+    json.add("encode", |args| {
+        check_one(args)?;
+        let mut encoder = Encoder { lua: args.lua, settings: SETTINGS.get(), out: Vec::new() };
+        encoder.value(args.get(1), 0)?;
+        native::string(args.lua, &encoder.out)
+    })?;
+    let add_flag = |name, field: Field<bool>| json.add(name, move |args| flag(args, field));
+    add_flag("decode_array_with_array_mt", |all| &mut all.decoding.marks_arrays)?;
+    add_flag("decode_invalid_numbers", |all| &mut all.decoding.invalid_numbers)?;
+    add_flag("encode_invalid_numbers", |all| &mut all.invalid_numbers)?;
+    add_flag("encode_keep_buffer", |all| &mut all.keeps_buffer)?;
+    let add_count = |name, most, field: Field<usize>| {
+        json.add(name, move |args| count(args, 1, 1..=most, field))
+    };
+    add_count("decode_max_depth", SETTING_MAX, |all| &mut all.decoding.depth_max)?;
+    add_count("encode_max_depth", SETTING_MAX, |all| &mut all.depth_max)?;
+    add_count("encode_number_precision", 14, |all| &mut all.precision)?;
+    json.add("encode_sparse_array", |args| {
+        Ok((
+            flag(args, |all| &mut all.sparse_as_object)?,
+            count(args, 2, 0..=SETTING_MAX, |all| &mut all.sparse_ratio)?,
+            count(args, 3, 0..=SETTING_MAX, |all| &mut all.sparse_safe)?,
+        ))
+    })
+}
+
+fn check_one(args: &Arguments<'_>) -> Result<()> {
+    if args.len() == 1 { Ok(()) } else { Err(args.bad(1, "expected 1 argument")) }
+}
+
+type Field<T> = fn(&mut Settings) -> &mut T;
+
+/// Changes a setting if there is a new value, and returns it.
+fn setting<T: Copy>(field: Field<T>, new: Option<T>) -> T {
+    let mut settings = SETTINGS.get();
+    let place = field(&mut settings);
+    *place = new.unwrap_or(*place);
+    let value = *place;
+    SETTINGS.set(settings);
+    value
+}
+
+fn flag(args: &Arguments<'_>, field: Field<bool>) -> Result<bool> {
+    let new = match args.get(1) {
+        Value::Nil => None,
+        Value::Boolean(on) => Some(*on),
+        Value::String(word) if *word == "on" || *word == "off" => Some(*word == "on"),
+        _ => return Err(args.bad(1, "invalid option")),
+    };
+    Ok(setting(field, new))
+}
+
+fn count(
+    args: &Arguments<'_>,
+    at: usize,
+    range: RangeInclusive<usize>,
+    field: Field<usize>,
+) -> Result<usize> {
+    let new = args.integer_or(at, setting(field, None) as i64)? as usize;
+    if !range.contains(&new) {
+        let (least, most) = range.into_inner();
+        return Err(args.bad(at, format_args!("expected integer between {least} and {most}")));
+    }
+    Ok(setting(field, Some(new)))
+}
+
+struct Encoder<'a> {
+    lua: &'a Lua,
+    settings: Settings,
+    out: Vec<u8>,
+}
+
+impl Encoder<'_> {
+    fn put(&mut self, bytes: &[u8]) -> Result<()> {
+        budget::append(self.lua, &mut self.out, bytes)
+    }
+
+    fn value(&mut self, value: &Value, depth: usize) -> Result<()> {
+        budget::add(VALUE_STEPS);
+        match value {
+            Value::Nil | Value::LightUserData(_) => self.put(b"null"),
+            Value::Boolean(value) => self.put(if *value { b"true" } else { b"false" }),
+            Value::Integer(number) => self.number(*number as f64),
+            Value::Number(number) => self.number(*number),
+            Value::String(text) => self.string(&text.as_bytes()),
+            Value::Table(_) if depth >= self.settings.depth_max.min(NESTING_MAX) => {
+                fail(format!("Cannot serialise, excessive nesting ({})", depth + 1))
+            }
+            Value::Table(table) => self.table(table, depth + 1),
+            other => refuse(type_name(other), "type not supported"),
+        }
+    }
+
+    /// As C's `%.14g`.
+    fn number(&mut self, number: f64) -> Result<()> {
+        let digits = self.settings.precision;
+        if number.fract() == 0.0 && (1.0..10_f64.powi(digits as i32)).contains(&number.abs()) {
+            return self.put(itoa::Buffer::new().format(number as i64).as_bytes());
+        }
+        budget::add(4 * VALUE_STEPS);
+        let trimmed = |text: &str| match text.contains('.') {
+            true => text.trim_end_matches('0').trim_end_matches('.').to_owned(),
+            false => text.to_owned(),
+        };
+        let scientific = format!("{number:.*e}", digits - 1);
+        let text = match scientific.split_once('e') {
+            None if self.settings.invalid_numbers => scientific.to_ascii_lowercase(),
+            None => return refuse("number", "must not be NaN or Inf"),
+            Some((mantissa, exponent)) => match exponent.parse().unwrap_or(0) {
+                exponent if (-4..digits as i32).contains(&exponent) => {
+                    trimmed(&format!("{number:.*}", (digits as i32 - 1 - exponent) as usize))
+                }
+                exponent => format!("{}e{exponent:+03}", trimmed(mantissa)),
+            },
+        };
+        self.put(text.as_bytes())
+    }
+
+    fn string(&mut self, mut text: &[u8]) -> Result<()> {
+        budget::charge(self.lua, text.len() / 8)?;
+        self.out.push(b'"');
+        let is_escaped = |byte: &u8| byte.is_ascii_control() || matches!(byte, b'"' | b'/' | b'\\');
+        while let Some(at) = text.iter().position(is_escaped) {
+            self.put(&text[..at])?;
+            match json_parser::ESCAPES.iter().find(|(_, byte)| *byte == text[at]) {
+                Some((letter, _)) => self.put(&[b'\\', *letter])?,
+                None => self.put(format!("\\u{:04x}", text[at]).as_bytes())?,
+            }
+            text = &text[at + 1..];
+        }
+        self.put(text)?;
+        self.put(b"\"")
+    }
+
+    fn table(&mut self, table: &Table, depth: usize) -> Result<()> {
+        let length = self.array_length(table)?;
+        self.out.push(if length.is_some() { b'[' } else { b'{' });
+        match length {
+            Some(length) => (1..=length).try_for_each(|index| {
+                self.value(&table.raw_get(index)?, depth)?;
+                self.put(b",")
+            })?,
+            None => table.for_each(|key: Value, value: Value| {
+                self.key(&key)?;
+                self.value(&value, depth)?;
+                self.put(b",")
+            })?,
+        }
+        self.out.pop_if(|last| *last == b',');
+        self.put(if length.is_some() { b"]" } else { b"}" })
+    }
+
+    fn key(&mut self, key: &Value) -> Result<()> {
+        if let Value::String(text) = key {
+            self.string(&text.as_bytes())?;
+            return self.put(b":");
+        }
+        let Some(number) = native::number(key) else {
+            return refuse(type_name(key), "table key must be a number or string");
+        };
+        self.out.push(b'"');
+        self.number(number)?;
+        self.put(b"\":")
+    }
+
+    /// None if the table is an object.
+    fn array_length(&self, table: &Table) -> Result<Option<usize>> {
+        if let Some(metatable) = table.metatable()
+            && metatable.raw_get(ARRAY_MARK)?
+        {
+            return Ok(Some(table.raw_len()));
+        }
+        let (count, Some(last @ 1..)) = native::shape(self.lua, table)? else { return Ok(None) };
+        let Settings { sparse_as_object, sparse_ratio, sparse_safe, .. } = self.settings;
+        match sparse_ratio > 0 && last > sparse_safe.max(count * sparse_ratio) {
+            false => Ok(Some(last)),
+            true if sparse_as_object => Ok(None),
+            true => refuse("table", "excessively sparse array"),
+        }
+    }
+}
+
+fn refuse<T>(kind: &str, why: &str) -> Result<T> {
+    fail(format_args!("Cannot serialise {kind}: {why}"))
+}

@@ -1,0 +1,194 @@
+//! `cjson.decode`. Unlike a strict parser it takes any bytes in strings, as `cjson.encode` writes
+//! them, and numbers as C reads them. Errors have the words of Lua CJSON.
+
+use mlua::{Error, Lua, Result, Table, Value};
+
+use super::NESTING_MAX;
+use crate::lua::{
+    budget,
+    native::{self, VALUE_STEPS, fail},
+};
+
+/// In a metatable: the table is an array even if it is empty.
+pub(super) const ARRAY_MARK: &str = "__is_cjson_array";
+/// Letters after a backslash, and what they stand for.
+#[rustfmt::skip]
+pub(super) const ESCAPES: [(u8, u8); 8] = [
+    (b'"', b'"'), (b'/', b'/'), (b'\\', b'\\'), (b'b', 8), (b'f', 12), (b'n', b'\n'), (b'r', b'\r'), (b't', b'\t'),
+];
+
+#[derive(Clone, Copy)]
+pub(super) struct Options {
+    pub(super) depth_max: usize,
+    /// Takes hexadecimal numbers, infinity and NaN.
+    pub(super) invalid_numbers: bool,
+    pub(super) marks_arrays: bool,
+}
+
+enum Token {
+    End,
+    Invalid(&'static str),
+    Scalar(Value),
+    Sign(u8),
+}
+
+struct Parser<'a> {
+    lua: &'a Lua,
+    options: Options,
+    size: usize,
+    rest: &'a [u8],
+    /// From the last token on, or from what is wrong in it.
+    last: &'a [u8],
+}
+
+pub(super) fn parse(lua: &Lua, text: &[u8], options: Options) -> Result<Value> {
+    budget::charge(lua, text.len() / 8)?;
+    let mut parser = Parser { lua, options, size: text.len(), rest: text, last: text };
+    let first = parser.token()?;
+    let value = parser.value(first, 0)?;
+    match parser.token()? {
+        Token::End => Ok(value),
+        other => Err(parser.expected("the end", &other)),
+    }
+}
+
+impl Parser<'_> {
+    fn value(&mut self, first: Token, depth: usize) -> Result<Value> {
+        let (end, what) = match first {
+            Token::Scalar(value) => return Ok(value),
+            Token::Sign(b'[') => (b']', "comma or array end"),
+            Token::Sign(b'{') => (b'}', "comma or object end"),
+            other => return Err(self.expected("value", &other)),
+        };
+        let table = self.table(end == b']', depth + 1)?;
+        for index in 1.. {
+            match self.token()? {
+                Token::Sign(sign) if sign == end && index == 1 => break,
+                first if end == b']' => table.raw_seti(index, self.value(first, depth + 1)?)?,
+                Token::Scalar(key @ Value::String(_)) => {
+                    let first = match self.token()? {
+                        Token::Sign(b':') => self.token()?,
+                        other => return Err(self.expected("colon", &other)),
+                    };
+                    table.raw_set(key, self.value(first, depth + 1)?)?;
+                }
+                other => return Err(self.expected("object key string", &other)),
+            }
+            match self.token()? {
+                Token::Sign(b',') => {}
+                Token::Sign(sign) if sign == end => break,
+                other => return Err(self.expected(what, &other)),
+            }
+        }
+        Ok(Value::Table(table))
+    }
+
+    fn table(&self, is_array: bool, depth: usize) -> Result<Table> {
+        if depth > self.options.depth_max.min(NESTING_MAX) {
+            let at = self.size - self.rest.len();
+            return fail(format!(
+                "Found too many nested data structures ({depth}) at character {at}"
+            ));
+        }
+        let table = self.lua.create_table()?;
+        if is_array && self.options.marks_arrays {
+            table.set_metatable(Some(self.lua.create_table_from([(ARRAY_MARK, true)])?))?;
+        }
+        Ok(table)
+    }
+
+    #[cold]
+    fn expected(&self, what: &str, found: &Token) -> Error {
+        let found = match found {
+            Token::End => "T_END",
+            Token::Invalid(why) => why,
+            Token::Scalar(Value::Boolean(_)) => "T_BOOLEAN",
+            Token::Scalar(Value::Number(_)) => "T_NUMBER",
+            Token::Scalar(Value::String(_)) => "T_STRING",
+            Token::Scalar(_) => "T_NULL",
+            Token::Sign(b'[') => "T_ARR_BEGIN",
+            Token::Sign(b']') => "T_ARR_END",
+            Token::Sign(b'{') => "T_OBJ_BEGIN",
+            Token::Sign(b'}') => "T_OBJ_END",
+            Token::Sign(b':') => "T_COLON",
+            Token::Sign(_) => "T_COMMA",
+        };
+        let at = self.size - self.last.len() + 1;
+        Error::runtime(format_args!("Expected {what} but found {found} at character {at}"))
+    }
+
+    fn token(&mut self) -> Result<Token> {
+        budget::charge(self.lua, VALUE_STEPS / 2)?;
+        self.last = self.rest.trim_ascii_start();
+        let (token, size) = match self.last {
+            [] => (Token::End, 0),
+            [sign @ (b'[' | b']' | b'{' | b'}' | b':' | b','), ..] => (Token::Sign(*sign), 1),
+            [b'"', ..] => return self.string(),
+            text if text.starts_with(b"true") => (Token::Scalar(Value::Boolean(true)), 4),
+            text if text.starts_with(b"false") => (Token::Scalar(Value::Boolean(false)), 5),
+            text if text.starts_with(b"null") => (Token::Scalar(Value::NULL), 4),
+            text => match number(text, self.options.invalid_numbers) {
+                Some((number, size)) => (Token::Scalar(Value::Number(number)), size),
+                None if matches!(text[0], b'+' | b'-' | b'0'..=b'9') => {
+                    (Token::Invalid("invalid number"), 0)
+                }
+                None => (Token::Invalid("invalid token"), 0),
+            },
+        };
+        self.rest = &self.last[size..];
+        Ok(token)
+    }
+
+    fn string(&mut self) -> Result<Token> {
+        let (mut bytes, mut rest) = (Vec::new(), &self.last[1..]);
+        let why = loop {
+            let plain;
+            (plain, rest) = rest.split_at(memchr::memchr2(b'"', b'\\', rest).unwrap_or(rest.len()));
+            budget::append(self.lua, &mut bytes, plain)?;
+            match rest {
+                [] => break "unexpected end of string",
+                [b'"', after @ ..] => {
+                    self.rest = after;
+                    return native::string(self.lua, &bytes).map(Token::Scalar);
+                }
+                [_, b'u', ..] => {
+                    let units = rest.chunks(6).map_while(code_unit);
+                    let Some(Ok(letter)) = char::decode_utf16(units).next() else {
+                        break "invalid unicode escape code";
+                    };
+                    bytes.extend_from_slice(letter.encode_utf8(&mut [0; 4]).as_bytes());
+                    rest = &rest[6 * letter.len_utf16()..];
+                }
+                _ => {
+                    let escape = ESCAPES.iter().find(|(letter, _)| rest.get(1) == Some(letter));
+                    let Some((_, byte)) = escape else { break "invalid escape code" };
+                    bytes.push(*byte);
+                    rest = &rest[2..];
+                }
+            }
+        };
+        self.last = rest;
+        Ok(Token::Invalid(why))
+    }
+}
+
+fn code_unit(escape: &[u8]) -> Option<u16> {
+    let digits = escape.strip_prefix(b"\\u").filter(|digits| digits.len() == 4)?;
+    digits
+        .iter()
+        .try_fold(0, |unit, digit| Some(unit << 4 | char::from(*digit).to_digit(16)? as u16))
+}
+
+/// The number at the start of a text, and its bytes.
+fn number(text: &[u8], lenient: bool) -> Option<(f64, usize)> {
+    let is_part = |byte: &&u8| byte.is_ascii_alphanumeric() || b"+-.".contains(byte);
+    let word = str::from_utf8(&text[..text.iter().take_while(is_part).count()]).ok()?;
+    let (sign, digits) = word.strip_prefix('-').map_or((1.0, word), |digits| (-1.0, digits));
+    let number = match digits.as_bytes() {
+        [b'0'] | [b'0', b'.' | b'e' | b'E', ..] | [b'1'..=b'9', ..] => word.parse().ok()?,
+        _ if !lenient || word.starts_with('.') => return None,
+        [b'0', b'x' | b'X', ..] => sign * u64::from_str_radix(&digits[2..], 16).ok()? as f64,
+        _ => word.parse().ok()?,
+    };
+    Some((number, word.len()))
+}

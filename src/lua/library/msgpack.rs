@@ -1,0 +1,151 @@
+//! `cmsgpack`: values of Lua in MessagePack.
+
+use mlua::{Error, Lua, MultiValue, Result, Table, Value};
+use rmp::{Marker, encode};
+
+use super::{NESTING_MAX, RESULTS_MAX};
+use crate::lua::{
+    budget,
+    native::{self, Arguments, Library, VALUE_STEPS, fail},
+};
+
+/// Tables below so many others are packed as nil, as in Redis.
+const PACKED_DEPTH_MAX: usize = 16;
+
+pub(super) fn install(msgpack: &Library<'_>) -> Result<()> {
+    msgpack.add("pack", |args| {
+        if args.len() == 0 {
+            return Err(args.bad(0, "MessagePack pack needs input."));
+        }
+        let mut out = Vec::new();
+        args.values.iter().try_for_each(|value| pack(args.lua, value, 0, &mut out))?;
+        native::string(args.lua, &out)
+    })?;
+    msgpack.add("unpack", |args| unpack(args, 0, 0))?;
+    msgpack.add("unpack_one", |args| unpack(args, 1, args.integer_or(2, 0)?))?;
+    msgpack.add("unpack_limit", |args| unpack(args, args.integer(2)?, args.integer_or(3, 0)?))
+}
+
+fn pack(lua: &Lua, value: &Value, depth: usize, out: &mut Vec<u8>) -> Result<()> {
+    budget::charge(lua, VALUE_STEPS)?;
+    let written = match value {
+        Value::Boolean(value) => return Ok(encode::write_bool(out, *value)?),
+        Value::Integer(number) => encode::write_sint(out, *number).map(drop),
+        Value::Number(number) if f64::from(*number as f32) == *number => {
+            encode::write_f32(out, *number as f32)
+        }
+        Value::Number(number) => encode::write_f64(out, *number),
+        Value::String(text) => {
+            let text = text.as_bytes();
+            encode::write_str_len(out, text.len() as u32).map_err(Error::runtime)?;
+            return budget::append(lua, out, &text);
+        }
+        Value::Table(table) if depth < PACKED_DEPTH_MAX => {
+            return pack_table(lua, table, depth + 1, out);
+        }
+        _ => return Ok(encode::write_nil(out)?),
+    };
+    written.map_err(Error::runtime)
+}
+
+fn pack_table(lua: &Lua, table: &Table, depth: usize, out: &mut Vec<u8>) -> Result<()> {
+    let (count, last) = native::shape(lua, table)?;
+    if last == Some(count) {
+        encode::write_array_len(out, count as u32).map_err(Error::runtime)?;
+        return (1..=count).try_for_each(|index| pack(lua, &table.raw_get(index)?, depth, out));
+    }
+    encode::write_map_len(out, count as u32).map_err(Error::runtime)?;
+    table.for_each(|key: Value, value: Value| {
+        pack(lua, &key, depth, out)?;
+        pack(lua, &value, depth, out)
+    })
+}
+
+/// With a limit or an offset the first result is the next offset, or -1 at the end.
+fn unpack(args: &Arguments<'_>, limit: i64, offset: i64) -> Result<MultiValue> {
+    let bytes = args.string(1)?.as_bytes();
+    let (size, wants_all) = (bytes.len(), limit == 0 && offset == 0);
+    if limit < 0 || offset < 0 {
+        return fail(format!(
+            "Invalid request to unpack with offset of {offset} and limit of {limit}."
+        ));
+    }
+    let Some(rest) = bytes.get(offset as usize..) else {
+        return fail(format!("Start offset {offset} greater than input length {size}."));
+    };
+    let (mut reader, mut values) = (Reader { lua: args.lua, rest }, MultiValue::new());
+    while !reader.rest.is_empty() && (wants_all || values.len() < limit as usize) {
+        if values.len() == RESULTS_MAX {
+            return fail("too many return values at once; use unpack_one or unpack_limit instead.");
+        }
+        values.push_back(reader.value(0)?);
+    }
+    if !wants_all {
+        let left = reader.rest.len();
+        values.push_front(Value::Number(if left == 0 { -1.0 } else { (size - left) as f64 }));
+    }
+    Ok(values)
+}
+
+struct Reader<'a> {
+    lua: &'a Lua,
+    rest: &'a [u8],
+}
+
+impl<'a> Reader<'a> {
+    fn take(&mut self, size: u64) -> Result<&'a [u8]> {
+        let taken = self.rest.split_off(..size as usize);
+        taken.ok_or_else(|| Error::runtime("Missing bytes in input."))
+    }
+
+    fn unsigned(&mut self, size: u64) -> Result<u64> {
+        Ok(self.take(size)?.iter().fold(0, |all, byte| all << 8 | u64::from(*byte)))
+    }
+
+    fn value(&mut self, depth: usize) -> Result<Value> {
+        use Marker::*;
+        budget::charge(self.lua, VALUE_STEPS)?;
+        let marker = Marker::from_u8(self.unsigned(1)? as u8);
+        let head = match marker {
+            FixPos(small) | FixStr(small) | FixArray(small) | FixMap(small) => u64::from(small),
+            FixNeg(small) => small as u64,
+            U8 | I8 | Str8 | Bin8 => self.unsigned(1)?,
+            U16 | I16 | Str16 | Bin16 | Array16 | Map16 => self.unsigned(2)?,
+            U32 | I32 | F32 | Str32 | Bin32 | Array32 | Map32 => self.unsigned(4)?,
+            U64 | I64 | F64 => self.unsigned(8)?,
+            _ => 0,
+        };
+        Ok(match marker {
+            Null => Value::Nil,
+            True | False => Value::Boolean(marker == True),
+            FixPos(_) | U8 | U16 | U32 | U64 => Value::Number(head as f64),
+            FixNeg(_) | I8 => Value::Number((head as i8).into()),
+            I16 => Value::Number((head as i16).into()),
+            I32 => Value::Number((head as i32).into()),
+            I64 => Value::Number(head as i64 as f64),
+            F32 => Value::Number(f32::from_bits(head as u32).into()),
+            F64 => Value::Number(f64::from_bits(head)),
+            FixStr(_) | Str8 | Str16 | Str32 | Bin8 | Bin16 | Bin32 => {
+                native::string(self.lua, self.take(head)?)?
+            }
+            FixArray(_) | Array16 | Array32 => self.table(head, false, depth + 1)?,
+            FixMap(_) | Map16 | Map32 => self.table(head, true, depth + 1)?,
+            _ => return fail("Bad data format in input."),
+        })
+    }
+
+    fn table(&mut self, count: u64, is_map: bool, depth: usize) -> Result<Value> {
+        if depth > NESTING_MAX {
+            return fail("Too many nested data structures in input.");
+        }
+        let table = self.lua.create_table()?;
+        for index in 1..=count {
+            match if is_map { self.value(depth)? } else { Value::Number(index as f64) } {
+                Value::Nil => return fail("table index is nil"),
+                Value::Number(key) if key.is_nan() => return fail("table index is NaN"),
+                key => table.raw_set(key, self.value(depth)?)?,
+            }
+        }
+        Ok(Value::Table(table))
+    }
+}

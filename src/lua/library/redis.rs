@@ -1,0 +1,187 @@
+//! `redis`: commands, and replies as values of Lua.
+
+use std::cell::RefCell;
+
+use mlua::{Lua, Result, Value, Variadic};
+
+use super::HOST;
+use crate::{
+    command::{CommandError, Spec, about::REDIS_VERSION, op::Answer, script},
+    lua::{
+        budget,
+        native::{self, Arguments, Library, VALUE_STEPS, error_reply, wrapped},
+        reply::decimal,
+    },
+    proto::{Args, Workspace},
+};
+
+/// Steps for a command, without its arguments and keys.
+const COMMAND_STEPS: usize = 32;
+/// Steps for a line in the log: a script can write a thousand.
+const LOG_STEPS: usize = 5000;
+/// Bytes of such a line.
+const LOG_LINE_MAX: usize = 1024;
+const WRONG_ARGUMENTS: &[u8] = b"ERR wrong number or type of arguments";
+
+thread_local! {
+    static REQUEST: RefCell<Workspace> = const { RefCell::new(Workspace::new()) };
+}
+
+pub(super) fn install(redis: &Library<'_>) -> Result<()> {
+    let Library { lua, table } = redis;
+    for (name, raises) in [("call", true), ("pcall", false)] {
+        let call = move |lua: &Lua, words: Variadic<Value>| call(lua, &words, raises);
+        table.raw_set(name, lua.create_function(call)?)?;
+    }
+    redis.add("acl_check_cmd", check_permission)?;
+    redis.add("error_reply", |args| match (args.get(1), args.len()) {
+        (Value::String(text), 1) => {
+            let text = text.as_bytes();
+            let text = text.strip_prefix(b"-").unwrap_or(&text);
+            let code: &[u8] = if text.contains(&b' ') { b"" } else { b"ERR " };
+            let end = text.iter().rposition(|byte| !b"\r\n".contains(byte)).map_or(0, |at| at + 1);
+            wrapped(args.lua, "err", &[code, &text[..end]].concat())
+        }
+        _ => wrapped(args.lua, "err", WRONG_ARGUMENTS),
+    })?;
+    redis.add("status_reply", |args| match (args.get(1), args.len()) {
+        (Value::String(text), 1) => wrapped(args.lua, "ok", &text.as_bytes()),
+        _ => wrapped(args.lua, "err", WRONG_ARGUMENTS),
+    })?;
+    redis.add("log", log)?;
+    redis.add("setresp", set_resp)?;
+    redis.add("sha1hex", sha1)?;
+    redis.add("replicate_commands", |_| Ok(true))?;
+    redis.add("set_repl", |args| match args.integer(1)? {
+        3 => Ok(()),
+        _ => Err(error_reply(
+            "ERR Invalid replication flags. All writes are replicated: use REPL_ALL.",
+        )),
+    })?;
+    redis.add("breakpoint", |_| Ok(false))?;
+    redis.add("debug", |_| Ok(()))?;
+    let levels = ["LOG_DEBUG", "LOG_VERBOSE", "LOG_NOTICE", "LOG_WARNING"].into_iter().zip(0..);
+    let targets = ["REPL_NONE", "REPL_AOF", "REPL_REPLICA", "REPL_ALL"].into_iter().zip(0..);
+    let version =
+        REDIS_VERSION.split('.').fold(0, |all, part| all << 8 | part.parse().unwrap_or(0));
+    let others = [("REPL_SLAVE", 2), ("REDIS_VERSION_NUM", version)];
+    for (name, number) in levels.chain(targets).chain(others) {
+        table.raw_set(name, number)?;
+    }
+    table.raw_set("REDIS_VERSION", REDIS_VERSION)
+}
+
+fn call(lua: &Lua, words: &[Value], raises: bool) -> Result<Value> {
+    budget::add(COMMAND_STEPS);
+    let answer = with_request(words.iter(), |request| {
+        HOST.with(|host| Ok((host.call(request)?, host.is_resp3())))
+    });
+    budget::unlimited(lua, || match answer {
+        Ok((answer, resp3)) => value(lua, &answer, resp3),
+        Err(error) if raises => Err(error_reply(error)),
+        Err(error) => wrapped(lua, "err", error.as_bytes()),
+    })
+}
+
+fn with_request<'v, T>(
+    words: impl ExactSizeIterator<Item = &'v Value>,
+    then: impl FnOnce(Args<'_>) -> std::result::Result<T, String>,
+) -> std::result::Result<T, String> {
+    if words.len() == 0 {
+        return Err("ERR Please specify at least one argument for this redis lib call".to_owned());
+    }
+    REQUEST.with_borrow_mut(|request| {
+        request.clear();
+        for word in words {
+            let size = match word {
+                Value::String(text) => request.push(&text.as_bytes()),
+                Value::Integer(number) => {
+                    request.push(itoa::Buffer::new().format(*number).as_bytes())
+                }
+                Value::Number(number) => request.push(decimal(*number + 0.0).as_bytes()),
+                _ => Err("ERR Lua redis lib command arguments must be strings or integers")?,
+            };
+            budget::reserve(size).map_err(|error| error.to_string())?;
+        }
+        let args = request.pushed();
+        budget::add(args.iter().map(|word| VALUE_STEPS + budget::steps_of(word.len())).sum());
+        then(args)
+    })
+}
+
+fn value(lua: &Lua, answer: &Answer<'_>, resp3: bool) -> Result<Value> {
+    match answer {
+        Answer::Bulk(bytes) | Answer::Written(bytes) => lua.create_string(bytes).map(Value::String),
+        Answer::Error(error) => wrapped(lua, "err", error.as_bytes()),
+        Answer::Integer(number) => Ok(Value::Number(*number as f64)),
+        Answer::List(answers) => {
+            let list = lua.create_table_with_capacity(answers.len(), 0)?;
+            for (index, answer) in (1..).zip(answers) {
+                budget::charge(lua, VALUE_STEPS)?;
+                list.raw_seti(index, value(lua, answer, resp3)?)?;
+            }
+            Ok(Value::Table(list))
+        }
+        Answer::Nil | Answer::NilList | Answer::NotSet => {
+            Ok(if resp3 { Value::Nil } else { Value::Boolean(false) })
+        }
+        Answer::Ok => lua.create_table_from([("ok", "OK")]).map(Value::Table),
+        Answer::Status(word) => wrapped(lua, "ok", word.as_bytes()),
+        Answer::Text(text) => native::string(lua, text.as_bytes()),
+    }
+}
+
+fn check_permission(args: &Arguments<'_>) -> Result<bool> {
+    let permitted = with_request(args.values.iter(), |request| {
+        let called = Spec::of(request).map_err(|error| match error {
+            CommandError::Arity { .. } => "ERR Wrong number of args for redis.acl_check_cmd()",
+            _ => "ERR Invalid command passed to redis.acl_check_cmd()",
+        })?;
+        Ok(HOST.with(|host| host.permits(called, request)))
+    });
+    permitted.map_err(error_reply)
+}
+
+fn set_resp(args: &Arguments<'_>) -> Result<()> {
+    match (args.len(), args.integer(1)) {
+        (1, Ok(version @ (2 | 3))) => {
+            HOST.with(|host| host.set_resp3(version == 3));
+            Ok(())
+        }
+        (1, _) => Err(error_reply("ERR RESP version must be 2 or 3.")),
+        _ => Err(error_reply("ERR redis.setresp() requires one argument.")),
+    }
+}
+
+fn sha1(args: &Arguments<'_>) -> Result<String> {
+    if args.len() != 1 {
+        return Err(error_reply("ERR wrong number of arguments"));
+    }
+    let text = args.lua.coerce_string(args.get(1).clone())?.map(|text| text.as_bytes());
+    let text = text.as_deref().unwrap_or_default();
+    budget::charge(args.lua, 64 + text.len() / 2)?;
+    Ok(script::hex(&script::hash(text)))
+}
+
+fn log(args: &Arguments<'_>) -> Result<()> {
+    if args.len() < 2 {
+        return Err(error_reply("ERR redis.log() requires two arguments or more."));
+    }
+    let level = args.integer(1);
+    let level =
+        level.map_err(|_| error_reply("ERR First argument must be a number (log level)."))?;
+    budget::charge(args.lua, LOG_STEPS)?;
+    let mut line = Vec::new();
+    for word in (2..=args.len()).filter_map(|at| args.string(at).ok()) {
+        let room = LOG_LINE_MAX - line.len();
+        line.extend(word.as_bytes().iter().chain(b" ").take(room));
+    }
+    let text = String::from_utf8_lossy(line.trim_ascii_end());
+    match level {
+        0 | 1 => tracing::debug!(?text, "script"),
+        2 => tracing::info!(?text, "script"),
+        3 => tracing::warn!(?text, "script"),
+        _ => return Err(error_reply("ERR Invalid log level.")),
+    }
+    Ok(())
+}

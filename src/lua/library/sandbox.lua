@@ -1,0 +1,178 @@
+-- Builds the globals of scripts. This chunk alone sees Lua's own.
+--
+-- Lua 5.1 has no read-only tables, so scripts get empty proxies. Functions that pass by metatables
+-- are wrapped, and so are those that could work for long without executing an instruction.
+
+local error, type, select, tonumber = error, type, select, tonumber
+local next, pairs, pcall, unpack, tostring = next, pairs, pcall, unpack, tostring
+local rawget, rawset, setmetatable = rawget, rawset, setmetatable
+local insert, remove, sort, concat = table.insert, table.remove, table.sort, table.concat
+local create, resume, wrap = coroutine.create, coroutine.resume, coroutine.wrap
+local caught, charge, next_match = internal.caught, internal.charge, internal.gmatch
+
+local READ_ONLY = 'Attempt to modify a readonly table'
+local INDEX_MAX = 2 ^ 31 - 2
+
+local globals = {KEYS = false, ARGV = false}
+-- By proxy: the table that it shows.
+local shown = {}
+
+local function refuse()
+  error(READ_ONLY, 2)
+end
+
+local function proxy(target, metatable)
+  local view = setmetatable({}, {__index = target, __newindex = refuse, __metatable = metatable or false})
+  shown[view] = target
+  return view
+end
+
+local function writable(t)
+  if shown[t] then error(READ_ONLY, 0) end
+  return t
+end
+
+function globals.rawset(t, ...) return rawset(writable(t), ...) end
+function globals.setmetatable(t, ...) return setmetatable(writable(t), ...) end
+function globals.rawget(t, ...) return rawget(shown[t] or t, ...) end
+function globals.next(t, key) return next(shown[t] or t, key) end
+
+function globals.pairs(t)
+  if shown[t] then return globals.next, t, nil end
+  return pairs(t)
+end
+
+-- Every error that a script catches passes `caught`, which raises another if a limit is exceeded.
+local function handled(handler, ok, ...)
+  if ok then return true, ... end
+  local ok, value = pcall(handler, caught((...)))
+  if not ok then value = caught(value) end
+  return false, value
+end
+
+local function same(value)
+  return value
+end
+
+local function message(value)
+  local text = type(value) == 'table' and rawget(value, 'err')
+  return type(text) == 'string' and text or value
+end
+
+function globals.pcall(...) return handled(message, pcall(...)) end
+-- Lua's own would run the handler inside the hook that counts instructions, where none are counted.
+function globals.xpcall(f, handler) return handled(handler, pcall(f)) end
+function coroutine.resume(...) return handled(same, resume(...)) end
+
+-- Each coroutine counts its instructions apart.
+function coroutine.create(f)
+  internal.check_every_instruction()
+  return create(f)
+end
+
+function coroutine.wrap(f)
+  internal.check_every_instruction()
+  return wrap(f)
+end
+
+local has_address = {['function'] = true, table = true, thread = true}
+
+function globals.tostring(...)
+  return has_address[type((...))] and internal.name_of((...)) or tostring(...)
+end
+
+function globals.loadstring(text, name)
+  return internal.loadstring(text, name, globals._G)
+end
+
+function globals.load(reader, name)
+  local parts = {}
+  for part in reader do
+    if part == '' then break end
+    parts[#parts + 1] = part
+  end
+  return globals.loadstring(concat(parts), name or '=(load)')
+end
+
+function globals.gcinfo()
+  return 0
+end
+
+-- Lua's own overflows when it counts the results.
+function globals.unpack(t, first, last)
+  if type(t) == 'table' then
+    local from, to = tonumber(first) or 1, tonumber(last) or #t
+    if from > to then return end
+    if not (from >= -INDEX_MAX and to <= INDEX_MAX and to - from < 8000) then
+      error('too many results to unpack', 2)
+    end
+    if to - from > 32 then charge(to - from) end
+  end
+  return unpack(t, first, last)
+end
+
+-- A table of thirty entries can have a length of a billion.
+local function charge_moves(t, position)
+  position = type(t) == 'table' and tonumber(position)
+  if not position then return end
+  if not (position >= -INDEX_MAX and position <= INDEX_MAX) then error('position out of bounds', 3) end
+  if #t - position > 32 then charge(#t - position) end
+end
+
+function table.insert(t, ...)
+  if shown[t] then error(READ_ONLY, 0) end
+  if select('#', ...) > 1 then charge_moves(t, (...)) end
+  return insert(t, ...)
+end
+
+function table.remove(t, position)
+  if position then charge_moves(t, position) end
+  return remove(t, position)
+end
+
+local function less(a, b)
+  return a < b
+end
+
+function table.sort(t, before)
+  return sort(t, before and function(a, b) return before(a, b) end or less)
+end
+
+for _, name in ipairs{'foreach', 'foreachi'} do
+  local each = table[name]
+  table[name] = function(t, f) return each(t, function(key, value) return f(key, value) end) end
+end
+
+function string.gmatch(text, pattern)
+  local position = 0
+  local function advance(to, ...)
+    position = to or position
+    return ...
+  end
+  return function() return advance(next_match(text, pattern, position)) end
+end
+
+string.gfind, string.dump = string.gmatch, nil
+
+function cjson.new()
+  return globals.cjson
+end
+
+for _, name in ipairs{
+  '_VERSION', 'assert', 'collectgarbage', 'error', 'getmetatable', 'ipairs', 'rawequal', 'select', 'tonumber', 'type',
+} do
+  globals[name] = _G[name]
+end
+for _, name in ipairs{'bit', 'cjson', 'cmsgpack', 'coroutine', 'math', 'redis', 'string', 'struct', 'table'} do
+  globals[name] = proxy(_G[name])
+end
+-- Valkey's name.
+globals.server = globals.redis
+globals._G = proxy(globals, proxy{})
+getmetatable('').__metatable = proxy{__index = globals.string}
+
+setmetatable(globals, {__index = function(_, name)
+  error("Script attempted to access nonexistent global variable '" .. globals.tostring(name) .. "'", 2)
+end})
+
+return globals, globals._G

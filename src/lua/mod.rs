@@ -1,0 +1,127 @@
+//! Runs scripts in Lua 5.1, sandboxed as in Redis (`docs/scripts.md`).
+//!
+//! [`Engine::run`] gets a script with its keys and arguments, and the keys' values as a step of an
+//! atomic batch sees them. Leaders, versions and replication are the caller's business.
+//!
+//! The interpreter belongs to the thread, for a node can be copied and sent to another thread, and an
+//! interpreter can't. It is only a cache: all that scripts share is read-only, and they see neither
+//! addresses nor the garbage collector. The one exception is the order in which `pairs` visits a
+//! table that has tables or functions as keys.
+
+use std::hash::{Hash, Hasher};
+
+use crate::{
+    acl::{Denial, User},
+    command::{
+        batch::{Call, Keyspace, ScriptResult},
+        script,
+    },
+    limits::Limits,
+    rng::Rng,
+    time::Millis,
+};
+
+mod budget;
+mod commands;
+mod interpreter;
+mod library;
+mod native;
+mod reply;
+mod source;
+
+use budget::Budget;
+pub use budget::CpuClock;
+use commands::Session;
+
+/// Denials that are kept for ACL LOG in one turn.
+const DENIALS_MAX: usize = 16;
+
+/// What a node keeps between scripts.
+#[derive(Clone, Debug)]
+pub struct Engine {
+    budget: Budget,
+    /// The last user with restrictions, and its encoding in a [`Call`].
+    user: Option<(Box<[u8]>, User)>,
+    denials: Vec<Denial>,
+}
+
+/// Between turns it has nothing that matters.
+impl Hash for Engine {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
+}
+
+impl Engine {
+    /// `time_max` has no effect without [`Engine::set_clock`].
+    #[must_use]
+    pub const fn new(limits: &Limits, time_max: Millis) -> Self {
+        Self { budget: Budget::new(limits, time_max), user: None, denials: Vec::new() }
+    }
+
+    pub const fn set_clock(&mut self, clock: CpuClock) {
+        self.budget.clock = Some(clock);
+    }
+
+    /// The scripts that follow share one budget, as those of a transaction do.
+    pub const fn begin_request(&mut self) {
+        self.budget.begin_request();
+    }
+
+    /// Whether scripts have had their share of this turn.
+    #[must_use]
+    pub const fn is_busy(&self) -> bool {
+        self.budget.is_turn_spent()
+    }
+
+    /// Returns what the scripts of the turn were not permitted to do.
+    pub fn end_turn(&mut self) -> Vec<Denial> {
+        self.budget.end_turn();
+        std::mem::take(&mut self.denials)
+    }
+
+    /// Compiles a script, and returns its SHA-1.
+    ///
+    /// # Errors
+    /// If it is not Lua, or too large.
+    pub fn compile(&mut self, text: &[u8]) -> Result<script::Hash, String> {
+        interpreter::with(&mut self.budget, |lua| Ok(lua.compile(text)?.hash))
+    }
+
+    /// Runs a script at `wall_ms`.
+    ///
+    /// # Errors
+    /// If it fails. The caller must discard what it has written.
+    pub fn run(
+        &mut self,
+        call: &Call<'_>,
+        keyspace: &mut dyn Keyspace,
+        (wall_ms, rng): (u64, &mut Rng),
+    ) -> ScriptResult {
+        let Self { budget, user, denials } = self;
+        let result = interpreter::with(budget, |lua| {
+            let compiled = lua.compile(call.text)?;
+            let call = compiled.flags.applied_to(*call)?;
+            let user = user_of(call.user, user)?;
+            let mut session = Session::new(&call, keyspace, (user, denials), (wall_ms, rng));
+            lua.run(&compiled, &call, &mut session)
+        });
+        result.map_err(|error| reply::error(error, call.style))
+    }
+}
+
+fn user_of<'u>(
+    encoded: &[u8],
+    last: &'u mut Option<(Box<[u8]>, User)>,
+) -> Result<Option<&'u User>, &'static str> {
+    if encoded.is_empty() {
+        return Ok(None);
+    }
+    if last.as_ref().is_none_or(|(known, _)| **known != *encoded) {
+        let user = User::with_permissions(encoded)
+            .ok_or("NOPERM the leader of these keys does not know the rules of this user")?;
+        *last = Some((encoded.into(), user));
+    }
+    Ok(last.as_ref().map(|(_, user)| user))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,224 @@
+//! Functions of Lua that are written in Rust: their arguments, and their errors.
+
+use std::fmt::{self, Display};
+
+use mlua::{Error, Function, IntoLuaMulti, Lua, LuaString, MultiValue, Result, Table, Value};
+
+use super::budget::{self, Exceeded};
+
+/// The name of `sandbox.lua` in error messages.
+pub(super) const SANDBOX: &str = "=sandbox";
+/// In the registry: Lua's own `pcall`.
+pub(super) const PCALL: &str = "pcall";
+/// In the registry: the value of a [`Raised::Value`].
+const RAISED: &str = "raised";
+/// Steps for a call from Lua to Rust or back.
+const CALL_STEPS: usize = 24;
+/// Steps for a value that passes between them.
+pub(super) const VALUE_STEPS: usize = 8;
+
+/// An error that is more than a message.
+#[derive(Debug)]
+pub(super) enum Raised {
+    /// An error reply, with its code.
+    Reply(String),
+    /// Whatever a function raised that Rust had called.
+    Value,
+}
+
+impl Display for Raised {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(self, f)
+    }
+}
+
+impl std::error::Error for Raised {}
+
+pub(super) fn error_reply(error: impl Into<String>) -> Error {
+    Error::external(Raised::Reply(error.into()))
+}
+
+pub(super) fn fail<T>(message: impl Display) -> Result<T> {
+    Err(Error::runtime(message))
+}
+
+/// The arguments of a call, numbered from 1, with the coercions and errors of Lua's own library.
+pub(super) struct Arguments<'a> {
+    pub(super) lua: &'a Lua,
+    name: &'static str,
+    pub(super) values: MultiValue,
+}
+
+impl Arguments<'_> {
+    pub(super) fn len(&self) -> usize {
+        self.values.len()
+    }
+
+    pub(super) fn get(&self, at: usize) -> &Value {
+        self.values.get(at - 1).unwrap_or(&Value::Nil)
+    }
+
+    pub(super) fn bad(&self, at: usize, why: impl Display) -> Error {
+        Error::runtime(format_args!("bad argument #{at} to '{}' ({why})", self.name))
+    }
+
+    fn expected(&self, at: usize, kind: &str) -> Error {
+        let got = self.values.get(at - 1).map_or("no value", type_name);
+        self.bad(at, format_args!("{kind} expected, got {got}"))
+    }
+
+    pub(super) fn string(&self, at: usize) -> Result<LuaString> {
+        self.lua.coerce_string(self.get(at).clone())?.ok_or_else(|| self.expected(at, "string"))
+    }
+
+    pub(super) fn number(&self, at: usize) -> Result<f64> {
+        let number = match self.get(at) {
+            Value::String(text) => {
+                budget::charge(self.lua, text.as_bytes().len())?;
+                self.lua.coerce_number(self.get(at).clone())?
+            }
+            other => number(other),
+        };
+        number.ok_or_else(|| self.expected(at, "number"))
+    }
+
+    pub(super) fn integer(&self, at: usize) -> Result<i64> {
+        Ok(self.number(at)? as i64)
+    }
+
+    pub(super) fn integer_or(&self, at: usize, default: i64) -> Result<i64> {
+        if self.get(at).is_nil() { Ok(default) } else { self.integer(at) }
+    }
+
+    pub(super) fn table(&self, at: usize) -> Result<&Table> {
+        self.get(at).as_table().ok_or_else(|| self.expected(at, "table"))
+    }
+}
+
+pub(super) const fn number(value: &Value) -> Option<f64> {
+    match value {
+        Value::Integer(number) => Some(*number as f64),
+        Value::Number(number) => Some(*number),
+        _ => None,
+    }
+}
+
+pub(super) const fn is_true(value: &Value) -> bool {
+    !matches!(value, Value::Nil | Value::Boolean(false))
+}
+
+pub(super) fn type_name(value: &Value) -> &'static str {
+    match value {
+        Value::Integer(_) => "number",
+        Value::LightUserData(_) => "userdata",
+        other => other.type_name(),
+    }
+}
+
+/// A table of functions.
+pub(super) struct Library<'a> {
+    pub(super) lua: &'a Lua,
+    pub(super) table: Table,
+}
+
+impl<'a> Library<'a> {
+    /// The global table of that name. It is created if there is none.
+    pub(super) fn open(lua: &'a Lua, name: &str) -> Result<Self> {
+        let table: Option<Table> = lua.globals().raw_get(name)?;
+        let table = table.map_or_else(|| lua.create_table(), Ok)?;
+        lua.globals().raw_set(name, &table)?;
+        Ok(Self { lua, table })
+    }
+
+    pub(super) fn add<R: IntoLuaMulti>(
+        &self,
+        name: &'static str,
+        function: impl Fn(&Arguments<'_>) -> Result<R> + 'static,
+    ) -> Result<()> {
+        // Boxed, so that the glue is compiled once.
+        self.add_boxed(name, Box::new(move |args| function(args)?.into_lua_multi(args.lua)))
+    }
+
+    fn add_boxed(&self, name: &'static str, function: Box<Native>) -> Result<()> {
+        let function = self.lua.create_function(move |lua, values: MultiValue| {
+            budget::add(CALL_STEPS + VALUE_STEPS * values.len());
+            let results = function(&Arguments { lua, name, values });
+            budget::check(lua)?;
+            results.map_err(|error| located(lua, error))
+        })?;
+        self.table.raw_set(name, function)
+    }
+}
+
+type Native = dyn Fn(&Arguments<'_>) -> Result<MultiValue>;
+
+/// Puts the caller's line before a message, as Lua does.
+fn located(lua: &Lua, error: Error) -> Error {
+    let Error::RuntimeError(message) = error else { return error };
+    let place = lua.inspect_stack(1, |frame| {
+        Some(format!("{}:{}: ", frame.source().short_src?, frame.current_line()?))
+    });
+    Error::RuntimeError(place.flatten().unwrap_or_default() + &message)
+}
+
+/// Calls a function of the script. What that raises passes through Rust unchanged.
+pub(super) fn call_back(lua: &Lua, function: &Function, arguments: MultiValue) -> Result<Value> {
+    budget::charge(lua, 2 * CALL_STEPS)?;
+    let pcall: Function = lua.named_registry_value(PCALL)?;
+    let (ok, value): (bool, Value) = pcall.call((function, arguments))?;
+    if ok {
+        return Ok(value);
+    }
+    lua.set_named_registry_value(RAISED, error_value(lua, value)?)?;
+    Err(Error::external(Raised::Value))
+}
+
+/// What a script sees of an error: never an object of the binding. Lack of memory ends the script.
+pub(super) fn error_value(lua: &Lua, raised: Value) -> Result<Value> {
+    let mut error = match &raised {
+        Value::Error(error) => &**error,
+        Value::String(message) => return message_value(lua, &message.as_bytes()),
+        _ => return Ok(raised),
+    };
+    while let Error::CallbackError { cause, .. } = error {
+        error = cause;
+    }
+    match (error, error.downcast_ref()) {
+        (_, Some(Raised::Reply(error))) => wrapped(lua, "err", error.as_bytes()),
+        (_, Some(Raised::Value)) => lua.named_registry_value(RAISED),
+        (Error::MemoryError(_), _) => Err(budget::exceed(Exceeded::Memory)),
+        (Error::RuntimeError(message), _) => message_value(lua, message.as_bytes()),
+        (other, _) => message_value(lua, other.to_string().as_bytes()),
+    }
+}
+
+/// Lines of the sandbox mean nothing to the author of a script.
+fn message_value(lua: &Lua, message: &[u8]) -> Result<Value> {
+    if message == b"not enough memory" {
+        return Err(budget::exceed(Exceeded::Memory));
+    }
+    let rest = message.strip_prefix(b"sandbox:");
+    let rest = rest.and_then(|rest| rest.splitn(2, |byte| *byte == b' ').nth(1));
+    string(lua, rest.unwrap_or(message))
+}
+
+pub(super) fn string(lua: &Lua, bytes: &[u8]) -> Result<Value> {
+    budget::charge(lua, VALUE_STEPS + budget::steps_of(bytes.len()))?;
+    lua.create_string(bytes).map(Value::String)
+}
+
+/// A table with one text, such as `{ok = 'OK'}`.
+pub(super) fn wrapped(lua: &Lua, field: &str, text: &[u8]) -> Result<Value> {
+    lua.create_table_from([(field, string(lua, text)?)]).map(Value::Table)
+}
+
+/// How many entries a table has, and its highest key if all are positive integers.
+pub(super) fn shape(lua: &Lua, table: &Table) -> Result<(usize, Option<usize>)> {
+    let (mut count, mut last) = (0, Some(0));
+    table.for_each(|key: Value, _: bool| {
+        count += 1;
+        last = last.and_then(|last| Some(key.as_usize().filter(|index| *index > 0)?.max(last)));
+        budget::charge(lua, VALUE_STEPS)
+    })?;
+    Ok((count, last))
+}

@@ -1,0 +1,243 @@
+//! From what a script returns to a reply, by the rules of Redis. Anything but a simple value is written
+//! in the client's style here, so that no other node has to parse what can nest deeply.
+
+use std::fmt::Display;
+
+use mlua::{Lua, Result, Table, Value};
+
+use super::{
+    budget,
+    native::{self, VALUE_STEPS, error_reply},
+};
+use crate::{
+    buffer::OutBuf,
+    command::op::Answer,
+    proto::{
+        Style,
+        reply::{ReplyWriter, starts_with_code},
+    },
+    record::VALUE_SIZE_MAX,
+};
+
+/// How deep tables may nest in a reply. One that contains itself ends here.
+const DEPTH_MAX: usize = 128;
+
+/// `booleans` says that the script has chosen RESP3, where false is not nil.
+pub(super) fn of(
+    lua: &Lua,
+    value: &Value,
+    style: Style,
+    booleans: bool,
+) -> Result<Answer<'static>> {
+    Ok(match value {
+        Value::Nil => Answer::Nil,
+        Value::Integer(number) => Answer::Integer(*number),
+        Value::String(text) if text.as_bytes().len() <= VALUE_SIZE_MAX => {
+            Answer::Bulk(text.as_bytes().to_vec().into())
+        }
+        _ => {
+            let mut writer = Writer { lua, out: OutBuf::new(), style, booleans };
+            writer.value(value, 0)?;
+            Answer::Written(std::mem::take(writer.out.tail()).into())
+        }
+    })
+}
+
+/// A script may invent the code of its error.
+pub(super) fn error(error: String, style: Style) -> Answer<'static> {
+    if starts_with_code(error.as_bytes()) {
+        return Answer::Error(error.into());
+    }
+    let mut out = OutBuf::new();
+    write_error(&mut out, style, error.as_bytes());
+    Answer::Written(std::mem::take(out.tail()).into())
+}
+
+fn write_error(out: &mut OutBuf, style: Style, error: &[u8]) {
+    if style == Style::Plain {
+        // Only a known code tells a plain error from a value.
+        let code = if starts_with_code(error) { "" } else { "ERR " };
+        let error = String::from_utf8_lossy(error);
+        ReplyWriter::new(out, style).error(format_args!("{code}{error}"));
+    } else {
+        write_line(out, b'-', error);
+    }
+}
+
+fn write_line(out: &mut OutBuf, sigil: u8, text: &[u8]) {
+    out.push(sigil);
+    out.tail().extend(one_line(text));
+    out.extend(b"\r\n");
+}
+
+fn one_line(text: &[u8]) -> impl Iterator<Item = u8> {
+    text.iter().map(|byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { *byte })
+}
+
+/// A number in the shortest form that reads back the same, with an exponent where Redis uses one.
+pub(super) fn decimal(number: f64) -> String {
+    let scientific = format!("{number:e}");
+    let Some((mantissa, exponent)) = scientific.split_once('e') else {
+        return scientific.to_ascii_lowercase();
+    };
+    let exponent: i32 = exponent.parse().unwrap_or_default();
+    let last_digit = exponent + 1 - mantissa.bytes().filter(u8::is_ascii_digit).count() as i32;
+    let is_whole = number.fract() == 0.0 && number.abs() <= (1_u64 << 62) as f64;
+    if is_whole || (-6..=7).contains(&last_digit) || exponent.abs() < 4 {
+        number.to_string()
+    } else {
+        format!("{mantissa}e{exponent:+}")
+    }
+}
+
+struct Writer<'a> {
+    lua: &'a Lua,
+    out: OutBuf,
+    style: Style,
+    booleans: bool,
+}
+
+impl Writer<'_> {
+    const fn reply(&mut self) -> ReplyWriter<'_> {
+        ReplyWriter::new(&mut self.out, self.style)
+    }
+
+    fn value(&mut self, value: &Value, depth: usize) -> Result<()> {
+        let before = self.out.len();
+        match value {
+            Value::Boolean(value) if self.booleans && self.style == Style::Resp3 => {
+                write_line(&mut self.out, b'#', if *value { b"t" } else { b"f" });
+            }
+            Value::Boolean(value) if self.booleans || *value => {
+                self.reply().integer(i64::from(*value));
+            }
+            Value::Integer(number) => self.reply().integer(*number),
+            Value::Number(number) => {
+                let fits = number.abs() < i64::MAX as f64;
+                self.reply().integer(if fits { *number as i64 } else { i64::MIN });
+            }
+            Value::String(text) => {
+                check_size(before + text.as_bytes().len())?;
+                self.reply().bulk(&text.as_bytes());
+            }
+            Value::Table(_) if depth == DEPTH_MAX => {
+                return Err(too_large(format_args!("{DEPTH_MAX} levels of tables")));
+            }
+            Value::Table(table) => self.table(table, depth + 1)?,
+            _ => self.reply().null(),
+        }
+        check_size(self.out.len())?;
+        budget::charge(self.lua, VALUE_STEPS + budget::steps_of(self.out.len() - before))
+    }
+
+    fn table(&mut self, table: &Table, depth: usize) -> Result<()> {
+        // Most tables are lists, and one pass shows that sooner than a look for each special field.
+        let (mut count, mut has_names) = (0, false);
+        table.for_each(|key: Value, _: bool| {
+            has_names |= key.is_string();
+            count += usize::from(key.as_usize() == Some(count + 1));
+            budget::charge(self.lua, VALUE_STEPS)
+        })?;
+        if has_names && self.special(table, depth)? {
+            return Ok(());
+        }
+        while !table.raw_get::<Value>(count + 1)?.is_nil() {
+            count += 1;
+        }
+        self.begin(|reply| reply.array(count));
+        for index in 1..=count {
+            self.value(&table.raw_get(index)?, depth)?;
+        }
+        self.end();
+        Ok(())
+    }
+
+    /// Writes a table that stands for another type of reply, if it is one.
+    fn special(&mut self, table: &Table, depth: usize) -> Result<bool> {
+        if let Value::String(error) = table.raw_get("err")? {
+            write_error(&mut self.out, self.style, &error.as_bytes());
+        } else if let Value::String(status) = table.raw_get("ok")? {
+            match (self.style, &*status.as_bytes()) {
+                (Style::Plain, b"OK" | b"PONG") => self.reply().simple(&status.to_string_lossy()),
+                (Style::Plain, status) => self.reply().bulk(status),
+                (_, status) => write_line(&mut self.out, b'+', status),
+            }
+        } else if let Some(number) = native::number(&table.raw_get("double")?) {
+            self.number(b',', decimal(number).as_bytes());
+        } else if let Value::String(digits) = table.raw_get("big_number")? {
+            self.number(b'(', &digits.as_bytes());
+        } else if let Value::Table(verbatim) = table.raw_get("verbatim_string")?
+            && let Value::String(format) = verbatim.raw_get("format")?
+            && let Value::String(text) = verbatim.raw_get("string")?
+        {
+            self.verbatim(&format.as_bytes(), &text.as_bytes());
+        } else if let Value::Table(map) = table.raw_get("map")? {
+            self.entries(&map, true, depth)?;
+        } else if let Value::Table(set) = table.raw_get("set")? {
+            self.entries(&set, false, depth)?;
+        } else {
+            return Ok(false);
+        }
+        Ok(true)
+    }
+
+    fn entries(&mut self, table: &Table, is_map: bool, depth: usize) -> Result<()> {
+        let mut count = 0;
+        table.for_each(|_: bool, _: bool| {
+            count += 1;
+            budget::charge(self.lua, VALUE_STEPS)
+        })?;
+        self.begin(|reply| if is_map { reply.map(count) } else { reply.set(count) });
+        table.for_each(|key: Value, value: Value| {
+            count -= 1;
+            self.value(&key, depth)?;
+            if is_map { self.value(&value, depth) } else { Ok(()) }
+        })?;
+        self.end();
+        // A collection in between may have emptied a weak table.
+        if count == 0 { Ok(()) } else { Err(error_reply("ERR a table of the reply has changed")) }
+    }
+
+    fn number(&mut self, sigil: u8, digits: &[u8]) {
+        if self.style == Style::Resp3 {
+            write_line(&mut self.out, sigil, digits);
+        } else {
+            self.reply().bulk(&one_line(digits).collect::<Vec<u8>>());
+        }
+    }
+
+    fn verbatim(&mut self, format: &[u8], text: &[u8]) {
+        if self.style != Style::Resp3 {
+            return self.reply().bulk(text);
+        }
+        write_line(&mut self.out, b'=', (text.len() + 4).to_string().as_bytes());
+        self.out.tail().extend(format.iter().chain(b"   ").take(3));
+        self.out.push(b':');
+        self.out.extend(text);
+        self.out.extend(b"\r\n");
+    }
+
+    /// A plain list has an end instead of a beginning.
+    fn begin(&mut self, header: impl FnOnce(&mut ReplyWriter<'_>)) {
+        if self.style != Style::Plain {
+            header(&mut self.reply());
+        }
+    }
+
+    fn end(&mut self) {
+        if self.style == Style::Plain {
+            self.reply().array(0);
+        }
+    }
+}
+
+fn check_size(size: usize) -> Result<()> {
+    if size > VALUE_SIZE_MAX {
+        return Err(too_large(format_args!("{VALUE_SIZE_MAX} bytes")));
+    }
+    Ok(())
+}
+
+fn too_large(most: impl Display) -> mlua::Error {
+    error_reply(format!("ERR the reply of a script can have at most {most}."))
+}

@@ -1,0 +1,190 @@
+//! The sandbox and its limits. `tests/cluster/lua.rs` compares replies with those of Redis.
+
+use std::cell::Cell;
+
+use proptest::prelude::proptest;
+
+use super::*;
+use crate::fuzzing;
+
+const SMALL: Limits =
+    Limits { script_steps_max: 300_000, script_memory_max: 2 << 20, ..Limits::DEFAULT };
+
+fn eval(engine: &mut Engine, script: &str) -> String {
+    String::from_utf8_lossy(&fuzzing::eval(engine, script.as_bytes(), &[])).into_owned()
+}
+
+fn run(script: &str) -> String {
+    eval(&mut Engine::new(&SMALL, Millis(0)), script)
+}
+
+/// Each line is a script.
+fn all_fail_with(words: &str, scripts: &str) {
+    for script in scripts.lines() {
+        let reply = run(script);
+        assert!(reply.starts_with("-ERR") && reply.contains(words), "{script}: {reply}");
+        assert_eq!(run("return #KEYS"), ":1\r\n", "after {script}");
+    }
+}
+
+#[test]
+fn no_work_is_endless() {
+    all_fail_with(
+        "300000 instructions; nothing written",
+        "while true do end
+        local function f() return f() end f()
+        local function f() while true do pcall(f) end end f()
+        local function f() while true do end end xpcall(f, f)
+        local function f() while true do end end xpcall(error, f)
+        while true do coroutine.resume(coroutine.create(function() while true do end end)) end
+        coroutine.wrap(function() while true do end end)()
+        ('a'):rep(99):find(('a*'):rep(30) .. 'b')
+        ('('):rep(1e5):match('%b()')
+        for _ in ('a'):rep(1e5):gmatch('.-b') do end
+        ('a'):gsub('a', function() while true do end end)
+        table.insert({}, -2e9, 1)
+        local t = {} for i = 1, 3e4 do t[i] = -i end table.sort(t)
+        load(math.random)
+        local t = {} for i = 1, 99 do t = {t, t} end return t
+        local t = {} for i = 1, 99 do t = {t, t} end cjson.encode(t)
+        local t = {} for i = 1, 99 do t[i] = t end cmsgpack.pack(t)
+        cjson.encode_sparse_array(false, 0) cjson.encode{[2e9] = 1}
+        redis.sha1hex(('a'):rep(1e6))
+        redis.call('setrange', 'k', 1e6, 'a') local t = {} for i = 1, 5e3 do t[i] = 'k' end redis.pcall('mget', unpack(t))",
+    );
+    assert_eq!(run("return #(''):rep(2^31 - 1)"), ":0\r\n");
+}
+
+#[test]
+fn memory_is_limited_but_garbage_is_collected() {
+    all_fail_with(
+        "2097152 bytes of memory; nothing written",
+        "local s = 'a' while true do s = s .. s end
+        return pcall(function() local s = 'a' while true do s = s .. s end end)
+        return pcall(string.rep, 'ab', 2^62)
+        local t = {} while true do t = {t} end
+        local s = ('a'):rep(1e4) s:gsub('.', s)
+        local s = ('a'):rep(1e6) table.concat{s, s, s}
+        local s = ('a'):rep(1e6) redis.pcall('del', s, s, s)
+        redis.call('setrange', 'k', 3e6, 'a') redis.call('get', 'k')",
+    );
+    assert_eq!(run("local s = '' for i = 1, 5000 do s = s .. 'ab' end return #s"), ":10000\r\n");
+}
+
+#[test]
+fn stacks_do_not_overflow() {
+    all_fail_with(
+        "stack overflow",
+        "local function f() f() end f()
+        local function f() ('a'):gsub('a', f) end f()",
+    );
+    all_fail_with(
+        "nest",
+        "cjson.decode_max_depth(1e9) cjson.decode(('['):rep(1e5))
+        cjson.encode_max_depth(1e9) local t = {} t.t = t cjson.encode(t)
+        cmsgpack.unpack(('\\145'):rep(1e5))",
+    );
+    all_fail_with(
+        "too many",
+        "unpack({}, 0, 2^31 - 1)
+        unpack({}, -2^31, 2^31 - 1)
+        cmsgpack.unpack(('a'):rep(1e4))
+        struct.unpack(('b'):rep(1e4), ('b'):rep(1e4))",
+    );
+    all_fail_with("too complex", "('a'):rep(1e5):find(('a?'):rep(1e5))");
+    all_fail_with("128 levels", "local t = {} t[1] = t return t");
+}
+
+#[test]
+fn the_compiler_takes_only_text_of_a_limited_size() {
+    all_fail_with("the limit is 131072", &" ".repeat(131_073));
+    all_fail_with("more than 4096", &format!("local a return a{}", " or a".repeat(4097)));
+    all_fail_with("binary chunk", "\x1bLua\nassert(loadstring('\\27Lua'))");
+}
+
+#[test]
+fn scripts_reach_nothing_outside() {
+    let names =
+        "os io debug package require dofile loadfile print getfenv setfenv newproxy internal";
+    for name in names.split(' ') {
+        let scripts = format!("return {name}\nloadstring('return {name}')()");
+        all_fail_with("nonexistent global variable", &scripts);
+    }
+}
+
+#[test]
+fn nothing_that_scripts_share_can_be_changed() {
+    all_fail_with(
+        "readonly table",
+        "x = 1
+        KEYS = 1
+        redis.call = 1
+        rawset(_G, 'x', 1)
+        setmetatable(math, {})
+        table.insert(string, 1)
+        getmetatable('').__index.len = 1
+        getmetatable(_G).__index = 1
+        select(2, pairs(redis)).call = 1
+        rawget(_G, 'bit').x = 1
+        loadstring('x = 1')()",
+    );
+}
+
+#[test]
+fn a_script_sees_nothing_of_earlier_ones() {
+    let look = "local t, names = {}, {} for name in pairs(_G) do names[#names + 1] = name end
+        return {tostring(t), tostring(type), tostring(t), math.random(1e9), collectgarbage('count'), gcinfo(),
+          cjson.encode(1 / 3), KEYS, {false}, names}";
+    let first = run(look);
+    assert_eq!(first.matches("table: 0x00000001").count(), 2, "{first}");
+    let change = "tostring({}) math.randomseed(1) cjson.encode_number_precision(2) KEYS[2] = 1
+        redis.setresp(3) return #('a'):rep(1e6)";
+    assert_eq!(run(change), ":1000000\r\n");
+    assert_eq!(run(look), first);
+}
+
+#[test]
+fn a_request_has_one_budget_and_a_turn_a_share() {
+    let (mut engine, long) = (Engine::new(&SMALL, Millis(0)), "for i = 1, 2e5 do end return 1");
+    assert_eq!(eval(&mut engine, "return 1"), ":1\r\n");
+    assert!(!engine.is_busy());
+    assert_eq!(eval(&mut engine, long), ":1\r\n");
+    assert!(engine.is_busy());
+    assert!(eval(&mut engine, long).contains("exceeded"));
+    assert!(eval(&mut engine, "return 1").contains("exceeded"));
+    engine.begin_request();
+    assert_eq!(eval(&mut engine, long), ":1\r\n");
+    engine.end_turn();
+    assert!(!engine.is_busy());
+}
+
+/// With this clock each reading takes a millisecond.
+#[test]
+fn the_clock_is_read_more_often_when_strings_are_large() {
+    thread_local!(static MICROS: Cell<u64> = const { Cell::new(0) });
+    let compare = |size: &str| {
+        let mut engine = Engine::new(&Limits::DEFAULT, Millis(50));
+        engine.set_clock(|| MICROS.replace(MICROS.get() + 1000));
+        eval(&mut engine, &format!("local s = ('a'):rep({size}) for i = 1, 99 do end return 1"))
+    };
+    assert_eq!(compare("100"), ":1\r\n");
+    assert!(compare("9e6").contains("50 ms of processor time; nothing written"));
+}
+
+#[test]
+fn more_scripts_than_the_cache_holds() {
+    let padding = " ".repeat(800);
+    for number in 0..10_000 {
+        assert_eq!(run(&format!("return {number}{padding}")), format!(":{number}\r\n"));
+    }
+}
+
+proptest! {
+    #[test]
+    fn patterns_match_as_in_lua(
+        pattern in r"\^?(([ab.]|%[aDsw1.]|\[\^?(a|a-c|%d|\]){1,2}\])[*+?-]?|\((a|\.-|%w\+)?\)|%bab|%f\[a\]|[()%\[]){0,4}\$?",
+        text in "[ab]{0,4}[abc1 .]{0,6}",
+    ) {
+        fuzzing::lua(format!("3{pattern}\n{text}").as_bytes());
+    }
+}

@@ -1,0 +1,52 @@
+//! Scripts on real nodes: the replies of Redis, and the limit of time, which simulations don't have.
+
+use super::{
+    common::{Nodes, installed, wait_for_strong},
+    differential::{Server, both, request},
+};
+
+#[test]
+fn scripts_are_answered_like_in_redis() {
+    if !installed("redis-server") {
+        return;
+    }
+    let ((alone, redis, _redis), cluster) = (both(), Nodes::start(3));
+    let mut differ = Vec::new();
+    // Two nodes of the three forward.
+    for port in alone.ports.iter().chain(&cluster.ports).copied() {
+        wait_for_strong(port);
+        for version in ["2", "3"] {
+            let mut servers = [port, redis].map(Server::connect);
+            let mut ask = |words: &[&str]| {
+                let words: Vec<Vec<u8>> = words.iter().map(|word| (*word).into()).collect();
+                servers.each_mut().map(|server| {
+                    server.send(&request(&words));
+                    server.reply().escape_ascii().to_string()
+                })
+            };
+            ask(&["HELLO", version]);
+            for script in include_str!("lua.txt").lines() {
+                let [ours, theirs] = ask(&["EVAL", script, "2", "{a}1", "{a}2", "x", ""]);
+                if ours != theirs {
+                    differ.push(format!("{script}\n    ours  {ours}\n    Redis {theirs}"));
+                }
+            }
+            assert!(differ.is_empty(), "RESP{version}:\n{}", differ.join("\n"));
+        }
+    }
+}
+
+/// Its instructions are within their limit, but would take minutes.
+#[test]
+fn a_script_of_slow_instructions_ends_by_the_clock() {
+    let nodes = Nodes::start(1);
+    let mut client = nodes.client(0);
+    client.wait_for("SET k before", "OK");
+    let script =
+        "redis.call('del', 'k') local s = ('1'):rep(1e6) for i = 1, 1e5 do local n = s + 1 end";
+    assert_eq!(
+        client.ask(&format!("EVAL \"{script}\" 1 k")),
+        "ERR the script exceeded the limit of 90 ms of processor time; nothing written"
+    );
+    assert_eq!(client.ask("GET k"), "before");
+}
