@@ -41,8 +41,8 @@ pub struct Limits {
     pub queue_size_max: usize,
     /// Keys that a connection watches.
     pub watched_max: usize,
-    /// Scripts that are known by their hashes: a client has a handful. Beyond this those that only
-    /// EVAL has brought are evicted.
+    /// Scripts that are known by their hashes: a client has a handful. Beyond this the least
+    /// recently used one is evicted.
     pub scripts_max: usize,
     /// Bytes of a script: a hundred times those of lock libraries, and compiled in milliseconds.
     pub script_size_max: usize,

@@ -147,6 +147,7 @@ fn long_scripts_take_turns() {
         let mut cluster = Cluster::new(setup);
         cluster.advance(Millis(1000));
         let (greedy, modest) = (cluster.connect(asked), cluster.connect(asked));
+        cluster.ask(greedy, request.replace(" n\r", " other\r").as_bytes());
         cluster.send(greedy, request.repeat(20).as_bytes());
         // No timer runs.
         while cluster.deliver() {}

@@ -200,10 +200,10 @@ pub static TABLE: [Spec; COMMANDS] = numbered(specs! {
         "EVALSHA sha1 numkeys [key ...] [arg ...]" "Run a script by its SHA-1"
         |_, a| several::eval(a, Script::Hash(word(a, 1)), false);
     "eval_ro" -3 Data [2 0 0 Read] "readonly noscript stale skip_monitor no_mandatory_keys movablekeys" "scripting"
-        "EVAL_RO script numkeys [key ...] [arg ...]" "Run a script that may not write"
+        "EVAL_RO script numkeys [key ...] ..." "Run a script that may not write"
         |_, a| several::eval(a, Script::Text(word(a, 1)), true);
     "evalsha_ro" -3 Data [2 0 0 Read] "readonly noscript stale skip_monitor no_mandatory_keys movablekeys" "scripting"
-        "EVALSHA_RO sha1 numkeys [key ...] [arg ...]" "Run a script that may not write by its SHA-1"
+        "EVALSHA_RO sha1 numkeys [key ...] ..." "Run a script that may not write by its SHA-1"
         |_, a| several::eval(a, Script::Hash(word(a, 1)), true);
     "fcall" -3 Data [2 0 0 Update] "noscript stale skip_monitor no_mandatory_keys movablekeys" "scripting"
         "FCALL function numkeys ..." "Return an error: there are no functions"

@@ -170,7 +170,7 @@ pub(super) fn check_every(lua: &Lua, interval: usize) -> Result<()> {
 }
 
 /// Makes values without the allocator's limit, with which each one costs a protected call. The caller
-/// has charged for their bytes. The limit holds afterwards.
+/// charges for their bytes, and runs no Lua. The limit holds afterwards.
 pub(super) fn unlimited<T>(lua: &Lua, make: impl FnOnce() -> Result<T>) -> Result<T> {
     lua.set_memory_limit(0)?;
     let made = make();

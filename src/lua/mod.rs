@@ -122,6 +122,3 @@ fn user_of<'u>(
     }
     Ok(last.as_ref().map(|(_, user)| user))
 }
-
-#[cfg(test)]
-mod tests;

@@ -187,7 +187,10 @@ pub(super) fn error_value(lua: &Lua, raised: Value) -> Result<Value> {
         (_, Some(Raised::Reply(error))) => wrapped(lua, "err", error.as_bytes()),
         (_, Some(Raised::Value)) => lua.named_registry_value(RAISED),
         (Error::MemoryError(_), _) => Err(budget::exceed(Exceeded::Memory)),
-        (Error::RuntimeError(message), _) => message_value(lua, message.as_bytes()),
+        (Error::RuntimeError(message), _) => {
+            let message = message.split("\nstack traceback:").next().unwrap_or_default();
+            message_value(lua, message.as_bytes())
+        }
         (other, _) => message_value(lua, other.to_string().as_bytes()),
     }
 }

@@ -166,7 +166,7 @@ impl Node {
             hearing: Hearing::default(),
             fan_outs: FanOuts::default(),
             renames: Renames::default(),
-            scripts: Scripts::default(),
+            scripts: Scripts::new(limits.scripts_max),
             inquiries: Vec::new(),
             waits: Waits::default(),
             locates: Locates::default(),

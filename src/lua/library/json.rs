@@ -56,13 +56,17 @@ pub(super) fn install(json: &Library<'_>) -> Result<()> {
     json.table.raw_set("null", Value::NULL)?;
     json.add("decode", |args| {
         check_one(args)?;
-        json_parser::parse(args.lua, &args.string(1)?.as_bytes(), SETTINGS.get().decoding)
+        let text = args.string(1)?.as_bytes();
+        budget::unlimited(args.lua, || json_parser::parse(args.lua, &text, SETTINGS.get().decoding))
     })?;
     json.add("encode", |args| {
         check_one(args)?;
-        let mut encoder = Encoder { lua: args.lua, settings: SETTINGS.get(), out: Vec::new() };
-        encoder.value(args.get(1), 0)?;
-        native::string(args.lua, &encoder.out)
+        let mut encoder =
+            Encoder { lua: args.lua, settings: SETTINGS.get(), out: Vec::with_capacity(256) };
+        budget::unlimited(args.lua, || {
+            encoder.value(args.get(1), 0)?;
+            native::string(args.lua, &encoder.out)
+        })
     })?;
     let add_flag = |name, field: Field<bool>| json.add(name, move |args| flag(args, field));
     add_flag("decode_array_with_array_mt", |all| &mut all.decoding.marks_arrays)?;
@@ -193,14 +197,17 @@ impl Encoder<'_> {
     }
 
     fn table(&mut self, table: &Table, depth: usize) -> Result<()> {
-        let length = self.array_length(table)?;
+        let mut entries = table.pairs::<Value, Value>().peekable();
+        let is_object = matches!(entries.peek(), Some(Ok((Value::String(_), _))));
+        let length = if is_object { None } else { self.array_length(table)? };
         self.out.push(if length.is_some() { b'[' } else { b'{' });
         match length {
             Some(length) => (1..=length).try_for_each(|index| {
                 self.value(&table.raw_get(index)?, depth)?;
                 self.put(b",")
             })?,
-            None => table.for_each(|key: Value, value: Value| {
+            None => entries.try_for_each(|entry| {
+                let (key, value) = entry?;
                 self.key(&key)?;
                 self.value(&value, depth)?;
                 self.put(b",")

@@ -144,6 +144,10 @@ impl Parser<'_> {
         let why = loop {
             let plain;
             (plain, rest) = rest.split_at(memchr::memchr2(b'"', b'\\', rest).unwrap_or(rest.len()));
+            if let ([], [b'"', after @ ..]) = (&bytes[..], rest) {
+                self.rest = after;
+                return native::string(self.lua, plain).map(Token::Scalar);
+            }
             budget::append(self.lua, &mut bytes, plain)?;
             match rest {
                 [] => break "unexpected end of string",

@@ -78,7 +78,7 @@ fn unpack(args: &Arguments<'_>, limit: i64, offset: i64) -> Result<MultiValue> {
         if values.len() == RESULTS_MAX {
             return fail("too many return values at once; use unpack_one or unpack_limit instead.");
         }
-        values.push_back(reader.value(0)?);
+        values.push_back(budget::unlimited(args.lua, || reader.value(0))?);
     }
     if !wants_all {
         let left = reader.rest.len();

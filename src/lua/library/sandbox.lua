@@ -87,7 +87,7 @@ end
 
 function globals.load(reader, name)
   local parts = {}
-  for part in reader do
+  for part in function() return reader() end do
     if part == '' then break end
     parts[#parts + 1] = part
   end
@@ -99,8 +99,9 @@ function globals.gcinfo()
 end
 
 -- Lua's own overflows when it counts the results.
-function globals.unpack(t, first, last)
+function globals.unpack(t, ...)
   if type(t) == 'table' then
+    local first, last = ...
     local from, to = tonumber(first) or 1, tonumber(last) or #t
     if from > to then return end
     if not (from >= -INDEX_MAX and to <= INDEX_MAX and to - from < 8000) then
@@ -108,7 +109,7 @@ function globals.unpack(t, first, last)
     end
     if to - from > 32 then charge(to - from) end
   end
-  return unpack(t, first, last)
+  return unpack(t, ...)
 end
 
 -- A table of thirty entries can have a length of a billion.

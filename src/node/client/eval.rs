@@ -43,7 +43,7 @@ impl Executor<'_> {
         let (Eval { script, read_only, .. }, (keys, arguments)) = (eval, eval.operands());
         let hash = match script {
             Script::Hash(digits) => script::hash_of_hex(digits).ok_or(script::NO_SCRIPT)?,
-            Script::Text(text) => self.learn(text)?,
+            Script::Text(text) => self.learn(text, false)?,
         };
         let shortage = self.capacity.shortage(&self.replica.store, &self.observer.settings);
         let (text, known, is_stored) = match (script, self.scripts.get(&hash)) {
@@ -114,7 +114,7 @@ impl Executor<'_> {
 
     fn load(&mut self, text: &[u8]) -> Result<Answer<'static>, String> {
         self.paxos.lua().begin_request();
-        let hash = self.learn(text)?;
+        let hash = self.learn(text, true)?;
         let cached = self.scripts.get(&hash).ok_or(script::FULL)?;
         cached.is_stored &= std::mem::replace(&mut cached.is_loaded, true);
         if !cached.is_stored {
@@ -124,16 +124,20 @@ impl Executor<'_> {
     }
 
     /// Checks a script, and keeps it if there is room.
-    fn learn(&mut self, text: &[u8]) -> Result<Hash, String> {
+    fn learn(&mut self, text: &[u8], by_load: bool) -> Result<Hash, String> {
         let hash = if self.all_run_lua {
             self.paxos.lua().compile(text)?
         } else {
             script::recognize(text).map(|_| script::hash(text)).ok_or(script::NO_LUA)?
         };
         while !self.scripts.contains(&hash) {
-            if self.scripts.len() < self.scripts_max {
+            if self.scripts.has_room() {
                 self.scripts.insert(hash, text);
-            } else if self.scripts.evictable().is_none_or(|old| self.forget_script(&old).is_err()) {
+            } else if self
+                .scripts
+                .evictable(by_load)
+                .is_none_or(|old| self.forget_script(&old).is_err())
+            {
                 break;
             }
         }

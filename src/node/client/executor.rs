@@ -53,7 +53,6 @@ pub(super) struct Executor<'a> {
     pub(super) fan_outs: &'a mut FanOuts,
     pub(super) renames: &'a mut Renames,
     pub(super) scripts: &'a mut Scripts,
-    pub(super) scripts_max: usize,
     pub(super) all_run_lua: bool,
     pub(super) rng: &'a mut Rng,
     pub(super) replica: &'a mut Replica,

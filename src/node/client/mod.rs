@@ -48,8 +48,7 @@ pub(crate) enum Input<'a> {
 
 impl Node {
     pub(crate) fn run_client(&mut self, now: Now, link: LinkId, input: Input<'_>) {
-        let (clients, blocked) = (self.client_count(), self.waits.len());
-        let all_run_lua = self.all_run_lua();
+        let (clients, all_run_lua) = (self.client_count(), self.all_run_lua());
         let Some(End::Client { connection, waits, wrote, asked, client_info, proof, .. }) =
             self.links.end_mut(link)
         else {
@@ -68,7 +67,6 @@ impl Node {
             fan_outs: &mut self.fan_outs,
             renames: &mut self.renames,
             scripts: &mut self.scripts,
-            scripts_max: self.limits.scripts_max,
             all_run_lua,
             rng: &mut self.rng,
             replica: &mut self.replica,
@@ -81,7 +79,7 @@ impl Node {
             proof: proof.as_ref(),
             client_info: *client_info,
             clients,
-            blocked,
+            blocked: self.waits.len(),
             checkpoint: &mut self.checkpoint,
             removal: &self.removal,
             formation: &self.formation,

@@ -25,7 +25,7 @@ const PREFIX: &[u8] = b"\0script ";
 pub(super) struct Cached {
     pub(super) text: Arc<[u8]>,
     pub(super) known: Option<KnownScript>,
-    /// By SCRIPT LOAD: it is never evicted.
+    /// By SCRIPT LOAD: only another SCRIPT LOAD evicts it.
     pub(super) is_loaded: bool,
     /// Whether it has a record. Otherwise only this node knows it, until it stops.
     pub(super) is_stored: bool,
@@ -35,6 +35,7 @@ pub(super) struct Cached {
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Scripts {
     cached: BTreeMap<Hash, Cached>,
+    most: usize,
     uses: u64,
     /// Clients whose next request needs the interpreter, which has had its share of a turn.
     waiting: VecDeque<LinkId>,
@@ -53,6 +54,14 @@ impl Cached {
 }
 
 impl Scripts {
+    pub(crate) fn new(most: usize) -> Self {
+        Self { most, ..Self::default() }
+    }
+
+    pub(super) fn has_room(&self) -> bool {
+        self.len() < self.most
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.cached.len()
     }
@@ -85,10 +94,10 @@ impl Scripts {
         self.cached.keys().copied().collect()
     }
 
-    /// The least recently used script that only EVAL has brought.
-    pub(super) fn evictable(&self) -> Option<Hash> {
-        let of_eval = self.cached.iter().filter(|(_, cached)| !cached.is_loaded);
-        of_eval.min_by_key(|(_, cached)| cached.used).map(|(hash, _)| *hash)
+    /// The least recently used script, first of those that only EVAL has brought.
+    pub(super) fn evictable(&self, by_load: bool) -> Option<Hash> {
+        let all = self.cached.iter().filter(|(_, cached)| by_load || !cached.is_loaded);
+        all.min_by_key(|(_, cached)| (cached.is_loaded, cached.used)).map(|(hash, _)| *hash)
     }
 
     /// A record of the database of users has changed. Returns whether it is that of a script.

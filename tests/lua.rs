@@ -1,11 +1,9 @@
-//! The sandbox and its limits. `tests/cluster/lua.rs` compares replies with those of Redis.
+//! The sandbox of scripts and its limits. `tests/cluster/lua.rs` compares replies with those of Redis.
 
 use std::cell::Cell;
 
 use proptest::prelude::proptest;
-
-use super::*;
-use crate::fuzzing;
+use quorate::{fuzzing, limits::Limits, lua::Engine, time::Millis};
 
 const SMALL: Limits =
     Limits { script_steps_max: 300_000, script_memory_max: 2 << 20, ..Limits::DEFAULT };
@@ -50,7 +48,8 @@ fn no_work_is_endless() {
         local t = {} for i = 1, 99 do t[i] = t end cmsgpack.pack(t)
         cjson.encode_sparse_array(false, 0) cjson.encode{[2e9] = 1}
         redis.sha1hex(('a'):rep(1e6))
-        redis.call('setrange', 'k', 1e6, 'a') local t = {} for i = 1, 5e3 do t[i] = 'k' end redis.pcall('mget', unpack(t))",
+        redis.call('setrange', 'k', 1e6, 'a') local t = {} for i = 1, 5e3 do t[i] = 'k' end \
+          redis.pcall('mget', unpack(t))",
     );
     assert_eq!(run("return #(''):rep(2^31 - 1)"), ":0\r\n");
 }
@@ -173,8 +172,8 @@ fn the_clock_is_read_more_often_when_strings_are_large() {
 
 #[test]
 fn more_scripts_than_the_cache_holds() {
-    let padding = " ".repeat(800);
-    for number in 0..10_000 {
+    let padding = " ".repeat(4000);
+    for number in 0..2500 {
         assert_eq!(run(&format!("return {number}{padding}")), format!(":{number}\r\n"));
     }
 }
@@ -182,9 +181,9 @@ fn more_scripts_than_the_cache_holds() {
 proptest! {
     #[test]
     fn patterns_match_as_in_lua(
-        pattern in r"\^?(([ab.]|%[aDsw1.]|\[\^?(a|a-c|%d|\]){1,2}\])[*+?-]?|\((a|\.-|%w\+)?\)|%bab|%f\[a\]|[()%\[]){0,4}\$?",
+        pat in r"\^?(([ab.]|%[aDsw1.]|\[\^?(a|a-c|%d|\]){1,2}\])[*+?-]?|\((a|\.-|%w\+)?\)|%bab|%f\[a\]|[()%\[]){0,4}\$?",
         text in "[ab]{0,4}[abc1 .]{0,6}",
     ) {
-        fuzzing::lua(format!("3{pattern}\n{text}").as_bytes());
+        fuzzing::lua(format!("3{pat}\n{text}").as_bytes());
     }
 }
