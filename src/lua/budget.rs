@@ -20,6 +20,9 @@ pub type CpuClock = fn() -> u64;
 const INTERVAL_MAX: usize = 32;
 /// Bytes that the instructions between two checks may go through.
 const INTERVAL_BYTES: usize = 8 << 20;
+/// Steps between two readings of the clock, while a script has no object above [`SMALL_MAX`] bytes.
+const UNTIMED_MAX: usize = 256;
+const SMALL_MAX: usize = INTERVAL_BYTES / UNTIMED_MAX;
 /// Bytes that are copied in the time of a step.
 const BYTES_PER_STEP: usize = 32;
 /// No more scripts begin in a turn that has used one part in so many of a request's budget.
@@ -97,6 +100,9 @@ struct Meter {
     /// Steps since the last check.
     unchecked: usize,
     interval: usize,
+    /// Steps since the clock was read.
+    untimed: usize,
+    is_small: bool,
     /// The interpreter's bytes at the last check.
     memory: usize,
     memory_limit: usize,
@@ -115,6 +121,8 @@ impl Meter {
             exceeded: budget.exceeded(),
             clock_read: 0,
             unchecked: 0,
+            untimed: 0,
+            is_small: true,
             interval: INTERVAL_MAX,
             memory: 0,
             memory_limit: usize::MAX,
@@ -126,6 +134,11 @@ impl Meter {
         // No single charge counts for more than it takes to end the request.
         let steps = (std::mem::take(&mut self.unchecked) as u64).min(self.budget.most.steps + 1);
         self.budget.used.steps += steps;
+        self.untimed += steps as usize;
+    }
+
+    fn read_clock(&mut self) {
+        self.untimed = 0;
         if let Some(clock) = self.budget.clock {
             let before = std::mem::replace(&mut self.clock_read, clock());
             self.budget.used.micros += self.clock_read.saturating_sub(before);
@@ -147,6 +160,7 @@ pub(super) fn spend<T>(budget: &mut Budget, work: impl FnOnce() -> T) -> T {
     let result = work();
     METER.with_borrow_mut(|meter| {
         meter.account();
+        meter.read_clock();
         *budget = meter.budget;
     });
     result
@@ -214,6 +228,10 @@ pub(super) fn check(lua: &Lua) -> Result<()> {
     let (exceeded, shorter, collects) = METER.with_borrow_mut(|meter| {
         meter.account();
         let growth = memory.saturating_sub(std::mem::replace(&mut meter.memory, memory));
+        meter.is_small &= growth <= SMALL_MAX;
+        if !meter.is_small || meter.untimed >= UNTIMED_MAX {
+            meter.read_clock();
+        }
         let is_large = meter.budget.clock.is_some() && growth * meter.interval > INTERVAL_BYTES;
         let exceeded = meter.exceeded.or_else(|| meter.budget.exceeded());
         (exceeded, is_large.then(|| INTERVAL_BYTES / growth), memory > meter.collect_at)

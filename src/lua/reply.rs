@@ -132,12 +132,14 @@ impl Writer<'_> {
 
     fn table(&mut self, table: &Table, depth: usize) -> Result<()> {
         // Most tables are lists, and one pass shows that sooner than a look for each special field.
-        let (mut count, mut has_names) = (0, false);
-        table.for_each(|key: Value, _: bool| {
-            has_names |= key.is_string();
-            count += usize::from(key.as_usize() == Some(count + 1));
-            budget::charge(self.lua, VALUE_STEPS)
-        })?;
+        let (mut count, mut has_names) = (0, table.raw_len() == 0);
+        if !has_names {
+            table.for_each(|key: Value, _: bool| {
+                has_names |= key.is_string();
+                count += usize::from(key.as_usize() == Some(count + 1));
+                budget::charge(self.lua, VALUE_STEPS)
+            })?;
+        }
         if has_names && self.special(table, depth)? {
             return Ok(());
         }
