@@ -469,17 +469,8 @@ impl Connection {
             self.queue(args, command, style, limits, host);
             return true;
         }
-        if self.replies.has_open() && command.as_ref().is_ok_and(|command| self.waits(command)) {
-            // It is carried out when all earlier ones are answered.
-            self.pause_until_answered();
-            return false;
-        }
-        if let Ok(command) = &command
-            && !matches!(command, Command::Op { .. })
-            && self.has_script(command)
-            && host.defers_script()
-        {
-            self.paused = Some(Pause { size: usize::MAX, places: usize::MAX });
+        let never_waits = matches!(command, Ok(Command::Op { .. })) && !self.readonly;
+        if !never_waits && command.as_ref().is_ok_and(|command| self.pause_before(command, host)) {
             return false;
         }
         self.answer((called, args), &command, style, limits, host);

@@ -62,7 +62,7 @@ pub(super) const fn is_setup(command: &Command<'_>) -> bool {
 impl Connection {
     /// Whether a command must wait for all earlier requests, because it shows this node's copy or
     /// their results.
-    pub(super) const fn waits(&self, command: &Command<'_>) -> bool {
+    const fn waits(&self, command: &Command<'_>) -> bool {
         match command {
             Command::Ask(_)
             | Command::DbSize
@@ -86,8 +86,18 @@ impl Connection {
         }
     }
 
+    /// Pauses if a command can't begin yet, and says so.
     #[inline(never)]
-    pub(super) fn has_script(&self, command: &Command<'_>) -> bool {
+    pub(super) fn pause_before(&mut self, command: &Command<'_>, host: &mut impl Host) -> bool {
+        if self.replies.has_open() && self.waits(command) {
+            self.pause_until_answered();
+        } else if self.has_script(command) && host.defers_script() {
+            self.paused = Some(super::Pause { size: usize::MAX, places: usize::MAX });
+        }
+        self.is_paused()
+    }
+
+    fn has_script(&self, command: &Command<'_>) -> bool {
         let is_script = |args| Spec::of(args).is_ok_and(Spec::runs_script);
         match command {
             Command::Eval(_) | Command::Script(_) => true,
