@@ -181,9 +181,12 @@ fn more_scripts_than_the_cache_holds() {
 proptest! {
     #[test]
     fn patterns_match_as_in_lua(
-        pat in r"\^?(([ab.]|%[aDsw1.]|\[\^?(a|a-c|%d|\]){1,2}\])[*+?-]?|\((a|\.-|%w\+)?\)|%bab|%f\[a\]|[()%\[]){0,4}\$?",
+        pattern in concat!(
+            r"\^?(([ab.]|%[aDsw1.]|\[\^?(a|a-c|%d|\]){1,2}\])[*+?-]?|\((a|\.-|%w\+)?\)|",
+            r"%bab|%f\[a\]|[()%\[]){0,4}\$?",
+        ),
         text in "[ab]{0,4}[abc1 .]{0,6}",
     ) {
-        fuzzing::lua(format!("3{pat}\n{text}").as_bytes());
+        fuzzing::lua(format!("3{pattern}\n{text}").as_bytes());
     }
 }
