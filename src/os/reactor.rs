@@ -118,7 +118,6 @@ impl Reactor {
         let mut node = Node::new(config, now);
         let password = access.password.as_ref().map(Password::as_bytes);
         node.set_credentials(password, clock::password_seed()?);
-        node.set_cpu_clock(clock::cpu_micros);
         let loading = Loading::begin(clock);
         let early_clients = EarlyClients {
             poll: &mut poll,
@@ -183,6 +182,7 @@ impl Reactor {
 
     /// Serves until it is stopped, and clients and peers have got what they wait for.
     pub fn run(mut self) -> Result<(), NodeError> {
+        self.node.set_cpu_clock(clock::cpu_micros);
         let mut events = Events::with_capacity(EVENTS_MAX);
         // A new node may have output already, for which there is no event.
         self.turn(self.clock.now(), &events)?;
