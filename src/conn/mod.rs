@@ -65,7 +65,7 @@ pub struct Request<'a> {
     pub readonly: bool,
     /// Earlier requests of the connection are not answered yet.
     pub behind: bool,
-    /// Who asks, if there are keys whose names that user may not see.
+    /// Who asks, unless that user may do everything.
     pub user: Option<Arc<User>>,
     /// What EXEC is to carry out. None with other commands.
     pub transaction: Option<&'a Transaction>,
@@ -469,9 +469,8 @@ impl Connection {
             self.queue(args, command, style, limits, host);
             return true;
         }
-        if self.replies.has_open() && command.as_ref().is_ok_and(|command| self.waits(command)) {
-            // It is carried out when all earlier ones are answered.
-            self.pause_until_answered();
+        let never_waits = matches!(command, Ok(Command::Op { .. })) && !self.readonly;
+        if !never_waits && command.as_ref().is_ok_and(|command| self.pause_before(command, host)) {
             return false;
         }
         self.answer((called, args), &command, style, limits, host);

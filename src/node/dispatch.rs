@@ -210,10 +210,7 @@ impl Node {
             Frame::State { nonce, first, ballots, digests } => {
                 expected(paxos.on_state(ctx, from, (nonce, first), ballots, digests))?;
             }
-            Frame::Known { member, incarnation } => {
-                paxos.learn_loss(ctx, member, incarnation);
-                self.discard_outlived(now);
-            }
+            Frame::Known { member, incarnation } => self.on_known(now, member, incarnation),
             Frame::Answers { id, db: Db::STRONG, entries, .. } => {
                 expected(paxos.on_answers(ctx, from, id, entries))?;
             }
@@ -234,6 +231,12 @@ impl Node {
             }
         }
         Ok(())
+    }
+
+    fn on_known(&mut self, now: Now, member: NodeId, incarnation: u64) {
+        let (paxos, ctx) = &mut self.paxos(now);
+        paxos.learn_loss(ctx, member, incarnation);
+        self.discard_outlived(now);
     }
 
     /// A member recovers, or merges all disks in a disaster recovery start.

@@ -92,6 +92,7 @@ impl Node {
         self.resume_map(now);
         let lost = found.loss != Loss::None;
         self.formation.set_directory_id(found.directory_id, found.loss);
+        self.resume_protocols();
         let restored = self.replica.has_chosen();
         if restored {
             self.formation.set_restored();

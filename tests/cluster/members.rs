@@ -32,6 +32,7 @@ fn no_operation_fails_from_one_node_to_five_and_back_to_another_one() {
     let secret = private_file(folder.path(), "secret", &Secret::random().unwrap().text());
     let mut fleet = Fleet::found(1, &[PATIENT, ["--secret-file", &secret]].concat());
     let all = six(&fleet);
+    let script = Client::connect(all[0]).ask("SCRIPT LOAD return(7)");
     let traffic = Traffic::start(&all[..5]);
     for count in [3, 5] {
         all[count - 2..count].iter().for_each(|port| fleet.join(*port, &[all[count - 3]]));
@@ -49,6 +50,7 @@ fn no_operation_fails_from_one_node_to_five_and_back_to_another_one() {
         assert_eq!([fleet.end_of(first), fleet.end_of(second)], [Some(0); 2]);
         wait_for_members(&all[gone..5]);
     }
+    assert_eq!(Client::connect(all[4]).ask(&format!("EVALSHA {script} 0")), "7");
     for written in &traffic.verify(&all[4..5])[..2] {
         assert_eq!(written.failures, [""; 0]);
     }

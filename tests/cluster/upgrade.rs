@@ -40,6 +40,11 @@ fn nodes_are_upgraded_one_after_the_other_and_back() {
         assert!(nodes.take(node).wait().success());
         nodes.adopt(node, start(&nodes, node, program));
         wait_for_all(&nodes);
+        let runs_lua =
+            |port: &u16| Client::connect(*port).ask("EVAL return( 0").contains("compiling");
+        wait_until("Lua only among new nodes", || {
+            all.iter().all(|port| runs_lua(port) == (program == new && node == 2))
+        });
         if node < 2 {
             assert!(all.iter().all(|at| members(*at, "remove 1").stderr.contains("upgrade it")));
         }

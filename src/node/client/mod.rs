@@ -16,6 +16,7 @@ pub(crate) mod about_node;
 pub(crate) mod accounts;
 mod acl;
 pub(crate) mod background;
+mod eval;
 pub(crate) mod exec;
 pub(crate) mod executor;
 pub(crate) mod fan_out;
@@ -47,7 +48,7 @@ pub(crate) enum Input<'a> {
 
 impl Node {
     pub(crate) fn run_client(&mut self, now: Now, link: LinkId, input: Input<'_>) {
-        let (clients, blocked) = (self.client_count(), self.waits.len());
+        let (clients, all_run_lua) = (self.client_count(), self.all_run_lua());
         let Some(End::Client { connection, waits, wrote, asked, client_info, proof, .. }) =
             self.links.end_mut(link)
         else {
@@ -66,7 +67,7 @@ impl Node {
             fan_outs: &mut self.fan_outs,
             renames: &mut self.renames,
             scripts: &mut self.scripts,
-            scripts_max: self.limits.scripts_max,
+            all_run_lua,
             rng: &mut self.rng,
             replica: &mut self.replica,
             peers: &mut self.peers,
@@ -78,7 +79,7 @@ impl Node {
             proof: proof.as_ref(),
             client_info: *client_info,
             clients,
-            blocked,
+            blocked: self.waits.len(),
             checkpoint: &mut self.checkpoint,
             removal: &self.removal,
             formation: &self.formation,

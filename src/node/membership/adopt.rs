@@ -138,6 +138,7 @@ impl Node {
         let (quorum, mut ctx) = self.quorum(now);
         quorum.set_members(&mut ctx, &members);
         self.members = members;
+        self.note_outdated();
         self.update_service();
         self.maybe_refilled();
         self.actions.push_back(Action::SetMembers);

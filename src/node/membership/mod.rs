@@ -15,7 +15,7 @@ use crate::{
         driver::Action,
         membership::{choice::Round, requests::Request},
     },
-    proto::peer::PROTOCOL,
+    proto::peer::{PROTOCOL, PROTOCOL_OLDEST},
     record::{Ballot, NodeId},
     time::{Instant, Now},
 };
@@ -40,6 +40,8 @@ pub(crate) struct Membership {
     requests: Vec<Request>,
     /// By peer: the newest version that it spoke when it was last met.
     protocols: BTreeMap<NodeId, u64>,
+    /// One of them is older than this node's.
+    pub(crate) has_outdated: bool,
     /// Since when the present step has had all members that it needs.
     since: Instant,
     /// The batch of the log that has the map, until the driver is told.
@@ -125,7 +127,25 @@ impl Node {
             let mut entry = Vec::new();
             Entry::Protocol { member, version }.encode(&mut entry);
             self.replica.group_commit.log_entries(&entry);
+            self.note_outdated();
         }
+    }
+
+    /// A log that knows no member's version is of the release before, which all of them ran then.
+    pub(crate) fn resume_protocols(&mut self) {
+        if self.membership.protocols.is_empty()
+            && self.formation.is_formed()
+            && self.map().is_first()
+        {
+            let peers: Vec<NodeId> = self.members.peers().collect();
+            peers.into_iter().for_each(|peer| self.on_protocol(peer, PROTOCOL_OLDEST.into()));
+        }
+        self.note_outdated();
+    }
+
+    fn note_outdated(&mut self) {
+        self.membership.has_outdated =
+            self.membership.protocols.keys().any(|peer| !self.is_upgraded(*peer));
     }
 
     /// Goes on with what is under way, and repeats with each heartbeat what may have been lost.
