@@ -103,5 +103,5 @@ fn peer_seeds_have_every_kind_of_frame() {
         }
     }
     kinds.extend([2, 14]);
-    assert_eq!(kinds, (1..=38).collect());
+    assert_eq!(kinds, (1..=64).collect());
 }
