@@ -190,7 +190,7 @@ impl Node {
             Frame::Backing { id, slots } => paxos.on_pre_voted(ctx, from, id, paxos.set(slots)?),
             Frame::Promise(promise) => expected(paxos.on_promise(ctx, from, promise))?,
             Frame::Nack { ballot, promised, slot } => {
-                paxos.on_nack(ctx, from, slot, (ballot, promised));
+                paxos.on_nack(ctx, from, &[slot], (ballot, promised));
             }
             Frame::Versions { ballot, slot, next, entries, .. } => {
                 expected(paxos.on_versions(ctx, from, (ballot, slot), next, entries))?;

@@ -65,9 +65,8 @@ impl Paxos {
         let (digests, []) = digests.as_chunks::<16>() else { return None };
         self.highest = self.highest.max(highest);
         // Without a write in such a slot no `Nack` would ever come, and it could not be synced.
-        for slot in self.sync.on_promise(from, (id, ballot), &granted) {
-            self.on_nack(ctx, from, slot, (ballot, highest));
-        }
+        let refused = self.sync.on_promise(from, (id, ballot), &granted);
+        self.on_nack(ctx, from, &refused, (ballot, highest));
         let (quorums, reached) = (self.quorums, ctx.peers.voting());
         let Some(campaign) = self.campaign(id).filter(|campaign| campaign.ballot == ballot) else {
             return Some(());
@@ -156,26 +155,32 @@ impl Paxos {
         Some(())
     }
 
-    /// A member has promised a higher ballot than `ballot` in a slot.
+    /// A member has promised a higher ballot than `ballot` in these slots. They are given up together,
+    /// for each step down looks at all slots.
     pub(crate) fn on_nack(
         &mut self,
         ctx: &mut Ctx<'_>,
         from: NodeId,
-        slot: u32,
+        slots: &[u32],
         (ballot, promised): (Ballot, Ballot),
     ) {
-        self.on_listing_lost(ctx, from, slot);
         self.highest = self.highest.max(promised);
-        if self.acceptor.promised(slot) != ballot || promised <= ballot {
+        let mut lost = SlotSet::new(self.slots);
+        for &slot in slots {
+            self.on_listing_lost(ctx, from, slot);
+            if self.acceptor.promised(slot) == ballot && promised > ballot && slot < self.slots {
+                // Another candidate is about to lead the slot, and may be slow to say so.
+                let until = self.candidate_until(ctx);
+                self.leadership.postpone([slot], until);
+                self.back_off();
+                lost.insert(slot);
+            }
+        }
+        if lost.is_empty() {
             return;
         }
-        // Another candidate is about to lead the slot, and may be slow to say so.
-        let until = self.candidate_until(ctx);
-        self.leadership.postpone([slot], until);
-        self.back_off();
-        let slot_only = self.only(slot);
-        self.step_down(ctx, &slot_only);
-        self.lose(slot);
+        self.step_down(ctx, &lost);
+        lost.iter().for_each(|slot| self.lose(slot));
         self.end_campaigns(ctx);
         self.reschedule(ctx);
     }
