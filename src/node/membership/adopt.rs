@@ -160,9 +160,9 @@ impl Node {
     /// What the members have of their versions, they show again.
     fn distrust(&mut self, gone: &[NodeId]) {
         self.replica.watermarks.forget_donor_among(gone);
-        let has_met =
-            self.peers.iter().any(|peer| gone.contains(&peer.id) && peer.cursor.incarnation > 0);
-        if has_met && self.formation.directory_id() == self.replica.incarnation() {
+        // The log knows whom it has met, also before a restart.
+        let has_met = gone.iter().any(|id| self.membership.protocols.contains_key(id));
+        if has_met && self.formation.has_never_voted() {
             // Under a watermark they would count as deleted.
             self.replica.watermarks.lose();
             self.replica.log_watermark();

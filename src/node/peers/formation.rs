@@ -136,6 +136,11 @@ impl Formation {
         self.stage != Stage::New
     }
 
+    /// Whether it is sure that this data directory has never been part of the cluster.
+    pub(crate) fn has_never_voted(&self) -> bool {
+        !self.kept && self.loss != Loss::More
+    }
+
     /// A cluster whose members have changed never forms again.
     pub(crate) const fn on_members_changed(&mut self) {
         self.founders = None;
