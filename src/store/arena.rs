@@ -15,9 +15,9 @@ use crate::record::{Encoded, Record};
 const STEP: usize = 8;
 /// The largest record in a pool. Each size class in use may leave most of a chunk empty.
 const CELL_SIZE_MAX: usize = 2048;
-const OFFSET_BITS: u32 = 17;
-/// A mebibyte together with the allocator's header.
-const CHUNK_SIZE: usize = (STEP << OFFSET_BITS) - 4096;
+const OFFSET_BITS: u32 = 16;
+/// The largest size that the allocator packs without gaps: chunks of a mebibyte take 8 % more.
+const CHUNK_SIZE: usize = STEP << OFFSET_BITS;
 /// Holes of one pool: enough that values which change their sizes seldom move others.
 const HOLES_MAX: usize = 64;
 
