@@ -25,7 +25,7 @@ impl Slot {
     /// The slot of `key`, of `slots`. There must be at least one.
     #[inline]
     pub fn of(key: &[u8], slots: u32) -> Self {
-        let checksum = u32::from(CRC.checksum(hash_tag(key)));
+        let checksum = u32::from(checksum(hash_tag(key)));
         // A division takes as long as the checksum.
         Self(if slots.is_power_of_two() { checksum & (slots - 1) } else { checksum % slots })
     }
@@ -176,6 +176,21 @@ impl SlotSet {
     }
 }
 
+/// The library is quick only with blocks of 16 bytes. Zeros in front don't change this checksum.
+#[inline]
+fn checksum(bytes: &[u8]) -> u16 {
+    let (head, blocks) = bytes.split_at(bytes.len() % 16);
+    if head.len() < 8 {
+        return CRC.checksum(bytes);
+    }
+    let (mut digest, mut first) = (CRC.digest(), [0; 16]);
+    first[16 - head.len()..][..8].copy_from_slice(&head[..8]);
+    first[8..].copy_from_slice(&head[head.len() - 8..]);
+    digest.update(&first);
+    digest.update(blocks);
+    digest.finalize()
+}
+
 #[inline]
 fn hash_tag(key: &[u8]) -> &[u8] {
     let Some(open) = memchr::memchr(b'{', key) else { return key };
@@ -283,5 +298,13 @@ mod tests {
         assert_eq!(hash_tag(b"foo{{bar}}zap"), b"{bar");
         assert_eq!(hash_tag(b"foo{bar}{zap}"), b"bar");
         assert_eq!(hash_tag(b"foo{bar"), b"foo{bar");
+    }
+
+    #[test]
+    fn padding_does_not_change_the_checksum() {
+        let bytes: Vec<u8> = (1..=50).collect();
+        for bytes in (0..=50).map(|size| &bytes[..size]) {
+            assert_eq!(checksum(bytes), CRC.checksum(bytes));
+        }
     }
 }

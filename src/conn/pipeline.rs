@@ -5,7 +5,7 @@ use super::{Connection, Host};
 use crate::{
     acl::Login,
     limits::Limits,
-    proto::{Dialect, Progress, Style, Workspace, resp},
+    proto::{Args, Dialect, Progress, Style, Workspace, resp},
     store::PREFETCH_MAX,
 };
 
@@ -30,8 +30,7 @@ impl Connection {
         }
         let requests = resp::pipeline(bytes, PREFETCH_MAX, limits, workspace);
         if requests.len() > 1 {
-            // A wrong guess costs only time.
-            let keys = requests.clone().filter_map(|(args, _)| args.get(1));
+            let keys = requests.clone().filter_map(|(args, _)| likely_key(args));
             host.prefetch(self.db, keys.filter(|key| key.len() <= PREFETCHED_SIZE_MAX));
         }
         let mut taken = 0;
@@ -51,4 +50,11 @@ impl Connection {
     fn takes_pipelines(&self) -> bool {
         self.parses() && self.dialect == Dialect::Resp && !matches!(self.login, Login::Nobody)
     }
+}
+
+/// A wrong guess costs only time.
+#[inline]
+fn likely_key(args: Args<'_>) -> Option<&[u8]> {
+    let is_eval = args.len() > 3 && matches!(args.get(0), Some([b'E' | b'e', b'V' | b'v', ..]));
+    args.get(if is_eval { 3 } else { 1 })
 }
