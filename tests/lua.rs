@@ -190,3 +190,32 @@ proptest! {
         fuzzing::lua(format!("3{pattern}\n{text}").as_bytes());
     }
 }
+
+/// An instruction can take long with such a string, however the script has got it.
+#[test]
+fn the_clock_is_read_more_often_once_a_script_may_have_a_long_string() {
+    thread_local!(static READINGS: Cell<u32> = const { Cell::new(0) });
+    let readings = |string: &str| {
+        let mut engine = Engine::new(&SMALL, Millis(90));
+        engine.set_clock(|| {
+            READINGS.set(READINGS.get() + 1);
+            0
+        });
+        let script = format!(
+            "local a = ('a'):rep(5e3) local s = {string} for i = 1, 102400 do end return 1"
+        );
+        assert_eq!(eval(&mut engine, &script), ":1\r\n", "{string}");
+        READINGS.take()
+    };
+    assert!(readings("a") < 200);
+    for long in [
+        "a .. a",
+        "a:rep(2)",
+        "('%s%s'):format(a, a)",
+        "loadstring('return function(a) return a\\46\\46a end')()(a)",
+        "redis.call('setrange', 'k', 1e4, 'a') and redis.call('get', 'k')",
+        &format!("'{}'", "a".repeat(10_000)),
+    ] {
+        assert!(readings(long) >= 400, "{long:.80}");
+    }
+}

@@ -2,7 +2,8 @@
 //!
 //! A step is an instruction of the interpreter, or about as much work in a library. Steps are the same
 //! on every machine, but one instruction can compare or copy megabytes. So the driver's clock is read
-//! too, and the more often the larger a script's objects are.
+//! too, and the more often the larger a script's objects are. Checks are rare only while a script has no
+//! long string, and can't make one without a library, which charges for it.
 //!
 //! The garbage collector runs only when it is called: then the growth of memory bounds the size of a
 //! new object, and weak tables don't depend on earlier scripts.
@@ -16,8 +17,11 @@ use crate::{limits::Limits, time::Millis};
 /// The processor time of this thread, in microseconds. It is read very often.
 pub type CpuClock = fn() -> u64;
 
-/// Instructions between two checks, at most.
-const INTERVAL_MAX: usize = 32;
+/// Instructions between two checks, while all strings are known to be short.
+const INTERVAL_MAX: usize = 1024;
+const SHORT_MAX: usize = INTERVAL_BYTES / INTERVAL_MAX;
+/// The same otherwise, at most: `..` can double a string with every third instruction.
+const WARY_INTERVAL: usize = 32;
 /// Bytes that the instructions between two checks may go through.
 const INTERVAL_BYTES: usize = 8 << 20;
 /// Steps between two readings of the clock, while a script has no object above [`SMALL_MAX`] bytes.
@@ -103,6 +107,8 @@ struct Meter {
     /// Steps since the clock was read.
     untimed: usize,
     is_small: bool,
+    /// The script may have a string above [`SHORT_MAX`] bytes.
+    is_wary: bool,
     /// The interpreter's bytes at the last check.
     memory: usize,
     memory_limit: usize,
@@ -123,11 +129,17 @@ impl Meter {
             unchecked: 0,
             untimed: 0,
             is_small: true,
+            is_wary: false,
             interval: INTERVAL_MAX,
             memory: 0,
             memory_limit: usize::MAX,
             collect_at: usize::MAX,
         }
+    }
+
+    const fn add(&mut self, steps: usize) {
+        self.unchecked = self.unchecked.saturating_add(steps);
+        self.is_wary |= steps >= steps_of(SHORT_MAX);
     }
 
     fn account(&mut self) {
@@ -166,21 +178,36 @@ pub(super) fn spend<T>(budget: &mut Budget, work: impl FnOnce() -> T) -> T {
     result
 }
 
+/// Whether a script can have a long string for which no library has charged.
+pub(super) fn may_hide_long_strings(text: &[u8]) -> bool {
+    text.len() > SHORT_MAX || memchr::memmem::find(text, b"..").is_some()
+}
+
+/// From the next check on the script is taken to have long strings.
+pub(super) fn be_wary() {
+    METER.with_borrow_mut(|meter| meter.is_wary = true);
+}
+
 /// A script begins: what the interpreter holds now is not its own.
-pub(super) fn begin_script(lua: &Lua) -> Result<()> {
+pub(super) fn begin_script(lua: &Lua, is_wary: bool) -> Result<()> {
     let memory = lua.used_memory();
     METER.with_borrow_mut(|meter| {
         meter.memory_limit = memory + meter.budget.memory_max;
         meter.plan_collection(memory);
     });
-    check_every(lua, INTERVAL_MAX)
+    check_every(lua, if is_wary { WARY_INTERVAL } else { INTERVAL_MAX })
 }
 
 /// Sets the instructions between checks, also for coroutines that are created from now on.
 pub(super) fn check_every(lua: &Lua, interval: usize) -> Result<()> {
     METER.with_borrow_mut(|meter| meter.interval = interval);
     let triggers = HookTriggers::new().every_nth_instruction(interval as u32);
-    lua.set_global_hook(triggers, move |lua, _| charge(lua, interval).map(|()| VmState::Continue))
+    lua.set_global_hook(triggers, |lua, _| {
+        METER.with_borrow_mut(|meter| {
+            meter.unchecked = meter.unchecked.saturating_add(meter.interval)
+        });
+        check(lua).map(|()| VmState::Continue)
+    })
 }
 
 /// Makes values without the allocator's limit, with which each one costs a protected call. The caller
@@ -197,9 +224,10 @@ pub(super) const fn steps_of(bytes: usize) -> usize {
     bytes / BYTES_PER_STEP
 }
 
+#[inline]
 pub(super) fn charge(lua: &Lua, steps: usize) -> Result<()> {
     let is_due = METER.with_borrow_mut(|meter| {
-        meter.unchecked = meter.unchecked.saturating_add(steps);
+        meter.add(steps);
         meter.unchecked >= meter.interval
     });
     if is_due { check(lua) } else { Ok(()) }
@@ -207,7 +235,7 @@ pub(super) fn charge(lua: &Lua, steps: usize) -> Result<()> {
 
 /// The same where a check follows soon anyway.
 pub(super) fn add(steps: usize) {
-    METER.with_borrow_mut(|meter| meter.unchecked = meter.unchecked.saturating_add(steps));
+    METER.with_borrow_mut(|meter| meter.add(steps));
 }
 
 /// To be asked before a buffer outside the interpreter grows to `size` bytes.
@@ -232,15 +260,19 @@ pub(super) fn check(lua: &Lua) -> Result<()> {
         if !meter.is_small || meter.untimed >= UNTIMED_MAX {
             meter.read_clock();
         }
-        let is_large = meter.budget.clock.is_some() && growth * meter.interval > INTERVAL_BYTES;
+        let mut interval =
+            if meter.is_wary { WARY_INTERVAL.min(meter.interval) } else { meter.interval };
+        if meter.budget.clock.is_some() && growth * interval > INTERVAL_BYTES {
+            interval = (INTERVAL_BYTES / growth).max(1);
+        }
         let exceeded = meter.exceeded.or_else(|| meter.budget.exceeded());
-        (exceeded, is_large.then(|| INTERVAL_BYTES / growth), memory > meter.collect_at)
+        (exceeded, (interval < meter.interval).then_some(interval), memory > meter.collect_at)
     });
     if let Some(exceeded) = exceeded {
         return Err(exceed(exceeded));
     }
     if let Some(interval) = shorter {
-        check_every(lua, interval.max(1))?;
+        check_every(lua, interval)?;
     }
     if collects { collect(lua) } else { Ok(()) }
 }

@@ -44,6 +44,7 @@ thread_local! {
 pub(super) struct Compiled {
     text: Box<[u8]>,
     function: RegistryKey,
+    is_wary: bool,
     pub(super) hash: Hash,
     pub(super) flags: Flags,
 }
@@ -120,8 +121,8 @@ impl Interpreter {
         // A handle would take one of the few thousand places that arguments need.
         let function = self.lua.create_registry_value(function);
         let function = function.map_err(|error| format!("ERR {error}"))?;
-        let hash = script::hash(text);
-        let compiled = Rc::new(Compiled { text: text.into(), function, hash, flags });
+        let (hash, is_wary) = (script::hash(text), budget::may_hide_long_strings(text));
+        let compiled = Rc::new(Compiled { text: text.into(), function, is_wary, hash, flags });
         self.compiled.insert_unique(key, Rc::clone(&compiled), |compiled| xxh3_64(&compiled.text));
         self.texts_size += text.len();
         Ok(compiled)
@@ -147,7 +148,7 @@ impl Interpreter {
     }
 
     fn call(&self, compiled: &Compiled, call: &Call<'_>) -> mlua::Result<(bool, Value)> {
-        budget::begin_script(&self.lua)?;
+        budget::begin_script(&self.lua, compiled.is_wary)?;
         budget::add(RUN_STEPS);
         budget::unlimited(&self.lua, || {
             let [keys, arguments] = &self.names;

@@ -60,6 +60,7 @@ fn load_string(args: &Arguments<'_>) -> Result<MultiValue> {
     let globals = args.table(3)?.clone();
     let compiled = source::check_size(&code).and_then(|()| {
         budget::add(4 * code.len());
+        budget::be_wary();
         source::compile(args.lua, (&name, &code), globals)
     });
     match compiled {

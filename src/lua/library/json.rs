@@ -42,6 +42,8 @@ const DEFAULT: Settings = Settings {
     sparse_ratio: 2,
     sparse_safe: 10,
 };
+/// Each such level takes room on the stack of C, and may have those below it written twice.
+const ONE_PASS_DEPTH_MAX: usize = 4;
 const SETTING_MAX: usize = i32::MAX as usize;
 
 thread_local! {
@@ -135,12 +137,16 @@ struct Encoder<'a> {
 }
 
 impl Encoder<'_> {
+    /// For bytes that are charged for with their value.
+    #[inline]
     fn put(&mut self, bytes: &[u8]) -> Result<()> {
-        budget::append(self.lua, &mut self.out, bytes)
+        self.out.extend_from_slice(bytes);
+        Ok(())
     }
 
     fn value(&mut self, value: &Value, depth: usize) -> Result<()> {
-        budget::add(VALUE_STEPS);
+        budget::reserve(self.out.len())?;
+        budget::charge(self.lua, VALUE_STEPS)?;
         match value {
             Value::Nil | Value::LightUserData(_) => self.put(b"null"),
             Value::Boolean(value) => self.put(if *value { b"true" } else { b"false" }),
@@ -158,7 +164,8 @@ impl Encoder<'_> {
     /// As C's `%.14g`.
     fn number(&mut self, number: f64) -> Result<()> {
         let digits = self.settings.precision;
-        if number.fract() == 0.0 && (1.0..10_f64.powi(digits as i32)).contains(&number.abs()) {
+        if number.fract() == 0.0 && (1..10_u64.pow(digits as u32)).contains(&(number.abs() as u64))
+        {
             return self.put(itoa::Buffer::new().format(number as i64).as_bytes());
         }
         budget::add(4 * VALUE_STEPS);
@@ -181,11 +188,12 @@ impl Encoder<'_> {
     }
 
     fn string(&mut self, mut text: &[u8]) -> Result<()> {
+        budget::reserve(self.out.len() + text.len())?;
         budget::charge(self.lua, text.len() / 8)?;
         self.out.push(b'"');
         let is_escaped = |byte: &u8| byte.is_ascii_control() || matches!(byte, b'"' | b'/' | b'\\');
         while let Some(at) = text.iter().position(is_escaped) {
-            self.put(&text[..at])?;
+            budget::append(self.lua, &mut self.out, &text[..at])?;
             match json_parser::ESCAPES.iter().find(|(_, byte)| *byte == text[at]) {
                 Some((letter, _)) => self.put(&[b'\\', *letter])?,
                 None => self.put(format!("\\u{:04x}", text[at]).as_bytes())?,
@@ -197,6 +205,9 @@ impl Encoder<'_> {
     }
 
     fn table(&mut self, table: &Table, depth: usize) -> Result<()> {
+        if depth <= ONE_PASS_DEPTH_MAX && self.plain_table(table, depth)? {
+            return Ok(());
+        }
         let mut entries = table.pairs::<Value, Value>().peekable();
         let is_object = matches!(entries.peek(), Some(Ok((Value::String(_), _))));
         let length = if is_object { None } else { self.array_length(table)? };
@@ -215,6 +226,32 @@ impl Encoder<'_> {
         }
         self.out.pop_if(|last| *last == b',');
         self.put(if length.is_some() { b"]" } else { b"}" })
+    }
+
+    /// Writes a table in one pass if its keys are all texts, or come as 1, 2, 3. Returns whether they do.
+    fn plain_table(&mut self, table: &Table, depth: usize) -> Result<bool> {
+        let (start, mut count, mut is_plain) = (self.out.len(), 0, true);
+        let is_array = table.raw_len() > 0;
+        self.out.push(if is_array { b'[' } else { b'{' });
+        table.for_each(|key: Value, value: Value| {
+            count += 1;
+            is_plain &= if is_array { key.as_usize() == Some(count) } else { key.is_string() };
+            if !is_plain {
+                return budget::charge(self.lua, VALUE_STEPS);
+            }
+            if !is_array {
+                self.key(&key)?;
+            }
+            self.value(&value, depth)?;
+            self.put(b",")
+        })?;
+        if !is_plain || count == 0 {
+            self.out.truncate(start);
+            return Ok(false);
+        }
+        self.out.pop();
+        self.out.push(if is_array { b']' } else { b'}' });
+        Ok(true)
     }
 
     fn key(&mut self, key: &Value) -> Result<()> {

@@ -1,13 +1,16 @@
 //! `cjson.decode`. Unlike a strict parser it takes any bytes in strings, as `cjson.encode` writes
 //! them, and numbers as C reads them. Errors have the words of Lua CJSON.
 
-use mlua::{Error, Lua, Result, Table, Value};
+use std::borrow::Cow;
+
+use mlua::{Error, Lua, LuaString, Result, Table, Value};
 
 use super::NESTING_MAX;
 use crate::lua::{
     budget,
-    native::{self, VALUE_STEPS, fail},
+    native::{VALUE_STEPS, fail},
 };
+use crate::proto::integer;
 
 /// In a metatable: the table is an array even if it is empty.
 pub(super) const ARRAY_MARK: &str = "__is_cjson_array";
@@ -25,11 +28,14 @@ pub(super) struct Options {
     pub(super) marks_arrays: bool,
 }
 
-enum Token {
+enum Token<'a> {
+    Boolean(bool),
     End,
     Invalid(&'static str),
-    Scalar(Value),
+    Null,
+    Number(f64),
     Sign(u8),
+    Text(Cow<'a, [u8]>),
 }
 
 struct Parser<'a> {
@@ -52,35 +58,54 @@ pub(super) fn parse(lua: &Lua, text: &[u8], options: Options) -> Result<Value> {
     }
 }
 
-impl Parser<'_> {
-    fn value(&mut self, first: Token, depth: usize) -> Result<Value> {
+impl<'a> Parser<'a> {
+    fn value(&mut self, first: Token<'_>, depth: usize) -> Result<Value> {
         let (end, what) = match first {
-            Token::Scalar(value) => return Ok(value),
+            Token::Boolean(value) => return Ok(Value::Boolean(value)),
+            Token::Null => return Ok(Value::NULL),
+            Token::Number(number) => return Ok(Value::Number(number)),
+            Token::Text(text) => return self.lua.create_string(text).map(Value::String),
             Token::Sign(b'[') => (b']', "comma or array end"),
             Token::Sign(b'{') => (b'}', "comma or object end"),
             other => return Err(self.expected("value", &other)),
         };
         let table = self.table(end == b']', depth + 1)?;
         for index in 1.. {
+            budget::charge(self.lua, 3 * VALUE_STEPS)?;
             match self.token()? {
                 Token::Sign(sign) if sign == end && index == 1 => break,
                 first if end == b']' => table.raw_seti(index, self.value(first, depth + 1)?)?,
-                Token::Scalar(key @ Value::String(_)) => {
-                    let first = match self.token()? {
-                        Token::Sign(b':') => self.token()?,
-                        other => return Err(self.expected("colon", &other)),
-                    };
-                    table.raw_set(key, self.value(first, depth + 1)?)?;
+                Token::Text(key) => {
+                    self.sign(b":", "colon")?;
+                    // A text that is wrapped goes into the table without a handle of its own.
+                    match self.token()? {
+                        Token::Text(text) => {
+                            table.raw_set(LuaString::wrap(key), LuaString::wrap(text))?
+                        }
+                        first => {
+                            table.raw_set(LuaString::wrap(key), self.value(first, depth + 1)?)?
+                        }
+                    }
                 }
                 other => return Err(self.expected("object key string", &other)),
             }
-            match self.token()? {
-                Token::Sign(b',') => {}
-                Token::Sign(sign) if sign == end => break,
-                other => return Err(self.expected(what, &other)),
+            if self.sign(&[b',', end], what)? == end {
+                break;
             }
         }
         Ok(Value::Table(table))
+    }
+
+    /// Takes one of these signs.
+    #[inline]
+    fn sign(&mut self, signs: &[u8], what: &str) -> Result<u8> {
+        match self.rest.trim_ascii_start() {
+            [sign, rest @ ..] if signs.contains(sign) => {
+                self.rest = rest;
+                Ok(*sign)
+            }
+            _ => self.token().and_then(|other| Err(self.expected(what, &other))),
+        }
     }
 
     fn table(&self, is_array: bool, depth: usize) -> Result<Table> {
@@ -90,7 +115,9 @@ impl Parser<'_> {
                 "Found too many nested data structures ({depth}) at character {at}"
             ));
         }
-        let table = self.lua.create_table()?;
+        // With more room an object would have its keys in another order than in Redis.
+        let (items, keys) = if is_array { (2, 0) } else { (0, 1) };
+        let table = self.lua.create_table_with_capacity(items, keys)?;
         if is_array && self.options.marks_arrays {
             table.set_metatable(Some(self.lua.create_table_from([(ARRAY_MARK, true)])?))?;
         }
@@ -98,14 +125,14 @@ impl Parser<'_> {
     }
 
     #[cold]
-    fn expected(&self, what: &str, found: &Token) -> Error {
+    fn expected(&self, what: &str, found: &Token<'_>) -> Error {
         let found = match found {
             Token::End => "T_END",
             Token::Invalid(why) => why,
-            Token::Scalar(Value::Boolean(_)) => "T_BOOLEAN",
-            Token::Scalar(Value::Number(_)) => "T_NUMBER",
-            Token::Scalar(Value::String(_)) => "T_STRING",
-            Token::Scalar(_) => "T_NULL",
+            Token::Boolean(_) => "T_BOOLEAN",
+            Token::Number(_) => "T_NUMBER",
+            Token::Text(_) => "T_STRING",
+            Token::Null => "T_NULL",
             Token::Sign(b'[') => "T_ARR_BEGIN",
             Token::Sign(b']') => "T_ARR_END",
             Token::Sign(b'{') => "T_OBJ_BEGIN",
@@ -117,18 +144,17 @@ impl Parser<'_> {
         Error::runtime(format_args!("Expected {what} but found {found} at character {at}"))
     }
 
-    fn token(&mut self) -> Result<Token> {
-        budget::charge(self.lua, VALUE_STEPS / 2)?;
+    fn token(&mut self) -> Result<Token<'a>> {
         self.last = self.rest.trim_ascii_start();
         let (token, size) = match self.last {
             [] => (Token::End, 0),
             [sign @ (b'[' | b']' | b'{' | b'}' | b':' | b','), ..] => (Token::Sign(*sign), 1),
             [b'"', ..] => return self.string(),
-            text if text.starts_with(b"true") => (Token::Scalar(Value::Boolean(true)), 4),
-            text if text.starts_with(b"false") => (Token::Scalar(Value::Boolean(false)), 5),
-            text if text.starts_with(b"null") => (Token::Scalar(Value::NULL), 4),
+            text if text.starts_with(b"true") => (Token::Boolean(true), 4),
+            text if text.starts_with(b"false") => (Token::Boolean(false), 5),
+            text if text.starts_with(b"null") => (Token::Null, 4),
             text => match number(text, self.options.invalid_numbers) {
-                Some((number, size)) => (Token::Scalar(Value::Number(number)), size),
+                Some((number, size)) => (Token::Number(number), size),
                 None if matches!(text[0], b'+' | b'-' | b'0'..=b'9') => {
                     (Token::Invalid("invalid number"), 0)
                 }
@@ -139,21 +165,21 @@ impl Parser<'_> {
         Ok(token)
     }
 
-    fn string(&mut self) -> Result<Token> {
+    fn string(&mut self) -> Result<Token<'a>> {
         let (mut bytes, mut rest) = (Vec::new(), &self.last[1..]);
         let why = loop {
             let plain;
             (plain, rest) = rest.split_at(memchr::memchr2(b'"', b'\\', rest).unwrap_or(rest.len()));
             if let ([], [b'"', after @ ..]) = (&bytes[..], rest) {
                 self.rest = after;
-                return native::string(self.lua, plain).map(Token::Scalar);
+                return Ok(Token::Text(plain.into()));
             }
             budget::append(self.lua, &mut bytes, plain)?;
             match rest {
                 [] => break "unexpected end of string",
                 [b'"', after @ ..] => {
                     self.rest = after;
-                    return native::string(self.lua, &bytes).map(Token::Scalar);
+                    return Ok(Token::Text(bytes.into()));
                 }
                 [_, b'u', ..] => {
                     let units = rest.chunks(6).map_while(code_unit);
@@ -185,8 +211,12 @@ fn code_unit(escape: &[u8]) -> Option<u16> {
 
 /// The number at the start of a text, and its bytes.
 fn number(text: &[u8], lenient: bool) -> Option<(f64, usize)> {
-    let is_part = |byte: &&u8| byte.is_ascii_alphanumeric() || b"+-.".contains(byte);
-    let word = str::from_utf8(&text[..text.iter().take_while(is_part).count()]).ok()?;
+    let is_part = |byte: &&u8| byte.is_ascii_alphanumeric() || matches!(byte, b'+' | b'-' | b'.');
+    let word = &text[..text.iter().take_while(is_part).count()];
+    if let Some(whole) = integer(word) {
+        return Some((whole as f64, word.len()));
+    }
+    let word = str::from_utf8(word).ok()?;
     let (sign, digits) = word.strip_prefix('-').map_or((1.0, word), |digits| (-1.0, digits));
     let number = match digits.as_bytes() {
         [b'0'] | [b'0', b'.' | b'e' | b'E', ..] | [b'1'..=b'9', ..] => word.parse().ok()?,

@@ -153,6 +153,14 @@ function string.gmatch(text, pattern)
   return function() return advance(next_match(text, pattern, position)) end
 end
 
+local format = string.format
+
+function string.format(...)
+  local text = format(...)
+  if #text > 1024 then charge(#text / 32) end
+  return text
+end
+
 string.gfind, string.dump = string.gmatch, nil
 
 function cjson.new()
