@@ -3,6 +3,7 @@
 use std::fmt;
 
 use super::{
+    host::Input,
     outcomes::Fate,
     setup::{Loss, NEAR, Pace, Role, Setup},
     wires::{Side, Wire},
@@ -68,23 +69,23 @@ impl World {
             }
         }
         for (at, host) in self.hosts().enumerate() {
-            if host.node.is_none() {
+            if host.node().is_none() {
                 choices.extend(self.may_start(at).then_some(Choice::Start(at)));
                 continue;
             }
-            if self.is_working(at) {
+            if host.is_working() {
                 choices.push(Choice::Durable(at));
             }
             for to in at + 1..setup.nodes {
-                let wished = host.wishes(to) || self.host(to).wishes(at);
+                let wished = self.wishes(at, to) || self.wishes(to, at);
                 let apart =
                     self.is_in(setup.stalled, (at, to)) || self.is_in(setup.stalled, (to, at));
                 if wished && self.node(to).is_some() && setup.reconnects && !apart {
                     choices.push(Choice::Connect(at, to));
                 }
             }
-            if let Some(due) = host.next_timer() {
-                let near = due <= host.now().mono + NEAR;
+            if let Some(due) = host.next_timer {
+                let near = due <= host.mono() + NEAR;
                 if near && spent.ticks < setup.ticks && self.may_tick(at) {
                     choices.push(Choice::Tick(at));
                 } else if !near && spent.lates < setup.lates {
@@ -184,7 +185,7 @@ impl World {
                 self.deliver(wire, Side::Accepter)?;
                 self.break_wire(wire)?;
             }
-            Choice::Durable(at) => self.work(at)?,
+            Choice::Durable(at) => self.input(at, Input::Durable)?,
             Choice::Late(at) => {
                 self.spent.lates += 1;
                 self.fire(at)?;

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use super::{outcomes::Fate, setup::KEY, world::World};
+use super::{outcomes::Fate, world::World};
 use crate::{
     members::{Member, Stage},
     node::Node,
-    record::{Db, NodeId, Version},
+    record::NodeId,
 };
 
 impl World {
@@ -24,13 +24,13 @@ impl World {
     /// Whether the ballots are within the setup's limit.
     pub(super) fn is_within(&self) -> bool {
         let bound = self.setup.ballots;
-        (0..self.setup.nodes).all(|at| self.promised(at).counter() <= bound)
+        self.hosts().all(|host| host.promised().counter() <= bound)
     }
 
     /// I13: what a voting member has accepted is of no higher ballot than it has promised.
     fn judge_tables(&self) -> Result<(), String> {
         for (at, node) in self.voters() {
-            let (held, promised) = (held(node).0, node.promised(0));
+            let (held, promised) = (self.host(at).held.0, node.promised(0));
             if held.ballot() > promised {
                 return Err(format!("I13: n{at} holds {held:?} and has promised {promised:?}"));
             }
@@ -77,14 +77,18 @@ impl World {
     fn shown(&self) -> BTreeSet<Option<&[u8]>> {
         let mut shown = BTreeSet::new();
         for map in self.maps.values() {
-            let answer = |id| self.voter(id).filter(|node| node.map().epoch <= map.epoch).map(held);
+            let answer = |id| {
+                self.voter(id)
+                    .filter(|node| node.map().epoch <= map.epoch)
+                    .map(|_| &self.host(id.index()).held)
+            };
             for (newest, value) in map.members.iter().filter_map(|member| answer(member.id)) {
                 let is_asked = |id| answer(id).is_some_and(|(version, _)| version <= newest);
                 if is_majority(map.voters(), is_asked)
                     && (map.stage != Stage::Joint
                         || is_majority(map.those(Member::stays), is_asked))
                 {
-                    shown.insert(value);
+                    shown.insert(value.as_deref());
                 }
             }
         }
@@ -96,7 +100,7 @@ impl World {
     }
 
     fn voters(&self) -> impl Iterator<Item = (usize, &Node)> {
-        let up = self.hosts().enumerate().filter_map(|(at, host)| Some((at, host.node.as_ref()?)));
+        let up = self.hosts().enumerate().filter_map(|(at, host)| Some((at, host.node()?)));
         up.filter(|(_, node)| node.votes())
     }
 
@@ -109,10 +113,4 @@ impl World {
 
 fn is_majority(of: impl Iterator<Item = NodeId>, counts: impl Fn(NodeId) -> bool) -> bool {
     of.map(|id| if counts(id) { 1 } else { -1 }).sum::<i32>() > 0
-}
-
-/// The version and value of the key at a node.
-fn held(node: &Node) -> (Version, Option<&[u8]>) {
-    let record = node.store().get(Db::STRONG, KEY.as_bytes());
-    record.map_or((Version::NONE, None), |record| (record.version, record.value))
 }

@@ -4,6 +4,7 @@
 use std::rc::Rc;
 
 use super::{
+    host::Input,
     setup::{Change, Role},
     world::World,
 };
@@ -30,7 +31,7 @@ impl World {
         let (at, words) = (self.at(Role::Leader), self.change_to_ask().expect("it was a choice"));
         let link = self.free_link(at);
         self.operator = Some((at, link));
-        self.send(at, link, &words)
+        self.input(at, Input::Request { link, words, hangs_up: false })
     }
 
     pub(super) fn may_start(&self, at: usize) -> bool {

@@ -20,6 +20,7 @@
 //! which the order is searched.
 
 mod choice;
+mod host;
 mod judge;
 mod members;
 mod outcomes;

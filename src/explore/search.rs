@@ -79,7 +79,7 @@ pub fn explore(setup: &Setup, states_max: usize) -> Found {
         complete: false,
         violation: None,
     };
-    let mut first = match guarded(|| begin(setup)) {
+    let first = match guarded(|| begin(setup)) {
         Ok(first) => first,
         Err(reason) => {
             found.violation = Some(Violation { reason, steps: Vec::new() });
@@ -91,7 +91,7 @@ pub fn explore(setup: &Setup, states_max: usize) -> Found {
     // By state: the one before it, and the choice that led from there.
     let mut ways: Vec<(usize, Choice)> = vec![(0, Choice::Tick(0))];
     let mut open: VecDeque<(usize, usize, World)> = VecDeque::new();
-    open.push_back((0, 0, first.clone()));
+    open.push_back((0, 0, first));
     while let Some((at, depth, world)) = open.pop_front() {
         for choice in world.choices() {
             found.steps += 1;
@@ -108,7 +108,7 @@ pub fn explore(setup: &Setup, states_max: usize) -> Found {
                     state = ways[state].0;
                 }
                 way.reverse();
-                found.violation = Some(Violation { reason, steps: narrate(&first, &way) });
+                found.violation = Some(Violation { reason, steps: narrate(setup, &way) });
                 return found;
             }
             if !next.is_within() || !seen.insert(next.fingerprint()) {
@@ -138,8 +138,9 @@ fn guarded<T>(act: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
     })
 }
 
-fn narrate(first: &World, way: &[Choice]) -> Vec<String> {
-    let mut world = first.clone();
+/// Begins anew, for the first world would have kept all later hosts in memory.
+fn narrate(setup: &Setup, way: &[Choice]) -> Vec<String> {
+    let mut world = begin(setup).expect("it began before");
     let mut steps = Vec::new();
     for choice in way {
         steps.push(world.describe(*choice));
@@ -188,7 +189,7 @@ fn elect(world: &mut World) -> Result<(), String> {
         }
         let near = |at: &usize| {
             let host = world.host(*at);
-            host.next_timer().filter(|due| *due <= host.now().mono + NEAR)
+            host.next_timer.filter(|due| *due <= host.mono() + NEAR)
         };
         let first = (0..world.setup.nodes).filter(|at| near(at).is_some()).min_by_key(near);
         let Some(first) = first else { break };

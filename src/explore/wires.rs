@@ -98,10 +98,10 @@ impl Wires {
     }
 
     /// Sends a piece to the other side, unless that has closed.
-    pub(super) fn send(&mut self, (index, from): (usize, Side), bytes: &[u8]) {
+    pub(super) fn send(&mut self, (index, from): (usize, Side), piece: &Rc<[u8]>) {
         let end = Rc::make_mut(&mut self.all[index]).end_mut(from.other());
         if end.open {
-            end.pieces.push_back(bytes.into());
+            end.pieces.push_back(Rc::clone(piece));
         }
     }
 

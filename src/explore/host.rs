@@ -1,0 +1,292 @@
+//! A node with its disk and its clock.
+//!
+//! A host never changes: an input leads to another one. Most worlds differ only in the order in which
+//! different hosts got their inputs, so a host remembers where each input has led. That is exact, for it
+//! depends on no hash.
+
+use std::{
+    cell::{OnceCell, RefCell},
+    hash::{Hash, Hasher},
+    rc::Rc,
+};
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::setup::{KEY, Loss, Setup};
+use crate::{
+    fuzzing::MemoryLog,
+    members::Members,
+    node::{Access, Addresses, LinkId, Node, NodeConfig, Origin},
+    record::{Ballot, Db, NodeId, Version},
+    time::{Instant, Now},
+    turn::{Storage as _, Transport, finish_turn},
+};
+
+/// The wall clock when a world begins.
+const EPOCH_MS: u64 = 1_700_000_000_000;
+/// The most turns that may follow from one input.
+const TURNS_MAX: usize = 1_000;
+
+#[derive(Debug, PartialEq)]
+pub(super) enum Input {
+    Bytes(LinkId, Rc<[u8]>),
+    Close(LinkId),
+    Crash(Loss),
+    /// The disk completes its batch.
+    Durable,
+    Open(LinkId, Origin),
+    /// A new client sends a line. If it `hangs_up`, it does so when it is answered.
+    Request {
+        link: LinkId,
+        words: String,
+        hangs_up: bool,
+    },
+    /// The node starts in a new incarnation, with what is on its disk.
+    Start(Box<Members>),
+    /// The clock moves to this time.
+    Time(Instant),
+}
+
+#[derive(Debug)]
+pub(super) struct Host {
+    machine: Machine,
+    /// What the turns that have led here did.
+    pub(super) turns: Vec<Turn>,
+    /// When the next timer fires, if that is not now.
+    pub(super) next_timer: Option<Instant>,
+    /// The version and value of the key.
+    pub(super) held: (Version, Option<Vec<u8>>),
+    fingerprint: OnceCell<u64>,
+    /// By input, and by whether the disk was slow.
+    successors: RefCell<Vec<(Input, bool, Rc<Self>)>>,
+}
+
+#[derive(Clone, Debug, Hash)]
+struct Machine {
+    node: Option<Node>,
+    disk: MemoryLog,
+    mono: Instant,
+    incarnation: u64,
+    /// The highest ballot that was promised durably here.
+    promised_durably: Ballot,
+    /// Clients that will hang up, sorted.
+    clients: Vec<LinkId>,
+}
+
+/// What a turn of a node did to links.
+#[derive(Debug, Default)]
+pub(super) struct Turn {
+    pub(super) sent: Vec<(LinkId, Rc<[u8]>)>,
+    pub(super) closed: Vec<LinkId>,
+    pub(super) dialed: Vec<NodeId>,
+}
+
+impl Transport for Turn {
+    fn dial(&mut self, peer: NodeId) {
+        self.dialed.push(peer);
+    }
+
+    fn send(&mut self, link: LinkId, bytes: &[u8]) -> usize {
+        match self.sent.iter_mut().find(|(known, _)| *known == link) {
+            Some((_, piece)) => *piece = [piece, bytes].concat().into(),
+            None => self.sent.push((link, bytes.into())),
+        }
+        bytes.len()
+    }
+
+    fn close(&mut self, link: LinkId) {
+        self.closed.push(link);
+    }
+}
+
+impl Host {
+    /// With an empty disk, and no node yet.
+    pub(super) fn new() -> Rc<Self> {
+        let machine = Machine {
+            node: None,
+            disk: MemoryLog::default(),
+            mono: Instant::from_micros(1_000_000),
+            incarnation: 0,
+            promised_durably: Ballot::NONE,
+            clients: Vec::new(),
+        };
+        Self::of(machine, Vec::new())
+    }
+
+    fn of(machine: Machine, turns: Vec<Turn>) -> Rc<Self> {
+        let node = machine.node.as_ref();
+        let record = node.and_then(|node| node.store().get(Db::STRONG, KEY.as_bytes()));
+        Rc::new(Self {
+            next_timer: node.and_then(Node::poll_timeout).filter(|due| *due > machine.mono),
+            held: record.map_or((Version::NONE, None), |record| {
+                (record.version, record.value.map(Vec::from))
+            }),
+            machine,
+            turns,
+            fingerprint: OnceCell::new(),
+            successors: RefCell::default(),
+        })
+    }
+
+    pub(super) const fn node(&self) -> Option<&Node> {
+        self.machine.node.as_ref()
+    }
+
+    pub(super) const fn mono(&self) -> Instant {
+        self.machine.mono
+    }
+
+    pub(super) fn promised(&self) -> Ballot {
+        self.machine.promised()
+    }
+
+    /// Whether the disk has a batch to complete.
+    pub(super) fn is_working(&self) -> bool {
+        !self.machine.disk.is_idle()
+    }
+
+    pub(super) fn fingerprint(&self) -> u64 {
+        *self.fingerprint.get_or_init(|| fingerprint(&self.machine))
+    }
+
+    /// The host when all has happened that follows from an input.
+    pub(super) fn after(
+        &self,
+        input: Input,
+        is_slow: bool,
+        setup: &Setup,
+    ) -> Result<Rc<Self>, String> {
+        let mut successors = self.successors.borrow_mut();
+        if let Some((.., known)) =
+            successors.iter().find(|(known, slow, _)| (known, *slow) == (&input, is_slow))
+        {
+            return Ok(Rc::clone(known));
+        }
+        let mut machine = self.machine.clone();
+        machine.take(&input, setup);
+        let (before, at_once) = (self.promised().max(machine.promised_durably), machine.promised());
+        let turns = machine.run(is_slow)?;
+        let after = machine.promised();
+        if machine.node.is_some() && !(before <= at_once && at_once <= after) {
+            return Err(format!(
+                "I13: it promised {before:?}, then {at_once:?}, and now {after:?}"
+            ));
+        }
+        let next = Self::of(machine, turns);
+        successors.push((input, is_slow, Rc::clone(&next)));
+        Ok(next)
+    }
+}
+
+impl Machine {
+    fn now(&self) -> Now {
+        Now { mono: self.mono, wall_ms: EPOCH_MS + self.mono.as_micros() / 1000 }
+    }
+
+    fn promised(&self) -> Ballot {
+        self.node.as_ref().map_or(Ballot::NONE, |node| node.promised(0))
+    }
+
+    fn take(&mut self, input: &Input, setup: &Setup) {
+        if let Input::Time(mono) = input {
+            self.mono = *mono;
+        }
+        let now = self.now();
+        match (input, &mut self.node) {
+            (Input::Crash(loss), _) => self.crash(*loss),
+            (Input::Start(members), _) => self.start(members, setup),
+            (_, None) => {}
+            (Input::Bytes(link, bytes), Some(node)) => node.handle_bytes(now, *link, bytes),
+            (Input::Close(link), Some(node)) => node.handle_close(now, *link),
+            (Input::Durable, Some(node)) => _ = self.disk.work(node, now),
+            (Input::Open(link, origin), Some(node)) => node.handle_open(now, *link, *origin),
+            (Input::Request { link, words, hangs_up }, Some(node)) => {
+                self.clients.extend(hangs_up.then_some(link));
+                self.clients.sort_unstable();
+                node.handle_open(now, *link, Origin::Accepted(Addresses::UNKNOWN));
+                node.handle_bytes(now, *link, format!("{words}\r\n").as_bytes());
+            }
+            (Input::Time(_), Some(node)) => node.handle_timeout(now),
+        }
+    }
+
+    fn crash(&mut self, loss: Loss) {
+        self.node = None;
+        self.clients.clear();
+        match loss {
+            Loss::Undurable => return self.disk.crash(),
+            Loss::Batches(count) => self.disk.lose_batches(count.into()),
+            Loss::Everything => self.disk.wipe(),
+        }
+        self.promised_durably = Ballot::NONE;
+    }
+
+    fn start(&mut self, members: &Members, setup: &Setup) {
+        self.incarnation += 1;
+        let config = NodeConfig {
+            members: members.clone(),
+            incarnation: self.incarnation,
+            slots: 1,
+            limits: Setup::limits(),
+            timing: setup.timing(),
+            access: Access::default(),
+            synced: true,
+            // Different in each incarnation, because request numbers begin with it.
+            seed: self.incarnation << 8 | u64::from(members.me().0),
+        };
+        let now = self.now();
+        self.disk.recover(self.node.insert(Node::new(config, now)), now, self.incarnation, false);
+    }
+
+    /// Runs turns until the node is at rest.
+    fn run(&mut self, is_slow: bool) -> Result<Vec<Turn>, String> {
+        let (now, mut turns) = (self.now(), Vec::new());
+        let Some(node) = &mut self.node else { return Ok(turns) };
+        while turns.len() < TURNS_MAX {
+            let mut turn = Turn::default();
+            finish_turn(node, now, &mut turn, &mut self.disk);
+            let worked = !is_slow && self.disk.work(node, now);
+            // A removed node is about to stop. Its timer for dialing, without a pause here, would spin.
+            let due = !node.is_removed() && node.poll_timeout().is_some_and(|due| due <= now.mono);
+            if !worked && due {
+                node.handle_timeout(now);
+            }
+            if self.disk.is_idle() {
+                self.promised_durably = self.promised_durably.max(node.promised(0));
+            }
+            let mut is_at_rest = !worked && !due;
+            for answered in self
+                .clients
+                .extract_if(.., |client| turn.sent.iter().any(|(link, _)| link == client))
+            {
+                node.handle_close(now, answered);
+                is_at_rest = false;
+            }
+            turns.push(turn);
+            if is_at_rest {
+                return Ok(turns);
+            }
+        }
+        Err("it does not come to rest".to_owned())
+    }
+}
+
+pub(super) fn fingerprint(state: &impl Hash) -> u64 {
+    let mut hasher = Gathered(Vec::with_capacity(8192));
+    state.hash(&mut hasher);
+    hasher.finish()
+}
+
+/// Hashes at the end: a node is thousands of small fields, and a streaming hash is slow at those.
+struct Gathered(Vec<u8>);
+
+impl Hasher for Gathered {
+    #[inline]
+    fn write(&mut self, bytes: &[u8]) {
+        self.0.extend_from_slice(bytes);
+    }
+
+    fn finish(&self) -> u64 {
+        xxh3_64(&self.0)
+    }
+}
