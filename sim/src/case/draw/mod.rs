@@ -1,6 +1,6 @@
 //! Draws the case of a seed.
 
-use super::{Case, Config, VERSION, Workload, restored};
+use super::{Case, Config, VERSION, When, Workload, restored};
 
 mod backups;
 mod brief;
@@ -43,7 +43,17 @@ impl Case {
         }
         // In a rolling restart that clients must not notice, no node starts from a backup.
         let sound = faults.rolling && rolling::has_only_stops(seed);
-        let faults = faults.faults(seed, &config);
+        // A scenario may have more roles than this size has nodes.
+        let least = if size.nodes.is_some() && !faults.suits_any_case() { 2 } else { 1 };
+        let mut faults =
+            faults.faults(seed, &Config { nodes: config.nodes.max(least), ..config.clone() });
+        faults.retain(|fault| {
+            let hooked = match fault.when {
+                When::OnNth { node, .. } => Some(node),
+                When::At(_) => None,
+            };
+            fault.kind.nodes().into_iter().chain(hooked).all(|node| node < config.nodes)
+        });
         let mut workload = Workload::draw(seed, &config, &faults);
         scans::add(seed, &mut config, &mut workload);
         waits::add(seed, &config, &mut workload);
@@ -73,8 +83,10 @@ mod tests {
 
     #[test]
     fn cases_keep_to_their_bounds() {
-        for seed in 0..300 {
-            let case = Case::draw(seed);
+        for (seed, nodes) in
+            (0..300).flat_map(|seed| [None, Some(1), Some(2)].map(|nodes| (seed, nodes)))
+        {
+            let case = Case::draw_sized(seed, Size { nodes, operations: None });
             let config = &case.config;
             assert!((1..=7).contains(&config.nodes) && (2..=64).contains(&config.slots));
             let spread =
