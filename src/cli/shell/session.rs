@@ -204,7 +204,7 @@ fn select(connection: &mut Connection, database: &[u8]) -> io::Result<Option<Str
 }
 
 /// Commands that are answered with a report for people. Only their first words are compared.
-const REPORTS: [&[&str]; 10] = [
+const REPORTS: [&[&str]; 12] = [
     &["client", "info"],
     &["client", "list"],
     &["cluster", "info"],
@@ -212,9 +212,11 @@ const REPORTS: [&[&str]; 10] = [
     &["help"],
     &["info"],
     &["latency", "doctor"],
+    &["members"],
     &["memory", "doctor"],
     &["replicas"],
     &["status"],
+    &["statusjson"],
 ];
 
 /// Marks a report as such: in RESP2 it looks like a value.

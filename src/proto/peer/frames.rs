@@ -204,7 +204,8 @@ frames! {
         33 Query { id: u64, db: db, keys: rest }
         /// Asks for the records of these keys.
         34 QueryFull { id: u64, db: db, keys: rest }
-        /// An operation in database 1 or 2, from a learner without data. It gets an `Answer`.
+        /// An operation in database 1 or 2, from a learner without data. It gets an `Answer`, which in
+        /// database 2 is the record of its key.
         62 Relay { id: u64, db: db, op: rest }
     }
 
