@@ -17,21 +17,21 @@ import random
 import subprocess
 from pathlib import Path
 
-ROOMS = ("src/node/strong/", "src/node/outbox.rs", "src/node/repair.rs", "src/log/")
+ROOMS = ("src/node/paxos/", "src/node/peers/outbox.rs", "src/node/peers/repair.rs", "src/log/")
 # A disk for simulations and tests.
 NOT_THESE = ("src/log/memory.rs", "src/log/tests/")
 TEST = ["cargo", "test", "--locked", "-q"]
 SIM = ["cargo", "run", "--locked", "-q", "-p", "sim", "--bin", "sim", "--"]
 # Name, command, seconds. The first two only build.
 JUDGES = [
-    ("unit tests", [*TEST, "-p", "quorate", "--lib"], 120),
-    ("kept cases", [*TEST, "-p", "sim", "--test", "cases", "kept_cases_pass"], 120),
+    ("unit tests", [*TEST, "-p", "quorate", "--lib", "--test", "log"], 120),
+    ("kept cases", [*TEST, "-p", "sim", "--test", "cases", "regression_cases_pass"], 120),
     ("seeds", [*SIM, "--seeds", "1500", "--jobs", "2"], 600),
     ("scripts", [*TEST, "-p", "quorate", "--test", "scripts"], 60),
     ("search", [*TEST, "-p", "quorate", "--test", "explore"], 200),
 ]
 BUILDS = {
-    "unit tests": [*TEST, "-p", "quorate", "--lib", "--no-run"],
+    "unit tests": [*TEST, "-p", "quorate", "--lib", "--test", "log", "--no-run"],
     "kept cases": [*TEST, "-p", "sim", "--bin", "sim", "--test", "cases", "--no-run"],
     "scripts": [*TEST, "-p", "quorate", "--test", "scripts", "--test", "explore", "--no-run"],
 }

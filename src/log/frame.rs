@@ -22,7 +22,7 @@ use crate::record::fields::{Body, Fields};
 /// whole.
 pub const PAYLOAD_SIZE_MAX: usize = 128 * 1024 * 1024;
 
-pub(super) const FRAME_HEAD_SIZE: usize = 28;
+pub const FRAME_HEAD_SIZE: usize = 28;
 /// The mark of a checkpoint's last frame.
 pub(super) const LAST: u64 = u64::MAX;
 const CHECKSUM_SIZE: usize = 8;
@@ -49,27 +49,27 @@ impl fmt::Display for Seq {
 
 /// What is before a payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct FrameHead {
+pub struct FrameHead {
     pub(super) checksum: u64,
-    pub(super) size: usize,
-    pub(super) seq: Seq,
-    pub(super) mark: Seq,
+    pub size: usize,
+    pub seq: Seq,
+    pub mark: Seq,
 }
 
 impl FrameHead {
-    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
         let mut fields = Fields::of(bytes);
         let (checksum, size) = (fields.u64()?, fields.u32()? as usize);
         Some(Self { checksum, size, seq: Seq(fields.u64()?), mark: Seq(fields.u64()?) })
     }
 
     /// Bytes of the whole frame.
-    pub(super) const fn frame_size(&self) -> usize {
+    pub const fn frame_size(&self) -> usize {
         FRAME_HEAD_SIZE + self.size
     }
 
     /// Whether `frame` has the checksum of this head.
-    pub(super) fn is_intact(&self, frame: &[u8], seed: u64) -> bool {
+    pub fn is_intact(&self, frame: &[u8], seed: u64) -> bool {
         let checked = frame.get(CHECKSUM_SIZE..).unwrap_or_default();
         xxh3_64_with_seed(checked, seed) == self.checksum
     }

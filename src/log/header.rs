@@ -21,7 +21,7 @@ use crate::record::{
     fields::{Body, Fields},
 };
 
-pub(super) const HEADER_SIZE: usize = 40;
+pub const HEADER_SIZE: usize = 40;
 /// The format that is written.
 ///
 /// 1. Records, flushes and bounds.
@@ -46,7 +46,7 @@ impl Owner {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub enum Kind {
     Checkpoint,
     Segment,
 }
@@ -71,7 +71,7 @@ impl Kind {
     }
 
     /// The kind of a file and its first frame, if it has a name of ours.
-    pub(super) fn of(name: &str) -> Option<(Self, Seq)> {
+    pub fn of(name: &str) -> Option<(Self, Seq)> {
         [Self::Checkpoint, Self::Segment].into_iter().find_map(|kind| {
             let digits = name.strip_prefix(kind.prefix())?;
             let plain = |digit: u8| matches!(digit, b'0'..=b'9' | b'a'..=b'f');
@@ -83,7 +83,7 @@ impl Kind {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Header {
+pub struct Header {
     pub(super) kind: Kind,
     pub(super) version: u16,
     pub(super) owner: Owner,
@@ -91,7 +91,7 @@ pub(super) struct Header {
 }
 
 impl Header {
-    pub(super) const fn new(kind: Kind, owner: Owner, first: Seq) -> Self {
+    pub const fn new(kind: Kind, owner: Owner, first: Seq) -> Self {
         Self { kind, version: FORMAT, owner, first }
     }
 
@@ -118,7 +118,7 @@ impl Header {
     }
 
     /// The seed of the checksums of all frames.
-    pub(super) fn seed(&self) -> u64 {
+    pub fn seed(&self) -> u64 {
         let bytes = self.encode();
         bytes.get(CHECKED..).and_then(stored_seed).unwrap_or_default()
     }

@@ -396,7 +396,7 @@ impl Disk for MemoryDisk {
         let offset = usize::try_from(offset).unwrap_or(usize::MAX);
         let bytes = self.inode(*file)?.cache.get(offset..).unwrap_or_default();
         let size = bytes.len().min(into.len());
-        into.iter_mut().zip(bytes).for_each(|(into, byte)| *into = *byte);
+        into.split_at_mut(size).0.copy_from_slice(bytes.split_at(size).0);
         Ok(size)
     }
 

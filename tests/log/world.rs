@@ -1,13 +1,12 @@
 //! A scripted run on a disk, which checks what comes back: every entry that was synced, then
 //! perhaps more of what was appended, in order and without gaps, and nothing else.
 
-use super::{
-    super::{
-        Appender, CheckpointWriter, Disk as _, Mode, OpenError, Seq,
-        memory::{Fate, MemoryDisk, Misdirection},
-    },
-    Replayed, entry, replay,
+use quorate::log::{
+    Appender, CheckpointWriter, Disk as _, Mode, OpenError, Seq,
+    memory::{Fate, MemoryDisk, Misdirection},
 };
+
+use super::{Replayed, entry, replay};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Step {
@@ -262,7 +261,7 @@ impl Loss {
                 if thing == one + 1 { first } else { others }
             }),
             Self::Seeded(seed) => {
-                let mut rng = crate::rng::Rng::new(seed);
+                let mut rng = quorate::rng::Rng::new(seed);
                 chance = rng.bits() as usize;
                 Box::new(move || match rng.below(4) {
                     0 => Fate::Kept,

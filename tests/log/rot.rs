@@ -1,12 +1,13 @@
 //! Bits rot in files that were synced long ago: never a wrong entry, never a shorter log below a
 //! mark; and what a repair can save.
 
+use quorate::log::{
+    Fault, Mode, OpenError, Seq,
+    memory::{Fate, MemoryDisk, Trouble},
+    recovered, verify,
+};
+
 use super::{
-    super::{
-        Fault, Mode, OpenError, Seq,
-        memory::{Fate, MemoryDisk, Trouble},
-        recovered, verify,
-    },
     Replayed, number, reopen, replay,
     world::{Loss, SCRIPTS, World},
 };
@@ -22,7 +23,7 @@ fn played(script: usize) -> (World, MemoryDisk) {
 }
 
 fn files(disk: &MemoryDisk) -> Vec<(String, Vec<u8>)> {
-    let mut names = super::super::Disk::names(&mut disk.clone()).expect("healthy");
+    let mut names = quorate::log::Disk::names(&mut disk.clone()).expect("healthy");
     names.retain(|name| name != "identity.tmp");
     let bytes = |name: String| {
         let bytes = disk.bytes(&name).expect("listed").to_vec();
@@ -185,7 +186,7 @@ fn a_repair_without_damage_changes_nothing() {
 
 #[test]
 fn a_lost_identity_can_be_repaired() {
-    use super::super::Disk;
+    use quorate::log::Disk;
     let (world, mut disk) = played(1);
     disk.remove("identity").expect("healthy");
     let Err(OpenError::Damage(findings)) = replay(&mut disk, &Mode::Normal) else {
@@ -201,7 +202,7 @@ fn a_lost_identity_can_be_repaired() {
 
 #[test]
 fn missing_segments_are_damage() {
-    use super::super::Disk;
+    use quorate::log::Disk;
     for script in [0, 2] {
         let (_, disk) = played(script);
         let names = files(&disk).into_iter().map(|(name, _)| name);
@@ -258,7 +259,7 @@ fn what_was_cut_off_may_come_back() {
 #[test]
 #[should_panic(expected = "a log below its mark")]
 fn damage_as_tail() {
-    use crate::probe::{Mutant, plant};
+    use quorate::probe::{Mutant, plant};
     plant(Some(Mutant::DamageAsTail));
     no_flipped_byte_is_believed();
 }

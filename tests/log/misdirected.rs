@@ -2,13 +2,14 @@
 //! a
 //! shorter log below a mark that is left.
 
+use quorate::log::{
+    Disk, Entry, Mode, OpenError, Seq,
+    frame::{FRAME_HEAD_SIZE, FrameHead},
+    header::{HEADER_SIZE, Header, Kind},
+    memory::{Fate, MemoryDisk, Misdirection},
+};
+
 use super::{
-    super::{
-        Disk, Entry, Mode, OpenError, Seq,
-        frame::{FRAME_HEAD_SIZE, FrameHead},
-        header::{HEADER_SIZE, Header, Kind},
-        memory::{Fate, MemoryDisk, Misdirection},
-    },
     Replayed, number, reopen, replay,
     world::{Loss, SCRIPTS, Step, World},
 };

@@ -1,11 +1,12 @@
 //! Crashes at every change of the disk, with everything that may then be lost; and again during the
 //! start that follows.
 
+use quorate::log::{
+    Mode, OpenError,
+    memory::{Fate, MemoryDisk, Trouble},
+};
+
 use super::{
-    super::{
-        Mode, OpenError,
-        memory::{Fate, MemoryDisk, Trouble},
-    },
     entry, reopen, replay,
     world::{Loss, SCRIPTS, Step, World},
 };
@@ -203,7 +204,7 @@ fn what_cannot_be_read_is_no_damage() {
 #[cfg(feature = "mutants")]
 mod planted {
     use super::*;
-    use crate::probe::{Mutant, plant};
+    use quorate::probe::{Mutant, plant};
 
     #[test]
     #[should_panic(expected = "what is synced comes back")]
