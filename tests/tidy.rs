@@ -454,6 +454,9 @@ fn every_file_says_what_it_is() {
 #[test]
 fn no_file_is_dead() {
     let texts: BTreeMap<PathBuf, String> = all_sources().into_iter().collect();
+    let lines = texts.values().flat_map(|text| text.lines());
+    let declared: BTreeSet<&str> =
+        lines.filter_map(|line| Some(line.strip_suffix(';')?.split_once("mod ")?.1)).collect();
     let mut complaints = Vec::new();
     for path in texts.keys() {
         let stem = path.file_stem().expect("a file").to_string_lossy();
@@ -467,8 +470,7 @@ fn no_file_is_dead() {
         } else {
             stem.clone()
         };
-        let declared = |text: &String| text.contains(&format!("mod {name};"));
-        if !entry && !texts.values().any(declared) {
+        if !entry && !declared.contains(&*name) {
             complaints.push(format!("{}: no `mod {name};` anywhere", path.display()));
         }
     }

@@ -5,6 +5,8 @@ import ssl
 import subprocess
 
 import redis
+from redis.backoff import NoBackoff
+from redis.retry import Retry
 
 from checks import PORTS, check, raises, same
 
@@ -15,7 +17,7 @@ URL = "rediss://ann:p%40ss%3Aw%2Frd@localhost"
 
 def client(node=0, **options):
     login = {"username": USER, "password": PASSWORD, "ssl": True, "ssl_ca_certs": CA}
-    return redis.Redis(port=PORTS[node], **{"socket_timeout": 10, **login, **options})
+    return redis.Redis(port=PORTS[node], **{"socket_timeout": 10, "retry": Retry(NoBackoff(), 0), **login, **options})
 
 
 def every_node():
