@@ -66,7 +66,7 @@ impl World<'_> {
             let waited_ms = self.net.now_us / 1000 - quiet_ms;
             self.restart_stuck_cluster(&core);
             let served = self.ask_again(&mut probes);
-            let served = served && self.kept_tombstone().is_none();
+            let served = served && self.leftover().is_none();
             // Twice in a row, since messages may still have been in flight.
             match (served && self.agrees(&core) && self.agrees_on_users(), agreed) {
                 (true, true) => return Ok(waited_ms),
@@ -74,6 +74,16 @@ impl World<'_> {
                 _ => return Err(self.overdue(&probes).after(waited_ms)),
             }
         }
+    }
+
+    /// What must go once the members hear each other, also where no request comes.
+    fn leftover(&self) -> Option<Failure> {
+        let led: usize = self.members().map(|(_, node)| node.slots_led()).sum();
+        let slots = self.case.config.slots as usize;
+        let too_many = || {
+            Failure::new(Kind::Liveness, "leaders", &format!("{slots} slots have {led} leaders"))
+        };
+        self.kept_tombstone().or_else(|| (led > slots).then(too_many))
     }
 
     /// A probe for each node and database. The nodes share the keys of the strong database.
@@ -231,7 +241,7 @@ impl World<'_> {
         let Some(Probe { node, db, .. }) = unserved else {
             let restless = "replicas do not come to rest";
             return self
-                .kept_tombstone()
+                .leftover()
                 .unwrap_or_else(|| Failure::new(Kind::Liveness, "convergence", restless));
         };
         let last = self.history.iter().rev().take(1000);

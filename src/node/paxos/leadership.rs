@@ -252,6 +252,12 @@ fn order_of(slot: u32, candidates: &[NodeId], seed: u64) -> Vec<NodeId> {
 }
 
 impl Paxos {
+    /// A leader that has missed an election would otherwise find out only by a request that fails.
+    pub(super) fn step_down_where_deposed(&mut self, ctx: &mut Ctx<'_>) {
+        let deposed = self.led().iter().filter(|slot| self.leader_of(*slot) != Some(self.me));
+        self.step_down(ctx, &SlotSet::of(self.slots, deposed));
+    }
+
     pub(crate) fn on_lead(
         &mut self,
         ctx: &mut Ctx<'_>,
@@ -265,6 +271,7 @@ impl Paxos {
             claims.push((ballot, self.set(slots)?));
         }
         self.leadership.claim(ctx.now.mono, from, claims);
+        self.step_down_where_deposed(ctx);
         self.try_parked(ctx);
         self.reschedule(ctx);
         Ok(())

@@ -397,7 +397,10 @@ impl Paxos {
             keys.for_each(|key| peer::push_key(&mut entries, key));
             ctx.ask_all(&Frame::Query { id, db: Db::STRONG, keys: &entries });
         }
-        if std::mem::take(&mut self.lead_changed) {
+        if self.lead_changed {
+            // The claim of a rival may have come before the last promise.
+            self.step_down_where_deposed(ctx);
+            self.lead_changed = false;
             let entries = self.claims();
             ctx.ask_all(&Frame::Lead { entries: &entries });
         }
