@@ -191,8 +191,21 @@ fn checksum(bytes: &[u8]) -> u16 {
     digest.finalize()
 }
 
+/// Braces become zeros, and only a zero gains its highest bit when one is subtracted.
+const fn has_brace(bytes: [u8; 8]) -> bool {
+    const ONES: u64 = u64::from_le_bytes([1; 8]);
+    let word = u64::from_le_bytes(bytes) ^ u64::from_le_bytes([b'{'; 8]);
+    word.wrapping_sub(ONES) & !word & (ONES << 7) != 0
+}
+
 #[inline]
 fn hash_tag(key: &[u8]) -> &[u8] {
+    // Calling memchr takes longer than looking at two words.
+    if let (..=16, Some(first), Some(last)) = (key.len(), key.first_chunk(), key.last_chunk())
+        && !(has_brace(*first) | has_brace(*last))
+    {
+        return key;
+    }
     let Some(open) = memchr::memchr(b'{', key) else { return key };
     let inside = &key[open + 1..];
     match inside.iter().position(|byte| *byte == b'}') {
@@ -298,6 +311,17 @@ mod tests {
         assert_eq!(hash_tag(b"foo{{bar}}zap"), b"{bar");
         assert_eq!(hash_tag(b"foo{bar}{zap}"), b"bar");
         assert_eq!(hash_tag(b"foo{bar"), b"foo{bar");
+    }
+
+    #[test]
+    fn a_tag_is_found_at_any_place() {
+        for (before, after) in (0..20).flat_map(|before| (0..20).map(move |after| (before, after)))
+        {
+            for other in [0, b'z', b'|', 0xfb, 0xff] {
+                let key = [vec![other; before], b"{t}".to_vec(), vec![other; after]].concat();
+                assert_eq!(hash_tag(&key), b"t");
+            }
+        }
     }
 
     #[test]
