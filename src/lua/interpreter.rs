@@ -162,7 +162,11 @@ impl Interpreter {
         let list = self.lua.create_table_with_capacity(words.iter().count(), 0)?;
         for (index, word) in (1..).zip(words.iter()) {
             budget::add(VALUE_STEPS + budget::steps_of(word.len()));
-            list.raw_seti(index, LuaString::wrap(word))?;
+            match str::from_utf8(word) {
+                // This takes no handle.
+                Ok(text) => list.raw_seti(index, text)?,
+                Err(_) => list.raw_seti(index, LuaString::wrap(word))?,
+            }
             // Strings with the same hash take long to intern.
             if index % 64 == 0 {
                 budget::check(&self.lua)?;

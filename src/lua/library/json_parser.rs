@@ -77,12 +77,14 @@ impl<'a> Parser<'a> {
                 first if end == b']' => table.raw_seti(index, self.value(first, depth + 1)?)?,
                 Token::Text(key) => {
                     self.sign(b":", "colon")?;
-                    // A text that is wrapped goes into the table without a handle of its own.
-                    match self.token()? {
-                        Token::Text(text) => {
-                            table.raw_set(LuaString::wrap(key), LuaString::wrap(text))?
-                        }
-                        first => {
+                    // Only a `str` goes into a table without a handle of its own.
+                    match (str::from_utf8(&key), self.token()?) {
+                        (Ok(key), Token::Text(text)) => match str::from_utf8(&text) {
+                            Ok(text) => table.raw_set(key, text)?,
+                            Err(_) => table.raw_set(key, LuaString::wrap(text))?,
+                        },
+                        (Ok(key), first) => table.raw_set(key, self.value(first, depth + 1)?)?,
+                        (Err(_), first) => {
                             table.raw_set(LuaString::wrap(key), self.value(first, depth + 1)?)?
                         }
                     }
