@@ -4,6 +4,7 @@ use crate::{
     node::{
         Node,
         capacity::{self, disk::Fullness},
+        peers::Service,
     },
     time::{Instant, Millis, Now},
 };
@@ -135,6 +136,9 @@ impl Node {
         let down = down.map(|peer| self.members.name(peer.id)).collect::<Vec<_>>().join(", ");
         if self.capacity.disk.is_cut_off {
             None
+        } else if self.peers.service == Service::Relayed && down.is_empty() {
+            let text = "this node is joining the cluster, and passes requests to the others; wait";
+            Some((Kind::NoMajority, text.to_owned()))
         } else if !self.paxos.votes() || !self.peers.have_quorum() {
             let why = self.paxos.refusal(&self.peers, "this node does not vote");
             let advice = if down.is_empty() {
