@@ -21,8 +21,8 @@ use super::{
 use crate::probe::{Mutant, planted};
 
 /// A segment of this size is full, and the next frame begins a new one. Segments that a checkpoint
-/// covers are removed as a whole.
-pub const SEGMENT_SIZE: u64 = 64 * 1024 * 1024;
+/// covers are removed as a whole. Writes wait for several syncs when one begins, so that must be rare.
+pub const SEGMENT_SIZE: u64 = 256 * 1024 * 1024;
 /// A larger scratch buffer is freed after use.
 const SCRATCH_KEPT: usize = 8 * 1024 * 1024;
 /// Padding doubles the bytes written. It pays if it has room for at least so many frames.

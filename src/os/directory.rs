@@ -8,7 +8,7 @@ use std::{
     sync::Arc,
 };
 
-use super::room::Room;
+use super::{page_cache::Cached, room::Room};
 use crate::log::{Disk, DiskError};
 
 /// The process that holds this file's lock owns the directory. The file is never removed: a lock on a
@@ -30,6 +30,7 @@ pub struct Directory {
 pub struct OpenFile {
     name: String,
     file: Arc<File>,
+    cached: Arc<Cached>,
 }
 
 impl Directory {
@@ -138,7 +139,7 @@ impl Disk for Directory {
         let file = self
             .with_room(|| OpenOptions::new().read(true).write(true).create_new(true).open(&path));
         let file = file.map_err(|e| self.error("create", name, &e))?;
-        Ok(OpenFile { name: name.to_owned(), file: file.into() })
+        Ok(OpenFile { name: name.to_owned(), file: file.into(), cached: Arc::default() })
     }
 
     fn open(&mut self, name: &str) -> Result<OpenFile, DiskError> {
@@ -147,7 +148,7 @@ impl Disk for Directory {
         let owned = self._lock.is_some();
         let file = OpenOptions::new().read(true).write(owned).open(path);
         let file = file.map_err(|e| self.error("open", name, &e))?;
-        Ok(OpenFile { name: name.to_owned(), file: file.into() })
+        Ok(OpenFile { name: name.to_owned(), file: file.into(), cached: Arc::default() })
     }
 
     fn size(&mut self, file: &OpenFile) -> Result<u64, DiskError> {
@@ -170,6 +171,7 @@ impl Disk for Directory {
     }
 
     fn write(&mut self, file: &OpenFile, offset: u64, bytes: &[u8]) -> Result<(), DiskError> {
+        file.cached.on_written(offset);
         self.with_room(|| file.file.write_all_at(bytes, offset))
             .map_err(|e| self.error("write", &file.name, &e))
     }
@@ -179,8 +181,7 @@ impl Disk for Directory {
     }
 
     fn sync(&mut self, file: &OpenFile) -> Result<(), DiskError> {
-        // fdatasync(2) also writes the file's size, which is needed to read the data back.
-        file.file.sync_data().map_err(|e| self.error("sync", &file.name, &e))
+        file.cached.sync(&file.file).map_err(|e| self.error("sync", &file.name, &e))
     }
 
     fn rename(&mut self, from: &str, to: &str) -> Result<(), DiskError> {

@@ -39,6 +39,9 @@ const AT_ONCE_SIZE_MAX: usize = 1024 * 1024;
 /// So many bytes are synced without waiting for the second to end. A new segment needs all before it synced, and
 /// writes wait for that.
 const UNSYNCED_MAX: u64 = 2 * 1024 * 1024;
+/// With so many bytes behind the sync in progress the disk is the slower one, and writes wait for that sync. Otherwise
+/// they would wait for a whole segment at its end.
+const BACKLOG_MAX: u64 = 4 * UNSYNCED_MAX;
 /// Memory of a large batch beyond this is freed.
 const SPARE_SIZE_MAX: usize = 8 * 1024 * 1024;
 /// See [`Appender::set_padding`]: room for some dozens of syncs under load, and written in a millisecond.
@@ -128,8 +131,8 @@ impl LogWriter {
     /// Writes a batch if it is small and needs no sync.
     pub(super) fn write_at_once(&mut self, append: &mut Append<'_>) -> Result<AtOnce, DiskError> {
         let Append { entries, sync, rotate, .. } = append;
-        let is_small = entries.len() <= AT_ONCE_SIZE_MAX;
-        if self.fsync == Fsync::Always || *sync || *rotate || !is_small || self.appender.is_full() {
+        let fits = entries.len() <= AT_ONCE_SIZE_MAX && self.unsynced < BACKLOG_MAX;
+        if self.fsync == Fsync::Always || *sync || *rotate || !fits || self.appender.is_full() {
             return Ok(AtOnce::NotNow);
         }
         if !self.appender.append_if_room(&mut self.loop_disk, entries)? {

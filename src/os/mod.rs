@@ -23,6 +23,7 @@ mod memory;
 mod notices;
 mod open_files;
 mod own_address;
+mod page_cache;
 mod reactor;
 mod reports;
 mod resolver;
