@@ -160,7 +160,9 @@ class Server:
     def cpu_seconds(self) -> float:
         """Of all threads, and of child processes that have ended."""
         rows = [Path(f"/proc/{one.pid}/stat").read_text().rsplit(")", 1)[1].split() for one in self.processes]
-        return sum(int(ticks) for row in rows for ticks in row[11:15]) / os.sysconf("SC_CLK_TCK")
+        children = sum(int(ticks) for row in rows for ticks in row[13:15]) / os.sysconf("SC_CLK_TCK")
+        # What clock_getcpuclockid(3) returns on Linux. Ticks are too coarse for short rounds.
+        return children + sum(time.clock_gettime(~one.pid << 3 | 2) for one in self.processes)
 
     def resident_bytes(self) -> int:
         return int(Path(f"/proc/{self.processes[0].pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")

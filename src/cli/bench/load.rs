@@ -32,6 +32,10 @@ const RECONNECT_AFTER: Duration = Duration::from_millis(100);
 const TICK: Duration = Duration::from_millis(50);
 /// epoll rounds up to milliseconds, so the last millisecond before a request is due is slept in steps.
 const STEP: Duration = Duration::from_micros(50);
+/// Connections that are opened at a time: fewer than a server's backlog, beyond which one takes a second.
+const DIALS_MAX: usize = 100;
+/// How long a round waits for them before it begins.
+const DIAL_WAIT: Duration = Duration::from_secs(1);
 const EVENTS_MAX: usize = 1024;
 const READ_SIZE: usize = 64 * 1024;
 
@@ -97,6 +101,7 @@ pub(super) fn run(
         last: begin,
         buffer: vec![0; READ_SIZE],
     };
+    load.connect()?;
     load.run(progress)?;
     Ok(load.tally)
 }
@@ -142,6 +147,29 @@ struct Waiting {
 }
 
 impl Load<'_> {
+    /// Opens the connections before the round's time begins. Those that fail or hang are left to the round.
+    fn connect(&mut self) -> io::Result<()> {
+        let mut events = Events::with_capacity(EVENTS_MAX);
+        for first in (0..self.links.len()).step_by(DIALS_MAX) {
+            let (some, now) = (first..self.links.len().min(first + DIALS_MAX), Instant::now());
+            some.clone().for_each(|at| self.dial(at, now));
+            let is_opening = |links: &[Link<'_>]| links[some.clone()].iter().any(Link::is_opening);
+            while is_opening(&self.links) && now.elapsed() < DIAL_WAIT {
+                self.sleep(&mut events, true)?;
+                for event in &events {
+                    self.on_event(event);
+                    self.flush(event.token().0);
+                }
+            }
+            if is_opening(&self.links) {
+                break;
+            }
+        }
+        self.begin = Instant::now();
+        self.last = self.begin;
+        Ok(())
+    }
+
     fn run(&mut self, progress: &mut dyn FnMut(&Tally, Duration)) -> io::Result<()> {
         let mut events = Events::with_capacity(EVENTS_MAX);
         let mut tick_at = self.begin;
