@@ -6,6 +6,7 @@ use crate::{
     acl::Login,
     limits::Limits,
     proto::{Args, Dialect, Progress, Style, Workspace, resp},
+    record::Db,
     store::PREFETCH_MAX,
 };
 
@@ -46,9 +47,19 @@ impl Connection {
         taken
     }
 
+    /// The likely key of the first request in `bytes`, and its database.
+    pub fn first_key<'b>(&self, bytes: &'b [u8]) -> Option<(Db, &'b [u8])> {
+        Some((self.db, resp::first_argument(bytes).filter(|_| self.speaks_resp())?))
+    }
+
+    /// Whether the client has sent RESP, and need not log in any more.
+    pub fn speaks_resp(&self) -> bool {
+        self.dialect == Dialect::Resp && !matches!(self.login, Login::Nobody)
+    }
+
     /// Any request may change this, and with it how the next one is parsed.
     fn takes_pipelines(&self) -> bool {
-        self.parses() && self.dialect == Dialect::Resp && !matches!(self.login, Login::Nobody)
+        self.parses() && self.speaks_resp()
     }
 }
 

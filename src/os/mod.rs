@@ -13,6 +13,7 @@ mod disk;
 mod early_clients;
 mod encryption;
 mod handshakes;
+mod inbox;
 mod join;
 mod lingering;
 mod listener;

@@ -1,7 +1,7 @@
 //! The reactor: the event loop of one node.
 //!
 //! A turn: sleep until something is ready, read the clocks once, hand the node what the disk has done,
-//! failures and events, accept, read every ready link once, run timers, [`finish_turn`], free closed links.
+//! failures and events, accept, read ready links once, run timers, [`finish_turn`], free closed links.
 //! Every step is bounded, so no client can starve others; the rest is done next turn without sleeping.
 //!
 //! SIGTERM, SIGINT or a [`Stopper`] close the listeners and shut the node down. Turns go on until the
@@ -21,6 +21,7 @@ use super::{
     disk::{DiskThreads, Done},
     early_clients::{EarlyClients, EarlyLinks},
     encryption::Encryption,
+    inbox::Inbox,
     listener::{ACCEPTS_MAX, Listeners, refuse},
     loading::Loading,
     memory,
@@ -42,6 +43,9 @@ use crate::{
 
 /// Events taken from the system at a time; 16 KiB.
 const EVENTS_MAX: usize = 1024;
+/// Bytes that a turn reads before further clients wait for the next one. So the loop can write its batch to the
+/// log itself, and the first replies leave early.
+const TURN_SIZE: usize = 512 * 1024;
 /// A longer turn is logged: nobody is served meanwhile.
 const SLOW_TURN: Millis = Millis(50);
 /// Bytes of replies that are held back until it is known whether the client reads them: replies to four million
@@ -58,6 +62,7 @@ pub struct Reactor {
     clock: Clock,
     node: Node,
     sockets: Sockets,
+    inbox: Inbox,
     disk: DiskThreads,
     recovered: Recovered,
     /// None once the reactor stops.
@@ -143,6 +148,7 @@ impl Reactor {
             clock,
             node,
             sockets,
+            inbox: Inbox::default(),
             disk,
             recovered: opened.recovered,
             listeners: Some(listeners),
@@ -329,30 +335,38 @@ impl Reactor {
         }
     }
 
-    /// Reads every ready link that the node wants read, once.
+    /// Reads once from the ready links that the node wants read. Those left out are the first next time.
     fn read_ready(&mut self, now: Now) {
-        if self.sockets.ready_len() == 0 {
-            return;
-        }
-        for at in 0..self.sockets.ready_len() {
-            let link = self.sockets.ready(at);
-            if !self.node.wants_read(link) {
+        let Self { node, sockets, inbox, .. } = self;
+        let (mut size, mut first_left) = (0, None);
+        for at in 0..sockets.ready_len() {
+            let link = sockets.ready(at);
+            if size >= TURN_SIZE && node.can_wait(link) {
+                first_left.get_or_insert(at);
                 continue;
             }
-            match self.sockets.read(link) {
-                Read::Bytes(bytes) => self.node.handle_bytes(now, link, bytes),
+            if !node.wants_read(link) {
+                continue;
+            }
+            match sockets.read(link) {
+                Read::Bytes(bytes) => {
+                    size += bytes.len();
+                    inbox.push(node, now, link, bytes);
+                }
                 Read::Encrypted(proof) => {
                     if let Some(proof) = proof {
-                        self.node.handle_proved(link, &proof);
+                        node.handle_proved(link, &proof);
                     }
-                    self.node.handle_writable(link);
+                    node.handle_writable(link);
                 }
-                Read::End => self.node.handle_eof(now, link),
-                Read::Gone => self.node.handle_close(now, link),
+                Read::End => node.handle_eof(now, link),
+                Read::Gone => node.handle_close(now, link),
                 Read::Nothing => {}
             }
         }
-        self.sockets.update_ready();
+        inbox.flush(node, now);
+        sockets.begin_ready_at(first_left.unwrap_or(0));
+        sockets.update_ready();
     }
 
     fn take_signals(&mut self, now: Now) {

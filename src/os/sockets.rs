@@ -39,7 +39,7 @@ use crate::{
 
 /// The most that is read from one link in one turn: enough for hundreds of pipelined requests, little enough
 /// that others need not wait long.
-const SCRATCH_SIZE: usize = 64 * 1024;
+const SCRATCH_SIZE: usize = 128 * 1024;
 
 /// All sockets of a reactor except its listeners.
 pub(super) struct Sockets {
@@ -210,6 +210,11 @@ impl Sockets {
     /// One of the links with something unread. Their order stays until [`Sockets::update_ready`].
     pub(super) fn ready(&self, at: usize) -> LinkId {
         self.ready[at]
+    }
+
+    /// Moves the ready links before this one to the end.
+    pub(super) fn begin_ready_at(&mut self, at: usize) {
+        self.ready.rotate_left(at);
     }
 
     pub(super) fn all_ready(&self) -> &[LinkId] {

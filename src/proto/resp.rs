@@ -61,6 +61,18 @@ pub fn pipeline<'a>(
     })
 }
 
+/// The argument after the command's name, if `buf` begins with an array that has one.
+pub fn first_argument(buf: &[u8]) -> Option<&[u8]> {
+    let (Some(b'*'), Number::Valid { value: 2.., next: pos }) = (buf.first(), number_line(buf, 1))
+    else {
+        return None;
+    };
+    let mut last = None;
+    let found =
+        elements(buf, Progress { pos, missing: 2 }, &Limits::DEFAULT, |span| last = Some(span));
+    Some(last.filter(|_| matches!(found, Elements::Done { .. }))?.of(buf))
+}
+
 /// Parses the array at the start of `buf`.
 pub(super) fn next_frame<'a>(
     buf: &'a [u8],

@@ -47,6 +47,22 @@ pub(crate) enum Input<'a> {
 }
 
 impl Node {
+    /// These bytes are about to come. Has the processor load what the first request of each will need.
+    pub fn prefetch_inputs<'b>(&self, inputs: impl Iterator<Item = (LinkId, &'b [u8])>) {
+        let keys = inputs.filter_map(|(link, bytes)| match self.links.end(link)? {
+            End::Client { connection, .. } => connection.first_key(bytes),
+            End::Peer(_) => None,
+        });
+        self.replica.store.prefetch(keys, |slot| self.paxos.acceptor().prefetch(slot));
+    }
+
+    /// Whether a busy driver may leave a link unread for some turns. Others have short timers, which would take
+    /// that for silence.
+    #[must_use]
+    pub fn can_wait(&self, link: LinkId) -> bool {
+        matches!(self.links.end(link), Some(End::Client { connection, .. }) if connection.speaks_resp())
+    }
+
     pub(crate) fn run_client(&mut self, now: Now, link: LinkId, input: Input<'_>) {
         let (clients, all_run_lua) = (self.client_count(), self.all_run_lua());
         let Some(End::Client { connection, waits, wrote, asked, client_info, proof, .. }) =

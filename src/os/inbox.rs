@@ -1,0 +1,47 @@
+//! Short inputs of several clients, which the node gets together.
+//!
+//! Without pipelines each read brings one request. Handled one by one, each would wait for memory on its own,
+//! and run code that the system call before it has pushed out of the processor's caches.
+
+use std::ops::Range;
+
+use crate::{
+    node::{LinkId, Node},
+    store::PREFETCH_MAX,
+    time::Now,
+};
+
+/// A longer input is not worth a copy: it is a pipeline, or spends its time on its value.
+const SHORT_MAX: usize = 512;
+
+#[derive(Debug, Default)]
+pub(super) struct Inbox {
+    bytes: Vec<u8>,
+    /// Fewer than [`PREFETCH_MAX`].
+    inputs: Vec<(LinkId, Range<usize>)>,
+}
+
+impl Inbox {
+    /// The node gets inputs in the order of these calls, at the latest in [`Inbox::flush`].
+    pub(super) fn push(&mut self, node: &mut Node, now: Now, link: LinkId, bytes: &[u8]) {
+        if bytes.len() > SHORT_MAX {
+            self.flush(node, now);
+            return node.handle_bytes(now, link, bytes);
+        }
+        self.inputs.push((link, self.bytes.len()..self.bytes.len() + bytes.len()));
+        self.bytes.extend_from_slice(bytes);
+        if self.inputs.len() == PREFETCH_MAX {
+            self.flush(node, now);
+        }
+    }
+
+    pub(super) fn flush(&mut self, node: &mut Node, now: Now) {
+        let inputs = self.inputs.iter().map(|(link, place)| (*link, &self.bytes[place.clone()]));
+        if inputs.len() > 1 {
+            node.prefetch_inputs(inputs.clone());
+        }
+        inputs.for_each(|(link, bytes)| node.handle_bytes(now, link, bytes));
+        self.inputs.clear();
+        self.bytes.clear();
+    }
+}
