@@ -7,6 +7,8 @@
 /// What an empty buffer may keep allocated: enough for a pipeline of small replies, and little
 /// enough for 10,000 connections.
 const KEPT_WHEN_DRAINED: usize = 32 * 1024;
+/// The same for peers, which are few: enough for the writes of a turn.
+const KEPT_FOR_PEER: usize = 1024 * 1024;
 
 /// Bytes that need no allocation if they are as few as those of a usual key.
 pub type ShortBytes = smallvec::SmallVec<[u8; 32]>;
@@ -64,6 +66,16 @@ impl OutBuf {
             self.bytes.truncate(self.bytes.len() - self.head);
             self.head = 0;
         }
+    }
+
+    /// The same for the buffer of a peer, which is filled again in a moment.
+    pub fn consume_of_peer(&mut self, count: usize) {
+        if count < self.len() || self.capacity() > KEPT_FOR_PEER {
+            return self.consume(count);
+        }
+        assert_eq!(count, self.len(), "consumed more than the pending bytes");
+        self.bytes.clear();
+        self.head = 0;
     }
 
     pub fn clear(&mut self) {

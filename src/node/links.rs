@@ -106,7 +106,7 @@ impl PeerLink {
     /// The first `count` bytes of `out` are written.
     pub(crate) fn on_written(&mut self, count: usize) {
         self.progressed |= self.backed_up && count > 0;
-        self.out.consume(count);
+        self.out.consume_of_peer(count);
         self.backed_up = !self.out.is_empty();
     }
 

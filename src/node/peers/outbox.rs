@@ -70,7 +70,7 @@ impl Outbox {
         if pos > self.sent || !self.is_between_frames(pos) {
             return false;
         }
-        self.frames.consume((pos - self.acked) as usize);
+        self.frames.consume_of_peer((pos - self.acked) as usize);
         self.acked = pos;
         true
     }
