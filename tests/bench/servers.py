@@ -22,6 +22,8 @@ class Program:
     name: str
     kind: str
     path: str
+    # Instead of the workload's level.
+    level: str | None = None
 
     @property
     def logs(self) -> bool:
