@@ -333,25 +333,47 @@ const PLACES: usize = 512;
 /// A hash table of names, with their positions in [`TABLE`].
 static INDEX: [u8; PLACES] = index();
 
+/// The names of [`TABLE`] as numbers.
+static NAMES: [u128; COMMANDS] = {
+    let (mut names, mut at) = ([0; COMMANDS], 0);
+    while at < COMMANDS {
+        names[at] = packed(TABLE[at].name.as_bytes()).expect("names are short");
+        at += 1;
+    }
+    names
+};
+
 /// The command of that name, in any case.
 #[inline]
 #[must_use]
 pub fn lookup(name: &[u8]) -> Option<&'static Spec> {
+    let name = packed(name)?;
     let mut place = place(name);
     loop {
-        let spec = TABLE.get(usize::from(INDEX[place]))?;
-        let is_same = |(own, given): (u8, &u8)| own == given.to_ascii_lowercase();
-        if spec.name.len() == name.len() && spec.name.bytes().zip(name).all(is_same) {
-            return Some(spec);
+        let at = usize::from(INDEX[place]);
+        if *NAMES.get(at)? == name {
+            return Some(&TABLE[at]);
         }
         place = (place + 1) % PLACES;
     }
 }
 
-/// Where the search for a name begins. The low five bits of a letter are the same in both cases.
-const fn place(name: &[u8]) -> usize {
-    let [first, .., last] = name else { return 0 };
-    (*first as usize % 32 * 17 + *last as usize % 32 * 5 + name.len() * 67) % PLACES
+/// A byte of 1 and then the name in lower case, if that fits.
+#[inline]
+const fn packed(mut name: &[u8]) -> Option<u128> {
+    let mut packed = 1;
+    while let [byte, rest @ ..] = name {
+        if packed >> 120 != 0 {
+            return None;
+        }
+        (packed, name) = (packed << 8 | byte.to_ascii_lowercase() as u128, rest);
+    }
+    Some(packed)
+}
+
+/// Where the search for a name begins.
+const fn place(name: u128) -> usize {
+    ((name as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (u64::BITS - PLACES.ilog2())) as usize
 }
 
 const fn index() -> [u8; PLACES] {
@@ -359,9 +381,9 @@ const fn index() -> [u8; PLACES] {
     assert!(COMMANDS < NONE as usize);
     let (mut index, mut at) = ([NONE; PLACES], 0);
     while at < COMMANDS {
-        let mut place = place(TABLE[at].name.as_bytes());
+        let mut place = place(NAMES[at]);
         while index[place] != NONE {
-            assert!(!TABLE[at].is_below(&TABLE[index[place] as usize]), "two commands of one name");
+            assert!(NAMES[at] != NAMES[index[place] as usize], "two commands of one name");
             place = (place + 1) % PLACES;
         }
         index[place] = at as u8;
@@ -396,23 +418,23 @@ impl Spec {
     ///
     /// # Errors
     /// If it does not exist, or the request has the wrong number of arguments.
-    #[inline]
+    #[inline(always)]
     pub fn of(args: Args<'_>) -> Result<&'static Self, CommandError<'_>> {
-        let unknown = CommandError::UnknownCommand { args };
-        let Some(mut spec) = args.get(0).and_then(lookup) else { return Err(unknown) };
-        if !spec.takes(args.len()) {
-            return Err(arity(spec));
+        match args.get(0).and_then(lookup) {
+            None => Err(CommandError::UnknownCommand { args }),
+            Some(spec) if !spec.takes(args.len()) => Err(arity(spec)),
+            Some(spec) if spec.has_subcommands() => spec.subcommand_of(args),
+            Some(spec) => Ok(spec),
         }
-        if let Some(subcommand) = args.get(1).filter(|_| spec.has_subcommands()) {
-            let is = |sub: &&Self| sub.is_called(subcommand);
-            let command = spec.title();
-            let unknown = CommandError::UnknownSubcommand { command, subcommand };
-            spec = spec.subcommands().iter().find(is).ok_or(unknown)?;
-            if !spec.takes(args.len()) {
-                return Err(arity(spec));
-            }
-        }
-        Ok(spec)
+    }
+
+    #[inline(never)]
+    fn subcommand_of<'a>(&'static self, args: Args<'a>) -> Result<&'static Self, CommandError<'a>> {
+        let Some(subcommand) = args.get(1) else { return Ok(self) };
+        let unknown = CommandError::UnknownSubcommand { command: self.title(), subcommand };
+        let spec =
+            self.subcommands().iter().find(|sub| sub.is_called(subcommand)).ok_or(unknown)?;
+        if spec.takes(args.len()) { Ok(spec) } else { Err(arity(spec)) }
     }
 
     /// The command or subcommand of that name, in any case.

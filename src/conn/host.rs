@@ -10,6 +10,7 @@ use crate::{
         reply::ReplyWriter,
     },
     record::Db,
+    store::Key,
 };
 
 /// The owner of a connection, which carries out requests.
@@ -17,8 +18,14 @@ pub trait Host {
     /// Carries out a request, or begins to.
     fn execute(&mut self, request: Request<'_>) -> Done;
 
-    /// Requests for these keys will probably follow.
-    fn prefetch<'k>(&self, _db: Db, _keys: impl Iterator<Item = &'k [u8]>) {}
+    /// Requests for these keys will probably follow. What `hashed` gets, in their order, comes back with them.
+    fn prefetch<'k>(
+        &self,
+        _db: Db,
+        _keys: impl Iterator<Item = &'k [u8]>,
+        _hashed: impl FnMut(Key<'k>),
+    ) {
+    }
 
     /// Why nothing can be carried out now, if so. Requests that set up a connection, and INFO, are
     /// answered all the same.

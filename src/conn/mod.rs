@@ -37,6 +37,7 @@ use crate::{
         reply::ReplyWriter,
     },
     record::Db,
+    store::Key,
 };
 
 mod dropping;
@@ -57,6 +58,8 @@ mod view;
 pub struct Request<'a> {
     pub db: Db,
     pub command: &'a Command<'a>,
+    /// What [`Host::prefetch`] made of the likely key.
+    pub hashed: Option<&'a Key<'a>>,
     /// Takes the reply if that is known now, in the style of the request.
     pub reply: ReplyWriter<'a>,
     /// Names the reply if it is deferred.
@@ -422,7 +425,7 @@ impl Connection {
                 bytes.len()
             }
             Step::Complete { args, consumed, style } => {
-                if !self.request(args, self.spoken(style), limits, host) {
+                if !self.request(args, None, self.spoken(style), limits, host) {
                     return None;
                 }
                 self.last.1 = consumed;
@@ -453,6 +456,7 @@ impl Connection {
     fn request(
         &mut self,
         args: Args<'_>,
+        hashed: Option<&Key<'_>>,
         style: Style,
         limits: &Limits,
         host: &mut impl Host,
@@ -473,7 +477,7 @@ impl Connection {
         if !never_waits && command.as_ref().is_ok_and(|command| self.pause_before(command, host)) {
             return false;
         }
-        self.answer((called, args), &command, style, limits, host);
+        self.answer((called, args), hashed, &command, style, limits, host);
         true
     }
 
@@ -490,6 +494,7 @@ impl Connection {
     fn answer(
         &mut self,
         (called, args): (Option<&'static Spec>, Args<'_>),
+        hashed: Option<&Key<'_>>,
         command: &Result<Command<'_>, CommandError<'_>>,
         style: Style,
         limits: &Limits,
@@ -511,7 +516,7 @@ impl Connection {
             Ok(command) => match host.refusal().filter(|_| !own::is_setup(command)) {
                 Some(refusal) => self.replies.say(style, |reply| reply.error(refusal)),
                 None if matches!(command, Command::Op { .. }) => {
-                    self.hand_on(command, None, style, host);
+                    self.hand_on(command, hashed, None, style, host);
                 }
                 None => self.carry_out(*command, style, limits, host),
             },

@@ -11,6 +11,7 @@ use crate::{
     limits::Limits,
     proto::{Args, Style},
     record::Db,
+    store::Key,
 };
 
 const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";
@@ -168,7 +169,7 @@ impl Connection {
             of_host => {
                 let may_change_users =
                     matches!(of_host, Command::Ask(Ask::Acl(_) | Ask::ConfigSet(_)));
-                self.hand_on(&of_host, None, style, host);
+                self.hand_on(&of_host, None, None, style, host);
                 if may_change_users {
                     self.renew_login(host);
                 }
@@ -206,6 +207,7 @@ impl Connection {
     pub(super) fn hand_on(
         &mut self,
         command: &Command<'_>,
+        hashed: Option<&Key<'_>>,
         transaction: Option<&Transaction>,
         style: Style,
         host: &mut impl Host,
@@ -216,7 +218,7 @@ impl Connection {
         let mut answered = true;
         self.replies.answer(style, |reply| {
             let request =
-                Request { db, command, reply, ticket, readonly, behind, user, transaction };
+                Request { db, command, hashed, reply, ticket, readonly, behind, user, transaction };
             let done = host.execute(request);
             answered = matches!(done, Done::Now(_));
             done
@@ -294,7 +296,7 @@ impl Connection {
                         reply.error(format_args!("{code} {denied}"));
                     });
                 }
-                self.hand_on(&Command::Exec, Some(&transaction), style, host);
+                self.hand_on(&Command::Exec, None, Some(&transaction), style, host);
             }
             None => self.replies.say(style, |reply| reply.error(ABORTED)),
         }
@@ -310,7 +312,7 @@ impl Connection {
             let error = format!("ERR at most {} keys are watched at a time", limits.watched_max);
             return self.replies.say(style, |reply| reply.error(error));
         }
-        if self.hand_on(&Command::Watch { keys }, None, style, host) {
+        if self.hand_on(&Command::Watch { keys }, None, None, style, host) {
             // The host never answers a WATCH at once, unless it refuses it.
             self.multi.on_refused();
         } else {

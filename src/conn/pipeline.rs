@@ -1,6 +1,8 @@
 //! Requests in RESP that have arrived together: they are parsed together, so that the host can load
 //! all their keys at once.
 
+use smallvec::SmallVec;
+
 use super::{Connection, Host};
 use crate::{
     acl::Login,
@@ -30,14 +32,15 @@ impl Connection {
             return 0;
         }
         let requests = resp::pipeline(bytes, PREFETCH_MAX, limits, workspace);
+        let mut hashed = SmallVec::<[_; PREFETCH_MAX]>::new();
         if requests.len() > 1 {
-            let keys = requests.clone().filter_map(|(args, _)| likely_key(args));
-            host.prefetch(self.db, keys.filter(|key| key.len() <= PREFETCHED_SIZE_MAX));
+            let keys = requests.clone().map(|(args, _)| likely_key(args));
+            host.prefetch(self.db, keys, |key| hashed.push(key));
         }
-        let mut taken = 0;
+        let (mut taken, mut hashed) = (0, hashed.iter());
         for (args, size) in requests {
             if !self.takes_pipelines()
-                || !self.request(args, self.spoken(Style::Resp), limits, host)
+                || !self.request(args, hashed.next(), self.spoken(Style::Resp), limits, host)
             {
                 break;
             }
@@ -65,7 +68,9 @@ impl Connection {
 
 /// A wrong guess costs only time.
 #[inline]
-fn likely_key(args: Args<'_>) -> Option<&[u8]> {
+fn likely_key(args: Args<'_>) -> &[u8] {
     let is_eval = args.len() > 3 && matches!(args.get(0), Some([b'E' | b'e', b'V' | b'v', ..]));
     args.get(if is_eval { 3 } else { 1 })
+        .filter(|key| key.len() <= PREFETCHED_SIZE_MAX)
+        .unwrap_or_default()
 }

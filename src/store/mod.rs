@@ -13,6 +13,7 @@
 use std::hash::{Hash, Hasher};
 
 use prefetch_index::prefetch_index;
+use smallvec::SmallVec;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed, xxh3_128_with_seed};
 
 use crate::{
@@ -200,7 +201,7 @@ impl Store {
     }
 
     /// The same for a key that is hashed already.
-    #[inline]
+    #[inline(always)]
     pub fn find(&self, db: Db, key: Key<'_>) -> Option<Record<'_>> {
         self.database(db).find(key).map(|(.., held)| held.record())
     }
@@ -212,18 +213,21 @@ impl Store {
 
     /// Has the processor load the records of the first [`PREFETCH_MAX`] keys. A lookup waits for
     /// memory three times: for slot, bucket and record. Here all keys take each step together.
-    /// `also` may prefetch something else of each slot.
-    pub fn prefetch<'k>(&self, keys: impl Iterator<Item = (Db, &'k [u8])>, also: impl Fn(Slot)) {
-        let mut places = [None; PREFETCH_MAX];
-        for (place, (db, key)) in places.iter_mut().zip(keys) {
+    /// `also` gets each key, to keep it or to prefetch something else of its slot.
+    pub fn prefetch<'k>(
+        &self,
+        keys: impl Iterator<Item = (Db, &'k [u8])>,
+        mut also: impl FnMut(Key<'k>),
+    ) {
+        let mut places = SmallVec::<[_; PREFETCH_MAX]>::new();
+        for (db, key) in keys.take(PREFETCH_MAX) {
             let (Database { slots, arena, .. }, key) = (self.database(db), self.key(key));
             prefetch_index(slots, key.slot.index());
-            also(key.slot);
-            *place = Some((&slots[key.slot.index()].table, key.hash, arena));
+            also(key);
+            places.push((&slots[key.slot.index()].table, key.hash, arena));
         }
-        let places = places.iter().map_while(|place| *place);
-        places.clone().for_each(|(table, hash, _)| table.prefetch(hash));
-        for (table, hash, arena) in places {
+        places.iter().for_each(|(table, hash, _)| table.prefetch(*hash));
+        for &(table, hash, arena) in &places {
             if let Some(handle) = table.find(hash, |_, handle| Some(handle)) {
                 arena.prefetch(handle);
             }
@@ -314,44 +318,54 @@ impl Store {
 
     /// Shows `decide` the held record of `key`, and keeps the record that it returns, if any.
     /// Returns that record's bytes. A record that a flush covers is not kept.
-    #[inline]
+    #[inline(always)]
     pub fn update<'r>(
         &mut self,
         db: Db,
         key: Key<'_>,
         decide: impl FnOnce(Option<Record<'_>>) -> Option<Record<'r>>,
     ) -> Option<&[u8]> {
-        let (slot, seed) = (key.slot.index(), self.digest_seed);
-        let database = &mut self.databases[db.index()];
-        let found = database.find(key);
-        let held = found.map(|(.., held)| held.record());
-        let record = decide(held)?;
+        let found = self.database(db).find(key);
+        let record = decide(found.map(|(.., held)| held.record()))?;
         debug_assert!(record.key == key.bytes && record.db == db);
+        self.put(key, found.map(|(bucket, handle, _)| (bucket, handle)), &record)
+    }
+
+    /// `place` is the bucket and the record that the key has now.
+    fn put(
+        &mut self,
+        key: Key<'_>,
+        place: Option<(usize, Handle)>,
+        record: &Record<'_>,
+    ) -> Option<&[u8]> {
+        let (slot, seed) = (key.slot.index(), self.digest_seed);
+        let database = &mut self.databases[record.db.index()];
         if record.version <= database.flushed {
             return None;
         }
-        let outdated = found.map_or(0, |(.., held)| digest_item(held, seed));
-        let place = found.map(|(bucket, handle, _)| (bucket, handle));
+        let mut outdated = 0;
         let handle = if let Some((bucket, old)) = place {
-            database.counts.drop(&database.arena.get(old).record());
-            if database.arena.overwrite(old, &record) {
+            let held = database.arena.get(old);
+            outdated = digest_item(held, seed);
+            database.counts.drop(&held.record());
+            if database.arena.overwrite(old, record) {
                 old
             } else {
                 // Of another size class, so it is not among those that may move.
-                let handle = database.arena.insert(&record);
+                let handle = database.arena.insert(record);
                 database.slots[slot].table.set(bucket, handle);
                 database.free(old, self.table_seed);
                 handle
             }
         } else {
-            let handle = database.arena.insert(&record);
+            let handle = database.arena.insert(record);
             database.slots[slot].table.insert(key.hash, handle);
             handle
         };
         let (index, encoded) = (&mut database.slots[slot], database.arena.get(handle));
         index.digest = index.digest.wrapping_sub(outdated).wrapping_add(digest_item(encoded, seed));
         index.newest = index.newest.max(record.version);
-        database.counts.add(&record);
+        database.counts.add(record);
         if let Some(end) = record.expires_at_ms {
             database.ends[slot] = database.ends[slot].min(end);
         } else if record.value.is_none() {

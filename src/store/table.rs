@@ -66,7 +66,7 @@ impl Table {
     }
 
     /// Shows `look` the buckets that may be those of a key with this hash, until it finds something.
-    #[inline]
+    #[inline(always)]
     pub(super) fn find<T>(
         &self,
         hash: u64,

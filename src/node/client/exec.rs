@@ -271,7 +271,9 @@ impl Executor<'_> {
         for (index, part) in parts.iter().enumerate() {
             let origin = ReplyTo::Part { fan_out, index: index as u32 };
             match part {
-                Part::Step(Step::Op(op)) => expected += self.submit(place, origin, op),
+                Part::Step(Step::Op(op)) => {
+                    expected += self.submit(place, origin, self.replica.store.key(op.key), op)
+                }
                 Part::SetAll(_) | Part::Step(_) => {
                     let slots = slots_of(part.keys(), self.replica.store.slots());
                     let mut builder = Builder::new(std::iter::empty());
@@ -354,7 +356,9 @@ impl Executor<'_> {
     ) -> Done {
         self.paxos.lua().begin_request();
         match self.prepare(place, eval, (user, reply.style())) {
-            Ok(Prepared::Op(op)) => self.op(place, "EVAL", &op, reply),
+            Ok(Prepared::Op(op)) => {
+                self.op(place, "EVAL", self.replica.store.key(op.key), &op, reply)
+            }
             Ok(Prepared::Call(encoded)) => {
                 let call = encoded.call();
                 if eval.operands().0.is_empty() || self.paxos.leads_alone(self.replica) {

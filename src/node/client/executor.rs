@@ -38,6 +38,7 @@ use crate::{
     proto::{Args, Style, http::Get, reply::ReplyWriter},
     record::Db,
     rng::Rng,
+    store::Key,
     time::Now,
 };
 
@@ -93,20 +94,30 @@ impl Host for Executor<'_> {
     /// Carries out a request, or begins to. The result says what its reply must wait for.
     #[inline]
     fn execute(&mut self, request: Request<'_>) -> Done {
-        let Request { db, command, mut reply, ticket, readonly, behind, user, transaction } =
+        let Request { db, command, hashed, mut reply, ticket, readonly, behind, user, transaction } =
             request;
         let place = Place { db, ticket, readonly, behind };
         let reply = &mut reply;
         match command {
-            Command::Op { name, op } => self.op(place, name, op, reply),
+            Command::Op { name, op } => {
+                let hashed = hashed.filter(|key| std::ptr::eq(key.bytes, op.key));
+                let key = hashed.copied().unwrap_or_else(|| self.replica.store.key(op.key));
+                self.op(place, name, key, op, reply)
+            }
             other => self.dispatch(place, other, (user, transaction), reply),
         }
     }
 
-    fn prefetch<'k>(&self, db: Db, keys: impl Iterator<Item = &'k [u8]>) {
-        self.replica
-            .store
-            .prefetch(keys.map(|key| (db, key)), |slot| self.paxos.acceptor().prefetch(slot));
+    fn prefetch<'k>(
+        &self,
+        db: Db,
+        keys: impl Iterator<Item = &'k [u8]>,
+        mut hashed: impl FnMut(Key<'k>),
+    ) {
+        self.replica.store.prefetch(keys.map(|key| (db, key)), |key| {
+            self.paxos.acceptor().prefetch(key.slot);
+            hashed(key);
+        });
     }
 
     fn before_login(&self) -> Login {

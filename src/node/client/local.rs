@@ -11,6 +11,7 @@ use crate::{
     },
     probe::{Mutant, planted},
     record::Db,
+    store::Key,
     time::Now,
 };
 
@@ -41,16 +42,23 @@ pub(crate) fn carry_out(
         Action::Delete => Answer::Integer(i64::from(delete(now, (replica, peers), db, op.key))),
         _ => {
             debug_assert!(op.is_read(), "others are for the strong database");
-            op.apply(held(replica, now.wall_ms, db, op.key), now.wall_ms).1.into_owned()
+            op.apply(held(replica, now.wall_ms, db, replica.store.key(op.key)), now.wall_ms)
+                .1
+                .into_owned()
         }
     }
 }
 
 /// What this node's copy shows of a key.
 #[inline]
-pub(super) fn held<'r>(replica: &'r Replica, wall_ms: u64, db: Db, key: &[u8]) -> Option<Held<'r>> {
+pub(super) fn held<'r>(
+    replica: &'r Replica,
+    wall_ms: u64,
+    db: Db,
+    key: Key<'_>,
+) -> Option<Held<'r>> {
     let wall_ms = if planted(Mutant::ExpiredCopyShown) { 0 } else { wall_ms };
-    Held::of(&replica.store.get(db, key)?, wall_ms)
+    Held::of(&replica.store.find(db, key)?, wall_ms)
 }
 
 /// Returns whether the key existed.
@@ -94,7 +102,8 @@ impl Node {
                 debug_assert!(joined.is_none(), "it is complete when the log has all parts");
             }
             Way::Majority { fast } if db == Db::STRONG => {
-                paxos.submit(&mut Ctx { now, replica, peers, rng }, origin, op, fast);
+                let key = replica.store.key(op.key);
+                paxos.submit(&mut Ctx { now, replica, peers, rng }, origin, key, op, fast);
             }
             Way::Majority { .. } if peers.service == Service::Relayed => {
                 peers.relays.submit(now.mono, origin, db, op)

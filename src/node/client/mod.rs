@@ -53,7 +53,7 @@ impl Node {
             End::Client { connection, .. } => connection.first_key(bytes),
             End::Peer(_) => None,
         });
-        self.replica.store.prefetch(keys, |slot| self.paxos.acceptor().prefetch(slot));
+        self.replica.store.prefetch(keys, |key| self.paxos.acceptor().prefetch(key.slot));
     }
 
     /// Whether a busy driver may leave a link unread for some turns. Others have short timers, which would take

@@ -21,6 +21,7 @@ use crate::{
     },
     proto::{Args, reply::ReplyWriter},
     record::Db,
+    store::Key,
 };
 
 /// Who carries out an operation.
@@ -39,6 +40,7 @@ impl Executor<'_> {
         &mut self,
         place: Place,
         name: &str,
+        key: Key<'_>,
         op: &Op<'_>,
         reply: &mut ReplyWriter<'_>,
     ) -> Done {
@@ -50,9 +52,9 @@ impl Executor<'_> {
         if by == By::Majority {
             self.asked.on_lookup(self.now.mono, place.ticket, place.db, op.absence());
             let origin = ReplyTo::Client { link: self.link, ticket: place.ticket };
-            return Done::Later(self.submit(place, origin, op));
+            return Done::Later(self.submit(place, origin, key, op));
         }
-        let batch = self.at_once(by, place.db, op, |answer| answer.write(reply));
+        let batch = self.at_once(by, place.db, key, op, |answer| answer.write(reply));
         self.end_op(by, place.db, batch)
     }
 
@@ -77,14 +79,14 @@ impl Executor<'_> {
         }
         let ops = kind.ops(words);
         if ops.len() > 1 {
-            self.prefetch(place.db, ops.clone().map(|op| op.key));
+            self.prefetch(place.db, ops.clone().map(|op| op.key), drop);
         }
         if by == By::Majority {
             let fan_out = self.fan_outs.begin(self.link, place.ticket, kind.join(), ops.len());
             let mut expected = 0;
             for (index, op) in ops.enumerate() {
                 let origin = ReplyTo::Part { fan_out, index: index as u32 };
-                expected += self.submit(place, origin, &op);
+                expected += self.submit(place, origin, self.replica.store.key(op.key), &op);
             }
             return Done::Later(expected);
         }
@@ -94,7 +96,8 @@ impl Executor<'_> {
             reply.array(ops.len());
         }
         for op in ops {
-            batch = batch.max(self.at_once(by, place.db, &op, |answer| match kind {
+            let key = self.replica.store.key(op.key);
+            batch = batch.max(self.at_once(by, place.db, key, &op, |answer| match kind {
                 Kind::Get => answer.write(reply),
                 Kind::Delete | Kind::Exists | Kind::Set => {
                     answers.push(answer.clone().into_owned())
@@ -142,12 +145,13 @@ impl Executor<'_> {
         &mut self,
         by: By,
         db: Db,
+        key: Key<'_>,
         op: &Op<'_>,
         show: impl FnOnce(&Answer<'_>),
     ) -> Option<Batch> {
         let (traffic, wall_ms) = (&mut self.stats.traffic, self.now.wall_ms);
         if by == By::LoneLeader {
-            return self.paxos.execute_alone(self.replica, wall_ms, op, |answer, found| {
+            return self.paxos.execute_alone(self.replica, wall_ms, key, op, |answer, found| {
                 if op.absence().is_some() {
                     traffic.on_looked_up(found);
                 }
@@ -155,7 +159,7 @@ impl Executor<'_> {
             });
         }
         if op.is_read() {
-            let held = local::held(self.replica, wall_ms, db, op.key);
+            let held = local::held(self.replica, wall_ms, db, key);
             traffic.on_looked_up(held.is_some());
             show(&op.apply(held, wall_ms).1);
         } else {
@@ -185,11 +189,17 @@ impl Executor<'_> {
     }
 
     /// Returns the expected size of the answer.
-    pub(super) fn submit(&mut self, place: Place, origin: ReplyTo, op: &Op<'_>) -> usize {
+    pub(super) fn submit(
+        &mut self,
+        place: Place,
+        origin: ReplyTo,
+        key: Key<'_>,
+        op: &Op<'_>,
+    ) -> usize {
         let Self { now, replica, peers, rng, .. } = self;
         let mut ctx = Ctx { now: *now, replica, peers, rng };
         let held = if place.db == Db::STRONG {
-            self.paxos.submit(&mut ctx, origin, op, !place.behind)
+            self.paxos.submit(&mut ctx, origin, key, op, !place.behind)
         } else if ctx.peers.service != Service::Full {
             ctx.peers.relays.submit(now.mono, origin, place.db, op);
             None

@@ -147,6 +147,6 @@ fn write(
     let expiry = if end < 0 { Expiry::Never } else { Expiry::At(end) };
     let (condition, reply) = (Condition::Always, SetReply::Outcome);
     let set = Action::Set { value, condition, reply, expiry };
-    paxos.submit(ctx, origin, &Op::new(&open.to, set), false);
+    paxos.submit(ctx, origin, ctx.replica.store.key(&open.to), &Op::new(&open.to, set), false);
     Ok(version)
 }

@@ -15,6 +15,7 @@ use crate::{
     },
     probe::{Hook, reached},
     record::{Ballot, NodeId},
+    store::Key,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -31,10 +32,10 @@ impl Paxos {
         &mut self,
         ctx: &mut Ctx<'_>,
         origin: ReplyTo,
+        key: Key<'_>,
         op: &Op<'_>,
         fast: bool,
     ) -> Option<usize> {
-        let key = ctx.replica.store.key(op.key);
         let slot = key.slot.0;
         let deadline = ctx.now.mono + self.timing.request;
         if !fast {

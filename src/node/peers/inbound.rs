@@ -144,7 +144,7 @@ impl Node {
             Frame::Forward { request, .. } => Some((Db::STRONG, Op::key_of(request.get(4..)?)?)),
             _ => None,
         });
-        self.replica.store.prefetch(keys, |slot| self.paxos.acceptor().prefetch(slot));
+        self.replica.store.prefetch(keys, |key| self.paxos.acceptor().prefetch(key.slot));
         size
     }
 

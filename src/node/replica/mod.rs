@@ -199,8 +199,18 @@ impl Replica {
             let held = held.map_or(Version::NONE, |held| held.version);
             record.wins_over(held).then_some(*record)
         };
+        self.update_strong(key, decide)
+    }
+
+    /// [`Store::update`] in database 0. The new record is logged.
+    #[inline(always)]
+    pub(crate) fn update_strong<'r>(
+        &mut self,
+        key: Key<'_>,
+        decide: impl FnOnce(Option<Record<'_>>) -> Option<Record<'r>>,
+    ) -> Option<&[u8]> {
         let encoded = self.store.update(Db::STRONG, key, decide)?;
-        self.group_commit.log_record(Db::STRONG, record.key, encoded);
+        self.group_commit.log_record(Db::STRONG, key.bytes, encoded);
         Some(encoded)
     }
 

@@ -13,7 +13,7 @@ use crate::{
     lua::Engine,
     node::{
         ctx::Ctx,
-        paxos::{Answer, Paxos},
+        paxos::{Answer, Paxos, leader::Leader},
         replica::Replica,
     },
     probe::{Hook, reached},
@@ -39,27 +39,42 @@ impl Paxos {
         &mut self,
         replica: &mut Replica,
         wall_ms: u64,
+        key: Key<'_>,
         op: &Op<'_>,
         show: impl FnOnce(&Answer<'_>, bool),
     ) -> Option<Batch> {
-        let key = replica.store.key(op.key);
-        let record = replica.store.find(Db::STRONG, key).filter(|record| record.value.is_some());
-        let held = record.and_then(|record| Held::of(&record, wall_ms));
-        let expired = record.is_some() && held.is_none();
-        if expired {
-            reached(Hook::ExpiredByLeader);
-            self.leader.expired.add();
-        }
-        let (effect, answer) = op.apply(held, wall_ms);
-        show(&answer, held.is_some());
-        let (value, expires_at_ms) = match &effect {
-            Effect::None if !expired => {
-                return replica.group_commit.wait_for_key(Db::STRONG, op.key);
+        let (batch, mut kept) = (replica.group_commit.gathering(), None);
+        let written = replica.update_strong(key, |record| {
+            let held = record.and_then(|record| Held::of(&record, wall_ms));
+            let expired = record.is_some_and(|record| record.value.is_some()) && held.is_none();
+            if expired {
+                reached(Hook::ExpiredByLeader);
+                self.leader.expired.add();
             }
-            Effect::None | Effect::Delete => (None, None),
-            Effect::Put { value, expires_at_ms } => (Some(&**value), *expires_at_ms),
-        };
-        Some(self.write_alone(replica, key, value, expires_at_ms))
+            let (effect, answer) = op.apply(held, wall_ms);
+            show(&answer, held.is_some());
+            let (value, expires_at_ms) = match effect {
+                Effect::None if !expired => return None,
+                Effect::None | Effect::Delete => (None, None),
+                Effect::Put { value, expires_at_ms } => {
+                    (Some(&**kept.insert(value)), expires_at_ms)
+                }
+            };
+            self.leader.seq += 1;
+            let version = Version::accepted(self.acceptor.promised(key.slot.0), self.leader.seq);
+            assert!(
+                record.is_none_or(|old| old.version < version),
+                "a new version is above all others"
+            );
+            let record = Record { db: Db::STRONG, key: key.bytes, version, expires_at_ms, value };
+            self.leader.on_written_alone(key, &record, batch);
+            Some(record)
+        });
+        if written.is_some() {
+            Some(batch)
+        } else {
+            replica.group_commit.wait_for_key(Db::STRONG, op.key)
+        }
     }
 
     pub(crate) const fn lua(&mut self) -> &mut Engine {
@@ -76,8 +91,8 @@ impl Paxos {
         let (wall_ms, mut wait) = (ctx.now.wall_ms, None);
         for key in call.keys.iter() {
             // This deletes an expired value for good, whatever the clock does later.
-            let look = Op::new(key, Action::Exists);
-            wait = wait.max(self.execute_alone(ctx.replica, wall_ms, &look, |_, _| {}));
+            let (look, key) = (Op::new(key, Action::Exists), ctx.replica.store.key(key));
+            wait = wait.max(self.execute_alone(ctx.replica, wall_ms, key, &look, |_, _| {}));
         }
         let store = &ctx.replica.store;
         let assign = |key: &[u8]| {
@@ -90,33 +105,22 @@ impl Paxos {
         });
         for written in applied.iter().flat_map(|applied| &applied.written) {
             let key = ctx.replica.store.key(&written.key);
-            wait = Some(self.accept_alone(ctx.replica, key, &written.record()));
+            let (record, batch) = (written.record(), ctx.replica.group_commit.gathering());
+            self.leader.on_written_alone(key, &record, batch);
+            ctx.replica.accept_at(key, &record).expect("a new version is above all others");
+            wait = Some(batch);
         }
         (applied.map_or_else(|error| error, |applied| applied.answer), wait)
     }
+}
 
-    fn write_alone(
-        &mut self,
-        replica: &mut Replica,
-        key: Key<'_>,
-        value: Option<&[u8]>,
-        expires_at_ms: Option<u64>,
-    ) -> Batch {
-        self.leader.seq += 1;
-        let version = Version::accepted(self.acceptor.promised(key.slot.0), self.leader.seq);
-        let record = Record { db: Db::STRONG, key: key.bytes, version, expires_at_ms, value };
-        self.accept_alone(replica, key, &record)
-    }
-
-    #[inline(always)]
-    fn accept_alone(&mut self, replica: &mut Replica, key: Key<'_>, record: &Record<'_>) -> Batch {
-        let (leader, batch) = (&mut self.leader, replica.group_commit.gathering());
-        leader.on_requested(key.slot.0, leader.seq);
-        leader.reads.wait_for_log(batch);
+impl Leader {
+    #[inline]
+    fn on_written_alone(&mut self, key: Key<'_>, record: &Record<'_>, batch: Batch) {
+        self.on_requested(key.slot.0, self.seq);
+        self.reads.wait_for_log(batch);
         if record.value.is_none() {
-            leader.tombstones.push((key.slot.0, key.bytes.into(), record.version));
+            self.tombstones.push((key.slot.0, key.bytes.into(), record.version));
         }
-        replica.accept_at(key, record).expect("a new version is above all others");
-        batch
     }
 }
