@@ -160,6 +160,8 @@ named! {
         QuorumWrittenBack => "quorum_written_back",
         /// A read waits until the last change of its key is durable.
         ReadHeld => "read_held",
+        /// A GET waits as a part of the read before it.
+        ReadJoined => "read_joined",
         /// A read ended with its leader, because a later write may have been executed.
         ReadOvertaken => "read_overtaken",
         /// A node showed its records to a client that copies the cluster.

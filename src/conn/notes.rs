@@ -70,6 +70,22 @@ impl Notes {
         Some(Note { words: start..self.end(), ..note })
     }
 
+    /// A deferred reply is given. Successes without arguments are counted together.
+    #[inline]
+    pub(super) fn on_given(&mut self, note: &Note, failed: Option<&'static str>) {
+        let alike = |note: &Note| (note.called.number, note.since, note.timed);
+        match self.ended.last_mut() {
+            Some(last)
+                if note.words.is_empty()
+                    && failed.or(last.failed).is_none()
+                    && alike(last) == alike(note) =>
+            {
+                last.times += note.times;
+            }
+            _ => self.ended.push(Note { failed, ..note.clone() }),
+        }
+    }
+
     /// Shows the ended notes with their arguments, and forgets them. `deferred` is the oldest one that
     /// is kept elsewhere.
     pub(super) fn take_ended(

@@ -217,6 +217,7 @@ impl Replies {
     }
 
     /// Fills an open place. Returns false if there is none with this ticket.
+    #[inline]
     pub(super) fn fill(
         &mut self,
         ticket: Ticket,
@@ -228,7 +229,7 @@ impl Replies {
             return false;
         }
         self.expected -= mem::take(&mut place.expected);
-        let (style, silent, note) = (place.style, place.silent, place.note.take());
+        let (style, silent) = (place.style, place.silent);
         let mut reply = OutBuf::new();
         let direct = index == 0 && !silent;
         let framed = self.hold.is_some();
@@ -238,9 +239,9 @@ impl Replies {
         }
         let before = out.len();
         write(&mut ReplyWriter::new(out, style));
-        if let Some(mut note) = note {
-            note.failed = error_code(out.pending().get(before..).unwrap_or_default(), style);
-            self.notes.ended.push(note);
+        if let Some(note) = &place.note {
+            self.notes
+                .on_given(note, error_code(out.pending().get(before..).unwrap_or_default(), style));
         }
         if framed {
             let size = out.len() - before;
@@ -248,7 +249,9 @@ impl Replies {
         }
         if index == 0 {
             self.pop();
-            self.follow();
+            if self.places.front().is_none_or(|next| next.reply.is_some()) {
+                self.follow();
+            }
             self.pass_to_hold();
             return true;
         }
@@ -257,9 +260,7 @@ impl Replies {
         }
         self.behind += reply.len();
         self.held += reply.capacity();
-        if let Some(place) = self.places.get_mut(index as usize) {
-            place.reply = Some(reply);
-        }
+        (place.reply, place.note) = (Some(reply), None);
         true
     }
 

@@ -2,7 +2,8 @@
 
 use crate::{
     command::op::Answer,
-    conn::Ticket,
+    conn::{Connection, Ticket},
+    limits::Limits,
     node::{
         LinkId, Node,
         client::fan_out::Joined,
@@ -71,8 +72,20 @@ impl Node {
                 break;
             }
             for outcome in outcomes.drain(..) {
-                let Outcome::Answered { origin, answer } = outcome else { continue };
-                self.deliver_answer(now, origin, answer);
+                match outcome {
+                    Outcome::Answered { origin, answer } => {
+                        self.deliver_answer(now, origin, answer)
+                    }
+                    Outcome::Gets { link, after, gets } => {
+                        self.give_replies(link, |connection, limits| {
+                            gets.iter(after).fold(false, |any, (ticket, _, answer)| {
+                                any | connection
+                                    .reply(ticket, limits, |writer| answer.write(writer))
+                            })
+                        })
+                    }
+                    Outcome::Retry(_) => {}
+                }
             }
             self.paxos.reuse(outcomes);
         }
@@ -150,9 +163,14 @@ impl Node {
         ticket: Ticket,
         write: impl FnOnce(&mut ReplyWriter<'_>),
     ) {
+        self.give_replies(link, |connection, limits| connection.reply(ticket, limits, write));
+    }
+
+    /// `give` returns whether the connection has awaited any.
+    fn give_replies(&mut self, link: LinkId, give: impl FnOnce(&mut Connection, &Limits) -> bool) {
         let Some(End::Client { connection, .. }) = self.links.end_mut(link) else { return };
         let before = connection.buffered();
-        if !connection.reply(ticket, &self.limits, write) {
+        if !give(connection, &self.limits) {
             return;
         }
         let after = connection.buffered();

@@ -77,6 +77,8 @@ pub(super) struct Executor<'a> {
     pub(super) asked: &'a mut Asked,
     /// For the note of the last request.
     pub(super) timed: Option<Db>,
+    /// The last request takes as long as the one before it, which stands for both in the slow log.
+    pub(super) joined: bool,
 }
 
 /// The context of a request.
@@ -196,7 +198,8 @@ impl Host for Executor<'_> {
             note.times += 1;
             return None;
         }
-        if slow_log::is_on(settings) {
+        let is_shown = !std::mem::take(&mut self.joined) || settings.slower_than_us == 0;
+        if is_shown && slow_log::is_on(settings) {
             slow_log::pack(called, args, words);
         }
         Some(Note::new(called, since, timed))

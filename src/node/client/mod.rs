@@ -103,6 +103,7 @@ impl Node {
             wrote,
             asked,
             timed: None,
+            joined: false,
         };
         let (limits, workspace, host) = (&self.limits, &mut self.workspace, &mut executor);
         match input {

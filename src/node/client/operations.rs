@@ -4,7 +4,7 @@
 use crate::{
     command::{
         batch::{Builder, Call},
-        op::{Answer, Op},
+        op::{Action, Answer, Op},
     },
     conn::{Done, Host as _, Wait},
     log::Batch,
@@ -50,12 +50,30 @@ impl Executor<'_> {
         }
         let by = self.begin_op(place, op.is_read());
         if by == By::Majority {
-            self.asked.on_lookup(self.now.mono, place.ticket, place.db, op.absence());
-            let origin = ReplyTo::Client { link: self.link, ticket: place.ticket };
-            return Done::Later(self.submit(place, origin, key, op));
+            return Done::Later(self.defer(place, key, op));
         }
         let batch = self.at_once(by, place.db, key, op, |answer| answer.write(reply));
         self.end_op(by, place.db, batch)
+    }
+
+    /// Begins an operation that needs other members. Returns the expected size of the answer.
+    #[inline(never)]
+    fn defer(&mut self, place: Place, key: Key<'_>, op: &Op<'_>) -> usize {
+        let Self { now, replica, peers, rng, link, .. } = self;
+        if place.db == Db::STRONG
+            && matches!(op.action, Action::Get)
+            && let Some(size) = self.paxos.join_read(
+                &Ctx { now: *now, replica, peers, rng },
+                (*link, place.ticket),
+                key,
+            )
+        {
+            self.stats.traffic.on_looked_up(size.is_some());
+            (self.timed, self.joined) = (Some(Db::STRONG), true);
+            return size.unwrap_or(0);
+        }
+        self.asked.on_lookup(self.now.mono, place.ticket, place.db, op.absence());
+        self.submit(place, ReplyTo::Client { link: self.link, ticket: place.ticket }, key, op)
     }
 
     /// The same operation on several keys, with one joined answer.

@@ -65,6 +65,7 @@ pub(crate) mod forward;
 pub(crate) mod leader;
 pub(crate) mod leadership;
 pub(crate) mod obstacle;
+pub(crate) mod pipelined_gets;
 pub(crate) mod read_index;
 pub(crate) mod reconfigure;
 pub(crate) mod recovery;
@@ -286,7 +287,7 @@ impl Paxos {
                     self.refuse(ctx, (node, id), request.slots());
                 }
                 Outcome::Retry(request) => again.push(request),
-                Outcome::Answered { .. } => self.outcomes.push(outcome),
+                Outcome::Answered { .. } | Outcome::Gets { .. } => self.outcomes.push(outcome),
             }
         }
         if !again.is_empty() {

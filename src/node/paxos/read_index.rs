@@ -9,12 +9,12 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    command::op::Answer,
+    command::op::{Answer, Held},
     log::Batch,
     node::{
         Ctx, Paxos,
         inflight::Number,
-        paxos::request::Request,
+        paxos::{pipelined_gets::PipelinedGets, request::Request},
         votes::{Quorums, Votes},
     },
     probe::{
@@ -38,6 +38,7 @@ pub(crate) struct Read {
     pub(crate) answer: Answer<'static>,
     /// The last sequence number when it arrived.
     pub(crate) since: u64,
+    pub(crate) gets: PipelinedGets,
     /// Its place among all reads.
     number: u64,
     /// Writes that the answer shows, as far as they are not known to be committed.
@@ -45,13 +46,13 @@ pub(crate) struct Read {
 }
 
 impl Read {
-    pub(crate) const fn new(
+    pub(crate) fn new(
         request: Request,
         answer: Answer<'static>,
         since: u64,
         after: Vec<Number>,
     ) -> Self {
-        Self { request, answer, since, number: 0, after }
+        Self { request, answer, since, gets: PipelinedGets::default(), number: 0, after }
     }
 
     pub(crate) fn is_in(&self, slots: &SlotSet) -> bool {
@@ -69,7 +70,16 @@ impl Read {
     }
 
     fn size(&self) -> usize {
-        self.answer.size() + self.request.bytes().len()
+        self.answer.size() + self.request.bytes().len() + self.gets.size()
+    }
+
+    /// This read and its GETs, which will not get the answers that they have.
+    fn split(mut self) -> impl Iterator<Item = Self> {
+        let (requests, since, number) =
+            (std::mem::take(&mut self.gets).split(&self.request), self.since, self.number);
+        let read =
+            move |request| Self { number, ..Self::new(request, Answer::Nil, since, Vec::new()) };
+        std::iter::once(self).chain(requests.into_iter().map(read))
     }
 }
 
@@ -129,6 +139,21 @@ impl Reads {
             self.slots.extend_from_slice(led);
         }
         self.gathering.push(read);
+    }
+
+    /// The last read, unless its round has begun.
+    pub(crate) fn last_unasked(&self) -> Option<&Read> {
+        self.gathering.last()
+    }
+
+    /// Adds a GET to that read. Returns false if it has no room.
+    #[inline]
+    pub(crate) fn join_last(&mut self, key: &[u8], held: Option<Held<'_>>) -> bool {
+        let Some(Read { gets, .. }) = self.gathering.last_mut() else { return false };
+        let (before, joined) = (gets.size(), gets.push(key, held));
+        self.count += usize::from(joined);
+        self.size += gets.size() - before;
+        joined
     }
 
     /// This batch of the log has a write that is not in flight, since no other member has to vote for
@@ -262,7 +287,7 @@ impl Reads {
         self.blocked.retain(|_, reads| !reads.is_empty());
         self.rounds.retain(|round| !round.reads.is_empty());
         self.forget(&taken);
-        taken
+        taken.into_iter().flat_map(Read::split).collect()
     }
 
     fn on_answered(&mut self, reads: &[Read]) {
@@ -295,7 +320,7 @@ impl Reads {
     }
 
     fn forget(&mut self, reads: &[Read]) {
-        self.count -= reads.len();
+        self.count -= reads.iter().map(|read| 1 + read.gets.len()).sum::<usize>();
         self.size -= reads.iter().map(Read::size).sum::<usize>();
     }
 

@@ -7,7 +7,7 @@ use crate::{
         op::{Answer, Op},
     },
     conn::Ticket,
-    node::LinkId,
+    node::{LinkId, paxos::pipelined_gets::PipelinedGets},
     record::NodeId,
     slot::Slot,
     time::Instant,
@@ -174,6 +174,12 @@ pub(crate) enum Outcome {
         origin: ReplyTo,
         answer: Answer<'static>,
     },
+    /// The answers behind the one with this ticket.
+    Gets {
+        link: LinkId,
+        after: Ticket,
+        gets: PipelinedGets,
+    },
     /// It got no version, and can be started again here or elsewhere.
     Retry(Request),
 }
@@ -181,7 +187,7 @@ pub(crate) enum Outcome {
 impl Outcome {
     /// Whether there is nothing to do but to tell whoever asked.
     pub(super) const fn is_for_asker(&self) -> bool {
-        matches!(self, Self::Answered { origin, .. } if !matches!(origin, ReplyTo::SlotFlush { .. }))
+        !matches!(self, Self::Retry(_) | Self::Answered { origin: ReplyTo::SlotFlush { .. }, .. })
     }
 }
 

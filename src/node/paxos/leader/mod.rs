@@ -46,6 +46,7 @@ use xxhash_rust::xxh3::xxh3_64;
 mod alone;
 pub(super) mod atomic_batch;
 mod dropped;
+mod join;
 mod resend;
 mod write;
 
@@ -418,7 +419,12 @@ impl Leader {
     }
 
     fn answer_reads(&mut self, mut reads: Vec<Read>) {
-        reads.drain(..).for_each(|read| self.answer(read.request.origin, read.answer));
+        for Read { request, answer, gets, .. } in reads.drain(..) {
+            self.answer(request.origin, answer);
+            if let (1.., ReplyTo::Client { link, ticket }) = (gets.len(), request.origin) {
+                self.outcomes.push(Outcome::Gets { link, after: ticket, gets });
+            }
+        }
         self.reads.reuse(reads);
     }
 
