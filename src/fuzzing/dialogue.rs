@@ -64,6 +64,7 @@ fn talk(input: &[u8], piece: usize) -> Vec<u8> {
         if !connection.wants_read() {
             break;
         }
+        assert!(connection.first_key(bytes).is_none_or(|(_, key)| key.len() < bytes.len()));
         connection.handle_bytes(bytes, &LIMITS, &mut workspace, &mut execute);
     }
     connection.handle_eof(&LIMITS, &mut workspace, &mut execute);

@@ -13,12 +13,15 @@ use crate::{
 
 /// A longer input is not worth a copy: it is a pipeline, or spends its time on its value.
 const SHORT_MAX: usize = 512;
+const SHORT_REPLY_MAX: usize = 16 * 1024;
 
 #[derive(Debug, Default)]
 pub(super) struct Inbox {
     bytes: Vec<u8>,
     /// Fewer than [`PREFETCH_MAX`].
     inputs: Vec<(LinkId, Range<usize>)>,
+    /// The last inputs had long replies. Those of many would not stay in the cache until they are sent.
+    has_long_replies: bool,
 }
 
 impl Inbox {
@@ -30,17 +33,22 @@ impl Inbox {
         }
         self.inputs.push((link, self.bytes.len()..self.bytes.len() + bytes.len()));
         self.bytes.extend_from_slice(bytes);
-        if self.inputs.len() == PREFETCH_MAX {
+        if self.inputs.len() == PREFETCH_MAX || self.has_long_replies {
             self.flush(node, now);
         }
     }
 
     pub(super) fn flush(&mut self, node: &mut Node, now: Now) {
+        if self.inputs.is_empty() {
+            return;
+        }
+        let short = node.client_buffers() + self.inputs.len() * SHORT_REPLY_MAX;
         let inputs = self.inputs.iter().map(|(link, place)| (*link, &self.bytes[place.clone()]));
         if inputs.len() > 1 {
             node.prefetch_inputs(inputs.clone());
         }
         inputs.for_each(|(link, bytes)| node.handle_bytes(now, link, bytes));
+        self.has_long_replies = node.client_buffers() > short;
         self.inputs.clear();
         self.bytes.clear();
     }

@@ -46,6 +46,10 @@ const EVENTS_MAX: usize = 1024;
 /// Bytes that a turn reads before further clients wait for the next one. So the loop can write its batch to the
 /// log itself, and the first replies leave early.
 const TURN_SIZE: usize = 512 * 1024;
+/// The same for new memory of replies, which should be sent while the processor's cache has them.
+const TURN_REPLIES_SIZE: usize = 128 * 1024;
+/// A turn looks at all ready links, so it reads at least one in so many.
+const READ_ONE_IN: usize = 32;
 /// A longer turn is logged: nobody is served meanwhile.
 const SLOW_TURN: Millis = Millis(50);
 /// Bytes of replies that are held back until it is known whether the client reads them: replies to four million
@@ -339,9 +343,11 @@ impl Reactor {
     fn read_ready(&mut self, now: Now) {
         let Self { node, sockets, inbox, .. } = self;
         let (mut size, mut first_left) = (0, None);
+        let buffers_max = node.client_buffers() + TURN_REPLIES_SIZE;
         for at in 0..sockets.ready_len() {
             let link = sockets.ready(at);
-            if size >= TURN_SIZE && node.can_wait(link) {
+            let is_full = size >= TURN_SIZE || node.client_buffers() >= buffers_max;
+            if is_full && at > sockets.ready_len() / READ_ONE_IN && node.can_wait(link) {
                 first_left.get_or_insert(at);
                 continue;
             }

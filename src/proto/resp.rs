@@ -188,6 +188,18 @@ mod tests {
         frame
     }
 
+    #[test]
+    fn the_first_argument_is_known_once_it_is_complete() {
+        let request = b"*3\r\n$3\r\nSET\r\n$3\r\nkey\r\n$1\r\nv\r\n";
+        for size in 0..=request.len() {
+            assert_eq!(
+                first_argument(request.split_at(size).0),
+                (size >= 22).then_some(b"key".as_slice())
+            );
+        }
+        assert_eq!(first_argument(b"*1\r\n$4\r\nPING\r\n$1\r\nk\r\n"), None);
+    }
+
     /// What one step says, in a form to compare.
     fn step(buf: &[u8], limits: &Limits) -> String {
         let mut workspace = Workspace::new();

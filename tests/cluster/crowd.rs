@@ -1,6 +1,6 @@
 //! A thousand clients at once, and the cost of an idle node.
 
-use std::{process::Command, thread, time::Duration};
+use std::{io::Write as _, net::Shutdown, process::Command, thread, time::Duration};
 
 use super::common::{Client, Nodes, Process, wait_until};
 
@@ -33,6 +33,29 @@ fn a_thousand_clients_at_once() {
     for client in &mut clients {
         assert_eq!(client.line().expect("a reply").as_deref(), Some("PONG"));
     }
+}
+
+/// These clients always have more to send than one turn reads.
+#[test]
+fn clients_that_never_pause_starve_nobody() {
+    let nodes = Nodes::start(1);
+    let ping = "*1\r\n$4\r\nPING\r";
+    let mut clients: Vec<Client> = (0..13).map(|_| nodes.client(0)).collect();
+    clients.iter_mut().for_each(|client| assert_eq!(client.ask(ping), "+PONG\r"));
+    let (modest, greedy) = clients.split_first_mut().expect("there are several");
+    let gets = b"*2\r\n$3\r\nGET\r\n$1\r\nk\r\n".repeat(50_000);
+    let served = thread::scope(|scope| {
+        for client in &*greedy {
+            client.send(b"CLIENT REPLY OFF\r\n");
+            scope.spawn(|| (0..10_000).all(|_| client.stream().write_all(&gets).is_ok()));
+        }
+        let served = (0..20).all(|_| modest.try_ask(ping).is_ok_and(|reply| reply == "+PONG\r"));
+        greedy
+            .iter()
+            .for_each(|client| client.stream().shutdown(Shutdown::Both).expect("it is open"));
+        served
+    });
+    assert!(served);
 }
 
 /// If the system allows few open files, one client too many gets an error.
