@@ -7,7 +7,7 @@
 //! The first command is `cluster key=value...`; `down=N` leaves a node out. The others are:
 //!
 //! - Clients: `cN REQUEST` (a text client on node N), `tell N REQUEST` (the same without waiting
-//!   for the reply), `replies N` (what that client has received since), `send N BYTES` (a new
+//!   for the reply; `\n` is between several), `replies N` (what that client has received since), `send N BYTES` (a new
 //!   connection: bytes with escapes, the reply, and whether it was closed).
 //! - Nodes: `crash N`, `start N` (with an empty disk), `restart N` (from its disk), `restore N M`
 //!   (with only a backup of M), `disaster N` (with `--cold-start`), `stop N`, `forget N` (its
@@ -80,7 +80,8 @@ impl Script {
         let at = |index: usize| *numbers.get(index).expect("a number") as usize;
         match word {
             "tell" => {
-                self.tell(at(0), rest.split_once(' ').map_or("", |(_, request)| request));
+                let requests = rest.split_once(' ').map_or("", |(_, requests)| requests);
+                self.tell(at(0), &requests.replace("\\n", "\n"));
                 return String::new();
             }
             "rounds" => {
