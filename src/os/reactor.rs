@@ -104,8 +104,7 @@ impl Reactor {
         options: &DataOptions,
         say: &mut dyn FnMut(Recovering),
     ) -> Result<Self, NodeError> {
-        let mut poll = Poll::new()?;
-        let clock = Clock::start();
+        let (mut poll, clock) = (Poll::new()?, Clock::start());
         let now = clock.now();
         let stopper = Stopper::new(poll.registry(), WAKER)?;
         listeners.register(poll.registry(), LISTENERS)?;

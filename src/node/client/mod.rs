@@ -2,13 +2,15 @@
 
 use crate::{
     command::{Command, Spec},
-    conn::{Host, Note, Request},
+    conn::{Connection, Host, Note, Request},
+    limits::Limits,
     node::{
         LinkId, Node,
         admin::slow_log::{self, Asker},
         client::executor::Executor,
         links::End,
     },
+    proto::Workspace,
     time::Now,
 };
 
@@ -44,6 +46,23 @@ pub(crate) enum Input<'a> {
     Resume,
     /// The node is stopping.
     Shutdown,
+}
+
+impl Input<'_> {
+    fn give(
+        self,
+        to: &mut Connection,
+        limits: &Limits,
+        workspace: &mut Workspace,
+        host: &mut impl Host,
+    ) {
+        match self {
+            Self::Bytes(bytes) => to.handle_bytes(bytes, limits, workspace, host),
+            Self::Eof => to.handle_eof(limits, workspace, host),
+            Self::Resume => to.resume(limits, workspace, host),
+            Self::Shutdown => to.shut(),
+        }
+    }
 }
 
 impl Node {
@@ -105,13 +124,7 @@ impl Node {
             timed: None,
             joined: false,
         };
-        let (limits, workspace, host) = (&self.limits, &mut self.workspace, &mut executor);
-        match input {
-            Input::Bytes(bytes) => connection.handle_bytes(bytes, limits, workspace, host),
-            Input::Eof => connection.handle_eof(limits, workspace, host),
-            Input::Resume => connection.resume(limits, workspace, host),
-            Input::Shutdown => connection.shut(),
-        }
+        input.give(connection, &self.limits, &mut self.workspace, &mut executor);
         if connection.is_held() && !std::mem::replace(waits, true) {
             self.held_clients.push(link);
         }

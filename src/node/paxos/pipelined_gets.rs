@@ -4,12 +4,8 @@
 //! buffer, and are answered together. If it fails, each becomes a request of its own.
 
 use crate::{
-    command::op::{Action, Answer, Held, Op},
+    command::op::{Answer, Held},
     conn::Ticket,
-    node::{
-        LinkId,
-        paxos::request::{ReplyTo, Request},
-    },
     record::fields::{Body, Fields},
 };
 
@@ -59,25 +55,5 @@ impl PipelinedGets {
                 if exists { Answer::Bulk(value.into()) } else { Answer::Nil },
             ))
         })
-    }
-
-    /// The same as separate requests behind `first`.
-    pub(super) fn split(&self, first: &Request) -> Vec<Request> {
-        let ReplyTo::Client { link, ticket } = first.origin else { return Vec::new() };
-        let request = |(ticket, key, _)| {
-            Request::new(
-                ReplyTo::Client { link, ticket },
-                &Op::new(key, Action::Get),
-                first.slot,
-                first.deadline,
-            )
-        };
-        self.iter(ticket).map(request).collect()
-    }
-
-    /// Whether this reply is the next one behind those of `first` and of these GETs.
-    pub(super) fn are_before(&self, first: &Request, next: (LinkId, Ticket)) -> bool {
-        matches!(first.origin, ReplyTo::Client { link, ticket }
-            if (link, Ticket(ticket.0 + 1 + self.count as u64)) == next)
     }
 }

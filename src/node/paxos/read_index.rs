@@ -9,12 +9,16 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    command::op::{Answer, Held},
+    command::op::{Action, Answer, Held, Op},
+    conn::Ticket,
     log::Batch,
     node::{
-        Ctx, Paxos,
+        Ctx, LinkId, Paxos,
         inflight::Number,
-        paxos::{pipelined_gets::PipelinedGets, request::Request},
+        paxos::{
+            pipelined_gets::PipelinedGets,
+            request::{ReplyTo, Request},
+        },
         votes::{Quorums, Votes},
     },
     probe::{
@@ -73,13 +77,27 @@ impl Read {
         self.answer.size() + self.request.bytes().len() + self.gets.size()
     }
 
+    /// Whether this reply is the next one behind those of the read and its GETs.
+    pub(crate) fn is_before(&self, next: (LinkId, Ticket)) -> bool {
+        matches!(self.request.origin, ReplyTo::Client { link, ticket }
+            if (link, Ticket(ticket.0 + 1 + self.gets.len() as u64)) == next)
+    }
+
     /// This read and its GETs, which will not get the answers that they have.
-    fn split(mut self) -> impl Iterator<Item = Self> {
-        let (requests, since, number) =
-            (std::mem::take(&mut self.gets).split(&self.request), self.since, self.number);
-        let read =
-            move |request| Self { number, ..Self::new(request, Answer::Nil, since, Vec::new()) };
-        std::iter::once(self).chain(requests.into_iter().map(read))
+    fn split(mut self) -> Vec<Self> {
+        let ReplyTo::Client { link, ticket } = self.request.origin else { return vec![self] };
+        let Self { since, number, request: Request { slot, deadline, .. }, .. } = self;
+        let gets = std::mem::take(&mut self.gets);
+        let reads = gets.iter(ticket).map(|(ticket, key, _)| {
+            let request = Request::new(
+                ReplyTo::Client { link, ticket },
+                &Op::new(key, Action::Get),
+                slot,
+                deadline,
+            );
+            Self { number, ..Self::new(request, Answer::Nil, since, Vec::new()) }
+        });
+        std::iter::once(self).chain(reads).collect()
     }
 }
 

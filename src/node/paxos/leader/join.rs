@@ -23,7 +23,7 @@ impl Paxos {
         let (leader, last) = (&self.leader, self.leader.reads.last_unasked()?);
         let follows = last.request.slot == key.slot.0
             && !last.request.is_cross_slot()
-            && last.gets.are_before(&last.request, reply)
+            && last.is_before(reply)
             && last.since == leader.seq;
         if !follows || self.is_full(ctx) || leader.undecided.get(key.slot.0).is_some() {
             return None;
