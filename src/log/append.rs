@@ -15,7 +15,7 @@
 
 use super::{
     disk::{Disk, DiskError},
-    frame::{Seq, encode_frame},
+    frame::{Seq, encode_head},
     header::{HEADER_SIZE, Header, Kind, Owner},
 };
 use crate::probe::{Mutant, planted};
@@ -23,8 +23,6 @@ use crate::probe::{Mutant, planted};
 /// A segment of this size is full, and the next frame begins a new one. Segments that a checkpoint
 /// covers are removed as a whole. Writes wait for several syncs when one begins, so that must be rare.
 pub const SEGMENT_SIZE: u64 = 256 * 1024 * 1024;
-/// A larger scratch buffer is freed after use.
-const SCRATCH_KEPT: usize = 8 * 1024 * 1024;
 /// Padding doubles the bytes written. It pays if it has room for at least so many frames.
 const PADDED_FRAMES_MIN: u64 = 4;
 
@@ -57,7 +55,6 @@ pub struct Appender<D: Disk> {
     padding: u64,
     /// The first failure. Nothing is written after it.
     failed: Option<DiskError>,
-    scratch: Vec<u8>,
 }
 
 #[derive(Debug)]
@@ -91,7 +88,6 @@ impl<D: Disk> Appender<D> {
             segment_size: SEGMENT_SIZE,
             padding: 0,
             failed: None,
-            scratch: Vec::new(),
         }
     }
 
@@ -226,25 +222,22 @@ impl<D: Disk> Appender<D> {
         };
         let seq = self.last.next();
         let mark = if clean { seq } else { self.synced };
-        encode_frame(segment.seed, seq, mark, payload, &mut self.scratch);
-        let size = self.scratch.len() as u64;
+        let (head, mut padding) = (encode_head(segment.seed, seq, mark, payload), Vec::new());
+        let size = (head.len() + payload.len()) as u64;
         let end = segment.size + size;
         if end > segment.padded.max(self.padding)
             && size * PADDED_FRAMES_MIN <= self.padding
             && !clean
         {
             segment.padded = end + self.padding;
-            self.scratch.resize((size + self.padding) as usize, 0);
+            padding = vec![0; self.padding as usize];
         }
         let segment = self.current.insert(segment);
-        disk.write(&segment.file, segment.size, &self.scratch)?;
+        disk.write_parts(&segment.file, segment.size, [&head, payload, &padding])?;
         segment.size = end;
         self.written += size;
         self.last = seq;
         self.clean = false;
-        if self.scratch.capacity() > SCRATCH_KEPT {
-            self.scratch = Vec::new();
-        }
         Ok(())
     }
 

@@ -15,7 +15,7 @@
 use super::{
     disk::{Disk, DiskError},
     entry::{Entry, EntryError},
-    frame::{LAST, PAYLOAD_SIZE_MAX, Seq, encode_frame},
+    frame::{LAST, PAYLOAD_SIZE_MAX, Seq, encode_head},
     header::{HEADER_SIZE, Header, Kind, Owner, UNFINISHED},
 };
 
@@ -35,7 +35,6 @@ pub struct CheckpointWriter<D: Disk> {
     frames: Seq,
     entries: u64,
     gathered: Vec<u8>,
-    scratch: Vec<u8>,
 }
 
 /// A complete checkpoint.
@@ -61,7 +60,6 @@ impl<D: Disk> CheckpointWriter<D> {
             frames: Seq(0),
             entries: 0,
             gathered: Vec::new(),
-            scratch: Vec::new(),
         })
     }
 
@@ -80,8 +78,11 @@ impl<D: Disk> CheckpointWriter<D> {
     pub fn write(&mut self, disk: &mut D, payload: &[u8]) -> Result<(), DiskError> {
         assert!(payload.len() <= PAYLOAD_SIZE_MAX / 2, "parts of a checkpoint have a limit");
         self.entries += count(payload).expect("a checkpoint consists of entries");
+        if self.gathered.is_empty() && payload.len() >= FRAME_SIZE {
+            return self.write_frame(disk, payload);
+        }
         self.gathered.extend_from_slice(payload);
-        if self.gathered.len() >= FRAME_SIZE { self.write_frame(disk) } else { Ok(()) }
+        if self.gathered.len() >= FRAME_SIZE { self.write_gathered(disk) } else { Ok(()) }
     }
 
     /// Completes the checkpoint durably, and removes what it replaces.
@@ -95,7 +96,7 @@ impl<D: Disk> CheckpointWriter<D> {
     /// Completes the checkpoint durably.
     pub(super) fn complete(mut self, disk: &mut D) -> Result<Saved, DiskError> {
         if !self.gathered.is_empty() {
-            self.write_frame(disk)?;
+            self.write_gathered(disk)?;
         }
         let counts = [self.frames.0.to_le_bytes(), self.entries.to_le_bytes()].concat();
         self.write_bytes(disk, Seq(LAST), &counts)?;
@@ -105,11 +106,13 @@ impl<D: Disk> CheckpointWriter<D> {
         Ok(Saved { bytes: self.size, records: self.entries })
     }
 
-    fn write_frame(&mut self, disk: &mut D) -> Result<(), DiskError> {
-        let mut gathered = std::mem::take(&mut self.gathered);
-        self.write_bytes(disk, Seq(0), &gathered)?;
-        gathered.clear();
-        self.gathered = gathered;
+    fn write_gathered(&mut self, disk: &mut D) -> Result<(), DiskError> {
+        let gathered = std::mem::take(&mut self.gathered);
+        self.write_frame(disk, &gathered)
+    }
+
+    fn write_frame(&mut self, disk: &mut D, payload: &[u8]) -> Result<(), DiskError> {
+        self.write_bytes(disk, Seq(0), payload)?;
         if self.size - self.synced >= SYNC_SIZE {
             disk.sync(&self.file)?;
             self.synced = self.size;
@@ -119,9 +122,9 @@ impl<D: Disk> CheckpointWriter<D> {
 
     fn write_bytes(&mut self, disk: &mut D, mark: Seq, payload: &[u8]) -> Result<(), DiskError> {
         let seq = self.frames.next();
-        encode_frame(self.seed, seq, mark, payload, &mut self.scratch);
-        disk.write(&self.file, self.size, &self.scratch)?;
-        self.size += self.scratch.len() as u64;
+        let head = encode_head(self.seed, seq, mark, payload);
+        disk.write_parts(&self.file, self.size, [&head, payload])?;
+        self.size += (head.len() + payload.len()) as u64;
         self.frames = seq;
         Ok(())
     }

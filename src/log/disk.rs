@@ -28,6 +28,16 @@ pub trait Disk {
     /// After an error any part of `bytes` may have been written.
     fn write(&mut self, file: &Self::File, offset: u64, bytes: &[u8]) -> Result<(), DiskError>;
 
+    /// One [`Disk::write`] of bytes that are in several places.
+    fn write_parts<const N: usize>(
+        &mut self,
+        file: &Self::File,
+        offset: u64,
+        parts: [&[u8]; N],
+    ) -> Result<(), DiskError> {
+        self.write(file, offset, &parts.concat())
+    }
+
     fn truncate(&mut self, file: &Self::File, size: u64) -> Result<(), DiskError>;
 
     /// After an error, what was written since the last sync may be lost, even if it can still be

@@ -14,7 +14,7 @@
 //! it, u64 each.
 use std::fmt;
 
-use xxhash_rust::xxh3::xxh3_64_with_seed;
+use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 
 use crate::record::fields::{Body, Fields};
 
@@ -80,13 +80,15 @@ impl FrameHead {
     }
 }
 
-/// Replaces `out` by one frame.
-pub(super) fn encode_frame(seed: u64, seq: Seq, mark: Seq, payload: &[u8], out: &mut Vec<u8>) {
+/// What is before `payload` in a frame.
+pub(super) fn encode_head(seed: u64, seq: Seq, mark: Seq, payload: &[u8]) -> Vec<u8> {
     assert!(payload.len() <= PAYLOAD_SIZE_MAX, "batches have a limit");
-    out.clear();
-    Body::of(out).u64(0).u32(payload.len() as u32).u64(seq.0).u64(mark.0).rest(payload);
-    let checksum = xxh3_64_with_seed(out.get(CHECKSUM_SIZE..).unwrap_or_default(), seed);
-    if let Some(place) = out.first_chunk_mut() {
-        *place = checksum.to_le_bytes();
-    }
+    let mut head = Vec::with_capacity(FRAME_HEAD_SIZE);
+    Body::of(&mut head).u64(0).u32(payload.len() as u32).u64(seq.0).u64(mark.0);
+    let (checksum, checked) = head.split_at_mut(CHECKSUM_SIZE);
+    let mut hash = Xxh3::with_seed(seed);
+    hash.update(checked);
+    hash.update(payload);
+    checksum.copy_from_slice(&hash.digest().to_le_bytes());
+    head
 }

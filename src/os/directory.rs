@@ -2,7 +2,7 @@
 
 use std::{
     fs::{self, File, OpenOptions, TryLockError},
-    io::{self, ErrorKind},
+    io::{self, ErrorKind, IoSlice},
     os::unix::fs::FileExt as _,
     path::{Path, PathBuf},
     sync::Arc,
@@ -115,6 +115,18 @@ fn sync_directory(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
+fn write_all_at(file: &File, mut offset: u64, mut parts: &mut [IoSlice<'_>]) -> io::Result<()> {
+    while parts.iter().any(|part| !part.is_empty()) {
+        let count = rustix::io::retry_on_intr(|| rustix::io::pwritev(file, parts, offset))?;
+        if count == 0 {
+            return Err(ErrorKind::WriteZero.into());
+        }
+        IoSlice::advance_slices(&mut parts, count);
+        offset += count as u64;
+    }
+    Ok(())
+}
+
 impl Disk for Directory {
     type File = OpenFile;
 
@@ -171,8 +183,17 @@ impl Disk for Directory {
     }
 
     fn write(&mut self, file: &OpenFile, offset: u64, bytes: &[u8]) -> Result<(), DiskError> {
+        self.write_parts(file, offset, [bytes])
+    }
+
+    fn write_parts<const N: usize>(
+        &mut self,
+        file: &OpenFile,
+        offset: u64,
+        parts: [&[u8]; N],
+    ) -> Result<(), DiskError> {
         file.cached.on_written(offset);
-        self.with_room(|| file.file.write_all_at(bytes, offset))
+        self.with_room(|| write_all_at(&file.file, offset, &mut parts.map(IoSlice::new)))
             .map_err(|e| self.error("write", &file.name, &e))
     }
 
