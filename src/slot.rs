@@ -5,8 +5,6 @@
 //! has a hash tag, that alone counts: the text between the first `{` and the first `}` after it,
 //! unless that is empty.
 
-use crc::{CRC_16_XMODEM, Crc, Table};
-
 /// Slots of a production cluster. Simulations use fewer, with more keys in each.
 pub const SLOTS: u32 = 16_384;
 
@@ -15,7 +13,9 @@ pub const SLOTS_MAX: u32 = 1 << 16;
 /// The longest result of [`SlotSet::to_bytes`].
 pub const SLOT_SET_SIZE_MAX: usize = SLOTS_MAX as usize / 8;
 
-static CRC: Crc<u16, Table<16>> = Crc::<u16, Table<16>>::new(&CRC_16_XMODEM);
+const POLYNOMIAL: u16 = 0x1021;
+/// By `n` and byte: the checksum of that byte followed by `n` zeros.
+static TABLES: [[u16; 256]; 8] = tables();
 
 /// A slot's number, below the cluster's number of slots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -176,19 +176,32 @@ impl SlotSet {
     }
 }
 
-/// The library is quick only with blocks of 16 bytes. Zeros in front don't change this checksum.
+/// The checksum of a few bytes is the XOR of those of each in its place, so no byte waits for the one before it.
 #[inline]
 fn checksum(bytes: &[u8]) -> u16 {
-    let (head, blocks) = bytes.split_at(bytes.len() % 16);
-    if head.len() < 8 {
-        return CRC.checksum(bytes);
+    let sum = |bytes: &[u8]| {
+        let placed = bytes.iter().rev().zip(&TABLES);
+        placed.fold(0, |sum, (byte, table)| sum ^ table[usize::from(*byte)])
+    };
+    let (head, blocks) = bytes.as_rchunks::<8>();
+    blocks.iter().fold(sum(head), |before, &[a, b, c, d, e, f, g, h]| {
+        let [high, low] = u16::to_be_bytes(before);
+        sum(&[a ^ high, b ^ low, c, d, e, f, g, h])
+    })
+}
+
+const fn tables() -> [[u16; 256]; 8] {
+    let (mut tables, mut byte) = ([[0; 256]; 8], 0);
+    while byte < 256 {
+        let (mut sum, mut bit) = ((byte as u16) << 8, 0);
+        while bit < 64 {
+            sum = sum << 1 ^ if sum >> 15 == 1 { POLYNOMIAL } else { 0 };
+            tables[bit / 8][byte] = sum;
+            bit += 1;
+        }
+        byte += 1;
     }
-    let (mut digest, mut first) = (CRC.digest(), [0; 16]);
-    first[16 - head.len()..][..8].copy_from_slice(&head[..8]);
-    first[8..].copy_from_slice(&head[head.len() - 8..]);
-    digest.update(&first);
-    digest.update(blocks);
-    digest.finalize()
+    tables
 }
 
 /// Braces become zeros, and only a zero gains its highest bit when one is subtracted.
@@ -221,6 +234,8 @@ mod tests {
     use proptest::prelude::{Strategy, any, prop_assert, prop_assert_eq, proptest};
 
     use super::*;
+
+    static CRC: crc::Crc<u16> = crc::Crc::<u16>::new(&crc::CRC_16_XMODEM);
 
     fn set(slots: u32, of: &BTreeSet<u32>) -> SlotSet {
         let mut set = SlotSet::new(slots);
@@ -298,7 +313,7 @@ mod tests {
     fn agrees_with_redis_cluster() {
         // Values from `CLUSTER KEYSLOT` of redis-server 7.0 and from the check value of the cluster
         // specification.
-        assert_eq!(CRC.checksum(b"123456789"), 0x31c3);
+        assert_eq!(checksum(b"123456789"), 0x31c3);
         assert_eq!(Slot::of(b"foo", SLOTS), Slot(12_182));
         assert_eq!(Slot::of(b"somekey", SLOTS), Slot(11_058));
         assert_eq!(Slot::of(b"", SLOTS), Slot(0));
@@ -325,8 +340,8 @@ mod tests {
     }
 
     #[test]
-    fn padding_does_not_change_the_checksum() {
-        let bytes: Vec<u8> = (1..=50).collect();
+    fn the_checksum_is_that_of_a_library_at_every_length() {
+        let bytes: Vec<u8> = (1..=50_u8).map(|n| n.wrapping_mul(151)).collect();
         for bytes in (0..=50).map(|size| &bytes[..size]) {
             assert_eq!(checksum(bytes), CRC.checksum(bytes));
         }
