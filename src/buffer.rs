@@ -4,6 +4,8 @@
 //! at most on average. An empty buffer frees most of its memory, so that idle connections cost
 //! little.
 
+use std::sync::Arc;
+
 /// What an empty buffer may keep allocated: enough for a pipeline of small replies, and little
 /// enough for 10,000 connections.
 const KEPT_WHEN_DRAINED: usize = 32 * 1024;
@@ -12,6 +14,36 @@ const KEPT_FOR_PEER: usize = 1024 * 1024;
 
 /// Bytes that need no allocation if they are as few as those of a usual key.
 pub type ShortBytes = smallvec::SmallVec<[u8; 32]>;
+
+/// The end of an allocation that others hold too. Whoever wants to change it makes a copy.
+#[derive(Clone, Debug, Hash)]
+pub struct Shared {
+    whole: Arc<Vec<u8>>,
+    start: usize,
+}
+
+impl Shared {
+    /// The last `size` bytes.
+    pub fn end_of(whole: &Arc<Vec<u8>>, size: usize) -> Self {
+        Self { whole: Arc::clone(whole), start: whole.len() - size }
+    }
+
+    pub fn bytes(&self) -> &[u8] {
+        &self.whole[self.start..]
+    }
+
+    /// The bytes that it keeps allocated.
+    pub fn memory(&self) -> usize {
+        self.whole.capacity()
+    }
+
+    /// Removes up to `count` bytes from the front, and returns how many.
+    pub fn consume(&mut self, count: usize) -> usize {
+        let count = count.min(self.bytes().len());
+        self.start += count;
+        count
+    }
+}
 
 #[derive(Clone, Debug, Default, Hash)]
 pub struct OutBuf {

@@ -148,6 +148,7 @@ impl<'a> Entry<'a> {
     }
 
     /// Appends the entry of a record that is already encoded.
+    #[inline]
     pub fn encode_record(record: &[u8], out: &mut Vec<u8>) {
         out.extend_from_slice(&head(record.len(), RECORD));
         out.extend_from_slice(record);

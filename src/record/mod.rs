@@ -113,12 +113,11 @@ impl<'a> Record<'a> {
     }
 
     pub const fn encoded_size(&self) -> usize {
-        let expiry = if self.expires_at_ms.is_some() { EXPIRY_SIZE } else { 0 };
         let value = match self.value {
             Some(value) => value.len(),
             None => 0,
         };
-        HEAD_SIZE + expiry + self.key.len() + value
+        self.key_at() + self.key.len() + value
     }
 
     pub fn encode(&self, out: &mut Vec<u8>) {
@@ -132,6 +131,35 @@ impl<'a> Record<'a> {
             let room = out.split_off_mut(..part.len()).expect("there is room");
             room.copy_from_slice(part);
         });
+    }
+
+    /// Whether this record and another of its key are values whose parts have the same sizes.
+    #[inline(always)]
+    pub(crate) fn is_shaped_like(&self, other: &Record<'_>) -> bool {
+        self.value.zip(other.value).is_some_and(|(own, other)| own.len() == other.len())
+            && self.expires_at_ms.is_some() == other.expires_at_ms.is_some()
+    }
+
+    /// Writes it over exactly the bytes of such a record, as far as they may differ.
+    #[inline(always)]
+    pub(crate) fn encode_over(&self, out: &mut [u8]) {
+        let (head, rest) = out.split_at_mut(self.key_at());
+        let (head, version) = head.split_last_chunk_mut().expect("in the head");
+        *version = self.version.to_bits().to_le_bytes();
+        if let Some(end) = self.expires_at_ms {
+            *head.last_chunk_mut().expect("in the head") = end.to_le_bytes();
+        }
+        rest[self.key.len()..].copy_from_slice(self.value.unwrap_or_default());
+    }
+
+    /// What digests hash of `bytes`, which are of its shape.
+    #[inline(always)]
+    pub(crate) fn version_and_key_of<'b>(&self, bytes: &'b [u8]) -> &'b [u8] {
+        &bytes[self.key_at() - size_of::<Version>()..self.key_at() + self.key.len()]
+    }
+
+    const fn key_at(&self) -> usize {
+        HEAD_SIZE + if self.expires_at_ms.is_some() { EXPIRY_SIZE } else { 0 }
     }
 
     #[inline]

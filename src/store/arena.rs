@@ -4,7 +4,9 @@
 //! an allocation of their own. A freed cell is a hole, which the next record of its class takes. If
 //! a pool has too many holes, its last record moves into one. So memory does not fragment, and goes
 //! back to the allocator in whatever order keys are deleted. Large records are left to the
-//! allocator.
+//! allocator, and replies may share them.
+
+use std::sync::Arc;
 
 use prefetch_index::prefetch_index;
 use slab::Slab;
@@ -49,7 +51,7 @@ impl Handle {
 pub(super) struct Arena {
     /// The length of each is the end of its last cell.
     chunks: Slab<Vec<u8>>,
-    large: Slab<Vec<u8>>,
+    large: Slab<Arc<Vec<u8>>>,
     /// By size class.
     pools: Vec<Pool>,
 }
@@ -73,6 +75,11 @@ impl Arena {
         Encoded::at_start_of(self.bytes_from(handle))
     }
 
+    /// The allocation of a large record, which is exactly its encoding.
+    pub(super) fn large(&self, handle: Handle) -> Option<&Arc<Vec<u8>>> {
+        self.large.get(handle.large()?)
+    }
+
     /// Has the processor load the beginning of a record, without waiting for it.
     #[inline]
     pub(super) fn prefetch(&self, handle: Handle) {
@@ -84,7 +91,7 @@ impl Arena {
         let Some(class) = class_of(record.encoded_size()) else {
             let mut bytes = Vec::with_capacity(record.encoded_size());
             record.encode(&mut bytes);
-            return self.insert_large(bytes);
+            return self.insert_large(bytes.into());
         };
         if self.pools.len() <= class {
             self.pools.resize_with(class + 1, Pool::default);
@@ -106,11 +113,10 @@ impl Arena {
     /// Replaces a record in its place, if the new one needs as much room. Returns whether it did.
     #[inline]
     pub(super) fn overwrite(&mut self, handle: Handle, record: &Record<'_>) -> bool {
-        let bytes = self.bytes_from_mut(handle);
-        let (old, new) = (Encoded::at_start_of(bytes).bytes().len(), record.encoded_size());
+        let (old, new) = (self.get(handle).bytes().len(), record.encoded_size());
         let fits = old == new || class_of(old).is_some_and(|class| class_of(new) == Some(class));
         if fits {
-            record.encode_into(bytes);
+            record.encode_into(self.bytes_from_mut(handle));
         }
         fits
     }
@@ -142,7 +148,8 @@ impl Arena {
     /// The bytes that are allocated for records.
     #[cfg(test)]
     pub(super) fn allocated(&self) -> usize {
-        self.chunks.iter().chain(&self.large).map(|(_, bytes)| bytes.capacity()).sum()
+        let large = self.large.iter().map(|(_, bytes)| bytes.capacity());
+        self.chunks.iter().map(|(_, bytes)| bytes.capacity()).chain(large).sum()
     }
 
     /// The number of records.
@@ -151,7 +158,8 @@ impl Arena {
     }
 
     pub(super) fn into_allocations(self) -> impl Iterator<Item = Vec<u8>> {
-        self.chunks.into_iter().chain(self.large).map(|(_, bytes)| bytes)
+        let large = self.large.into_iter().filter_map(|(_, bytes)| Arc::into_inner(bytes));
+        self.chunks.into_iter().map(|(_, bytes)| bytes).chain(large)
     }
 
     #[inline]
@@ -162,15 +170,15 @@ impl Arena {
         }
     }
 
-    #[inline]
-    fn bytes_from_mut(&mut self, handle: Handle) -> &mut [u8] {
+    #[inline(always)]
+    pub(super) fn bytes_from_mut(&mut self, handle: Handle) -> &mut [u8] {
         match (handle.large(), handle.cell()) {
-            (Some(number), _) => &mut self.large[number],
+            (Some(number), _) => Arc::make_mut(&mut self.large[number]).as_mut_slice(),
             (None, (chunk, offset)) => &mut self.chunks[chunk][offset..],
         }
     }
 
-    fn insert_large(&mut self, bytes: Vec<u8>) -> Handle {
+    fn insert_large(&mut self, bytes: Arc<Vec<u8>>) -> Handle {
         Handle(Handle::LARGE + self.large.insert(bytes) as u64)
     }
 

@@ -17,6 +17,7 @@ use smallvec::SmallVec;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed, xxh3_128_with_seed};
 
 use crate::{
+    buffer::Shared,
     record::{Db, Encoded, Record, Version},
     slot::Slot,
 };
@@ -94,6 +95,14 @@ struct SlotIndex {
     newest: Version,
 }
 
+impl SlotIndex {
+    #[inline]
+    fn on_written(&mut self, version: Version, digest_change: u128) {
+        self.digest = self.digest.wrapping_add(digest_change);
+        self.newest = self.newest.max(version);
+    }
+}
+
 /// What a database holds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 struct Counts {
@@ -146,10 +155,13 @@ impl Database {
     /// The bucket and the record of a key.
     #[inline(always)]
     fn find(&self, key: Key<'_>) -> Option<(usize, Handle, Encoded<'_>)> {
-        self.slots[key.slot.index()].table.find(key.hash, |bucket, handle| {
+        for (bucket, handle) in self.slots[key.slot.index()].table.candidates(key.hash) {
             let held = self.arena.get(handle);
-            (held.key() == key.bytes).then_some((bucket, handle, held))
-        })
+            if held.key() == key.bytes {
+                return Some((bucket, handle, held));
+            }
+        }
+        None
     }
 
     /// Frees a record that no table has any more.
@@ -157,8 +169,8 @@ impl Database {
         self.arena.remove(handle, |key, from, to| {
             let key = Key::new(key, self.slots.len() as u32, table_seed);
             let table = &mut self.slots[key.slot.index()].table;
-            let bucket = table.find(key.hash, |bucket, handle| (handle == from).then_some(bucket));
-            table.set(bucket.expect("each record is in its table"), to);
+            let found = table.candidates(key.hash).find(|(_, handle)| *handle == from);
+            table.set(found.expect("each record is in its table").0, to);
         });
     }
 
@@ -206,7 +218,13 @@ impl Store {
         self.database(db).find(key).map(|(.., held)| held.record())
     }
 
-    /// The same, encoded.
+    /// The value of that record without a copy, if it is large. Later writes don't change it.
+    pub fn share(&self, db: Db, key: Key<'_>) -> Option<Shared> {
+        let (_, handle, held) = self.database(db).find(key)?;
+        Some(Shared::end_of(self.database(db).arena.large(handle)?, held.record().value?.len()))
+    }
+
+    /// The newest record of `key`, encoded.
     pub fn encoded(&self, db: Db, key: &[u8]) -> Option<&[u8]> {
         self.database(db).find(self.key(key)).map(|(.., held)| held.bytes())
     }
@@ -228,7 +246,7 @@ impl Store {
         }
         places.iter().for_each(|(table, hash, _)| table.prefetch(*hash));
         for &(table, hash, arena) in &places {
-            if let Some(handle) = table.find(hash, |_, handle| Some(handle)) {
+            if let Some((_, handle)) = table.candidates(hash).next() {
                 arena.prefetch(handle);
             }
         }
@@ -326,23 +344,45 @@ impl Store {
         decide: impl FnOnce(Option<Record<'_>>) -> Option<Record<'r>>,
     ) -> Option<&[u8]> {
         let found = self.database(db).find(key);
-        let record = decide(found.map(|(.., held)| held.record()))?;
+        let held = found.map(|(.., held)| held.record());
+        let record = decide(held)?;
         debug_assert!(record.key == key.bytes && record.db == db);
-        self.put(key, found.map(|(bucket, handle, _)| (bucket, handle)), &record)
+        if record.version <= self.database(db).flushed {
+            return None;
+        }
+        Some(match found.zip(held) {
+            Some(((_, handle, _), held)) if record.is_shaped_like(&held) => {
+                self.replace(key.slot, (handle, held.expires_at_ms), &record)
+            }
+            _ => self.put(key, found.map(|(bucket, handle, _)| (bucket, handle)), &record),
+        })
+    }
+
+    /// Writes over a record of the same shape, with this expiry. Nothing moves, and few counts change.
+    #[inline(always)]
+    fn replace(
+        &mut self,
+        slot: Slot,
+        (handle, end): (Handle, Option<u64>),
+        record: &Record<'_>,
+    ) -> &[u8] {
+        let (database, seed) = (&mut self.databases[record.db.index()], self.digest_seed);
+        let bytes = &mut database.arena.bytes_from_mut(handle)[..record.encoded_size()];
+        let outdated = digest_of(record.version_and_key_of(bytes), seed);
+        record.encode_over(bytes);
+        let item = digest_of(record.version_and_key_of(bytes), seed);
+        database.slots[slot.index()].on_written(record.version, item.wrapping_sub(outdated));
+        if let Some((old, new)) = end.zip(record.expires_at_ms) {
+            database.counts.ends = database.counts.ends - u128::from(old) + u128::from(new);
+            database.ends[slot.index()] = database.ends[slot.index()].min(new);
+        }
+        bytes
     }
 
     /// `place` is the bucket and the record that the key has now.
-    fn put(
-        &mut self,
-        key: Key<'_>,
-        place: Option<(usize, Handle)>,
-        record: &Record<'_>,
-    ) -> Option<&[u8]> {
+    fn put(&mut self, key: Key<'_>, place: Option<(usize, Handle)>, record: &Record<'_>) -> &[u8] {
         let (slot, seed) = (key.slot.index(), self.digest_seed);
         let database = &mut self.databases[record.db.index()];
-        if record.version <= database.flushed {
-            return None;
-        }
         let mut outdated = 0;
         let handle = if let Some((bucket, old)) = place {
             let held = database.arena.get(old);
@@ -362,9 +402,9 @@ impl Store {
             database.slots[slot].table.insert(key.hash, handle);
             handle
         };
-        let (index, encoded) = (&mut database.slots[slot], database.arena.get(handle));
-        index.digest = index.digest.wrapping_sub(outdated).wrapping_add(digest_item(encoded, seed));
-        index.newest = index.newest.max(record.version);
+        let encoded = database.arena.get(handle);
+        database.slots[slot]
+            .on_written(record.version, digest_item(encoded, seed).wrapping_sub(outdated));
         database.counts.add(record);
         if let Some(end) = record.expires_at_ms {
             database.ends[slot] = database.ends[slot].min(end);
@@ -372,7 +412,7 @@ impl Store {
             database.oldest[slot] = database.oldest[slot].min(record.version.hlc());
             database.oldest_of_all = database.oldest_of_all.min(database.oldest[slot]);
         }
-        Some(encoded.bytes())
+        encoded.bytes()
     }
 
     /// Removes the record of `key` if it has this version. Returns whether it had. Unlike a flush
@@ -459,7 +499,12 @@ impl Hash for Database {
 /// one value.
 #[inline]
 fn digest_item(record: Encoded<'_>, seed: u64) -> u128 {
-    xxh3_128_with_seed(record.version_and_key(), seed)
+    digest_of(record.version_and_key(), seed)
+}
+
+#[inline]
+fn digest_of(version_and_key: &[u8], seed: u64) -> u128 {
+    xxh3_128_with_seed(version_and_key, seed)
 }
 
 #[cfg(test)]

@@ -4,14 +4,11 @@
 //! marks that removals have left. Then reading begins anew: some records are repeated, but none is
 //! missed that was there all the time.
 
-use super::Store;
+use super::{Store, table::GROUP};
 use crate::{
-    record::{Db, Record},
+    record::{Db, Encoded, Record},
     slot::Slot,
 };
-
-/// How many buckets ahead records are prefetched.
-const AHEAD: usize = 32;
 
 /// Where to go on in a slot. It is valid only for the store that returned it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -51,8 +48,19 @@ impl Store {
         &self,
         db: Db,
         slot: Slot,
-        mut cursor: PageCursor,
+        cursor: PageCursor,
         mut visit: impl FnMut(Record<'_>) -> bool,
+    ) -> Option<PageCursor> {
+        self.page_encoded(db, slot, cursor, |held| visit(held.record()))
+    }
+
+    /// The same without decoding them.
+    pub(crate) fn page_encoded(
+        &self,
+        db: Db,
+        slot: Slot,
+        mut cursor: PageCursor,
+        mut visit: impl FnMut(Encoded<'_>) -> bool,
     ) -> Option<PageCursor> {
         let database = self.database(db);
         let (table, arena) = (&database.slots.get(slot.index())?.table, &database.arena);
@@ -60,14 +68,13 @@ impl Store {
         if cursor.layout != layout {
             cursor = PageCursor { layout, next: 0 };
         }
-        let prefetch = |bucket| table.get(bucket).into_iter().for_each(|at| arena.prefetch(at));
-        (cursor.next..buckets).take(AHEAD).for_each(prefetch);
-        while cursor.next < buckets {
-            prefetch(cursor.next + AHEAD);
-            let handle = table.get(cursor.next);
-            cursor.next += 1;
-            if handle.is_some_and(|handle| !visit(arena.get(handle).record())) {
-                return Some(cursor);
+        for first in (cursor.next..buckets).step_by(GROUP) {
+            let group = table.group(first);
+            group.clone().for_each(|(_, handle)| arena.prefetch(handle));
+            for (bucket, handle) in group {
+                if !visit(arena.get(handle)) {
+                    return Some(PageCursor { layout, next: bucket + 1 });
+                }
             }
         }
         None

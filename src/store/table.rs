@@ -15,6 +15,8 @@ const EMPTY: u64 = 0;
 const REMOVED: u64 = 1;
 const HANDLE_MASK: u64 = (1 << Handle::BITS) - 1;
 const BUCKETS_MIN: usize = 4;
+/// See [`Table::group`].
+pub(super) const GROUP: usize = u64::BITS as usize;
 
 #[derive(Clone, Debug)]
 pub(super) struct Table {
@@ -59,29 +61,39 @@ impl Table {
         (0..self.buckets()).filter_map(|bucket| self.get(bucket))
     }
 
+    /// The records of [`GROUP`] buckets from `first` on. No branch asks whether a bucket is empty: the processor
+    /// would guess wrong half the time.
+    #[inline]
+    pub(super) fn group(&self, first: usize) -> impl Iterator<Item = (usize, Handle)> + Clone {
+        let words = &self.buckets[first..self.buckets().min(first + GROUP)];
+        let mut full = words.iter().rfold(0, |full, word| full << 1 | u64::from(*word > REMOVED));
+        std::iter::from_fn(move || {
+            let at = (full != 0).then(|| full.trailing_zeros() as usize)?;
+            full &= full - 1;
+            Some((first + at, Handle(words[at] & HANDLE_MASK)))
+        })
+    }
+
     /// Has the processor load the bucket at which a search begins, without waiting for it.
     #[inline]
     pub(super) fn prefetch(&self, hash: u64) {
         prefetch_index(&self.buckets, self.home(hash));
     }
 
-    /// Shows `look` the buckets that may be those of a key with this hash, until it finds something.
+    /// The buckets that may be that of a key with this hash, with their records.
     #[inline(always)]
-    pub(super) fn find<T>(
-        &self,
-        hash: u64,
-        mut look: impl FnMut(usize, Handle) -> Option<T>,
-    ) -> Option<T> {
-        let mut bucket = self.home(hash);
-        loop {
-            let word = *self.buckets.get(bucket).filter(|word| **word != EMPTY)?;
-            if word >> Handle::BITS == fingerprint(hash)
-                && let Some(found) = look(bucket, Handle(word & HANDLE_MASK))
-            {
-                return Some(found);
+    pub(super) fn candidates(&self, hash: u64) -> impl Iterator<Item = (usize, Handle)> {
+        let mut next = self.home(hash);
+        std::iter::from_fn(move || {
+            loop {
+                let (bucket, word) =
+                    (next, *self.buckets.get(next).filter(|word| **word != EMPTY)?);
+                next = self.after(bucket);
+                if word >> Handle::BITS == fingerprint(hash) {
+                    return Some((bucket, Handle(word & HANDLE_MASK)));
+                }
             }
-            bucket = self.after(bucket);
-        }
+        })
     }
 
     /// Adds the record of a key that has none.

@@ -208,6 +208,24 @@ proptest! {
 }
 
 #[test]
+fn counts_and_digests_follow_a_record_from_any_shape_to_any_other() {
+    let large = [b'v'; 3000];
+    let values = [None, Some(&b""[..]), Some(b"one"), Some(b"two"), Some(b"three"), Some(&large)];
+    let shapes =
+        || values.into_iter().flat_map(|value| [None, Some(5), Some(9)].map(|end| (value, end)));
+    let (mut store, mut hlc) = (store(), 0);
+    for (value, expires_at_ms) in shapes().flat_map(|from| shapes().flat_map(move |to| [from, to]))
+    {
+        hlc += 1;
+        let version = Version::at(hlc, NodeId(0), 1);
+        let record = Record { db: Db::QUORUM, key: b"k", version, expires_at_ms, value };
+        assert!(store.merge(&record));
+        assert_eq!(store.get(Db::QUORUM, b"k"), Some(record));
+        store.check();
+    }
+}
+
+#[test]
 fn digests_tell_tombstones_and_versions_apart() {
     let version = |hlc| Version::at(hlc, NodeId(0), 1);
     let record = |hlc, value| Record {

@@ -251,8 +251,8 @@ fn write_slice(
 ) -> Stage {
     for _ in 0..SLOTS_PER_SLICE {
         let Some(database) = Db::STORED.get(db) else { break };
-        let next = store.page(*database, Slot(slot), cursor, |record| {
-            Entry::Record(record).encode(out);
+        let next = store.page_encoded(*database, Slot(slot), cursor, |record| {
+            Entry::encode_record(record.bytes(), out);
             out.len() < size
         });
         match next {
