@@ -371,6 +371,15 @@ const fn packed(mut name: &[u8]) -> Option<u128> {
     Some(packed)
 }
 
+/// The place of a command in the table.
+const fn number_of(name: &str) -> usize {
+    let (name, mut at) = (packed(name.as_bytes()).expect("names are short"), 0);
+    while NAMES[at] != name {
+        at += 1;
+    }
+    at
+}
+
 /// Where the search for a name begins.
 const fn place(name: u128) -> usize {
     ((name as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (u64::BITS - PLACES.ilog2())) as usize
@@ -471,6 +480,31 @@ impl<'a> Command<'a> {
     /// If the request is not a command, or the command does not take such arguments.
     pub fn parse(args: Args<'a>) -> Parsed<'a> {
         Self::of(Spec::of(args)?, args)
+    }
+
+    /// The same, and what the request calls if [`Spec::of`] finds that. The most common requests need neither a
+    /// search nor a parser.
+    #[inline(always)]
+    pub fn called(args: Args<'a>) -> (Option<&'static Spec>, Parsed<'a>) {
+        let plain = |at: usize, action| {
+            let key = checked_key(word(args, 1));
+            (Some(&TABLE[at]), key.map(|key| Self::op(TABLE[at].title(), key, action)))
+        };
+        match (args.len(), word(args, 0)) {
+            (2, name) if name.eq_ignore_ascii_case(b"get") => {
+                plain(const { number_of("get") }, Action::Get)
+            }
+            (3, name) if name.eq_ignore_ascii_case(b"set") && value(args, 2).is_ok() => {
+                plain(const { number_of("set") }, Action::set(word(args, 2)))
+            }
+            (2, name) if name.eq_ignore_ascii_case(b"incr") => {
+                plain(const { number_of("incr") }, Action::Increment { by: 1 })
+            }
+            _ => match Spec::of(args) {
+                Ok(spec) => (Some(spec), Self::of(spec, args)),
+                Err(error) => (None, Err(error)),
+            },
+        }
     }
 
     /// Parses the arguments of a command that [`Spec::of`] found.

@@ -24,7 +24,10 @@ fn parse(line: &str) -> Result<String, (String, String)> {
         &mut progress,
     );
     let Step::Complete { args, .. } = step else { panic!("{step:?}") };
-    match Command::parse(args) {
+    let (called, command) = Command::called(args);
+    assert_eq!(called.map(|spec| spec.name), Spec::of(args).ok().map(|spec| spec.name));
+    assert_eq!(format!("{command:?}"), format!("{:?}", Command::parse(args)), "by the table");
+    match command {
         Ok(command) => Ok(format!("{command:?}")),
         Err(error) => Err((error.to_string(), error.for_people().to_string())),
     }

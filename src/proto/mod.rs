@@ -24,6 +24,7 @@ mod skip;
 mod stored;
 
 pub use error::RequestError;
+pub use number::append_header;
 pub(crate) use number::integer;
 pub use request::{Args, Dialect, Progress, Step, Style, Workspace};
 pub use skip::{Skip, Skipped};

@@ -26,6 +26,23 @@ pub(crate) fn integer(text: &[u8]) -> Option<i64> {
     if negative { Some(value) } else { value.checked_neg() }
 }
 
+/// Appends a line with a count or length. Nearly all have one digit or two.
+#[inline]
+pub fn append_header(sigil: u8, count: u64, out: &mut Vec<u8>) {
+    let digit = |value: u64| b'0' + (value % 10) as u8;
+    match count {
+        0..10 => out.extend_from_slice(&[sigil, digit(count), b'\r', b'\n']),
+        10..100 => out.extend_from_slice(&[sigil, digit(count / 10), digit(count), b'\r', b'\n']),
+        _ => append_long_header(sigil, count, out),
+    }
+}
+
+fn append_long_header(sigil: u8, count: u64, out: &mut Vec<u8>) {
+    out.push(sigil);
+    out.extend_from_slice(itoa::Buffer::new().format(count).as_bytes());
+    out.extend_from_slice(b"\r\n");
+}
+
 /// What is found where a number should be.
 pub(super) enum Number {
     Incomplete,

@@ -20,7 +20,7 @@
 
 use std::fmt::{self, Display, Write};
 
-use super::{Style, text};
+use super::{Style, append_header, text};
 use crate::buffer::OutBuf;
 
 /// Plain replies that are not values.
@@ -123,13 +123,13 @@ impl<'a> ReplyWriter<'a> {
     }
 
     pub fn integer(&mut self, value: i64) {
-        if self.style != Style::Plain {
-            self.out.push(b':');
-        }
-        self.out.extend(itoa::Buffer::new().format(value).as_bytes());
-        match self.style {
-            Style::Plain => self.plain_line(b""),
-            Style::Resp | Style::Resp3 => self.out.extend(b"\r\n"),
+        match (self.style, u64::try_from(value)) {
+            (Style::Plain, _) => self.plain_line(itoa::Buffer::new().format(value).as_bytes()),
+            (Style::Resp | Style::Resp3, Ok(count)) => self.header(b':', count),
+            (Style::Resp | Style::Resp3, Err(_)) => {
+                self.out.push(b':');
+                self.header(b'-', value.unsigned_abs());
+            }
         }
     }
 
@@ -251,16 +251,7 @@ impl<'a> ReplyWriter<'a> {
 
     #[inline]
     fn header(&mut self, sigil: u8, count: u64) {
-        let digit = |value: u64| b'0' + (value % 10) as u8;
-        match count {
-            0..10 => self.out.extend(&[sigil, digit(count), b'\r', b'\n']),
-            10..100 => self.out.extend(&[sigil, digit(count / 10), digit(count), b'\r', b'\n']),
-            _ => {
-                self.out.push(sigil);
-                self.out.extend(itoa::Buffer::new().format(count).as_bytes());
-                self.out.extend(b"\r\n");
-            }
-        }
+        append_header(sigil, count, self.out.tail());
     }
 
     /// Ends a line with `rest`. `END` follows after the last line of a list.

@@ -40,37 +40,66 @@ pub fn pipeline<'a>(
     workspace: &'a mut Workspace,
 ) -> impl ExactSizeIterator<Item = (Args<'a>, usize)> + Clone + use<'a> {
     workspace.clear();
-    let (Workspace { spans, requests, .. }, mut rest) = (workspace, buf);
-    while rest.first() == Some(&b'*')
-        && requests.len() < most
+    let (Workspace { spans, requests, .. }, mut start) = (workspace, 0);
+    'requests: while requests.len() < most
         && spans.len() < PIPELINE_ARGS_MAX
-        && let Number::Valid { value: count @ 1.., next: pos } = number_line(rest, 1)
-        && let Some(missing) = usize::try_from(count).ok().filter(|n| *n <= limits.args_max)
-        && let Elements::Done { end } =
-            elements(rest, Progress { pos, missing }, limits, |span| spans.push(span))
+        && let Some((count @ 1.., mut end)) = header(buf, start, b'*')
+        && count <= limits.args_max
     {
-        requests.push((end, missing));
-        rest = rest.split_at(end).1;
+        for _ in 0..count {
+            let Some(span) = argument(buf, end) else { break 'requests };
+            end = span.end + 2;
+            spans.push(span);
+        }
+        if end - start > limits.request_size_max {
+            break;
+        }
+        requests.push((end - start, count));
+        start = end;
     }
-    let mut left = Args { buf, spans };
+    let mut left = &**spans;
     requests.iter().map(move |&(size, count)| {
-        let (spans, later) = left.spans.split_at(count);
-        let args = Args { buf: left.buf, spans };
-        left = Args { buf: left.buf.split_at(size).1, spans: later };
-        (args, size)
+        let spans;
+        (spans, left) = left.split_at(count);
+        (Args { buf, spans }, size)
     })
 }
 
 /// The argument after the command's name, if `buf` begins with an array that has one.
 pub fn first_argument(buf: &[u8]) -> Option<&[u8]> {
-    let (Some(b'*'), Number::Valid { value: 2.., next: pos }) = (buf.first(), number_line(buf, 1))
-    else {
-        return None;
-    };
-    let mut last = None;
-    let found =
-        elements(buf, Progress { pos, missing: 2 }, &Limits::DEFAULT, |span| last = Some(span));
-    Some(last.filter(|_| matches!(found, Elements::Done { .. }))?.of(buf))
+    let (2.., pos) = header(buf, 0, b'*')? else { return None };
+    Some(argument(buf, argument(buf, pos)?.end + 2)?.of(buf))
+}
+
+/// The bulk string at `pos`, if it is complete and valid.
+#[inline(always)]
+fn argument(buf: &[u8], pos: usize) -> Option<Span> {
+    let (size, start) = header(buf, pos, b'$')?;
+    let end = start.checked_add(size)?;
+    (buf.get(end..)?.first_chunk() == Some(b"\r\n")).then_some(Span { start, end })
+}
+
+/// The count or length at `pos`, and where its line ends. No whole array or bulk string is shorter than the bytes
+/// that are looked at together.
+#[inline(always)]
+fn header(buf: &[u8], pos: usize, sigil: u8) -> Option<(usize, usize)> {
+    let &[first, high, second, third, fourth] = buf.get(pos..)?.first_chunk()?;
+    let (high, low) = (usize::from(high ^ b'0'), usize::from(second ^ b'0'));
+    if first != sigil || high > 9 {
+        None
+    } else if [second, third] == *b"\r\n" {
+        Some((high, pos + 4))
+    } else if [third, fourth] == *b"\r\n" && high > 0 && low <= 9 {
+        Some((high * 10 + low, pos + 5))
+    } else {
+        long_header(buf, pos)
+    }
+}
+
+#[inline(never)]
+fn long_header(buf: &[u8], pos: usize) -> Option<(usize, usize)> {
+    let Number::Valid { value, next } = number_line(buf, pos + 1) else { return None };
+    Some((usize::try_from(value).ok()?, next))
 }
 
 /// Parses the array at the start of `buf`.
@@ -308,6 +337,30 @@ mod tests {
     }
 
     proptest::proptest! {
+        #[test]
+        fn a_pipeline_has_the_requests_that_are_found_one_by_one(
+            requests in prop::collection::vec(
+                prop::collection::vec(prop::collection::vec(any::<u8>(), 0..120), 0..12),
+                1..4,
+            ),
+            change in (any::<prop::sample::Index>(), prop::sample::select(&b"*$-019:/\r\n"[..])),
+            cut in 0..8_usize,
+        ) {
+            let mut bytes: Vec<u8> = requests.iter().flat_map(|args| encode(args)).collect();
+            // Near a sigil, where the parser looks.
+            let sigils = bytes.iter().enumerate().filter(|(_, byte)| b"*$".contains(byte));
+            let near: Vec<usize> = sigils.flat_map(|(at, _)| at.saturating_sub(2)..at + 5).collect();
+            bytes.get_mut(*change.0.get(&near)).into_iter().for_each(|byte| *byte = change.1);
+            let mut rest = bytes.split_at(bytes.len().saturating_sub(cut)).0;
+            let limits = Limits { args_max: 10, request_size_max: 600, ..Limits::DEFAULT };
+            for (args, size) in pipeline(rest, usize::MAX, &limits, &mut Workspace::new()) {
+                assert_eq!(step(rest, &limits), format!("{args:?} {size}"));
+                assert_eq!(first_argument(rest), args.get(1));
+                rest = rest.split_at(size).1;
+            }
+            assert!(!rest.starts_with(b"*") || !step(rest, &limits).starts_with('['));
+        }
+
         #[test]
         fn arguments_survive_encoding_at_any_cut(
             args in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..200), 1..20),

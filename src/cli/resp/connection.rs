@@ -8,6 +8,8 @@ use std::{
     time::Duration,
 };
 
+use quorate::proto::append_header;
+
 use super::{access::Access, stream::Stream, target::Target, value::Value};
 
 /// How long a server may take to accept a connection, and for its part of the TLS handshake.
@@ -162,20 +164,13 @@ impl Connection {
 
 /// Appends a request as RESP.
 pub(in crate::cli) fn append_request<W: AsRef<[u8]>>(words: &[W], out: &mut Vec<u8>) {
-    append_header(b'*', words.len(), out);
+    append_header(b'*', words.len() as u64, out);
     for word in words {
         let word = word.as_ref();
-        append_header(b'$', word.len(), out);
+        append_header(b'$', word.len() as u64, out);
         out.extend_from_slice(word);
         out.extend_from_slice(b"\r\n");
     }
-}
-
-fn append_header(sigil: u8, count: usize, out: &mut Vec<u8>) {
-    out.push(sigil);
-    // Too few for a call that copies them.
-    itoa::Buffer::new().format(count).bytes().for_each(|digit| out.push(digit));
-    out.extend_from_slice(b"\r\n");
 }
 
 #[cfg(test)]

@@ -270,6 +270,7 @@ impl<'a> Action<'a> {
 }
 
 impl Condition<'_> {
+    #[inline]
     #[must_use]
     pub fn is_met(self, held: Option<Held<'_>>) -> bool {
         match self {

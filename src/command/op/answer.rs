@@ -61,7 +61,18 @@ impl<'a> Answer<'a> {
         Self::List(vec![text(wall_ms / 1000), text(wall_ms % 1000 * 1000)])
     }
 
+    #[inline(always)]
     pub fn write(&self, reply: &mut ReplyWriter<'_>) {
+        // The most common answers need no call.
+        match self {
+            Self::Bulk(value) => reply.bulk(value),
+            Self::Integer(number) => reply.integer(*number),
+            Self::Ok => reply.ok(),
+            _ => self.write_any(reply),
+        }
+    }
+
+    fn write_any(&self, reply: &mut ReplyWriter<'_>) {
         match self {
             Self::Bulk(value) => reply.bulk(value),
             Self::Error(error) => reply.error(error),

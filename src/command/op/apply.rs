@@ -39,14 +39,17 @@ impl Refusal {
 impl<'a> Op<'a> {
     /// What the operation does at `wall_ms` to the held value, and what it answers. `held` is `None` if
     /// the key does not exist.
-    #[inline]
+    #[inline(always)]
     #[must_use]
     pub fn apply<'h>(&self, held: Option<Held<'h>>, wall_ms: u64) -> (Effect<'a>, Answer<'h>) {
-        // The most common action needs no call.
-        if matches!(self.action, Action::Get) {
-            (Effect::None, shown(held))
-        } else {
-            self.apply_any(held, wall_ms)
+        // The most common actions need no call.
+        match self.action {
+            Action::Get => (Effect::None, shown(held)),
+            Action::Set { value, condition, reply, expiry } => {
+                set(held, value, (condition, reply), expiry, wall_ms)
+            }
+            Action::Increment { by } => number::increment(held, by),
+            _ => self.apply_any(held, wall_ms),
         }
     }
 
@@ -101,6 +104,7 @@ impl<'a> Op<'a> {
     }
 }
 
+#[inline(always)]
 fn set<'a, 'h>(
     held: Option<Held<'h>>,
     value: &'a [u8],

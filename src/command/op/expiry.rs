@@ -20,6 +20,7 @@ pub(super) enum End {
 
 impl Expiry {
     /// The new expiry if the operation is carried out at `wall_ms`.
+    #[inline]
     pub(super) fn end(self, held: Option<Held<'_>>, wall_ms: u64) -> End {
         let at = match self {
             Self::At(at) => at,

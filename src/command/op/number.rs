@@ -16,12 +16,16 @@ use crate::proto::integer;
 pub(super) const OVERFLOW: &str = "ERR increment or decrement would overflow";
 const NAN_OR_INFINITY: &str = "ERR increment would produce NaN or Infinity";
 
+#[inline]
 pub(super) fn increment<'a, 'h>(held: Option<Held<'_>>, by: i64) -> (Effect<'a>, Answer<'h>) {
     let Some(before) = held.map_or(Some(0), |held| integer(held.value)) else {
         return (Effect::None, Answer::error(NOT_AN_INTEGER));
     };
     match before.checked_add(by) {
-        Some(sum) => (Effect::put(sum.to_string().into_bytes(), held), Answer::Integer(sum)),
+        Some(sum) => {
+            let digits = itoa::Buffer::new().format(sum).as_bytes().to_vec();
+            (Effect::put(digits, held), Answer::Integer(sum))
+        }
         None => (Effect::None, Answer::error(OVERFLOW)),
     }
 }
