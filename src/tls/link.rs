@@ -201,14 +201,15 @@ impl Link {
     }
 
     /// Encrypts `plain` and sends it as far as `socket` takes it. Returns how many bytes of `plain` have left in
-    /// full; the next call must begin with the others.
+    /// full; the others must be the next to be offered, in one piece or several.
     pub fn send(&mut self, plain: &[u8], socket: &mut dyn Write) -> io::Result<usize> {
         let mut taken = 0;
         loop {
             if !self.flush(socket)? {
                 return Ok(taken);
             }
-            taken = (taken + std::mem::take(&mut self.ahead)).min(plain.len());
+            let left = self.ahead.min(plain.len() - taken);
+            (taken, self.ahead) = (taken + left, self.ahead - left);
             let State::Begun(connection) = &mut self.state else { return Ok(taken) };
             if taken == plain.len() || !self.is_open {
                 return Ok(taken);

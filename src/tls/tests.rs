@@ -89,6 +89,32 @@ fn connect(here: &mut Tls, there: &mut Tls) -> [Option<String>; 2] {
 }
 
 #[test]
+fn what_a_full_socket_has_left_may_be_offered_in_shorter_pieces() {
+    struct Full;
+    impl std::io::Write for Full {
+        fn write(&mut self, _: &[u8]) -> std::io::Result<usize> {
+            Err(std::io::ErrorKind::WouldBlock.into())
+        }
+
+        fn flush(&mut self) -> std::io::Result<()> {
+            Ok(())
+        }
+    }
+    let (mut here, mut there) = (node(2, &[1], AskClients::No), node(1, &[1], AskClients::No));
+    let to = members(1);
+    let mut dialer = Link::dial(&here, to.address(to.me())).expect("it has a name");
+    let mut acceptor = Link::accept(LOCAL);
+    assert!(talk((&mut here, &mut dialer), (&mut there, &mut acceptor)).iter().all(Result::is_ok));
+    assert_eq!(dialer.send(b"one two", &mut Full).expect("it is only full"), 0);
+    let (mut wire, mut plain) = (Vec::new(), Vec::new());
+    for piece in ["one", " two three"] {
+        assert_eq!(dialer.send(piece.as_bytes(), &mut wire).expect("memory takes it"), piece.len());
+    }
+    acceptor.receive(&mut there, &wire, &mut plain).expect("valid");
+    assert_eq!(plain, b"one two three");
+}
+
+#[test]
 fn nodes_believe_each_other_by_their_secrets() {
     let no = AskClients::No;
     // While a secret is changed node by node, in either order.
