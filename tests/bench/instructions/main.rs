@@ -23,13 +23,14 @@ const VALUE: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789a
 /// Set for the process that callgrind runs: the name of its benchmark.
 const CHOSEN: &str = "QUORATE_BENCHMARK";
 
-const BENCHMARKS: [(&str, fn()); 13] = [
+const BENCHMARKS: [(&str, fn()); 14] = [
     ("parse-set", parse),
     ("reply-value", reply),
     ("execute-get-p1", || serve(1, 0, "GET", 1)),
     ("execute-set-p1", || serve(1, 0, "SET", 1)),
     ("execute-get-p16", || serve(1, 0, "GET", 16)),
     ("execute-set-p16", || serve(1, 0, "SET", 16)),
+    ("execute-incr-p16", || serve(1, 0, "INCR", 16)),
     ("execute-get-p128", || serve(1, 0, "GET", 128)),
     ("execute-set-p128", || serve(1, 0, "SET", 128)),
     ("replicate-strong-get-p128", || serve(3, 0, "GET", 128)),
@@ -77,6 +78,7 @@ fn counted(work: &mut dyn FnMut()) {
 fn pipelines(command: &str, depth: usize) -> Vec<String> {
     let request = |number| match command {
         "GET" => format!("*2\r\n$3\r\nGET\r\n$16\r\nkey:{number:012}\r\n"),
+        "INCR" => format!("*2\r\n$4\r\nINCR\r\n$16\r\nsum:{number:012}\r\n"),
         _ => format!("*3\r\n$3\r\nSET\r\n$16\r\nkey:{number:012}\r\n$64\r\n{VALUE}\r\n"),
     };
     (0..REQUESTS)
@@ -90,7 +92,10 @@ fn parse() {
     counted(&mut || {
         for bytes in &pipelines {
             let requests = resp::pipeline(bytes.as_bytes(), 16, &Limits::DEFAULT, &mut workspace);
-            assert_eq!(requests.filter(|(args, _)| Command::parse(*args).is_ok()).count(), 16);
+            assert_eq!(
+                requests.filter(|(args, _)| black_box(Command::called(*args)).1.is_ok()).count(),
+                16
+            );
         }
     });
 }
@@ -111,9 +116,15 @@ fn serve(nodes: usize, db: u8, command: &str, depth: usize) {
     cluster.advance(Millis(3000));
     let client = cluster.connect(0);
     cluster.ask(client, format!("SELECT {db}\r\n").as_bytes());
-    pipelines("SET", 128).iter().for_each(|bytes| drop(cluster.ask(client, bytes.as_bytes())));
+    for bytes in pipelines(if command == "INCR" { command } else { "SET" }, 128) {
+        cluster.ask(client, bytes.as_bytes());
+    }
     let pipelines = pipelines(command, depth);
-    let reply = if command == "GET" { format!("$64\r\n{VALUE}\r\n") } else { "+OK\r\n".into() };
+    let reply = match command {
+        "GET" => format!("$64\r\n{VALUE}\r\n"),
+        "INCR" => ":2\r\n".into(),
+        _ => "+OK\r\n".into(),
+    };
     let replies = reply.repeat(depth);
     counted(&mut || {
         for bytes in &pipelines {
