@@ -23,6 +23,12 @@ pub trait Transport {
     /// then calls [`Node::handle_close`] after the turn.
     fn send(&mut self, link: LinkId, bytes: &[u8]) -> usize;
 
+    /// Sends bytes that are in several places with one call, as far as that is possible now, and returns how many.
+    /// [`Transport::send`] gets the rest.
+    fn send_together(&mut self, _: LinkId, _parts: [&[u8]; 3]) -> usize {
+        0
+    }
+
     /// From now on these are the members to dial.
     fn set_members(&mut self, _: &Members) {}
 
@@ -114,9 +120,15 @@ where
 /// Writes until there is no more output or the link takes no more.
 fn write_out<T: Transport + ?Sized>(node: &mut Node, transport: &mut T, link: LinkId) {
     loop {
-        let bytes = node.output(link);
+        let parts @ [bytes, more, _] = node.output(link);
         if bytes.is_empty() {
             return;
+        }
+        if !more.is_empty()
+            && let taken @ 1.. = transport.send_together(link, parts)
+        {
+            node.consume(link, taken);
+            continue;
         }
         let offered = bytes.len();
         let taken = transport.send(link, bytes);

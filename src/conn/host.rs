@@ -1,9 +1,10 @@
 //! What a connection needs of its owner.
 
-use super::{Connection, Done, Note, Request, Ticket};
+use super::{Connection, Done, Note, Request, Run, Ticket, Wait};
 use crate::{
     acl::{Denial, Login, LoginError, WRONG_PASSWORD},
-    command::Spec,
+    buffer::Shared,
+    command::{Spec, op::Op},
     proto::{
         Args,
         http::{Get, Page, Refusal},
@@ -17,6 +18,27 @@ use crate::{
 pub trait Host {
     /// Carries out a request, or begins to.
     fn execute(&mut self, request: Request<'_>) -> Done;
+
+    /// Whether an operation can be answered at once, and nobody wants to see it by itself. Then
+    /// [`Host::execute_direct`] and [`Host::end_run`] may stand for `begin`, `execute` and `end`.
+    fn is_direct(&self, _db: Db, _op: &Op<'_>) -> bool {
+        false
+    }
+
+    /// Carries out such an operation. It writes the reply, or gives the value that is the reply. Returns what
+    /// that must wait for.
+    fn execute_direct(
+        &mut self,
+        _db: Db,
+        _hashed: Option<&Key<'_>>,
+        _op: &Op<'_>,
+        _reply: (&mut ReplyWriter<'_>, &mut Option<Shared>),
+    ) -> Option<Wait> {
+        unreachable!("no operation of this host is direct")
+    }
+
+    /// Such operations were answered. If they wait, [`Host::note`] follows.
+    fn end_run(&mut self, _db: Db, _run: &Run<'_>) {}
 
     /// Requests for these keys will probably follow. What `hashed` gets, in their order, comes back with them.
     fn prefetch<'k>(
@@ -103,14 +125,14 @@ pub trait Host {
     /// A request was answered. `failed` is the error code, if any.
     fn end(&mut self, _called: &'static Spec, _args: Args<'_>, _failed: Option<&'static str>) {}
 
-    /// The reply to a request has to wait. The note is kept until it leaves
+    /// The replies to so many requests like this one have to wait. The note is kept until they leave
     /// ([`super::Connection::take_ended`]). `alike` is that of an earlier request
-    /// whose reply will leave together with this one; it may stand for both. What is appended to
+    /// whose reply will leave together with these; it may stand for all. What is appended to
     /// `words` is kept with a new note.
     fn note(
         &mut self,
-        _called: &'static Spec,
-        _args: Args<'_>,
+        _request: (&'static Spec, Args<'_>),
+        _times: u32,
         _alike: Option<&mut Note>,
         _words: &mut Vec<u8>,
     ) -> Option<Note> {

@@ -5,6 +5,8 @@
 //! nodes, sockets and clocks: its owner moves the bytes, reports which waits are over, gives
 //! deferred replies ([`Connection::reply`]), and closes what [`Connection::is_finished`].
 //!
+//! Operations that need nobody else take a shorter way (`direct`).
+//!
 //! - Replies are in the order of their requests, and the same however the input was cut.
 //! - While paused it parses nothing. So replies exceed their limit by one at most, and no more than
 //!   [`Limits::requests_open_max`] are deferred. It may still read ahead
@@ -15,6 +17,7 @@
 
 use std::sync::Arc;
 
+pub use direct::Run;
 use dropping::{Dropped, Dropping};
 use gate::Gate;
 pub use gate::Wait;
@@ -40,6 +43,7 @@ use crate::{
     store::Key,
 };
 
+mod direct;
 mod dropping;
 mod gate;
 mod hold;
@@ -51,6 +55,7 @@ mod notes;
 mod own;
 mod pipeline;
 mod replies;
+mod spliced;
 mod view;
 
 /// A command that the connection can't answer by itself.
@@ -246,8 +251,14 @@ impl Connection {
         self.replies.is_open(ticket)
     }
 
-    /// Reply bytes that may be sent.
+    /// The next reply bytes that may be sent; empty only if there are none.
     pub fn output(&self) -> &[u8] {
+        self.output_parts()[0]
+    }
+
+    /// The same, and what follows if a large value is among them.
+    #[inline]
+    pub fn output_parts(&self) -> [&[u8]; 3] {
         self.replies.output()
     }
 
@@ -425,7 +436,8 @@ impl Connection {
                 bytes.len()
             }
             Step::Complete { args, consumed, style } => {
-                if !self.request(args, None, self.spoken(style), limits, host) {
+                let (called, command) = Command::called(args);
+                if !self.request((called, args), None, &command, self.spoken(style), limits, host) {
                     return None;
                 }
                 self.last.1 = consumed;
@@ -455,29 +467,22 @@ impl Connection {
     /// Takes one request. Returns false if it must wait.
     fn request(
         &mut self,
-        args: Args<'_>,
+        (called, args): (Option<&'static Spec>, Args<'_>),
         hashed: Option<&Key<'_>>,
+        command: &Result<Command<'_>, CommandError<'_>>,
         style: Style,
         limits: &Limits,
         host: &mut impl Host,
     ) -> bool {
-        let (called, command);
-        match Spec::of(args) {
-            Ok(spec) => {
-                called = Some(spec);
-                command = Command::of(spec, args);
-            }
-            Err(error) => (called, command) = (None, Err(error)),
-        }
         if self.multi.is_open() && !command.as_ref().is_ok_and(multi::is_immediate) {
-            self.queue(args, command, style, limits, host);
+            self.queue(args, *command, style, limits, host);
             return true;
         }
         let never_waits = matches!(command, Ok(Command::Op { .. })) && !self.readonly;
         if !never_waits && command.as_ref().is_ok_and(|command| self.pause_before(command, host)) {
             return false;
         }
-        self.answer((called, args), hashed, &command, style, limits, host);
+        self.answer((called, args), hashed, command, style, limits, host);
         true
     }
 
@@ -529,7 +534,7 @@ impl Connection {
                 host.end(called, args, answered.failed);
             }
             Some(called) => {
-                self.replies.remember(|alike, words| host.note(called, args, alike, words));
+                self.replies.remember(|alike, words| host.note((called, args), 1, alike, words));
             }
             None => {
                 host.refuse(command.err().and_then(|error| error.spec()), answered.failed);

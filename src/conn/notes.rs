@@ -25,8 +25,8 @@ pub struct Note {
 }
 
 impl Note {
-    pub const fn new(called: &'static Spec, since: Instant, timed: Option<Db>) -> Self {
-        Self { called, since, times: 1, timed, failed: None, words: 0..0 }
+    pub const fn new(called: &'static Spec, times: u32, since: Instant, timed: Option<Db>) -> Self {
+        Self { called, since, times, timed, failed: None, words: 0..0 }
     }
 }
 

@@ -6,6 +6,7 @@ use smallvec::SmallVec;
 use super::{Connection, Host};
 use crate::{
     acl::Login,
+    command::Command,
     limits::Limits,
     proto::{Args, Dialect, Progress, Style, Workspace, resp},
     record::Db,
@@ -37,16 +38,30 @@ impl Connection {
             let keys = requests.clone().map(|(args, _)| likely_key(args));
             host.prefetch(self.db, keys, |key| hashed.push(key));
         }
-        let (mut taken, mut hashed) = (0, hashed.iter());
+        let (mut taken, mut hashed, mut run) = (0, hashed.iter(), None);
+        let mut is_direct = self.is_direct();
         for (args, size) in requests {
-            if !self.takes_pipelines()
-                || !self.request(args, hashed.next(), self.spoken(Style::Resp), limits, host)
+            let (hashed, (called, command)) = (hashed.next(), Command::called(args));
+            if is_direct
+                && let (Some(called), Ok(Command::Op { op, .. })) = (called, &command)
+                && self.may_direct((called, args), op, host)
             {
-                break;
+                self.answer_direct((called, args), hashed, op, &mut run, host);
+            } else {
+                self.end_run(&mut run, host);
+                let style = self.spoken(Style::Resp);
+                if !self.request((called, args), hashed, &command, style, limits, host) {
+                    break;
+                }
+                is_direct = self.is_direct();
             }
             (self.last.1, taken) = (size, taken + size);
             self.maybe_pause(limits);
+            if !self.takes_pipelines() {
+                break;
+            }
         }
+        self.end_run(&mut run, host);
         taken
     }
 

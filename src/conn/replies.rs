@@ -14,12 +14,13 @@ use super::{
     Done, Gate, Note, Ticket, Wait,
     hold::{Hold, Reader, begin_frame, drop_frame, end_frame},
     notes::Notes,
+    spliced::Spliced,
 };
 use crate::{
-    buffer::OutBuf,
+    buffer::{OutBuf, Shared},
     probe::{Mutant, planted},
     proto::{
-        Style,
+        Style, append_header,
         reply::{ReplyWriter, error_code},
     },
 };
@@ -32,6 +33,7 @@ const PLACES_KEPT: usize = 16;
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Replies {
     output: OutBuf,
+    spliced: Spliced,
     /// Bytes that have left `output`.
     written: u64,
     /// Bytes that were sent.
@@ -163,6 +165,47 @@ impl Replies {
         self.pass_to_hold();
     }
 
+    /// Whether the next reply goes straight to the output, without a frame.
+    pub(super) fn is_direct(&self) -> bool {
+        self.places.is_empty() && self.hold.is_none()
+    }
+
+    /// Writes it there. Returns where it begins, what it must wait for, and its error code. Unless the reply
+    /// before it has the same wait and code, [`Replies::begin_run`] must follow.
+    #[inline(always)]
+    pub(super) fn write_direct(
+        &mut self,
+        style: Style,
+        write: impl FnOnce(&mut ReplyWriter<'_>) -> Option<Wait>,
+    ) -> (u64, Option<Wait>, Option<&'static str>) {
+        let before = self.output.len();
+        let wait = write(&mut ReplyWriter::new(&mut self.output, style));
+        let reply = self.output.pending().get(before..).unwrap_or_default();
+        (self.written + before as u64, wait, error_code(reply, style))
+    }
+
+    /// Writes a value as the reply that [`Replies::write_direct`] has left empty.
+    #[cold]
+    pub(super) fn splice(&mut self, value: Shared) {
+        append_header(b'$', value.bytes().len() as u64, self.output.tail());
+        self.spliced.push(self.end(), value);
+        self.output.extend(b"\r\n");
+    }
+
+    #[inline]
+    pub(super) fn begin_run(
+        &mut self,
+        start: u64,
+        wait: Option<Wait>,
+        failed: Option<&'static str>,
+    ) {
+        if let Some(wait) = wait {
+            self.gate.hold(start, wait);
+        }
+        self.last = Answered { failed, held: wait.map_or(Held::No, Held::Gate), alone: false };
+        self.silent = false;
+    }
+
     pub(super) const fn last(&self) -> Answered {
         self.last
     }
@@ -270,11 +313,12 @@ impl Replies {
         place.is_some_and(|place| place.reply.is_none())
     }
 
-    /// Bytes that may be sent.
-    pub(super) fn output(&self) -> &[u8] {
+    /// See [`super::Connection::output_parts`].
+    #[inline]
+    pub(super) fn output(&self) -> [&[u8]; 3] {
         match &self.hold {
-            Some(hold) => hold.pending(),
-            None => self.free(),
+            Some(hold) => [hold.pending(), &[], &[]],
+            None => self.spliced.parts(self.free(), self.written),
         }
     }
 
@@ -301,7 +345,10 @@ impl Replies {
                 hold.output().consume(count);
                 self.pass_to_hold();
             }
-            None => self.pass_on(count),
+            None => {
+                let count = self.spliced.consume(count, self.written);
+                self.pass_on(count);
+            }
         }
     }
 
@@ -358,15 +405,15 @@ impl Replies {
             Some(hold) => hold.size(),
             None => 0,
         };
-        self.output.len() + self.behind + self.expected + held
+        self.output.len() + self.spliced.memory() + self.behind + self.expected + held
     }
 
     /// Memory held, in bytes.
     pub(super) fn memory(&self) -> usize {
         let places = self.places.capacity() * size_of::<Place>();
-        let noted = self.notes.memory();
+        let more = self.notes.memory() + self.spliced.memory();
         let held = self.hold.as_ref().map_or(0, |hold| hold.memory());
-        self.output.capacity() + self.fresh.capacity() + self.held + places + noted + held
+        self.output.capacity() + self.fresh.capacity() + self.held + places + more + held
     }
 
     /// Checks the invariants of this module, and the counts.

@@ -310,17 +310,17 @@ impl Node {
         self.actions.pop_front()
     }
 
-    /// The bytes to write to a link now.
-    pub fn output(&mut self, link: LinkId) -> &[u8] {
+    /// The bytes to write to a link now, in this order. Empty parts are at the end.
+    #[inline]
+    pub fn output(&mut self, link: LinkId) -> [&[u8]; 3] {
         let held = self.replica.group_commit.holds_peers();
-        if !held {
+        if !held && self.links.peer(link).is_some() {
             self.refill(link);
         }
         match self.links.end(link) {
-            Some(End::Client { connection, .. }) => connection.output(),
-            Some(End::Peer(_)) if held => &[],
-            Some(End::Peer(peer)) => peer.out.pending(),
-            None => &[],
+            Some(End::Client { connection, .. }) => connection.output_parts(),
+            Some(End::Peer(peer)) if !held => [peer.out.pending(), &[], &[]],
+            Some(End::Peer(_)) | None => [&[]; 3],
         }
     }
 

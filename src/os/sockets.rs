@@ -9,7 +9,7 @@
 //! - `ready` holds exactly the open links with something unread, each once.
 
 use std::collections::BTreeMap;
-use std::io;
+use std::io::{self, IoSlice, Write as _};
 use std::net::{Shutdown, SocketAddr};
 
 use mio::{Interest, Registry, Token, event::Event, net::TcpStream};
@@ -40,6 +40,8 @@ use crate::{
 /// The most that is read from one link in one turn: enough for hundreds of pipelined requests, little enough
 /// that others need not wait long.
 const SCRATCH_SIZE: usize = 128 * 1024;
+/// Parts up to this size are joined before they are encrypted: each would be a record and a system call.
+const JOINED_SIZE_MAX: usize = 256 * 1024;
 
 /// All sockets of a reactor except its listeners.
 pub(super) struct Sockets {
@@ -442,6 +444,22 @@ impl Transport for Sockets {
             debug!("link {} failed: {error}", link.0);
             socket.state = State::Dead;
             self.dead.push(link);
+        }
+        taken
+    }
+
+    fn send_together(&mut self, link: LinkId, parts: [&[u8]; 3]) -> usize {
+        let socket = self.slab.get_mut(key(link)).filter(|socket| socket.state == State::Open);
+        let Some(socket) = socket else { return 0 };
+        let size: usize = parts.iter().map(|part| part.len()).sum();
+        if matches!(socket.layer, Layer::Tls(_)) {
+            return if size <= JOINED_SIZE_MAX { self.send(link, &parts.concat()) } else { 0 };
+        }
+        // After a failure `send` fails too, and handles it.
+        let taken = socket.stream.write_vectored(&parts.map(IoSlice::new)).unwrap_or(0);
+        if taken == size {
+            // This ends the wait for room, without a write.
+            self.send(link, &[]);
         }
         taken
     }

@@ -2,7 +2,7 @@
 
 use std::{
     fs,
-    io::{BufRead as _, BufReader, Read as _, Write as _},
+    io::{BufRead as _, BufReader, Read, Write},
     net::{Ipv4Addr, Shutdown, TcpStream},
     path::PathBuf,
     sync::atomic::{AtomicBool, Ordering},
@@ -205,6 +205,39 @@ fn clients_speak_tls_or_plain_text_on_one_port() {
     let mut client = connect(nodes.ports[0], &secret);
     assert_eq!(ask(&mut client, "QUIT"), "OK\n");
     client.read_to_string(&mut rest).expect("an orderly end");
+}
+
+/// Large values are sent from the store, in as many pieces as the socket wants, while they are overwritten.
+#[test]
+fn large_values_reach_a_late_reader_as_they_were_read() {
+    fn check(mut stream: impl Read + Write) {
+        let (mut requests, mut expected) = (b"PING\r\n".to_vec(), b"+PONG\r\n".to_vec());
+        for size in [60_000, 400_000] {
+            let mut value: Vec<u8> = (0..size).map(|at| (at % 251) as u8).collect();
+            requests.extend(format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${size}\r\n").bytes());
+            requests.extend([&value, &b"\r\n"[..]].concat());
+            expected.extend(b"+OK\r\n");
+            for letter in (b'a'..=b'z').cycle().take(60) {
+                requests.extend(b"*2\r\n$3\r\nGET\r\n$1\r\nk\r\n");
+                requests.extend(format!("SETRANGE k 9 {}\r\n", char::from(letter)).bytes());
+                expected.extend(format!("${size}\r\n").bytes());
+                expected.extend(&value);
+                expected.extend(format!("\r\n:{size}\r\n").bytes());
+                value[9] = letter;
+            }
+        }
+        stream.write_all(&requests).expect("it reads");
+        let mut replies = vec![0; expected.len()];
+        stream.read_exact(&mut replies).expect("it answers");
+        assert!(replies == expected);
+    }
+    let secret = secret();
+    let mut nodes = Nodes::prepare(1, &[]);
+    write_secrets(&nodes, 0, &[&secret]);
+    start(&mut nodes, 0, &[]);
+    wait_for_strong(nodes.ports[0]);
+    check(connect(nodes.ports[0], &secret).into_inner());
+    check(nodes.client(0).stream());
 }
 
 #[test]

@@ -70,7 +70,7 @@ pub(super) fn ask(node: &mut Node, now_ms: u64, request: &[u8]) -> String {
     let link = LinkId(1 << 16);
     node.handle_open(now, link, Origin::Accepted(Addresses::UNKNOWN));
     node.handle_bytes(now, link, request);
-    String::from_utf8_lossy(node.output(link)).into_owned()
+    String::from_utf8_lossy(&node.output(link).concat()).into_owned()
 }
 
 struct Host {

@@ -69,9 +69,9 @@ pub(crate) struct Load {
 }
 
 impl Load {
-    pub(crate) fn on_begun(&mut self, db: Db) {
+    pub(crate) fn on_begun(&mut self, db: Db, count: u32) {
         if let Some(begun) = self.begun.get_mut(usize::from(db.number())) {
-            *begun += 1;
+            *begun += u64::from(count);
         }
     }
 
@@ -95,17 +95,17 @@ impl Load {
         }
     }
 
-    /// An operation is answered in the turn that it came in, as most are.
+    /// So many operations are answered in the turn that they came in, as most are.
     #[inline]
-    pub(crate) fn on_instant(&mut self, now: Instant, db: Db) {
+    pub(crate) fn on_instant(&mut self, now: Instant, db: Db, count: u32) {
         let latencies = &mut self.latencies[db.index()];
         match latencies.current.buckets.first_mut() {
             Some(first) if now < latencies.began + WINDOW => {
-                *first += 1;
-                latencies.current.total += 1;
-                latencies.ever.record(0, 1);
+                *first += count;
+                latencies.current.total += u64::from(count);
+                latencies.ever.record(0, count.into());
             }
-            _ => latencies.record(now, 0, 1),
+            _ => latencies.record(now, 0, count),
         }
     }
 
@@ -401,7 +401,7 @@ mod tests {
         assert!(text.contains("latency_us_strong:count=2,p50=2"), "{text}");
         assert!(!text.contains("latency_us_quorum") && !text.contains("log_syncs"), "{text}");
         load.measured.get_or_insert_default().log_syncs.record(100, 3);
-        load.on_begun(Db::QUORUM);
+        load.on_begun(Db::QUORUM, 1);
         text.clear();
         load.write(at(5), &mut text);
         load.write_memory(0, &mut text);

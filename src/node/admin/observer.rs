@@ -91,11 +91,22 @@ impl Observer {
     /// A request was answered in the turn that received it.
     #[inline]
     pub(crate) fn count(&mut self, called: &'static Spec, failed: Option<&'static str>) {
+        self.count_many(called, failed, 1);
+    }
+
+    /// The same for so many, of which at most one has failed.
+    #[inline]
+    pub(crate) fn count_many(
+        &mut self,
+        called: &'static Spec,
+        failed: Option<&'static str>,
+        times: u32,
+    ) {
         if failed.is_some() {
             self.count_error(failed);
         }
         if let Some(calls) = self.calls.get_mut(called.number) {
-            calls.calls += 1;
+            calls.calls += u64::from(times);
             calls.failed += u64::from(failed.is_some());
         }
     }
@@ -128,9 +139,8 @@ impl Observer {
         asker: impl FnOnce() -> Asker,
     ) {
         let micros = now.mono.as_micros().saturating_sub(note.since.as_micros());
-        self.count(note.called, note.failed);
+        self.count_many(note.called, note.failed, note.times);
         if let Some(calls) = self.calls.get_mut(note.called.number) {
-            calls.calls += u64::from(note.times - 1);
             calls.micros += micros * u64::from(note.times);
         }
         self.latency.note(now, "command", micros, &self.settings);

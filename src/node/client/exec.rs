@@ -225,7 +225,7 @@ impl Executor<'_> {
         if !parts.iter().all(Part::is_read) {
             self.wrote.note(place.db);
         }
-        self.stats.load.on_begun(place.db);
+        self.stats.load.on_begun(place.db, 1);
         self.asked.on_begun(self.now.mono, place.ticket, place.db);
         let expected = parts.iter().map(|part| self.expected_of(place.db, part)).sum();
         let fan_out = self.fan_outs.begin_shaped((self.link, place.ticket), shape, parts.len());
@@ -250,7 +250,7 @@ impl Executor<'_> {
         if !parts.iter().all(Part::is_read) {
             self.wrote.note(place.db);
         }
-        self.stats.load.on_begun(place.db);
+        self.stats.load.on_begun(place.db, 1);
         if place.db == Db::EVENTUAL && self.peers.service == Service::Full {
             let (mut answers, mut batch) = (Vec::new(), None);
             for part in parts {
@@ -320,7 +320,7 @@ impl Executor<'_> {
         let slots = slots_of(step.keys(), self.replica.store.slots()).unwrap_or_default();
         if how == How::Move && place.db == Db::STRONG && !slots.1.is_empty() {
             self.wrote.note(place.db);
-            self.stats.load.on_begun(place.db);
+            self.stats.load.on_begun(place.db, 1);
             self.asked.on_begun(self.now.mono, place.ticket, place.db);
             let number = self.renames.begin((self.link, place.ticket), from, to);
             let mut builder = Builder::new(std::iter::empty());

@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use crate::{
     acl::{Denial, Login, LoginError, User},
-    command::op::Answer,
-    conn::{Connection, Done, Ticket, Transaction, Wait},
+    buffer::Shared,
+    command::op::{Answer, Op},
+    conn::{Connection, Done, Run, Ticket, Transaction, Wait},
     members::Members,
     node::{
         LinkId, Proof,
@@ -101,12 +102,36 @@ impl Host for Executor<'_> {
         let place = Place { db, ticket, readonly, behind };
         let reply = &mut reply;
         match command {
-            Command::Op { name, op } => {
-                let hashed = hashed.filter(|key| std::ptr::eq(key.bytes, op.key));
-                let key = hashed.copied().unwrap_or_else(|| self.replica.store.key(op.key));
-                self.op(place, name, key, op, reply)
-            }
+            Command::Op { name, op } => self.op(place, name, self.key(hashed, op), op, reply),
             other => self.dispatch(place, other, (user, transaction), reply),
+        }
+    }
+
+    #[inline(always)]
+    fn is_direct(&self, db: Db, op: &Op<'_>) -> bool {
+        let is_observed = self.observer.feed.is_on() || self.observer.settings.slower_than_us == 0;
+        !is_observed && self.needs_nobody(db, op)
+    }
+
+    #[inline(always)]
+    fn execute_direct(
+        &mut self,
+        db: Db,
+        hashed: Option<&Key<'_>>,
+        op: &Op<'_>,
+        reply: (&mut ReplyWriter<'_>, &mut Option<Shared>),
+    ) -> Option<Wait> {
+        self.direct_op(db, self.key(hashed, op), op, reply).map(Wait::Durable)
+    }
+
+    #[inline]
+    fn end_run(&mut self, db: Db, run: &Run<'_>) {
+        self.stats.load.on_begun(db, run.times);
+        if run.wait.is_some() {
+            self.timed = Some(db);
+        } else {
+            self.stats.load.on_instant(self.now.mono, db, run.times);
+            self.observer.count_many(run.called, run.failed, run.times);
         }
     }
 
@@ -185,8 +210,8 @@ impl Host for Executor<'_> {
     #[inline]
     fn note(
         &mut self,
-        called: &'static Spec,
-        args: Args<'_>,
+        (called, args): (&'static Spec, Args<'_>),
+        times: u32,
         alike: Option<&mut Note>,
         words: &mut Vec<u8>,
     ) -> Option<Note> {
@@ -195,14 +220,14 @@ impl Host for Executor<'_> {
             && (note.called.number, note.since, note.timed) == (called.number, since, timed)
             && settings.slower_than_us != 0
         {
-            note.times += 1;
+            note.times += times;
             return None;
         }
         let is_shown = !std::mem::take(&mut self.joined) || settings.slower_than_us == 0;
         if is_shown && slow_log::is_on(settings) {
             slow_log::pack(called, args, words);
         }
-        Some(Note::new(called, since, timed))
+        Some(Note::new(called, times, since, timed))
     }
 
     fn refuse(&mut self, called: Option<&'static Spec>, code: Option<&'static str>) {
@@ -211,6 +236,13 @@ impl Host for Executor<'_> {
 }
 
 impl Executor<'_> {
+    /// The key of an operation. `hashed` is a guess.
+    #[inline(always)]
+    fn key<'k>(&self, hashed: Option<&Key<'k>>, op: &Op<'k>) -> Key<'k> {
+        let hashed = hashed.filter(|key| std::ptr::eq(key.bytes, op.key));
+        hashed.copied().unwrap_or_else(|| self.replica.store.key(op.key))
+    }
+
     /// Kept apart from operations on one key, which should not pay for its large stack frame.
     #[inline(never)]
     fn dispatch(

@@ -20,6 +20,7 @@ pub(crate) fn carry_out(
     now: Now,
     (replica, peers): (&mut Replica, &mut Peers),
     db: Db,
+    key: Key<'_>,
     op: &Op<'_>,
 ) -> Answer<'static> {
     if !op.is_read()
@@ -30,7 +31,7 @@ pub(crate) fn carry_out(
     match op.action {
         Action::Set { value, expiry, .. } => {
             if let Some(expires_at_ms) = expiry.unheld(now.wall_ms) {
-                let record = replica.set(now, db, op.key, value, expires_at_ms);
+                let record = replica.set_at(now, db, key, value, expires_at_ms);
                 peers.iter_mut().for_each(|peer| {
                     peer.outbox.push_record(record);
                 });
@@ -42,9 +43,7 @@ pub(crate) fn carry_out(
         Action::Delete => Answer::Integer(i64::from(delete(now, (replica, peers), db, op.key))),
         _ => {
             debug_assert!(op.is_read(), "others are for the strong database");
-            op.apply(held(replica, now.wall_ms, db, replica.store.key(op.key)), now.wall_ms)
-                .1
-                .into_owned()
+            op.apply(held(replica, now.wall_ms, db, key), now.wall_ms).1.into_owned()
         }
     }
 }
@@ -95,14 +94,14 @@ impl Node {
     ) {
         let origin = ReplyTo::Part { fan_out, index };
         let Self { paxos, replica, peers, rng, fan_outs, .. } = self;
+        let key = replica.store.key(op.key);
         match way {
             Way::Copy => {
-                let answer = carry_out(now, (replica, peers), db, op);
+                let answer = carry_out(now, (replica, peers), db, key, op);
                 let joined = fan_outs.on_part(fan_out, index, answer);
                 debug_assert!(joined.is_none(), "it is complete when the log has all parts");
             }
             Way::Majority { fast } if db == Db::STRONG => {
-                let key = replica.store.key(op.key);
                 paxos.submit(&mut Ctx { now, replica, peers, rng }, origin, key, op, fast);
             }
             Way::Majority { .. } if peers.service == Service::Relayed => {

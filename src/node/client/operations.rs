@@ -2,9 +2,10 @@
 //! written at once and waits only for the log. Otherwise it is deferred.
 
 use crate::{
+    buffer::Shared,
     command::{
         batch::{Builder, Call},
-        op::{Action, Answer, Op},
+        op::{Action, Answer, Condition, Op, SetReply},
     },
     conn::{Done, Host as _, Wait},
     log::Batch,
@@ -24,6 +25,10 @@ use crate::{
     store::Key,
 };
 
+/// A value of this size is sent from the store. Copying a shorter one takes less than the system call of its own that
+/// it would need in a pipeline.
+const SHARED_SIZE_MIN: usize = 48 * 1024;
+
 /// Who carries out an operation.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum By {
@@ -32,6 +37,12 @@ enum By {
     /// This node, as the leader of a cluster of one.
     LoneLeader,
     Majority,
+}
+
+impl By {
+    fn alone_in(db: Db) -> Self {
+        if db == Db::STRONG { Self::LoneLeader } else { Self::Copy }
+    }
 }
 
 impl Executor<'_> {
@@ -54,6 +65,81 @@ impl Executor<'_> {
         }
         let batch = self.at_once(by, place.db, key, op, |answer| answer.write(reply));
         self.end_op(by, place.db, batch)
+    }
+
+    /// Whether this node alone carries out an operation.
+    #[inline(always)]
+    pub(super) fn needs_nobody(&self, db: Db, op: &Op<'_>) -> bool {
+        self.peers.service == Service::Full
+            && match db {
+                Db::STRONG => self.paxos.leads_alone(self.replica),
+                _ => db == Db::EVENTUAL && !op.is_conditional(),
+            }
+    }
+
+    /// Carries out such an operation; the caller counts it. Returns the batch that the reply must wait for.
+    #[inline(always)]
+    pub(super) fn direct_op(
+        &mut self,
+        db: Db,
+        key: Key<'_>,
+        op: &Op<'_>,
+        (reply, large): (&mut ReplyWriter<'_>, &mut Option<Shared>),
+    ) -> Option<Batch> {
+        // Each arm is a copy of the same code, from which the compiler removes what other actions need.
+        match op.action {
+            Action::Get => self.direct_get(db, key, reply, large),
+            Action::Increment { by } => self.direct(db, key, reply, || Action::Increment { by }),
+            Action::Set {
+                value,
+                condition: Condition::Always,
+                reply: SetReply::Outcome,
+                expiry,
+            } => {
+                let (condition, outcome) = (Condition::Always, SetReply::Outcome);
+                self.direct(db, key, reply, || Action::Set {
+                    value,
+                    condition,
+                    reply: outcome,
+                    expiry,
+                })
+            }
+            _ => self.direct(db, key, reply, || op.action),
+        }
+    }
+
+    #[inline(never)]
+    fn direct_get(
+        &mut self,
+        db: Db,
+        key: Key<'_>,
+        reply: &mut ReplyWriter<'_>,
+        large: &mut Option<Shared>,
+    ) -> Option<Batch> {
+        let (op, mut is_large) = (Op::new(key.bytes, Action::Get), false);
+        let batch = self.at_once(By::alone_in(db), db, key, &op, |answer| match answer {
+            Answer::Bulk(value) if value.len() >= SHARED_SIZE_MIN => is_large = true,
+            _ => answer.write(reply),
+        });
+        if is_large {
+            *large = Some(self.replica.store.share(db, key).expect("the value is large"));
+        }
+        batch
+    }
+
+    #[inline(never)]
+    fn direct<'a>(
+        &mut self,
+        db: Db,
+        key: Key<'a>,
+        reply: &mut ReplyWriter<'_>,
+        action: impl FnOnce() -> Action<'a>,
+    ) -> Option<Batch> {
+        let op = Op::new(key.bytes, action());
+        if !op.is_read() {
+            self.wrote.note(db);
+        }
+        self.at_once(By::alone_in(db), db, key, &op, |answer| answer.write(reply))
     }
 
     /// Begins an operation that needs other members. Returns the expected size of the answer.
@@ -133,7 +219,7 @@ impl Executor<'_> {
         if !call.read_only {
             self.wrote.note(Db::STRONG);
         }
-        self.stats.load.on_begun(Db::STRONG);
+        self.stats.load.on_begun(Db::STRONG, 1);
         let (answer, batch) = self.run_here(call);
         answer.write(reply);
         self.end_op(By::LoneLeader, Db::STRONG, batch)
@@ -144,7 +230,7 @@ impl Executor<'_> {
         if !reads {
             self.wrote.note(place.db);
         }
-        self.stats.load.on_begun(place.db);
+        self.stats.load.on_begun(place.db, 1);
         if (place.db == Db::EVENTUAL || (place.readonly && reads))
             && self.peers.service == Service::Full
         {
@@ -158,7 +244,7 @@ impl Executor<'_> {
 
     /// Carries out an operation that needs no other member, and shows its answer. Returns the batch of
     /// the log that the answer must wait for.
-    #[inline]
+    #[inline(always)]
     fn at_once(
         &mut self,
         by: By,
@@ -181,7 +267,7 @@ impl Executor<'_> {
             traffic.on_looked_up(held.is_some());
             show(&op.apply(held, wall_ms).1);
         } else {
-            show(&self.local(db, op));
+            show(&local::carry_out(self.now, (self.replica, self.peers), db, key, op));
         }
         self.replica.group_commit.wait_for_key(db, op.key)
     }
@@ -192,7 +278,7 @@ impl Executor<'_> {
             // READONLY reads have no level.
             _ if by == By::Copy && db != Db::EVENTUAL => {}
             Some(_) => self.timed = Some(db),
-            None => self.stats.load.on_instant(self.now.mono, db),
+            None => self.stats.load.on_instant(self.now.mono, db, 1),
         }
         Done::Now(batch.map(Wait::Durable))
     }
@@ -240,6 +326,7 @@ impl Executor<'_> {
 
     /// Carries out an operation on this node's copy.
     pub(super) fn local(&mut self, db: Db, op: &Op<'_>) -> Answer<'static> {
-        local::carry_out(self.now, (self.replica, self.peers), db, op)
+        let key = self.replica.store.key(op.key);
+        local::carry_out(self.now, (self.replica, self.peers), db, key, op)
     }
 }

@@ -127,7 +127,8 @@ impl Node {
             let (quorum, mut ctx) = self.quorum(now);
             return quorum.submit(&mut ctx, origin, op);
         }
-        let answer = local::carry_out(now, (&mut self.replica, &mut self.peers), db, op);
+        let key = self.replica.store.key(op.key);
+        let answer = local::carry_out(now, (&mut self.replica, &mut self.peers), db, key, op);
         match self.replica.group_commit.wait_for_key(db, op.key) {
             Some(batch) => self.peers.relays.owed.push_back((batch, origin, answer)),
             None => self.deliver_answer(now, origin, answer),

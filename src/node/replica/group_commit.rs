@@ -237,6 +237,7 @@ impl GroupCommit {
     }
 
     /// The batch that must be durable before the state of a key is shown.
+    #[inline]
     pub(crate) fn wait_for_key(&self, db: Db, key: &[u8]) -> Option<Batch> {
         if self.is_idle() {
             return None;

@@ -146,11 +146,24 @@ impl Replica {
         value: &[u8],
         expires_at_ms: Option<u64>,
     ) -> &[u8] {
+        self.set_at(now, db, self.store.key(key), value, expires_at_ms)
+    }
+
+    /// The same for a key that is hashed already.
+    pub(crate) fn set_at(
+        &mut self,
+        now: Now,
+        db: Db,
+        hashed: Key<'_>,
+        value: &[u8],
+        expires_at_ms: Option<u64>,
+    ) -> &[u8] {
+        let key = hashed.bytes;
         let decide = |held: Option<Record<'_>>| {
             let version = self.clock.assign(now, held.map(|held| held.version));
             Some(Record { db, key, version, expires_at_ms, value: Some(value) })
         };
-        let encoded = self.store.update(db, self.store.key(key), decide);
+        let encoded = self.store.update(db, hashed, decide);
         let encoded = encoded.expect("a new version is above that of the last flush");
         if db == Db::USERS {
             self.changed_users.push(key.into());

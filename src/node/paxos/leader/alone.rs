@@ -34,7 +34,7 @@ impl Paxos {
 
     /// Executes an operation, and shows its answer and whether the key existed. Returns the batch
     /// of the log that the answer must wait for.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn execute_alone(
         &mut self,
         replica: &mut Replica,

@@ -1,0 +1,92 @@
+//! The short way from parser to reply, for operations on one key that need no other node.
+//!
+//! Their replies are written straight to the output, without a ticket or a place. Neighbours that are alike form a
+//! [`Run`], which has one mark at the gate and one note, and is counted once. Clients see no difference from the
+//! general way (`tests/direct.rs`).
+
+use super::{Connection, Host, Wait, own::ReplyMode};
+use crate::{
+    acl::Login,
+    command::{Spec, op::Op},
+    proto::{Args, Style},
+    store::Key,
+};
+
+/// Requests in a row of one command, whose replies wait for the same. One that failed is a run of its own.
+#[derive(Clone, Copy, Debug)]
+pub struct Run<'a> {
+    pub called: &'static Spec,
+    /// Those of the first request.
+    args: Args<'a>,
+    pub times: u32,
+    pub wait: Option<Wait>,
+    /// The error code of its reply.
+    pub failed: Option<&'static str>,
+}
+
+impl Connection {
+    /// Whether operations may take the short way, until a request takes the general one.
+    #[inline]
+    pub(super) fn is_direct(&self) -> bool {
+        self.reply_mode == ReplyMode::On
+            && !self.readonly
+            && !self.multi.is_open()
+            && self.replies.is_direct()
+    }
+
+    /// Whether this one may. If not, the general way has the error for it, if there is one.
+    #[inline(always)]
+    pub(super) fn may_direct(
+        &self,
+        (called, args): (&'static Spec, Args<'_>),
+        op: &Op<'_>,
+        host: &mut impl Host,
+    ) -> bool {
+        let is_allowed = || match &self.login {
+            Login::Default => true,
+            Login::Nobody => false,
+            Login::User(user) => user.check(called, args, self.db).is_ok(),
+        };
+        host.is_direct(self.db, op) && is_allowed() && host.admit(called, args).is_ok()
+    }
+
+    #[inline(always)]
+    pub(super) fn answer_direct<'a>(
+        &mut self,
+        (called, args): (&'static Spec, Args<'a>),
+        hashed: Option<&Key<'_>>,
+        op: &Op<'_>,
+        run: &mut Option<Run<'a>>,
+        host: &mut impl Host,
+    ) {
+        let (db, style) = (self.db, self.spoken(Style::Resp));
+        let mut large = None;
+        let (start, wait, failed) = self
+            .replies
+            .write_direct(style, |reply| host.execute_direct(db, hashed, op, (reply, &mut large)));
+        if let Some(value) = large {
+            self.replies.splice(value);
+        }
+        if let Some(run) = run
+            && std::ptr::eq(run.called, called)
+            && run.wait == wait
+            && run.failed.or(failed).is_none()
+        {
+            run.times += 1;
+            return;
+        }
+        self.end_run(run, host);
+        self.replies.begin_run(start, wait, failed);
+        *run = Some(Run { called, args, times: 1, wait, failed });
+    }
+
+    #[inline]
+    pub(super) fn end_run(&mut self, run: &mut Option<Run<'_>>, host: &mut impl Host) {
+        let Some(run @ Run { called, args, times, wait, .. }) = run.take() else { return };
+        self.last.0 = Some(called);
+        host.end_run(self.db, &run);
+        if wait.is_some() {
+            self.replies.remember(|alike, words| host.note((called, args), times, alike, words));
+        }
+    }
+}
