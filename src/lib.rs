@@ -23,7 +23,8 @@
 //! 1. `os::reactor` reads the socket and calls [`node::Node::handle_bytes`].
 //! 2. [`conn::Connection`] parses the request ([`proto`]), finds its [`command`], and gives it to the
 //!    node, unless memory or disk are full (`node/capacity/`):
-//!    `Executor::op` in `node/client/operations.rs`.
+//!    `Executor::op` in `node/client/operations.rs`. If no other node is needed, it takes the shorter
+//!    way of `conn/direct.rs` to `Executor::direct_op`.
 //! 3. Database 0: `Paxos::submit` (`node/paxos/route.rs`) finds the leader of the key's slot. If that is
 //!    another node, `Paxos::forward` (`forward.rs`) sends the request there, where `Paxos::on_forward`
 //!    (`serve.rs`) takes it. `Leader::execute` (`leader/mod.rs`) assigns a version under its ballot.

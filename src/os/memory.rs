@@ -2,6 +2,18 @@
 
 use std::{fs, path::Path};
 
+/// Keeps new memory out of transparent huge pages, unless the allocator's variable decides that. The first access to
+/// one takes milliseconds in a virtual machine, or where the system must compact its memory, and nobody is served
+/// meanwhile.
+pub fn avoid_huge_pages() {
+    #[cfg(target_os = "linux")]
+    if std::env::var_os("MIMALLOC_ALLOW_THP").is_none()
+        && let Err(error) = rustix::thread::disable_transparent_huge_pages(true)
+    {
+        tracing::debug!("can't switch off transparent huge pages: {error}");
+    }
+}
+
 /// Resident bytes now, and at most so far.
 pub(super) fn resident_bytes() -> (Option<u64>, Option<u64>) {
     let text = fs::read_to_string("/proc/self/status").unwrap_or_default();

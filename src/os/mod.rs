@@ -41,6 +41,7 @@ pub use data::{DataOptions, NodeError, Recovered, Recovering};
 pub use directory::Directory;
 pub use join::{JoinAnswer, ask_to_join};
 pub use listener::{BindError, Listeners};
+pub use memory::avoid_huge_pages;
 pub use open_files::links_max;
 pub use own_address::{ListenError, listen_addresses, own_members};
 pub use reactor::Reactor;

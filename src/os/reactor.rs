@@ -191,6 +191,8 @@ impl Reactor {
 
     /// Serves until it is stopped, and clients and peers have got what they wait for.
     pub fn run(mut self) -> Result<(), NodeError> {
+        // Not before: a recovery is faster with them, and so is every later access to what it has loaded.
+        memory::avoid_huge_pages();
         self.node.set_cpu_clock(clock::cpu_micros);
         let mut events = Events::with_capacity(EVENTS_MAX);
         // A new node may have output already, for which there is no event.

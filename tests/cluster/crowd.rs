@@ -99,6 +99,24 @@ fn one_client_too_many_gets_an_error() {
     wait_until("room for others", || nodes.client(0).ask("GET k") == "1");
 }
 
+#[test]
+#[cfg(target_os = "linux")]
+fn a_serving_node_takes_no_huge_pages_unless_it_is_told_to() {
+    let takes_them = |process: &str| {
+        let status = std::fs::read_to_string(format!("/proc/{process}/status")).expect("it runs");
+        status.contains("THP_enabled:\t1")
+    };
+    for is_told in [false, true] {
+        let mut nodes = Nodes::prepare(1, &[]);
+        let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+        command.args(nodes.args(0)).env_remove("MIMALLOC_ALLOW_THP");
+        command.envs(is_told.then_some(("MIMALLOC_ALLOW_THP", "1")));
+        nodes.adopt(0, Process::spawn(command));
+        nodes.client(0).wait_for("SET k 1", "OK");
+        assert_eq!(takes_them(&nodes.process(0).id().to_string()), is_told && takes_them("self"));
+    }
+}
+
 /// Not a benchmark: it only tells an idle node from one that spins.
 #[test]
 fn an_idle_node_does_nothing() {

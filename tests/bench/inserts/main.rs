@@ -17,6 +17,7 @@ const INSERTS: u64 = 50_000_000;
 const SLOW: Duration = Duration::from_millis(1);
 
 fn main() {
+    quorate::os::avoid_huge_pages();
     let (mut store, mut key) = (Store::new(SLOTS, 1, 2), [b'k'; 16]);
     let took = time_each("insert", |number, _| {
         key[..8].copy_from_slice(&number.to_le_bytes());
