@@ -336,31 +336,33 @@ mod tests {
         assert!(attempts > 100_000);
     }
 
-    proptest::proptest! {
-        #[test]
-        fn a_pipeline_has_the_requests_that_are_found_one_by_one(
-            requests in prop::collection::vec(
-                prop::collection::vec(prop::collection::vec(any::<u8>(), 0..120), 0..12),
-                1..4,
-            ),
-            change in (any::<prop::sample::Index>(), prop::sample::select(&b"*$-019:/\r\n"[..])),
-            cut in 0..8_usize,
-        ) {
-            let mut bytes: Vec<u8> = requests.iter().flat_map(|args| encode(args)).collect();
-            // Near a sigil, where the parser looks.
-            let sigils = bytes.iter().enumerate().filter(|(_, byte)| b"*$".contains(byte));
-            let near: Vec<usize> = sigils.flat_map(|(at, _)| at.saturating_sub(2)..at + 5).collect();
-            bytes.get_mut(*change.0.get(&near)).into_iter().for_each(|byte| *byte = change.1);
-            let mut rest = bytes.split_at(bytes.len().saturating_sub(cut)).0;
-            let limits = Limits { args_max: 10, request_size_max: 600, ..Limits::DEFAULT };
+    /// Values consist of line ends, so that many wrong lengths fit them.
+    #[test]
+    fn a_pipeline_has_the_requests_that_are_found_one_by_one() {
+        let limits = Limits { args_max: 10, request_size_max: 200, ..Limits::DEFAULT };
+        let request =
+            |sizes: &[usize]| encode(&Vec::from_iter(sizes.iter().map(|n| b"\r\n".repeat(*n))));
+        let check = |mut rest: &[u8]| {
             for (args, size) in pipeline(rest, usize::MAX, &limits, &mut Workspace::new()) {
                 assert_eq!(step(rest, &limits), format!("{args:?} {size}"));
                 assert_eq!(first_argument(rest), args.get(1));
                 rest = rest.split_at(size).1;
             }
             assert!(!rest.starts_with(b"*") || !step(rest, &limits).starts_with('['));
+        };
+        for last in [&[12][..], &[1, 55], &[0; 10], &[0; 11], &[91], &[95], &[]] {
+            let bytes = [request(&[0, 2, 6]), request(last), b"\r\n".repeat(30)].concat();
+            for at in 0..bytes.len() {
+                let (before, after) = bytes.split_at(at);
+                check(before);
+                for byte in b"*$-0189:/\r\n" {
+                    check(&[before, &[*byte], after.split_at(1).1].concat());
+                }
+            }
         }
+    }
 
+    proptest::proptest! {
         #[test]
         fn arguments_survive_encoding_at_any_cut(
             args in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..200), 1..20),
