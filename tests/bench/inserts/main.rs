@@ -1,8 +1,12 @@
-//! How long the slowest of 50 million inserts into one store takes. It needs 7 GB of memory.
+//! How long the slowest of 50 million inserts into one store takes. It needs 13 GB of memory.
 //!
-//! The machine stalls a process too. So the same is shown for a loop that only reads the clock.
+//! The machine stalls a process too. So the same is shown for a loop that takes as long, and only fills as much new
+//! memory.
 
-use std::time::{Duration, Instant};
+use std::{
+    hint::black_box,
+    time::{Duration, Instant},
+};
 
 use quorate::{
     record::{Db, NodeId, Record, Version},
@@ -14,6 +18,8 @@ use quorate::{
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const INSERTS: u64 = 50_000_000;
+/// Resident bytes of one.
+const RECORD_SIZE: usize = 120;
 const SLOW: Duration = Duration::from_millis(1);
 
 fn main() {
@@ -31,7 +37,17 @@ fn main() {
         }));
         number < INSERTS
     });
-    time_each("nothing", |_, elapsed| elapsed < took);
+    let size = INSERTS as usize * RECORD_SIZE;
+    let mut memory = Vec::with_capacity(size);
+    time_each("memory alone", |_, elapsed| {
+        if (memory.len() as f64)
+            < (size - RECORD_SIZE) as f64 * elapsed.div_duration_f64(took).min(1.0)
+        {
+            memory.extend_from_slice(&[1; RECORD_SIZE]);
+        }
+        elapsed < took
+    });
+    black_box((store, memory));
 }
 
 /// Repeats a step while it returns true. It gets its number and the time so far.

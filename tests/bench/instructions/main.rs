@@ -22,6 +22,8 @@ const REQUESTS: usize = 8192;
 const VALUE: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 /// Set for the process that callgrind runs: the name of its benchmark.
 const CHOSEN: &str = "QUORATE_BENCHMARK";
+const NO_REP: &str =
+    "glibc.cpu.x86_rep_movsb_threshold=0x40000000:glibc.cpu.x86_rep_stosb_threshold=0x40000000";
 
 const BENCHMARKS: [(&str, fn()); 14] = [
     ("parse-set", parse),
@@ -60,6 +62,8 @@ fn count(name: &str) -> usize {
         .arg(format!("--callgrind-out-file={profile}"))
         .arg(env::current_exe().expect("this program"))
         .env(CHOSEN, name)
+        // On some processors the C library copies with `rep movsb`, which counts once for each byte.
+        .env("GLIBC_TUNABLES", NO_REP)
         .status();
     assert!(status.expect("valgrind is installed").success(), "{name} failed");
     let profile = fs::read_to_string(profile).expect("callgrind wrote a profile");
