@@ -2,23 +2,25 @@
 //!
 //! What was written to a file but not synced outlives the process. But if the system then fails to write it to
 //! the disk, it may drop it without an error to anybody. So a node that finds an undamaged log must know
-//! whether it was longer. A page in `/dev/shm` tells: it is on no disk, it is gone when the machine restarts,
-//! and an update takes no system call. Where there is no such memory, or a container starts with an empty one,
-//! the node relies on what its peers know.
+//! whether it was longer. A page in `/dev/shm` tells: it is on no disk, and it is gone when the machine restarts.
+//! Where there is no such memory, or a container starts with an empty one, the node relies on what its peers know.
+//!
+//! Every user of the machine can create anything in `/dev/shm`, under any name. A node reads and sweeps only
+//! small regular files of its own user.
 
 use std::{
     ffi::OsStr,
-    fs::{self, File, OpenOptions},
-    io::{self, Write as _},
+    fs::{self, File, Metadata, OpenOptions},
+    io::{self, Read as _, Write as _},
     os::unix::{
         ffi::OsStrExt as _,
-        fs::{MetadataExt as _, OpenOptionsExt as _},
+        fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _},
     },
     path::{Path, PathBuf},
 };
 
-use mmap_io::MemoryMappedFile;
-use tracing::debug;
+use rustix::fs::{Mode, OFlags};
+use tracing::warn;
 
 use crate::log::{Extent, Seq};
 
@@ -26,87 +28,115 @@ const MEMORY: &str = "/dev/shm";
 const PREFIX: &str = "quorate-";
 /// The four numbers of an [`Extent`]. The path of the data directory follows them.
 const SIZE: usize = 32;
+/// A page with the longest path that Linux allows.
+const PAGE_SIZE_MAX: u64 = SIZE as u64 + 4096;
+/// Names that a start looks at when it sweeps, so that a crowded folder does not delay it.
+const SWEPT_MAX: usize = 10_000;
 
 /// The page of one data directory, while its node runs.
 pub(super) struct LogEnd {
     path: PathBuf,
-    page: MemoryMappedFile,
     /// Locked while the node runs.
-    _held: File,
+    page: File,
 }
 
 impl LogEnd {
     /// Creates the page for the log in `directory`; None if the system has no such memory.
     pub(super) fn begin(directory: &Path, extent: Extent) -> Option<Self> {
-        sweep();
-        let path = path(directory)?;
-        let begun = Self::write(&path, directory, extent);
-        begun
-            .inspect_err(|error| {
-                debug!("no shared memory for the position of the log's end: {error}")
-            })
-            .ok()
-    }
-
-    /// Replaces any page of that name. It is written before it is mapped: without room a write fails, while
-    /// access to a mapping would kill the process.
-    fn write(path: &Path, directory: &Path, extent: Extent) -> io::Result<Self> {
-        match fs::remove_file(path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            Ok(()) | Err(_) => {}
-        }
-        let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
-        file.try_lock()?;
-        file.write_all(&encode(extent))?;
-        file.write_all(fs::canonicalize(directory)?.as_os_str().as_bytes())?;
-        let page = MemoryMappedFile::open_rw(path).map_err(io::Error::other)?;
-        Ok(Self { path: path.to_owned(), page, _held: file })
+        Self::begin_in(memory()?, directory, extent)
     }
 
     /// The end of the log in `directory` that an earlier incarnation has noted.
     pub(super) fn recall(directory: &Path) -> Option<Extent> {
-        let (path, us) = (path(directory)?, fs::metadata("/proc/self").ok()?.uid());
-        let page = fs::symlink_metadata(&path).ok()?;
-        // Other users can create files there.
-        let ours = page.is_file() && page.uid() == us;
-        decode(&fs::read(&path).ok().filter(|_| ours)?)
+        Self::recall_in(memory()?, directory)
     }
 
-    pub(super) fn note(&self, extent: Extent) {
-        // It fails only beyond the page.
-        let _ = self.page.update_region(0, &encode(extent));
+    /// Notes a new position. If that fails the page is removed: with the old position, a later start would take a
+    /// shortened log for complete.
+    pub(super) fn note(self, extent: Extent) -> Option<Self> {
+        let Err(error) = self.page.write_all_at(&encode(extent), 0) else { return Some(self) };
+        warn_of(&self.path, &error);
+        self.end();
+        None
     }
 
     /// Removes the page after a clean stop: the directory then holds the position.
     pub(super) fn end(self) {
         let _ = fs::remove_file(self.path);
     }
+
+    fn begin_in(memory: &Path, directory: &Path, extent: Extent) -> Option<Self> {
+        sweep(memory);
+        let path = page_of(memory, directory)?;
+        Self::create(&path, directory, extent).inspect_err(|error| warn_of(&path, error)).ok()
+    }
+
+    fn recall_in(memory: &Path, directory: &Path) -> Option<Extent> {
+        let (_, bytes) = read_own(&page_of(memory, directory)?)?;
+        decode(&bytes)
+    }
+
+    /// Replaces any page of that name.
+    fn create(path: &Path, directory: &Path, extent: Extent) -> io::Result<Self> {
+        match fs::remove_file(path) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            Ok(()) | Err(_) => {}
+        }
+        let directory = fs::canonicalize(directory)?;
+        let mut page = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
+        page.try_lock()?;
+        page.write_all(&[&encode(extent), directory.as_os_str().as_bytes()].concat())?;
+        Ok(Self { path: path.to_owned(), page })
+    }
 }
 
-/// The page of a directory, independent of the directory's name; None if `/dev/shm` is not in memory.
-fn path(directory: &Path) -> Option<PathBuf> {
+fn warn_of(page: &Path, error: &io::Error) {
+    warn!(
+        "can't note the length of the log in {}: {error}; after a crash this node relies on its peers to notice a \
+         shortened log",
+        page.display()
+    );
+}
+
+/// The folder of the pages; None if `/dev/shm` is not in memory.
+fn memory() -> Option<&'static Path> {
     let mounts = fs::read_to_string("/proc/self/mounts").ok()?;
     let in_memory = |line: &str| {
         let mut words = line.split(' ').skip(1);
         words.next() == Some(MEMORY) && words.next() == Some("tmpfs")
     };
-    mounts.lines().any(in_memory).then(|| page_of(directory)).flatten()
+    mounts.lines().any(in_memory).then(|| Path::new(MEMORY))
 }
 
-fn page_of(directory: &Path) -> Option<PathBuf> {
+/// The page of a directory, independent of the directory's name.
+fn page_of(memory: &Path, directory: &Path) -> Option<PathBuf> {
     let of = fs::metadata(directory).ok()?;
-    Some(Path::new(MEMORY).join(format!("{PREFIX}{:x}-{:x}", of.dev(), of.ino())))
+    Some(memory.join(format!("{PREFIX}{:x}-{:x}", of.dev(), of.ino())))
+}
+
+/// Opens and reads a page that this user has made; None for anything else.
+fn read_own(path: &Path) -> Option<(File, Vec<u8>)> {
+    let us = fs::metadata("/proc/self").ok()?.uid();
+    let is_own =
+        |file: &Metadata| file.is_file() && file.uid() == us && file.len() <= PAGE_SIZE_MAX;
+    fs::symlink_metadata(path).ok().filter(is_own)?;
+    // The name may belong to something else by now: follow no link, wait for no FIFO, and look again.
+    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    let file = File::from(rustix::fs::open(path, flags, Mode::empty()).ok()?);
+    file.metadata().ok().filter(is_own)?;
+    let mut bytes = Vec::new();
+    (&file).take(PAGE_SIZE_MAX).read_to_end(&mut bytes).ok()?;
+    Some((file, bytes))
 }
 
 /// Removes the pages of killed nodes whose directories are gone.
-fn sweep() {
-    let pages = fs::read_dir(MEMORY).into_iter().flatten().flatten();
-    let ours = |page: &fs::DirEntry| page.file_name().as_bytes().starts_with(PREFIX.as_bytes());
-    for page in pages.filter(ours).map(|page| page.path()) {
-        let Ok(file) = File::open(&page) else { continue };
-        let bytes = fs::read(&page).unwrap_or_default();
+fn sweep(memory: &Path) {
+    let names = fs::read_dir(memory).into_iter().flatten().take(SWEPT_MAX).flatten();
+    let is_page = |name: &fs::DirEntry| name.file_name().as_bytes().starts_with(PREFIX.as_bytes());
+    for page in names.filter(is_page).map(|name| name.path()) {
+        let Some((file, bytes)) = read_own(&page) else { continue };
         let Some(of) = bytes.get(SIZE..).filter(|of| !of.is_empty()) else { continue };
-        if page_of(Path::new(OsStr::from_bytes(of))).as_ref() != Some(&page)
+        if page_of(memory, Path::new(OsStr::from_bytes(of))).as_ref() != Some(&page)
             && file.try_lock().is_ok()
         {
             let _ = fs::remove_file(&page);
@@ -129,29 +159,110 @@ fn decode(bytes: &[u8]) -> Option<Extent> {
 }
 
 #[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
+    use std::{
+        os::unix::fs::{chown, symlink},
+        sync::mpsc,
+        thread,
+        time::Duration,
+    };
+
+    use tempfile::TempDir;
+
     use super::*;
+
+    fn extent(last: u64) -> Extent {
+        Extent { directory_id: 3, incarnation: 7, last: Seq(last), synced: Seq(2) }
+    }
+
+    /// A folder in place of `/dev/shm`, a data directory, and the path of its page.
+    fn places() -> (TempDir, TempDir, PathBuf) {
+        let [memory, data] = [(); 2].map(|()| tempfile::tempdir().expect("a place for tests"));
+        let page = page_of(memory.path(), data.path()).expect("it is there");
+        (memory, data, page)
+    }
 
     #[test]
     fn what_was_noted_last_outlives_whoever_noted_it() {
-        let place = tempfile::tempdir().expect("a place for tests");
-        let extent =
-            |last| Extent { directory_id: 3, incarnation: 7, last: Seq(last), synced: Seq(2) };
-        let Some(log_end) = LogEnd::begin(place.path(), extent(2)) else {
-            return eprintln!("SKIPPED: the system has no /dev/shm");
-        };
-        log_end.note(extent(5));
-        drop(log_end);
-        assert_eq!(LogEnd::recall(place.path()), Some(extent(5)));
-        let next = LogEnd::begin(place.path(), extent(6)).expect("there was memory");
-        assert_eq!(LogEnd::recall(place.path()), Some(extent(6)));
+        let (memory, data, page) = places();
+        let begin =
+            |last| LogEnd::begin_in(memory.path(), data.path(), extent(last)).expect("room");
+        let recall = || LogEnd::recall_in(memory.path(), data.path());
+        drop(begin(2).note(extent(5)));
+        assert_eq!(recall(), Some(extent(5)));
+        let next = begin(6);
+        assert_eq!(recall(), Some(extent(6)));
         next.end();
-        assert_eq!(LogEnd::recall(place.path()), None);
-        let left = path(place.path()).expect("there was memory");
-        drop(LogEnd::begin(place.path(), extent(7)));
-        assert!(left.exists());
-        drop(place);
-        sweep();
-        assert!(!left.exists(), "nobody will ask for it");
+        assert_eq!(recall(), None);
+        drop(begin(7));
+        sweep(memory.path());
+        assert!(page.exists());
+        drop(data);
+        sweep(memory.path());
+        assert!(!page.exists(), "nobody will ask for it");
+    }
+
+    #[test]
+    fn the_layout_of_a_page_is_that_of_earlier_releases() {
+        let (memory, data, page) = places();
+        let numbers = b"\x03\0\0\0\0\0\0\0\x07\0\0\0\0\0\0\0\x05\x01\0\0\0\0\0\0\x02\0\0\0\0\0\0\0";
+        let name = fs::canonicalize(data.path()).expect("it is there");
+        let bytes = [numbers, name.as_os_str().as_bytes()].concat();
+        fs::write(&page, &bytes).expect("room");
+        assert_eq!(LogEnd::recall_in(memory.path(), data.path()), Some(extent(0x105)));
+        LogEnd::begin_in(memory.path(), data.path(), extent(2)).expect("room").note(extent(0x105));
+        assert_eq!(fs::read(&page).expect("it is there"), bytes);
+    }
+
+    #[test]
+    fn a_truncated_page_is_written_again_and_one_that_fails_is_removed() {
+        let (memory, data, page) = places();
+        let log_end = LogEnd::begin_in(memory.path(), data.path(), extent(2)).expect("room");
+        fs::write(&page, "").expect("it is ours");
+        let log_end = log_end.note(extent(5)).expect("room");
+        assert_eq!(LogEnd::recall_in(memory.path(), data.path()), Some(extent(5)));
+        let read_only = LogEnd { page: File::open(&page).expect("it is there"), ..log_end };
+        assert!(read_only.note(extent(6)).is_none() && !page.exists());
+    }
+
+    /// Makes one of the things that are no page. False if this user can't.
+    fn plant(kind: &str, path: &Path) -> bool {
+        let stale = [&encode(extent(9))[..], b"/gone"].concat();
+        let target = path.with_file_name("target");
+        match kind {
+            "FIFO" => rustix::fs::mkfifoat(rustix::fs::CWD, path, Mode::RWXU).map_err(Into::into),
+            "folder" => fs::create_dir(path),
+            "link" => fs::write(&target, stale).and_then(|()| symlink(&target, path)),
+            "huge" => fs::write(path, stale)
+                .and_then(|()| File::options().write(true).open(path)?.set_len(1 << 30)),
+            _ => {
+                return fs::write(path, stale).and_then(|()| chown(path, Some(4242), None)).is_ok();
+            }
+        }
+        .expect("a place for tests");
+        true
+    }
+
+    #[test]
+    fn what_is_no_page_of_this_user_is_neither_read_nor_swept() {
+        for kind in ["FIFO", "folder", "link", "huge", "another user's"] {
+            let (memory, data, page) = places();
+            let other = memory.path().join("quorate-x");
+            if !plant(kind, &other) || !plant(kind, &page) {
+                eprintln!("SKIPPED: only root can make another user's file");
+                continue;
+            }
+            let (done, outcome) = mpsc::channel();
+            let (folder, directory) = (memory.path().to_owned(), data.path().to_owned());
+            thread::spawn(move || {
+                let found = LogEnd::recall_in(&folder, &directory);
+                drop(LogEnd::begin_in(&folder, &directory, extent(2)));
+                done.send((found, LogEnd::recall_in(&folder, &directory)))
+            });
+            let outcome = outcome.recv_timeout(Duration::from_secs(30)).expect(kind);
+            assert_eq!(outcome, (None, (kind != "folder").then(|| extent(2))), "{kind}");
+            assert!(fs::symlink_metadata(&other).is_ok(), "{kind}");
+        }
     }
 }

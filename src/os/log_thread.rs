@@ -113,10 +113,8 @@ impl LogWriter {
     }
 
     /// The log has grown, or more of it is synced.
-    fn note(&self) {
-        if let Some(log_end) = &self.log_end {
-            log_end.note(self.appender.extent());
-        }
+    fn note(&mut self) {
+        self.log_end = self.log_end.take().and_then(|page| page.note(self.appender.extent()));
     }
 
     /// The log is closed, and nobody writes to the directory any more: notes the log's end in the directory.
