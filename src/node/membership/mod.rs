@@ -15,7 +15,7 @@ use crate::{
         driver::Action,
         membership::{choice::Round, requests::Request},
     },
-    proto::peer::{PROTOCOL, PROTOCOL_OLDEST},
+    proto::peer::{PROTOCOL, PROTOCOL_OLDEST, PROTOCOL_WITH_MAPS},
     record::{Ballot, NodeId},
     time::{Instant, Now},
 };
@@ -40,7 +40,7 @@ pub(crate) struct Membership {
     requests: Vec<Request>,
     /// By peer: the newest version that it spoke when it was last met.
     protocols: BTreeMap<NodeId, u64>,
-    /// One of them is older than this node's.
+    /// One of them is older than [`PROTOCOL_WITH_MAPS`].
     pub(crate) has_outdated: bool,
     /// Since when the present step has had all members that it needs.
     since: Instant,
@@ -113,12 +113,21 @@ impl Node {
 
     /// The newest version of the protocol that a member speaks, if it was ever met.
     fn protocol_of(&self, member: NodeId) -> Option<u64> {
-        let is_sure = member == self.members.me() || !self.members.map().is_first();
-        self.membership.protocols.get(&member).copied().max(is_sure.then_some(PROTOCOL.into()))
+        if member == self.members.me() {
+            return Some(PROTOCOL.into());
+        }
+        let least = (!self.members.map().is_first()).then_some(PROTOCOL_WITH_MAPS.into());
+        self.membership.protocols.get(&member).copied().max(least)
     }
 
+    /// Whether a member spoke at least this version of the protocol in its last hello.
+    pub(crate) fn speaks(&self, member: NodeId, version: u16) -> bool {
+        self.protocol_of(member) >= Some(version.into())
+    }
+
+    /// Whether a member knows changes of the members, and scripts.
     pub(crate) fn is_upgraded(&self, member: NodeId) -> bool {
-        self.protocol_of(member) >= Some(PROTOCOL.into())
+        self.speaks(member, PROTOCOL_WITH_MAPS)
     }
 
     /// A member has said hello.

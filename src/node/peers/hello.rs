@@ -9,7 +9,7 @@ use crate::{
         peers::inbound::Hangup,
     },
     probe::{Hook, reached},
-    proto::peer::{Frame, Greeting, Hello, PROTOCOL, PROTOCOL_OLDEST, Welcome},
+    proto::peer::{Frame, Greeting, Hello, PROTOCOL, PROTOCOL_OLDEST, PROTOCOL_WITH_MAPS, Welcome},
     time::Now,
 };
 
@@ -52,8 +52,8 @@ impl Node {
     /// Why the caller can't be of this cluster, if so.
     fn mismatch(&self, caller: &str, hello: &Hello<'_>, greeting: &Greeting) -> Option<String> {
         let (own, is_first) = (&self.members.own().name, self.members.map().is_first());
-        if hello.protocol > PROTOCOL
-            || greeting.newest < if is_first { PROTOCOL_OLDEST } else { PROTOCOL }
+        if hello.protocol > PROTOCOL_WITH_MAPS
+            || greeting.newest < if is_first { PROTOCOL_OLDEST } else { PROTOCOL_WITH_MAPS }
         {
             return Some(format!(
                 "{caller} uses version {} of the protocol between nodes, and {own} uses version {PROTOCOL}; \

@@ -13,9 +13,12 @@ use crate::{
 };
 
 /// The newest version. What it adds is used once all members speak it.
-pub const PROTOCOL: u16 = 10;
+pub const PROTOCOL: u16 = 11;
 
-/// The version of the release before, which has no frames from kind 57 on.
+/// The first version in which members can change. It has no frames from kind 65 on.
+pub const PROTOCOL_WITH_MAPS: u16 = 10;
+
+/// The oldest version, which has no frames from kind 57 on.
 pub const PROTOCOL_OLDEST: u16 = 9;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -42,11 +45,11 @@ impl Greeting {
         }
         let mut out = Vec::new();
         Body::of(&mut out).u16(PROTOCOL).sized(address.as_bytes()).rest(&members.map().encode());
-        (PROTOCOL, out)
+        (PROTOCOL_WITH_MAPS, out)
     }
 
     pub fn decode(version: u16, bytes: &[u8]) -> Option<Self> {
-        if version == PROTOCOL {
+        if version == PROTOCOL_WITH_MAPS {
             let mut fields = Fields::of(bytes);
             let (newest, address) = (fields.u16()?, MemberAddress::decode(fields.sized()?));
             let map = Map::decode(fields.rest()?)?;
