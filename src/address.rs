@@ -34,6 +34,8 @@ impl Address {
     pub fn parse(text: &str) -> Result<Self, AddressError> {
         let text = text.trim();
         match text.split_once("://") {
+            // The errors of a host would name a character of the password.
+            None if text.contains('@') => Err(AddressError::Scheme),
             None => Self::of_host(text),
             Some((scheme, rest)) => {
                 let tls = match scheme.to_ascii_lowercase().as_str() {
@@ -48,6 +50,9 @@ impl Address {
 
     /// Parses what follows the scheme.
     fn of_url(rest: &str) -> Result<Self, AddressError> {
+        if ["?password=", "&password="].iter().any(|option| rest.contains(option)) {
+            return Err(AddressError::Credentials);
+        }
         let (credentials, rest) = match rest.rsplit_once('@') {
             Some((credentials, rest)) => (Some(credentials), rest),
             None => (None, rest),
@@ -100,9 +105,62 @@ impl Address {
     }
 }
 
-/// An address as it was written, but without user and password, for messages.
+/// Splits a list of addresses at its commas, except those in a password.
+pub fn split_list(list: &str) -> Vec<&str> {
+    let begins_url = |text: &str| {
+        text.trim_start().split_once("://").is_some_and(|(scheme, _)| {
+            scheme.eq_ignore_ascii_case("redis") || scheme.eq_ignore_ascii_case("rediss")
+        })
+    };
+    let (mut items, mut rest) = (Vec::new(), list);
+    loop {
+        // The password of an item ends at the last `@` before the next URL.
+        let mut commas = rest.match_indices(',').map(|(at, _)| at);
+        let next_url = commas.find(|at| begins_url(&rest[at + 1..])).unwrap_or(rest.len());
+        let host = rest[..next_url].rfind('@').unwrap_or(0);
+        let Some(end) = rest[host..].find(',').map(|at| host + at) else {
+            items.push(rest);
+            return items;
+        };
+        items.push(&rest[..end]);
+        rest = &rest[end + 1..];
+    }
+}
+
+/// An address as it was written, for messages: without user and password, and without what may be a password in a
+/// malformed one.
 pub fn without_password(text: &str) -> &str {
-    text.rsplit_once('@').map_or(text, |(_, host)| host)
+    // Some client libraries take it as an option: `db1?password=...`, `db1,password=...`.
+    let option = text.to_ascii_lowercase().find("password=");
+    let text = option.map_or(text, |at| &text[..at + "password".len()]);
+    if let Some((_, host)) = text.rsplit_once('@') {
+        return host.split('?').next().unwrap_or_default();
+    }
+    let text = text.split('?').next().unwrap_or_default();
+    // A shell may have cut a URL inside its password.
+    let Some((_, rest)) = text.split_once("://") else { return text };
+    let host_end = rest.find(']').unwrap_or(0);
+    let Some((host, after)) = rest[host_end..].split_once(':') else { return text };
+    let has_port = !host.is_empty() && after.split('/').next().and_then(number).is_some();
+    if has_port { text } else { &text[..text.len() - after.len() - 1] }
+}
+
+/// A message with `***` for the user and password of each URL in it.
+pub fn hide_passwords(message: &str) -> String {
+    let (mut shown, mut rest) = (String::new(), message);
+    while let Some((before, after)) = rest.split_once("://") {
+        let line = after.lines().next().filter(|line| !line.starts_with(' ')).unwrap_or_default();
+        let word = line.split([' ', '"', '\'']).next().unwrap_or_default();
+        let url = format!("://{}", word.trim_end_matches([':', ';', ',', '.', ')']));
+        let (kept, end) = match line.rfind('@') {
+            Some(at) => ("://", at),
+            None => (without_password(&url), url.len() - "://".len()),
+        };
+        let is_whole = kept.len() == "://".len() + end;
+        shown.extend([before, kept, if is_whole { "" } else { "***" }]);
+        rest = &after[end..];
+    }
+    shown + rest
 }
 
 /// Shows no password.
@@ -230,6 +288,47 @@ mod tests {
         assert_eq!(address.tls, Some(true));
         assert_eq!((address.user, address.password.as_deref()), (None, Some("secret")));
         assert_eq!((address.host.as_str(), address.port), ("localhost", Some(9000)));
+    }
+
+    #[test]
+    fn lists_are_not_split_inside_a_password() {
+        for items in [
+            &["a:1"][..],
+            &["a:1", " b:2", ""],
+            &["redis://:p,w@a:1", "b:2"],
+            &["a:1", "redis://u:,p@,w,@b:2", " REDISS://:x,y@c", "d"],
+            &["redis://a:1", "redis://:p,w@b"],
+            &["user:p,w@a", "b"],
+        ] {
+            assert_eq!(split_list(&items.join(",")), items);
+        }
+    }
+
+    #[test]
+    fn messages_show_no_password_of_a_malformed_address() {
+        for (text, shown) in [
+            ("db1:x", "db1:x"),
+            ("redis://db1:9000/x", "redis://db1:9000/x"),
+            ("redis://[::1]:9000/x", "redis://[::1]:9000/x"),
+            ("ann:se!cret@db1", "db1"),
+            ("redis://ann:secret", "redis://ann"),
+            ("redis://:12345", "redis://"),
+            ("redis://db1:9000?password=se@cret", "redis://db1:9000"),
+            ("Password=secret", "Password"),
+        ] {
+            assert_eq!(without_password(text), shown);
+            let error = Address::parse(text).expect_err(text).to_string();
+            assert!(!error.contains('!'), "{error}");
+        }
+        for (text, shown) in [
+            ("can't read redis://u:a b@c@db1: no", "can't read redis://***@db1: no"),
+            ("can't read redis://u:secret: no", "can't read redis://u***: no"),
+            ("see http://db1:9121/.", "see http://db1:9121/."),
+            ("a://b\nc@d", "a://b\nc@d"),
+            ("use redis:// and write :password@", "use redis:// and write :password@"),
+        ] {
+            assert_eq!(hide_passwords(text), shown);
+        }
     }
 
     #[test]

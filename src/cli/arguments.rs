@@ -6,19 +6,26 @@ use std::{
     net::Ipv4Addr,
 };
 
-/// Commands that take lists of addresses. `quorate PORT` takes one too.
-const WITH_LISTS: [&str; 3] = ["bench", "check", "top"];
+use quorate::address::{AddressError, without_password};
+
+use super::failure::Failure;
+
+/// Flags of a node that take addresses without a login.
+const NODE_ADDRESS_FLAGS: [&str; 4] = ["--advertise", "--join", "--listen", "--peers"];
+/// Commands whose arguments are lists of addresses. `quorate PORT` takes lists too.
+const WITH_LISTS: [&str; 5] = ["bench", "check", "members", "status", "top"];
+/// Flags of other commands that take such a list.
+const LIST_FLAGS: [&str; 5] = ["--from", "--host", "--to", "-h", "-u"];
+/// A password may end with a comma.
+const PASSWORD_FLAGS: [&str; 4] = ["--against-password", "--pass", "--password", "-a"];
 
 pub(super) fn normal(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
     let mut normal: Vec<OsString> = Vec::new();
     for argument in arguments {
-        let command = normal.get(1).and_then(|name| name.to_str()).unwrap_or_default();
-        let has_lists = WITH_LISTS.contains(&command) || command.starts_with(is_digit);
-        let is_cli = command == "cli" && normal.len() == 2;
+        let goes_on = ends_in_open_list(&normal) && !is_flag(&argument);
+        let is_cli = matches!(&normal[..], [_, command] if command == "cli");
         match normal.last_mut() {
-            Some(list) if has_lists && ends_with_comma(list) && !is_flag(&argument) => {
-                list.push(argument);
-            }
+            Some(list) if goes_on => list.push(argument),
             Some(_) if is_cli && is_address(&argument) => {
                 normal.extend([OsString::from("--host"), argument]);
             }
@@ -28,21 +35,53 @@ pub(super) fn normal(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsStr
     normal
 }
 
-/// Whether a word is the address of a node and can't be a command for one. A host name alone could be either.
+/// Refuses a password in the addresses of a node. clap would split it at its commas, and errors would show the parts.
+pub(super) fn refuse_passwords(arguments: &[OsString]) -> Result<(), Failure> {
+    let mut before = String::new();
+    for argument in arguments.iter().map(|argument| argument.to_string_lossy()) {
+        let joined = argument.split_once('=').filter(|(flag, _)| flag.starts_with("--"));
+        let (flag, value) = joined.unwrap_or((&before, &argument));
+        let shown = without_password(value);
+        if NODE_ADDRESS_FLAGS.contains(&flag) && value.contains('@') {
+            let why = AddressError::TooMuch;
+            return Err(Failure::Refused(format!("{flag}: bad address {shown:?}: {why}")));
+        }
+        before = argument.into_owned();
+    }
+    Ok(())
+}
+
+/// Whether the last argument is a list that ends with a comma.
+fn ends_in_open_list(arguments: &[OsString]) -> bool {
+    let [_, command, ..] = arguments else { return false };
+    let [.., before, last] = arguments else { return false };
+    let (command, text) = (command.to_string_lossy(), last.to_string_lossy());
+    let flag = match text.split_once('=') {
+        Some((flag, _)) if is_flag(last) => flag.into(),
+        _ => before.to_string_lossy(),
+    };
+    let is_list = match &*command {
+        // Later words may be those of a command for the node.
+        "cli" => arguments.len() == 4 && LIST_FLAGS.contains(&&*flag),
+        name if WITH_LISTS.contains(&name) || name.starts_with(is_digit) => {
+            !PASSWORD_FLAGS.contains(&&*flag)
+        }
+        _ => LIST_FLAGS.contains(&&*flag),
+    };
+    is_list && text.ends_with(',')
+}
+
+/// Whether a word is one or more addresses of nodes and can't be a command for one. A host name alone could be either.
 pub(super) fn is_address(word: &OsStr) -> bool {
     word.to_str().is_some_and(|word| {
         let is_port = !word.is_empty() && word.chars().all(is_digit);
         let is_host = word.eq_ignore_ascii_case("localhost") || word.parse::<Ipv4Addr>().is_ok();
-        is_port || is_host || word.contains(':')
+        is_port || is_host || word.contains([':', ','])
     })
 }
 
 const fn is_digit(c: char) -> bool {
     c.is_ascii_digit()
-}
-
-fn ends_with_comma(argument: &OsStr) -> bool {
-    argument.as_encoded_bytes().ends_with(b",")
 }
 
 fn is_flag(argument: &OsStr) -> bool {
@@ -65,6 +104,10 @@ mod tests {
             ("cli 9001 --raw GET 1", "cli --host 9001 --raw GET 1"),
             ("cli redis://db1", "cli --host redis://db1"),
             ("cli GET cli 9001", "cli GET cli 9001"),
+            ("cli a, b GET c", "cli --host a,b GET c"),
+            ("status -a pw, a, b", "status -a pw, a,b"),
+            ("backup --from a, b file", "backup --from a,b file"),
+            ("backup dir, file", "backup dir, file"),
             ("cli PING", "cli PING"),
         ] {
             let words = ["quorate"].into_iter().chain(typed.split(' ')).map(OsString::from);

@@ -14,13 +14,13 @@ use super::{
     output::{count, duration, now_ms, size},
     output_file::OutputFile,
     progress::Progress,
+    resp::Targets,
     restore::DbFlag,
     say,
     verify::{faults, read_directory},
 };
 use clap::Args;
 use quorate::{
-    address::without_password,
     archive::{Sizes, Writer},
     log::{Entry, Verified},
     node::hlc_ms,
@@ -46,7 +46,8 @@ the nodes, database 2 needs all. If too many are down, no file is written and th
 With DIR, the file has the data of this one node, which may lack writes that other nodes have
 acknowledged. The output says how much it may lack.
 
-The backup is compressed. It gets its name only when it is complete.";
+The backup is compressed. It gets its name only when it is complete.
+The default --timeout is 10 seconds, and 5 to connect.";
 
 /// What to copy, and where to.
 #[derive(Debug, Args)]
@@ -59,8 +60,8 @@ pub(crate) struct Backup {
     #[arg(required = true)]
     file: PathBuf,
 
-    /// Copy the running cluster of this node
-    #[arg(long, value_name = "HOST:PORT")]
+    /// Copy the running cluster of these nodes; one that answers is enough
+    #[arg(long, value_name = "HOST:PORT,...")]
     from: Option<String>,
 
     /// Copy only these databases; needs --from [default: all]
@@ -99,10 +100,11 @@ impl Backup {
             let alone = verified.home.is_none_or(|home| home.others() == 0);
             (origin, alone && !verified.lost, Some(verified.last.0))
         } else {
-            let (from, wanted) = (self.from.unwrap_or_default(), DbFlag::wanted(&self.db));
+            let from = Targets::parse(self.from.as_deref().unwrap_or_default())?;
+            let wanted = DbFlag::wanted(&self.db);
             let push = |entry: Entry<'_>| push(entry).map_err(failed);
             backup_from::gather(&from, &self.login.access()?, &wanted, push)?;
-            let cluster = format!("the cluster of {}", without_password(&from));
+            let cluster = format!("the cluster of {from}");
             (
                 format!("complete: all writes that {cluster} had acknowledged at the start"),
                 true,

@@ -19,7 +19,7 @@ use super::{
     Failure,
     output::keys,
     progress::Progress,
-    resp::{Access, Connection, Target, Value},
+    resp::{Access, Connection, Target, Targets, Value},
     top::Sample,
 };
 
@@ -47,14 +47,15 @@ struct Nodes {
     keys: [u64; Db::COUNT],
 }
 
-/// Copies these databases from the cluster of the node at `from`.
+/// Copies these databases from the cluster of the nodes at `from`.
 pub(super) fn gather(
-    from: &str,
+    from: &Targets,
     access: &Access,
     wanted: &[Db],
     mut visit: impl FnMut(Entry<'_>) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let target = Target::parse(from)?;
+    let access = access.to_all(from)?;
+    let (target, _) = from.enter(&access, PATIENCE)?;
     // The others will want the same.
     let mut nodes = Nodes::find(&target, &access.to(&target)?)?;
     // Rather now than after the other databases are copied.

@@ -6,8 +6,9 @@ use std::{
     process::ExitCode,
 };
 
-use clap::error::ErrorKind;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use quorate::{
+    address::{hide_passwords, without_password},
     config::ConfigError,
     log::{DiskError, OpenError},
     os::{BindError, NodeError},
@@ -34,6 +35,20 @@ impl Failure {
     pub(super) fn disk(action: &'static str, file: impl fmt::Display, error: &io::Error) -> Self {
         let full = error.kind() == io::ErrorKind::StorageFull;
         DiskError { action, file: file.to_string(), reason: error.to_string(), full }.into()
+    }
+
+    /// The flags are invalid. The parser repeats the argument that it refuses, which may be a part of a URL.
+    pub(super) fn usage(mut error: clap::Error) -> Self {
+        use ContextKind::{InvalidArg, InvalidSubcommand, InvalidValue, Suggested};
+        for kind in [InvalidArg, InvalidSubcommand, InvalidValue] {
+            if let Some(ContextValue::String(text)) = error.get(kind)
+                && without_password(text) != text
+            {
+                error.insert(kind, ContextValue::String(without_password(text).to_owned()));
+                error.remove(Suggested);
+            }
+        }
+        Self::Usage(error)
     }
 
     /// Adds to a refusal what follows from it.
@@ -67,8 +82,15 @@ impl Failure {
     }
 }
 
+/// A URL can stand in the place of any argument, so the whole text is searched for passwords.
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&hide_passwords(&fmt::from_fn(|f| self.describe(f)).to_string()))
+    }
+}
+
+impl Failure {
+    fn describe(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Bind(BindError { address, error }) => match (error.kind(), address.port()) {
                 (io::ErrorKind::AddrInUse, port) => {
@@ -88,8 +110,8 @@ impl fmt::Display for Failure {
                 }
                 _ => write!(f, "can't listen on {address}: {error}"),
             },
-            Self::Config(error) => error.fmt(f),
-            Self::Node(error) => error.fmt(f),
+            Self::Config(error) => write!(f, "{error}"),
+            Self::Node(error) => write!(f, "{error}"),
             Self::Refused(text) | Self::Remote(text) => f.write_str(text),
             Self::Usage(error) => {
                 let text = error.render().to_string();

@@ -20,7 +20,7 @@ use super::{
     output::{count, plain, warn},
     pipeline::Pipeline,
     progress::Progress,
-    resp::{Access, Target},
+    resp::{Access, Targets},
 };
 
 const SAVE_INTERVAL: Duration = Duration::from_millis(500);
@@ -40,7 +40,7 @@ pub(super) struct ResumeFlags {
 }
 
 pub(super) struct Loader {
-    to: Target,
+    to: Targets,
     pub(super) pipeline: Pipeline,
     /// Why the pipeline has stopped.
     broken: Option<io::Error>,
@@ -60,9 +60,9 @@ pub(super) struct Loader {
 
 impl Loader {
     /// Connects. About `total` keys will come.
-    pub(super) fn connect(to: &Target, access: &Access, total: u64) -> Result<Self, Failure> {
+    pub(super) fn connect(to: &Targets, access: &Access, total: u64) -> Result<Self, Failure> {
         Ok(Self {
-            pipeline: Pipeline::connect(to, access).map_err(|error| to.unreachable(&error))?,
+            pipeline: Pipeline::connect(to, access)?,
             to: to.clone(),
             broken: None,
             note: None,
@@ -133,7 +133,7 @@ impl Loader {
         }
         self.check_sample()?;
         if let Err(error) = self.pipeline.set(self.position, db, key, value, expires_at_ms) {
-            return Err(self.to.unreachable(self.broken.insert(error)));
+            return Err(self.pipeline.node.unreachable(self.broken.insert(error)));
         }
         let due = self.saved.is_none_or(|saved| saved.elapsed() >= SAVE_INTERVAL);
         if due && self.pipeline.acknowledged > 0 {
@@ -156,7 +156,7 @@ impl Loader {
         self.save();
         let how = if self.note.is_some() { ", with --resume to go on from there" } else { "" };
         if let Some(error) = broken {
-            let (to, unanswered) = (&self.to, self.pipeline.unanswered());
+            let (to, unanswered) = (&self.pipeline.node, self.pipeline.unanswered());
             return Err(Failure::Remote(format!(
                 "{to}: {error}; {unanswered} more records may or may not be written. Run the same \
                  command again{how}"
@@ -172,7 +172,8 @@ impl Loader {
     /// A cluster that was emptied or replaced between two runs has the same address.
     fn check_sample(&mut self) -> Result<(), Failure> {
         let Some((db, key)) = self.sample.take() else { return Ok(()) };
-        if self.pipeline.lacks(db, &key).map_err(|error| self.to.unreachable(&error))? {
+        let lacks = self.pipeline.lacks(db, &key);
+        if lacks.map_err(|error| self.pipeline.node.unreachable(&error))? {
             return Err(Failure::Refused(format!(
                 "{} lacks a key that the interrupted run wrote; to start over, leave out --resume",
                 self.to

@@ -11,7 +11,7 @@ use quorate::config::Password;
 use super::{
     failure::Failure,
     output::warn,
-    resp::{Access, TlsFlags},
+    resp::{Access, TimeoutFlag, TlsFlags},
 };
 
 /// Holds the password, so that no list of processes shows it.
@@ -42,6 +42,9 @@ pub(super) struct Login {
 
     #[command(flatten)]
     tls: TlsFlags,
+
+    #[command(flatten)]
+    wait: TimeoutFlag,
 }
 
 impl Login {
@@ -65,13 +68,16 @@ impl Login {
             if password.is_none() && self.user.is_some() { Some(ask()?) } else { password }
         };
         let access = password.map(|password| Access::with(self.user.clone(), password));
-        Ok(access.unwrap_or_default().with_tls(self.tls.clone()))
+        Ok(access.unwrap_or_default().with_tls(self.tls.clone()).with_timeout(self.wait.timeout))
     }
 
     /// The same for a server that is not of the cluster.
     pub(super) fn elsewhere(&self, password: Option<String>) -> Access {
         let access = password.map(|password| Access::with(None, password));
-        access.unwrap_or_default().with_tls_in_urls(self.tls.clone())
+        access
+            .unwrap_or_default()
+            .with_tls_in_urls(self.tls.clone())
+            .with_timeout(self.wait.timeout)
     }
 }
 

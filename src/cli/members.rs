@@ -6,13 +6,14 @@ use std::{
 };
 
 use clap::{Args, Subcommand};
+use quorate::members::MemberAddress;
 use serde_json::{Value, json};
 
 use super::{
     failure::Failure,
     login::Login,
     output::say,
-    resp::{Access, Connection, Target},
+    resp::{Access, Connection, Target, Targets},
 };
 
 /// How long a node may take to answer.
@@ -30,17 +31,17 @@ Examples:
   quorate members replace 2 --with db4:9000 --dead    replace a dead machine; then start db4 with --join
 
 Any member can be asked, and every command may be repeated. Exit code 0: done or under way. 1: the node or a
-majority did not answer. 2: refused.";
+majority did not answer. 2: refused. The default --timeout is 10 seconds, and 5 to connect.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES, mut_args(|arg| if arg.is_positional() { arg } else { arg.global(true) }))]
 pub(crate) struct Members {
-    /// Ask this node of the cluster
-    #[arg(value_name = "HOST:PORT", default_value = "localhost:9000")]
+    /// Ask one of these nodes of the cluster
+    #[arg(value_name = "HOST:PORT,...", default_value = "localhost:9000")]
     node: String,
 
     /// The same, after a command
-    #[arg(long, value_name = "HOST:PORT")]
+    #[arg(long, value_name = "HOST:PORT,...")]
     at: Option<String>,
 
     /// Wait until no change is under way
@@ -80,8 +81,8 @@ enum Change {
     Stop,
     /// Goes on without a majority that is gone for good. Acknowledged writes may be lost
     Rescue {
-        /// Ask this survivor
-        #[arg(value_name = "HOST:PORT")]
+        /// Ask one of these survivors
+        #[arg(value_name = "HOST:PORT,...")]
         survivor: Option<String>,
         /// The members that never come back
         #[arg(long, value_name = "ID,...", required = true)]
@@ -130,11 +131,18 @@ impl Members {
     }
 
     fn change_and_show(&self) -> Result<(), Failure> {
-        let mut node = Target::parse(match &self.change {
+        let nodes = Targets::parse(match &self.change {
             Some(Change::Rescue { survivor: Some(survivor), .. }) => survivor,
             _ => self.at.as_ref().unwrap_or(&self.node),
         })?;
-        let access = self.login.access()?.to(&node)?;
+        // The node would refuse it too, but keep a password in it in its slow log.
+        if let Some(Change::Add { address } | Change::Replace { with: address, .. }) = &self.change
+        {
+            MemberAddress::parse(address).map_err(|error| Failure::Refused(error.to_string()))?;
+        }
+        let access = self.login.access()?.to_all(&nodes)?;
+        let (mut node, _) = nodes.enter(&access, TIMEOUT)?;
+        let access = access.to(&node)?;
         if let Some(change) = &self.change {
             ask(&node, &access, &change.request().iter().map(String::as_str).collect::<Vec<_>>())?;
         }

@@ -125,6 +125,9 @@ pub(crate) fn run() -> Result<(), Failure> {
     let arguments = arguments::normal(std::env::args_os());
     let is_node =
         arguments.get(1).is_some_and(|first| !Command::has_subcommand(&first.to_string_lossy()));
+    if is_node {
+        arguments::refuse_passwords(&arguments)?;
+    }
     let matches = command_line().try_get_matches_from(&arguments);
     let command = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli.command,
@@ -134,7 +137,7 @@ pub(crate) fn run() -> Result<(), Failure> {
         }
         // It may be in a variable or in the file.
         Err(error) if is_node && error.kind() == ErrorKind::MissingRequiredArgument => None,
-        Err(error) => return Err(Failure::Usage(error)),
+        Err(error) => return Err(Failure::usage(error)),
     };
     let Some(command) = command else { return serve::run(&arguments[1..]) };
     // The demo prints what to try, which the logs of three nodes would hide.

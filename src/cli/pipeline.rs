@@ -6,8 +6,9 @@ use std::{collections::VecDeque, io, time::Duration};
 use quorate::record::Db;
 
 use super::{
+    failure::Failure,
     output::{KEY_SHOWN_MAX, plain, shown_key},
-    resp::{Access, Connection, Target, Value, append_request},
+    resp::{Access, Connection, Target, Targets, Value, append_request},
 };
 
 /// The most requests without a reply.
@@ -22,6 +23,8 @@ const REFUSALS_MAX: usize = 10;
 const UNAVAILABLE: [&str; 5] = ["INDOUBT", "LOADING", "MISCONF", "NOREPLICAS", "OOM"];
 
 pub(super) struct Pipeline {
+    /// The one of the list that it writes to.
+    pub(super) node: Target,
     connection: Connection,
     out: Vec<u8>,
     waiting: VecDeque<Asked>,
@@ -44,9 +47,11 @@ struct Asked {
 }
 
 impl Pipeline {
-    pub(super) fn connect(target: &Target, access: &Access) -> io::Result<Self> {
+    pub(super) fn connect(targets: &Targets, access: &Access) -> Result<Self, Failure> {
+        let (node, connection) = targets.enter(access, TIMEOUT)?;
         Ok(Self {
-            connection: Connection::enter(target, access, TIMEOUT)?,
+            node,
+            connection,
             out: Vec::new(),
             waiting: VecDeque::new(),
             db: Db::STRONG,

@@ -26,7 +26,7 @@ use super::{
     login::Login,
     output::{keys, now_ms, plain, say},
     progress::Progress,
-    resp::Target,
+    resp::Targets,
 };
 
 /// The name of the copy until it is complete. A node removes such a file at its start.
@@ -47,7 +47,8 @@ With --data, one restored directory is enough for a new cluster: it serves datab
 nodes have the data. If several nodes start from backups, the newest version of each key wins. Don't
 use --data for a node of a cluster that already has data; use --to.
 
-With --to, keys of the backup overwrite those of the cluster. Deleted and expired keys are left out.";
+With --to, keys of the backup overwrite those of the cluster. Deleted and expired keys are left out.
+The default --timeout is 30 seconds, and 5 to connect.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -60,8 +61,8 @@ pub(crate) struct Restore {
     #[arg(conflicts_with_all = ["resume", "resume_file"])]
     data: Option<PathBuf>,
 
-    /// Write to the cluster of this running node
-    #[arg(long, value_name = "HOST:PORT")]
+    /// Write to the cluster of these running nodes; one that answers is enough
+    #[arg(long, value_name = "HOST:PORT,...")]
     to: Option<String>,
 
     /// Restore only these databases; needs --to [default: all]
@@ -117,7 +118,7 @@ impl Restore {
     pub(crate) fn run(self) -> Result<(), Failure> {
         match &self.data {
             Some(data) => self.fill_directory(data),
-            None => self.fill_cluster(&Target::parse(self.to.as_deref().unwrap_or_default())?),
+            None => self.fill_cluster(&Targets::parse(self.to.as_deref().unwrap_or_default())?),
         }
     }
 
@@ -164,8 +165,8 @@ impl Restore {
         Ok(())
     }
 
-    fn fill_cluster(&self, to: &Target) -> Result<(), Failure> {
-        let (access, wanted) = (self.login.access()?.to(to)?, DbFlag::wanted(&self.db));
+    fn fill_cluster(&self, to: &Targets) -> Result<(), Failure> {
+        let (access, wanted) = (self.login.access()?.to_all(to)?, DbFlag::wanted(&self.db));
         let (begun, backup) = (Instant::now(), self.check()?);
         let contents = &backup.contents;
         let total = wanted.iter().map(|db| contents.keys[db.index()]).sum();

@@ -4,12 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::{
-    failure::Failure,
-    login::Login,
-    output::say,
-    resp::{Connection, Target},
-};
+use super::{failure::Failure, login::Login, output::say, resp::Targets};
 
 /// How long a node may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -20,15 +15,18 @@ const EXAMPLES: &str = "\
 Examples:
   quorate status                   ask the node at localhost:9000
   quorate status localhost:9001    ask another node
+  quorate status db1,db2,db3 -t 1  ask the first of these that reaches a majority
+
+The default --timeout is 5 seconds for each node.
 
 With exit code 0 the node reaches a majority. With exit code 1 it does not, or it did not answer.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Status {
-    /// Ask this node of the cluster
-    #[arg(value_name = "HOST:PORT", default_value = "localhost:9000")]
-    node: String,
+    /// Ask one of these nodes of the cluster
+    #[arg(value_name = "HOST:PORT,...", default_value = "localhost:9000")]
+    nodes: Vec<String>,
 
     /// Print JSON, the same as /status.json
     #[arg(long)]
@@ -40,10 +38,8 @@ pub(crate) struct Status {
 
 impl Status {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        let node = Target::parse(&self.node)?;
-        let access = self.login.access()?.to(&node)?;
-        let open = Connection::enter(&node, &access, TIMEOUT);
-        let mut connection = open.map_err(|error| node.unreachable(&error))?;
+        let nodes = Targets::parse_with(&self.nodes, None)?;
+        let (node, mut connection) = nodes.enter(&self.login.access()?.to_all(&nodes)?, TIMEOUT)?;
         let request = if self.json { "STATUSJSON" } else { "STATUS" };
         let status = connection.ask(&[request]).map_err(|error| node.unreachable(&error))?;
         if let Some(error) = status.error() {

@@ -18,6 +18,7 @@ mod eviction;
 mod failover;
 mod fleet;
 mod formats;
+mod frozen;
 mod full_disk;
 mod hostile;
 mod imports;

@@ -22,7 +22,7 @@ use super::{
 };
 use crate::cli::resp::{Access, Stream, append_request};
 
-/// How long a request may wait for its answer.
+/// How long a request may wait for its answer, unless `--timeout` says otherwise.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// A round with a fixed number of requests ends early after so long without a success.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(10);
@@ -401,10 +401,11 @@ impl Load<'_> {
 
     /// Ends the connections that have waited too long for an answer.
     fn time_out(&mut self, now: Instant) {
+        let timeout = self.server.access.timeout().unwrap_or(TIMEOUT);
         for at in 0..self.links.len() {
             let oldest = self.links[at].waiting.front().map(|request| request.sent);
-            if oldest.is_some_and(|sent| sent + TIMEOUT <= now) {
-                self.lose(at, &format!("none within {} s", TIMEOUT.as_secs()));
+            if oldest.is_some_and(|sent| sent + timeout <= now) {
+                self.lose(at, &format!("none within {} s", timeout.as_secs_f64()));
             }
         }
     }

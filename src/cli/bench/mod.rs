@@ -17,9 +17,9 @@ use super::{
     failure::Failure,
     level::Level,
     login::Login,
-    output::{count, say},
+    output::{count, say, warn},
     progress::Progress,
-    resp::{Access, Connection, Target},
+    resp::{Access, Connection, Target, Targets},
 };
 use load::{End, Pressure};
 use plan::Plan;
@@ -47,13 +47,14 @@ With --rate, requests are due at fixed times (an open loop): latency counts from
 0.1 ms, and requests that could not be sent are reported.
 
 It writes keys named bench:... and leaves them there. A password can be given with -a or the variable
-QUORATE_PASSWORD. Exit code 1: for one of the servers or levels, no request succeeded.";
+QUORATE_PASSWORD. Exit code 1: for one of the servers or levels, no request succeeded.
+The default --timeout is 5 seconds. Nodes that do not answer at the start are left out with a warning.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Bench {
     /// Measure these nodes of one cluster; the clients are spread over them
-    #[arg(value_name = "HOST:PORT,...", value_delimiter = ',', default_value = "localhost:9000")]
+    #[arg(value_name = "HOST:PORT,...", default_value = "localhost:9000")]
     nodes: Vec<String>,
 
     /// Measure these levels: strong, quorum, eventual
@@ -68,7 +69,7 @@ pub(crate) struct Bench {
     level: Vec<Level>,
 
     /// Compare with this server, which speaks the Redis protocol, or with the nodes of another cluster
-    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',')]
+    #[arg(long, value_name = "HOST:PORT,...")]
     against: Vec<String>,
 
     /// Use this database of the --against server [default: 0]
@@ -164,17 +165,22 @@ struct Subject {
 
 impl Subject {
     /// Finds these nodes. The password and the database of one address count for all of them.
-    fn find(nodes: &[String], mut access: Access, db: Option<u16>) -> Result<Self, Failure> {
-        let targets: Vec<Target> =
-            nodes.iter().map(|node| Target::parse(node)).collect::<Result<_, _>>()?;
-        for target in &targets {
-            access = access.to(target)?;
+    fn find(lists: &[String], access: &Access, db: Option<u16>) -> Result<Self, Failure> {
+        let targets = Targets::parse_with(lists, None)?;
+        let access = access.to_all(&targets)?;
+        let (mut nodes, mut failures) = (Vec::new(), Vec::new());
+        for target in targets.iter() {
+            match resolve(target, &access) {
+                Ok(node) => nodes.push(node),
+                Err(failure) => failures.push(failure.to_string()),
+            }
         }
-        let named = || targets.iter().find_map(|target| target.database);
-        let db = db.or_else(named).unwrap_or(0);
-        let name: Vec<String> = targets.iter().map(Target::to_string).collect();
-        let nodes: Result<_, _> = targets.iter().map(|target| resolve(target, &access)).collect();
-        Ok(Self { name: name.join(","), nodes: nodes?, db, access })
+        if nodes.is_empty() {
+            return Err(Failure::Remote(failures.join("\n")));
+        }
+        failures.iter().for_each(|failure| warn(format_args!("left out: {failure}")));
+        let db = db.or_else(|| targets.database()).unwrap_or(0);
+        Ok(Self { name: targets.to_string(), nodes, db, access })
     }
 }
 
@@ -193,7 +199,10 @@ impl Bench {
         };
         let rounds = self.rounds.unwrap_or(if subjects.len() > 1 { 3 } else { 1 });
         if !self.json {
-            say(format_args!("{}\n", self.describe(rounds)));
+            say(format_args!(
+                "{}\n",
+                self.describe(subjects.first().map_or(0, |own| own.nodes.len()), rounds)
+            ));
         }
         let mut measured: Vec<Measured> = Vec::new();
         for subject in &subjects {
@@ -222,7 +231,7 @@ impl Bench {
     }
 
     fn subjects(&self) -> Result<Vec<Subject>, Failure> {
-        let own = Subject::find(&self.nodes, self.login.access()?, None)?;
+        let own = Subject::find(&self.nodes, &self.login.access()?, None)?;
         let mut levels = self.level.clone();
         levels.dedup();
         let own = |level: &Level| {
@@ -232,7 +241,7 @@ impl Bench {
         let mut subjects: Vec<Subject> = levels.iter().map(own).collect();
         if !self.against.is_empty() {
             let access = self.login.elsewhere(self.against_password.clone());
-            subjects.push(Subject::find(&self.against, access, self.against_db)?);
+            subjects.push(Subject::find(&self.against, &access, self.against_db)?);
         }
         Ok(subjects)
     }
@@ -254,7 +263,7 @@ impl Bench {
     }
 
     /// The line before the first round.
-    fn describe(&self, rounds: u64) -> String {
+    fn describe(&self, nodes: usize, rounds: u64) -> String {
         let keys = match self.zipf {
             Some(skew) => format!("chosen by Zipf's law with exponent {skew}"),
             None => "chosen alike".to_owned(),
@@ -272,14 +281,9 @@ impl Bench {
             None => format!("{} s", self.seconds),
         };
         format!(
-            "{} clients, nodes: {}, pipeline: {}; {} % reads; {} keys, {keys}; values of {sizes} \
+            "{} clients, nodes: {nodes}, pipeline: {}; {} % reads; {} keys, {keys}; values of {sizes} \
              bytes; seed {}; {loops}; rounds: {rounds} of {length}",
-            self.clients,
-            self.nodes.len(),
-            self.pipeline,
-            self.reads,
-            self.keys,
-            self.seed
+            self.clients, self.pipeline, self.reads, self.keys, self.seed
         )
     }
 }

@@ -110,7 +110,7 @@ impl<'k> Client<'k> {
     fn connect(&self) -> Option<Connection> {
         let (target, access) = &self.nodes[self.at];
         let mut connection = Connection::enter(target, access, LOGIN_TIMEOUT).ok()?;
-        connection.wait_at_most(Some(TIMEOUT)).ok()?;
+        connection.wait_at_most(access.timeout().unwrap_or(TIMEOUT)).ok()?;
         Some(connection)
     }
 }

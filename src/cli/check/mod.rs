@@ -29,7 +29,7 @@ use super::{
     login::Login,
     output::say,
     progress::Progress,
-    resp::{Access, Connection, Target},
+    resp::{Access, Connection, Target, Targets},
 };
 use client::Client;
 use workload::Keys;
@@ -42,7 +42,8 @@ Examples:
 Kill, stop and restart nodes while it runs: the answers must still be those of a single copy of the
 data. Exit code 0: they are. Exit code 1: they are not, or no node answered.
 
-It writes keys named check:... to database 0 and leaves them there.";
+It writes keys named check:... to database 0 and leaves them there. The default --timeout is 5
+seconds, and 1 to connect; after it, a client goes to the next node.";
 
 /// The pause of a client that reached no node.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -53,7 +54,7 @@ const LOGIN_TIMEOUT: Duration = Duration::from_secs(2);
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Check {
     /// Send requests to these nodes of one cluster
-    #[arg(value_name = "HOST:PORT,...", value_delimiter = ',', required = true)]
+    #[arg(value_name = "HOST:PORT,...", required = true)]
     nodes: Vec<String>,
 
     /// Send requests for this many seconds
@@ -115,13 +116,10 @@ impl Check {
 
     /// The nodes, and how to log in there. A login that none of them takes fails here, and not for each client.
     fn nodes(&self) -> Result<Vec<(Target, Access)>, Failure> {
-        let mut access = self.login.access()?;
-        let mut nodes = Vec::new();
-        for node in &self.nodes {
-            let target = Target::parse(node)?;
-            access = access.to(&target)?;
-            nodes.push((target, access.clone()));
-        }
+        let targets = Targets::parse_with(&self.nodes, None)?;
+        let access = self.login.access()?.to_all(&targets)?;
+        let nodes = targets.iter().map(|target| Ok((target.clone(), access.to(target)?)));
+        let nodes = nodes.collect::<Result<Vec<_>, Failure>>()?;
         let mut refusal = None;
         for (target, access) in &nodes {
             match Connection::enter(target, access, LOGIN_TIMEOUT) {
@@ -176,7 +174,6 @@ fn is_for_later(error: &io::Error) -> bool {
             | io::ErrorKind::HostUnreachable
             | io::ErrorKind::TimedOut
             | io::ErrorKind::UnexpectedEof
-            | io::ErrorKind::WouldBlock
     )
 }
 

@@ -25,7 +25,7 @@ use super::{
     login::{self, Login},
     output::{duration, keys, now_ms, say, warn},
     progress::Progress,
-    resp::Target,
+    resp::{Target, Targets},
     restore::DbFlag,
 };
 use left_out::LeftOut;
@@ -46,7 +46,8 @@ out and listed. Here a database is a consistency level, so only Redis' database 
 --db or the URL names others. A file is checked to its end before the first key is written.
 
 The flags for login are for the cluster. The source has its password in the URL or in
---source-password-file. It uses TLS, with the flags for that, if its URL begins with rediss://.";
+--source-password-file. It uses TLS, with the flags for that, if its URL begins with rediss://.
+--timeout is for both; the default is 30 seconds, and 5 to connect.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -54,8 +55,8 @@ pub(crate) struct Import {
     /// Import this RDB file (- is standard input), or the server at this redis:// or rediss:// URL
     source: PathBuf,
 
-    /// Write to the cluster of this running node
-    #[arg(long, value_name = "HOST:PORT", default_value = "localhost:9000")]
+    /// Write to the cluster of these running nodes; one that answers is enough
+    #[arg(long, value_name = "HOST:PORT,...", default_value = "localhost:9000")]
     to: String,
 
     /// Import these databases of Redis, each into database TO, or 0 [default: that of the URL, or 0]
@@ -92,7 +93,7 @@ pub(crate) struct Import {
 /// An import that is under way.
 struct Run {
     begun: Instant,
-    to: Target,
+    to: Targets,
     databases: BTreeMap<u64, Db>,
     /// None in a dry run.
     loader: Option<Loader>,
@@ -106,8 +107,8 @@ impl Import {
         // A mistyped URL may have a password, which an error about a file would show.
         let url = self.source.to_str().filter(|text| text.contains(':') && !self.source.exists());
         let server = url.map(Target::parse).transpose()?;
-        let to = Target::parse(&self.to)?;
-        if to.database.is_some_and(|db| db != 0) {
+        let to = Targets::parse(&self.to)?;
+        if to.database().is_some_and(|db| db != 0) {
             return Err(Failure::Refused("--to takes no database; use --db FROM=TO".to_owned()));
         }
         let databases = self.databases(server.as_ref().and_then(|server| server.database))?;
@@ -135,8 +136,8 @@ impl Import {
         Ok(databases)
     }
 
-    fn connect(&self, to: &Target, total: u64) -> Result<Loader, Failure> {
-        Loader::connect(to, &self.login.access()?.to(to)?, total)
+    fn connect(&self, to: &Targets, total: u64) -> Result<Loader, Failure> {
+        Loader::connect(to, &self.login.access()?.to_all(to)?, total)
     }
 
     fn import_file(&self, path: &Path, mut run: Run) -> Result<(), Failure> {

@@ -32,7 +32,7 @@ pub(super) struct Server {
 
 impl Server {
     pub(super) fn connect(target: &Target, access: &Access) -> Result<Self, Failure> {
-        let connection = Connection::open(target, access, false, Some(TIMEOUT));
+        let connection = Connection::open(target, access, false, TIMEOUT);
         let connection = connection.map_err(|error| target.unreachable(&error))?;
         let mut server = Self { name: target.to_string(), connection, has_deadlines: false };
         // Not the server's own words, which may repeat the password.

@@ -1,4 +1,6 @@
-//! What servers want of those who connect: a login, and TLS.
+//! How to connect to servers: a login, TLS, and how long to wait.
+
+use std::time::Duration;
 
 use super::{
     target::{Credentials, Target},
@@ -14,6 +16,8 @@ pub(in crate::cli) struct Access {
     /// Without a URL, use TLS.
     by_default: bool,
     tls: Option<Tls>,
+    /// From `--timeout`. It replaces the default of each command.
+    timeout: Option<Duration>,
 }
 
 impl Access {
@@ -34,6 +38,18 @@ impl Access {
         Self { flags, ..self }
     }
 
+    pub(in crate::cli) fn with_timeout(self, timeout: Option<Duration>) -> Self {
+        Self { timeout, ..self }
+    }
+
+    /// What it takes to connect with the nodes of a cluster: what one URL says counts for those without a URL.
+    pub(in crate::cli) fn to_all<'t>(
+        &self,
+        targets: impl IntoIterator<Item = &'t Target>,
+    ) -> Result<Self, Failure> {
+        targets.into_iter().try_fold(self.clone(), |access, target| access.to(target))
+    }
+
     /// What it takes to connect with a server. The URL of its address may say more than the flags.
     pub(in crate::cli) fn to(&self, target: &Target) -> Result<Self, Failure> {
         let login = target.login.clone().or_else(|| self.login.clone());
@@ -43,7 +59,13 @@ impl Access {
             Some(tls) => Some(tls.clone()),
             None => Some(Tls::new(&self.flags)?),
         };
-        Ok(Self { login, flags: self.flags.clone(), by_default: wanted, tls })
+        Ok(Self {
+            login,
+            flags: self.flags.clone(),
+            by_default: wanted,
+            tls,
+            timeout: self.timeout,
+        })
     }
 
     /// From now on, logs in like this.
@@ -55,6 +77,10 @@ impl Access {
     pub(in crate::cli) fn login(&self) -> Option<Vec<&str>> {
         let Credentials { user, password } = self.login.as_ref()?;
         Some(["AUTH"].into_iter().chain(user.as_deref()).chain([password.as_str()]).collect())
+    }
+
+    pub(in crate::cli) const fn timeout(&self) -> Option<Duration> {
+        self.timeout
     }
 
     pub(in crate::cli) const fn tls(&self) -> Option<&Tls> {

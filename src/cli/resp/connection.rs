@@ -1,18 +1,24 @@
 //! A blocking connection to a node, or to another server that speaks RESP. It uses RESP3 if the server does, and
 //! logs in before the first request. No request is sent twice: after a lost connection nobody knows whether the
-//! first one took effect.
+//! first one took effect. Every wait has a timeout.
 
 use std::{
-    io::{self, BufReader, Write as _},
+    io::{self, BufRead as _, BufReader, Write as _},
     net::{SocketAddr, TcpStream},
     time::Duration,
 };
 
 use quorate::proto::append_header;
 
-use super::{access::Access, stream::Stream, target::Target, value::Value};
+use super::{
+    access::Access,
+    stream::Stream,
+    target::Target,
+    timeout::{in_words, is_timeout, no_answer},
+    value::Value,
+};
 
-/// How long a server may take to accept a connection, and for its part of the TLS handshake.
+/// How long a server may take to accept a connection and to answer the login, unless `--timeout` says otherwise.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Errors that end a connection before it has begun.
 const TURNED_AWAY: [&str; 3] =
@@ -20,6 +26,8 @@ const TURNED_AWAY: [&str; 3] =
 
 pub(in crate::cli) struct Connection {
     reader: BufReader<Stream<TcpStream>>,
+    /// Bounds each read and write.
+    timeout: Duration,
     /// The server's name in its answer to HELLO.
     pub(in crate::cli) server: Option<String>,
     /// Why the server wants another login, or a first one.
@@ -27,14 +35,15 @@ pub(in crate::cli) struct Connection {
 }
 
 impl Connection {
-    /// Connects and logs in. `patience` bounds each later read and write.
+    /// Connects and logs in. `patience` bounds each later read and write, unless `access` has a timeout.
     pub(in crate::cli) fn open(
         target: &Target,
         access: &Access,
         resp3: bool,
-        patience: Option<Duration>,
+        patience: Duration,
     ) -> io::Result<Self> {
-        let mut connection = Self::dial(target, access, patience)?;
+        let first = access.timeout().unwrap_or_else(|| patience.min(CONNECT_TIMEOUT));
+        let mut connection = Self::dial(target, access, first)?;
         connection.introduce(access, resp3).map_err(|error| match error.kind() {
             io::ErrorKind::ConnectionReset | io::ErrorKind::UnexpectedEof
                 if access.tls().is_none() =>
@@ -44,6 +53,7 @@ impl Connection {
             }
             _ => error,
         })?;
+        connection.wait_at_most(access.timeout().unwrap_or(patience))?;
         Ok(connection)
     }
 
@@ -53,42 +63,46 @@ impl Connection {
         access: &Access,
         patience: Duration,
     ) -> io::Result<Self> {
-        let mut connection = Self::open(target, access, true, Some(patience))?;
+        let mut connection = Self::open(target, access, true, patience)?;
         connection.refusal.take().map_or(Ok(connection), |refusal| Err(io::Error::other(refusal)))
     }
 
-    fn dial(target: &Target, access: &Access, patience: Option<Duration>) -> io::Result<Self> {
-        let first = patience.unwrap_or(CONNECT_TIMEOUT).min(CONNECT_TIMEOUT);
-        let socket = target.dial(first)?;
-        socket.set_read_timeout(Some(first))?;
-        socket.set_write_timeout(Some(first))?;
-        let mut stream = Stream::new(socket, &target.host, access.tls())?;
+    fn dial(target: &Target, access: &Access, timeout: Duration) -> io::Result<Self> {
+        let stream = Stream::new(target.dial(timeout)?, &target.host, access.tls())?;
+        let reader = BufReader::new(stream);
+        let mut connection = Self { reader, timeout, server: None, refusal: None };
+        connection.wait_at_most(timeout)?;
         // This carries out the handshake of TLS.
-        stream.flush().map_err(|error| match error.kind() {
-            io::ErrorKind::ConnectionReset
-            | io::ErrorKind::TimedOut
-            | io::ErrorKind::UnexpectedEof
-            | io::ErrorKind::WouldBlock => io::Error::other(
+        connection.send(&[]).map_err(|error| match error.kind() {
+            io::ErrorKind::TimedOut => {
+                let advice = "if it has no TLS at this port, leave out --tls";
+                io::Error::new(error.kind(), format!("{error} to the TLS handshake ({advice})"))
+            }
+            io::ErrorKind::ConnectionReset | io::ErrorKind::UnexpectedEof => io::Error::other(
                 "it did not answer the TLS handshake; if it has no TLS at this port, leave out --tls",
             ),
             _ => error,
         })?;
-        let mut connection = Self { reader: BufReader::new(stream), server: None, refusal: None };
-        connection.wait_at_most(patience)?;
         Ok(connection)
     }
 
     /// Bounds each read and write from now on.
-    pub(in crate::cli) fn wait_at_most(&mut self, patience: Option<Duration>) -> io::Result<()> {
+    pub(in crate::cli) fn wait_at_most(&mut self, timeout: Duration) -> io::Result<()> {
+        self.timeout = timeout;
         let socket = self.reader.get_mut().socket();
-        socket.set_read_timeout(patience)?;
-        socket.set_write_timeout(patience)
+        socket.set_read_timeout(Some(timeout))?;
+        socket.set_write_timeout(Some(timeout))
     }
 
     fn introduce(&mut self, access: &Access, resp3: bool) -> io::Result<()> {
         if let Some(words) = access.login() {
             let answer = self.first(&words)?;
-            self.refusal = answer.error().map(|error| format!("the password was refused: {error}"));
+            self.refusal = answer.error().map(|error| {
+                // This error repeats the arguments.
+                let is_unknown = error.starts_with("ERR unknown command");
+                let error = if is_unknown { "the server has no command AUTH" } else { error };
+                format!("the password was refused: {error}")
+            });
         }
         let hello = self.greet(resp3)?;
         if self.refusal.is_none() && hello.error().is_some_and(|error| error.starts_with("NOAUTH"))
@@ -135,6 +149,9 @@ impl Connection {
         append_request(words, &mut request);
         // A server may refuse a request with an error and close before all of it is sent.
         let sent = self.send(&request);
+        if sent.as_ref().is_err_and(is_timeout) {
+            return Err(no_answer(self.timeout));
+        }
         let answer = self.answer();
         if answer.is_ok() { answer } else { sent.and(answer) }
     }
@@ -142,14 +159,14 @@ impl Connection {
     /// Sends encoded requests.
     pub(in crate::cli) fn send(&mut self, requests: &[u8]) -> io::Result<()> {
         let stream = self.reader.get_mut();
-        stream.write_all(requests)?;
-        stream.flush()
+        let sent = stream.write_all(requests).and_then(|()| stream.flush());
+        sent.map_err(|error| in_words(error, self.timeout))
     }
 
     /// Reads the next answer, and skips pushes.
     pub(in crate::cli) fn answer(&mut self) -> io::Result<Value> {
         loop {
-            match Value::read(&mut self.reader)? {
+            match self.next()? {
                 Value::Push(_) => {}
                 value => return Ok(value),
             }
@@ -158,7 +175,19 @@ impl Connection {
 
     /// Reads the next answer or push.
     pub(in crate::cli) fn next(&mut self) -> io::Result<Value> {
-        Value::read(&mut self.reader)
+        Value::read(&mut self.reader).map_err(|error| in_words(error, self.timeout))
+    }
+
+    /// Waits until the server begins to send. After each timeout, `goes_on` says whether to wait once more.
+    pub(in crate::cli) fn wait_while(&mut self, goes_on: impl Fn() -> bool) -> io::Result<()> {
+        loop {
+            match self.reader.fill_buf() {
+                Ok(_) => return Ok(()),
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) if is_timeout(&error) && goes_on() => {}
+                Err(error) => return Err(in_words(error, self.timeout)),
+            }
+        }
     }
 }
 
@@ -202,7 +231,7 @@ mod tests {
         });
         let target = Target::parse(&format!("127.0.0.1:{port}")).expect("an address");
         let access = Access::with(Some("u".to_owned()), "p".to_owned());
-        let patience = Some(Duration::from_secs(20));
+        let patience = Duration::from_secs(20);
         let mut connection =
             Connection::open(&target, &access, true, patience).expect("it answers");
         assert_eq!(connection.server.as_deref(), Some("quorate"));

@@ -5,6 +5,8 @@ mod connection;
 mod json;
 mod stream;
 mod target;
+mod targets;
+mod timeout;
 mod tls;
 mod value;
 
@@ -13,5 +15,7 @@ pub(super) use connection::{Connection, append_request};
 pub(super) use json::to_json;
 pub(super) use stream::Stream;
 pub(super) use target::Target;
+pub(super) use targets::Targets;
+pub(super) use timeout::TimeoutFlag;
 pub(super) use tls::TlsFlags;
 pub(super) use value::{BULK_SIZE_MAX, Value};

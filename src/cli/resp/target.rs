@@ -2,12 +2,15 @@
 
 use std::{
     io,
-    net::{Ipv6Addr, TcpStream, ToSocketAddrs as _},
+    net::{Ipv6Addr, SocketAddr, TcpStream, ToSocketAddrs as _},
+    sync::mpsc,
+    thread,
     time::Duration,
 };
 
 use quorate::address::{Address, without_password};
 
+use super::timeout::{in_words, no_answer};
 use crate::cli::failure::Failure;
 
 /// The port of an address without one.
@@ -54,6 +57,7 @@ impl Target {
     pub(in crate::cli) fn unreachable(&self, error: &io::Error) -> Failure {
         let hint = match error.kind() {
             io::ErrorKind::ConnectionRefused => "; is a node running there?",
+            io::ErrorKind::TimedOut => "; it may be frozen, overloaded or cut off",
             _ => "",
         };
         Failure::Remote(format!("can't talk to {self}: {error}{hint}"))
@@ -62,16 +66,29 @@ impl Target {
     /// Connects to the first address of the host that accepts. `patience` is for each.
     pub(super) fn dial(&self, patience: Duration) -> io::Result<TcpStream> {
         let mut last = io::Error::new(io::ErrorKind::NotFound, "the host has no address");
-        for address in (self.host.as_str(), self.port).to_socket_addrs()? {
+        for address in self.look_up(patience)? {
             match TcpStream::connect_timeout(&address, patience) {
                 Ok(stream) => {
                     stream.set_nodelay(true)?;
                     return Ok(stream);
                 }
-                Err(error) => last = error,
+                Err(error) => last = in_words(error, patience),
             }
         }
         Err(last)
+    }
+
+    /// The system's resolver has no timeout that a program can set, so a thread waits for it.
+    fn look_up(&self, patience: Duration) -> io::Result<Vec<SocketAddr>> {
+        if let Ok(ip) = self.host.parse() {
+            return Ok(vec![SocketAddr::new(ip, self.port)]);
+        }
+        let (name, (sender, found)) = ((self.host.clone(), self.port), mpsc::channel());
+        thread::Builder::new().spawn(move || sender.send(name.to_socket_addrs()))?;
+        let found = found.recv_timeout(patience).map_err(|_| {
+            io::Error::other(format!("the name server gave {}", no_answer(patience)))
+        })?;
+        Ok(found?.collect())
     }
 }
 

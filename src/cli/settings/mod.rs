@@ -23,7 +23,10 @@ use clap::{
 pub(super) use reload::Running;
 pub(super) use show::Show;
 
-use super::{failure::Failure, logs::LogFlags, network::Network, node_flags::NodeFlags};
+use super::{
+    arguments::refuse_passwords, failure::Failure, logs::LogFlags, network::Network,
+    node_flags::NodeFlags,
+};
 
 /// They are for one start, and a variable or a file is there at each.
 const FOR_ONE_START: [&str; 2] = ["cold-start", "repair"];
@@ -85,7 +88,7 @@ impl Loaded {
         let command = with_flags(Command::new("quorate")).no_binary_name(true);
         // What a flag requires may come from elsewhere.
         let given = command.clone().ignore_errors(true).try_get_matches_from(arguments);
-        let given = given.map_err(Failure::Usage)?;
+        let given = given.map_err(Failure::usage)?;
         let flags: Vec<&Arg> = command
             .get_arguments()
             .filter(|flag| !FOR_ONE_START.contains(&name_of(flag)))
@@ -127,7 +130,9 @@ impl Loaded {
                 all: all.clone(),
             })
         };
-        let matches = command.clone().try_get_matches_from(words.iter().chain(arguments));
+        words.extend_from_slice(arguments);
+        refuse_passwords(&words)?;
+        let matches = command.clone().try_get_matches_from(words);
         matches.and_then(parse).map_err(|error| blame(error, &all))
     }
 
@@ -207,7 +212,7 @@ fn blame(error: clap::Error, all: &[Setting]) -> Failure {
     let Some(Setting { origin, value, .. }) =
         all.iter().find(|setting| is_value && setting.name == name)
     else {
-        return Failure::Usage(error);
+        return Failure::usage(error);
     };
     let choices = error.get(ContextKind::ValidValue).map(|all| format!("it must be one of {all}"));
     let why =
@@ -217,6 +222,6 @@ fn blame(error: clap::Error, all: &[Setting]) -> Failure {
         Origin::File { .. } => {
             Failure::Refused(format!("{origin}: {name} can't be {value:?}: {why}"))
         }
-        Origin::Flag | Origin::Default => Failure::Usage(error),
+        Origin::Flag | Origin::Default => Failure::usage(error),
     }
 }

@@ -1,8 +1,11 @@
 //! Completions and hints while a line is typed, from the command table.
 
-use quorate::command::{
-    spec::{CATEGORIES, Spec},
-    table::{TABLE, lookup},
+use quorate::{
+    address::hide_passwords,
+    command::{
+        spec::{CATEGORIES, Spec},
+        table::{TABLE, lookup},
+    },
 };
 
 /// Commands of the session itself, not of the node.
@@ -132,8 +135,8 @@ pub(super) fn is_secret(line: &str) -> bool {
         Some("hello") => says("auth"),
         Some("acl") => says("setuser"),
         Some("config") => says("set"),
-        Some("connect") => line.contains('@'),
-        _ => false,
+        Some("connect" | "members") if line.contains('@') => true,
+        _ => hide_passwords(line) != line,
     }
 }
 

@@ -29,7 +29,7 @@ use super::{
     level::Level,
     login::Login,
     output::print,
-    resp::{BULK_SIZE_MAX, Target},
+    resp::{BULK_SIZE_MAX, Targets},
 };
 use command::{goes_on, listen, once};
 use editor::{LineEditor, Typed};
@@ -41,6 +41,7 @@ Examples:
   quorate cli                                 start a session: Tab completes, help lists commands
   quorate cli -p 9001 GET name                send one command
   quorate cli db1:9001 GET name               send it to another host
+  quorate cli db1,db2,db3 GET name            send it to the first of these nodes that serves
   quorate cli redis://:PASSWORD@db1:9001/2    connect by a URL with password and database
   quorate cli --level eventual SET name john  use database 2
   quorate cli --json MGET a b                 print JSON for programs
@@ -49,6 +50,9 @@ Examples:
 
 At a terminal, replies are shown with their types; elsewhere each is a bare line. Errors go to stderr
 with their line of the file. A file is checked first, and sent only if all lines are valid.
+
+Without --timeout a node has 5 seconds to accept the connection, and a command may take as long as the
+node still answers a second connection. A command without an answer is never sent again.
 
 Exit code 0: all commands succeeded. 1: a command failed, or the node did not answer. 2: a line is
 invalid.
@@ -62,7 +66,8 @@ Variables: QUORATE_PASSWORD is the password. QUORATE_HISTORY is the file of the 
 #[command(after_help = EXAMPLES, disable_help_flag = true)]
 #[expect(clippy::struct_excessive_bools, reason = "flags are independent of each other")]
 pub(crate) struct Cli {
-    /// Connect to this HOST, HOST:PORT, PORT, redis:// or rediss:// URL [default: localhost]
+    /// Connect to this HOST, HOST:PORT, PORT, redis:// or rediss:// URL, or to one of a list
+    /// of them [default: localhost]
     #[arg(short = 'h', long, short_alias = 'u')]
     host: Option<String>,
 
@@ -117,12 +122,13 @@ impl Cli {
         if self.host.is_none() && self.command.first().is_some_and(|word| is_address(word)) {
             self.host = Some(self.command.remove(0).to_string_lossy().into_owned());
         }
-        let target = Target::parse_with(self.host.as_deref().unwrap_or("localhost"), self.port)?;
-        let access = self.login.access()?.to(&target)?;
+        let host = self.host.as_deref().unwrap_or("localhost");
+        let targets = Targets::parse_with(&[host], self.port)?;
+        let access = self.login.access()?.to_all(&targets)?;
         let level = self.level.map(|level| level.db().number().into());
-        let database = level.or(self.db).or(target.database).unwrap_or(0);
+        let database = level.or(self.db).or_else(|| targets.database()).unwrap_or(0);
         let database = database.to_string().into_bytes();
-        let mut session = Session::new(target, access, database, !self.resp2);
+        let mut session = Session::new(targets, access, database, !self.resp2);
         if !self.command.is_empty() {
             let mut words: Vec<Vec<u8>> =
                 self.command.into_iter().map(OsString::into_vec).collect();
@@ -224,7 +230,7 @@ enum Own {
     Clear,
     Exit,
     Say(String),
-    TurnTo(Target),
+    TurnTo(Targets),
 }
 
 fn own(words: &[Vec<u8>]) -> Option<Own> {
@@ -234,7 +240,7 @@ fn own(words: &[Vec<u8>]) -> Option<Own> {
     match (name.to_ascii_lowercase().as_str(), arguments) {
         ("clear", []) => Some(Own::Clear),
         ("exit" | "quit", []) => Some(Own::Exit),
-        ("connect", [address]) => Some(match Target::parse(address) {
+        ("connect", [address]) => Some(match Targets::parse(address) {
             Ok(target) => Own::TurnTo(target),
             Err(error) => Own::Say(format!("{error}\n")),
         }),

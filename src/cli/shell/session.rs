@@ -2,27 +2,34 @@
 //!
 //! It connects when it must, also again after a failure. It never repeats a request: the first one may have taken
 //! effect.
+//!
+//! A command such as WAIT or MONITOR may be silent for any time. So without `--timeout` the session asks a silent node
+//! on a second connection whether it is alive, and gives up only if it is not.
 
-use std::io;
+use std::{io, time::Duration};
 
 use crate::cli::{
     failure::Failure,
-    resp::{Access, Connection, Target, Value, append_request},
+    resp::{Access, Connection, Target, Targets, Value, append_request},
 };
 
 /// Requests sent at once: enough to be fast, few enough for the buffers of both sides.
 pub(super) const WINDOW: usize = 128;
 
+/// How long a node may be silent before it is asked whether it is alive, and how long it may take to answer that.
+const PATIENCE: Duration = Duration::from_secs(5);
+
 /// The name of the server in its answer to HELLO.
 const OURS: &str = "quorate";
 
 pub(super) struct Session {
-    pub(super) target: Target,
+    targets: Targets,
     access: Access,
     resp3: bool,
     /// The argument of SELECT.
     database: Vec<u8>,
-    connection: Option<Connection>,
+    /// The node that was chosen, and the connection to it.
+    connection: Option<(Target, Connection)>,
     /// Between MULTI and EXEC or DISCARD.
     in_transaction: bool,
 }
@@ -41,24 +48,24 @@ impl std::fmt::Display for Lost {
         match self {
             Self::Unsent(why) => f.write_str(why),
             Self::Unanswered(why) => {
-                write!(f, "no answer: {why}; the command may or may not have taken effect")
+                write!(f, "{why}; the command may or may not have taken effect")
             }
         }
     }
 }
 
 impl Session {
-    pub(super) fn new(target: Target, access: Access, database: Vec<u8>, resp3: bool) -> Self {
-        Self { target, access, resp3, database, connection: None, in_transaction: false }
+    pub(super) fn new(targets: Targets, access: Access, database: Vec<u8>, resp3: bool) -> Self {
+        Self { targets, access, resp3, database, connection: None, in_transaction: false }
     }
 
     /// Changes to another server.
-    pub(super) fn turn_to(&mut self, target: Target) -> Result<(), Failure> {
-        self.access = self.access.to(&target)?;
-        if let Some(database) = target.database {
+    pub(super) fn turn_to(&mut self, targets: Targets) -> Result<(), Failure> {
+        self.access = self.access.to_all(&targets)?;
+        if let Some(database) = targets.database() {
             self.database = database.to_string().into_bytes();
         }
-        self.target = target;
+        self.targets = targets;
         self.forget();
         Ok(())
     }
@@ -68,9 +75,11 @@ impl Session {
         if self.connection.is_some() {
             return Ok(None);
         }
-        let failed = |error: io::Error| self.target.unreachable(&error).to_string();
-        let open = Connection::open(&self.target, &self.access, self.resp3, None);
-        let mut connection = open.map_err(failed)?;
+        let chosen = self.targets.choose(&self.access, |target, access| {
+            Connection::open(target, access, self.resp3, PATIENCE)
+        });
+        let (target, mut connection) = chosen.map_err(|failure| failure.to_string())?;
+        let failed = |error: io::Error| target.unreachable(&error).to_string();
         let refusal = connection.refusal.take();
         match select(&mut connection, &self.database).map_err(failed)? {
             // It is selected after the login.
@@ -78,7 +87,7 @@ impl Session {
             Some(error) => return Err(error),
             None => {}
         }
-        self.connection = Some(connection);
+        self.connection = Some((target, connection));
         Ok(refusal)
     }
 
@@ -86,7 +95,8 @@ impl Session {
     fn logged_in(&mut self, user: Option<&Vec<u8>>, password: &[u8]) -> io::Result<()> {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         self.access.log_in_as(user.map(|user| text(user)), text(password));
-        let Some(connection) = &mut self.connection else { return Ok(()) };
+        self.targets.forget_logins();
+        let Some((_, connection)) = &mut self.connection else { return Ok(()) };
         // Before the login, the server had refused to say who it is.
         if connection.server.is_none() {
             connection.greet(self.resp3)?;
@@ -122,26 +132,36 @@ impl Session {
         requests: &[W],
     ) -> Result<Vec<Result<Value, Lost>>, Lost> {
         self.connect().map_err(Lost::Unsent)?;
-        let Some(connection) = &mut self.connection else { return Ok(Vec::new()) };
+        let Some((_, connection)) = &mut self.connection else { return Ok(Vec::new()) };
         let mut bytes = Vec::new();
         requests.iter().for_each(|words| append_request(words.as_ref(), &mut bytes));
         // A server may refuse a request with an error and close before all of it is sent.
         let mut unsent = connection.send(&bytes).err();
         let mut answers = Vec::new();
         for words in requests {
-            let Some(connection) = &mut self.connection else {
-                answers.push(Err(Lost::Unanswered("the connection was lost".to_owned())));
+            let Some((target, connection)) = &mut self.connection else {
+                answers
+                    .push(Err(Lost::Unanswered("no answer: the connection was lost".to_owned())));
                 continue;
             };
-            match connection.answer() {
+            let is_patient = self.access.timeout().is_none();
+            let begun = match unsent.take_if(|error| error.kind() == io::ErrorKind::TimedOut) {
+                Some(error) => Err(error),
+                None => connection.wait_while(|| is_patient && is_alive(target, &self.access)),
+            };
+            match begun.and_then(|()| connection.answer()) {
                 Ok(answer) => {
                     self.note(words.as_ref(), &answer);
                     answers.push(Ok(as_report(words.as_ref(), answer)));
                 }
                 Err(error) => {
-                    self.forget();
                     let error = unsent.take().unwrap_or(error);
-                    answers.push(Err(Lost::Unanswered(error.to_string())));
+                    answers.push(Err(Lost::Unanswered(match error.kind() {
+                        io::ErrorKind::TimedOut => format!("{target} gave {error}"),
+                        _ => format!("no answer: {error}"),
+                    })));
+                    self.targets.demote(target);
+                    self.forget();
                 }
             }
         }
@@ -150,7 +170,9 @@ impl Session {
 
     /// Reads the next answer or push.
     pub(super) fn next(&mut self) -> Option<io::Result<Value>> {
-        self.connection.as_mut().map(Connection::next)
+        let (target, connection) = self.connection.as_mut()?;
+        let begun = connection.wait_while(|| is_alive(target, &self.access));
+        Some(begun.and_then(|()| connection.next()))
     }
 
     /// Updates the state of the session by an answer.
@@ -179,7 +201,9 @@ impl Session {
 
     /// The server, the database unless it is the first one, and `(TX)` in a transaction.
     pub(super) fn prompt(&self) -> String {
-        let Some(connection) = &self.connection else { return "not connected> ".to_owned() };
+        let Some((target, connection)) = &self.connection else {
+            return "not connected> ".to_owned();
+        };
         let ours = connection.server.as_deref() == Some(OURS);
         let database = String::from_utf8_lossy(&self.database).to_ascii_lowercase();
         let level = match database.as_str() {
@@ -189,8 +213,18 @@ impl Session {
             other => format!("[{other}]"),
         };
         let transaction = if self.in_transaction { "(TX)" } else { "" };
-        format!("{}{level}{transaction}> ", self.target)
+        format!("{target}{level}{transaction}> ")
     }
+}
+
+/// Whether a node reacts to a new connection. A refusal is a reaction too.
+fn is_alive(target: &Target, access: &Access) -> bool {
+    use io::ErrorKind::{HostUnreachable, NetworkUnreachable, TimedOut};
+    let open = |access| Connection::open(target, &access, false, PATIENCE).err();
+    let error = access.to(target).ok().and_then(open);
+    !error.is_some_and(|error| {
+        matches!(error.kind(), HostUnreachable | NetworkUnreachable | TimedOut)
+    })
 }
 
 /// Selects a database. Returns the error of the server.
@@ -251,8 +285,8 @@ mod tests {
                 stream.write_all(answer.as_bytes()).expect("it reads");
             }
         });
-        let target = Target::parse(&format!("127.0.0.1:{port}")).expect("an address");
-        Session::new(target, Access::default(), b"0".to_vec(), true)
+        let targets = Targets::parse(&format!("127.0.0.1:{port}")).expect("an address");
+        Session::new(targets, Access::default(), b"0".to_vec(), true)
     }
 
     fn asked(session: &mut Session, line: &str) -> Result<Value, Lost> {
@@ -285,7 +319,7 @@ mod tests {
             ("RESET", "> "),
         ] {
             asked(&mut session, line).expect(line);
-            let expected = format!("127.0.0.1:{}{prompt}", session.target.port);
+            let expected = format!("{}{prompt}", session.targets);
             assert_eq!(session.prompt(), expected, "{line}");
         }
     }

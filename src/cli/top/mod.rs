@@ -19,7 +19,7 @@ use super::{
     failure::Failure,
     login::Login,
     output::print,
-    resp::{Access, Connection, Target},
+    resp::{Access, Connection, Target, Targets},
 };
 pub(super) use sample::Sample;
 use screen::Screen;
@@ -41,13 +41,13 @@ answer. lag is what other nodes have sent to a node and it has not acknowledged;
 it lacks more, and a repair pass sends it. memory is that of the process. - is an unknown figure.
 
 q, Ctrl-C or Ctrl-D ends it. A password can be given with -a or the variable QUORATE_PASSWORD.
-Exit code 1: no node answers.";
+The default --timeout is 1 second. Exit code 1: no node answers.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Top {
     /// Show the cluster of these nodes; one is enough to find the others
-    #[arg(value_name = "HOST:PORT,...", value_delimiter = ',', default_value = "localhost:9000")]
+    #[arg(value_name = "HOST:PORT,...", default_value = "localhost:9000")]
     nodes: Vec<String>,
 
     /// Update the figures every so many seconds [default: 2, or 1 with --once]
@@ -83,13 +83,12 @@ impl Top {
             return Err(Failure::Refused("the interval must be 0.05 to 3600 seconds".to_owned()));
         }
         let interval = Duration::from_secs_f64(interval);
-        let mut access = self.login.access()?;
+        let targets = Targets::parse_with(&self.nodes, None)?;
+        // The nodes that they name will want the same.
+        let access = self.login.access()?.to_all(&targets)?;
         let mut nodes = Nodes::new();
-        for name in &self.nodes {
-            let target = Target::parse(name)?;
-            // The nodes that it names will want the same.
-            access = access.to(&target)?;
-            nodes.insert(target.to_string(), Node::new(target, access.clone()));
+        for target in targets.iter() {
+            nodes.insert(target.to_string(), Node::new(target.clone(), access.to(target)?));
         }
         look(&mut nodes);
         let mut screen = None;
@@ -135,13 +134,11 @@ impl Top {
 
 /// Fails if no node answers.
 fn check_any(nodes: &Nodes) -> Result<(), Failure> {
-    match nodes.iter().next() {
-        Some((name, Node { now: Err(error), .. }))
-            if nodes.values().all(|node| node.now.is_err()) =>
-        {
-            Err(Failure::Remote(format!("no node answers: {name}: {error}")))
-        }
-        _ => Ok(()),
+    let errors =
+        nodes.iter().map(|(name, node)| Some(format!("{name}: {}", node.now.as_ref().err()?)));
+    match errors.collect::<Option<Vec<_>>>() {
+        Some(errors) => Err(Failure::Remote(format!("no node answers: {}", errors.join("; ")))),
+        None => Ok(()),
     }
 }
 

@@ -98,7 +98,7 @@ fn ask(address: &str, flags: TlsFlags) -> Result<(), String> {
     let target = Target::parse(address).expect("an address");
     let access =
         Access::default().with_tls(flags).to(&target).map_err(|error| error.to_string())?;
-    let open = Connection::open(&target, &access, true, Some(std::time::Duration::from_secs(20)));
+    let open = Connection::open(&target, &access, true, std::time::Duration::from_secs(20));
     let answer = open.and_then(|mut connection| connection.ask(&["PING"]));
     answer.map(|_| ()).map_err(|error| target.unreachable(&error).to_string())
 }

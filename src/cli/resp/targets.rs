@@ -1,0 +1,136 @@
+//! A list of nodes of one cluster, and the choice of one that serves.
+//!
+//! The nodes are tried in their order. Only the login and INFO are sent to find one, so no request of the user is
+//! ever sent twice.
+
+use std::{fmt, io, slice, time::Duration};
+
+use quorate::address::split_list;
+
+use super::{access::Access, connection::Connection, target::Target};
+use crate::cli::{failure::Failure, output::warn};
+
+/// At least one address.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::cli) struct Targets(Vec<Target>);
+
+impl Targets {
+    /// Parses addresses with commas between them.
+    pub(in crate::cli) fn parse(list: &str) -> Result<Self, Failure> {
+        Self::parse_with(&[list], None)
+    }
+
+    /// The same for one or more lists, with the port of another flag.
+    pub(in crate::cli) fn parse_with(
+        lists: &[impl AsRef<str>],
+        port: Option<u16>,
+    ) -> Result<Self, Failure> {
+        let items = lists.iter().flat_map(|list| split_list(list.as_ref()));
+        let all: Vec<Target> =
+            items.map(|item| Target::parse_with(item, port)).collect::<Result<_, _>>()?;
+        let databases: Vec<u16> = all.iter().filter_map(|target| target.database).collect();
+        if databases.windows(2).any(|pair| pair[0] != pair[1]) {
+            return Err(Failure::Refused("the URLs name different databases".to_owned()));
+        }
+        Ok(Self(all))
+    }
+
+    pub(in crate::cli) fn iter(&self) -> impl Iterator<Item = &Target> {
+        self.0.iter()
+    }
+
+    /// The database that the URLs name.
+    pub(in crate::cli) fn database(&self) -> Option<u16> {
+        self.iter().find_map(|target| target.database)
+    }
+
+    /// Drops the passwords of the URLs, which would override that of an [`Access`].
+    pub(in crate::cli) fn forget_logins(&mut self) {
+        self.0.iter_mut().for_each(|target| target.login = None);
+    }
+
+    /// Makes this node the last one to be tried.
+    pub(in crate::cli) fn demote(&mut self, failed: &Target) {
+        self.0.sort_by_key(|target| target.host == failed.host && target.port == failed.port);
+    }
+
+    /// Connects and logs in to one of the nodes. `patience` is the timeout unless `--timeout` gives one.
+    pub(in crate::cli) fn enter(
+        &self,
+        access: &Access,
+        patience: Duration,
+    ) -> Result<(Target, Connection), Failure> {
+        self.choose(access, |target, access| Connection::enter(target, access, patience))
+    }
+
+    /// Connects by `open` to the first node that reaches a majority, or else to the first that answers.
+    pub(in crate::cli) fn choose(
+        &self,
+        access: &Access,
+        open: impl Fn(&Target, &Access) -> io::Result<Connection>,
+    ) -> Result<(Target, Connection), Failure> {
+        let (mut chosen, mut failures) = (None, Vec::new());
+        for (at, target) in self.iter().enumerate() {
+            let has_rival = chosen.is_some() || at + 1 < self.0.len();
+            let opened = open(target, &access.to(target)?).and_then(|mut connection| {
+                Ok((!has_rival || serves(&mut connection)?, connection))
+            });
+            match opened {
+                Ok((true, connection)) => {
+                    chosen = Some((target.clone(), connection));
+                    break;
+                }
+                Ok((false, connection)) => chosen = chosen.or(Some((target.clone(), connection))),
+                Err(error) => failures.push(target.unreachable(&error).to_string()),
+            }
+        }
+        let Some(chosen) = chosen else { return Err(Failure::Remote(failures.join("\n"))) };
+        failures.iter().for_each(|failure| warn(format_args!("{failure}")));
+        Ok(chosen)
+    }
+}
+
+/// False if the node refuses the login, loads its data or is cut off from the others. A user who may not ask gets true.
+fn serves(connection: &mut Connection) -> io::Result<bool> {
+    if connection.refusal.is_some() {
+        return Ok(false);
+    }
+    let info = connection.ask(&["INFO"])?;
+    let text = String::from_utf8_lossy(info.text().unwrap_or_default());
+    let is_loading = info.error().is_some_and(|error| error.starts_with("LOADING"));
+    Ok(!is_loading && !text.lines().any(|line| matches!(line, "majority_reached:0" | "loading:1")))
+}
+
+impl<'t> IntoIterator for &'t Targets {
+    type Item = &'t Target;
+    type IntoIter = slice::Iter<'t, Target>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.0.iter()
+    }
+}
+
+/// Shows no passwords.
+impl fmt::Display for Targets {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.iter().map(Target::to_string).collect::<Vec<_>>().join(","))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_keeps_its_passwords_whole_and_has_one_database() {
+        let mut targets = Targets::parse("redis://:a,b@db1:1/2, db2,3").expect("valid");
+        assert_eq!(targets.to_string(), "db1:1,db2:9000,localhost:3");
+        assert_eq!(targets.database(), Some(2));
+        let access = Access::default().to_all(&targets).expect("it needs no files");
+        assert_eq!(access.login(), Some(vec!["AUTH", "a,b"]));
+        targets.demote(&targets.0[0].clone());
+        assert_eq!(targets.to_string(), "db2:9000,localhost:3,db1:1");
+        let error = Targets::parse("redis://db1/1,redis://db2/2").expect_err("which one?");
+        assert_eq!(error.to_string(), "the URLs name different databases");
+    }
+}

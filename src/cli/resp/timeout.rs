@@ -1,0 +1,75 @@
+//! How long a command waits for a server, and the errors of connections in words for people.
+
+use std::{io, time::Duration};
+
+use clap::Args;
+
+/// What `--timeout 0` means, and the longest timeout.
+const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
+/// Sockets take a shorter timeout for none at all.
+const TIMEOUT_MIN: Duration = Duration::from_millis(1);
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct TimeoutFlag {
+    /// Give up on a node that is silent for so long, like 2, 0.5, 500ms or 1m; 0 is no limit [default: see below]
+    #[arg(short, long, value_name = "SECONDS", value_parser = parse, help_heading = None)]
+    pub(in crate::cli) timeout: Option<Duration>,
+}
+
+fn parse(text: &str) -> Result<Duration, &'static str> {
+    let text = text.trim().to_ascii_lowercase();
+    let number = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
+    let unit = match &text[number.len()..] {
+        "ms" => Some(0.001),
+        "" | "s" => Some(1.0),
+        "m" | "min" => Some(60.0),
+        "h" => Some(3600.0),
+        _ => None,
+    };
+    let seconds = number.trim_end().parse::<f64>().ok().zip(unit).map(|(n, unit)| n * unit);
+    match seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok()) {
+        Some(Duration::ZERO) => Ok(TIMEOUT_MAX),
+        Some(timeout) => Ok(timeout.clamp(TIMEOUT_MIN, TIMEOUT_MAX)),
+        None => Err("it must be a time like 2, 0.5, 500ms or 1m"),
+    }
+}
+
+/// The error of a server that was silent for so long.
+pub(super) fn no_answer(waited: Duration) -> io::Error {
+    let text = format!("no answer within {} s", waited.as_millis() as f64 / 1000.0);
+    io::Error::new(io::ErrorKind::TimedOut, text)
+}
+
+/// Whether a socket's timeout has run out. Systems differ in how they report that.
+pub(super) fn is_timeout(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::TimedOut | io::ErrorKind::WouldBlock)
+}
+
+/// The error of a socket with this timeout, without the system's number for it.
+pub(super) fn in_words(error: io::Error, timeout: Duration) -> io::Error {
+    if is_timeout(&error) {
+        return no_answer(timeout);
+    }
+    match error.to_string().split_once(" (os error ") {
+        Some((words, _)) => io::Error::new(error.kind(), words),
+        None => error,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn timeouts_are_seconds_or_have_a_unit() {
+        for (text, ms) in
+            [("2", 2000), ("0.5", 500), ("500ms", 500), ("3 S", 3000), ("1m", 60_000), ("1e-7", 1)]
+        {
+            assert_eq!(parse(text), Ok(Duration::from_millis(ms)), "{text}");
+        }
+        assert_eq!(parse("0"), Ok(TIMEOUT_MAX));
+        for text in ["", "s", "-1", "1,5", "inf", "NaN", "2 days", "1e99"] {
+            assert!(parse(text).is_err(), "{text}");
+        }
+    }
+}
