@@ -1,7 +1,7 @@
-//! Operations in databases 1 and 2 at a learner without data.
+//! Operations in database 2 at a learner without data.
 //!
-//! A member carries out those of database 1. For database 2 it only sends its record of the key: clients read
-//! their own writes there because one copy serves them, before and after the learner has all data.
+//! A member only sends its record of the key, and the learner carries out the operation. So clients read their
+//! own writes, because one copy serves them before and after the learner has all data.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -10,7 +10,7 @@ use crate::{
     command::op::{Answer, Op},
     log::Batch,
     node::paxos::request::ReplyTo,
-    record::{Db, NodeId},
+    record::NodeId,
     time::Instant,
 };
 
@@ -32,15 +32,14 @@ pub(crate) struct Relays {
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Relay {
     pub(crate) origin: ReplyTo,
-    pub(crate) db: Db,
     pub(crate) op: ShortBytes,
     pub(crate) is_read: bool,
     since: Instant,
 }
 
 impl Relays {
-    pub(crate) fn submit(&mut self, since: Instant, origin: ReplyTo, db: Db, op: &Op<'_>) {
-        let relay = Relay { origin, db, op: op.encoded(), is_read: op.is_read(), since };
+    pub(crate) fn submit(&mut self, since: Instant, origin: ReplyTo, op: &Op<'_>) {
+        let relay = Relay { origin, op: op.encoded(), is_read: op.is_read(), since };
         self.size += relay.op.len();
         self.waiting.push_back(relay);
     }
@@ -71,10 +70,8 @@ impl Relays {
         self.sent.remove(&id).inspect(|relay| self.size -= relay.op.len())
     }
 
-    /// The oldest operation, and whether it was sent.
-    pub(crate) fn take_oldest(&mut self) -> Option<(Relay, bool)> {
-        let sent = self.sent.pop_first().map(|(_, relay)| (relay, true));
-        sent.or_else(|| Some((self.waiting.pop_front()?, false)))
-            .inspect(|(relay, _)| self.size -= relay.op.len())
+    pub(crate) fn take_oldest(&mut self) -> Option<Relay> {
+        let sent = self.sent.pop_first().map(|(_, relay)| relay);
+        sent.or_else(|| self.waiting.pop_front()).inspect(|relay| self.size -= relay.op.len())
     }
 }

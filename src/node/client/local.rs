@@ -104,8 +104,8 @@ impl Node {
             Way::Majority { fast } if db == Db::STRONG => {
                 paxos.submit(&mut Ctx { now, replica, peers, rng }, origin, key, op, fast);
             }
-            Way::Majority { .. } if peers.service == Service::Relayed => {
-                peers.relays.submit(now.mono, origin, db, op)
+            Way::Majority { .. } if db == Db::EVENTUAL && peers.service == Service::Relayed => {
+                peers.relays.submit(now.mono, origin, op)
             }
             Way::Majority { .. } => {
                 self.execute_here(now, origin, db, op);

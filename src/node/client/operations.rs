@@ -304,8 +304,8 @@ impl Executor<'_> {
         let mut ctx = Ctx { now: *now, replica, peers, rng };
         let held = if place.db == Db::STRONG {
             self.paxos.submit(&mut ctx, origin, key, op, !place.behind)
-        } else if ctx.peers.service != Service::Full {
-            ctx.peers.relays.submit(now.mono, origin, place.db, op);
+        } else if place.db == Db::EVENTUAL {
+            ctx.peers.relays.submit(now.mono, origin, op);
             None
         } else {
             self.quorum.submit(&mut ctx, origin, op);

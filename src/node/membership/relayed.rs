@@ -1,11 +1,11 @@
 //! Both ends of [`crate::node::relays`].
 
 use crate::{
-    command::op::{Answer, Op},
+    command::op::Op,
     node::{
         Node,
         client::local,
-        paxos::request::{IN_DOUBT, ReplyTo},
+        paxos::request::ReplyTo,
         peers::{Peer, inbound::Hangup},
         relays::{FIRST_ID, Relay},
     },
@@ -27,8 +27,9 @@ impl Node {
         if !self.votes() {
             self.send_relays();
         } else if !self.peers.relays.has_sent() {
-            while let Some((Relay { origin, db, op, .. }, _)) = self.peers.relays.take_oldest() {
-                self.execute_here(now, origin, db, &Op::decode(&op).expect("encoded by ourselves"));
+            while let Some(Relay { origin, op, .. }) = self.peers.relays.take_oldest() {
+                let op = Op::decode(&op).expect("encoded by ourselves");
+                self.execute_here(now, origin, Db::EVENTUAL, &op);
             }
         }
         self.update_service();
@@ -44,27 +45,16 @@ impl Node {
         self.peers.relays.to = to;
         let Some(to) = to else { return };
         let mut frames = Vec::new();
-        while let Some((id, Relay { db, op, .. })) = self.peers.relays.send(|| self.rng.bits()) {
-            Frame::Relay { id, db: *db, op }.encode(&mut frames);
+        while let Some((id, Relay { op, .. })) = self.peers.relays.send(|| self.rng.bits()) {
+            Frame::Relay { id, db: Db::EVENTUAL, op }.encode(&mut frames);
         }
         self.peers.get_mut(to).into_iter().for_each(|peer| peer.asks.append(&mut frames));
     }
 
     fn give_up_relay(&mut self, now: Now) {
-        let Some((Relay { origin, db, is_read, .. }, was_sent)) = self.peers.relays.take_oldest()
-        else {
-            return;
-        };
+        let Some(Relay { origin, is_read, .. }) = self.peers.relays.take_oldest() else { return };
         let refusal = self.paxos.refusal(&self.peers, "no member answered in time");
-        self.deliver_answer(
-            now,
-            origin,
-            if was_sent && !is_read && db == Db::QUORUM {
-                IN_DOUBT
-            } else {
-                refusal.reply(is_read)
-            },
-        );
+        self.deliver_answer(now, origin, refusal.reply(is_read));
     }
 
     /// The link to a peer is gone: it will not answer.
@@ -77,12 +67,7 @@ impl Node {
     /// The answer to a request that was relayed or forwarded.
     pub(crate) fn on_answered(&mut self, now: Now, from: NodeId, id: u64, bytes: &[u8]) {
         if let Some(relay) = self.peers.relays.take(id) {
-            if relay.db == Db::EVENTUAL {
-                return self.on_fetched(now, from, &relay, bytes);
-            }
-            let answer =
-                bytes.get(1..).and_then(Answer::decode).map_or(IN_DOUBT, Answer::into_owned);
-            return self.deliver_answer(now, relay.origin, answer);
+            return self.on_fetched(now, from, &relay, bytes);
         }
         // A record that comes too late could pass for a refusal there.
         if id < FIRST_ID {
@@ -97,7 +82,7 @@ impl Node {
             return self.deliver_answer(now, relay.origin, refusal.reply(relay.is_read));
         }
         let op = Op::decode(&relay.op).expect("encoded by ourselves");
-        self.execute_here(now, relay.origin, relay.db, &op);
+        self.execute_here(now, relay.origin, Db::EVENTUAL, &op);
     }
 
     pub(crate) fn on_relay(
@@ -110,6 +95,7 @@ impl Node {
         let op = Op::decode(op)
             .filter(|op| !op.is_conditional() && matches!(db, Db::QUORUM | Db::EVENTUAL));
         let op = op.ok_or(Hangup::Unexpected)?;
+        // Only learners of earlier releases pass on operations of database 1.
         if db == Db::QUORUM {
             self.execute_here(now, ReplyTo::Peer { node, id }, db, &op);
         } else if let Some(peer) = self.peers.get_mut(node) {

@@ -10,7 +10,7 @@ const JOINING: &str =
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Service {
     Full,
-    /// It is a learner without data, and leaves operations to others.
+    /// It is a learner without data, and asks others for the keys that it serves.
     Relayed,
     /// It leaves, and would take new writes with it (M7).
     None,

@@ -169,7 +169,7 @@ impl Quorum {
     /// Does what a task needs next. Returns the next task of its key, if that can continue.
     fn decide(&mut self, ctx: &mut Ctx<'_>, number: Number) -> Option<Number> {
         let barred = self.waits_for_flush(number);
-        let task = self.tasks.get(number).filter(|_| self.votes && !barred)?;
+        let task = self.tasks.get(number).filter(|_| self.serves() && !barred)?;
         let own = || Report::of(ctx.replica, task.key());
         let quorums = self.quorums.off_by(-1, planted(Mutant::QuorumReadOne));
         match task.next_step(own, quorums) {
@@ -215,6 +215,10 @@ impl Quorum {
         };
         let (key, store) = (op.key, &ctx.replica.store);
         let record = store.get(Db::QUORUM, key);
+        // A copy that has not recovered may hold a value whose deletion the others have forgotten.
+        if !self.votes && record.is_some_and(|record| querying.tally.was_deleted(record.version)) {
+            return Decided::Over(op.apply(None, ctx.now.wall_ms).1.into_owned());
+        }
         let visible = record.and_then(|record| Held::of(&record, ctx.now.wall_ms));
         let is_volatile = matches!(task.origin, ReplyTo::Eviction { volatile: true, .. });
         if is_volatile && visible.is_some_and(|held| held.expires_at_ms.is_none()) {

@@ -13,6 +13,10 @@
 //!   it has fetched a newer one.
 //! - [`decide`]: the reply waits until a majority has what it shows. Members that showed a reader
 //!   less are sent the record.
+//!
+//! A learner does the same for its clients while it still copies the data, but its own copy is no
+//! answer. It never passes a write to another node: that one could assign a version much later, so
+//! a write in doubt could replace the next write of the same client.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -72,6 +76,8 @@ pub(crate) struct Quorum {
     timing: Timing,
     /// The cluster has formed, with the data that this node has.
     votes: bool,
+    /// This node is a learner, which serves its clients before it votes.
+    is_learner: bool,
     tasks: Inflight<Task>,
     /// Peers whose streams have records from before the map, for which no acknowledgement counts.
     voided: Votes,
@@ -103,6 +109,7 @@ impl Quorum {
             limits,
             timing,
             votes: false,
+            is_learner: !members.own().is_voter,
             tasks: Inflight::new(me, quorums),
             voided: Votes::default(),
             chains: Chains::default(),
@@ -158,12 +165,13 @@ impl Quorum {
     }
 
     pub(crate) const fn stop_voting(&mut self) {
-        self.votes = false;
+        (self.votes, self.is_learner) = (false, false);
     }
 
     /// Counts by a new map, and asks everything again that is not decided (M3).
     pub(crate) fn set_members(&mut self, ctx: &mut Ctx<'_>, members: &Members) {
         self.quorums = Quorums::of(members.map());
+        self.is_learner = !members.own().is_voter;
         self.own.clear();
         self.voided = members.peers().collect();
         for querying in self.tasks.iter_mut().filter_map(Task::querying) {
@@ -299,6 +307,11 @@ impl Quorum {
         }
     }
 
+    /// Whether this node asks and decides for its clients.
+    const fn serves(&self) -> bool {
+        self.votes || self.is_learner
+    }
+
     fn open(&mut self, task: Task) -> Number {
         self.size += task.size();
         self.tasks.open(task)
@@ -318,10 +331,13 @@ impl Quorum {
         }
     }
 
-    /// Asks what members have, this one first. Nobody is asked before this node votes.
+    /// Asks what members have, this one first if it votes.
     fn ask(&mut self, ctx: &mut Ctx<'_>, number: Number) {
-        let Some(task) = self.tasks.get(number).filter(|_| self.votes) else { return };
+        let Some(task) = self.tasks.get(number).filter(|_| self.serves()) else { return };
         self.gathering.push(number);
+        if !self.votes {
+            return;
+        }
         if task.is_flush() {
             let shown = Report::clock(ctx.replica, self.me);
             return self.on_report(ctx, self.me, number, shown);

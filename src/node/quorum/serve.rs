@@ -6,7 +6,7 @@ use crate::{
         ctx::Ctx,
         peers::inbound::Hangup,
         quorum::{Quorum, decide::INVALID_RECORD, tally::Report, task::Task},
-        replica::Refused,
+        replica::{Refused, Replica},
     },
     probe::{Hook, reached},
     proto::peer::{self, Frame},
@@ -131,7 +131,8 @@ impl Quorum {
             if record.db != Db::QUORUM || record.key != key {
                 return Err(Hangup::Unexpected);
             }
-            if ctx.replica.merge(ctx.now, from, bytes).is_err() {
+            let merge = if self.votes { Replica::merge } else { Replica::merge_fetched };
+            if merge(ctx.replica, ctx.now, from, bytes).is_err() {
                 let next = self.finish(id, INVALID_RECORD);
                 self.decide_from(ctx, next);
                 return Ok(());

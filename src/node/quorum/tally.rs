@@ -82,6 +82,11 @@ impl Tally {
         self.watermark
     }
 
+    /// Whether a record that nobody has shown is below a watermark, and so deleted on all members.
+    pub(crate) fn was_deleted(&self, version: Version) -> bool {
+        version > self.best.version && version.hlc() <= self.watermark
+    }
+
     /// Who has shown at least this version, as far as that is known: all who have shown the newest,
     /// or nobody.
     pub(crate) fn holders(&self, version: Version) -> Votes {

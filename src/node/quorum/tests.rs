@@ -474,6 +474,22 @@ fn a_version_ahead_of_all_clocks_is_exceeded_and_a_wrong_clock_writes_nothing() 
 }
 
 #[test]
+fn a_learner_without_data_does_not_trust_its_own_copy() {
+    let mut world = World::new();
+    (world.quorum.votes, world.quorum.is_learner) = (false, true);
+    let stale = world.merge(10, "deleted long ago");
+    world.durable();
+    world.get();
+    let mut entries = Vec::new();
+    peer::push_state(&mut entries, Version::NONE, false);
+    for (peer, answers) in [(A, 0), (B, 1)] {
+        let (id, shown) = (world.query(peer), (stale.version.hlc(), &entries[..]));
+        world.with(|quorum, ctx| quorum.on_answers(ctx, peer, id, shown)).expect("well formed");
+        assert_eq!(world.answers(), vec![Answer::Nil; answers]);
+    }
+}
+
+#[test]
 fn reads_that_move_records_wait_for_room() {
     let mut world = World::new();
     world.quorum.limits.requests_size_max = 10;
