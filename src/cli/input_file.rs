@@ -48,7 +48,9 @@ impl InputFile {
         let sort = file.as_ref().map(File::metadata).transpose()?.map(|about| about.file_type());
         if sort.map_or_else(|| io::stdin().is_terminal(), |sort| !sort.is_file() && !sort.is_fifo())
         {
-            return Err(Failure::Refused(format!("{name} is no {kind}: it is not a file")));
+            return Err(Failure::Refused(format!(
+                "{name} is no {kind}: it is not a file; {advice}"
+            )));
         }
         let mut bytes: Box<dyn Read> = match &file {
             Some(file) => Box::new(file.try_clone()?),

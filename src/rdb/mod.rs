@@ -19,6 +19,9 @@ const CHECKED_SINCE: u16 = 5;
 /// Hex digits with which a server ends a transfer. `redis-cli --rdb -` passes them on.
 const END_MARK_SIZE: usize = 40;
 
+/// Bytes that are kept of the name and the value of a property.
+const PROPERTY_SIZE_MAX: usize = 32;
+
 const STRING: u8 = 0;
 const KEY_METADATA: u8 = 243;
 const SLOT_SIZES: u8 = 244;
@@ -64,6 +67,8 @@ pub struct Reader<R> {
     pub libraries: u64,
     /// The file has ended with the right checksum. Servers can be told to write none.
     pub verified: bool,
+    /// The file says that it is the base of an append-only folder, whose later writes are in other files.
+    pub is_aof_base: bool,
 }
 
 impl<R: BufRead> Reader<R> {
@@ -74,7 +79,17 @@ impl<R: BufRead> Reader<R> {
         let version = digits.and_then(|digits| str::from_utf8(digits).ok()?.parse().ok());
         let version = version.ok_or_else(|| input.invalid("it is no RDB file"))?;
         let (valkey, name, value) = (header.starts_with(MAGICS[1]), Vec::new(), Vec::new());
-        Ok(Self { input, valkey, version, db: 0, name, value, libraries: 0, verified: false })
+        Ok(Self {
+            input,
+            valkey,
+            version,
+            db: 0,
+            name,
+            value,
+            libraries: 0,
+            verified: false,
+            is_aof_base: false,
+        })
     }
 
     /// Bytes that were read.
@@ -95,7 +110,11 @@ impl<R: BufRead> Reader<R> {
                     expiry = Some(1000 * i64::from(i32::from_le_bytes(input.array()?)))
                 }
                 DB_SIZES => skip(input, &[Part::Numbers(2)])?,
-                PROPERTY => skip(input, &[Part::Text, Part::Text])?,
+                PROPERTY => {
+                    input.string(PROPERTY_SIZE_MAX, &mut self.name)?;
+                    input.string(PROPERTY_SIZE_MAX, &mut self.value)?;
+                    self.is_aof_base |= self.name == b"aof-base" && self.value != b"0";
+                }
                 FREQUENCY => input.skip(1)?,
                 IDLE_TIME => skip(input, &[Part::Numbers(1)])?,
                 MODULE_DATA => skip(input, &[Part::Numbers(1), Part::Module])?,

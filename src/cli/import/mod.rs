@@ -1,7 +1,9 @@
 //! `quorate import`: copies the strings of an RDB file or of a running Redis into a running cluster.
 
+mod append_only;
 mod left_out;
 mod scan;
+mod source_state;
 
 use std::{
     collections::BTreeMap,
@@ -23,13 +25,13 @@ use super::{
     input_file::InputFile,
     loader::{Loader, ResumeFlags},
     login::{self, Login},
-    output::{duration, keys, now_ms, say, warn},
+    output::{duration, keys, now_ms, plain, say, warn},
     progress::Progress,
     resp::{Target, Targets},
     restore::DbFlag,
 };
 use left_out::LeftOut;
-use scan::Server;
+use scan::{Found, Server};
 
 /// Bytes of a file that are read at a time.
 const READ_SIZE: usize = 64 * 1024;
@@ -44,6 +46,9 @@ Examples:
 Strings are imported with their expiry times, and replace keys of the same name. Other types are left
 out and listed. Here a database is a consistency level, so only Redis' database 0 is imported unless
 --db or the URL names others. A file is checked to its end before the first key is written.
+
+A source that is known to lack writes is refused: the base file of an append-only folder, or a replica
+that is not in sync with its primary.
 
 The flags for login are for the cluster. The source has its password in the URL or in
 --source-password-file. It uses TLS, with the flags for that, if its URL begins with rediss://.
@@ -66,6 +71,10 @@ pub(crate) struct Import {
     /// Only read the source and report; no cluster is needed
     #[arg(long, conflicts_with_all = ["resume", "resume_file"])]
     dry_run: bool,
+
+    /// Import a source that is known to lack writes, and only warn
+    #[arg(long)]
+    allow_stale: bool,
 
     /// List all keys that are left out in this new file: database, reason and key, with tabs between
     #[arg(long, value_name = "FILE")]
@@ -99,7 +108,16 @@ struct Run {
     loader: Option<Loader>,
     /// Keys that can be imported.
     taken: u64,
+    /// Keys that the source's user may not read.
+    denied: u64,
     left_out: LeftOut,
+}
+
+/// What an RDB file tells besides its keys; see [`rdb::Reader`].
+struct FileFacts {
+    verified: bool,
+    libraries: u64,
+    is_aof_base: bool,
 }
 
 impl Import {
@@ -113,7 +131,15 @@ impl Import {
         }
         let databases = self.databases(server.as_ref().and_then(|server| server.database))?;
         let left_out = LeftOut::new(self.left_out.as_deref())?;
-        let run = Run { begun: Instant::now(), to, databases, loader: None, taken: 0, left_out };
+        let run = Run {
+            begun: Instant::now(),
+            to,
+            databases,
+            loader: None,
+            taken: 0,
+            denied: 0,
+            left_out,
+        };
         match server {
             Some(server) => self.import_server(&server, run),
             None => self.import_file(&self.source, run),
@@ -140,9 +166,21 @@ impl Import {
         Loader::connect(to, &self.login.access()?.to_all(to)?, total)
     }
 
+    /// Refuses a source that lacks writes, unless the user wants it.
+    fn judge_stale(&self, why: &str) -> Result<(), String> {
+        if !self.allow_stale {
+            return Err(format!("{why}. To import it as it is, add --allow-stale"));
+        }
+        warn(format_args!("{why}"));
+        Ok(())
+    }
+
     fn import_file(&self, path: &Path, mut run: Run) -> Result<(), Failure> {
-        let advice = "import takes a file that Redis or Valkey saved, or a redis:// URL";
-        let input = InputFile::open(path, &rdb::MAGICS, "RDB file", advice)?;
+        let advice = format!(
+            "import takes a file that Redis or Valkey saved, or a redis:// URL. For append-only files, {}",
+            append_only::ADVICE
+        );
+        let input = InputFile::open(path, &rdb::MAGICS, "RDB file", &advice)?;
         let (mut progress, mut total, mut digest) = (Progress::new("checking"), 0, 0);
         let checked = read_file(&input, |key, offset| {
             progress.bytes(offset, input.size);
@@ -154,9 +192,27 @@ impl Import {
             if self.dry_run { run.take(key) } else { Ok(()) }
         });
         drop(progress);
-        let (verified, libraries) =
+        let FileFacts { verified, libraries, is_aof_base } =
             checked.map_err(|failure| failure.and("nothing was imported"))?;
         run.left_out.libraries = libraries;
+        if is_aof_base || input.path.as_deref().is_some_and(append_only::is_base) {
+            let why = format!(
+                "{} is only the base of an append-only folder, and lacks all later writes; {}",
+                input.name,
+                append_only::ADVICE
+            );
+            self.judge_stale(&why).map_err(Failure::Refused)?;
+        } else if let Some(newer) = input.path.as_deref().and_then(append_only::newer_than) {
+            warn(format_args!(
+                "{} may lack writes: the append-only file {} is newer; for those, {}",
+                input.name,
+                plain(newer.display()),
+                append_only::ADVICE
+            ));
+        }
+        if total == 0 {
+            warn(format_args!("{} has no keys", input.name));
+        }
         if !verified {
             warn(format_args!("{} has no checksum, so damage may go unnoticed", input.name));
         }
@@ -183,8 +239,13 @@ impl Import {
             access.log_in_as(self.source_user.clone(), login::read(file)?);
         }
         let mut server = Server::connect(source, &access.to(source)?)?;
+        let before = server.state()?;
+        if let Some(why) = before.why_stale() {
+            self.judge_stale(&format!("{source} {why}")).map_err(Failure::Remote)?;
+        }
+        before.warnings().for_each(|text| warn(format_args!("{source} {text}")));
         let mut total = 0_u64;
-        for (db, count) in server.databases()? {
+        for (db, count) in before.databases() {
             if run.databases.contains_key(&db) {
                 total = total.saturating_add(count);
             } else {
@@ -196,15 +257,27 @@ impl Import {
         }
         let (mut progress, mut seen) = (Progress::new("reading"), 0);
         let read = run.databases.clone().into_keys().try_for_each(|db| {
-            server.scan(db, &mut |key| {
+            server.scan(db, &mut |found| {
                 seen += 1;
                 if self.dry_run {
                     progress.show(seen, total, || keys(seen));
                 }
-                run.take(key)
+                match found {
+                    Found::Denied(name) => run.deny(db, name),
+                    Found::Key(key) => run.take(key),
+                }
             })
         });
         drop(progress);
+        let read = read.and_then(|()| {
+            if seen > 0 && seen == run.denied {
+                return Err(Failure::Remote(format!(
+                    "the user of {source} may read none of its keys"
+                )));
+            }
+            let Some(why) = server.state()?.why_incomplete(&before, seen) else { return Ok(()) };
+            self.judge_stale(&format!("{source} {why}")).map_err(Failure::Remote)
+        });
         run.finish(&source.to_string(), read, self.json)
     }
 }
@@ -224,6 +297,12 @@ impl Run {
         };
         self.loader.iter_mut().for_each(Loader::pass);
         self.left_out.add(&reason, key.db, key.name)
+    }
+
+    fn deny(&mut self, db: u64, name: &[u8]) -> Result<(), Failure> {
+        self.denied += 1;
+        self.loader.iter_mut().for_each(Loader::pass);
+        self.left_out.add("no permission", db, name)
     }
 
     fn finish(
@@ -264,11 +343,11 @@ impl Run {
     }
 }
 
-/// Passes on each key with its offset. Returns whether the file has a checksum, and its libraries of functions.
+/// Passes on each key with its offset.
 fn read_file(
     input: &InputFile,
     mut visit: impl FnMut(Key<'_>, u64) -> Result<(), Failure>,
-) -> Result<(bool, u64), Failure> {
+) -> Result<FileFacts, Failure> {
     let failed = |error| input.failure(&error);
     let bytes = BufReader::with_capacity(READ_SIZE, input.rewound()?);
     let mut reader = rdb::Reader::new(bytes).map_err(failed)?;
@@ -276,7 +355,10 @@ fn read_file(
         let offset = reader.offset();
         match reader.next_key().map_err(failed)? {
             Some(key) => visit(key, offset)?,
-            None => return Ok((reader.verified, reader.libraries)),
+            None => {
+                let rdb::Reader { verified, libraries, is_aof_base, .. } = reader;
+                return Ok(FileFacts { verified, libraries, is_aof_base });
+            }
         }
     }
 }

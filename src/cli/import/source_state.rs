@@ -1,0 +1,120 @@
+//! What a running Redis says about itself, and whether its keys can be trusted to be current and complete.
+//!
+//! INFO tells most, but a user who may only read is denied it. HELLO needs no permission, and tells whether
+//! the server is a replica. Each text here continues a sentence that begins with the server's name.
+
+/// A primary pings its replicas every 10 seconds by default. A link counts as up for a minute of silence.
+const SILENCE_SECONDS_MAX: u64 = 30;
+
+pub(super) struct SourceState {
+    /// None if the server refuses INFO.
+    pub(super) info: Option<String>,
+    /// By HELLO.
+    pub(super) is_replica: bool,
+    pub(super) is_cluster: bool,
+}
+
+impl SourceState {
+    fn field(&self, name: &str) -> Option<&str> {
+        self.info.as_ref()?.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
+    }
+
+    /// The databases that have keys, and how many, as far as that is known.
+    pub(super) fn databases(&self) -> impl Iterator<Item = (u64, u64)> {
+        let database = |line: &str| {
+            let (db, rest) = line.strip_prefix("db")?.split_once(":keys=")?;
+            db.parse().ok().zip(rest.split(',').next()?.parse().ok())
+        };
+        self.info.iter().flat_map(|info| info.lines()).filter_map(database)
+    }
+
+    /// Why the server is known to lack writes.
+    pub(super) fn why_stale(&self) -> Option<String> {
+        let seconds = |name| self.field(name)?.parse::<u64>().ok();
+        let state = if self.field("master_link_status")? == "up" {
+            let silent =
+                seconds("master_last_io_seconds_ago").filter(|s| *s > SILENCE_SECONDS_MAX)?;
+            format!("has heard nothing from its primary for {silent} seconds")
+        } else if self.field("master_sync_in_progress") == Some("1") {
+            "is still copying the data of its primary".to_owned()
+        } else if let Some(down) = seconds("master_link_down_since_seconds") {
+            format!("lost its primary {down} seconds ago")
+        } else {
+            "has not synced with its primary since it started".to_owned()
+        };
+        Some(format!(
+            "is a replica that {state}, so it may lack writes; import the primary, or wait until it is in sync"
+        ))
+    }
+
+    /// Why a scan that began in the state `before`, and found `keys` until now, may have missed some.
+    pub(super) fn why_incomplete(&self, before: &Self, keys: u64) -> Option<String> {
+        if self.info.is_none() && self.is_replica && keys == 0 {
+            return Some(
+                "is a replica without keys, which may never have synced; import the primary".into(),
+            );
+        }
+        // A full sync replaces all keys, and the cursor of SCAN means nothing afterwards.
+        if self.field("master_link_status").is_some()
+            && self.field("master_replid") != before.field("master_replid")
+        {
+            return Some(
+                "changed its primary during the import, so keys may be missing; import it again"
+                    .into(),
+            );
+        }
+        let why = self.why_stale().filter(|_| before.why_stale().is_none())?;
+        Some(format!("fell behind during the import: it {why}"))
+    }
+
+    /// What the user should know, though the import goes on.
+    pub(super) fn warnings(&self) -> impl Iterator<Item = &'static str> {
+        let is_cluster = self.is_cluster || self.field("cluster_enabled") == Some("1");
+        let warnings = [
+            (is_cluster, "has only a part of a Redis Cluster; import each primary"),
+            (self.info.is_none(), "refuses INFO, so the keys of other databases are not counted"),
+            (
+                self.info.is_none() && self.is_replica,
+                "is a replica, and may be stale: only INFO tells whether it is in sync",
+            ),
+        ];
+        warnings.into_iter().filter_map(|(applies, text)| applies.then_some(text))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn state(fields: &str) -> SourceState {
+        SourceState {
+            info: Some(fields.replace(' ', "\r\n")),
+            is_replica: false,
+            is_cluster: false,
+        }
+    }
+
+    #[test]
+    fn a_replica_is_stale_unless_it_hears_its_primary() {
+        for (fields, why) in [
+            ("up master_last_io_seconds_ago:31", "for 31 seconds"),
+            ("down master_sync_in_progress:1", "still copying"),
+            ("down master_link_down_since_seconds:7", "7 seconds ago"),
+            ("down master_link_down_since_seconds:-1", "has not synced"),
+        ] {
+            let told = state(&format!("master_link_status:{fields}")).why_stale();
+            assert!(told.as_ref().is_some_and(|told| told.contains(why)), "{fields}: {told:?}");
+        }
+        assert_eq!(state("master_link_status:up master_last_io_seconds_ago:9").why_stale(), None);
+        assert_eq!(state("role:master").why_stale(), None);
+    }
+
+    #[test]
+    fn a_replica_must_stay_in_sync_during_the_scan() {
+        let before = state("master_link_status:up master_replid:a");
+        let after = |fields| state(fields).why_incomplete(&before, 5).unwrap_or_default();
+        assert_eq!(after("master_link_status:up master_replid:a"), "");
+        assert!(after("master_link_status:down master_replid:a").contains("fell behind"));
+        assert!(after("master_link_status:up master_replid:b").contains("changed its primary"));
+    }
+}

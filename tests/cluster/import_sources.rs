@@ -1,0 +1,157 @@
+//! `quorate import` of sources that lack writes, and with a user of few permissions.
+
+use std::{fs, net::TcpStream, path::Path, process::Command};
+
+use serde_json::json;
+
+use super::{
+    backups::{address, json_of, path},
+    common::{Nodes, Process, free_ports, installed, quorate, run_with_input, wait_until},
+    copies::run,
+    directory::expect_refusal,
+};
+
+struct Redis {
+    port: u16,
+    process: Process,
+}
+
+impl Redis {
+    fn start(folder: &Path, flags: &str) -> Self {
+        let port = free_ports(1)[0];
+        let mut command = Command::new("redis-server");
+        command.args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", ""]);
+        command.args(flags.split_whitespace()).current_dir(folder);
+        let process = Process::spawn(command);
+        wait_until("a Redis", || TcpStream::connect(("127.0.0.1", port)).is_ok());
+        Self { port, process }
+    }
+
+    fn ask(&self, lines: &str) -> String {
+        run_with_input("redis-cli", &["-p", &self.port.to_string()], lines.as_bytes())
+    }
+
+    fn wait_for(&self, field: &str) {
+        wait_until(field, || self.ask("INFO").contains(field));
+    }
+
+    fn url(&self, user: &str) -> String {
+        let login = if user.is_empty() { String::new() } else { format!("{user}:sesame@") };
+        format!("redis://{login}127.0.0.1:{}", self.port)
+    }
+}
+
+#[test]
+fn the_base_of_an_append_only_folder_is_refused() {
+    if !installed("redis-server") {
+        return;
+    }
+    let nodes = Nodes::start(1);
+    let redis = Redis::start(nodes.data.path(), "--appendonly yes --appendfsync always");
+    redis.wait_for("loading:0");
+    redis.ask("SET balance old\nSAVE\nBGREWRITEAOF");
+    let (to, base) = (address(&nodes), path(&nodes, "appendonlydir/appendonly.aof.2.base.rdb"));
+    wait_until("a new base", || Path::new(&base).exists());
+    let dump = path(&nodes, "dump.rdb");
+    wait_until("a warning", || {
+        redis.ask("SET balance new");
+        run(&["import", &dump, "--dry-run"]).stderr.contains("may lack writes")
+    });
+    // One is known by its content, the others by their names.
+    let [renamed, received, upgraded] =
+        ["copy", "x.base.rdb", "y.aof"].map(|name| path(&nodes, name));
+    for (from, to) in [(&base, &renamed), (&dump, &received), (&dump, &upgraded)] {
+        fs::copy(from, to).unwrap();
+    }
+    fs::write(format!("{upgraded}.manifest"), "file y.aof seq 1 type b\n").unwrap();
+    for file in [&base, &renamed, &received, &upgraded] {
+        expect_refusal(&quorate(&["import", file, "--to", &to]), 2, &["lacks all later writes"]);
+    }
+    let folder = quorate(&["import", &path(&nodes, "appendonlydir"), "--to", &to]);
+    expect_refusal(&folder, 2, &["--appendonly yes"]);
+    assert_eq!(nodes.client(0).ask("GET balance"), "Not Found");
+    let forced = run(&["import", &base, "--to", &to, "--allow-stale"]);
+    assert!(forced.stderr.contains("lacks all later writes"), "{}", forced.stderr);
+    assert_eq!(nodes.client(0).ask("GET balance"), "old");
+}
+
+#[test]
+fn a_replica_is_imported_only_while_it_is_in_sync() {
+    if !installed("redis-server") {
+        return;
+    }
+    let nodes = Nodes::start(1);
+    let mut primary = Redis::start(nodes.data.path(), "--repl-diskless-sync-delay 0");
+    // The replica can't log in at first.
+    primary.ask("SET a 1\nCONFIG SET requirepass sesame");
+    let replica =
+        Redis::start(nodes.data.path(), &format!("--replicaof 127.0.0.1 {}", primary.port));
+    replica.ask("ACL SETUSER reader on >sesame ~* +@read");
+    let to = address(&nodes);
+    let import = |user| quorate(&["import", &replica.url(user), "--to", &to]);
+    expect_refusal(&import(""), 1, &["is a replica that"]);
+    expect_refusal(&import("reader"), 1, &["may never have synced"]);
+
+    replica.ask("CONFIG SET masterauth sesame");
+    replica.wait_for("master_link_status:up");
+    let (known, unknown) = (import(""), import("reader"));
+    assert_eq!((known.code, &known.stderr[..]), (Some(0), ""));
+    assert!(
+        unknown.code == Some(0) && unknown.stderr.contains("may be stale"),
+        "{}",
+        unknown.stderr
+    );
+    assert_eq!(nodes.client(0).ask("DEL a"), "1");
+
+    primary.process.kill();
+    replica.wait_for("master_link_status:down");
+    expect_refusal(&import(""), 1, &["lost its primary", "--allow-stale"]);
+    assert_eq!(nodes.client(0).ask("GET a"), "Not Found");
+    run(&["import", &replica.url(""), "--to", &to, "--allow-stale"]);
+    assert_eq!(nodes.client(0).ask("GET a"), "1");
+}
+
+#[test]
+fn a_server_that_loads_is_refused() {
+    if !installed("redis-server") {
+        return;
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let flags = "--enable-debug-command local --rdbcompression no";
+    Redis::start(folder.path(), flags).ask("DEBUG POPULATE 2000 key 1024\nSAVE");
+    let slowly = "--key-load-delay 50000 --loading-process-events-interval-bytes 1024";
+    let redis = Redis::start(folder.path(), slowly);
+    redis.wait_for("\nloading:1");
+    let refused = quorate(&["import", &redis.url(""), "--dry-run", "--allow-stale"]);
+    expect_refusal(&refused, 1, &["still loading"]);
+}
+
+#[test]
+fn a_user_imports_what_it_may_read() {
+    if !installed("redis-server") {
+        return;
+    }
+    let nodes = Nodes::start(1);
+    let (redis, to) = (Redis::start(nodes.data.path(), ""), address(&nodes));
+    redis.ask("SET app:a 1 PXAT 4102444800000\nSET other 2\nHSET app:h f v");
+    let denied = json!({ "keys": 1, "examples": ["other"] });
+    for (rules, written, left_out) in [
+        ("~* +@read", 2, &json!(null)),
+        ("~* +scan +get +pttl", 2, &json!(null)),
+        ("~app:* +@all", 1, &denied),
+        ("%R~app:* %W~* +@read", 1, &denied),
+        ("~app:* +scan +get +pttl", 1, &denied),
+    ] {
+        redis.ask(&format!("ACL SETUSER u reset on >sesame {rules}"));
+        let mut client = nodes.client(0);
+        assert_eq!(client.ask("FLUSHALL"), "OK");
+        let told = json_of(&["import", &redis.url("u"), "--to", &to]);
+        assert_eq!(told["written"], written, "{rules}");
+        assert_eq!(&told["left_out"]["no permission"], left_out, "{rules}");
+        assert!(client.ask("PEXPIRETIME app:a").starts_with("4102444"), "{rules}");
+    }
+    for (rules, why) in [("~none +@read", "may read none"), ("~* +scan +get", "the user needs")] {
+        redis.ask(&format!("ACL SETUSER u reset on >sesame {rules}"));
+        expect_refusal(&quorate(&["import", &redis.url("u"), "--to", &to]), 1, &[why]);
+    }
+}
