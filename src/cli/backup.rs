@@ -197,6 +197,7 @@ fn completeness(dir: &Path, verified: &Verified) -> String {
 /// When a node last wrote to its log.
 fn last_written_ms(dir: &Path) -> Option<u64> {
     let files = std::fs::read_dir(dir).ok()?.filter_map(Result::ok);
+    let files = files.filter(|file| file.file_name().as_encoded_bytes().starts_with(b"log-"));
     let times = files.filter_map(|file| file.metadata().ok()?.modified().ok());
     let since = times.max()?.duration_since(SystemTime::UNIX_EPOCH).ok()?;
     Some(since.as_millis() as u64)

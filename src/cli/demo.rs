@@ -5,6 +5,8 @@
 //! of one.
 
 use std::{
+    fs::Permissions,
+    os::unix::fs::PermissionsExt as _,
     panic,
     path::{Path, PathBuf},
     thread,
@@ -14,7 +16,7 @@ use clap::Args;
 use quorate::{
     config::{Config, Fsync, Place},
     limits::Timing,
-    os::{AccessOptions, DataOptions, Reactor, Stopper, links_max},
+    os::{AccessOptions, DataOptions, PRIVATE_FOLDER, Reactor, Stopper, links_max},
 };
 use tracing::info_span;
 
@@ -56,7 +58,10 @@ impl Demo {
         let data = match &self.data {
             Some(data) => data.clone(),
             None => {
-                let created = tempfile::Builder::new().prefix("quorate-demo-").tempdir()?;
+                let created = tempfile::Builder::new()
+                    .prefix("quorate-demo-")
+                    .permissions(Permissions::from_mode(PRIVATE_FOLDER))
+                    .tempdir()?;
                 temporary.insert(created).path().to_owned()
             }
         };

@@ -5,13 +5,14 @@
 
 use std::{
     fs::{self, File},
-    io::{self, ErrorKind, Read as _},
+    io::{self, ErrorKind, Read as _, Write as _},
+    os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
     time::{Duration, Instant},
 };
 
 use clap::Args;
-use quorate::record::Db;
+use quorate::{os::PRIVATE_FILE, record::Db};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
@@ -187,7 +188,7 @@ impl Loader {
         self.saved = Some(Instant::now());
         let Some((path, head)) = &self.note else { return };
         let position = self.pipeline.acknowledged.max(self.resumed_at);
-        if let Err(error) = fs::write(path, format!("{head}{position}\n")) {
+        if let Err(error) = write_note(path, &format!("{head}{position}\n")) {
             let path = plain(path.display());
             self.progress = None;
             warn(format_args!(
@@ -196,6 +197,12 @@ impl Loader {
             self.note = None;
         }
     }
+}
+
+fn write_note(path: &Path, text: &str) -> io::Result<()> {
+    let mut options = File::options();
+    options.write(true).create(true).truncate(true).mode(PRIVATE_FILE);
+    options.open(path)?.write_all(text.as_bytes())
 }
 
 /// Empty if there is no such file.

@@ -8,6 +8,7 @@ use std::{
     env,
     fs::File,
     io::{self, IsTerminal as _, Write},
+    os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
@@ -21,6 +22,8 @@ use super::failure::Failure;
 
 /// Lines that wait for a slow file. More are dropped.
 const LINES_MAX: usize = 16 * 1024;
+/// A new log file names users and clients. Its group may read it, as collectors of logs need.
+const FILE_MODE: u32 = 0o640;
 const VARIABLE: &str = "QUORATE_LOG";
 
 /// Levels of Redis and other programs, and ours.
@@ -169,7 +172,7 @@ impl Logs {
 }
 
 fn open(path: &Path) -> Result<Box<dyn Write + Send>, String> {
-    let file = File::options().append(true).create(true).open(path);
+    let file = File::options().append(true).create(true).mode(FILE_MODE).open(path);
     Ok(Box::new(
         file.map_err(|error| format!("can't open the log file {}: {error}", path.display()))?,
     ))

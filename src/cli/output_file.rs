@@ -1,4 +1,6 @@
 //! Standard output, or a new file that gets its name only when it is complete and synced.
+//!
+//! It has keys or values, so only its owner may read it. That includes a file to which standard output leads.
 
 use std::{
     env,
@@ -11,13 +13,15 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use quorate::os::PRIVATE_FILE;
 use rustix::fs::{AtFlags, CWD, linkat};
 use tempfile::TempPath;
 
-use super::{failure::Failure, input_file::STANDARD, output::plain};
-
-/// Less the umask, as for any new file.
-const MODE: u32 = 0o666;
+use super::{
+    failure::Failure,
+    input_file::STANDARD,
+    output::{plain, warn},
+};
 
 pub(super) struct OutputFile {
     pub(super) file: File,
@@ -38,7 +42,12 @@ impl OutputFile {
                 let text = "standard output is a terminal; redirect it, or name a file";
                 return Err(Failure::Refused(text.to_owned()));
             }
-            let file = io::stdout().as_fd().try_clone_to_owned()?.into();
+            let file = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+            if file.metadata()?.is_file()
+                && let Err(error) = file.set_permissions(Permissions::from_mode(PRIVATE_FILE))
+            {
+                warn(format_args!("can't make the output readable for its owner only: {error}"));
+            }
             let name = "standard output".to_owned();
             return Ok(Self { file, path: None, name, folder: env::temp_dir(), hidden: None });
         }
@@ -52,7 +61,7 @@ impl OutputFile {
             (file, None)
         } else {
             let mut builder = tempfile::Builder::new();
-            builder.prefix(".quorate-backup-").permissions(Permissions::from_mode(MODE));
+            builder.prefix(".quorate-backup-").permissions(Permissions::from_mode(PRIVATE_FILE));
             let made = builder.tempfile_in(&folder).map_err(|error| refusal(&name, &error))?;
             let (file, hidden) = made.into_parts();
             (file, Some(hidden))
@@ -95,7 +104,8 @@ fn handle(file: &File) -> PathBuf {
 #[cfg(target_os = "linux")]
 fn unnamed(folder: &Path) -> Option<File> {
     use rustix::fs::{OFlags, open};
-    let file = open(folder, OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC, MODE.into());
+    let file =
+        open(folder, OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC, PRIVATE_FILE.into());
     file.ok().map(File::from).filter(|file| handle(file).exists())
 }
 

@@ -32,6 +32,10 @@ use super::{
 /// The name of the copy until it is complete. A node removes such a file at its start.
 const UNFINISHED: &str = "checkpoint.tmp";
 
+/// What file systems and storage appliances keep at the top of an empty volume, besides hidden names.
+const OF_VOLUMES: [&str; 5] =
+    ["lost+found", "#recycle", "@eaDir", "$RECYCLE.BIN", "System Volume Information"];
+
 const EXAMPLES: &str = "\
 Examples:
   quorate restore monday.backup --data ./new-9000      create a data directory, and start a new
@@ -131,8 +135,7 @@ impl Restore {
         let failed =
             |error| NodeError::Data { path: data.to_owned(), error: OpenError::Disk(error) };
         let mut directory = Directory::own(data).map_err(failed)?;
-        if let Some(name) =
-            directory.names().map_err(failed)?.iter().find(|name| *name != UNFINISHED)
+        if let Some(name) = directory.names().map_err(failed)?.iter().find(|name| is_content(name))
         {
             return Err(Failure::Refused(format!(
                 "{shown} is not empty, it has {}; choose a new directory",
@@ -215,4 +218,9 @@ impl Restore {
         }
         outcome
     }
+}
+
+/// Whether a directory with this entry is not empty.
+fn is_content(name: &str) -> bool {
+    name != UNFINISHED && !name.starts_with('.') && !OF_VOLUMES.contains(&name)
 }

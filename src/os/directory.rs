@@ -1,9 +1,9 @@
 //! A data directory on a real [`Disk`], and the lock that keeps a second process out of it.
 
 use std::{
-    fs::{self, File, OpenOptions, TryLockError},
+    fs::{self, DirBuilder, File, OpenOptions, TryLockError},
     io::{self, ErrorKind, IoSlice},
-    os::unix::fs::FileExt as _,
+    os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _},
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -14,6 +14,10 @@ use crate::log::{Disk, DiskError};
 /// The process that holds this file's lock owns the directory. The file is never removed: a lock on a
 /// removed file would keep nobody out.
 const LOCK: &str = "lock";
+/// The mode of a new file with keys, values or passwords: only its owner may use it.
+pub const PRIVATE_FILE: u32 = 0o600;
+/// The same for a folder of such files.
+pub const PRIVATE_FOLDER: u32 = 0o700;
 
 /// The files of one data directory. Clones share its lock.
 #[derive(Clone, Debug)]
@@ -38,7 +42,7 @@ impl Directory {
     pub fn own(path: &Path) -> Result<Self, DiskError> {
         let mut directory = Self { path: path.to_owned(), _lock: None, room: None };
         let made = folders_above(path).take_while(|folder| !folder.exists()).count();
-        fs::create_dir_all(path).map_err(|e| directory.error("create", "", &e))?;
+        create_private(path).map_err(|e| directory.error("create", "", &e))?;
         // An earlier start may have created some of the folders and ended before it synced them, so all
         // are synced. Those that it can't have created may refuse.
         for (index, folder) in folders_above(path).enumerate() {
@@ -49,6 +53,7 @@ impl Directory {
             }
         }
         let mut options = OpenOptions::new();
+        options.mode(PRIVATE_FILE);
         let lock = options.create(true).truncate(false).write(true).open(path.join(LOCK));
         let lock = lock.map_err(|e| directory.error("open", LOCK, &e))?;
         match lock.try_lock() {
@@ -111,6 +116,12 @@ fn folders_above(path: &Path) -> impl Iterator<Item = &Path> {
     above.map(|folder| if folder.as_os_str().is_empty() { Path::new(".") } else { folder })
 }
 
+/// Creates a folder for its owner only, if there is none. Those above it get the usual mode.
+fn create_private(path: &Path) -> io::Result<()> {
+    path.parent().map_or(Ok(()), fs::create_dir_all)?;
+    DirBuilder::new().recursive(true).mode(PRIVATE_FOLDER).create(path)
+}
+
 fn sync_directory(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
@@ -148,8 +159,9 @@ impl Disk for Directory {
 
     fn create(&mut self, name: &str) -> Result<OpenFile, DiskError> {
         let path = self.path.join(name);
-        let file = self
-            .with_room(|| OpenOptions::new().read(true).write(true).create_new(true).open(&path));
+        let mut options = OpenOptions::new();
+        options.read(true).write(true).create_new(true).mode(PRIVATE_FILE);
+        let file = self.with_room(|| options.open(&path));
         let file = file.map_err(|e| self.error("create", name, &e))?;
         Ok(OpenFile { name: name.to_owned(), file: file.into(), cached: Arc::default() })
     }

@@ -38,7 +38,7 @@ mod tokens;
 
 pub use access::AccessOptions;
 pub use data::{DataOptions, NodeError, Recovered, Recovering};
-pub use directory::Directory;
+pub use directory::{Directory, PRIVATE_FILE, PRIVATE_FOLDER};
 pub use join::{JoinAnswer, ask_to_join};
 pub use listener::{BindError, Listeners};
 pub use memory::avoid_huge_pages;

@@ -1,0 +1,60 @@
+//! Who may read what the program writes, and which directories count as empty.
+
+use std::{fs, os::unix::fs::PermissionsExt as _, path::Path, process::Command};
+
+use super::{
+    backups::{PROGRAM, address, path},
+    common::{Nodes, Process, quorate},
+    copies::run,
+    directory::expect_refusal,
+    formats::fixture,
+};
+
+/// The program with these arguments, and with a umask that hides nothing.
+fn unmasked(arguments: &str) -> Command {
+    let mut command = Command::new("sh");
+    command.args(["-c", &format!("umask 0; exec '{PROGRAM}' {arguments}")]);
+    command
+}
+
+/// Returns how many files and folders it has looked at.
+fn assert_private(path: &Path) -> usize {
+    let mode = path.metadata().unwrap().permissions().mode();
+    assert_eq!(mode & 0o077, 0, "{} has mode {mode:o}", path.display());
+    let entries = fs::read_dir(path).into_iter().flatten();
+    1 + entries.map(|entry| assert_private(&entry.unwrap().path())).sum::<usize>()
+}
+
+#[test]
+fn only_the_owner_reads_data() {
+    let mut nodes = Nodes::prepare(1, &[]);
+    nodes.adopt(0, Process::spawn(unmasked(&nodes.args(0).join(" "))));
+    nodes.client(0).wait_for("SET name john", "OK");
+    assert_eq!(nodes.client(0).ask("SAVE"), "OK");
+    let (from, rdb) = (address(&nodes), fixture("rdb/redis-8.8"));
+    for arguments in [
+        format!("backup --from {from} named"),
+        format!("backup --from {from} - > redirected"),
+        "restore named --data restored".to_owned(),
+        format!("import {rdb} --dry-run --left-out list"),
+    ] {
+        let done = unmasked(&arguments).current_dir(nodes.data.path()).output().unwrap();
+        assert!(done.status.success(), "{arguments}: {done:?}");
+    }
+    let entries = fs::read_dir(nodes.data.path()).unwrap();
+    let seen: usize = entries.map(|entry| assert_private(&entry.unwrap().path())).sum();
+    assert!(seen >= 10, "only {seen} files and folders");
+}
+
+#[test]
+fn a_new_volume_counts_as_empty() {
+    let mut nodes = Nodes::prepare(1, &[]);
+    let (backup, data) = (fixture("backup/format-2"), path(&nodes, &nodes.ports[0].to_string()));
+    for name in ["lost+found", ".snapshot"] {
+        fs::create_dir_all(nodes.directory(0).join(name)).unwrap();
+    }
+    run(&["restore", &backup, "--data", &data]);
+    expect_refusal(&quorate(&["restore", &backup, "--data", &data]), 2, &["it has checkpoint-"]);
+    nodes.start_all();
+    assert_eq!(nodes.client(0).ask("DBSIZE"), "11");
+}
