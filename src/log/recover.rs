@@ -121,8 +121,9 @@ impl fmt::Display for OpenError {
                 }
                 write!(
                     f,
-                    "start with --repair to keep what is intact and get the rest from the peers, \
-                     restore a backup, or delete the directory and let the peers refill it"
+                    "start with --repair to keep what is intact and get the rest from the peers; a node \
+                     without peers needs a backup for the rest. Keep the directory: it may hold the only \
+                     copy of some writes"
                 )
             }
             Self::Disk(error) => error.fmt(f),

@@ -171,7 +171,8 @@ fn remove(
     match staying().count() {
         0 => Err("the last member would take all data with it; add another one first".to_owned()),
         count if away.len() * 2 >= count => Err(format!(
-            "the others have no majority without {}; start what is down, or remove that first, with --dead",
+            "the others have no majority without {}; start what is down. If that never comes back, \
+             remove it first, with --dead",
             away.join(", ")
         )),
         _ => Ok(()),

@@ -203,6 +203,7 @@ fn a_minority_is_rescued_only_after_a_warning() {
     wait_for_members(&[d, e, f]);
     everywhere(f, "GET name", "john");
     fleet.restart(a);
+    wait_until("advice", || fleet.running[&a].logged().contains("`quorate backup DIR FILE`"));
     assert_eq!(fleet.end_of(a), Some(0));
 }
 

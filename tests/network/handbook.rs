@@ -46,17 +46,29 @@ fn each_section_mends_its_fault() {
             replay(&mut network, "all# quorate status\nreached: 3 of 3");
             replay(&mut network, fault);
         }
-        for block in section.split("```").skip(1).step_by(2) {
-            match block.split_once('\n') {
-                Some(("toml", text)) => {
-                    network.machine(1).write("quorate.toml", &text.replace("/var/", "../../var/"))
-                }
-                Some(("console", lines)) => replay(&mut network, lines),
-                _ => panic!("a block of another kind: {block}"),
-            }
-        }
+        replay_section(&mut network, section);
     }
     assert_eq!(faults.next(), None, "each fault has its section");
+
+    // Now db4 has the place of db3.
+    let restore = HANDBOOK.split("\n## ").find(|section| section.starts_with("Restore"));
+    let restore = restore.expect("a section").replace("db3", "db4").replace("all#", "db1,db2,db4#");
+    replay(&mut network, "db4# export QUORATE_PASSWORD=$(cat /etc/quorate/client.password)");
+    replay(&mut network, "db1# quorate cli SET later 1\nOK");
+    replay_section(&mut network, &restore);
+    replay(&mut network, "db4# quorate cli EXISTS later name\n1");
+}
+
+fn replay_section(network: &mut Network, section: &str) {
+    for block in section.split("```").skip(1).step_by(2) {
+        match block.split_once('\n') {
+            Some(("toml", text)) => {
+                network.machine(1).write("quorate.toml", &text.replace("/var/", "../../var/"))
+            }
+            Some(("console", lines)) => replay(network, lines),
+            _ => panic!("a block of another kind: {block}"),
+        }
+    }
 }
 
 fn in_folder(text: &str) -> String {
@@ -71,9 +83,8 @@ fn replay(network: &mut Network, lines: &str) {
     while let Some(line) = lines.next() {
         let (host, command) = line.split_once("# ").expect("a prompt");
         let shown = lines.next_if(|next| !next.contains("# "));
-        for number in
-            (1..=4).filter(|number| (host == "all" && *number < 4) || host == format!("db{number}"))
-        {
+        let hosts = if host == "all" { "db1,db2,db3" } else { host };
+        for number in (1..=4).filter(|number| hosts.contains(&format!("db{number}"))) {
             run(network.machine(number), command, shown);
         }
     }

@@ -1,7 +1,7 @@
 //! What a node does with a chosen map (M2, M3, M10, M11).
 
 use crate::{
-    members::{Map, Members, Stage},
+    members::{Intent, Map, Members, Stage},
     node::{
         LinkId, Node,
         driver::Action,
@@ -199,9 +199,20 @@ impl Node {
     }
 
     fn leave(&mut self, now: Now, map: Map) {
-        tracing::info!(
-            "this node is removed from the cluster, and stops; its data directory can be deleted"
-        );
+        // Only this last step waits until the node has handed over its writes (M7).
+        let own = self.members.map();
+        let is_last_step = own.stage == Stage::Joint && map.epoch == own.epoch + 1;
+        if is_last_step && map.stage == Stage::Steady && self.members.own().intent == Intent::Leaves
+        {
+            tracing::info!(
+                "this node is removed from the cluster, and stops; it has handed over its data"
+            );
+        } else {
+            tracing::warn!(
+                "this node is removed from the cluster, and stops. Its data directory may hold the only \
+                 copy of acknowledged writes: save them with `quorate backup DIR FILE`"
+            );
+        }
         self.stop_voting(now);
         let peers: Vec<NodeId> = self.members.peers().collect();
         peers.into_iter().for_each(|id| self.part_from(now, id));

@@ -102,7 +102,8 @@ impl Node {
                 )
             }
             (_, Change::Rescue { .. }) if reached >= needed => {
-                "a majority votes, so nothing need be lost; use: members remove ID --dead"
+                "a majority votes, so no rescue is needed; use: members remove ID --dead. That loses only the \
+                 writes to database 2 that no other member has"
                     .to_owned()
             }
             (_, Change::Rescue { accepts_loss: false, .. }) => format!(
