@@ -135,7 +135,7 @@ fn a_removed_member_holds_up_no_tombstone_and_brings_nothing_back() {
         &format!("{{\"error\":\"{} is not in reach", name(c)),
     );
     assert_says(&members(a, "remove 1"), 2, "no majority without");
-    assert_says(&members(a, "rescue --dead 2"), 2, "nothing need be lost");
+    assert_says(&members(a, "rescue --dead 2"), 2, "no rescue is needed");
     change(a, "remove 2 --dead --wait");
     for db in ["0", "1", "2"] {
         let replicas =
