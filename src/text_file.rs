@@ -4,13 +4,19 @@
 
 use std::{
     char, fmt,
-    fs::{File, Metadata},
+    fs::File,
     io::{self, Read as _},
+    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
 };
 
+use rustix::fs::{StatVfsMountFlags, fstatvfs};
+
 /// Bytes of a file: a bundle of all public certificate authorities is a quarter of this.
 const SIZE_MAX: u64 = 1024 * 1024;
+/// The bits of a mode that let every user read a file, and change it.
+const ALL_READ: u32 = 0o004;
+const ALL_WRITE: u32 = 0o002;
 
 /// Reads a file, with a newline after each line.
 ///
@@ -25,13 +31,26 @@ pub fn read(path: &Path) -> Result<String, FileError> {
 
 /// Reads a file that holds a secret.
 ///
+/// Kubernetes and Docker mount secrets read-only, with mode 644 or 444. Nobody in the container can change that,
+/// so such a file is read with a warning.
+///
 /// # Errors
-/// Also if every user of the machine may read or change it.
+/// Also if every user of the machine may change it, or may read it on a mount that is not read-only.
 pub fn read_private(path: &Path) -> Result<String, FileError> {
     let read = || {
         let file = File::open(path)?;
-        if let Some(mode) = open_to_all(&file.metadata()?) {
-            return Err(Problem::OpenToAll(mode));
+        let mode = file.metadata()?.mode() & 0o777;
+        if mode & (ALL_READ | ALL_WRITE) != 0 {
+            let is_read_only =
+                fstatvfs(&file).is_ok_and(|mount| mount.f_flag.contains(StatVfsMountFlags::RDONLY));
+            if !is_read_only || mode & ALL_WRITE != 0 {
+                return Err(Problem::OpenToAll { mode, is_read_only });
+            }
+            tracing::warn!(
+                "every user here may read {} (mode {mode:o}); it is used because its mount is read-only; to hide it, \
+                 give it mode 440 or 400 where it is mounted from",
+                path.display()
+            );
         }
         read_all(&file)
     };
@@ -64,19 +83,6 @@ fn decode(bytes: &[u8]) -> Option<String> {
     }
 }
 
-/// The permissions of a file, if they let every user read or change it.
-#[cfg(unix)]
-fn open_to_all(metadata: &Metadata) -> Option<u32> {
-    use std::os::unix::fs::PermissionsExt as _;
-    let mode = metadata.permissions().mode() & 0o777;
-    (mode & 0o006 != 0).then_some(mode)
-}
-
-#[cfg(not(unix))]
-const fn open_to_all(_: &Metadata) -> Option<u32> {
-    None
-}
-
 /// Why a file can't be used.
 #[derive(Debug)]
 pub struct FileError {
@@ -84,11 +90,18 @@ pub struct FileError {
     problem: Problem,
 }
 
+impl FileError {
+    #[must_use]
+    pub const fn is_not_text(&self) -> bool {
+        matches!(self.problem, Problem::NotText)
+    }
+}
+
 #[derive(Debug)]
 enum Problem {
     Io(io::Error),
     NotText,
-    OpenToAll(u32),
+    OpenToAll { mode: u32, is_read_only: bool },
     TooLong,
 }
 
@@ -104,12 +117,21 @@ impl fmt::Display for FileError {
         match &self.problem {
             Problem::Io(error) => write!(f, "can't read {path}: {error}"),
             Problem::NotText => write!(f, "{path} is not a text file"),
-            Problem::OpenToAll(mode) => {
+            Problem::OpenToAll { mode, is_read_only } => {
                 write!(
                     f,
                     "every user of this machine may read or change {path} (mode {mode:o}); "
                 )?;
-                write!(f, "run chmod 600 {path}")
+                if *is_read_only {
+                    write!(
+                        f,
+                        "its mount is read-only, so give it mode 440 or 400 where it is mounted from"
+                    )
+                } else if mode & ALL_WRITE == 0 {
+                    write!(f, "run chmod 600 {path} or, in a container, mount it read-only")
+                } else {
+                    write!(f, "run chmod 600 {path}")
+                }
             }
             Problem::TooLong => write!(f, "{path} is longer than {SIZE_MAX} bytes"),
         }

@@ -3,7 +3,7 @@
 //! It prints four lines once clients can connect: where it listens, its peers, its data, and what to try. A
 //! recovery that takes more than a second prints its progress.
 
-use std::{ffi::OsString, net::SocketAddr, path::Path, sync::Arc};
+use std::{ffi::OsString, net::SocketAddr, path::Path};
 
 use quorate::{
     config::{Config, Fsync},
@@ -11,7 +11,6 @@ use quorate::{
     os::{AccessOptions, Listeners, Reactor, Recovered, Recovering, links_max},
     tls::TlsFiles,
 };
-use signal_hook::consts::SIGHUP;
 
 use super::{
     failure::Failure,
@@ -23,7 +22,7 @@ use super::{
 
 pub(super) fn run(arguments: &[OsString]) -> Result<(), Failure> {
     // The reactor catches SIGHUP only after the recovery, which may take minutes.
-    signal_hook::flag::register(SIGHUP, Arc::default())?;
+    quorate::os::defer_hang_up()?;
     let loaded = Loaded::of(arguments)?;
     let (logs, _flushes_when_dropped) = Logs::start(&loaded.logs)?;
     let logs_elsewhere = loaded.logs.is_for_programs();

@@ -43,15 +43,7 @@ impl Directory {
         let mut directory = Self { path: path.to_owned(), _lock: None, room: None };
         let made = folders_above(path).take_while(|folder| !folder.exists()).count();
         create_private(path).map_err(|e| directory.error("create", "", &e))?;
-        // An earlier start may have created some of the folders and ended before it synced them, so all
-        // are synced. Those that it can't have created may refuse.
-        for (index, folder) in folders_above(path).enumerate() {
-            let synced = sync_directory(folder);
-            if index <= made {
-                let action = "sync a parent folder of";
-                synced.map_err(|e| directory.error(action, "", &e))?;
-            }
-        }
+        sync_parents(path, made).map_err(|e| directory.error("sync a parent folder of", "", &e))?;
         let mut options = OpenOptions::new();
         options.mode(PRIVATE_FILE);
         let lock = options.create(true).truncate(false).write(true).open(path.join(LOCK));
@@ -120,6 +112,40 @@ fn folders_above(path: &Path) -> impl Iterator<Item = &Path> {
 fn create_private(path: &Path) -> io::Result<()> {
     path.parent().map_or(Ok(()), fs::create_dir_all)?;
     DirBuilder::new().recursive(true).mode(PRIVATE_FOLDER).create(path)
+}
+
+/// Makes the name of a directory durable, and those of the `made` folders above it that are new too.
+///
+/// An earlier start may have created more of them and ended before it synced them, so all are synced. A folder that
+/// this user may not read, or whose file system has no such sync, is no failure of the disk: that is usual above
+/// the volume of a container.
+fn sync_parents(path: &Path, made: usize) -> io::Result<()> {
+    let is_refusal = |error: &io::Error| {
+        use ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem, Unsupported};
+        matches!(error.kind(), InvalidInput | PermissionDenied | ReadOnlyFilesystem | Unsupported)
+    };
+    let mut is_refused = false;
+    for (index, folder) in folders_above(path).enumerate() {
+        match sync_directory(folder) {
+            Err(error) if index <= made && is_refusal(&error) => is_refused = true,
+            Err(error) if index <= made => return Err(error),
+            Ok(()) | Err(_) => {}
+        }
+    }
+    // It may take long, and a start that has made the lock has done it before.
+    if is_refused && !path.join(LOCK).exists() {
+        return sync_file_system(path)
+            .or_else(|error| if is_refusal(&error) { Ok(()) } else { Err(error) });
+    }
+    Ok(())
+}
+
+/// Syncs the whole file system of `path`, which needs no permission for other folders.
+fn sync_file_system(path: &Path) -> io::Result<()> {
+    let directory = File::open(path)?;
+    #[cfg(target_os = "linux")]
+    rustix::fs::syncfs(&directory)?;
+    directory.sync_all()
 }
 
 fn sync_directory(path: &Path) -> io::Result<()> {

@@ -1,6 +1,8 @@
 //! Memory and processor time of this process, where the system tells them.
 
-use std::{fs, path::Path};
+use std::fs;
+
+use super::cgroup;
 
 /// Keeps new memory out of transparent huge pages, unless the allocator's variable decides that. The first access to
 /// one takes milliseconds in a virtual machine, or where the system must compact its memory, and nobody is served
@@ -24,14 +26,7 @@ pub(super) fn resident_bytes() -> (Option<u64>, Option<u64>) {
 pub(super) fn limits() -> (Option<u64>, Option<u64>) {
     let machine = fs::read_to_string("/proc/meminfo").ok();
     let machine = machine.and_then(|text| figure(&text, "MemTotal:"));
-    let group = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let group = group.lines().find_map(|line| line.strip_prefix("0::/")).unwrap_or_default();
-    let groups = Path::new("/sys/fs/cgroup").join(group);
-    let limits = groups.ancestors().take_while(|path| path.starts_with("/sys/fs/cgroup"));
-    let limits = limits.filter_map(|path| fs::read_to_string(path.join("memory.max")).ok());
-    // Without a limit the file says `max`, which is skipped.
-    let limits = limits.filter_map(|text| text.trim().parse().ok());
-    (machine, limits.chain(machine).min())
+    (machine, cgroup::memory_limit().into_iter().chain(machine).min())
 }
 
 /// The bytes of a line like `Name:   123 kB`.

@@ -6,6 +6,7 @@
 //! There is no async runtime, no thread pool, and no lock around the node's data.
 
 mod access;
+mod cgroup;
 mod clock;
 mod data;
 mod directory;
@@ -46,4 +47,4 @@ pub use open_files::links_max;
 pub use own_address::{ListenError, listen_addresses, own_members};
 pub use reactor::Reactor;
 pub use service::Configuration;
-pub use stop::Stopper;
+pub use stop::{Stopper, defer_hang_up, end_on_signals, on_signals_caught};

@@ -2,18 +2,50 @@
 //!
 //! SIGHUP makes a node reload its configuration. Only the demo, which has none, ends with its terminal, unless
 //! it was started with SIGHUP ignored, as by nohup.
+//!
+//! Before a reactor catches SIGTERM and SIGINT, they end the process at once: see [`end_on_signals`].
 
 use std::fmt;
 use std::io;
 use std::sync::{
-    Arc,
+    Arc, LazyLock,
     atomic::{AtomicBool, Ordering},
 };
 
 use mio::{Interest, Registry, Token, Waker};
-use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
+use signal_hook::{
+    consts::{SIGHUP, SIGINT, SIGTERM},
+    flag,
+    low_level::raise,
+};
 use signal_hook_mio::v1_0::Signals;
 use tracing::{error, info};
+
+/// Nothing has taken over SIGTERM and SIGINT yet.
+static UNCAUGHT: LazyLock<Arc<AtomicBool>> = LazyLock::new(|| Arc::new(AtomicBool::new(true)));
+/// See [`defer_hang_up`].
+static HUNG_UP: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
+
+/// Makes SIGTERM and SIGINT end the first process of a container, as they end any other. The system drops signals
+/// for process 1 unless it has a handler. The exit code is the one that a shell shows for a killed process.
+pub fn end_on_signals() -> io::Result<()> {
+    if std::process::id() == 1 {
+        for signal in [SIGTERM, SIGINT] {
+            flag::register_conditional_shutdown(signal, 128 + signal, Arc::clone(&UNCAUGHT))?;
+        }
+    }
+    Ok(())
+}
+
+/// The caller catches SIGTERM and SIGINT from now on, to stop in order.
+pub fn on_signals_caught() {
+    UNCAUGHT.store(false, Ordering::SeqCst);
+}
+
+/// Keeps a SIGHUP until the reactor catches signals. The files that it is about may have been read before it came.
+pub fn defer_hang_up() -> io::Result<()> {
+    flag::register(SIGHUP, Arc::clone(&HUNG_UP)).map(drop)
+}
 
 /// Stops one reactor, from any thread. Clones stop the same one.
 #[derive(Clone)]
@@ -71,10 +103,14 @@ impl StopSignals {
     /// `reloads`: SIGHUP does not stop the node, but makes it read files again.
     pub(super) fn catch(registry: &Registry, token: Token, reloads: bool) -> io::Result<Self> {
         let mut signals = Signals::new([SIGTERM, SIGINT])?;
+        on_signals_caught();
         if reloads || !ignores_hang_up() {
             signals.add_signal(SIGHUP)?;
         }
         registry.register(&mut signals, token, Interest::READABLE)?;
+        if HUNG_UP.load(Ordering::SeqCst) {
+            raise(SIGHUP)?;
+        }
         Ok(Self(signals))
     }
 

@@ -6,6 +6,7 @@
 
 mod backups;
 mod common;
+mod containers;
 mod copies;
 mod crash;
 mod crowd;

@@ -1,0 +1,176 @@
+//! What a node meets in a container: it is process 1, its secrets are mounted, its memory is limited, and the folders
+//! above its data are not its own. Each test makes namespaces of its own with `unshare`.
+
+use std::{
+    fs::{self, File, Permissions},
+    io::Write as _,
+    os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _},
+    path::Path,
+    process::Command,
+};
+
+use quorate::tls::Secret;
+use rcgen::{CertificateParams, KeyPair};
+use rustix::fs::{CWD, Mode, OFlags, mkfifoat};
+
+use super::common::{Client, Nodes, Process, private_file, wait_for, wait_until};
+
+/// Runs `setup` in new namespaces, then the program. None if the system allows no namespaces.
+fn contained(namespaces: &[&str], setup: &str, args: &[String]) -> Option<Process> {
+    let unshare = || {
+        let mut command = Command::new("unshare");
+        command.args(namespaces);
+        command
+    };
+    if !unshare().arg("true").output().is_ok_and(|output| output.status.success()) {
+        eprintln!("SKIPPED: unshare {namespaces:?} does not work here");
+        return None;
+    }
+    let mut command = unshare();
+    command.args([
+        "sh",
+        "-ec",
+        &format!("{setup}\nexec \"$@\""),
+        "sh",
+        env!("CARGO_BIN_EXE_quorate"),
+    ]);
+    command.args(args);
+    Some(Process::spawn(command))
+}
+
+const MOUNTS: &[&str] = &["--map-root-user", "--mount"];
+const PROCESSES: &[&str] = &["--map-root-user", "--pid", "--fork", "--kill-child"];
+
+fn wait_for_start(node: &Process) {
+    wait_until("a node that serves", || node.printed().contains("\ntry "));
+}
+
+/// Makes a FIFO, at which a program that reads it waits.
+fn fifo(folder: &Path) -> String {
+    let path = folder.join("fifo");
+    mkfifoat(CWD, &path, Mode::RUSR | Mode::WUSR).expect("a place for tests");
+    path.display().to_string()
+}
+
+/// Waits until a program has opened a FIFO. That goes on when the returned file is closed.
+fn wait_for_reader(fifo: &str) -> File {
+    let flags = OFlags::NONBLOCK.bits().cast_signed();
+    wait_for("a reader", || File::options().write(true).custom_flags(flags).open(fifo).ok())
+}
+
+/// Signals the child of `unshare`.
+fn signal_process_1(unshare: &Process, name: &str) {
+    let id = unshare.id();
+    let parent = format!("\nPPid:\t{id}\n");
+    let mut all = fs::read_dir("/proc").expect("a Linux /proc").flatten();
+    let child = all.find(|one| {
+        fs::read_to_string(one.path().join("status")).is_ok_and(|text| text.contains(&parent))
+    });
+    let kill = format!("kill -{name} {}", child.expect("it has a child").file_name().display());
+    assert!(Command::new("sh").args(["-c", &kill]).status().expect("there is a shell").success());
+}
+
+#[test]
+fn process_1_ends_on_a_signal_before_it_serves_and_stops_in_order_afterwards() {
+    let nodes = Nodes::prepare(1, &[]);
+    let fifo = fifo(nodes.data.path());
+    let node = [nodes.args(0), vec![format!("--password-file={fifo}")]].concat();
+    let tool = vec!["ca".to_owned(), format!("--secret-file={fifo}")];
+    for (args, signal, code) in [(&node, "TERM", 143), (&node, "INT", 130), (&tool, "TERM", 143)] {
+        let Some(mut process) = contained(PROCESSES, "", args) else { return };
+        let _keeps_it_waiting = wait_for_reader(&fifo);
+        signal_process_1(&process, signal);
+        assert_eq!(process.wait().code(), Some(code));
+    }
+    let Some(mut process) = contained(PROCESSES, "", &nodes.args(0)) else { return };
+    wait_for_start(&process);
+    signal_process_1(&process, "TERM");
+    assert_eq!(process.wait().code(), Some(0));
+}
+
+#[test]
+fn sighup_during_the_start_is_applied_after_it() {
+    let nodes = Nodes::prepare(1, &[]);
+    let fifo = fifo(nodes.data.path());
+    let node = Process::start(&[nodes.args(0), vec![format!("--password-file={fifo}")]].concat());
+    let mut first = wait_for_reader(&fifo);
+    fs::rename(private_file(nodes.data.path(), "next", "new"), &fifo).expect("it is ours");
+    node.signal("HUP");
+    first.write_all(b"old").expect("it reads");
+    drop(first);
+    wait_for_start(&node);
+    Client::connect(nodes.ports[0]).wait_for("AUTH new", "OK");
+}
+
+#[test]
+fn secrets_that_all_may_read_are_taken_from_a_read_only_mount() {
+    let nodes = Nodes::prepare(1, &[]);
+    let folder = nodes.data.path().join("secrets");
+    fs::create_dir(&folder).expect("a place for tests");
+    let key = KeyPair::generate().expect("the system has randomness");
+    let own = CertificateParams::new(["localhost".to_owned()]).expect("valid").self_signed(&key);
+    let own = own.expect("it signs").pem() + &key.serialize_pem();
+    let secret = Secret::random().expect("the system has randomness").text();
+    let [own, secret, password] = [("own", &own[..]), ("secret", &secret), ("password", "word")]
+        .map(|(name, text)| private_file(&folder, name, text));
+    let read_only = format!("mount --bind {0} {0}; mount -o remount,bind,ro {0}", folder.display());
+    for (file, flags) in [
+        (&password, format!("--password-file {password}")),
+        (&secret, format!("--secret-file {secret}")),
+        (&own, format!("--tls-cert {own} --tls-key {own} --tls-ca {own}")),
+    ] {
+        let args = [nodes.args(0), flags.split(' ').map(str::to_owned).collect()].concat();
+        for (mode, setup, refusal) in [
+            (0o644, &read_only[..], None),
+            (0o444, &read_only, None),
+            (0o666, &read_only, Some("give it mode 440 or 400 where it is mounted from")),
+            (0o444, "", Some("or, in a container, mount it read-only")),
+        ] {
+            fs::set_permissions(file, Permissions::from_mode(mode)).expect("it is ours");
+            let Some(mut node) = contained(MOUNTS, setup, &args) else { return };
+            match refusal {
+                Some(_) => assert_eq!(node.wait().code(), Some(2)),
+                None => wait_for_start(&node),
+            }
+            let said = refusal.unwrap_or("it is used because its mount is read-only");
+            wait_until(said, || node.logged().contains(said));
+        }
+    }
+}
+
+#[test]
+fn the_memory_limit_of_cgroup_version_1_is_read() {
+    let nodes = Nodes::prepare(1, &[]);
+    let setup = "mount -t tmpfs none /sys/fs/cgroup; mkdir /sys/fs/cgroup/memory
+                 echo 536870912 >/sys/fs/cgroup/memory/memory.limit_in_bytes";
+    let Some(node) = contained(MOUNTS, setup, &nodes.args(0)) else { return };
+    wait_for_start(&node);
+    let info = nodes.client(0).info("memory");
+    assert!(info.contains("\nmaxmemory:536870912\r"), "{info}");
+}
+
+#[test]
+fn nothing_in_shared_memory_hangs_a_start() {
+    let nodes = Nodes::prepare(1, &[]);
+    let setup = "mount -t tmpfs none /dev/shm; cd /dev/shm
+                 mkfifo quorate-x fifo; ln -s fifo quorate-link; mkdir quorate-folder";
+    let Some(node) = contained(MOUNTS, setup, &nodes.args(0)) else { return };
+    wait_for_start(&node);
+    nodes.client(0).wait_for("SET a 1", "OK");
+}
+
+#[test]
+fn the_parent_of_the_data_need_not_be_readable() {
+    let nodes = Nodes::prepare(1, &[]);
+    let set_mode = |mode| fs::set_permissions(nodes.data.path(), Permissions::from_mode(mode));
+    // The node creates its directory, and then finds it there.
+    for (mode, request, reply) in [(0o300, "SET a 1", "OK"), (0o100, "GET a", "1")] {
+        set_mode(mode).expect("it is ours");
+        // In a user namespace of its own, root too is bound by modes.
+        let Some(mut node) = contained(&["--user"], "", &nodes.args(0)) else { break };
+        wait_until("a start", || node.printed().contains("\ntry ") || !node.is_running());
+        assert!(node.is_running(), "{}", node.logged());
+        nodes.client(0).wait_for(request, reply);
+    }
+    set_mode(0o700).expect("it is ours");
+}
