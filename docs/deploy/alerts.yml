@@ -117,7 +117,7 @@ groups:
         expr: quorate_certificate_expiry_time_seconds - time() < 14 * 86400
         labels: { severity: warning }
         annotations:
-          summary: "The certificate of {{ $labels.instance }} has less than 14 days left"
+          summary: "A certificate of {{ $labels.instance }} has less than 14 days left"
           runbook: docs/operations.md#renew-a-certificate
 
       - alert: QuorateVersionsDiffer

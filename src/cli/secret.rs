@@ -81,7 +81,9 @@ impl Certificate {
         let secret = secrets.first().ok_or_else(|| io::Error::other("there is no secret"))?;
         let (certificate, key) =
             client_certificate(secret, &self.user, self.days).map_err(refused)?;
-        print_private(&format!("{certificate}{key}"))
+        print_private(&format!("{certificate}{key}"))?;
+        tracing::info!("the certificate expires in {} days; make a new one before then", self.days);
+        Ok(())
     }
 }
 

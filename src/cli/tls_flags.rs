@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
-use quorate::tls::{AskClients, TlsFiles, TlsOptions};
+use quorate::tls::{AskClients, HostName, TlsFiles, TlsOptions};
 
 use super::Failure;
 
@@ -17,8 +17,13 @@ pub(super) struct TlsFlags {
     #[arg(conflicts_with_all = ["tls_cert", "tls_key", "tls_ca"])]
     secret_file: Option<PathBuf>,
 
-    /// Do the same by certificates of your own: this file has the node's, in PEM, then those between it and its
-    /// authority. It must name the host at which other nodes reach this one. SIGHUP reads all three files again
+    /// Put these names and IP addresses into the node's certificate too: an alias or a load balancer, for clients that
+    /// do not send the name they have dialed (SNI)
+    #[arg(long, value_name = "HOST,...", value_delimiter = ',', help_heading = HEADING)]
+    tls_names: Vec<HostName>,
+
+    /// Use certificates of your own instead of a secret: this file has the node's, in PEM, then any intermediates. It
+    /// must name the host at which other nodes reach this one. SIGHUP reads all three files again
     #[arg(long, value_name = "FILE", help_heading = HEADING, requires_all = ["tls_key", "tls_ca"])]
     tls_cert: Option<PathBuf>,
 
@@ -26,7 +31,8 @@ pub(super) struct TlsFlags {
     #[arg(long, value_name = "FILE", help_heading = HEADING, requires = "tls_cert")]
     tls_key: Option<PathBuf>,
 
-    /// The authorities that sign the certificates of nodes and clients
+    /// The authorities that sign the certificates of nodes and clients. Intermediates of the node's certificate among
+    /// them are sent with it
     #[arg(long, value_name = "FILE", help_heading = HEADING, requires = "tls_cert")]
     tls_ca: Option<PathBuf>,
 
@@ -50,6 +56,16 @@ enum Ask {
 impl TlsFlags {
     /// What they mean; None if the node has no TLS.
     pub(super) fn options(&self) -> Result<Option<TlsOptions>, Failure> {
+        if !self.tls_names.is_empty() && self.secret_file.is_none() {
+            let text = "--tls-names needs --secret-file; a certificate of --tls-cert must have all names itself";
+            return Err(Failure::Refused(text.to_owned()));
+        }
+        if self.tls_names.len() > HostName::COUNT_MAX {
+            return Err(Failure::Refused(format!(
+                "--tls-names takes at most {} names; one like *.example.com stands for many",
+                HostName::COUNT_MAX
+            )));
+        }
         let own = [&self.tls_cert, &self.tls_key, &self.tls_ca].map(Option::as_ref);
         let files = match (&self.secret_file, own) {
             (Some(secret), _) => TlsFiles::Secret(secret.clone()),
@@ -71,6 +87,11 @@ impl TlsFlags {
             Some(Ask::Optional) => AskClients::Optional,
             Some(Ask::Required) => AskClients::Required,
         };
-        Ok(Some(TlsOptions { files, only: self.tls_only, ask_clients }))
+        Ok(Some(TlsOptions {
+            files,
+            only: self.tls_only,
+            ask_clients,
+            names: self.tls_names.clone(),
+        }))
     }
 }

@@ -13,7 +13,11 @@
 use std::collections::VecDeque;
 
 pub use crate::node::{
-    admin::{histogram::Histogram, load::Measured},
+    admin::{
+        expiry::{CertificateEnds, expiry_warning},
+        histogram::Histogram,
+        load::Measured,
+    },
     capacity::disk::{Fullness, Space},
     client::{list::Connected, state::Addresses},
     driver::{Access, Action, LinkId, NodeConfig, Origin, Proof},

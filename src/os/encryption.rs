@@ -1,12 +1,17 @@
 //! What the sockets of a node need for TLS.
 
-use tracing::{error, info};
+use rustls::pki_types::UnixTime;
+use tracing::{error, info, warn};
 
 use super::handshakes::Handshakes;
 use crate::{
     members::Members,
-    tls::{Tls, TlsError, TlsOptions},
+    time::{Instant, Millis},
+    tls::{ExpiryWarnings, Link, Tls, TlsError, TlsOptions},
 };
+
+/// How often the certificates of connected clients are looked at.
+const EXPIRY_CHECK_EVERY: Millis = Millis(3_600_000);
 
 pub(super) struct Encryption {
     options: TlsOptions,
@@ -15,6 +20,8 @@ pub(super) struct Encryption {
     pub(super) handshakes: Handshakes,
     /// What the last read of an encrypted link has brought.
     pub(super) plain: Vec<u8>,
+    warnings: ExpiryWarnings,
+    expiry_check_at: Instant,
 }
 
 impl Encryption {
@@ -30,12 +37,31 @@ impl Encryption {
             members: members.clone(),
             handshakes: Handshakes::default(),
             plain: Vec::new(),
+            warnings: ExpiryWarnings::default(),
+            expiry_check_at: Instant::ZERO,
         })))
     }
 
     pub(super) fn set_members(&mut self, members: &Members) {
         self.members.clone_from(members);
         self.tls.set_members(members);
+    }
+
+    /// Whether it is time to look at the certificates of connected clients.
+    pub(super) fn take_expiry_check(&mut self, now: Instant) -> bool {
+        let is_due = now >= self.expiry_check_at;
+        if is_due {
+            self.expiry_check_at = now + EXPIRY_CHECK_EVERY;
+        }
+        is_due
+    }
+
+    /// Warns if the client of this link has a certificate that expires soon.
+    pub(super) fn warn_of_expiry(&mut self, link: &Link) {
+        let Some(holder) = link.holder() else { return };
+        if let Some(warning) = self.warnings.on_used(holder, UnixTime::now().as_secs()) {
+            warn!("{warning}");
+        }
     }
 
     /// Reads the files again, for links that open from now on. If they can't be used, what was read before stays.
@@ -64,7 +90,7 @@ pub(super) mod bench {
     use super::*;
     use crate::{
         node::Proof,
-        tls::{AskClients, Link, Secret, TlsFiles, authorities, client_certificate, provider},
+        tls::{AskClients, Secret, TlsFiles, authorities, client_certificate, provider},
     };
     use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _};
 
@@ -76,7 +102,7 @@ pub(super) mod bench {
         let mode = std::fs::Permissions::from_mode(0o600);
         std::fs::set_permissions(&path, mode).expect("it is ours");
         let (files, ask_clients) = (TlsFiles::Secret(path), AskClients::Optional);
-        let options = TlsOptions { files, only: false, ask_clients };
+        let options = TlsOptions { files, only: false, ask_clients, names: Vec::new() };
         Encryption::of(Some(&options), members).expect("valid").expect("there are options")
     }
 

@@ -287,7 +287,7 @@ impl Reactor {
                 processor_us: memory::processor_us(),
                 system: (std::env::consts::OS, std::env::consts::ARCH),
                 process_id: std::process::id(),
-                certificate_end_s: self.sockets.certificate_end_s(),
+                certificate_ends: self.sockets.certificate_ends(),
                 ..Measured::default()
             };
             self.disk.measure(&mut measured);

@@ -30,7 +30,7 @@ use super::{
 };
 use crate::{
     members::Members,
-    node::{Addresses, LinkId, Proof},
+    node::{Addresses, CertificateEnds, LinkId, Proof},
     record::NodeId,
     time::Instant,
     tls::TLS_BYTE,
@@ -226,6 +226,10 @@ impl Sockets {
     /// Reads once from an open link.
     pub(super) fn read(&mut self, link: LinkId) -> Read<'_> {
         let socket = &mut self.slab[key(link)];
+        // A reload or a late handshake has ended it in this turn, and it is still among the ready ones.
+        if socket.state == State::Dead {
+            return Read::Nothing;
+        }
         debug_assert_eq!(socket.state, State::Open);
         match &socket.layer {
             Layer::Plain => {}
@@ -260,9 +264,8 @@ impl Sockets {
         count.is_ok_and(|count| count > 0).then_some(first[0])
     }
 
-    /// See [`crate::tls::Tls::end_s`].
-    pub(super) fn certificate_end_s(&self) -> Option<u64> {
-        self.encryption.as_ref()?.tls.end_s
+    pub(super) fn certificate_ends(&self) -> CertificateEnds {
+        self.encryption.as_ref().map(|encryption| encryption.tls.ends).unwrap_or_default()
     }
 
     /// Whether the other side has closed the link, or its direction of it.
@@ -303,6 +306,7 @@ impl Sockets {
             self.dial_on(peer);
         }
         self.end_late_handshakes();
+        self.maybe_warn_of_expiry();
         if self.lingering.is_empty() {
             return;
         }

@@ -1,24 +1,62 @@
 //! Why TLS with another machine has failed, in words for the operator of this node.
 
-use std::fmt::Write as _;
+use rustls::{AlertDescription, CertificateError, Error, ExtendedKeyPurpose};
 
-use rustls::{
-    AlertDescription, CertificateError, Error,
-    pki_types::{ServerName, UnixTime},
-};
-use x509_cert::der::DateTime;
+use super::x509::date;
 
-/// Why a link has failed. `by_secret`: certificates follow from the cluster's secret. `is_node`: the other side is
-/// a node.
-pub(super) fn of(error: &Error, by_secret: bool, is_node: bool) -> String {
+/// What rustls has no variant of its own for: the error's name in its library webpki, and the flaw in words.
+const OTHER_FLAWS: [(&str, &str); 11] = [
+    (
+        "CaUsedAsEndEntity",
+        "is that of an authority (CA:TRUE); let the authority sign another one, or make it with \
+         basicConstraints=CA:FALSE",
+    ),
+    ("EmptyEkuExtension", "has an empty list of extended key usages"),
+    ("EndEntityUsedAsCa", "is signed by a certificate that is no authority (it lacks CA:TRUE)"),
+    ("ExtensionValueInvalid", "has an extension twice, or one that is malformed"),
+    ("Malformed", "has a malformed name or extension"),
+    ("Maximum", "has a chain that is too long or too complex to check"),
+    (
+        "NameConstraintViolation",
+        "has a name for which its authority may not sign (nameConstraints)",
+    ),
+    ("PathLenConstraintViolated", "has more intermediates than an authority allows (pathlen)"),
+    ("SignatureAlgorithmMismatch", "names two different algorithms for its signature"),
+    (
+        "UnsupportedCertVersion",
+        "is of X.509 version 1; sign it with an extension, such as subjectAltName",
+    ),
+    ("UnsupportedCriticalExtension", "has an unknown extension that is marked critical"),
+];
+
+/// What the advice depends on.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Side {
+    /// Certificates follow from the cluster's secret.
+    pub(super) by_secret: bool,
+    /// The other side is a node.
+    pub(super) is_node: bool,
+}
+
+impl Side {
+    /// A node with the operator's own certificate.
+    pub(super) const OWN: Self = Self { by_secret: false, is_node: true };
+}
+
+/// Why a link has failed.
+pub(super) fn of(error: &Error, Side { by_secret, is_node }: Side) -> String {
     match error {
         Error::InvalidCertificate(
             CertificateError::UnknownIssuer | CertificateError::BadSignature,
-        ) if by_secret && !is_node => {
-            "its certificate is not from this cluster; make one with: quorate certificate"
-                .to_owned()
+        ) => match (by_secret, is_node) {
+            (true, true) => "it has another cluster secret; compare the files of --secret-file",
+            (true, false) => {
+                "its certificate is not from this cluster; make one with: quorate certificate"
+            }
+            (false, _) => "its certificate is not signed by an authority in the file of --tls-ca",
         }
-        Error::InvalidCertificate(_) => of_certificate(error, by_secret),
+        .to_owned(),
+        Error::InvalidCertificate(problem) => format!("its certificate {}", flaw(problem)),
         Error::NoCertificatesPresented => "it shows no certificate".to_owned(),
         Error::AlertReceived(alert) => of_alert(*alert, by_secret, is_node).to_owned(),
         Error::InvalidMessage(_) => "what it sends is not TLS".to_owned(),
@@ -29,48 +67,53 @@ pub(super) fn of(error: &Error, by_secret: bool, is_node: bool) -> String {
     }
 }
 
-/// What is wrong with a certificate.
-pub(super) fn of_certificate(error: &Error, by_secret: bool) -> String {
-    let Error::InvalidCertificate(problem) = error else { return error.to_string() };
-    let clock = |what: &str, at: UnixTime, now: UnixTime| {
-        let (at, now) = (date(at), date(now));
-        format!(
-            "its certificate {what} {at}; if that is wrong, look at the clocks: here it is {now}"
-        )
+/// What is wrong with a certificate, as the rest of a sentence that begins with "the certificate".
+#[must_use]
+pub fn flaw(problem: &CertificateError) -> String {
+    let clock = |what: &str, at_s: u64, now_s: u64| {
+        let (at, now) = (date(at_s), date(now_s));
+        format!("{what} {at}; if that is wrong, look at the clocks: here it is {now}")
     };
-    match problem {
-        CertificateError::UnknownIssuer | CertificateError::BadSignature if by_secret => {
-            "it has another cluster secret; compare the files of --secret-file".to_owned()
+    let text = match problem {
+        CertificateError::ExpiredContext { time, not_after } => {
+            return clock("expired", not_after.as_secs(), time.as_secs());
         }
-        CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-            "its certificate is not signed by an authority in the file of --tls-ca".to_owned()
-        }
-        CertificateError::ExpiredContext { time, not_after } => clock("expired", *not_after, *time),
         CertificateError::NotValidYetContext { time, not_before } => {
-            clock("is valid only from", *not_before, *time)
+            return clock("is valid only from", not_before.as_secs(), time.as_secs());
         }
         CertificateError::NotValidForNameContext { expected, presented } => {
-            let mut text = String::from("its certificate is for ");
             let names: Vec<&str> = presented.iter().map(|name| plain(name)).collect();
-            text.push_str(if names.is_empty() { "no host" } else { "" });
-            text.push_str(&names.join(" and "));
-            let _ = match expected {
-                ServerName::DnsName(name) => write!(text, ", not for {}", name.as_ref()),
-                ServerName::IpAddress(ip) => {
-                    write!(text, ", not for {}", std::net::IpAddr::from(*ip))
-                }
-                _ => Ok(()),
-            };
-            text
+            let names = if names.is_empty() { "no host".to_owned() } else { names.join(" and ") };
+            return format!(
+                "is for {names}, not for {}; hosts count only in subjectAltName",
+                expected.to_str()
+            );
         }
-        CertificateError::InvalidPurposeContext { .. } | CertificateError::InvalidPurpose => {
-            "its certificate is not one of a server (extended key usage serverAuth)".to_owned()
+        CertificateError::Other(other) => {
+            let name = other.to_string();
+            let known = OTHER_FLAWS.iter().find(|(known, _)| name.contains(known));
+            return known
+                .map_or_else(|| format!("can't be used: {name}"), |(_, text)| (*text).to_owned());
         }
-        CertificateError::Other(other) if other.to_string().contains("UnsupportedCertVersion") => {
-            "its certificate is of X.509 version 1; sign it with an extension, such as subjectAltName".to_owned()
+        CertificateError::BadEncoding => "is damaged, or is no X.509 certificate",
+        CertificateError::Expired => "ends before it begins",
+        CertificateError::InvalidPurposeContext {
+            required: ExtendedKeyPurpose::ClientAuth,
+            ..
+        } => "is not one of a client (extended key usage clientAuth)",
+        CertificateError::InvalidPurposeContext { .. } => {
+            "is not one of a server (extended key usage serverAuth)"
         }
-        other => format!("its certificate can't be used: {other}"),
-    }
+        CertificateError::UnsupportedSignatureAlgorithmContext { .. } => {
+            "is signed with an algorithm that is not supported, such as SHA-1 or MD5; sign it with SHA-256"
+        }
+        CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
+            "is signed with a kind of key that is not supported; its authority needs RSA, ECDSA with P-256 or \
+             P-384, or Ed25519"
+        }
+        other => return format!("can't be used: {other}"),
+    };
+    text.to_owned()
 }
 
 /// The host in a name as the library writes it: `DnsName("a")` or `IpAddress(127.0.0.1)`.
@@ -88,7 +131,8 @@ const fn of_alert(alert: AlertDescription, by_secret: bool, is_node: bool) -> &'
             (true, true) => "it has another cluster secret; compare the files of --secret-file",
             (true, false) => "it does not know the authority of this node's certificate",
             (false, true) => {
-                "it does not believe this node; give it the authorities that quorate ca prints"
+                "it does not believe this node; give it the authorities that quorate ca prints and, if it knows \
+                 the node by another name, add that with --tls-names"
             }
             (false, false) => "it does not believe this node's certificate",
         },
@@ -105,9 +149,4 @@ const fn of_alert(alert: AlertDescription, by_secret: bool, is_node: bool) -> &'
         AlertDescription::ProtocolVersion => "it has no TLS version in common with this node",
         _ => "it has ended the connection",
     }
-}
-
-fn date(at: UnixTime) -> String {
-    let at = std::time::Duration::from_secs(at.as_secs());
-    DateTime::from_unix_duration(at).map_or_else(|_| "at no date".to_owned(), |at| at.to_string())
 }

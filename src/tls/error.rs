@@ -22,16 +22,34 @@ pub struct TlsError {
 
 #[derive(Debug)]
 pub(super) enum Problem {
-    Authority(rustls::Error),
-    BadPem,
+    /// What is damaged.
+    BadPem(&'static str),
     EncryptedKey,
     File(FileError),
+    /// One of the certificates of a file, counted from 1.
+    Flawed {
+        number: usize,
+        flaw: String,
+    },
     ManySecrets,
-    /// The key does not belong to the certificate, or can't be used.
-    Mismatch(rustls::Error),
-    NoCertificate,
-    NoKey,
+    Mismatch {
+        key: PathBuf,
+        certificate: PathBuf,
+    },
+    /// With the label of what the file has instead.
+    NoCertificate {
+        found: Option<String>,
+    },
+    NoKey {
+        found: Option<String>,
+    },
     NoSecret,
+    /// The key belongs to a later certificate of the file.
+    NotFirst {
+        number: usize,
+        key: PathBuf,
+    },
+    NotPem,
     Secret {
         line: usize,
         problem: Misspelled,
@@ -40,6 +58,7 @@ pub(super) enum Problem {
     Tls(rustls::Error),
     /// Other nodes would refuse the certificate.
     Unfit(String),
+    UnsupportedKey,
     Verifier(VerifierBuilderError),
 }
 
@@ -79,12 +98,12 @@ impl fmt::Display for TlsError {
 impl fmt::Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Authority(error) => write!(f, "it has no certificate of an authority: {error}"),
-            Self::BadPem => write!(f, "it has a damaged certificate; copy it again"),
+            Self::BadPem(what) => write!(f, "it has a damaged {what}; copy it again"),
             Self::EncryptedKey => {
                 write!(f, "the key is encrypted; decrypt it with: openssl pkey -in FILE -out NEW")
             }
             Self::File(error) => error.fmt(f),
+            Self::Flawed { number, flaw } => write!(f, "certificate {number} in it {flaw}"),
             Self::ManySecrets => {
                 write!(
                     f,
@@ -92,25 +111,65 @@ impl fmt::Display for Problem {
                 )?;
                 write!(f, "remove those that no node uses any more")
             }
-            Self::Mismatch(rustls::Error::InconsistentKeys(_)) => {
-                write!(f, "the key in the file of --tls-key does not belong to this certificate")
+            Self::Mismatch { key, certificate } => {
+                write!(
+                    f,
+                    "{} is not the key of the certificate in {}",
+                    key.display(),
+                    certificate.display()
+                )
             }
-            Self::Mismatch(error) => {
-                write!(f, "it can't be used with the key in the file of --tls-key: {error}")
+            Self::NoCertificate { found } => {
+                write!(
+                    f,
+                    "it has no certificate in PEM (BEGIN CERTIFICATE){}",
+                    instead(found.as_deref())
+                )
             }
-            Self::NoCertificate => write!(f, "it has no certificate in PEM (BEGIN CERTIFICATE)"),
-            Self::NoKey => write!(f, "it has no private key in PEM (BEGIN PRIVATE KEY)"),
+            Self::NoKey { found } => {
+                write!(
+                    f,
+                    "it has no private key in PEM (BEGIN PRIVATE KEY){}",
+                    instead(found.as_deref())
+                )
+            }
+            Self::NotFirst { number, key } => {
+                write!(
+                    f,
+                    "the key in {} belongs to certificate {number} of this file; ",
+                    key.display()
+                )?;
+                write!(f, "that one must come first, and its authorities after it")
+            }
+            Self::NotPem => {
+                write!(
+                    f,
+                    "it is not a text file in PEM; convert DER with openssl x509 -inform der or "
+                )?;
+                write!(f, "openssl pkey -inform der, and PKCS #12 with openssl pkcs12 -nodes")
+            }
             Self::NoSecret => write!(f, "it has no secret; make one with: quorate secret"),
             Self::Secret { line, problem } => write!(f, "line {line}: {problem}"),
             Self::Signing(error) => write!(f, "can't make a certificate: {error}"),
             Self::Tls(error) => write!(f, "can't use TLS: {error}"),
             Self::Unfit(cause) => write!(f, "other nodes would refuse this node: {cause}"),
+            Self::UnsupportedKey => {
+                write!(
+                    f,
+                    "the key is damaged, or of a kind that is not supported; use RSA with 2048 to 4096 bits, "
+                )?;
+                write!(f, "ECDSA with P-256 or P-384, or Ed25519")
+            }
             Self::Verifier(error) => write!(f, "can't check certificates of clients: {error}"),
         }
     }
 }
 
 impl std::error::Error for TlsError {}
+
+fn instead(found: Option<&str>) -> String {
+    found.map(|label| format!(", but BEGIN {label}")).unwrap_or_default()
+}
 
 /// Why a line is no secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

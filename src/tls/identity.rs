@@ -9,11 +9,11 @@ use rustls::{
     pki_types::{CertificateDer, PrivateKeyDer},
     sign::{CertifiedKey, SigningKey},
 };
-use x509_cert::{Certificate, der::Decode as _};
 
 use super::{
     authority::{Authority, Role, new_key},
     error::Problem,
+    names::HostName,
     secret::Secret,
 };
 use crate::members::{MemberAddress, Members};
@@ -54,14 +54,6 @@ impl Identity {
         }
     }
 
-    pub(super) fn end_s(&self) -> Option<u64> {
-        let Self::Own(key) = self else { return None };
-        let chain = key.cert.iter().filter_map(|der| Certificate::from_der(der).ok());
-        chain
-            .map(|one| one.tbs_certificate().validity().not_after.to_unix_duration().as_secs())
-            .min()
-    }
-
     /// The certificate for a client that has reached this node by `name`.
     pub(super) fn named(&mut self, name: &str) -> Result<Arc<CertifiedKey>, Problem> {
         match self {
@@ -75,6 +67,7 @@ impl Signer {
     pub(super) fn new(
         secrets: &[Secret],
         members: &Members,
+        further: &[HostName],
         provider: &CryptoProvider,
     ) -> Result<Self, Problem> {
         let authorities: Result<Vec<Authority>, rcgen::Error> =
@@ -92,8 +85,10 @@ impl Signer {
             MemberAddress::Ip(address) => address.ip().to_string(),
             MemberAddress::Name(host, _) => host.to_string(),
         };
-        if !names.contains(&own) {
-            names.push(own);
+        for name in [own.as_str()].into_iter().chain(further.iter().map(HostName::as_str)) {
+            if !names.iter().any(|known| known == name) {
+                names.push(name.to_owned());
+            }
         }
         let usual = certify(&authority, &endorsements, &pair, &key, &names)?;
         let others = VecDeque::new();

@@ -3,19 +3,20 @@
 use std::{
     io::{self, Read as _, Write},
     net::IpAddr,
+    sync::{Arc, Weak},
 };
 
 use rustls::{
-    ClientConnection, Connection, Error,
-    pki_types::CertificateDer,
+    ClientConnection, Connection, Error, HandshakeKind,
+    pki_types::UnixTime,
     server::{Accepted, AcceptedAlert, Acceptor, ClientHello},
 };
-use x509_cert::{Certificate, der::Decode as _};
 
 use super::{
-    cause,
+    cause::{self, Side},
+    holder::Holder,
     setup::{PEER_PROTOCOL, Tls},
-    verifier::name_of,
+    verifier::{NodeVerifier, name_of},
 };
 use crate::{members::MemberAddress, node::Proof};
 
@@ -39,6 +40,9 @@ pub struct Link {
     /// Plain bytes that are encrypted, but not sent in full.
     ahead: usize,
     ended: bool,
+    /// Each reading of the files makes a new verifier, so this tells whether they were read again.
+    begun_with: Weak<NodeVerifier>,
+    holder: Option<Holder>,
 }
 
 enum State {
@@ -66,11 +70,20 @@ impl Link {
         let connection = ClientConnection::new(tls.dials.clone(), name)
             .map_err(|error| Failed(error.to_string()))?;
         let link = Self::new(State::Begun(connection.into()));
-        Ok(Self { is_node: true, ..link })
+        Ok(Self { is_node: true, begun_with: Arc::downgrade(&tls.node_verifier), ..link })
     }
 
     const fn new(state: State) -> Self {
-        Self { state, is_open: false, is_node: false, has_rest: false, ahead: 0, ended: false }
+        Self {
+            state,
+            is_open: false,
+            is_node: false,
+            has_rest: false,
+            ahead: 0,
+            ended: false,
+            begun_with: Weak::new(),
+            holder: None,
+        }
     }
 
     /// Takes bytes of the other side. What they say goes to `plain`, but nothing does in the call in which the
@@ -84,19 +97,37 @@ impl Link {
         mut bytes: &[u8],
         plain: &mut Vec<u8>,
     ) -> Result<(), Failed> {
-        loop {
-            let outcome = self.take(tls, &mut bytes, plain);
-            let by_secret = tls.has_secret;
-            outcome.map_err(|error| Failed(cause::of(&error, by_secret, self.is_node)))?;
-            if bytes.is_empty() {
-                break;
-            }
+        let mut outcome = self.take(tls, &mut bytes, plain);
+        while outcome.is_ok() && !bytes.is_empty() {
+            outcome = self.take(tls, &mut bytes, plain);
         }
-        let is_open =
-            matches!(&self.state, State::Begun(connection) if !connection.is_handshaking());
-        self.has_rest = is_open && !self.is_open;
-        self.is_open = is_open;
+        self.has_rest = false;
+        let side = Side { by_secret: tls.has_secret, is_node: self.is_node };
+        outcome.and_then(|()| self.maybe_open(tls)).map_err(|error| Failed(cause::of(&error, side)))
+    }
+
+    /// Opens the link if its handshake has just ended.
+    fn maybe_open(&mut self, tls: &Tls) -> Result<(), Error> {
+        let State::Begun(connection) = &self.state else { return Ok(()) };
+        if self.is_open || connection.is_handshaking() {
+            return Ok(());
+        }
+        // rustls has checked the certificate against the files as they were when the handshake began, and not at
+        // all if an earlier session was resumed.
+        let is_reloaded = !self.begun_with.ptr_eq(&Arc::downgrade(&tls.node_verifier));
+        if is_reloaded || connection.handshake_kind() == Some(HandshakeKind::Resumed) {
+            self.check_again(tls)?;
+        }
+        let chain = connection.peer_certificates().filter(|_| !self.is_node);
+        self.holder = chain.and_then(|chain| Holder::of(chain, UnixTime::now().as_secs()));
+        (self.is_open, self.has_rest) = (true, true);
         Ok(())
+    }
+
+    fn check_again(&self, tls: &Tls) -> Result<(), Error> {
+        let State::Begun(connection) = &self.state else { return Ok(()) };
+        let chain = connection.peer_certificates().unwrap_or_default();
+        if self.is_node { tls.node_verifier.check_issuer(chain) } else { tls.check_client(chain) }
     }
 
     fn take(&mut self, tls: &mut Tls, bytes: &mut &[u8], plain: &mut Vec<u8>) -> Result<(), Error> {
@@ -134,6 +165,7 @@ impl Link {
     fn begin(&mut self, tls: &mut Tls, accepted: Accepted, local: IpAddr) -> Result<(), Error> {
         let hello = accepted.client_hello();
         self.is_node = is_node(&hello);
+        self.begun_with = Arc::downgrade(&tls.node_verifier);
         let config = if self.is_node {
             tls.for_node()
         } else {
@@ -181,23 +213,23 @@ impl Link {
     /// Who the other side of an accepted link has proved to be.
     #[must_use]
     pub fn proof(&self) -> Option<Proof> {
-        let State::Begun(connection) = &self.state else { return None };
-        if !self.is_open {
-            return None;
-        }
-        if self.is_node {
+        if self.is_open && self.is_node {
             return Some(Proof::Member);
         }
-        connection.peer_certificates()?.first().and_then(user_of).map(Proof::User)
+        self.holder.as_ref().map(|holder| Proof::User(holder.user.clone()))
     }
 
-    /// Whether the other side would be refused now. A secret that was removed must not live on in links.
+    /// The client of an open link, if it has shown a certificate.
+    #[must_use]
+    pub const fn holder(&self) -> Option<&Holder> {
+        self.holder.as_ref()
+    }
+
+    /// Whether the other side would be refused now. A secret that was removed must not live on in links. One whose
+    /// handshake is under way is checked at the end of that.
     #[must_use]
     pub fn is_outdated(&self, tls: &Tls) -> bool {
-        let State::Begun(connection) = &self.state else { return false };
-        let chain = connection.peer_certificates().unwrap_or_default();
-        self.is_open
-            && !if self.is_node { tls.node_verifier.knows(chain) } else { tls.knows_client(chain) }
+        self.is_open && self.check_again(tls).is_err()
     }
 
     /// Encrypts `plain` and sends it as far as `socket` takes it. Returns how many bytes of `plain` have left in
@@ -251,11 +283,4 @@ impl Link {
 
 fn is_node(hello: &ClientHello<'_>) -> bool {
     hello.alpn().is_some_and(|mut names| names.any(|name| name == PEER_PROTOCOL))
-}
-
-/// The user that a certificate is for: its common name.
-fn user_of(certificate: &CertificateDer<'_>) -> Option<Box<str>> {
-    let certificate = Certificate::from_der(certificate).ok()?;
-    let name = certificate.tbs_certificate().subject().common_name().ok()??;
-    Some(name.value().into())
 }

@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use super::names::HostName;
+
 /// The files and choices of a node with TLS.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsOptions {
@@ -9,6 +11,8 @@ pub struct TlsOptions {
     /// Refuse clients that speak plain text.
     pub only: bool,
     pub ask_clients: AskClients,
+    /// Further names for the certificate that follows from a secret.
+    pub names: Vec<HostName>,
 }
 
 /// Where a node's certificates come from.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use rustls::{
-    ClientConfig, ServerConfig,
+    ClientConfig, Error, ServerConfig,
     client::Resumption,
     crypto::{CryptoProvider, ring},
     pki_types::{CertificateDer, UnixTime},
@@ -14,15 +14,14 @@ use rustls::{
 
 use super::{
     authority::Role,
-    cause,
     error::{Problem, TlsError},
-    files,
     identity::{Identity, Signer, roots},
     options::{AskClients, TlsFiles, TlsOptions},
+    own::Own,
     secret::Secret,
-    verifier::{NodeVerifier, names_of},
+    verifier::NodeVerifier,
 };
-use crate::members::Members;
+use crate::{members::Members, node::CertificateEnds};
 
 /// The protocol of links between nodes, as their first message names it (ALPN).
 pub(super) const PEER_PROTOCOL: &[u8] = b"quorate-peer";
@@ -46,8 +45,7 @@ pub struct Tls {
     client_verifier: Arc<dyn ClientCertVerifier>,
     refuses_plain: bool,
     pub(super) has_secret: bool,
-    /// When the first of the operator's certificates for this node expires, in Unix seconds.
-    pub end_s: Option<u64>,
+    pub ends: CertificateEnds,
 }
 
 impl Tls {
@@ -56,31 +54,22 @@ impl Tls {
     /// # Errors
     /// If they can't be used, or others would refuse what they say.
     pub fn read(options: &TlsOptions, members: &Members) -> Result<Self, TlsError> {
-        let provider = provider();
+        let (provider, mut ends) = (provider(), CertificateEnds::default());
         let (identity, node_verifier, client_roots) = match &options.files {
             TlsFiles::Secret(path) => {
                 let secrets = Secret::read(path)?;
-                let signer = Signer::new(&secrets, members, &provider)?;
+                let signer = Signer::new(&secrets, members, &options.names, &provider)?;
                 let nodes = roots(&secrets, Role::Nodes)?;
                 let verifier = NodeVerifier::of_cluster(provider.clone(), nodes);
                 (Identity::Cluster(Box::new(signer)), verifier, roots(&secrets, Role::Clients)?)
             }
             TlsFiles::Own { certificate, key, authorities } => {
-                let chain = files::certificates(certificate)?;
-                let key = files::key(key)?;
-                let certified = CertifiedKey::from_der(chain, key, &provider)
-                    .map_err(|error| Problem::Mismatch(error).of(certificate))?;
-                let roots = files::authorities(authorities)?;
-                let verifier = NodeVerifier::of_members(provider.clone(), roots.clone(), members);
-                match check_own(&certified, &verifier, members) {
-                    Ok(()) => {}
-                    Err(cause) if members.len() > 1 => {
-                        return Err(Problem::Unfit(cause).of(certificate));
-                    }
-                    // They may know another name of it, or another authority.
-                    Err(cause) => tracing::warn!("clients may refuse this node: {cause}"),
-                }
-                (Identity::Own(Arc::new(certified)), verifier, roots)
+                let own = Own::read([certificate, key, authorities], &provider)?;
+                let verifier =
+                    NodeVerifier::of_members(provider.clone(), own.roots.clone(), members);
+                own.check(&verifier, members)?;
+                ends = own.ends(UnixTime::now().as_secs());
+                (Identity::Own(Arc::new(own.certified)), verifier, own.roots)
             }
         };
         let verifier =
@@ -100,7 +89,7 @@ impl Tls {
             nodes: Arc::new(nodes_config(&provider, node_verifier.clone(), usual)?),
             dials: Arc::new(dials_config(&provider, node_verifier.clone(), usual)?),
             node_verifier,
-            end_s: identity.end_s(),
+            ends,
             identity,
             refuses_plain: options.refuses_plain(),
             has_secret: matches!(options.files, TlsFiles::Secret(_)),
@@ -118,11 +107,10 @@ impl Tls {
         self.refuses_plain
     }
 
-    /// Whether a client that has shown this chain, if any, would still be let in.
-    pub(super) fn knows_client(&self, chain: &[CertificateDer<'_>]) -> bool {
-        chain.split_first().is_none_or(|(own, intermediates)| {
-            self.client_verifier.verify_client_cert(own, intermediates, UnixTime::now()).is_ok()
-        })
+    /// Whether a client that has shown this chain, if any, would be let in now.
+    pub(super) fn check_client(&self, chain: &[CertificateDer<'_>]) -> Result<(), Error> {
+        let Some((own, intermediates)) = chain.split_first() else { return Ok(()) };
+        self.client_verifier.verify_client_cert(own, intermediates, UnixTime::now()).map(drop)
     }
 
     /// For a node that connects to this one.
@@ -139,14 +127,6 @@ impl Tls {
         }
         Arc::new(config)
     }
-}
-
-/// Whether other nodes would believe this one. If not, the cause.
-fn check_own(own: &CertifiedKey, verifier: &NodeVerifier, members: &Members) -> Result<(), String> {
-    let (certificate, intermediates) = own.cert.split_first().ok_or("it is empty")?;
-    let names = names_of(members.address(members.me()));
-    let checked = verifier.check(certificate, intermediates, &names, UnixTime::now());
-    checked.map_err(|error| cause::of_certificate(&error, false))
 }
 
 fn clients_config(

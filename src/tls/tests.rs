@@ -37,7 +37,8 @@ fn node(port: u16, secrets: &[u8], ask_clients: AskClients) -> Tls {
     let folder = tempfile::tempdir().expect("a place for tests");
     let path = folder.path().join("secret");
     write(&path, &secrets.iter().map(|n| secret(*n).text() + "\n").collect::<String>());
-    let options = TlsOptions { files: TlsFiles::Secret(path), only: false, ask_clients };
+    let options =
+        TlsOptions { files: TlsFiles::Secret(path), only: false, ask_clients, names: Vec::new() };
     Tls::read(&options, &members(port)).expect("valid")
 }
 
@@ -246,7 +247,8 @@ impl Office {
         write(&path("ca"), &self.0.pem());
         let (certificate, key, authorities) = (path("cert"), path("key"), path("ca"));
         let files = TlsFiles::Own { certificate, key, authorities };
-        let options = TlsOptions { files, only: false, ask_clients: AskClients::Optional };
+        let options =
+            TlsOptions { files, only: false, ask_clients: AskClients::Optional, names: Vec::new() };
         Tls::read(&options, &members(port)).map_err(|error| error.to_string())
     }
 }
@@ -281,7 +283,7 @@ fn own_certificates_must_name_a_member() {
         assert!(refused.contains(cause), "{refused}");
     }
     let refused = office.node(1, &[good[0].clone(), office.sign(&[], 2100, SERVER)[1].clone()]);
-    assert!(refused.err().expect("another key").contains("does not belong to this certificate"));
+    assert!(refused.err().expect("another key").contains("is not the key of the certificate in"));
     let refused = Office::open().node(1, &good).err().expect("another authority");
     assert!(refused.contains("not signed by an authority in the file of --tls-ca"), "{refused}");
     let refused = office.node(1, &[good[1].clone(), good[0].clone()]).err().expect("swapped");

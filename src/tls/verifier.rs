@@ -63,15 +63,16 @@ impl NodeVerifier {
         self.hosts.as_ref().and_then(|hosts| Some(hosts.lock().ok()?.clone())).unwrap_or_default()
     }
 
-    /// Whether the authority behind a certificate that was believed before is still known.
-    pub(super) fn knows(&self, chain: &[CertificateDer<'_>]) -> bool {
-        let Some((certificate, intermediates)) = chain.split_first() else { return false };
-        let hosts = &self.hosts();
-        let checked = self.check(certificate, intermediates, hosts, UnixTime::now());
-        let is_unknown = |problem: &CertificateError| {
-            matches!(problem, CertificateError::UnknownIssuer | CertificateError::BadSignature)
-        };
-        !matches!(checked, Err(Error::InvalidCertificate(problem)) if is_unknown(&problem))
+    /// Fails if the authority behind a certificate that was believed before is not known any more.
+    pub(super) fn check_issuer(&self, chain: &[CertificateDer<'_>]) -> Result<(), Error> {
+        let (certificate, intermediates) =
+            chain.split_first().ok_or(Error::NoCertificatesPresented)?;
+        match self.check(certificate, intermediates, &self.hosts(), UnixTime::now()) {
+            unknown @ Err(Error::InvalidCertificate(
+                CertificateError::UnknownIssuer | CertificateError::BadSignature,
+            )) => unknown,
+            Ok(()) | Err(_) => Ok(()),
+        }
     }
 
     /// Whether a certificate is one of a node that may have any of these names.

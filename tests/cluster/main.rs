@@ -5,6 +5,7 @@
 //! skip it; other tests cover the same behaviour without the tool.
 
 mod backups;
+mod certificates;
 mod common;
 mod containers;
 mod copies;

@@ -4,13 +4,18 @@
 use std::{io, path::PathBuf, sync::Arc};
 
 use clap::Args;
-use quorate::tls::{files, provider};
+use quorate::tls::{
+    Holder,
+    files::{Authorities, certified_key},
+    flaw, provider,
+};
 use rustls::{
     AlertDescription, CertificateError, ClientConfig, ClientConnection, DigitallySignedStruct,
     Error, RootCertStore, SignatureScheme,
     client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
     crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature},
     pki_types::{CertificateDer, ServerName, UnixTime},
+    sign::SingleCertAndKey,
 };
 
 use crate::cli::failure::Failure;
@@ -67,25 +72,29 @@ impl Tls {
         let provider = provider();
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
         let builder = builder.with_safe_default_protocol_versions().map_err(refuse)?;
-        let builder = if flags.insecure {
-            let trusting = Arc::new(TrustsAll(provider));
-            builder.dangerous().with_custom_certificate_verifier(trusting)
-        } else {
-            let read = |file: &PathBuf| files::authorities(file).map_err(refuse);
-            builder.with_root_certificates(flags.cacert.as_ref().map_or_else(of_system, read)?)
+        let mut authorities = Authorities::default();
+        let builder = match &flags.cacert {
+            _ if flags.insecure => {
+                let trusting = Arc::new(TrustsAll(Arc::clone(&provider)));
+                builder.dangerous().with_custom_certificate_verifier(trusting)
+            }
+            Some(file) => {
+                let roots;
+                (authorities, roots) = Authorities::read(file).map_err(refuse)?;
+                builder.with_root_certificates(roots)
+            }
+            None => builder.with_root_certificates(of_system()?),
         };
         let config = match (&flags.cert, &flags.key) {
             (Some(cert), Some(key)) => {
-                let chain = files::certificates(cert).map_err(refuse)?;
-                let secret = files::key(key).map_err(refuse)?;
-                builder.with_client_auth_cert(chain, secret).map_err(|error| match error {
-                    Error::InconsistentKeys(_) => Failure::Refused(format!(
-                        "{} is not the key of the certificate in {}",
-                        key.display(),
-                        cert.display()
-                    )),
-                    error => refuse(format_args!("can't use {}: {error}", cert.display())),
-                })?
+                let own = certified_key([cert, key], &authorities, &provider).map_err(refuse)?;
+                let now_s = UnixTime::now().as_secs();
+                if let Some(warning) =
+                    Holder::of(&own.cert, now_s).and_then(|own| own.warning(now_s))
+                {
+                    tracing::warn!("{}: {warning}", cert.display());
+                }
+                builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own)))
             }
             (_, _) => builder.with_no_client_auth(),
         };
@@ -149,8 +158,10 @@ fn in_words(error: &Error) -> String {
             AlertDescription::CertificateExpired => "the certificate of --cert has expired",
             AlertDescription::BadCertificate
             | AlertDescription::CertificateUnknown
-            | AlertDescription::DecryptError
-            | AlertDescription::UnknownCA => {
+            | AlertDescription::UnsupportedCertificate => {
+                "the server refuses the certificate of --cert; its log says why"
+            }
+            AlertDescription::DecryptError | AlertDescription::UnknownCA => {
                 "the server does not trust the certificate of --cert: another authority has signed it"
             }
             AlertDescription::ProtocolVersion => {
@@ -188,10 +199,7 @@ fn of_certificate(error: &CertificateError) -> String {
             );
         }
         CertificateError::Revoked => "the server's certificate was revoked",
-        error if format!("{error:?}").contains("CaUsedAsEndEntity") => {
-            "the server shows the certificate of an authority; let that authority sign one for the server"
-        }
-        error => return format!("the server's certificate is invalid: {error}"),
+        error => return format!("the server's certificate {}", flaw(error)),
     };
     text.to_owned()
 }

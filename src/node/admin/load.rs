@@ -18,6 +18,7 @@ use crate::{
     node::{
         Node,
         admin::{
+            expiry::CertificateEnds,
             histogram::Histogram,
             lag::Lag,
             lines::{human, line},
@@ -43,8 +44,7 @@ const BUCKETS: usize = EXACT as usize + ((BITS_MAX - EXACT.ilog2()) << PARTS_BIT
 pub struct Measured {
     pub log_syncs: Histogram,
     pub space: Space,
-    /// When the node's own certificate expires, in Unix seconds.
-    pub certificate_end_s: Option<u64>,
+    pub certificate_ends: CertificateEnds,
     /// Memory of the process. `None` if the system does not report it, here and below.
     pub resident_bytes: Option<u64>,
     /// The highest `resident_bytes` so far.

@@ -187,7 +187,10 @@ impl Node {
         out.begin("disk_size_bytes", "The size of that disk.").maybe(total);
         out.begin("cpu_seconds_total", "Processor time of the process.")
             .maybe(measured.processor_us.map(|(user, system)| seconds(user + system)));
-        out.begin("certificate_expiry_time_seconds", "When tls-cert expires.")
-            .maybe(measured.certificate_end_s);
+        out.begin(
+            "certificate_expiry_time_seconds",
+            "When the first certificate of tls-cert and tls-ca expires.",
+        )
+        .maybe(measured.certificate_ends.first_s());
     }
 }

@@ -1,6 +1,7 @@
 //! What operators ask for: INFO, STATUS, metrics and pages, the slow log, latencies, memory and MONITOR.
 
 pub(crate) mod count;
+pub(crate) mod expiry;
 pub(crate) mod histogram;
 pub(crate) mod info;
 mod lag;

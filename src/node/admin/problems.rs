@@ -3,6 +3,7 @@
 use crate::{
     node::{
         Node,
+        admin::expiry::expiry_warning,
         capacity::{self, disk::Fullness},
         peers::Service,
     },
@@ -11,9 +12,6 @@ use crate::{
 
 /// A problem that comes back sooner is the same one.
 const OVER_AFTER: Millis = Millis(5000);
-const DAY_S: u64 = 24 * 60 * 60;
-/// Less than the time at which automatic renewals begin.
-const CERTIFICATE_DAYS: u64 = 14;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -27,11 +25,12 @@ pub(super) enum Kind {
     MemoryLow,
     MemoryFull,
     CertificateExpires,
+    AuthorityExpires,
 }
 
 impl Kind {
     /// In the order of their declaration.
-    pub(super) const NAMES: [&str; 10] = [
+    pub(super) const NAMES: [&str; 11] = [
         "stuck",
         "no_majority",
         "member_down",
@@ -42,6 +41,7 @@ impl Kind {
         "memory_low",
         "memory_full",
         "certificate_expires",
+        "authority_expires",
     ];
 
     pub(super) const fn name(self) -> &'static str {
@@ -56,7 +56,9 @@ impl Kind {
             Self::ClockWrong => Some("clock"),
             Self::DiskLow | Self::DiskFull => Some("disk"),
             Self::MemoryLow | Self::MemoryFull => Some("memory"),
-            Self::DisasterStart | Self::CertificateExpires => Some("warning"),
+            Self::DisasterStart | Self::CertificateExpires | Self::AuthorityExpires => {
+                Some("warning")
+            }
         }
     }
 
@@ -128,7 +130,7 @@ impl Node {
 
     fn shortages(&self, now: Now) -> impl Iterator<Item = (Kind, String)> + use<> {
         let ([disk_full, disk_low], [full, low]) = (self.disk_problems(), self.memory_problems());
-        [disk_full, disk_low, full, low, self.certificate_problem(now)].into_iter().flatten()
+        [disk_full, disk_low, full, low].into_iter().chain(self.certificate_problems(now)).flatten()
     }
 
     fn member_problem(&self) -> Option<(Kind, String)> {
@@ -210,16 +212,20 @@ impl Node {
         [full, low.map(|text| (Kind::MemoryLow, text))]
     }
 
-    fn certificate_problem(&self, now: Now) -> Option<(Kind, String)> {
-        let end = self.stats.load.measured?.certificate_end_s?;
-        let when = match end.saturating_sub(now.wall_ms / 1000).div_ceil(DAY_S) {
-            0 => "has expired".to_owned(),
-            1 => "expires within a day".to_owned(),
-            days @ ..=CERTIFICATE_DAYS => format!("expires within {days} days"),
-            _ => return None,
-        };
-        let advice = "replace the files of tls-cert and tls-key, and send SIGHUP";
-        Some((Kind::CertificateExpires, format!("the certificate of this node {when}; {advice}")))
+    fn certificate_problems(&self, now: Now) -> [Option<(Kind, String)>; 2] {
+        let ends =
+            self.stats.load.measured.map(|measured| measured.certificate_ends).unwrap_or_default();
+        let when = |end_s: Option<u64>| expiry_warning(end_s?, now.wall_ms / 1000);
+        let own = when(ends.own_s).map(|when| {
+            let advice = "replace the files of tls-cert and tls-key, and send SIGHUP";
+            (Kind::CertificateExpires, format!("the certificate of this node {when}; {advice}"))
+        });
+        let authority = when(ends.authority_s).map(|when| {
+            let advice =
+                "renew it, also at the clients, or remove it if it is not used; then send SIGHUP";
+            (Kind::AuthorityExpires, format!("an authority in the file of tls-ca {when}; {advice}"))
+        });
+        [own, authority]
     }
 }
 

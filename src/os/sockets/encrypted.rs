@@ -100,6 +100,9 @@ impl Sockets {
             return self.fail(link, &failed);
         }
         let (opens, proof) = (tls.is_open() && !was_open, tls.proof());
+        if opens {
+            encryption.warn_of_expiry(tls);
+        }
         let ended = ended || tls.has_ended();
         if !socket.flush() && socket.want_room(true, &self.registry, Token(key(link))).is_err() {
             return self.lose(link);
@@ -175,6 +178,19 @@ impl Sockets {
             if socket.state == State::Open && tls.is_outdated(&encryption.tls) {
                 socket.state = State::Dead;
                 self.dead.extend(link_of(Token(key)));
+            }
+        }
+    }
+
+    /// Looks at the certificates of connected clients now and then: a connection can outlast its certificate.
+    pub(super) fn maybe_warn_of_expiry(&mut self) {
+        let Some(encryption) = &mut self.encryption else { return };
+        if !encryption.take_expiry_check(self.now) {
+            return;
+        }
+        for (_, socket) in &self.slab {
+            if let Layer::Tls(tls) = &socket.layer {
+                encryption.warn_of_expiry(tls);
             }
         }
     }

@@ -212,3 +212,25 @@ fn a_handshake_that_stops_is_closed_in_time() {
     bench.sockets.reap();
     assert_eq!(far.read(&mut [0]).unwrap_or(0), 0);
 }
+
+/// A link can end in the turn in which its next bytes come.
+#[test]
+fn a_link_that_has_ended_in_this_turn_is_not_read() {
+    let (mut bench, listener) = Bench::new();
+    let secret = Secret::random().expect("the system has randomness");
+    bench.sockets.encryption = Some(encryption::bench::encryption(&secret, &Members::single(1)));
+    let mut far = StdStream::connect(bench.peer).expect("it listens");
+    let (near, _) = listener.accept().expect("it arrives");
+    near.set_nonblocking(true).expect("an option of the socket");
+    let (link, _) = bench.sockets.open(TcpStream::from_std(near)).expect("it is open");
+    far.write_all(&[TLS_BYTE]).expect("it is open");
+    assert_eq!(bench.wait(), Change::None);
+    assert_eq!(bench.sockets.read(link), Read::Nothing);
+    bench.sockets.update_ready();
+    far.write_all(b"this is no TLS").expect("it is open");
+    assert_eq!(bench.wait(), Change::None);
+    bench.sockets.begin_turn(bench.sockets.due_at().expect("a handshake has begun"));
+    assert_eq!(bench.sockets.all_ready(), [link]);
+    assert_eq!(bench.sockets.read(link), Read::Nothing);
+    assert_eq!(bench.sockets.pop_dead(), Some(link));
+}
