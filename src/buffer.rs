@@ -12,6 +12,11 @@ const KEPT_WHEN_DRAINED: usize = 32 * 1024;
 /// The same for peers, which are few: enough for the writes of a turn.
 const KEPT_FOR_PEER: usize = 1024 * 1024;
 
+/// A buffer with more capacity is trimmed. Doubling it would take much of what all clients together may hold.
+const LARGE: usize = 64 * 1024 * 1024;
+/// The room that it keeps, so that short replies behind a long one do not move it.
+const SPARE_WHEN_LARGE: usize = 1024 * 1024;
+
 /// Bytes that need no allocation if they are as few as those of a usual key.
 pub type ShortBytes = smallvec::SmallVec<[u8; 32]>;
 
@@ -120,6 +125,18 @@ impl OutBuf {
 
     pub const fn capacity(&self) -> usize {
         self.bytes.capacity()
+    }
+
+    pub const fn is_large(&self) -> bool {
+        self.capacity() > LARGE
+    }
+
+    /// Frees the capacity that a large buffer does not use.
+    #[inline]
+    pub fn trim(&mut self) {
+        if self.is_large() {
+            self.bytes.shrink_to(self.bytes.len() + SPARE_WHEN_LARGE);
+        }
     }
 }
 

@@ -6,6 +6,10 @@ use crate::{
     time::Millis,
 };
 
+/// Bytes of one reply. The rest of [`Limits::buffers_total`] is left to other clients, so that a client that asks for
+/// too much gets an error and is not disconnected.
+pub const REPLY_SIZE_MAX: usize = 500 * 1024 * 1024;
+
 /// What others can make a node hold or do at most. Simulations use small limits, so that each is
 /// reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -18,6 +18,7 @@ use super::{
 };
 use crate::{
     buffer::{OutBuf, Shared},
+    limits::REPLY_SIZE_MAX,
     probe::{Mutant, planted},
     proto::{
         Style, append_header,
@@ -130,6 +131,9 @@ impl Replies {
         }
         let before = out.len();
         let done = write(ReplyWriter::new(out, style));
+        if out.is_large() {
+            limit_reply(out, before, style);
+        }
         let reply = out.pending().get(before..).unwrap_or_default();
         let failed = error_code(reply, style);
         debug_assert!(
@@ -282,6 +286,9 @@ impl Replies {
         }
         let before = out.len();
         write(&mut ReplyWriter::new(out, style));
+        if out.is_large() {
+            limit_reply(out, before, style);
+        }
         if let Some(note) = &place.note {
             self.notes
                 .on_given(note, error_code(out.pending().get(before..).unwrap_or_default(), style));
@@ -455,6 +462,7 @@ impl Replies {
         {
             self.held -= last.capacity();
             last.extend(self.fresh.pending());
+            last.trim();
             self.held += last.capacity();
             self.fresh.clear();
         } else {
@@ -474,6 +482,7 @@ impl Replies {
                 self.gate.hold(self.written + self.output.len() as u64, wait);
             }
             self.output.extend(reply.pending());
+            self.output.trim();
             self.behind -= reply.len();
             self.held -= reply.capacity();
             self.pop();
@@ -527,9 +536,26 @@ impl Replies {
         hold.frames.extend(free);
         self.pass_on(count);
         hold.write_out();
+        hold.frames.trim();
+        hold.output().trim();
         let done = hold.reader.is_some() && hold.is_empty();
         if !(done && self.is_empty()) {
             self.hold = Some(hold);
         }
     }
+}
+
+/// Replaces the reply behind the first `before` bytes by an error if it is too large, and frees unused memory.
+#[cold]
+fn limit_reply(out: &mut OutBuf, before: usize, style: Style) {
+    let size = out.len() - before;
+    if size > REPLY_SIZE_MAX {
+        let bytes = out.tail();
+        bytes.truncate(bytes.len() - size);
+        ReplyWriter::new(out, style).error(format_args!(
+            "ERR the request was carried out, but its reply has more than {} MiB; ask for fewer values at a time",
+            REPLY_SIZE_MAX >> 20
+        ));
+    }
+    out.trim();
 }

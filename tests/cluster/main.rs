@@ -26,6 +26,7 @@ mod full_disk;
 mod hostile;
 mod import_sources;
 mod imports;
+mod large_replies;
 mod ledger;
 mod lines;
 mod logins;

@@ -247,6 +247,13 @@ impl Executor<'_> {
             self.count(shape.counts(&[]));
             return Done::Now(None);
         }
+        let ops = parts.iter().filter_map(|part| match part {
+            Part::Step(Step::Op(op)) => Some(op),
+            _ => None,
+        });
+        if self.refuses_reply(place.db, parts.len(), ops, reply) {
+            return Done::Now(None);
+        }
         if !parts.iter().all(Part::is_read) {
             self.wrote.note(place.db);
         }

@@ -1,6 +1,8 @@
 //! Operations on one key, or on several independent ones. If they need no other member, the reply is
 //! written at once and waits only for the log. Otherwise it is deferred.
 
+use std::borrow::Borrow;
+
 use crate::{
     buffer::Shared,
     command::{
@@ -8,6 +10,7 @@ use crate::{
         op::{Action, Answer, Condition, Op, SetReply},
     },
     conn::{Done, Host as _, Wait},
+    limits::REPLY_SIZE_MAX,
     log::Batch,
     node::{
         client::{
@@ -21,7 +24,7 @@ use crate::{
         peers::Service,
     },
     proto::{Args, reply::ReplyWriter},
-    record::Db,
+    record::{Db, VALUE_SIZE_MAX},
     store::Key,
 };
 
@@ -170,6 +173,9 @@ impl Executor<'_> {
         words: Args<'_>,
         reply: &mut ReplyWriter<'_>,
     ) -> Done {
+        if kind == Kind::Get && self.refuses_reply(place.db, words.len(), kind.ops(words), reply) {
+            return Done::Now(None);
+        }
         let by = self.begin_op(place, matches!(kind, Kind::Exists | Kind::Get));
         let is_long = words.len() > OPS_PER_SLICE;
         if by == By::Majority || (by == By::LoneLeader && is_long) {
@@ -281,6 +287,25 @@ impl Executor<'_> {
             None => self.stats.load.on_instant(self.now.mono, db, 1),
         }
         Done::Now(batch.map(Wait::Durable))
+    }
+
+    /// Refuses `count` operations whose values are too many for one reply, before memory is taken for them.
+    pub(super) fn refuses_reply<'o>(
+        &self,
+        db: Db,
+        count: usize,
+        ops: impl Iterator<Item = impl Borrow<Op<'o>>>,
+        reply: &mut ReplyWriter<'_>,
+    ) -> bool {
+        let refuses = count > REPLY_SIZE_MAX / VALUE_SIZE_MAX
+            && ops.map(|op| self.expected(db, op.borrow())).sum::<usize>() > REPLY_SIZE_MAX;
+        if refuses {
+            reply.error(format_args!(
+                "ERR the reply would have more than {} MiB; ask for fewer values at a time; nothing written",
+                REPLY_SIZE_MAX >> 20
+            ));
+        }
+        refuses
     }
 
     /// The expected size of the answer, by this node's copy.

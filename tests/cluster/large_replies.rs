@@ -1,0 +1,42 @@
+//! Replies near the limit of all clients' buffers. A buffer that doubled while it grew counted for 512 MiB from 256 MiB
+//! on, and its client was disconnected.
+
+use std::io::{self, BufRead as _, BufReader, Read as _};
+
+use super::common::{Client, Nodes};
+
+const MIB: u64 = 1024 * 1024;
+
+#[test]
+fn a_large_reply_arrives_whole_and_one_beyond_the_limit_is_an_error() {
+    let nodes = Nodes::start(1);
+    let client = Client::connect(nodes.ports[0]);
+    let mut replies = BufReader::new(client.stream());
+    let mut line = |skipped_first: u64| {
+        let skipped = io::copy(&mut replies.by_ref().take(skipped_first), &mut io::sink());
+        assert_eq!(skipped.expect("it sends"), skipped_first);
+        let mut line = String::new();
+        replies.read_line(&mut line).expect("it sends");
+        line
+    };
+    client.send(b"*1\r\n$4\r\nPING\r\n");
+    assert_eq!(line(0), "+PONG\r\n");
+    // Answered at once, in several turns, and by a majority.
+    for (db, count, size) in [(0, 20, 16 * MIB), (2, 320, MIB), (1, 40, 8 * MIB)] {
+        let value = "v".repeat(size as usize);
+        let set = format!("SELECT {db}\r\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${size}\r\n{value}\r\n");
+        client.send(set.as_bytes());
+        assert_eq!([line(0), line(0)], ["+OK\r\n", "+OK\r\n"]);
+        client.send(format!("MGET{}\r\nPING\r\n", " k".repeat(count)).as_bytes());
+        assert_eq!(line(0), format!("*{count}\r\n"), "database {db}");
+        for _ in 0..count {
+            assert_eq!([line(0), line(size)], [format!("${size}\r\n"), "\r\n".to_owned()]);
+        }
+        assert_eq!(line(0), "+PONG\r\n");
+        client.send(format!("MGET{}\r\n", " k".repeat(2 * count)).as_bytes());
+        assert!(line(0).starts_with("-ERR the reply would have more than 500 MiB"));
+    }
+    client.send(format!("MULTI\r\nDEL other\r\n{}EXEC\r\n", "GET k\r\n".repeat(64)).as_bytes());
+    let last = (0..67).map(|_| line(0)).last();
+    assert!(last.as_ref().is_some_and(|last| last.ends_with("nothing written\r\n")), "{last:?}");
+}
