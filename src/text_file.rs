@@ -1,6 +1,7 @@
 //! Small text files that people write: passwords, secrets, certificates.
 //!
 //! They are read as editors save them: UTF-8 or UTF-16, with or without a byte-order mark, with LF or CRLF.
+//! Files without a secret may also have CR alone.
 
 use std::{
     char, fmt,
@@ -26,6 +27,7 @@ pub fn read(path: &Path) -> Result<String, FileError> {
     File::open(path)
         .map_err(Problem::Io)
         .and_then(|file| read_all(&file))
+        .map(|text| if text.lines().count() == 1 { text.replace('\r', "\n") } else { text })
         .map_err(|problem| FileError { path: path.to_owned(), problem })
 }
 

@@ -18,6 +18,8 @@ pub enum RequestError {
     BulkLength,
     /// An element of a request is not a bulk string but starts with this byte.
     BulkSigil(u8),
+    /// A comment goes on after a CR. It is probably a file with CR line ends, which would be skipped whole.
+    CrInComment,
     /// What browsers send when a web page makes them talk to this port.
     Http,
     /// A line of more than `max` bytes.
@@ -73,6 +75,7 @@ impl RequestError {
             Self::Lookalike(Lookalike::Space(_)) => {
                 Some("type a plain space; a value that has this one goes in straight quotes")
             }
+            Self::CrInComment => Some("lines must end with LF or CRLF"),
             Self::Unauthenticated(_) => Some("log in first, with AUTH"),
             Self::Utf16 => Some("save the file as UTF-8"),
             _ => None,
@@ -93,6 +96,7 @@ impl fmt::Display for RequestError {
             // Like Redis, which shows the end of a line as a space.
             Self::BulkSigil(b'\r' | b'\n') => f.write_str("expected '$', got ' '"),
             Self::BulkSigil(got) => write!(f, "expected '$', got '{}'", got.escape_ascii()),
+            Self::CrInComment => f.write_str("a comment goes on after a CR"),
             Self::Http => f.write_str("this looks like an HTTP request"),
             Self::LineSize { max } => {
                 write!(f, "too big inline request; a line has at most {max} bytes")

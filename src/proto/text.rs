@@ -59,6 +59,9 @@ pub(super) fn next_line<'a>(
             return Step::Broken { error: RequestError::Utf16, style };
         }
         if typed::is_comment(line) {
+            if line.trim_ascii().contains(&b'\r') {
+                return Step::Reject { error: RequestError::CrInComment, consumed, style };
+            }
             return Step::Skip { consumed };
         }
     }

@@ -111,7 +111,9 @@ fn files_may_have_windows_line_ends_and_a_byte_order_mark() {
     let text = "SET name J\u{fc}rgen\r\nGET name\r\n";
     let wide = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
     let marked = format!("\u{feff}{text}");
-    let files = [text.as_bytes().to_vec(), marked.clone().into(), wide(&marked), wide(text)];
+    let old_mac = format!("# names\r{}", text.replace('\n', "")).into();
+    let files =
+        [text.as_bytes().to_vec(), old_mac, marked.clone().into(), wide(&marked), wide(text)];
     for file in files {
         let expected = (Some(0), "OK\nJ\u{fc}rgen\n".to_owned(), String::new());
         assert_eq!(from_file(port, &file), expected, "{}", file.escape_ascii());
@@ -125,6 +127,7 @@ fn files_may_have_windows_line_ends_and_a_byte_order_mark() {
             &["line 200002: SET a \u{201c}b\u{201d}: ", "line 200003: GET \"a: "][..],
         ),
         (b"SET a 1\nSET name J\xfcrgen\n", &["line 2: ", "byte fc is not UTF-8"]),
+        (b"# names\rSET a 1\r\n", &["line 1: ", "a comment goes on after a CR"]),
         (b"SET a 1\n127.0.0.1:9000> GET a\n", &["line 2: ", "a prompt"]),
         (b"SET a \"C:\\data\"\n", &["line 1: ", "no escape \\d"]),
     ] {

@@ -1,9 +1,11 @@
 //! Reads the lines of a file in UTF-8 or UTF-16, with or without a byte-order mark, with LF or CRLF. Their length is
 //! limited, so that a wrong file does not fill the memory.
+//!
+//! A file without any LF has CR line ends. It is read as one line and then split, so it has the limit of one line.
 
 use std::{
     char,
-    io::{self, BufRead as _, BufReader, Read},
+    io::{self, BufRead as _, BufReader, Cursor, Read},
 };
 
 use super::words::LINE_SIZE_MAX;
@@ -16,6 +18,8 @@ pub(super) struct Lines<R> {
     /// The byte order of UTF-16; None for UTF-8.
     wide: Option<ByteOrder>,
     number: u64,
+    /// The rest of a file with CR line ends, in UTF-8.
+    rest: Option<Cursor<Vec<u8>>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,11 +36,17 @@ pub(super) struct Line {
 
 impl<R: Read> Lines<R> {
     pub(super) fn new(input: R) -> Self {
-        Self { input: BufReader::with_capacity(CHUNK, input), wide: None, number: 0 }
+        Self { input: BufReader::with_capacity(CHUNK, input), wide: None, number: 0, rest: None }
     }
 
     /// The next line; None at the end.
     pub(super) fn next(&mut self) -> io::Result<Option<Line>> {
+        if let Some(rest) = &mut self.rest {
+            let mut line = Vec::new();
+            self.number += 1;
+            let size = rest.read_until(b'\r', &mut line)?;
+            return Ok((size > 0).then_some(Line { number: self.number, text: Ok(line) }));
+        }
         if self.number == 0 {
             self.wide = byte_order(self.input.fill_buf()?);
         }
@@ -60,18 +70,26 @@ impl<R: Read> Lines<R> {
         if line.is_empty() {
             return Ok(None);
         }
-        self.number += 1;
         let text = match self.wide {
             _ if line.len() > LINE_SIZE_MAX => Err("the line is too long"),
             None => Ok(line),
             Some(order) => decode(&line, order).ok_or("invalid UTF-16, in which the file begins"),
         };
-        Ok(Some(Line { number: self.number, text }))
+        match text {
+            Ok(all) if self.number == 0 && !all.ends_with(b"\n") && all.contains(&b'\r') => {
+                self.rest = Some(Cursor::new(all));
+                self.next()
+            }
+            text => {
+                self.number += 1;
+                Ok(Some(Line { number: self.number, text }))
+            }
+        }
     }
 
     /// Whether the next line has arrived already.
     pub(super) fn has_more(&self) -> bool {
-        self.input.buffer().contains(&b'\n')
+        self.rest.is_some() || self.input.buffer().contains(&b'\n')
     }
 }
 
@@ -128,6 +146,13 @@ mod tests {
             assert_eq!(lines(&little), expected);
             assert_eq!(lines(&big), expected);
         }
+    }
+
+    #[test]
+    fn a_cr_ends_lines_only_in_a_file_without_lf() {
+        assert_eq!(lines(b"# a\rb\r\rc"), [some("# a\r"), some("b\r"), some("\r"), some("c")]);
+        assert_eq!(lines(b"\xff\xfea\0\r\0b\0"), [some("\u{feff}a\r"), some("b")]);
+        assert_eq!(lines(b"a\rb\nc\rd"), [some("a\rb\n"), some("c\rd")]);
     }
 
     #[test]
