@@ -13,6 +13,8 @@ use std::{
     os::fd::AsFd as _,
 };
 
+use quorate::address::hide_passwords;
+
 use super::{
     assist,
     command::{connect, goes_on, listen},
@@ -119,7 +121,7 @@ fn fail(request: Option<&Asked>, lost: &Lost) -> Failure {
 fn show(look: Look, request: &Asked, answer: &Value) -> bool {
     let Some(error) = answer.error() else { return print(&look.render(answer)) };
     // A closed stderr is no error.
-    let _ = writeln!(io::stderr(), "quorate: {request}: {}", printable(error));
+    let _ = writeln!(io::stderr(), "quorate: {request}: {}", printable(&hide_passwords(error)));
     match look {
         Look::Json => print(&look.render(answer)),
         Look::Raw => print(b"\n"),
@@ -200,6 +202,7 @@ mod tests {
             ("  INCR n\r\n", "INCR n"),
             ("\u{feff}GET a", "GET a"),
             ("AUTH user secret", "AUTH ..."),
+            ("SET url redis://:secret@db1", "SET ..."),
             ("SET a \x1b[2J", "SET a \u{fffd}[2J"),
         ] {
             assert_eq!(shown(line.as_bytes()), expected);
