@@ -6,6 +6,7 @@ use std::{
     net::Ipv4Addr,
 };
 
+use clap::error::{ContextKind, ErrorKind};
 use quorate::address::{AddressError, without_password};
 
 use super::failure::Failure;
@@ -49,6 +50,18 @@ pub(super) fn refuse_passwords(arguments: &[OsString]) -> Result<(), Failure> {
         before = argument.into_owned();
     }
     Ok(())
+}
+
+/// An error in the arguments of a subcommand, with a pointer for those who type the flags of redis-cli.
+pub(super) fn refusal(error: clap::Error) -> Failure {
+    let flag = error.get(ContextKind::InvalidArg).map(ToString::to_string).unwrap_or_default();
+    if error.kind() == ErrorKind::UnknownArgument
+        && ["--host", "--port", "-p", "-u"].contains(&&*flag)
+    {
+        let advice = "give the node as HOST:PORT or as a URL, where --help shows it";
+        return Failure::Refused(format!("this command has no flag {flag}; {advice}"));
+    }
+    Failure::usage(error)
 }
 
 /// Whether the last argument is a list that ends with a comma.

@@ -179,6 +179,9 @@ fn open(path: &Path) -> Result<Box<dyn Write + Send>, String> {
 }
 
 fn checked(wanted: &str) -> Result<String, String> {
+    if wanted.trim().is_empty() {
+        return Err("it is empty; for no log, set it to off".to_owned());
+    }
     let filter =
         normal(wanted).and_then(|text| EnvFilter::try_new(text).map_err(|error| error.to_string()));
     filter.map(|_| wanted.to_owned()).map_err(|why| {

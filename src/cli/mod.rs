@@ -25,6 +25,7 @@ mod network;
 mod node_flags;
 mod output;
 mod output_file;
+mod paths;
 mod pipeline;
 mod place;
 mod progress;
@@ -138,7 +139,8 @@ pub(crate) fn run() -> Result<(), Failure> {
         }
         // It may be in a variable or in the file.
         Err(error) if is_node && error.kind() == ErrorKind::MissingRequiredArgument => None,
-        Err(error) => return Err(Failure::usage(error)),
+        Err(error) if is_node => return Err(settings::refusal(error)),
+        Err(error) => return Err(arguments::refusal(error)),
     };
     let Some(command) = command else { return serve::run(&arguments[1..]) };
     // The demo prints what to try, which the logs of three nodes would hide.

@@ -18,6 +18,9 @@ use crate::{
     time::Millis,
 };
 
+/// Why a value of `maxmemory` is refused.
+pub const NOT_A_SIZE: &str =
+    "argument must be a memory value: a whole number with a unit, like 2gb, or 1536mb for 1.5gb";
 /// The most slow requests that are kept. Each takes up to 600 bytes.
 pub const SLOW_LOG_MAX: usize = 10_000;
 /// [`crate::record::VALUE_SIZE_MAX`] as a text.
@@ -105,8 +108,10 @@ impl Settings {
                 self.slow_log_len = number(0, SLOW_LOG_MAX as i64)? as usize;
             }
             Parameter::MaxMemory => {
-                self.memory_max =
-                    tuning::bytes(value).ok_or("argument must be a memory value")? as u64;
+                // Redis' words, unless the value is nearly right.
+                let is_decimal = value.iter().any(|byte| matches!(byte, b'.' | b','));
+                let why = if is_decimal { NOT_A_SIZE } else { "argument must be a memory value" };
+                self.memory_max = tuning::bytes(value).ok_or(why)? as u64;
             }
             Parameter::Policy => self.policy = String::from_utf8_lossy(value).parse()?,
             Parameter::Caches => self.caches = String::from_utf8_lossy(value).parse()?,

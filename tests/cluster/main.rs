@@ -32,6 +32,7 @@ mod lines;
 mod logins;
 mod lua;
 mod members;
+mod misread;
 mod monitoring;
 mod pages;
 mod program;

@@ -13,19 +13,16 @@ use quorate::text_file;
 use tempfile::NamedTempFile;
 use toml_edit::{Document, DocumentMut, Item, Value};
 
-use super::{CONFIG, FOR_ONE_START, Origin, Setting, is_switch, name_of};
+use super::{
+    CONFIG, FOR_ONE_START, Origin, Setting, is_switch, name_of,
+    redis_names::{self, Instead},
+};
 use crate::cli::failure::Failure;
 
-/// Names of redis.conf that resemble none of ours.
-const OF_REDIS: [(&str, &str); 5] = [
-    ("appendfsync", "fsync"),
-    ("bind", "listen"),
-    ("dir", "data"),
-    ("loglevel", "log"),
-    ("requirepass", "password-file"),
-];
+/// An empty value means for these what it seems to: no other nodes, no further addresses, no file as in redis.conf.
+const MAY_BE_EMPTY: [&str; 4] = ["join", "listen", "log-file", "peers"];
 
-pub(super) fn read(path: &Path, flags: &[&Arg]) -> Result<Vec<Setting>, Failure> {
+pub(super) fn read<'a>(path: &Path, flags: &[&'a Arg]) -> Result<Vec<(&'a Arg, Setting)>, Failure> {
     let text = text_file::read(path).map_err(|error| Failure::Refused(error.to_string()))?;
     let origin = |span: Option<std::ops::Range<usize>>| {
         let before = text.bytes().take(span.unwrap_or_default().start);
@@ -37,8 +34,13 @@ pub(super) fn read(path: &Path, flags: &[&Arg]) -> Result<Vec<Setting>, Failure>
     // The line is not shown: the file may be another one, with a secret.
     let document = Document::parse(&text).map_err(|error| {
         let (origin, why) = (origin(error.span()), error.message());
+        let before = text.get(..error.span().unwrap_or_default().start).unwrap_or_default();
+        let key = before.rsplit('\n').next().and_then(|line| line.split_whitespace().next());
+        let of_redis = key.and_then(|key| Some((key, advice_for_redis(key, flags)?)));
+        let advice = of_redis.map(|(key, advice)| format!("; in place of {key}, {advice}"));
         Failure::Refused(format!(
-            "{origin}: this is not TOML: {why}; lines look like fsync = \"always\""
+            "{origin}: this is not TOML: {why}; lines look like fsync = \"always\"{}",
+            advice.unwrap_or_default()
         ))
     })?;
     let mut settings = Vec::new();
@@ -48,12 +50,11 @@ pub(super) fn read(path: &Path, flags: &[&Arg]) -> Result<Vec<Setting>, Failure>
         let flag = flag_of(name, item, flags).map_err(refuse)?;
         let value =
             value_of(flag, item).map_err(|kind| refuse(format!("{name} must be {kind}")))?;
-        let value = match flag.get_value_names() {
-            _ if value.is_empty() && flag.get_default_values().is_empty() => continue,
-            Some([kind]) if kind == "FILE" || kind == "DIR" => path.with_file_name(value).into(),
-            _ => value.into(),
-        };
-        settings.push(Setting { name: name.to_owned(), value, origin });
+        if !value.trim().is_empty() || item.is_array() && !flag.get_default_values().is_empty() {
+            settings.push((flag, Setting { name: name.to_owned(), value: value.into(), origin }));
+        } else if !MAY_BE_EMPTY.contains(&name) {
+            return Err(refuse(format!("{name} is empty; give it a value, or remove the line")));
+        }
     }
     Ok(settings)
 }
@@ -67,12 +68,23 @@ fn flag_of<'a>(name: &str, item: &Item, flags: &[&'a Arg]) -> Result<&'a Arg, St
     }
     flags.iter().copied().find(|flag| name_of(flag) == name).ok_or_else(|| {
         let typed = name.to_lowercase();
-        let names = flags.iter().map(|flag| (name_of(flag), name_of(flag))).chain(OF_REDIS);
-        let likeness = |(known, _): &(&str, &str)| strsim::jaro_winkler(known, &typed);
-        let (_, nearest) =
-            names.max_by(|a, b| likeness(a).total_cmp(&likeness(b))).unwrap_or_default();
-        format!("there is no setting {name:?}; the nearest is {nearest}")
+        let likeness = |known: &str| strsim::jaro_winkler(known, &typed);
+        let names = flags.iter().map(|flag| name_of(flag));
+        let nearest = names.max_by(|a, b| likeness(a).total_cmp(&likeness(b))).unwrap_or_default();
+        match redis_names::instead(name) {
+            Some(Instead::Setting(ours, more)) => {
+                format!("there is no setting {name:?}; the nearest is {ours}{more}")
+            }
+            Some(Instead::Nothing(why)) => format!("there is no setting {name:?}; {why}"),
+            None => format!("there is no setting {name:?}; the nearest is {nearest}"),
+        }
     })
+}
+
+/// What to do in place of a line of redis.conf, unless its key is ours too.
+fn advice_for_redis(key: &str, flags: &[&Arg]) -> Option<String> {
+    let is_ours = flags.iter().any(|flag| name_of(flag) == key);
+    Some(redis_names::instead(key).filter(|_| !is_ours)?.advice(str::to_owned))
 }
 
 /// The value as after its flag, or what it should have been.

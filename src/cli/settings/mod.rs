@@ -5,12 +5,13 @@
 
 mod file;
 mod parameters;
+mod redis_names;
 mod reload;
 mod show;
 
 use std::{
     env,
-    ffi::OsString,
+    ffi::{OsStr, OsString},
     fmt,
     path::{Path, PathBuf},
 };
@@ -25,7 +26,7 @@ pub(super) use show::Show;
 
 use super::{
     arguments::refuse_passwords, failure::Failure, logs::LogFlags, network::Network,
-    node_flags::NodeFlags,
+    node_flags::NodeFlags, paths,
 };
 
 /// They are for one start, and a variable or a file is there at each.
@@ -38,7 +39,26 @@ const CONFIG: &str = "config";
 /// Adds all flags of a node.
 pub(super) fn with_flags(command: Command) -> Command {
     let command = Network::augment_args(NodeFlags::augment_args(command));
-    LogFlags::augment_args(command.args(parameters::flags()))
+    paths::resolve_in_flags(LogFlags::augment_args(command.args(parameters::flags())))
+}
+
+/// An error in the flags of a node, with a pointer for those who type the flags of redis-server.
+pub(super) fn refusal(error: clap::Error) -> Failure {
+    let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
+    let (flag, value) = (context(ContextKind::InvalidArg), context(ContextKind::InvalidValue));
+    if flag == "<PORT>" && (value.ends_with(".conf") || value.ends_with(".toml")) {
+        let advice = "settings are read from a TOML file with --config FILE";
+        return Failure::Refused(format!("{value:?} is neither a command nor a port; {advice}"));
+    }
+    let advice = match flag.trim_start_matches('-') {
+        _ if error.kind() != ErrorKind::UnknownArgument => None,
+        PORT | "p" => Some("the port is the first argument, as in: quorate 9000".to_owned()),
+        name => redis_names::instead(name).map(|it| it.advice(|ours| format!("--{ours}"))),
+    };
+    match advice {
+        Some(advice) => Failure::Refused(format!("there is no flag {flag}; {advice}")),
+        None => Failure::usage(error),
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -93,11 +113,18 @@ impl Loaded {
             .get_arguments()
             .filter(|flag| !FOR_ONE_START.contains(&name_of(flag)))
             .collect();
-        let set =
-            flags.iter().filter_map(|flag| of_flag(flag, &given).or_else(|| of_variable(flag)));
-        let mut set: Vec<Setting> = set.collect();
+        let set = flags.iter().filter_map(|flag| {
+            let setting = of_flag(flag, &given).or_else(|| of_variable(flag))?;
+            Some(with_path_resolved(flag, setting))
+        });
+        let mut set: Vec<Setting> = set.collect::<Result<_, _>>()?;
         if let Some(path) = set.iter().find(|setting| setting.name == CONFIG) {
-            set.extend(file::read(Path::new(&path.value), &flags)?);
+            for (flag, setting) in file::read(Path::new(&path.value), &flags)? {
+                // Only the first one counts.
+                if set.iter().all(|earlier| earlier.name != setting.name) {
+                    set.push(with_path_resolved(flag, setting)?);
+                }
+            }
         }
         set.extend(port.map(|port| Setting {
             name: PORT.to_owned(),
@@ -141,12 +168,43 @@ impl Loaded {
         let known: Vec<String> = self.all.iter().map(|setting| variable(&setting.name)).collect();
         let names = env::vars_os().filter_map(|(name, _)| name.into_string().ok());
         for name in names.filter(|name| !known.contains(name)) {
+            // The subcommands read QUORATE_PASSWORD.
+            let of_redis = name.strip_prefix("QUORATE_").filter(|rest| *rest != "PASSWORD");
             if let Some(meant) = known.iter().find(|known| strsim::osa_distance(known, &name) == 1)
             {
                 tracing::warn!("the variable {name:?} has no effect; did you mean {meant}?");
+            } else if let Some(instead) = of_redis.and_then(redis_names::instead) {
+                tracing::warn!("the variable {name:?} has no effect; {}", instead.advice(variable));
             }
         }
+        self.all.iter().for_each(Setting::warn_of_surprises);
     }
+}
+
+impl Setting {
+    fn warn_of_surprises(&self) {
+        let Self { name, value, origin } = self;
+        let (variable, path) = (variable(name), Path::new(value));
+        let is_empty = env::var_os(&variable).is_some_and(|text| is_blank(&text));
+        if is_empty && *origin == Origin::Default {
+            // Compose files leave variables empty on purpose. These few then lose data or protection.
+            if ["data", "password-file", "secret-file", "tls-cert"].contains(&name.as_str()) {
+                tracing::warn!("the variable {variable} is empty, so {name} has its default");
+            } else {
+                tracing::info!("the variable {variable} is empty, so {name} has its default");
+            }
+        }
+        if path.iter().any(|part| part == "~") {
+            tracing::warn!(
+                "{name} is {path:?}, in a folder with the name ~ and not in a home directory; move it, or give \
+                 that folder another name"
+            );
+        }
+    }
+}
+
+fn is_blank(text: &OsStr) -> bool {
+    text.as_encoded_bytes().trim_ascii().is_empty()
 }
 
 fn name_of(flag: &Arg) -> &str {
@@ -174,7 +232,7 @@ fn of_variable(flag: &Arg) -> Option<Setting> {
     let mut value = env::var_os(&variable)?;
     let text = value.as_encoded_bytes().trim_ascii();
     // Kubernetes and Docker set it for a service that is called quorate.
-    if text.is_empty() || (name == PORT && text.starts_with(b"tcp://")) {
+    if is_blank(&value) || (name == PORT && text.starts_with(b"tcp://")) {
         return None;
     }
     let is_among =
@@ -185,6 +243,21 @@ fn of_variable(flag: &Arg) -> Option<Setting> {
         value = meant.into();
     }
     Some(Setting { name: name.to_owned(), value, origin: Origin::Variable(variable) })
+}
+
+/// A relative path in the file begins at its folder.
+fn with_path_resolved(flag: &Arg, setting: Setting) -> Result<Setting, Failure> {
+    if !paths::is_path(flag) {
+        return Ok(setting);
+    }
+    let Setting { name, value, origin } = &setting;
+    let base = match origin {
+        Origin::File { path, .. } => path.parent(),
+        Origin::Flag | Origin::Variable(_) | Origin::Default => None,
+    };
+    let path = paths::resolve(value.as_ref(), base.unwrap_or_else(|| Path::new("")))
+        .map_err(|why| Failure::Refused(format!("{origin}: {name} can't be {value:?}: {why}")))?;
+    Ok(Setting { value: path.into(), ..setting })
 }
 
 fn by_default(flag: &Arg) -> Setting {
@@ -212,7 +285,7 @@ fn blame(error: clap::Error, all: &[Setting]) -> Failure {
     let Some(Setting { origin, value, .. }) =
         all.iter().find(|setting| is_value && setting.name == name)
     else {
-        return Failure::usage(error);
+        return refusal(error);
     };
     let choices = error.get(ContextKind::ValidValue).map(|all| format!("it must be one of {all}"));
     let why =
@@ -222,6 +295,6 @@ fn blame(error: clap::Error, all: &[Setting]) -> Failure {
         Origin::File { .. } => {
             Failure::Refused(format!("{origin}: {name} can't be {value:?}: {why}"))
         }
-        Origin::Flag | Origin::Default => Failure::usage(error),
+        Origin::Flag | Origin::Default => refusal(error),
     }
 }

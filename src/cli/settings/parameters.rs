@@ -1,7 +1,10 @@
 //! Flags for the parameters of CONFIG SET. The node's own table checks their values.
 
 use clap::Arg;
-use quorate::{command::parameters::Settings, limits::Limits};
+use quorate::{
+    command::parameters::{NOT_A_SIZE, Settings},
+    limits::Limits,
+};
 
 pub(super) const DEFAULTS: Settings = Settings::new(&Limits::DEFAULT, true);
 
@@ -39,7 +42,11 @@ pub(super) const PARAMETERS: [[&str; 4]; 8] = [
 
 pub(super) fn flags() -> [Arg; PARAMETERS.len()] {
     PARAMETERS.map(|[flag, parameter, value, help]| {
-        let check = move |text: &str| { DEFAULTS }.set_named(parameter, text).map_err(String::from);
+        let check = move |text: &str| {
+            let checked = { DEFAULTS }.set_named(parameter, text);
+            checked
+                .map_err(|why| if value == "SIZE" { NOT_A_SIZE.into() } else { why.into_owned() })
+        };
         Arg::new(flag)
             .long(flag)
             .value_name(value)

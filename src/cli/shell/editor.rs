@@ -14,6 +14,7 @@ use rustyline::{
 };
 
 use super::assist;
+use crate::cli::{output::warn, paths};
 
 /// The path of the history. If it is empty, there is none.
 const HISTORY_VARIABLE: &str = "QUORATE_HISTORY";
@@ -83,7 +84,10 @@ impl LineEditor {
 fn history_file() -> Option<PathBuf> {
     match env::var_os(HISTORY_VARIABLE) {
         Some(path) if path.is_empty() => None,
-        Some(path) => Some(path.into()),
+        Some(path) => {
+            let warn = |why: &&str| warn(format_args!("no history is kept in {path:?}: {why}"));
+            paths::resolve(path.as_ref(), "".as_ref()).inspect_err(warn).ok()
+        }
         None => env::home_dir().map(|home| home.join(HISTORY_FILE)),
     }
 }

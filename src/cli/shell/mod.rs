@@ -28,7 +28,7 @@ use super::{
     failure::Failure,
     level::Level,
     login::Login,
-    output::print,
+    output::{plain, print},
     resp::{BULK_SIZE_MAX, Targets},
 };
 use command::{goes_on, listen, once};
@@ -122,6 +122,9 @@ impl Cli {
         if self.host.is_none() && self.command.first().is_some_and(|word| is_address(word)) {
             self.host = Some(self.command.remove(0).to_string_lossy().into_owned());
         }
+        if let Some(word) = self.command.first() {
+            refuse_flag(&word.to_string_lossy())?;
+        }
         let host = self.host.as_deref().unwrap_or("localhost");
         let targets = Targets::parse_with(&[host], self.port)?;
         let access = self.login.access()?.to_all(&targets)?;
@@ -160,6 +163,24 @@ impl Cli {
             Look::Raw
         }
     }
+}
+
+/// No command begins with a dash, so such a word is a flag that does not exist, perhaps one of redis-cli.
+fn refuse_flag(word: &str) -> Result<(), Failure> {
+    let flag = word.split('=').next().unwrap_or_default();
+    let advice = match flag {
+        "--csv" => "use --json",
+        "--eval" => "use EVAL \"$(cat FILE)\" with the number of keys, the keys and the arguments",
+        "--latency" | "--stat" => "use quorate top",
+        "--pipe" => "lines from stdin are pipelined without it",
+        "--rdb" => "use quorate backup --from HOST:PORT FILE",
+        "--scan" => "use the command KEYS or SCAN",
+        "-3" => "RESP3 is the default",
+        "-c" => "every node serves every key without it",
+        _ if flag.starts_with('-') => "--help lists all",
+        _ => return Ok(()),
+    };
+    Err(Failure::Refused(format!("cli has no flag {}; {advice}", plain(flag))))
 }
 
 /// Whether the user wants colours.

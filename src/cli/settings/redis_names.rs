@@ -1,0 +1,64 @@
+//! Names of redis-server's flags and of redis.conf, and what to use in their place.
+
+use super::parameters::PARAMETERS;
+
+/// What takes the place of a setting of Redis.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Instead {
+    /// Our setting for the same, and what differs.
+    Setting(&'static str, &'static str),
+    /// There is none, for this reason.
+    Nothing(&'static str),
+}
+
+/// `name` has no dashes in front.
+pub(super) fn instead(name: &str) -> Option<Instead> {
+    use Instead::{Nothing, Setting};
+    let name = name.to_ascii_lowercase().replace('_', "-");
+    if let Some([ours, ..]) = PARAMETERS.iter().find(|[_, theirs, ..]| *theirs == name) {
+        return Some(Setting(ours, ""));
+    }
+    Some(match name.as_str() {
+        "aclfile" | "user" => Nothing("users are made with ACL SETUSER, and stored with the data"),
+        "appendfsync" => Setting("fsync", ""),
+        "appenddirname" | "appendfilename" | "dbfilename" | "dir" => Setting("data", ""),
+        "appendonly" | "save" => {
+            Setting("fsync", ": every write is logged, and checkpoints are automatic")
+        }
+        "bind" | "host" => Setting("listen", ""),
+        "cluster-announce-ip" | "replica-announce-ip" => Setting("advertise", ""),
+        "cluster-enabled" => Setting("peers", ", with the nodes of the cluster"),
+        "cluster-node-timeout" => Setting("suspect-timeout", ""),
+        "daemonize" | "pidfile" | "supervised" => {
+            Nothing("a node stays in the foreground, and notifies systemd if that has started it")
+        }
+        "databases" => Nothing("there are always 3 databases, one for each consistency level"),
+        "logfile" => Setting("log-file", ""),
+        "loglevel" => Setting("log", ""),
+        "masterauth" | "primaryauth" | "tls-cluster" | "tls-replication" => {
+            Setting("secret-file", ", by which nodes know each other and encrypt their links")
+        }
+        "protected-mode" => Setting("trust-network", " to serve other machines without a password"),
+        "replicaof" | "slaveof" => Setting("join", ", with a node of the running cluster"),
+        "password" | "requirepass" => {
+            Setting("password-file", ", with a file that holds the password")
+        }
+        "tls-auth-clients" => Setting("tls-clients", ""),
+        "tls-ca-cert-file" => Setting("tls-ca", ""),
+        "tls-cert-file" => Setting("tls-cert", ""),
+        "tls-key-file" => Setting("tls-key", ""),
+        "tls-port" => Setting("tls-cert", ": the one port then speaks TLS too"),
+        "unixsocket" => Nothing("a node listens on TCP only"),
+        _ => return None,
+    })
+}
+
+impl Instead {
+    /// The advice, with our setting as `spell` writes it: as a flag, a variable or a key.
+    pub(super) fn advice(self, spell: impl Fn(&str) -> String) -> String {
+        match self {
+            Self::Setting(ours, more) => format!("use {}{more}", spell(ours)),
+            Self::Nothing(why) => why.to_owned(),
+        }
+    }
+}
