@@ -34,6 +34,7 @@ mod lua;
 mod members;
 mod misread;
 mod monitoring;
+mod nightly;
 mod pages;
 mod program;
 mod redis_crate;

@@ -1,0 +1,70 @@
+//! The nightly backup job that the package ships.
+
+use std::{fs, path::Path, process::Command};
+
+use super::common::{Nodes, Process, private_file, quorate, wait_until};
+
+/// Runs the job with its files in `root`, beside a node with these settings. Returns its exit code and stderr.
+fn run_job(root: &Path, settings: &str) -> (Option<i32>, String) {
+    fs::create_dir_all(root.join("etc/quorate")).expect("a place for tests");
+    fs::write(root.join("etc/quorate/quorate.toml"), settings).expect("a place for tests");
+    let job = include_str!("../../docs/deploy/backup-nightly");
+    let job = job.replace("/etc/", "$PWD/etc/").replace("/var/", "$PWD/var/");
+    // The default port may be somebody else's.
+    let job = job.replace("localhost:9000", "localhost:0");
+    let programs = Path::new(env!("CARGO_BIN_EXE_quorate")).with_file_name("");
+    let mut command = Command::new("sh");
+    command.args(["-c", &job]).current_dir(root);
+    let output = command.env("PATH", format!("{}:/usr/bin:/bin", programs.display())).output();
+    let output = output.expect("there is a shell");
+    (output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned())
+}
+
+#[test]
+fn it_needs_no_password_file_and_saves_all_databases_while_a_node_is_down() {
+    let mut nodes = Nodes::start(3);
+    let [first, second, third] = [0, 1, 2].map(|node| nodes.ports[node].to_string());
+    for db in ["0", "1", "2"] {
+        assert_eq!(quorate(&["cli", &first, "-n", db, "SET", "k", db]).stdout, "OK\n");
+    }
+    let data = nodes.directory(0);
+    let settings = format!(
+        "port = {first}\ndata = {data:?}\npeers = ['localhost:{second}', 'localhost:{third}']"
+    );
+    let root = nodes.data.path().join("all up");
+    assert_eq!(run_job(&root, &settings), (Some(0), String::new()));
+    // Its own node, the hardest one to miss.
+    nodes.kill(0);
+    let root = nodes.data.path().join("one down");
+    let (code, said) = run_job(&root, &settings);
+    assert!(code == Some(0) && said.contains("nothing of database 2"), "{said}");
+    let fresh = Nodes::start(1);
+    let to = fresh.ports[0].to_string();
+    for (link, databases) in [("latest", "0,1"), ("latest-node", "2")] {
+        let file = root.join("var/backups/quorate").join(link).display().to_string();
+        assert_eq!(quorate(&["restore", &file, "--to", &to, "--db", databases]).code, Some(0));
+    }
+    for db in ["0", "1", "2"] {
+        assert_eq!(quorate(&["cli", &to, "-n", db, "GET", "k"]).stdout.trim(), db);
+    }
+    nodes.kill(1);
+    let root = nodes.data.path().join("two down");
+    assert_eq!(run_job(&root, &settings).0, Some(1));
+    assert!(root.join("var/backups/quorate/latest-node").exists());
+}
+
+#[test]
+fn it_takes_the_password_and_tls_from_the_settings() {
+    let nodes = Nodes::prepare(1, &[]);
+    let (root, port) = (nodes.data.path(), nodes.ports[0]);
+    let secret = private_file(root, "secret", &quorate(&["secret"]).stdout);
+    let password = private_file(root, "a password", "sesame");
+    let settings = format!(
+        "port = {port}\ndata = '{}/data'\nsecret-file = '{secret}'\npassword-file = '{password}'\n\
+         tls-clients = 'required'",
+        root.display()
+    );
+    let node = Process::start(&["--config".to_owned(), private_file(root, "q.toml", &settings)]);
+    wait_until("a node that serves", || node.logged().contains("this node leads"));
+    assert_eq!(run_job(root, &settings), (Some(0), String::new()));
+}
