@@ -85,3 +85,24 @@ await run('locks by script', async (c) => {
   c.defineCommand('unlock', { numberOfKeys: 1, lua: script });
   assert.equal(await c.unlock('lock', 'mine'), 0);
 }, 'EVAL');
+
+// What docs/levels.md says of a connection that breaks before the answer.
+for (const [what, options, count] of [
+  ['repeats an unanswered write', {}, '2'],
+  ['does not repeat it if told so', { autoResendUnfulfilledCommands: false, maxRetriesPerRequest: 0 }, '1'],
+]) {
+  await run(what, async (c) => {
+    await c.del('twice');
+    const other = c.duplicate();
+    try {
+      c.stream.pause();
+      const answered = c.incr('twice').catch(() => {});
+      for (let tries = 0; tries < 1000 && (await other.get('twice')) === null; tries++);
+      c.stream.destroy();
+      await answered;
+      assert.equal(await other.get('twice'), count);
+    } finally {
+      other.disconnect();
+    }
+  }, undefined, options);
+}
