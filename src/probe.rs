@@ -138,6 +138,12 @@ named! {
         NotWritten => "not_written",
         /// Repair offers the versions of a page.
         OfferSent => "offer_sent",
+        /// A peer remembers more of a node than its directory has.
+        OlderThanRemembered => "older_than_remembered",
+        /// A node of another cluster has taken a node for one of its members.
+        ForeignMet => "foreign_met",
+        /// A node has found that it is a copy of a member.
+        CopyStoodAside => "copy_stood_aside",
         /// A link to an earlier incarnation of a peer was closed, because a new one is known.
         OutdatedClosed => "outdated_closed",
         /// A request waits for a leader.

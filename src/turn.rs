@@ -60,6 +60,9 @@ pub trait Storage {
     /// The node has recovered what its disk had lost.
     fn set_recovered(&mut self);
 
+    /// See [`Action::SaveIncarnation`].
+    fn save_incarnation(&mut self, _: u64) {}
+
     /// See [`Action::SaveMap`].
     fn save_map(&mut self, _: &Map) {}
 }
@@ -112,6 +115,7 @@ where
             Action::Dial(peer) => transport.dial(peer),
             Action::HangUp(link) => transport.hang_up(link),
             Action::SetMembers => transport.set_members(node.members()),
+            Action::SaveIncarnation => storage.save_incarnation(node.incarnation()),
             Action::SaveMap => storage.save_map(node.map()),
         }
     }

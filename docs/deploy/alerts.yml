@@ -37,6 +37,14 @@ groups:
           summary: "No node of {{ $labels.job }} reports a working majority"
           runbook: docs/operations.md#majority-lost
 
+      - alert: QuorateDisplaced
+        expr: quorate_problem{problem="displaced"} == 1
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has a wrong data directory, and serves no data"
+          runbook: docs/nodes.md#a-wrong-directory
+
       - alert: QuorateDiskLow
         expr: quorate_problem{problem="disk_low"} == 1
         for: 5m

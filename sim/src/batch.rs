@@ -77,7 +77,7 @@ pub struct Batch<'a> {
     pub mutant: Option<Mutant>,
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct Summary {
     pub seeds: u64,
     pub simulated_ms: u64,
@@ -97,6 +97,24 @@ pub struct Summary {
     pub near: bool,
     /// The members change in them.
     pub members: bool,
+}
+
+impl Default for Summary {
+    fn default() -> Self {
+        let none = [0; FaultClass::ALL.len()];
+        Self {
+            seeds: 0,
+            simulated_ms: 0,
+            fired: none,
+            enabled: none,
+            due: none,
+            coverage: Coverage::default(),
+            slowest: (0, 0),
+            failures: Vec::new(),
+            near: false,
+            members: false,
+        }
+    }
 }
 
 /// The command that runs a seed again.

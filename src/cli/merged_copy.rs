@@ -72,6 +72,8 @@ impl<'a> MergedCopy<'a> {
             | Entry::Formed { .. }
             | Entry::Known { .. }
             | Entry::Map { .. }
+            | Entry::Cluster { .. }
+            | Entry::PeerLog { .. }
             | Entry::Protocol { .. }
             | Entry::Promise { .. } => {}
         }

@@ -7,7 +7,7 @@ use quorate::{
     address::Address,
     config::{Config, ConfigError, Password, Place, Protection},
     node::Access,
-    os::{AccessOptions, listen_addresses, own_members},
+    os::{AccessOptions, OwnMembers, listen_addresses, own_members},
     tls::TlsOptions,
 };
 use tracing::warn;
@@ -54,8 +54,10 @@ impl Network {
         if port == 0 && !node.join.is_empty() {
             return Err(ConfigError::PortUnknownToPeers.into());
         }
-        let refused = |error: &dyn std::fmt::Display| Failure::Refused(error.to_string());
-        let listen = listen_addresses(&self.listen).map_err(|error| refused(&error))?;
+        // Exit code 1, so that a supervisor tries again: name servers fail, and names come late.
+        let listen = listen_addresses(&self.listen).map_err(|error| {
+            (if error.may_pass() { Failure::Remote } else { Failure::Refused })(error.to_string())
+        })?;
         let password = self.password()?;
         let tls = self.tls.options()?;
         let protection = Protection {
@@ -103,11 +105,17 @@ impl Network {
         }
         let ports = listen.iter().map(SocketAddr::port).filter(|port| *port != 0);
         let ports: Vec<u16> = ports.chain([port]).collect();
-        match (&own_members(peers, &ports)[..], &self.listen[..], listen) {
+        let OwnMembers { own, unknown } = own_members(peers, &ports);
+        match (&own[..], &self.listen[..], listen) {
             ([own], ..) => Ok(Some(own.clone())),
             ([], [name], [address]) if !address.ip().is_unspecified() => {
                 Ok(Some(with_port(name, port)))
             }
+            ([], ..) if !unknown.is_empty() => Err(Failure::Remote(format!(
+                "can't find the address of {}, so it is not clear which member this machine is; check the \
+                 name server, or add --advertise HOST:{port}",
+                unknown.join(", ")
+            ))),
             (own, ..) => {
                 let found = match own {
                     [] => "none of --peers is this machine".to_owned(),

@@ -1,6 +1,8 @@
 //! Which member a starting node is: its directory says so, or the cluster that it joins, or its flags.
 
 use std::{
+    path::Path,
+    sync::mpsc,
     thread,
     time::{Duration, Instant},
 };
@@ -17,6 +19,45 @@ use super::{failure::Failure, output::say};
 /// How long a new node waits for a cluster that may be starting too.
 const PATIENCE: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(100);
+/// How long a node without data waits for its peers to say that they run already.
+const PEERS_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The cluster that lists this node, if it has no data and its peers run already under other founders: it
+/// has then lost its disk, and `--peers` names the members of today.
+///
+/// To be called before the node listens, or founders that start together would wait for each other.
+pub(super) fn listed_by_peers(
+    flagged: &Members,
+    data: &Path,
+    tls: Option<&TlsOptions>,
+) -> Option<Members> {
+    let names = Directory::look(data).and_then(|mut directory| directory.names());
+    if names.is_ok_and(|names| names.iter().any(|name| name == "identity" || is_data(name))) {
+        return None;
+    }
+    let mut tls = tls.map(|tls| Tls::read(tls, flagged)).transpose().ok()?;
+    let (flagged, (sender, listed)) = (flagged.clone(), mpsc::channel());
+    let ask = move || {
+        let own = &flagged.own().address;
+        let mut ask = |peer| ask_to_join(flagged.address(peer), (own, false), tls.as_mut()).ok();
+        let members = flagged.peers().find_map(|peer| match ask(peer)? {
+            JoinAnswer::Map { map, .. }
+                if !map.is_first() && map.cluster != flagged.cluster_id() =>
+            {
+                Members::joining(map, own)
+            }
+            JoinAnswer::Map { .. } | JoinAnswer::Refused(_) => None,
+        });
+        // Nobody listens any more if this has taken too long.
+        let _ = sender.send(members);
+    };
+    thread::Builder::new().name("peers".to_owned()).spawn(ask).ok()?;
+    listed.recv_timeout(PEERS_TIMEOUT).ok()?
+}
+
+fn is_data(file: &str) -> bool {
+    file.starts_with("checkpoint-") || file.starts_with("log-")
+}
 
 /// What the flags say.
 pub(super) struct Place<'a> {
@@ -70,16 +111,10 @@ impl Place<'_> {
                  empty directory"
             )));
         };
-        let is_taken = members.map().at(own).is_some();
-        if members.set_address(home.node, own) && (!self.advertises || is_taken) {
-            let advice = if is_taken {
-                "choose an address that no other member has"
-            } else {
-                "add --advertise"
-            };
+        if members.set_address(home.node, own) && !self.advertises {
             return Err(self.refuse(format_args!(
                 "it belongs to member {id} ({name}), and this node is {own}; choose another directory with --data \
-                 or, if the member has moved, {advice}"
+                 or, if the member has moved, add --advertise"
             )));
         }
         if self.flagged.len() > 1 && self.flagged.names() != members.names() {
@@ -122,9 +157,7 @@ impl Place<'_> {
     fn join(&self) -> Result<Members, Failure> {
         // Also shows that the directory can be used, before the cluster counts on this node.
         let names = Directory::own(&self.data.path)?.names()?;
-        if names.iter().any(|name| name.starts_with("checkpoint-") || name.starts_with("log-"))
-            && !self.data.repair
-        {
+        if names.iter().any(|name| is_data(name)) && !self.data.repair {
             return Err(self.refuse(format_args!(
                 "it has data, but no readable identity; a node joins with an empty directory, or with --repair"
             )));

@@ -16,7 +16,7 @@ use super::{
     failure::Failure,
     logs::Logs,
     output::{say, size},
-    place::Place,
+    place::{Place, listed_by_peers},
     settings::{Loaded, Running},
 };
 
@@ -37,13 +37,16 @@ fn serve(arguments: &[OsString], loaded: Loaded, logs: Logs) -> Result<(), Failu
     loaded.warn_of_misspellings();
     let Loaded { node, network, .. } = &loaded;
     let (config, mut access) = network.settle(node)?;
+    let founders = config.founders().filter(|_| node.join.is_empty());
+    let listed = founders
+        .and_then(|all| listed_by_peers(all, &node.data(node.port).path, access.tls.as_ref()));
     let mut listeners = listen(&config)?;
     let (port, http) = (listeners.port(), network.http(&config)?);
     let (flagged, options, advertises) =
         (config.into_members(port), node.data(port), network.advertise.is_some());
-    let members =
-        Place { flagged, join: &node.join, advertises, data: &options, tls: access.tls.as_ref() }
-            .members()?;
+    let place =
+        Place { flagged, join: &node.join, advertises, data: &options, tls: access.tls.as_ref() };
+    let members = listed.map_or_else(|| place.members(), Ok)?;
     let cluster = cluster_lines(&listeners, &members);
     let http = http.map(|address| listeners.add(address)).transpose()?;
     access.access.http_port = http.as_ref().map(SocketAddr::port);
@@ -51,6 +54,7 @@ fn serve(arguments: &[OsString], loaded: Loaded, logs: Logs) -> Result<(), Failu
         http.map(|address| format!("pages      http://{address}/ and /metrics, without a login\n"));
     let alone = members.len() == 1;
     let (first, password) = (try_line(port, &access), access.password.clone());
+    let tls = access.tls.clone();
     let mut reactor = Reactor::new(
         listeners,
         members,
@@ -60,6 +64,7 @@ fn serve(arguments: &[OsString], loaded: Loaded, logs: Logs) -> Result<(), Failu
         &options,
         &mut say_progress,
     )?;
+    reactor.ask_seeds(&node.join, tls)?;
     reactor.catch_signals(Some(Box::new(Running::new(arguments, loaded, password, logs))))?;
     let data = data_line(&options.path, options.fsync, reactor.recovered(), alone);
     say(format_args!("{cluster}{data}{}{first}", pages.unwrap_or_default()));

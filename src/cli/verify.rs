@@ -147,6 +147,9 @@ fn describe(verified: &Verified, flushes: u64) -> String {
         let count = verified.home.as_ref().map_or(directory_ids.len(), |home| home.members.len());
         line("formed", &format_args!("a cluster of {count} nodes"));
     }
+    if let Some(identity) = verified.cluster {
+        line("identity", &format_args!("cluster {identity}"));
+    }
     if let Some((low, high)) = verified.versions {
         line("versions", &format_args!("{low} to {high}"));
     }
@@ -183,6 +186,7 @@ fn to_json(directory: &str, verified: &Verified, flushes: u64) -> Json {
         "frames": verified.frames, "bytes": verified.bytes, "records": verified.records,
         "tombstones": verified.tombstones, "flushes": flushes, "promises": verified.promises,
         "drops": verified.drops, "copied": verified.copied,
+        "cluster_identity": verified.cluster.map(|identity| identity.to_string()),
         "formed_nodes": verified.directory_ids.as_ref().map(Vec::len),
         "versions": verified.versions.map(|(low, high)| [low.to_string(), high.to_string()]),
         "torn_end": verified.cut.as_ref().map(torn), "faults": faults(verified),

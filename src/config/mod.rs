@@ -103,6 +103,11 @@ impl Config {
     pub fn into_members(self, port: u16) -> Members {
         self.members.unwrap_or_else(|| Members::single(port))
     }
+
+    /// This node and its peers, if it has any.
+    pub fn founders(&self) -> Option<&Members> {
+        self.members.as_ref().filter(|members| members.len() > 1)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

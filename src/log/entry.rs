@@ -14,6 +14,8 @@
 //!                9 watermark  hybrid logical clock u64, incarnations, u64 each
 //!               10 map        ballot u64, map
 //!                8 protocol   32768 + member u16, version u64
+//!                5 cluster    17 zeros, 1 u8, identity u64
+//!                5 peer log   17 zeros, 2 u8, member u16, incarnation u64, frame u64
 //! ```
 //! Integers are little-endian; slots are the bytes of a [`crate::slot::SlotSet`]. Format 1 has only
 //! the first three kinds.
@@ -25,7 +27,7 @@
 use std::fmt;
 
 use crate::{
-    members::{IDS_MAX, Map},
+    members::{ClusterIdentity, IDS_MAX, Map},
     record::{
         Ballot, Db, KEY_SIZE_MAX, NodeId, RECORD_SIZE_MAX, Record, RecordError, Version,
         fields::{Body, Fields},
@@ -48,6 +50,10 @@ const MAP: u8 = 10;
 /// Releases of protocol 9 skip what is known of so high an id. So they can still open the log after an
 /// upgrade, until something new is used.
 const PROTOCOL_OF: u16 = 1 << 15;
+/// Releases of protocols 9 and 10 read these notes as the removal of a version that no record has. So
+/// they can open the log after an upgrade too.
+const CLUSTER_NOTE: u8 = 1;
+const PEER_LOG_NOTE: u8 = 2;
 /// The longest list with a u64 for each member.
 const MEMBERS_SIZE_MAX: usize = IDS_MAX * 8;
 
@@ -56,6 +62,10 @@ pub enum Entry<'a> {
     /// This node assigned no version above this clock reading before it wrote a higher bound.
     Bound {
         hlc: u64,
+    },
+    /// The directory belongs to this cluster.
+    Cluster {
+        identity: ClusterIdentity,
     },
     /// Whether the records in these slots are copies, which do not count as accepted.
     Copied {
@@ -100,6 +110,12 @@ pub enum Entry<'a> {
         ballot: Ballot,
         map: &'a [u8],
     },
+    /// A member has told that the log of this incarnation of it went up to this frame.
+    PeerLog {
+        member: NodeId,
+        incarnation: u64,
+        last: u64,
+    },
     /// The newest protocol that a member spoke when it was last met.
     Protocol {
         member: NodeId,
@@ -126,6 +142,10 @@ impl<'a> Entry<'a> {
         let body = Body::of(out);
         let (kind, _) = match *self {
             Self::Bound { hlc } => (BOUND, body.u64(hlc)),
+            Self::Cluster { identity } => (DROP, note(body, CLUSTER_NOTE).u64(identity.to_bits())),
+            Self::PeerLog { member, incarnation, last } => {
+                (DROP, note(body, PEER_LOG_NOTE).node(member).u64(incarnation).u64(last))
+            }
             Self::Copied { slots, set } => (COPIED, body.flag(set).rest(slots)),
             Self::Drop { db, key, version } => (DROP, body.db(db).version(version).rest(key)),
             Self::Flush { db, version } => (FLUSH, body.db(db).version(version)),
@@ -203,10 +223,11 @@ impl<'a> Entry<'a> {
                 ballot: fields.ballot()?,
                 slots: fields.rest().filter(up_to(SLOT_SET_SIZE_MAX))?,
             },
-            DROP => Self::Drop {
-                db: fields.db()?,
-                version: fields.version()?,
-                key: fields.rest().filter(up_to(KEY_SIZE_MAX))?,
+            DROP => match (fields.db()?, fields.version()?) {
+                (Db::STRONG, Version::NONE) => Self::decode_note(fields)?,
+                (db, version) => {
+                    Self::Drop { db, version, key: fields.rest().filter(up_to(KEY_SIZE_MAX))? }
+                }
             },
             COPIED => Self::Copied {
                 set: fields.flag()?,
@@ -230,6 +251,22 @@ impl<'a> Entry<'a> {
             _ => return None,
         })
     }
+
+    fn decode_note(fields: &mut Fields<'a>) -> Option<Self> {
+        Some(match fields.u8()? {
+            CLUSTER_NOTE => Self::Cluster { identity: ClusterIdentity::from_bits(fields.u64()?)? },
+            PEER_LOG_NOTE => Self::PeerLog {
+                member: fields.node()?,
+                incarnation: fields.u64()?,
+                last: fields.u64()?,
+            },
+            _ => return None,
+        })
+    }
+}
+
+fn note(body: Body<'_>, kind: u8) -> Body<'_> {
+    body.db(Db::STRONG).version(Version::NONE).u8(kind)
 }
 
 fn head(size: usize, kind: u8) -> [u8; HEAD_SIZE] {
@@ -292,6 +329,8 @@ mod tests {
             Entry::Watermark { hlc: 0, incarnations: &[] },
             Entry::Formed { directory_ids: &[] },
             Entry::Protocol { member: NodeId(2), version: 10 },
+            Entry::Cluster { identity: ClusterIdentity::of(&[7, 8]) },
+            Entry::PeerLog { member: NodeId(2), incarnation: 7, last: 9 },
             Entry::Map {
                 ballot: Ballot::NONE,
                 map: &crate::members::Members::single(1).map().encode(),

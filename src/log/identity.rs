@@ -14,7 +14,7 @@
 //! boot 0c3a51de-8a0b-4a5c-9f6e-5b8b5c1f2a10
 //! members localhost:9000 localhost:9001 localhost:9002
 //! ended 4913
-//! unheard 1763900000000 4711
+//! history 1763900000000:4710 1764000000000
 //! checksum 83f7c1a2b4d5e6f7
 //! ```
 //!
@@ -27,8 +27,8 @@
 //! - `fsync` and `boot` say whether acknowledged writes were synced, and in which boot of the
 //!   machine the incarnation began, or `unknown`. Files without them are of `fsync always`.
 //! - `ended` is there after a clean shutdown: the last frame before its mark.
-//! - `unheard` is an earlier incarnation whose log may have been longer, and its last frame, until
-//!   the peers have been asked about it.
+//! - `history` has the last incarnations, each with its last frame if another one has followed.
+//!   Earlier releases pass over it, and may have `unheard` with one such incarnation instead.
 //! - `members` are the founders. Once the members have changed, the format is 3, and a line `map` follows
 //!   with the map in Base64. The log may have a later one.
 //! - `checksum` is the xxh3 of the lines before it.
@@ -40,6 +40,7 @@ use super::{
     disk::{Disk, DiskError},
     frame::Seq,
     header::{FORMAT, FORMAT_OLDEST, Owner},
+    history::History,
     scan::Fault,
 };
 use crate::{
@@ -164,9 +165,20 @@ pub fn save_map<D: Disk>(disk: &mut D, map: Map) -> Result<(), DiskError> {
     })
 }
 
-/// Records that nothing is lost: the node has recovered, or its peers know of no longer log.
+/// Records that nothing is lost: the node has recovered.
 pub fn recovered<D: Disk>(disk: &mut D) -> Result<(), DiskError> {
-    Identity::change(disk, |identity| Identity { loss: Loss::None, unheard: None, ..identity })
+    Identity::change(disk, |mut identity| {
+        identity.history.settle();
+        Identity { loss: Loss::None, ..identity }
+    })
+}
+
+/// Records that the node goes on under a higher number: see [`History::renumber`].
+pub fn renumbered<D: Disk>(disk: &mut D, incarnation: u64) -> Result<(), DiskError> {
+    Identity::change(disk, |mut identity| {
+        identity.history.renumber(incarnation);
+        identity
+    })
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -179,9 +191,7 @@ pub(super) struct Identity {
     pub(super) run_info: RunInfo,
     /// After a clean shutdown: the last frame before its mark.
     pub(super) ended: Option<Seq>,
-    /// An earlier incarnation whose log may have been longer, and its last frame, until the peers
-    /// have been asked about it.
-    pub(super) unheard: Option<(u64, Seq)>,
+    pub(super) history: History,
 }
 
 impl Identity {
@@ -262,13 +272,11 @@ impl Identity {
         let fsync = if self.run_info.everysec { EVERYSEC } else { ALWAYS };
         let boot = if self.run_info.boot.is_empty() { NO_BOOT } else { &self.run_info.boot };
         let ended = self.ended.map(|last| format!("ended {last}\n")).unwrap_or_default();
-        let unheard = self.unheard.map(|(earlier, last)| format!("unheard {earlier} {last}\n"));
-        let unheard = unheard.unwrap_or_default();
         let text = format!(
             "{TITLE} {format}\ncluster {cluster:016x}\nnode {}\nslots {slots}\n\
              incarnation {incarnation}\nbirth {directory_id}\nlost {lost}\nbegun {}\nfsync {fsync}\n\
-             boot {boot}\nmembers {members}\n{map}{ended}{unheard}",
-            node.0, self.begun
+             boot {boot}\nmembers {members}\n{map}{ended}history {}\n",
+            node.0, self.begun, self.history
         );
         let checksum = xxh3_64(text.as_bytes());
         format!("{text}checksum {checksum:016x}\n")
@@ -311,7 +319,11 @@ impl Identity {
             let unheard = value("unheard").and_then(|unheard| unheard.split_once(' '));
             let unheard = unheard
                 .and_then(|(earlier, last)| Some((earlier.parse().ok()?, Seq(last.parse().ok()?))));
-            Some(Self { home, incarnation, directory_id, loss, begun, run_info, ended, unheard })
+            let history = match value("history") {
+                Some(history) => History::parse(history)?,
+                None => History::of_earlier_release(unheard, incarnation),
+            };
+            Some(Self { home, incarnation, directory_id, loss, begun, run_info, ended, history })
         };
         read().ok_or(Fault::Identity)
     }

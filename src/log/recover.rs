@@ -18,8 +18,8 @@ use super::{
     frame::Seq,
     frame_reader::{FrameReader, Step},
     header::{HEADER_SIZE, Header, Kind, Owner, UNFINISHED},
+    history::History,
     identity::{Home, IDENTITY, Identity, Loss, RunInfo, UNFINISHED_IDENTITY},
-    loss::UncertainEnd,
     scan::{Cut, Fault, Files, Finding, Progress, Scan},
 };
 
@@ -60,8 +60,8 @@ pub struct Report {
     pub loss: Loss,
     /// What is missing at the end of the last incarnation's log. A repair can't find that.
     pub lacks: Loss,
-    /// The end of the log, if nothing shows that it was no longer.
-    pub uncertain_end: Option<UncertainEnd>,
+    /// With the incarnation that begins.
+    pub history: History,
     /// The last incarnation ended with a clean shutdown.
     pub clean: bool,
     /// Where the checkpoint starts, if there is one.
@@ -210,10 +210,10 @@ pub fn open_with<D: Disk>(
         return Err(OpenError::Damage(scan.findings));
     }
     let clean = scan.clean && scan.end > begun;
-    let (lacks, uncertain_end) = found.judge(scan.next.previous(), clean, run_info);
+    let lacks = found.loss(scan.next.previous(), clean, run_info);
     identity.loss = identity.loss.max(lacks);
     identity.begun = scan.next;
-    identity.unheard = uncertain_end.map(|uncertain_end| uncertain_end.first());
+    identity.history.begin(incarnation, scan.next.previous());
     identity.store(disk)?;
     let rewritten = make_durable(disk, home.owner(), &scan)?;
     sweep(disk, scan.start)?;
@@ -222,7 +222,7 @@ pub fn open_with<D: Disk>(
         fresh: matches!(found, Found::Fresh),
         loss: identity.loss,
         lacks,
-        uncertain_end,
+        history: identity.history,
         clean,
         checkpoint,
         segments,
@@ -248,11 +248,11 @@ enum Found {
 }
 
 impl Found {
-    /// See [`Identity::judge`].
-    fn judge(&self, end: Seq, clean: bool, next: &RunInfo) -> (Loss, Option<UncertainEnd>) {
+    /// See [`Identity::loss_of`].
+    fn loss(&self, end: Seq, clean: bool, next: &RunInfo) -> Loss {
         match self {
-            Self::Mine(last) => last.judge(end, clean, next),
-            Self::Broken(_) | Self::Fresh | Self::Restored => (Loss::None, None),
+            Self::Mine(last) => last.loss_of(end, clean, next),
+            Self::Broken(_) | Self::Fresh | Self::Restored => Loss::None,
         }
     }
 }
@@ -260,7 +260,8 @@ impl Found {
 fn next_incarnation(found: &Found, home: &Home, run_info: &RunInfo, wall_ms: u64) -> Identity {
     let (incarnation, directory_id, loss, begun) = match found {
         Found::Mine(last) => {
-            let incarnation = wall_ms.max(last.incarnation.saturating_add(1));
+            let incarnation =
+                wall_ms.max(last.incarnation.max(last.history.newest()).saturating_add(1));
             let loss = last.loss.max(if run_info.disaster { Loss::Tail } else { Loss::None });
             (incarnation, last.directory_id, loss, last.begun)
         }
@@ -272,11 +273,12 @@ fn next_incarnation(found: &Found, home: &Home, run_info: &RunInfo, wall_ms: u64
             (incarnation, incarnation, loss, Seq(u64::MAX))
         }
     };
-    let (mut home, run_info) = (home.clone(), run_info.clone());
+    let (mut home, run_info, mut history) = (home.clone(), run_info.clone(), History::default());
     if let Found::Mine(last) = found {
         home.map = home.map.or_else(|| last.home.map.clone());
+        history.clone_from(&last.history);
     }
-    Identity { home, incarnation, directory_id, loss, begun, run_info, ended: None, unheard: None }
+    Identity { home, incarnation, directory_id, loss, begun, run_info, ended: None, history }
 }
 
 fn identify<D: Disk>(disk: &mut D, home: &Home, names: &[String]) -> Result<Found, OpenError> {

@@ -14,7 +14,10 @@ use super::{
     identity::{Home, IDENTITY, Identity, Loss},
     scan::{Cut, Fault, Files, Finding, Progress, Scan},
 };
-use crate::record::Version;
+use crate::{
+    members::{ClusterIdentity, Map},
+    record::Version,
+};
 
 /// How often files may be gone before they are opened. Checkpoints take seconds, opening takes
 /// microseconds.
@@ -58,6 +61,8 @@ pub struct Verified {
     pub watermark: Option<u64>,
     /// Of all members, once the cluster has formed.
     pub directory_ids: Option<Vec<u64>>,
+    /// The cluster that it belongs to, if that has an identity.
+    pub cluster: Option<ClusterIdentity>,
     /// The lowest and the highest one of all records.
     pub versions: Option<(Version, Version)>,
     /// The torn end, which the next start will cut off.
@@ -79,7 +84,13 @@ impl Verified {
                 self.directory_ids = Some(ids.map(|id| u64::from_le_bytes(*id)).collect());
             }
             // Which incarnations of other members are over is of no use to readers.
-            Entry::Known { .. } | Entry::Map { .. } | Entry::Protocol { .. } => {}
+            Entry::Known { .. } | Entry::PeerLog { .. } | Entry::Protocol { .. } => {}
+            Entry::Cluster { identity } => self.cluster = Some(*identity),
+            Entry::Map { map, .. } => {
+                let formed =
+                    Map::decode(map).and_then(|map| ClusterIdentity::from_bits(map.formed));
+                self.cluster = formed.or(self.cluster);
+            }
             Entry::Watermark { hlc, incarnations } => {
                 self.watermark = (!incarnations.is_empty()).then_some(*hlc)
             }

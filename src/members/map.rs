@@ -26,8 +26,8 @@ const EPOCH_MAX: u32 = u32::MAX / 2;
 pub struct Map {
     /// The hash of the founders' names.
     pub cluster: u64,
-    /// The highest directory id at the first change, 0 before. It tells this cluster from one that is
-    /// founded later at the same addresses.
+    /// The [identity](super::ClusterIdentity) of the cluster; 0 before the first change. If it had none
+    /// then, the highest directory id, which tells it from one that is founded later at the same addresses.
     pub formed: u64,
     pub epoch: u32,
     /// Lower ids that are not listed are gone for good.

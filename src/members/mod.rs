@@ -10,10 +10,12 @@ use crate::record::NodeId;
 
 mod address;
 mod change;
+mod identity;
 mod map;
 
 pub use address::{MEMBERS_MAX, MemberAddress, MembersError, NAME_SIZE_MAX};
 pub use change::Change;
+pub use identity::{ClusterIdentity, Provenance};
 pub use map::{IDS_MAX, Intent, MAP_SIZE_MAX, Map, Member, Stage};
 
 /// A map, as one of its members sees it.

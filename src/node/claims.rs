@@ -49,6 +49,12 @@ impl Node {
         self.membership.due_at.is_some()
     }
 
+    /// Whether the link that this node has dialed to a member is live.
+    #[must_use]
+    pub fn reaches(&self, member: NodeId) -> bool {
+        self.peers.in_reach().contains(member)
+    }
+
     /// Whether the last change of a key is not durable yet.
     #[must_use]
     pub fn is_under_way(&self, db: Db, key: &[u8]) -> bool {

@@ -61,6 +61,7 @@ impl Node {
         self.expect_expiry(now);
         self.deliver(now);
         self.end_turn_of_scripts(now);
+        self.note_peer_logs(now, false);
     }
 
     /// Answers finished requests, and moves frames for other members into their links.

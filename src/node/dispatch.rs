@@ -9,7 +9,9 @@ use crate::{
         LinkId, Node, Quorum, ctx::Ctx, links::Side, paxos::flush::FlushReport,
         peers::inbound::Hangup, replica::Refused,
     },
-    proto::peer::{self, Frame, answers, membership, notices, opening, questions, stream},
+    proto::peer::{
+        self, Frame, answers, identities, membership, notices, opening, questions, stream,
+    },
     record::{Db, NodeId, Record},
     time::Now,
 };
@@ -31,6 +33,7 @@ impl Node {
                 self.on_join(now, link, add, address)?
             }
             (_, membership!()) => self.on_membership(now, side, frame)?,
+            (_, identities!()) => self.on_identities(now, side, frame)?,
             (
                 Side::Accepted { from: Some(from), begun: false },
                 Frame::Begin { generation, pos },
@@ -77,6 +80,23 @@ impl Node {
         }
     }
 
+    fn on_identities(&mut self, now: Now, side: Side, frame: Frame<'_>) -> Result<(), Hangup> {
+        match (side, frame) {
+            (
+                Side::Accepted { from: Some(_), .. } | Side::Dialed { .. },
+                Frame::Cluster { identity },
+            ) => self.on_cluster(identity),
+            (Side::Dialed { to, live: false }, Frame::Duplicate { incarnation, address }) => {
+                self.on_duplicate(now, to, incarnation, address);
+                Ok(())
+            }
+            (Side::Accepted { begun: true, .. }, Frame::Address { member, address }) => {
+                self.on_address(now, member, address)
+            }
+            _ => Err(Hangup::Unexpected),
+        }
+    }
+
     /// The next frame of a peer's stream.
     fn on_stream(&mut self, now: Now, from: NodeId, frame: Frame<'_>) -> Result<(), Hangup> {
         let (paxos, ctx) = &mut self.paxos(now);
@@ -99,7 +119,7 @@ impl Node {
                 paxos.on_survey(ctx, from, id, slots, digests)?;
             }
             Frame::Flush { db, version, .. } => self.on_flush(now, db, version)?,
-            opening!() | questions!() | answers!() | membership!() | notices!() => {
+            opening!() | questions!() | answers!() | membership!() | identities!() | notices!() => {
                 return Err(Hangup::Unexpected);
             }
         }
@@ -157,7 +177,9 @@ impl Node {
             Frame::Query { .. } | Frame::QueryFull { .. } | Frame::Flushed { .. } => {
                 return Err(Hangup::Unexpected);
             }
-            opening!() | stream!() | answers!() | membership!() => return Err(Hangup::Unexpected),
+            opening!() | stream!() | answers!() | membership!() | identities!() => {
+                return Err(Hangup::Unexpected);
+            }
         }
         Ok(())
     }
@@ -226,7 +248,7 @@ impl Node {
             Frame::Answers { .. } | Frame::FullAnswers { .. } | Frame::Flushed { .. } => {
                 return Err(Hangup::Unexpected);
             }
-            opening!() | stream!() | questions!() | membership!() => {
+            opening!() | stream!() | questions!() | membership!() | identities!() => {
                 return Err(Hangup::Unexpected);
             }
         }

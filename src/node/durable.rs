@@ -3,7 +3,7 @@
 
 use crate::{
     conn::Wait,
-    log::{Batch, Disk, Entry, Loss, Opened, Seq, UncertainEnd},
+    log::{Batch, Disk, Entry, History, Loss, Opened, Seq},
     node::{
         LinkId, Node,
         links::{End, Side},
@@ -36,7 +36,7 @@ pub struct Append<'a> {
 }
 
 /// What a start found on its disk.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Found {
     /// The number of the incarnation that begins, above all earlier ones.
     pub incarnation: u64,
@@ -52,8 +52,8 @@ pub struct Found {
     pub disaster: bool,
     /// The frame of the log that this incarnation begins with; 0 if its driver keeps no log.
     pub next: Seq,
-    /// Where the log ends, if it may have been longer.
-    pub uncertain_end: Option<UncertainEnd>,
+    /// Empty if its driver keeps no log.
+    pub history: History,
 }
 
 impl Found {
@@ -69,7 +69,7 @@ impl Found {
             loss: report.loss,
             disaster,
             next: *next,
-            uncertain_end: report.uncertain_end,
+            history: report.history.clone(),
         }
     }
 }
@@ -79,8 +79,13 @@ impl Node {
     pub fn recover(&mut self, entry: Entry<'_>) {
         self.paxos.recover(&entry);
         self.membership.recover(&entry);
-        if let Entry::Formed { directory_ids } = entry {
-            self.formation.recover(directory_ids);
+        match entry {
+            Entry::Cluster { identity } => self.peers.standing.recover(identity),
+            Entry::Formed { directory_ids } => self.formation.recover(directory_ids),
+            Entry::PeerLog { member, incarnation, last } => {
+                self.peers.logs.recover(member, incarnation, last);
+            }
+            _ => {}
         }
         self.replica.recover(entry);
     }
@@ -108,7 +113,7 @@ impl Node {
         self.checkpoint.recover(found.checkpoint_size, found.log_size);
         self.maybe_form();
         self.read_changed_users(now);
-        self.hearing = Hearing::of(found.uncertain_end.filter(|_| !lost && self.members.len() > 1));
+        self.hearing = Hearing::new(found.history, lost, found.disaster);
         if self.formation.is_formed() {
             self.hear_or_vote(now);
         } else if self.formation.is_lost() {
@@ -172,12 +177,8 @@ impl Node {
         }
     }
 
-    /// Returns true once, when a node that had lost data has it again, as far as any peer has it; or
-    /// when all peers were asked about a log that may have been longer.
+    /// Returns true once, when a node that had lost data has it again, as far as any peer has it.
     pub fn poll_recovered(&mut self) -> bool {
-        if std::mem::take(&mut self.hearing.is_over) {
-            return true;
-        }
         let LostData::Durable(batch) = self.lost_data else { return false };
         if !self.paxos.votes()
             || batch.is_some_and(|batch| !self.replica.group_commit.is_durable(batch))
@@ -218,7 +219,7 @@ impl Node {
         let unlogged = self.replica.group_commit.wait_for_all();
         let size = self.limits.checkpoint_slice;
         let (hlc, incarnations) = self.replica.watermark_kept();
-        let Self { paxos, formation, checkpoint, replica, slice, membership, members, .. } = self;
+        let Self { paxos, formation, peers, membership, members, .. } = self;
         let others = |out: &mut Vec<u8>| {
             if let Some(directory_ids) = formation.kept() {
                 Entry::Formed { directory_ids }.encode(out);
@@ -226,8 +227,10 @@ impl Node {
             Entry::Watermark { hlc, incarnations: &incarnations }.encode(out);
             paxos.log(out);
             membership.log(members.map(), out);
+            peers.standing.log(out);
+            peers.logs.log(out);
         };
-        checkpoint.part(&replica.store, bound, unlogged, slice, size, others)
+        self.checkpoint.part(&self.replica.store, bound, unlogged, &mut self.slice, size, others)
     }
 
     /// Whether a part of a checkpoint can be written now.

@@ -222,7 +222,8 @@ impl Node {
     pub fn handle_dial_failed(&mut self, now: Now, peer: NodeId) {
         let now = self.peers.clock.read(now);
         let connecting = |dialing| matches!(dialing, Dialing::Connecting { .. });
-        if self.peers.get_mut(peer).is_some_and(|peer| connecting(peer.dialing)) {
+        if let Some(dialed) = self.peers.get_mut(peer).filter(|peer| connecting(peer.dialing)) {
+            dialed.logs.heard = true;
             self.on_unreachable(now, peer);
         }
     }
@@ -290,6 +291,7 @@ impl Node {
     pub fn handle_shutdown(&mut self, now: Now) {
         let now = self.peers.clock.read(now);
         self.stops = false;
+        self.note_peer_logs(now, true);
         self.draining = Some(now.mono + self.timing.drain);
         let (paxos, mut ctx) = self.paxos(now);
         paxos.stop(&mut ctx);

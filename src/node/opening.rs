@@ -67,7 +67,7 @@ impl Node {
                 tracing::debug!("node connection refused: it has not proved to be a member's");
                 return self.close(now, link);
             }
-            if self.capacity.disk.is_cut_off {
+            if self.capacity.disk.is_cut_off || self.peers.standing.is_copy() {
                 return self.close(now, link);
             }
             if self.accepted.len() >= self.members.links_reserved() {

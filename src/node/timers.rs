@@ -137,9 +137,14 @@ impl Node {
         due.get()
     }
 
+    /// Whether this node dials nobody.
+    pub(crate) fn is_apart(&self) -> bool {
+        self.capacity.disk.is_cut_off || self.is_removed() || self.peers.standing.is_copy()
+    }
+
     /// Does what is due for a peer. It is pinged if that is due by `pings`.
     fn run_peer_timers(&mut self, now: Now, id: NodeId, pings: Instant) {
-        let (timing, is_apart) = (self.timing, self.capacity.disk.is_cut_off || self.is_removed());
+        let (timing, is_apart) = (self.timing, self.is_apart());
         let Some(peer) = self.peers.get_mut(id) else { return };
         let due = match peer.dialing {
             Dialing::Waiting { until } if until <= now.mono => Due::Dial,

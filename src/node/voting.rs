@@ -158,6 +158,7 @@ impl Node {
         if let Some(directory_ids) = self.formation.decide(new, batch) {
             self.replica.group_commit.log_formed(directory_ids);
         }
+        self.maybe_choose_identity();
     }
 
     /// Logs which members a cluster that has not formed waits for, whenever they change.
@@ -172,9 +173,10 @@ impl Node {
 
     /// This node votes from now on, and tells all members.
     pub(crate) fn begin_voting(&mut self, now: Now) {
-        if self.is_removed() {
+        if self.is_removed() || self.peers.standing.is_copy() {
             return;
         }
+        self.maybe_choose_identity();
         let (paxos, mut ctx) = self.paxos(now);
         if paxos.start_voting(&mut ctx) {
             reached(Hook::DisasterStartEnded);

@@ -90,6 +90,8 @@ enum ImageJob {
     Recovered,
     /// The same.
     Map(Map),
+    /// The same.
+    Incarnation(u64),
 }
 
 impl DiskThreads {
@@ -260,6 +262,10 @@ impl Storage for DiskThreads {
         }
     }
 
+    fn save_incarnation(&mut self, incarnation: u64) {
+        self.send_image(ImageJob::Incarnation(incarnation));
+    }
+
     fn save_map(&mut self, map: &Map) {
         self.send_image(ImageJob::Map(map.clone()));
     }
@@ -294,6 +300,7 @@ fn run_image(
                 report = Report::Saved;
                 Ok(())
             }),
+            ImageJob::Incarnation(number) => Ok(log::renumbered(&mut waiting_disk, number)?),
             ImageJob::Map(map) => Ok(log::save_map(&mut waiting_disk, map)?),
             ImageJob::Recovered => Ok(log::recovered(&mut waiting_disk)?),
         };

@@ -47,21 +47,32 @@ pub fn listen_addresses(asked: &[String]) -> Result<Vec<SocketAddr>, ListenError
     Ok(all)
 }
 
-/// The names of those members that are this machine, at one of its `ports`.
-pub fn own_members(members: &[String], ports: &[u16]) -> Vec<String> {
+/// Which members are this machine.
+#[derive(Debug, PartialEq, Eq)]
+pub struct OwnMembers {
+    pub own: Vec<String>,
+    /// Those whose names could not be looked up, so that they may be too.
+    pub unknown: Vec<String>,
+}
+
+/// Looks for this machine among the members at one of its `ports`.
+pub fn own_members(members: &[String], ports: &[u16]) -> OwnMembers {
     let (sender, found) = mpsc::channel();
     // What is no address is reported when the cluster is formed.
     let members = members.iter().filter_map(|member| MemberAddress::parse(member).ok());
-    for member in members.filter(|member| ports.contains(&member.port())).take(MEMBERS_MAX) {
+    let members: Vec<_> =
+        members.filter(|member| ports.contains(&member.port())).take(MEMBERS_MAX).collect();
+    let mut unknown: Vec<String> = members.iter().map(ToString::to_string).collect();
+    for member in members {
         let sender = sender.clone();
         let look = move || {
             let is_own = match &member {
-                MemberAddress::Ip(address) => is_own(address.ip()),
+                MemberAddress::Ip(address) => Ok(is_own(address.ip())),
                 MemberAddress::Name(host, port) => addresses_of(host, *port)
-                    .is_ok_and(|found| found.iter().any(|address| is_own(address.ip()))),
+                    .map(|found| found.iter().any(|address| is_own(address.ip()))),
             };
             // Nobody listens any more if this has taken too long.
-            let _ = sender.send(is_own.then(|| member.to_string()));
+            let _ = is_own.map(|is_own| sender.send((member.to_string(), is_own)));
         };
         if thread::Builder::new().name("resolver".to_owned()).spawn(look).is_err() {
             break;
@@ -70,10 +81,14 @@ pub fn own_members(members: &[String], ports: &[u16]) -> Vec<String> {
     drop(sender);
     let until = Instant::now() + LOOKUP_MAX;
     let next = || found.recv_timeout(until.saturating_duration_since(Instant::now())).ok();
-    let mut own: Vec<String> = std::iter::from_fn(next).flatten().collect();
+    let mut own = Vec::new();
+    for (member, is_own) in std::iter::from_fn(next) {
+        unknown.retain(|unknown| *unknown != member);
+        own.extend(is_own.then_some(member));
+    }
     own.sort();
     own.dedup();
-    own
+    OwnMembers { own, unknown }
 }
 
 /// Whether this machine has an address: only then can a socket have it.
@@ -94,6 +109,13 @@ enum Why {
     Loopback(IpAddr),
     Malformed(AddressError),
     NotFound(io::Error),
+}
+
+impl ListenError {
+    /// Whether a name was not found, which a later start may find.
+    pub const fn may_pass(&self) -> bool {
+        matches!(self.why, Why::NotFound(_))
+    }
 }
 
 impl fmt::Display for ListenError {
@@ -132,9 +154,9 @@ mod tests {
         // The second address is for documentation, so no machine has it.
         let list =
             ["127.0.0.5:9000", "198.51.100.1:9000", "localhost:9001", "x"].map(str::to_owned);
-        assert_eq!(own_members(&list, &[9000]), ["127.0.0.5:9000"]);
-        assert_eq!(own_members(&list, &[9000, 9001]), ["127.0.0.5:9000", "localhost:9001"]);
-        assert_eq!(own_members(&list, &[9002]), [""; 0]);
+        assert_eq!(own_members(&list, &[9000]).own, ["127.0.0.5:9000"]);
+        assert_eq!(own_members(&list, &[9000, 9001]).own, ["127.0.0.5:9000", "localhost:9001"]);
+        assert_eq!(own_members(&list, &[9002]).own, [""; 0]);
     }
 
     #[test]

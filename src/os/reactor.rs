@@ -26,6 +26,7 @@ use super::{
     loading::Loading,
     memory,
     open_files::clients_max,
+    seeds::Seeds,
     service::{Configuration, Service},
     sockets::{Change, Read, Sockets},
     stop::{StopSignals, Stopper},
@@ -34,10 +35,11 @@ use super::{
 use crate::{
     config::{Fsync, Password},
     limits::{Limits, Timing},
-    members::Members,
+    members::{MemberAddress, Members},
     node::{Measured, Node, NodeConfig, Origin},
     slot::SLOTS,
     time::{Instant, Millis, Now},
+    tls::TlsOptions,
     turn::{Transport as _, finish_turn},
 };
 
@@ -74,6 +76,7 @@ pub struct Reactor {
     links_max: usize,
     signals: Option<StopSignals>,
     service: Option<Service>,
+    seeds: Option<Seeds>,
     /// SIGTERM or SIGINT has come once.
     signalled: bool,
     stopper: Stopper,
@@ -158,6 +161,7 @@ impl Reactor {
             links_max,
             signals: None,
             service: None,
+            seeds: None,
             signalled: false,
             stopper,
             phase: Phase::Serving,
@@ -178,6 +182,16 @@ impl Reactor {
             configuration.apply(&mut self.node);
             self.service = Some(Service::begin(configuration));
         }
+        Ok(())
+    }
+
+    /// Asks these nodes where they are whenever a member is out of reach.
+    pub fn ask_seeds(
+        &mut self,
+        seeds: &[MemberAddress],
+        tls: Option<TlsOptions>,
+    ) -> io::Result<()> {
+        self.seeds = Seeds::start(seeds, self.node.members(), tls, &self.stopper)?;
         Ok(())
     }
 
@@ -234,6 +248,7 @@ impl Reactor {
         }
         self.measure(now);
         self.report_failures(now);
+        self.hear_seeds(now);
         for event in events {
             match event.token() {
                 WAKER if self.stopper.is_asked() => self.stop(now),
@@ -296,6 +311,14 @@ impl Reactor {
             if let Some(service) = &mut self.service {
                 service.tick(now.mono, self.node.settings());
             }
+        }
+    }
+
+    fn hear_seeds(&mut self, now: Now) {
+        let Some(seeds) = &self.seeds else { return };
+        seeds.set_wanted(self.node.misses_members());
+        while let Some((member, address)) = seeds.poll() {
+            self.node.handle_address(now, member, &address);
         }
     }
 

@@ -4,6 +4,7 @@
 //! id when its guard is dropped. Tests that need a tool which is not installed print a line and
 //! skip it; other tests cover the same behaviour without the tool.
 
+mod addresses;
 mod backups;
 mod certificates;
 mod common;
@@ -24,6 +25,7 @@ mod formats;
 mod frozen;
 mod full_disk;
 mod hostile;
+mod identity;
 mod import_sources;
 mod imports;
 mod large_replies;

@@ -36,7 +36,7 @@ def syncs(fast: int) -> Series:
     return {("a", "quorate_log_sync_duration_seconds_bucket", f'le="{le}"'): (0, n) for le, n in counts.items()}
 
 
-PROBLEMS = ["disk_low", "disk_full", "memory_low", "memory_full", "clock_wrong"]
+PROBLEMS = ["disk_low", "disk_full", "memory_low", "memory_full", "clock_wrong", "displaced"]
 HEALTHY = (
     one("up", 1, on="abc") | one("info", 1, on="abc", version="1") | one("peer_up", 1) | one("peer_lag_seconds", 1)
     | one("peer_clock_offset_seconds", 0) | syncs(999) | one("elections_total", 50)

@@ -56,6 +56,12 @@ pub enum FaultKind {
     ClocksSet {
         by_ms: i64,
     },
+    /// A copy of a running node's directory is started beside it.
+    Clone {
+        node: usize,
+        /// Under an address of its own. Otherwise it names that of the original.
+        elsewhere: bool,
+    },
     /// A process is killed and started with `--cold-start`.
     ColdRestart {
         node: usize,
@@ -73,6 +79,12 @@ pub enum FaultKind {
     },
     DiskFull {
         node: usize,
+    },
+    /// A process is killed, and runs with the directory of an earlier cluster until the fault ends.
+    ForeignDirectory {
+        node: usize,
+        /// That is of a release in which clusters had no identity.
+        unnamed: bool,
     },
     /// The connections between two nodes end, but only one of them is told.
     HalfOpen {
@@ -129,6 +141,10 @@ pub enum FaultKind {
     Reset {
         a: usize,
         b: usize,
+    },
+    /// A snapshot of a disk is taken. When the fault ends, its node is restarted with that.
+    SetBack {
+        node: usize,
     },
     SlowDisk {
         node: usize,
@@ -218,6 +234,7 @@ classes! {
     Blackout => "blackouts",
     ClockJump => "clock jumps",
     ClocksSet => "clocks set",
+    Clone => "clones",
     ColdRestart => "cold restarts",
     Command => "commands",
     /// A read returned fewer bytes than there were.
@@ -226,6 +243,7 @@ classes! {
     CutWrite => "cut writes",
     Death => "dead machines",
     DiskFull => "full disks",
+    ForeignDirectory => "foreign directories",
     HalfOpen => "half-open links",
     Isolation => "isolations",
     Kill => "kills",
@@ -237,6 +255,7 @@ classes! {
     Pause => "pauses",
     PowerLoss => "power losses",
     Reset => "resets",
+    SetBack => "disks set back",
     /// A firewall, or a move that others have not heard of.
     Shield => "shielded nodes",
     ShorterLog => "shorter logs",
@@ -256,7 +275,10 @@ impl FaultClass {
     pub(super) const fn takes_two(self) -> bool {
         matches!(
             self,
-            Self::HalfOpen
+            Self::Clone
+                | Self::ForeignDirectory
+                | Self::SetBack
+                | Self::HalfOpen
                 | Self::Isolation
                 | Self::OldSecret
                 | Self::OneWay
@@ -291,9 +313,11 @@ impl FaultKind {
             Self::Blackout
                 | Self::ColdRestart { .. }
                 | Self::Death { .. }
+                | Self::ForeignDirectory { .. }
                 | Self::Kill { .. }
                 | Self::Move { .. }
                 | Self::PowerLoss { .. }
+                | Self::SetBack { .. }
                 | Self::ShorterLog { .. }
                 | Self::Stop { .. }
                 | Self::Wipe { .. }
@@ -311,10 +335,12 @@ impl FaultKind {
             Self::Blackout | Self::ClocksSet { .. } | Self::SlowReader { .. } => Vec::new(),
             Self::BitRot { node }
             | Self::ClockJump { node, .. }
+            | Self::Clone { node, .. }
             | Self::ColdRestart { node }
             | Self::Command { node, .. }
             | Self::Death { node, .. }
             | Self::DiskFull { node }
+            | Self::ForeignDirectory { node, .. }
             | Self::Isolation { node, .. }
             | Self::Kill { node }
             | Self::Misdirected { node, .. }
@@ -322,6 +348,7 @@ impl FaultKind {
             | Self::OldSecret { node }
             | Self::Pause { node }
             | Self::PowerLoss { node }
+            | Self::SetBack { node }
             | Self::Shield { node }
             | Self::ShorterLog { node, .. }
             | Self::SlowDisk { node, .. }
@@ -342,10 +369,12 @@ impl FaultKind {
             Self::Blackout => FaultClass::Blackout,
             Self::ClockJump { .. } => FaultClass::ClockJump,
             Self::ClocksSet { .. } => FaultClass::ClocksSet,
+            Self::Clone { .. } => FaultClass::Clone,
             Self::ColdRestart { .. } => FaultClass::ColdRestart,
             Self::Command { .. } => FaultClass::Command,
             Self::Death { .. } => FaultClass::Death,
             Self::DiskFull { .. } => FaultClass::DiskFull,
+            Self::ForeignDirectory { .. } => FaultClass::ForeignDirectory,
             Self::HalfOpen { .. } => FaultClass::HalfOpen,
             Self::Isolation { .. } => FaultClass::Isolation,
             Self::Kill { .. } => FaultClass::Kill,
@@ -357,6 +386,7 @@ impl FaultKind {
             Self::Pause { .. } => FaultClass::Pause,
             Self::PowerLoss { .. } => FaultClass::PowerLoss,
             Self::Reset { .. } => FaultClass::Reset,
+            Self::SetBack { .. } => FaultClass::SetBack,
             Self::Shield { .. } => FaultClass::Shield,
             Self::ShorterLog { .. } => FaultClass::ShorterLog,
             Self::SlowDisk { .. } => FaultClass::SlowDisk,
@@ -385,6 +415,13 @@ impl fmt::Display for Fault {
                 write!(f, "the wall clock of n{node} jumps by {by_ms} ms")
             }
             FaultKind::ClocksSet { by_ms } => write!(f, "all wall clocks jump by {by_ms} ms"),
+            FaultKind::Clone { node, .. } => write!(f, "a clone of n{node} runs"),
+            FaultKind::ForeignDirectory { node, .. } => {
+                write!(f, "n{node} has a foreign directory")
+            }
+            FaultKind::SetBack { node } => {
+                write!(f, "the disk of n{node} is set back by this time")
+            }
             FaultKind::ColdRestart { node } => write!(f, "n{node} is restarted with --cold-start"),
             FaultKind::Command { node, command } => write!(f, "n{node} gets {command}"),
             FaultKind::Death { node, .. } => write!(f, "n{node} is gone for good"),

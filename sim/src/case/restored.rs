@@ -46,6 +46,7 @@ pub(super) fn add(seed: u64, config: &mut Config, faults: &[Fault]) {
                 | FaultKind::ColdRestart { .. }
                 | FaultKind::Misdirected { .. }
                 | FaultKind::SyncFails { .. }
+                | FaultKind::SetBack { .. }
                 | FaultKind::Wipe { .. }
         )
     };

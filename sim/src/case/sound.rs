@@ -22,6 +22,12 @@ impl Config {
         12 * self.slowest_ms() + 6 * self.disks.batch_us.1 / 1000 + 400
     }
 
+    /// The time in which members tell a process that it is none of them, however its hellos cross theirs.
+    pub fn unmask_ms(&self) -> u64 {
+        let Timing { heartbeat, redial_max, .. } = self.timing;
+        3 * (heartbeat.0 + redial_max.0 + self.join_ms())
+    }
+
     /// How long a node serves before the next one stops.
     pub(super) fn rest_ms(&self) -> u64 {
         self.join_ms() + 2 * self.timing.silence.0

@@ -108,7 +108,10 @@ impl World<'_> {
             | Event::Timer(node, _) => Some(*node),
             Event::Pump(end) | Event::Room(end) => match self.net.ends[*end].owner {
                 Owner::Node { node, .. } => Some(node),
-                Owner::Client { .. } | Owner::BackupClient { .. } | Owner::Nobody => None,
+                Owner::Client { .. }
+                | Owner::BackupClient { .. }
+                | Owner::Impostor { .. }
+                | Owner::Nobody => None,
             },
             Event::Refused(call) | Event::SynAck(call, _) => node(&call.from),
             Event::Arrive(..)
@@ -118,6 +121,7 @@ impl World<'_> {
             | Event::Errand(_)
             | Event::Free(_)
             | Event::GiveUp(..)
+            | Event::Impostor(..)
             | Event::Respawn(..)
             | Event::Rest(..)
             | Event::Silence(..)

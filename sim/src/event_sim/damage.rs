@@ -85,7 +85,9 @@ impl Drive {
             let fates: &[Fate] = chance.pick(&[&[Fate::Lost][..], &[Fate::Kept, Fate::Lost]]);
             self.medium.lose_power(&mut || chance.pick(fates), &mut |count| count);
         }
-        let left = log::verify(&mut self.medium.clone(), &mut |_| {});
+        // What other damage hides is not missing: the next start reports that damage, or it is undone.
+        let left =
+            log::verify(&mut self.sound().unwrap_or_else(|| self.medium.clone()), &mut |_| {});
         let last = left.map(|verified| verified.last).unwrap_or_default();
         let lost = last < if self.everysec { seen.last } else { seen.synced };
         self.note_shorter(lost);

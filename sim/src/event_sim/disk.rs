@@ -94,6 +94,7 @@ enum Part {
     End,
     Recovered,
     Map(Map),
+    Incarnation(u64),
 }
 
 impl Drive {
@@ -225,6 +226,7 @@ impl Drive {
                 return Ok(true);
             }
             Some(Part::Recovered) => log::recovered(&mut self.medium)?,
+            Some(Part::Incarnation(number)) => log::renumbered(&mut self.medium, number)?,
             Some(Part::Map(map)) => log::save_map(&mut self.medium, map)?,
             None => {}
         }
@@ -316,7 +318,19 @@ impl Drive {
 
     /// The machine gets an empty disk.
     pub(super) fn wipe(&mut self) {
-        (self.medium, self.rotten, self.shortened) = (MemoryDisk::default(), None, true);
+        self.replace(MemoryDisk::default());
+    }
+
+    /// What the disk has, without its faults.
+    pub(super) fn copy(&self) -> MemoryDisk {
+        let mut copy = self.medium.clone();
+        copy.set_trouble(None);
+        copy
+    }
+
+    /// The machine gets another disk, and forgets the log.
+    pub(super) fn replace(&mut self, medium: MemoryDisk) {
+        (self.medium, self.rotten, self.shortened) = (medium, None, true);
         self.seen = None;
         (self.closed, self.unsynced, self.forgets) = (false, false, false);
         self.plan_trouble();
@@ -385,13 +399,14 @@ impl World<'_> {
                     if let Some(wrong) = drive.wrong.take() {
                         self.disk_failure.get_or_insert_with(|| format!("n{id} {wrong}"));
                     }
+                    let loss = found.loss;
                     node.recovered(now, found);
                     // The bound on versions may be lost. The number of the incarnation still keeps
                     // its versions apart.
-                    if found.loss != Loss::None || wiped {
+                    if loss != Loss::None || wiped {
                         self.version_monotonicity.note_loss(id);
                     }
-                    if mode != Mode::Normal || found.loss == Loss::More || wiped {
+                    if mode != Mode::Normal || loss == Loss::More || wiped {
                         self.hosts[id].drive.forgotten = self.hosts[id].drive.ended;
                     }
                     self.check_versions(id, node.clock());

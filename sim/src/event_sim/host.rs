@@ -110,7 +110,7 @@ impl Host {
     }
 
     /// When the node's monotonic clock shows at least `mono_us`.
-    fn when_us(&self, mono_us: u64) -> u64 {
+    pub(super) fn when_us(&self, mono_us: u64) -> u64 {
         (mono_us * MILLION).div_ceil(MILLION.saturating_add_signed(self.rate_ppm))
     }
 
@@ -164,6 +164,7 @@ impl World<'_> {
         let Some(members) = self.place_of(id) else { return };
         self.hosts[id].routes = Some(members.clone());
         let Some(node) = self.recover(members, disaster) else { return };
+        self.shelter_from_impostor(&node);
         self.hosts[id].node = Some(node);
         self.back(id);
         self.version_monotonicity.forget(id);
@@ -382,10 +383,8 @@ impl World<'_> {
         let peer = NodeId(peer as u16);
         let routes = host.routes.as_ref().filter(|routes| routes.map().get(peer).is_some());
         let to = routes.and_then(|routes| self.roster.host_at(routes.address(peer)));
-        // A connection attempt takes as long as a message of average latency.
-        let latency_us = 100 + self.case.config.latency_ms.1 * 500;
         if let Some(to) = to.filter(|to| !self.net.is_blocked(id, *to)) {
-            let at_us = self.net.now_us + latency_us;
+            let at_us = self.net.now_us + self.call_us();
             self.net.schedule(at_us, Event::Syn(Call { from, to }));
         }
     }
@@ -442,6 +441,7 @@ impl World<'_> {
     /// Puts a node back after its turn, in which it may have spoken to a peer or left bytes unread.
     fn check_turn(&mut self, id: usize, node: Box<Node>, (spoken, unwanted): (bool, bool)) {
         self.bounds(id, &node);
+        self.check_standing(id, &node);
         if self.roster.is_rescued_now(id, &node) {
             self.version_monotonicity.note_watermark(id, None, false);
         }

@@ -25,13 +25,18 @@ use client::SimClient;
 use disk::Drive;
 use ending::COMPARE_MS;
 use host::Host;
+use impostor::Impostor;
 use members::Roster;
 use net::{Call, Caller, Event, Net, Owner, PROBES};
 use quorate::{
+    log::memory::MemoryDisk,
     node::{Addresses, Node},
     probe::{Hook, claims::take_heard, take_reached},
 };
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::{
+    collections::BTreeMap,
+    panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
+};
 use stop::Phase;
 
 mod backup;
@@ -42,10 +47,12 @@ mod damage;
 mod disk;
 mod ending;
 mod host;
+mod impostor;
 mod members;
 mod nemesis;
 mod net;
 mod restored;
+mod set_back;
 mod stop;
 mod users;
 
@@ -62,6 +69,11 @@ struct World<'c> {
     net: Net,
     hosts: Vec<Host>,
     roster: Roster,
+    impostor: Option<Impostor>,
+    /// How often impostors reached each hook.
+    impostor_hooks: Vec<u64>,
+    /// Of disks that will be set back, by the number of the fault.
+    snapshots: BTreeMap<usize, MemoryDisk>,
     sim_clients: Vec<SimClient>,
     history: Vec<Entry>,
     backups: Vec<Taken>,
@@ -145,6 +157,9 @@ impl<'c> World<'c> {
             hosts: (0..config.nodes).map(host).collect(),
             sim_clients: (0..config.clients + PROBES * config.nodes).map(sim_client).collect(),
             roster: Roster::new(case),
+            impostor: None,
+            impostor_hooks: vec![0; Hook::ALL.len()],
+            snapshots: BTreeMap::new(),
             history: Vec::new(),
             backups: Vec::new(),
             trace: if events { Trace::default() } else { Trace::hash_only() },
@@ -203,7 +218,7 @@ impl<'c> World<'c> {
         let is_looked_at = failure.is_some() || self.net.recording.is_some();
         self.fired[FaultClass::CutRead as usize] = self.net.cut_reads;
         self.fired[FaultClass::CutWrite as usize] = self.net.cut_writes;
-        let mut hooks = vec![0; Hook::ALL.len()];
+        let mut hooks = self.impostor_hooks.clone();
         for passed in &self.passed {
             hooks.iter_mut().zip(passed).for_each(|(sum, count)| *sum += count);
         }
@@ -272,6 +287,7 @@ impl<'c> World<'c> {
             Event::Free(node) => self.handle_waiting(node),
             Event::GiveUp(client, token) => self.lose_patience(client, token),
             Event::Image(node, incarnation) => self.image_worked(node, incarnation),
+            Event::Impostor(fault, input) => self.impostor_input(fault, input),
             Event::Pump(end) => self.pump(end),
             Event::Refused(call) => match call.from {
                 Caller::Client { client, session } => self.refused(client, session),
@@ -290,6 +306,7 @@ impl<'c> World<'c> {
                     self.write_backup_request(client, session, node)
                 }
                 Owner::Node { node, link } => self.room_for_node(node, link, end),
+                Owner::Impostor { link } => self.pump_impostor(link, end),
                 Owner::Nobody => {}
             },
             Event::Silence(client, session, wait) => self.backup_timed_out(client, session, wait),
@@ -307,6 +324,7 @@ impl<'c> World<'c> {
                 self.read_backup_reply(client, session, node)
             }
             Owner::Node { node, link } => self.pump_node(node, link, end),
+            Owner::Impostor { link } => self.pump_impostor(link, end),
             Owner::Nobody => {}
         }
     }
@@ -317,8 +335,10 @@ impl<'c> World<'c> {
         if self.net.dark[to] || self.net.is_blocked(from, to) || self.net.is_blocked(to, from) {
             return;
         }
-        let latency_us = 100 + self.case.config.latency_ms.1 * 500;
-        let at_us = self.net.now_us + latency_us;
+        let at_us = self.net.now_us + self.call_us();
+        if self.impostor_accepts(call, at_us) {
+            return;
+        }
         let refuses = self.hosts[to].node.is_none() || self.hosts[to].phase != Phase::Serving;
         if refuses || self.is_refused(call) {
             return self.net.schedule(at_us, Event::Refused(call));
@@ -330,6 +350,11 @@ impl<'c> World<'c> {
         if self.unless_busy(Event::Accept(to, incarnation, there)).is_some() {
             self.accept_link(to, incarnation, there);
         }
+    }
+
+    /// A connection attempt, and its answer, take as long as a message of average latency.
+    const fn call_us(&self) -> u64 {
+        100 + self.case.config.latency_ms.1 * 500
     }
 
     /// Whether a node can't connect to another one, or finds that it is no member.

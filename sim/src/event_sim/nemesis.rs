@@ -88,6 +88,7 @@ impl World<'_> {
         self.fired[fault.kind.class() as usize] += 1;
         self.faults_on += 1;
         self.net.schedule(self.net.now_us + fault.for_ms * 1000, Event::End(index));
+        self.disturb_impostor();
         self.strike(index, fault);
     }
 
@@ -102,6 +103,7 @@ impl World<'_> {
                 host.offset_ms = host.base_offset_ms + by_ms;
             }
             FaultKind::ClocksSet { by_ms } => self.set_clocks(by_ms),
+            FaultKind::Clone { node, elsewhere } => self.start_clone(index, node, elsewhere),
             FaultKind::ColdRestart { node } => {
                 self.hosts[node].cold_start = true;
                 self.go_down(node, true);
@@ -111,6 +113,7 @@ impl World<'_> {
             }
             FaultKind::Death { node, fatal } => self.die(node, fatal),
             FaultKind::DiskFull { node } => self.hosts[node].drive.full += 1,
+            FaultKind::ForeignDirectory { node, unnamed } => self.run_foreign(index, node, unnamed),
             FaultKind::HalfOpen { node, other } => self.cut(node, other, true),
             FaultKind::Isolation { node, way } => self.isolate(node, way, Net::block),
             FaultKind::Kill { node } => self.go_down(node, true),
@@ -138,6 +141,7 @@ impl World<'_> {
             }
             FaultKind::PowerLoss { node } => self.go_down(node, false),
             FaultKind::Reset { a, b } => self.cut(a, b, false),
+            FaultKind::SetBack { node } => self.take_snapshot(index, node),
             FaultKind::Shield { node } => {
                 self.hosts[node].shields += 1;
                 (0..self.hosts.len()).for_each(|other| self.cut(node, other, false));
@@ -163,6 +167,7 @@ impl World<'_> {
         self.record(0, EventKind::FaultEnds, index as u32, &[]);
         self.with_recording(|recording, now_us| recording.on_fault_over(now_us, index));
         self.faults_on -= 1;
+        self.end_impostor_of(index);
         match self.case.faults[index].kind {
             FaultKind::Blackout => (0..self.hosts.len()).for_each(|node| self.come_up(node)),
             FaultKind::ClockJump { node, .. } => {
@@ -171,6 +176,7 @@ impl World<'_> {
             }
             FaultKind::ClocksSet { by_ms } => self.set_clocks(-by_ms),
             FaultKind::BitRot { .. }
+            | FaultKind::Clone { .. }
             | FaultKind::Command { .. }
             | FaultKind::Death { .. }
             | FaultKind::HalfOpen { .. }
@@ -180,22 +186,14 @@ impl World<'_> {
             FaultKind::Isolation { node, way } => self.isolate(node, way, Net::unblock),
             FaultKind::Misdirected { node, .. } => self.restart_if_damaged(node),
             FaultKind::ColdRestart { node }
+            | FaultKind::ForeignDirectory { node, .. }
             | FaultKind::Kill { node }
             | FaultKind::Move { node }
             | FaultKind::PowerLoss { node }
             | FaultKind::Stop { node }
             | FaultKind::Wipe { node } => self.come_up(node),
-            FaultKind::ShorterLog { node, forgotten, .. } => {
-                if forgotten {
-                    self.forget_extent(node);
-                }
-                self.come_up(node);
-                let mut chance = Chance::new(self.case.seed, "dies again", node as u64);
-                if self.hosts[node].log_end_unknown && chance.percent(DIES_AGAIN_PERCENT) {
-                    self.end_incarnation(node, true);
-                    self.try_again(node);
-                }
-            }
+            FaultKind::SetBack { node } => self.set_back(index, node),
+            FaultKind::ShorterLog { node, forgotten, .. } => self.end_shorter_log(node, forgotten),
             FaultKind::OldSecret { node } => self.hosts[node].old_secrets -= 1,
             FaultKind::Shield { node } => self.hosts[node].shields -= 1,
             FaultKind::OneWay { from, to } => self.net.unblock(from, to),
@@ -220,6 +218,18 @@ impl World<'_> {
         }
         let kind = self.case.faults[index].kind;
         kind.nodes().into_iter().for_each(|node| self.plan_trouble(node, kind));
+    }
+
+    fn end_shorter_log(&mut self, node: usize, forgotten: bool) {
+        if forgotten {
+            self.forget_extent(node);
+        }
+        self.come_up(node);
+        let mut chance = Chance::new(self.case.seed, "dies again", node as u64);
+        if self.hosts[node].log_end_unknown && chance.percent(DIES_AGAIN_PERCENT) {
+            self.end_incarnation(node, true);
+            self.try_again(node);
+        }
     }
 
     fn set_clocks(&mut self, by_ms: i64) {
@@ -304,7 +314,7 @@ impl World<'_> {
 
     /// Whether a node may lose data: with it, less than a majority does. Nodes that are down or do
     /// not vote count as having lost something.
-    fn may_lose(&self, node: usize) -> bool {
+    pub(super) fn may_lose(&self, node: usize) -> bool {
         self.can_spare(node, |id| !self.votes(id))
     }
 
@@ -321,17 +331,26 @@ impl World<'_> {
         }
     }
 
-    /// Makes the machine of a stopped node forget the length of its log, if another node knows it
-    /// and nothing keeps the two from connecting before the first one votes.
-    fn forget_extent(&mut self, node: usize) {
+    /// Whether nothing keeps a node that starts now from meeting all others before it votes.
+    pub(super) fn is_calm(&self) -> bool {
         let config = &self.case.config;
         let now_ms = self.net.now_us / 1000;
         let meeting_ms = now_ms..=now_ms + 2 * config.timing.silence.0;
         let disturbs =
             |fault: &Fault| fault.at_ms().is_none_or(|at_ms| meeting_ms.contains(&at_ms));
         let calm = self.faults_on == 0 && !self.case.faults.iter().any(disturbs);
-        let calm = calm && !self.case.changes_members();
-        if !calm || config.core.len() < config.nodes || config.window_bytes < WINDOW_MIN {
+        let stays = config.core.len() == config.nodes && !self.case.changes_members();
+        calm && stays && self.has_wide_links()
+    }
+
+    pub(super) const fn has_wide_links(&self) -> bool {
+        self.case.config.window_bytes >= WINDOW_MIN
+    }
+
+    /// Makes the machine of a stopped node forget the length of its log, if another node knows it
+    /// and nothing keeps the two from connecting before the first one votes.
+    fn forget_extent(&mut self, node: usize) {
+        if !self.is_calm() {
             return;
         }
         let member = NodeId(node as u16);
@@ -355,7 +374,7 @@ impl World<'_> {
     }
 
     /// A node that several faults keep down comes up after the last of them.
-    fn go_down(&mut self, node: usize, tells_peers: bool) {
+    pub(super) fn go_down(&mut self, node: usize, tells_peers: bool) {
         self.down[node] += 1;
         if !self.hosts[node].paused {
             self.hosts[node].drive.catch_up(self.net.now_us);
@@ -375,7 +394,7 @@ impl World<'_> {
         self.net.dark[node] |= !tells_peers;
     }
 
-    fn come_up(&mut self, node: usize) {
+    pub(super) fn come_up(&mut self, node: usize) {
         self.down[node] -= 1;
         if self.down[node] == 0 {
             self.net.dark[node] = false;
@@ -388,7 +407,7 @@ impl World<'_> {
 
     /// Data that was written, and perhaps acknowledged, may be lost. What a process had not synced
     /// before it ended is not synced afterwards.
-    fn note_loss(&mut self, lost: bool, since_us: u64) {
+    pub(super) fn note_loss(&mut self, lost: bool, since_us: u64) {
         if lost {
             self.lost = true;
             self.disaster_loss.on_loss(since_us);

@@ -43,6 +43,8 @@ pub(super) enum Event {
     GiveUp(usize, u64),
     /// A part of a checkpoint has reached the disk.
     Image(usize, u64),
+    /// For the impostor of this fault.
+    Impostor(usize, Input),
     Pump(EndId),
     Refused(Call),
     /// A process that ended by itself is started again.
@@ -60,6 +62,16 @@ pub(super) enum Event {
     Timer(usize, u64),
     /// A client's next step may be due.
     Wake(usize),
+}
+
+/// An input of the impostor of a fault.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Input {
+    /// Its call has reached this host.
+    Called(usize),
+    Opened(usize, EndId),
+    Refused(usize),
+    Timer(u64),
 }
 
 /// A connection attempt.
@@ -113,6 +125,9 @@ pub(super) enum Owner {
     },
     Node {
         node: usize,
+        link: u32,
+    },
+    Impostor {
         link: u32,
     },
     /// Not assigned yet.

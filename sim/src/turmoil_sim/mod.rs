@@ -59,7 +59,7 @@ pub fn run(case: &Case) -> Report {
         nodes: RefCell::new(vec![None; nodes]),
         starts: vec![Cell::new(0); nodes],
         disks: (0..nodes).map(|_| Rc::default()).collect(),
-        fired: RefCell::default(),
+        fired: RefCell::new([0; _]),
     });
     let mut sim = build(&case);
     for node in 0..nodes {

@@ -2,8 +2,8 @@
 
 use super::{entry, home};
 use crate::log::{
-    Disk as _, Extent, Loss, Mode, OpenError, RunInfo, Seq, UncertainEnd, ended,
-    memory::MemoryDisk, open_with, recovered,
+    Disk as _, Extent, History, Loss, Mode, OpenError, RunInfo, Seq, Shortfall, ended,
+    memory::MemoryDisk, open_with, recovered, renumbered,
 };
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -161,54 +161,29 @@ fn an_incarnation_that_nobody_remembers_may_have_lost_what_it_had_not_synced() {
     assert_eq!(incarnations.live((0, 0), false), Loss::None);
 }
 
-/// Opens the directory, writes a frame and crashes. Returns the incarnation, and the end of the
-/// last log if that is uncertain.
-fn die(disk: &mut MemoryDisk) -> (u64, Option<UncertainEnd>) {
+/// Opens the directory, writes a frame and crashes. Returns the incarnation, and the history that it
+/// began with.
+fn die(disk: &mut MemoryDisk) -> (u64, History) {
     let who = (&home(), &RunInfo::default());
     let opened = open_with(disk, who, 5, &Mode::Normal, &mut |_| {}, &mut |_| {});
     let mut opened = opened.expect("a healthy disk");
     opened.appender.append(disk, &entry(1, 1), false).expect("a healthy disk");
-    (opened.incarnation, opened.report.uncertain_end)
+    (opened.incarnation, opened.report.history)
 }
 
 #[test]
-fn a_start_that_has_not_heard_the_peers_leaves_that_to_the_next() {
+fn the_history_stays_until_the_node_has_recovered() {
     let mut disk = MemoryDisk::default();
-    let (first, uncertain_end) = die(&mut disk);
-    assert_eq!(uncertain_end, None, "nothing was there");
-    let (second, uncertain_end) = die(&mut disk);
-    assert_eq!(
-        uncertain_end,
-        Some(UncertainEnd { incarnation: first, last: Seq(1), earlier: None })
-    );
-    let (third, uncertain_end) = die(&mut disk);
-    let uncertain_end = uncertain_end.expect("nobody was heard");
-    assert_eq!(
-        uncertain_end,
-        UncertainEnd { incarnation: second, last: Seq(2), earlier: Some((first, Seq(1))) }
-    );
-    // What a peer remembers, and where the log ended below that.
-    let cases = [
-        ((first, 1), None),
-        ((first, 2), Some(Seq(1))),
-        ((second, 2), None),
-        ((second, 3), Some(Seq(2))),
-        ((first - 1, 9), None),
-        ((third, 9), None),
-    ];
-    for ((earlier, last), ended) in cases {
-        assert_eq!(uncertain_end.ended_below(earlier, Seq(last)), ended, "{earlier} up to {last}");
-    }
-    let (_, uncertain_end) = die(&mut disk);
-    let earlier = uncertain_end.and_then(|uncertain_end| uncertain_end.earlier);
-    assert_eq!(earlier, Some((first, Seq(1))), "however many starts it takes");
+    let (first, history) = die(&mut disk);
+    assert!(!history.has_past(), "nothing was there");
+    let (second, _) = die(&mut disk);
+    let (third, history) = die(&mut disk);
+    assert_eq!(history.to_string(), format!("{first}:1 {second}:2 {third}"));
+    renumbered(&mut disk, 70).expect("a healthy disk");
+    let (fourth, history) = die(&mut disk);
+    assert_eq!(history.to_string(), format!("{first}:1 {second}:2 {third}:3 70:3 71"));
     recovered(&mut disk).expect("a healthy disk");
-    let (_, uncertain_end) = die(&mut disk);
-    assert_eq!(
-        uncertain_end.and_then(|uncertain_end| uncertain_end.earlier),
-        None,
-        "they were heard"
-    );
+    assert_eq!(die(&mut disk).1.to_string(), format!("{fourth}:4 72"));
 }
 
 #[test]
@@ -224,14 +199,19 @@ fn identities_of_other_releases_open() {
         let lines = change(lines);
         let sum = xxh3_64(lines.as_bytes());
         disk.put("identity", format!("{lines}checksum {sum:016x}\n").as_bytes());
-        die(&mut disk).1.expect("nobody was heard")
+        die(&mut disk).1
     };
-    let line = format!("unheard {first} 1\n");
-    let older = rewrite(&|lines| {
-        assert!(lines.ends_with(&line), "{lines}");
-        lines.replace(&line, "")
-    });
-    assert_eq!(older, UncertainEnd { incarnation: second, last: Seq(2), earlier: None });
+    let line = format!("history {first}:1 {second}\n");
+    let without = |instead: &str| {
+        rewrite(&|lines| {
+            assert!(lines.ends_with(&line), "{lines}");
+            lines.replace(&line, instead)
+        })
+    };
+    let cut_at = |frame| Some(Shortfall::Frames(Seq(frame)));
+    let older = without("");
+    assert_eq!([first, second].map(|earlier| older.shortfall(earlier, Seq(3))), [None, cut_at(2)]);
+    assert_eq!(without(&format!("unheard {first} 1\n")).shortfall(first, Seq(2)), cut_at(1));
     let later = rewrite(&|lines| format!("{lines}unknown 7\n"));
-    assert_eq!(later.earlier, Some((first, Seq(1))), "lines that nobody knows are passed over");
+    assert_eq!(later.shortfall(first, Seq(2)), cut_at(1), "unknown lines are passed over");
 }

@@ -108,6 +108,9 @@ fn server(source: &Source<'_>, text: &mut String) {
     line(text, format_args!("uptime_in_days:{}", uptime / (24 * 60 * 60)));
     line(text, format_args!("node:{me}"));
     line(text, format_args!("cluster_id:{cluster:016x}"));
+    if let Some(identity) = source.peers.standing.identity(members.map()) {
+        line(text, format_args!("cluster_identity:{identity}"));
+    }
     line(text, format_args!("trusts_network:{}", u8::from(source.observer.trusts_network)));
     line(text, format_args!("incarnation:{incarnation}"));
     // Zero while a majority agrees with our clock.

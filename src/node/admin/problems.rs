@@ -26,11 +26,12 @@ pub(super) enum Kind {
     MemoryFull,
     CertificateExpires,
     AuthorityExpires,
+    Displaced,
 }
 
 impl Kind {
     /// In the order of their declaration.
-    pub(super) const NAMES: [&str; 11] = [
+    pub(super) const NAMES: [&str; 12] = [
         "stuck",
         "no_majority",
         "member_down",
@@ -42,6 +43,7 @@ impl Kind {
         "memory_full",
         "certificate_expires",
         "authority_expires",
+        "displaced",
     ];
 
     pub(super) const fn name(self) -> &'static str {
@@ -53,6 +55,7 @@ impl Kind {
         match self {
             Self::NoMajority | Self::MemberDown => None,
             Self::Stuck => Some("stuck"),
+            Self::Displaced => Some("displaced"),
             Self::ClockWrong => Some("clock"),
             Self::DiskLow | Self::DiskFull => Some("disk"),
             Self::MemoryLow | Self::MemoryFull => Some("memory"),
@@ -66,7 +69,12 @@ impl Kind {
     pub(super) const fn is_critical(self) -> bool {
         matches!(
             self,
-            Self::Stuck | Self::NoMajority | Self::ClockWrong | Self::DiskFull | Self::MemoryFull
+            Self::Stuck
+                | Self::Displaced
+                | Self::NoMajority
+                | Self::ClockWrong
+                | Self::DiskFull
+                | Self::MemoryFull
         )
     }
 }
@@ -84,7 +92,8 @@ pub(super) struct ProblemLog(Vec<(Kind, Instant)>);
 
 impl Node {
     pub(super) fn problems(&self, now: Now) -> Vec<Problem> {
-        let stuck = self.paxos.obstacle(&self.peers).map(|text| (Kind::Stuck, text));
+        let displaced = self.displacement().map(|text| (Kind::Displaced, text.to_owned()));
+        let stuck = displaced.or_else(|| Some((Kind::Stuck, self.paxos.obstacle(&self.peers)?)));
         let clock = self.peers.clock.is_wrong().then(|| {
             let until = "until it is set right, this node leads no slots and refuses writes to databases 1 and 2";
             (Kind::ClockWrong, format!("{}; {until}", self.peers.clock.error()))

@@ -1,7 +1,7 @@
 //! What a node does with a chosen map (M2, M3, M10, M11).
 
 use crate::{
-    members::{Intent, Map, Members, Stage},
+    members::{ClusterIdentity, Intent, Map, Members, Stage},
     node::{
         LinkId, Node,
         driver::Action,
@@ -37,19 +37,23 @@ impl Node {
     /// The first change says in which formation it is made.
     pub(super) fn name_formation(&self, map: &mut Map) {
         if map.formed == 0 {
-            map.formed = self.formation.known_ids().max().unwrap_or_default();
+            let identity = self.cluster_identity().map(ClusterIdentity::to_bits);
+            map.formed = identity.or_else(|| self.formation.known_ids().max()).unwrap_or_default();
         }
     }
 
     /// Whether a map is of another cluster, perhaps an earlier one with the same founders.
     pub(crate) fn is_foreign(&self, map: &Map) -> bool {
         let own = self.members.map();
-        let is_other = if own.is_first() {
-            // A proposal can outlive all directories that its author knew.
-            self.accepted_map().is_none_or(|accepted| accepted.formed != map.formed)
-                && self.formation.known_ids().min().is_some_and(|oldest| oldest > map.formed)
-        } else {
-            map.formed != own.formed
+        let is_other = match (self.cluster_identity(), ClusterIdentity::from_bits(map.formed)) {
+            _ if !own.is_first() => map.formed != own.formed,
+            (Some(ours), Some(theirs)) => ours != theirs,
+            (_, theirs) => {
+                let formed_ms = theirs.map_or(map.formed, ClusterIdentity::formed_ms);
+                // A proposal can outlive all directories that its author knew.
+                self.accepted_map().is_none_or(|accepted| accepted.formed != map.formed)
+                    && self.formation.known_ids().min().is_some_and(|oldest| oldest > formed_ms)
+            }
         };
         map.cluster != own.cluster || is_other
     }
@@ -146,14 +150,15 @@ impl Node {
 
     pub(crate) fn update_service(&mut self) {
         let own = self.members.own();
-        self.peers.service =
-            if self.is_removed() || (self.map().stage == Stage::Joint && !own.stays()) {
-                Service::None
-            } else if (!own.is_voter && !self.votes()) || self.peers.relays.load().0 > 0 {
-                Service::Relayed
-            } else {
-                Service::Full
-            };
+        self.peers.service = if self.displacement().is_some() {
+            Service::Displaced
+        } else if self.is_removed() || (self.map().stage == Stage::Joint && !own.stays()) {
+            Service::None
+        } else if (!own.is_voter && !self.votes()) || self.peers.relays.load().0 > 0 {
+            Service::Relayed
+        } else {
+            Service::Full
+        };
     }
 
     /// A node that has lost its map with its disk may have copied from nodes that were removed long ago (M11).
@@ -191,7 +196,7 @@ impl Node {
         dialed.into_iter().for_each(|link| self.close(now, link));
     }
 
-    fn stop_voting(&mut self, now: Now) {
+    pub(crate) fn stop_voting(&mut self, now: Now) {
         let (paxos, mut ctx) = self.paxos(now);
         paxos.stop_voting(&mut ctx);
         self.quorum.stop_voting();

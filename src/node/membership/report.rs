@@ -114,7 +114,7 @@ impl Node {
     }
 
     /// Whether this node is not where the map has it.
-    pub(super) fn has_moved(&self) -> bool {
+    pub(crate) fn has_moved(&self) -> bool {
         *self.members.address(self.members.me()) != self.members.own().address
     }
 

@@ -74,6 +74,9 @@ impl Node {
 
     /// The next map, or nothing if the present one is as wanted.
     pub(super) fn plan(&self, change: &Change) -> Result<Option<Map>, Objection> {
+        if let Some(why) = self.displacement() {
+            return Err(Objection::Refused(why.to_owned()));
+        }
         let (reached, count, needed) = self.peers.tally(self.votes());
         if self.is_removed() && change.apply(self.map(), |_| false) == Ok(None) {
             return Ok(None);

@@ -37,6 +37,8 @@ impl Paxos {
                 *known = (*known).max(*incarnation);
             }
             Entry::Map { .. }
+            | Entry::Cluster { .. }
+            | Entry::PeerLog { .. }
             | Entry::Protocol { .. }
             | Entry::Bound { .. }
             | Entry::Drop { .. }

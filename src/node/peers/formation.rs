@@ -146,6 +146,16 @@ impl Formation {
         self.founders = None;
     }
 
+    /// Whether the cluster has formed with this node's data, if only the log has yet to confirm that.
+    pub(crate) const fn is_part(&self) -> bool {
+        matches!(self.stage, Stage::Formed | Stage::Logging(_))
+    }
+
+    /// The ids of all members' data directories as this node last learned them; empty if it never has.
+    pub(crate) fn last_known(&self) -> &[u8] {
+        &self.directory_ids
+    }
+
     /// The ids of data directories that this cluster has had.
     pub(crate) fn known_ids(&self) -> impl Iterator<Item = u64> {
         peer::directory_ids(&self.directory_ids).flatten().filter(|id| *id != 0)
@@ -234,7 +244,7 @@ impl Formation {
     /// This node turns out to have lost data. Returns what is to be logged, if the cluster has formed.
     pub(crate) fn lose(&mut self) -> Option<&[u8]> {
         self.loss = Loss::More;
-        if !matches!(self.stage, Stage::Formed | Stage::Logging(_)) {
+        if !self.is_part() {
             return None;
         }
         let renounced = self.with_ours(&self.directory_ids, 0);

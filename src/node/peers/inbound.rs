@@ -199,8 +199,8 @@ impl Node {
         last: u64,
         incarnation: impl Fn(&Peer) -> u64,
     ) {
-        if let Some(peer) = self.peers.get_mut(from) {
-            peer.logs.on_logged(incarnation(peer), last);
+        if let Some(incarnation) = self.peers.get_mut(from).map(|peer| incarnation(peer)) {
+            self.peers.logs.on_told(from, incarnation, last);
         }
     }
 

@@ -1,43 +1,43 @@
-//! How members find out that the end of a log is missing (`docs/protocol.md#recovery`).
+//! How members find out that a directory is older than its node's data were (`docs/protocol.md#recovery`).
 //!
-//! A log that was cut between two frames looks complete. So before a node acknowledges or answers
-//! anything to a peer, it tells it the last durable frame of its log, and the peer repeats that in its
-//! welcome. After a start that can't tell whether the log is complete, as after a power failure, the
-//! node hears all other members before it votes. If its log was longer, it has lost data and recovers.
-//! A start that ends before it has heard them leaves the question to the next one.
+//! A log that was cut between two frames looks complete, and so does a snapshot of the disk. So before a
+//! node acknowledges or answers anything to a peer, it tells it the last durable frame of its log. The
+//! peer repeats that in its welcome, and after each start the node hears all other members before it
+//! votes. If its [`History`] falls short of what one of them says, it has lost data and recovers.
 //!
-//! Peers keep this in memory only. And a leader may have answered a client just before it failed,
-//! without having told any peer about the last frames.
+//! Peers log what they were told within a second, and when they stop. A leader may have answered a
+//! client just before it failed, without having told any peer about the last frames.
 
 use crate::{
-    log::{Batch, Seq, UncertainEnd},
-    node::{LinkId, Node, loss::LostData, loss::NotVoting},
-    probe::{Mutant, planted},
+    log::{Batch, Entry, History, Seq, Shortfall},
+    node::{LinkId, Node, loss::LostData, loss::NotVoting, peers::Peers},
+    probe::{Hook, Mutant, planted, reached},
     proto::peer::Frame,
     record::NodeId,
-    time::{Instant, Now},
+    time::{Instant, Millis, Now},
+};
+use std::{
+    collections::BTreeMap,
+    hash::{Hash, Hasher},
 };
 
-/// What this node and a peer have told each other about their logs.
+/// How often a log that grows gets the positions of the peers.
+const NOTE_EVERY: Millis = Millis(1000);
+
+/// What this node has told a peer about its log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Logs {
-    /// The last frame of the peer's log that it has told, after its incarnation then.
-    pub(crate) theirs: (u64, u64),
     /// The last frame of this node's log that the peer was told, on the link dialed by this node and on
     /// the one dialed by the peer.
     pub(crate) asked: Seq,
     pub(crate) said: Seq,
     /// The peer has said what it knew before this incarnation.
     welcomed: bool,
-    /// The same, or the peer could not be reached.
+    /// The same, or nobody listens at its address.
     pub(crate) heard: bool,
 }
 
 impl Logs {
-    pub(crate) fn on_logged(&mut self, incarnation: u64, last: u64) {
-        self.theirs = self.theirs.max((incarnation, last));
-    }
-
     /// Writes the last frame of this node's log to `out`, unless `told` shows that the link had it.
     pub(crate) fn tell(welcomed: bool, told: &mut Seq, position: Seq, out: &mut Vec<u8>) {
         if position > *told && welcomed {
@@ -57,27 +57,103 @@ impl Logs {
     }
 }
 
-/// Whether this node must hear its peers before it votes, as the end of its log may be missing.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+/// How far the logs of the peers were, as they have told.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct PeerLogs {
+    /// By member: its incarnation, and the last frame.
+    told: BTreeMap<NodeId, (u64, u64)>,
+    /// Some of that is not in this node's log.
+    has_news: bool,
+    /// The size of this node's log at the last look, in bytes.
+    size: u64,
+    /// When to log the news. Set while the log grows by other entries: if these notes counted too,
+    /// idle members would answer each other's for ever.
+    due_at: Option<Instant>,
+}
+
+/// The explorer keeps no logs.
+impl Hash for PeerLogs {
+    fn hash<H: Hasher>(&self, _state: &mut H) {}
+}
+
+impl PeerLogs {
+    /// The last incarnation in which a member has told how far its log was, and the frame.
+    pub(crate) fn of(&self, member: NodeId) -> (u64, u64) {
+        self.told.get(&member).copied().unwrap_or_default()
+    }
+
+    pub(crate) fn on_told(&mut self, member: NodeId, incarnation: u64, last: u64) {
+        let told = self.told.entry(member).or_default();
+        self.has_news |= (incarnation, last) > *told;
+        *told = (*told).max((incarnation, last));
+    }
+
+    /// Replays an entry of the log.
+    pub(crate) fn recover(&mut self, member: NodeId, incarnation: u64, last: u64) {
+        self.on_told(member, incarnation, last);
+        self.has_news = false;
+    }
+
+    pub(crate) fn forget(&mut self, member: NodeId) {
+        self.told.remove(&member);
+    }
+
+    /// Writes an entry for each peer.
+    pub(crate) fn log(&self, out: &mut Vec<u8>) {
+        for (&member, &(incarnation, last)) in &self.told {
+            Entry::PeerLog { member, incarnation, last }.encode(out);
+        }
+    }
+
+    /// The entries that the log should get now, which has `size` bytes. Empty if none.
+    #[inline]
+    fn poll_entries(&mut self, now: Instant, size: u64) -> Vec<u8> {
+        let has_grown = size != self.size;
+        let entries = match self.due_at {
+            Some(due_at) if due_at <= now => self.take_news(),
+            None if has_grown => Vec::new(),
+            Some(_) | None => return Vec::new(),
+        };
+        self.size = size + entries.len() as u64;
+        self.due_at = has_grown.then_some(now + NOTE_EVERY);
+        entries
+    }
+
+    fn take_news(&mut self) -> Vec<u8> {
+        let mut entries = Vec::new();
+        if std::mem::take(&mut self.has_news) {
+            self.log(&mut entries);
+        }
+        entries
+    }
+}
+
+/// What this node compares its peers' memory with, and whether it waits for them before it votes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Hearing {
-    /// Where the log ended, if it may have been longer.
-    uncertain_end: Option<UncertainEnd>,
+    pub(crate) history: History,
+    /// The node knows that it has lost data, so it need not hear of it.
+    has_lost: bool,
+    /// An operator vouches for this directory, by a disaster recovery start.
+    is_vouched_for: bool,
     /// This node does not vote before it has heard all others, or before this time.
     pub(crate) until: Option<Instant>,
-    /// All peers that could be asked were: the directory need not remember the question any more.
-    pub(crate) is_over: bool,
     /// The batch that records the loss. Until it is durable, peers must remember the longer log.
     lost_in: Batch,
 }
 
 impl Hearing {
-    pub(crate) fn of(uncertain_end: Option<UncertainEnd>) -> Self {
-        Self { uncertain_end, ..Self::default() }
+    pub(crate) fn new(history: History, has_lost: bool, is_vouched_for: bool) -> Self {
+        Self { history, has_lost, is_vouched_for, ..Self::default() }
     }
 
     /// The log has from this batch on that the cluster has formed with this node's data as it is.
     pub(crate) fn on_formed(&mut self, batch: Batch) {
         self.lost_in = self.lost_in.min(batch);
+    }
+
+    fn must_wait(&self, peers: &Peers) -> bool {
+        self.history.has_past() && !self.has_lost && !peers.iter().all(|peer| peer.logs.heard)
     }
 }
 
@@ -92,15 +168,24 @@ impl Node {
     /// In which life of a peer, and how far, its log was when it last said so.
     #[must_use]
     pub fn log_of(&self, peer: NodeId) -> Option<(u64, u64)> {
-        self.peers.iter().find(|other| other.id == peer).map(|other| other.logs.theirs)
+        self.peers.iter().any(|other| other.id == peer).then(|| self.peers.logs.of(peer))
+    }
+
+    /// Logs how far the logs of the peers are, if that is due or this node `stops`.
+    #[inline]
+    pub(crate) fn note_peer_logs(&mut self, now: Now, stops: bool) {
+        let (logs, group_commit) = (&mut self.peers.logs, &mut self.replica.group_commit);
+        let size = group_commit.logged() + group_commit.gathered() as u64;
+        let entries = if stops { logs.take_news() } else { logs.poll_entries(now.mono, size) };
+        if !entries.is_empty() {
+            group_commit.log_entries(&entries);
+        }
     }
 
     /// The cluster has formed with this node's data. Begins to vote, at once or after the peers were
     /// heard.
     pub(crate) fn hear_or_vote(&mut self, now: Now) {
-        let uncertain_end = self.hearing.uncertain_end.is_some();
-        if !uncertain_end || self.peers.iter().all(|peer| peer.logs.heard) {
-            self.hearing.is_over = uncertain_end;
+        if !self.hearing.must_wait(&self.peers) {
             return self.begin_voting(now);
         }
         self.hearing.until = Some(now.mono + self.timing.silence);
@@ -110,14 +195,14 @@ impl Node {
     /// Begins to vote if this node has waited only for its peers, and has heard them all.
     pub(crate) fn maybe_heard(&mut self, now: Now) {
         let Some(until) = self.hearing.until else { return };
-        if until <= now.mono || self.peers.iter().all(|peer| peer.logs.heard) {
-            (self.hearing.until, self.hearing.is_over) = (None, true);
+        if until <= now.mono || !self.hearing.must_wait(&self.peers) {
+            self.hearing.until = None;
             self.begin_voting(now);
         }
     }
 
-    /// A peer's welcome says how long this node's log was. If it was longer than it is, the node has lost
-    /// data. Returns whether it begins to recover and has closed all links.
+    /// A peer's welcome says how far this node's log was. If the directory falls short of that, the node
+    /// has lost data, or is a copy at another address. Returns whether it has closed all links.
     pub(crate) fn on_recalled(
         &mut self,
         now: Now,
@@ -127,44 +212,57 @@ impl Node {
         if let Some(peer) = self.peers.get_mut(from) {
             (peer.logs.welcomed, peer.logs.heard) = (true, true);
         }
-        let ended = |uncertain_end: UncertainEnd| uncertain_end.ended_below(incarnation, Seq(last));
-        let ended = self.hearing.uncertain_end.and_then(ended);
-        let Some(ends) = ended.filter(|_| !planted(Mutant::PeersNotHeard)) else { return false };
-        self.hearing.uncertain_end = None;
-        if self.formation.is_lost() {
-            return false;
-        }
+        let shortfall = self.hearing.history.shortfall(incarnation, Seq(last));
+        let shortfall = shortfall.filter(|_| !planted(Mutant::PeersNotHeard));
+        let Some(shortfall) = shortfall else { return false };
+        let has_lost = self.hearing.has_lost || self.formation.is_lost();
         let from = self.members.name(from);
-        if self.hearing.until.take().is_none() && self.formation.is_formed() {
-            tracing::warn!(
-                "this node's log ends at frame {ends}, but {from} knows that it went on to {last}: \
-                 acknowledged writes are missing. Restart this node with --cold-start: it then \
-                 recovers them from the other nodes"
-            );
+        let evidence = match shortfall {
+            Shortfall::Frames(_) if has_lost => return false,
+            Shortfall::Frames(end) => {
+                format!("its log ends at frame {end}, but {from} knows that it went on to {last}")
+            }
+            Shortfall::Incarnation => {
+                format!("{from} knows of a start of this member that its directory has no trace of")
+            }
+        };
+        let may_be_copy = !self.formation.has_never_voted() && !self.hearing.is_vouched_for;
+        if self.has_moved() && may_be_copy {
+            self.stand_aside(now, &evidence);
+            return true;
+        }
+        if has_lost {
             return false;
         }
+        reached(Hook::OlderThanRemembered);
         tracing::warn!(
-            "this node's log ends at frame {ends}, but {from} knows that it went on to {last}: this \
-             node recovers the missing writes from its peers"
+            "this node's data are older than they once were: {evidence}. It recovers the missing \
+             writes from its peers"
         );
+        self.stop_voting(now);
         self.lose_data(now, NotVoting::Damaged);
         true
+    }
+
+    /// Closes all links with peers, so that each session begins anew.
+    pub(crate) fn close_peer_links(&mut self, now: Now) {
+        let sessions = self.peers.sessions();
+        let links = self.peers.iter().flat_map(|peer| [peer.inbound, peer.link()]);
+        let links: Vec<LinkId> = links.flatten().collect();
+        links.into_iter().for_each(|link| self.close(now, link));
+        sessions.into_iter().for_each(|(id, incarnation, _)| self.on_restarted(id, incarnation));
     }
 
     /// Continues like a start that has found a loss by itself. All links are closed, so that the peers
     /// begin again and show all that they have.
     pub(crate) fn lose_data(&mut self, now: Now, why: NotVoting) {
         // Where even the forming is gone the log has nothing that would tell of a loss.
-        self.hearing.lost_in = Batch(u64::MAX);
+        (self.hearing.has_lost, self.hearing.lost_in) = (true, Batch(u64::MAX));
         if let Some(directory_ids) = self.formation.lose() {
             self.replica.group_commit.log_formed(directory_ids);
             self.hearing.lost_in = self.replica.group_commit.gathering();
         }
-        let sessions = self.peers.sessions();
-        let links = self.peers.iter().flat_map(|peer| [peer.inbound, peer.link()]);
-        let links: Vec<LinkId> = links.flatten().collect();
-        links.into_iter().for_each(|link| self.close(now, link));
-        sessions.into_iter().for_each(|(id, incarnation, _)| self.on_restarted(id, incarnation));
+        self.close_peer_links(now);
         self.replica.watermarks.lose();
         self.replica.log_watermark();
         self.lost_data = LostData::RepairPasses;
@@ -173,5 +271,29 @@ impl Node {
         if self.formation.is_lost() {
             self.begin_recovery(now);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const fn at(ms: u64) -> Instant {
+        Instant::from_micros(ms * 1000)
+    }
+
+    #[test]
+    fn positions_are_logged_after_the_last_write_and_then_no_more() {
+        let (mut logs, mut size, mut notes) = (PeerLogs::default(), 0, Vec::new());
+        for ms in (0..9000).step_by(100) {
+            size += if ms < 1500 { 50 } else { 0 };
+            // The peer's log goes on growing, as it would by notes of its own.
+            logs.on_told(NodeId(1), 7, ms + 1);
+            let entries = logs.poll_entries(at(ms), size);
+            size += entries.len() as u64;
+            notes.extend((!entries.is_empty()).then_some(ms));
+        }
+        assert_eq!(notes, [1000, 2000, 3000]);
+        assert!(!logs.take_news().is_empty() && logs.take_news().is_empty(), "once more at a stop");
     }
 }

@@ -14,9 +14,11 @@ use crate::{
         loss::NotVoting,
         peers::{
             clock::Clock,
-            log_end::Logs,
+            duplicates::Callers,
+            log_end::{Logs, PeerLogs},
             outbox::Outbox,
             repair::{Repair, RepairPass, Unexpected},
+            standing::Standing,
         },
         relays::Relays,
         votes::{Ids, Quorums, Votes},
@@ -32,7 +34,9 @@ use std::{
     hash::{Hash, Hasher},
 };
 
+mod addresses;
 pub(crate) mod clock;
+mod duplicates;
 pub(crate) mod formation;
 mod hello;
 pub(crate) mod inbound;
@@ -42,6 +46,7 @@ pub(crate) mod outbox;
 pub(crate) mod reach;
 pub(crate) mod repair;
 mod service;
+pub(crate) mod standing;
 
 pub(crate) use service::Service;
 
@@ -107,6 +112,7 @@ pub(crate) struct Peer {
     /// A repair pass has shown this node everything that it had, in this node's incarnation.
     pub(crate) has_full_pass: bool,
     pub(crate) logs: Logs,
+    callers: Callers,
     /// The map lets it lead.
     pub(crate) is_candidate: bool,
     /// Of the last map that it has sent on its own link.
@@ -187,6 +193,7 @@ impl Peer {
             voted: false,
             has_full_pass: false,
             logs: Logs::default(),
+            callers: Callers::default(),
             is_candidate: true,
             epoch: 1,
             report: None,
@@ -245,7 +252,6 @@ impl Peer {
     /// The link dialed by this node is gone or could not be opened. The next attempt waits longer after
     /// each failure, with jitter, so that restarting nodes don't dial in step.
     pub(crate) fn on_link_lost(&mut self, now: Now, timing: &Timing, rng: &mut Rng) {
-        self.logs.heard = true;
         let longest = timing.redial_max.0;
         let pause = timing.redial_min.0.checked_shl(self.attempts).unwrap_or(longest).min(longest);
         let pause = Millis(pause / 2 + rng.below(pause / 2 + 1));
@@ -365,6 +371,8 @@ pub(crate) struct Peers {
     pub(crate) quorums: Quorums,
     pub(crate) service: Service,
     pub(crate) relays: Relays,
+    pub(crate) logs: PeerLogs,
+    pub(crate) standing: Standing,
 }
 
 impl Peers {
@@ -382,6 +390,8 @@ impl Peers {
             quorums,
             service: Service::Full,
             relays: Relays::default(),
+            logs: PeerLogs::default(),
+            standing: Standing::default(),
         }
     }
 
@@ -398,7 +408,10 @@ impl Peers {
         }
         (self.ids, self.quorums) = (Ids::of(members.ids()), Quorums::of(members.map()));
         self.clock.set_quorum(members.quorum());
-        before.into_keys().for_each(|gone| self.clock.forget(now.mono, gone));
+        for gone in before.into_keys() {
+            self.clock.forget(now.mono, gone);
+            self.logs.forget(gone);
+        }
     }
 
     pub(crate) fn get_mut(&mut self, id: NodeId) -> Option<&mut Peer> {
@@ -427,8 +440,7 @@ impl Peers {
 
     /// The error for writes that this node would make alone, if it makes none.
     pub(crate) fn refusal(&self) -> Option<Answer<'static>> {
-        let leaving = || Answer::Error(service::LEAVING.into());
-        self.clock.refusal().or_else(|| (self.service == Service::None).then(leaving))
+        self.clock.refusal().or_else(|| Some(Answer::Error(self.service.refusal()?.into())))
     }
 
     /// Each peer, with the incarnation and the link from which its stream comes.

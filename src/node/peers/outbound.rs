@@ -21,7 +21,7 @@ use crate::{
 impl Node {
     /// A link that this node dialed is open: it says hello.
     pub(crate) fn open_dialed(&mut self, now: Now, link: LinkId, to: NodeId) {
-        let is_member = !self.is_removed();
+        let is_member = !self.is_removed() && !self.peers.standing.is_copy();
         let Some(peer) = self.peers.get_mut(to).filter(|_| is_member) else {
             return self.actions.push_back(Action::Close(link));
         };
@@ -30,7 +30,7 @@ impl Node {
         peer.dialing = Dialing::Connected { link };
         let mut opened = PeerLink::new(Side::Dialed { to, live: false }, now);
         opened.out.push(PEER_BYTE);
-        let (protocol, greeting) = Greeting::encode(&self.members);
+        let (protocol, greeting) = Greeting::encode(&self.members, &self.provenance());
         let hello = Hello {
             protocol,
             cluster: self.members.cluster_id(),
@@ -54,6 +54,9 @@ impl Node {
     pub(crate) fn on_pong(&mut self, now: Now, from: NodeId, asked_ms: u64, wall_ms: u64) {
         self.peers.get_mut(from).into_iter().for_each(Peer::reset_attempts);
         self.peers.clock.on_told(now.mono, from, asked_ms, wall_ms);
+        if let Some(incarnation) = self.peers.get_mut(from).map(|peer| peer.peer_incarnation) {
+            self.on_answered_at_address(now, from, asked_ms, incarnation);
+        }
     }
 
     /// Repair: which digests differ at a peer.
@@ -126,6 +129,7 @@ impl Node {
         if self.on_recalled(now, to, welcome.logged) {
             return Ok(());
         }
+        self.on_answered_at_address(now, to, asked_ms, incarnation);
         self.on_welcomed_anew(now, to, incarnation);
         let peer = self.peers.get_mut(to).ok_or(Hangup::Unexpected)?;
         let same = peer.peer_incarnation == incarnation && peer.generation == generation;
@@ -152,6 +156,8 @@ impl Node {
             self.start_repair(now, to, link);
         }
         self.maybe_form();
+        self.on_confirmed(to);
+        self.tell_addresses();
         if let (Some(directory_ids), Some(peer)) =
             (self.formation.directory_ids(), self.peers.get_mut(to))
         {
@@ -181,8 +187,10 @@ impl Node {
             // This node's clock went back between two incarnations. Streams of this one must not be
             // taken for those of the earlier one.
             self.replica.outlive(incarnation);
-            let links = self.peers.iter().filter_map(Peer::link);
-            let links: Vec<LinkId> = links.collect();
+            self.hearing.history.renumber(self.replica.incarnation());
+            self.actions.push_back(Action::SaveIncarnation);
+            let links = self.peers.iter().flat_map(|peer| [peer.link(), peer.inbound]);
+            let links: Vec<LinkId> = links.flatten().collect();
             links.into_iter().for_each(|link| self.close(now, link));
             self.peers.iter_mut().for_each(|peer| peer.outbox.give_up());
         }

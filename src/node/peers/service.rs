@@ -1,8 +1,10 @@
-//! What a node does for clients while it joins or leaves.
+//! What a node does for clients while it joins or leaves, or is displaced.
 
 use crate::command::{Spec, spec::Scope};
 
-pub(super) const LEAVING: &str =
+const DISPLACED: &str = "NOREPLICAS this node may not have the data of its cluster, use another one; \
+    STATUS says why; nothing read or written";
+const LEAVING: &str =
     "NOREPLICAS this node is leaving the cluster, use another one; nothing read or written";
 const JOINING: &str =
     "LOADING this node is joining the cluster, and has not all keys yet; use another one for this";
@@ -14,6 +16,8 @@ pub(crate) enum Service {
     Relayed,
     /// It leaves, and would take new writes with it (M7).
     None,
+    /// It may not be the member that clients take it for: see [`super::standing`].
+    Displaced,
 }
 
 impl Service {
@@ -21,12 +25,19 @@ impl Service {
     #[cold]
     pub(crate) fn admit(self, called: &Spec) -> Result<(), &'static str> {
         let needs_copy = called.scope() != Scope::Named && called.name != "monitor";
+        let needs_data = needs_copy || !called.keys.is_empty() || called.runs_script();
         match self {
-            Self::None if needs_copy || !called.keys.is_empty() || called.runs_script() => {
-                Err(LEAVING)
-            }
             Self::Relayed if needs_copy || called.name.starts_with("wait") => Err(JOINING),
-            Self::Full | Self::Relayed | Self::None => Ok(()),
+            _ => self.refusal().filter(|_| needs_data).map_or(Ok(()), Err),
+        }
+    }
+
+    /// The error for all that reads or writes data, if there is one.
+    pub(crate) const fn refusal(self) -> Option<&'static str> {
+        match self {
+            Self::Full | Self::Relayed => None,
+            Self::None => Some(LEAVING),
+            Self::Displaced => Some(DISPLACED),
         }
     }
 }

@@ -16,6 +16,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
     log::{Batch, Entry, PAYLOAD_SIZE_MAX, Seq},
+    members::ClusterIdentity,
     probe::{Hook, Mutant, claims, planted, reached},
     proto::peer,
     record::{Ballot, Db, NodeId, Version},
@@ -189,6 +190,12 @@ impl GroupCommit {
     pub(crate) fn log_formed(&mut self, directory_ids: &[u8]) {
         self.sync = true;
         Entry::Formed { directory_ids }.encode(&mut self.bytes);
+    }
+
+    /// Peers hear nothing before it is synced.
+    pub(crate) fn log_cluster(&mut self, identity: ClusterIdentity) {
+        (self.sync, self.peers_wait) = (true, self.gathering.batch);
+        Entry::Cluster { identity }.encode(&mut self.bytes);
     }
 
     /// A map that is proposed under a ballot, or chosen: then peers hear nothing before it is synced (M2).

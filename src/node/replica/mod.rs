@@ -108,6 +108,8 @@ impl Replica {
             | Entry::Formed { .. }
             | Entry::Known { .. }
             | Entry::Map { .. }
+            | Entry::Cluster { .. }
+            | Entry::PeerLog { .. }
             | Entry::Protocol { .. }
             | Entry::Promise { .. } => 0,
         };

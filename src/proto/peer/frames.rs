@@ -273,6 +273,17 @@ frames! {
         64 Report { epoch: u32, shown: flag, bytes: u64, synced: rest }
     }
 
+    /// Who is who. Either side says `Cluster`, the other side `Duplicate`, and the dialer `Address`.
+    identities {
+        /// The identity of the sender's cluster: before a `Welcome`, and when the sender learns it.
+        65 Cluster { identity: u64 }
+        /// Before a `Refuse`: while this incarnation of the dialer ran, another process has answered
+        /// as the same member, at this address.
+        66 Duplicate { incarnation: u64, address: rest }
+        /// The sender reaches a member at another address than the map has.
+        67 Address { member: node, address: rest }
+    }
+
     /// What either side says.
     notices {
         /// The last durable frame of the sender's log, before anything that the log must have.
@@ -426,7 +437,9 @@ impl<'a> Frame<'a> {
             | Self::SlotClean { pos, .. }
             | Self::Survey { pos, .. }
             | Self::Flush { pos, .. } => Some(pos),
-            opening!() | questions!() | answers!() | membership!() | notices!() => None,
+            opening!() | questions!() | answers!() | membership!() | identities!() | notices!() => {
+                None
+            }
         }
     }
 

@@ -5,10 +5,11 @@
 //!  version 10   newest version u16, size of the address u16, address, map
 //! ```
 //! Releases of version 9 refuse any other, and use the lines only in messages. So a hello is of that
-//! version until the members have changed.
+//! version until the members have changed. From version 11 on a line follows the founders: "#", the
+//! identity of the cluster or 0, and the directory ids, all in hexadecimal.
 
 use crate::{
-    members::{Map, MemberAddress, Members},
+    members::{ClusterIdentity, Map, MemberAddress, Members, Provenance},
     record::fields::{Body, Fields},
 };
 
@@ -31,16 +32,21 @@ pub struct Greeting {
     pub names: Vec<String>,
     /// None in epoch 1.
     pub map: Option<Map>,
+    pub provenance: Provenance,
 }
 
 impl Greeting {
     /// The version of a node's hello, and its end.
-    pub fn encode(members: &Members) -> (u16, Vec<u8>) {
+    pub fn encode(members: &Members, provenance: &Provenance) -> (u16, Vec<u8>) {
         let address = members.address(members.me()).to_string();
         if members.map().is_first() {
+            let identity = provenance.identity.map_or(0, ClusterIdentity::to_bits);
+            let numbers = std::iter::once(&identity).chain(&provenance.directory_ids);
+            let numbers: Vec<String> = numbers.map(|number| format!("{number:x}")).collect();
+            let (names, numbers) = (members.names().join("\n"), numbers.join(" "));
             return (
                 PROTOCOL_OLDEST,
-                format!("{}\n\n{PROTOCOL} {address}", members.names().join("\n")).into(),
+                format!("{names}\n#{numbers}\n\n{PROTOCOL} {address}").into(),
             );
         }
         let mut out = Vec::new();
@@ -53,12 +59,18 @@ impl Greeting {
             let mut fields = Fields::of(bytes);
             let (newest, address) = (fields.u16()?, MemberAddress::decode(fields.sized()?));
             let map = Map::decode(fields.rest()?)?;
-            return Some(Self { newest, address, names: map.names(), map: Some(map) });
+            let identity = ClusterIdentity::from_bits(map.formed);
+            let provenance = Provenance { identity, directory_ids: Vec::new() };
+            return Some(Self { newest, address, names: map.names(), map: Some(map), provenance });
         }
         let text = String::from_utf8_lossy(bytes);
         let (names, more) = text.split_once("\n\n").unwrap_or((&text, ""));
         let (newest, address) = more.split_once(' ').unwrap_or_default();
+        let (names, numbers) = names.split_once("\n#").unwrap_or((names, "0"));
+        let mut numbers = numbers.split(' ').map(|number| u64::from_str_radix(number, 16).ok());
+        let identity = ClusterIdentity::from_bits(numbers.next()??);
         Some(Self {
+            provenance: Provenance { identity, directory_ids: numbers.collect::<Option<_>>()? },
             newest: newest.parse().unwrap_or(version),
             address: MemberAddress::decode(address.as_bytes()),
             names: names.split('\n').map(str::to_owned).collect(),

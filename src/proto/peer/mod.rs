@@ -24,7 +24,7 @@ mod lists;
 mod step;
 
 pub use frames::{Frame, Hello, Promise, Watermark, Welcome};
-pub(crate) use frames::{answers, membership, notices, opening, questions, stream};
+pub(crate) use frames::{answers, identities, membership, notices, opening, questions, stream};
 pub use greeting::{Greeting, PROTOCOL, PROTOCOL_OLDEST, PROTOCOL_WITH_MAPS};
 pub use lists::{
     bit, confirms, digests, directory_ids, incarnations, keys, leads, marks, offers, push_confirm,

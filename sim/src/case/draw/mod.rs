@@ -5,6 +5,7 @@ use super::{Case, Config, VERSION, When, Workload, restored};
 mod backups;
 mod brief;
 mod config;
+mod directories;
 mod members;
 mod mixed;
 mod near;
@@ -60,6 +61,7 @@ impl Case {
         users::add(seed, &config, &mut workload);
         scripts::add(seed, &mut config, &mut workload);
         if !sound {
+            directories::add(seed, &config, &mut faults);
             restored::add(seed, &mut config, &faults);
             backups::add(seed, &mut config, &mut workload, &faults);
         }

@@ -20,6 +20,7 @@ use crate::{
 /// From the errors of nodes that take no such request now.
 const JOINING: &str = "LOADING this node is joining";
 const LEAVING: &str = "NOREPLICAS this node is leaving";
+const DISPLACED: &str = "NOREPLICAS this node may not have the data";
 
 impl World<'_> {
     /// A node keeps every map under which it has said anything (M2).
@@ -203,10 +204,12 @@ impl World<'_> {
         (0..self.hosts.len()).filter(|id| self.roster.machines[*id].is_dropped).collect()
     }
 
-    /// Whether a node that has a reason for it says in these replies that it joins or leaves.
+    /// Whether a node that has a reason for it says in these replies that it joins or leaves, or is
+    /// displaced.
     pub(in crate::event_sim) fn turns_away(&self, node: usize, replies: &[u8]) -> bool {
         let says = |error| String::from_utf8_lossy(replies).contains(error);
         (self.roster.machines[node].leaves_us.is_some() && says(LEAVING))
+            || (self.has_foreign_run() && says(DISPLACED))
             || (self.case.config.founders.is_some_and(|founders| node >= founders) && says(JOINING))
     }
 

@@ -1,0 +1,51 @@
+//! Operators who mix up data directories: one of another cluster, a snapshot, a clone.
+
+use super::brief;
+use crate::{
+    case::{Config, Fault, FaultKind, When},
+    chance::Chance,
+};
+
+/// The percentage of seeds with such an operator.
+const PERCENT: u64 = 15;
+/// The percentage of them in which the other faults give way. A snapshot and a clone need calm.
+const ALONE_PERCENT: u64 = 50;
+/// The other faults that stay in a brief case.
+const BRIEF_OTHERS_MAX: usize = 3;
+
+/// Adds one such fault, if the seed has it.
+pub(super) fn add(seed: u64, config: &Config, faults: &mut Vec<Fault>) {
+    let mut chance = Chance::new(seed, "directories", 1);
+    if config.nodes < 2 || !config.repairs() || !chance.percent(PERCENT) {
+        return;
+    }
+    let most = if brief::is_drawn(seed) { BRIEF_OTHERS_MAX } else { usize::MAX };
+    faults.truncate(if chance.percent(ALONE_PERCENT) { 0 } else { most });
+    let node = chance.below(config.nodes as u64) as usize;
+    let at_ms = chance.between(config.start_ms, config.start_ms.max(config.span_ms * 2 / 3));
+    let (unmask_ms, stop_ms) = (config.unmask_ms(), chance.between(50, 500));
+    let mut add = |at_ms, for_ms, kind| faults.push(Fault { when: When::At(at_ms), for_ms, kind });
+    match chance.below(3) {
+        0 => {
+            let kind = FaultKind::ForeignDirectory { node, unnamed: chance.percent(30) };
+            add(at_ms, chance.between(unmask_ms / 2, 2 * unmask_ms), kind);
+        }
+        1 => {
+            add(
+                at_ms,
+                2 * unmask_ms + stop_ms,
+                FaultKind::Clone { node, elsewhere: chance.percent(70) },
+            );
+            // The chance for the clone to take its place.
+            add(at_ms + unmask_ms, unmask_ms, FaultKind::Stop { node });
+        }
+        _ => {
+            let lasts_ms = stop_ms + config.join_ms() + chance.below(config.span_ms);
+            if chance.percent(50) {
+                add(at_ms, stop_ms, FaultKind::Stop { node });
+            }
+            add(at_ms + stop_ms - 1, lasts_ms, FaultKind::SetBack { node });
+        }
+    }
+    faults.sort_by_key(|fault| fault.at_ms().unwrap_or(0));
+}

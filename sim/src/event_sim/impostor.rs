@@ -1,0 +1,358 @@
+//! A process that takes itself for a member, and is none: it has the directory of another cluster, or a
+//! copy of a member's.
+//!
+//! It is a real node on the simulated network, but no host: no client talks to it, and no oracle looks at
+//! its data. They look at the members, which must take nothing from it. And once the members have had time
+//! to tell it, it must know that it is displaced.
+
+use quorate::{
+    log::{self, Entry, Home, Mode, memory::MemoryDisk},
+    members::{ClusterIdentity, Members},
+    node::{Addresses, LinkId, Node, Origin, Proof},
+    probe::{claims::take_heard, take_reached},
+    record::{Ballot, Db, NodeId, Record, Version},
+    turn::{Transport, finish_turn},
+};
+
+use super::{
+    World,
+    disk::Drive,
+    net::{Call, Caller, EndId, Event, Input, Net, Owner},
+    stop::Phase,
+};
+use crate::{
+    case::FaultClass,
+    node_config::{EPOCH_MS, FIRST_PORT, address, member_config},
+    oracle::{Failure, Kind},
+};
+
+/// The key that only the other cluster has, in each database.
+const FOREIGN_KEY: &[u8] = b"of another cluster";
+/// When the directories of the other cluster were created.
+const FOREIGN_MS: u64 = 1000;
+/// Where a clone listens, unless it has the address of its original.
+const CLONE_PORT: u16 = FIRST_PORT + 499;
+
+#[derive(Debug)]
+pub(super) struct Impostor {
+    /// The number of its fault.
+    fault: usize,
+    /// The host of the member that it takes itself for.
+    host: usize,
+    /// It runs instead of that member, and answers at its address.
+    is_foreign: bool,
+    node: Box<Node>,
+    drive: Drive,
+    /// By link id; no id is used twice.
+    links: Vec<EndId>,
+    timer_us: u64,
+    since_us: u64,
+    /// No other fault has been on since it started.
+    is_undisturbed: bool,
+}
+
+impl World<'_> {
+    /// Kills a member, and starts the directory of an earlier cluster in its place. With `unnamed` it is
+    /// of a release that knew no identity.
+    pub(super) fn run_foreign(&mut self, fault: usize, host: usize, unnamed: bool) {
+        self.go_down(host, true);
+        let members = Members::of(self.roster.maps.first().clone(), NodeId(host as u16));
+        let all_know = self.members().all(|(_, node)| knows_its_cluster(node));
+        match members.filter(|_| all_know && self.may_have_impostor()) {
+            Some(members) => {
+                let medium = foreign_disk(&Home::of(&members, self.case.config.slots), unnamed);
+                self.start_impostor(fault, members, medium, true);
+            }
+            None => self.fired[FaultClass::ForeignDirectory as usize] -= 1,
+        }
+    }
+
+    /// Starts a copy of a member's directory beside it, if all others are connected to the original: one
+    /// that is not can't tell a clone from a move.
+    pub(super) fn start_clone(&mut self, fault: usize, host: usize, elsewhere: bool) {
+        let original = NodeId(host as u16);
+        let sees =
+            |id: usize| self.node(id).is_some_and(|node| id == host || node.reaches(original));
+        let is_seen = (0..self.hosts.len()).all(|id| sees(id) && self.votes(id));
+        let is_sound = !self.hosts.iter().any(|host| host.drive.may_be_harmed());
+        let members = self.node(host).map(|node| node.members().clone());
+        match members
+            .filter(|_| is_seen && is_sound && self.faults_on == 1 && self.may_have_impostor())
+        {
+            Some(mut members) => {
+                if elsewhere {
+                    members.set_address(original, &address(CLONE_PORT));
+                }
+                self.start_impostor(fault, members, self.hosts[host].drive.copy(), false);
+                // Beside a clone at its own address the original may hear of the clone's log as of its own.
+                self.lost |= !elsewhere;
+            }
+            None => self.fired[FaultClass::Clone as usize] -= 1,
+        }
+    }
+
+    pub(super) const fn has_foreign_run(&self) -> bool {
+        self.fired[FaultClass::ForeignDirectory as usize] > 0
+    }
+
+    /// A member is displaced only if it has met another cluster, and reaches no majority of its own.
+    pub(super) fn check_standing(&mut self, id: usize, node: &Node) {
+        let Some(why) = node.displacement() else { return };
+        let reached = node.members().peers().filter(|peer| node.reaches(*peer)).count();
+        if !self.has_foreign_run() || (node.votes() && reached + 1 >= self.quorum()) {
+            let detail = format!("n{id} is a member, but says: {why}");
+            self.note_claim(Err(Failure::new(Kind::Safety, "impostor", &detail)));
+        }
+    }
+
+    fn may_have_impostor(&self) -> bool {
+        self.impostor.is_none() && !self.case.changes_members() && self.has_wide_links()
+    }
+
+    fn start_impostor(
+        &mut self,
+        fault: usize,
+        members: Members,
+        medium: MemoryDisk,
+        is_foreign: bool,
+    ) {
+        let host = members.me().index();
+        let (now, config) = (self.now(host), member_config(self.case, members, 0));
+        let home = Home::of(&config.members, config.slots);
+        let mut node = Box::new(Node::new(config, now));
+        let mut drive = Drive::new(self.case.config.disks.everysec);
+        drive.medium = medium;
+        let (size, replay) =
+            (self.case.config.disks.segment_size, &mut |entry: Entry<'_>| node.recover(entry));
+        let found = drive.open(&home, now.wall_ms, &Mode::Normal, size, false, replay);
+        node.recovered(now, found.expect("a healthy disk opens"));
+        let (links, since_us, is_undisturbed) = (Vec::new(), self.net.now_us, self.faults_on == 1);
+        self.impostor = Some(Impostor {
+            fault,
+            host,
+            is_foreign,
+            node,
+            drive,
+            links,
+            timer_us: 0,
+            since_us,
+            is_undisturbed,
+        });
+        self.impostor_turn();
+    }
+
+    /// Another fault begins. A clone that does not know yet what it is might now pass for a move.
+    pub(super) fn disturb_impostor(&mut self) {
+        self.judge_impostor();
+        let Some(impostor) = &mut self.impostor else { return };
+        impostor.is_undisturbed = false;
+        if !impostor.is_foreign && impostor.node.displacement().is_none() {
+            self.end_impostor();
+        }
+    }
+
+    /// A member has started. One with an empty directory belongs to the first cluster that it meets.
+    pub(super) fn shelter_from_impostor(&mut self, node: &Node) {
+        let is_foreign = self.impostor.as_ref().is_some_and(|impostor| impostor.is_foreign);
+        if is_foreign && !knows_its_cluster(node) {
+            self.end_impostor();
+        }
+    }
+
+    pub(super) fn end_impostor_of(&mut self, fault: usize) {
+        if self.impostor.as_ref().is_some_and(|impostor| impostor.fault == fault) {
+            self.judge_impostor();
+            self.end_impostor();
+        }
+    }
+
+    fn end_impostor(&mut self) {
+        let links = self.impostor.take().map(|impostor| impostor.links);
+        links.into_iter().flatten().for_each(|end| self.net.close(end));
+    }
+
+    fn judge_impostor(&mut self) {
+        let Some(impostor) = &self.impostor else { return };
+        let has_it =
+            |node: &Node| Db::ALL.into_iter().any(|db| node.store().get(db, FOREIGN_KEY).is_some());
+        let taker = self.members().find(|(_, node)| has_it(node)).map(|(id, _)| id);
+        if let Some(id) = taker {
+            let detail = format!("n{id} has taken a record of another cluster");
+            return self.note_claim(Err(Failure::new(Kind::Safety, "impostor", &detail)));
+        }
+        let is_overdue = impostor.since_us + self.case.config.unmask_ms() * 1000 <= self.net.now_us;
+        let is_met = self.members().count() + usize::from(impostor.is_foreign) == self.hosts.len();
+        if is_overdue && is_met && impostor.is_undisturbed && impostor.node.displacement().is_none()
+        {
+            let detail = format!("a process that is not n{} serves as that member", impostor.host);
+            self.note_claim(Err(Failure::new(Kind::Safety, "impostor", &detail)));
+        }
+    }
+
+    /// Takes the call of a member, if it is for the address at which the impostor runs.
+    pub(super) fn impostor_accepts(&mut self, call: Call, answer_us: u64) -> bool {
+        let Caller::Node { node: from, .. } = call.from else { return false };
+        let now = self.now(call.to);
+        let impostor = self.impostor.as_mut().filter(|it| it.is_foreign && it.host == call.to);
+        let Some(impostor) = impostor else { return false };
+        let (there, here) = self.net.connect(from, call.to);
+        self.net.schedule(answer_us, Event::SynAck(call, there));
+        let link = impostor.add_link(&mut self.net, here);
+        impostor.node.handle_open(now, link, Origin::Accepted(Addresses::UNKNOWN));
+        impostor.node.handle_proved(link, &Proof::Member);
+        self.impostor_turn();
+        true
+    }
+
+    pub(super) fn impostor_input(&mut self, fault: usize, input: Input) {
+        let Some(host) = self.impostor.as_ref().filter(|it| it.fault == fault).map(|it| it.host)
+        else {
+            if let Input::Opened(_, end) = input {
+                self.net.close(end);
+            }
+            return;
+        };
+        if let Input::Called(to) = input {
+            return self.answer_impostor(fault, host, to);
+        }
+        let now = self.now(host);
+        let Some(impostor) = &mut self.impostor else { return };
+        match input {
+            Input::Opened(to, end) => {
+                let link = impostor.add_link(&mut self.net, end);
+                impostor.node.handle_open(now, link, Origin::Dialed(NodeId(to as u16)));
+            }
+            Input::Refused(to) => impostor.node.handle_dial_failed(now, NodeId(to as u16)),
+            Input::Timer(due_us) if due_us == impostor.timer_us => {
+                impostor.timer_us = 0;
+                impostor.node.handle_timeout(now);
+            }
+            Input::Called(_) | Input::Timer(_) => return,
+        }
+        self.impostor_turn();
+    }
+
+    fn answer_impostor(&mut self, fault: usize, from: usize, to: usize) {
+        if self.net.dark[to] || self.net.is_blocked(from, to) || self.net.is_blocked(to, from) {
+            return;
+        }
+        let (at_us, host) = (self.net.now_us + self.call_us(), &self.hosts[to]);
+        if host.node.is_none() || host.phase != Phase::Serving {
+            return self.net.schedule(at_us, Event::Impostor(fault, Input::Refused(to)));
+        }
+        let (here, there) = self.net.connect(from, to);
+        self.net.schedule(at_us, Event::Impostor(fault, Input::Opened(to, here)));
+        self.net.schedule(self.net.now_us, Event::Accept(to, host.incarnation, there));
+    }
+
+    /// Lets the impostor read and write on a link, if that is one of its own.
+    pub(super) fn pump_impostor(&mut self, link: u32, end: EndId) {
+        let is_own = |it: &&Impostor| it.links.get(link as usize) == Some(&end);
+        let Some(host) = self.impostor.as_ref().filter(is_own).map(|it| it.host) else { return };
+        let (now, link) = (self.now(host), LinkId(link));
+        let Some(Impostor { node, .. }) = &mut self.impostor else { return };
+        if !self.net.ends[end].closed && !self.net.ends[end].inbox.is_empty() {
+            node.handle_bytes(now, link, &self.net.read(end, usize::MAX));
+        }
+        if self.net.ends[end].closed {
+            node.handle_close(now, link);
+        } else if std::mem::take(&mut self.net.ends[end].fin) {
+            node.handle_eof(now, link);
+        } else if std::mem::take(&mut self.net.ends[end].short) {
+            node.handle_writable(link);
+        }
+        self.impostor_turn();
+    }
+
+    /// Its disk takes no time.
+    fn impostor_turn(&mut self) {
+        let Some(host) = self.impostor.as_ref().map(|impostor| impostor.host) else { return };
+        let (now, now_us, call_us) = (self.now(host), self.net.now_us, self.call_us());
+        let Some(Impostor { fault, node, drive, links, timer_us, .. }) = &mut self.impostor else {
+            return;
+        };
+        let mut wires = Wires { fault: *fault, links, net: &mut self.net, call_us };
+        finish_turn(node, now, &mut wires, drive);
+        while drive.is_busy() != (false, false) {
+            let durable = drive.work(now_us).expect("a healthy disk");
+            durable.into_iter().for_each(|batch| node.handle_durable(now, batch));
+            if drive.work_image().expect("a healthy disk") {
+                node.handle_saved(now);
+            }
+            finish_turn(node, now, &mut wires, drive);
+        }
+        let due_us =
+            node.poll_timeout().map(|due| self.hosts[host].when_us(due.as_micros()).max(now_us));
+        if let Some(due_us) = due_us.filter(|due_us| due_us != timer_us) {
+            *timer_us = due_us;
+            self.net.schedule(due_us, Event::Impostor(*fault, Input::Timer(due_us)));
+        }
+        // What it claims is of no member. Its hooks count, but start no fault.
+        let _ = take_heard();
+        take_reached()
+            .into_iter()
+            .for_each(|(hook, count)| self.impostor_hooks[hook as usize] += u64::from(count));
+    }
+}
+
+impl Impostor {
+    fn add_link(&mut self, net: &mut Net, end: EndId) -> LinkId {
+        let link = self.links.len() as u32;
+        self.links.push(end);
+        net.ends[end].owner = Owner::Impostor { link };
+        net.schedule(net.now_us, Event::Pump(end));
+        LinkId(link)
+    }
+}
+
+fn knows_its_cluster(node: &Node) -> bool {
+    let provenance = node.provenance();
+    provenance.identity.is_some() && !provenance.directory_ids.is_empty()
+}
+
+/// A directory of a cluster with the same founders. Its records would win against all of the members'.
+fn foreign_disk(home: &Home, unnamed: bool) -> MemoryDisk {
+    let mut medium = MemoryDisk::default();
+    let opened = log::open(&mut medium, home, FOREIGN_MS, &Mode::Normal, &mut |_| {}, &mut |_| {});
+    let mut appender = opened.expect("an empty disk opens").appender;
+    let (ids, mut entries) = (vec![FOREIGN_MS; home.members.len()], Vec::new());
+    let directory_ids: Vec<u8> = ids.iter().flat_map(|id| id.to_le_bytes()).collect();
+    Entry::Formed { directory_ids: &directory_ids }.encode(&mut entries);
+    if !unnamed {
+        Entry::Cluster { identity: ClusterIdentity::of(&ids) }.encode(&mut entries);
+    }
+    for db in Db::ALL {
+        let version = match db {
+            Db::STRONG => Version::accepted(Ballot::new(1 << 20, home.node), 1),
+            _ => Version::at(EPOCH_MS << 16, home.node, u64::from(u32::MAX)),
+        };
+        let record =
+            Record { db, key: FOREIGN_KEY, version, expires_at_ms: None, value: Some(b"v") };
+        Entry::Record(record).encode(&mut entries);
+    }
+    appender.append(&mut medium, &entries, false).expect("a healthy disk");
+    appender.close(&mut medium).expect("a healthy disk");
+    medium
+}
+
+struct Wires<'a> {
+    fault: usize,
+    links: &'a [EndId],
+    net: &'a mut Net,
+    call_us: u64,
+}
+
+impl Transport for Wires<'_> {
+    fn dial(&mut self, peer: NodeId) {
+        let called = Event::Impostor(self.fault, Input::Called(peer.index()));
+        self.net.schedule(self.net.now_us + self.call_us, called);
+    }
+
+    fn send(&mut self, link: LinkId, bytes: &[u8]) -> usize {
+        self.net.send(self.links[link.index()], bytes)
+    }
+
+    fn close(&mut self, link: LinkId) {
+        self.net.close(self.links[link.index()]);
+    }
+}

@@ -1,0 +1,143 @@
+//! What tells a cluster from another one that was founded at the same addresses
+//! (`docs/protocol.md#identity`).
+
+use std::fmt;
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::record::NodeId;
+
+/// Set in every identity. A map of an earlier release has a plain time in its place.
+const MARK: u64 = 1 << 63;
+/// The low bits, which are a hash.
+const HASH_BITS: u32 = 21;
+
+/// Chosen once for a cluster, and kept for its whole life.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct ClusterIdentity(u64);
+
+impl ClusterIdentity {
+    /// The identity of a cluster that has formed with these data directories.
+    pub fn of(directory_ids: &[u64]) -> Self {
+        let newest = directory_ids.iter().copied().max().unwrap_or_default();
+        let bytes: Vec<u8> = directory_ids.iter().flat_map(|id| id.to_le_bytes()).collect();
+        Self(MARK | newest << HASH_BITS | xxh3_64(&bytes) >> (64 - HASH_BITS))
+    }
+
+    pub const fn from_bits(bits: u64) -> Option<Self> {
+        if bits & MARK == 0 { None } else { Some(Self(bits)) }
+    }
+
+    pub const fn to_bits(self) -> u64 {
+        self.0
+    }
+
+    /// When the newest of those directories was created, in Unix milliseconds.
+    pub const fn formed_ms(self) -> u64 {
+        (self.0 & !MARK) >> HASH_BITS
+    }
+}
+
+impl fmt::Display for ClusterIdentity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
+
+/// What a data directory knows of the cluster that it belongs to. An empty one knows nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Provenance {
+    /// None in a directory of an earlier release, until its cluster has chosen one.
+    pub identity: Option<ClusterIdentity>,
+    /// By member: the id of its data directory, when this one last learned of it; 0 if unknown.
+    pub directory_ids: Vec<u64>,
+}
+
+impl Provenance {
+    /// Whether this directory, of member `me`, and that of another member are of different clusters.
+    ///
+    /// Without two identities the directory ids decide. Members of one cluster may have none in common,
+    /// after enough lost disks. But none of them knows of a newer directory than the other one has.
+    pub fn is_foreign(&self, me: NodeId, (them, theirs): (NodeId, &Self)) -> bool {
+        if let (Some(ours), Some(theirs)) = (self.identity, theirs.identity) {
+            return ours != theirs;
+        }
+        let mut pairs = self.directory_ids.iter().zip(&theirs.directory_ids);
+        let is_replaced = |member, own: &Self, other: &Self| {
+            own.directory_of(member).is_some_and(|own| other.directory_of(member) > Some(own))
+        };
+        !pairs.any(|(ours, theirs)| ours == theirs && *ours != 0)
+            && (is_replaced(me, self, theirs) || is_replaced(them, theirs, self))
+    }
+
+    /// The cluster in words, as in "its data is of ...".
+    pub fn describe(&self, now_ms: u64) -> String {
+        let newest = self.directory_ids.iter().copied().max();
+        let formed_ms = self.identity.map(ClusterIdentity::formed_ms).or(newest);
+        let name =
+            self.identity.map_or_else(|| "a cluster".to_owned(), |id| format!("cluster {id}"));
+        match formed_ms.map(|formed_ms| now_ms.saturating_sub(formed_ms) / 1000) {
+            None => name,
+            Some(s @ ..120) => format!("{name} that formed {s} s ago"),
+            Some(s @ ..7200) => format!("{name} that formed {} minutes ago", s / 60),
+            Some(s @ ..172_800) => format!("{name} that formed {} hours ago", s / 3600),
+            Some(s) => format!("{name} that formed {} days ago", s / 86_400),
+        }
+    }
+
+    fn directory_of(&self, member: NodeId) -> Option<u64> {
+        self.directory_ids.get(member.index()).copied().filter(|id| *id != 0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW_MS: u64 = 1_800_000_000_000;
+
+    fn unnamed(directory_ids: &[u64]) -> Provenance {
+        Provenance { identity: None, directory_ids: directory_ids.to_vec() }
+    }
+
+    fn named(founders: &[u64], directory_ids: &[u64]) -> Provenance {
+        Provenance { identity: Some(ClusterIdentity::of(founders)), ..unnamed(directory_ids) }
+    }
+
+    /// Between members 0 and 1, which must agree.
+    fn are_foreign(first: &Provenance, second: &Provenance) -> bool {
+        let judged = first.is_foreign(NodeId(0), (NodeId(1), second));
+        assert_eq!(second.is_foreign(NodeId(1), (NodeId(0), first)), judged);
+        judged
+    }
+
+    #[test]
+    fn identities_decide_where_both_have_one() {
+        let (earlier, later) = ([1, 2, 3], [7, 8, 9]);
+        assert!(are_foreign(&named(&earlier, &earlier), &named(&later, &earlier)));
+        assert!(!are_foreign(&named(&earlier, &earlier), &named(&earlier, &later)));
+        assert!(are_foreign(&named(&[1, 2, 3], &[]), &named(&[2, 1, 3], &[])), "the same time");
+    }
+
+    #[test]
+    fn directories_of_earlier_releases_are_told_apart_by_their_ids() {
+        let running = named(&[7, 8, 9], &[7, 8, 9]);
+        assert!(are_foreign(&running, &unnamed(&[1, 2, 3])), "an earlier cluster");
+        assert!(are_foreign(&running, &unnamed(&[11, 12, 13])), "a later cluster");
+        assert!(!are_foreign(&running, &unnamed(&[7, 8, 9])));
+        assert!(!are_foreign(&running, &unnamed(&[])), "an empty directory");
+        assert!(!are_foreign(&unnamed(&[21, 8, 23]), &unnamed(&[7, 22, 9])), "all lost a disk");
+        assert!(!are_foreign(&unnamed(&[21, 0, 0]), &unnamed(&[7, 8, 9])), "a rescue");
+    }
+
+    #[test]
+    fn an_identity_tells_when_its_cluster_formed() {
+        let provenance = named(&[NOW_MS - 7, NOW_MS], &[]);
+        let identity = provenance.identity.expect("it is named");
+        assert_eq!(ClusterIdentity::from_bits(identity.to_bits()), Some(identity));
+        assert_eq!(ClusterIdentity::from_bits(NOW_MS), None);
+        let text = provenance.describe(NOW_MS + 3 * 86_400_000);
+        assert_eq!(text, format!("cluster {identity} that formed 3 days ago"));
+        assert_eq!(unnamed(&[NOW_MS]).describe(NOW_MS + 5000), "a cluster that formed 5 s ago");
+    }
+}

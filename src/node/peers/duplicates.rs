@@ -1,0 +1,60 @@
+//! Finds out that two processes run as one member, as after a machine was cloned.
+//!
+//! A hello with a new incarnation or address may also be a restart or a move. It is a second process if
+//! another incarnation, at the member's address, answers a question that was asked after that hello.
+
+/// The processes that have said hello as one member.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Callers {
+    /// The incarnation of the last one, and when it first said hello, by this node's clock.
+    last: (u64, u64),
+    /// An incarnation that has run beside the one at the member's address; 0 if none.
+    duplicate: u64,
+}
+
+impl Callers {
+    pub(crate) const fn on_hello(&mut self, now_ms: u64, incarnation: u64) {
+        if self.last.0 != incarnation {
+            self.last = (incarnation, now_ms);
+        }
+    }
+
+    /// The process at the member's address has answered. Returns the incarnation of another one, if
+    /// that shows it to be a duplicate for the first time.
+    pub(crate) const fn on_answer(&mut self, asked_ms: u64, incarnation: u64) -> Option<u64> {
+        let (caller, since_ms) = self.last;
+        if caller == incarnation || caller == self.duplicate || caller == 0 || asked_ms <= since_ms
+        {
+            return None;
+        }
+        self.duplicate = caller;
+        Some(caller)
+    }
+
+    pub(crate) const fn is_duplicate(&self, incarnation: u64) -> bool {
+        self.duplicate != 0 && self.duplicate == incarnation
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_late_answer_of_the_process_before_proves_nothing() {
+        let mut callers = Callers::default();
+        callers.on_hello(100, 8);
+        assert_eq!([callers.on_answer(100, 7), callers.on_answer(200, 8)], [None, None]);
+        assert!(!callers.is_duplicate(8));
+    }
+
+    #[test]
+    fn an_answer_to_a_later_question_proves_two_processes() {
+        let mut callers = Callers::default();
+        callers.on_hello(100, 8);
+        callers.on_hello(300, 8);
+        assert_eq!([callers.on_answer(101, 7), callers.on_answer(201, 7)], [Some(8), None]);
+        callers.on_hello(400, 9);
+        assert!(callers.is_duplicate(8) && !callers.is_duplicate(7) && !callers.is_duplicate(9));
+    }
+}

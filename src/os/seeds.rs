@@ -1,0 +1,111 @@
+//! Asks the nodes that `--join` names where they are, for as long as a member is out of reach.
+//!
+//! After all addresses have changed, these are the only ones that a node knows, and they may start later
+//! than it does.
+
+use std::{
+    io,
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, Ordering},
+        mpsc::{self, Receiver, SyncSender},
+    },
+    thread,
+    time::Duration,
+};
+
+use super::{
+    join::{JoinAnswer, ask_to_join},
+    stop::Stopper,
+};
+use crate::{
+    members::{MEMBERS_MAX, MemberAddress, Members},
+    record::NodeId,
+    tls::{Tls, TlsOptions},
+};
+
+/// Between two rounds of questions.
+const PAUSE: Duration = Duration::from_millis(250);
+
+/// The thread that asks. It ends when this is dropped.
+pub(super) struct Seeds {
+    is_wanted: Arc<AtomicBool>,
+    found: Receiver<(NodeId, MemberAddress)>,
+}
+
+struct Asker {
+    seeds: Vec<MemberAddress>,
+    members: Members,
+    tls: Option<TlsOptions>,
+    is_wanted: Weak<AtomicBool>,
+    found: SyncSender<(NodeId, MemberAddress)>,
+    waker: Stopper,
+}
+
+impl Seeds {
+    /// None if `seeds` names no other node.
+    pub(super) fn start(
+        seeds: &[MemberAddress],
+        members: &Members,
+        tls: Option<TlsOptions>,
+        waker: &Stopper,
+    ) -> io::Result<Option<Self>> {
+        let own = members.address(members.me());
+        let seeds: Vec<MemberAddress> = seeds.iter().filter(|seed| *seed != own).cloned().collect();
+        if seeds.is_empty() {
+            return Ok(None);
+        }
+        let (is_wanted, (sender, found)) = (Arc::default(), mpsc::sync_channel(MEMBERS_MAX));
+        let (members, waker) = (members.clone(), waker.clone());
+        let asker = Asker {
+            seeds,
+            members,
+            tls,
+            is_wanted: Arc::downgrade(&is_wanted),
+            found: sender,
+            waker,
+        };
+        thread::Builder::new().name("seeds".to_owned()).spawn(move || asker.run())?;
+        Ok(Some(Self { is_wanted, found }))
+    }
+
+    pub(super) fn set_wanted(&self, is_wanted: bool) {
+        self.is_wanted.store(is_wanted, Ordering::Relaxed);
+    }
+
+    /// A member that has answered, and its address.
+    pub(super) fn poll(&self) -> Option<(NodeId, MemberAddress)> {
+        self.found.try_recv().ok()
+    }
+}
+
+impl Asker {
+    fn run(&self) {
+        // Read anew for each search, for the files may have been replaced. The reactor reports unusable ones.
+        let read =
+            || self.tls.as_ref().map(|options| Tls::read(options, &self.members)).transpose().ok();
+        let mut search = None;
+        while let Some(is_wanted) =
+            self.is_wanted.upgrade().map(|flag| flag.load(Ordering::Relaxed))
+        {
+            search = if is_wanted { search.or_else(read) } else { None };
+            if let Some(tls) = &mut search {
+                self.ask_all(tls);
+            }
+            thread::sleep(PAUSE);
+        }
+    }
+
+    fn ask_all(&self, tls: &mut Option<Tls>) {
+        let own = self.members.address(self.members.me());
+        for seed in &self.seeds {
+            if let Ok(JoinAnswer::Map { map, from, .. }) =
+                ask_to_join(seed, (own, false), tls.as_mut())
+                && map.cluster == self.members.cluster_id()
+                && self.found.try_send(from).is_ok()
+            {
+                self.waker.wake();
+            }
+        }
+    }
+}

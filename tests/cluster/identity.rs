@@ -1,0 +1,211 @@
+//! Nodes with a directory that is not what it seems: of another cluster, set back, or a copy.
+
+use std::{fs, path::Path, process::Command};
+
+use super::{
+    common::{Client, answers, quorate, wait_for, wait_for_strong, wait_until},
+    fleet::{Fleet, change, name, names, wait_for_members},
+};
+
+fn copy(from: &Path, to: &Path) {
+    let copied = Command::new("cp").arg("-a").arg(from).arg(to).status().expect("there is cp");
+    assert!(copied.success());
+}
+
+fn stop(fleet: &mut Fleet, port: u16) {
+    fleet.running[&port].signal("TERM");
+    assert_eq!(fleet.end_of(port), Some(0));
+}
+
+fn client(port: u16, db: u8) -> Client {
+    wait_until("a node that answers", || answers(port));
+    let mut client = Client::connect(port);
+    client.wait_for(&format!("SELECT {db}"), "OK");
+    client
+}
+
+fn info(port: u16, field: &str) -> Option<String> {
+    let info = Client::connect(port).info("everything");
+    let value = info.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'));
+    value.map(|value| value.trim().to_owned())
+}
+
+/// Waits until a node says that it is displaced. It then serves no database, and is not ready.
+fn wait_until_displaced(fleet: &Fleet, port: u16, words: &[&str]) {
+    let said = wait_for("a displaced node", || {
+        let log = fleet.running[&port].logged();
+        log.lines().find(|line| line.contains("this node serves no data")).map(str::to_owned)
+    });
+    assert!(words.iter().all(|words| said.contains(words)), "{said}");
+    for request in ["GET k", "SET lock second NX", "DBSIZE"] {
+        for db in 0..3 {
+            let reply = client(port, db).ask(request);
+            assert!(
+                reply.contains("NOREPLICAS this node may not have the data"),
+                "{request}: {reply}"
+            );
+        }
+    }
+    let mut page = Client::connect(port);
+    assert!(page.ask("GET /readyz HTTP/1.1\r\n\r").contains("503"));
+}
+
+/// Gives a member the directory that it had in an earlier cluster at the same addresses.
+fn mix_in_an_earlier_cluster(grows: bool) {
+    let mut fleet = Fleet::found(3, &[]);
+    let [a, b, c, d, ..] = fleet.ports[..] else { unreachable!() };
+    (0..3).for_each(|db| client(c, db).wait_for("SET k earlier", "OK"));
+    assert_eq!(client(c, 0).ask("ACL SETUSER ghost on >pw +@all ~*"), "OK");
+    let earlier = info(c, "cluster_identity").expect("it has formed");
+    stop(&mut fleet, c);
+    fs::rename(fleet.directory(c), fleet.directory(0)).expect("it is ours");
+    [a, b].into_iter().for_each(|port| fleet.wipe(port));
+    [a, b, c].into_iter().for_each(|port| fleet.restart(port));
+    wait_for_members(&[a, b, c]);
+    if grows {
+        fleet.join(d, &[a]);
+        wait_for_members(&[a, b, c, d]);
+    }
+    let running = info(a, "cluster_identity").expect("it has formed");
+    assert!(running != earlier && info(b, "cluster_identity").as_ref() == Some(&running));
+
+    fleet.wipe(c);
+    fs::rename(fleet.directory(0), fleet.directory(c)).expect("it is ours");
+    fleet.restart(c);
+    wait_until_displaced(&fleet, c, &[&earlier, &running, "--join"]);
+    wait_until("a refusal", || {
+        fleet.running[&a].logged().contains(&format!("data of cluster {earlier}"))
+    });
+    (0..3).for_each(|db| client(a, db).wait_for("GET k", "Not Found"));
+    assert!(!client(a, 0).ask("AUTH ghost pw").contains("OK"));
+    let verified = quorate(&["verify", &fleet.directory(c).display().to_string()]).stdout;
+    assert!(verified.contains(&earlier), "{verified}");
+
+    fleet.join(c, &[a]);
+    wait_until("a node that answers", || answers(c));
+    wait_for_strong(c);
+    assert_eq!(info(c, "cluster_identity"), Some(running));
+}
+
+#[test]
+fn a_directory_of_an_earlier_cluster_is_refused() {
+    mix_in_an_earlier_cluster(false);
+}
+
+#[test]
+fn a_directory_of_an_earlier_cluster_is_refused_after_the_members_have_changed() {
+    mix_in_an_earlier_cluster(true);
+}
+
+#[test]
+fn a_founder_that_lost_its_disk_is_no_second_cluster() {
+    let mut fleet = Fleet::found(1, &[]);
+    let [a, b, c, ..] = fleet.ports[..] else { unreachable!() };
+    [b, c].into_iter().for_each(|port| fleet.join(port, &[a]));
+    wait_for_members(&[a, b, c]);
+    client(a, 0).wait_for("SET lock first", "OK");
+    fleet.kill(c);
+    fleet.wipe(a);
+    fleet.restart(a);
+    wait_until_displaced(&fleet, a, &[&format!("--join {}", name(b))]);
+    fleet.restart(c);
+    fleet.join(a, &[b]);
+    client(a, 0).wait_for("GET lock", "first");
+}
+
+#[test]
+fn a_member_that_lost_its_disk_forms_no_cluster_with_the_list_of_today() {
+    let mut fleet = Fleet::found(3, &[]);
+    let [a, b, c, d, ..] = fleet.ports[..] else { unreachable!() };
+    fleet.join(d, &[a]);
+    wait_for_members(&[a, b, c, d]);
+    fleet.wipe(c);
+    fleet.start(c, &["--peers", &names(&[a, b, c, d])]);
+    wait_for_members(&[a, b, c, d]);
+    client(c, 0).wait_for("SET k v", "OK");
+
+    // Nobody answers at its start, so it finds out when its directory is that of a new cluster.
+    [a, b, d].into_iter().for_each(|port| fleet.kill(port));
+    fleet.wipe(c);
+    fleet.restart(c);
+    wait_until("a node that answers", || answers(c));
+    [a, b, d].into_iter().for_each(|port| fleet.restart(port));
+    wait_until_displaced(&fleet, c, &["started to form a new cluster", "--join"]);
+    client(a, 0).wait_for("GET k", "v");
+}
+
+#[test]
+fn a_disk_that_is_set_back_brings_no_key_back_though_all_nodes_were_stopped() {
+    let mut fleet = Fleet::found(3, &[]);
+    let [a, b, c, ..] = fleet.ports[..] else { unreachable!() };
+    for db in 0..3 {
+        client(a, db).wait_for("SET k v", "OK");
+        client(c, db).wait_for("GET k", "v");
+    }
+    stop(&mut fleet, c);
+    copy(&fleet.directory(c), &fleet.directory(0));
+    fleet.restart(c);
+    wait_for_members(&[a, b, c]);
+    (0..3).for_each(|db| assert_eq!(client(a, db).ask("DEL k"), "1"));
+    wait_until("no tombstone", || {
+        let has_none = |port, field| info(port, field).as_deref() == Some("0");
+        [a, b, c].into_iter().all(|port| {
+            has_none(port, "tombstones_quorum") && has_none(port, "tombstones_eventual")
+        })
+    });
+    [a, b, c].into_iter().for_each(|port| stop(&mut fleet, port));
+    fleet.wipe(c);
+    fs::rename(fleet.directory(0), fleet.directory(c)).expect("it is ours");
+    [a, b, c].into_iter().for_each(|port| fleet.restart(port));
+    wait_until("a loss", || fleet.running[&c].logged().contains("older than they once were"));
+    wait_for_members(&[a, b, c]);
+    (0..3).for_each(|db| client(c, db).wait_for("GET k", "Not Found"));
+}
+
+#[test]
+fn a_clone_that_meets_its_original_stands_aside() {
+    for names_its_own_address in [true, false] {
+        let mut fleet = Fleet::found(3, &[]);
+        let [a, b, c, clone, ..] = fleet.ports[..] else { unreachable!() };
+        fleet.running[&c].signal("STOP");
+        copy(&fleet.directory(c), &fleet.directory(clone));
+        fleet.running[&c].signal("CONT");
+        wait_for_members(&[a, b, c]);
+        let address = name(if names_its_own_address { clone } else { c });
+        fleet.start(clone, &["--peers", &names(&[a, b]), "--advertise", &address]);
+        wait_until_displaced(&fleet, clone, &["a copy of that of member 2", "members replace 2"]);
+        stop(&mut fleet, c);
+        client(a, 0).wait_for("SET k v", "OK");
+        fleet.restart(c);
+        wait_for_members(&[a, b, c]);
+        client(c, 0).wait_for("GET k", "v");
+    }
+}
+
+#[test]
+fn a_clone_does_not_take_the_place_of_an_original_that_is_down() {
+    let mut fleet = Fleet::found(3, &[]);
+    let [a, b, c, clone, ..] = fleet.ports[..] else { unreachable!() };
+    stop(&mut fleet, c);
+    copy(&fleet.directory(c), &fleet.directory(clone));
+    fleet.restart(c);
+    wait_for_members(&[a, b, c]);
+    client(c, 0).wait_for("SET k v", "OK");
+    stop(&mut fleet, c);
+    fleet.start(clone, &["--peers", &names(&[a, b]), "--advertise", &name(clone)]);
+    wait_until_displaced(
+        &fleet,
+        clone,
+        &["a start of this member that its directory has no trace of"],
+    );
+    fleet.restart(c);
+    wait_for_members(&[a, b, c]);
+
+    // What the message advises if the original is gone.
+    fleet.kill(c);
+    fleet.kill(clone);
+    change(a, &format!("replace 2 --with {} --dead", name(clone)));
+    fleet.join(clone, &[a]);
+    wait_for_members(&[a, b, clone]);
+    client(clone, 0).wait_for("GET k", "v");
+}
