@@ -107,8 +107,9 @@ impl Place<'_> {
         let (id, name, own) = (home.node.0, home.name(), self.own());
         let Some(mut members) = home.last_map().and_then(|map| Members::of(map, home.node)) else {
             return Err(self.refuse(format_args!(
-                "member {id} was removed from its cluster; to add this node again, start it with --join and an \
-                 empty directory"
+                "member {id} was removed from its cluster; to add this node again, start it with --join and another, \
+                 empty directory. If it was removed as dead or by a rescue, this one may hold the only copy of \
+                 acknowledged writes: save them with `quorate backup DIR FILE`"
             )));
         };
         if members.set_address(home.node, own) && !self.advertises {
@@ -132,7 +133,7 @@ impl Place<'_> {
             };
             if map.cluster != home.cluster {
                 return Err(self.refuse(format_args!(
-                    "it has the data of another cluster than {member}; a node joins with an empty directory"
+                    "it has the data of another cluster than {member}; keep it, and join with another, empty directory"
                 )));
             }
             // The node must learn a later map from its peers, but it may need these addresses to find them.
@@ -159,7 +160,9 @@ impl Place<'_> {
         let names = Directory::own(&self.data.path)?.names()?;
         if names.iter().any(|name| is_data(name)) && !self.data.repair {
             return Err(self.refuse(format_args!(
-                "it has data, but no readable identity; a node joins with an empty directory, or with --repair"
+                "it has data, but no readable identity. If it is a restored backup, start a new cluster with \
+                 --peers instead of --join. If it is damaged, add --repair. Otherwise join with another, empty \
+                 directory"
             )));
         }
         let (mut tls, own, until) = (self.tls()?, self.own(), Instant::now() + PATIENCE);

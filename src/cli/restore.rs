@@ -48,8 +48,9 @@ Examples:
 The whole backup is checked before anything is written.
 
 With --data, one restored directory is enough for a new cluster: it serves databases 0 and 1 once all
-nodes have the data. If several nodes start from backups, the newest version of each key wins. Don't
-use --data for a node of a cluster that already has data; use --to.
+nodes have the data. If several nodes start from backups, the newest version of each key wins. All
+nodes need the same --peers, and no --join. A restored node refuses nodes that still have their old
+data; to restore into a cluster that has data, use --to.
 
 With --to, keys of the backup overwrite those of the cluster. Deleted and expired keys are left out.
 The default --timeout is 30 seconds, and 5 to connect.";
@@ -162,7 +163,8 @@ impl Restore {
         } else {
             say(format_args!(
                 "{shown}: {records} records, {tombstones} of them tombstones\n\
-                 Now start one node of a new cluster with --data {shown}, and the others without data.\n"
+                 Now start one node of a new cluster with --data {shown}, and the others without data.\n\
+                 Give all the same --peers, which lists the nodes that you have now, and no --join.\n"
             ));
         }
         Ok(())

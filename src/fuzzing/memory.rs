@@ -22,6 +22,8 @@ pub struct MemoryLog {
     /// How much was durable when the mark was set.
     marked: usize,
     loss: Loss,
+    /// It began with a backup.
+    restored: bool,
     saving: bool,
     /// Nothing becomes durable.
     pub stalled: bool,
@@ -114,7 +116,7 @@ impl MemoryLog {
     /// Replaces everything by a backup.
     pub fn restore(&mut self, backup: Vec<u8>) {
         let synced = backup.len();
-        *self = Self { durable: backup, synced, ..Self::default() };
+        *self = Self { durable: backup, synced, restored: true, ..Self::default() };
     }
 
     /// Loses everything.
@@ -135,10 +137,10 @@ impl MemoryLog {
         if disaster {
             self.loss = self.loss.max(Loss::Tail);
         }
-        let (directory_id, loss) = (self.directory_id, self.loss);
+        let (directory_id, loss, restored) = (self.directory_id, self.loss, self.restored);
         node.recovered(
             now,
-            Found { incarnation, directory_id, loss, disaster, ..Found::default() },
+            Found { incarnation, directory_id, loss, restored, disaster, ..Found::default() },
         );
     }
 }

@@ -55,6 +55,8 @@ pub struct Opened<D: Disk> {
 pub struct Report {
     /// There was no data and no identity.
     pub fresh: bool,
+    /// The checkpoint is still the one that a restore wrote.
+    pub restored: bool,
     /// What the node may have lost of what it acknowledged, in this start or an earlier one since
     /// [`super::recovered`].
     pub loss: Loss,
@@ -220,6 +222,7 @@ pub fn open_with<D: Disk>(
     disk.sync_names()?;
     let report = Report {
         fresh: matches!(found, Found::Fresh),
+        restored: scan.restored,
         loss: identity.loss,
         lacks,
         history: identity.history,

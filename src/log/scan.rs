@@ -214,6 +214,8 @@ pub(super) struct Scan {
     pub(super) mark: Seq,
     pub(super) last: Option<Seq>,
     pub(super) clean: bool,
+    /// A checkpoint is the one that a restore wrote.
+    pub(super) restored: bool,
     pub(super) frames: u64,
     pub(super) entries: u64,
     pub(super) bytes: u64,
@@ -316,6 +318,7 @@ impl<D: Disk> Scanner<'_, '_, D> {
             self.find(kind, first, 0, Seq(0), fault);
             return Ok(None);
         }
+        self.found.restored |= header.owner == Owner::NOBODY;
         if header.first != first {
             // Somebody renamed the file; or the header of another one was written into it, and all
             // its own frames are there.

@@ -25,6 +25,9 @@ impl Node {
         frame: Frame<'_>,
         size: usize,
     ) -> Result<(), Hangup> {
+        if self.peers.backup_guard.is_on() {
+            self.admit_beside_backup(side, &frame)?;
+        }
         match (side, frame) {
             (Side::Accepted { from: None, .. }, Frame::Hello(hello)) => {
                 self.on_hello(now, link, &hello)?;

@@ -48,6 +48,8 @@ pub struct Found {
     pub log_size: u64,
     /// What was durable and may be gone.
     pub loss: Loss,
+    /// The directory was created from a backup.
+    pub restored: bool,
     /// The operator asks for a disaster recovery start.
     pub disaster: bool,
     /// The frame of the log that this incarnation begins with; 0 if its driver keeps no log.
@@ -67,6 +69,7 @@ impl Found {
             checkpoint_size: 0,
             log_size: report.bytes,
             loss: report.loss,
+            restored: report.restored,
             disaster,
             next: *next,
             history: report.history.clone(),
@@ -98,9 +101,12 @@ impl Node {
         let lost = found.loss != Loss::None;
         self.formation.set_directory_id(found.directory_id, found.loss);
         self.resume_protocols();
-        let restored = self.replica.has_chosen();
+        let restored = found.restored || self.replica.has_chosen();
         if restored {
             self.formation.set_restored();
+        }
+        if found.restored {
+            self.guard_backup();
         }
         if lost {
             self.replica.watermarks.lose();

@@ -48,6 +48,7 @@ impl Node {
             if self.members.own().is_voter {
                 tracing::warn!("this node has lost the data that it had when the cluster formed");
             }
+            self.part_from_restored(now);
             let (paxos, mut ctx) = self.paxos(now);
             paxos.on_formed_without(&mut ctx);
             self.begin_recovery(now);
@@ -177,6 +178,7 @@ impl Node {
             return;
         }
         self.maybe_choose_identity();
+        self.peers.backup_guard.lift();
         let (paxos, mut ctx) = self.paxos(now);
         if paxos.start_voting(&mut ctx) {
             reached(Hook::DisasterStartEnded);

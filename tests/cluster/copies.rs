@@ -278,6 +278,33 @@ fn one_restored_directory_is_enough() {
 }
 
 #[test]
+fn a_node_that_was_not_emptied_does_not_undo_a_restore() {
+    let (_from, file) = backed_up();
+    let mut nodes = Nodes::start(3);
+    for db in 0..3 {
+        nodes.db = db;
+        nodes.client(2).wait_for("SET k42 later", "OK");
+    }
+    nodes.db = 0;
+    let empty = |nodes: &mut Nodes, which: [usize; 2]| {
+        nodes.kill_all(&[0, 1, 2]);
+        which.iter().for_each(|node| fs::remove_dir_all(nodes.directory(*node)).expect("ours"));
+    };
+    empty(&mut nodes, [0, 1]);
+    run(&["restore", &file, "--data", &nodes.directory(0).display().to_string()]);
+    nodes.restart_all(&[0, 1, 2]);
+    let advice =
+        format!("directory of localhost:{}, localhost:{} aside", nodes.ports[1], nodes.ports[2]);
+    for node in [0, 2] {
+        wait_until("advice", || nodes.process(node).logged().contains(&advice));
+    }
+    assert!((0..3).all(|node| !nodes.process(node).logged().contains("--cold-start")));
+    empty(&mut nodes, [1, 2]);
+    nodes.start_all();
+    nodes.ports.iter().for_each(|port| expect_all(*port, &[0, 1, 2]));
+}
+
+#[test]
 fn a_backup_can_be_restored_into_a_running_cluster() {
     let (_from, file) = backed_up();
     let nodes = Nodes::start(2);

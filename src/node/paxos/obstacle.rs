@@ -42,11 +42,13 @@ impl Paxos {
                      with --cold-start)"
                 ),
                 NotVoting::Restored => format!(
-                    "{name} has the data of a backup (to merge it with that of the others, restart \
-                     those with --cold-start)"
+                    "{name} has the data of a backup or an unfinished copy (to complete a restore, move the files of the others \
+                     aside; --cold-start on those merges all data instead, and newer versions win)"
                 ),
                 NotVoting::Damaged | NotVoting::UnsyncedTail | NotVoting::Requested => {
-                    format!("{name} was repaired (restart it with --cold-start)")
+                    format!(
+                        "{name} was repaired (restart it with --cold-start to go on without what it lost)"
+                    )
                 }
             }
         };
@@ -63,6 +65,9 @@ impl Paxos {
     /// What keeps the cluster from continuing if members have lost too much for it to recover by
     /// itself, and what to do about it.
     pub(crate) fn obstacle(&self, peers: &Peers) -> Option<String> {
+        if let Some(advice) = peers.backup_guard.advice(&self.members) {
+            return Some(advice);
+        }
         let (me, voting) = (self.votes(), peers.voting().without([self.me].into_iter().collect()));
         let (voters, count, quorum) = self.quorums.tally(voting);
         let forgetful =
@@ -100,7 +105,8 @@ impl Paxos {
             if me { self.members.name(self.me).to_owned() } else { named(&|peer| peer.votes) };
         if !voting.is_empty() {
             return Some(format!(
-                "{stuck}; restart {voting} with --cold-start to go on from all disks"
+                "{stuck}; if their directories are the right ones, restart {voting} with --cold-start to go on \
+                 from all disks, without the writes that none of them has"
             ));
         }
         let blockers = self.blockers(peers);

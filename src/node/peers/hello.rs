@@ -26,7 +26,8 @@ impl Node {
             || greeting.names.get(hello.from.index()).filter(|name| !name.is_empty()).cloned();
         let caller = greeting.address.as_ref().map(ToString::to_string).or_else(listed);
         let caller = caller.as_deref().unwrap_or("the caller").escape_debug().to_string();
-        if let Some(reason) = self.mismatch(now, &caller, hello, &greeting) {
+        let reason = self.backup_objection(&caller, hello, &greeting);
+        if let Some(reason) = reason.or_else(|| self.mismatch(now, &caller, hello, &greeting)) {
             return self.refuse(link, 0, &reason);
         }
         if let (Some(identity), None) = (greeting.provenance.identity, &greeting.map) {

@@ -37,6 +37,8 @@ pub(crate) enum Hangup {
     Foreign,
     /// The bytes are no frame.
     Malformed(FrameError),
+    /// Its cluster has formed without this node's restored directory.
+    NotRestored,
     /// A record or flush is invalid.
     Refused(Refused),
     /// The frame may not come now, or its content is malformed.
@@ -53,6 +55,9 @@ impl fmt::Display for Hangup {
                 write!(f, "it is of another cluster that was founded at the same addresses")
             }
             Self::Malformed(error) => write!(f, "{error}"),
+            Self::NotRestored => {
+                write!(f, "this node has a restored backup, and it has other data")
+            }
             Self::Refused(Refused::Ahead) => write!(f, "a version is later than any clock shows"),
             Self::Refused(Refused::Malformed(error)) => write!(f, "{error}"),
             Self::Refused(Refused::Paxos) => {

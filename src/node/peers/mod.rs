@@ -18,6 +18,7 @@ use crate::{
             log_end::{Logs, PeerLogs},
             outbox::Outbox,
             repair::{Repair, RepairPass, Unexpected},
+            restored::BackupGuard,
             standing::Standing,
         },
         relays::Relays,
@@ -45,6 +46,7 @@ pub(crate) mod outbound;
 pub(crate) mod outbox;
 pub(crate) mod reach;
 pub(crate) mod repair;
+mod restored;
 mod service;
 pub(crate) mod standing;
 
@@ -373,6 +375,7 @@ pub(crate) struct Peers {
     pub(crate) relays: Relays,
     pub(crate) logs: PeerLogs,
     pub(crate) standing: Standing,
+    pub(crate) backup_guard: BackupGuard,
 }
 
 impl Peers {
@@ -392,6 +395,7 @@ impl Peers {
             relays: Relays::default(),
             logs: PeerLogs::default(),
             standing: Standing::default(),
+            backup_guard: BackupGuard::default(),
         }
     }
 
