@@ -19,10 +19,10 @@ fn unmasked(arguments: &str) -> Command {
 
 /// Returns how many files and folders it has looked at.
 fn assert_private(path: &Path) -> usize {
-    let mode = path.metadata().unwrap().permissions().mode();
+    let mode = path.metadata().expect("it exists").permissions().mode();
     assert_eq!(mode & 0o077, 0, "{} has mode {mode:o}", path.display());
     let entries = fs::read_dir(path).into_iter().flatten();
-    1 + entries.map(|entry| assert_private(&entry.unwrap().path())).sum::<usize>()
+    1 + entries.map(|entry| assert_private(&entry.expect("ours").path())).sum::<usize>()
 }
 
 #[test]
