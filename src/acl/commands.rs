@@ -1,6 +1,9 @@
 //! Which commands a selector allows.
 
-use super::rules::RuleError;
+use super::{
+    absent,
+    rules::{self, RuleError},
+};
 use crate::{
     command::{
         Spec,
@@ -21,7 +24,7 @@ pub(super) struct Commands {
     allowed: [u64; WORDS],
     /// Later rules, in lower case: whether they allow, and what.
     rules: Vec<(bool, Box<str>)>,
-    /// Commands that are allowed only with this first argument, such as `+select|0`.
+    /// Commands that are allowed only with this first argument, such as `+select|0`. Sorted.
     with: Vec<(usize, Box<str>)>,
 }
 
@@ -56,6 +59,7 @@ impl Commands {
                 *self = if allows { Self::all() } else { Self::default() };
                 return Ok(());
             }
+            _ if absent::is_named(&rule) => {}
             Some(category) => {
                 let known = CATEGORIES.contains(&category) || EMPTY_CATEGORIES.contains(&category);
                 if !known {
@@ -82,7 +86,7 @@ impl Commands {
         if command.name.contains('|') {
             return Err(RuleError::ArgumentOfSubcommand);
         }
-        if argument.is_empty() {
+        if argument.is_empty() || rules::is_split(argument.as_bytes()) {
             return Err(RuleError::Syntax);
         }
         // What follows DEBUG is an argument in Redis.
@@ -90,8 +94,8 @@ impl Commands {
             return Err(RuleError::UnknownCommand);
         }
         let with = (command.number, argument.into());
-        if !self.with.contains(&with) {
-            self.with.push(with);
+        if let Err(at) = self.with.binary_search(&with) {
+            self.with.insert(at, with);
         }
         Ok(())
     }
@@ -111,6 +115,11 @@ impl Commands {
             rest.is_none_or(|rest| !rest.is_empty() && !rest.starts_with('|'))
         });
         self.rules.push((allows, rule.into()));
+    }
+
+    /// Drops the rules about commands that do not exist here.
+    pub(super) fn drop_absent(&mut self) {
+        self.rules.retain(|(_, rule)| !absent::is_named(rule));
     }
 
     /// The rules that lead here.

@@ -4,6 +4,7 @@
 //! [`User::check`] decides whether a request may be carried out. The connection asks before anything
 //! happens, and a script before each of its commands.
 
+mod absent;
 mod commands;
 mod log;
 mod password;
@@ -19,5 +20,7 @@ pub use selector::Denied;
 pub use user::User;
 pub use users::{DEFAULT_USER, Login, LoginError, Users, WRONG_PASSWORD};
 
+#[cfg(test)]
+mod stored_tests;
 #[cfg(test)]
 mod tests;

@@ -46,6 +46,10 @@ pub enum WrongRules {
         rule: String,
         error: RuleError,
     },
+    /// The text of the user would be too long for a record.
+    TooLong,
+    /// The text of the user would be read as another user, or not at all.
+    Unstorable,
     /// A selector that begins here has no end.
     Unmatched {
         rule: String,
@@ -73,6 +77,11 @@ impl fmt::Display for WrongRules {
             Self::Rule { rule, error } => {
                 write!(f, "Error in ACL SETUSER modifier '{rule}': {error}")
             }
+            Self::TooLong => f.write_str("The rules of this user would be longer than a value may be"),
+            Self::Unstorable => f.write_str(
+                "These rules can't be stored, because they would be read back differently. Within a selector \
+                 no pattern may end with ')': write '[)]'",
+            ),
             Self::Unmatched { rule } => {
                 write!(f, "Unmatched parenthesis in acl selector starting at '{rule}'.")
             }

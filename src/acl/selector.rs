@@ -94,6 +94,13 @@ impl Selector {
         Ok(selector)
     }
 
+    /// Rules such as `%R~* %W~*` add up to all keys. They are written as `~*`, after which no pattern may
+    /// follow.
+    pub(super) fn simplify(&mut self) {
+        let is_all = |known: &KeyPattern| known.reads && known.writes && *known.pattern == *b"*";
+        self.keys.take_if(|keys| keys.iter().any(is_all));
+    }
+
     pub(super) fn is_all(&self) -> bool {
         self.keys.is_none() && self.databases == ALL_DATABASES && self.commands.is_all()
     }

@@ -114,7 +114,7 @@ fn rules_are_written_as_redis_does_and_make_the_same_user() {
             "on >a ~a* %R~b %W~b %R~c &x",
             "on #ca978112ca1bbdcafac231b39a23dc4da786eff8147c4e72b9807785afee48bb ~a* ~b %R~c resetchannels &x -@all",
         ),
-        ("+@all -@hash -@slow +hget", "unknown"),
+        ("+@all -@hash -@slow +hgett", "unknown"),
         ("+@all -@hash -@slow +GET -@HASH", "off resetchannels +@all -@slow +get -@hash"),
         (
             "+client|list +config|get +config +acl|list -acl",
@@ -130,7 +130,7 @@ fn rules_are_written_as_redis_does_and_make_the_same_user() {
         if written == "unknown" {
             assert_eq!(
                 wrong(given),
-                "Error in ACL SETUSER modifier '+hget': Unknown command or category name in ACL"
+                "Error in ACL SETUSER modifier '+hgett': Unknown command or category name in ACL"
             );
             continue;
         }

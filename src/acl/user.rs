@@ -9,7 +9,7 @@ use super::{
 use crate::{
     command::{Spec, spec::Access},
     proto::{Args, reply::ReplyWriter},
-    record::Db,
+    record::{Db, VALUE_SIZE_MAX},
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -65,7 +65,13 @@ impl User {
     /// If a rule is of a later release.
     pub fn with_rules(name: &[u8], rules: &[u8]) -> Result<Self, WrongRules> {
         let mut user = Self::new(name);
-        user.apply(rules.split(|byte| *byte == b' '))?;
+        // Earlier releases have stored patterns behind `~*`, which its long form allows.
+        let words = rules.split(|byte| *byte == b' ').map(|word| match word {
+            b"~*" => &b"%RW~*"[..],
+            b"(~*" => b"(%RW~*",
+            other => other,
+        });
+        user.apply_all(words)?;
         Ok(user)
     }
 
@@ -101,26 +107,61 @@ impl User {
     /// right.
     #[must_use]
     pub fn accepts(&self, password: &[u8]) -> bool {
-        let given = PasswordHash::of(password);
-        let right = self.passwords.iter().fold(false, |right, known| right | known.is(&given));
+        self.accepts_hash(&PasswordHash::of(password))
+    }
+
+    /// The same for the hash of a password.
+    #[must_use]
+    pub fn accepts_hash(&self, given: &PasswordHash) -> bool {
+        let right = self.passwords.iter().fold(false, |right, known| right | known.is(given));
         self.on && (self.nopass || right)
+    }
+
+    /// Whether somebody can log in as this user and change users. Without a password that takes a
+    /// certificate.
+    #[must_use]
+    pub fn is_administrator(&self, by_certificate: bool) -> bool {
+        let set_user = Spec::named(b"acl|setuser").expect("the table has it");
+        let can_log_in = self.on && (self.nopass || !self.passwords.is_empty() || by_certificate);
+        can_log_in && self.check(set_user, Args::NONE, Db::STRONG).is_ok()
     }
 
     /// Applies all rules, or none of them.
     ///
     /// # Errors
-    /// If one is wrong.
+    /// If one is wrong, or if [`User::with_rules`] would not make the same user of its stored text.
     pub fn apply<'a>(
         &mut self,
         words: impl IntoIterator<Item = &'a [u8]>,
     ) -> Result<(), WrongRules> {
         let mut changed = self.clone();
-        for rule in rules::joined(words)? {
-            changed.apply_rule(&rule).map_err(|error| WrongRules::of(&rule, error))?;
+        changed.apply_all(words)?;
+        let stored = changed.rules();
+        if stored.len() > VALUE_SIZE_MAX {
+            return Err(WrongRules::TooLong);
         }
-        let selectors = std::iter::once(&changed.root).chain(&changed.selectors);
-        changed.is_free = selectors.clone().any(Selector::is_all);
+        if Self::with_rules(&self.name, &stored).as_ref() != Ok(&changed) {
+            return Err(WrongRules::Unstorable);
+        }
         *self = changed;
+        Ok(())
+    }
+
+    /// Drops the rules about commands of Redis that do not exist here. They have no effect.
+    pub fn drop_absent_commands(&mut self) {
+        self.all_selectors_mut().for_each(|selector| selector.commands.drop_absent());
+    }
+
+    fn apply_all<'a>(
+        &mut self,
+        words: impl IntoIterator<Item = &'a [u8]>,
+    ) -> Result<(), WrongRules> {
+        for rule in rules::joined(words)? {
+            self.apply_rule(&rule).map_err(|error| WrongRules::of(&rule, error))?;
+        }
+        self.all_selectors_mut().for_each(Selector::simplify);
+        let is_free = self.all_selectors().any(Selector::is_all);
+        self.is_free = is_free;
         Ok(())
     }
 
@@ -209,6 +250,10 @@ impl User {
 
     fn all_selectors(&self) -> impl Iterator<Item = &Selector> {
         std::iter::once(&self.root).chain(&self.selectors)
+    }
+
+    fn all_selectors_mut(&mut self) -> impl Iterator<Item = &mut Selector> {
+        std::iter::once(&mut self.root).chain(&mut self.selectors)
     }
 
     fn flags(&self) -> impl Iterator<Item = &'static str> {

@@ -121,6 +121,19 @@ impl Users {
         self.by_name.values()
     }
 
+    /// Whether nobody could change users any more if those that `goes` names were removed, and `new` were
+    /// added. See [`User::is_administrator`].
+    #[must_use]
+    pub fn would_lock_out(
+        &self,
+        goes: impl Fn(&[u8]) -> bool,
+        new: Option<&User>,
+        by_certificate: bool,
+    ) -> bool {
+        let staying = self.iter().map(|user| &**user).filter(|user| !goes(user.name()));
+        !new.into_iter().chain(staying).any(|user| user.is_administrator(by_certificate))
+    }
+
     /// The rules of all users, as ACL LIST shows them.
     pub fn lines(&self) -> impl ExactSizeIterator<Item = Vec<u8>> {
         self.iter().map(|user| [b"user ", user.name(), b" ", &user.rules()[..]].concat())

@@ -298,11 +298,16 @@ impl Spec {
         request.iter().position(is_before).map_or(usize::MAX, |at| at + 1)
     }
 
-    /// SET returns what it overwrites only with GET.
+    /// SET and DELEX read the value only if they return or compare it. A comparison tells whether a guess is
+    /// right.
     fn access_of(&self, request: Args<'_>, access: Access) -> Access {
-        let is_get = |word: &[u8]| word.eq_ignore_ascii_case(b"get");
-        let plain = self.name == "set" && !request.from(3).iter().any(is_get);
-        if plain { Access::Overwrite } else { access }
+        let options = ["get", "ifeq", "ifne", "ifdeq", "ifdne"].map(str::as_bytes);
+        let reads = |word: &[u8]| options.iter().any(|option| word.eq_ignore_ascii_case(option));
+        match self.name {
+            "set" if !request.from(3).iter().any(reads) => Access::Overwrite,
+            "delex" if request.len() > 2 => Access::Take,
+            _ => access,
+        }
     }
 }
 

@@ -45,7 +45,7 @@ pub static TABLE: [Spec; COMMANDS] = numbered(specs! {
     "delex" -2 Data [1 0 1 Delete] "write fast" "string"
         "DELEX key [IFEQ|IFNE v|IFDEQ|IFDNE h]" "Delete the key if its value or digest matches; 1 if deleted, else 0"
         |s, a| key(s, a, strings::del_ex(s, a)?);
-    "digest" 2 Data [1 0 1 Look] "readonly fast" "string"
+    "digest" 2 Data [1 0 1 Read] "readonly fast" "string"
         "DIGEST key" "Return the XXH3 hash of the value, as IFDEQ and IFDNE take it"
         |s, a| key(s, a, Action::Digest);
     "mget" -2 Data [1 -1 1 Read] "readonly fast" "string"
