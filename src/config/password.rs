@@ -17,7 +17,7 @@ const SECRET: (&str, usize) = ("quorate-", 80);
 pub struct Password(String);
 
 impl Password {
-    /// Reads a file that holds nothing but the password, in one line.
+    /// Reads a file that holds nothing but the password, in one line. Warns of white space around it.
     ///
     /// # Errors
     /// Also if every user of the machine may read it.
@@ -30,7 +30,16 @@ impl Password {
             len if password.starts_with(SECRET.0) && len == SECRET.1 => {
                 "holds the secret of a cluster, which clients must not know"
             }
-            1..=SIZE_MAX => return Ok(Self(password.to_owned())),
+            1..=SIZE_MAX => {
+                if password.trim() != password {
+                    tracing::warn!(
+                        "the password in {} begins or ends with white space, which is part of it: clients \
+                         must send that too",
+                        path.display()
+                    );
+                }
+                return Ok(Self(password.to_owned()));
+            }
             _ => "has more than 512 characters",
         };
         Err(PasswordError::Wrong(path.to_owned(), wrong))
@@ -97,6 +106,7 @@ mod tests {
             assert_eq!(password.as_bytes(), b"open sesame");
             assert_eq!(format!("{password:?}"), "Password(..)");
         }
+        assert_eq!(read(" sesame \n").expect("valid").as_bytes(), b" sesame ");
         let (long, secret) = ("x".repeat(513), format!("quorate-{}", "x".repeat(72)));
         for (text, problem) in [
             ("", "is empty"),
