@@ -6,9 +6,12 @@ use std::{
 };
 
 use quorate::{
+    conn::Connection,
     limits::{Limits, Timing},
     members::Members,
-    node::{Access, Addresses, Append, ImagePart, LinkId, Node, NodeConfig, Origin, Proof},
+    node::{
+        Access, Addresses, Append, Connected, ImagePart, LinkId, Node, NodeConfig, Origin, Proof,
+    },
     record::NodeId,
     time::{Instant, Millis, Now},
     turn::{Appended, Storage, Transport, finish_turn},
@@ -174,6 +177,28 @@ fn an_open_node_serves_only_its_own_machine() {
     let link = bench.open(ELSEWHERE, None);
     assert!(bench.ask(link, b"GET a\n").starts_with("NOAUTH"));
     assert_eq!(bench.ask(link, b"AUTH secret\nPING\n"), "OK\nPONG\n");
+}
+
+#[test]
+fn a_client_of_another_machine_that_came_while_the_log_was_read_is_refused_too() {
+    let mut bench = Bench::new(Access::default(), None);
+    let addresses = Addresses { from: (ELSEWHERE, 5000).into(), to: (HERE, 9000).into() };
+    let links = vec![(LinkId(0), addresses, Some(Box::new(Connection::new())))];
+    bench.node.handle_connected(bench.now, Connected { links, count: 1 });
+    let found = bench.ask(0, b"PING\n");
+    assert!(found.starts_with("-DENIED"), "{found}");
+}
+
+#[test]
+fn an_administrator_needs_no_password_where_clients_have_certificates() {
+    for (asks_certificates, reply) in
+        [(true, "OK\nOK\n"), (false, "OK\nERR this would leave no user")]
+    {
+        let mut bench = Bench::new(Access { asks_certificates, ..Access::default() }, None);
+        let link = bench.open(HERE, None);
+        let found = bench.ask(link, b"ACL SETUSER joe on +@all\nACL SETUSER default off\n");
+        assert!(found.starts_with(reply), "{found}");
+    }
 }
 
 #[test]

@@ -15,7 +15,7 @@ use super::{
 };
 
 /// Holds the password, so that no list of processes shows it.
-const PASSWORD_VARIABLE: &str = "QUORATE_PASSWORD";
+pub(super) const PASSWORD_VARIABLE: &str = "QUORATE_PASSWORD";
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Login and TLS")]

@@ -1,6 +1,6 @@
 //! The flags of a node that other machines reach.
 
-use std::{net::SocketAddr, path::PathBuf};
+use std::{env, net::SocketAddr, path::PathBuf};
 
 use clap::Args;
 use quorate::{
@@ -12,7 +12,9 @@ use quorate::{
 };
 use tracing::warn;
 
-use super::{failure::Failure, node_flags::NodeFlags, tls_flags::TlsFlags};
+use super::{
+    failure::Failure, login::PASSWORD_VARIABLE, node_flags::NodeFlags, tls_flags::TlsFlags,
+};
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Other machines")]
@@ -59,6 +61,7 @@ impl Network {
             (if error.may_pass() { Failure::Remote } else { Failure::Refused })(error.to_string())
         })?;
         let password = self.password()?;
+        warn_of_password_variable(password.as_ref());
         let tls = self.tls.options()?;
         let protection = Protection {
             members: tls.is_some(),
@@ -72,7 +75,8 @@ impl Network {
             warn!("--trust-network: whoever reaches this node can read and change all data");
         }
         let access = Access { trusts_network: self.trust_network, ..Access::default() };
-        Ok((config, AccessOptions { access, password, tls }))
+        let resets_default_user = node.reset_default_user;
+        Ok((config, AccessOptions { access, password, resets_default_user, tls }))
     }
 
     pub(super) fn password(&self) -> Result<Option<Password>, Failure> {
@@ -127,6 +131,19 @@ impl Network {
                 )))
             }
         }
+    }
+}
+
+/// Images of other servers take their password from a variable. Here it is that of the subcommands, and is
+/// often set in the shell that starts a node.
+fn warn_of_password_variable(password: Option<&Password>) {
+    let given = env::var_os(PASSWORD_VARIABLE).filter(|given| !given.is_empty());
+    if given.is_some_and(|given| Some(given.as_encoded_bytes()) != password.map(Password::as_bytes))
+    {
+        warn!(
+            "the variable {PASSWORD_VARIABLE} does not set the password of a node, only subcommands log in with it; \
+             put the password into a file, and name that with --password-file or QUORATE_PASSWORD_FILE"
+        );
     }
 }
 

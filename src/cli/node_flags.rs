@@ -47,6 +47,11 @@ pub(super) struct NodeFlags {
     /// have. The last writes may be lost. Use it for the nodes that `quorate status` names
     #[arg(long = "cold-start")]
     disaster_start: bool,
+
+    /// Get back in after a lost password or wrong rules: let the user default do everything again, at all
+    /// nodes, with the password of --password-file. Other users stay
+    #[arg(long)]
+    pub(super) reset_default_user: bool,
 }
 
 const SUSPECT_MS: std::ops::RangeInclusive<u64> = Timing::SILENCE_MIN.0..=Timing::SILENCE_MAX.0;

@@ -17,6 +17,10 @@ impl Connection {
         (self.only_pages, self.login) = (true, Login::Nobody);
     }
 
+    pub const fn serves_only_pages(&self) -> bool {
+        self.only_pages
+    }
+
     pub(super) fn is_http(&self, bytes: &[u8], limits: &Limits) -> bool {
         let is_first = self.dialect == Dialect::Detect && self.replies.is_new();
         self.only_pages || (is_first && http::begins_request(bytes, limits.line_size_max))

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Connection, Host, Transaction};
+use super::{Connection, Host, Pause, Transaction};
 use crate::{
     acl::{Context, DEFAULT_USER, Denial, Denied, Login, LoginError, User},
     command::{Command, CommandError, Spec},
@@ -27,6 +27,13 @@ impl Connection {
     /// Its owner says who it is: at its beginning, and when users have changed.
     pub fn set_login(&mut self, login: Login) {
         self.login = login;
+    }
+
+    /// No request begins until [`Connection::resume`].
+    pub fn defer(&mut self) {
+        if !self.closing {
+            self.paused.get_or_insert(Pause { size: usize::MAX, places: usize::MAX });
+        }
     }
 
     /// Limits for requests: small ones until the client has logged in.

@@ -58,6 +58,8 @@ impl Node {
         if !planted(Mutant::UsersNotReread) {
             self.read_changed_users(now);
         }
+        self.run_admission(now);
+        self.run_catch_up();
         self.expect_expiry(now);
         self.deliver(now);
         self.end_turn_of_scripts(now);

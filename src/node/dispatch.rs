@@ -235,6 +235,7 @@ impl Node {
             Frame::State { nonce, first, ballots, digests } => {
                 expected(paxos.on_state(ctx, from, (nonce, first), ballots, digests))?;
             }
+            Frame::Users { trust, digest } => self.on_users(from, trust, digest)?,
             Frame::Known { member, incarnation } => self.on_known(now, member, incarnation),
             Frame::Answers { id, db: Db::STRONG, entries, .. } => {
                 expected(paxos.on_answers(ctx, from, id, entries))?;

@@ -45,6 +45,8 @@ pub struct Access {
     pub members_prove: bool,
     /// Clients on other hosts may do what the default user may, even if that has no password.
     pub trusts_network: bool,
+    /// Clients are asked for certificates, so a user without a password can log in.
+    pub asks_certificates: bool,
     /// Connections to this port get pages without a login, and nothing else.
     pub http_port: Option<u16>,
 }

@@ -117,6 +117,8 @@ impl Node {
             self.sweep_leftovers();
         }
         self.checkpoint.recover(found.checkpoint_size, found.log_size);
+        self.accounts.on_recovered(&found, self.formation.kept().is_some());
+        self.observer.is_catching_up = self.formation.has_formed() && self.members.len() > 1;
         self.maybe_form();
         self.read_changed_users(now);
         self.hearing = Hearing::new(found.history, lost, found.disaster);

@@ -31,9 +31,9 @@ use crate::{
         admin::{observer::Observer, stats::Stats},
         capacity::Capacity,
         client::{
-            Input, accounts::Accounts, background::Background, fan_out::FanOuts, inquiry::Inquiry,
-            locate::Locates, rename::Renames, scripts::Scripts, sleep::Sleeps,
-            strangers::Strangers, wait::Waits,
+            Input, accounts::Accounts, admission::Admission, background::Background,
+            fan_out::FanOuts, inquiry::Inquiry, locate::Locates, rename::Renames, scripts::Scripts,
+            sleep::Sleeps, strangers::Strangers, wait::Waits,
         },
         ctx::Ctx,
         deliver::Overfull,
@@ -176,7 +176,7 @@ impl Node {
             locates: Locates::default(),
             background: Background::default(),
             sleeps: Sleeps::default(),
-            accounts: Accounts::default(),
+            accounts: Accounts::new(Admission::new(members.len() > 1, timing.request)),
             strangers: Strangers::default(),
             observer: Observer::new(&limits, synced, access),
             capacity: Capacity::default(),
@@ -324,9 +324,13 @@ impl Node {
             self.refill(link);
         }
         match self.links.end(link) {
-            Some(End::Client { connection, .. }) => connection.output_parts(),
+            Some(End::Client { connection, .. })
+                if !self.accounts.admission.holds() || connection.serves_only_pages() =>
+            {
+                connection.output_parts()
+            }
             Some(End::Peer(peer)) if !held => [peer.out.pending(), &[], &[]],
-            Some(End::Peer(_)) | None => [&[]; 3],
+            Some(End::Client { .. } | End::Peer(_)) | None => [&[]; 3],
         }
     }
 

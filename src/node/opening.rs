@@ -26,7 +26,8 @@ impl Node {
         if only_pages {
             connection.serve_only_pages();
         }
-        let (wrote, client_info) = (Wrote::default(), ClientInfo::new(addresses, now));
+        let login = self.accounts.login_facts(now, None);
+        let (wrote, client_info) = (Wrote::default(), ClientInfo::new(addresses, now, login));
         let asked = Asked::default();
         let end = End::Client {
             connection,
@@ -80,17 +81,14 @@ impl Node {
             self.accepted.push(link);
             return self.read_frames(now, link, rest);
         }
-        let Some(End::Client { fresh, client_info, proof, .. }) = self.links.end_mut(link) else {
+        let Some(End::Client { fresh, client_info, .. }) = self.links.end_mut(link) else {
             return;
         };
         *fresh = false;
-        let (from, proof) = (client_info.addresses.from.ip(), proof.clone());
+        let from = client_info.addresses.from.ip();
         let reserved = if accounts::is_local(from) { 0 } else { self.limits.clients_reserved() };
         if self.client_count() + reserved > self.observer.settings.clients_max {
             return self.turn_away(link);
-        }
-        if self.is_unprotected(from, proof.as_ref()) {
-            return self.reject(link, accounts::NOT_PROTECTED);
         }
         self.run_client(now, link, Input::Bytes(bytes));
     }

@@ -133,6 +133,7 @@ impl Node {
         due.maybe(self.removal.next_timer());
         due.maybe(self.sleeps.next_timer());
         due.maybe(self.strangers.next_timer());
+        due.maybe(self.accounts.admission.next_timer());
         due.maybe(self.capacity.eviction.due_at);
         due.get()
     }
@@ -158,6 +159,9 @@ impl Node {
                 }
             }
         };
+        if matches!(due, Due::GiveUp | Due::Silent(_)) {
+            self.accounts.admission.on_silence();
+        }
         match due {
             Due::Nothing => {}
             Due::Dial if is_apart => self.on_unreachable(now, id),

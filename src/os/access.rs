@@ -1,20 +1,35 @@
 //! Who may connect to a node, and how they prove who they are.
 
-use crate::{config::Password, node::Access, tls::TlsOptions};
+use crate::{
+    config::Password,
+    node::{Access, Node},
+    tls::TlsOptions,
+};
 
 #[derive(Debug, Default)]
 pub struct AccessOptions {
     pub access: Access,
     /// The password of the user `default`.
     pub password: Option<Password>,
+    /// See [`Node::reset_default_user`].
+    pub resets_default_user: bool,
     /// With these, a node must prove to be a member ([`Access::members_prove`]).
     pub tls: Option<TlsOptions>,
 }
 
 impl AccessOptions {
+    /// Comes before the log is replayed.
+    pub(super) fn give_credentials(&self, node: &mut Node, seed: [u8; 32]) {
+        node.set_credentials(self.password.as_ref().map(Password::as_bytes), seed);
+        if self.resets_default_user {
+            node.reset_default_user();
+        }
+    }
+
     /// What the node must know of it.
-    pub(super) const fn of_node(&self) -> Access {
+    pub(super) fn of_node(&self) -> Access {
         let members_prove = self.access.members_prove || self.tls.is_some();
-        Access { members_prove, ..self.access }
+        let asks_certificates = self.tls.as_ref().is_some_and(TlsOptions::asks_clients);
+        Access { members_prove, asks_certificates, ..self.access }
     }
 }

@@ -33,7 +33,7 @@ use super::{
     tokens::{LISTENERS, RESERVED, SIGNALS, WAKER},
 };
 use crate::{
-    config::{Fsync, Password},
+    config::Fsync,
     limits::{Limits, Timing},
     members::{MemberAddress, Members},
     node::{Measured, Node, NodeConfig, Origin},
@@ -127,8 +127,7 @@ impl Reactor {
             seed: clock::seed()?,
         };
         let mut node = Node::new(config, now);
-        let password = access.password.as_ref().map(Password::as_bytes);
-        node.set_credentials(password, clock::password_seed()?);
+        access.give_credentials(&mut node, clock::password_seed()?);
         let loading = Loading::begin(clock);
         let early_clients = EarlyClients {
             poll: &mut poll,

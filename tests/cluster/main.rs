@@ -5,6 +5,7 @@
 //! skip it; other tests cover the same behaviour without the tool.
 
 mod addresses;
+mod admission;
 mod backups;
 mod certificates;
 mod common;

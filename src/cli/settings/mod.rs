@@ -30,7 +30,7 @@ use super::{
 };
 
 /// They are for one start, and a variable or a file is there at each.
-const FOR_ONE_START: [&str; 2] = ["cold-start", "repair"];
+const FOR_ONE_START: [&str; 3] = ["cold-start", "repair", "reset-default-user"];
 const SWITCH_WORDS: [[&str; 5]; 2] =
     [["true", "1", "yes", "y", "on"], ["false", "0", "no", "n", "off"]];
 const PORT: &str = "port";

@@ -59,18 +59,14 @@ impl Running {
 
     fn reload_password(&mut self, loaded: &Loaded, node: &mut Node) {
         match loaded.network.password() {
-            Ok(Some(password)) if Some(&password) != self.password.as_ref() => {
-                if node.set_password(password.as_bytes()) {
+            Ok(Some(password)) => {
+                node.set_password(password.as_bytes());
+                if Some(&password) != self.password.as_ref() && !node.has_stored_default_user() {
                     info!("password changed");
-                } else {
-                    warn!(
-                        "the new password file has no effect: the user default was changed by a command; use \
-                         CONFIG SET requirepass"
-                    );
                 }
                 self.password = Some(password);
             }
-            Ok(_) => {}
+            Ok(None) => {}
             Err(failure) => error!("the password stays as it was: {failure}"),
         }
     }

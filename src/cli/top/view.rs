@@ -62,8 +62,7 @@ struct Reputation {
 impl Reputation {
     fn of(all: &[Seen<'_>], name: &str) -> Self {
         let members = all.iter().filter_map(Seen::sample).flat_map(Sample::members);
-        let told: Vec<_> =
-            members.filter(|member| member.name == name && member.lacks.is_some()).collect();
+        let told: Vec<_> = members.filter(|member| member.name == name).collect();
         Self {
             lag: told.iter().filter_map(|member| member.lacks).max(),
             behind: told.iter().any(|member| member.behind),

@@ -144,7 +144,7 @@ impl Node {
             "peer_catching_up",
             "Whether it may lack more than its lag in records and bytes.",
         )
-        .by("peer", each(|peer| (!peer.is_whole()).into()));
+        .by("peer", each(|peer| (!peer.is_whole() || !peer.live).into()));
         out.begin("peer_lag_records", "Records that it has not acknowledged.")
             .by("peer", each(|peer| peer.outbox.frames()));
         out.begin("peer_lag_bytes", "Bytes that it has not acknowledged.")

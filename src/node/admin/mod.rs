@@ -1,5 +1,6 @@
 //! What operators ask for: INFO, STATUS, metrics and pages, the slow log, latencies, memory and MONITOR.
 
+mod catch_up;
 pub(crate) mod count;
 pub(crate) mod expiry;
 pub(crate) mod histogram;

@@ -25,7 +25,7 @@ use crate::{
             monitor::Feed,
             slow_log::{Asker, SlowLog},
         },
-        peers::reach::Reach,
+        peers::reach::ReachLog,
     },
     time::{Instant, Now},
 };
@@ -39,7 +39,9 @@ pub(crate) struct Observer {
     pub(crate) acl_log: AclLog,
     pub(crate) latency: Latency,
     pub(crate) feed: Feed,
-    pub(crate) reach: Reach,
+    pub(crate) reach: ReachLog,
+    /// This node has been away, and its copy may lack what was written meanwhile.
+    pub(crate) is_catching_up: bool,
     /// Who waits for CONFIG REWRITE.
     pub(crate) rewrites: Vec<(LinkId, Ticket)>,
     /// By [`Spec::number`].
@@ -73,7 +75,8 @@ impl Observer {
             acl_log: AclLog::default(),
             latency: Latency::default(),
             feed: Feed::default(),
-            reach: Reach::default(),
+            reach: ReachLog::default(),
+            is_catching_up: false,
             rewrites: Vec::new(),
             calls: vec![Calls::default(); Spec::COUNT],
             errors: BTreeMap::new(),

@@ -8,6 +8,8 @@ use crate::{
         LinkId, Node,
         admin::status::{Part, Slots},
         capacity,
+        client::entrance::NO_USERS,
+        links::End,
     },
     proto::http::{Get, Page, Refusal},
     record::Db,
@@ -18,12 +20,19 @@ const SLOW_SHOWN: usize = 10;
 
 impl Node {
     pub(crate) fn serve_page(&mut self, now: Now, (link, ticket): (LinkId, Ticket), get: Get) {
+        // Without users nobody has logged in.
+        let is_open = match self.links.end(link) {
+            Some(End::Client { connection, .. }) => connection.serves_only_pages(),
+            Some(End::Peer(_)) | None => false,
+        };
+        let is_refused = self.accounts.admission.refuses() && !is_open;
         let page = match get.page {
+            Page::Health => Ok("ok\n".to_owned()),
+            _ if is_refused => Err(NO_USERS.to_owned()),
             Page::Home => Ok(include_str!("status.html").to_owned()),
             Page::Script => Ok(include_str!("status.js").to_owned()),
             Page::Status => Ok(self.status_json(now)),
             Page::Metrics => Ok(self.metrics(now)),
-            Page::Health => Ok("ok\n".to_owned()),
             Page::Ready => self.unready(now).map_or_else(|| Ok("ok\n".to_owned()), Err),
         };
         self.reply(link, ticket, |reply| match &page {
@@ -88,7 +97,7 @@ impl Node {
                 "state": self.state(now, peer),
                 "up": peer.live,
                 "slots_led": slots.led_by(peer.id),
-                "catching_up": !peer.is_whole(),
+                "catching_up": !peer.is_whole() || !peer.live,
                 "lag_bytes": peer.outbox.len(),
                 "lag_ms": self.stats.lags.get(at).map(|lag| lag.age(now.mono, peer).0),
                 "clock_offset_ms": self.peers.clock.offset_ms(peer.id),

@@ -27,11 +27,12 @@ pub(super) enum Kind {
     CertificateExpires,
     AuthorityExpires,
     Displaced,
+    CatchingUp,
 }
 
 impl Kind {
     /// In the order of their declaration.
-    pub(super) const NAMES: [&str; 12] = [
+    pub(super) const NAMES: [&str; 13] = [
         "stuck",
         "no_majority",
         "member_down",
@@ -44,6 +45,7 @@ impl Kind {
         "certificate_expires",
         "authority_expires",
         "displaced",
+        "catching_up",
     ];
 
     pub(super) const fn name(self) -> &'static str {
@@ -56,6 +58,7 @@ impl Kind {
             Self::NoMajority | Self::MemberDown => None,
             Self::Stuck => Some("stuck"),
             Self::Displaced => Some("displaced"),
+            Self::CatchingUp => Some("copy"),
             Self::ClockWrong => Some("clock"),
             Self::DiskLow | Self::DiskFull => Some("disk"),
             Self::MemoryLow | Self::MemoryFull => Some("memory"),
@@ -102,7 +105,9 @@ impl Node {
             let text = "disaster recovery start since this node started: the last acknowledged writes may be lost";
             (Kind::DisasterStart, text.to_owned())
         });
-        let all = [stuck.or_else(|| self.member_problem()), clock, disaster].into_iter().flatten();
+        let behind = self.catch_up_problem().map(|text| (Kind::CatchingUp, text.to_owned()));
+        let all = [stuck.or_else(|| self.member_problem()), clock, disaster, behind];
+        let all = all.into_iter().flatten();
         all.chain(self.shortages(now)).map(|(kind, text)| Problem { kind, text }).collect()
     }
 
@@ -114,6 +119,7 @@ impl Node {
         // Where disk or memory are short, all nodes are alike, and must go on serving reads.
         let keeps_away = |problem: &Problem| match problem.kind {
             Kind::DiskFull => self.capacity.disk.is_cut_off && self.members.len() > 1,
+            Kind::CatchingUp => true,
             kind => kind.is_critical() && kind != Kind::MemoryFull,
         };
         let problem = self.problems(now).into_iter().find(keeps_away);

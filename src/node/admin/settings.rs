@@ -1,6 +1,6 @@
 //! Settings that the driver changes or saves while the node runs.
 
-use crate::{acl::DEFAULT_USER, command::parameters::Settings, node::Node, record::Db};
+use crate::{command::parameters::Settings, node::Node};
 
 impl Node {
     pub const fn settings(&self) -> &Settings {
@@ -11,14 +11,6 @@ impl Node {
         self.observer.settings = settings;
         self.observer.slow_log.trim(&settings);
         self.capacity.eviction.is_asked = true;
-    }
-
-    /// Replaces the password of [`Node::set_credentials`]. False if it has no effect, because the
-    /// cluster has its own rules for the default user.
-    pub fn set_password(&mut self, password: &[u8]) -> bool {
-        self.accounts.users.set_initial(Some(password));
-        self.replica.changed_users.push(DEFAULT_USER.into());
-        self.replica.store.get(Db::USERS, DEFAULT_USER).is_none_or(|rules| rules.value.is_none())
     }
 
     /// Whether a client waits for CONFIG REWRITE. The driver then calls [`Node::handle_rewritten`].

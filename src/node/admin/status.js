@@ -31,8 +31,9 @@ const row = (cells, tone) => element("tr", cells.map((cell) => element("td", cel
 const notice = (tone, title, text) => element("p", [element("b", title), text], tone);
 const figure = (name, value, note) => element("div", [small(name), element("b", value), small(note)]);
 
-function lag({ lag_bytes, lag_ms, catching_up }) {
+function lag({ up, lag_bytes, lag_ms, catching_up }) {
   if (lag_bytes == null) return NONE;
+  if (!up) return "unknown";
   return [catching_up ? "must catch up" : bytes(lag_bytes), small(lag_ms ? `for ${time(lag_ms)}` : "")];
 }
 

@@ -128,7 +128,7 @@ impl Node {
             match self.peers.iter().find(|peer| peer.id == member) {
                 Some(peer) => {
                     let state = self.state(now, peer);
-                    let lag = lag(peer);
+                    let lag = lag(now, peer);
                     line(format_args!(
                         "member     {member} {name}: {state}, leads {leads} slots, {lag}"
                     ));
@@ -153,12 +153,13 @@ impl Node {
     }
 }
 
-/// How much a peer has not acknowledged. If the outbox overflowed, a repair pass sends the rest.
-fn lag(peer: &Peer) -> String {
+/// How much a peer has not acknowledged. If the outbox overflowed, a repair pass sends the rest. What a peer
+/// out of reach lacks is not known: other nodes write too, and it may come back with an empty disk.
+fn lag(now: Now, peer: &Peer) -> String {
     let lag = peer.outbox.len();
     match (peer.outbox.is_behind(), peer.live) {
-        (false, _) => format!("{lag} bytes behind"),
+        (_, false) => format!("not heard for {} s", now.mono.since(peer.heard).0 / 1000),
+        (false, true) => format!("{lag} bytes behind"),
         (true, true) => format!("{lag} bytes behind, catching up"),
-        (true, false) => format!("{lag} bytes behind, must catch up"),
     }
 }

@@ -3,12 +3,23 @@
 //! Each user is a record of its own database, whose value is the user's rules. So a change reaches all
 //! nodes as a write in database 2 does, and of two changes of one user the later one wins.
 
-use std::net::IpAddr;
+use std::{collections::BTreeMap, net::IpAddr};
+
+use xxhash_rust::xxh3::xxh3_128;
 
 use crate::{
-    acl::{Login, Passwords, User, Users},
-    node::{LinkId, Node, Proof, links::End},
-    record::Db,
+    acl::{DEFAULT_USER, Login, PasswordHash, Passwords, User, Users},
+    log::Loss,
+    node::{
+        Found, LinkId, Node, Proof,
+        client::{
+            admission::{Admission, Stage},
+            state::LoginFacts,
+        },
+        hlc_ms,
+        links::End,
+    },
+    record::{Db, Record, Version},
     time::{Instant, Millis, Now},
 };
 
@@ -26,20 +37,61 @@ pub(crate) const NOT_PROTECTED: &str = "DENIED this node takes clients from othe
 pub(crate) struct Accounts {
     pub(crate) users: Users,
     pub(crate) passwords: Passwords,
+    pub(crate) admission: Admission,
+    pub(super) pending: Pending,
+    /// The start has found that any part of the disk may be lost.
+    pub(super) is_damaged: bool,
+    /// All members can read rules about commands of Redis that do not exist here.
+    pub(super) keeps_absent_commands: bool,
+    /// By stored user: a hash of its name and version.
+    hashes: BTreeMap<Box<[u8]>, u128>,
+    /// The exclusive or of them.
+    digest: u128,
     quiet_until: Instant,
 }
 
-impl Default for Accounts {
-    fn default() -> Self {
-        Self {
-            users: Users::default(),
-            passwords: Passwords::new([0; 32]),
-            quiet_until: Instant::ZERO,
-        }
-    }
+/// What [`super::default_user`] is to do once this node has the users of its cluster.
+#[derive(Clone, Debug, Default, Hash)]
+pub(super) struct Pending {
+    pub(super) reset: bool,
+    /// The password of the file, which was not compared with the stored user yet.
+    pub(super) password: Option<PasswordHash>,
 }
 
 impl Accounts {
+    pub(crate) fn new(admission: Admission) -> Self {
+        Self {
+            users: Users::default(),
+            passwords: Passwords::new([0; 32]),
+            admission,
+            pending: Pending::default(),
+            is_damaged: false,
+            keeps_absent_commands: false,
+            hashes: BTreeMap::new(),
+            digest: 0,
+            quiet_until: Instant::ZERO,
+        }
+    }
+
+    /// The same at members that have the same stored users; 0 without any.
+    pub(super) const fn digest(&self) -> u128 {
+        self.digest
+    }
+
+    /// What a start has found. `has_formed` is whether the log says that the cluster has formed.
+    pub(crate) fn on_recovered(&mut self, found: &Found, has_formed: bool) {
+        self.is_damaged = found.loss == Loss::More;
+        if found.disaster || has_formed {
+            self.admission.trust_disk();
+        }
+    }
+
+    /// Those of a login that happens now.
+    pub(crate) fn login_facts(&self, now: Now, password: Option<&[u8]>) -> LoginFacts {
+        let at_ms = (self.admission.stage() == Stage::Current).then_some(now.wall_ms);
+        LoginFacts { at_ms, password: password.map(PasswordHash::of) }
+    }
+
     /// Who a connection is at its beginning, and after RESET. One with a certificate is never the
     /// default user by default.
     pub(crate) fn first_login(&self, proof: Option<&Proof>) -> Login {
@@ -53,18 +105,41 @@ impl Accounts {
     pub(crate) fn has_password(&self) -> bool {
         !self.users.default_user().takes_any_password()
     }
+
+    /// Takes a user's record. Returns whether the user is another one than before.
+    fn read(&mut self, name: &[u8], record: Option<Record<'_>>) -> bool {
+        let before = self.users.get(name).cloned();
+        self.digest ^= self.hashes.remove(name).unwrap_or(0);
+        if let Some(Record { version, value: Some(rules), .. }) = record {
+            let hash = xxh3_128(&[name, &version.to_bits().to_le_bytes()].concat());
+            self.hashes.insert(name.into(), hash);
+            self.digest ^= hash;
+            self.users.put(User::with_rules(name, rules).unwrap_or_else(|wrong| {
+                let shown = String::from_utf8_lossy(name);
+                tracing::error!(user = ?shown, "user turned off: this release does not know its rules: {wrong}");
+                User::new(name)
+            }));
+        } else {
+            self.users.remove(name);
+        }
+        self.users.get(name) != before.as_ref()
+    }
+
+    /// Whether a connection would be let in as its user today.
+    fn still_admits(&self, login: &Login, facts: &LoginFacts, proof: Option<&Proof>) -> bool {
+        match facts.password {
+            Some(hash) => self.users.get(login.name()).is_some_and(|user| user.accepts_hash(&hash)),
+            None => *login == Login::Nobody || self.first_login(proof).name() == login.name(),
+        }
+    }
 }
 
 impl Node {
     /// Sets the password that the default user has until the cluster gives it another one, and the seed
     /// of passwords for ACL GENPASS. This comes before the log is replayed.
     pub fn set_credentials(&mut self, password: Option<&[u8]>, seed: [u8; 32]) {
-        self.accounts = Accounts {
-            users: Users::new(password),
-            passwords: Passwords::new(seed),
-            ..Accounts::default()
-        };
-        self.observer.settings.has_password = self.accounts.has_password();
+        self.accounts.passwords = Passwords::new(seed);
+        password.into_iter().for_each(|password| self.set_password(password));
     }
 
     /// Reads the rules of users that have changed, and applies them to open connections.
@@ -74,20 +149,16 @@ impl Node {
         if changed.is_empty() {
             return;
         }
+        let mut times = BTreeMap::new();
         for name in changed {
             let record = self.replica.store.get(Db::USERS, &name);
-            let Some(rules) = record.and_then(|record| record.value) else {
-                self.accounts.users.remove(&name);
-                continue;
-            };
-            let user = User::with_rules(&name, rules).unwrap_or_else(|wrong| {
-                let name = String::from_utf8_lossy(&name).into_owned();
-                tracing::error!(user = ?name, "user turned off: this release does not know its rules: {wrong}");
-                User::new(name.as_bytes())
-            });
-            self.accounts.users.put(user);
+            // What a client of this node has changed is in the list of users already.
+            if self.accounts.read(&name, record) {
+                times.insert(name, record.map_or(0, |record| self.time_of(record.version)));
+            }
         }
         self.observer.settings.has_password = self.accounts.has_password();
+        self.check_late_logins(now, &times);
         let mut gone = Vec::new();
         for (link, end) in self.links.iter_mut() {
             let End::Client { connection, .. } = end else { continue };
@@ -103,6 +174,46 @@ impl Node {
                 self.close(now, link);
             }
         }
+    }
+
+    /// When a version was assigned, by this node's clock.
+    fn time_of(&self, version: Version) -> u64 {
+        let offset_ms = self.peers.clock.offset_ms(version.node()).unwrap_or(0);
+        hlc_ms(version.hlc()).saturating_add_signed(offset_ms.saturating_neg())
+    }
+
+    /// Whoever is logged in stays so when a password changes. That is not for those who came after the change,
+    /// and were let in because this node had not heard of it. `times` tell when each user was changed.
+    fn check_late_logins(&mut self, now: Now, times: &BTreeMap<Box<[u8]>, u64>) {
+        let (mut outdated, mut logged_out) = (Vec::new(), Vec::new());
+        for (link, end) in self.links.iter_mut() {
+            let End::Client { connection, client_info, proof, .. } = end else { continue };
+            let (login, facts) = (connection.login(), client_info.login);
+            let name = match (login, &*proof) {
+                (Login::Nobody, Some(Proof::User(name))) => name.as_bytes(),
+                (Login::Nobody, _) => DEFAULT_USER,
+                _ => login.name(),
+            };
+            let is_late = |changed_ms: &u64| facts.at_ms.is_none_or(|at_ms| at_ms > *changed_ms);
+            if !times.get(name).is_some_and(is_late) || connection.serves_only_pages() {
+                continue;
+            }
+            if connection.last().is_none() && facts.password.is_none() {
+                // It has done nothing yet, so it begins anew.
+                let was_in = *login != Login::Nobody;
+                connection.set_login(self.accounts.first_login(proof.as_ref()));
+                client_info.is_let_in = false;
+                logged_out.extend(was_in.then_some(link));
+            } else if !self.accounts.still_admits(login, &facts, proof.as_ref()) {
+                outdated.push(link);
+            }
+        }
+        logged_out.into_iter().for_each(|link| self.expect_login(now, link));
+        if !outdated.is_empty() {
+            let clients = outdated.len();
+            tracing::warn!(clients, "clients closed: they logged in by rules that were outdated");
+        }
+        outdated.into_iter().for_each(|link| self.close(now, link));
     }
 
     /// The rules of all users, as ACL LIST shows them.

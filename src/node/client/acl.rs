@@ -7,10 +7,16 @@ use crate::{
         op::{Action, Answer, Op},
     },
     conn::{Connection, Done},
-    node::client::{executor::Executor, list},
+    node::{
+        client::{executor::Executor, list},
+        peers::NO_PEER_MET,
+    },
     proto::{Args, reply::ReplyWriter},
     record::Db,
 };
+
+const LOCKS_OUT: &str = "ERR this would leave no user who can log in and run ACL SETUSER, and users outlive a \
+    restart; first create one, as in ACL SETUSER admin on >password ~* +@all";
 
 impl Executor<'_> {
     pub(super) fn acl(&mut self, db: Db, ask: AclAsk<'_>, reply: &mut ReplyWriter<'_>) -> Done {
@@ -58,6 +64,13 @@ impl Executor<'_> {
             reply.error(format_args!("ERR {wrong}"));
             return Done::Now(None);
         }
+        if !self.accounts.keeps_absent_commands {
+            user.drop_absent_commands();
+        }
+        if let Some(refusal) = self.users_refusal(|other| other == name, Some(&user)) {
+            refusal.write(reply);
+            return Done::Now(None);
+        }
         let answer = self.local(Db::USERS, &Op::new(name, Action::set(&user.rules())));
         if matches!(answer, Answer::Ok) {
             // The next request of the connection may need the change.
@@ -71,6 +84,12 @@ impl Executor<'_> {
     fn delete_users(&mut self, names: Args<'_>, reply: &mut ReplyWriter<'_>) -> Done {
         if names.iter().any(|name| name == DEFAULT_USER) {
             reply.error("ERR The 'default' user cannot be removed");
+            return Done::Now(None);
+        }
+        if let Some(refusal) =
+            self.users_refusal(|name| names.iter().any(|gone| gone == name), None)
+        {
+            refusal.write(reply);
             return Done::Now(None);
         }
         let mut deleted = 0;
@@ -89,6 +108,25 @@ impl Executor<'_> {
         }
         reply.integer(deleted);
         Done::Now(self.all_durable())
+    }
+
+    /// The error if the users that `goes` names may not be replaced by `new`.
+    fn users_refusal(
+        &self,
+        goes: impl Fn(&[u8]) -> bool,
+        new: Option<&User>,
+    ) -> Option<Answer<'static>> {
+        let (users, by_certificate) = (&self.accounts.users, self.asks_certificates);
+        // Who is still connected after a lock-out may do anything that leads back.
+        let locks_out = users.would_lock_out(goes, new, by_certificate)
+            && !users.would_lock_out(|_| false, None, by_certificate);
+        self.change_refusal().or_else(|| locks_out.then(|| Answer::Error(LOCKS_OUT.into())))
+    }
+
+    /// The error if this node makes no change of users and no flush now.
+    pub(super) fn change_refusal(&self) -> Option<Answer<'static>> {
+        let unmet = || Answer::Error(NO_PEER_MET.into());
+        self.peers.refusal().or_else(|| self.accounts.admission.refuses_changes().then(unmet))
     }
 
     /// CONFIG SET requirepass: the password of the default user; none if it is empty.

@@ -17,6 +17,7 @@ use crate::{
             Asker, Command, Host, Note, Request, Spec,
             accounts::Accounts,
             background::{Job, Kind},
+            entrance::NO_USERS,
             fan_out::FanOuts,
             inquiry::{About, Inquiry},
             rename::Renames,
@@ -65,6 +66,8 @@ pub(super) struct Executor<'a> {
     pub(super) capacity: &'a mut Capacity,
     pub(super) accounts: &'a mut Accounts,
     pub(super) proof: Option<&'a Proof>,
+    /// A user without a password can log in.
+    pub(super) asks_certificates: bool,
     pub(super) client_info: ClientInfo,
     pub(super) clients: usize,
     pub(super) blocked: usize,
@@ -110,7 +113,7 @@ impl Host for Executor<'_> {
     #[inline(always)]
     fn is_direct(&self, db: Db, op: &Op<'_>) -> bool {
         let is_observed = self.observer.feed.is_on() || self.observer.settings.slower_than_us == 0;
-        !is_observed && self.needs_nobody(db, op)
+        !is_observed && !self.accounts.admission.refuses() && self.needs_nobody(db, op)
     }
 
     #[inline(always)]
@@ -147,17 +150,24 @@ impl Host for Executor<'_> {
         });
     }
 
+    #[inline]
+    fn refusal(&self) -> Option<String> {
+        self.accounts.admission.refuses().then(|| NO_USERS.to_owned())
+    }
+
     fn before_login(&self) -> Login {
         self.accounts.first_login(self.proof)
     }
 
     fn log_in(&mut self, user: Option<&[u8]>, password: &[u8]) -> Result<Login, LoginError> {
-        match self.proof {
+        let login = match self.proof {
             Some(Proof::User(holder)) => {
                 self.accounts.users.log_in_from(holder.as_bytes(), user, password)
             }
             Some(Proof::Member) | None => self.accounts.users.log_in(user, password),
-        }
+        }?;
+        self.client_info.login = self.accounts.login_facts(self.now, Some(password));
+        Ok(login)
     }
 
     fn renewed(&self, login: &Login) -> Option<Login> {
@@ -377,7 +387,7 @@ impl Executor<'_> {
             self.quorum.flush(&mut ctx, ReplyTo::Client { link: self.link, ticket });
             return Done::Alone(0);
         }
-        if let Some(refusal) = self.peers.refusal() {
+        if let Some(refusal) = self.change_refusal() {
             refusal.write(reply);
             return Done::Now(None);
         }
@@ -390,7 +400,7 @@ impl Executor<'_> {
     }
 
     pub(super) fn flush_all(&mut self, ticket: Ticket, reply: &mut ReplyWriter<'_>) -> Done {
-        if let Some(refusal) = self.peers.refusal() {
+        if let Some(refusal) = self.change_refusal() {
             refusal.write(reply);
             return Done::Now(None);
         }

@@ -132,7 +132,7 @@ pub(crate) fn line(
     connection: &Connection,
     client_info: &ClientInfo,
 ) {
-    let ClientInfo { addresses: Addresses { from, to }, since, heard } = client_info;
+    let ClientInfo { addresses: Addresses { from, to }, since, heard, .. } = client_info;
     let seconds = |since: Instant| now.mono.since(since).0 / 1000;
     let (age, idle) = (seconds(*since), seconds(*heard));
     let name = String::from_utf8_lossy(connection.name());

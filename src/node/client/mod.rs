@@ -17,7 +17,10 @@ use crate::{
 pub(crate) mod about_node;
 pub(crate) mod accounts;
 mod acl;
+pub(crate) mod admission;
 pub(crate) mod background;
+mod default_user;
+pub(crate) mod entrance;
 mod eval;
 pub(crate) mod exec;
 pub(crate) mod executor;
@@ -83,6 +86,9 @@ impl Node {
     }
 
     pub(crate) fn run_client(&mut self, now: Now, link: LinkId, input: Input<'_>) {
+        if !self.lets_in(link, input) {
+            return;
+        }
         let (clients, all_run_lua) = (self.client_count(), self.all_run_lua());
         let Some(End::Client { connection, waits, wrote, asked, client_info, proof, .. }) =
             self.links.end_mut(link)
@@ -112,6 +118,7 @@ impl Node {
             capacity: &mut self.capacity,
             accounts: &mut self.accounts,
             proof: proof.as_ref(),
+            asks_certificates: self.access.asks_certificates,
             client_info: *client_info,
             clients,
             blocked: self.waits.len(),
@@ -125,6 +132,7 @@ impl Node {
             joined: false,
         };
         input.give(connection, &self.limits, &mut self.workspace, &mut executor);
+        client_info.login = executor.client_info.login;
         if connection.is_held() && !std::mem::replace(waits, true) {
             self.held_clients.push(link);
         }
@@ -171,8 +179,11 @@ impl Node {
 
     /// Refuses a client with an error.
     pub(crate) fn reject(&mut self, link: LinkId, error: &str) {
-        let Some(End::Client { connection, fresh, .. }) = self.links.end_mut(link) else { return };
-        *fresh = false;
+        let Some(End::Client { connection, fresh, client_info, .. }) = self.links.end_mut(link)
+        else {
+            return;
+        };
+        (*fresh, client_info.is_let_in) = (false, true);
         let before = connection.buffered();
         connection.reject(error);
         self.buffered = self.buffered + connection.buffered() - before;

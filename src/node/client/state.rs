@@ -6,6 +6,7 @@ use std::{
 };
 
 use crate::{
+    acl::PasswordHash,
     record::Db,
     time::{Instant, Now},
 };
@@ -32,6 +33,18 @@ pub(crate) struct ClientInfo {
     pub(crate) since: Instant,
     /// When it last sent something.
     pub(crate) heard: Instant,
+    pub(crate) login: LoginFacts,
+    /// The node has checked whether it takes clients from there.
+    pub(crate) is_let_in: bool,
+}
+
+/// How a connection came to be its user.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LoginFacts {
+    /// When, in Unix milliseconds. None as long as the node's users may be outdated.
+    pub(crate) at_ms: Option<u64>,
+    /// None if it needed no password, or has a certificate.
+    pub(super) password: Option<PasswordHash>,
 }
 
 /// Statistics don't distinguish states.
@@ -40,8 +53,8 @@ impl Hash for ClientInfo {
 }
 
 impl ClientInfo {
-    pub(crate) const fn new(addresses: Addresses, now: Now) -> Self {
-        Self { addresses, since: now.mono, heard: now.mono }
+    pub(crate) const fn new(addresses: Addresses, now: Now, login: LoginFacts) -> Self {
+        Self { addresses, since: now.mono, heard: now.mono, login, is_let_in: false }
     }
 }
 

@@ -116,6 +116,8 @@ pub(crate) struct Paxos {
     /// Refused requests are tried again then.
     retry_at: Option<Instant>,
     surveys: Surveys,
+    /// Slots that this node has neither led nor found equal to the leader's, since it began to vote.
+    unconfirmed: SlotSet,
     pub(crate) sync: SlotSync,
     /// Slots that are no longer copied, which the log does not have yet.
     cleaned: Vec<u32>,
@@ -182,6 +184,7 @@ impl Paxos {
             no_quorum_since: None,
             retry_at: None,
             surveys: Surveys::default(),
+            unconfirmed: SlotSet::full(slots),
             sync: SlotSync::new(members.map(), slots),
             cleaned: Vec::new(),
             repairs: BTreeMap::new(),
@@ -209,6 +212,7 @@ impl Paxos {
         let disaster = self.disaster.end();
         self.recovery = None;
         self.acceptor.votes = true;
+        self.unconfirmed = SlotSet::full(self.slots);
         let spread = if self.members.len() == 1 { 1 } else { leadership::RANK_DELAY.0 };
         self.jitter = Millis(ctx.rng.below(spread));
         self.on_reach_changed(ctx);
@@ -218,6 +222,16 @@ impl Paxos {
 
     pub(crate) const fn votes(&self) -> bool {
         self.acceptor.votes
+    }
+
+    /// Whether this node's copy has everything that was written before it began to vote.
+    pub(crate) fn has_caught_up(&mut self) -> bool {
+        // The newest records of undecided keys are not in the copy yet.
+        if self.leader.undecided.has_keys() {
+            return false;
+        }
+        self.unconfirmed.subtract(self.leader.led());
+        self.unconfirmed.is_empty()
     }
 
     pub(crate) const fn acceptor(&self) -> &Acceptor {

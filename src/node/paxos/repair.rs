@@ -86,6 +86,10 @@ impl Paxos {
             self.repair_slot(ctx, from, (ballot, slot), &listed);
         }
         self.repair_next(ctx, from);
+        // The member is not ready before a survey has shown it that the repair is complete.
+        if self.repairs.get(&from).is_some_and(|repair| repair.asked.is_empty()) {
+            self.survey_soon(ctx.now.mono);
+        }
     }
 
     /// A member has refused to send its versions, or can't any more.

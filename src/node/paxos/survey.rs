@@ -218,6 +218,7 @@ impl Paxos {
                 alike.remove(slot);
             }
         }
+        self.unconfirmed.subtract(&alike);
         let mut copies = self.acceptor.copied().clone();
         copies.intersect_with(slots);
         let (same, copied) = (alike.to_vec(), copies.to_vec());

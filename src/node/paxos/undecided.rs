@@ -71,6 +71,10 @@ impl UndecidedSlots {
         self.note(slot);
     }
 
+    pub(crate) fn has_keys(&self) -> bool {
+        !self.with_keys.is_empty()
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.slots.is_empty()
     }

@@ -11,6 +11,7 @@ use crate::{
     members::Members,
     node::{
         LinkId,
+        client::admission::UsersTold,
         loss::NotVoting,
         peers::{
             clock::Clock,
@@ -50,7 +51,7 @@ mod restored;
 mod service;
 pub(crate) mod standing;
 
-pub(crate) use service::Service;
+pub(crate) use service::{NO_PEER_MET, Service};
 
 /// The last watermark frame that a peer was sent. It follows from the rest of the state, so it is not
 /// hashed.
@@ -115,6 +116,7 @@ pub(crate) struct Peer {
     pub(crate) has_full_pass: bool,
     pub(crate) logs: Logs,
     callers: Callers,
+    pub(crate) users: UsersTold,
     /// The map lets it lead.
     pub(crate) is_candidate: bool,
     /// Of the last map that it has sent on its own link.
@@ -196,6 +198,7 @@ impl Peer {
             has_full_pass: false,
             logs: Logs::default(),
             callers: Callers::default(),
+            users: UsersTold::default(),
             is_candidate: true,
             epoch: 1,
             report: None,
@@ -270,6 +273,7 @@ impl Peer {
         self.leaving = false;
         self.watermark_told = LastTold::default();
         self.logs.asked = Seq(0);
+        self.users.heard = None;
         self.asks.clear();
     }
 
@@ -307,6 +311,7 @@ impl Peer {
         self.says.clear();
         self.refusals_sent.clear();
         self.logs.said = Seq(0);
+        self.users.said = None;
         self.stop_notice = StopNotice::None;
     }
 
@@ -372,6 +377,8 @@ pub(crate) struct Peers {
     pub(crate) ids: Ids,
     pub(crate) quorums: Quorums,
     pub(crate) service: Service,
+    /// This node is empty, and peers that may be running don't answer.
+    pub(crate) refuses_writes: bool,
     pub(crate) relays: Relays,
     pub(crate) logs: PeerLogs,
     pub(crate) standing: Standing,
@@ -392,6 +399,7 @@ impl Peers {
             ids,
             quorums,
             service: Service::Full,
+            refuses_writes: false,
             relays: Relays::default(),
             logs: PeerLogs::default(),
             standing: Standing::default(),
@@ -444,7 +452,10 @@ impl Peers {
 
     /// The error for writes that this node would make alone, if it makes none.
     pub(crate) fn refusal(&self) -> Option<Answer<'static>> {
-        self.clock.refusal().or_else(|| Some(Answer::Error(self.service.refusal()?.into())))
+        let unmet = self.refuses_writes.then_some(NO_PEER_MET);
+        self.clock
+            .refusal()
+            .or_else(|| Some(Answer::Error(self.service.refusal().or(unmet)?.into())))
     }
 
     /// Each peer, with the incarnation and the link from which its stream comes.

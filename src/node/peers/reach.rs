@@ -1,18 +1,27 @@
-//! Logs when a majority can't be reached, and when it can be again.
+//! Logs when a member or a majority can't be reached, and when it can be again.
+
+use std::collections::BTreeMap;
 
 use crate::{
     node::Node,
+    record::NodeId,
     time::{Instant, Millis, Now},
 };
 
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ReachLog {
+    majority: Reach,
+    members: BTreeMap<NodeId, Reach>,
+}
+
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Reach {
+struct Reach {
     lost_since: Option<Instant>,
     told: bool,
 }
 
 impl Reach {
-    /// Whether a majority is in reach, if that is to be logged now. A loss is logged only after some
+    /// Whether it is in reach, if that is to be logged now. A loss is logged only after some
     /// time, for a node that starts takes a moment to reach the others.
     fn on_look(&mut self, now: Instant, reached: bool, patience: Millis) -> Option<bool> {
         if reached {
@@ -32,8 +41,10 @@ impl Node {
         if !self.paxos.votes() || self.draining.is_some() || self.capacity.disk.is_cut_off {
             return;
         }
+        self.log_members(now);
         let (reached, count, needed) = self.peers.tally(true);
-        match self.observer.reach.on_look(now.mono, reached >= needed, self.timing.silence) {
+        match self.observer.reach.majority.on_look(now.mono, reached >= needed, self.timing.silence)
+        {
             Some(true) => tracing::info!("majority reached again"),
             Some(false) => {
                 let gone = self.peers.iter().filter(|peer| !peer.votes_in_reach());
@@ -46,6 +57,23 @@ impl Node {
                 );
             }
             None => {}
+        }
+    }
+
+    fn log_members(&mut self, now: Now) {
+        let members = &mut self.observer.reach.members;
+        members.retain(|id, _| self.members.map().get(*id).is_some());
+        for peer in self.peers.iter() {
+            let (name, reach) = (self.members.name(peer.id), members.entry(peer.id).or_default());
+            match reach.on_look(now.mono, peer.live, self.timing.silence) {
+                Some(true) => tracing::info!(peer = %name, "member reached again"),
+                Some(false) => tracing::warn!(
+                    peer = %name,
+                    problem = "member_down",
+                    "member unreachable: start it, or check the network"
+                ),
+                None => {}
+            }
         }
     }
 }

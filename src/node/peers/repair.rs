@@ -21,8 +21,8 @@ use crate::{
 };
 
 /// In database 0 only the leader of a slot repairs it, for a record from another member could bring back
-/// what was deleted.
-const REPAIRED: [Db; 3] = [Db::QUORUM, Db::EVENTUAL, Db::USERS];
+/// what was deleted. Users are first, because a node's clients wait for them.
+const REPAIRED: [Db; 3] = [Db::USERS, Db::QUORUM, Db::EVENTUAL];
 
 /// Repair of one peer.
 #[derive(Clone, Debug, Default, Hash)]
@@ -121,7 +121,9 @@ impl Repair {
     /// Begins a pass. None may be in progress.
     pub(crate) fn start(&mut self, mut repair_pass: RepairPass<'_>) {
         (self.needed, self.stale) = (true, false);
-        self.db = 0;
+        // Most clusters have no users to show.
+        let store = repair_pass.store;
+        self.db = usize::from(store.live(Db::USERS) + store.tombstones(Db::USERS) == 0);
         self.compare_spans(&mut repair_pass);
     }
 
@@ -232,19 +234,13 @@ impl Repair {
             let end = repair_pass.store.slots().min(first + repair_pass.span);
             compare(repair_pass, self.database(), first, end, 1);
             self.stage = Stage::Slots { first };
-        } else if self.has_next(repair_pass.store) {
+        } else if self.db + 1 < REPAIRED.len() {
             self.db += 1;
             self.compare_spans(repair_pass);
         } else {
             compare(repair_pass, self.database(), 0, 0, 1);
             self.stage = Stage::Ending;
         }
-    }
-
-    /// Most clusters have no users to show.
-    fn has_next(&self, store: &Store) -> bool {
-        let next = REPAIRED.get(self.db + 1);
-        next.is_some_and(|db| *db != Db::USERS || store.live(*db) + store.tombstones(*db) > 0)
     }
 
     fn next_slot(&mut self, repair_pass: &mut RepairPass<'_>) {

@@ -6,6 +6,8 @@ const DISPLACED: &str = "NOREPLICAS this node may not have the data of its clust
     STATUS says why; nothing read or written";
 const LEAVING: &str =
     "NOREPLICAS this node is leaving the cluster, use another one; nothing read or written";
+pub(crate) const NO_PEER_MET: &str = "NOREPLICAS this node is empty and has met no other member, so it can't \
+    know who may do this; not written";
 const JOINING: &str =
     "LOADING this node is joining the cluster, and has not all keys yet; use another one for this";
 

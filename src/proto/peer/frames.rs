@@ -256,6 +256,9 @@ frames! {
         16 Answers { id: u64, db: db, watermark: u64, entries: rest }
         /// To a `QueryFull`, one entry a key, empty if no record is held. See [`records`](super::records).
         27 FullAnswers { id: u64, db: db, records: rest }
+        /// After a `Welcome` and with each change: the digest of the sender's users, and how far it
+        /// trusts them. From version 11 on.
+        90 Users { trust: u8, digest: u128 }
     }
 
     /// Changes of the members. Either side says `Map`, the dialer the next two, and the other side the rest.

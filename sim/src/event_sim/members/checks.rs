@@ -18,6 +18,7 @@ use crate::{
 };
 
 /// From the errors of nodes that take no such request now.
+const NO_USERS: &str = "LOADING this node does not have the users";
 const JOINING: &str = "LOADING this node is joining";
 const LEAVING: &str = "NOREPLICAS this node is leaving";
 const DISPLACED: &str = "NOREPLICAS this node may not have the data";
@@ -211,6 +212,7 @@ impl World<'_> {
         (self.roster.machines[node].leaves_us.is_some() && says(LEAVING))
             || (self.has_foreign_run() && says(DISPLACED))
             || (self.case.config.founders.is_some_and(|founders| node >= founders) && says(JOINING))
+            || says(NO_USERS)
     }
 
     /// If only the members change, those that stay serve. Returns the time of the slowest request.
