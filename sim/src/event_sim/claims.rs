@@ -85,6 +85,9 @@ impl World<'_> {
 
     fn audit(&mut self, id: usize, begins_to_vote: bool) -> Result<(), Failure> {
         let fresh = std::mem::take(&mut self.hosts[id].fresh);
+        if fresh {
+            self.note_users_at_start(id);
+        }
         let deaf = begins_to_vote && std::mem::take(&mut self.hosts[id].log_end_unknown);
         let Some(node) = &self.hosts[id].node else { return Ok(()) };
         if begins_to_vote {

@@ -301,6 +301,7 @@ impl World<'_> {
             }
             self.watches.on_answered(answered, entry);
             current.answered += 1;
+            self.check_users_known(answered);
             self.judge_wait(first..answered + 1);
             self.record(host, EventKind::Reply, 0, &reply);
             self.with_recording(|recording, now_us| recording.on_answered(now_us, answered));

@@ -92,6 +92,7 @@ struct World<'c> {
     repair_passes: RepairPasses,
     /// The first wrong claim of a node.
     false_claim: Option<Failure>,
+    users_at_start: Option<users::UsersAtStart>,
     /// What replicas have while clients list their keys.
     watches: Watches,
     /// How often each node reached each hook.
@@ -172,6 +173,7 @@ impl<'c> World<'c> {
             answers: Answers::default(),
             repair_passes: RepairPasses::default(),
             false_claim: None,
+            users_at_start: None,
             watches: Watches::default(),
             passed: vec![vec![0; Hook::ALL.len()]; config.nodes],
             fired: [0; FaultClass::ALL.len()],

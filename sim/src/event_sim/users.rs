@@ -1,4 +1,12 @@
-//! Users: in the end all nodes know the same ones, and each as somebody has set it.
+//! Users: in the end all nodes know the same ones, and each as somebody has set it. And a node that starts
+//! serves database 0 only when it has the users that all others had.
+
+use std::collections::BTreeMap;
+
+use quorate::{
+    node::Node,
+    record::{Db, Version},
+};
 
 use super::World;
 use crate::{
@@ -7,7 +15,63 @@ use crate::{
     oracle::{Failure, Kind},
 };
 
+/// What the node that started last must know before it serves.
+#[derive(Debug)]
+pub(super) struct UsersAtStart {
+    node: usize,
+    since_us: u64,
+    /// By user: the oldest version that another node had.
+    versions: BTreeMap<Vec<u8>, Version>,
+    /// With users on its own disk it waits for those of the others only for some time.
+    until_us: u64,
+}
+
+fn version_of(node: &Node, user: &[u8]) -> Version {
+    node.store().get(Db::USERS, user).map_or(Version::NONE, |record| record.version)
+}
+
 impl World<'_> {
+    /// A node has started. It may have lost users, so nothing is expected of earlier starts any more.
+    pub(super) fn note_users_at_start(&mut self, id: usize) {
+        let others = (0..self.hosts.len()).filter(|other| *other != id);
+        let others =
+            others.filter(|other| self.roster.is_member(*other) || self.node(*other).is_some());
+        let others: Option<Vec<&Node>> = others.map(|other| self.node(other)).collect();
+        self.users_at_start = others.zip(self.node(id)).map(|(others, node)| {
+            let names = self.history.iter().filter_map(|entry| match &entry.op {
+                Op::SetUser { user, .. } => Some(user.as_bytes()),
+                _ => None,
+            });
+            let oldest = |user| others.iter().map(|other| version_of(other, user)).min();
+            let versions = names.filter_map(|user| Some((user.to_vec(), oldest(user)?))).collect();
+            let is_empty = node.new_directory_id().is_some();
+            let patience_us = self.case.config.timing.request.0 * 500;
+            let until_us = if is_empty { u64::MAX } else { self.net.now_us + patience_us };
+            UsersAtStart { node: id, since_us: self.net.now_us, versions, until_us }
+        });
+    }
+
+    /// A client has got the reply to this entry of the history.
+    pub(super) fn check_users_known(&mut self, index: usize) {
+        let (Some(start), entry) = (&self.users_at_start, &self.history[index]) else { return };
+        let is_served =
+            matches!(entry.outcome, Outcome::Done | Outcome::Missing | Outcome::Value(_));
+        let is_strong = entry.db == 0 && matches!(entry.op, Op::Get { .. } | Op::Set { .. });
+        let is_due = entry.node == start.node && entry.start_us >= start.since_us;
+        if !is_served || !is_strong || !is_due || self.net.now_us > start.until_us {
+            return;
+        }
+        let Some(node) = self.node(start.node) else { return };
+        let mut versions = start.versions.iter();
+        if let Some((user, _)) = versions.find(|(user, had)| version_of(node, user) < **had) {
+            let (id, user) = (start.node, String::from_utf8_lossy(user));
+            let detail = format!(
+                "n{id} serves without the change of {user} that all others had when it started"
+            );
+            self.note_claim(Err(Failure::new(Kind::Safety, "users", &detail)));
+        }
+    }
+
     /// Whether the nodes that are up hold clients to the same rules.
     pub(super) fn agrees_on_users(&self) -> bool {
         let mut users = self.members().map(|(_, node)| node.users());
