@@ -258,7 +258,7 @@ frames! {
         27 FullAnswers { id: u64, db: db, records: rest }
         /// After a `Welcome` and with each change: the digest of the sender's users, and how far it
         /// trusts them. From version 11 on.
-        90 Users { trust: u8, digest: u128 }
+        68 Users { trust: u8, digest: u128 }
     }
 
     /// Changes of the members. Either side says `Map`, the dialer the next two, and the other side the rest.
