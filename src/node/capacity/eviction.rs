@@ -81,6 +81,12 @@ pub(super) fn has_candidates(store: &Store, Settings { policy, caches, .. }: &Se
     policy.order.is_some() && caches.iter().any(|db| keys(db) > 0)
 }
 
+/// Whether the policy would evict keys of a database that is not named as a cache.
+pub(super) fn spares_a_database(store: &Store, Settings { policy, caches, .. }: &Settings) -> bool {
+    let keys = |db| if policy.volatile { store.expiring(db) } else { store.live(db) };
+    policy.order.is_some() && Db::ALL.into_iter().any(|db| !caches.has(db) && keys(db) > 0)
+}
+
 /// How much a record deserves to stay. None if it must.
 fn worth(record: &Record<'_>, settings: &Settings, usage: &Usage) -> Option<u64> {
     let Settings { policy, caches, .. } = settings;

@@ -19,11 +19,15 @@ use eviction::Eviction;
 use usage::Usage;
 
 const NO_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
+const NOT_A_CACHE: &str = "OOM command not allowed when used memory > 'maxmemory'. Keys are \
+    evicted only from the databases in max-memory-databases (default 1,2), and others hold data: add them there";
+const TOO_MANY_TOMBSTONES: &str = "OOM command not allowed when used memory > 'maxmemory'. \
+    Tombstones of deleted keys fill it, and wait for members that are down: see STATUS";
 const NO_DISK: &str =
     "MISCONF the disk of this node is full; not written. Free some space, or use another node";
 
 /// So many bytes of tombstones don't count, so that a deletion makes room at once. There are more
-/// only while a member is down.
+/// only while a member is down, or after very many values have expired.
 const TOMBSTONES_FREE: u64 = 64 << 20;
 /// Eviction may fall behind the writes by an eighth of the limit, or by this.
 const EXCESS_MIN: u64 = 32 << 20;
@@ -80,15 +84,26 @@ impl Capacity {
 
     /// The error for writes that add data, if they are refused.
     pub(crate) fn shortage(&self, store: &Store, settings: &Settings) -> Option<&'static str> {
-        let disk = (self.disk.space.fullness >= Fullness::Full).then_some(NO_DISK);
-        disk.or_else(|| self.is_out_of_memory(store, settings).then_some(NO_MEMORY))
+        if self.disk.space.fullness >= Fullness::Full {
+            return Some(NO_DISK);
+        }
+        self.is_out_of_memory(store, settings).then(|| {
+            if has_too_many_tombstones(store, settings) {
+                TOO_MANY_TOMBSTONES
+            } else if eviction::spares_a_database(store, settings) {
+                NOT_A_CACHE
+            } else {
+                NO_MEMORY
+            }
+        })
     }
 
     pub(crate) fn is_out_of_memory(&self, store: &Store, settings: &Settings) -> bool {
         let excess = excess(store, settings);
-        excess > 0
+        let is_over = excess > 0
             && (!eviction::has_candidates(store, settings)
-                || excess > EXCESS_MIN.max(settings.memory_max / 8))
+                || excess > EXCESS_MIN.max(settings.memory_max / 8));
+        is_over || has_too_many_tombstones(store, settings)
     }
 }
 
@@ -98,11 +113,49 @@ pub(crate) fn counted(store: &Store) -> u64 {
     values + tombstones.saturating_sub(TOMBSTONES_FREE)
 }
 
-/// Bytes above the memory limit.
+/// Bytes that eviction must free. Tombstones displace at most half of a cache: each eviction makes one
+/// more, so going on would only empty it.
 fn excess(store: &Store, settings: &Settings) -> u64 {
-    if settings.memory_max == 0 { 0 } else { counted(store).saturating_sub(settings.memory_max) }
+    let (limit, (values, _)) = (settings.memory_max, store.memory());
+    if limit == 0 { 0 } else { counted(store).min(values + limit / 2).saturating_sub(limit) }
+}
+
+/// Whether the limit is passed because tombstones take more than half of it.
+fn has_too_many_tombstones(store: &Store, settings: &Settings) -> bool {
+    let (limit, counted) = (settings.memory_max, counted(store));
+    limit > 0 && counted > limit && counted - store.memory().0 > limit / 2
 }
 
 pub(crate) const fn tracks_usage(settings: &Settings) -> bool {
     settings.memory_max > 0 && matches!(settings.policy.order, Some(Order::Lru | Order::Lfu))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        command::eviction::Policy,
+        record::{Db, NodeId, Record, Version},
+    };
+
+    #[test]
+    fn tombstones_displace_half_of_a_cache_and_then_stop_writes() {
+        let mut store = Store::new(4, 1, 2);
+        let mut put = |key: &[u8], value| {
+            let version = Version::at(1, NodeId(0), 1);
+            store.merge(&Record { db: Db::EVENTUAL, key, version, expires_at_ms: None, value });
+        };
+        put(b"live", Some(&[0; 400_000][..]));
+        (0..1200).for_each(|n| put(format!("{n:060000}").as_bytes(), None));
+        let policy = Policy { order: Some(Order::Lru), volatile: false };
+        let with = |memory_max| Settings {
+            memory_max,
+            policy,
+            ..Settings::new(&crate::limits::Limits::DEFAULT, true)
+        };
+        let shortage = |limit| Capacity::default().shortage(&store, &with(limit));
+        assert_eq!(excess(&store, &with(1 << 20)), 0, "the value stays");
+        assert_eq!(shortage(1 << 20), Some(TOO_MANY_TOMBSTONES));
+        assert_eq!(shortage(8 << 20), None);
+    }
 }
