@@ -273,7 +273,9 @@ impl Node {
             .reach(|member, incarnation| paxos.has_known_loss(member, incarnation));
         self.removal.reach = reach.hlc;
         let higher = reach.hlc > self.replica.watermarks.watermark().hlc;
-        if !higher || now.mono < self.removal.next {
+        // A node without peers has no heartbeat that would bring it here again.
+        let must_wait = now.mono < self.removal.next && self.members.len() > 1;
+        if !higher || must_wait {
             return;
         }
         let mut due = |db: Db| self.replica.store.has_dead_until(db, reach.hlc);
@@ -290,9 +292,7 @@ impl Node {
             );
             self.replica.log_watermark();
             self.removal.begin();
-            let alone = self.members.len() == 1;
-            let pause = if alone { 0 } else { HEARTBEATS * self.timing.heartbeat.0 };
-            self.removal.next = now.mono + Millis(pause);
+            self.removal.next = now.mono + Millis(HEARTBEATS * self.timing.heartbeat.0);
         }
     }
 
