@@ -169,7 +169,10 @@ impl Node {
                 peer.dialing = Dialing::Connecting { until: now.mono + timing.dial };
                 self.actions.push_back(Action::Dial(id));
             }
-            Due::GiveUp => self.on_unreachable(now, id),
+            Due::GiveUp => {
+                peer.logs.heard = true;
+                self.on_unreachable(now, id);
+            }
             Due::Silent(link) => {
                 reached(Hook::PeerSilent);
                 tracing::info!(peer = %self.members.name(id), "peer silent: closing the connection");

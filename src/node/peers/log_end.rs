@@ -33,7 +33,7 @@ pub(crate) struct Logs {
     pub(crate) said: Seq,
     /// The peer has said what it knew before this incarnation.
     welcomed: bool,
-    /// The same, or nobody listens at its address.
+    /// The same, or no connection to it could be made.
     pub(crate) heard: bool,
 }
 
