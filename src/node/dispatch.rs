@@ -86,9 +86,9 @@ impl Node {
     fn on_identities(&mut self, now: Now, side: Side, frame: Frame<'_>) -> Result<(), Hangup> {
         match (side, frame) {
             (
-                Side::Accepted { from: Some(_), .. } | Side::Dialed { .. },
+                Side::Accepted { from: Some(from), .. } | Side::Dialed { to: from, .. },
                 Frame::Cluster { identity },
-            ) => self.on_cluster(identity),
+            ) => self.on_cluster(now, from, identity),
             (Side::Dialed { to, live: false }, Frame::Duplicate { incarnation, address }) => {
                 self.on_duplicate(now, to, incarnation, address);
                 Ok(())

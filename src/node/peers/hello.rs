@@ -31,7 +31,7 @@ impl Node {
             return self.refuse(link, 0, &reason);
         }
         if let (Some(identity), None) = (greeting.provenance.identity, &greeting.map) {
-            self.on_cluster(identity.to_bits())?;
+            self.on_cluster(now, hello.from, identity.to_bits())?;
         }
         greeting.map.iter().for_each(|map| self.adopt(now, map.clone()));
         if !self.map().is_first() {

@@ -9,7 +9,7 @@ use crate::{
     members::{ClusterIdentity, Map, Provenance},
     node::{
         LinkId, Node,
-        peers::{inbound::Hangup, service::Service},
+        peers::{Peer, inbound::Hangup, service::Service},
         votes::Votes,
     },
     probe::{Hook, reached},
@@ -90,11 +90,25 @@ impl Node {
     }
 
     /// A peer of this node's cluster names its identity. An error if this node has another one.
-    pub(crate) fn on_cluster(&mut self, identity: u64) -> Result<(), Hangup> {
+    pub(crate) fn on_cluster(
+        &mut self,
+        now: Now,
+        from: NodeId,
+        identity: u64,
+    ) -> Result<(), Hangup> {
         let identity = ClusterIdentity::from_bits(identity).ok_or(Hangup::Unexpected)?;
         match self.cluster_identity() {
             Some(own) if own != identity => return Err(Hangup::Foreign),
-            None if self.members.map().is_first() => self.adopt_identity(identity),
+            None if self.members.map().is_first() => {
+                self.adopt_identity(identity);
+                // A peer that may not know that frame must judge this node by a new hello.
+                let untold = self
+                    .peers
+                    .iter()
+                    .filter(|peer| peer.id != from && !self.speaks(peer.id, PROTOCOL));
+                let links: Vec<LinkId> = untold.filter_map(Peer::link).collect();
+                links.into_iter().for_each(|link| self.close(now, link));
+            }
             Some(_) | None => {}
         }
         Ok(())
