@@ -81,6 +81,8 @@
 //! | map, epoch | the list of members, and its number |
 //! | voter, learner | a member that majorities count; one that they don't count yet |
 //! | incarnation | one run of a node, from start to stop |
+//! | identity | of a cluster: what tells it from another one with the same founders |
+//! | displaced | of a node: its directory may be the wrong one, so it serves no data |
 //! | stream | the writes that a node sends to a peer, in order, over any number of links |
 //! | session | the life of a stream: it ends when a peer restarts or falls too far behind |
 //! | outbox | the part of a stream that the peer has not acknowledged |

@@ -209,7 +209,7 @@ impl Batch<'_> {
 impl Summary {
     /// A class of faults that was expected to strike and never did. In a short batch only faults
     /// with a set time count: a node may never reach the hook that another fault waits for, nor
-    /// write and restart after a misdirected write.
+    /// write and restart after a misdirected write, nor find the calm that a wrong directory needs.
     pub fn idle_class(&self) -> Option<FaultClass> {
         let expected = if self.seeds < LONG_FROM { &self.due } else { &self.enabled };
         let counts = expected.iter().zip(self.fired);
@@ -247,7 +247,13 @@ impl Summary {
             self.enabled[class as usize] += 1;
         }
         let strikes = |fault: &&Fault| {
-            let waits = matches!(fault.kind, FaultKind::Misdirected { .. });
+            let waits = matches!(
+                fault.kind,
+                FaultKind::Clone { .. }
+                    | FaultKind::ForeignDirectory { .. }
+                    | FaultKind::Misdirected { .. }
+                    | FaultKind::SetBack { .. }
+            );
             fault.at_ms().is_some() && !waits
         };
         for fault in case.faults.iter().filter(strikes) {

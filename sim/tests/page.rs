@@ -193,7 +193,11 @@ fn every_kind_of_message_is_in_a_group_that_fits() {
     assert!(lost > 0, "none was lost on its way");
     let links: Vec<&str> =
         kinds.iter().filter(|(_, group)| group == "links").map(|(kind, _)| &kind[..]).collect();
-    assert_eq!(links, ["Cluster", "Hello", "Ping", "Pong", "Users", "Welcome"], "{kinds:?}");
+    assert_eq!(
+        links,
+        ["Cluster", "Hello", "Ping", "Pong", "Refuse", "Users", "Welcome"],
+        "{kinds:?}"
+    );
 }
 
 #[test]

@@ -43,7 +43,7 @@ pub(crate) enum End {
         waits: bool,
         /// For WAIT.
         wrote: Wrote,
-        client_info: ClientInfo,
+        client_info: Box<ClientInfo>,
         /// Operations that are not answered yet.
         asked: Asked,
     },

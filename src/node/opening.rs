@@ -35,7 +35,7 @@ impl Node {
             proof: None,
             waits: false,
             wrote,
-            client_info,
+            client_info: Box::new(client_info),
             asked,
         };
         self.links.insert(link, end);

@@ -32,7 +32,13 @@ impl Cache {
         let set = format!(
             "CONFIG SET maxmemory {LIMIT} maxmemory-policy {policy} maxmemory-databases {db}"
         );
-        assert_eq!(self.ask(node, &format!("{set}\nSELECT {db}")), "OK\nOK\n");
+        let mut replies = self.ask(node, &format!("{set}\nSELECT {db}")).into_bytes();
+        if replies.is_empty() {
+            // A node that has just started lets clients wait until it has heard of the users.
+            self.cluster.advance(Millis(2000));
+            replies = self.cluster.take_received(self.clients[node]);
+        }
+        assert_eq!(replies, b"OK\nOK\n");
     }
 
     fn ask(&mut self, node: usize, requests: &str) -> String {

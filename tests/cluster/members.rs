@@ -229,9 +229,7 @@ fn data_of_another_cluster_are_kept_out() {
     // Without its data and without --join, the founder founds a cluster again.
     fleet.wipe(a);
     fleet.restart(a);
-    wait_until("a refusal", || {
-        fleet.running[&a].logged().contains("two clusters that were founded")
-    });
+    wait_until("a refusal", || fleet.running[&a].logged().contains("at the same addresses; stop"));
     fleet.join(a, &[b]);
     wait_for_members(&[a, b]);
     everywhere(a, "GET name", "john");

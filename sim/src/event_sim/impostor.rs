@@ -24,6 +24,7 @@ use crate::{
     case::FaultClass,
     node_config::{EPOCH_MS, FIRST_PORT, address, member_config},
     oracle::{Failure, Kind},
+    trace::EventKind,
 };
 
 /// The key that only the other cluster has, in each database.
@@ -250,9 +251,12 @@ impl World<'_> {
         let is_own = |it: &&Impostor| it.links.get(link as usize) == Some(&end);
         let Some(host) = self.impostor.as_ref().filter(is_own).map(|it| it.host) else { return };
         let (now, link) = (self.now(host), LinkId(link));
+        let has_bytes = !self.net.ends[end].closed && !self.net.ends[end].inbox.is_empty();
+        let bytes = has_bytes.then(|| self.net.read(end, usize::MAX));
+        bytes.iter().for_each(|bytes| self.record(host, EventKind::Read, link.0, bytes));
         let Some(Impostor { node, .. }) = &mut self.impostor else { return };
-        if !self.net.ends[end].closed && !self.net.ends[end].inbox.is_empty() {
-            node.handle_bytes(now, link, &self.net.read(end, usize::MAX));
+        if let Some(bytes) = bytes {
+            node.handle_bytes(now, link, &bytes);
         }
         if self.net.ends[end].closed {
             node.handle_close(now, link);

@@ -119,7 +119,7 @@ impl Node {
             accounts: &mut self.accounts,
             proof: proof.as_ref(),
             asks_certificates: self.access.asks_certificates,
-            client_info: *client_info,
+            client_info: **client_info,
             clients,
             blocked: self.waits.len(),
             checkpoint: &mut self.checkpoint,

@@ -42,8 +42,9 @@ impl Paxos {
                      with --cold-start)"
                 ),
                 NotVoting::Restored => format!(
-                    "{name} has the data of a backup or an unfinished copy (to complete a restore, move the files of the others \
-                     aside; --cold-start on those merges all data instead, and newer versions win)"
+                    "{name} has the data of a backup or an unfinished copy (to complete a restore, \
+                     move the files of the others aside; --cold-start on those merges all data \
+                     instead, and newer versions win)"
                 ),
                 NotVoting::Damaged | NotVoting::UnsyncedTail | NotVoting::Requested => {
                     format!(
