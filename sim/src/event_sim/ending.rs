@@ -352,7 +352,7 @@ impl World<'_> {
 
     /// When a node removes a tombstone, all other nodes must have applied it: each has it or
     /// something newer, has removed it too, or knows by its GC watermark that it may be gone. A
-    /// node without a watermark may have lost data.
+    /// node without a watermark may have lost data, and so has one whose disk was set back.
     pub(super) fn check_removed(&mut self, id: usize) {
         for (db, key, version) in self.version_monotonicity.take_removed() {
             let hlc = Version::from_bits(version).hlc();
@@ -360,7 +360,8 @@ impl World<'_> {
                 let removed = self.version_monotonicity.has_removed(at, db, &key, version);
                 let held = node.store().get(db, &key).map_or(0, |held| held.version.to_bits());
                 let flushed = node.store().flushed(db).to_bits();
-                let lacks = held.max(flushed) < version && !removed;
+                let lacks =
+                    held.max(flushed) < version && !removed && !self.hosts[at].log_end_unknown;
                 lacks && node.watermark().is_some_and(|watermark| watermark < hlc)
             });
             if let Some((other, _)) = lacks {
