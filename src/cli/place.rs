@@ -8,7 +8,7 @@ use std::{
 };
 
 use quorate::{
-    log::{Disk as _, Home},
+    log::{Disk as _, Home, OpenError},
     members::{MemberAddress, Members},
     os::{DataOptions, Directory, JoinAnswer, NodeError, ask_to_join},
     tls::{Tls, TlsFiles, TlsOptions},
@@ -157,7 +157,10 @@ impl Place<'_> {
 
     fn join(&self) -> Result<Members, Failure> {
         // Also shows that the directory can be used, before the cluster counts on this node.
-        let names = Directory::own(&self.data.path)?.names()?;
+        let names = Directory::own(&self.data.path).and_then(|mut directory| directory.names());
+        let path = self.data.path.clone();
+        let names =
+            names.map_err(|error| NodeError::Data { path, error: OpenError::Disk(error) })?;
         if names.iter().any(|name| is_data(name)) && !self.data.repair {
             return Err(self.refuse(format_args!(
                 "it has data, but no readable identity. If it is a restored backup, start a new cluster with \
