@@ -4,6 +4,9 @@
 //! those of the backup, directly or by way of an empty node that has copied them. So until the new cluster
 //! has formed, a restored node has no link to a node that knows of another formation, and names these nodes.
 //! A disaster recovery start needs all members, so it can't merge the two either.
+//!
+//! If a majority still votes, the cluster runs, and the backup has only replaced one lost disk. Then the
+//! node recovers like an empty one.
 
 use crate::{
     members::Members,
@@ -19,6 +22,8 @@ pub(crate) struct BackupGuard {
     is_on: bool,
     /// The members that had the data of a formed cluster when they were last heard.
     refused: Votes,
+    /// Those that voted in it.
+    voting: Votes,
 }
 
 impl BackupGuard {
@@ -79,8 +84,19 @@ impl Node {
             if has_our_ids { *id == hello.from } else { self.members.name(*id) == caller }
         };
         let from = self.members.peers().find(is_caller)?;
-        let theirs = &greeting.provenance;
-        if self.is_among(theirs.directory_ids.iter().copied()) {
+        let (theirs, voting) = (&greeting.provenance, &mut self.peers.backup_guard.voting);
+        voting.retract(from);
+        if hello.formed && has_our_ids {
+            voting.add(from);
+        }
+        if self.peers.quorums.is_met(*voting) {
+            tracing::warn!(
+                "this node was restored from a backup, but a majority of its cluster runs with data of its \
+                 own: this node takes those. To go back to the backup, stop all nodes and restore it again, \
+                 with empty directories on the others"
+            );
+            self.peers.backup_guard.lift();
+        } else if self.is_among(theirs.directory_ids.iter().copied()) {
             // This node has restarted in the last moment of the formation.
             self.peers.backup_guard.lift();
         } else if theirs.identity.is_some()
