@@ -151,7 +151,8 @@ impl Model {
         if seldom < 20 {
             return self.get(node, seldom);
         }
-        if self.ask(node, "FLUSHDB\n").is_some() {
+        if let Some(reply) = self.ask(node, "FLUSHDB\n") {
+            assert_eq!(reply, "OK\n");
             self.keys.values_mut().for_each(|expected| expected.write(None));
         }
     }
@@ -219,16 +220,28 @@ impl Model {
         (0..self.cluster.len()).all(|node| self.cluster.node(node).is_some())
     }
 
+    /// None if the node is down, or takes no such request before it has met its peers.
     fn ask(&mut self, node: usize, request: &str) -> Option<String> {
         self.cluster.node(node)?;
-        let cluster = &mut self.cluster;
-        let client = *self.clients[node].get_or_insert_with(|| {
-            let client = cluster.connect(node);
-            assert_eq!(cluster.ask(client, b"SELECT eventual\n"), b"OK\n");
-            client
-        });
-        let reply = self.cluster.ask(client, request.as_bytes());
-        Some(String::from_utf8(reply).expect("replies are text"))
+        if self.clients[node].is_none() {
+            let client = self.cluster.connect(node);
+            assert_eq!(self.reply_to(client, "SELECT eventual\n")?, "OK\n");
+            self.clients[node] = Some(client);
+        }
+        self.reply_to(self.clients[node]?, request)
+    }
+
+    fn reply_to(&mut self, client: usize, request: &str) -> Option<String> {
+        let mut reply = self.cluster.ask(client, request.as_bytes());
+        if reply.is_empty() {
+            // The node waits for the users of its peers, at most this long.
+            self.cluster.advance(Timing::DEFAULT.request);
+            reply = self.cluster.take_received(client);
+        }
+        let reply = String::from_utf8(reply).expect("replies are text");
+        let refusals =
+            ["LOADING this node does not have the users", "NOREPLICAS this node is empty"];
+        (!refusals.iter().any(|refusal| reply.contains(refusal))).then_some(reply)
     }
 }
 
