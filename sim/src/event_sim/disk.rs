@@ -53,6 +53,8 @@ pub(super) struct Drive {
     outages: u64,
     /// How much slower faults make it.
     pub(super) slower_us: u64,
+    /// When the last work ends that they have slowed. That may be after their own end.
+    pub(super) slowed_until_us: u64,
     /// The number of faults that fill the disk, and that make it unreadable.
     pub(super) full: u32,
     pub(super) unreadable: u32,
@@ -498,7 +500,11 @@ impl World<'_> {
         host.batches += 1;
         let entity = (id as u64) << 32 | host.batches;
         let drawn = Chance::new(self.case.seed, "disk time", entity).between(fast, slow);
-        drawn + host.drive.slower_us
+        let takes_us = drawn + host.drive.slower_us;
+        if host.drive.slower_us > 0 {
+            host.drive.slowed_until_us = host.drive.slowed_until_us.max(self.net.now_us + takes_us);
+        }
+        takes_us
     }
 
     pub(super) fn disk_worked(&mut self, id: usize, incarnation: u64) {

@@ -340,7 +340,9 @@ impl World<'_> {
             |fault: &Fault| fault.at_ms().is_none_or(|at_ms| meeting_ms.contains(&at_ms));
         let calm = self.faults_on == 0 && !self.case.faults.iter().any(disturbs);
         let stays = config.core.len() == config.nodes && !self.case.changes_members();
-        calm && stays && self.has_wide_links()
+        // A node says nothing to its peers while it waits for some of its syncs.
+        let is_stalled = self.hosts.iter().any(|host| host.drive.slowed_until_us > self.net.now_us);
+        calm && !is_stalled && stays && self.has_wide_links()
     }
 
     pub(super) const fn has_wide_links(&self) -> bool {
