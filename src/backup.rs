@@ -9,6 +9,9 @@
 //! key that another node still showed when it was asked. By then that node has forgotten the key,
 //! too. So where copies differ all nodes are asked once more, and only what is still shown counts.
 //!
+//! A node that was away for long may still show such a key. It is left out if another node lacks it and
+//! has a horizon at or above its version.
+//!
 //! All this holds for each key alone. So a database is copied in ranges of slots, and only one range
 //! need be in memory.
 
@@ -87,6 +90,8 @@ struct Pass {
     sums: Vec<Vec<u64>>,
     /// In the second pass: the hashes of all that was shown.
     shown: Option<Vec<u64>>,
+    /// In the second pass, by node: its lowest horizon, and the hashes of its keys if that is not 0.
+    horizons: Vec<(u64, Vec<u64>)>,
 }
 
 impl ClusterCopy {
@@ -140,18 +145,24 @@ impl ClusterCopy {
         }
         self.complete = None;
         self.pass.bytes += entries.len();
+        self.pass.note_horizon(match Entry::split_first(&mut { entries }) {
+            Ok(Some(Entry::Horizon { hlc, .. })) => hlc,
+            _ => 0,
+        });
         while let Some(entry) = Entry::split_first(&mut entries).map_err(|_| MalformedAnswer)? {
             match entry {
                 Entry::Record(record) if record.db == db => {
                     let slot = Slot::of(record.key, self.store.slots()).index();
                     if self.pass.slots.get(slot) == Some(&true) {
                         self.pass.note(slot, hash(self.seed, record.key, record.version));
+                        self.pass.note_key(hash(self.seed, record.key, Version::NONE));
                         self.store.merge(&record);
                     }
                 }
                 Entry::Flush { db: flushed, version } if flushed == db => {
                     self.store.flush(db, version);
                 }
+                Entry::Horizon { .. } => {}
                 _ => return Err(MalformedAnswer),
             }
         }
@@ -179,12 +190,17 @@ impl ClusterCopy {
         let slots = self.store.slots();
         if let Some(mut shown) = self.pass.shown.take() {
             shown.sort_unstable();
+            self.pass.horizons.iter_mut().for_each(|(_, keys)| keys.sort_unstable());
             let looked =
                 (0..slots).filter(|slot| self.pass.slots.get(*slot as usize) == Some(&true));
             for (key, version) in
                 looked.flat_map(|slot| self.versions(db, slot)).collect::<Vec<_>>()
             {
-                if shown.binary_search(&hash(self.seed, &key, version)).is_err() {
+                let name = hash(self.seed, &key, Version::NONE);
+                let is_deleted = self.pass.horizons.iter().any(|(horizon, keys)| {
+                    (1..=*horizon).contains(&version.hlc()) && keys.binary_search(&name).is_err()
+                });
+                if is_deleted || shown.binary_search(&hash(self.seed, &key, version)).is_err() {
                     self.store.remove(db, &key, version);
                 }
             }
@@ -250,6 +266,20 @@ impl Pass {
         let mut pass = Self { slots, shown, ..Self::default() };
         pass.go_on();
         pass
+    }
+
+    fn note_horizon(&mut self, hlc: u64) {
+        match self.horizons.get_mut(self.turn) {
+            Some((lowest, _)) => *lowest = hlc.min(*lowest),
+            None if self.shown.is_some() => self.horizons.push((hlc, Vec::new())),
+            None => {}
+        }
+    }
+
+    fn note_key(&mut self, key: u64) {
+        if let Some((1.., keys)) = self.horizons.get_mut(self.turn) {
+            keys.push(key);
+        }
     }
 
     fn note(&mut self, slot: usize, record: u64) {
@@ -350,6 +380,20 @@ mod tests {
         assert_eq!(play(&mut whole, &[&both, &one, &one, &one]), [0, 1, 0, 1]);
         assert_eq!(whole.next(), Next::Nothing);
         assert_eq!(held(whole), [("a".to_owned(), 1)]);
+    }
+
+    #[test]
+    fn what_only_a_node_from_before_the_horizon_shows_is_left_out() {
+        let mut whole = copy(3, vec![0, 1], Db::QUORUM);
+        let mut current = Vec::new();
+        Entry::Horizon { hlc: 5, awaited: 0, needed: 0, prepared: 0, coordinators: 0 }
+            .encode(&mut current);
+        current.extend(entries(&[("kept", 1)]));
+        let stale = entries(&[("kept", 1), ("deleted", 2), ("new", 6)]);
+        for answer in [&current, &stale, &current, &stale] {
+            whole.take([u64::from(SLOTS), 0, 0], answer).expect("a sound answer");
+        }
+        assert_eq!(held(whole), [("kept".to_owned(), 1), ("new".to_owned(), 6)]);
     }
 
     /// The first node lacks most keys, the second is lost on the way, and the third has old versions.

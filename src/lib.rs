@@ -93,6 +93,7 @@
 //! | copied | of a slot: got in a recovery, and so no proof that anything was accepted |
 //! | repair pass | a comparison of two replicas by digests, which copies what is missing |
 //! | GC watermark | the version up to which all members have everything, so that tombstones can go |
+//! | horizon | the same among the members that stayed while others were away for long |
 //! | hook, planted bug | a place that simulations must pass; a bug that they must find |
 
 pub mod acl;

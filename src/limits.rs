@@ -81,6 +81,9 @@ pub struct Limits {
     pub offer_size: usize,
     /// Slots whose digests go into one repair message: 4 KiB.
     pub repair_span: u32,
+    /// Memory of the tombstones of databases 1 and 2, before they are removed without members that
+    /// are away: some 300,000 keys, so that most restarts end before that.
+    pub tombstones_size_max: u64,
     /// Bytes gathered for the log while the disk is busy, before nothing more is read and no
     /// waiting request goes on. What one read brought may exceed this, up to the size of a batch.
     pub log_gathered_max: usize,
@@ -125,6 +128,7 @@ impl Limits {
         link_output: 256 * 1024,
         offer_size: 64 * 1024,
         repair_span: 256,
+        tombstones_size_max: 16 * 1024 * 1024,
         log_gathered_max: 64 * 1024 * 1024,
         batch_keys_bits: 1 << 16,
         checkpoint_log_min: 64 * 1024 * 1024,

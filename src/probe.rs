@@ -61,6 +61,8 @@ named! {
         ExecutedApart => "carried_out_apart",
         /// A node's clock differs from those of the others, and stays so.
         ClockWrong => "clock_wrong",
+        /// A node that was behind the horizon has caught up.
+        CaughtUp => "caught_up",
         /// A checkpoint begins with a new segment.
         CheckpointBegun => "checkpoint_begun",
         /// The requests of a client wait because it does not read.
@@ -89,6 +91,8 @@ named! {
         ExpiredDropped => "expired_dropped",
         /// A peer that stops accepts no more requests.
         ShutdownNoticeHeard => "farewell_heard",
+        /// A node hears of a horizon that was raised without it.
+        FellBehind => "fell_behind",
         /// A follower answered a read because a majority has the same version.
         FollowerRead => "fast_read",
         /// A follower did not find one version at a majority in time, and asks the leader.
@@ -115,6 +119,8 @@ named! {
         ForwardTaken => "forward_taken",
         /// A part of a frame arrived.
         FrameHeld => "frame_held",
+        /// A coordinator raises the horizon.
+        HorizonRaised => "horizon_raised",
         /// A write is in doubt.
         InDoubt => "in_doubt",
         /// A leader begins no more requests until fewer are in progress.
@@ -154,6 +160,8 @@ named! {
         PrepareSent => "prepare_sent",
         /// A promise is sent.
         PromiseSent => "promise_sent",
+        /// A write of database 1 got its version.
+        QuorumAssigned => "quorum_assigned",
         /// A read in database 1 asks for a record that is missing here.
         QuorumFetched => "quorum_fetched",
         /// A majority has what an operation in database 1 shows.
@@ -184,6 +192,12 @@ named! {
         RepairPaused => "repair_paused",
         /// A leader re-proposed a record.
         Reproposed => "restamped",
+        /// A node begins its part in a round that raises the horizon.
+        RoundJoined => "round_joined",
+        /// A node waits for the outcome of such a round.
+        RoundPrepared => "round_prepared",
+        /// It takes a record that the coordinator of that round may refuse.
+        RoundContested => "round_contested",
         /// A leader assigned versions to an atomic batch.
         AtomicBatchAssigned => "stamped_together",
         /// An atomic batch was sent again.
@@ -208,6 +222,8 @@ named! {
         TransferFailed => "transfer_failed",
         /// A leader asks another member to stand.
         TransferSent => "transfer_sent",
+        /// A node saves a write that it removes, and that perhaps no other member had.
+        UnmergedSaved => "unmerged_saved",
         /// A candidate has won a slot in which members differ.
         WonUndecided => "unsettled",
         /// A repair pass was completed.

@@ -63,6 +63,9 @@ pub trait Storage {
     /// See [`Action::SaveIncarnation`].
     fn save_incarnation(&mut self, _: u64) {}
 
+    /// See [`Node::poll_unmerged`]. This waits for the disk. If it fails, the disk takes no more batches.
+    fn save_unmerged(&mut self, _commands: &[u8]) {}
+
     /// See [`Action::SaveMap`].
     fn save_map(&mut self, _: &Map) {}
 }
@@ -91,6 +94,9 @@ where
     S: Storage + ?Sized,
 {
     node.end_inputs(now);
+    if let Some(commands) = node.poll_unmerged() {
+        storage.save_unmerged(&commands);
+    }
     while storage.is_idle()
         && let Some(append) = node.poll_append()
     {

@@ -69,6 +69,7 @@ impl<'a> MergedCopy<'a> {
             // Of this replica alone; the cluster that the backup ends up in makes its own.
             Entry::Copied { .. }
             | Entry::Watermark { .. }
+            | Entry::Horizon { .. }
             | Entry::Formed { .. }
             | Entry::Known { .. }
             | Entry::Map { .. }

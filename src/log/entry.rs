@@ -16,6 +16,7 @@
 //!                8 protocol   32768 + member u16, version u64
 //!                5 cluster    17 zeros, 1 u8, identity u64
 //!                5 peer log   17 zeros, 2 u8, member u16, incarnation u64, frame u64
+//!                5 horizon    1 u8, 16 zeros, own, awaited, needed and prepared one, coordinators, u64 each
 //! ```
 //! Integers are little-endian; slots are the bytes of a [`crate::slot::SlotSet`]. Format 1 has only
 //! the first three kinds.
@@ -35,7 +36,8 @@ use crate::{
     slot::SLOT_SET_SIZE_MAX,
 };
 
-const HEAD_SIZE: usize = 5;
+/// Bytes of an entry before its body.
+pub const ENTRY_HEAD_SIZE: usize = 5;
 const RECORD: u8 = 1;
 const FLUSH: u8 = 2;
 const BOUND: u8 = 3;
@@ -54,6 +56,8 @@ const PROTOCOL_OF: u16 = 1 << 15;
 /// they can open the log after an upgrade too.
 const CLUSTER_NOTE: u8 = 1;
 const PEER_LOG_NOTE: u8 = 2;
+/// A horizon is such a removal in this database, for releases of protocol 11 refuse notes that they don't know.
+const HORIZON_DB: Db = Db::QUORUM;
 /// The longest list with a u64 for each member.
 const MEMBERS_SIZE_MAX: usize = IDS_MAX * 8;
 
@@ -99,6 +103,19 @@ pub enum Entry<'a> {
         /// A u64 for each id; at most [`IDS_MAX`].
         directory_ids: &'a [u8],
     },
+    /// Tombstones up to `hlc` are removed though members were away. Only a cluster that has done so,
+    /// or tried to, has such entries. The last one counts.
+    Horizon {
+        hlc: u64,
+        /// A higher one that this replica must catch up with, or 0.
+        awaited: u64,
+        /// The one that enough members must have before this replica takes part in database 1, or 0.
+        needed: u64,
+        /// The highest horizon of the rounds whose outcome is not known, or 0.
+        prepared: u64,
+        /// Of these rounds, a bit each.
+        coordinators: u64,
+    },
     /// Earlier incarnations of a member are over, and may have lost what they acknowledged.
     Known {
         member: NodeId,
@@ -138,7 +155,7 @@ impl<'a> Entry<'a> {
             return record.encode(out);
         }
         let start = out.len();
-        out.extend_from_slice(&[0; HEAD_SIZE]);
+        out.extend_from_slice(&[0; ENTRY_HEAD_SIZE]);
         let body = Body::of(out);
         let (kind, _) = match *self {
             Self::Bound { hlc } => (BOUND, body.u64(hlc)),
@@ -150,6 +167,10 @@ impl<'a> Entry<'a> {
             Self::Drop { db, key, version } => (DROP, body.db(db).version(version).rest(key)),
             Self::Flush { db, version } => (FLUSH, body.db(db).version(version)),
             Self::Formed { directory_ids } => (FORMED, body.rest(directory_ids)),
+            Self::Horizon { hlc, awaited, needed, prepared, coordinators } => {
+                let body = body.db(HORIZON_DB).version(Version::NONE);
+                (DROP, body.u64(hlc).u64(awaited).u64(needed).u64(prepared).u64(coordinators))
+            }
             Self::Known { member, incarnation } => (KNOWN, body.node(member).u64(incarnation)),
             Self::Promise { ballot, slots } => (PROMISE, body.ballot(ballot).rest(slots)),
             Self::Map { ballot, map } => (MAP, body.ballot(ballot).rest(map)),
@@ -159,7 +180,7 @@ impl<'a> Entry<'a> {
             Self::Record(_) => (RECORD, body),
             Self::Watermark { hlc, incarnations } => (WATERMARK, body.u64(hlc).rest(incarnations)),
         };
-        let size = out.len() - start - HEAD_SIZE;
+        let size = out.len() - start - ENTRY_HEAD_SIZE;
         let written = out.get_mut(start..).unwrap_or_default();
         if let Some(place) = written.first_chunk_mut() {
             *place = head(size, kind);
@@ -180,7 +201,7 @@ impl<'a> Entry<'a> {
             return Ok(None);
         }
         let ([s0, s1, s2, s3, kind], rest) =
-            bytes.split_first_chunk::<HEAD_SIZE>().ok_or(EntryError::Short)?;
+            bytes.split_first_chunk::<ENTRY_HEAD_SIZE>().ok_or(EntryError::Short)?;
         let size = u32::from_le_bytes([*s0, *s1, *s2, *s3]) as usize;
         if size > RECORD_SIZE_MAX {
             return Err(EntryError::Body { kind: *kind });
@@ -225,6 +246,13 @@ impl<'a> Entry<'a> {
             },
             DROP => match (fields.db()?, fields.version()?) {
                 (Db::STRONG, Version::NONE) => Self::decode_note(fields)?,
+                (HORIZON_DB, Version::NONE) => Self::Horizon {
+                    hlc: fields.u64()?,
+                    awaited: fields.u64()?,
+                    needed: fields.u64()?,
+                    prepared: fields.u64()?,
+                    coordinators: fields.u64()?,
+                },
                 (db, version) => {
                     Self::Drop { db, version, key: fields.rest().filter(up_to(KEY_SIZE_MAX))? }
                 }
@@ -269,7 +297,7 @@ fn note(body: Body<'_>, kind: u8) -> Body<'_> {
     body.db(Db::STRONG).version(Version::NONE).u8(kind)
 }
 
-fn head(size: usize, kind: u8) -> [u8; HEAD_SIZE] {
+fn head(size: usize, kind: u8) -> [u8; ENTRY_HEAD_SIZE] {
     let [a, b, c, d] = (size as u32).to_le_bytes();
     [a, b, c, d, kind]
 }
@@ -328,6 +356,7 @@ mod tests {
             Entry::Watermark { hlc: 9, incarnations: &[7; 24] },
             Entry::Watermark { hlc: 0, incarnations: &[] },
             Entry::Formed { directory_ids: &[] },
+            Entry::Horizon { hlc: 1, awaited: 2, needed: 3, prepared: 4, coordinators: 5 },
             Entry::Protocol { member: NodeId(2), version: 10 },
             Entry::Cluster { identity: ClusterIdentity::of(&[7, 8]) },
             Entry::PeerLog { member: NodeId(2), incarnation: 7, last: 9 },
@@ -369,8 +398,8 @@ mod tests {
     fn malformed_entries_are_refused() {
         let refused = |kind: u8, first: u8, size: usize| {
             let mut bytes = head(size, kind).to_vec();
-            bytes.resize(HEAD_SIZE + size, 0);
-            if let Some(byte) = bytes.get_mut(HEAD_SIZE) {
+            bytes.resize(ENTRY_HEAD_SIZE + size, 0);
+            if let Some(byte) = bytes.get_mut(ENTRY_HEAD_SIZE) {
                 *byte = first;
             }
             Entry::split_first(&mut &bytes[..]).map(|_| ()).unwrap_err()

@@ -51,7 +51,7 @@ pub struct Batch(pub u64);
 pub use append::{Appender, Extent, SEGMENT_SIZE};
 pub use checkpoint::{CheckpointWriter, Saved};
 pub use disk::{Disk, DiskError};
-pub use entry::{Entry, EntryError};
+pub use entry::{ENTRY_HEAD_SIZE, Entry, EntryError};
 pub use frame::{PAYLOAD_SIZE_MAX, Seq};
 pub use header::Owner;
 pub use history::{History, Shortfall};

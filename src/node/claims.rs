@@ -43,6 +43,12 @@ impl Node {
         self.paxos.acceptor().copied().contains(Slot::of(key, slots).0)
     }
 
+    /// The highest horizon that this node knows of, and whether it has still to catch up with it.
+    #[must_use]
+    pub fn horizon(&self) -> (u64, bool) {
+        (self.replica.horizon.known(), self.replica.horizon.is_behind())
+    }
+
     /// Whether this node has anything left to do about a change of the members.
     #[must_use]
     pub const fn works_on_members(&self) -> bool {

@@ -82,6 +82,7 @@ impl Node {
                     peer.inbound = None;
                     self.capacity.eviction.current.retract(from);
                     self.replica.watermarks.on_link_lost(from);
+                    self.on_link_changed(now, from);
                     let (paxos, mut ctx) = self.paxos(now);
                     paxos.on_inbound_lost(&mut ctx, from);
                 }
@@ -95,6 +96,7 @@ impl Node {
                 if live {
                     peer.on_link_lost(now, &self.timing, &mut self.rng);
                     tracing::info!(peer = %self.members.name(to), "peer disconnected");
+                    self.on_link_changed(now, to);
                 } else {
                     self.on_unreachable(now, to);
                 }

@@ -34,6 +34,7 @@ impl Node {
         let now = self.peers.clock.read(now);
         self.observer.on_turn(now);
         self.checkpoint.keep_fresh(now, self.limits.checkpoint_rest);
+        self.watch_disk(now);
         self.maybe_heard(now);
         if self.membership.due_at.is_some() {
             self.run_membership(now);

@@ -10,7 +10,7 @@ use crate::{
         peers::inbound::Hangup, replica::Refused,
     },
     proto::peer::{
-        self, Frame, answers, identities, membership, notices, opening, questions, stream,
+        self, Frame, answers, horizon, identities, membership, notices, opening, questions, stream,
     },
     record::{Db, NodeId, Record},
     time::Now,
@@ -37,6 +37,7 @@ impl Node {
             }
             (_, membership!()) => self.on_membership(now, side, frame)?,
             (_, identities!()) => self.on_identities(now, side, frame)?,
+            (_, horizon!()) => self.on_horizon_frame(now, side, frame)?,
             (
                 Side::Accepted { from: Some(from), begun: false },
                 Frame::Begin { generation, pos },
@@ -122,7 +123,13 @@ impl Node {
                 paxos.on_survey(ctx, from, id, slots, digests)?;
             }
             Frame::Flush { db, version, .. } => self.on_flush(now, db, version)?,
-            opening!() | questions!() | answers!() | membership!() | identities!() | notices!() => {
+            opening!()
+            | questions!()
+            | answers!()
+            | membership!()
+            | identities!()
+            | horizon!()
+            | notices!() => {
                 return Err(Hangup::Unexpected);
             }
         }
@@ -145,7 +152,7 @@ impl Node {
             Frame::Watermark(watermark) => self.on_watermark(now, from, &watermark)?,
             Frame::Compare { db, flushed, first, span, digests } => {
                 self.on_flushed_at(now, db, flushed)?;
-                self.on_compare(link, from, db, (first, span), digests)?;
+                self.on_compare(now, (link, from), db, (first, span), digests)?;
             }
             Frame::Offer { db, entries } => self.on_offer(link, from, db, entries)?,
             Frame::Copy { record } => self.on_copy(now, from, record)?,
@@ -180,7 +187,7 @@ impl Node {
             Frame::Query { .. } | Frame::QueryFull { .. } | Frame::Flushed { .. } => {
                 return Err(Hangup::Unexpected);
             }
-            opening!() | stream!() | answers!() | membership!() | identities!() => {
+            opening!() | stream!() | answers!() | membership!() | identities!() | horizon!() => {
                 return Err(Hangup::Unexpected);
             }
         }
@@ -202,9 +209,9 @@ impl Node {
             Frame::Pong { asked_ms, wall_ms } => self.on_pong(now, from, asked_ms, wall_ms),
             Frame::Differ { db, flushed, bits } => {
                 self.on_flushed_at(now, db, flushed)?;
-                self.on_differ(link, from, db, bits)?;
+                self.on_differ(now, (link, from), db, bits)?;
             }
-            Frame::Want { bits, dead } => self.on_want(link, from, bits, dead)?,
+            Frame::Want { bits, dead } => self.on_want(now, (link, from), bits, dead)?,
             Frame::Located { id, version, flags } => self.on_located(from, id, version, flags),
             Frame::Formed { directory_id, formed } => {
                 self.on_formed(now, from, directory_id, formed);
@@ -252,7 +259,7 @@ impl Node {
             Frame::Answers { .. } | Frame::FullAnswers { .. } | Frame::Flushed { .. } => {
                 return Err(Hangup::Unexpected);
             }
-            opening!() | stream!() | questions!() | membership!() | identities!() => {
+            opening!() | stream!() | questions!() | membership!() | identities!() | horizon!() => {
                 return Err(Hangup::Unexpected);
             }
         }

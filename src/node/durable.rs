@@ -109,13 +109,13 @@ impl Node {
             self.guard_backup();
         }
         if lost {
-            self.replica.watermarks.lose();
-            self.replica.log_watermark();
+            self.replica.lose(found.loss == Loss::Tail);
             self.lost_data = LostData::RepairPasses;
             self.maybe_refilled();
         } else {
             self.sweep_leftovers();
         }
+        self.on_links_changed(now);
         self.checkpoint.recover(found.checkpoint_size, found.log_size);
         self.accounts.on_recovered(&found, self.formation.kept().is_some());
         self.observer.is_catching_up = self.formation.has_formed() && self.members.len() > 1;
@@ -233,6 +233,9 @@ impl Node {
                 Entry::Formed { directory_ids }.encode(out);
             }
             Entry::Watermark { hlc, incarnations: &incarnations }.encode(out);
+            if !self.replica.horizon.is_unused() {
+                self.replica.horizon.entry().encode(out);
+            }
             paxos.log(out);
             membership.log(members.map(), out);
             peers.standing.log(out);

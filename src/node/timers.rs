@@ -264,6 +264,7 @@ impl Node {
     pub(crate) fn tick(&mut self, now: Now) {
         self.log_obstacle(now);
         self.log_reach(now);
+        self.run_horizon(now);
         let (paxos, mut ctx) = self.paxos(now);
         paxos.tick(&mut ctx);
         if self.quorum.next_deadline().is_some_and(|deadline| deadline <= now.mono) {

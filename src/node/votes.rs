@@ -29,6 +29,10 @@ impl Votes {
         Self(self.0 & !others.0)
     }
 
+    pub(crate) const fn of_bits(bits: u64) -> Self {
+        Self(bits)
+    }
+
     /// A bit for each member.
     pub(crate) const fn bits(self) -> u64 {
         self.0

@@ -86,7 +86,7 @@ impl Node {
         let sources = self.peers.iter().filter(|p| p.has_full_pass && p.voted && counts(p.id));
         let sources: Votes = sources.map(|peer| peer.id).collect();
         // Records whose deletion all others have forgotten must be gone from this node.
-        let clean = self.replica.watermarks.is_clean();
+        let clean = self.replica.is_clean();
         if !self.peers.quorums.is_covered(sources) || !clean || !self.paxos.take_recovered() {
             return;
         }

@@ -33,6 +33,7 @@ use super::{
     reports::{Report, Reporter, ReportsPanic},
     room::Room,
     stop::Stopper,
+    unmerged::UnmergedFile,
 };
 use crate::{
     config::Fsync,
@@ -79,6 +80,9 @@ pub(super) struct DiskThreads {
     parts: usize,
     syncs: Arc<SyncTimes>,
     pub(super) room: Arc<Room>,
+    unmerged: UnmergedFile,
+    /// Writes could not be saved, so the log must not get their removal.
+    has_failed: bool,
 }
 
 #[derive(Debug)]
@@ -144,6 +148,8 @@ impl DiskThreads {
             parts: 0,
             syncs,
             room,
+            unmerged: UnmergedFile::new(directory.path()),
+            has_failed: false,
         })
     }
 
@@ -222,7 +228,7 @@ impl DiskThreads {
 
 impl Storage for DiskThreads {
     fn is_idle(&self) -> bool {
-        !self.is_busy
+        !self.is_busy && !self.has_failed
     }
 
     fn append(&mut self, mut append: Append<'_>) -> Appended {
@@ -248,7 +254,7 @@ impl Storage for DiskThreads {
     }
 
     fn has_image_room(&self) -> bool {
-        self.parts < IMAGE_PARTS_MAX
+        self.parts < IMAGE_PARTS_MAX && !self.has_failed
     }
 
     fn write_image(&mut self, part: ImagePart<'_>) {
@@ -264,6 +270,13 @@ impl Storage for DiskThreads {
 
     fn save_incarnation(&mut self, incarnation: u64) {
         self.send_image(ImageJob::Incarnation(incarnation));
+    }
+
+    fn save_unmerged(&mut self, commands: &[u8]) {
+        if let Err(error) = self.unmerged.append(commands) {
+            self.has_failed = true;
+            self.reporter.send(Err(error));
+        }
     }
 
     fn save_map(&mut self, map: &Map) {

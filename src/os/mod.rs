@@ -37,6 +37,7 @@ mod socket;
 mod sockets;
 mod stop;
 mod tokens;
+mod unmerged;
 
 pub use access::AccessOptions;
 pub use data::{DataOptions, NodeError, Recovered, Recovering};

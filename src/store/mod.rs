@@ -308,6 +308,12 @@ impl Store {
         })
     }
 
+    /// Bytes of memory for the tombstones of one database.
+    pub const fn tombstone_memory(&self, db: Db) -> u64 {
+        let Counts { tombstones, dead_bytes, .. } = self.database(db).counts;
+        dead_bytes + tombstones * RECORD_COST as u64
+    }
+
     /// Records of one slot, tombstones included.
     pub fn slot_len(&self, db: Db, slot: Slot) -> usize {
         self.database(db).slots.get(slot.index()).map_or(0, |index| index.table.len())

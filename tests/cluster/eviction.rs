@@ -2,6 +2,7 @@
 
 use quorate::{
     fuzzing::cluster::{Cluster, Setup},
+    limits::Limits,
     record::Db,
     rng::Rng,
     time::Millis,
@@ -19,8 +20,11 @@ struct Cache {
 
 impl Cache {
     fn new(policy: &'static str, db: Db) -> Self {
-        let mut cache =
-            Self { cluster: Cluster::new(Setup::default()), policy, db, clients: [0; 3] };
+        Self::on(Setup::default(), policy, db)
+    }
+
+    fn on(setup: Setup, policy: &'static str, db: Db) -> Self {
+        let mut cache = Self { cluster: Cluster::new(setup), policy, db, clients: [0; 3] };
         (0..3).for_each(|node| cache.connect(node));
         cache.cluster.advance(Millis(1000));
         cache
@@ -147,5 +151,34 @@ fn an_outdated_replica_evicts_no_key_whose_expiry_was_removed() {
         cache.cluster.heal();
         cache.cluster.advance(Millis(5000));
         assert_eq!(cache.left("lock"), 100, "{db:?}");
+    }
+}
+
+#[test]
+fn a_cache_stays_full_and_its_tombstones_few_while_a_node_is_down() {
+    const TOMBSTONES: u64 = 50_000;
+    for db in [Db::QUORUM, Db::EVENTUAL] {
+        let limits = Limits { tombstones_size_max: TOMBSTONES, ..Limits::DEFAULT };
+        let mut cache = Cache::on(Setup { limits, ..Setup::default() }, "allkeys-lru", db);
+        cache.hundred(2, "SET old{} VALUE");
+        cache.cluster.advance(Millis(1000));
+        cache.cluster.crash(2);
+        cache.cluster.advance(Millis(2000));
+        // The tombstones of all evicted keys would take ten times the limit.
+        for round in 0..100 {
+            let replies = cache.hundred(round % 2, &format!("SET new{round}.{{}} VALUE"));
+            assert_eq!(replies, "OK\n".repeat(100));
+            cache.cluster.advance(Millis(200));
+            for store in (0..2).map(|node| cache.cluster.node(node).expect("it is up").store()) {
+                assert!(
+                    store.memory().1 < 2 * TOMBSTONES,
+                    "{db:?}, round {round}: {:?}",
+                    store.memory()
+                );
+            }
+        }
+        cache.cluster.restart(2);
+        assert_eq!(cache.left("old"), 0, "{db:?}: evicted keys are back");
+        assert!(cache.left("new") > 850, "{db:?}: {}", cache.left("new"));
     }
 }

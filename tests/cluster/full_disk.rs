@@ -32,13 +32,13 @@ fn has_all(client: &mut Client, count: usize) -> bool {
     client.table(&keys).iter().all(|value| value.len() == VALUE_SIZE)
 }
 
-/// A file system of 4 MiB. Dropping it unmounts it.
+/// A file system of 8 MiB: 4 for data, and as much for a checkpoint. Dropping it unmounts it.
 struct Mounted(PathBuf);
 
 impl Mounted {
     fn new(path: PathBuf) -> Option<Self> {
         fs::create_dir_all(&path).expect("a place for tests");
-        let mounted = mount(&["-t", "tmpfs", "-o", "size=4m", "none"], &path);
+        let mounted = mount(&["-t", "tmpfs", "-o", "size=8m", "none"], &path);
         if !mounted {
             eprintln!("SKIPPED: no right to mount a small file system");
         }
@@ -47,7 +47,7 @@ impl Mounted {
 
     /// Another program takes all that is free.
     fn crowd(&self) {
-        fs::write(self.0.join("other"), vec![1; 4 << 20]).expect_err("there is less room");
+        fs::write(self.0.join("other"), vec![1; 8 << 20]).expect_err("there is less room");
     }
 
     fn enlarge(&self) {
@@ -116,10 +116,11 @@ fn a_node_that_fills_its_disk_warns_refuses_and_goes_on() {
     nodes.start_all();
     let (acknowledged, refusal) = fill(&mut nodes.client(0));
     assert!(acknowledged > 300 && refusal.starts_with("MISCONF "), "{acknowledged}: {refusal}");
-    wait_until("a warning", || nodes.process(0).logged().contains("disk_full"));
+    for warning in ["disk_full", "of 8.0 MiB are left"] {
+        wait_until(warning, || nodes.process(0).logged().contains(warning));
+    }
     let log = nodes.process(0).logged();
-    let warnings: Vec<&str> = log.lines().filter(|line| line.contains("WARN")).collect();
-    assert!(matches!(warnings[..], [low, _] if low.contains("of 4.0 MiB are left")), "{log}");
+    assert_eq!(log.lines().filter(|line| line.contains("WARN")).count(), 2, "{log}");
     nodes.kill(0);
     nodes.restart(0);
     let mut client = nodes.client(0);
@@ -128,6 +129,24 @@ fn a_node_that_fills_its_disk_warns_refuses_and_goes_on() {
     // A checkpoint of what is left replaces the log.
     assert_eq!(client.ask("FLUSHDB"), "OK");
     client.wait_for("SET more 1", "OK");
+}
+
+#[test]
+fn a_disk_that_is_full_of_data_takes_writes_again_when_some_keys_are_deleted() {
+    let mut nodes = Nodes::prepare(1, &[]);
+    let Some(_disk) = Mounted::new(nodes.directory(0)) else { return };
+    nodes.start_all();
+    let mut client = nodes.client(0);
+    let (acknowledged, _) = fill(&mut client);
+    // Each time the space must really come back: together they write more than the disk holds.
+    let some = acknowledged / 4;
+    for _ in 0..12 {
+        (0..some).for_each(|key| _ = client.ask(&format!("DEL k{key}")));
+        (0..some * 3 / 4).for_each(|key| client.wait_for(set(key).trim_end(), "OK"));
+    }
+    nodes.kill(0);
+    nodes.restart(0);
+    assert!(has_all(&mut nodes.client(0), some * 3 / 4));
 }
 
 #[test]
@@ -164,7 +183,7 @@ fn a_node_whose_write_waits_for_room_can_be_stopped() {
     nodes.start_all();
     let (mut reader, writer) = (nodes.client(0), nodes.client(0));
     assert_eq!(reader.ask("SET before 1"), "OK");
-    writer.send(b"SETRANGE large 5000000 x\n");
+    writer.send(b"SETRANGE large 9000000 x\n");
     wait_until("a full disk", || reader.info("persistence").contains("aof_last_write_status:err"));
     assert_eq!(reader.ask("GET before"), "1");
     nodes.process(0).signal("TERM");

@@ -4,6 +4,7 @@
 //! id when its guard is dropped. Tests that need a tool which is not installed print a line and
 //! skip it; other tests cover the same behaviour without the tool.
 
+mod absences;
 mod addresses;
 mod admission;
 mod backups;

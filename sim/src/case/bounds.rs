@@ -52,6 +52,7 @@ pub(super) struct LimitsShape {
     link_output: usize,
     offer_size: usize,
     repair_span: u32,
+    tombstones_size_max: u64,
     log_gathered_max: usize,
     /// Not varied by cases.
     #[serde(skip)]

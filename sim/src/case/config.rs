@@ -181,6 +181,9 @@ impl fmt::Display for Config {
         if requests_size_max < Limits::DEFAULT.requests_size_max {
             write!(f, "operations {requests_size_max} B in all, ")?;
         }
+        if self.limits.tombstones_size_max < Limits::DEFAULT.tombstones_size_max {
+            write!(f, "tombstones {} B, ", self.limits.tombstones_size_max)?;
+        }
         write!(f, "silence {} ms, ", self.timing.silence.0)?;
         write!(f, "requests {} ms, from {} ms on, ", self.timing.request.0, self.start_ms)?;
         let Disks { batch_us: (fast, slow), everysec, segment_size } = self.disks;

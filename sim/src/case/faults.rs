@@ -41,6 +41,12 @@ impl Fault {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FaultKind {
+    /// A member is away for so long that the others remove tombstones without it.
+    Absence {
+        node: usize,
+        /// It is cut off from the others and serves its clients. Otherwise it is killed.
+        runs: bool,
+    },
     /// A synced bit flips. The next start finds it.
     BitRot {
         node: usize,
@@ -247,6 +253,7 @@ classes! {
     HalfOpen => "half-open links",
     Isolation => "isolations",
     Kill => "kills",
+    Absence => "long absences",
     MisdirectedWrite => "misdirected writes",
     Move => "moves",
     OldSecret => "old secrets",
@@ -275,7 +282,8 @@ impl FaultClass {
     pub(super) const fn takes_two(self) -> bool {
         matches!(
             self,
-            Self::Clone
+            Self::Absence
+                | Self::Clone
                 | Self::ForeignDirectory
                 | Self::SetBack
                 | Self::HalfOpen
@@ -310,7 +318,8 @@ impl FaultKind {
     pub const fn is_crash(self) -> bool {
         matches!(
             self,
-            Self::Blackout
+            Self::Absence { runs: false, .. }
+                | Self::Blackout
                 | Self::ColdRestart { .. }
                 | Self::Death { .. }
                 | Self::ForeignDirectory { .. }
@@ -333,7 +342,8 @@ impl FaultKind {
     pub(super) fn nodes_mut(&mut self) -> Vec<&mut usize> {
         match self {
             Self::Blackout | Self::ClocksSet { .. } | Self::SlowReader { .. } => Vec::new(),
-            Self::BitRot { node }
+            Self::Absence { node, .. }
+            | Self::BitRot { node }
             | Self::ClockJump { node, .. }
             | Self::Clone { node, .. }
             | Self::ColdRestart { node }
@@ -365,6 +375,7 @@ impl FaultKind {
     }
     pub const fn class(self) -> FaultClass {
         match self {
+            Self::Absence { .. } => FaultClass::Absence,
             Self::BitRot { .. } => FaultClass::BitRot,
             Self::Blackout => FaultClass::Blackout,
             Self::ClockJump { .. } => FaultClass::ClockJump,
@@ -409,6 +420,8 @@ impl fmt::Display for Fault {
             }
         }
         match self.kind {
+            FaultKind::Absence { node, runs: false } => write!(f, "n{node} is down for long"),
+            FaultKind::Absence { node, runs: true } => write!(f, "n{node} is cut off for long"),
             FaultKind::BitRot { node } => write!(f, "a bit flips on the disk of n{node}"),
             FaultKind::Blackout => write!(f, "no node has power"),
             FaultKind::ClockJump { node, by_ms } => {

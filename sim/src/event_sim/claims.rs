@@ -32,6 +32,7 @@ impl World<'_> {
             self.note_claim(judged);
         }
         let claims = heard.map(|heard| heard.claims).unwrap_or_default();
+        self.note_removals(id, &claims);
         if self.case.changes_members() {
             let judged = claims.iter().try_for_each(|claim| self.check_counted(id, claim));
             self.note_claim(judged.and_then(|()| self.check_chosen()));

@@ -37,6 +37,8 @@ pub(super) struct Drive {
     segment: Option<Seq>,
     job: Option<Job>,
     parts: VecDeque<Part>,
+    /// Commands that the node has saved since the last look.
+    pub(super) unmerged: Vec<u8>,
     /// The current time, if the log of this turn may be written within the turn, as the reactor
     /// does with `everysec`.
     pub(super) at_once_us: Option<u64>,

@@ -8,6 +8,7 @@ use crate::{
     oracle::{self, Failure, Kind, Observed, Replica, convergence},
 };
 use quorate::{
+    node::Node,
     record::{Ballot, Db, Version},
     slot::Slot,
 };
@@ -83,7 +84,9 @@ impl World<'_> {
         let too_many = || {
             Failure::new(Kind::Liveness, "leaders", &format!("{slots} slots have {led} leaders"))
         };
-        self.kept_tombstone().or_else(|| (led > slots).then(too_many))
+        self.kept_tombstone()
+            .or_else(|| self.piled_tombstones())
+            .or_else(|| (led > slots).then(too_many))
     }
 
     /// A probe for each node and database. The nodes share the keys of the strong database.
@@ -309,6 +312,7 @@ impl World<'_> {
         self.overcounted.take().map_or(Ok(()), Err)?;
         self.false_claim.take().map_or(Ok(()), Err)?;
         self.wrong_users(settled).map_or(Ok(()), Err)?;
+        self.returned_key().filter(|_| settled).map_or(Ok(()), Err)?;
         let nodes = self.hosts.iter().enumerate();
         let voting = nodes.filter(|(_, host)| host.node.as_ref().is_some_and(|node| node.votes()));
         let observed = Observed {
@@ -317,6 +321,8 @@ impl World<'_> {
             voting: voting.map(|(id, _)| id).collect(),
             members_change: self.case.changes_members(),
             dropped: self.dropped(),
+            unmerged: self.unmerged(),
+            left_out: self.left_out(),
             quorum: self.quorum(),
             lost: self.disaster_loss,
             skew_us: self.case.skew_us(self.net.now_us),
@@ -356,13 +362,21 @@ impl World<'_> {
     pub(super) fn check_removed(&mut self, id: usize) {
         for (db, key, version) in self.version_monotonicity.take_removed() {
             let hlc = Version::from_bits(version).hlc();
+            // A horizon leaves members out, and one that has it takes no such tombstone any more.
+            let is_covered = matches!(db, Db::QUORUM | Db::EVENTUAL);
+            let has_horizon = |node: &Node| is_covered && hlc <= node.horizon().0;
+            if self.node(id).is_some_and(has_horizon) {
+                continue;
+            }
             let lacks = self.members().find(|&(at, node)| {
                 let removed = self.version_monotonicity.has_removed(at, db, &key, version);
                 let held = node.store().get(db, &key).map_or(0, |held| held.version.to_bits());
                 let flushed = node.store().flushed(db).to_bits();
                 let lacks =
                     held.max(flushed) < version && !removed && !self.hosts[at].log_end_unknown;
-                lacks && node.watermark().is_some_and(|watermark| watermark < hlc)
+                lacks
+                    && !has_horizon(node)
+                    && node.watermark().is_some_and(|watermark| watermark < hlc)
             });
             if let Some((other, _)) = lacks {
                 let detail =

@@ -99,7 +99,12 @@ impl World<'_> {
     /// A member is displaced only if it has met another cluster, and reaches no majority of its own.
     pub(super) fn check_standing(&mut self, id: usize, node: &Node) {
         let Some(why) = node.displacement() else { return };
-        let reached = node.members().peers().filter(|peer| node.reaches(*peer)).count();
+        // A link may lead to a process that has ended.
+        let is_reached_by = |peer: NodeId| {
+            self.node(peer.index()).is_some_and(|other| other.reaches(NodeId(id as u16)))
+        };
+        let peers = node.members().peers();
+        let reached = peers.filter(|peer| node.reaches(*peer) && is_reached_by(*peer)).count();
         if !self.has_foreign_run() || (node.votes() && reached + 1 >= self.quorum()) {
             let detail = format!("n{id} is a member, but says: {why}");
             self.note_claim(Err(Failure::new(Kind::Safety, "impostor", &detail)));

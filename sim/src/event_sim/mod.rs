@@ -39,6 +39,7 @@ use std::{
 };
 use stop::Phase;
 
+mod absences;
 mod backup;
 mod busy;
 mod claims;
@@ -84,6 +85,7 @@ struct World<'c> {
     ballots: Ballots,
     /// Claims of nodes about majorities.
     majority_evidence: MajorityEvidence,
+    absences: absences::Absences,
     /// The data directories that nodes have voted with.
     directory_ids: DirectoryIds,
     surveys: Surveys,
@@ -166,6 +168,7 @@ impl<'c> World<'c> {
             trace: if events { Trace::default() } else { Trace::hash_only() },
             version_monotonicity: VersionMonotonicity::new(config.nodes),
             ballots: Ballots::default(),
+            absences: absences::Absences::default(),
             majority_evidence: MajorityEvidence::default(),
             directory_ids: DirectoryIds::default(),
             surveys: Surveys::default(),

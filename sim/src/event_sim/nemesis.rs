@@ -94,10 +94,10 @@ impl World<'_> {
 
     fn strike(&mut self, index: usize, fault: &Fault) {
         match fault.kind {
+            FaultKind::Absence { node, runs: false } => self.go_down(node, true),
+            FaultKind::Absence { node, runs: true } => self.isolate(node, Way::Both, Net::block),
             FaultKind::BitRot { node } => self.rot(node),
-            FaultKind::Blackout => {
-                (0..self.hosts.len()).for_each(|node| self.go_down(node, false));
-            }
+            FaultKind::Blackout => (0..self.hosts.len()).for_each(|node| self.go_down(node, false)),
             FaultKind::ClockJump { node, by_ms } => {
                 let host = &mut self.hosts[node];
                 host.offset_ms = host.base_offset_ms + by_ms;
@@ -169,6 +169,8 @@ impl World<'_> {
         self.faults_on -= 1;
         self.end_impostor_of(index);
         match self.case.faults[index].kind {
+            FaultKind::Absence { node, runs: false } => self.come_up(node),
+            FaultKind::Absence { node, runs: true } => self.isolate(node, Way::Both, Net::unblock),
             FaultKind::Blackout => (0..self.hosts.len()).for_each(|node| self.come_up(node)),
             FaultKind::ClockJump { node, .. } => {
                 let host = &mut self.hosts[node];

@@ -4,7 +4,8 @@
 //! wins. So if a node acknowledged one write before it got another one for the same key, the first
 //! can't be the final value, and the node can't return it once the second is acknowledged. A key
 //! that was written and not deleted must exist. A value with an expiry may be gone once some clock
-//! shows that it has expired. Databases with a flush are skipped.
+//! shows that it has expired. A write of database 2 that a node has saved after a long absence counts as
+//! a deletion too. Databases with a flush are skipped.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,7 +38,7 @@ pub fn check(observed: &Observed) -> Result<(), Failure> {
             }
         }
         for read in entries.iter().filter(|entry| matches!(entry.op, Op::Get { .. })) {
-            if let Some(stale) = stale(entries, read, observed.skew_us) {
+            if let Some(stale) = stale(entries, read, observed) {
                 return fail(format!("c{} on n{} {stale}", read.client, read.node));
             }
         }
@@ -54,6 +55,7 @@ fn lost(entries: &[&Entry], held: Option<&State>, observed: &Observed) -> Option
     let until_us = if is_over { observed.now_us } else { observed.gone_until_us() };
     let ended = |entry: &Entry| {
         entry.over_from_us(observed.skew_us).is_some_and(|from_us| from_us <= until_us)
+            || observed.is_unmerged(entry)
     };
     let written = entries.iter().find(|entry| entry.wrote());
     let nothing = |write: &&Entry| format!("holds nothing; {} was acknowledged", name(write));
@@ -74,7 +76,7 @@ fn lost(entries: &[&Entry], held: Option<&State>, observed: &Observed) -> Option
         (Op::Del { .. }, None) => {
             entry.wrote() || matches!(entry.outcome, Outcome::InDoubt | Outcome::Unknown)
         }
-        (Op::SetFor { .. }, None) => held.is_none() && ended(entry),
+        (Op::Set { .. } | Op::SetFor { .. }, None) => held.is_none() && ended(entry),
         _ => false,
     });
     let mut authors = authors.peekable();
@@ -97,7 +99,7 @@ fn lost(entries: &[&Entry], held: Option<&State>, observed: &Observed) -> Option
 }
 
 /// What is wrong with the result of a read.
-fn stale(entries: &[&Entry], read: &Entry, skew_us: u64) -> Option<String> {
+fn stale(entries: &[&Entry], read: &Entry, observed: &Observed) -> Option<String> {
     let before: Vec<&&Entry> = entries
         .iter()
         .filter(|entry| entry.node == read.node && entry.wrote() && entry.precedes(read))
@@ -108,7 +110,8 @@ fn stale(entries: &[&Entry], read: &Entry, skew_us: u64) -> Option<String> {
             let ends = |entry: &Entry| match (&entry.op, &entry.outcome) {
                 (Op::Del { .. }, Outcome::Count(0) | Outcome::Refused) => false,
                 (Op::Del { .. }, _) => by_then(entry.start_us),
-                _ => entry.over_from_us(skew_us).is_some_and(by_then),
+                _ if observed.is_unmerged(entry) => by_then(entry.start_us),
+                _ => entry.over_from_us(observed.skew_us).is_some_and(by_then),
             };
             // A request that a later one on its node replaced can't have removed the key.
             let overruled = |entry: &Entry| {

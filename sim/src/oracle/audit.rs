@@ -204,13 +204,13 @@ pub fn check_recovery(node: usize, know: usize, needed: usize) -> Result<(), Fai
     violation(node, &detail)
 }
 
-/// Checks that a member has applied what `node` counts as acknowledged. Its position is 0 if it has
-/// started again and knows of no session.
+/// Checks that a member has applied what `node` counts as acknowledged. It knows of no session, and has
+/// generation 0, after it has started again or found that it has lost data.
 pub fn check_acknowledged(
     (node, sent): (usize, Session),
     (by, applied): (usize, Session),
 ) -> Result<(), Failure> {
-    if applied >= sent || applied == Session::default() {
+    if applied >= sent || applied.generation == 0 {
         return Ok(());
     }
     let detail = format!("takes {sent:?} for acknowledged by n{by}, which has applied {applied:?}");

@@ -55,6 +55,10 @@ fn as_left(observed: &Observed, backup: &Entry, replica: &Replica) -> Observed {
             false => Some(Entry { end_us: None, outcome: Outcome::Unknown, ..entry.clone() }),
         }
     });
+    // Such a write may be lost to the cluster already, and be replaced before its node can save it.
+    let apart = history.iter().filter(|entry| observed.left_out.contains(&entry.node));
+    let given_up =
+        apart.filter_map(|entry| Some(((entry.db, entry.key()?.into()), entry.value()?.into())));
     Observed {
         no_data_lost: observed.no_data_lost,
         settled: true,
@@ -62,6 +66,7 @@ fn as_left(observed: &Observed, backup: &Entry, replica: &Replica) -> Observed {
         replicas: vec![(backup.node, replica.clone())],
         voting: vec![backup.node],
         quorum: 1,
+        unmerged: given_up.chain(observed.unmerged.iter().cloned()).collect(),
         lost: observed.lost,
         skew_us: observed.skew_us,
         clocks_set_back: observed.clocks_set_back.clone(),

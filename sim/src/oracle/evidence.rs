@@ -1,6 +1,9 @@
 //! What oracles know about a run.
 
-use std::{borrow::Cow, collections::BTreeMap};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use quorate::{record::Db, store::Store};
 
@@ -28,6 +31,10 @@ pub struct Observed {
     pub members_change: bool,
     /// The members that were removed as dead.
     pub dropped: Vec<usize>,
+    /// Keys and values of the writes that a node has given up after a long absence.
+    pub unmerged: BTreeSet<(DbKey, Vec<u8>)>,
+    /// The nodes without which the others have removed tombstones.
+    pub left_out: BTreeSet<usize>,
     /// The size of a majority.
     pub quorum: usize,
     /// What databases 0 and 1 may have lost.
@@ -121,6 +128,12 @@ impl State {
 }
 
 impl Observed {
+    /// Whether a node has given up this write of database 2. In database 1 that excuses nothing.
+    pub(super) fn is_unmerged(&self, entry: &Entry) -> bool {
+        let written = entry.key().zip(entry.value()).filter(|_| entry.db == 2);
+        written.is_some_and(|(key, value)| self.unmerged.contains(&((2, key.into()), value.into())))
+    }
+
     /// The evidence without what members that were removed as dead answered from their own copy.
     pub(super) fn without_dropped(&self) -> Cow<'_, Self> {
         let mut rest = Cow::Borrowed(self);

@@ -58,6 +58,10 @@ pub fn check(observed: &Observed) -> Result<(), Failure> {
             listed.extend(keys.map(|key| ((entry.db, key), entry.node)));
         }
     }
+    // Saving a write ends it as a deletion does.
+    for ((db, key), _) in &observed.unmerged {
+        ends.entry((*db, str::from_utf8(key).unwrap_or_default())).or_default().deleted = true;
+    }
     for ((db, key, node), reads) in reads {
         let ends = ends.entry((db, key)).or_default();
         ends.deleted |= flushed.contains(&db);

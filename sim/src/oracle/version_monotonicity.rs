@@ -6,6 +6,9 @@
 //! A node that may have lost data has no watermark and uses those of others. Its own may begin
 //! lower again, and what it removed meanwhile must have been covered by the watermark of some node.
 //!
+//! A horizon covers like a watermark. A node that is behind one may also go back in database 1, from a
+//! version below it that no majority had.
+//!
 //! Replicas are compared during the run when their digests have changed, but not after each turn.
 
 use std::collections::BTreeMap;
@@ -65,6 +68,9 @@ struct Seen {
     recovered: bool,
     /// It had no watermark at some time since the last look.
     bare: bool,
+    /// The highest horizon that it knows, and the highest that it was behind since the last look.
+    horizon: u64,
+    behind: u64,
     /// Digests and records at the last look.
     looked: [u128; Db::COUNT],
     held: [BTreeMap<Vec<u8>, Held>; Db::COUNT],
@@ -136,6 +142,18 @@ impl VersionMonotonicity {
             self.failure.get_or_insert_with(|| Failure::new(Kind::Safety, ORACLE, &detail));
         } else if durable {
             self.watermarks[node] = watermark;
+        }
+    }
+
+    /// Notes the highest horizon that a node knows, and whether it is behind.
+    pub fn note_horizon(&mut self, node: usize, (horizon, is_behind): (u64, bool)) {
+        let seen = &mut self.nodes[node];
+        seen.horizon = seen.horizon.max(horizon);
+        if is_behind {
+            seen.behind = horizon;
+            for gone in [&mut self.removed[node], &mut self.removing[node]] {
+                gone.retain(|(db, _), _| *db != Db::QUORUM.number());
+            }
         }
     }
 
@@ -227,6 +245,10 @@ impl VersionMonotonicity {
         let mut seen = std::mem::take(&mut self.nodes[node]);
         seen.looks += 1;
         let look = seen.looks;
+        let behind = std::mem::take(&mut seen.behind);
+        let quorum = &mut seen.held[Db::QUORUM.index()];
+        quorum.retain(|_, held| Version::from_bits(held.version).hlc() > behind);
+        let watermark = watermark.map(|watermark| watermark.max(seen.horizon));
         for (db, before) in Db::ALL.into_iter().zip(&mut seen.held) {
             let digest = store.digest(db, 0, store.slots());
             if std::mem::replace(&mut seen.looked[db.index()], digest) == digest {

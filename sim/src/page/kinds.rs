@@ -15,7 +15,7 @@ pub(super) fn group(kind: &str) -> usize {
         | "Located" | "Query" | "QueryFull" | "SlotsFlushed" => 2,
         "DisasterStart" | "DisasterStarting" | "Compare" | "Copy" | "Differ" | "Flushed"
         | "Formation" | "Formed" | "Gather" | "Known" | "Offer" | "Recover" | "State"
-        | "Waiting" | "Want" => 3,
+        | "Waiting" | "Want" | "Horizon" | "Round" | "Prepared" | "RoundOver" | "ShowAll" => 3,
         "Request" | "Reply" => 5,
         _ => 4,
     }

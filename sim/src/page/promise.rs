@@ -35,6 +35,9 @@ pub(super) fn promise(failure: &Failure) -> &'static str {
         }
         "panic" => "No node panics.",
         "replies" => "Each reply fits its request.",
+        "returned" => {
+            "A key stays deleted, also if its tombstone was removed while members were away."
+        }
         "scan" => {
             "A scan of a node's keys returns each key that exists all the time, and none \
              that nobody wrote."

@@ -12,7 +12,7 @@ use crate::{
             stats::Stats,
             status::{Part, Slots},
         },
-        capacity::{self, Capacity, disk::Fullness},
+        capacity::{self, Capacity},
         paxos::Paxos,
         peers::{Peers, formation::Formation},
         replica::{Replica, checkpoint::Checkpoint, hlc_ms, removal::Removal},
@@ -153,8 +153,9 @@ fn persistence(source: &Source<'_>, text: &mut String) {
     let saving = u8::from(!checkpoint.is_idle());
     let percent = checkpoint.percent(source.replica.store.slots());
     let space = source.capacity.disk.space;
-    let [saves, writes] = [checkpoint.has_no_room, space.fullness >= Fullness::Full]
-        .map(|no| if no { "err" } else { "ok" });
+    let [saves, writes] =
+        [checkpoint.has_no_room, source.capacity.disk.is_full(&source.replica.store)]
+            .map(|no| if no { "err" } else { "ok" });
     // In Redis' fields the log is the append-only file, and a checkpoint is the snapshot.
     line(text, format_args!("loading:0"));
     line(text, format_args!("rdb_bgsave_in_progress:{saving}"));
@@ -267,6 +268,10 @@ fn removal(source: &Source<'_>, text: &mut String) {
     if let Some(slowest) = watermarks.slowest() {
         line(text, format_args!("tombstone_floor_held_by:{}", members.name(slowest)));
     }
+    let horizon = &replica.horizon;
+    line(text, format_args!("tombstone_horizon:{}", horizon.hlc()));
+    line(text, format_args!("tombstone_horizon_behind:{}", u8::from(horizon.is_behind())));
+    line(text, format_args!("unmerged_writes_saved:{}", removal.unmerged.count()));
     for db in Db::ALL {
         let (name, count) = (db.name(), replica.store.tombstones(db));
         line(text, format_args!("tombstones_{name}:{count}"));

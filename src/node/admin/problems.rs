@@ -4,7 +4,7 @@ use crate::{
     node::{
         Node,
         admin::expiry::expiry_warning,
-        capacity::{self, disk::Fullness},
+        capacity::{self, disk::checkpoint_estimate},
         peers::Service,
     },
     time::{Instant, Millis, Now},
@@ -175,16 +175,18 @@ impl Node {
 
     fn disk_problems(&self) -> [Option<(Kind, String)>; 2] {
         let disk = &self.capacity.disk;
-        let is_low = disk.space.fullness >= Fullness::Low || self.checkpoint.has_no_room;
+        let is_full = disk.is_full(&self.replica.store);
+        let is_low = disk.is_low(&self.replica.store) || self.checkpoint.has_no_room;
         let low = disk.space.bytes.filter(|_| is_low).map(|(free, total)| {
-            let [free, total, needed] = [free, total, self.checkpoint_estimate()].map(size);
+            let [free, total, needed] =
+                [free, total, checkpoint_estimate(&self.replica.store)].map(size);
             let left = format!("{free} of {total} are left, and a checkpoint needs {needed}");
             (Kind::DiskLow, format!("the disk is filling up: {left}; free some space"))
         });
-        let full = (disk.space.fullness >= Fullness::Full).then(|| {
+        let full = is_full.then(|| {
             let is_apart = disk.is_cut_off && self.members.len() > 1;
             let apart = if is_apart { " and has disconnected from its peers" } else { "" };
-            let advice = "free some space, and it goes on by itself";
+            let advice = "free some space or delete keys, and it goes on by itself";
             (
                 Kind::DiskFull,
                 format!("the disk is full, so this node refuses writes{apart}; {advice}"),
@@ -199,8 +201,8 @@ impl Node {
         let is_near = |used: u64, limit: u64| limit > 0 && used > limit / 10 * 9;
         let full = self.capacity.is_out_of_memory(store, settings).then(|| {
             if counted > store.memory().0 {
-                let text = "tombstones fill max-memory, so writes are refused; none is removed while a member is \
-                            down: start it, or raise the limit";
+                let text = "tombstones fill max-memory, so writes are refused; they wait for members that are \
+                            down: start these, or raise the limit";
                 return (Kind::MemoryFull, text.to_owned());
             }
             let text = format!(

@@ -3,10 +3,15 @@
 //! A disk that takes nothing is only a slow one, so nothing acknowledged depends on what is decided here.
 //! But if the other members go on writing, memory would fill with what the log can't take. So the node
 //! disconnects from them, as in a partition, until there is room.
+//!
+//! Only a checkpoint gives back the space of deleted keys, and it is written beside the files that it
+//! replaces. So the data may grow only as far as one still fits.
 
 use crate::{
+    log::ENTRY_HEAD_SIZE,
     node::{LinkId, Node},
     record::Db,
+    store::Store,
     time::{Instant, Millis, Now},
 };
 
@@ -18,6 +23,8 @@ const GROWTH_MAX: usize = 64 * 1024;
 const SAVE_PAUSE: Millis = Millis(10_000);
 /// Bytes of a checkpoint besides its records, at most.
 const CHECKPOINT_MIN: u64 = 64 * 1024;
+/// More bytes than clients can write between two looks at the disk.
+const AMPLE: u64 = 1 << 30;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Fullness {
@@ -46,12 +53,56 @@ pub(crate) struct Disk {
     pub(crate) is_cut_off: bool,
     /// A checkpoint has failed, and is tried again then.
     save_at: Option<Instant>,
+    /// Free bytes at the last look without a checkpoint under way, and the bytes logged by then.
+    seen: Option<(u64, u64)>,
+    /// Bytes logged so far. Between looks it is kept up only while the disk is tight.
+    logged: u64,
+    /// It is full, or may be before the next look.
+    pub(super) is_tight: bool,
 }
 
 impl Disk {
     pub(crate) const fn is_stalled(&self) -> bool {
         self.stalled.is_some()
     }
+
+    /// Whether writes that add data will be refused after a tenth more.
+    pub(crate) fn is_low(&self, store: &Store) -> bool {
+        // It takes its size of the log, and more than that of a checkpoint.
+        self.space.fullness >= Fullness::Low
+            || self.free() < room_kept(store) + records_size(store) / 4
+    }
+
+    /// Whether writes that add data are refused.
+    pub(crate) fn is_full(&self, store: &Store) -> bool {
+        self.space.fullness >= Fullness::Full || self.free() < room_kept(store)
+    }
+
+    /// Free bytes, as if no checkpoint were under way.
+    fn free(&self) -> u64 {
+        self.seen.map_or(u64::MAX, |(free, logged)| free.saturating_sub(self.logged - logged))
+    }
+}
+
+/// Bytes that a checkpoint would take, with some to spare.
+pub(crate) fn checkpoint_estimate(store: &Store) -> u64 {
+    let records = records_size(store);
+    records + records / 8 + CHECKPOINT_MIN
+}
+
+/// Room for a checkpoint, and an eighth more for deletions and the writes of other members.
+fn room_kept(store: &Store) -> u64 {
+    checkpoint_estimate(store) / 8 * 9
+}
+
+/// Bytes of all records as entries of a file.
+fn entries_size(store: &Store) -> u64 {
+    let count: u64 = Db::STORED.into_iter().map(|db| store.live(db) + store.tombstones(db)).sum();
+    records_size(store) + count * ENTRY_HEAD_SIZE as u64
+}
+
+fn records_size(store: &Store) -> u64 {
+    Db::STORED.into_iter().map(|db| store.bytes(db)).sum()
 }
 
 impl Node {
@@ -73,7 +124,23 @@ impl Node {
             let links: Vec<LinkId> = dialed.chain(self.accepted.iter().copied()).collect();
             links.into_iter().for_each(|link| self.close(now, link));
         }
+        let disk = &mut self.capacity.disk;
+        disk.logged = self.replica.group_commit.logged();
+        if self.checkpoint.is_idle() {
+            disk.seen = space.bytes.map(|(free, _)| (free, disk.logged));
+        }
+        disk.is_tight = space.fullness >= Fullness::Full
+            || disk.free() < room_kept(&self.replica.store) + AMPLE;
         self.plan_checkpoint(now);
+    }
+
+    /// At the end of a turn: counts what the log takes of a tight disk. Overwrites fill it too.
+    #[inline]
+    pub(crate) fn watch_disk(&mut self, now: Now) {
+        if self.capacity.disk.is_tight {
+            self.capacity.disk.logged = self.replica.group_commit.logged();
+            self.plan_checkpoint(now);
+        }
     }
 
     /// The disk had no room for a checkpoint, and has removed what there was of it.
@@ -82,26 +149,22 @@ impl Node {
         self.checkpoint.on_failed();
     }
 
-    /// Bytes that a checkpoint would take, with some to spare.
-    pub(crate) fn checkpoint_estimate(&self) -> u64 {
-        let records: u64 = Db::STORED.into_iter().map(|db| self.replica.store.bytes(db)).sum();
-        records + records / 8 + CHECKPOINT_MIN
-    }
-
     /// Allows a checkpoint only if it fits, and begins one early if that frees much of a scarce disk.
     fn plan_checkpoint(&mut self, now: Now) {
-        let (size, checkpoint) = (self.checkpoint_estimate(), &mut self.checkpoint);
-        let Disk { space, save_at, .. } = &mut self.capacity.disk;
+        let (store, checkpoint) = (&self.replica.store, &mut self.checkpoint);
         if !checkpoint.is_idle() {
             return;
         }
-        let free = space.bytes.map_or(u64::MAX, |(free, _)| free);
+        let (size, entries) = (checkpoint_estimate(store), entries_size(store));
+        let (free, save_at) = (self.capacity.disk.free(), &mut self.capacity.disk.save_at);
         checkpoint.has_no_room = size > free || save_at.is_some_and(|at| now.mono < at);
         let files =
             checkpoint.last_size() + checkpoint.log_size(self.replica.group_commit.logged());
         // Soon it would not fit any more.
         let is_last_chance = free < 2 * size && files > size + size / 4;
-        let pays = is_last_chance || files > free.max(2 * size);
+        // Writes are refused, and the files have much that is deleted.
+        let is_needed = free < room_kept(store) && files > entries + entries / 32 + CHECKPOINT_MIN;
+        let pays = is_last_chance || is_needed || files > free.max(2 * size);
         if !checkpoint.has_no_room && (save_at.take().is_some() || pays) {
             checkpoint.want();
         }

@@ -14,7 +14,7 @@ pub(crate) mod disk;
 pub(crate) mod eviction;
 pub(crate) mod usage;
 
-use disk::{Disk, Fullness};
+use disk::Disk;
 use eviction::Eviction;
 use usage::Usage;
 
@@ -27,7 +27,7 @@ const NO_DISK: &str =
     "MISCONF the disk of this node is full; not written. Free some space, or use another node";
 
 /// So many bytes of tombstones don't count, so that a deletion makes room at once. There are more
-/// only while a member is down, or after very many values have expired.
+/// only where they must wait for a member that is down, or after very many values have expired.
 const TOMBSTONES_FREE: u64 = 64 << 20;
 /// Eviction may fall behind the writes by an eighth of the limit, or by this.
 const EXCESS_MIN: u64 = 32 << 20;
@@ -53,7 +53,7 @@ impl Capacity {
         called: &Spec,
         args: Args<'_>,
     ) -> Result<(), &'static str> {
-        if settings.memory_max == 0 && self.disk.space.fullness < Fullness::Full {
+        if settings.memory_max == 0 && !self.disk.is_tight {
             return Ok(());
         }
         self.admit_within_limits((store, settings), called, args)
@@ -84,7 +84,7 @@ impl Capacity {
 
     /// The error for writes that add data, if they are refused.
     pub(crate) fn shortage(&self, store: &Store, settings: &Settings) -> Option<&'static str> {
-        if self.disk.space.fullness >= Fullness::Full {
+        if self.disk.is_full(store) {
             return Some(NO_DISK);
         }
         self.is_out_of_memory(store, settings).then(|| {

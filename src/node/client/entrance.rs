@@ -16,13 +16,10 @@ use crate::{
         links::End,
         peers::{Peer, inbound::Hangup},
     },
-    proto::peer::Frame,
+    proto::peer::{Frame, PROTOCOL_WITH_IDENTITY},
     record::NodeId,
     time::Now,
 };
-
-/// The first version of the peer protocol that has [`Frame::Users`], and rules about absent commands.
-const PROTOCOL_WITH_USERS: u16 = 11;
 
 pub(crate) const NO_USERS: &str = "LOADING this node does not have the users of its cluster yet, and needs a member \
     that has them; use another node, or try again soon";
@@ -48,7 +45,7 @@ impl Node {
         self.maybe_check_password_file();
         self.tell_users();
         self.accounts.keeps_absent_commands =
-            self.members.peers().all(|peer| self.speaks(peer, PROTOCOL_WITH_USERS));
+            self.members.peers().all(|peer| self.speaks(peer, PROTOCOL_WITH_IDENTITY));
     }
 
     /// Whether an input of a client is to be given to its connection.
@@ -96,7 +93,7 @@ impl Node {
         match peer.users.heard {
             _ if !peer.live && peer.logs.heard => PeerUsers::Unreachable,
             Some((trust, digest)) if digest == self.accounts.digest() => PeerUsers::Same(trust),
-            None if self.speaks(peer.id, PROTOCOL_WITH_USERS) => PeerUsers::Awaited,
+            None if self.speaks(peer.id, PROTOCOL_WITH_IDENTITY) => PeerUsers::Awaited,
             _ if has_shown_all() => PeerUsers::Same(Trust::Current),
             Some((trust, _)) => PeerUsers::Other(trust),
             None => PeerUsers::Awaited,
@@ -130,7 +127,7 @@ impl Node {
     fn tell_users(&mut self) {
         let digest = self.accounts.digest();
         let own = (self.accounts.admission.trust(digest != 0), digest);
-        let is_upgraded = |peer: &Peer| self.speaks(peer.id, PROTOCOL_WITH_USERS);
+        let is_upgraded = |peer: &Peer| self.speaks(peer.id, PROTOCOL_WITH_IDENTITY);
         let is_due = |peer: &&Peer| peer.inbound.is_some() && peer.users.said != Some(own);
         let due = self.peers.iter().filter(is_due).filter(|peer| is_upgraded(peer));
         for id in due.map(|peer| peer.id).collect::<Vec<_>>() {

@@ -355,7 +355,7 @@ impl Executor<'_> {
         let [slot, layout, place] = at;
         let slot = u32::try_from(slot).unwrap_or(u32::MAX);
         let at = RecordsCursor { slot, page: (layout, place) };
-        records::write(&self.replica.store, db, at, reply);
+        records::write((&self.replica.store, self.replica.horizon_told(db)), db, at, reply);
         Done::Now(self.all_durable())
     }
 

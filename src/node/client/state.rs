@@ -65,6 +65,8 @@ pub(crate) struct Wrote {
     pub(super) majority: bool,
     /// Database 2, where only this node holds it for certain.
     pub(super) alone: bool,
+    /// The others may have refused these writes, and no WAIT has told the client so.
+    pub(super) is_doubted: bool,
 }
 
 impl Wrote {

@@ -13,7 +13,7 @@ use crate::{
     command::op::Answer,
     conn::Ticket,
     log::Batch,
-    node::{LinkId, Node, client::state::Wrote, peers::Peers},
+    node::{LinkId, Node, client::state::Wrote, links::End, peers::Peers},
     probe::{Mutant, planted},
     record::NodeId,
     time::{Instant, Millis, Now},
@@ -94,7 +94,7 @@ impl Waiting {
                 peer.is_whole() && (later || acked || !self.wrote.alone)
             })
         };
-        let streams = self.marks.iter().filter(has).count();
+        let streams = if self.wrote.is_doubted { 0 } else { self.marks.iter().filter(has).count() };
         let sure = quorum - 1;
         let count = match (self.wrote.majority, self.wrote.alone) {
             (true, false) => sure,
@@ -106,7 +106,9 @@ impl Waiting {
 
     /// Whether the count can still rise.
     const fn can_grow(&self, count: u64, quorum: usize) -> bool {
-        self.wrote.alone && (!self.wrote.majority || count < quorum as u64 - 1)
+        self.wrote.alone
+            && !self.wrote.is_doubted
+            && (!self.wrote.majority || count < quorum as u64 - 1)
     }
 }
 
@@ -130,6 +132,19 @@ impl Node {
             Mark { peer: peer.id, generation, end }
         });
         marks.collect()
+    }
+
+    /// This node is behind a horizon, so peers may acknowledge its older records without taking them.
+    pub(crate) fn doubt_unreplicated_writes(&mut self) {
+        let links: Vec<LinkId> = self.links.iter().map(|(link, _)| link).collect();
+        for link in links {
+            if let Some(End::Client { wrote, .. }) = self.links.end_mut(link) {
+                wrote.is_doubted = wrote.alone;
+            }
+        }
+        for Waiting { wrote, .. } in &mut self.waits.open {
+            wrote.is_doubted = wrote.alone;
+        }
     }
 
     /// A client may send its next request to another node.
@@ -167,6 +182,9 @@ impl Node {
         wrote: Wrote,
         (wanted, timeout): (Wanted, Option<Millis>),
     ) {
+        if let Some(End::Client { wrote, .. }) = self.links.end_mut(link) {
+            wrote.is_doubted = false;
+        }
         let marks = self.marks();
         let until = timeout.map(|timeout| now.mono + timeout);
         self.waits.open.push(Waiting { link, ticket, wanted, until, wrote, marks });

@@ -136,6 +136,7 @@ impl Node {
         self.peers.set_members(&members, &self.limits, now);
         self.replica.watermarks.set_members(members.ids().collect(), map.next_id);
         self.formation.on_members_changed();
+        self.on_links_changed(now);
         self.stats.forget_lags();
         let (paxos, mut ctx) = self.paxos(now);
         paxos.set_members(&mut ctx, &members);
@@ -169,8 +170,7 @@ impl Node {
         let has_met = gone.iter().any(|id| self.membership.protocols.contains_key(id));
         if has_met && self.formation.has_never_voted() {
             // Under a watermark they would count as deleted.
-            self.replica.watermarks.lose();
-            self.replica.log_watermark();
+            self.replica.lose(false);
             self.replica.remove_versions_of(gone);
         }
     }

@@ -62,6 +62,8 @@ impl Node {
         let is_spread =
             self.peers.quorums.is_met(holders) && holders.includes(self.those(Member::joins));
         let is_whole = self.votes() || !(own.is_voter || own.stays());
+        // The others refuse some of its records, which it has yet to save.
+        let is_whole = is_whole && !self.replica.horizon.is_behind();
         let is_idle =
             || self.paxos.has_resigned() && self.under_way().0 + self.background.load().0 == 0;
         Report {

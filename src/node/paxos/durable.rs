@@ -43,6 +43,7 @@ impl Paxos {
             | Entry::Bound { .. }
             | Entry::Drop { .. }
             | Entry::Watermark { .. }
+            | Entry::Horizon { .. }
             | Entry::Flush { .. }
             | Entry::Formed { .. }
             | Entry::Record(_) => {}

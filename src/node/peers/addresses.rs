@@ -9,7 +9,7 @@ use crate::{
         Action, Node,
         peers::{Dialing, inbound::Hangup},
     },
-    proto::peer::{Frame, PROTOCOL},
+    proto::peer::{Frame, PROTOCOL_WITH_IDENTITY},
     record::NodeId,
     time::Now,
 };
@@ -57,7 +57,7 @@ impl Node {
         let moved: Vec<_> =
             moved.map(|member| (member.id, members.address(member.id).to_string())).collect();
         let current: Vec<NodeId> =
-            members.peers().filter(|id| self.speaks(*id, PROTOCOL)).collect();
+            members.peers().filter(|id| self.speaks(*id, PROTOCOL_WITH_IDENTITY)).collect();
         for (member, address) in &moved {
             for peer in self
                 .peers

@@ -9,7 +9,10 @@ use crate::{
         peers::{clock, inbound::Hangup},
     },
     probe::{Hook, reached},
-    proto::peer::{Frame, Greeting, Hello, PROTOCOL, PROTOCOL_OLDEST, PROTOCOL_WITH_MAPS, Welcome},
+    proto::peer::{
+        Frame, Greeting, Hello, PROTOCOL, PROTOCOL_OLDEST, PROTOCOL_WITH_IDENTITY,
+        PROTOCOL_WITH_MAPS, Welcome,
+    },
     record::NodeId,
     time::Now,
 };
@@ -41,8 +44,15 @@ impl Node {
         {
             return self.refuse(link, incarnation, &reason);
         }
+        if let Some(reason) = self.horizon_objection(&caller, greeting.newest) {
+            return self.refuse(link, 0, &reason);
+        }
+        self.on_link_changed(now, hello.from);
+        self.greet_with_horizon(link);
         self.on_protocol(hello.from, greeting.newest.into());
-        if let Some(identity) = self.cluster_identity().filter(|_| greeting.newest >= PROTOCOL) {
+        if let Some(identity) =
+            self.cluster_identity().filter(|_| greeting.newest >= PROTOCOL_WITH_IDENTITY)
+        {
             self.say(link, Frame::Cluster { identity: identity.to_bits() });
         }
         if greeting.address.is_some_and(|address| self.members.set_address(hello.from, &address)) {
@@ -146,7 +156,7 @@ impl Node {
             format!("{caller} says that it is {from}, but {own} has that member at {known}");
         if peer.callers.is_duplicate(theirs) {
             let address = known.to_string();
-            if greeting.newest >= PROTOCOL {
+            if greeting.newest >= PROTOCOL_WITH_IDENTITY {
                 self.say(
                     link,
                     Frame::Duplicate { incarnation: theirs, address: address.as_bytes() },

@@ -63,6 +63,12 @@ impl fmt::Display for Hangup {
             Self::Refused(Refused::Paxos) => {
                 write!(f, "a record of database 0 did not come from its leader")
             }
+            Self::Refused(Refused::Contests) => {
+                write!(
+                    f,
+                    "its stream has an old write of database 1, which only a repair pass may bring"
+                )
+            }
             Self::Unexpected => write!(f, "a message was malformed or out of place"),
         }
     }
@@ -178,7 +184,12 @@ impl Node {
     /// Repair: a record that this node lacks.
     pub(crate) fn on_copy(&mut self, now: Now, from: NodeId, record: &[u8]) -> Result<(), Hangup> {
         reached(Hook::CopyTaken);
-        Ok(self.replica.merge(now, from, record)?)
+        self.give_way(now, from, record);
+        match self.replica.merge(now, from, record) {
+            Err(Refused::Contests) => self.contest_round(now, record),
+            merged => merged,
+        }
+        .map_err(Hangup::Refused)
     }
 
     /// A peer does not vote, for a reason by its number.
@@ -217,9 +228,19 @@ impl Node {
             paxos.accept_record(&mut ctx, from, record.version.ballot(), &record);
         } else {
             let taken = self.replica.merge(now, from, bytes);
-            taken.inspect_err(|_| self.stats.ahead += 1)?;
+            taken.inspect_err(|refused| self.on_stream_refused(from, *refused))?;
         }
         Ok(())
+    }
+
+    /// A record that contests a round must not be acknowledged, so the session of its stream ends.
+    fn on_stream_refused(&mut self, from: NodeId, refused: Refused) {
+        match (refused, self.peers.get_mut(from)) {
+            (Refused::Contests, Some(Peer { cursor, .. })) => {
+                (cursor.generation, cursor.pos) = (cursor.generation.saturating_add(1), 0);
+            }
+            _ => self.stats.ahead += 1,
+        }
     }
 
     pub(crate) fn on_begin(
@@ -249,8 +270,8 @@ impl Node {
     /// Repair: which digests differ from those of this node.
     pub(crate) fn on_compare(
         &mut self,
-        link: LinkId,
-        from: NodeId,
+        now: Now,
+        (link, from): (LinkId, NodeId),
         db: Db,
         (first, span): (u32, u32),
         digests: &[u8],
@@ -263,6 +284,7 @@ impl Node {
         let answer = Frame::Differ { db, flushed, bits: &bits };
         if ends {
             self.on_full_pass(from);
+            self.on_pass_ended(now, from);
             let wait = self.replica.group_commit.wait_for_all();
             let peer = self.peers.get_mut(from);
             peer.into_iter().for_each(|peer| peer.answer_when_durable(wait, &answer));

@@ -247,8 +247,7 @@ impl Node {
     /// Closes all links with peers, so that each session begins anew.
     pub(crate) fn close_peer_links(&mut self, now: Now) {
         let sessions = self.peers.sessions();
-        let links = self.peers.iter().flat_map(|peer| [peer.inbound, peer.link()]);
-        let links: Vec<LinkId> = links.flatten().collect();
+        let links: Vec<LinkId> = self.peers.links().collect();
         links.into_iter().for_each(|link| self.close(now, link));
         sessions.into_iter().for_each(|(id, incarnation, _)| self.on_restarted(id, incarnation));
     }
@@ -263,8 +262,7 @@ impl Node {
             self.hearing.lost_in = self.replica.group_commit.gathering();
         }
         self.close_peer_links(now);
-        self.replica.watermarks.lose();
-        self.replica.log_watermark();
+        self.replica.lose(why == NotVoting::Requested);
         self.lost_data = LostData::RepairPasses;
         self.maybe_refilled();
         self.paxos.set_not_voting(why);

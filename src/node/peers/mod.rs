@@ -9,6 +9,7 @@ use crate::{
     limits::{Limits, Timing},
     log::{Batch, Seq},
     members::Members,
+    node::peers::horizon::PeerHorizon,
     node::{
         LinkId,
         client::admission::UsersTold,
@@ -41,6 +42,7 @@ pub(crate) mod clock;
 mod duplicates;
 pub(crate) mod formation;
 mod hello;
+pub(crate) mod horizon;
 pub(crate) mod inbound;
 pub(crate) mod log_end;
 pub(crate) mod outbound;
@@ -117,6 +119,7 @@ pub(crate) struct Peer {
     pub(crate) logs: Logs,
     callers: Callers,
     pub(crate) users: UsersTold,
+    pub(crate) horizon: PeerHorizon,
     /// The map lets it lead.
     pub(crate) is_candidate: bool,
     /// Of the last map that it has sent on its own link.
@@ -199,6 +202,7 @@ impl Peer {
             logs: Logs::default(),
             callers: Callers::default(),
             users: UsersTold::default(),
+            horizon: PeerHorizon::default(),
             is_candidate: true,
             epoch: 1,
             report: None,
@@ -246,12 +250,17 @@ impl Peer {
     /// Whether it has everything from before the present session, and every version that earlier
     /// incarnations of this node have assigned.
     pub(crate) const fn is_caught_up(&self) -> bool {
-        self.generation > 0 && self.caught_up == self.generation && !self.outbox.is_behind()
+        self.generation > 0 && self.caught_up == self.generation && self.takes_all()
     }
 
     /// Whether it has everything from before the present session.
     pub(crate) const fn is_whole(&self) -> bool {
-        self.generation > 0 && self.repaired == self.generation && !self.outbox.is_behind()
+        self.generation > 0 && self.repaired == self.generation && self.takes_all()
+    }
+
+    /// Whether it is sent all writes, and refuses none.
+    const fn takes_all(&self) -> bool {
+        !self.outbox.is_behind() && !self.horizon.is_behind()
     }
 
     /// The link dialed by this node is gone or could not be opened. The next attempt waits longer after
@@ -271,6 +280,7 @@ impl Peer {
         (self.live, self.votes, self.report) = (false, false, None);
         self.refusals_seen.clear();
         self.leaving = false;
+        self.horizon.on_link_gone();
         self.watermark_told = LastTold::default();
         self.logs.asked = Seq(0);
         self.users.heard = None;
@@ -485,5 +495,10 @@ impl Peers {
 
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Peer> {
         self.all.iter_mut()
+    }
+
+    /// The links with all peers, in both directions.
+    pub(crate) fn links(&self) -> impl Iterator<Item = LinkId> {
+        self.iter().flat_map(|peer| [peer.inbound, peer.link()]).flatten()
     }
 }

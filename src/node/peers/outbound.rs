@@ -62,14 +62,14 @@ impl Node {
     /// Repair: which digests differ at a peer.
     pub(crate) fn on_differ(
         &mut self,
-        link: LinkId,
-        from: NodeId,
+        now: Now,
+        (link, from): (LinkId, NodeId),
         db: Db,
         bits: &[u8],
     ) -> Result<(), Hangup> {
         let (peer, repair_pass) = self.repair_pass(from, link).ok_or(Hangup::Unexpected)?;
         if peer.on_differ(repair_pass, db, bits)? {
-            self.on_repair_pass_complete(from);
+            self.on_repair_pass_complete(now, from);
         }
         self.links.mark_dirty(link);
         Ok(())
@@ -78,14 +78,15 @@ impl Node {
     /// Repair: which records a peer wants, and which keys were deleted.
     pub(crate) fn on_want(
         &mut self,
-        link: LinkId,
-        from: NodeId,
+        now: Now,
+        (link, from): (LinkId, NodeId),
         bits: &[u8],
         dead: &[u8],
     ) -> Result<(), Hangup> {
         let (peer, repair_pass) = self.repair_pass(from, link).ok_or(Hangup::Unexpected)?;
         let dead = peer.repair.on_want(repair_pass, bits, dead)?;
-        self.drop_dead(link, &dead);
+        self.links.mark_dirty(link);
+        self.drop_dead(now, from, &dead);
         Ok(())
     }
 
@@ -121,6 +122,7 @@ impl Node {
         welcome: &Welcome,
     ) -> Result<(), Hangup> {
         let Welcome { incarnation, generation, pos, .. } = *welcome;
+        self.on_link_changed(now, to);
         let asked_ms = self.links.peer(link).map_or(0, |open| open.opened_ms);
         self.peers.clock.on_told(now.mono, to, asked_ms, welcome.wall_ms);
         if let Some(peer) = self.peers.get_mut(to) {
@@ -143,12 +145,14 @@ impl Node {
         let pos = resumed.unwrap_or(0);
         let votes = peer.formed && !self.paxos.has_known_loss(to, incarnation);
         (peer.live, peer.votes) = (true, votes);
+        peer.horizon.on_welcome();
         let (generation, repair_pass_needed) = (peer.generation, peer.repair.is_needed());
         peer.ping_at = now.mono;
         if let Some(open) = self.links.peer_mut(link) {
             open.side = Side::Dialed { to, live: true };
         }
         self.say(link, Frame::Begin { generation, pos });
+        self.greet_with_horizon(link);
         let (paxos, mut ctx) = self.paxos(now);
         paxos.on_welcome(&mut ctx, to, incarnation);
         tracing::info!(peer = %self.members.name(to), resumed = pos > 0, "peer connected");

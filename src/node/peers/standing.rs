@@ -13,7 +13,7 @@ use crate::{
         votes::Votes,
     },
     probe::{Hook, reached},
-    proto::peer::{self, Frame, PROTOCOL},
+    proto::peer::{self, Frame, PROTOCOL_WITH_IDENTITY},
     record::NodeId,
     time::Now,
 };
@@ -83,7 +83,7 @@ impl Node {
         if !has_none || self.members.me() != NodeId(0) || !self.formation.is_part() {
             return;
         }
-        let has_told = |id| self.speaks(id, PROTOCOL);
+        let has_told = |id| self.speaks(id, PROTOCOL_WITH_IDENTITY);
         if self.peers.iter().all(|peer| peer.live && has_told(peer.id)) {
             self.adopt_identity(ClusterIdentity::of(&self.provenance().directory_ids));
         }
@@ -102,10 +102,9 @@ impl Node {
             None if self.members.map().is_first() => {
                 self.adopt_identity(identity);
                 // A peer that may not know that frame must judge this node by a new hello.
-                let untold = self
-                    .peers
-                    .iter()
-                    .filter(|peer| peer.id != from && !self.speaks(peer.id, PROTOCOL));
+                let untold = self.peers.iter().filter(|peer| {
+                    peer.id != from && !self.speaks(peer.id, PROTOCOL_WITH_IDENTITY)
+                });
                 let links: Vec<LinkId> = untold.filter_map(Peer::link).collect();
                 links.into_iter().for_each(|link| self.close(now, link));
             }
@@ -119,7 +118,7 @@ impl Node {
         tracing::info!("this node is of cluster {identity}");
         self.peers.standing.identity = Some(identity);
         self.replica.group_commit.log_cluster(identity);
-        let current = self.peers.iter().filter(|peer| self.speaks(peer.id, PROTOCOL));
+        let current = self.peers.iter().filter(|peer| self.speaks(peer.id, PROTOCOL_WITH_IDENTITY));
         let links: Vec<LinkId> =
             current.flat_map(|peer| [peer.inbound, peer.link()]).flatten().collect();
         links

@@ -279,6 +279,7 @@ impl Quorum {
                 (Record::decode(record).map_or(best, |record| record.version), answer)
             }
         };
+        reached(Hook::QuorumAssigned);
         self.tasks.logged(number, batch);
         sent.into_iter().for_each(|(peer, end)| self.tasks.sent(number, peer, end));
         Decided::Assigned(Replicating { version, answer, assigned: true })

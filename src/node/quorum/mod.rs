@@ -158,10 +158,14 @@ impl Quorum {
     }
 
     pub(crate) fn start_voting(&mut self, ctx: &mut Ctx<'_>) {
-        self.votes = true;
+        self.votes = ctx.replica.horizon.needed().is_none();
         for number in self.all() {
             self.ask(ctx, number);
         }
+    }
+
+    pub(crate) const fn votes(&self) -> bool {
+        self.votes
     }
 
     pub(crate) const fn stop_voting(&mut self) {

@@ -39,7 +39,7 @@ impl Quorum {
             show(Report::flush(ctx.replica));
             wait = ctx.replica.group_commit.wait_for_all();
         }
-        let watermark = ctx.replica.watermarks.known_absent();
+        let watermark = ctx.replica.known_absent();
         ctx.answer_when_durable(
             from,
             wait,
@@ -132,7 +132,7 @@ impl Quorum {
                 return Err(Hangup::Unexpected);
             }
             let merge = if self.votes { Replica::merge } else { Replica::merge_fetched };
-            if merge(ctx.replica, ctx.now, from, bytes).is_err() {
+            if merge(ctx.replica, ctx.now, from, bytes).is_err_and(|why| why != Refused::Contests) {
                 let next = self.finish(id, INVALID_RECORD);
                 self.decide_from(ctx, next);
                 return Ok(());

@@ -22,7 +22,7 @@ pub(crate) struct Report {
 impl Report {
     /// What a replica has of a key.
     pub(super) fn of(replica: &Replica, key: &[u8]) -> Self {
-        let watermark = replica.watermarks.known_absent();
+        let watermark = replica.known_absent();
         match replica.store.get(Db::QUORUM, key) {
             Some(record) => Self { version: record.version, record: true, watermark },
             None => Self { version: replica.store.flushed(Db::QUORUM), record: false, watermark },

@@ -179,6 +179,12 @@ impl GroupCommit {
         Entry::Watermark { hlc, incarnations: &bytes }.encode(&mut self.bytes);
     }
 
+    /// Adds an entry that is synced before peers hear anything more.
+    pub(crate) fn log_before_talking(&mut self, entry: &Entry<'_>) {
+        (self.sync, self.peers_wait) = (true, self.gathering.batch);
+        entry.encode(&mut self.bytes);
+    }
+
     /// Adds encoded entries that are about no key.
     pub(crate) fn log_entries(&mut self, entries: &[u8]) {
         self.bytes.extend_from_slice(entries);

@@ -12,6 +12,7 @@ use crate::{
     log::Entry,
     node::replica::{
         group_commit::GroupCommit,
+        horizon::{Horizon, Taken},
         watermark::{Watermark, Watermarks},
     },
     probe::{Hook, Mutant, planted, reached},
@@ -22,11 +23,15 @@ use crate::{
     time::{Instant, Millis, Now},
 };
 
+pub(crate) mod catch_up;
 pub(crate) mod checkpoint;
 pub(crate) mod group_commit;
+pub(crate) mod horizon;
 pub(crate) mod keyspace;
 pub(crate) mod records;
 pub(crate) mod removal;
+pub(crate) mod rounds;
+pub(crate) mod unmerged;
 pub(crate) mod watermark;
 
 /// Bits of a hybrid-logical- clock timestamp below its milliseconds.
@@ -36,6 +41,7 @@ pub(crate) struct Replica {
     pub(crate) store: Store,
     pub(crate) group_commit: GroupCommit,
     pub(crate) watermarks: Watermarks,
+    pub(crate) horizon: Horizon,
     /// Users whose records have changed since the node last looked.
     pub(crate) changed_users: Vec<Box<[u8]>>,
     clock: HybridClock,
@@ -60,6 +66,8 @@ pub(crate) enum Refused {
     Malformed(RecordError),
     /// It is of database 0, and did not come from a leader.
     Paxos,
+    /// It would contest a prepared round: see [`Horizon::is_contested_by`].
+    Contests,
 }
 
 impl Replica {
@@ -74,7 +82,8 @@ impl Replica {
         watermarks.begin_incarnation(incarnation);
         let group_commit = GroupCommit::new(set_bits);
         let clock = HybridClock { me, incarnation, hlc: 0, moved: None };
-        Self { store, group_commit, watermarks, changed_users: Vec::new(), clock, skew_max }
+        let (horizon, changed_users) = (Horizon::default(), Vec::new());
+        Self { store, group_commit, watermarks, horizon, changed_users, clock, skew_max }
     }
 
     /// Replays an entry of the log. New versions will be above all that it names.
@@ -93,6 +102,10 @@ impl Replica {
                 let incarnations = peer::incarnations(incarnations).flatten().collect();
                 self.watermarks.recover(Watermark { hlc, incarnations });
                 hlc
+            }
+            Entry::Horizon { .. } => {
+                self.horizon.recover(&entry);
+                self.horizon.prepared().map_or(0, |open| open.hlc).max(self.horizon.known())
             }
             Entry::Flush { db, version } => {
                 self.store.flush(db, version);
@@ -269,6 +282,38 @@ impl Replica {
         self.raise_clock(hlc);
     }
 
+    /// Logs the state of the horizon. Peers hear nothing before it is synced.
+    pub(crate) fn log_horizon(&mut self) {
+        self.group_commit.log_before_talking(&self.horizon.entry());
+        self.raise_clock(self.horizon.known());
+    }
+
+    /// This node has lost data, and with it its GC watermark. See also [`Horizon::lose`].
+    pub(crate) fn lose(&mut self, is_only_the_end: bool) {
+        self.watermarks.lose();
+        self.log_watermark();
+        if !self.horizon.is_unused() {
+            self.horizon.lose(is_only_the_end);
+            self.log_horizon();
+        }
+    }
+
+    /// Up to where keys that are absent from database 1 are known to be deleted.
+    pub(crate) fn known_absent(&self) -> u64 {
+        self.watermarks.known_absent().max(self.horizon.hlc())
+    }
+
+    /// The horizon of a database as backups are told it: 0 if no member can hold what it rejects.
+    pub(crate) fn horizon_told(&self, db: Db) -> u64 {
+        let hlc = self.horizon.of(db);
+        if hlc > self.watermarks.watermark().hlc && !self.horizon.is_behind() { hlc } else { 0 }
+    }
+
+    /// Whether this node holds nothing that other members have deleted and forgotten.
+    pub(crate) fn is_clean(&self) -> bool {
+        self.watermarks.is_clean() && !self.horizon.is_behind()
+    }
+
     /// The GC watermark as peers are told it, without incarnations if this node knows of none.
     pub(crate) fn watermark_told(&self) -> (u64, Vec<u8>) {
         Self::encoded(self.watermarks.known())
@@ -302,7 +347,7 @@ impl Replica {
     /// Merges a peer's record of database 1 or 2. It is ignored if there is a newer one, or if its key is
     /// known to be deleted.
     pub(crate) fn merge(&mut self, now: Now, from: NodeId, encoded: &[u8]) -> Result<(), Refused> {
-        self.merge_from(now, Some(from), encoded)
+        self.merge_from(now, (from, true), encoded)
     }
 
     /// The same for what a member that votes holds now. Without a watermark of its own this node has removed no
@@ -313,14 +358,14 @@ impl Replica {
         from: NodeId,
         encoded: &[u8],
     ) -> Result<(), Refused> {
-        self.merge_from(now, self.watermarks.is_sound().then_some(from), encoded)
+        self.merge_from(now, (from, self.watermarks.is_sound()), encoded)
     }
 
     #[inline]
     fn merge_from(
         &mut self,
         now: Now,
-        doubted: Option<NodeId>,
+        (from, is_doubted): (NodeId, bool),
         encoded: &[u8],
     ) -> Result<(), Refused> {
         let record = Record::decode(encoded).map_err(Refused::Malformed)?;
@@ -328,15 +373,42 @@ impl Replica {
             return Err(Refused::Paxos);
         }
         self.witness(now, record.version)?;
-        if doubted.is_some_and(|from| self.refuses(from, record.db, record.key, record.version)) {
+        if is_doubted && self.refuses(from, record.db, record.key, record.version) {
             reached(Hook::BelowWatermarkRefused);
             return Ok(());
         }
-        if self.store.merge(&record) {
+        // A record that it has already may have come in the same way.
+        if self.horizon.is_contested_by(record.db, record.version, from)
+            && (self.horizon.needed().is_some()
+                || self.is_newer(record.db, record.key, record.version))
+        {
+            return Err(Refused::Contests);
+        }
+        self.take(&record, encoded);
+        Ok(())
+    }
+
+    /// Merges a record that was refused because it [contests](Refused::Contests) a round. This node must
+    /// take no part in database 1.
+    pub(crate) fn merge_contesting(&mut self, encoded: &[u8]) -> Result<(), Refused> {
+        let record = Record::decode(encoded).map_err(Refused::Malformed)?;
+        if self.is_newer(record.db, record.key, record.version) {
+            if !self.horizon.is_contested() {
+                reached(Hook::RoundContested);
+                self.horizon.contest();
+                self.log_horizon();
+            }
+            self.take(&record, encoded);
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn take(&mut self, record: &Record<'_>, encoded: &[u8]) {
+        if self.store.merge(record) {
             self.note_user(record.db, record.key);
             self.group_commit.log_record(record.db, record.key, encoded);
         }
-        Ok(())
     }
 
     fn note_user(&mut self, db: Db, key: &[u8]) {
@@ -346,12 +418,23 @@ impl Replica {
     }
 
     fn refuses(&self, from: NodeId, db: Db, key: &[u8], version: Version) -> bool {
-        self.watermarks.refuses(version, from) && self.store.get(db, key).is_none()
+        let is_absent = || self.store.get(db, key).is_none();
+        match self.horizon.takes(db, version, from) {
+            None => self.watermarks.refuses(version, from) && is_absent(),
+            // In database 1 it may have given up a newer record of the key.
+            Some(Taken::FromSource) => {
+                db == Db::EVENTUAL && self.watermarks.is_dead(version) && is_absent()
+            }
+            Some(Taken::IfHeld) => is_absent(),
+            Some(Taken::Never) => true,
+        }
     }
 
     /// Whether the key of a peer's record is known to be deleted.
     pub(crate) fn is_dead(&self, db: Db, key: &[u8], version: Version) -> bool {
-        self.watermarks.is_dead(version) && self.store.get(db, key).is_none()
+        let is_below_watermark = self.watermarks.is_dead(version) && !self.horizon.is_behind();
+        (is_below_watermark || self.horizon.rejects(db, version))
+            && self.store.get(db, key).is_none()
     }
 
     /// Merges a peer's flush of database 1 or 2.
@@ -370,8 +453,19 @@ impl Replica {
 
     /// Whether this node wants a peer's record of this version.
     pub(crate) fn lacks(&self, from: NodeId, db: Db, key: &[u8], version: Version) -> bool {
+        (self.is_newer(db, key, version) && !self.refuses(from, db, key, version))
+            || self.giving_way(from, db, key, version).is_some()
+    }
+
+    /// The newer record that a peer's record of this version replaces. See [`Horizon::gives_way`].
+    fn giving_way(&self, from: NodeId, db: Db, key: &[u8], version: Version) -> Option<Record<'_>> {
+        let held = self.horizon.is_behind().then(|| self.store.get(db, key))??;
+        (held.version > version && self.horizon.gives_way(db, held.version, from)).then_some(held)
+    }
+
+    fn is_newer(&self, db: Db, key: &[u8], version: Version) -> bool {
         let held = self.store.get(db, key).map_or(Version::NONE, |held| held.version);
-        version > held && version > self.store.flushed(db) && !self.refuses(from, db, key, version)
+        version > held && version > self.store.flushed(db)
     }
 
     /// Notes a version that was seen: new ones will be above it.
@@ -421,150 +515,4 @@ impl HybridClock {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn replica(me: u16) -> Replica {
-        Replica::new(Store::new(4, 1, 2), (NodeId(me), 2), 9, Millis(1000), 64)
-    }
-
-    fn at(wall_ms: u64) -> Now {
-        Now { mono: Instant::ZERO, wall_ms }
-    }
-
-    #[test]
-    fn versions_rise_when_the_wall_clock_goes_back() {
-        let mut a = replica(0);
-        let first =
-            Record::decode(a.set(at(100), Db::EVENTUAL, b"k", b"1", None)).expect("own").version;
-        let second =
-            Record::decode(a.set(at(50), Db::EVENTUAL, b"k", b"2", None)).expect("own").version;
-        assert!(second > first);
-        assert_eq!(a.store.get(Db::EVENTUAL, b"k").and_then(|r| r.value), Some(&b"2"[..]));
-    }
-
-    #[test]
-    fn a_write_after_a_seen_write_wins_whatever_the_clocks_say() {
-        let (mut ahead, mut back) = (replica(0), replica(1));
-        let bytes = ahead.set(at(1000), Db::EVENTUAL, b"k", b"old", None).to_vec();
-        back.merge(at(10), NodeId(0), &bytes).expect("within the bound");
-        let bytes = back.set(at(10), Db::EVENTUAL, b"k", b"new", None).to_vec();
-        ahead.merge(at(1000), NodeId(1), &bytes).expect("within the bound");
-        assert_eq!(ahead.store.get(Db::EVENTUAL, b"k").and_then(|r| r.value), Some(&b"new"[..]));
-    }
-
-    fn assigned(bytes: &[u8]) -> u64 {
-        hlc_ms(Record::decode(bytes).expect("own").version.hlc())
-    }
-
-    #[test]
-    fn a_version_ahead_of_all_clocks_is_taken_and_later_ones_are_above_it() {
-        let (mut ahead, mut sane) = (replica(0), replica(1));
-        let bytes = ahead.set(at(500_000), Db::EVENTUAL, b"k", b"old", None).to_vec();
-        assert_eq!(sane.merge(at(1000), NodeId(0), &bytes), Ok(()));
-        let bytes = sane.set(at(1000), Db::EVENTUAL, b"k", b"new", None).to_vec();
-        assert_eq!(ahead.merge(at(1000), NodeId(1), &bytes), Ok(()));
-        assert_eq!(ahead.store.get(Db::EVENTUAL, b"k").and_then(|r| r.value), Some(&b"new"[..]));
-        // The versions of two nodes that do not hear of each other still rise with time, and clocks catch up.
-        let later = |s: u64| Now { mono: Instant::from_micros(s * 1_000_000), wall_ms: 1000 * s };
-        let first = assigned(ahead.set(later(101), Db::EVENTUAL, b"a", b"1", None));
-        let second = assigned(sane.set(later(103), Db::EVENTUAL, b"a", b"2", None));
-        assert!(second > first && second < 500_000 + 52_000, "{first} {second}");
-        assert_eq!(assigned(sane.set(later(1003), Db::EVENTUAL, b"a", b"3", None)), 1_003_000);
-    }
-
-    #[test]
-    fn a_version_that_no_clock_can_have_is_refused_without_a_trace() {
-        let mut a = replica(1);
-        let version = Version::at(u64::MAX, NodeId(0), 1);
-        let value = Some(&b"v"[..]);
-        let record = Record { db: Db::EVENTUAL, key: b"k", version, expires_at_ms: None, value };
-        let mut bytes = Vec::new();
-        record.encode(&mut bytes);
-        assert_eq!(a.merge(at(1000), NodeId(0), &bytes), Err(Refused::Ahead));
-        assert_eq!(a.merge_flush(at(1000), Db::QUORUM, version), Err(Refused::Ahead));
-        assert_eq!((a.clock(), a.store.get(Db::EVENTUAL, b"k")), (0, None));
-    }
-
-    #[test]
-    fn what_has_expired_stays_so_after_a_restart() {
-        let version = Version::at(50 << COUNTER_BITS, NodeId(1), 3);
-        let value = Some(&b"v"[..]);
-        let record =
-            Record { db: Db::EVENTUAL, key: b"k", version, expires_at_ms: Some(100), value };
-        let mut a = replica(0);
-        a.recover(Entry::Record(record));
-        let held = a.store.get(Db::EVENTUAL, b"k").expect("the log has it");
-        assert_eq!((held.visible(99), held.visible(100)), (value, None));
-        assert_eq!(a.delete(at(100), Db::EVENTUAL, b"k"), None, "nothing is there to delete");
-    }
-
-    #[test]
-    fn an_incarnation_assigns_versions_above_those_of_earlier_ones() {
-        let mut a = replica(0);
-        a.recover(Entry::Bound { hlc: 90 << COUNTER_BITS });
-        a.recover(Entry::Flush { db: Db::QUORUM, version: Version::at(95 << 16, NodeId(1), 3) });
-        a.begin_incarnation(10);
-        let version =
-            Record::decode(a.set(at(20), Db::EVENTUAL, b"k", b"1", None)).expect("own").version;
-        assert!(version.hlc() > 95 << COUNTER_BITS, "{version}");
-        assert!(a.group_commit.holds_peers(), "the new bound is not durable");
-    }
-
-    /// In another order the value would be there again.
-    #[test]
-    fn what_was_dropped_stays_away_after_a_restart() {
-        let (db, key) = (Db::EVENTUAL, &b"k"[..]);
-        let version = |hlc: u64| Version::at(hlc << COUNTER_BITS, NodeId(1), 3);
-        let record = |hlc, value| {
-            let version = version(hlc);
-            Entry::Record(Record { db, key, version, expires_at_ms: None, value })
-        };
-        let mut a = replica(0);
-        a.recover(record(50, Some(b"v")));
-        a.recover(record(60, None));
-        a.recover(Entry::Drop { db, key, version: version(50) });
-        assert_eq!(a.store.tombstones(db), 1, "not that one");
-        a.recover(Entry::Drop { db, key, version: version(60) });
-        assert_eq!(a.store.get(db, key), None);
-        assert_eq!(a.clock(), 60 << COUNTER_BITS);
-        a.store.check();
-    }
-
-    #[test]
-    fn a_deleted_key_below_the_watermark_is_taken_from_nobody() {
-        let (db, key) = (Db::EVENTUAL, &b"k"[..]);
-        let mut writer = replica(1);
-        let old = writer.set(at(100), db, key, b"old", None).to_vec();
-        let other = writer.set(at(100), db, b"other", b"v", None).to_vec();
-        let deleted = writer.delete(at(200), db, key).expect("it is there").to_vec();
-        let tombstone = Record::decode(&deleted).expect("own").version;
-        let mut a = replica(0);
-        let mut incarnations = Vec::new();
-        (0..2).for_each(|_| peer::push_incarnation(&mut incarnations, 9));
-        for bytes in [&old, &other, &deleted] {
-            a.merge(at(200), NodeId(1), bytes).expect("within the bound");
-        }
-        a.recover(Entry::Watermark { hlc: tombstone.hlc(), incarnations: &incarnations });
-        assert!(!a.is_dead(db, key, tombstone), "it is held");
-        assert!(a.remove(db, key, tombstone));
-        let version = Record::decode(&old).expect("own").version;
-        assert!(a.is_dead(db, key, version) && !a.lacks(NodeId(1), db, key, version));
-        assert_eq!(a.merge(at(200), NodeId(1), &old), Ok(()));
-        assert_eq!(a.store.get(db, key), None);
-        assert!(a.store.get(db, b"other").is_some(), "what is held and older stays");
-        let again = writer.set(at(300), db, key, b"new", None).to_vec();
-        assert_eq!(a.merge(at(300), NodeId(1), &again), Ok(()));
-        assert!(a.store.get(db, key).is_some());
-    }
-
-    #[test]
-    fn deleting_what_is_not_there_writes_nothing() {
-        let mut a = replica(0);
-        assert_eq!(a.delete(at(1), Db::EVENTUAL, b"k"), None);
-        a.set(at(1), Db::EVENTUAL, b"k", b"v", None);
-        assert!(a.delete(at(1), Db::EVENTUAL, b"k").is_some());
-        assert_eq!(a.delete(at(1), Db::EVENTUAL, b"k"), None);
-        assert_eq!(a.store.tombstones(Db::EVENTUAL), 1);
-    }
-}
+mod tests;

@@ -27,10 +27,19 @@ pub(crate) struct RecordsCursor {
     pub(crate) page: (u64, u64),
 }
 
-/// Writes the page at `at`: where the next one begins, and entries.
-pub(crate) fn write(store: &Store, db: Db, at: RecordsCursor, reply: &mut ReplyWriter<'_>) {
+/// Writes the page at `at`: where the next one begins, and entries. A horizon comes first, unless it is 0.
+pub(crate) fn write(
+    (store, horizon): (&Store, u64),
+    db: Db,
+    at: RecordsCursor,
+    reply: &mut ReplyWriter<'_>,
+) {
     reached(Hook::RecordsShown);
     let mut entries = Vec::new();
+    if horizon > 0 {
+        Entry::Horizon { hlc: horizon, awaited: 0, needed: 0, prepared: 0, coordinators: 0 }
+            .encode(&mut entries);
+    }
     let flushed = store.flushed(db);
     if flushed > Version::NONE {
         Entry::Flush { db, version: flushed }.encode(&mut entries);
@@ -75,7 +84,7 @@ mod tests {
         let (mut at, mut seen) = (RecordsCursor { slot: 0, page: (0, 0) }, 0);
         while at.slot < 4 {
             let mut out = OutBuf::new();
-            write(&store, Db::QUORUM, at, &mut ReplyWriter::new(&mut out, Style::Resp));
+            write((&store, 0), Db::QUORUM, at, &mut ReplyWriter::new(&mut out, Style::Resp));
             let reply = out.pending();
             assert!(reply.len() < SIZE + 2000);
             let mut rest = reply.strip_prefix(b"*4\r\n").expect("four parts");

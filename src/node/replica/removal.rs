@@ -15,9 +15,11 @@ use crate::{
     node::{
         LinkId, Node,
         links::Side,
-        peers::{Cursor, inbound::Hangup, repair::Dead},
+        peers::{Cursor, inbound::Hangup},
         replica::{
             self, Refused,
+            rounds::Rounds,
+            unmerged::Unmerged,
             watermark::{Mark, News, Told, Watermark},
         },
     },
@@ -59,6 +61,8 @@ pub(crate) struct Removal {
     /// How high the watermark could be.
     reach: u64,
     removed: Removed,
+    pub(crate) rounds: Rounds,
+    pub(crate) unmerged: Unmerged,
 }
 
 /// How many records were removed in this incarnation.
@@ -93,11 +97,11 @@ impl Removal {
     pub(crate) const fn removed(&self) -> Removed {
         self.removed
     }
-    pub(crate) const fn next_timer(&self) -> Option<Instant> {
-        self.look_at
+    pub(crate) fn next_timer(&self) -> Option<Instant> {
+        [self.look_at, self.rounds.due_at].into_iter().flatten().min()
     }
 
-    fn begin(&mut self) {
+    pub(super) fn begin(&mut self) {
         self.again = self.at.is_some();
         self.at.get_or_insert_default();
     }
@@ -149,13 +153,15 @@ impl Node {
         let (hlc, incarnations) = self.replica.watermark_told();
         let mut row = Vec::with_capacity(incarnations.len() * 2);
         let watermarks = &self.replica.watermarks;
-        for mark in watermarks.row() {
+        // A node that is behind lacks deletions, so nothing may rest on what it has.
+        let is_behind = self.replica.horizon.is_behind();
+        for mark in watermarks.row().iter().filter(|_| !is_behind) {
             peer::push_mark(&mut row, mark.incarnation, mark.hlc);
         }
         let clock = if begins { self.replica.clock() } else { 0 };
         let (incarnations, row) = (&incarnations[..], &row[..]);
         let mut bytes = Vec::with_capacity(64 + incarnations.len() + row.len());
-        let sound = watermarks.is_sound();
+        let sound = watermarks.is_sound() && !is_behind;
         let told = peer::Watermark { begins, sound, clock, promised, hlc, incarnations, row };
         Frame::Watermark(told).encode(&mut bytes);
         if begins || peer.watermark_told.0 != bytes {
@@ -182,10 +188,11 @@ impl Node {
             return Err(Hangup::Refused(Refused::Ahead));
         }
         let told = Told { begins, sound, clock, watermark: Watermark { hlc, incarnations } };
-        let Some(peer) = self.peers.get_mut(from) else { return Err(Hangup::Unexpected) };
         if begins {
             say(Word::RepairPassBegun(from.0));
+            self.on_pass_begun(from);
         }
+        let Some(peer) = self.peers.get_mut(from) else { return Err(Hangup::Unexpected) };
         let (incarnation, epoch) = (peer.cursor.incarnation, peer.epoch);
         match self.replica.watermarks.on_told(from, told) {
             News::Donor => {
@@ -215,28 +222,19 @@ impl Node {
         Ok(())
     }
 
-    /// A peer with a watermark knows that these keys were deleted. A node without one removes them at
-    /// once, for it could not find out by itself.
-    pub(crate) fn drop_dead(&mut self, link: LinkId, dead: &[Dead]) {
-        self.links.mark_dirty(link);
-        if self.replica.watermarks.is_sound() {
-            return;
-        }
-        for Dead { db, key, version } in dead {
-            reached(Hook::DeletedRemoved);
-            self.replica.remove(*db, key, *version);
-        }
-    }
-
     /// This node's repair pass towards a peer is over.
-    pub(crate) fn on_repair_pass_complete(&mut self, to: NodeId) {
+    pub(crate) fn on_repair_pass_complete(&mut self, now: Now, to: NodeId) {
         tracing::debug!(peer = %self.members.name(to), "repair pass complete");
         self.replica.watermarks.on_cleaned(to);
+        self.on_cleaned_by(now, to);
     }
 
     /// When all members have shown what they hold, this node shows them what it has got that way. Then it
     /// can promise to assign no more versions up to its clock.
     pub(crate) fn maybe_whole(&mut self, now: Now) {
+        if self.replica.horizon.is_behind() {
+            return;
+        }
         let Some(joined) = self.replica.watermarks.poll_whole() else { return };
         if let Some(clock) = joined {
             reached(Hook::WatermarkTaken);
@@ -253,7 +251,8 @@ impl Node {
     /// a member is away the watermark does not rise, so no other sweep would follow.
     pub(crate) fn sweep_leftovers(&mut self) {
         let watermark = self.replica.watermarks.watermark().hlc;
-        let mut due = |db: Db| self.replica.store.has_dead_until(db, watermark);
+        let replica::Replica { store, horizon, .. } = &mut self.replica;
+        let mut due = |db: Db| store.has_dead_until(db, watermark.max(horizon.of(db)));
         if SWEPT.into_iter().any(&mut due) {
             self.removal.begin();
         }
@@ -266,16 +265,12 @@ impl Node {
             let wait = self.replica.group_commit.wait_for_all();
             self.replica.watermarks.on_mark(self.members.me(), Mark { incarnation, hlc }, wait);
         }
-        let paxos = &self.paxos;
-        let reach = self
-            .replica
-            .watermarks
-            .reach(|member, incarnation| paxos.has_known_loss(member, incarnation));
+        let reach = self.watermark_reach();
         self.removal.reach = reach.hlc;
         let higher = reach.hlc > self.replica.watermarks.watermark().hlc;
         // A node without peers has no heartbeat that would bring it here again.
         let must_wait = now.mono < self.removal.next && self.members.len() > 1;
-        if !higher || must_wait {
+        if !higher || must_wait || self.replica.horizon.is_behind() {
             return;
         }
         let mut due = |db: Db| self.replica.store.has_dead_until(db, reach.hlc);
@@ -293,6 +288,19 @@ impl Node {
             self.replica.log_watermark();
             self.removal.begin();
             self.removal.next = now.mono + Millis(HEARTBEATS * self.timing.heartbeat.0);
+        }
+    }
+
+    fn watermark_reach(&self) -> Watermark {
+        let is_over = |member, incarnation| self.paxos.has_known_loss(member, incarnation);
+        self.replica.watermarks.reach(is_over)
+    }
+
+    /// Raises the watermark as far as possible, whether or not anything can then be removed.
+    pub(super) fn raise_watermark(&mut self) {
+        if self.replica.watermarks.raise(self.watermark_reach()) {
+            self.replica.log_watermark();
+            self.removal.begin();
         }
     }
 
@@ -353,7 +361,8 @@ impl Node {
             if (position, slot) == (0, 0) && cursor == PageCursor::default() {
                 self.removal.began = now.mono;
             }
-            let search = Search { db, hlc: watermark.hlc, over_ms, kept_ms };
+            let horizon = self.replica.horizon.of(db);
+            let search = Search { db, hlc: watermark.hlc.max(horizon), over_ms, kept_ms };
             let store = &mut self.replica.store;
             let begun = cursor != PageCursor::default();
             let next = store.next_with_dead(&search, slot);
@@ -361,7 +370,9 @@ impl Node {
                 self.removal.at = Some(Place { db: position + 1, ..Place::default() });
                 continue;
             };
-            let due = |record: &Record<'_>| watermark.covers(record.version);
+            let due = |record: &Record<'_>| {
+                watermark.covers(record.version) || record.version.hlc() <= horizon
+            };
             let next = store.find_dead(&search, (slot, cursor), &mut budget, due, &mut found);
             self.removal.at = Some(match next {
                 Some(cursor) => Place { db: position, slot, cursor },

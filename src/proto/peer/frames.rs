@@ -287,6 +287,23 @@ frames! {
         67 Address { member: node, address: rest }
     }
 
+    /// Removing tombstones while members are away. Either side says `Horizon`, the other side
+    /// `RoundOver`, and the dialer the rest.
+    horizon {
+        /// The sender's horizon and GC watermark, before a `Welcome`, after a `Begin`, and when it rises.
+        /// A sender that is `behind` tells 0.
+        69 Horizon { behind: flag, hlc: u64, watermark: u64, incarnations: rest }
+        /// The coordinator wants to raise the horizon to `hlc` among these members, a bit each. `ready`
+        /// says that it has handed over what it holds.
+        70 Round { hlc: u64, members: u64, ready: flag }
+        /// The sender has prepared this round, and waits for the outcome of all up to it.
+        71 Prepared { hlc: u64 }
+        /// To a `Prepared`: these rounds are over. If one has raised the horizon, that was told before.
+        72 RoundOver { hlc: u64 }
+        /// The sender catches up, and asks for a repair pass.
+        73 ShowAll
+    }
+
     /// What either side says.
     notices {
         /// The last durable frame of the sender's log, before anything that the log must have.
@@ -440,9 +457,13 @@ impl<'a> Frame<'a> {
             | Self::SlotClean { pos, .. }
             | Self::Survey { pos, .. }
             | Self::Flush { pos, .. } => Some(pos),
-            opening!() | questions!() | answers!() | membership!() | identities!() | notices!() => {
-                None
-            }
+            opening!()
+            | questions!()
+            | answers!()
+            | membership!()
+            | identities!()
+            | horizon!()
+            | notices!() => None,
         }
     }
 

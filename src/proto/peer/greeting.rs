@@ -14,7 +14,14 @@ use crate::{
 };
 
 /// The newest version. What it adds is used once all members speak it.
-pub const PROTOCOL: u16 = 11;
+pub const PROTOCOL: u16 = 12;
+
+/// The first version in which tombstones are removed while a member is away.
+pub const PROTOCOL_WITH_HORIZON: u16 = 12;
+
+/// The first version in which a cluster has an identity, and members tell each other their addresses and
+/// the state of their users. It has no frames from kind 69 on.
+pub const PROTOCOL_WITH_IDENTITY: u16 = 11;
 
 /// The first version in which members can change. It has no frames from kind 65 on.
 pub const PROTOCOL_WITH_MAPS: u16 = 10;

@@ -24,8 +24,13 @@ mod lists;
 mod step;
 
 pub use frames::{Frame, Hello, Promise, Watermark, Welcome};
-pub(crate) use frames::{answers, identities, membership, notices, opening, questions, stream};
-pub use greeting::{Greeting, PROTOCOL, PROTOCOL_OLDEST, PROTOCOL_WITH_MAPS};
+pub(crate) use frames::{
+    answers, horizon, identities, membership, notices, opening, questions, stream,
+};
+pub use greeting::{
+    Greeting, PROTOCOL, PROTOCOL_OLDEST, PROTOCOL_WITH_HORIZON, PROTOCOL_WITH_IDENTITY,
+    PROTOCOL_WITH_MAPS,
+};
 pub use lists::{
     bit, confirms, digests, directory_ids, incarnations, keys, leads, marks, offers, push_confirm,
     push_digest, push_directory_id, push_incarnation, push_key, push_lead, push_mark, push_offer,

@@ -6,7 +6,7 @@
 
 use quorate::{probe::Hook, time::Millis};
 
-use super::{plan::Plan, rolling, scans, schedule::Schedule, users, waits};
+use super::{absences, plan::Plan, rolling, scans, schedule::Schedule, users, waits};
 use crate::{
     case::{
         Case, Command, Config, Dialect, Fault, FaultClass, FaultKind, Op, Step, VERSION, Way, When,
@@ -54,8 +54,12 @@ impl Case {
             faults.extend(plan.faults(ordinary, &config));
             faults.sort_by_key(|fault| fault.at_ms().unwrap_or(0));
         }
+        let has_absences = !calm && !has_plot && absences::add(ordinary, &mut config, &mut faults);
         keep_cuts_detectable(&mut faults);
         let mut workload = Workload::draw(ordinary, &config, &faults);
+        if has_absences {
+            absences::add_clients(ordinary, &mut config, &mut workload, &faults);
+        }
         scans::add(ordinary, &mut config, &mut workload);
         waits::add(ordinary, &config, &mut workload);
         users::add(ordinary, &config, &mut workload);

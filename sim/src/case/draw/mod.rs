@@ -2,6 +2,7 @@
 
 use super::{Case, Config, VERSION, When, Workload, restored};
 
+mod absences;
 mod backups;
 mod brief;
 mod config;
@@ -46,6 +47,7 @@ impl Case {
         let sound = faults.rolling && rolling::has_only_stops(seed);
         // A scenario may have more roles than this size has nodes.
         let least = if size.nodes.is_some() && !faults.suits_any_case() { 2 } else { 1 };
+        let may_be_absent = faults.suits_any_case() && !brief::is_drawn(seed);
         let mut faults =
             faults.faults(seed, &Config { nodes: config.nodes.max(least), ..config.clone() });
         faults.retain(|fault| {
@@ -55,11 +57,15 @@ impl Case {
             };
             fault.kind.nodes().into_iter().chain(hooked).all(|node| node < config.nodes)
         });
+        let has_absences = may_be_absent && absences::add(seed, &mut config, &mut faults);
         let mut workload = Workload::draw(seed, &config, &faults);
         scans::add(seed, &mut config, &mut workload);
         waits::add(seed, &config, &mut workload);
         users::add(seed, &config, &mut workload);
         scripts::add(seed, &mut config, &mut workload);
+        if has_absences {
+            absences::add_clients(seed, &mut config, &mut workload, &faults);
+        }
         if !sound {
             directories::add(seed, &config, &mut faults);
             restored::add(seed, &mut config, &faults);

@@ -49,6 +49,10 @@ impl Storage for Drive {
         self.parts.push_back(Part::Incarnation(incarnation));
     }
 
+    fn save_unmerged(&mut self, commands: &[u8]) {
+        self.unmerged.extend_from_slice(commands);
+    }
+
     fn save_map(&mut self, map: &Map) {
         self.asked.1 |= self.parts.is_empty();
         self.parts.push_back(Part::Map(map.clone()));

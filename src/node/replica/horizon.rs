@@ -1,0 +1,370 @@
+//! The horizon: up to it tombstones of databases 1 and 2 are removed though some members were away
+//! (`docs/protocol.md#horizon`).
+//!
+//! A node that has a horizon holds every record up to it that the cluster still has. So what it lacks
+//! was deleted, or was only on members that were away. The members that reach each other raise it in a
+//! [round](super::rounds). A node that hears of a higher one than its own is *behind*, and
+//! [catches up](super::catch_up) with a member that has it.
+//!
+//! This file has the durable state, and says which records are taken and removed. Users are never
+//! covered: their tombstones are few, and wait for all members.
+
+use crate::{
+    log::Entry,
+    node::{replica::watermark::Watermark, votes::Votes},
+    record::{Db, NodeId, Version},
+};
+
+/// The databases whose tombstones a horizon removes.
+pub(crate) const COVERED: [Db; 2] = [Db::QUORUM, Db::EVENTUAL];
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct Horizon {
+    /// A clock reading; 0 if no member was ever left out.
+    hlc: u64,
+    /// A higher one that this node has heard of; 0 unless it is behind.
+    awaited: u64,
+    prepared: Option<Prepared>,
+    /// The members that may still hand over records for the last prepared round, and the horizon of the
+    /// one before, up to which they may not. Not durable.
+    handing_over: (Votes, u64),
+    /// This node takes no part in database 1 until every quorum has a member with this horizon; 0 if it
+    /// does take part. Until then a lower horizon, which lacks some of its records, could still win.
+    needed: u64,
+    /// The member that it catches up with. Not durable.
+    source: Option<(NodeId, Step)>,
+    /// The highest GC watermark that came with a horizon. Not durable.
+    common: Watermark,
+}
+
+/// An attempt to raise the horizon.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Round {
+    /// The new horizon. No other round has it.
+    pub(crate) hlc: u64,
+    pub(crate) coordinator: NodeId,
+    /// All that take part, the coordinator too.
+    pub(crate) members: Votes,
+}
+
+/// The rounds that this node has prepared, and whose outcome it does not know.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Prepared {
+    /// The highest of their horizons.
+    pub(crate) hlc: u64,
+    pub(crate) coordinators: Votes,
+}
+
+/// How far a node that is behind has come with its source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Step {
+    /// It shows what it holds, and removes what the source does not keep.
+    Cleaning,
+    /// It has asked for a repair pass.
+    Asked,
+    /// That pass has begun.
+    Copying,
+    /// It shows what it holds once more: the source may have removed a tombstone between the two passes.
+    Checking,
+}
+
+/// Whether a peer's record is taken, if it is newer than the one that is held.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Taken {
+    /// This node copies all that its source holds.
+    FromSource,
+    /// Only in place of an older record. An absent key may have been deleted later.
+    IfHeld,
+    Never,
+}
+
+impl Horizon {
+    pub(crate) const fn hlc(&self) -> u64 {
+        self.hlc
+    }
+
+    /// The horizon that this node must catch up with, if it is behind.
+    pub(crate) const fn awaited(&self) -> Option<u64> {
+        if self.awaited > 0 { Some(self.awaited) } else { None }
+    }
+
+    pub(crate) const fn is_behind(&self) -> bool {
+        self.awaited > 0
+    }
+
+    /// The highest horizon that this node has heard of.
+    pub(crate) fn known(&self) -> u64 {
+        self.hlc.max(self.awaited)
+    }
+
+    pub(crate) const fn prepared(&self) -> Option<Prepared> {
+        self.prepared
+    }
+
+    pub(crate) const fn source(&self) -> Option<(NodeId, Step)> {
+        self.source
+    }
+
+    /// Up to where the tombstones of a database may be removed.
+    pub(crate) fn of(&self, db: Db) -> u64 {
+        if COVERED.contains(&db) { self.hlc } else { 0 }
+    }
+
+    /// What the log keeps.
+    pub(crate) fn entry(&self) -> Entry<'static> {
+        let Self { hlc, awaited, needed, .. } = *self;
+        let (prepared, coordinators) =
+            self.prepared.map_or((0, 0), |open| (open.hlc, open.coordinators.bits()));
+        Entry::Horizon { hlc, awaited, needed, prepared, coordinators }
+    }
+
+    /// Replays an entry of the log. The last one counts.
+    pub(crate) fn recover(&mut self, entry: &Entry<'_>) {
+        let Entry::Horizon { hlc, awaited, needed, prepared, coordinators } = *entry else {
+            return;
+        };
+        self.needed = needed;
+        let open = Prepared { hlc: prepared, coordinators: Votes::of_bits(coordinators) };
+        (self.hlc, self.awaited, self.prepared) = (hlc, awaited, (prepared > 0).then_some(open));
+    }
+
+    /// Whether the log need not have anything of this.
+    pub(crate) fn is_unused(&self) -> bool {
+        self.known() == 0 && self.prepared.is_none() && self.needed == 0
+    }
+
+    /// What becomes of a peer's record. Nothing if no horizon covers it.
+    #[inline]
+    pub(crate) fn takes(&self, db: Db, version: Version, from: NodeId) -> Option<Taken> {
+        if version.hlc() > self.known() || !COVERED.contains(&db) {
+            return None;
+        }
+        let is_own = db == Db::EVENTUAL && version.hlc() <= self.hlc;
+        Some(match self.source {
+            Some((source, Step::Asked | Step::Copying | Step::Checking))
+                if source == from && !is_own =>
+            {
+                Taken::FromSource
+            }
+            _ if is_own => Taken::IfHeld,
+            // In database 1 it was never acknowledged, and must not take effect at one member only.
+            _ => Taken::Never,
+        })
+    }
+
+    /// Whether a peer's record would contest a prepared round. If that round has raised the horizon, its
+    /// coordinator refuses the record, so this node must not help to acknowledge or show it.
+    #[inline]
+    pub(crate) fn is_contested_by(&self, db: Db, version: Version, from: NodeId) -> bool {
+        let Some(prepared) = self.prepared else { return false };
+        let (members, above) = self.handing_over;
+        let is_handed_over = members.contains(from) && version.hlc() > above;
+        db == Db::QUORUM && version.hlc() <= prepared.hlc && !is_handed_over
+    }
+
+    /// This node takes such a record. Only a higher horizon, or the end of the round, makes that final.
+    pub(crate) fn contest(&mut self) {
+        self.needed = self.prepared.map_or(self.needed, |open| open.hlc + 1);
+    }
+
+    /// Whether this node holds other records than it has prepared a round with.
+    pub(crate) fn is_contested(&self) -> bool {
+        self.prepared.is_some_and(|open| open.hlc < self.needed)
+    }
+
+    /// The horizon that every quorum must have a member with, before this node takes part in database 1.
+    pub(crate) const fn needed(&self) -> Option<u64> {
+        if self.needed > 0 { Some(self.needed) } else { None }
+    }
+
+    /// Every quorum has such a member.
+    pub(crate) const fn confirm(&mut self) {
+        self.needed = 0;
+    }
+
+    /// Whether a peer must remove its record, if this node lacks the key.
+    pub(crate) fn rejects(&self, db: Db, version: Version) -> bool {
+        version.hlc() <= self.of(db) && (db == Db::EVENTUAL || !self.is_behind())
+    }
+
+    /// Whether a record of database 1 gives way to an older one of this peer. It was then never
+    /// acknowledged. The older one may have been, so the key must not be absent in between.
+    pub(crate) fn gives_way(&self, db: Db, held: Version, from: NodeId) -> bool {
+        db == Db::QUORUM && self.takes(db, held, from) == Some(Taken::FromSource)
+    }
+
+    /// Whether this node removes a record that a peer rejects.
+    pub(crate) fn gives_up(&self, db: Db, version: Version) -> bool {
+        let is_heeded = db == Db::EVENTUAL || (db == Db::QUORUM && self.is_behind());
+        is_heeded && version.hlc() <= self.known()
+    }
+
+    /// Whether all members had a record of this version, as far as peers have told.
+    pub(crate) fn is_common(&self, version: Version) -> bool {
+        self.common.covers(version)
+    }
+
+    pub(crate) fn on_common(&mut self, watermark: Watermark) {
+        if watermark.hlc > self.common.hlc {
+            self.common = watermark;
+        }
+    }
+
+    pub(crate) fn prepare(&mut self, round: Round) {
+        let before = self.prepared.unwrap_or(Prepared { hlc: 0, coordinators: Votes::default() });
+        let mut coordinators = before.coordinators;
+        coordinators.add(round.coordinator);
+        self.prepared = Some(Prepared { hlc: round.hlc.max(before.hlc), coordinators });
+        self.handing_over = (round.members, before.hlc);
+    }
+
+    /// The rounds of these coordinators have ended without a new horizon. Returns whether that is news.
+    pub(crate) fn abort(&mut self, coordinators: Votes) -> bool {
+        let Some(open) = self.prepared else { return false };
+        let left = open.coordinators.without(coordinators);
+        self.prepared = (left.count() > 0).then_some(Prepared { coordinators: left, ..open });
+        if self.prepared.is_none() {
+            self.needed = self.needed.min(self.known());
+        }
+        left != open.coordinators
+    }
+
+    /// A link to a member has opened or closed. It may have lost data, or met one that was left out.
+    pub(crate) fn on_link_changed(&mut self, member: NodeId) {
+        self.handing_over.0.retract(member);
+        self.source.take_if(|(source, _)| *source == member);
+    }
+
+    /// This node holds everything up to `hlc`, and nothing that others have removed.
+    pub(crate) fn raise(&mut self, hlc: u64) {
+        self.hlc = self.hlc.max(hlc);
+        self.prepared.take_if(|open| open.hlc <= hlc);
+        (self.awaited, self.source) = (0, None);
+        if self.prepared.is_none() {
+            self.needed = self.needed.min(self.hlc);
+        }
+    }
+
+    /// A member has a higher horizon, which was raised without this node.
+    pub(crate) fn fall_behind(&mut self, hlc: u64) {
+        (self.awaited, self.source, self.needed) = (hlc, None, hlc);
+        self.prepared.take_if(|open| open.hlc <= hlc);
+        // Catching up changes the records that it has prepared a higher round with.
+        self.contest();
+    }
+
+    pub(crate) const fn set_source(&mut self, source: NodeId, step: Step) {
+        self.source = Some((source, step));
+    }
+
+    /// This node has lost data. If that may be older than its horizon, it must catch up again.
+    pub(crate) fn lose(&mut self, is_only_the_end: bool) {
+        (self.prepared, self.source) = (None, None);
+        if !is_only_the_end {
+            (self.hlc, self.awaited) = (0, self.known());
+        }
+        self.needed = self.known();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SOURCE: NodeId = NodeId(1);
+    const OTHER: NodeId = NodeId(2);
+
+    fn at(hlc: u64) -> Version {
+        Version::at(hlc, NodeId(0), 1)
+    }
+
+    fn with(hlc: u64) -> Horizon {
+        let mut horizon = Horizon::default();
+        horizon.raise(hlc);
+        horizon
+    }
+
+    #[test]
+    fn an_old_write_replaces_an_older_one_only_in_database_2() {
+        let horizon = with(10);
+        let takes = |db, hlc| horizon.takes(db, at(hlc), OTHER);
+        assert_eq!(takes(Db::EVENTUAL, 10), Some(Taken::IfHeld));
+        assert_eq!(takes(Db::QUORUM, 10), Some(Taken::Never));
+        assert_eq!([takes(Db::EVENTUAL, 11), takes(Db::USERS, 1)], [None; 2]);
+        assert_eq!(Db::STORED.map(|db| horizon.rejects(db, at(10))), [false, true, true, false]);
+        assert!(!horizon.rejects(Db::QUORUM, at(11)));
+    }
+
+    #[test]
+    fn a_node_that_is_behind_copies_from_its_source_alone_and_after_it_has_cleaned() {
+        let mut horizon = with(10);
+        horizon.fall_behind(20);
+        for (step, taken) in [(Step::Cleaning, Taken::Never), (Step::Copying, Taken::FromSource)] {
+            horizon.set_source(SOURCE, step);
+            for db in COVERED {
+                assert_eq!(horizon.takes(db, at(15), SOURCE), Some(taken));
+                assert_eq!(horizon.takes(db, at(15), OTHER), Some(Taken::Never));
+            }
+        }
+        let gives_way = |db, hlc| horizon.gives_way(db, at(hlc), SOURCE);
+        assert!(gives_way(Db::QUORUM, 20) && !gives_way(Db::QUORUM, 21));
+        assert!(!gives_way(Db::EVENTUAL, 20) && !horizon.gives_way(Db::QUORUM, at(20), OTHER));
+        // What it has deleted and forgotten itself stays deleted.
+        assert_eq!(horizon.takes(Db::EVENTUAL, at(5), SOURCE), Some(Taken::IfHeld));
+        assert!(horizon.rejects(Db::EVENTUAL, at(5)));
+        assert!(!horizon.rejects(Db::QUORUM, at(5)), "it may not have copied it yet");
+    }
+
+    fn one(member: NodeId) -> Votes {
+        Votes::from_iter([member])
+    }
+
+    #[test]
+    fn old_records_of_database_1_contest_a_prepared_round_unless_its_members_hand_them_over() {
+        let mut horizon = Horizon::default();
+        horizon.prepare(Round { hlc: 10, coordinator: SOURCE, members: one(SOURCE) });
+        assert!(horizon.is_contested_by(Db::QUORUM, at(10), OTHER));
+        assert!(!horizon.is_contested_by(Db::QUORUM, at(11), OTHER));
+        assert!(!horizon.is_contested_by(Db::EVENTUAL, at(10), OTHER));
+        assert!(!horizon.is_contested_by(Db::QUORUM, at(10), SOURCE));
+        horizon.on_link_changed(SOURCE);
+        assert!(horizon.is_contested_by(Db::QUORUM, at(10), SOURCE));
+
+        horizon.prepare(Round { hlc: 20, coordinator: OTHER, members: one(OTHER) });
+        let contests = |horizon: &Horizon, hlc| horizon.is_contested_by(Db::QUORUM, at(hlc), OTHER);
+        assert!(contests(&horizon, 10) && !contests(&horizon, 11));
+        assert!(horizon.abort(one(OTHER)) && contests(&horizon, 10), "the first one is open");
+        assert!(horizon.abort(one(SOURCE)) && !contests(&horizon, 10));
+    }
+
+    #[test]
+    fn a_contested_round_needs_a_higher_horizon_or_its_own_end() {
+        let mut horizon = Horizon::default();
+        horizon.prepare(Round { hlc: 10, coordinator: SOURCE, members: one(SOURCE) });
+        horizon.contest();
+        assert!(horizon.is_contested());
+        let (mut aborted, mut overruled) = (horizon.clone(), horizon.clone());
+        horizon.raise(20);
+        assert_eq!((horizon.needed(), horizon.is_contested()), (Some(11), false));
+        aborted.abort(one(SOURCE));
+        assert_eq!(aborted.needed(), None);
+        overruled.fall_behind(10);
+        assert_eq!((overruled.needed(), overruled.awaited()), (Some(10), Some(10)));
+    }
+
+    #[test]
+    fn a_restart_keeps_the_horizon_the_awaited_one_and_the_prepared_round() {
+        let members = [SOURCE, OTHER].into_iter().collect();
+        let round = Round { hlc: 30, coordinator: OTHER, members };
+        let mut horizon = with(10);
+        horizon.prepare(round);
+        horizon.fall_behind(20);
+        let mut next = Horizon::default();
+        next.recover(&horizon.entry());
+        let prepared = Prepared { hlc: 30, coordinators: [OTHER].into_iter().collect() };
+        assert_eq!((next.hlc(), next.awaited(), next.prepared()), (10, Some(20), Some(prepared)));
+        assert_eq!(next.needed(), Some(31));
+        next.lose(false);
+        assert_eq!((next.hlc(), next.awaited(), next.prepared()), (0, Some(20), None));
+    }
+}
