@@ -20,12 +20,10 @@ use std::{
 use lz4_flex::block::{compress, decompress_into, get_maximum_output_size};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use crate::{
-    log::Entry,
-    record::{
-        RECORD_SIZE_MAX,
-        fields::{Body, Fields},
-    },
+use crate::log::Entry;
+use base::record::{
+    RECORD_SIZE_MAX,
+    fields::{Body, Fields},
 };
 
 pub const MAGIC: &[u8] = b"quorabak";

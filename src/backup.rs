@@ -21,10 +21,12 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::{
     log::Entry,
+    store::{PageCursor, Store},
+};
+use base::{
     probe::{Mutant, planted},
     record::{Db, Version},
     slot::Slot,
-    store::{PageCursor, Store},
 };
 
 /// A range ends with the slot in which its first node has shown this many bytes. Each node sends up to
@@ -321,7 +323,7 @@ fn hash(seed: u64, key: &[u8], version: Version) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::{NodeId, Record};
+    use base::record::{NodeId, Record};
 
     const SLOTS: u32 = 4;
 

@@ -97,30 +97,21 @@
 //! | hook, planted bug | a place that simulations must pass; a bug that they must find |
 
 pub mod acl;
-pub mod address;
 pub mod archive;
 pub mod backup;
-pub mod buffer;
 pub mod check;
 pub mod command;
 pub mod config;
 pub mod conn;
 pub mod explore;
 pub mod fuzzing;
-pub mod limits;
 pub mod log;
 pub mod lua;
-pub mod members;
 pub mod node;
 pub mod os;
-pub mod probe;
-pub mod proto;
 pub mod rdb;
-pub mod record;
-pub mod rng;
-pub mod slot;
 pub mod store;
 pub mod text_file;
-pub mod time;
 pub mod tls;
 pub mod turn;
+pub mod wire;

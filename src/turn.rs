@@ -4,10 +4,12 @@
 //! The order of outputs is decided here and nowhere else. The mio reactor and the simulators share this code, so
 //! the simulators find its bugs.
 
-use crate::members::{Map, Members};
 use crate::node::{Action, Append, ImagePart, LinkId, Node};
-use crate::record::NodeId;
-use crate::time::Now;
+use base::{
+    members::{Map, Members},
+    record::NodeId,
+    time::Now,
+};
 
 /// A driver's sockets.
 ///

@@ -5,15 +5,17 @@ use std::{
     net::{Ipv4Addr, SocketAddr},
 };
 
-use quorate::{
-    conn::Connection,
+use base::{
     limits::{Limits, Timing},
     members::Members,
+    record::NodeId,
+    time::{Instant, Millis, Now},
+};
+use quorate::{
+    conn::Connection,
     node::{
         Access, Addresses, Append, Connected, ImagePart, LinkId, Node, NodeConfig, Origin, Proof,
     },
-    record::NodeId,
-    time::{Instant, Millis, Now},
     turn::{Appended, Storage, Transport, finish_turn},
 };
 

@@ -1,11 +1,8 @@
 //! Requests on many keys, or on all: they take several turns, so that others are served meanwhile,
 //! and are answered once and in order.
 
-use quorate::{
-    fuzzing::cluster::{Cluster, Setup},
-    record::Db,
-    time::Millis,
-};
+use base::{record::Db, time::Millis};
+use quorate::fuzzing::cluster::{Cluster, Setup};
 
 const MANY: usize = 3000;
 

@@ -22,10 +22,8 @@
 
 use std::{env, fmt::Write as _, fs, path::PathBuf};
 
-use quorate::{
-    fuzzing::cluster::{Cluster, Setup},
-    time::Millis,
-};
+use base::time::Millis;
+use quorate::fuzzing::cluster::{Cluster, Setup};
 
 /// At least so many equal bytes are written as a repetition.
 const REPEAT_MIN: usize = 40;

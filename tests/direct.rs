@@ -1,11 +1,8 @@
 //! Operations that need no other node take a short way if they come as arrays, and the general one if they come as
 //! lines. Nobody can tell the two apart.
 
-use quorate::{
-    fuzzing::cluster::{Cluster, Setup},
-    rng::Rng,
-    time::Millis,
-};
+use base::{rng::Rng, time::Millis};
+use quorate::fuzzing::cluster::{Cluster, Setup};
 
 /// `K` is replaced by one of a few keys.
 const REQUESTS: [&str; 27] = [

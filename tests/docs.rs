@@ -3,10 +3,10 @@
 //!
 //! `UPDATE_DOCS=1 cargo test --test docs` updates both. Review the difference.
 
+use base::time::Millis;
 use quorate::{
     command::{parameters, spec::Group, table::TABLE},
     fuzzing::cluster::{Cluster, Setup},
-    time::Millis,
 };
 use std::{
     collections::BTreeSet,

@@ -65,10 +65,9 @@ fn the_members_change_and_no_order_of_events_breaks_an_invariant() {
     }
 }
 
-#[cfg(feature = "mutants")]
 mod planted {
     use super::{explore, setups};
-    use quorate::probe::{Mutant, plant};
+    use base::probe::{Mutant, plant};
 
     /// Each planted bug, and the setup that shows it.
     const SHOWN: &[(Mutant, &str)] = &[

@@ -3,13 +3,15 @@
 
 use std::collections::BTreeMap;
 
-use quorate::{
+use base::{
     limits::{Limits, Timing},
-    log::Batch,
     members::Members,
-    node::{Access, Addresses, Append, ImagePart, LinkId, Node, NodeConfig, Origin},
     record::NodeId,
     time::{Instant, Now},
+};
+use quorate::{
+    log::Batch,
+    node::{Access, Addresses, Append, ImagePart, LinkId, Node, NodeConfig, Origin},
     turn::{Appended, Storage, Transport, finish_turn},
 };
 

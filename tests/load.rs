@@ -1,13 +1,8 @@
 //! More requests than a node can hold at a time. The rest waits, with its client or its node, and
 //! is answered in the end, or the client is closed.
 
-use quorate::{
-    fuzzing::cluster::{Cluster, Setup},
-    limits::Limits,
-    record::NodeId,
-    slot::Slot,
-    time::Millis,
-};
+use base::{limits::Limits, record::NodeId, slot::Slot, time::Millis};
+use quorate::fuzzing::cluster::{Cluster, Setup};
 
 const SLOTS: u32 = 16;
 

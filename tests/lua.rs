@@ -2,8 +2,9 @@
 
 use std::cell::Cell;
 
+use base::{limits::Limits, time::Millis};
 use proptest::prelude::proptest;
-use quorate::{fuzzing, limits::Limits, lua::Engine, time::Millis};
+use quorate::{fuzzing, lua::Engine};
 
 const SMALL: Limits =
     Limits { script_steps_max: 300_000, script_memory_max: 2 << 20, ..Limits::DEFAULT };

@@ -8,6 +8,7 @@
 
 use std::{collections::BTreeSet, env};
 
+use base::{rng::Rng, time::Millis};
 use quorate::{
     check::{
         Budget, History, Operation, Verdict,
@@ -16,8 +17,6 @@ use quorate::{
     },
     command::op::{Action, Answer, Condition, Expiry, Op, SetReply},
     fuzzing::cluster::{Cluster, Setup},
-    rng::Rng,
-    time::Millis,
 };
 
 const KEYS: u64 = 2;
@@ -384,10 +383,9 @@ fn wrong_histories_are_found() {
 }
 
 /// Some history must be wrong with each planted bug.
-#[cfg(feature = "mutants")]
 #[test]
 fn planted_bugs_are_found() {
-    use quorate::probe::{Mutant, plant};
+    use base::probe::{Mutant, plant};
     let planted = [Mutant::QuorumReadNoWriteBack, Mutant::QuorumReadOne];
     let mut survivors = Vec::new();
     for mutant in planted {

@@ -23,12 +23,10 @@
 //!   the word), `leader KEY`, `led N` (how many slots it leads), `outbox N` (whether data is
 //!   waiting for a peer), `drained N`.
 
+use base::{record::Db, slot::Slot, time::Millis};
 use quorate::{
     fuzzing::cluster::{Cluster, Setup},
     node::{Fullness, Measured, Space},
-    record::Db,
-    slot::Slot,
-    time::Millis,
 };
 use std::{env, fmt::Write as _, fs, path::PathBuf};
 

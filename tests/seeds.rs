@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fs, path::PathBuf};
 use proptest::prelude::{any, proptest};
 use quorate::{
     fuzzing,
-    proto::peer::{FRAME_SIZE_MAX, Frame, FrameStep},
+    wire::{FRAME_SIZE_MAX, Frame, FrameStep},
 };
 
 fn run(target: &str, body: fn(&[u8])) {

@@ -14,56 +14,27 @@ const FUNCTION_LINES_MAX: usize = 70;
 /// Planted bugs in the product: each is there for what no other one shows.
 const PLANTED_MAX: usize = 45;
 
-/// The rooms of the library, lowest first: a room may use those of a lower number, and itself.
-const ROOMS: &[(&str, u8)] = &[
-    ("time", 0),
-    ("rng", 0),
-    ("buffer", 0),
-    ("probe", 0),
-    ("slot", 0),
-    ("address", 0),
-    ("record", 1),
-    ("limits", 2),
-    ("members", 2),
-    ("proto", 3),
-    ("command", 4),
-    ("store", 4),
-    ("log", 4),
-    ("acl", 5),
-    ("backup", 5),
-    ("conn", 6),
-    ("lua", 6),
-    ("node", 7),
-    ("turn", 8),
-    ("archive", 9),
-    ("rdb", 9),
-    ("text_file", 9),
-    ("config", 10),
-    ("tls", 11),
-    ("os", 12),
-    ("fuzzing", 10),
-    ("check", 10),
-    ("explore", 11),
-];
+/// The folders of `src` that may use the operating system.
+const PROGRAM: [&str; 7] = ["cli", "config", "main.rs", "os", "text_file.rs", "tls", "fuzzing"];
 
-/// The turn's place among them.
-const TURN: u8 = 8;
+/// The modules that work on a `Read` or `Write` that is handed in.
+const STREAMS: [&str; 2] = ["archive.rs", "rdb"];
 
-/// What may not stand below the turn, and what to use instead.
+/// What may not stand in the other folders, and what to use instead.
 const AMBIENT: &[(&str, &str)] = &[
     ("std::fs", "bytes handed in by the driver"),
     ("std::thread", "the one thread of the driver"),
     ("std::env", "a field of the config"),
     ("std::process", "an action for the driver"),
     ("std::io", "bytes handed in and out"),
-    ("std::time", "crate::time, handed in"),
+    ("std::time", "base::time, handed in"),
     ("std::collections::HashMap", "a BTreeMap, or hashbrown's HashTable with an explicit seed"),
     ("std::collections::HashSet", "a BTreeSet"),
     ("RandomState", "an explicit seed"),
     ("TcpStream", "a LinkId"),
-    ("mio::", "crate::turn::Transport"),
+    ("mio::", "node::turn::Transport"),
     ("SysRng", "a seed in the config"),
-    ("SystemTime", "crate::time::Now"),
+    ("SystemTime", "base::time::Now"),
     ("println!", "tracing"),
     ("eprintln!", "tracing"),
 ];
@@ -130,11 +101,6 @@ fn without_tests(text: &str) -> &str {
     text.split("\n#[cfg(test)]\n").next().unwrap_or(text)
 }
 
-fn room_of(path: &Path) -> Option<(&'static str, u8)> {
-    let name = path.components().nth(1)?.as_os_str().to_str()?.trim_end_matches(".rs").to_owned();
-    ROOMS.iter().copied().find(|(room, _)| *room == name)
-}
-
 fn report(complaints: &[String]) {
     assert!(complaints.is_empty(), "\n{}\n", complaints.join("\n"));
 }
@@ -184,57 +150,8 @@ fn long_functions(text: &str) -> Vec<(usize, usize)> {
     long
 }
 
-#[test]
-fn dependencies_point_one_way() {
-    let mut complaints = Vec::new();
-    for (path, text) in sources(&["src"]) {
-        let Some((room, level)) = room_of(&path) else { continue };
-        for (used, theirs) in uses(without_tests(&text)) {
-            if used != room && theirs >= level {
-                complaints.push(format!("{}: {room} uses {used}", path.display()));
-            }
-        }
-    }
-    report(&complaints);
-}
-
-/// The rooms that a text names after `crate::`, grouped imports included.
-fn uses(text: &str) -> BTreeSet<(&'static str, u8)> {
-    let code: String = text
-        .lines()
-        .filter(|line| !line.trim_start().starts_with("//"))
-        .flat_map(|line| [line, "\n"])
-        .collect();
-    let mut found = BTreeSet::new();
-    for after in code.split("crate::").skip(1) {
-        let names: Vec<String> = match after.strip_prefix('{') {
-            Some(group) => top_level_names(group),
-            None => vec![leading_name(after)],
-        };
-        found.extend(ROOMS.iter().filter(|(room, _)| names.iter().any(|name| name == room)));
-    }
-    found
-}
-
 fn leading_name(text: &str) -> String {
     text.chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect()
-}
-
-/// First path segments of the items of a braced import.
-fn top_level_names(group: &str) -> Vec<String> {
-    let mut depth = 0;
-    let mut names = vec![String::new()];
-    for c in group.chars() {
-        match c {
-            '{' => depth += 1,
-            '}' if depth == 0 => break,
-            '}' => depth -= 1,
-            ',' if depth == 0 => names.push(String::new()),
-            _ if depth == 0 => names.last_mut().expect("never empty").push(c),
-            _ => {}
-        }
-    }
-    names.iter().map(|name| leading_name(name.trim())).collect()
 }
 
 #[test]
@@ -366,29 +283,18 @@ fn file_of(files: &BTreeMap<Vec<String>, String>, mut path: Vec<String>) -> Opti
 }
 
 #[test]
-fn every_room_has_its_place() {
-    let mut complaints = Vec::new();
-    for (path, _) in sources(&["src"]) {
-        let name = path.components().nth(1).expect("below src").as_os_str().to_string_lossy();
-        let outside = ["lib.rs", "main.rs", "cli"].contains(&name.as_ref());
-        if !outside && room_of(&path).is_none() {
-            complaints.push(format!("{}: no place in ROOMS", path.display()));
-        }
-    }
-    report(&complaints);
-}
-
-#[test]
-fn below_the_turn_nothing_ambient() {
+fn only_the_program_uses_the_operating_system() {
     let mut complaints = Vec::new();
     for (path, text) in sources(&["src"]) {
-        let Some((_, level)) = room_of(&path) else { continue };
-        if level > TURN {
+        if PROGRAM.iter().any(|folder| path.starts_with(Path::new("src").join(folder))) {
             continue;
         }
         for (number, line) in without_tests(&text).lines().enumerate() {
             for (word, instead) in AMBIENT {
-                if line.contains(word) && !line.trim_start().starts_with("//") {
+                // The formats of files take a reader or writer.
+                let is_handed_in = *word == "std::io"
+                    && path.iter().any(|part| STREAMS.iter().any(|name| part == *name));
+                if line.contains(word) && !is_handed_in && !line.trim_start().starts_with("//") {
                     let at = format!("{}:{}", path.display(), number + 1);
                     complaints.push(format!("{at}: {word}; use {instead}"));
                 }
@@ -484,10 +390,6 @@ fn the_checks_can_fail() {
     let long = format!("fn f() {{\n{body}}}\n");
     assert_eq!(long_functions(&long), [(1, FUNCTION_LINES_MAX + 2)]);
     assert_eq!(long_functions("fn f() {\n}\n"), []);
-    let used =
-        uses("use crate::{\n    node::{Node, LinkId},\n    turn,\n};\nlet x = crate::slot::Slot;");
-    assert_eq!(used, BTreeSet::from([("node", 7), ("turn", 8), ("slot", 0)]));
-    assert_eq!(uses("//! [`crate::turn`]\n"), BTreeSet::new());
     assert_eq!(without_tests("a\n#[cfg(test)]\nmod tests;"), "a");
     let words = |text: &str| text.split("::").map(str::to_owned).collect::<Vec<String>>();
     let paths = paths_in("use super::{a, b::{self, C}};\nlet x = crate::d::e();");

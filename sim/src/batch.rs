@@ -13,7 +13,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use quorate::probe::{Hook, Mutant};
+use base::probe::{Hook, Mutant};
 
 use crate::{
     case::{Case, Fault, FaultClass, FaultKind, Size},
@@ -133,7 +133,7 @@ pub fn replay_command(simulator: Simulator, seed: u64, source: Source<'_>) -> St
 /// Plants a bug for this thread, or removes it.
 pub fn plant(mutant: Option<Mutant>) {
     #[cfg(feature = "mutants")]
-    quorate::probe::plant(mutant);
+    base::probe::plant(mutant);
     #[cfg(not(feature = "mutants"))]
     assert!(mutant.is_none(), "planted bugs need the feature `mutants`");
 }

@@ -1,8 +1,8 @@
 //! The command line of the simulator.
 
+use base::probe::Mutant;
 use clap::Parser;
 use mimalloc::MiMalloc;
-use quorate::probe::Mutant;
 use sim::{
     batch::{Batch, Source, plant, replay_command},
     case::{Case, Size},

@@ -14,7 +14,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use quorate::probe::Mutant;
+use base::probe::Mutant;
 
 use crate::{
     batch::plant,

@@ -1,12 +1,12 @@
 //! The configuration of a case's nodes, for both simulators.
 
-use quorate::{
+use base::{
     limits::Limits,
     members::{Map, MemberAddress, Members},
-    node::{Access, NodeConfig},
     record::NodeId,
     time::Millis,
 };
+use quorate::node::{Access, NodeConfig};
 
 use crate::{case::Case, chance::Chance};
 

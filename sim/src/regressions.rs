@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use quorate::probe::Mutant;
+use base::probe::Mutant;
 
 use crate::case::Case;
 pub fn folder() -> PathBuf {

@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use quorate::probe::Mutant;
+use base::probe::Mutant;
 
 use crate::{
     batch::plant,

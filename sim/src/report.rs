@@ -39,7 +39,7 @@ pub struct Coverage {
     pub undecided: u64,
     /// The slowest request while only the members changed, in milliseconds, and its seed.
     pub pause: (u64, u64),
-    /// How often each hook was reached, in the order of [`quorate::probe::Hook::ALL`].
+    /// How often each hook was reached, in the order of [`base::probe::Hook::ALL`].
     pub hooks: Vec<u64>,
 }
 

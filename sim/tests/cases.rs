@@ -3,7 +3,7 @@
 
 use std::{fs, path::PathBuf};
 
-use quorate::probe::Mutant;
+use base::probe::Mutant;
 use sim::{
     case::Case,
     mutants::mismatches,
@@ -51,7 +51,7 @@ fn open(table: &str) -> Vec<String> {
 #[cfg(feature = "mutants")]
 #[test]
 fn each_planted_bug_fails_its_regression_case() -> Result<(), String> {
-    use quorate::probe::plant;
+    use base::probe::plant;
     use sim::runner::{catch_panics, run_case};
 
     catch_panics();

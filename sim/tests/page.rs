@@ -1,7 +1,7 @@
 //! The page of a run has the same events as the run, and no key or value can break it. `tests/page/run`
 //! tests the page in a browser.
 
-use quorate::probe::Hook;
+use base::probe::Hook;
 use serde_json::Value;
 use sim::{
     case::{Case, Op},
@@ -291,7 +291,7 @@ fn the_program_writes_both_files_or_explains_why_not() {
 #[cfg(feature = "mutants")]
 #[test]
 fn the_page_of_a_failed_run_names_the_promise_and_the_first_bad_event() -> Result<(), String> {
-    use quorate::probe::{Mutant, plant};
+    use base::probe::{Mutant, plant};
     use sim::{history::Entry, page::first_bad};
 
     let told = |name: &str| {

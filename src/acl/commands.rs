@@ -4,13 +4,11 @@ use super::{
     absent,
     rules::{self, RuleError},
 };
-use crate::{
-    command::{
-        Spec,
-        spec::{CATEGORIES, EMPTY_CATEGORIES},
-    },
-    proto::Args,
+use crate::command::{
+    Spec,
+    spec::{CATEGORIES, EMPTY_CATEGORIES},
 };
+use base::proto::Args;
 
 const WORDS: usize = Spec::COUNT.div_ceil(64);
 

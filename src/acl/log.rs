@@ -7,7 +7,7 @@ use std::{
 };
 
 use super::selector::Denied;
-use crate::{proto::reply::ReplyWriter, time::Millis};
+use base::{proto::reply::ReplyWriter, time::Millis};
 
 /// The most entries, whatever `acllog-max-len` says. One takes up to a KiB.
 pub(super) const LOG_MAX: usize = 10_000;

@@ -5,11 +5,11 @@ use super::{
     commands::Commands,
     rules::{self, RuleError},
 };
-use crate::{
-    command::{
-        Spec, glob,
-        spec::{Access, Scope},
-    },
+use crate::command::{
+    Spec, glob,
+    spec::{Access, Scope},
+};
+use base::{
     proto::{Args, integer},
     record::Db,
 };

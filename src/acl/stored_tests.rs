@@ -3,8 +3,8 @@
 use proptest::{collection::vec, prelude::*, sample::select};
 
 use super::{User, WrongRules};
-use crate::{
-    command::Spec,
+use crate::command::Spec;
+use base::{
     limits::Limits,
     proto::{Dialect, Progress, Step, Workspace, next_request},
     record::Db,

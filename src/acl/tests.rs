@@ -1,8 +1,8 @@
 //! What rules allow, how they are written, and who is which user.
 
 use super::*;
-use crate::{
-    command::Spec,
+use crate::command::Spec;
+use base::{
     limits::Limits,
     proto::{Dialect, Progress, Step, Workspace, next_request},
     record::Db,

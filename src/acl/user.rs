@@ -6,8 +6,8 @@ use super::{
     rules::{self, RuleError, WrongRules},
     selector::{Denied, Selector},
 };
-use crate::{
-    command::{Spec, spec::Access},
+use crate::command::{Spec, spec::Access};
+use base::{
     proto::{Args, reply::ReplyWriter},
     record::{Db, VALUE_SIZE_MAX},
 };

@@ -4,10 +4,8 @@
 //! to find. Expiry and VERSION are left out, because time and ballots are no part of the state.
 
 use super::model::Model;
-use crate::{
-    command::op::{Action, Answer, Condition, Effect, Held, Op, SetReply},
-    record::Version,
-};
+use crate::command::op::{Action, Answer, Condition, Effect, Held, Op, SetReply};
+use base::record::Version;
 use std::fmt::{self, Display};
 
 /// The model of a key.

@@ -15,10 +15,8 @@ use super::{
     History, Model, Operation,
     cell::{Asked, Cell, Told},
 };
-use crate::{
-    command::op::{Action, Answer, Condition, Expiry, Op, SetReply},
-    rng::Rng,
-};
+use crate::command::op::{Action, Answer, Condition, Expiry, Op, SetReply};
+use base::rng::Rng;
 
 fn chance(rng: &mut Rng, one_in: u64) -> bool {
     rng.below(one_in) == 0

@@ -6,8 +6,8 @@ use std::{
     net::Ipv4Addr,
 };
 
+use base::address::{AddressError, without_password};
 use clap::error::{ContextKind, ErrorKind};
-use quorate::address::{AddressError, without_password};
 
 use super::failure::Failure;
 

@@ -7,10 +7,10 @@ use std::{
     path::Path,
 };
 
+use base::record::{Db, Version};
 use quorate::{
     archive::{self, Reader},
     log::{self, Disk, DiskError, Entry, Owner},
-    record::{Db, Version},
 };
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 

@@ -7,11 +7,10 @@ use std::{
     time::Duration,
 };
 
+use base::{record::Db, slot::SLOTS_MAX};
 use quorate::{
     backup::{ClusterCopy, MalformedAnswer, Next},
     log::Entry,
-    record::Db,
-    slot::SLOTS_MAX,
     store::Store,
 };
 

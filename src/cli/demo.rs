@@ -12,10 +12,10 @@ use std::{
     thread,
 };
 
+use base::limits::Timing;
 use clap::Args;
 use quorate::{
     config::{Config, Fsync, Place},
-    limits::Timing,
     os::{AccessOptions, DataOptions, PRIVATE_FOLDER, Reactor, Stopper, links_max},
 };
 use tracing::info_span;

@@ -6,9 +6,9 @@ use std::{
     process::ExitCode,
 };
 
+use base::address::{hide_passwords, without_password};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use quorate::{
-    address::{hide_passwords, without_password},
     config::ConfigError,
     log::{DiskError, OpenError},
     os::{BindError, NodeError},

@@ -1,7 +1,7 @@
 //! The consistency levels, as flags name them.
 
+use base::record::Db;
 use clap::ValueEnum;
-use quorate::record::Db;
 
 /// Each level is a database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

@@ -11,8 +11,9 @@ use std::{
     time::{Duration, Instant},
 };
 
+use base::record::Db;
 use clap::Args;
-use quorate::{os::PRIVATE_FILE, record::Db};
+use quorate::os::PRIVATE_FILE;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{

@@ -5,8 +5,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use base::members::MemberAddress;
 use clap::{Args, Subcommand};
-use quorate::members::MemberAddress;
 use serde_json::{Value, json};
 
 use super::{

@@ -10,10 +10,10 @@ use std::{
     path::Path,
 };
 
+use base::record::{Db, RECORD_SIZE_MAX, Record, Version};
 use quorate::{
     archive::{Reader, Writer},
     log::Entry,
-    record::{Db, RECORD_SIZE_MAX, Record, Version},
     store::Store,
 };
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -127,7 +127,7 @@ fn records(store: &Store) -> impl Iterator<Item = Record<'_>> {
 
 #[cfg(test)]
 mod tests {
-    use quorate::{record::NodeId, rng::Rng};
+    use base::{record::NodeId, rng::Rng};
 
     use super::*;
 

@@ -2,9 +2,9 @@
 
 use std::{env, net::SocketAddr, path::PathBuf};
 
+use base::address::Address;
 use clap::Args;
 use quorate::{
-    address::Address,
     config::{Config, ConfigError, Password, Place, Protection},
     node::Access,
     os::{AccessOptions, OwnMembers, listen_addresses, own_members},

@@ -2,10 +2,9 @@
 
 use std::path::PathBuf;
 
+use base::{limits::Timing, members::MemberAddress, time::Millis};
 use clap::{Args, ValueEnum};
-use quorate::{
-    config::Fsync, limits::Timing, members::MemberAddress, os::DataOptions, time::Millis,
-};
+use quorate::{config::Fsync, os::DataOptions};
 
 #[derive(Debug, Args)]
 pub(super) struct NodeFlags {

@@ -3,7 +3,7 @@
 
 use std::{collections::VecDeque, io, time::Duration};
 
-use quorate::record::Db;
+use base::record::Db;
 
 use super::{
     failure::Failure,

@@ -7,9 +7,9 @@ use std::{
     time::{Duration, Instant},
 };
 
+use base::members::{MemberAddress, Members};
 use quorate::{
     log::{Disk as _, Home, OpenError},
-    members::{MemberAddress, Members},
     os::{DataOptions, Directory, JoinAnswer, NodeError, ask_to_join},
     tls::{Tls, TlsFiles, TlsOptions},
 };

@@ -11,11 +11,11 @@ use std::{
     time::Instant,
 };
 
+use base::record::{Db, Record};
 use clap::{Args, ValueEnum};
 use quorate::{
     log::{CheckpointWriter, Disk as _, Entry, OpenError, Owner, Seq},
     os::{Directory, NodeError},
-    record::{Db, Record},
 };
 use serde_json::json;
 

@@ -5,9 +5,9 @@
 
 use std::{ffi::OsString, net::SocketAddr, path::Path};
 
+use base::members::Members;
 use quorate::{
     config::{Config, Fsync},
-    members::Members,
     os::{AccessOptions, Listeners, Reactor, Recovered, Recovering, links_max},
     tls::TlsFiles,
 };

@@ -9,12 +9,12 @@ use std::{
     time::Duration,
 };
 
+use base::record::{Db, Version};
 use clap::Args;
 use quorate::{
     archive,
     log::{self, Entry, Verified},
     os::Directory,
-    record::{Db, Version},
 };
 use serde_json::{Value as Json, json};
 

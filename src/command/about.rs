@@ -7,7 +7,7 @@ use super::{
     spec::{CATEGORIES, Group, Keys, Spec},
     table::TABLE,
 };
-use crate::proto::{Args, reply::ReplyWriter};
+use base::proto::{Args, reply::ReplyWriter};
 
 /// The version of Redis whose commands these are.
 pub const REDIS_VERSION: &str = "7.4.0";
@@ -226,7 +226,7 @@ fn arguments(usage: &'static str) -> Vec<Argument> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
+    use base::{
         buffer::OutBuf,
         limits::Limits,
         proto::{Dialect, Progress, Step, Style, Workspace, next_request},

@@ -4,7 +4,7 @@
 use std::fmt;
 
 use super::op::errors::TOO_LONG;
-use crate::{
+use base::{
     proto::{Args, typed},
     record::{Db, KEY_SIZE_MAX, VALUE_SIZE_MAX},
 };

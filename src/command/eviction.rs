@@ -2,7 +2,7 @@
 
 use std::{fmt, str::FromStr};
 
-use crate::record::Db;
+use base::record::Db;
 
 /// Redis' `maxmemory-policy`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use super::{
     request::Fact,
     spec::{CATEGORIES, EMPTY_CATEGORIES},
 };
-use crate::proto::{Style, reply::ReplyWriter};
+use base::proto::{Style, reply::ReplyWriter};
 
 pub fn answer(fact: Fact<'_>, reply: &mut ReplyWriter<'_>) {
     match fact {

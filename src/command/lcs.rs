@@ -4,7 +4,7 @@
 //! longest subsequences. Each cell is one bit. Time and memory grow with the product of the sizes, so values are
 //! refused above [`CELLS_MAX`], as in Redis.
 
-use crate::proto::reply::ReplyWriter;
+use base::proto::reply::ReplyWriter;
 
 /// Cells of the table: Redis' limit with its default settings. Here they use 16 MiB, and take some ten milliseconds,
 /// during which all other clients wait.
@@ -176,7 +176,7 @@ fn places(first: &[u8], second: &[u8], words: usize) -> Vec<Vec<u64>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{buffer::OutBuf, proto::Style};
+    use base::{buffer::OutBuf, proto::Style};
 
     fn shown(ask: LcsAsk, first: &str, second: &str) -> String {
         let mut out = OutBuf::new();

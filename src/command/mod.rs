@@ -1,4 +1,4 @@
-//! Commands: from the arguments of a request ([`crate::proto::Args`]) to a [`Command`].
+//! Commands: from the arguments of a request ([`base::proto::Args`]) to a [`Command`].
 //!
 //! The [`table`] has the name, help and parser of each command. A command borrows its arguments, and
 //! parsing allocates nothing on the common paths. Nothing is carried out here, except what one key

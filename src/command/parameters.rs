@@ -11,7 +11,7 @@ use super::{
     glob,
     tuning::{self, Knob, NOT_AN_INTEGER, Reason, Tuning, within},
 };
-use crate::{
+use base::{
     limits::Limits,
     proto::{Args, integer, reply::ReplyWriter},
     record::Db,
@@ -23,7 +23,7 @@ pub const NOT_A_SIZE: &str =
     "argument must be a memory value: a whole number with a unit, like 2gb, or 1536mb for 1.5gb";
 /// The most slow requests that are kept. Each takes up to 600 bytes.
 pub const SLOW_LOG_MAX: usize = 10_000;
-/// [`crate::record::VALUE_SIZE_MAX`] as a text.
+/// [`base::record::VALUE_SIZE_MAX`] as a text.
 const BULK_SIZE_MAX: &str = "16777216";
 const IMMUTABLE: &str = "can't set immutable config";
 
@@ -349,7 +349,7 @@ impl fmt::Display for Wrong<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
+    use base::{
         proto::{Dialect, Progress, Step, Workspace, next_request},
         record::VALUE_SIZE_MAX,
     };

@@ -5,7 +5,7 @@ use super::{
     lcs::LcsAsk,
     op::{Action, Op},
 };
-use crate::{
+use base::{
     proto::{Args, Dialect},
     record::Db,
     time::Millis,

@@ -1,7 +1,7 @@
 //! What the command table says of a command or subcommand.
 
 use super::{error::CommandError, request::Command};
-use crate::proto::{Args, integer};
+use base::proto::{Args, integer};
 
 /// How many commands the table has, without subcommands.
 pub(super) const COMMANDS: usize = 102;

@@ -11,7 +11,7 @@ use super::{
     request::{AclAsk, Ask, ClientAsk, Command, CommandAsk, Fact, ScriptAsk},
     spec::{Access, COMMANDS, Group, Keys, Parsed, Spec, specs},
 };
-use crate::proto::Args;
+use base::proto::Args;
 
 pub(super) const NO_FUNCTIONS: CommandError<'static> =
     CommandError::Fixed("ERR functions are not supported; send the code with EVAL or SCRIPT LOAD");

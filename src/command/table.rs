@@ -13,7 +13,7 @@ use super::{
     spec::{Access, COMMANDS, Group, Keys, Parsed, Spec, specs},
     subcommands::{NO_FUNCTIONS, SUBCOMMANDS},
 };
-use crate::proto::Args;
+use base::proto::Args;
 
 /// All commands, without subcommands.
 pub static TABLE: [Spec; COMMANDS] = numbered(specs! {

@@ -4,7 +4,7 @@ use super::{
     op::{Action, Condition, Expiry, Op, SetReply},
     *,
 };
-use crate::{
+use base::{
     limits::Limits,
     proto::{Dialect, Progress, Step, Workspace, next_request},
     record::{KEY_SIZE_MAX, VALUE_SIZE_MAX},

@@ -6,7 +6,7 @@
 
 use std::{borrow::Cow, collections::BTreeMap};
 
-use crate::proto::integer;
+use base::proto::integer;
 
 /// Why a parameter does not take a value, in Redis' words.
 pub type Reason = Cow<'static, str>;

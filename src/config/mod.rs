@@ -12,7 +12,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 pub use password::{Password, PasswordError};
 pub use protection::Protection;
 
-use crate::members::{MemberAddress, Members, MembersError};
+use base::members::{MemberAddress, Members, MembersError};
 
 /// When a write counts as durable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -8,9 +8,9 @@ use super::{Connection, Host, Wait, own::ReplyMode};
 use crate::{
     acl::Login,
     command::{Spec, op::Op},
-    proto::{Args, Style},
     store::Key,
 };
+use base::proto::{Args, Style};
 
 /// Requests in a row of one command, whose replies wait for the same. One that failed is a run of its own.
 #[derive(Clone, Copy, Debug)]

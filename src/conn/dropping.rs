@@ -4,7 +4,7 @@
 use memchr::memchr;
 
 use super::Connection;
-use crate::{
+use base::{
     limits::Limits,
     proto::{RequestError, Skip, Skipped, Style},
 };

@@ -7,7 +7,7 @@
 //! ends. Once replies have frames, all go through here until none is left.
 
 use super::Connection;
-use crate::{
+use base::{
     buffer::OutBuf,
     limits::Limits,
     proto::{Args, Dialect, Step, Style, reply::error_code},

@@ -3,15 +3,17 @@
 use super::{Connection, Done, Note, Request, Run, Ticket, Wait};
 use crate::{
     acl::{Denial, Login, LoginError, WRONG_PASSWORD},
-    buffer::Shared,
     command::{Spec, op::Op},
+    store::Key,
+};
+use base::{
+    buffer::Shared,
     proto::{
         Args,
         http::{Get, Page, Refusal},
         reply::ReplyWriter,
     },
     record::Db,
-    store::Key,
 };
 
 /// The owner of a connection, which carries out requests.

@@ -4,6 +4,8 @@ use super::{Connection, Host};
 use crate::{
     acl::{Context, DEFAULT_USER, Denial, Login},
     command::Spec,
+};
+use base::{
     limits::Limits,
     proto::{
         Args, Dialect, Style,

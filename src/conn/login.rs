@@ -6,6 +6,8 @@ use super::{Connection, Host, Pause, Transaction};
 use crate::{
     acl::{Context, DEFAULT_USER, Denial, Denied, Login, LoginError, User},
     command::{Command, CommandError, Spec},
+};
+use base::{
     limits::Limits,
     proto::{Args, Style},
 };

@@ -32,15 +32,17 @@ use view::Last;
 
 use crate::{
     acl::{Login, User},
-    buffer::OutBuf,
     command::{Command, CommandError, Spec},
+    store::Key,
+};
+use base::{
+    buffer::OutBuf,
     limits::Limits,
     proto::{
         Args, Dialect, Progress, RequestError, Step, Style, Workspace, next_request,
         reply::ReplyWriter,
     },
     record::Db,
-    store::Key,
 };
 
 mod direct;

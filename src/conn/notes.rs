@@ -7,7 +7,8 @@ use std::{
 };
 
 use super::gate::Wait;
-use crate::{buffer::OutBuf, command::Spec, record::Db, time::Instant};
+use crate::command::Spec;
+use base::{buffer::OutBuf, record::Db, time::Instant};
 
 /// A request, or several of one command whose replies leave together.
 #[derive(Clone, Debug)]

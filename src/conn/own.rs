@@ -8,10 +8,12 @@ use super::{
 use crate::{
     acl::Login,
     command::{Ask, ClientAsk, Command, CommandError, Spec, about, facts, help},
+    store::Key,
+};
+use base::{
     limits::Limits,
     proto::{Args, Style},
     record::Db,
-    store::Key,
 };
 
 const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";

@@ -4,13 +4,11 @@
 use smallvec::SmallVec;
 
 use super::{Connection, Host};
-use crate::{
-    acl::Login,
-    command::Command,
+use crate::{acl::Login, command::Command, store::PREFETCH_MAX};
+use base::{
     limits::Limits,
     proto::{Args, Dialect, Progress, Style, Workspace, resp},
     record::Db,
-    store::PREFETCH_MAX,
 };
 
 /// A longer first argument is seldom a key, and takes longer to hash than to find.

@@ -16,7 +16,7 @@ use super::{
     notes::Notes,
     spliced::Spliced,
 };
-use crate::{
+use base::{
     buffer::{OutBuf, Shared},
     limits::REPLY_SIZE_MAX,
     probe::{Mutant, planted},

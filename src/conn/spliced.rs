@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 
-use crate::buffer::Shared;
+use base::buffer::Shared;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Spliced {

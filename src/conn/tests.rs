@@ -6,10 +6,8 @@ use std::collections::BTreeMap;
 use proptest::prelude::prop;
 
 use super::*;
-use crate::{
-    command::op::{Effect, Held},
-    record::Version,
-};
+use crate::command::op::{Effect, Held};
+use base::record::Version;
 
 mod deferred;
 mod hold;

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::{outcomes::Fate, world::World};
-use crate::{
+use crate::node::Node;
+use base::{
     members::{Member, Stage},
-    node::Node,
     record::NodeId,
 };
 

@@ -8,10 +8,8 @@ use super::{
     setup::{Change, Role},
     world::World,
 };
-use crate::{
-    members::{Map, MemberAddress, Members},
-    node::Node,
-};
+use crate::node::Node;
+use base::members::{Map, MemberAddress, Members};
 
 impl World {
     /// The request, if a client may send it now.

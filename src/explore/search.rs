@@ -14,7 +14,7 @@ use super::{
     setup::{NEAR, Role, Setup},
     world::World,
 };
-use crate::{members::Stage, time::Millis};
+use base::{members::Stage, time::Millis};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Found {

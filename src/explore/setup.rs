@@ -3,6 +3,8 @@
 use crate::{
     check::cell::Asked,
     command::op::{Action, Condition, Expiry, Op, SetReply},
+};
+use base::{
     limits::{Limits, Timing},
     time::Millis,
 };

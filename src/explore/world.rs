@@ -13,9 +13,9 @@ use super::{
     setup::{Act, Loss, Role, Setup},
     wires::{Side, Wires},
 };
-use crate::{
+use crate::node::{Addresses, LinkId, Node, Origin};
+use base::{
     members::Map,
-    node::{Addresses, LinkId, Node, Origin},
     record::{NodeId, Version},
     time::Millis,
 };

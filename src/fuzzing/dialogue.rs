@@ -8,6 +8,8 @@ use crate::{
         op::{Effect, Held},
     },
     conn::{Connection, Done, Request},
+};
+use base::{
     limits::Limits,
     proto::{Workspace, reply::ReplyWriter},
     record::{Db, Version},

@@ -8,14 +8,12 @@
 //!                                name (6 of the last bits), size (u16), bytes
 //! ```
 
-use crate::{
-    log::{
-        CheckpointWriter, Disk, Entry, Home, Mode, OpenError, Seq,
-        memory::{MemoryDisk, Trouble},
-        open, verify,
-    },
-    record::{Ballot, Db, NodeId, Record, Version},
+use crate::log::{
+    CheckpointWriter, Disk, Entry, Home, Mode, OpenError, Seq,
+    memory::{MemoryDisk, Trouble},
+    open, verify,
 };
+use base::record::{Ballot, Db, NodeId, Record, Version};
 
 /// More entries than any input can hold.
 const ENTRIES_MAX: usize = 100_000;

@@ -1,10 +1,9 @@
 //! Arbitrary bytes as a script, and as the input of each parser that scripts have.
 
-use crate::{
+use crate::{command::batch::Call, lua::Engine};
+use base::{
     buffer::OutBuf,
-    command::batch::Call,
     limits::Limits,
-    lua::Engine,
     proto::{Style, Workspace, reply::ReplyWriter},
     record::Version,
     rng::Rng,

@@ -4,9 +4,9 @@
 use crate::{
     log::{Batch, Entry, Loss},
     node::{Append, Found, ImagePart, Node},
-    time::Now,
     turn::{Appended, Storage},
 };
+use base::time::Now;
 
 /// Durable entries, and a batch that is not durable yet.
 #[derive(Clone, Debug, Default, Hash)]

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::cluster::{Cluster, Setup};
-use crate::{
+use base::{
     limits::{Limits, Timing},
     record::Db,
     time::Millis,

@@ -3,16 +3,18 @@
 
 use super::memory::MemoryLog;
 use crate::{
-    limits::{Limits, Timing},
-    members::{Map, Members},
     node::{Access, Addresses, LinkId, Node, NodeConfig, Origin},
-    proto::peer::{
+    turn::{Transport, finish_turn},
+    wire::{
         self, FRAME_SIZE_MAX, Frame, FrameStep, Hello, PEER_BYTE, PROTOCOL_OLDEST, Promise,
         Watermark, Welcome,
     },
+};
+use base::{
+    limits::{Limits, Timing},
+    members::{Map, Members},
     record::NodeId,
     time::{Instant, Now},
-    turn::{Transport, finish_turn},
 };
 
 /// Runs one input. Its first byte chooses how the rest is used.
@@ -62,46 +64,46 @@ fn list_round_trip(frame: Frame<'_>) {
     let out = &mut again;
     let list = match frame {
         Frame::Answers { entries, .. } => {
-            let read = peer::states(entries).flatten();
-            read.for_each(|(version, accepted)| peer::push_state(out, version, accepted));
+            let read = wire::states(entries).flatten();
+            read.for_each(|(version, accepted)| wire::push_state(out, version, accepted));
             entries
         }
         Frame::Compare { digests, .. } | Frame::Promise(Promise { digests, .. }) => {
-            peer::digests(digests).flatten().for_each(|digest| peer::push_digest(out, digest));
+            wire::digests(digests).flatten().for_each(|digest| wire::push_digest(out, digest));
             digests
         }
         Frame::Confirm { entries, .. } => {
-            let read = peer::confirms(entries).flatten();
-            read.for_each(|(slot, ballot)| peer::push_confirm(out, slot, ballot));
+            let read = wire::confirms(entries).flatten();
+            read.for_each(|(slot, ballot)| wire::push_confirm(out, slot, ballot));
             entries
         }
         Frame::Fetch { keys, .. } | Frame::Query { keys, .. } | Frame::QueryFull { keys, .. } => {
-            peer::keys(keys).flatten().for_each(|key| peer::push_key(out, key));
+            wire::keys(keys).flatten().for_each(|key| wire::push_key(out, key));
             keys
         }
         Frame::Watermark(Watermark { row, .. }) => {
-            let read = peer::marks(row).flatten();
-            read.for_each(|(incarnation, hlc)| peer::push_mark(out, incarnation, hlc));
+            let read = wire::marks(row).flatten();
+            read.for_each(|(incarnation, hlc)| wire::push_mark(out, incarnation, hlc));
             row
         }
         Frame::DisasterStart { directory_ids, .. } | Frame::Formation { directory_ids } => {
-            peer::directory_ids(directory_ids)
+            wire::directory_ids(directory_ids)
                 .flatten()
-                .for_each(|directory_id| peer::push_directory_id(out, directory_id));
+                .for_each(|directory_id| wire::push_directory_id(out, directory_id));
             directory_ids
         }
         Frame::FullAnswers { records, .. } | Frame::Records { records, .. } => {
-            peer::records(records).flatten().for_each(|record| peer::push_record(out, record));
+            wire::records(records).flatten().for_each(|record| wire::push_record(out, record));
             records
         }
         Frame::Lead { entries } => {
-            let read = peer::leads(entries).flatten();
-            read.for_each(|(ballot, slots)| peer::push_lead(out, ballot, slots));
+            let read = wire::leads(entries).flatten();
+            read.for_each(|(ballot, slots)| wire::push_lead(out, ballot, slots));
             entries
         }
         Frame::Offer { entries, .. } | Frame::Versions { entries, .. } => {
-            let read = peer::offers(entries).flatten();
-            read.for_each(|(version, key)| peer::push_offer(out, version, key));
+            let read = wire::offers(entries).flatten();
+            read.for_each(|(version, key)| wire::push_offer(out, version, key));
             entries
         }
         Frame::Map { map } | Frame::Joined { map, .. } | Frame::Propose { map, .. } => {

@@ -18,7 +18,7 @@ use super::{
     frame::{Seq, encode_head},
     header::{HEADER_SIZE, Header, Kind, Owner},
 };
-use crate::probe::{Mutant, planted};
+use base::probe::{Mutant, planted};
 
 /// A segment of this size is full, and the next frame begins a new one. Segments that a checkpoint
 /// covers are removed as a whole. Writes wait for several syncs when one begins, so that must be rare.

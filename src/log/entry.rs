@@ -18,7 +18,7 @@
 //!                5 peer log   17 zeros, 2 u8, member u16, incarnation u64, frame u64
 //!                5 horizon    1 u8, 16 zeros, own, awaited, needed and prepared one, coordinators, u64 each
 //! ```
-//! Integers are little-endian; slots are the bytes of a [`crate::slot::SlotSet`]. Format 1 has only
+//! Integers are little-endian; slots are the bytes of a [`base::slot::SlotSet`]. Format 1 has only
 //! the first three kinds.
 //!
 //! Entries are replayed in the order in which they were written: a record, its tombstone and the
@@ -27,7 +27,7 @@
 
 use std::fmt;
 
-use crate::{
+use base::{
     members::{ClusterIdentity, IDS_MAX, Map},
     record::{
         Ballot, Db, KEY_SIZE_MAX, NodeId, RECORD_SIZE_MAX, Record, RecordError, Version,
@@ -73,7 +73,7 @@ pub enum Entry<'a> {
     },
     /// Whether the records in these slots are copies, which do not count as accepted.
     Copied {
-        /// A [`crate::slot::SlotSet`], of at most [`SLOT_SET_SIZE_MAX`] bytes.
+        /// A [`base::slot::SlotSet`], of at most [`SLOT_SET_SIZE_MAX`] bytes.
         slots: &'a [u8],
         /// False if the slots are no longer copied.
         set: bool,
@@ -142,7 +142,7 @@ pub enum Entry<'a> {
     Promise {
         /// An earlier promise of a higher ballot still holds.
         ballot: Ballot,
-        /// A [`crate::slot::SlotSet`], of at most [`SLOT_SET_SIZE_MAX`] bytes.
+        /// A [`base::slot::SlotSet`], of at most [`SLOT_SET_SIZE_MAX`] bytes.
         slots: &'a [u8],
     },
     Record(Record<'a>),
@@ -331,7 +331,7 @@ impl std::error::Error for EntryError {}
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::NodeId;
+    use base::record::NodeId;
 
     #[test]
     fn entries_come_back_in_order_and_cut_ones_are_refused() {
@@ -362,7 +362,7 @@ mod tests {
             Entry::PeerLog { member: NodeId(2), incarnation: 7, last: 9 },
             Entry::Map {
                 ballot: Ballot::NONE,
-                map: &crate::members::Members::single(1).map().encode(),
+                map: &base::members::Members::single(1).map().encode(),
             },
         ];
         let mut bytes = Vec::new();

@@ -16,7 +16,7 @@ use std::fmt;
 
 use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 
-use crate::record::fields::{Body, Fields};
+use base::record::fields::{Body, Fields};
 
 /// The longest payload, in bytes: several times the largest record. A frame is held in memory as a
 /// whole.

@@ -16,7 +16,7 @@
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::frame::Seq;
-use crate::record::{
+use base::record::{
     NodeId,
     fields::{Body, Fields},
 };

@@ -43,7 +43,7 @@ use super::{
     history::History,
     scan::Fault,
 };
-use crate::{
+use base::{
     members::{Map, MemberAddress, Members},
     record::NodeId,
 };

@@ -12,7 +12,7 @@ use super::{
     frame::Seq,
     identity::{Identity, Loss, RunInfo},
 };
-use crate::probe::{Mutant, planted};
+use base::probe::{Mutant, planted};
 
 /// Records after a clean shutdown how long the log was.
 pub fn ended<D: Disk>(disk: &mut D, appender: &Appender<D>) -> Result<(), DiskError> {

@@ -20,7 +20,7 @@ use super::{
     frame_reader::{FrameReader, Search, Step},
     header::{FORMAT, FORMAT_OLDEST, HEADER_SIZE, Header, Kind, Owner, seeds},
 };
-use crate::probe::{Mutant, planted};
+use base::probe::{Mutant, planted};
 
 /// Further findings are only counted: a file of random bytes has as many as it has bytes.
 const FINDINGS_MAX: usize = 100;

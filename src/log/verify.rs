@@ -14,7 +14,7 @@ use super::{
     identity::{Home, IDENTITY, Identity, Loss},
     scan::{Cut, Fault, Files, Finding, Progress, Scan},
 };
-use crate::{
+use base::{
     members::{ClusterIdentity, Map},
     record::Version,
 };

@@ -12,7 +12,7 @@ use std::cell::RefCell;
 
 use mlua::{Error, HookTriggers, Lua, Result, VmState};
 
-use crate::{limits::Limits, time::Millis};
+use base::{limits::Limits, time::Millis};
 
 /// The processor time of this thread, in microseconds. It is read very often.
 pub type CpuClock = fn() -> u64;

@@ -10,10 +10,8 @@ use crate::{
         batch::{Call, Keyspace, Step, push_pair},
         op::{Action, Answer, Op},
     },
-    proto::Args,
-    record::Db,
-    rng::Rng,
 };
+use base::{proto::Args, record::Db, rng::Rng};
 
 /// Steps for reading or writing one key.
 const KEY_STEPS: usize = 32;

@@ -16,10 +16,8 @@ use crate::{
         batch::{Call, Keyspace, ScriptResult},
         script,
     },
-    limits::Limits,
-    rng::Rng,
-    time::Millis,
 };
+use base::{limits::Limits, rng::Rng, time::Millis};
 
 mod budget;
 mod commands;

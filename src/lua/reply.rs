@@ -9,9 +9,9 @@ use super::{
     budget,
     native::{self, VALUE_STEPS, error_reply},
 };
-use crate::{
+use crate::command::op::Answer;
+use base::{
     buffer::OutBuf,
-    command::op::Answer,
     proto::{
         Style,
         reply::{ReplyWriter, starts_with_code},

@@ -1,7 +1,7 @@
 //! What simulations and their checks read from a node between turns.
 
-use crate::{
-    node::Node,
+use crate::node::Node;
+use base::{
     record::{Db, NodeId},
     slot::Slot,
 };

@@ -1,10 +1,10 @@
 //! Closing links, and what follows from a link that is gone.
 
-use crate::{
-    node::{
-        Action, LinkId, Node,
-        links::{End, Side},
-    },
+use crate::node::{
+    Action, LinkId, Node,
+    links::{End, Side},
+};
+use base::{
     probe::{Mutant, planted},
     record::NodeId,
     time::Now,

@@ -3,7 +3,9 @@
 use crate::{
     log::Batch,
     node::{peers::Peers, replica::Replica},
-    proto::peer::Frame,
+    wire::Frame,
+};
+use base::{
     record::{Db, NodeId},
     rng::Rng,
     time::Now,

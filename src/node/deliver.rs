@@ -3,7 +3,6 @@
 use crate::{
     command::op::Answer,
     conn::{Connection, Ticket},
-    limits::Limits,
     node::{
         LinkId, Node,
         client::fan_out::Joined,
@@ -14,6 +13,9 @@ use crate::{
         },
         peers::Service,
     },
+};
+use base::{
+    limits::Limits,
     probe::{Hook, Mutant, planted, reached},
     proto::reply::ReplyWriter,
     time::Now,

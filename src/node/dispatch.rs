@@ -9,9 +9,11 @@ use crate::{
         LinkId, Node, Quorum, ctx::Ctx, links::Side, paxos::flush::FlushReport,
         peers::inbound::Hangup, replica::Refused,
     },
-    proto::peer::{
+    wire::{
         self, Frame, answers, horizon, identities, membership, notices, opening, questions, stream,
     },
+};
+use base::{
     record::{Db, NodeId, Record},
     time::Now,
 };
@@ -107,7 +109,7 @@ impl Node {
         match frame {
             Frame::Record { record, .. } => self.on_record(now, from, record)?,
             Frame::AtomicBatch { led, records, .. } => {
-                let records = peer::records(records)
+                let records = wire::records(records)
                     .map(|record| strong_record(record.ok_or(Hangup::Unexpected)?));
                 let records: Vec<Record<'_>> = records.collect::<Result<_, Hangup>>()?;
                 paxos.on_atomic_batch(ctx, from, led, &records)?;

@@ -1,9 +1,9 @@
 //! What the node and its driver exchange besides bytes.
 
-use crate::{
+use crate::node::Addresses;
+use base::{
     limits::{Limits, Timing},
     members::Members,
-    node::Addresses,
     record::NodeId,
 };
 

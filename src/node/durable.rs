@@ -11,12 +11,14 @@ use crate::{
         peers::{Cursor, log_end::Hearing},
         replica::checkpoint::ImagePart,
     },
+    wire::Frame,
+};
+use base::{
     probe::{
         Hook,
         claims::{Word, say},
         reached,
     },
-    proto::peer::Frame,
     record::NodeId,
     time::Now,
 };

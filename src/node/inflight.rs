@@ -12,8 +12,8 @@ use std::collections::VecDeque;
 use crate::{
     log::Batch,
     node::votes::{Quorums, Votes},
-    record::NodeId,
 };
+use base::record::NodeId;
 
 /// Numbers of writes rise.
 pub(crate) type Number = u64;

@@ -1,7 +1,6 @@
 //! The table of open links: who is at the other end of each, and which have output.
 
 use crate::{
-    buffer::OutBuf,
     conn::Connection,
     node::{
         LinkId, Proof,
@@ -9,6 +8,9 @@ use crate::{
         client::state::{ClientInfo, Wrote},
         peers::clock,
     },
+};
+use base::{
+    buffer::OutBuf,
     record::NodeId,
     time::{Instant, Now},
 };

@@ -25,8 +25,6 @@ pub use crate::node::{
     replica::{checkpoint::ImagePart, hlc_ms},
 };
 use crate::{
-    limits::{Limits, Timing},
-    members::Members,
     node::{
         admin::{observer::Observer, stats::Stats},
         capacity::Capacity,
@@ -46,11 +44,15 @@ use crate::{
         replica::{Replica, checkpoint::Checkpoint, removal::Removal},
         timers::Watch,
     },
+    store::Store,
+};
+use base::{
+    limits::{Limits, Timing},
+    members::Members,
     probe::{Mutant, planted},
     proto::Workspace,
     record::{Ballot, NodeId},
     rng::Rng,
-    store::Store,
     time::{Instant, Now},
 };
 

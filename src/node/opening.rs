@@ -11,8 +11,10 @@ use crate::{
         },
         links::{End, PeerLink, Side},
     },
+    wire::PEER_BYTE,
+};
+use base::{
     probe::{Hook, Mutant, planted, reached},
-    proto::peer::PEER_BYTE,
     time::Now,
 };
 

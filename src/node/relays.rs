@@ -6,13 +6,11 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::{
-    buffer::ShortBytes,
     command::op::{Answer, Op},
     log::Batch,
     node::paxos::request::ReplyTo,
-    record::NodeId,
-    time::Instant,
 };
+use base::{buffer::ShortBytes, record::NodeId, time::Instant};
 
 /// Forwarded requests have lower ids.
 pub(crate) const FIRST_ID: u64 = 3 << 62;

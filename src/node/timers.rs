@@ -11,8 +11,10 @@ use crate::{
         peers::{Dialing, Service, clock, repair::RepairPass},
         votes::Votes,
     },
+    wire::Frame,
+};
+use base::{
     probe::{Hook, reached},
-    proto::peer::Frame,
     record::NodeId,
     time::{Earliest, Instant, Millis, Now},
 };

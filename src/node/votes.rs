@@ -1,6 +1,6 @@
 //! Sets of members, and which of them are quorums.
 
-use crate::{
+use base::{
     members::{MEMBERS_MAX, Map},
     record::NodeId,
 };

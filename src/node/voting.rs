@@ -4,12 +4,14 @@
 
 use crate::{
     node::{LinkId, Node, peers::Peer, votes::Votes},
+    wire::Frame,
+};
+use base::{
     probe::{
         Hook,
         claims::{Word, say},
         reached,
     },
-    proto::peer::Frame,
     record::NodeId,
     time::Now,
 };

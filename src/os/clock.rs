@@ -7,7 +7,7 @@ use std::{cell::Cell, io};
 use rand::{TryRng as _, rngs::SysRng};
 use rustix::time::{ClockId, clock_gettime};
 
-use crate::time::{Instant, Now};
+use base::time::{Instant, Now};
 
 /// Both clocks of one reactor. The monotonic one counts from the reactor's start.
 #[derive(Clone, Copy, Debug)]

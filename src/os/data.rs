@@ -15,11 +15,10 @@ use crate::{
         self, Appender, Cut, Disk as _, DiskError, Entry, Home, Loss, Mode, OpenError, Opened,
         Progress, Report, RunInfo,
     },
-    members::Members,
     node::{Found, Node},
-    time::Now,
     tls::TlsError,
 };
+use base::{members::Members, time::Now};
 
 /// A longer boot id is cut.
 const BOOT_SIZE_MAX: usize = 64;

@@ -21,12 +21,15 @@ use super::{
 };
 use crate::{
     conn::{Connection, Ticket},
-    limits::Limits,
     node::{Addresses, Connected, LinkId, Node, Proof},
-    proto::{Workspace, peer::PEER_BYTE},
-    time::{Instant, Now},
     tls::TLS_BYTE,
     turn::Transport as _,
+    wire::PEER_BYTE,
+};
+use base::{
+    limits::Limits,
+    proto::Workspace,
+    time::{Instant, Now},
 };
 
 /// Clients get no reply before this: most recoveries are shorter.
@@ -304,13 +307,13 @@ mod tests {
 
     use super::*;
     use crate::{
-        members::Members,
         os::{
             clock::Clock,
             encryption::{Encryption, bench},
         },
         tls::Secret,
     };
+    use base::members::Members;
 
     /// Recovers for as long as `recover` runs. What has become of its connections.
     fn during_recovery<T>(

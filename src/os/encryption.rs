@@ -4,10 +4,10 @@ use rustls::pki_types::UnixTime;
 use tracing::{error, info, warn};
 
 use super::handshakes::Handshakes;
-use crate::{
+use crate::tls::{ExpiryWarnings, Link, Tls, TlsError, TlsOptions};
+use base::{
     members::Members,
     time::{Instant, Millis},
-    tls::{ExpiryWarnings, Link, Tls, TlsError, TlsOptions},
 };
 
 /// How often the certificates of connected clients are looked at.

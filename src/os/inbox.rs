@@ -8,8 +8,8 @@ use std::ops::Range;
 use crate::{
     node::{LinkId, Node},
     store::PREFETCH_MAX,
-    time::Now,
 };
+use base::time::Now;
 
 /// A longer input is not worth a copy: it is a pipeline, or spends its time on its value.
 const SHORT_MAX: usize = 512;

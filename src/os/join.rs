@@ -8,10 +8,12 @@ use std::{
 
 use super::resolver::addresses_of;
 use crate::{
-    members::{Map, MemberAddress},
-    proto::peer::{Frame, FrameStep, HELLO_SIZE_MAX, PEER_BYTE},
-    record::NodeId,
     tls::{Link, Tls},
+    wire::{Frame, FrameStep, HELLO_SIZE_MAX, PEER_BYTE},
+};
+use base::{
+    members::{Map, MemberAddress},
+    record::NodeId,
 };
 
 /// For a connection, and for each part of the answer.

@@ -19,7 +19,7 @@ use socket2::{Domain, Socket, TcpKeepalive, Type};
 use tracing::{debug, warn};
 
 use super::tokens::LISTENERS_MAX;
-use crate::time::{Instant, Millis};
+use base::time::{Instant, Millis};
 
 /// Connections accepted in a turn: enough for a burst, few enough that others need not wait.
 pub(super) const ACCEPTS_MAX: usize = 64;

@@ -10,8 +10,8 @@ use super::{clock::Clock, data::Recovering};
 use crate::{
     command::{Command, about::REDIS_VERSION},
     conn::{Done, Host, Request},
-    time::{Instant, Millis},
 };
+use base::time::{Instant, Millis};
 
 /// How often a long recovery prints its progress.
 const SAY_EVERY: Millis = Millis(1000);

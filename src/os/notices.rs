@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use tracing::warn;
 
-use crate::time::{Instant, Millis};
+use base::time::{Instant, Millis};
 
 /// The same line comes again after this.
 const EVERY: Millis = Millis(600_000);

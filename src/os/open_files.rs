@@ -5,7 +5,7 @@
 
 use tracing::{info, warn};
 
-use crate::{
+use base::{
     limits::Limits,
     members::{MEMBERS_MAX, Members},
 };

@@ -9,7 +9,7 @@ use std::{
 };
 
 use super::resolver::addresses_of;
-use crate::{
+use base::{
     address::{Address, AddressError, without_password},
     members::{MEMBERS_MAX, MemberAddress},
 };

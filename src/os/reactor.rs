@@ -34,13 +34,15 @@ use super::{
 };
 use crate::{
     config::Fsync,
-    limits::{Limits, Timing},
-    members::{MemberAddress, Members},
     node::{Measured, Node, NodeConfig, Origin},
-    slot::SLOTS,
-    time::{Instant, Millis, Now},
     tls::TlsOptions,
     turn::{Transport as _, finish_turn},
+};
+use base::{
+    limits::{Limits, Timing},
+    members::{MemberAddress, Members},
+    slot::SLOTS,
+    time::{Instant, Millis, Now},
 };
 
 /// Events taken from the system at a time; 16 KiB.

@@ -8,7 +8,7 @@ use std::{
 };
 
 use super::stop::Stopper;
-use crate::record::NodeId;
+use base::record::NodeId;
 
 /// Addresses of one name that are used: some names have hundreds, and then they are not those of one node.
 const ADDRESSES_MAX: usize = 16;

@@ -13,7 +13,7 @@ use super::{
     resolver::{Found, Resolver},
     stop::Stopper,
 };
-use crate::{
+use base::{
     limits::Timing,
     members::{MemberAddress, Members},
     record::NodeId,

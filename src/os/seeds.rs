@@ -18,10 +18,10 @@ use super::{
     join::{JoinAnswer, ask_to_join},
     stop::Stopper,
 };
-use crate::{
+use crate::tls::{Tls, TlsOptions};
+use base::{
     members::{MEMBERS_MAX, MemberAddress, Members},
     record::NodeId,
-    tls::{Tls, TlsOptions},
 };
 
 /// Between two rounds of questions.

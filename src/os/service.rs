@@ -3,11 +3,8 @@
 use sd_notify::NotifyState;
 use tracing::debug;
 
-use crate::{
-    command::parameters::Settings,
-    node::Node,
-    time::{Instant, Millis},
-};
+use crate::{command::parameters::Settings, node::Node};
+use base::time::{Instant, Millis};
 
 /// Where the settings of a node come from.
 pub trait Configuration: Send {

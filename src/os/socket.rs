@@ -8,7 +8,8 @@ use std::io::{self, Read as _, Write as _};
 
 use mio::{Interest, Registry, Token, event::Event, net::TcpStream};
 
-use crate::{record::NodeId, tls::Link};
+use crate::tls::Link;
+use base::record::NodeId;
 
 /// How many buffers of unread bytes are dropped in one turn.
 const DISCARDS_MAX: usize = 16;

@@ -29,13 +29,11 @@ use super::{
     stop::Stopper,
 };
 use crate::{
-    members::Members,
     node::{Addresses, CertificateEnds, LinkId, Proof},
-    record::NodeId,
-    time::Instant,
     tls::TLS_BYTE,
     turn::Transport,
 };
+use base::{members::Members, record::NodeId, time::Instant};
 
 /// The most that is read from one link in one turn: enough for hundreds of pipelined requests, little enough
 /// that others need not wait long.

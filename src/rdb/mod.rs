@@ -8,7 +8,7 @@ mod layout;
 
 use std::io::{self, BufRead, Read as _};
 
-use crate::record::{KEY_SIZE_MAX, VALUE_SIZE_MAX};
+use base::record::{KEY_SIZE_MAX, VALUE_SIZE_MAX};
 use input::Input;
 use layout::{Part, skip};
 

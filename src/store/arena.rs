@@ -11,7 +11,7 @@ use std::sync::Arc;
 use prefetch_index::prefetch_index;
 use slab::Slab;
 
-use crate::record::{Encoded, Record};
+use base::record::{Encoded, Record};
 
 /// Sizes of cells are multiples of this.
 const STEP: usize = 8;

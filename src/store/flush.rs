@@ -6,7 +6,7 @@
 use std::hash::{Hash, Hasher};
 
 use super::{Counts, Database, Store, digest_item, table::Table};
-use crate::record::{Db, Version};
+use base::record::{Db, Version};
 
 /// Allocations freed at a time, at least: a fraction of a millisecond of work.
 const FREED_MIN: usize = 32;
@@ -79,7 +79,7 @@ fn free_some<T>(dead: &mut Vec<T>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::{NodeId, Record};
+    use base::record::{NodeId, Record};
 
     #[test]
     fn what_is_newer_than_a_flush_stays_and_the_rest_is_given_back_bit_by_bit() {

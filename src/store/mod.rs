@@ -16,7 +16,7 @@ use prefetch_index::prefetch_index;
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed, xxh3_128_with_seed};
 
-use crate::{
+use base::{
     buffer::Shared,
     record::{Db, Encoded, Record, Version},
     slot::Slot,

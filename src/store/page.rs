@@ -5,7 +5,7 @@
 //! missed that was there all the time.
 
 use super::{Store, table::GROUP};
-use crate::{
+use base::{
     record::{Db, Encoded, Record},
     slot::Slot,
 };

@@ -7,7 +7,7 @@
 //! removed.
 
 use super::{PageCursor, Store};
-use crate::{
+use base::{
     record::{Db, Record, Version},
     slot::Slot,
 };
@@ -135,7 +135,7 @@ impl Store {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::NodeId;
+    use base::record::NodeId;
 
     /// Searches all slots, three records at a time, and removes what is found.
     fn sweep(store: &mut Store, search: &Search) -> usize {

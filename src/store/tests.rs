@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use proptest::prelude::{Just, Strategy, any, prop_assert_eq, prop_oneof, proptest};
 
 use super::*;
-use crate::record::NodeId;
+use base::record::NodeId;
 
 const SLOTS: u32 = 4;
 
@@ -318,7 +318,7 @@ fn pages_miss_nothing_that_a_table_moves_without_growing() {
 #[test]
 fn records_survive_moves_and_memory_follows_their_number() {
     const KEYS: u64 = 12_000;
-    let (db, mut store, mut rng) = (Db::EVENTUAL, store(), crate::rng::Rng::new(1));
+    let (db, mut store, mut rng) = (Db::EVENTUAL, store(), base::rng::Rng::new(1));
     let mut map = BTreeMap::new();
     for hlc in 1..=4 * KEYS {
         let (key, version) = (rng.below(KEYS).to_le_bytes(), Version::at(hlc, NodeId(0), 1));

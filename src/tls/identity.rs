@@ -16,7 +16,7 @@ use super::{
     names::HostName,
     secret::Secret,
 };
-use crate::members::{MemberAddress, Members};
+use base::members::{MemberAddress, Members};
 
 /// Certificates kept for names that clients use. Another one replaces the oldest.
 const NAMES_MAX: usize = 64;

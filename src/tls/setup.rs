@@ -21,7 +21,8 @@ use super::{
     secret::Secret,
     verifier::NodeVerifier,
 };
-use crate::{members::Members, node::CertificateEnds};
+use crate::node::CertificateEnds;
+use base::members::Members;
 
 /// The protocol of links between nodes, as their first message names it (ALPN).
 pub(super) const PEER_PROTOCOL: &[u8] = b"quorate-peer";

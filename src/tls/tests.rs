@@ -12,7 +12,8 @@ use rustls::{
 };
 
 use super::*;
-use crate::{members::Members, node::Proof};
+use crate::node::Proof;
+use base::members::Members;
 
 const LOCAL: std::net::IpAddr = std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
 

@@ -20,7 +20,7 @@ use rustls::{
     },
 };
 
-use crate::members::{MemberAddress, Members};
+use base::members::{MemberAddress, Members};
 
 /// Whom a node believes to be another one.
 ///

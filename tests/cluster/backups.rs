@@ -8,10 +8,8 @@ use std::{
     thread,
 };
 
-use quorate::{
-    log::Entry,
-    record::{Db, NodeId, Version},
-};
+use base::record::{Db, NodeId, Version};
+use quorate::log::Entry;
 use serde_json::{Value as Json, json};
 
 use super::{

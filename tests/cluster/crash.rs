@@ -16,7 +16,7 @@ use std::{
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
-use quorate::rng::Rng;
+use base::rng::Rng;
 
 use super::{
     common::{Client, Nodes, PATIENCE, quorate, wait_for, wait_until},

@@ -17,7 +17,7 @@ use std::{
     process::Command,
 };
 
-use quorate::rng::Rng;
+use base::rng::Rng;
 
 use super::common::{Nodes, Process, free_ports, installed, wait_until};
 

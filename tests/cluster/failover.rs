@@ -14,10 +14,10 @@ use std::{
     time::{Duration, Instant},
 };
 
+use base::time::Millis;
 use quorate::{
     fuzzing::cluster::{Cluster, Setup},
     node::Node,
-    time::Millis,
 };
 
 use super::common::{Client, Nodes, PATIENCE, wait_until};

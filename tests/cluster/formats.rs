@@ -5,13 +5,15 @@
 
 use std::{collections::BTreeMap, fs, io};
 
+use base::{
+    record::{Db, KEY_SIZE_MAX, NodeId, Record, VALUE_SIZE_MAX, Version},
+    rng::Rng,
+};
 use quorate::{
     archive::{Reader, Writer},
     fuzzing,
     log::Entry,
     rdb::{self, Content},
-    record::{Db, KEY_SIZE_MAX, NodeId, Record, VALUE_SIZE_MAX, Version},
-    rng::Rng,
 };
 
 /// With the number of their keys that are no strings.

@@ -6,7 +6,7 @@
 //! unbalanced quotes (Redis closes the connection), and the typographic characters of
 //! `proto::typed`.
 
-use quorate::rng::Rng;
+use base::rng::Rng;
 
 use super::{
     common::installed,

@@ -4,7 +4,8 @@
 
 use std::{env, fs, thread, time::Duration};
 
-use quorate::{rng::Rng, tls::Secret};
+use base::rng::Rng;
+use quorate::tls::Secret;
 
 use super::{
     common::{

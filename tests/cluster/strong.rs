@@ -12,7 +12,7 @@ use std::{
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
-use quorate::rng::Rng;
+use base::rng::Rng;
 
 use super::common::{Nodes, Process, quorate, wait_until};
 

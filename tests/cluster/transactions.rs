@@ -14,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-use quorate::rng::Rng;
+use base::rng::Rng;
 
 use super::{
     common::{Client, Nodes, installed, wait_until},

@@ -201,10 +201,9 @@ fn what_cannot_be_read_is_no_damage() {
 }
 
 /// Each planted bug of the disk makes a test above fail.
-#[cfg(feature = "mutants")]
 mod planted {
     use super::*;
-    use quorate::probe::{Mutant, plant};
+    use base::probe::{Mutant, plant};
 
     #[test]
     #[should_panic(expected = "what is synced comes back")]

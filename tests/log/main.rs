@@ -1,6 +1,6 @@
 //! The log on a disk in memory, with a crash at every change and damage at every byte.
 
-use quorate::{log, record};
+use quorate::log;
 use sample::{Replayed, entry, home, number, reopen, replay};
 
 mod crash;

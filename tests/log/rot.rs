@@ -255,11 +255,10 @@ fn what_was_cut_off_may_come_back() {
 }
 
 /// The planted bug that takes damage for a torn end is caught above.
-#[cfg(feature = "mutants")]
 #[test]
 #[should_panic(expected = "a log below its mark")]
 fn damage_as_tail() {
-    use quorate::probe::{Mutant, plant};
+    use base::probe::{Mutant, plant};
     plant(Some(Mutant::DamageAsTail));
     no_flipped_byte_is_believed();
 }

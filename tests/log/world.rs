@@ -261,7 +261,7 @@ impl Loss {
                 if thing == one + 1 { first } else { others }
             }),
             Self::Seeded(seed) => {
-                let mut rng = quorate::rng::Rng::new(seed);
+                let mut rng = base::rng::Rng::new(seed);
                 chance = rng.bits() as usize;
                 Box::new(move || match rng.below(4) {
                     0 => Fate::Kept,

@@ -1,7 +1,7 @@
 //! How a node's limits and timing are written in a case file. The node's own types know nothing of
 //! files; these mirror them, and the compiler checks that no field is missing.
 
-use quorate::{
+use base::{
     limits::{Limits, Timing},
     time::Millis,
 };

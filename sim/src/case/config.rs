@@ -1,7 +1,7 @@
 //! The environment of a case: cluster, limits, timing, network, disks and clocks.
 
 use super::bounds;
-use quorate::{
+use base::{
     limits::{Limits, Timing},
     time::Millis,
 };

@@ -22,7 +22,7 @@ pub enum When {
     /// When a node reaches a hook for the `nth` time, counting from 1.
     OnNth {
         node: usize,
-        /// [`quorate::probe::Hook::name`].
+        /// [`base::probe::Hook::name`].
         hook: String,
         /// Counted from 1.
         nth: u64,

@@ -5,7 +5,7 @@ use super::{
     config::Config,
     faults::{FaultClass, FaultKind},
 };
-use quorate::limits::{Limits, Timing};
+use base::limits::{Limits, Timing};
 
 /// The slowest message and batch of a sound cluster.
 pub(super) const SLOWEST_MS: u64 = 50;

@@ -6,11 +6,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate::{
+use base::{
     probe::claims::{Claim, Says},
     record::{Db, Version},
-    store::RECORD_COST,
 };
+use quorate::store::RECORD_COST;
 
 use super::World;
 use crate::{

@@ -1,9 +1,9 @@
 //! Clients that run `quorate backup --from`. [`ClusterCopy`] decides what they request, as in the
 //! real command; only the connections are simulated.
 
+use base::record::Db;
 use quorate::{
     backup::{ClusterCopy, Next},
-    record::Db,
     store::Store,
 };
 

@@ -3,7 +3,7 @@
 //! Input that arrives during a turn waits. When the turn is over, all of it is handled in one turn,
 //! as in the reactor.
 
-use quorate::probe::{claims::take_heard, take_reached};
+use base::probe::{claims::take_heard, take_reached};
 
 use super::{
     World,

@@ -6,12 +6,11 @@ use crate::oracle::{
     audit::{self, Session},
     majority_evidence::Voters,
 };
-use quorate::{
-    node::Node,
+use base::{
     probe::claims::{Acknowledged, Claim, Heard, Says, Word, take_heard},
     record::{Db, NodeId},
-    store::Store,
 };
+use quorate::{node::Node, store::Store};
 
 impl World<'_> {
     /// Checks that a majority has what a node claims it has, and, if `looked`, that a voter still

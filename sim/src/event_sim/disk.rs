@@ -6,15 +6,17 @@
 
 use super::{World, net::Event};
 use crate::{case::FaultClass, chance::Chance, node_config::member_config, trace::EventKind};
+use base::{
+    members::{Map, Members},
+    record::Db,
+};
 use quorate::{
     log::{
         self, Appender, Batch, CheckpointWriter, Disk as _, DiskError, Entry, Extent, Home, Loss,
         Mode, OpenError, RunInfo, Seq,
         memory::{Fate, MemoryDisk, Trouble},
     },
-    members::{Map, Members},
     node::{Append, Found, Node, NodeConfig},
-    record::Db,
 };
 use std::collections::VecDeque;
 

@@ -7,11 +7,11 @@ use crate::{
     history::{Entry, Outcome},
     oracle::{self, Failure, Kind, Observed, Replica, convergence},
 };
-use quorate::{
-    node::Node,
+use base::{
     record::{Ballot, Db, Version},
     slot::Slot,
 };
+use quorate::node::Node;
 
 /// How often replicas are compared at the end.
 pub(super) const COMPARE_MS: u64 = 100;

@@ -12,12 +12,14 @@ use crate::{
     oracle::{Failure, Kind},
     trace::EventKind,
 };
-use quorate::{
+use base::{
     members::Members,
-    node::{LinkId, Node, Origin, Proof},
     probe::take_reached,
     record::NodeId,
     time::{Instant, Now},
+};
+use quorate::{
+    node::{LinkId, Node, Origin, Proof},
     turn::{Transport, finish_turn},
 };
 

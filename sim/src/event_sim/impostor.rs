@@ -5,12 +5,14 @@
 //! its data. They look at the members, which must take nothing from it. And once the members have had time
 //! to tell it, it must know that it is displaced.
 
-use quorate::{
-    log::{self, Entry, Home, Mode, memory::MemoryDisk},
+use base::{
     members::{ClusterIdentity, Members},
-    node::{Addresses, LinkId, Node, Origin, Proof},
     probe::{claims::take_heard, take_reached},
     record::{Ballot, Db, NodeId, Record, Version},
+};
+use quorate::{
+    log::{self, Entry, Home, Mode, memory::MemoryDisk},
+    node::{Addresses, LinkId, Node, Origin, Proof},
     turn::{Transport, finish_turn},
 };
 

@@ -5,12 +5,11 @@
 //! half-open connections, paused processes, clocks that drift and jump, and faults that strike when
 //! a node reaches a hook.
 
-use crate::oracle::Taken;
 use crate::{
     case::{Case, FaultClass},
     history::Entry,
     oracle::{
-        Away, DisasterLoss, Failure, Kind,
+        Away, DisasterLoss, Failure, Kind, Taken,
         audit::{Answers, DirectoryIds, Refusals, RepairPasses, Surveys},
         ballots::Ballots,
         majority_evidence::MajorityEvidence,
@@ -21,6 +20,7 @@ use crate::{
     report::{Coverage, Report},
     trace::{EventKind, Trace},
 };
+use base::probe::{Hook, claims::take_heard, take_reached};
 use client::SimClient;
 use disk::Drive;
 use ending::COMPARE_MS;
@@ -31,7 +31,6 @@ use net::{Call, Caller, Event, Net, Owner, PROBES};
 use quorate::{
     log::memory::MemoryDisk,
     node::{Addresses, Node},
-    probe::{Hook, claims::take_heard, take_reached},
 };
 use std::{
     collections::BTreeMap,
@@ -388,7 +387,7 @@ impl<'c> World<'c> {
             }
             Caller::Node { node, incarnation, attempt, peer } => {
                 if self.is_current(node, incarnation, attempt, peer) {
-                    let peer = quorate::record::NodeId(peer as u16);
+                    let peer = base::record::NodeId(peer as u16);
                     self.open(node, end, quorate::node::Origin::Dialed(peer));
                 } else {
                     self.net.close(end);

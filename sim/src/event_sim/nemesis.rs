@@ -5,15 +5,17 @@ use super::{
     host::Host,
     net::{Event, Net, Owner},
 };
-use crate::case::Fault;
 use crate::{
-    case::{FaultClass, FaultKind, Way, When},
+    case::{Fault, FaultClass, FaultKind, Way, When},
     chance::Chance,
     oracle::majority_evidence::MajorityEvidence,
     trace::EventKind,
 };
-use quorate::record::NodeId;
-use quorate::{node::Node, probe::Hook, record::Ballot};
+use base::{
+    probe::Hook,
+    record::{Ballot, NodeId},
+};
+use quorate::node::Node;
 
 /// Through a narrower link, nodes may need more time to connect than a starting node waits for
 /// them.

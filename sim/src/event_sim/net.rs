@@ -9,7 +9,7 @@ use crate::{
     case::{Case, Chop},
     recording::Recording,
 };
-use quorate::record::Db;
+use base::record::Db;
 use slab::Slab;
 use std::{
     cmp::Reverse,

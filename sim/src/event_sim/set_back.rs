@@ -1,9 +1,7 @@
 //! A disk that is set back to an earlier snapshot, while the other nodes run on.
 
-use quorate::{
-    log::{self, memory::MemoryDisk},
-    record::NodeId,
-};
+use base::record::NodeId;
+use quorate::log::{self, memory::MemoryDisk};
 
 use super::World;
 use crate::case::FaultClass;

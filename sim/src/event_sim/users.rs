@@ -3,10 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate::{
-    node::Node,
-    record::{Db, Version},
-};
+use base::record::{Db, Version};
+use quorate::node::Node;
 
 use super::World;
 use crate::{

@@ -10,11 +10,11 @@
 //! - A leader returns a forwarded request only if it has refused an earlier one.
 //! - A read is not restarted after a later one was answered.
 //! - A node always reads the first bytes of a connection.
-//! - Rules that the node itself states with [`quorate::probe::claims::must`] hold.
+//! - Rules that the node itself states with [`base::probe::claims::must`] hold.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate::probe::claims::{Claim, Says, Surveyed};
+use base::probe::claims::{Claim, Says, Surveyed};
 
 use super::{Failure, Kind};
 

@@ -1,6 +1,6 @@
 //! Checks from which ballots the members continue after a disaster recovery start.
 
-use quorate::record::Ballot;
+use base::record::Ballot;
 
 use super::{Failure, Kind, version_monotonicity::ORACLE};
 
@@ -52,7 +52,7 @@ impl Ballots {
 
 #[cfg(test)]
 mod tests {
-    use quorate::record::NodeId;
+    use base::record::NodeId;
 
     use super::*;
 

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use quorate::record::Db;
+use base::record::Db;
 
 use super::{DbKey, Failure, Kind, Replica, State, brief};
 

@@ -5,7 +5,8 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-use quorate::{record::Db, store::Store};
+use base::record::Db;
+use quorate::store::Store;
 
 use crate::{
     case::Op,

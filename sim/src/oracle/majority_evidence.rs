@@ -17,12 +17,12 @@
 
 use std::collections::BTreeMap;
 
-use quorate::{
+use base::{
     members::Map,
     probe::claims::{Claim, Says},
     record::Db,
-    store::Store,
 };
+use quorate::store::Store;
 
 use super::{DbKey, Failure};
 
@@ -254,7 +254,7 @@ fn judge_each(
 
 #[cfg(test)]
 mod tests {
-    use quorate::record::{Record, Version};
+    use base::record::{Record, Version};
 
     use super::*;
 

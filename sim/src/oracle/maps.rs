@@ -1,7 +1,7 @@
 //! Each epoch has one map, which follows from the one before (M1 and M4 of
 //! `docs/reconfiguration.md`).
 
-use quorate::members::{Map, Member, Stage};
+use base::members::{Map, Member, Stage};
 
 use super::{Failure, Kind};
 
@@ -67,7 +67,7 @@ fn wrong_step(before: &Map, map: &Map) -> Option<&'static str> {
 
 #[cfg(test)]
 mod tests {
-    use quorate::members::Change;
+    use base::members::Change;
 
     use super::*;
     use crate::node_config::address;

@@ -13,10 +13,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate::{
-    record::{Db, Version},
-    store::Store,
-};
+use base::record::{Db, Version};
+use quorate::store::Store;
 
 use super::{Failure, Held, Observed};
 use crate::{

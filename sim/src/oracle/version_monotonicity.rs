@@ -13,10 +13,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate::{
-    record::{Db, Version},
-    store::Store,
-};
+use base::record::{Db, Version};
+use quorate::store::Store;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{DbKey, Failure, Kind};
@@ -374,7 +372,7 @@ impl VersionMonotonicity {
 
 #[cfg(test)]
 mod tests {
-    use quorate::record::{NodeId, Record};
+    use base::record::{NodeId, Record};
 
     use super::*;
 

@@ -4,10 +4,8 @@
 //! running node lacks a write if its record of the key is older. A node that is down may have the
 //! write on its disk, and one that has flushed it had it.
 
-use quorate::{
-    record::{Db, Version},
-    store::Store,
-};
+use base::record::{Db, Version};
+use quorate::store::Store;
 
 use super::{Failure, brief};
 use crate::{
@@ -54,7 +52,7 @@ fn has(store: &Store, db: Db, key: &str, version: Version) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use quorate::record::Record;
+    use base::record::Record;
 
     use super::{super::samples::set, *};
 

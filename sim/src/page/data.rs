@@ -15,7 +15,7 @@ use crate::{
     oracle::DbKey,
     recording::{Change, Fate, MarkKind, Message, Moment},
 };
-use quorate::{probe::Hook, record::Version, slot::Slot};
+use base::{probe::Hook, record::Version, slot::Slot};
 
 /// The most letters of a request or value that are shown.
 const LETTERS_MAX: usize = 100;

@@ -6,7 +6,8 @@
 
 use std::collections::BTreeSet;
 
-use quorate::{node::Node, probe::Hook};
+use base::probe::Hook;
+use quorate::node::Node;
 
 use crate::{
     case::Case,

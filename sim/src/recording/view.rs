@@ -2,11 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate::{
-    node::Node,
-    record::{Ballot, Db, NodeId},
-    store::Store,
-};
+use base::record::{Ballot, Db, NodeId};
+use quorate::{node::Node, store::Store};
 
 use super::moment::Moment;
 use crate::oracle::{DbKey, State};

@@ -14,10 +14,10 @@ use std::{
     time::Duration,
 };
 
+use base::time::{Instant, Now};
 use quorate::{
     fuzzing::MemoryLog,
     node::{Access, Addresses, LinkId, Node, NodeConfig, Origin},
-    time::{Instant, Now},
     turn::{Storage as _, finish_turn},
 };
 use tokio::time::{Sleep, sleep};

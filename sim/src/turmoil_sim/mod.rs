@@ -19,7 +19,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use quorate::record::Db;
+use base::record::Db;
 
 use crate::{
     case::{Case, FaultClass},

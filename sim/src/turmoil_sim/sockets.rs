@@ -13,7 +13,8 @@ use std::{
     task::{Context, Poll, Waker},
 };
 
-use quorate::{node::LinkId, record::NodeId, turn::Transport};
+use base::record::NodeId;
+use quorate::{node::LinkId, turn::Transport};
 use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
 use turmoil::net::TcpStream;
 

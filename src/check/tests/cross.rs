@@ -12,8 +12,8 @@ use crate::{
         search::{Rules, check, check_with},
     },
     command::op::{Action, Answer, Condition},
-    rng::Rng,
 };
+use base::rng::Rng;
 
 const HISTORIES: u64 = 10_000;
 

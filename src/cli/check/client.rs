@@ -5,13 +5,13 @@ use std::{
     time::{Duration, Instant},
 };
 
+use base::rng::Rng;
 use quorate::{
     check::{
         cell::{Asked, Told},
         keys::{Event, Fate},
     },
     command::op::{Action, Answer, SetReply},
-    rng::Rng,
 };
 
 use super::workload::{Keys, Workload};

@@ -5,10 +5,10 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use base::rng::Rng;
 use quorate::{
     check::cell::Asked,
     command::op::{Action, Condition, Expiry, Op, SetReply},
-    rng::Rng,
 };
 
 /// Operations on a key before another replaces it.

@@ -12,11 +12,9 @@ use std::{
     time::Instant,
 };
 
+use base::record::Db;
 use clap::{Args, ValueEnum as _};
-use quorate::{
-    rdb::{self, Content, Key},
-    record::Db,
-};
+use quorate::rdb::{self, Content, Key};
 use serde_json::json;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 

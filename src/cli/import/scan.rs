@@ -6,10 +6,8 @@
 
 use std::{fmt::Display, time::Duration};
 
-use quorate::{
-    rdb::{Content, Key},
-    record::{KEY_SIZE_MAX, VALUE_SIZE_MAX},
-};
+use base::record::{KEY_SIZE_MAX, VALUE_SIZE_MAX};
+use quorate::rdb::{Content, Key};
 
 use super::source_state::SourceState;
 use crate::cli::{

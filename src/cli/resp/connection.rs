@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use quorate::proto::append_header;
+use base::proto::append_header;
 
 use super::{
     access::Access,

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use quorate::address::{Address, without_password};
+use base::address::{Address, without_password};
 
 use super::timeout::{in_words, no_answer};
 use crate::cli::failure::Failure;

@@ -5,7 +5,7 @@
 
 use std::{fmt, io, slice, time::Duration};
 
-use quorate::address::split_list;
+use base::address::split_list;
 
 use super::{access::Access, connection::Connection, target::Target};
 use crate::cli::{failure::Failure, output::warn};

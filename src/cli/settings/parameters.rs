@@ -1,10 +1,8 @@
 //! Flags for the parameters of CONFIG SET. The node's own table checks their values.
 
+use base::limits::Limits;
 use clap::Arg;
-use quorate::{
-    command::parameters::{NOT_A_SIZE, Settings},
-    limits::Limits,
-};
+use quorate::command::parameters::{NOT_A_SIZE, Settings};
 
 pub(super) const DEFAULTS: Settings = Settings::new(&Limits::DEFAULT, true);
 

@@ -1,11 +1,9 @@
 //! Completions and hints while a line is typed, from the command table.
 
-use quorate::{
-    address::hide_passwords,
-    command::{
-        spec::{CATEGORIES, Spec},
-        table::{TABLE, lookup},
-    },
+use base::address::hide_passwords;
+use quorate::command::{
+    spec::{CATEGORIES, Spec},
+    table::{TABLE, lookup},
 };
 
 /// Commands of the session itself, not of the node.

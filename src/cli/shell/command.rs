@@ -2,7 +2,7 @@
 
 use std::io::{self, Write as _};
 
-use quorate::proto::typed::lookalike;
+use base::proto::typed::lookalike;
 
 use super::{render::Look, session::Session};
 use crate::cli::{failure::Failure, output::print};

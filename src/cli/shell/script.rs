@@ -13,7 +13,7 @@ use std::{
     os::fd::AsFd as _,
 };
 
-use quorate::address::hide_passwords;
+use base::address::hide_passwords;
 
 use super::{
     assist,

@@ -3,7 +3,7 @@
 //! It is stricter than a node: probable mistakes are errors here, before anything is sent. These are invalid UTF-8,
 //! unknown escapes, and prompts that were pasted with a command.
 
-use quorate::{
+use base::{
     limits::Limits,
     proto::{Dialect, Progress, Step, Workspace, next_request, typed},
 };

@@ -6,8 +6,8 @@ use super::{
     call::Call,
     codec::{Batch, How, Step, pairs},
 };
-use crate::{
-    command::op::{ANSWER_SIZE_MAX, Answer, Effect, Held},
+use crate::command::op::{ANSWER_SIZE_MAX, Answer, Effect, Held};
+use base::{
     probe::{Mutant, claims::absent_since, planted},
     record::{Db, KEY_SIZE_MAX, RECORD_SIZE_MAX, Record, VALUE_SIZE_MAX, Version},
 };
@@ -74,7 +74,7 @@ impl Written {
 }
 
 impl Applied {
-    /// Bytes of all records, as [`crate::proto::peer::push_record`] encodes them.
+    /// Bytes of all records, as [`crate::wire::push_record`] encodes them.
     #[must_use]
     pub fn size(&self) -> usize {
         self.written.iter().map(|written| 4 + written.record().encoded_size()).sum()

@@ -7,7 +7,7 @@
 //!  2  text, user, shortage, keys, arguments   each after its size u32; so is each key and argument
 //! ```
 
-use crate::{
+use base::{
     proto::{Args, Style},
     record::KEY_SIZE_MAX,
 };

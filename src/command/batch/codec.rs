@@ -9,10 +9,8 @@
 //! iterated without errors.
 
 use super::call::{Call, next_sized, push_sized};
-use crate::{
-    command::op::{Answer, Op},
-    record::{KEY_SIZE_MAX, RECORD_SIZE_MAX, VALUE_SIZE_MAX, Version},
-};
+use crate::command::op::{Answer, Op};
+use base::record::{KEY_SIZE_MAX, RECORD_SIZE_MAX, VALUE_SIZE_MAX, Version};
 
 /// Bytes of an encoded batch, which must fit a frame.
 pub const BATCH_SIZE_MAX: usize = RECORD_SIZE_MAX;

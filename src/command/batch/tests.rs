@@ -5,10 +5,8 @@ use std::collections::BTreeMap;
 use proptest::prelude::{any, prop, prop_assert_eq, proptest};
 
 use super::{codec::*, *};
-use crate::{
-    command::op::{Action, Answer, Op},
-    record::{Ballot, Db, NodeId, Record, VALUE_SIZE_MAX, Version},
-};
+use crate::command::op::{Action, Answer, Op};
+use base::record::{Ballot, Db, NodeId, Record, VALUE_SIZE_MAX, Version};
 
 /// Keys with their versions, values and expiries.
 type Held = BTreeMap<Vec<u8>, (Version, Option<Vec<u8>>, Option<u64>)>;

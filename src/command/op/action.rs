@@ -3,12 +3,12 @@
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::held::Held;
-use crate::record::VALUE_SIZE_MAX;
+use base::record::VALUE_SIZE_MAX;
 
 /// The last bit that a value can have.
 pub const BIT_OFFSET_MAX: u32 = (VALUE_SIZE_MAX * 8 - 1) as u32;
 
-/// An operation on one key. Keys have at most [`crate::record::KEY_SIZE_MAX`] bytes, values at most
+/// An operation on one key. Keys have at most [`base::record::KEY_SIZE_MAX`] bytes, values at most
 /// [`VALUE_SIZE_MAX`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Op<'a> {

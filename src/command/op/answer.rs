@@ -8,7 +8,7 @@
 
 use std::borrow::Cow;
 
-use crate::{
+use base::{
     proto::reply::{ReplyWriter, starts_with_code},
     record::VALUE_SIZE_MAX,
 };

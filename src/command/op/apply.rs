@@ -13,7 +13,7 @@ use super::{
     held::{Effect, Held},
     number,
 };
-use crate::{proto::integer, record::VALUE_SIZE_MAX};
+use base::{proto::integer, record::VALUE_SIZE_MAX};
 
 const NO_FREQUENCY: &str = "ERR An LFU maxmemory policy is not selected, access frequency not \
     tracked. Please note that \

@@ -6,7 +6,7 @@ use super::{
     errors::TOO_LONG,
     held::{Effect, Held},
 };
-use crate::record::VALUE_SIZE_MAX;
+use base::record::VALUE_SIZE_MAX;
 
 pub(super) fn range(held: Option<Held<'_>>, start: i64, end: i64) -> Answer<'_> {
     let value = held.map_or(&[][..], |held| held.value);

@@ -18,8 +18,10 @@ use super::{
     },
     number::is_float,
 };
-use crate::buffer::ShortBytes;
-use crate::record::{KEY_SIZE_MAX, VALUE_SIZE_MAX};
+use base::{
+    buffer::ShortBytes,
+    record::{KEY_SIZE_MAX, VALUE_SIZE_MAX},
+};
 
 /// Bytes of an encoded operation: a SET with the largest value and operand.
 pub const OP_SIZE_MAX: usize = HEAD_SIZE + KEY_SIZE_MAX + 13 + 2 * VALUE_SIZE_MAX;

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use crate::record::{Record, Version};
+use base::record::{Record, Version};
 
 /// The value of a key that is neither deleted nor expired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

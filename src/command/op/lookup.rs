@@ -63,7 +63,7 @@ impl Absence {
 #[cfg(test)]
 mod tests {
     use super::super::*;
-    use crate::record::Version;
+    use base::record::Version;
 
     #[test]
     fn answers_show_whether_the_key_exists() {

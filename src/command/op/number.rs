@@ -11,7 +11,7 @@ use super::{
     held::{Effect, Held},
     long::Long,
 };
-use crate::proto::integer;
+use base::proto::integer;
 
 pub(super) const OVERFLOW: &str = "ERR increment or decrement would overflow";
 const NAN_OR_INFINITY: &str = "ERR increment would produce NaN or Infinity";

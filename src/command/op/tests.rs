@@ -10,7 +10,7 @@ use super::{
     number::OVERFLOW,
     *,
 };
-use crate::{
+use base::{
     buffer::OutBuf,
     proto::{Style, reply::ReplyWriter},
     record::{Db, KEY_SIZE_MAX, NodeId, Record, VALUE_SIZE_MAX, Version},

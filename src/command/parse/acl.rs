@@ -1,15 +1,13 @@
 //! ACL.
 
 use super::{number, of_subcommand, word};
-use crate::{
-    command::{
-        error::CommandError,
-        op::errors::NOT_AN_INTEGER,
-        request::{AclAsk, Ask, Command},
-        spec::{Parsed, Spec},
-    },
-    proto::{Args, integer},
+use crate::command::{
+    error::CommandError,
+    op::errors::NOT_AN_INTEGER,
+    request::{AclAsk, Ask, Command},
+    spec::{Parsed, Spec},
 };
+use base::proto::{Args, integer};
 
 /// Bits of a password that ACL GENPASS makes if no number is given, and the most.
 const PASSWORD_BITS: i64 = 256;

@@ -1,13 +1,13 @@
 //! Subcommands of COMMAND, CONFIG, DEBUG, FUNCTION, MEMORY, SCRIPT and SLOWLOG.
 
 use super::{Checked, checked_key, is_flush_mode, of_subcommand, word};
-use crate::{
-    command::{
-        error::CommandError,
-        op::errors::{NOT_A_FLOAT, NOT_AN_INTEGER},
-        request::{Ask, Command, CommandAsk, Fact, ScriptAsk},
-        spec::{Parsed, Spec},
-    },
+use crate::command::{
+    error::CommandError,
+    op::errors::{NOT_A_FLOAT, NOT_AN_INTEGER},
+    request::{Ask, Command, CommandAsk, Fact, ScriptAsk},
+    spec::{Parsed, Spec},
+};
+use base::{
     proto::{Args, integer},
     time::Millis,
 };

@@ -1,13 +1,13 @@
 //! CLIENT.
 
 use super::{Checked, form, word};
-use crate::{
-    command::{
-        error::CommandError,
-        op::errors::NOT_AN_INTEGER,
-        request::{Ask, ClientAsk, Command, Fact, Kill, List},
-        spec::{Parsed, Spec},
-    },
+use crate::command::{
+    error::CommandError,
+    op::errors::NOT_AN_INTEGER,
+    request::{Ask, ClientAsk, Command, Fact, Kill, List},
+    spec::{Parsed, Spec},
+};
+use base::{
     proto::{Args, integer},
     time::Millis,
 };

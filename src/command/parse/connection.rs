@@ -1,13 +1,13 @@
 //! Commands about the connection: HELLO, AUTH, SELECT, PROTO, WAIT, WAITAOF.
 
 use super::{Checked, client::checked_name, number, several::database, word};
-use crate::{
-    command::{
-        error::CommandError,
-        op::errors::NOT_AN_INTEGER,
-        request::{Ask, Command},
-        spec::Parsed,
-    },
+use crate::command::{
+    error::CommandError,
+    op::errors::NOT_AN_INTEGER,
+    request::{Ask, Command},
+    spec::Parsed,
+};
+use base::{
     proto::{Args, Dialect, integer},
     record::Db,
     time::Millis,

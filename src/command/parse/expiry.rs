@@ -1,14 +1,12 @@
 //! Times as arguments: the options of SET and GETEX, and EXPIRE and its relatives.
 
 use super::{Checked, word};
-use crate::{
-    command::{
-        error::CommandError,
-        op::{Action, Expiry, Refusal, TimeForm, When, errors::NOT_AN_INTEGER},
-        spec::Spec,
-    },
-    proto::{Args, integer},
+use crate::command::{
+    error::CommandError,
+    op::{Action, Expiry, Refusal, TimeForm, When, errors::NOT_AN_INTEGER},
+    spec::Spec,
 };
+use base::proto::{Args, integer};
 
 /// The longest time to live in milliseconds: added to any clock of the next ten thousand years it
 /// fits 64 bits.

@@ -6,7 +6,7 @@ use super::{
     request::Command,
     spec::{Parsed, Spec},
 };
-use crate::{
+use base::{
     proto::{Args, integer},
     record::{KEY_SIZE_MAX, VALUE_SIZE_MAX},
 };

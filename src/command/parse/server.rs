@@ -1,15 +1,13 @@
 //! Commands about a database or the node: SCAN, RECORDS, FLUSHALL, BGSAVE, SHUTDOWN.
 
 use super::{is_flush_mode, word};
-use crate::{
-    command::{
-        error::CommandError,
-        op::errors::NOT_AN_INTEGER,
-        request::{Ask, Command, Fact},
-        spec::Parsed,
-    },
-    proto::{Args, integer},
+use crate::command::{
+    error::CommandError,
+    op::errors::NOT_AN_INTEGER,
+    request::{Ask, Command, Fact},
+    spec::Parsed,
 };
+use base::proto::{Args, integer};
 
 /// COUNT of SCAN if it is not given, as in Redis.
 const SCAN_COUNT: u64 = 10;

@@ -1,15 +1,15 @@
 //! Commands on several keys, and scripts.
 
 use super::{Checked, checked_key, checked_value, number, word};
-use crate::{
-    command::{
-        batch::How,
-        error::CommandError,
-        lcs::LcsAsk,
-        op::errors::NOT_AN_INTEGER,
-        request::{Command, Eval, Script},
-        spec::{Parsed, Spec},
-    },
+use crate::command::{
+    batch::How,
+    error::CommandError,
+    lcs::LcsAsk,
+    op::errors::NOT_AN_INTEGER,
+    request::{Command, Eval, Script},
+    spec::{Parsed, Spec},
+};
+use base::{
     proto::{Args, integer},
     record::Db,
 };

@@ -5,16 +5,16 @@ use super::{
     expiry::{self, Timed},
     number, value, word,
 };
-use crate::{
-    command::{
-        error::CommandError,
-        op::{
-            Action, BIT_OFFSET_MAX, Condition, Expiry, SetReply, Unit,
-            errors::{NOT_A_FLOAT, TOO_LONG},
-            is_float,
-        },
-        spec::Spec,
+use crate::command::{
+    error::CommandError,
+    op::{
+        Action, BIT_OFFSET_MAX, Condition, Expiry, SetReply, Unit,
+        errors::{NOT_A_FLOAT, TOO_LONG},
+        is_float,
     },
+    spec::Spec,
+};
+use base::{
     proto::{Args, integer},
     record::VALUE_SIZE_MAX,
 };

@@ -1,9 +1,7 @@
 //! What the known scripts do.
 
-use crate::{
-    command::op::{Action, Condition, Expiry, SetReply},
-    proto::{Args, integer},
-};
+use crate::command::op::{Action, Condition, Expiry, SetReply};
+use base::proto::{Args, integer};
 
 /// A known script. For a lock, the first argument is the lock's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

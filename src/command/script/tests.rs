@@ -1,8 +1,8 @@
 //! The scripts of lock libraries are recognized, and similar ones are not.
 
 use super::*;
-use crate::{
-    command::{Command, Script, op::Op},
+use crate::command::{Command, Script, op::Op};
+use base::{
     limits::Limits,
     proto::{Dialect, Progress, Step, Workspace, next_request},
 };

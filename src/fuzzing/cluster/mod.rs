@@ -16,12 +16,14 @@ use wires::Wires;
 
 use super::memory::MemoryLog;
 use crate::{
+    node::{Access, Addresses, LinkId, Node, NodeConfig, Origin},
+    turn::finish_turn,
+};
+use base::{
     limits::{Limits, Timing},
     members::Members,
-    node::{Access, Addresses, LinkId, Node, NodeConfig, Origin},
     record::NodeId,
     time::{Instant, Millis, Now},
-    turn::finish_turn,
 };
 
 /// The wall clock when a cluster begins.
@@ -581,7 +583,7 @@ fn image(node: &Node) -> Vec<Vec<u8>> {
     let store = node.store();
     store.check();
     let mut all = Vec::new();
-    for db in crate::record::Db::ALL {
+    for db in base::record::Db::ALL {
         all.push(store.flushed(db).to_bits().to_be_bytes().to_vec());
         let records = store.records(db).map(|record| {
             let mut bytes = Vec::new();

@@ -1,7 +1,8 @@
 //! What a node's turn sees of the network in memory.
 
 use super::{Cluster, End};
-use crate::{node::LinkId, record::NodeId, turn::Transport};
+use crate::{node::LinkId, turn::Transport};
+use base::record::NodeId;
 
 /// One node's view of the network during its turn.
 pub(super) struct Wires<'a> {

@@ -8,7 +8,8 @@ use super::{
     },
     MemoryDisk, entry, home, number, put, reopen, replay,
 };
-use crate::{log::memory::MemoryFile, record::NodeId};
+use crate::log::memory::MemoryFile;
+use base::record::NodeId;
 
 #[test]
 fn entries_come_back_across_incarnations_segments_and_checkpoints() {

@@ -7,7 +7,7 @@ use super::{
     },
     MemoryDisk, entry, home, number,
 };
-use crate::record::{Ballot, Db, NodeId, Version};
+use base::record::{Ballot, Db, NodeId, Version};
 
 /// Entries as bytes, one each.
 type Encoded = Vec<Vec<u8>>;

@@ -1,9 +1,7 @@
 //! Numbered entries, and a start that returns their numbers. `tests/log` uses them too.
 
-use crate::{
-    log::{Entry, Home, Mode, OpenError, Opened, memory::MemoryDisk, open},
-    record::{Db, NodeId, Record, Version},
-};
+use crate::log::{Entry, Home, Mode, OpenError, Opened, memory::MemoryDisk, open};
+use base::record::{Db, NodeId, Record, Version};
 
 /// Whose directory it is, in all tests.
 pub(super) fn home() -> Home {

@@ -10,7 +10,7 @@ use crate::lua::{
     budget,
     native::{VALUE_STEPS, fail},
 };
-use crate::proto::integer;
+use base::proto::integer;
 
 /// In a metatable: the table is an array even if it is empty.
 pub(super) const ARRAY_MARK: &str = "__is_cjson_array";

@@ -12,8 +12,8 @@ use crate::{
         native::{self, Arguments, Library, VALUE_STEPS, error_reply, wrapped},
         reply::decimal,
     },
-    proto::{Args, Workspace},
 };
+use base::proto::{Args, Workspace};
 
 /// Steps for a command, without its arguments and keys.
 const COMMAND_STEPS: usize = 32;

@@ -4,7 +4,6 @@ use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use crate::{
     command::about::REDIS_VERSION,
-    members::Members,
     node::{
         admin::{
             lines::line,
@@ -17,10 +16,8 @@ use crate::{
         peers::{Peers, formation::Formation},
         replica::{Replica, checkpoint::Checkpoint, hlc_ms, removal::Removal},
     },
-    proto::Args,
-    record::Db,
-    time::Now,
 };
+use base::{members::Members, proto::Args, record::Db, time::Now};
 
 /// Writes the lines of one section.
 type Section = fn(&Source<'_>, &mut String);

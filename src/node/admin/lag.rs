@@ -3,10 +3,8 @@
 
 use std::collections::VecDeque;
 
-use crate::{
-    node::peers::Peer,
-    time::{Instant, Millis},
-};
+use crate::node::peers::Peer;
+use base::time::{Instant, Millis};
 
 /// With more, the last one stands for all later ones.
 const MARKS_MAX: usize = 1024;

@@ -5,7 +5,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::{command::parameters::Settings, proto::reply::ReplyWriter, time::Now};
+use crate::command::parameters::Settings;
+use base::{proto::reply::ReplyWriter, time::Now};
 
 /// Samples that are kept of an event, at most one per second, as in Redis.
 const SAMPLES_MAX: usize = 160;
@@ -99,7 +100,7 @@ impl Latency {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
+    use base::{
         limits::Limits,
         time::{Instant, Millis},
     };

@@ -14,7 +14,6 @@ use std::{
 use crate::{
     command::op::Absence,
     conn::Ticket,
-    limits::Limits,
     node::{
         Node,
         admin::{
@@ -25,6 +24,9 @@ use crate::{
         },
         capacity::disk::Space,
     },
+};
+use base::{
+    limits::Limits,
     record::Db,
     time::{Instant, Millis, Now},
 };

@@ -4,10 +4,9 @@
 use crate::{
     conn::Ticket,
     node::{LinkId, Node, links::End},
-    proto::reply::ReplyWriter,
-    record::Db,
     store::RECORD_COST,
 };
+use base::{proto::reply::ReplyWriter, record::Db};
 
 /// Redis judges nothing below this either.
 const LITTLE: u64 = 5 << 20;
@@ -165,7 +164,7 @@ impl Account {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{buffer::OutBuf, proto::Style};
+    use base::{buffer::OutBuf, proto::Style};
 
     #[test]
     fn figures_are_a_map() {

@@ -2,16 +2,13 @@
 
 use std::fmt::Display;
 
-use crate::{
-    node::{
-        Node,
-        admin::{histogram::Histogram, problems::Kind, status::Slots},
-        capacity,
-        peers::Peer,
-    },
-    record::Db,
-    time::Now,
+use crate::node::{
+    Node,
+    admin::{histogram::Histogram, problems::Kind, status::Slots},
+    capacity,
+    peers::Peer,
 };
+use base::{record::Db, time::Now};
 
 /// Alerts see the first of these errors only if the counter was there before.
 const ALERTING_ERRORS: [&str; 4] = ["INDOUBT", "MISCONF", "NOREPLICAS", "OOM"];

@@ -4,6 +4,8 @@
 use crate::{
     command::Spec,
     node::{LinkId, Node, links::End},
+};
+use base::{
     proto::{Args, Style},
     record::Db,
     time::Now,

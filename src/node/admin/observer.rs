@@ -17,7 +17,6 @@ use crate::{
     acl::AclLog,
     command::{Spec, parameters::Settings, tuning::Tuning},
     conn::{Note, Ticket},
-    limits::Limits,
     node::{
         Access, LinkId,
         admin::{
@@ -27,6 +26,9 @@ use crate::{
         },
         peers::reach::ReachLog,
     },
+};
+use base::{
+    limits::Limits,
     time::{Instant, Now},
 };
 

@@ -11,6 +11,8 @@ use crate::{
         client::entrance::NO_USERS,
         links::End,
     },
+};
+use base::{
     proto::http::{Get, Page, Refusal},
     record::Db,
     time::Now,

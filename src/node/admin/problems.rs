@@ -1,14 +1,12 @@
 //! What is wrong with a node and what to do about it: one list for STATUS, pages, metrics and the log.
 
-use crate::{
-    node::{
-        Node,
-        admin::expiry::expiry_warning,
-        capacity::{self, disk::checkpoint_estimate},
-        peers::Service,
-    },
-    time::{Instant, Millis, Now},
+use crate::node::{
+    Node,
+    admin::expiry::expiry_warning,
+    capacity::{self, disk::checkpoint_estimate},
+    peers::Service,
 };
+use base::time::{Instant, Millis, Now};
 
 /// A problem that comes back sooner is the same one.
 const OVER_AFTER: Millis = Millis(5000);

@@ -2,8 +2,8 @@
 
 use std::{borrow::Cow, collections::VecDeque, net::SocketAddr};
 
-use crate::{
-    command::{Spec, parameters::Settings},
+use crate::command::{Spec, parameters::Settings};
+use base::{
     proto::{Args, reply::ReplyWriter},
     time::Now,
 };
@@ -165,7 +165,7 @@ fn unpack(mut packed: &[u8]) -> impl Iterator<Item = Cow<'_, [u8]>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
+    use base::{
         limits::Limits,
         proto::{Dialect, Progress, Step, Workspace, next_request},
     };

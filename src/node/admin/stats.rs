@@ -2,13 +2,11 @@
 
 use std::hash::{Hash, Hasher};
 
-use crate::{
-    node::{
-        admin::{lag::Lag, load::Load, observer::Observer, problems::ProblemLog, traffic::Traffic},
-        client::fan_out::Counts,
-    },
-    time::{Instant, Now},
+use crate::node::{
+    admin::{lag::Lag, load::Load, observer::Observer, problems::ProblemLog, traffic::Traffic},
+    client::fan_out::Counts,
 };
+use base::time::{Instant, Now};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Stats {

@@ -2,13 +2,13 @@
 
 use std::{collections::BTreeMap, fmt::Write as _};
 
-use crate::{
+use crate::node::{
+    Node,
+    paxos::Paxos,
+    peers::{Peer, formation::Formation},
+};
+use base::{
     members::Members,
-    node::{
-        Node,
-        paxos::Paxos,
-        peers::{Peer, formation::Formation},
-    },
     record::NodeId,
     slot::SlotSet,
     time::{Millis, Now},

@@ -6,8 +6,8 @@ use std::collections::VecDeque;
 use crate::{
     command::op::{Absence, Answer},
     node::{LinkId, Node, admin::lines::line, links::End},
-    time::{Instant, Millis},
 };
+use base::time::{Instant, Millis};
 
 /// The time over which a rate is measured.
 const WINDOW: Millis = Millis(1500);

@@ -10,8 +10,10 @@
 use crate::{
     log::ENTRY_HEAD_SIZE,
     node::{LinkId, Node},
-    record::Db,
     store::Store,
+};
+use base::{
+    record::Db,
     time::{Instant, Millis, Now},
 };
 

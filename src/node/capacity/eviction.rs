@@ -8,17 +8,19 @@
 
 use super::{counted, excess, tracks_usage, usage::Usage};
 use crate::{
-    buffer::ShortBytes,
     command::{
         eviction::Order,
         op::{Action, Answer, Op},
         parameters::Settings,
     },
     node::{Node, client::local, paxos::request::ReplyTo, votes::Votes},
-    proto::peer::{self, Frame},
+    store::{PageCursor, RECORD_COST, Store},
+    wire::{self, Frame},
+};
+use base::{
+    buffer::ShortBytes,
     record::{Db, Record, Version},
     slot::Slot,
-    store::{PageCursor, RECORD_COST, Store},
     time::{Instant, Millis, Now},
 };
 
@@ -241,7 +243,7 @@ impl Node {
             Frame::Forward { request, .. } => {
                 request.get(4..).and_then(Op::key_of).into_iter().for_each(touch)
             }
-            Frame::Query { keys, .. } => peer::keys(keys).map_while(|key| key).for_each(touch),
+            Frame::Query { keys, .. } => wire::keys(keys).map_while(|key| key).for_each(touch),
             _ => {}
         }
     }

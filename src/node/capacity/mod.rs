@@ -6,9 +6,9 @@ use std::hash::{Hash, Hasher};
 
 use crate::{
     command::{Spec, eviction::Order, parameters::Settings},
-    proto::Args,
     store::Store,
 };
+use base::proto::Args;
 
 pub(crate) mod disk;
 pub(crate) mod eviction;
@@ -133,10 +133,8 @@ pub(crate) const fn tracks_usage(settings: &Settings) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        command::eviction::Policy,
-        record::{Db, NodeId, Record, Version},
-    };
+    use crate::command::eviction::Policy;
+    use base::record::{Db, NodeId, Record, Version};
 
     #[test]
     fn tombstones_displace_half_of_a_cache_and_then_stop_writes() {
@@ -151,7 +149,7 @@ mod tests {
         let with = |memory_max| Settings {
             memory_max,
             policy,
-            ..Settings::new(&crate::limits::Limits::DEFAULT, true)
+            ..Settings::new(&base::limits::Limits::DEFAULT, true)
         };
         let shortage = |limit| Capacity::default().shortage(&store, &with(limit));
         assert_eq!(excess(&store, &with(1 << 20)), 0, "the value stays");

@@ -6,7 +6,8 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::{record::Db, store::Store};
+use crate::store::Store;
+use base::record::Db;
 
 /// The sketch grows one shard at a time.
 const SHARDS: usize = 256;

@@ -4,7 +4,6 @@
 use crate::{
     command::{Ask, parameters::Parameters},
     conn::{Done, Ticket, Wait},
-    members::Change,
     node::{
         admin::observer::Observer,
         client::{
@@ -12,9 +11,12 @@ use crate::{
             inquiry::About,
         },
     },
+    store::RECORD_COST,
+};
+use base::{
+    members::Change,
     proto::{Args, integer, reply::ReplyWriter},
     record::Db,
-    store::RECORD_COST,
 };
 
 impl Executor<'_> {

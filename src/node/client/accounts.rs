@@ -19,6 +19,8 @@ use crate::{
         hlc_ms,
         links::End,
     },
+};
+use base::{
     record::{Db, Record, Version},
     time::{Instant, Millis, Now},
 };

@@ -11,6 +11,8 @@ use crate::{
         client::{executor::Executor, list},
         peers::NO_PEER_MET,
     },
+};
+use base::{
     proto::{Args, reply::ReplyWriter},
     record::Db,
 };

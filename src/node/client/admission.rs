@@ -7,7 +7,7 @@
 //!
 //! This file only decides. [`super::entrance`] acts on connections and links.
 
-use crate::time::{Instant, Millis};
+use base::time::{Instant, Millis};
 
 /// How far a member trusts its users. The numbers are those of the peer protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

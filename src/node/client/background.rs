@@ -16,10 +16,8 @@ use crate::{
         client::{fan_out::Join, local::Way},
         replica::keyspace::{KeySearch, RandomSearch},
     },
-    proto::Args,
-    record::Db,
-    time::Now,
 };
+use base::{proto::Args, record::Db, time::Now};
 
 /// Operations in a slice of a command on many keys: about a millisecond of work.
 pub(crate) const OPS_PER_SLICE: usize = 256;
@@ -304,7 +302,7 @@ impl Node {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::proto::Style;
+    use base::proto::Style;
 
     #[test]
     fn a_search_that_waits_for_the_log_blocks_other_searches() {

@@ -6,9 +6,8 @@
 use crate::{
     acl::{DEFAULT_USER, PasswordHash},
     node::{Node, client::local},
-    record::Db,
-    time::Now,
 };
+use base::{record::Db, time::Now};
 
 impl Node {
     /// Sets the password that the default user has until the cluster gives it rules of its own. If these

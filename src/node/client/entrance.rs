@@ -16,10 +16,9 @@ use crate::{
         links::End,
         peers::{Peer, inbound::Hangup},
     },
-    proto::peer::{Frame, PROTOCOL_WITH_IDENTITY},
-    record::NodeId,
-    time::Now,
+    wire::{Frame, PROTOCOL_WITH_IDENTITY},
 };
+use base::{record::NodeId, time::Now};
 
 pub(crate) const NO_USERS: &str = "LOADING this node does not have the users of its cluster yet, and needs a member \
     that has them; use another node, or try again soon";

@@ -20,6 +20,8 @@ use crate::{
         },
         ctx::Ctx,
     },
+};
+use base::{
     proto::{Style, reply::ReplyWriter},
     record::Db,
 };

@@ -23,6 +23,8 @@ use crate::{
         paxos::request::{ReplyTo, WHOLE, slots_of},
         peers::Service,
     },
+};
+use base::{
     proto::{Args, Style, reply::ReplyWriter},
     record::Db,
 };

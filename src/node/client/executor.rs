@@ -5,10 +5,8 @@ use std::sync::Arc;
 
 use crate::{
     acl::{Denial, Login, LoginError, User},
-    buffer::Shared,
     command::op::{Answer, Op},
     conn::{Connection, Done, Run, Ticket, Transaction, Wait},
-    members::Members,
     node::{
         LinkId, Proof,
         admin::{info, load::Asked, observer::Observer, stats::Stats},
@@ -37,10 +35,14 @@ use crate::{
             removal::Removal,
         },
     },
+    store::Key,
+};
+use base::{
+    buffer::Shared,
+    members::Members,
     proto::{Args, Style, http::Get, reply::ReplyWriter},
     record::Db,
     rng::Rng,
-    store::Key,
     time::Now,
 };
 

@@ -18,6 +18,8 @@ use crate::{
         LinkId,
         paxos::request::{IN_DOUBT, WHOLE},
     },
+};
+use base::{
     proto::{
         Style,
         reply::{ReplyWriter, error_code},

@@ -4,9 +4,8 @@ use crate::{
     command::op::Answer,
     conn::Ticket,
     node::{LinkId, Node, client::fan_out::Join, paxos::request::ReplyTo},
-    record::Db,
-    time::Now,
 };
+use base::{record::Db, time::Now};
 
 impl Node {
     /// Database 0 has answered for a FLUSHALL: flushes the other databases if it was flushed.

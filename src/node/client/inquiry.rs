@@ -4,7 +4,6 @@
 use crate::{
     command::{Kill, op::Answer},
     conn::Ticket,
-    members::Change,
     node::{
         LinkId, Node,
         admin::monitor::MONITORS_MAX,
@@ -12,6 +11,9 @@ use crate::{
             accounts::GUESS_PAUSE, background::Job, sleep::Delayed, state::Wrote, wait::Wanted,
         },
     },
+};
+use base::{
+    members::Change,
     proto::{Style, http::Get},
     record::Db,
     time::{Millis, Now},

@@ -10,8 +10,8 @@ use crate::{
         client::state::{Addresses, ClientInfo},
         links::End,
     },
-    time::{Instant, Now},
 };
+use base::time::{Instant, Now};
 
 /// Clients that connected while the node recovered, and were answered by its driver.
 #[derive(Debug, Default)]

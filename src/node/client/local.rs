@@ -9,9 +9,11 @@ use crate::{
         peers::{Peers, Service},
         replica::Replica,
     },
+    store::Key,
+};
+use base::{
     probe::{Mutant, planted},
     record::Db,
-    store::Key,
     time::Now,
 };
 

@@ -7,7 +7,9 @@ use crate::{
     conn::Ticket,
     log::Batch,
     node::{LinkId, Node},
-    proto::peer::{COPIED, Frame, SILENT, TOMBSTONE},
+    wire::{COPIED, Frame, SILENT, TOMBSTONE},
+};
+use base::{
     record::{Db, NodeId, Version},
     slot::Slot,
     time::{Instant, Millis, Now},

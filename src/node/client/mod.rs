@@ -3,16 +3,14 @@
 use crate::{
     command::{Command, Spec},
     conn::{Connection, Host, Note, Request},
-    limits::Limits,
     node::{
         LinkId, Node,
         admin::slow_log::{self, Asker},
         client::executor::Executor,
         links::End,
     },
-    proto::Workspace,
-    time::Now,
 };
+use base::{limits::Limits, proto::Workspace, time::Now};
 
 pub(crate) mod about_node;
 pub(crate) mod accounts;

@@ -4,13 +4,11 @@
 use std::borrow::Borrow;
 
 use crate::{
-    buffer::Shared,
     command::{
         batch::{Builder, Call},
         op::{Action, Answer, Condition, Op, SetReply},
     },
     conn::{Done, Host as _, Wait},
-    limits::REPLY_SIZE_MAX,
     log::Batch,
     node::{
         client::{
@@ -23,9 +21,13 @@ use crate::{
         paxos::request::{ReplyTo, Slots},
         peers::Service,
     },
+    store::Key,
+};
+use base::{
+    buffer::Shared,
+    limits::REPLY_SIZE_MAX,
     proto::{Args, reply::ReplyWriter},
     record::{Db, VALUE_SIZE_MAX},
-    store::Key,
 };
 
 /// A value of this size is sent from the store. Copying a shorter one takes less than the system call of its own that

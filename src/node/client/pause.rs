@@ -1,13 +1,11 @@
 //! Pauses tell people from client libraries. A client that sends lines and then pauses waits for its replies
 //! like a person or a script, so it gets plain text ([`crate::conn::Connection::is_undecided`]).
 
-use crate::{
-    node::{
-        LinkId, Node,
-        links::{End, Look},
-    },
-    time::{Instant, Millis, Now},
+use crate::node::{
+    LinkId, Node,
+    links::{End, Look},
 };
+use base::time::{Instant, Millis, Now};
 
 /// A pause after several lines. A tool that sends a file does not pause this long, and people don't notice.
 const PAUSE: Millis = Millis(50);

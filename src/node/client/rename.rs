@@ -19,9 +19,8 @@ use crate::{
             request::{CROSS_SLOT, IN_DOUBT, ReplyTo, slots_of},
         },
     },
-    record::Version,
-    time::Now,
 };
+use base::{record::Version, time::Now};
 use std::collections::BTreeMap;
 
 const NO_SUCH_KEY: &str = "ERR no such key";

@@ -13,10 +13,9 @@ use crate::{
     command::script::{self, Hash, KnownScript},
     lua::CpuClock,
     node::{LinkId, Node, client::Input},
-    record::Db,
     store::Store,
-    time::Now,
 };
+use base::{record::Db, time::Now};
 
 /// Before the hash in the key of a record.
 const PREFIX: &[u8] = b"\0script ";

@@ -4,6 +4,8 @@ use crate::{
     acl::WRONG_PASSWORD,
     conn::Ticket,
     node::{LinkId, Node},
+};
+use base::{
     proto::http::{Get, Refusal},
     time::{Instant, Now},
 };

@@ -5,8 +5,8 @@ use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
 };
 
-use crate::{
-    acl::PasswordHash,
+use crate::acl::PasswordHash;
+use base::{
     record::Db,
     time::{Instant, Now},
 };

@@ -10,8 +10,8 @@ use crate::{
         LinkId, Node,
         links::{End, Links},
     },
-    time::{Instant, Millis, Now},
 };
+use base::time::{Instant, Millis, Now};
 
 /// Enough for all clients of a large installation to connect at the same moment.
 const STRANGERS_MAX: usize = 1000;

@@ -14,6 +14,8 @@ use crate::{
     conn::Ticket,
     log::Batch,
     node::{LinkId, Node, client::state::Wrote, links::End, peers::Peers},
+};
+use base::{
     probe::{Mutant, planted},
     record::NodeId,
     time::{Instant, Millis, Now},

@@ -1,7 +1,6 @@
 //! What a node does with a chosen map (M2, M3, M10, M11).
 
 use crate::{
-    members::{ClusterIdentity, Intent, Map, Members, Stage},
     node::{
         LinkId, Node,
         driver::Action,
@@ -9,8 +8,11 @@ use crate::{
         loss::NotVoting,
         peers::{Service, inbound::Hangup},
     },
+    wire::Frame,
+};
+use base::{
+    members::{ClusterIdentity, Intent, Map, Members, Stage},
     probe::{Hook, reached},
-    proto::peer::Frame,
     record::{Ballot, NodeId},
     time::Now,
 };

@@ -2,10 +2,12 @@
 
 use crate::{
     log::Batch,
-    members::Map,
     node::{Node, peers::inbound::Hangup, votes::Votes},
+    wire::Frame,
+};
+use base::{
+    members::Map,
     probe::{Hook, reached},
-    proto::peer::Frame,
     record::{Ballot, NodeId},
     time::Now,
 };

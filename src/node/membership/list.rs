@@ -2,9 +2,9 @@
 
 use serde_json::{Value, json};
 
-use crate::{
+use crate::node::{Node, admin::problems::size, membership::report::Pending, votes::Votes};
+use base::{
     members::{Member, Stage},
-    node::{Node, admin::problems::size, membership::report::Pending, votes::Votes},
     time::Now,
 };
 

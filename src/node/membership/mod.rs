@@ -9,13 +9,15 @@ use std::collections::BTreeMap;
 
 use crate::{
     log::{Batch, Entry},
-    members::Map,
     node::{
         Node,
         driver::Action,
         membership::{choice::Round, requests::Request},
     },
-    proto::peer::{PROTOCOL, PROTOCOL_OLDEST, PROTOCOL_WITH_MAPS},
+    wire::{PROTOCOL, PROTOCOL_OLDEST, PROTOCOL_WITH_MAPS},
+};
+use base::{
+    members::Map,
     record::{Ballot, NodeId},
     time::{Instant, Now},
 };

@@ -9,7 +9,9 @@ use crate::{
         peers::{Peer, inbound::Hangup},
         relays::{FIRST_ID, Relay},
     },
-    proto::peer::Frame,
+    wire::Frame,
+};
+use base::{
     record::{Db, NodeId},
     time::Now,
 };

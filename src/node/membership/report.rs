@@ -1,13 +1,15 @@
 //! How far a change is: what each member reports, and when that is enough for the next step (M5 to M7).
 
 use crate::{
-    members::{Change, Intent, Member, Stage},
     node::{
         Node, capacity,
         peers::{Peer, Report, Service, inbound::Hangup},
         votes::{Quorums, Votes},
     },
-    proto::peer::Frame,
+    wire::Frame,
+};
+use base::{
+    members::{Change, Intent, Member, Stage},
     record::NodeId,
     slot::SlotSet,
     time::Now,

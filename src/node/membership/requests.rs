@@ -3,9 +3,11 @@
 
 use crate::{
     conn::Ticket,
-    members::{Change, Intent, Map, MemberAddress, Stage},
     node::{LinkId, Node, peers::inbound::Hangup},
-    proto::peer::Frame,
+    wire::Frame,
+};
+use base::{
+    members::{Change, Intent, Map, MemberAddress, Stage},
     time::{Instant, Now},
 };
 

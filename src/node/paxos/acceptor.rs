@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use prefetch_index::prefetch_index;
 
-use crate::{
-    log::Entry,
+use crate::log::Entry;
+use base::{
     probe::{Mutant, planted},
     record::Ballot,
     slot::{Slot, SlotSet},
@@ -146,7 +146,7 @@ impl Acceptor {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::NodeId;
+    use base::record::NodeId;
 
     fn set(slots: &[u32]) -> SlotSet {
         SlotSet::of(4, slots.iter().copied())

@@ -21,9 +21,11 @@ use crate::{
         paxos::undecided::Undecided,
         votes::{Quorums, Votes},
     },
+    store::{PageCursor, Store},
+};
+use base::{
     record::{Ballot, Db, NodeId, Record, Version},
     slot::{Slot, SlotSet},
-    store::{PageCursor, Store},
     time::Instant,
 };
 

@@ -16,12 +16,14 @@ use crate::{
         },
         peers::inbound::Hangup,
     },
+    wire,
+};
+use base::{
     probe::{
         Hook,
         claims::{Word, must, say},
         reached,
     },
-    proto::peer,
     record::{Ballot, NodeId, Record},
     slot::Slot,
 };
@@ -94,7 +96,7 @@ impl Paxos {
         led: &[u8],
         records: &[Record<'_>],
     ) -> Result<(), Hangup> {
-        let led: Option<Vec<(u32, Ballot)>> = peer::confirms(led).collect();
+        let led: Option<Vec<(u32, Ballot)>> = wire::confirms(led).collect();
         let led = led.filter(|led| led.iter().all(|(slot, _)| *slot < self.slots));
         let led = led.ok_or(Hangup::Unexpected)?;
         let of =

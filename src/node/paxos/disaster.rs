@@ -21,8 +21,10 @@ use crate::{
         peers::{Peer, Peers},
         votes::Votes,
     },
+    wire::{self, Frame},
+};
+use base::{
     probe::{Hook, Mutant, planted, reached},
-    proto::peer::{self, Frame},
     record::{Ballot, NodeId},
     slot::SlotSet,
 };
@@ -174,7 +176,7 @@ impl Paxos {
             let mut directory_ids = Vec::new();
             for member in (0..self.members.map().next_id).map(NodeId) {
                 let directory_id = round.directory_ids.get(&member).copied().unwrap_or_default();
-                peer::push_directory_id(&mut directory_ids, directory_id);
+                wire::push_directory_id(&mut directory_ids, directory_id);
             }
             round.merging = true;
             let ask = Frame::DisasterStart { nonce: round.nonce, directory_ids: &directory_ids };
@@ -203,7 +205,7 @@ impl Paxos {
             return;
         }
         let ours =
-            peer::directory_ids(directory_ids).nth(self.me.index()).flatten() == Some(directory_id);
+            wire::directory_ids(directory_ids).nth(self.me.index()).flatten() == Some(directory_id);
         let stands = self.disaster.is_at(Stage::Standing);
         let same = self.disaster.part.as_ref().is_some_and(|part| part.nonce == nonce);
         if ours && stands && same {

@@ -3,6 +3,8 @@
 use crate::{
     log::Entry,
     node::{ctx::Ctx, paxos::Paxos},
+};
+use base::{
     probe::{Mutant, planted},
     record::Db,
     slot::{Slot, SlotSet},

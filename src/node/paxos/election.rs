@@ -15,8 +15,10 @@ use crate::{
             leadership::{self, can_lead},
         },
     },
+    wire::{self, Frame, Promise},
+};
+use base::{
     probe::{Hook, reached},
-    proto::peer::{self, Frame, Promise},
     record::{Ballot, NodeId, Record},
     slot::SlotSet,
     time::Millis,
@@ -108,7 +110,7 @@ impl Paxos {
         entries: &[u8],
     ) -> Option<()> {
         let (ballot, slot) = place;
-        let entries: Vec<_> = peer::offers(entries).collect::<Option<_>>()?;
+        let entries: Vec<_> = wire::offers(entries).collect::<Option<_>>()?;
         if ballot == Ballot::NONE {
             self.on_recovery_versions(ctx, from, slot, next, entries);
             return Some(());
@@ -145,7 +147,7 @@ impl Paxos {
         let campaign = self.campaigns.iter_mut().find(|campaign| campaign.ballot == ballot);
         let Some(campaign) = campaign else { return Some(()) };
         campaign.until = until.max(campaign.until);
-        for bytes in peer::records(records) {
+        for bytes in wire::records(records) {
             let bytes = bytes?;
             let record = Record::decode(bytes).ok()?;
             campaign.on_record(slot, from, &record, bytes);
@@ -428,7 +430,7 @@ pub(super) fn fetch(
 ) {
     let mut list = Vec::new();
     for (index, key) in keys.iter().enumerate() {
-        peer::push_key(&mut list, key);
+        wire::push_key(&mut list, key);
         if list.len() >= FETCH_SIZE || index + 1 == keys.len() {
             ctx.ask(from, &Frame::Fetch { ballot, slot, keys: &std::mem::take(&mut list) });
         }

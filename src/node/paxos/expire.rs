@@ -10,10 +10,12 @@ use crate::{
         ctx::Ctx,
         paxos::{Paxos, request::ReplyTo, route::Route},
     },
+    store::PageCursor,
+};
+use base::{
     probe::{Hook, reached},
     record::Db,
     slot::Slot,
-    store::PageCursor,
     time::{Instant, Millis},
 };
 

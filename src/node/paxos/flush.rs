@@ -20,8 +20,10 @@ use crate::{
             route::Route,
         },
     },
+    wire::Frame,
+};
+use base::{
     probe::{Hook, reached},
-    proto::peer::Frame,
     record::NodeId,
     slot::SlotSet,
     time::{Instant, Millis},

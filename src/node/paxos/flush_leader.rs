@@ -20,11 +20,13 @@ use crate::{
             request::{ReplyTo, Request},
         },
     },
+    store::PageCursor,
+    wire::Frame,
+};
+use base::{
     probe::{Hook, reached},
-    proto::peer::Frame,
     record::{Db, NodeId},
     slot::{Slot, SlotSet},
-    store::PageCursor,
 };
 
 /// Slots in progress; each costs one question to all members at least.

@@ -16,12 +16,14 @@ use crate::{
         paxos::request::Request,
         votes::{Quorums, Votes},
     },
+    wire,
+};
+use base::{
     probe::{
         Hook, Mutant,
         claims::{HEARD, accepted_by, held_by_majority, must},
         planted, reached,
     },
-    proto::peer,
     record::{Db, NodeId, Version},
     time::Instant,
 };
@@ -254,7 +256,7 @@ impl Paxos {
         id: u64,
         entries: &[u8],
     ) -> Option<()> {
-        let answers: Vec<_> = peer::states(entries).collect::<Option<_>>()?;
+        let answers: Vec<_> = wire::states(entries).collect::<Option<_>>()?;
         let decided = self.follower_reads.on_answers(from, id, answers.into_iter(), self.quorums);
         for read in decided.chosen {
             let Some(op) = read.request.op() else { continue };
@@ -291,8 +293,8 @@ mod tests {
     use crate::{
         command::op::{Action, Op},
         node::paxos::request::ReplyTo,
-        record::Ballot,
     };
+    use base::record::Ballot;
 
     const OTHERS: [NodeId; 2] = [NodeId(1), NodeId(2)];
 

@@ -15,12 +15,14 @@ use crate::{
             request::{CROSS_SLOT, Request},
         },
     },
+    wire::Frame,
+};
+use base::{
     probe::{
         Hook,
         claims::{Word, must, say},
         reached,
     },
-    proto::peer::Frame,
     record::NodeId,
     time::{Instant, Millis},
 };

@@ -14,7 +14,9 @@ use crate::{
         Ctx, Paxos,
         peers::{Peers, inbound::Hangup},
     },
-    proto::peer,
+    wire,
+};
+use base::{
     record::{Ballot, NodeId},
     slot::SlotSet,
     time::{Instant, Millis},
@@ -265,7 +267,7 @@ impl Paxos {
         entries: &[u8],
     ) -> Result<(), Hangup> {
         let mut claims = Vec::new();
-        for entry in peer::leads(entries) {
+        for entry in wire::leads(entries) {
             let (ballot, slots) = entry.ok_or(Hangup::Unexpected)?;
             self.highest = self.highest.max(ballot);
             claims.push((ballot, self.set(slots)?));

@@ -13,10 +13,8 @@
 
 use crate::{
     command::op::Answer,
-    limits::{Limits, Timing},
     log::Batch,
     lua::Engine,
-    members::Members,
     node::{
         admin::count::Count,
         ctx::Ctx,
@@ -43,8 +41,12 @@ use crate::{
         },
         votes::{Quorums, Votes},
     },
+    wire::{self, Frame},
+};
+use base::{
+    limits::{Limits, Timing},
+    members::Members,
     probe::{Hook, Mutant, claims::must, planted, reached},
-    proto::peer::{self, Frame},
     record::{Ballot, Db, NodeId},
     slot::SlotSet,
     time::{Earliest, Instant, Millis, Now},
@@ -409,7 +411,7 @@ impl Paxos {
         let until = ctx.now.mono + self.timing.heartbeat;
         if let Some((id, keys)) = self.follower_reads.ask(until, ctx.peers.in_reach()) {
             let mut entries = Vec::new();
-            keys.for_each(|key| peer::push_key(&mut entries, key));
+            keys.for_each(|key| wire::push_key(&mut entries, key));
             ctx.ask_all(&Frame::Query { id, db: Db::STRONG, keys: &entries });
         }
         if self.lead_changed {
@@ -548,7 +550,7 @@ impl Paxos {
     fn claims(&self) -> Vec<u8> {
         let mut entries = Vec::new();
         for (ballot, slots) in self.led_by_ballot() {
-            peer::push_lead(&mut entries, ballot, &slots.to_vec());
+            wire::push_lead(&mut entries, ballot, &slots.to_vec());
         }
         entries
     }
@@ -570,7 +572,7 @@ impl Paxos {
 fn encode_slots(slots: &[(u32, Ballot)]) -> Vec<u8> {
     let mut entries = Vec::with_capacity(size_of_val(slots));
     slots.iter().for_each(|(slot, ballot)| {
-        peer::push_confirm(&mut entries, *slot, *ballot);
+        wire::push_confirm(&mut entries, *slot, *ballot);
     });
     entries
 }

@@ -1,15 +1,12 @@
 //! What keeps the cluster from continuing when members have lost too much, in the words of the log, of
 //! errors and of INFO.
 
-use crate::{
-    node::{
-        loss::NotVoting,
-        paxos::Paxos,
-        peers::{Peer, Peers},
-    },
-    record::NodeId,
-    time::Instant,
+use crate::node::{
+    loss::NotVoting,
+    paxos::Paxos,
+    peers::{Peer, Peers},
 };
+use base::{record::NodeId, time::Instant};
 
 /// What was logged last of the obstacles.
 #[derive(Clone, Debug, Default, Hash)]

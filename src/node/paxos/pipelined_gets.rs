@@ -6,8 +6,8 @@
 use crate::{
     command::op::{Answer, Held},
     conn::Ticket,
-    record::fields::{Body, Fields},
 };
+use base::record::fields::{Body, Fields};
 
 /// Bytes that are allocated at first, and the most that keys and values may have: growing copies them.
 const SIZE_MIN: usize = 2048;

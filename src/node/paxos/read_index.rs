@@ -21,12 +21,14 @@ use crate::{
         },
         votes::{Quorums, Votes},
     },
+    wire,
+};
+use base::{
     probe::{
         Mutant,
         claims::{Word, say},
         planted,
     },
-    proto::peer,
     record::{Ballot, NodeId},
     slot::SlotSet,
     time::Instant,
@@ -366,7 +368,7 @@ impl Paxos {
     pub(crate) fn on_confirmed(&mut self, ctx: &mut Ctx<'_>, from: NodeId, id: u64, bits: &[u8]) {
         let mut deposed = SlotSet::new(self.slots);
         for (index, (slot, ballot)) in self.leader.reads.asked(id).iter().enumerate() {
-            if peer::bit(bits, index) && self.acceptor.promised(*slot) == *ballot {
+            if wire::bit(bits, index) && self.acceptor.promised(*slot) == *ballot {
                 deposed.insert(*slot);
             }
         }

@@ -1,12 +1,12 @@
 //! What a new map means for database 0 (`docs/reconfiguration.md`).
 
-use crate::{
+use crate::node::{
+    ctx::Ctx,
+    paxos::{Paxos, candidate::Stage, disaster::Disaster, sync::SlotSync},
+    votes::{Quorums, Votes},
+};
+use base::{
     members::Members,
-    node::{
-        ctx::Ctx,
-        paxos::{Paxos, candidate::Stage, disaster::Disaster, sync::SlotSync},
-        votes::{Quorums, Votes},
-    },
     record::{Ballot, NodeId},
     slot::SlotSet,
 };

@@ -17,8 +17,10 @@ use crate::{
         paxos::{Paxos, candidate::own_versions, election::fetch},
         votes::Votes,
     },
+    wire::{self, Frame},
+};
+use base::{
     probe::{Hook, Mutant, planted, reached},
-    proto::peer::{self, Frame},
     record::{Ballot, Db, NodeId, Record, Version},
     slot::{Slot, SlotSet},
 };
@@ -376,7 +378,7 @@ impl Paxos {
         let Some(recovery) = &mut self.recovery else { return Some(()) };
         let Some(work) = recovery.under_way.get_mut(&slot) else { return Some(()) };
         let mut came = 0;
-        for bytes in peer::records(records) {
+        for bytes in wire::records(records) {
             let bytes = bytes?;
             came += 1;
             if bytes.is_empty() {

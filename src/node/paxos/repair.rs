@@ -5,11 +5,13 @@ use std::collections::{BTreeMap, VecDeque};
 
 use crate::{
     node::{ctx::Ctx, paxos::Paxos, peers::Peer},
+    store::PageCursor,
+    wire::{DROP_OVERHEAD, FILL_OVERHEAD, Frame},
+};
+use base::{
     probe::{Hook, claims::must, reached},
-    proto::peer::{DROP_OVERHEAD, FILL_OVERHEAD, Frame},
     record::{Ballot, Db, NodeId, Version},
     slot::Slot,
-    store::PageCursor,
 };
 
 /// Slots whose versions a member is asked for at a time. Each answer takes a round trip and a sync.

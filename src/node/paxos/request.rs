@@ -1,17 +1,14 @@
 //! Requests: an operation on one key or a batch on several, who wants the answer, and until when.
 
 use crate::{
-    buffer::ShortBytes,
     command::{
         batch::{Builder, Step, Work},
         op::{Answer, Op},
     },
     conn::Ticket,
     node::{LinkId, paxos::pipelined_gets::PipelinedGets},
-    record::NodeId,
-    slot::Slot,
-    time::Instant,
 };
+use base::{buffer::ShortBytes, record::NodeId, slot::Slot, time::Instant};
 use std::hash::{Hash, Hasher};
 
 /// The index that stands for all parts of a request, because they are one batch.

@@ -13,9 +13,11 @@ use crate::{
         },
         peers::Peers,
     },
+    store::Key,
+};
+use base::{
     probe::{Hook, reached},
     record::{Ballot, NodeId},
-    store::Key,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

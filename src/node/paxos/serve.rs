@@ -12,15 +12,17 @@ use crate::{
         paxos::{Paxos, acceptor::Verdict, candidate::Stage, request::ReplyTo, route::Route},
         peers::inbound::Hangup,
     },
+    store::PageCursor,
+    wire::{self, Frame, Promise},
+};
+use base::{
     probe::{
         Hook, Mutant,
         claims::{HEARD, Word, must, say, shows},
         planted, reached,
     },
-    proto::peer::{self, Frame, Promise},
     record::{Ballot, Db, NodeId, Record, Version},
     slot::{Slot, SlotSet},
-    store::PageCursor,
     time::Instant,
 };
 
@@ -181,7 +183,7 @@ impl Paxos {
             Slot(slot),
             PageCursor::from_pair(cursor),
             |record| {
-                peer::push_offer(&mut entries, record.version, record.key);
+                wire::push_offer(&mut entries, record.version, record.key);
                 entries.len() < size
             },
         );
@@ -210,7 +212,7 @@ impl Paxos {
             return Ok(());
         }
         let mut records = Vec::new();
-        for key in peer::keys(keys) {
+        for key in wire::keys(keys) {
             let key = key.ok_or(Hangup::Unexpected)?;
             // A recovering node counts the records, so a missing one is sent empty.
             let record = ctx.replica.store.encoded(Db::STRONG, key);
@@ -219,7 +221,7 @@ impl Paxos {
                 let full = std::mem::take(&mut records);
                 peer.answer_when_durable(wait, &Frame::Records { ballot, slot, records: &full });
             }
-            peer::push_record(&mut records, record);
+            wire::push_record(&mut records, record);
         }
         peer.answer_when_durable(wait, &Frame::Records { ballot, slot, records: &records });
         Ok(())
@@ -236,10 +238,10 @@ impl Paxos {
             return Ok(());
         }
         let mut bits = Vec::new();
-        for (index, entry) in peer::confirms(entries).enumerate() {
+        for (index, entry) in wire::confirms(entries).enumerate() {
             let (slot, ballot) = entry.ok_or(Hangup::Unexpected)?;
             if !self.acceptor.confirms(slot, ballot) {
-                peer::set_bit(&mut bits, index);
+                wire::set_bit(&mut bits, index);
             }
         }
         ctx.say(from, &Frame::Confirmed { id, bits: &bits });
@@ -257,12 +259,12 @@ impl Paxos {
             return Ok(());
         }
         let (mut entries, mut wait) = (Vec::new(), None);
-        for key in ctx.replica.store.prefetching(Db::STRONG, peer::keys(keys)) {
+        for key in ctx.replica.store.prefetching(Db::STRONG, wire::keys(keys)) {
             let key = key.ok_or(Hangup::Unexpected)?;
             let (version, accepted) = self.held(ctx, key);
             claim_shown(ctx, key, version);
             wait = wait.max(ctx.replica.group_commit.wait_for_key(Db::STRONG, key));
-            peer::push_state(&mut entries, version, accepted);
+            wire::push_state(&mut entries, version, accepted);
         }
         let answers = Frame::Answers { id, db: Db::STRONG, watermark: 0, entries: &entries };
         ctx.answer_when_durable(from, wait, &answers);

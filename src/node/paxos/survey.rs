@@ -20,12 +20,14 @@ use crate::{
         peers::{Peer, Peers, inbound::Hangup},
         votes::Votes,
     },
+    wire::{Frame, SLOT_CLEAN_SIZE, SURVEY_OVERHEAD},
+};
+use base::{
     probe::{
         Hook, Mutant,
         claims::{must, surveyed},
         planted, reached,
     },
-    proto::peer::{Frame, SLOT_CLEAN_SIZE, SURVEY_OVERHEAD},
     record::{Ballot, NodeId},
     slot::SlotSet,
     time::{Instant, Millis},

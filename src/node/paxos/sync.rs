@@ -7,9 +7,11 @@ use std::collections::BTreeMap;
 
 use crate::{
     log::Batch,
-    members::{Map, Member},
     node::{ctx::Ctx, paxos::Paxos, votes::Votes},
-    proto::peer::Frame,
+    wire::Frame,
+};
+use base::{
+    members::{Map, Member},
     record::{Ballot, NodeId},
     slot::SlotSet,
 };

@@ -8,11 +8,13 @@ use std::collections::{BTreeMap, VecDeque};
 
 use crate::{
     node::{ctx::Ctx, paxos::Paxos},
+    store::PageCursor,
+    wire::{DROP_OVERHEAD, Frame},
+};
+use base::{
     probe::{Hook, claims::taken_out, reached},
-    proto::peer::{DROP_OVERHEAD, Frame},
     record::{Ballot, Db, Version},
     slot::{Slot, SlotSet},
-    store::PageCursor,
 };
 
 /// Slots searched per turn for tombstones of earlier ballots.
@@ -166,7 +168,7 @@ impl Paxos {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::NodeId;
+    use base::record::NodeId;
 
     #[test]
     fn remembered_tombstones_are_bounded_and_end_with_the_leadership() {

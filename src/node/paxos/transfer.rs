@@ -21,8 +21,10 @@ use crate::{
         },
         peers::{Peers, StopNotice},
     },
+    wire::Frame,
+};
+use base::{
     probe::{Hook, Mutant, claims::must, planted, reached},
-    proto::peer::Frame,
     record::{Ballot, NodeId},
     slot::SlotSet,
     time::{Instant, Millis},

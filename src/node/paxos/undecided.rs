@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::slot::SlotSet;
+use base::slot::SlotSet;
 
 /// The undecided keys of one slot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]

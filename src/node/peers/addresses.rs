@@ -4,15 +4,13 @@
 //! first. So a node passes on the addresses at which it reaches members, if the map has others.
 
 use crate::{
-    members::MemberAddress,
     node::{
         Action, Node,
         peers::{Dialing, inbound::Hangup},
     },
-    proto::peer::{Frame, PROTOCOL_WITH_IDENTITY},
-    record::NodeId,
-    time::Now,
+    wire::{Frame, PROTOCOL_WITH_IDENTITY},
 };
+use base::{members::MemberAddress, record::NodeId, time::Now};
 
 impl Node {
     /// Whether a member is out of reach, so that the driver may look for its address.

@@ -11,10 +11,9 @@
 
 use std::hash::{Hash, Hasher};
 
-use crate::{
-    command::op::Answer,
+use crate::{command::op::Answer, node::votes::Votes};
+use base::{
     members::MEMBERS_MAX,
-    node::votes::Votes,
     probe::{Mutant, planted},
     record::NodeId,
     time::{Instant, Millis, Now},

@@ -13,9 +13,11 @@
 
 use crate::{
     log::{Batch, Loss},
+    wire,
+};
+use base::{
     members::Members,
     probe::{Mutant, planted},
-    proto::peer,
     record::NodeId,
 };
 
@@ -90,7 +92,7 @@ impl Formation {
     /// What a start has found: the id of the data directory, and what may be lost.
     pub(crate) fn set_directory_id(&mut self, directory_id: u64, loss: Loss) {
         (self.directory_id, self.loss) = (directory_id, loss);
-        let ours = peer::directory_ids(&self.directory_ids).nth(self.me.index()).flatten();
+        let ours = wire::directory_ids(&self.directory_ids).nth(self.me.index()).flatten();
         if self.is_formed() && (loss != Loss::None || ours != Some(directory_id)) {
             self.stage = Stage::Lost;
         }
@@ -158,7 +160,7 @@ impl Formation {
 
     /// The ids of data directories that this cluster has had.
     pub(crate) fn known_ids(&self) -> impl Iterator<Item = u64> {
-        peer::directory_ids(&self.directory_ids).flatten().filter(|id| *id != 0)
+        wire::directory_ids(&self.directory_ids).flatten().filter(|id| *id != 0)
     }
 
     /// Whether this node has lost data since the cluster formed.
@@ -189,7 +191,7 @@ impl Formation {
         [self.directory_id]
             .iter()
             .chain(&others)
-            .for_each(|directory_id| peer::push_directory_id(&mut all, *directory_id));
+            .for_each(|directory_id| wire::push_directory_id(&mut all, *directory_id));
         Some(self.keep(all, Stage::Logging(batch)))
     }
 
@@ -199,7 +201,7 @@ impl Formation {
         if self.stage != Stage::New {
             return None;
         }
-        let ours = peer::directory_ids(directory_ids).nth(self.me.index()).flatten();
+        let ours = wire::directory_ids(directory_ids).nth(self.me.index()).flatten();
         // What this node has lost may include promises and writes since the forming.
         let gone = self.loss != Loss::None || ours != Some(self.directory_id);
         if gone && !planted(Mutant::VotesAtOnce) {
@@ -218,11 +220,11 @@ impl Formation {
 
     /// The ids of the others' data directories, with ` ours` for this node.
     fn with_ours(&self, directory_ids: &[u8], ours: u64) -> Vec<u8> {
-        let mut ids: Vec<u64> = peer::directory_ids(directory_ids).flatten().collect();
+        let mut ids: Vec<u64> = wire::directory_ids(directory_ids).flatten().collect();
         ids.resize(ids.len().max(self.me.index() + 1), 0);
         ids[self.me.index()] = ours;
         let mut all = Vec::new();
-        ids.into_iter().for_each(|id| peer::push_directory_id(&mut all, id));
+        ids.into_iter().for_each(|id| wire::push_directory_id(&mut all, id));
         all
     }
     pub(crate) const fn directory_id(&self) -> u64 {

@@ -8,11 +8,13 @@ use crate::{
         links::{End, PeerLink, Side},
         peers::{clock, inbound::Hangup},
     },
-    probe::{Hook, reached},
-    proto::peer::{
+    wire::{
         Frame, Greeting, Hello, PROTOCOL, PROTOCOL_OLDEST, PROTOCOL_WITH_IDENTITY,
         PROTOCOL_WITH_MAPS, Welcome,
     },
+};
+use base::{
+    probe::{Hook, reached},
     record::NodeId,
     time::Now,
 };

@@ -18,8 +18,10 @@ use crate::{
         },
         replica::Refused,
     },
+    wire::{FRAME_SIZE_MAX, Frame, FrameError, FrameStep, HELLO_SIZE_MAX},
+};
+use base::{
     probe::{Hook, reached},
-    proto::peer::{FRAME_SIZE_MAX, Frame, FrameError, FrameStep, HELLO_SIZE_MAX},
     record::{Db, NodeId, Record, Version},
     time::Now,
 };

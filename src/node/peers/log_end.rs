@@ -10,9 +10,15 @@
 
 use crate::{
     log::{Batch, Entry, History, Seq, Shortfall},
-    node::{LinkId, Node, loss::LostData, loss::NotVoting, peers::Peers},
+    node::{
+        LinkId, Node,
+        loss::{LostData, NotVoting},
+        peers::Peers,
+    },
+    wire::Frame,
+};
+use base::{
     probe::{Hook, Mutant, planted, reached},
-    proto::peer::Frame,
     record::NodeId,
     time::{Instant, Millis, Now},
 };

@@ -6,10 +6,7 @@
 
 use crate::{
     command::op::Answer,
-    limits::{Limits, Timing},
     log::{Batch, Seq},
-    members::Members,
-    node::peers::horizon::PeerHorizon,
     node::{
         LinkId,
         client::admission::UsersTold,
@@ -17,6 +14,7 @@ use crate::{
         peers::{
             clock::Clock,
             duplicates::Callers,
+            horizon::PeerHorizon,
             log_end::{Logs, PeerLogs},
             outbox::Outbox,
             repair::{Repair, RepairPass, Unexpected},
@@ -26,7 +24,11 @@ use crate::{
         relays::Relays,
         votes::{Ids, Quorums, Votes},
     },
-    proto::peer::Frame,
+    wire::Frame,
+};
+use base::{
+    limits::{Limits, Timing},
+    members::Members,
     record::{Db, NodeId},
     rng::Rng,
     slot::SlotSet,

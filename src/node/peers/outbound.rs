@@ -8,12 +8,14 @@ use crate::{
         links::{End, PeerLink, Side},
         peers::{Dialing, Peer, inbound::Hangup, repair::RepairPass},
     },
+    wire::{Frame, Greeting, Hello, PEER_BYTE, Welcome},
+};
+use base::{
     probe::{
         Hook,
         claims::{acknowledged, must},
         reached,
     },
-    proto::peer::{Frame, Greeting, Hello, PEER_BYTE, Welcome},
     record::{Db, NodeId},
     time::Now,
 };

@@ -7,10 +7,10 @@
 //!
 //! Invariant: `acked <= sent <= end`, and each of them is between two frames.
 
-use crate::{
+use crate::wire::{FLUSH_SIZE, FRAME_HEAD, Frame, STREAM_OVERHEAD};
+use base::{
     buffer::OutBuf,
     probe::{Hook, Mutant, planted, reached},
-    proto::peer::{FLUSH_SIZE, FRAME_HEAD, Frame, STREAM_OVERHEAD},
     record::{Db, Version},
 };
 #[derive(Clone, Debug, Hash)]
@@ -171,7 +171,7 @@ fn whole_frames(frames: &[u8], least: usize) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::proto::peer::FrameStep;
+    use crate::wire::FrameStep;
 
     fn session(size_max: usize) -> Outbox {
         let mut outbox = Outbox::new(size_max);

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::{
-    node::Node,
+use crate::node::Node;
+use base::{
     record::NodeId,
     time::{Instant, Millis, Now},
 };

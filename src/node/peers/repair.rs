@@ -13,11 +13,13 @@ use std::collections::VecDeque;
 
 use crate::{
     node::replica::Replica,
+    store::{PageCursor, Store},
+    wire::{self, Frame},
+};
+use base::{
     probe::{Hook, Mutant, planted, reached},
-    proto::peer::{self, Frame},
     record::{Db, NodeId, Version},
     slot::Slot,
-    store::{PageCursor, Store},
 };
 
 /// In database 0 only the leader of a slot repairs it, for a record from another member could bring back
@@ -141,13 +143,13 @@ impl Repair {
         match self.stage {
             Stage::Spans => {
                 let spans = (0..slots).step_by(repair_pass.span as usize).enumerate();
-                let differ = spans.filter(|(index, _)| peer::bit(bits, *index));
+                let differ = spans.filter(|(index, _)| wire::bit(bits, *index));
                 self.spans = differ.map(|(_, first)| first).collect();
                 self.next_span(&mut repair_pass);
             }
             Stage::Slots { first } => {
                 let end = slots.min(first + repair_pass.span);
-                let differ = (first..end).enumerate().filter(|(index, _)| peer::bit(bits, *index));
+                let differ = (first..end).enumerate().filter(|(index, _)| wire::bit(bits, *index));
                 let differ = differ.skip(usize::from(planted(Mutant::RepairSkipsSlot)));
                 self.slots = differ.map(|(_, slot)| slot).collect();
                 self.next_slot(&mut repair_pass);
@@ -174,8 +176,8 @@ impl Repair {
             return Err(Unexpected);
         };
         let db = self.database();
-        let offered = peer::offers(&entries).flatten().enumerate();
-        let dead = offered.filter(|(index, _)| peer::bit(dead, *index));
+        let offered = wire::offers(&entries).flatten().enumerate();
+        let dead = offered.filter(|(index, _)| wire::bit(dead, *index));
         let dead = dead.map(|(_, (version, key))| Dead { db, key: key.into(), version }).collect();
         self.stage = Stage::Copying { slot, entries, wanted: bits.to_vec(), at: 0, next };
         self.copy(&mut repair_pass, 1);
@@ -197,12 +199,12 @@ impl Repair {
         };
         let db = self.database();
         let mut full = false;
-        for (_, key) in peer::offers(&entries).flatten().skip(at) {
+        for (_, key) in wire::offers(&entries).flatten().skip(at) {
             full = repair_pass.out.len() >= room && at > 0;
             if full {
                 break;
             }
-            if peer::bit(&wanted, at)
+            if wire::bit(&wanted, at)
                 && let Some(record) = repair_pass.store.encoded(db, key)
             {
                 Frame::Copy { record }.encode(repair_pass.out);
@@ -261,7 +263,7 @@ impl Repair {
         let mut entries = Vec::new();
         let next = loop {
             let next = repair_pass.store.page(self.database(), Slot(slot), cursor, |record| {
-                peer::push_offer(&mut entries, record.version, record.key);
+                wire::push_offer(&mut entries, record.version, record.key);
                 entries.len() < repair_pass.offer_size
             });
             let has_room = next.is_none() && entries.len() < repair_pass.offer_size.max(1);
@@ -308,7 +310,7 @@ pub(crate) fn differing(
     for (index, theirs) in theirs.iter().enumerate() {
         let from = first + index as u32 * span;
         if store.digest(db, from, span.min(slots - from)) != u128::from_le_bytes(*theirs) {
-            peer::set_bit(&mut bits, index);
+            wire::set_bit(&mut bits, index);
         }
     }
     Some(bits)
@@ -325,12 +327,12 @@ pub(crate) struct Wanted {
 /// Answers an offer. Nothing if it is invalid.
 pub(crate) fn wanted(replica: &Replica, from: NodeId, db: Db, entries: &[u8]) -> Option<Wanted> {
     let mut answer = Wanted::default();
-    for (index, entry) in peer::offers(entries).enumerate() {
+    for (index, entry) in wire::offers(entries).enumerate() {
         let (version, key) = entry?;
         if replica.is_dead(db, key, version) {
-            peer::set_bit(&mut answer.dead, index);
+            wire::set_bit(&mut answer.dead, index);
         } else if replica.lacks(from, db, key, version) {
-            peer::set_bit(&mut answer.bits, index);
+            wire::set_bit(&mut answer.bits, index);
         }
     }
     Some(answer)
@@ -339,7 +341,7 @@ pub(crate) fn wanted(replica: &Replica, from: NodeId, db: Db, entries: &[u8]) ->
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::Record;
+    use base::record::Record;
 
     fn repair_pass<'a>(store: &'a Store, out: &'a mut Vec<u8>) -> RepairPass<'a> {
         RepairPass { store, span: 1, offer_size: 1000, out }

@@ -9,12 +9,10 @@
 //! node recovers like an empty one.
 
 use crate::{
-    members::Members,
     node::{LinkId, Node, links::Side, loss::NotVoting, peers::inbound::Hangup, votes::Votes},
-    proto::peer::{self, Frame, Greeting, Hello},
-    record::NodeId,
-    time::Now,
+    wire::{self, Frame, Greeting, Hello},
 };
+use base::{members::Members, record::NodeId, time::Now};
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct BackupGuard {
@@ -126,7 +124,7 @@ impl Node {
         }
         match (side, frame) {
             (Side::Accepted { from: Some(from), .. }, Frame::Formation { directory_ids }) => {
-                if self.is_among(peer::directory_ids(directory_ids).flatten()) {
+                if self.is_among(wire::directory_ids(directory_ids).flatten()) {
                     self.peers.backup_guard.lift();
                     return Ok(());
                 }

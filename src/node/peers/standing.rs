@@ -6,14 +6,16 @@
 
 use crate::{
     log::Entry,
-    members::{ClusterIdentity, Map, Provenance},
     node::{
         LinkId, Node,
         peers::{Peer, inbound::Hangup, service::Service},
         votes::Votes,
     },
+    wire::{self, Frame, PROTOCOL_WITH_IDENTITY},
+};
+use base::{
+    members::{ClusterIdentity, Map, Provenance},
     probe::{Hook, reached},
-    proto::peer::{self, Frame, PROTOCOL_WITH_IDENTITY},
     record::NodeId,
     time::Now,
 };
@@ -72,7 +74,7 @@ impl Node {
 
     #[must_use]
     pub fn provenance(&self) -> Provenance {
-        let directory_ids = peer::directory_ids(self.formation.last_known()).flatten().collect();
+        let directory_ids = wire::directory_ids(self.formation.last_known()).flatten().collect();
         Provenance { identity: self.cluster_identity(), directory_ids }
     }
 

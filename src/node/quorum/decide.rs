@@ -20,12 +20,14 @@ use crate::{
         replica::Replica,
         votes::Votes,
     },
+    wire::{self, Frame, Watermark},
+};
+use base::{
     probe::{
         Hook, Mutant,
         claims::{HEARD, held_by_majority},
         planted, reached,
     },
-    proto::peer::{self, Frame, Watermark},
     record::{Db, NodeId, Record, Version},
 };
 
@@ -373,7 +375,7 @@ impl Quorum {
         }
         let Some(task) = self.tasks.get_mut(number) else { return };
         let mut keys = Vec::new();
-        peer::push_key(&mut keys, task.key());
+        wire::push_key(&mut keys, task.key());
         let Some(querying) = task.querying() else { return };
         for node in querying.tally.holders(version).iter(ctx.peers.ids) {
             if let Some(peer) = ctx.peers.get_mut(node).filter(|peer| peer.votes_in_reach()) {

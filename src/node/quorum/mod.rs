@@ -24,9 +24,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
     command::op::{Answer, Op},
-    limits::{Limits, Timing},
     log::Batch,
-    members::Members,
     node::{
         chains::Chains,
         ctx::Ctx,
@@ -42,8 +40,12 @@ use crate::{
         },
         votes::{Quorums, Votes},
     },
+    wire::{self, Frame},
+};
+use base::{
+    limits::{Limits, Timing},
+    members::Members,
     probe::{Hook, reached},
-    proto::peer::{self, Frame},
     record::{Db, NodeId, Version},
     time::Instant,
 };
@@ -373,7 +375,7 @@ impl Quorum {
                 self.put_one(ctx, to, vec![number], &[]);
                 continue;
             }
-            peer::push_key(&mut keys, task.key());
+            wire::push_key(&mut keys, task.key());
             tasks.push(number);
             if keys.len() >= QUESTION_SIZE {
                 self.put_one(ctx, to, std::mem::take(&mut tasks), &keys);

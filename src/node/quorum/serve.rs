@@ -8,10 +8,12 @@ use crate::{
         quorum::{Quorum, decide::INVALID_RECORD, tally::Report, task::Task},
         replica::{Refused, Replica},
     },
-    probe::{Hook, reached},
-    proto::peer::{self, Frame},
-    record::{Db, NodeId, Record, Version},
     store::PREFETCH_MAX,
+    wire::{self, Frame},
+};
+use base::{
+    probe::{Hook, reached},
+    record::{Db, NodeId, Record, Version},
 };
 
 impl Quorum {
@@ -28,8 +30,8 @@ impl Quorum {
             return Ok(());
         }
         let (mut entries, mut wait) = (Vec::new(), None);
-        let mut show = |shown: Report| peer::push_state(&mut entries, shown.version, shown.record);
-        for key in ctx.replica.store.prefetching(Db::QUORUM, peer::keys(keys)) {
+        let mut show = |shown: Report| wire::push_state(&mut entries, shown.version, shown.record);
+        for key in ctx.replica.store.prefetching(Db::QUORUM, wire::keys(keys)) {
             let key = key.ok_or(Hangup::Unexpected)?;
             show(Report::of(ctx.replica, key));
             wait = wait.max(ctx.replica.group_commit.wait_for_key(Db::QUORUM, key));
@@ -60,9 +62,9 @@ impl Quorum {
             return Ok(());
         }
         let (db, mut records) = (Db::QUORUM, Vec::new());
-        for key in peer::keys(keys) {
+        for key in wire::keys(keys) {
             let record = ctx.replica.store.encoded(db, key.ok_or(Hangup::Unexpected)?);
-            peer::push_record(&mut records, record.unwrap_or_default());
+            wire::push_record(&mut records, record.unwrap_or_default());
         }
         let version = ctx.replica.store.flushed(db);
         let wait = ctx.replica.group_commit.wait_for_all();
@@ -82,7 +84,7 @@ impl Quorum {
         id: u64,
         (watermark, entries): (u64, &[u8]),
     ) -> Option<()> {
-        let shown = peer::states(entries).map(|entry| {
+        let shown = wire::states(entries).map(|entry| {
             let (version, record) = entry?;
             Some(Report { version, record, watermark })
         });
@@ -118,7 +120,7 @@ impl Quorum {
         id: u64,
         records: &[u8],
     ) -> Result<(), Hangup> {
-        let bytes = peer::records(records).next().flatten().ok_or(Hangup::Unexpected)?;
+        let bytes = wire::records(records).next().flatten().ok_or(Hangup::Unexpected)?;
         let Some(task) = self.tasks.get_mut(id) else { return Ok(()) };
         let key = task.key().to_vec();
         let Some(querying) = task.querying() else { return Ok(()) };

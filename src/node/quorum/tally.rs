@@ -1,10 +1,8 @@
 //! What members have shown of one key, as far as an operation must know: the newest version, who
 //! has it, and who has answered.
 
-use crate::{
-    node::{replica::Replica, votes::Votes},
-    record::{Db, NodeId, Version},
-};
+use crate::node::{replica::Replica, votes::Votes};
+use base::record::{Db, NodeId, Version};
 
 /// What a member has of a key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -2,7 +2,6 @@
 //! or output here: [`Task::next_step`] says what comes next.
 
 use crate::{
-    buffer::ShortBytes,
     command::op::{Action, Answer, Op},
     node::{
         inflight::{Number, Replicated},
@@ -10,6 +9,9 @@ use crate::{
         quorum::tally::{Report, Tally},
         votes::{Quorums, Votes},
     },
+};
+use base::{
+    buffer::ShortBytes,
     probe::claims::{HEARD, held_by},
     record::{Db, NodeId, Version},
     time::Instant,

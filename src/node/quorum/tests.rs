@@ -5,10 +5,12 @@ use crate::{
     command::op::{Action, Condition, Expiry, SetReply},
     conn::Ticket,
     node::{LinkId, peers::Peers, replica::Replica},
-    proto::peer::FrameStep,
+    store::Store,
+    wire::FrameStep,
+};
+use base::{
     record::Record,
     rng::Rng,
-    store::Store,
     time::{Millis, Now},
 };
 
@@ -93,7 +95,7 @@ impl World {
                     Asked::Copy(record.value.map(<[u8]>::to_vec))
                 }
                 Frame::Flushed { version, .. } => Asked::Flushed(version),
-                Frame::Query { id, keys, .. } => Asked::Query(id, peer::keys(keys).count()),
+                Frame::Query { id, keys, .. } => Asked::Query(id, wire::keys(keys).count()),
                 Frame::QueryFull { id, .. } => Asked::QueryFull(id),
                 other => panic!("{other:?} was asked"),
             });
@@ -111,7 +113,7 @@ impl World {
 
     fn answer(&mut self, from: NodeId, id: u64, shown: &[Report]) {
         let mut entries = Vec::new();
-        shown.iter().for_each(|one| peer::push_state(&mut entries, one.version, one.record));
+        shown.iter().for_each(|one| wire::push_state(&mut entries, one.version, one.record));
         self.with(|quorum, ctx| quorum.on_answers(ctx, from, id, (0, &entries)))
             .expect("well formed");
     }
@@ -124,7 +126,7 @@ impl World {
 
     fn send(&mut self, from: NodeId, id: u64, record: &[u8]) {
         let mut records = Vec::new();
-        peer::push_record(&mut records, record);
+        wire::push_record(&mut records, record);
         let heard = self.with(|quorum, ctx| quorum.on_full_answers(ctx, from, id, &records));
         heard.expect("well formed");
     }
@@ -481,7 +483,7 @@ fn a_learner_without_data_does_not_trust_its_own_copy() {
     world.durable();
     world.get();
     let mut entries = Vec::new();
-    peer::push_state(&mut entries, Version::NONE, false);
+    wire::push_state(&mut entries, Version::NONE, false);
     for (peer, answers) in [(A, 0), (B, 1)] {
         let (id, shown) = (world.query(peer), (stale.version.hlc(), &entries[..]));
         world.with(|quorum, ctx| quorum.on_answers(ctx, peer, id, shown)).expect("well formed");

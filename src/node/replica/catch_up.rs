@@ -19,8 +19,10 @@ use crate::{
         },
         votes::Votes,
     },
+    wire::{self, Frame},
+};
+use base::{
     probe::{Hook, reached},
-    proto::peer::{self, Frame},
     record::{NodeId, Record},
     time::Now,
 };
@@ -52,7 +54,7 @@ impl Node {
                 return Err(Hangup::Refused(Refused::Ahead));
             }
             (Frame::Horizon { behind, hlc, watermark, incarnations }, _) => {
-                let incarnations: Option<_> = peer::incarnations(incarnations).collect();
+                let incarnations: Option<_> = wire::incarnations(incarnations).collect();
                 let incarnations = incarnations.ok_or(Hangup::Unexpected)?;
                 self.replica.horizon.on_common(Watermark { hlc: watermark, incarnations });
                 if let Some(peer) = self.peers.get_mut(from).filter(|_| is_answer) {

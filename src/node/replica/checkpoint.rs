@@ -7,9 +7,11 @@
 
 use crate::{
     log::{Batch, Entry},
+    store::{PageCursor, Store},
+};
+use base::{
     record::Db,
     slot::Slot,
-    store::{PageCursor, Store},
     time::{Millis, Now},
 };
 
@@ -20,7 +22,7 @@ const SLOTS_PER_SLICE: u32 = 1024;
 /// that common alerts allow.
 const AGE_MAX: Millis = Millis(20 * 60 * 60 * 1000);
 
-/// See [`crate::limits::Limits::checkpoint_rest`].
+/// See [`base::limits::Limits::checkpoint_rest`].
 const GROWTH_AT_REST: u64 = 4;
 
 /// The checkpoint in progress, and facts about the last one.
@@ -276,7 +278,7 @@ fn write_slice(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::time::Instant;
+    use base::time::Instant;
 
     #[test]
     fn soon_after_a_checkpoint_the_log_may_grow_more_but_not_without_end() {

@@ -16,9 +16,11 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
     log::{Batch, Entry, PAYLOAD_SIZE_MAX, Seq},
+    wire,
+};
+use base::{
     members::ClusterIdentity,
     probe::{Hook, Mutant, claims, planted, reached},
-    proto::peer,
     record::{Ballot, Db, NodeId, Version},
     slot::SlotSet,
 };
@@ -175,7 +177,7 @@ impl GroupCommit {
         let mut bytes = Vec::new();
         incarnations
             .iter()
-            .for_each(|incarnation| peer::push_incarnation(&mut bytes, *incarnation));
+            .for_each(|incarnation| wire::push_incarnation(&mut bytes, *incarnation));
         Entry::Watermark { hlc, incarnations: &bytes }.encode(&mut self.bytes);
     }
 
@@ -351,7 +353,7 @@ fn hash(db: Db, key: &[u8]) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::NodeId;
+    use base::record::NodeId;
 
     fn hand_over(group_commit: &mut GroupCommit) -> Batch {
         let (batch, bytes, _) = group_commit.take();

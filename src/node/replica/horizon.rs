@@ -12,8 +12,8 @@
 use crate::{
     log::Entry,
     node::{replica::watermark::Watermark, votes::Votes},
-    record::{Db, NodeId, Version},
 };
+use base::record::{Db, NodeId, Version};
 
 /// The databases whose tombstones a horizon removes.
 pub(crate) const COVERED: [Db; 2] = [Db::QUORUM, Db::EVENTUAL];

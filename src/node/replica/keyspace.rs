@@ -10,14 +10,16 @@ use std::sync::Arc;
 
 use crate::{
     acl::User,
-    buffer::OutBuf,
     command::glob,
+    store::{PageCursor, Store},
+};
+use base::{
+    buffer::OutBuf,
     probe::{Mutant, claims::Found, planted},
     proto::{Style, reply::ReplyWriter},
     record::{Db, Record},
     rng::Rng,
     slot::{SLOTS_MAX, Slot},
-    store::{PageCursor, Store},
 };
 
 /// Records that one SCAN looks at, whatever COUNT says. They take one or two milliseconds.
@@ -319,7 +321,7 @@ impl RandomSearch {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::{NodeId, Version};
+    use base::record::{NodeId, Version};
 
     const DB: Db = Db::EVENTUAL;
 
@@ -381,7 +383,7 @@ mod tests {
 
     #[test]
     fn cursors_are_exact_as_doubles_and_miss_nothing_while_tables_change() {
-        for slots in [1, 16, crate::slot::SLOTS, SLOTS_MAX] {
+        for slots in [1, 16, base::slot::SLOTS, SLOTS_MAX] {
             let mut store = Store::new(slots, 1, u64::MAX);
             (0..3000).for_each(|key| put(&mut store, key, Some(b"v")));
             for count in [1, 10, 1000] {

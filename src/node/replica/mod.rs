@@ -15,11 +15,13 @@ use crate::{
         horizon::{Horizon, Taken},
         watermark::{Watermark, Watermarks},
     },
+    store::{Key, PageCursor, Store},
+    wire,
+};
+use base::{
     probe::{Hook, Mutant, planted, reached},
-    proto::peer,
     record::{Db, NodeId, Record, RecordError, Version},
     slot::Slot,
-    store::{Key, PageCursor, Store},
     time::{Instant, Millis, Now},
 };
 
@@ -99,7 +101,7 @@ impl Replica {
                 0
             }
             Entry::Watermark { hlc, incarnations } => {
-                let incarnations = peer::incarnations(incarnations).flatten().collect();
+                let incarnations = wire::incarnations(incarnations).flatten().collect();
                 self.watermarks.recover(Watermark { hlc, incarnations });
                 hlc
             }
@@ -326,7 +328,7 @@ impl Replica {
 
     fn encoded(Watermark { hlc, incarnations }: &Watermark) -> (u64, Vec<u8>) {
         let mut told = Vec::with_capacity(incarnations.len() * size_of::<u64>());
-        incarnations.iter().for_each(|incarnation| peer::push_incarnation(&mut told, *incarnation));
+        incarnations.iter().for_each(|incarnation| wire::push_incarnation(&mut told, *incarnation));
         (*hlc, told)
     }
 

@@ -6,11 +6,13 @@
 
 use crate::{
     log::Entry,
+    store::{PageCursor, Store},
+};
+use base::{
     probe::{Hook, reached},
     proto::reply::ReplyWriter,
     record::{Db, Version},
     slot::Slot,
-    store::{PageCursor, Store},
 };
 
 /// Bytes after which a page ends.
@@ -66,7 +68,7 @@ pub(crate) fn write(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
+    use base::{
         buffer::OutBuf,
         proto::Style,
         record::{NodeId, Record},

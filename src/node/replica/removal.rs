@@ -23,14 +23,16 @@ use crate::{
             watermark::{Mark, News, Told, Watermark},
         },
     },
+    store::{Found, PageCursor, Search},
+    wire::{self, Frame},
+};
+use base::{
     probe::{
         Hook, Mutant,
         claims::{Word, must, say, taken_out},
         planted, reached,
     },
-    proto::peer::{self, Frame},
     record::{Db, NodeId, Record, Version},
-    store::{Found, PageCursor, Search},
     time::{Instant, Millis, Now},
 };
 use std::hash::{Hash, Hasher};
@@ -156,13 +158,13 @@ impl Node {
         // A node that is behind lacks deletions, so nothing may rest on what it has.
         let is_behind = self.replica.horizon.is_behind();
         for mark in watermarks.row().iter().filter(|_| !is_behind) {
-            peer::push_mark(&mut row, mark.incarnation, mark.hlc);
+            wire::push_mark(&mut row, mark.incarnation, mark.hlc);
         }
         let clock = if begins { self.replica.clock() } else { 0 };
         let (incarnations, row) = (&incarnations[..], &row[..]);
         let mut bytes = Vec::with_capacity(64 + incarnations.len() + row.len());
         let sound = watermarks.is_sound() && !is_behind;
-        let told = peer::Watermark { begins, sound, clock, promised, hlc, incarnations, row };
+        let told = wire::Watermark { begins, sound, clock, promised, hlc, incarnations, row };
         Frame::Watermark(told).encode(&mut bytes);
         if begins || peer.watermark_told.0 != bytes {
             open.out.extend(&bytes);
@@ -176,11 +178,11 @@ impl Node {
         &mut self,
         now: Now,
         from: NodeId,
-        watermark: &peer::Watermark<'_>,
+        watermark: &wire::Watermark<'_>,
     ) -> Result<(), Hangup> {
-        let peer::Watermark { begins, sound, clock, promised, hlc, incarnations, row } = *watermark;
-        let incarnations: Option<Vec<u64>> = peer::incarnations(incarnations).collect();
-        let row: Option<Vec<(u64, u64)>> = peer::marks(row).collect();
+        let wire::Watermark { begins, sound, clock, promised, hlc, incarnations, row } = *watermark;
+        let incarnations: Option<Vec<u64>> = wire::incarnations(incarnations).collect();
+        let row: Option<Vec<(u64, u64)>> = wire::marks(row).collect();
         let (Some(incarnations), Some(row)) = (incarnations, row) else {
             return Err(Hangup::Unexpected);
         };

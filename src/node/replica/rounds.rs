@@ -20,8 +20,10 @@ use crate::{
         },
         votes::Votes,
     },
+    wire::{Frame, PROTOCOL_WITH_HORIZON},
+};
+use base::{
     probe::{Hook, reached},
-    proto::peer::{Frame, PROTOCOL_WITH_HORIZON},
     record::NodeId,
     time::{Instant, Now},
 };

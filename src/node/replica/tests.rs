@@ -118,7 +118,7 @@ fn a_deleted_key_below_the_watermark_is_taken_from_nobody() {
     let tombstone = Record::decode(&deleted).expect("own").version;
     let mut a = replica(0);
     let mut incarnations = Vec::new();
-    (0..2).for_each(|_| peer::push_incarnation(&mut incarnations, 9));
+    (0..2).for_each(|_| wire::push_incarnation(&mut incarnations, 9));
     for bytes in [&old, &other, &deleted] {
         a.merge(at(200), NodeId(1), bytes).expect("within the bound");
     }

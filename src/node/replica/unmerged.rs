@@ -2,7 +2,7 @@
 //! ever had them. They become commands in RESP, which the driver makes durable before the log has the
 //! removal.
 
-use crate::{
+use base::{
     probe::{Hook, reached},
     proto::append_header,
     record::{Db, Record},
@@ -61,7 +61,7 @@ impl Unmerged {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::Version;
+    use base::record::Version;
 
     #[test]
     fn each_batch_selects_its_databases_and_keeps_expiries() {

@@ -10,8 +10,8 @@
 //! they hold. In every incarnation a node promises nothing before that, and before it has passed on what
 //! it got: an earlier incarnation may have sent versions that its own disk never had.
 
-use crate::{
-    log::Batch,
+use crate::log::Batch;
+use base::{
     probe::{Mutant, planted},
     record::{NodeId, Version},
 };
@@ -74,7 +74,7 @@ pub(crate) struct Watermarks {
     watermark: Watermark,
     /// The members, in the order of rows, marks and `shows`.
     ids: Vec<NodeId>,
-    /// See [`crate::members::Map::next_id`].
+    /// See [`base::members::Map::next_id`].
     next_id: u16,
     rows: Vec<Row>,
     shows: Vec<Shows>,

@@ -9,10 +9,10 @@ use super::{Change, Read, Sockets, key, link_of};
 use crate::{
     node::LinkId,
     os::socket::{Got, Layer, State},
-    proto::peer::PEER_BYTE,
-    record::NodeId,
     tls::{Failed, Link, NO_TLS, TLS_BYTE},
+    wire::PEER_BYTE,
 };
+use base::record::NodeId;
 
 /// The most that is read at a time during a handshake. What comes after it must fit into a buffer.
 const HANDSHAKE_READ: usize = 4096;

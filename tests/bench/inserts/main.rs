@@ -8,11 +8,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use quorate::{
+use base::{
     record::{Db, NodeId, Record, Version},
     slot::SLOTS,
-    store::Store,
 };
+use quorate::store::Store;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -5,14 +5,16 @@
 
 use std::{env, fs, hint::black_box, path::Path, process};
 
-use quorate::{
+use base::{
     buffer::OutBuf,
-    command::Command,
-    fuzzing::cluster::{Cluster, Setup},
     limits::Limits,
     proto::{Style, Workspace, reply::ReplyWriter, resp},
     slot::SLOTS,
     time::Millis,
+};
+use quorate::{
+    command::Command,
+    fuzzing::cluster::{Cluster, Setup},
 };
 
 #[global_allocator]

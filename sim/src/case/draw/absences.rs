@@ -3,7 +3,7 @@
 //! The others then go on without such a member, and it catches up when it returns. Crashes wait for the
 //! steps of both.
 
-use quorate::{probe::Hook, time::Millis};
+use base::{probe::Hook, time::Millis};
 
 use super::schedule::Schedule;
 use crate::{

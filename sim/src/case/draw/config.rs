@@ -5,7 +5,7 @@ use crate::{
     case::{Chop, Config, Disks, config::NEVER},
     chance::Chance,
 };
-use quorate::{
+use base::{
     limits::{Limits, Timing},
     time::Millis,
 };

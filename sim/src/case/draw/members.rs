@@ -4,7 +4,7 @@
 //! nothing else. The others have the faults of an ordinary seed, faults that are aimed at the steps
 //! of a change, or both.
 
-use quorate::{probe::Hook, time::Millis};
+use base::{probe::Hook, time::Millis};
 
 use super::{absences, plan::Plan, rolling, scans, schedule::Schedule, users, waits};
 use crate::{

@@ -1,7 +1,7 @@
 //! Replaces some requests by rarer ones: with an expiry, on several keys, or in a transaction. The
 //! other requests stay as they were drawn.
 
-use quorate::slot::Slot;
+use base::slot::Slot;
 
 use crate::{
     case::{Op, Part},

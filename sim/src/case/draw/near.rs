@@ -5,7 +5,7 @@
 //! times. Fuzzers do the same with inputs that reached new code (Zalewski, "Technical whitepaper
 //! for afl-fuzz", 2014).
 
-use quorate::time::Millis;
+use base::time::Millis;
 
 use super::{plan::Plan, style};
 use crate::{

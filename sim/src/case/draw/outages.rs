@@ -5,7 +5,7 @@
 //! disks are merged. A crash in the middle of either is the hardest case, so some faults wait for
 //! just that.
 
-use quorate::probe::Hook;
+use base::probe::Hook;
 
 use super::schedule::Schedule;
 use crate::{

@@ -12,7 +12,7 @@ use crate::{
     case::{Config, Fault, FaultClass, FaultKind, Way, When},
     chance::Chance,
 };
-use quorate::probe::Hook;
+use base::probe::Hook;
 
 /// Hooks at which faults may strike: something is half done there.
 const HOOKS: [Hook; 10] = [

@@ -4,7 +4,7 @@
 //! Usually nothing else goes wrong and the cluster is sound. Then clients of the other nodes must
 //! not notice. In some cases other faults strike too.
 
-use quorate::{limits::Limits, probe::Hook, time::Millis};
+use base::{limits::Limits, probe::Hook, time::Millis};
 
 use super::schedule::Schedule;
 use crate::{

@@ -5,7 +5,7 @@
 //! are gone at the next moment while the others go on. Independent random faults hardly ever do
 //! that. Each scenario fixes the course of events; nodes and times are random.
 
-use quorate::probe::Hook;
+use base::probe::Hook;
 
 use super::schedule::Schedule;
 use crate::{

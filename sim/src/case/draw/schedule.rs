@@ -1,6 +1,6 @@
 //! Builds a list of faults that belong together.
 
-use quorate::probe::Hook;
+use base::probe::Hook;
 
 use crate::{
     case::{Config, Fault, FaultKind, When},

@@ -1,7 +1,7 @@
 //! What a node asks of its disk during a turn.
 
+use base::members::Map;
 use quorate::{
-    members::Map,
     node::{Append, ImagePart},
     turn::{Appended, Storage},
 };

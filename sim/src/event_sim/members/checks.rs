@@ -1,14 +1,14 @@
 //! What must hold while the members change.
 
-use quorate::{
+use base::{
     members::{Intent, Map, Stage},
-    node::Node,
     probe::{
         Hook,
         claims::{Claim, Says},
     },
     record::{Ballot, Db, Record},
 };
+use quorate::node::Node;
 
 use super::{hosts, is_quorum};
 use crate::{

@@ -4,12 +4,11 @@
 
 use std::collections::BTreeMap;
 
-use quorate::{
-    log::Home,
+use base::{
     members::{Map, Member, MemberAddress, Members, Stage},
-    node::Node,
     record::{Ballot, NodeId},
 };
+use quorate::{log::Home, node::Node};
 
 use super::World;
 use crate::{

@@ -1,10 +1,8 @@
 //! The operator: gives the commands of a case, and in the end does what the handbook says about
 //! machines that are gone.
 
-use quorate::{
-    members::{Intent, Map, Stage},
-    node::{Addresses, Node, Origin},
-};
+use base::members::{Intent, Map, Stage};
+use quorate::node::{Addresses, Node, Origin};
 
 use super::{hosts, is_quorum};
 use crate::{

@@ -16,9 +16,11 @@ use crate::{
         paxos::{Answer, Paxos, leader::Leader},
         replica::Replica,
     },
+    store::Key,
+};
+use base::{
     probe::{Hook, reached},
     record::{Db, Record, Version},
-    store::Key,
 };
 
 impl Paxos {

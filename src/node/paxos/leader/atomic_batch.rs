@@ -25,8 +25,10 @@ use crate::{
         },
         peers::Peer,
     },
+    wire::{self, ATOMIC_BATCH_OVERHEAD, Frame},
+};
+use base::{
     probe::{Hook, Mutant, claims::must, planted, reached},
-    proto::peer::{self, ATOMIC_BATCH_OVERHEAD, Frame},
     record::{Ballot, Db, Version},
     slot::{Slot, SlotSet},
     time::Instant,
@@ -168,7 +170,7 @@ impl Leader {
         reached(Hook::AtomicBatchAssigned);
         let mut records = Vec::new();
         for record in riders.iter().filter_map(|key| ctx.replica.store.encoded(Db::STRONG, key)) {
-            peer::push_record(&mut records, record);
+            wire::push_record(&mut records, record);
         }
         for written in written {
             if written.value.is_none() {
@@ -176,14 +178,14 @@ impl Leader {
                 self.tombstones.push((slot, written.key.clone(), written.version));
             }
             let encoded = ctx.replica.accept(&written.record());
-            peer::push_record(&mut records, encoded.expect("a new version is above all others"));
+            wire::push_record(&mut records, encoded.expect("a new version is above all others"));
         }
         let Some((Written { key, version, .. }, others)) = written.split_first() else { return };
         let hashes = others.iter().map(|written| xxh3_64(&written.key)).collect();
         let slot = led.of(key, slots).0;
         let others = led.0.iter().map(|(slot, _)| *slot).filter(|other| *other != slot).collect();
         let mut entries = Vec::new();
-        led.0.iter().for_each(|(slot, ballot)| peer::push_confirm(&mut entries, *slot, *ballot));
+        led.0.iter().for_each(|(slot, ballot)| wire::push_confirm(&mut entries, *slot, *ballot));
         let atomic_batch =
             AtomicBatch { hashes, others, led: entries.into(), records: records.into() };
         let (origin, answer, deadline) = waiting;

@@ -4,9 +4,11 @@ use crate::{
     command::op::Held,
     conn::Ticket,
     node::{LinkId, ctx::Ctx, paxos::Paxos},
+    store::Key,
+};
+use base::{
     probe::{Hook, reached},
     record::Db,
-    store::Key,
 };
 
 impl Paxos {

@@ -11,7 +11,6 @@
 //! step-down leaves undecided is answered INDOUBT and never executed again.
 
 use crate::{
-    buffer::ShortBytes,
     command::op::{Answer, Effect, Held, Op},
     node::{
         admin::count::Count,
@@ -30,6 +29,10 @@ use crate::{
         },
         votes::Quorums,
     },
+    store::{Key, Store},
+};
+use base::{
+    buffer::ShortBytes,
     probe::{
         Hook, Mutant,
         claims::{held_by_majority, must},
@@ -37,7 +40,6 @@ use crate::{
     },
     record::{Ballot, Db, NodeId, Record, Version},
     slot::SlotSet,
-    store::{Key, Store},
     time::Instant,
 };
 use std::collections::BTreeMap;

@@ -9,7 +9,9 @@ use crate::{
         paxos::leader::{Leader, write::Write},
         votes::Quorums,
     },
-    proto::peer::STREAM_OVERHEAD,
+    wire::STREAM_OVERHEAD,
+};
+use base::{
     record::{Db, NodeId},
     slot::SlotSet,
 };

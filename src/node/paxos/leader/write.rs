@@ -1,9 +1,11 @@
 //! A write in flight: one record, or an atomic batch of several.
 
 use crate::{
-    buffer::ShortBytes,
     command::op::Answer,
     node::{inflight::Replicated, paxos::request::ReplyTo, votes::Votes},
+};
+use base::{
+    buffer::ShortBytes,
     probe::claims::held_by,
     record::{Db, Version},
     slot::SlotSet,

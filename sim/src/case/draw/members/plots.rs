@@ -1,7 +1,7 @@
 //! Short stories that lead to what chance rarely brings about. Each is about one rule of
 //! `docs/reconfiguration.md`.
 
-use quorate::{probe::Hook, time::Millis};
+use base::{probe::Hook, time::Millis};
 
 use super::{Story, add_client};
 use crate::{

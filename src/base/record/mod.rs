@@ -21,7 +21,7 @@ use std::fmt;
 
 use crate::probe::{Mutant, planted};
 
-pub(crate) mod fields;
+pub mod fields;
 mod version;
 
 pub use version::{Ballot, NodeId, Version};
@@ -126,7 +126,7 @@ impl<'a> Record<'a> {
 
     /// Writes it at the start of `out`, which has room for it.
     #[inline]
-    pub(crate) fn encode_into(&self, mut out: &mut [u8]) {
+    pub fn encode_into(&self, mut out: &mut [u8]) {
         self.write(|part| {
             let room = out.split_off_mut(..part.len()).expect("there is room");
             room.copy_from_slice(part);
@@ -135,14 +135,14 @@ impl<'a> Record<'a> {
 
     /// Whether this record and another of its key are values whose parts have the same sizes.
     #[inline(always)]
-    pub(crate) fn is_shaped_like(&self, other: &Record<'_>) -> bool {
+    pub fn is_shaped_like(&self, other: &Record<'_>) -> bool {
         self.value.zip(other.value).is_some_and(|(own, other)| own.len() == other.len())
             && self.expires_at_ms.is_some() == other.expires_at_ms.is_some()
     }
 
     /// Writes it over exactly the bytes of such a record, as far as they may differ.
     #[inline(always)]
-    pub(crate) fn encode_over(&self, out: &mut [u8]) {
+    pub fn encode_over(&self, out: &mut [u8]) {
         let (head, rest) = out.split_at_mut(self.key_at());
         let (head, version) = head.split_last_chunk_mut().expect("in the head");
         *version = self.version.to_bits().to_le_bytes();
@@ -154,7 +154,7 @@ impl<'a> Record<'a> {
 
     /// What digests hash of `bytes`, which are of its shape.
     #[inline(always)]
-    pub(crate) fn version_and_key_of<'b>(&self, bytes: &'b [u8]) -> &'b [u8] {
+    pub fn version_and_key_of<'b>(&self, bytes: &'b [u8]) -> &'b [u8] {
         &bytes[self.key_at() - size_of::<Version>()..self.key_at() + self.key.len()]
     }
 
@@ -233,7 +233,7 @@ impl std::error::Error for RecordError {}
 
 /// A view of an encoded record.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Encoded<'a> {
+pub struct Encoded<'a> {
     /// The record, and perhaps more.
     bytes: &'a [u8],
     flags: u8,
@@ -245,7 +245,7 @@ pub(crate) struct Encoded<'a> {
 impl<'a> Encoded<'a> {
     /// `bytes` begin with what [`Record::encode`] wrote.
     #[inline]
-    pub(crate) fn at_start_of(bytes: &'a [u8]) -> Self {
+    pub fn at_start_of(bytes: &'a [u8]) -> Self {
         Self::by_head(bytes).expect("a record was written there")
     }
 
@@ -263,23 +263,23 @@ impl<'a> Encoded<'a> {
     }
 
     #[inline]
-    pub(crate) fn bytes(self) -> &'a [u8] {
+    pub fn bytes(self) -> &'a [u8] {
         &self.bytes[..self.size()]
     }
 
     #[inline]
-    pub(crate) fn key(self) -> &'a [u8] {
+    pub fn key(self) -> &'a [u8] {
         &self.bytes[self.key_at..self.value_at]
     }
 
     /// What digests hash.
     #[inline]
-    pub(crate) fn version_and_key(self) -> &'a [u8] {
+    pub fn version_and_key(self) -> &'a [u8] {
         &self.bytes[self.key_at - size_of::<Version>()..self.value_at]
     }
 
     #[inline(always)]
-    pub(crate) fn record(self) -> Record<'a> {
+    pub fn record(self) -> Record<'a> {
         let (head, version) = self.bytes[..self.key_at].split_last_chunk().expect("in the head");
         let expiry = head.last_chunk().filter(|_| self.flags & EXPIRES != 0);
         Record {

@@ -173,19 +173,19 @@ impl Workspace {
     }
 
     /// Adds an argument to a request that is not parsed, but put together. Returns the bytes of all.
-    pub(crate) fn push(&mut self, argument: &[u8]) -> usize {
+    pub fn push(&mut self, argument: &[u8]) -> usize {
         let start = self.unescaped.len();
         self.unescaped.extend_from_slice(argument);
         self.spans.push(Span { start, end: self.unescaped.len() });
         self.unescaped.len()
     }
 
-    pub(crate) fn pushed(&self) -> Args<'_> {
+    pub fn pushed(&self) -> Args<'_> {
         Args { buf: &self.unescaped, spans: &self.spans }
     }
 
     /// Forgets the last request, and frees memory if that was a huge one.
-    pub(crate) fn clear(&mut self) {
+    pub fn clear(&mut self) {
         self.requests.clear();
         self.spans.clear();
         self.spans.shrink_to(SPANS_KEPT);

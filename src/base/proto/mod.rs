@@ -1,4 +1,4 @@
-//! The protocols of clients, RESP and lines of text, and the one between members ([`peer`]).
+//! The protocols of clients, RESP and lines of text.
 //!
 //! [`next_request`] finds the first request in a buffer. If it starts with `*` it is a RESP array
 //! ([`resp`]), otherwise a line ([`text`]). [`reply`] writes replies in the style of the request.
@@ -11,7 +11,6 @@
 #![deny(clippy::indexing_slicing)]
 
 pub mod http;
-pub mod peer;
 pub mod reply;
 pub mod resp;
 pub mod text;
@@ -25,7 +24,7 @@ mod stored;
 
 pub use error::RequestError;
 pub use number::append_header;
-pub(crate) use number::integer;
+pub use number::integer;
 pub use request::{Args, Dialect, Progress, Step, Style, Workspace};
 pub use skip::{Skip, Skipped};
 pub use stored::Stored;

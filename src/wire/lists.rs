@@ -5,7 +5,7 @@
 //! malformed entry, and nothing after that.
 
 use super::fields::{Body, Fields};
-use crate::record::{Ballot, Version};
+use base::record::{Ballot, Version};
 
 /// The flag of a [`states`] entry that counts as accepted.
 const ACCEPTED: u8 = 1;
@@ -55,7 +55,7 @@ pub fn push_lead(entries: &mut Vec<u8>, ballot: Ballot, slots: &[u8]) {
     Body::of(entries).ballot(ballot).sized(slots);
 }
 
-/// Ballots, and the slots led under each, as the bytes of a [`crate::slot::SlotSet`].
+/// Ballots, and the slots led under each, as the bytes of a [`base::slot::SlotSet`].
 pub fn leads(entries: &[u8]) -> impl Iterator<Item = Option<(Ballot, &[u8])>> {
     list(entries, |fields| Some((fields.ballot()?, fields.sized()?)))
 }

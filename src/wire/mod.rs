@@ -13,7 +13,7 @@
 
 #![deny(clippy::indexing_slicing)]
 
-use crate::{
+use base::{
     members::MAP_SIZE_MAX,
     record::{KEY_SIZE_MAX, RECORD_SIZE_MAX, fields},
 };

@@ -3,68 +3,68 @@
 use super::{Ballot, Db, NodeId, Version};
 
 /// Writes a body field by field.
-pub(crate) struct Body<'v>(&'v mut Vec<u8>);
+pub struct Body<'v>(&'v mut Vec<u8>);
 
 impl<'v> Body<'v> {
-    pub(crate) const fn of(out: &'v mut Vec<u8>) -> Self {
+    pub const fn of(out: &'v mut Vec<u8>) -> Self {
         Self(out)
     }
 
     /// Bytes whose size follows from what is before them, or from the end of the frame.
-    pub(crate) fn rest(self, bytes: &[u8]) -> Self {
+    pub fn rest(self, bytes: &[u8]) -> Self {
         self.0.extend_from_slice(bytes);
         self
     }
 
     /// Bytes with their size in 16 bits before them.
-    pub(crate) fn sized(self, bytes: &[u8]) -> Self {
+    pub fn sized(self, bytes: &[u8]) -> Self {
         debug_assert!(bytes.len() <= usize::from(u16::MAX));
         self.u16(bytes.len() as u16).rest(bytes)
     }
 
-    pub(crate) fn u8(self, n: u8) -> Self {
+    pub fn u8(self, n: u8) -> Self {
         self.0.push(n);
         self
     }
 
-    pub(crate) fn flag(self, flag: bool) -> Self {
+    pub fn flag(self, flag: bool) -> Self {
         self.u8(u8::from(flag))
     }
 
-    pub(crate) fn db(self, db: Db) -> Self {
+    pub fn db(self, db: Db) -> Self {
         self.u8(db.number())
     }
 
-    pub(crate) fn node(self, node: NodeId) -> Self {
+    pub fn node(self, node: NodeId) -> Self {
         self.u16(node.0)
     }
 
-    pub(crate) fn u16(self, n: u16) -> Self {
+    pub fn u16(self, n: u16) -> Self {
         self.0.extend_from_slice(&n.to_le_bytes());
         self
     }
 
-    pub(crate) fn u32(self, n: u32) -> Self {
+    pub fn u32(self, n: u32) -> Self {
         self.0.extend_from_slice(&n.to_le_bytes());
         self
     }
 
-    pub(crate) fn u64(self, n: u64) -> Self {
+    pub fn u64(self, n: u64) -> Self {
         self.0.extend_from_slice(&n.to_le_bytes());
         self
     }
 
-    pub(crate) fn u128(self, n: u128) -> Self {
+    pub fn u128(self, n: u128) -> Self {
         self.0.extend_from_slice(&n.to_le_bytes());
         self
     }
 
-    pub(crate) fn pair(self, (a, b): (u64, u64)) -> Self {
+    pub fn pair(self, (a, b): (u64, u64)) -> Self {
         self.u64(a).u64(b)
     }
 
     /// A flag, then the pair if there is one.
-    pub(crate) fn maybe_pair(self, pair: Option<(u64, u64)>) -> Self {
+    pub fn maybe_pair(self, pair: Option<(u64, u64)>) -> Self {
         let body = self.flag(pair.is_some());
         match pair {
             Some(pair) => body.pair(pair),
@@ -72,25 +72,25 @@ impl<'v> Body<'v> {
         }
     }
 
-    pub(crate) fn ballot(self, ballot: Ballot) -> Self {
+    pub fn ballot(self, ballot: Ballot) -> Self {
         self.u64(ballot.to_bits())
     }
 
-    pub(crate) fn version(self, version: Version) -> Self {
+    pub fn version(self, version: Version) -> Self {
         self.u128(version.to_bits())
     }
 }
 
 /// Reads a body field by field; nothing where it is too short or malformed.
 #[derive(Clone)]
-pub(crate) struct Fields<'a>(&'a [u8]);
+pub struct Fields<'a>(&'a [u8]);
 
 impl<'a> Fields<'a> {
-    pub(crate) const fn of(bytes: &'a [u8]) -> Self {
+    pub const fn of(bytes: &'a [u8]) -> Self {
         Self(bytes)
     }
 
-    pub(crate) const fn is_empty(&self) -> bool {
+    pub const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
@@ -100,27 +100,27 @@ impl<'a> Fields<'a> {
         Some(*head)
     }
 
-    pub(crate) fn rest(&mut self) -> Option<&'a [u8]> {
+    pub fn rest(&mut self) -> Option<&'a [u8]> {
         Some(std::mem::take(&mut self.0))
     }
 
-    pub(crate) fn bytes(&mut self, size: usize) -> Option<&'a [u8]> {
+    pub fn bytes(&mut self, size: usize) -> Option<&'a [u8]> {
         let (bytes, rest) = self.0.split_at_checked(size)?;
         self.0 = rest;
         Some(bytes)
     }
 
-    pub(crate) fn sized(&mut self) -> Option<&'a [u8]> {
+    pub fn sized(&mut self) -> Option<&'a [u8]> {
         let size = self.u16()?;
         self.bytes(usize::from(size))
     }
 
-    pub(crate) fn u8(&mut self) -> Option<u8> {
+    pub fn u8(&mut self) -> Option<u8> {
         self.take().map(u8::from_le_bytes)
     }
 
     /// A byte that is 0 or 1.
-    pub(crate) fn flag(&mut self) -> Option<bool> {
+    pub fn flag(&mut self) -> Option<bool> {
         match self.u8()? {
             0 => Some(false),
             1 => Some(true),
@@ -128,43 +128,43 @@ impl<'a> Fields<'a> {
         }
     }
 
-    pub(crate) fn db(&mut self) -> Option<Db> {
+    pub fn db(&mut self) -> Option<Db> {
         Db::stored(self.u8()?)
     }
 
-    pub(crate) fn node(&mut self) -> Option<NodeId> {
+    pub fn node(&mut self) -> Option<NodeId> {
         self.u16().map(NodeId)
     }
 
-    pub(crate) fn u16(&mut self) -> Option<u16> {
+    pub fn u16(&mut self) -> Option<u16> {
         self.take().map(u16::from_le_bytes)
     }
 
-    pub(crate) fn u32(&mut self) -> Option<u32> {
+    pub fn u32(&mut self) -> Option<u32> {
         self.take().map(u32::from_le_bytes)
     }
 
-    pub(crate) fn u64(&mut self) -> Option<u64> {
+    pub fn u64(&mut self) -> Option<u64> {
         self.take().map(u64::from_le_bytes)
     }
 
-    pub(crate) fn u128(&mut self) -> Option<u128> {
+    pub fn u128(&mut self) -> Option<u128> {
         self.take().map(u128::from_le_bytes)
     }
 
-    pub(crate) fn pair(&mut self) -> Option<(u64, u64)> {
+    pub fn pair(&mut self) -> Option<(u64, u64)> {
         Some((self.u64()?, self.u64()?))
     }
 
-    pub(crate) fn maybe_pair(&mut self) -> Option<Option<(u64, u64)>> {
+    pub fn maybe_pair(&mut self) -> Option<Option<(u64, u64)>> {
         if self.flag()? { self.pair().map(Some) } else { Some(None) }
     }
 
-    pub(crate) fn ballot(&mut self) -> Option<Ballot> {
+    pub fn ballot(&mut self) -> Option<Ballot> {
         self.u64().map(Ballot::from_bits)
     }
 
-    pub(crate) fn version(&mut self) -> Option<Version> {
+    pub fn version(&mut self) -> Option<Version> {
         self.u128().map(Version::from_bits)
     }
 }

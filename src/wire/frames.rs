@@ -11,7 +11,7 @@ use super::{
     FRAME_HEAD, FrameError, FrameStep, MAGIC,
     fields::{Body, Fields},
 };
-use crate::record::{Ballot, Db, NodeId, Version};
+use base::record::{Ballot, Db, NodeId, Version};
 
 /// The type of a field by the name of its encoding.
 macro_rules! wire {
@@ -108,7 +108,7 @@ macro_rules! frames {
         $(
             $(#[$about])*
             macro_rules! $group {
-                () => { $($crate::proto::peer::Frame::$name { .. })|+ };
+                () => { $($crate::wire::Frame::$name { .. })|+ };
             }
             pub(crate) use $group;
         )+
@@ -331,18 +331,6 @@ macro_rules! structs {
                 $($(#[$note])* pub $field: wire!($wire),)+
             }
 
-            impl<'a> Body<'a> {
-                fn $codec(self, from: wire!($codec)) -> Self {
-                    self$(.$wire(from.$field))+
-                }
-            }
-
-            impl<'a> Fields<'a> {
-                fn $codec(&mut self) -> Option<wire!($codec)> {
-                    Some($name { $($field: self.$wire()?,)+ })
-                }
-            }
-
             #[cfg(test)]
             impl<'a> Draw<'a> {
                 fn $codec(&mut self) -> wire!($codec) {
@@ -350,6 +338,37 @@ macro_rules! structs {
                 }
             }
         )+
+
+        trait WriteStructs<'a> {
+            $(fn $codec(self, from: wire!($codec)) -> Self;)+
+            fn hello(self, hello: Hello<'a>) -> Self;
+        }
+
+        impl<'a> WriteStructs<'a> for Body<'a> {
+            $(fn $codec(self, from: wire!($codec)) -> Self {
+                self$(.$wire(from.$field))+
+            })+
+
+            fn hello(self, hello: Hello<'a>) -> Self {
+                self.rest(&MAGIC).introduction(hello)
+            }
+        }
+
+        trait ReadStructs<'a> {
+            $(fn $codec(&mut self) -> Option<wire!($codec)>;)+
+            fn hello(&mut self) -> Option<Hello<'a>>;
+        }
+
+        impl<'a> ReadStructs<'a> for Fields<'a> {
+            $(fn $codec(&mut self) -> Option<wire!($codec)> {
+                Some($name { $($field: self.$wire()?,)+ })
+            })+
+
+            fn hello(&mut self) -> Option<Hello<'a>> {
+                self.bytes(MAGIC.len()).filter(|magic| *magic == MAGIC)?;
+                self.introduction()
+            }
+        }
     };
 }
 
@@ -423,19 +442,6 @@ structs! {
         copied: sized,
         /// One a granted slot, in their order: see [`digests`](super::digests).
         digests: rest,
-    }
-}
-
-impl<'a> Body<'a> {
-    fn hello(self, hello: Hello<'a>) -> Self {
-        self.rest(&MAGIC).introduction(hello)
-    }
-}
-
-impl<'a> Fields<'a> {
-    fn hello(&mut self) -> Option<Hello<'a>> {
-        self.bytes(MAGIC.len()).filter(|magic| *magic == MAGIC)?;
-        self.introduction()
     }
 }
 

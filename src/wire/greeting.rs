@@ -8,7 +8,7 @@
 //! version until the members have changed. From version 11 on a line follows the founders: "#", the
 //! identity of the cluster or 0, and the directory ids, all in hexadecimal.
 
-use crate::{
+use base::{
     members::{ClusterIdentity, Map, MemberAddress, Members, Provenance},
     record::fields::{Body, Fields},
 };

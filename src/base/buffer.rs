@@ -85,7 +85,7 @@ impl OutBuf {
     }
 
     /// A vector to append to. Only what was appended last may be changed.
-    pub(crate) const fn tail(&mut self) -> &mut Vec<u8> {
+    pub const fn tail(&mut self) -> &mut Vec<u8> {
         &mut self.bytes
     }
 

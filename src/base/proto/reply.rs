@@ -298,7 +298,7 @@ fn is_printable(value: &[u8]) -> bool {
 }
 
 #[inline]
-pub(crate) fn error_code(reply: &[u8], style: Style) -> Option<&'static str> {
+pub fn error_code(reply: &[u8], style: Style) -> Option<&'static str> {
     let line = match style {
         Style::Plain => reply,
         Style::Resp | Style::Resp3 => reply.strip_prefix(b"-")?,
@@ -315,7 +315,7 @@ fn code_at_start(line: &[u8]) -> Option<&'static str> {
 }
 
 /// Whether a plain line begins like an error.
-pub(crate) fn starts_with_code(line: &[u8]) -> bool {
+pub fn starts_with_code(line: &[u8]) -> bool {
     error_code(line, Style::Plain).is_some()
 }
 

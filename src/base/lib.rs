@@ -1,0 +1,24 @@
+//! The values that all other crates of quorate speak in, and the protocols of clients.
+//!
+//! | module | what it owns |
+//! |---|---|
+//! | [`time`], [`rng`] | time and randomness, which are always arguments |
+//! | [`buffer`] | output that waits for a socket |
+//! | [`probe`] | hooks and planted bugs for simulations, which cost nothing without their features |
+//! | [`slot`], [`record`] | the slot of a key; a key's version and value |
+//! | [`address`], [`members`] | addresses as people write them; the list of a cluster's members |
+//! | [`limits`] | every bound, with its reason |
+//! | [`proto`] | requests and replies in RESP, as lines of text, and in HTTP |
+//!
+//! It knows no command, table, file or node, and does no I/O.
+
+pub mod address;
+pub mod buffer;
+pub mod limits;
+pub mod members;
+pub mod probe;
+pub mod proto;
+pub mod record;
+pub mod rng;
+pub mod slot;
+pub mod time;
