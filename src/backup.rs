@@ -19,15 +19,13 @@ use std::{collections::VecDeque, fmt, ops::Range};
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::{
-    log::Entry,
-    store::{PageCursor, Store},
-};
+use crate::store::{PageCursor, Store};
 use base::{
     probe::{Mutant, planted},
     record::{Db, Version},
     slot::Slot,
 };
+use log::Entry;
 
 /// A range ends with the slot in which its first node has shown this many bytes. Each node sends up to
 /// a page beyond it in vain.

@@ -97,7 +97,6 @@
 //! | hook, planted bug | a place that simulations must pass; a bug that they must find |
 
 pub mod acl;
-pub mod archive;
 pub mod backup;
 pub mod check;
 pub mod command;
@@ -105,7 +104,6 @@ pub mod config;
 pub mod conn;
 pub mod explore;
 pub mod fuzzing;
-pub mod log;
 pub mod lua;
 pub mod node;
 pub mod os;

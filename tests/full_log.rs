@@ -9,8 +9,8 @@ use base::{
     record::NodeId,
     time::{Instant, Now},
 };
+use log::Batch;
 use quorate::{
-    log::Batch,
     node::{Access, Addresses, Append, ImagePart, LinkId, Node, NodeConfig, Origin},
     turn::{Appended, Storage, Transport, finish_turn},
 };

@@ -20,11 +20,11 @@ use super::{
     verify::{faults, read_directory},
 };
 use clap::Args;
-use quorate::{
+use log::{
+    Entry, Verified,
     archive::{Sizes, Writer},
-    log::{Entry, Verified},
-    node::hlc_ms,
 };
+use quorate::node::hlc_ms;
 use serde_json::json;
 use std::{
     io::{self, Write as _},

@@ -8,9 +8,9 @@ use std::{
 };
 
 use base::record::{Db, Version};
-use quorate::{
+use log::{
+    Disk, DiskError, Entry, Owner,
     archive::{self, Reader},
-    log::{self, Disk, DiskError, Entry, Owner},
 };
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 

@@ -8,9 +8,9 @@ use std::{
 };
 
 use base::{record::Db, slot::SLOTS_MAX};
+use log::Entry;
 use quorate::{
     backup::{ClusterCopy, MalformedAnswer, Next},
-    log::Entry,
     store::Store,
 };
 

@@ -8,9 +8,9 @@ use std::{
 
 use base::address::{hide_passwords, without_password};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
+use log::{DiskError, OpenError};
 use quorate::{
     config::ConfigError,
-    log::{DiskError, OpenError},
     os::{BindError, NodeError},
 };
 

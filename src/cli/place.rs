@@ -8,8 +8,8 @@ use std::{
 };
 
 use base::members::{MemberAddress, Members};
+use log::{Disk as _, Home, OpenError};
 use quorate::{
-    log::{Disk as _, Home, OpenError},
     os::{DataOptions, Directory, JoinAnswer, NodeError, ask_to_join},
     tls::{Tls, TlsFiles, TlsOptions},
 };

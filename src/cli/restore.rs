@@ -13,10 +13,8 @@ use std::{
 
 use base::record::{Db, Record};
 use clap::{Args, ValueEnum};
-use quorate::{
-    log::{CheckpointWriter, Disk as _, Entry, OpenError, Owner, Seq},
-    os::{Directory, NodeError},
-};
+use log::{CheckpointWriter, Disk as _, Entry, OpenError, Owner, Seq};
+use quorate::os::{Directory, NodeError};
 use serde_json::json;
 
 use super::{

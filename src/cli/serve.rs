@@ -146,10 +146,8 @@ fn cluster_lines(listeners: &Listeners, members: &Members) -> String {
 mod tests {
     use std::time::Duration;
 
-    use quorate::{
-        log::Report,
-        tls::{AskClients, TlsOptions},
-    };
+    use log::Report;
+    use quorate::tls::{AskClients, TlsOptions};
 
     use super::*;
 

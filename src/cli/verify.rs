@@ -11,11 +11,8 @@ use std::{
 
 use base::record::{Db, Version};
 use clap::Args;
-use quorate::{
-    archive,
-    log::{self, Entry, Verified},
-    os::Directory,
-};
+use log::{Entry, Verified, archive};
+use quorate::os::Directory;
 use serde_json::{Value as Json, json};
 
 use super::{

@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 
-use crate::log::Batch;
+use log::Batch;
 
 /// What a reply waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

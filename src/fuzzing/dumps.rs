@@ -2,7 +2,8 @@
 
 use std::io::{self, BufReader};
 
-use crate::{archive, rdb};
+use crate::rdb;
+use log::archive;
 
 /// What is read as a backup is the same when it is written and read again.
 pub fn backup(data: &[u8]) {

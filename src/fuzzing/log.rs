@@ -8,12 +8,9 @@
 //!                                name (6 of the last bits), size (u16), bytes
 //! ```
 
-use crate::log::{
-    CheckpointWriter, Disk, Entry, Home, Mode, OpenError, Seq,
-    memory::{MemoryDisk, Trouble},
-    open, verify,
-};
 use base::record::{Ballot, Db, NodeId, Record, Version};
+use log::{CheckpointWriter, Disk, Entry, Home, Mode, OpenError, Seq, open, verify};
+use memory_disk::{MemoryDisk, Trouble};
 
 /// More entries than any input can hold.
 const ENTRIES_MAX: usize = 100_000;

@@ -2,11 +2,11 @@
 //! incarnation.
 
 use crate::{
-    log::{Batch, Entry, Loss},
     node::{Append, Found, ImagePart, Node},
     turn::{Appended, Storage},
 };
 use base::time::Now;
+use log::{Batch, Entry, Loss};
 
 /// Durable entries, and a batch that is not durable yet.
 #[derive(Clone, Debug, Default, Hash)]

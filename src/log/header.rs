@@ -26,7 +26,7 @@ pub const HEADER_SIZE: usize = 40;
 ///
 /// 1. Records, flushes and bounds.
 /// 2. All other entries, and a directory id in the identity.
-pub(super) const FORMAT: u16 = 2;
+pub const FORMAT: u16 = 2;
 pub(super) const FORMAT_OLDEST: u16 = 1;
 /// The name of a checkpoint until it is complete.
 pub(super) const UNFINISHED: &str = "checkpoint.tmp";
@@ -66,7 +66,7 @@ impl Kind {
         }
     }
 
-    pub(super) fn name(self, first: Seq) -> String {
+    pub fn name(self, first: Seq) -> String {
         format!("{}{:016x}", self.prefix(), first.0)
     }
 
@@ -84,10 +84,10 @@ impl Kind {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
-    pub(super) kind: Kind,
-    pub(super) version: u16,
-    pub(super) owner: Owner,
-    pub(super) first: Seq,
+    pub kind: Kind,
+    pub version: u16,
+    pub owner: Owner,
+    pub first: Seq,
 }
 
 impl Header {
@@ -95,7 +95,7 @@ impl Header {
         Self { kind, version: FORMAT, owner, first }
     }
 
-    pub(super) fn encode(&self) -> Vec<u8> {
+    pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(HEADER_SIZE);
         let Owner { cluster, node, slots } = self.owner;
         let body = Body::of(&mut out).rest(&self.kind.magic()).u16(self.version);

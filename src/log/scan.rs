@@ -160,7 +160,7 @@ pub struct Progress {
 pub(super) type Visit<'a, D> = dyn FnMut(&mut D, Entry<'_>) -> Result<(), DiskError> + 'a;
 
 #[derive(Debug)]
-pub(super) struct Files<F> {
+pub struct Files<F> {
     /// Entries that the newest checkpoint covers are passed on too.
     pub(super) all: bool,
     pub(super) checkpoints: Vec<Source<F>>,
@@ -176,7 +176,7 @@ pub(super) struct Source<F> {
 
 impl<F> Files<F> {
     /// The newest checkpoint and the segments after it, or with `all` every file.
-    pub(super) fn of(names: &[String], all: bool) -> Self {
+    pub fn of(names: &[String], all: bool) -> Self {
         let of = |wanted, from: Seq| {
             let ours = names.iter().filter_map(|name| Kind::of(name));
             let firsts = ours.filter(|(kind, first)| *kind == wanted && *first >= from);
@@ -200,8 +200,8 @@ impl<F> Files<F> {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Scan {
-    pub(super) findings: Vec<Finding>,
+pub struct Scan {
+    pub findings: Vec<Finding>,
     pub(super) findings_more: u64,
     pub(super) cut: Option<Cut>,
     /// Where the log begins to count: the start of the checkpoint, or 1.
@@ -217,14 +217,14 @@ pub(super) struct Scan {
     /// A checkpoint is the one that a restore wrote.
     pub(super) restored: bool,
     pub(super) frames: u64,
-    pub(super) entries: u64,
+    pub entries: u64,
     pub(super) bytes: u64,
 }
 
 impl Scan {
     /// Reads `files` of `owner`. Frames that the newest checkpoint covers are checked, but passed
     /// on only with [`Files::all`].
-    pub(super) fn run<D: Disk>(
+    pub fn run<D: Disk>(
         disk: &mut D,
         owner: Owner,
         files: &mut Files<D::File>,

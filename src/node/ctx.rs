@@ -1,7 +1,6 @@
 //! What databases 0 and 1 act on: time, chance, this replica and the other members.
 
 use crate::{
-    log::Batch,
     node::{peers::Peers, replica::Replica},
     wire::Frame,
 };
@@ -10,6 +9,7 @@ use base::{
     rng::Rng,
     time::Now,
 };
+use log::Batch;
 
 /// What a handler may change besides the database that it belongs to.
 #[derive(Debug)]

@@ -3,7 +3,6 @@
 
 use crate::{
     conn::Wait,
-    log::{Batch, Disk, Entry, History, Loss, Opened, Seq},
     node::{
         LinkId, Node,
         links::{End, Side},
@@ -22,6 +21,7 @@ use base::{
     record::NodeId,
     time::Now,
 };
+use log::{Batch, Disk, Entry, History, Loss, Opened, Seq};
 
 /// A batch of entries for the log.
 #[derive(Debug)]

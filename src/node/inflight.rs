@@ -9,11 +9,9 @@
 
 use std::collections::VecDeque;
 
-use crate::{
-    log::Batch,
-    node::votes::{Quorums, Votes},
-};
+use crate::node::votes::{Quorums, Votes};
 use base::record::NodeId;
+use log::Batch;
 
 /// Numbers of writes rise.
 pub(crate) type Number = u64;

@@ -1,6 +1,6 @@
 //! What a node that has lost data says about it, and what it waits for.
 
-use crate::log::Batch;
+use log::Batch;
 
 /// Why a node does not vote. The numbers are those of the peer protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

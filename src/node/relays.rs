@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, VecDeque};
 
 use crate::{
     command::op::{Answer, Op},
-    log::Batch,
     node::paxos::request::ReplyTo,
 };
 use base::{buffer::ShortBytes, record::NodeId, time::Instant};
+use log::Batch;
 
 /// Forwarded requests have lower ids.
 pub(crate) const FIRST_ID: u64 = 3 << 62;

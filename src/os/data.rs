@@ -11,14 +11,14 @@ use tracing::{info, warn};
 use super::{directory::Directory, log_end::LogEnd};
 use crate::{
     config::Fsync,
-    log::{
-        self, Appender, Cut, Disk as _, DiskError, Entry, Home, Loss, Mode, OpenError, Opened,
-        Progress, Report, RunInfo,
-    },
     node::{Found, Node},
     tls::TlsError,
 };
 use base::{members::Members, time::Now};
+use log::{
+    Appender, Cut, Disk as _, DiskError, Entry, Home, Loss, Mode, OpenError, Opened, Progress,
+    Report, RunInfo,
+};
 
 /// A longer boot id is cut.
 const BOOT_SIZE_MAX: usize = 64;

@@ -9,7 +9,7 @@ use std::{
 };
 
 use super::{page_cache::Cached, room::Room};
-use crate::log::{Disk, DiskError};
+use log::{Disk, DiskError};
 
 /// The process that holds this file's lock owns the directory. The file is never removed: a lock on a
 /// removed file would keep nobody out.

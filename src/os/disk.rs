@@ -37,11 +37,11 @@ use super::{
 };
 use crate::{
     config::Fsync,
-    log::{self, Appender, Batch, CheckpointWriter, DiskError, Seq},
     node::{Append, ImagePart, Measured},
     turn::{Appended, Storage},
 };
 use base::members::Map;
+use log::{Appender, Batch, CheckpointWriter, DiskError, Seq};
 
 /// Parts of a checkpoint under way: enough that the thread never waits for the loop.
 const IMAGE_PARTS_MAX: usize = 8;
@@ -341,8 +341,8 @@ mod tests {
     use mio::{Events, Poll, Token};
 
     use super::*;
-    use crate::log::{Entry, Home, Mode, Opened};
     use base::record::NodeId;
+    use log::{Entry, Home, Mode, Opened};
 
     fn open(path: &std::path::Path) -> (Directory, Opened<Directory>, u64) {
         let mut directory = Directory::own(path).expect("it is ours");

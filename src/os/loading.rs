@@ -126,7 +126,7 @@ const fn percent(bytes: u64, total: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::log::Progress;
+    use log::Progress;
 
     #[test]
     fn info_tells_how_far_it_is() {

@@ -22,7 +22,7 @@ use std::{
 use rustix::fs::{Mode, OFlags};
 use tracing::warn;
 
-use crate::log::{Extent, Seq};
+use log::{Extent, Seq};
 
 const MEMORY: &str = "/dev/shm";
 const PREFIX: &str = "quorate-";

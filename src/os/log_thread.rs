@@ -28,9 +28,9 @@ use super::{
 };
 use crate::{
     config::Fsync,
-    log::{self, Appender, Batch, Disk as _, DiskError},
     node::{Append, Histogram},
 };
+use log::{Appender, Batch, Disk as _, DiskError};
 
 /// How often `everysec` syncs.
 const SYNC_EVERY: Duration = Duration::from_secs(1);

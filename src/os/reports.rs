@@ -3,7 +3,7 @@
 use std::{sync::mpsc::Sender, thread};
 
 use super::stop::Stopper;
-use crate::log::{Batch, DiskError, Seq};
+use log::{Batch, DiskError, Seq};
 
 /// What a thread reports to the loop.
 #[derive(Debug)]

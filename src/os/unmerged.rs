@@ -10,7 +10,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::log::DiskError;
+use log::DiskError;
 
 #[derive(Debug)]
 pub(super) struct UnmergedFile {

@@ -9,7 +9,7 @@ use std::{
 };
 
 use base::record::{Db, NodeId, Version};
-use quorate::log::Entry;
+use log::Entry;
 use serde_json::{Value as Json, json};
 
 use super::{

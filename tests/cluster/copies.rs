@@ -9,7 +9,7 @@ use std::{
     thread,
 };
 
-use quorate::log::Entry;
+use log::Entry;
 
 use super::{
     common::{Client, Nodes, Outcome, free_ports, quorate, wait_for_strong, wait_until},

@@ -9,10 +9,12 @@ use base::{
     record::{Db, KEY_SIZE_MAX, NodeId, Record, VALUE_SIZE_MAX, Version},
     rng::Rng,
 };
-use quorate::{
+use log::{
+    Entry,
     archive::{Reader, Writer},
+};
+use quorate::{
     fuzzing,
-    log::Entry,
     rdb::{self, Content},
 };
 

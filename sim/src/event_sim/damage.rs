@@ -3,10 +3,8 @@
 
 use super::disk::Drive;
 use crate::chance::Chance;
-use quorate::log::{
-    self, Disk as _, Home, Mode,
-    memory::{Fate, MemoryDisk, Misdirection},
-};
+use log::{Disk as _, Home, Mode};
+use memory_disk::{Fate, MemoryDisk, Misdirection};
 use std::collections::BTreeMap;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -17,7 +15,7 @@ const TWINS_SOUGHT: u32 = 4;
 const SEGMENT: &str = "log-";
 const CHECKPOINT: &str = "checkpoint-";
 
-/// A frame of a segment, in the format that [`quorate::log`] documents.
+/// A frame of a segment, in the format that [`log`] documents.
 #[derive(Clone, Copy)]
 struct Frame {
     start: usize,

@@ -10,14 +10,12 @@ use base::{
     members::{Map, Members},
     record::Db,
 };
-use quorate::{
-    log::{
-        self, Appender, Batch, CheckpointWriter, Disk as _, DiskError, Entry, Extent, Home, Loss,
-        Mode, OpenError, RunInfo, Seq,
-        memory::{Fate, MemoryDisk, Trouble},
-    },
-    node::{Append, Found, Node, NodeConfig},
+use log::{
+    Appender, Batch, CheckpointWriter, Disk as _, DiskError, Entry, Extent, Home, Loss, Mode,
+    OpenError, RunInfo, Seq,
 };
+use memory_disk::{Fate, MemoryDisk, Trouble};
+use quorate::node::{Append, Found, Node, NodeConfig};
 use std::collections::VecDeque;
 
 mod storage;

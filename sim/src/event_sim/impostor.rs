@@ -10,8 +10,9 @@ use base::{
     probe::{claims::take_heard, take_reached},
     record::{Ballot, Db, NodeId, Record, Version},
 };
+use log::{Entry, Home, Mode};
+use memory_disk::MemoryDisk;
 use quorate::{
-    log::{self, Entry, Home, Mode, memory::MemoryDisk},
     node::{Addresses, LinkId, Node, Origin, Proof},
     turn::{Transport, finish_turn},
 };

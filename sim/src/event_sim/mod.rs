@@ -27,11 +27,9 @@ use ending::COMPARE_MS;
 use host::Host;
 use impostor::Impostor;
 use members::Roster;
+use memory_disk::MemoryDisk;
 use net::{Call, Caller, Event, Net, Owner, PROBES};
-use quorate::{
-    log::memory::MemoryDisk,
-    node::{Addresses, Node},
-};
+use quorate::node::{Addresses, Node};
 use std::{
     collections::BTreeMap,
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},

@@ -1,7 +1,7 @@
 //! Disks with the data of a backup, as `quorate restore` makes them.
 
 use base::record::{Ballot, Db, NodeId, Record, Version};
-use quorate::log::{self, Entry};
+use log::Entry;
 
 use super::World;
 use crate::{case::BackupRecord, node_config::EPOCH_MS};

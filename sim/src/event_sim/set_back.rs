@@ -1,7 +1,7 @@
 //! A disk that is set back to an earlier snapshot, while the other nodes run on.
 
 use base::record::NodeId;
-use quorate::log::{self, memory::MemoryDisk};
+use memory_disk::MemoryDisk;
 
 use super::World;
 use crate::case::FaultClass;

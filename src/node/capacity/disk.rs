@@ -8,7 +8,6 @@
 //! replaces. So the data may grow only as far as one still fits.
 
 use crate::{
-    log::ENTRY_HEAD_SIZE,
     node::{LinkId, Node},
     store::Store,
 };
@@ -16,6 +15,7 @@ use base::{
     record::Db,
     time::{Instant, Millis, Now},
 };
+use log::ENTRY_HEAD_SIZE;
 
 /// Writes that were under way when the disk stalled have arrived after this.
 const SETTLING: Millis = Millis(1000);

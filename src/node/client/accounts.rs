@@ -9,7 +9,6 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::{
     acl::{DEFAULT_USER, Login, PasswordHash, Passwords, User, Users},
-    log::Loss,
     node::{
         Found, LinkId, Node, Proof,
         client::{
@@ -24,6 +23,7 @@ use base::{
     record::{Db, Record, Version},
     time::{Instant, Millis, Now},
 };
+use log::Loss;
 
 /// How long the answer to a wrong password takes. A connection has one at a time.
 pub(crate) const GUESS_PAUSE: Millis = Millis(250);

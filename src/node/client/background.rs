@@ -10,7 +10,6 @@ use std::collections::VecDeque;
 use crate::{
     command::op::{Absence, Action, Op},
     conn::Ticket,
-    log::Batch,
     node::{
         LinkId, Node,
         client::{fan_out::Join, local::Way},
@@ -18,6 +17,7 @@ use crate::{
     },
 };
 use base::{proto::Args, record::Db, time::Now};
+use log::Batch;
 
 /// Operations in a slice of a command on many keys: about a millisecond of work.
 pub(crate) const OPS_PER_SLICE: usize = 256;

@@ -10,7 +10,6 @@ use crate::{
         script::{self, Hash, KnownScript},
     },
     conn::{Done, Ticket},
-    log::Batch,
     node::{
         capacity::disk::Fullness,
         client::{
@@ -25,6 +24,7 @@ use base::{
     proto::{Style, reply::ReplyWriter},
     record::Db,
 };
+use log::Batch;
 
 /// What a recognized script may do to its key.
 const OF_KNOWN_SCRIPTS: [&str; 5] = ["del", "get", "incrby", "pexpire", "set"];

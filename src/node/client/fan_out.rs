@@ -13,7 +13,6 @@ use crate::{
         op::{Absence, Answer},
     },
     conn::{Ticket, Watched},
-    log::Batch,
     node::{
         LinkId,
         paxos::request::{IN_DOUBT, WHOLE},
@@ -27,6 +26,7 @@ use base::{
     record::Db,
     time::Instant,
 };
+use log::Batch;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Join {

@@ -5,7 +5,6 @@ use std::{collections::BTreeMap, fmt::Write as _};
 
 use crate::{
     conn::Ticket,
-    log::Batch,
     node::{LinkId, Node},
     wire::{COPIED, Frame, SILENT, TOMBSTONE},
 };
@@ -14,6 +13,7 @@ use base::{
     slot::Slot,
     time::{Instant, Millis, Now},
 };
+use log::Batch;
 
 /// How long members have to answer.
 const PATIENCE: Millis = Millis(1000);

@@ -9,7 +9,6 @@ use crate::{
         op::{Action, Answer, Condition, Op, SetReply},
     },
     conn::{Done, Host as _, Wait},
-    log::Batch,
     node::{
         client::{
             background::{Job, Kind, Many, OPS_PER_SLICE},
@@ -29,6 +28,7 @@ use base::{
     proto::{Args, reply::ReplyWriter},
     record::{Db, VALUE_SIZE_MAX},
 };
+use log::Batch;
 
 /// A value of this size is sent from the store. Copying a shorter one takes less than the system call of its own that
 /// it would need in a pipeline.

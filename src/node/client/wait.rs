@@ -12,7 +12,6 @@
 use crate::{
     command::op::Answer,
     conn::Ticket,
-    log::Batch,
     node::{LinkId, Node, client::state::Wrote, links::End, peers::Peers},
 };
 use base::{
@@ -20,6 +19,7 @@ use base::{
     record::NodeId,
     time::{Instant, Millis, Now},
 };
+use log::Batch;
 
 const NOT_SYNCED: &str = "ERR WAITAOF cannot count other nodes with --fsync everysec, which acknowledges writes \
     before they are on disk; start the nodes with --fsync always";

@@ -1,7 +1,6 @@
 //! How the next map is chosen: one instance of Paxos for each epoch (M1).
 
 use crate::{
-    log::Batch,
     node::{Node, peers::inbound::Hangup, votes::Votes},
     wire::Frame,
 };
@@ -11,6 +10,7 @@ use base::{
     record::{Ballot, NodeId},
     time::Now,
 };
+use log::Batch;
 
 /// One phase of the coordinator's attempt.
 #[derive(Clone, Debug, Hash)]

@@ -8,7 +8,6 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    log::{Batch, Entry},
     node::{
         Node,
         driver::Action,
@@ -21,6 +20,7 @@ use base::{
     record::{Ballot, NodeId},
     time::{Instant, Now},
 };
+use log::{Batch, Entry};
 
 mod adopt;
 mod choice;

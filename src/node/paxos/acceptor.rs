@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 
 use prefetch_index::prefetch_index;
 
-use crate::log::Entry;
 use base::{
     probe::{Mutant, planted},
     record::Ballot,
     slot::{Slot, SlotSet},
 };
+use log::Entry;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Acceptor {

@@ -16,7 +16,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
-    log::Batch,
     node::{
         paxos::undecided::Undecided,
         votes::{Quorums, Votes},
@@ -28,6 +27,7 @@ use base::{
     slot::{Slot, SlotSet},
     time::Instant,
 };
+use log::Batch;
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Campaign {

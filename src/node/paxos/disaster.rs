@@ -13,7 +13,6 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    log::Batch,
     node::{
         ctx::Ctx,
         loss::NotVoting,
@@ -28,6 +27,7 @@ use base::{
     record::{Ballot, NodeId},
     slot::SlotSet,
 };
+use log::Batch;
 
 /// By how much a start raises all ballots. Ballots that no disk has may have been promised and
 /// used, and clients have seen versions of theirs, which must not be assigned again. There were

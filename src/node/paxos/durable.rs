@@ -1,14 +1,12 @@
 //! What database 0 keeps in the log besides records.
 
-use crate::{
-    log::Entry,
-    node::{ctx::Ctx, paxos::Paxos},
-};
+use crate::node::{ctx::Ctx, paxos::Paxos};
 use base::{
     probe::{Mutant, planted},
     record::Db,
     slot::{Slot, SlotSet},
 };
+use log::Entry;
 
 impl Paxos {
     /// Replays an entry of the log or of a checkpoint.

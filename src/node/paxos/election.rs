@@ -6,7 +6,6 @@
 //! member promises a higher ballot to whoever asks.
 
 use crate::{
-    log::Batch,
     node::{
         ctx::Ctx,
         paxos::{
@@ -23,6 +22,7 @@ use base::{
     slot::SlotSet,
     time::Millis,
 };
+use log::Batch;
 
 /// With more writes in flight than this, only those undecided keys are re-proposed that clients ask
 /// for.

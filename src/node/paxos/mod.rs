@@ -13,7 +13,6 @@
 
 use crate::{
     command::op::Answer,
-    log::Batch,
     lua::Engine,
     node::{
         admin::count::Count,
@@ -51,6 +50,7 @@ use base::{
     slot::SlotSet,
     time::{Earliest, Instant, Millis, Now},
 };
+use log::Batch;
 use std::collections::BTreeMap;
 
 pub(crate) mod acceptor;

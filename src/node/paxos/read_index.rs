@@ -11,7 +11,6 @@ use std::collections::BTreeMap;
 use crate::{
     command::op::{Action, Answer, Held, Op},
     conn::Ticket,
-    log::Batch,
     node::{
         Ctx, LinkId, Paxos,
         inflight::Number,
@@ -33,6 +32,7 @@ use base::{
     slot::SlotSet,
     time::Instant,
 };
+use log::Batch;
 
 /// Reads for which memory is kept when none waits.
 const READS_KEPT: usize = 1024;

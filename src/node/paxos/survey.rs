@@ -13,7 +13,6 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    log::Batch,
     node::{
         ctx::Ctx,
         paxos::{Paxos, repair::push_if_room},
@@ -32,6 +31,7 @@ use base::{
     slot::SlotSet,
     time::{Instant, Millis},
 };
+use log::Batch;
 
 /// Surveys are so much more frequent while tombstones wait to be removed.
 const TOMBSTONE_SPEED: u64 = 10;

@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    log::Batch,
     node::{ctx::Ctx, paxos::Paxos, votes::Votes},
     wire::Frame,
 };
@@ -15,6 +14,7 @@ use base::{
     record::{Ballot, NodeId},
     slot::SlotSet,
 };
+use log::Batch;
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct SlotSync {

@@ -11,15 +11,13 @@
 //! Data from a backup may be on a minority of the disks, where a majority could miss it. If any member
 //! has such data, the cluster forms by a merge of all disks, as in a disaster recovery start.
 
-use crate::{
-    log::{Batch, Loss},
-    wire,
-};
+use crate::wire;
 use base::{
     members::Members,
     probe::{Mutant, planted},
     record::NodeId,
 };
+use log::{Batch, Loss};
 
 /// What this node knows about the forming of its cluster.
 #[derive(Clone, Debug, Hash)]

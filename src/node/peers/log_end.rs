@@ -9,7 +9,6 @@
 //! client just before it failed, without having told any peer about the last frames.
 
 use crate::{
-    log::{Batch, Entry, History, Seq, Shortfall},
     node::{
         LinkId, Node,
         loss::{LostData, NotVoting},
@@ -22,6 +21,7 @@ use base::{
     record::NodeId,
     time::{Instant, Millis, Now},
 };
+use log::{Batch, Entry, History, Seq, Shortfall};
 use std::{
     collections::BTreeMap,
     hash::{Hash, Hasher},

@@ -6,7 +6,6 @@
 
 use crate::{
     command::op::Answer,
-    log::{Batch, Seq},
     node::{
         LinkId,
         client::admission::UsersTold,
@@ -34,6 +33,7 @@ use base::{
     slot::SlotSet,
     time::{Instant, Millis, Now},
 };
+use log::{Batch, Seq};
 use std::{
     collections::{BTreeMap, VecDeque},
     hash::{Hash, Hasher},

@@ -5,7 +5,6 @@
 //! of a member that runs elsewhere. The first ends when such a quorum turns up, the second never.
 
 use crate::{
-    log::Entry,
     node::{
         LinkId, Node,
         peers::{Peer, inbound::Hangup, service::Service},
@@ -19,6 +18,7 @@ use base::{
     record::NodeId,
     time::Now,
 };
+use log::Entry;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Standing {

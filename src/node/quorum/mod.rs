@@ -24,7 +24,6 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
     command::op::{Answer, Op},
-    log::Batch,
     node::{
         chains::Chains,
         ctx::Ctx,
@@ -49,6 +48,7 @@ use base::{
     record::{Db, NodeId, Version},
     time::Instant,
 };
+use log::Batch;
 
 mod decide;
 mod questions;

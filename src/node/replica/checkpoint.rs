@@ -5,15 +5,13 @@
 //! gives the rest, for records are merged by version. So no copy or pause is needed: a slice takes a
 //! fraction of a millisecond, and waits until the disk has room.
 
-use crate::{
-    log::{Batch, Entry},
-    store::{PageCursor, Store},
-};
+use crate::store::{PageCursor, Store};
 use base::{
     record::Db,
     slot::Slot,
     time::{Millis, Now},
 };
+use log::{Batch, Entry};
 
 /// Slots that one slice looks at, for empty ones cost time, too.
 const SLOTS_PER_SLICE: u32 = 1024;

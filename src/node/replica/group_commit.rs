@@ -14,16 +14,14 @@ use std::hash::{Hash, Hasher};
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::{
-    log::{Batch, Entry, PAYLOAD_SIZE_MAX, Seq},
-    wire,
-};
+use crate::wire;
 use base::{
     members::ClusterIdentity,
     probe::{Hook, Mutant, claims, planted, reached},
     record::{Ballot, Db, NodeId, Version},
     slot::SlotSet,
 };
+use log::{Batch, Entry, PAYLOAD_SIZE_MAX, Seq};
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct GroupCommit {
     /// The batch that grows.

@@ -9,11 +9,9 @@
 //! This file has the durable state, and says which records are taken and removed. Users are never
 //! covered: their tombstones are few, and wait for all members.
 
-use crate::{
-    log::Entry,
-    node::{replica::watermark::Watermark, votes::Votes},
-};
+use crate::node::{replica::watermark::Watermark, votes::Votes};
 use base::record::{Db, NodeId, Version};
+use log::Entry;
 
 /// The databases whose tombstones a horizon removes.
 pub(crate) const COVERED: [Db; 2] = [Db::QUORUM, Db::EVENTUAL];

@@ -9,7 +9,6 @@
 //! the clocks catch up in the end. Wrong clocks are found by [`crate::node::peers::clock`].
 
 use crate::{
-    log::Entry,
     node::replica::{
         group_commit::GroupCommit,
         horizon::{Horizon, Taken},
@@ -24,6 +23,7 @@ use base::{
     slot::Slot,
     time::{Instant, Millis, Now},
 };
+use log::Entry;
 
 pub(crate) mod catch_up;
 pub(crate) mod checkpoint;

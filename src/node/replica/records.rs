@@ -4,16 +4,14 @@
 //! whole entries as in the log, and says where the next one begins. If the table of a slot has moved its
 //! records since, the slot begins again.
 
-use crate::{
-    log::Entry,
-    store::{PageCursor, Store},
-};
+use crate::store::{PageCursor, Store};
 use base::{
     probe::{Hook, reached},
     proto::reply::ReplyWriter,
     record::{Db, Version},
     slot::Slot,
 };
+use log::Entry;
 
 /// Bytes after which a page ends.
 const SIZE: usize = 256 * 1024;

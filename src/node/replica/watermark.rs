@@ -10,11 +10,11 @@
 //! they hold. In every incarnation a node promises nothing before that, and before it has passed on what
 //! it got: an earlier incarnation may have sent versions that its own disk never had.
 
-use crate::log::Batch;
 use base::{
     probe::{Mutant, planted},
     record::{NodeId, Version},
 };
+use log::Batch;
 use std::{
     collections::VecDeque,
     hash::{Hash, Hasher},

@@ -8,7 +8,8 @@ use base::{
     members::{Map, Member, MemberAddress, Members, Stage},
     record::{Ballot, NodeId},
 };
-use quorate::{log::Home, node::Node};
+use log::Home;
+use quorate::node::Node;
 
 use super::World;
 use crate::{

@@ -9,7 +9,6 @@ use crate::{
         batch::Call,
         op::{Action, Effect, Held, Op},
     },
-    log::Batch,
     lua::Engine,
     node::{
         ctx::Ctx,
@@ -22,6 +21,7 @@ use base::{
     probe::{Hook, reached},
     record::{Db, Record, Version},
 };
+use log::Batch;
 
 impl Paxos {
     /// Whether [`Paxos::execute_alone`] may be used, for any key.

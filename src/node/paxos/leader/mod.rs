@@ -268,7 +268,7 @@ impl Leader {
         }
     }
 
-    pub(crate) fn on_durable(&mut self, batch: crate::log::Batch) {
+    pub(crate) fn on_durable(&mut self, batch: log::Batch) {
         self.reads.on_durable(batch);
         while let Some((number, write)) = self.inflight.next_durable(batch) {
             self.commit(number, write);
@@ -457,7 +457,7 @@ fn current<'s>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::log::Batch;
+    use log::Batch;
 
     /// Only in a decided slot may a member be told that its copies count as accepted.
     #[test]

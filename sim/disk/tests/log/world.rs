@@ -1,10 +1,8 @@
 //! A scripted run on a disk, which checks what comes back: every entry that was synced, then
 //! perhaps more of what was appended, in order and without gaps, and nothing else.
 
-use quorate::log::{
-    Appender, CheckpointWriter, Disk as _, Mode, OpenError, Seq,
-    memory::{Fate, MemoryDisk, Misdirection},
-};
+use log::{Appender, CheckpointWriter, Disk as _, Mode, OpenError, Seq};
+use quorate_disk::{Fate, MemoryDisk, Misdirection};
 
 use super::{Replayed, entry, replay};
 

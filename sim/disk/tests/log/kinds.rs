@@ -1,13 +1,9 @@
 //! Entries of all kinds, across incarnations, checkpoints, repairs and backups; and directories
 //! that an older version wrote.
 
-use super::{
-    super::{
-        CheckpointWriter, Entry, Mode, OpenError, Opened, Seq, Verified, backup, open, verify,
-    },
-    MemoryDisk, entry, home, number,
-};
+use super::{MemoryDisk, entry, home, number};
 use base::record::{Ballot, Db, NodeId, Version};
+use log::{CheckpointWriter, Entry, Mode, OpenError, Opened, Seq, Verified, backup, open, verify};
 
 /// Entries as bytes, one each.
 type Encoded = Vec<Vec<u8>>;

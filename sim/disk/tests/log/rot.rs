@@ -1,11 +1,8 @@
 //! Bits rot in files that were synced long ago: never a wrong entry, never a shorter log below a
 //! mark; and what a repair can save.
 
-use quorate::log::{
-    Fault, Mode, OpenError, Seq,
-    memory::{Fate, MemoryDisk, Trouble},
-    recovered, verify,
-};
+use log::{Fault, Mode, OpenError, Seq, recovered, verify};
+use quorate_disk::{Fate, MemoryDisk, Trouble};
 
 use super::{
     Replayed, number, reopen, replay,
@@ -23,7 +20,7 @@ fn played(script: usize) -> (World, MemoryDisk) {
 }
 
 fn files(disk: &MemoryDisk) -> Vec<(String, Vec<u8>)> {
-    let mut names = quorate::log::Disk::names(&mut disk.clone()).expect("healthy");
+    let mut names = log::Disk::names(&mut disk.clone()).expect("healthy");
     names.retain(|name| name != "identity.tmp");
     let bytes = |name: String| {
         let bytes = disk.bytes(&name).expect("listed").to_vec();
@@ -186,7 +183,7 @@ fn a_repair_without_damage_changes_nothing() {
 
 #[test]
 fn a_lost_identity_can_be_repaired() {
-    use quorate::log::Disk;
+    use log::Disk;
     let (world, mut disk) = played(1);
     disk.remove("identity").expect("healthy");
     let Err(OpenError::Damage(findings)) = replay(&mut disk, &Mode::Normal) else {
@@ -202,7 +199,7 @@ fn a_lost_identity_can_be_repaired() {
 
 #[test]
 fn missing_segments_are_damage() {
-    use quorate::log::Disk;
+    use log::Disk;
     for script in [0, 2] {
         let (_, disk) = played(script);
         let names = files(&disk).into_iter().map(|(name, _)| name);

@@ -1,13 +1,18 @@
-//! The log on a disk in memory. `tests/log` tries every crash and every damage.
+//! The log on a disk in memory: without faults, with a crash at every change, and with damage at every byte.
 
-use super::{Appender, memory::MemoryDisk};
-use sample::{entry, home, number, reopen, replay};
+use log::Appender;
+use quorate_disk::MemoryDisk;
+use sample::{Replayed, entry, home, number, reopen, replay};
 
 mod basic;
 mod boot;
+mod crash;
 mod kinds;
+mod misdirected;
 mod padding;
+mod rot;
 mod sample;
+mod world;
 
 /// Appends entry `number` of incarnation 1.
 fn put(appender: &mut Appender<MemoryDisk>, disk: &mut MemoryDisk, number: u64, rotate: bool) {

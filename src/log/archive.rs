@@ -10,7 +10,7 @@
 //!             checksum  u64      xxh3 of the block, seeded with that of the block or header before it
 //! ```
 //! Integers are little-endian. The chain of checksums finds blocks that are missing, swapped or of
-//! another backup. Format 1 is a checkpoint without an owner, which [`crate::log::verify`] reads.
+//! another backup. Format 1 is a checkpoint without an owner, which [`crate::verify`] reads.
 
 use std::{
     fmt::Display,
@@ -20,7 +20,7 @@ use std::{
 use lz4_flex::block::{compress, decompress_into, get_maximum_output_size};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use crate::log::Entry;
+use crate::Entry;
 use base::record::{
     RECORD_SIZE_MAX,
     fields::{Body, Fields},
@@ -80,7 +80,7 @@ impl<W: Write> Writer<W> {
         self.write_block(entries.len(), &compress(&entries))
     }
 
-    pub(crate) fn write_block(&mut self, size: usize, payload: &[u8]) -> io::Result<()> {
+    pub fn write_block(&mut self, size: usize, payload: &[u8]) -> io::Result<()> {
         let mut block = Vec::with_capacity(HEAD_SIZE + payload.len() + CHECKSUM_SIZE);
         Body::of(&mut block).u32(size as u32).u32(payload.len() as u32).rest(payload);
         self.checksum = xxh3_64_with_seed(&block, self.checksum);

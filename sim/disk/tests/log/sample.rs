@@ -1,7 +1,8 @@
 //! Numbered entries, and a start that returns their numbers. `tests/log` uses them too.
 
-use crate::log::{Entry, Home, Mode, OpenError, Opened, memory::MemoryDisk, open};
 use base::record::{Db, NodeId, Record, Version};
+use log::{Entry, Home, Mode, OpenError, Opened, open};
+use quorate_disk::MemoryDisk;
 
 /// Whose directory it is, in all tests.
 pub(super) fn home() -> Home {

@@ -1,15 +1,13 @@
 //! Without faults: what was written comes back, in order, once; and who may open what.
 
-use super::{
-    super::{
-        CheckpointWriter, Disk, DiskError, Entry, Fault, Home, Mode, OpenError, Owner, Seq, backup,
-        header::{FORMAT, Header, Kind},
-        open, verify,
-    },
-    MemoryDisk, entry, home, number, put, reopen, replay,
-};
-use crate::log::memory::MemoryFile;
+use super::{MemoryDisk, entry, home, number, put, reopen, replay};
 use base::record::NodeId;
+use log::{
+    CheckpointWriter, Disk, DiskError, Entry, Fault, Home, Mode, OpenError, Owner, Seq, backup,
+    header::{FORMAT, Header, Kind},
+    open, verify,
+};
+use quorate_disk::MemoryFile;
 
 #[test]
 fn entries_come_back_across_incarnations_segments_and_checkpoints() {

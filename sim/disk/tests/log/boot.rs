@@ -1,10 +1,11 @@
 //! What may be lost of an incarnation that acknowledged writes before they were synced.
 
 use super::{entry, home};
-use crate::log::{
-    Disk as _, Extent, History, Loss, Mode, OpenError, RunInfo, Seq, Shortfall, ended,
-    memory::MemoryDisk, open_with, recovered, renumbered,
+use log::{
+    Disk as _, Extent, History, Loss, Mode, OpenError, RunInfo, Seq, Shortfall, ended, open_with,
+    recovered, renumbered,
 };
+use quorate_disk::MemoryDisk;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Runs an incarnation that writes something. Returns whether its start says that data was lost.

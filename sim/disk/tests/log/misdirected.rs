@@ -2,12 +2,12 @@
 //! a
 //! shorter log below a mark that is left.
 
-use quorate::log::{
+use log::{
     Disk, Entry, Mode, OpenError, Seq,
     frame::{FRAME_HEAD_SIZE, FrameHead},
     header::{HEADER_SIZE, Header, Kind},
-    memory::{Fate, MemoryDisk, Misdirection},
 };
+use quorate_disk::{Fate, MemoryDisk, Misdirection};
 
 use super::{
     Replayed, number, reopen, replay,

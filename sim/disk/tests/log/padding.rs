@@ -1,14 +1,12 @@
 //! Zeros behind the last frame.
 
-use super::{
-    super::{
-        Disk as _, Entry, Seq,
-        header::Kind,
-        memory::MemoryDisk,
-        scan::{Files, Scan},
-    },
-    put, reopen,
+use super::{put, reopen};
+use log::{
+    Disk as _, Entry, Seq,
+    header::Kind,
+    scan::{Files, Scan},
 };
+use quorate_disk::MemoryDisk;
 
 /// A log of 600 frames, and how often its file has grown.
 fn written(padding: u64, closed: bool) -> (MemoryDisk, usize) {

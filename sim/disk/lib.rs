@@ -18,7 +18,7 @@ use std::{
     fmt::Display,
 };
 
-use super::disk::{Disk, DiskError};
+use log::{Disk, DiskError};
 
 /// A disk writes these many bytes as one, or tears them.
 pub const SECTOR_SIZE: usize = 512;

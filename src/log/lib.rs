@@ -1,7 +1,8 @@
 //! The log and its checkpoints: what a replica must not forget, in files.
 //!
-//! All of this works on a [`Disk`] that is handed in, so the same code runs on a real directory and
-//! on a simulated one.
+//! This crate owns frames, segments, checkpoints, the identity of a directory, and the format of backups
+//! ([`archive`]). It knows no command and no peer. It works on a [`Disk`] that is handed in, so the same
+//! code runs on a real directory and on a simulated one.
 //!
 //! ```text
 //!   identity                         whose directory it is, and in which incarnation
@@ -29,6 +30,7 @@
 #![deny(clippy::indexing_slicing)]
 
 mod append;
+pub mod archive;
 mod checkpoint;
 mod disk;
 mod entry;
@@ -38,9 +40,9 @@ pub mod header;
 mod history;
 mod identity;
 mod loss;
-pub mod memory;
 mod recover;
-mod scan;
+// The tests in `sim/disk` change a file in the middle of a scan.
+pub mod scan;
 mod verify;
 
 /// The number of a batch of entries, which becomes durable as a whole. Each incarnation counts from
@@ -60,6 +62,3 @@ pub use loss::ended;
 pub use recover::{Mode, OpenError, Opened, Report, Salvaged, open, open_with};
 pub use scan::{Cut, Fault, Finding, Progress};
 pub use verify::{Verified, backup, verify, verify_with};
-
-#[cfg(test)]
-mod tests;

@@ -1,10 +1,8 @@
 //! Crashes at every change of the disk, with everything that may then be lost; and again during the
 //! start that follows.
 
-use quorate::log::{
-    Mode, OpenError,
-    memory::{Fate, MemoryDisk, Trouble},
-};
+use log::{Mode, OpenError};
+use quorate_disk::{Fate, MemoryDisk, Trouble};
 
 use super::{
     entry, reopen, replay,
