@@ -19,12 +19,12 @@ use std::{collections::VecDeque, fmt, ops::Range};
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::store::{PageCursor, Store};
 use base::{
     probe::{Mutant, planted},
     record::{Db, Version},
     slot::Slot,
 };
+use data::store::{PageCursor, Store};
 use log::Entry;
 
 /// A range ends with the slot in which its first node has shown this many bytes. Each node sends up to

@@ -96,19 +96,13 @@
 //! | horizon | the same among the members that stayed while others were away for long |
 //! | hook, planted bug | a place that simulations must pass; a bug that they must find |
 
-pub mod acl;
 pub mod backup;
-pub mod check;
-pub mod command;
 pub mod config;
 pub mod conn;
 pub mod explore;
 pub mod fuzzing;
-pub mod lua;
 pub mod node;
 pub mod os;
-pub mod rdb;
-pub mod store;
 pub mod text_file;
 pub mod tls;
 pub mod turn;

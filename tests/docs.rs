@@ -4,10 +4,8 @@
 //! `UPDATE_DOCS=1 cargo test --test docs` updates both. Review the difference.
 
 use base::time::Millis;
-use quorate::{
-    command::{parameters, spec::Group, table::TABLE},
-    fuzzing::cluster::{Cluster, Setup},
-};
+use data::command::{parameters, spec::Group, table::TABLE};
+use quorate::fuzzing::cluster::{Cluster, Setup};
 use std::{
     collections::BTreeSet,
     env,

@@ -3,8 +3,9 @@
 use std::cell::Cell;
 
 use base::{limits::Limits, time::Millis};
+use data::lua::Engine;
 use proptest::prelude::proptest;
-use quorate::{fuzzing, lua::Engine};
+use quorate::fuzzing;
 
 const SMALL: Limits =
     Limits { script_steps_max: 300_000, script_memory_max: 2 << 20, ..Limits::DEFAULT };

@@ -9,15 +9,15 @@
 use std::{collections::BTreeSet, env};
 
 use base::{rng::Rng, time::Millis};
-use quorate::{
+use data::{
     check::{
         Budget, History, Operation, Verdict,
         cell::{self, Cell, Told},
         search,
     },
     command::op::{Action, Answer, Condition, Expiry, Op, SetReply},
-    fuzzing::cluster::{Cluster, Setup},
 };
+use quorate::fuzzing::cluster::{Cluster, Setup};
 
 const KEYS: u64 = 2;
 const CLIENTS: usize = 5;

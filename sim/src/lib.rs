@@ -31,4 +31,4 @@ pub mod shrink;
 pub mod trace;
 pub mod turmoil_sim;
 
-pub use quorate::check;
+pub use data::check;

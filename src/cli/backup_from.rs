@@ -8,11 +8,9 @@ use std::{
 };
 
 use base::{record::Db, slot::SLOTS_MAX};
+use data::store::Store;
 use log::Entry;
-use quorate::{
-    backup::{ClusterCopy, MalformedAnswer, Next},
-    store::Store,
-};
+use quorate::backup::{ClusterCopy, MalformedAnswer, Next};
 
 use super::{
     Failure,

@@ -11,11 +11,11 @@ use std::{
 };
 
 use base::record::{Db, RECORD_SIZE_MAX, Record, Version};
+use data::store::Store;
 use log::{
     Entry,
     archive::{Reader, Writer},
 };
-use quorate::store::Store;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Bytes of records in memory. One key can't be spread, so each must fit.

@@ -5,12 +5,12 @@
 //! general way (`tests/direct.rs`).
 
 use super::{Connection, Host, Wait, own::ReplyMode};
-use crate::{
+use base::proto::{Args, Style};
+use data::{
     acl::Login,
     command::{Spec, op::Op},
     store::Key,
 };
-use base::proto::{Args, Style};
 
 /// Requests in a row of one command, whose replies wait for the same. One that failed is a run of its own.
 #[derive(Clone, Copy, Debug)]

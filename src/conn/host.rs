@@ -1,11 +1,6 @@
 //! What a connection needs of its owner.
 
 use super::{Connection, Done, Note, Request, Run, Ticket, Wait};
-use crate::{
-    acl::{Denial, Login, LoginError, WRONG_PASSWORD},
-    command::{Spec, op::Op},
-    store::Key,
-};
 use base::{
     buffer::Shared,
     proto::{
@@ -14,6 +9,11 @@ use base::{
         reply::ReplyWriter,
     },
     record::Db,
+};
+use data::{
+    acl::{Denial, Login, LoginError, WRONG_PASSWORD},
+    command::{Spec, op::Op},
+    store::Key,
 };
 
 /// The owner of a connection, which carries out requests.

@@ -1,16 +1,16 @@
 //! A connection that begins with an HTTP request: who may see the page.
 
 use super::{Connection, Host};
-use crate::{
-    acl::{Context, DEFAULT_USER, Denial, Login},
-    command::Spec,
-};
 use base::{
     limits::Limits,
     proto::{
         Args, Dialect, Style,
         http::{self, Get, Refusal, Request},
     },
+};
+use data::{
+    acl::{Context, DEFAULT_USER, Denial, Login},
+    command::Spec,
 };
 
 impl Connection {

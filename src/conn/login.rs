@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use super::{Connection, Host, Pause, Transaction};
-use crate::{
-    acl::{Context, DEFAULT_USER, Denial, Denied, Login, LoginError, User},
-    command::{Command, CommandError, Spec},
-};
 use base::{
     limits::Limits,
     proto::{Args, Style},
+};
+use data::{
+    acl::{Context, DEFAULT_USER, Denial, Denied, Login, LoginError, User},
+    command::{Command, CommandError, Spec},
 };
 
 const NO_LOGIN: &str = "NOAUTH Authentication required.";

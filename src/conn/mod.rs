@@ -30,11 +30,6 @@ use own::ReplyMode;
 use replies::{Held, Replies};
 use view::Last;
 
-use crate::{
-    acl::{Login, User},
-    command::{Command, CommandError, Spec},
-    store::Key,
-};
 use base::{
     buffer::OutBuf,
     limits::Limits,
@@ -43,6 +38,11 @@ use base::{
         reply::ReplyWriter,
     },
     record::Db,
+};
+use data::{
+    acl::{Login, User},
+    command::{Command, CommandError, Spec},
+    store::Key,
 };
 
 mod direct;

@@ -5,12 +5,12 @@
 //! the requests was malformed, is not allowed in a transaction, or found no room. It is also
 //! refused if a WATCH failed, because the requests would be carried out unwatched.
 
-use crate::command::{Ask, Command, CommandError};
 use base::{
     limits::Limits,
     proto::{Args, Stored},
     record::{Db, Version},
 };
+use data::command::{Ask, Command, CommandError};
 
 /// What EXEC is to carry out.
 #[derive(Clone, Debug, Default, Hash)]

@@ -7,8 +7,8 @@ use std::{
 };
 
 use super::gate::Wait;
-use crate::command::Spec;
 use base::{buffer::OutBuf, record::Db, time::Instant};
+use data::command::Spec;
 
 /// A request, or several of one command whose replies leave together.
 #[derive(Clone, Debug)]

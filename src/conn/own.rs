@@ -5,15 +5,15 @@ use super::{
     login::NO_LOGIN_HELLO,
     multi::{self, NotQueued},
 };
-use crate::{
-    acl::Login,
-    command::{Ask, ClientAsk, Command, CommandError, Spec, about, facts, help},
-    store::Key,
-};
 use base::{
     limits::Limits,
     proto::{Args, Style},
     record::Db,
+};
+use data::{
+    acl::Login,
+    command::{Ask, ClientAsk, Command, CommandError, Spec, about, facts, help},
+    store::Key,
 };
 
 const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";

@@ -4,12 +4,12 @@
 use smallvec::SmallVec;
 
 use super::{Connection, Host};
-use crate::{acl::Login, command::Command, store::PREFETCH_MAX};
 use base::{
     limits::Limits,
     proto::{Args, Dialect, Progress, Style, Workspace, resp},
     record::Db,
 };
+use data::{acl::Login, command::Command, store::PREFETCH_MAX};
 
 /// A longer first argument is seldom a key, and takes longer to hash than to find.
 const PREFETCHED_SIZE_MAX: usize = 256;

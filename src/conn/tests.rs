@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use proptest::prelude::prop;
 
 use super::*;
-use crate::command::op::{Effect, Held};
 use base::record::Version;
+use data::command::op::{Effect, Held};
 
 mod deferred;
 mod hold;

@@ -3,8 +3,8 @@
 use std::hash::{Hash, Hasher};
 
 use super::{Connection, Note};
-use crate::command::Spec;
 use base::record::Db;
+use data::command::Spec;
 
 /// The last command, and the size of its request. It is no part of the state.
 #[derive(Clone, Copy, Debug)]

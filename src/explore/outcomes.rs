@@ -1,7 +1,7 @@
 //! What clients asked and were answered, and whether that is linearizable.
 
 use super::setup::{Act, KEY};
-use crate::{
+use data::{
     check::{
         Budget, History, Operation, Verdict,
         cell::{Cell, Told},

@@ -1,12 +1,12 @@
 //! Where a search begins, what may happen, and how often.
 
-use crate::{
-    check::cell::Asked,
-    command::op::{Action, Condition, Expiry, Op, SetReply},
-};
 use base::{
     limits::{Limits, Timing},
     time::Millis,
+};
+use data::{
+    check::cell::Asked,
+    command::op::{Action, Condition, Expiry, Op, SetReply},
 };
 
 /// The key of all operations; there is one slot.

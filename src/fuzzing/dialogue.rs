@@ -2,17 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use crate::{
-    command::{
-        Command,
-        op::{Effect, Held},
-    },
-    conn::{Connection, Done, Request},
-};
+use crate::conn::{Connection, Done, Request};
 use base::{
     limits::Limits,
     proto::{Workspace, reply::ReplyWriter},
     record::{Db, Version},
+};
+use data::command::{
+    Command,
+    op::{Effect, Held},
 };
 
 /// Small limits, so that a fuzzer's short inputs meet them.

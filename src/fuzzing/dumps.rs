@@ -2,7 +2,7 @@
 
 use std::io::{self, BufReader};
 
-use crate::rdb;
+use data::rdb;
 use log::archive;
 
 /// What is read as a backup is the same when it is written and read again.

@@ -1,6 +1,5 @@
 //! Arbitrary bytes as a script, and as the input of each parser that scripts have.
 
-use crate::{command::batch::Call, lua::Engine};
 use base::{
     buffer::OutBuf,
     limits::Limits,
@@ -9,6 +8,7 @@ use base::{
     rng::Rng,
     time::Millis,
 };
+use data::{command::batch::Call, lua::Engine};
 
 /// Whether `b` is `a` after encoding and decoding, which round numbers and cut deep tables.
 const SAME: &str = "local function same(a, b, depth)

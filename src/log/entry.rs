@@ -78,7 +78,7 @@ pub enum Entry<'a> {
         /// False if the slots are no longer copied.
         set: bool,
     },
-    /// A record was removed, if it has exactly this version: `quorate::store::Store::remove`.
+    /// A record was removed, if it has exactly this version: `data::store::Store::remove`.
     Drop {
         db: Db,
         /// At most [`KEY_SIZE_MAX`] bytes.

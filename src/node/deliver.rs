@@ -1,7 +1,6 @@
 //! The end of a turn: answers go to clients, and frames to the other members.
 
 use crate::{
-    command::op::Answer,
     conn::{Connection, Ticket},
     node::{
         LinkId, Node,
@@ -20,6 +19,7 @@ use base::{
     proto::reply::ReplyWriter,
     time::Now,
 };
+use data::command::op::Answer;
 
 /// A client whose buffers have grown too large in this turn.
 #[derive(Clone, Copy, Debug, Hash)]

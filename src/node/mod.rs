@@ -24,27 +24,24 @@ pub use crate::node::{
     durable::{Append, Found},
     replica::{checkpoint::ImagePart, hlc_ms},
 };
-use crate::{
-    node::{
-        admin::{observer::Observer, stats::Stats},
-        capacity::Capacity,
-        client::{
-            Input, accounts::Accounts, admission::Admission, background::Background,
-            fan_out::FanOuts, inquiry::Inquiry, locate::Locates, rename::Renames, scripts::Scripts,
-            sleep::Sleeps, strangers::Strangers, wait::Waits,
-        },
-        ctx::Ctx,
-        deliver::Overfull,
-        links::{End, Links, Side},
-        loss::LostData,
-        membership::Membership,
-        paxos::Paxos,
-        peers::{Dialing, Peers, formation::Formation, log_end::Hearing},
-        quorum::Quorum,
-        replica::{Replica, checkpoint::Checkpoint, removal::Removal},
-        timers::Watch,
+use crate::node::{
+    admin::{observer::Observer, stats::Stats},
+    capacity::Capacity,
+    client::{
+        Input, accounts::Accounts, admission::Admission, background::Background, fan_out::FanOuts,
+        inquiry::Inquiry, locate::Locates, rename::Renames, scripts::Scripts, sleep::Sleeps,
+        strangers::Strangers, wait::Waits,
     },
-    store::Store,
+    ctx::Ctx,
+    deliver::Overfull,
+    links::{End, Links, Side},
+    loss::LostData,
+    membership::Membership,
+    paxos::Paxos,
+    peers::{Dialing, Peers, formation::Formation, log_end::Hearing},
+    quorum::Quorum,
+    replica::{Replica, checkpoint::Checkpoint, removal::Removal},
+    timers::Watch,
 };
 use base::{
     limits::{Limits, Timing},
@@ -55,6 +52,7 @@ use base::{
     rng::Rng,
     time::{Instant, Now},
 };
+use data::store::Store;
 
 mod admin;
 mod capacity;

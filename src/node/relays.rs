@@ -5,11 +5,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::{
-    command::op::{Answer, Op},
-    node::paxos::request::ReplyTo,
-};
+use crate::node::paxos::request::ReplyTo;
 use base::{buffer::ShortBytes, record::NodeId, time::Instant};
+use data::command::op::{Answer, Op};
 use log::Batch;
 
 /// Forwarded requests have lower ids.

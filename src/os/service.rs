@@ -3,8 +3,9 @@
 use sd_notify::NotifyState;
 use tracing::debug;
 
-use crate::{command::parameters::Settings, node::Node};
+use crate::node::Node;
 use base::time::{Instant, Millis};
+use data::command::parameters::Settings;
 
 /// Where the settings of a node come from.
 pub trait Configuration: Send {

@@ -9,14 +9,12 @@ use base::{
     record::{Db, KEY_SIZE_MAX, NodeId, Record, VALUE_SIZE_MAX, Version},
     rng::Rng,
 };
+use data::rdb::{self, Content};
 use log::{
     Entry,
     archive::{Reader, Writer},
 };
-use quorate::{
-    fuzzing,
-    rdb::{self, Content},
-};
+use quorate::fuzzing;
 
 /// With the number of their keys that are no strings.
 const RDB_FILES: [(&str, usize); 5] = [

@@ -1,6 +1,6 @@
 //! Scripts: those of locks, transactions on several keys, and scripts that fail.
 
-use quorate::command::script::{hash, hex};
+use data::command::script::{hash, hex};
 
 use super::{line, resp, words};
 use crate::case::{Abort, Dialect, Op, Part};
@@ -87,7 +87,7 @@ pub(super) fn shown(dialect: Dialect, bytes: &[u8]) -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
-    use quorate::command::script::{KnownScript, recognize};
+    use data::command::script::{KnownScript, recognize};
 
     use super::*;
     use crate::{

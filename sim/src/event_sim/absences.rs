@@ -10,7 +10,7 @@ use base::{
     probe::claims::{Claim, Says},
     record::{Db, Version},
 };
-use quorate::store::RECORD_COST;
+use data::store::RECORD_COST;
 
 use super::World;
 use crate::{

@@ -2,10 +2,8 @@
 //! real command; only the connections are simulated.
 
 use base::record::Db;
-use quorate::{
-    backup::{ClusterCopy, Next},
-    store::Store,
-};
+use data::store::Store;
+use quorate::backup::{ClusterCopy, Next};
 
 use super::{
     World,

@@ -10,7 +10,8 @@ use base::{
     probe::claims::{Acknowledged, Claim, Heard, Says, Word, take_heard},
     record::{Db, NodeId},
 };
-use quorate::{node::Node, store::Store};
+use data::store::Store;
+use quorate::node::Node;
 
 impl World<'_> {
     /// Checks that a majority has what a node claims it has, and, if `looked`, that a voter still

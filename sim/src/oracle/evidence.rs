@@ -6,7 +6,7 @@ use std::{
 };
 
 use base::record::Db;
-use quorate::store::Store;
+use data::store::Store;
 
 use crate::{
     case::Op,

@@ -22,7 +22,7 @@ use base::{
     probe::claims::{Claim, Says},
     record::Db,
 };
-use quorate::store::Store;
+use data::store::Store;
 
 use super::{DbKey, Failure};
 

@@ -14,7 +14,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::record::{Db, Version};
-use quorate::store::Store;
+use data::store::Store;
 
 use super::{Failure, Held, Observed};
 use crate::{

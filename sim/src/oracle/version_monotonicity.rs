@@ -14,7 +14,7 @@
 use std::collections::BTreeMap;
 
 use base::record::{Db, Version};
-use quorate::store::Store;
+use data::store::Store;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{DbKey, Failure, Kind};

@@ -5,7 +5,7 @@
 //! write on its disk, and one that has flushed it had it.
 
 use base::record::{Db, Version};
-use quorate::store::Store;
+use data::store::Store;
 
 use super::{Failure, brief};
 use crate::{

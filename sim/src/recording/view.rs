@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use base::record::{Ballot, Db, NodeId};
-use quorate::{node::Node, store::Store};
+use data::store::Store;
+use quorate::node::Node;
 
 use super::moment::Moment;
 use crate::oracle::{DbKey, State};

@@ -6,7 +6,7 @@ use std::{
 };
 
 use base::rng::Rng;
-use quorate::{
+use data::{
     check::{
         cell::{Asked, Told},
         keys::{Event, Fate},

@@ -8,7 +8,7 @@
 
 use std::io::{self, Write};
 
-use quorate::check::keys::{Event, Fate};
+use data::check::keys::{Event, Fate};
 use serde_json::json;
 
 /// Writes one line.
@@ -36,7 +36,7 @@ pub(super) fn write(event: &Event, out: &mut impl Write) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use quorate::{
+    use data::{
         check::cell::{Asked, Told},
         command::op::{Action, Answer, Condition, Expiry, Op, SetReply},
     };

@@ -1,7 +1,7 @@
 //! `quorate check HOST:PORT,...`: checks that the strong database of a running cluster is linearizable.
 //!
 //! Clients on all nodes do all kinds of operations on a few keys with their own prefix, and record requests and
-//! answers with their times. [`quorate::check`] then looks for an order of all operations that explains the answers.
+//! answers with their times. [`data::check`] then looks for an order of all operations that explains the answers.
 //! After a while each key is replaced by a new one, so that the history of a key stays short enough to check.
 
 mod client;
@@ -18,7 +18,7 @@ use std::{
 };
 
 use clap::Args;
-use quorate::check::{
+use data::check::{
     Budget,
     keys::{self, Event, Fate, Judgement},
 };
@@ -251,7 +251,7 @@ fn verdict(events: &[Event], judgement: &Judgement) -> Result<(), Failure> {
 
 #[cfg(test)]
 mod tests {
-    use quorate::{
+    use data::{
         check::{
             cell::{Asked, Told},
             keys::judge,

@@ -6,7 +6,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use base::rng::Rng;
-use quorate::{
+use data::{
     check::cell::Asked,
     command::op::{Action, Condition, Expiry, Op, SetReply},
 };

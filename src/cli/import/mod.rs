@@ -14,7 +14,7 @@ use std::{
 
 use base::record::Db;
 use clap::{Args, ValueEnum as _};
-use quorate::rdb::{self, Content, Key};
+use data::rdb::{self, Content, Key};
 use serde_json::json;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 

@@ -7,7 +7,7 @@
 use std::{fmt::Display, time::Duration};
 
 use base::record::{KEY_SIZE_MAX, VALUE_SIZE_MAX};
-use quorate::rdb::{Content, Key};
+use data::rdb::{Content, Key};
 
 use super::source_state::SourceState;
 use crate::cli::{

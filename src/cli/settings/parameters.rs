@@ -2,7 +2,7 @@
 
 use base::limits::Limits;
 use clap::Arg;
-use quorate::command::parameters::{NOT_A_SIZE, Settings};
+use data::command::parameters::{NOT_A_SIZE, Settings};
 
 pub(super) const DEFAULTS: Settings = Settings::new(&Limits::DEFAULT, true);
 

@@ -5,7 +5,8 @@
 
 use std::ffi::OsString;
 
-use quorate::{command::parameters::Settings, config::Password, node::Node, os::Configuration};
+use data::command::parameters::Settings;
+use quorate::{config::Password, node::Node, os::Configuration};
 use tracing::{error, info, warn};
 
 use super::{

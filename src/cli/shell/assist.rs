@@ -1,7 +1,7 @@
 //! Completions and hints while a line is typed, from the command table.
 
 use base::address::hide_passwords;
-use quorate::command::{
+use data::command::{
     spec::{CATEGORIES, Spec},
     table::{TABLE, lookup},
 };

@@ -21,7 +21,7 @@ use std::{
 };
 
 use clap::Args;
-use quorate::command::help;
+use data::command::help;
 
 use super::{
     arguments::is_address,

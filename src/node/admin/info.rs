@@ -2,22 +2,20 @@
 
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
-use crate::{
-    command::about::REDIS_VERSION,
-    node::{
-        admin::{
-            lines::line,
-            observer::Observer,
-            stats::Stats,
-            status::{Part, Slots},
-        },
-        capacity::{self, Capacity},
-        paxos::Paxos,
-        peers::{Peers, formation::Formation},
-        replica::{Replica, checkpoint::Checkpoint, hlc_ms, removal::Removal},
+use crate::node::{
+    admin::{
+        lines::line,
+        observer::Observer,
+        stats::Stats,
+        status::{Part, Slots},
     },
+    capacity::{self, Capacity},
+    paxos::Paxos,
+    peers::{Peers, formation::Formation},
+    replica::{Replica, checkpoint::Checkpoint, hlc_ms, removal::Removal},
 };
 use base::{members::Members, proto::Args, record::Db, time::Now};
+use data::command::about::REDIS_VERSION;
 
 /// Writes the lines of one section.
 type Section = fn(&Source<'_>, &mut String);

@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::command::parameters::Settings;
 use base::{proto::reply::ReplyWriter, time::Now};
+use data::command::parameters::Settings;
 
 /// Samples that are kept of an event, at most one per second, as in Redis.
 const SAMPLES_MAX: usize = 160;

@@ -12,7 +12,6 @@ use std::{
 };
 
 use crate::{
-    command::op::Absence,
     conn::Ticket,
     node::{
         Node,
@@ -30,6 +29,7 @@ use base::{
     record::Db,
     time::{Instant, Millis, Now},
 };
+use data::command::op::Absence;
 
 /// How long a histogram is filled. INFO shows the current and the previous one.
 const WINDOW: Millis = Millis(10_000);

@@ -4,9 +4,9 @@
 use crate::{
     conn::Ticket,
     node::{LinkId, Node, links::End},
-    store::RECORD_COST,
 };
 use base::{proto::reply::ReplyWriter, record::Db};
+use data::store::RECORD_COST;
 
 /// Redis judges nothing below this either.
 const LITTLE: u64 = 5 << 20;
@@ -80,7 +80,7 @@ impl Node {
     fn account(&self) -> Account {
         let store = &self.replica.store;
         let owed = || self.peers.iter().map(|peer| peer.outbox.len() as u64);
-        let sum = |count: fn(&crate::store::Store, Db) -> u64| {
+        let sum = |count: fn(&data::store::Store, Db) -> u64| {
             Db::ALL.into_iter().map(|db| count(store, db)).sum::<u64>()
         };
         Account {

@@ -1,15 +1,13 @@
 //! MONITOR: shows every request before it is carried out. A monitor that does not read fast enough is closed, so that
 //! its output can't grow without limit.
 
-use crate::{
-    command::Spec,
-    node::{LinkId, Node, links::End},
-};
+use crate::node::{LinkId, Node, links::End};
 use base::{
     proto::{Args, Style},
     record::Db,
     time::Now,
 };
+use data::command::Spec;
 
 /// Unread bytes at which a monitor is closed: some seconds of a busy node.
 const UNREAD_MAX: usize = 1 << 20;

@@ -14,8 +14,6 @@ use std::{
 };
 
 use crate::{
-    acl::AclLog,
-    command::{Spec, parameters::Settings, tuning::Tuning},
     conn::{Note, Ticket},
     node::{
         Access, LinkId,
@@ -30,6 +28,10 @@ use crate::{
 use base::{
     limits::Limits,
     time::{Instant, Now},
+};
+use data::{
+    acl::AclLog,
+    command::{Spec, parameters::Settings, tuning::Tuning},
 };
 
 #[derive(Clone, Debug)]

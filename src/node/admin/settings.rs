@@ -1,6 +1,7 @@
 //! Settings that the driver changes or saves while the node runs.
 
-use crate::{command::parameters::Settings, node::Node};
+use crate::node::Node;
+use data::command::parameters::Settings;
 
 impl Node {
     pub const fn settings(&self) -> &Settings {

@@ -2,11 +2,11 @@
 
 use std::{borrow::Cow, collections::VecDeque, net::SocketAddr};
 
-use crate::command::{Spec, parameters::Settings};
 use base::{
     proto::{Args, reply::ReplyWriter},
     time::Now,
 };
+use data::command::{Spec, parameters::Settings};
 
 /// Words of a request that are kept, as in Redis.
 const WORDS_MAX: usize = 32;

@@ -3,11 +3,9 @@
 
 use std::collections::VecDeque;
 
-use crate::{
-    command::op::{Absence, Answer},
-    node::{LinkId, Node, admin::lines::line, links::End},
-};
+use crate::node::{LinkId, Node, admin::lines::line, links::End};
 use base::time::{Instant, Millis};
+use data::command::op::{Absence, Answer};
 
 /// The time over which a rate is measured.
 const WINDOW: Millis = Millis(1500);

@@ -7,14 +7,12 @@
 //! Only a checkpoint gives back the space of deleted keys, and it is written beside the files that it
 //! replaces. So the data may grow only as far as one still fits.
 
-use crate::{
-    node::{LinkId, Node},
-    store::Store,
-};
+use crate::node::{LinkId, Node};
 use base::{
     record::Db,
     time::{Instant, Millis, Now},
 };
+use data::store::Store;
 use log::ENTRY_HEAD_SIZE;
 
 /// Writes that were under way when the disk stalled have arrived after this.

@@ -8,13 +8,7 @@
 
 use super::{counted, excess, tracks_usage, usage::Usage};
 use crate::{
-    command::{
-        eviction::Order,
-        op::{Action, Answer, Op},
-        parameters::Settings,
-    },
     node::{Node, client::local, paxos::request::ReplyTo, votes::Votes},
-    store::{PageCursor, RECORD_COST, Store},
     wire::{self, Frame},
 };
 use base::{
@@ -22,6 +16,14 @@ use base::{
     record::{Db, Record, Version},
     slot::Slot,
     time::{Instant, Millis, Now},
+};
+use data::{
+    command::{
+        eviction::Order,
+        op::{Action, Answer, Op},
+        parameters::Settings,
+    },
+    store::{PageCursor, RECORD_COST, Store},
 };
 
 const SAMPLE: usize = 64;

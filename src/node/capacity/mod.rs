@@ -4,11 +4,11 @@
 
 use std::hash::{Hash, Hasher};
 
-use crate::{
+use base::proto::Args;
+use data::{
     command::{Spec, eviction::Order, parameters::Settings},
     store::Store,
 };
-use base::proto::Args;
 
 pub(crate) mod disk;
 pub(crate) mod eviction;
@@ -133,8 +133,8 @@ pub(crate) const fn tracks_usage(settings: &Settings) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::eviction::Policy;
     use base::record::{Db, NodeId, Record, Version};
+    use data::command::eviction::Policy;
 
     #[test]
     fn tombstones_displace_half_of_a_cache_and_then_stop_writes() {

@@ -6,8 +6,8 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::store::Store;
 use base::record::Db;
+use data::store::Store;
 
 /// The sketch grows one shard at a time.
 const SHARDS: usize = 256;

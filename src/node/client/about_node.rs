@@ -2,7 +2,6 @@
 //! connections, which are left to the node.
 
 use crate::{
-    command::{Ask, parameters::Parameters},
     conn::{Done, Ticket, Wait},
     node::{
         admin::observer::Observer,
@@ -11,12 +10,15 @@ use crate::{
             inquiry::About,
         },
     },
-    store::RECORD_COST,
 };
 use base::{
     members::Change,
     proto::{Args, integer, reply::ReplyWriter},
     record::Db,
+};
+use data::{
+    command::{Ask, parameters::Parameters},
+    store::RECORD_COST,
 };
 
 impl Executor<'_> {

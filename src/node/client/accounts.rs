@@ -7,22 +7,20 @@ use std::{collections::BTreeMap, net::IpAddr};
 
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::{
-    acl::{DEFAULT_USER, Login, PasswordHash, Passwords, User, Users},
-    node::{
-        Found, LinkId, Node, Proof,
-        client::{
-            admission::{Admission, Stage},
-            state::LoginFacts,
-        },
-        hlc_ms,
-        links::End,
+use crate::node::{
+    Found, LinkId, Node, Proof,
+    client::{
+        admission::{Admission, Stage},
+        state::LoginFacts,
     },
+    hlc_ms,
+    links::End,
 };
 use base::{
     record::{Db, Record, Version},
     time::{Instant, Millis, Now},
 };
+use data::acl::{DEFAULT_USER, Login, PasswordHash, Passwords, User, Users};
 use log::Loss;
 
 /// How long the answer to a wrong password takes. A connection has one at a time.

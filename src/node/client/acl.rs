@@ -1,11 +1,6 @@
 //! ACL, and the password of the default user.
 
 use crate::{
-    acl::{DEFAULT_USER, Denial, User, Users},
-    command::{
-        AclAsk, CommandError, Spec,
-        op::{Action, Answer, Op},
-    },
     conn::{Connection, Done},
     node::{
         client::{executor::Executor, list},
@@ -15,6 +10,13 @@ use crate::{
 use base::{
     proto::{Args, reply::ReplyWriter},
     record::Db,
+};
+use data::{
+    acl::{DEFAULT_USER, Denial, User, Users},
+    command::{
+        AclAsk, CommandError, Spec,
+        op::{Action, Answer, Op},
+    },
 };
 
 const LOCKS_OUT: &str = "ERR this would leave no user who can log in and run ACL SETUSER, and users outlive a \

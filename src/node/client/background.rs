@@ -8,7 +8,6 @@
 use std::collections::VecDeque;
 
 use crate::{
-    command::op::{Absence, Action, Op},
     conn::Ticket,
     node::{
         LinkId, Node,
@@ -17,6 +16,7 @@ use crate::{
     },
 };
 use base::{proto::Args, record::Db, time::Now};
+use data::command::op::{Absence, Action, Op};
 use log::Batch;
 
 /// Operations in a slice of a command on many keys: about a millisecond of work.

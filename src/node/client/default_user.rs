@@ -3,11 +3,9 @@
 //! The file counts while the cluster has no record of that user. So the way back from a lost password or from
 //! wrong rules is to delete the record.
 
-use crate::{
-    acl::{DEFAULT_USER, PasswordHash},
-    node::{Node, client::local},
-};
+use crate::node::{Node, client::local};
 use base::{record::Db, time::Now};
+use data::acl::{DEFAULT_USER, PasswordHash};
 
 impl Node {
     /// Sets the password that the default user has until the cluster gives it rules of its own. If these

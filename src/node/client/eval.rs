@@ -2,13 +2,6 @@
 //! runs it, as a step of an atomic batch.
 
 use crate::{
-    acl::{Denied, User},
-    command::{
-        Eval, Script, ScriptAsk, Spec,
-        batch::{Call, EncodedCall},
-        op::{Action, Answer, Op},
-        script::{self, Hash, KnownScript},
-    },
     conn::{Done, Ticket},
     node::{
         capacity::disk::Fullness,
@@ -23,6 +16,15 @@ use crate::{
 use base::{
     proto::{Style, reply::ReplyWriter},
     record::Db,
+};
+use data::{
+    acl::{Denied, User},
+    command::{
+        Eval, Script, ScriptAsk, Spec,
+        batch::{Call, EncodedCall},
+        op::{Action, Answer, Op},
+        script::{self, Hash, KnownScript},
+    },
 };
 use log::Batch;
 

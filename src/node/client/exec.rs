@@ -5,13 +5,6 @@
 //! the reply waits for all of them. A request that must be atomic and can't be is refused.
 
 use crate::{
-    acl::User,
-    command::{
-        Command, Eval, Spec,
-        batch::{self, BATCH_SIZE_MAX, Builder, How, Step},
-        lcs::LcsAsk,
-        op::{Absence, Action, Answer, Op},
-    },
     conn::{Done, Transaction, Wait, Watched},
     node::{
         client::{
@@ -27,6 +20,15 @@ use crate::{
 use base::{
     proto::{Args, Style, reply::ReplyWriter},
     record::Db,
+};
+use data::{
+    acl::User,
+    command::{
+        Command, Eval, Spec,
+        batch::{self, BATCH_SIZE_MAX, Builder, How, Step},
+        lcs::LcsAsk,
+        op::{Absence, Action, Answer, Op},
+    },
 };
 
 const WATCHED_ELSEWHERE: &str = "CROSSSLOT the watched keys are in database 0, so the queued requests must be too; \

@@ -4,8 +4,6 @@
 use std::sync::Arc;
 
 use crate::{
-    acl::{Denial, Login, LoginError, User},
-    command::op::{Answer, Op},
     conn::{Connection, Done, Run, Ticket, Transaction, Wait},
     node::{
         LinkId, Proof,
@@ -35,7 +33,6 @@ use crate::{
             removal::Removal,
         },
     },
-    store::Key,
 };
 use base::{
     buffer::Shared,
@@ -44,6 +41,11 @@ use base::{
     record::Db,
     rng::Rng,
     time::Now,
+};
+use data::{
+    acl::{Denial, Login, LoginError, User},
+    command::op::{Answer, Op},
+    store::Key,
 };
 
 pub(super) const NO_ROOM_TO_SAVE: &str =

@@ -7,11 +7,6 @@ use std::{
 };
 
 use crate::{
-    command::{
-        Spec, batch,
-        lcs::{self, LcsAsk},
-        op::{Absence, Answer},
-    },
     conn::{Ticket, Watched},
     node::{
         LinkId,
@@ -25,6 +20,11 @@ use base::{
     },
     record::Db,
     time::Instant,
+};
+use data::command::{
+    Spec, batch,
+    lcs::{self, LcsAsk},
+    op::{Absence, Answer},
 };
 use log::Batch;
 

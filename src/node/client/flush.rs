@@ -1,11 +1,11 @@
 //! FLUSHALL: database 0 first, because it may refuse; then databases 1 and 2.
 
 use crate::{
-    command::op::Answer,
     conn::Ticket,
     node::{LinkId, Node, client::fan_out::Join, paxos::request::ReplyTo},
 };
 use base::{record::Db, time::Now};
+use data::command::op::Answer;
 
 impl Node {
     /// Database 0 has answered for a FLUSHALL: flushes the other databases if it was flushed.

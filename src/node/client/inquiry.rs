@@ -2,7 +2,6 @@
 //! connection are carried out, and answered right after that, when the whole node is accessible.
 
 use crate::{
-    command::{Kill, op::Answer},
     conn::Ticket,
     node::{
         LinkId, Node,
@@ -18,6 +17,7 @@ use base::{
     record::Db,
     time::{Millis, Now},
 };
+use data::command::{Kill, op::Answer};
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Inquiry {

@@ -3,7 +3,6 @@
 use std::{fmt::Write as _, net::SocketAddr};
 
 use crate::{
-    command::Kill,
     conn::{Connection, Ticket},
     node::{
         LinkId, Node,
@@ -12,6 +11,7 @@ use crate::{
     },
 };
 use base::time::{Instant, Now};
+use data::command::Kill;
 
 /// Clients that connected while the node recovered, and were answered by its driver.
 #[derive(Debug, Default)]

@@ -1,20 +1,20 @@
 //! Operations on this node's copy: all in database 2, and reads that READONLY allows.
 
-use crate::{
-    command::op::{Action, Answer, Held, Op},
-    node::{
-        Node,
-        ctx::Ctx,
-        paxos::request::ReplyTo,
-        peers::{Peers, Service},
-        replica::Replica,
-    },
-    store::Key,
+use crate::node::{
+    Node,
+    ctx::Ctx,
+    paxos::request::ReplyTo,
+    peers::{Peers, Service},
+    replica::Replica,
 };
 use base::{
     probe::{Mutant, planted},
     record::Db,
     time::Now,
+};
+use data::{
+    command::op::{Action, Answer, Held, Op},
+    store::Key,
 };
 
 /// Carries out an operation on this node's copy, and sends changes to the peers.

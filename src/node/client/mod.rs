@@ -1,7 +1,6 @@
 //! Requests of clients. The connection parses and orders them; here they are carried out.
 
 use crate::{
-    command::{Command, Spec},
     conn::{Connection, Host, Note, Request},
     node::{
         LinkId, Node,
@@ -11,6 +10,7 @@ use crate::{
     },
 };
 use base::{limits::Limits, proto::Workspace, time::Now};
+use data::command::{Command, Spec};
 
 pub(crate) mod about_node;
 pub(crate) mod accounts;

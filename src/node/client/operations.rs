@@ -4,10 +4,6 @@
 use std::borrow::Borrow;
 
 use crate::{
-    command::{
-        batch::{Builder, Call},
-        op::{Action, Answer, Condition, Op, SetReply},
-    },
     conn::{Done, Host as _, Wait},
     node::{
         client::{
@@ -20,13 +16,19 @@ use crate::{
         paxos::request::{ReplyTo, Slots},
         peers::Service,
     },
-    store::Key,
 };
 use base::{
     buffer::Shared,
     limits::REPLY_SIZE_MAX,
     proto::{Args, reply::ReplyWriter},
     record::{Db, VALUE_SIZE_MAX},
+};
+use data::{
+    command::{
+        batch::{Builder, Call},
+        op::{Action, Answer, Condition, Op, SetReply},
+    },
+    store::Key,
 };
 use log::Batch;
 

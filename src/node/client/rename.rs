@@ -6,10 +6,6 @@
 //! refused, since the new name may already have the value.
 
 use crate::{
-    command::{
-        batch::{self, Builder, Step},
-        op::{Action, Answer, Condition, Expiry, Op, SetReply, TimeForm},
-    },
     conn::Ticket,
     node::{
         LinkId, Node,
@@ -21,6 +17,10 @@ use crate::{
     },
 };
 use base::{record::Version, time::Now};
+use data::command::{
+    batch::{self, Builder, Step},
+    op::{Action, Answer, Condition, Expiry, Op, SetReply, TimeForm},
+};
 use std::collections::BTreeMap;
 
 const NO_SUCH_KEY: &str = "ERR no such key";

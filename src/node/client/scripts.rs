@@ -9,13 +9,13 @@ use std::{
     sync::Arc,
 };
 
-use crate::{
+use crate::node::{LinkId, Node, client::Input};
+use base::{record::Db, time::Now};
+use data::{
     command::script::{self, Hash, KnownScript},
     lua::CpuClock,
-    node::{LinkId, Node, client::Input},
     store::Store,
 };
-use base::{record::Db, time::Now};
 
 /// Before the hash in the key of a record.
 const PREFIX: &[u8] = b"\0script ";

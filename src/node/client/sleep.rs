@@ -1,7 +1,6 @@
 //! DEBUG SLEEP and wrong passwords: delays the reply to one client. All others are served meanwhile.
 
 use crate::{
-    acl::WRONG_PASSWORD,
     conn::Ticket,
     node::{LinkId, Node},
 };
@@ -9,6 +8,7 @@ use base::{
     proto::http::{Get, Refusal},
     time::{Instant, Now},
 };
+use data::acl::WRONG_PASSWORD;
 
 type Sleep = (Instant, LinkId, Ticket, Delayed);
 

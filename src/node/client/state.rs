@@ -5,11 +5,11 @@ use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
 };
 
-use crate::acl::PasswordHash;
 use base::{
     record::Db,
     time::{Instant, Now},
 };
+use data::acl::PasswordHash;
 
 /// The addresses of an accepted connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

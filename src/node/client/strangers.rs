@@ -4,14 +4,12 @@
 
 use std::collections::VecDeque;
 
-use crate::{
-    acl::Login,
-    node::{
-        LinkId, Node,
-        links::{End, Links},
-    },
+use crate::node::{
+    LinkId, Node,
+    links::{End, Links},
 };
 use base::time::{Instant, Millis, Now};
+use data::acl::Login;
 
 /// Enough for all clients of a large installation to connect at the same moment.
 const STRANGERS_MAX: usize = 1000;

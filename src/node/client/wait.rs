@@ -10,7 +10,6 @@
 //! so it counts itself only if all members must acknowledge.
 
 use crate::{
-    command::op::Answer,
     conn::Ticket,
     node::{LinkId, Node, client::state::Wrote, links::End, peers::Peers},
 };
@@ -19,6 +18,7 @@ use base::{
     record::NodeId,
     time::{Instant, Millis, Now},
 };
+use data::command::op::Answer;
 use log::Batch;
 
 const NOT_SYNCED: &str = "ERR WAITAOF cannot count other nodes with --fsync everysec, which acknowledges writes \

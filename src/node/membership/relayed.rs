@@ -1,7 +1,6 @@
 //! Both ends of [`crate::node::relays`].
 
 use crate::{
-    command::op::Op,
     node::{
         Node,
         client::local,
@@ -15,6 +14,7 @@ use base::{
     record::{Db, NodeId},
     time::Now,
 };
+use data::command::op::Op;
 
 impl Node {
     pub(crate) fn run_relays(&mut self, now: Now) {

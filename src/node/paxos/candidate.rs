@@ -15,18 +15,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::{
-    node::{
-        paxos::undecided::Undecided,
-        votes::{Quorums, Votes},
-    },
-    store::{PageCursor, Store},
+use crate::node::{
+    paxos::undecided::Undecided,
+    votes::{Quorums, Votes},
 };
 use base::{
     record::{Ballot, Db, NodeId, Record, Version},
     slot::{Slot, SlotSet},
     time::Instant,
 };
+use data::store::{PageCursor, Store};
 use log::Batch;
 
 #[derive(Clone, Debug, Hash)]

@@ -4,7 +4,6 @@
 //! refused.
 
 use crate::{
-    command::{batch::Batch, op::Answer},
     node::{
         ctx::Ctx,
         paxos::{
@@ -27,6 +26,7 @@ use base::{
     record::{Ballot, NodeId, Record},
     slot::Slot,
 };
+use data::command::{batch::Batch, op::Answer};
 
 impl Paxos {
     /// Executes the parts of a batch one after the other. If it must be atomic, `why` not is the

@@ -5,12 +5,9 @@
 //! pieces, faster where it finds much, and rests while no value has an expiry time. Only leaders
 //! expire: a member whose clock differs must not decide.
 
-use crate::{
-    node::{
-        ctx::Ctx,
-        paxos::{Paxos, request::ReplyTo, route::Route},
-    },
-    store::PageCursor,
+use crate::node::{
+    ctx::Ctx,
+    paxos::{Paxos, request::ReplyTo, route::Route},
 };
 use base::{
     probe::{Hook, reached},
@@ -18,6 +15,7 @@ use base::{
     slot::Slot,
     time::{Instant, Millis},
 };
+use data::store::PageCursor;
 
 /// Between two pieces.
 const PAUSE: Millis = Millis(100);

@@ -10,7 +10,6 @@
 //! because some keys are gone. If no leader was asked, nothing is.
 
 use crate::{
-    command::op::Answer,
     node::{
         ctx::Ctx,
         paxos::{
@@ -28,6 +27,7 @@ use base::{
     slot::SlotSet,
     time::{Instant, Millis},
 };
+use data::command::op::Answer;
 use std::collections::BTreeMap;
 
 /// How soon leaders are looked for again, for slots that have none.

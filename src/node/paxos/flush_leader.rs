@@ -11,7 +11,6 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    command::op::{Action, Answer, Op},
     node::{
         ctx::Ctx,
         paxos::{
@@ -20,13 +19,16 @@ use crate::{
             request::{ReplyTo, Request},
         },
     },
-    store::PageCursor,
     wire::Frame,
 };
 use base::{
     probe::{Hook, reached},
     record::{Db, NodeId},
     slot::{Slot, SlotSet},
+};
+use data::{
+    command::op::{Action, Answer, Op},
+    store::PageCursor,
 };
 
 /// Slots in progress; each costs one question to all members at least.

@@ -10,7 +10,6 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    command::op::Held,
     node::{
         Ctx, Paxos,
         paxos::request::Request,
@@ -27,6 +26,7 @@ use base::{
     record::{Db, NodeId, Version},
     time::Instant,
 };
+use data::command::op::Held;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct FollowerRead {
@@ -290,11 +290,9 @@ impl Paxos {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        command::op::{Action, Op},
-        node::paxos::request::ReplyTo,
-    };
+    use crate::node::paxos::request::ReplyTo;
     use base::record::Ballot;
+    use data::command::op::{Action, Op};
 
     const OTHERS: [NodeId; 2] = [NodeId(1), NodeId(2)];
 

@@ -12,8 +12,6 @@
 //! here, so the same code runs in a node and in an exhaustive search.
 
 use crate::{
-    command::op::Answer,
-    lua::Engine,
     node::{
         admin::count::Count,
         ctx::Ctx,
@@ -50,6 +48,7 @@ use base::{
     slot::SlotSet,
     time::{Earliest, Instant, Millis, Now},
 };
+use data::{command::op::Answer, lua::Engine};
 use log::Batch;
 use std::collections::BTreeMap;
 

@@ -3,11 +3,9 @@
 //! They need the same confirmation as that read. So they wait as a part of it, with keys and values in one
 //! buffer, and are answered together. If it fails, each becomes a request of its own.
 
-use crate::{
-    command::op::{Answer, Held},
-    conn::Ticket,
-};
+use crate::conn::Ticket;
 use base::record::fields::{Body, Fields};
+use data::command::op::{Answer, Held};
 
 /// Bytes that are allocated at first, and the most that keys and values may have: growing copies them.
 const SIZE_MIN: usize = 2048;

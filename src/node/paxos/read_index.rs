@@ -9,7 +9,6 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    command::op::{Action, Answer, Held, Op},
     conn::Ticket,
     node::{
         Ctx, LinkId, Paxos,
@@ -32,6 +31,7 @@ use base::{
     slot::SlotSet,
     time::Instant,
 };
+use data::command::op::{Action, Answer, Held, Op};
 use log::Batch;
 
 /// Reads for which memory is kept when none waits.

@@ -1,9 +1,7 @@
 //! The reply NOREPLICAS: why a request was not carried out.
 
-use crate::{
-    command::op::Answer,
-    node::{paxos::Paxos, peers::Peers},
-};
+use crate::node::{paxos::Paxos, peers::Peers};
+use data::command::op::Answer;
 
 /// The reason if a majority is reachable.
 pub(super) const NO_LEADER: &str = "no leader of this key's slot is reachable";

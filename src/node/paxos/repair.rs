@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, VecDeque};
 
 use crate::{
     node::{ctx::Ctx, paxos::Paxos, peers::Peer},
-    store::PageCursor,
     wire::{DROP_OVERHEAD, FILL_OVERHEAD, Frame},
 };
 use base::{
@@ -13,6 +12,7 @@ use base::{
     record::{Ballot, Db, NodeId, Version},
     slot::Slot,
 };
+use data::store::PageCursor;
 
 /// Slots whose versions a member is asked for at a time. Each answer takes a round trip and a sync.
 const WINDOW: usize = 16;

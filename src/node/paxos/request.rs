@@ -1,14 +1,14 @@
 //! Requests: an operation on one key or a batch on several, who wants the answer, and until when.
 
 use crate::{
-    command::{
-        batch::{Builder, Step, Work},
-        op::{Answer, Op},
-    },
     conn::Ticket,
     node::{LinkId, paxos::pipelined_gets::PipelinedGets},
 };
 use base::{buffer::ShortBytes, record::NodeId, slot::Slot, time::Instant};
+use data::command::{
+    batch::{Builder, Step, Work},
+    op::{Answer, Op},
+};
 use std::hash::{Hash, Hasher};
 
 /// The index that stands for all parts of a request, because they are one batch.

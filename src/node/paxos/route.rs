@@ -1,23 +1,23 @@
 //! Where an operation is executed: here if this node leads its slot, otherwise at the leader.
 //! Without a leader it waits.
 
-use crate::{
-    command::{batch::Work, op::Op},
-    node::{
-        ctx::Ctx,
-        paxos::{
-            Paxos,
-            forward::RETRY,
-            leader::atomic_batch::{BatchError, Led},
-            request::{CROSS_SLOT, ReplyTo, Request, Slots},
-        },
-        peers::Peers,
+use crate::node::{
+    ctx::Ctx,
+    paxos::{
+        Paxos,
+        forward::RETRY,
+        leader::atomic_batch::{BatchError, Led},
+        request::{CROSS_SLOT, ReplyTo, Request, Slots},
     },
-    store::Key,
+    peers::Peers,
 };
 use base::{
     probe::{Hook, reached},
     record::{Ballot, NodeId},
+};
+use data::{
+    command::{batch::Work, op::Op},
+    store::Key,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

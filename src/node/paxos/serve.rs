@@ -6,13 +6,11 @@
 //! that recover.
 
 use crate::{
-    command::batch::Work,
     node::{
         ctx::Ctx,
         paxos::{Paxos, acceptor::Verdict, candidate::Stage, request::ReplyTo, route::Route},
         peers::inbound::Hangup,
     },
-    store::PageCursor,
     wire::{self, Frame, Promise},
 };
 use base::{
@@ -25,6 +23,7 @@ use base::{
     slot::{Slot, SlotSet},
     time::Instant,
 };
+use data::{command::batch::Work, store::PageCursor};
 
 /// Bytes of records in one message, unless one alone is larger.
 const RECORDS_SIZE: usize = 64 * 1024;

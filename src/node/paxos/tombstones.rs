@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, VecDeque};
 
 use crate::{
     node::{ctx::Ctx, paxos::Paxos},
-    store::PageCursor,
     wire::{DROP_OVERHEAD, Frame},
 };
 use base::{
@@ -16,6 +15,7 @@ use base::{
     record::{Ballot, Db, Version},
     slot::{Slot, SlotSet},
 };
+use data::store::PageCursor;
 
 /// Slots searched per turn for tombstones of earlier ballots.
 const SEARCHED_PER_TURN: usize = 64;

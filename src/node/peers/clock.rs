@@ -11,13 +11,14 @@
 
 use std::hash::{Hash, Hasher};
 
-use crate::{command::op::Answer, node::votes::Votes};
+use crate::node::votes::Votes;
 use base::{
     members::MEMBERS_MAX,
     probe::{Mutant, planted},
     record::NodeId,
     time::{Instant, Millis, Now},
 };
+use data::command::op::Answer;
 
 /// After a jump of more milliseconds the time to use is decided anew at once.
 const JUMP: u64 = 1000;

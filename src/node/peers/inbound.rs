@@ -7,7 +7,6 @@
 use std::fmt;
 
 use crate::{
-    command::op::Op,
     node::{
         LinkId, Node,
         links::{PeerLink, Side},
@@ -25,6 +24,7 @@ use base::{
     record::{Db, NodeId, Record, Version},
     time::Now,
 };
+use data::command::op::Op;
 
 /// For a client whose first byte is that of a peer: it may have lost its place.
 const NO_NODE: &[u8] =

@@ -5,7 +5,6 @@
 //! generation rises with each session of an incarnation.
 
 use crate::{
-    command::op::Answer,
     node::{
         LinkId,
         client::admission::UsersTold,
@@ -33,6 +32,7 @@ use base::{
     slot::SlotSet,
     time::{Instant, Millis, Now},
 };
+use data::command::op::Answer;
 use log::{Batch, Seq};
 use std::{
     collections::{BTreeMap, VecDeque},

@@ -13,7 +13,6 @@ use std::collections::VecDeque;
 
 use crate::{
     node::replica::Replica,
-    store::{PageCursor, Store},
     wire::{self, Frame},
 };
 use base::{
@@ -21,6 +20,7 @@ use base::{
     record::{Db, NodeId, Version},
     slot::Slot,
 };
+use data::store::{PageCursor, Store};
 
 /// In database 0 only the leader of a slot repairs it, for a record from another member could bring back
 /// what was deleted. Users are first, because a node's clients wait for them.

@@ -1,6 +1,6 @@
 //! What a node does for clients while it joins or leaves, or is displaced.
 
-use crate::command::{Spec, spec::Scope};
+use data::command::{Spec, spec::Scope};
 
 const DISPLACED: &str = "NOREPLICAS this node may not have the data of its cluster, use another one; \
     STATUS says why; nothing read or written";

@@ -6,7 +6,6 @@ use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
-    command::op::{Action, Answer, Held},
     node::{
         ctx::Ctx,
         inflight::Number,
@@ -30,6 +29,7 @@ use base::{
     },
     record::{Db, NodeId, Record, Version},
 };
+use data::command::op::{Action, Answer, Held};
 
 /// The answer if a member has a record that can't be accepted.
 pub(super) const INVALID_RECORD: Answer<'static> = Answer::Error(Cow::Borrowed(

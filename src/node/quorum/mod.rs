@@ -23,7 +23,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
-    command::op::{Answer, Op},
     node::{
         chains::Chains,
         ctx::Ctx,
@@ -48,6 +47,7 @@ use base::{
     record::{Db, NodeId, Version},
     time::Instant,
 };
+use data::command::op::{Answer, Op};
 use log::Batch;
 
 mod decide;

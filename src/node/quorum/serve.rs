@@ -8,13 +8,13 @@ use crate::{
         quorum::{Quorum, decide::INVALID_RECORD, tally::Report, task::Task},
         replica::{Refused, Replica},
     },
-    store::PREFETCH_MAX,
     wire::{self, Frame},
 };
 use base::{
     probe::{Hook, reached},
     record::{Db, NodeId, Record, Version},
 };
+use data::store::PREFETCH_MAX;
 
 impl Quorum {
     /// Without keys the question is about a flush: the answer is this node's clock and its flush

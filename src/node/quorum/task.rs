@@ -1,14 +1,11 @@
 //! A task: one operation on one key, or a flush, from the question to the reply. There is no input
 //! or output here: [`Task::next_step`] says what comes next.
 
-use crate::{
-    command::op::{Action, Answer, Op},
-    node::{
-        inflight::{Number, Replicated},
-        paxos::request::ReplyTo,
-        quorum::tally::{Report, Tally},
-        votes::{Quorums, Votes},
-    },
+use crate::node::{
+    inflight::{Number, Replicated},
+    paxos::request::ReplyTo,
+    quorum::tally::{Report, Tally},
+    votes::{Quorums, Votes},
 };
 use base::{
     buffer::ShortBytes,
@@ -16,6 +13,7 @@ use base::{
     record::{Db, NodeId, Version},
     time::Instant,
 };
+use data::command::op::{Action, Answer, Op};
 
 /// Bytes that a task takes besides its operation.
 const TASK_SIZE: usize = 256;

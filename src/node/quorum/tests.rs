@@ -2,16 +2,18 @@
 
 use super::*;
 use crate::{
-    command::op::{Action, Condition, Expiry, SetReply},
     conn::Ticket,
     node::{LinkId, peers::Peers, replica::Replica},
-    store::Store,
     wire::FrameStep,
 };
 use base::{
     record::Record,
     rng::Rng,
     time::{Millis, Now},
+};
+use data::{
+    command::op::{Action, Condition, Expiry, SetReply},
+    store::Store,
 };
 
 const ME: NodeId = NodeId(0);

@@ -5,12 +5,12 @@
 //! gives the rest, for records are merged by version. So no copy or pause is needed: a slice takes a
 //! fraction of a millisecond, and waits until the disk has room.
 
-use crate::store::{PageCursor, Store};
 use base::{
     record::Db,
     slot::Slot,
     time::{Millis, Now},
 };
+use data::store::{PageCursor, Store};
 use log::{Batch, Entry};
 
 /// Slots that one slice looks at, for empty ones cost time, too.

@@ -8,11 +8,6 @@
 
 use std::sync::Arc;
 
-use crate::{
-    acl::User,
-    command::glob,
-    store::{PageCursor, Store},
-};
 use base::{
     buffer::OutBuf,
     probe::{Mutant, claims::Found, planted},
@@ -20,6 +15,11 @@ use base::{
     record::{Db, Record},
     rng::Rng,
     slot::{SLOTS_MAX, Slot},
+};
+use data::{
+    acl::User,
+    command::glob,
+    store::{PageCursor, Store},
 };
 
 /// Records that one SCAN looks at, whatever COUNT says. They take one or two milliseconds.

@@ -14,7 +14,6 @@ use crate::{
         horizon::{Horizon, Taken},
         watermark::{Watermark, Watermarks},
     },
-    store::{Key, PageCursor, Store},
     wire,
 };
 use base::{
@@ -23,6 +22,7 @@ use base::{
     slot::Slot,
     time::{Instant, Millis, Now},
 };
+use data::store::{Key, PageCursor, Store};
 use log::Entry;
 
 pub(crate) mod catch_up;

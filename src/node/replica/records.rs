@@ -4,13 +4,13 @@
 //! whole entries as in the log, and says where the next one begins. If the table of a slot has moved its
 //! records since, the slot begins again.
 
-use crate::store::{PageCursor, Store};
 use base::{
     probe::{Hook, reached},
     proto::reply::ReplyWriter,
     record::{Db, Version},
     slot::Slot,
 };
+use data::store::{PageCursor, Store};
 use log::Entry;
 
 /// Bytes after which a page ends.

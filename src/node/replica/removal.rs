@@ -23,7 +23,6 @@ use crate::{
             watermark::{Mark, News, Told, Watermark},
         },
     },
-    store::{Found, PageCursor, Search},
     wire::{self, Frame},
 };
 use base::{
@@ -35,6 +34,7 @@ use base::{
     record::{Db, NodeId, Record, Version},
     time::{Instant, Millis, Now},
 };
+use data::store::{Found, PageCursor, Search};
 use std::hash::{Hash, Hasher};
 
 /// In database 0 the leaders remove tombstones.

@@ -12,7 +12,7 @@ use base::{
     record::{Db, NodeId, Record, Version},
     slot::SLOTS,
 };
-use quorate::store::Store;
+use data::store::Store;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -12,10 +12,8 @@ use base::{
     slot::SLOTS,
     time::Millis,
 };
-use quorate::{
-    command::Command,
-    fuzzing::cluster::{Cluster, Setup},
-};
+use data::command::Command;
+use quorate::fuzzing::cluster::{Cluster, Setup};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -4,22 +4,22 @@
 //! must not leave before the log has what it shows. No write is kept in flight, and no read is
 //! confirmed.
 
-use crate::{
+use crate::node::{
+    ctx::Ctx,
+    paxos::{Answer, Paxos, leader::Leader},
+    replica::Replica,
+};
+use base::{
+    probe::{Hook, reached},
+    record::{Db, Record, Version},
+};
+use data::{
     command::{
         batch::Call,
         op::{Action, Effect, Held, Op},
     },
     lua::Engine,
-    node::{
-        ctx::Ctx,
-        paxos::{Answer, Paxos, leader::Leader},
-        replica::Replica,
-    },
     store::Key,
-};
-use base::{
-    probe::{Hook, reached},
-    record::{Db, Record, Version},
 };
 use log::Batch;
 

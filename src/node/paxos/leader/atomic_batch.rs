@@ -7,11 +7,6 @@
 //! has what it was computed from.
 
 use crate::{
-    command::{
-        batch::{BATCH_RECORDS_MAX, Batch, LastVersions, Written},
-        op::Answer,
-    },
-    lua::Engine,
     node::{
         ctx::Ctx,
         inflight::Number,
@@ -32,6 +27,13 @@ use base::{
     record::{Ballot, Db, Version},
     slot::{Slot, SlotSet},
     time::Instant,
+};
+use data::{
+    command::{
+        batch::{BATCH_RECORDS_MAX, Batch, LastVersions, Written},
+        op::Answer,
+    },
+    lua::Engine,
 };
 use std::collections::BTreeSet;
 use xxhash_rust::xxh3::xxh3_64;

@@ -1,15 +1,14 @@
 //! Which GETs may wait as a part of the read before them ([`crate::node::paxos::pipelined_gets`]).
 
 use crate::{
-    command::op::Held,
     conn::Ticket,
     node::{LinkId, ctx::Ctx, paxos::Paxos},
-    store::Key,
 };
 use base::{
     probe::{Hook, reached},
     record::Db,
 };
+use data::{command::op::Held, store::Key};
 
 impl Paxos {
     /// Adds a GET to the last read, if it follows that and needs nothing but a confirmation. Then returns the

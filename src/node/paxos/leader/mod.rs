@@ -10,26 +10,22 @@
 //! Invariants: sequence numbers rise as long as the node runs, whatever the ballot. A write that a
 //! step-down leaves undecided is answered INDOUBT and never executed again.
 
-use crate::{
-    command::op::{Answer, Effect, Held, Op},
-    node::{
-        admin::count::Count,
-        chains::Chains,
-        ctx::Ctx,
-        inflight::{Inflight, Number},
-        paxos::{
-            leader::{
-                dropped::Dropped,
-                resend::Resends,
-                write::{Body, TOMBSTONE, Write},
-            },
-            read_index::{Read, Reads},
-            request::{IN_DOUBT, OVERTAKEN, Outcome, ReplyTo, Request},
-            undecided::{Undecided, UndecidedSlots},
+use crate::node::{
+    admin::count::Count,
+    chains::Chains,
+    ctx::Ctx,
+    inflight::{Inflight, Number},
+    paxos::{
+        leader::{
+            dropped::Dropped,
+            resend::Resends,
+            write::{Body, TOMBSTONE, Write},
         },
-        votes::Quorums,
+        read_index::{Read, Reads},
+        request::{IN_DOUBT, OVERTAKEN, Outcome, ReplyTo, Request},
+        undecided::{Undecided, UndecidedSlots},
     },
-    store::{Key, Store},
+    votes::Quorums,
 };
 use base::{
     buffer::ShortBytes,
@@ -41,6 +37,10 @@ use base::{
     record::{Ballot, Db, NodeId, Record, Version},
     slot::SlotSet,
     time::Instant,
+};
+use data::{
+    command::op::{Answer, Effect, Held, Op},
+    store::{Key, Store},
 };
 use std::collections::BTreeMap;
 use xxhash_rust::xxh3::xxh3_64;

@@ -1,9 +1,6 @@
 //! A write in flight: one record, or an atomic batch of several.
 
-use crate::{
-    command::op::Answer,
-    node::{inflight::Replicated, paxos::request::ReplyTo, votes::Votes},
-};
+use crate::node::{inflight::Replicated, paxos::request::ReplyTo, votes::Votes};
 use base::{
     buffer::ShortBytes,
     probe::claims::held_by,
@@ -11,6 +8,7 @@ use base::{
     slot::SlotSet,
     time::Instant,
 };
+use data::command::op::Answer;
 
 #[derive(Clone, Debug, PartialEq, Hash)]
 pub(super) struct Write {

@@ -55,7 +55,7 @@ impl Store {
     }
 
     /// The same without decoding them.
-    pub(crate) fn page_encoded(
+    pub fn page_encoded(
         &self,
         db: Db,
         slot: Slot,

@@ -1,0 +1,19 @@
+//! Redis as a pure library: keys, and what commands do to them.
+//!
+//! | module | what it owns |
+//! |---|---|
+//! | [`store`] | the tables in memory |
+//! | [`command`] | the table of commands, their arguments, and their effect on a key |
+//! | [`acl`] | users, and what each may do |
+//! | [`lua`] | scripts |
+//! | [`rdb`] | the files of Redis |
+//! | [`check`] | whether a history of commands is linearizable, for `quorate check` and the simulator |
+//!
+//! It knows no node, connection or log. It does no I/O: time, randomness and readers are handed in.
+
+pub mod acl;
+pub mod check;
+pub mod command;
+pub mod lua;
+pub mod rdb;
+pub mod store;
