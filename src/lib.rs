@@ -96,14 +96,9 @@
 //! | horizon | the same among the members that stayed while others were away for long |
 //! | hook, planted bug | a place that simulations must pass; a bug that they must find |
 
-pub mod backup;
 pub mod config;
-pub mod conn;
 pub mod explore;
 pub mod fuzzing;
-pub mod node;
 pub mod os;
 pub mod text_file;
 pub mod tls;
-pub mod turn;
-pub mod wire;

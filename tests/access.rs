@@ -11,11 +11,9 @@ use base::{
     record::NodeId,
     time::{Instant, Millis, Now},
 };
-use quorate::{
+use node::{
+    Access, Addresses, Append, Connected, ImagePart, LinkId, Node, NodeConfig, Origin, Proof,
     conn::Connection,
-    node::{
-        Access, Addresses, Append, Connected, ImagePart, LinkId, Node, NodeConfig, Origin, Proof,
-    },
     turn::{Appended, Storage, Transport, finish_turn},
 };
 

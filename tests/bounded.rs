@@ -130,7 +130,7 @@ fn the_requests_of_a_closed_client_end() {
     assert!(cluster.is_closed(leaves));
     cluster.shut_down(0);
     assert!(cluster.advance_until(Millis(3000), |cluster| {
-        cluster.node(0).is_some_and(quorate::node::Node::is_drained)
+        cluster.node(0).is_some_and(node::Node::is_drained)
     }));
 }
 

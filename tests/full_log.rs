@@ -10,8 +10,8 @@ use base::{
     time::{Instant, Now},
 };
 use log::Batch;
-use quorate::{
-    node::{Access, Addresses, Append, ImagePart, LinkId, Node, NodeConfig, Origin},
+use node::{
+    Access, Addresses, Append, ImagePart, LinkId, Node, NodeConfig, Origin,
     turn::{Appended, Storage, Transport, finish_turn},
 };
 

@@ -2,11 +2,9 @@
 
 use std::{collections::BTreeSet, fs, path::PathBuf};
 
+use node::wire::{FRAME_SIZE_MAX, Frame, FrameStep};
 use proptest::prelude::{any, proptest};
-use quorate::{
-    fuzzing,
-    wire::{FRAME_SIZE_MAX, Frame, FrameStep},
-};
+use quorate::fuzzing;
 
 fn run(target: &str, body: fn(&[u8])) {
     let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("fuzz/seeds").join(target);

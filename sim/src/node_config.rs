@@ -6,7 +6,7 @@ use base::{
     record::NodeId,
     time::Millis,
 };
-use quorate::node::{Access, NodeConfig};
+use node::{Access, NodeConfig};
 
 use crate::{case::Case, chance::Chance};
 

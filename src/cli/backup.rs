@@ -24,7 +24,7 @@ use log::{
     Entry, Verified,
     archive::{Sizes, Writer},
 };
-use quorate::node::hlc_ms;
+use node::hlc_ms;
 use serde_json::json;
 use std::{
     io::{self, Write as _},

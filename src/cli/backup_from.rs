@@ -1,5 +1,5 @@
 //! `quorate backup --from`: asks the nodes of a running cluster for what a copy of it takes
-//! ([`quorate::backup`]).
+//! ([`node::backup`]).
 
 use std::{
     hash::{BuildHasher as _, RandomState},
@@ -10,7 +10,7 @@ use std::{
 use base::{record::Db, slot::SLOTS_MAX};
 use data::store::Store;
 use log::Entry;
-use quorate::backup::{ClusterCopy, MalformedAnswer, Next};
+use node::backup::{ClusterCopy, MalformedAnswer, Next};
 
 use super::{
     Failure,

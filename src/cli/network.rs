@@ -4,9 +4,9 @@ use std::{env, net::SocketAddr, path::PathBuf};
 
 use base::address::Address;
 use clap::Args;
+use node::Access;
 use quorate::{
     config::{Config, ConfigError, Password, Place, Protection},
-    node::Access,
     os::{AccessOptions, OwnMembers, listen_addresses, own_members},
     tls::TlsOptions,
 };

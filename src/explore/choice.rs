@@ -9,7 +9,7 @@ use super::{
     wires::{Side, Wire},
     world::World,
 };
-use crate::wire::{FRAME_SIZE_MAX, Frame, FrameStep};
+use node::wire::{FRAME_SIZE_MAX, Frame, FrameStep};
 
 /// The most events that may follow from one choice without taking time.
 const PROMPT_MAX: usize = 1_000;

@@ -13,15 +13,15 @@ use std::{
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::setup::{KEY, Loss, Setup};
-use crate::{
-    fuzzing::MemoryLog,
-    node::{Access, Addresses, LinkId, Node, NodeConfig, Origin},
-    turn::{Storage as _, Transport, finish_turn},
-};
+use crate::fuzzing::MemoryLog;
 use base::{
     members::Members,
     record::{Ballot, Db, NodeId, Version},
     time::{Instant, Now},
+};
+use node::{
+    Access, Addresses, LinkId, Node, NodeConfig, Origin,
+    turn::{Storage as _, Transport, finish_turn},
 };
 
 /// The wall clock when a world begins.

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use super::{outcomes::Fate, world::World};
-use crate::node::Node;
 use base::{
     members::{Member, Stage},
     record::NodeId,
 };
+use node::Node;
 
 impl World {
     /// Checks this world. `before` is the one before the last step.

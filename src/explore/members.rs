@@ -8,8 +8,8 @@ use super::{
     setup::{Change, Role},
     world::World,
 };
-use crate::node::Node;
 use base::members::{Map, MemberAddress, Members};
+use node::Node;
 
 impl World {
     /// The request, if a client may send it now.

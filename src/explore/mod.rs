@@ -1,6 +1,6 @@
 //! An exhaustive search through what a few real nodes can do.
 //!
-//! The nodes ([`crate::node::Node`]) are in a world that can be copied (`world`). From each world
+//! The nodes ([`node::Node`]) are in a world that can be copied (`world`). From each world
 //! everything is tried that can happen next (`choice`): a client sends a request, a piece arrives
 //! on a link, a timer fires, a disk completes a batch, a link breaks, a node crashes or starts. A
 //! world that was reached before is not searched again. So every order of events within the limits

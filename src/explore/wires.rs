@@ -6,7 +6,7 @@
 
 use std::{collections::VecDeque, rc::Rc};
 
-use crate::node::LinkId;
+use node::LinkId;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Side {

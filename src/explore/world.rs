@@ -13,12 +13,12 @@ use super::{
     setup::{Act, Loss, Role, Setup},
     wires::{Side, Wires},
 };
-use crate::node::{Addresses, LinkId, Node, Origin};
 use base::{
     members::Map,
     record::{NodeId, Version},
     time::Millis,
 };
+use node::{Addresses, LinkId, Node, Origin};
 
 /// How often each event has happened that a setup limits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]

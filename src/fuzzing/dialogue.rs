@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use crate::conn::{Connection, Done, Request};
 use base::{
     limits::Limits,
     proto::{Workspace, reply::ReplyWriter},
@@ -12,6 +11,7 @@ use data::command::{
     Command,
     op::{Effect, Held},
 };
+use node::conn::{Connection, Done, Request};
 
 /// Small limits, so that a fuzzer's short inputs meet them.
 const LIMITS: Limits = Limits {

@@ -1,12 +1,12 @@
 //! A log in memory. It completes batches when it is told to, and replays them to the node's next
 //! incarnation.
 
-use crate::{
-    node::{Append, Found, ImagePart, Node},
-    turn::{Appended, Storage},
-};
 use base::time::Now;
 use log::{Batch, Entry, Loss};
+use node::{
+    Append, Found, ImagePart, Node,
+    turn::{Appended, Storage},
+};
 
 /// Durable entries, and a batch that is not durable yet.
 #[derive(Clone, Debug, Default, Hash)]

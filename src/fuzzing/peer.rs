@@ -2,19 +2,19 @@
 //! a node.
 
 use super::memory::MemoryLog;
-use crate::{
-    node::{Access, Addresses, LinkId, Node, NodeConfig, Origin},
-    turn::{Transport, finish_turn},
-    wire::{
-        self, FRAME_SIZE_MAX, Frame, FrameStep, Hello, PEER_BYTE, PROTOCOL_OLDEST, Promise,
-        Watermark, Welcome,
-    },
-};
 use base::{
     limits::{Limits, Timing},
     members::{Map, Members},
     record::NodeId,
     time::{Instant, Now},
+};
+use node::{
+    Access, Addresses, LinkId, Node, NodeConfig, Origin,
+    turn::{Transport, finish_turn},
+    wire::{
+        self, FRAME_SIZE_MAX, Frame, FrameStep, Hello, PEER_BYTE, PROTOCOL_OLDEST, Promise,
+        Watermark, Welcome,
+    },
 };
 
 /// Runs one input. Its first byte chooses how the rest is used.

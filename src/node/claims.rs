@@ -1,6 +1,6 @@
 //! What simulations and their checks read from a node between turns.
 
-use crate::node::Node;
+use crate::Node;
 use base::{
     record::{Db, NodeId},
     slot::Slot,

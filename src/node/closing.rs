@@ -1,6 +1,6 @@
 //! Closing links, and what follows from a link that is gone.
 
-use crate::node::{
+use crate::{
     Action, LinkId, Node,
     links::{End, Side},
 };

@@ -1,9 +1,6 @@
 //! What databases 0 and 1 act on: time, chance, this replica and the other members.
 
-use crate::{
-    node::{peers::Peers, replica::Replica},
-    wire::Frame,
-};
+use crate::{peers::Peers, replica::Replica, wire::Frame};
 use base::{
     record::{Db, NodeId},
     rng::Rng,

@@ -1,17 +1,15 @@
 //! The end of a turn: answers go to clients, and frames to the other members.
 
 use crate::{
+    LinkId, Node,
+    client::fan_out::Joined,
     conn::{Connection, Ticket},
-    node::{
-        LinkId, Node,
-        client::fan_out::Joined,
-        links::End,
-        paxos::{
-            Paxos,
-            request::{Outcome, ReplyTo},
-        },
-        peers::Service,
+    links::End,
+    paxos::{
+        Paxos,
+        request::{Outcome, ReplyTo},
     },
+    peers::Service,
 };
 use base::{
     limits::Limits,

@@ -5,10 +5,13 @@
 //! The matches name every kind, so a new one does not compile before it has its place here.
 
 use crate::{
-    node::{
-        LinkId, Node, Quorum, ctx::Ctx, links::Side, paxos::flush::FlushReport,
-        peers::inbound::Hangup, replica::Refused,
-    },
+    LinkId, Node,
+    ctx::Ctx,
+    links::Side,
+    paxos::flush::FlushReport,
+    peers::inbound::Hangup,
+    quorum::Quorum,
+    replica::Refused,
     wire::{
         self, Frame, answers, horizon, identities, membership, notices, opening, questions, stream,
     },

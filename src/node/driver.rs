@@ -1,6 +1,6 @@
 //! What the node and its driver exchange besides bytes.
 
-use crate::node::Addresses;
+use crate::Addresses;
 use base::{
     limits::{Limits, Timing},
     members::Members,

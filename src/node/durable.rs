@@ -2,14 +2,12 @@
 //! may be said once it is durable.
 
 use crate::{
+    LinkId, Node,
     conn::Wait,
-    node::{
-        LinkId, Node,
-        links::{End, Side},
-        loss::{LostData, NotVoting},
-        peers::{Cursor, log_end::Hearing},
-        replica::checkpoint::ImagePart,
-    },
+    links::{End, Side},
+    loss::{LostData, NotVoting},
+    peers::{Cursor, log_end::Hearing},
+    replica::checkpoint::ImagePart,
     wire::Frame,
 };
 use base::{

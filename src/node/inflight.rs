@@ -9,7 +9,7 @@
 
 use std::collections::VecDeque;
 
-use crate::node::votes::{Quorums, Votes};
+use crate::votes::{Quorums, Votes};
 use base::record::NodeId;
 use log::Batch;
 

@@ -1,13 +1,11 @@
 //! The table of open links: who is at the other end of each, and which have output.
 
 use crate::{
+    LinkId, Proof,
+    admin::load::Asked,
+    client::state::{ClientInfo, Wrote},
     conn::Connection,
-    node::{
-        LinkId, Proof,
-        admin::load::Asked,
-        client::state::{ClientInfo, Wrote},
-        peers::clock,
-    },
+    peers::clock,
 };
 use base::{
     buffer::OutBuf,

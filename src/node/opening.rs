@@ -1,16 +1,14 @@
 //! Accepted links: whether they are let in, and whether a client or a member is at the other end.
 
 use crate::{
-    conn::{Connection, Ticket},
-    node::{
-        Addresses, LinkId, Node, Proof,
-        admin::load::Asked,
-        client::{
-            Input, accounts,
-            state::{ClientInfo, Wrote},
-        },
-        links::{End, PeerLink, Side},
+    Addresses, LinkId, Node, Proof,
+    admin::load::Asked,
+    client::{
+        Input, accounts,
+        state::{ClientInfo, Wrote},
     },
+    conn::{Connection, Ticket},
+    links::{End, PeerLink, Side},
     wire::PEER_BYTE,
 };
 use base::{

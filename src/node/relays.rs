@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::node::paxos::request::ReplyTo;
+use crate::paxos::request::ReplyTo;
 use base::{buffer::ShortBytes, record::NodeId, time::Instant};
 use data::command::op::{Answer, Op};
 use log::Batch;

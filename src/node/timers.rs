@@ -4,13 +4,11 @@
 //! Only the last kind of client has a timer, so the next one is found by a look at a short list.
 
 use crate::{
+    Action, LinkId, Node,
     conn::Connection,
-    node::{
-        Action, LinkId, Node,
-        links::{End, Side},
-        peers::{Dialing, Service, clock, repair::RepairPass},
-        votes::Votes,
-    },
+    links::{End, Side},
+    peers::{Dialing, Service, clock, repair::RepairPass},
+    votes::Votes,
     wire::Frame,
 };
 use base::{

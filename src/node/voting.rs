@@ -2,10 +2,7 @@
 //! recovery starts. The rules are in `peers::formation`, `paxos::recovery` and `paxos::disaster`;
 //! here they act on the whole node.
 
-use crate::{
-    node::{LinkId, Node, peers::Peer, votes::Votes},
-    wire::Frame,
-};
+use crate::{LinkId, Node, peers::Peer, votes::Votes, wire::Frame};
 use base::{
     probe::{
         Hook,

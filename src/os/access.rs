@@ -1,10 +1,7 @@
 //! Who may connect to a node, and how they prove who they are.
 
-use crate::{
-    config::Password,
-    node::{Access, Node},
-    tls::TlsOptions,
-};
+use crate::{config::Password, tls::TlsOptions};
+use node::{Access, Node};
 
 #[derive(Debug, Default)]
 pub struct AccessOptions {

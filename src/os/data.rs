@@ -9,16 +9,13 @@ use std::{
 use tracing::{info, warn};
 
 use super::{directory::Directory, log_end::LogEnd};
-use crate::{
-    config::Fsync,
-    node::{Found, Node},
-    tls::TlsError,
-};
+use crate::{config::Fsync, tls::TlsError};
 use base::{members::Members, time::Now};
 use log::{
     Appender, Cut, Disk as _, DiskError, Entry, Home, Loss, Mode, OpenError, Opened, Progress,
     Report, RunInfo,
 };
+use node::{Found, Node};
 
 /// A longer boot id is cut.
 const BOOT_SIZE_MAX: usize = 64;

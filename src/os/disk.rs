@@ -35,13 +35,13 @@ use super::{
     stop::Stopper,
     unmerged::UnmergedFile,
 };
-use crate::{
-    config::Fsync,
-    node::{Append, ImagePart, Measured},
-    turn::{Appended, Storage},
-};
+use crate::config::Fsync;
 use base::members::Map;
 use log::{Appender, Batch, CheckpointWriter, DiskError, Seq};
+use node::{
+    Append, ImagePart, Measured,
+    turn::{Appended, Storage},
+};
 
 /// Parts of a checkpoint under way: enough that the thread never waits for the loop.
 const IMAGE_PARTS_MAX: usize = 8;

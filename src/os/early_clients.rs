@@ -19,17 +19,17 @@ use super::{
     stop::Stopper,
     tokens::{LISTENERS, RESERVED},
 };
-use crate::{
-    conn::{Connection, Ticket},
-    node::{Addresses, Connected, LinkId, Node, Proof},
-    tls::TLS_BYTE,
-    turn::Transport as _,
-    wire::PEER_BYTE,
-};
+use crate::tls::TLS_BYTE;
 use base::{
     limits::Limits,
     proto::Workspace,
     time::{Instant, Now},
+};
+use node::{
+    Addresses, Connected, LinkId, Node, Proof,
+    conn::{Connection, Ticket},
+    turn::Transport as _,
+    wire::PEER_BYTE,
 };
 
 /// Clients get no reply before this: most recoveries are shorter.

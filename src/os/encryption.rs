@@ -88,10 +88,8 @@ pub(super) mod bench {
     use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
     use super::*;
-    use crate::{
-        node::Proof,
-        tls::{AskClients, Secret, TlsFiles, authorities, client_certificate, provider},
-    };
+    use crate::tls::{AskClients, Secret, TlsFiles, authorities, client_certificate, provider};
+    use node::Proof;
     use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _};
 
     pub(in crate::os) fn encryption(secret: &Secret, members: &Members) -> Box<Encryption> {

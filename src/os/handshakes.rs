@@ -4,8 +4,8 @@
 
 use std::collections::VecDeque;
 
-use crate::node::LinkId;
 use base::time::{Instant, Millis};
+use node::LinkId;
 
 /// Enough for all clients of a large installation to connect at the same moment.
 const HANDSHAKES_MAX: usize = 1000;

@@ -5,9 +5,9 @@
 
 use std::ops::Range;
 
-use crate::node::{LinkId, Node};
 use base::time::Now;
 use data::store::PREFETCH_MAX;
+use node::{LinkId, Node};
 
 /// A longer input is not worth a copy: it is a pipeline, or spends its time on its value.
 const SHORT_MAX: usize = 512;

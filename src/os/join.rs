@@ -7,14 +7,12 @@ use std::{
 };
 
 use super::resolver::addresses_of;
-use crate::{
-    tls::{Link, Tls},
-    wire::{Frame, FrameStep, HELLO_SIZE_MAX, PEER_BYTE},
-};
+use crate::tls::{Link, Tls};
 use base::{
     members::{Map, MemberAddress},
     record::NodeId,
 };
+use node::wire::{Frame, FrameStep, HELLO_SIZE_MAX, PEER_BYTE};
 
 /// For a connection, and for each part of the answer.
 const TIMEOUT: Duration = Duration::from_secs(2);

@@ -6,8 +6,8 @@
 
 use std::collections::VecDeque;
 
-use crate::node::LinkId;
 use base::time::{Instant, Millis};
+use node::LinkId;
 
 /// How long the other side may go on writing.
 const TIME_MAX: Millis = Millis(30_000);

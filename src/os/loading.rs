@@ -7,9 +7,9 @@ use std::{
 };
 
 use super::{clock::Clock, data::Recovering};
-use crate::conn::{Done, Host, Request};
 use base::time::{Instant, Millis};
 use data::command::{Command, about::REDIS_VERSION};
+use node::conn::{Done, Host, Request};
 
 /// How often a long recovery prints its progress.
 const SAY_EVERY: Millis = Millis(1000);

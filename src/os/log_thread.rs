@@ -26,11 +26,9 @@ use super::{
     reports::{Report, Reporter},
     room::Room,
 };
-use crate::{
-    config::Fsync,
-    node::{Append, Histogram},
-};
+use crate::config::Fsync;
 use log::{Appender, Batch, Disk as _, DiskError};
+use node::{Append, Histogram};
 
 /// How often `everysec` syncs.
 const SYNC_EVERY: Duration = Duration::from_secs(1);

@@ -2,7 +2,7 @@
 //! Only this folder of the library uses any of these.
 //!
 //! One thread runs one [`Reactor`]. It hands the node what arrived, carries out the node's output
-//! ([`crate::turn::finish_turn`]), and sleeps. Two more threads write to its disk and send it messages.
+//! ([`node::turn::finish_turn`]), and sleeps. Two more threads write to its disk and send it messages.
 //! There is no async runtime, no thread pool, and no lock around the node's data.
 
 mod access;

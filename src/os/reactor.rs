@@ -32,17 +32,16 @@ use super::{
     stop::{StopSignals, Stopper},
     tokens::{LISTENERS, RESERVED, SIGNALS, WAKER},
 };
-use crate::{
-    config::Fsync,
-    node::{Measured, Node, NodeConfig, Origin},
-    tls::TlsOptions,
-    turn::{Transport as _, finish_turn},
-};
+use crate::{config::Fsync, tls::TlsOptions};
 use base::{
     limits::{Limits, Timing},
     members::{MemberAddress, Members},
     slot::SLOTS,
     time::{Instant, Millis, Now},
+};
+use node::{
+    Measured, Node, NodeConfig, Origin,
+    turn::{Transport as _, finish_turn},
 };
 
 /// Events taken from the system at a time; 16 KiB.

@@ -18,7 +18,7 @@ use std::{
 use rustix::{fs::FallocateFlags, io::Errno};
 
 use super::stop::Stopper;
-use crate::node::{Fullness, Space};
+use node::{Fullness, Space};
 
 /// Space is low when less than a tenth is left, and less than [`LOW_MAX`].
 const LOW_PART: u64 = 10;

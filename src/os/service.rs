@@ -3,9 +3,9 @@
 use sd_notify::NotifyState;
 use tracing::debug;
 
-use crate::node::Node;
 use base::time::{Instant, Millis};
 use data::command::parameters::Settings;
+use node::Node;
 
 /// Where the settings of a node come from.
 pub trait Configuration: Send {

@@ -28,12 +28,9 @@ use super::{
     socket::{BOTH, Got, Layer, READS, Socket, State},
     stop::Stopper,
 };
-use crate::{
-    node::{Addresses, CertificateEnds, LinkId, Proof},
-    tls::TLS_BYTE,
-    turn::Transport,
-};
+use crate::tls::TLS_BYTE;
 use base::{members::Members, record::NodeId, time::Instant};
+use node::{Addresses, CertificateEnds, LinkId, Proof, turn::Transport};
 
 /// The most that is read from one link in one turn: enough for hundreds of pipelined requests, little enough
 /// that others need not wait long.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use rustls::pki_types::CertificateDer;
 
 use super::x509::{X509, date};
-use crate::node::expiry_warning;
+use node::expiry_warning;
 
 /// Stands for the user of a certificate without a common name. The names of users have no spaces, so the client
 /// must log in, like one whose user does not exist.

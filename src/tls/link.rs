@@ -18,8 +18,8 @@ use super::{
     setup::{PEER_PROTOCOL, Tls},
     verifier::{NodeVerifier, name_of},
 };
-use crate::node::Proof;
 use base::members::MemberAddress;
+use node::Proof;
 
 /// The first byte of TLS: a handshake record. No request begins with it.
 pub const TLS_BYTE: u8 = 0x16;

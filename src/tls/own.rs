@@ -14,8 +14,8 @@ use super::{
     verifier::{NodeVerifier, names_of},
     x509::{X509, date},
 };
-use crate::node::{CertificateEnds, expiry_warning};
 use base::members::Members;
+use node::{CertificateEnds, expiry_warning};
 
 /// What the files of `--tls-cert`, `--tls-key` and `--tls-ca` hold.
 pub(super) struct Own<'a> {

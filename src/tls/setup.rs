@@ -21,8 +21,8 @@ use super::{
     secret::Secret,
     verifier::NodeVerifier,
 };
-use crate::node::CertificateEnds;
 use base::members::Members;
+use node::CertificateEnds;
 
 /// The protocol of links between nodes, as their first message names it (ALPN).
 pub(super) const PEER_PROTOCOL: &[u8] = b"quorate-peer";

@@ -12,8 +12,8 @@ use rustls::{
 };
 
 use super::*;
-use crate::node::Proof;
 use base::members::Members;
+use node::Proof;
 
 const LOCAL: std::net::IpAddr = std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
 

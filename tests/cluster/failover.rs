@@ -15,10 +15,8 @@ use std::{
 };
 
 use base::time::Millis;
-use quorate::{
-    fuzzing::cluster::{Cluster, Setup},
-    node::Node,
-};
+use node::Node;
+use quorate::fuzzing::cluster::{Cluster, Setup};
 
 use super::common::{Client, Nodes, PATIENCE, wait_until};
 

@@ -8,7 +8,7 @@ use std::{
 };
 
 use base::record::NodeId;
-use quorate::wire::{Frame, Hello, PEER_BYTE, PROTOCOL_OLDEST};
+use node::wire::{Frame, Hello, PEER_BYTE, PROTOCOL_OLDEST};
 use socket2::SockRef;
 
 use super::common::{Client, Nodes, Process, answers, free_ports, serve_args, wait_until};

@@ -3,7 +3,7 @@
 
 use base::record::Db;
 use data::store::Store;
-use quorate::backup::{ClusterCopy, Next};
+use node::backup::{ClusterCopy, Next};
 
 use super::{
     World,

@@ -11,7 +11,7 @@ use base::{
     record::{Db, NodeId},
 };
 use data::store::Store;
-use quorate::node::Node;
+use node::Node;
 
 impl World<'_> {
     /// Checks that a majority has what a node claims it has, and, if `looked`, that a voter still

@@ -15,7 +15,7 @@ use log::{
     OpenError, RunInfo, Seq,
 };
 use memory_disk::{Fate, MemoryDisk, Trouble};
-use quorate::node::{Append, Found, Node, NodeConfig};
+use node::{Append, Found, Node, NodeConfig};
 use std::collections::VecDeque;
 
 mod storage;

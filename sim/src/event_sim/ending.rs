@@ -11,7 +11,7 @@ use base::{
     record::{Ballot, Db, Version},
     slot::Slot,
 };
-use quorate::node::Node;
+use node::Node;
 
 /// How often replicas are compared at the end.
 pub(super) const COMPARE_MS: u64 = 100;

@@ -18,8 +18,8 @@ use base::{
     record::NodeId,
     time::{Instant, Now},
 };
-use quorate::{
-    node::{LinkId, Node, Origin, Proof},
+use node::{
+    LinkId, Node, Origin, Proof,
     turn::{Transport, finish_turn},
 };
 

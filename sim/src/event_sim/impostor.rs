@@ -12,8 +12,8 @@ use base::{
 };
 use log::{Entry, Home, Mode};
 use memory_disk::MemoryDisk;
-use quorate::{
-    node::{Addresses, LinkId, Node, Origin, Proof},
+use node::{
+    Addresses, LinkId, Node, Origin, Proof,
     turn::{Transport, finish_turn},
 };
 

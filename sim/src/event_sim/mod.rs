@@ -1,6 +1,6 @@
 //! The event simulator: runs a case on an event queue, in one thread and without real time.
 //!
-//! The node and [`quorate::turn::finish_turn`] are the real ones, and so is the log, on a disk in
+//! The node and [`node::turn::finish_turn`] are the real ones, and so is the log, on a disk in
 //! memory. Unlike turmoil it has partitions that hold bytes back, resets that lose data in flight,
 //! half-open connections, paused processes, clocks that drift and jump, and faults that strike when
 //! a node reaches a hook.
@@ -29,7 +29,7 @@ use impostor::Impostor;
 use members::Roster;
 use memory_disk::MemoryDisk;
 use net::{Call, Caller, Event, Net, Owner, PROBES};
-use quorate::node::{Addresses, Node};
+use node::{Addresses, Node};
 use std::{
     collections::BTreeMap,
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
@@ -372,7 +372,7 @@ impl<'c> World<'c> {
         if host.node.is_none() || host.incarnation != incarnation || host.phase != Phase::Serving {
             return self.net.close(end);
         }
-        self.open(node, end, quorate::node::Origin::Accepted(Addresses::UNKNOWN));
+        self.open(node, end, node::Origin::Accepted(Addresses::UNKNOWN));
         self.pump(end);
     }
 
@@ -386,7 +386,7 @@ impl<'c> World<'c> {
             Caller::Node { node, incarnation, attempt, peer } => {
                 if self.is_current(node, incarnation, attempt, peer) {
                     let peer = base::record::NodeId(peer as u16);
-                    self.open(node, end, quorate::node::Origin::Dialed(peer));
+                    self.open(node, end, node::Origin::Dialed(peer));
                 } else {
                     self.net.close(end);
                 }

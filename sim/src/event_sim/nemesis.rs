@@ -15,7 +15,7 @@ use base::{
     probe::Hook,
     record::{Ballot, NodeId},
 };
-use quorate::node::Node;
+use node::Node;
 
 /// Through a narrower link, nodes may need more time to connect than a starting node waits for
 /// them.

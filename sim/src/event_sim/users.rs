@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use base::record::{Db, Version};
-use quorate::node::Node;
+use node::Node;
 
 use super::World;
 use crate::{

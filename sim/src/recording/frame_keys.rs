@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use base::record::{Db, Record};
-use quorate::wire::{Frame, keys, offers, records};
+use node::wire::{Frame, keys, offers, records};
 
 use crate::oracle::DbKey;
 

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use base::probe::Hook;
-use quorate::node::Node;
+use node::Node;
 
 use crate::{
     case::Case,

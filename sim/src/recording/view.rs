@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use base::record::{Ballot, Db, NodeId};
 use data::store::Store;
-use quorate::node::Node;
+use node::Node;
 
 use super::moment::Moment;
 use crate::oracle::{DbKey, State};

@@ -9,7 +9,7 @@ use std::{
     ops::Range,
 };
 
-use quorate::wire::{FRAME_SIZE_MAX, Frame, FrameStep};
+use node::wire::{FRAME_SIZE_MAX, Frame, FrameStep};
 
 use super::{frame_keys::FrameKeys, moment::Moment};
 use crate::oracle::DbKey;

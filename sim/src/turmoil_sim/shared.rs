@@ -5,7 +5,8 @@ use std::{
     rc::Rc,
 };
 
-use quorate::{fuzzing::MemoryLog, node::Node};
+use node::Node;
+use quorate::fuzzing::MemoryLog;
 
 use crate::{
     case::{Case, FaultClass},

@@ -14,7 +14,7 @@ use std::{
 };
 
 use base::record::NodeId;
-use quorate::{node::LinkId, turn::Transport};
+use node::{LinkId, turn::Transport};
 use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
 use turmoil::net::TcpStream;
 

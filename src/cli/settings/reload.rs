@@ -6,7 +6,8 @@
 use std::ffi::OsString;
 
 use data::command::parameters::Settings;
-use quorate::{config::Password, node::Node, os::Configuration};
+use node::Node;
+use quorate::{config::Password, os::Configuration};
 use tracing::{error, info, warn};
 
 use super::{

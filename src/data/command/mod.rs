@@ -2,7 +2,7 @@
 //!
 //! The [`table`] has the name, help and parser of each command. A command borrows its arguments, and
 //! parsing allocates nothing on the common paths. Nothing is carried out here, except what one key
-//! ([`op`]) or an atomic batch ([`batch`]) comes to, which is pure: `quorate::conn` answers what concerns a
+//! ([`op`]) or an atomic batch ([`batch`]) comes to, which is pure: `node::conn` answers what concerns a
 //! connection alone, the node the rest.
 
 pub mod about;

@@ -15,16 +15,13 @@ mod wires;
 use wires::Wires;
 
 use super::memory::MemoryLog;
-use crate::{
-    node::{Access, Addresses, LinkId, Node, NodeConfig, Origin},
-    turn::finish_turn,
-};
 use base::{
     limits::{Limits, Timing},
     members::Members,
     record::NodeId,
     time::{Instant, Millis, Now},
 };
+use node::{Access, Addresses, LinkId, Node, NodeConfig, Origin, turn::finish_turn};
 
 /// The wall clock when a cluster begins.
 const EPOCH_MS: u64 = 1_700_000_000_000;

@@ -1,8 +1,8 @@
 //! What a node's turn sees of the network in memory.
 
 use super::{Cluster, End};
-use crate::{node::LinkId, turn::Transport};
 use base::record::NodeId;
+use node::{LinkId, turn::Transport};
 
 /// One node's view of the network during its turn.
 pub(super) struct Wires<'a> {

@@ -3,7 +3,7 @@
 //! It votes at once, and its reads of single keys in databases 0 and 1 are right. But KEYS, SCAN, DBSIZE and
 //! database 2 read its own copy, so it is not ready before that is complete.
 
-use crate::node::Node;
+use crate::Node;
 
 impl Node {
     /// At the end of a turn. Once the copy is complete, the streams of the peers keep it so.

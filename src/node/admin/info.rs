@@ -2,7 +2,7 @@
 
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
-use crate::node::{
+use crate::{
     admin::{
         lines::line,
         observer::Observer,

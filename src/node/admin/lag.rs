@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use crate::node::peers::Peer;
+use crate::peers::Peer;
 use base::time::{Instant, Millis};
 
 /// With more, the last one stands for all later ones.

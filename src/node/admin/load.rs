@@ -12,17 +12,15 @@ use std::{
 };
 
 use crate::{
-    conn::Ticket,
-    node::{
-        Node,
-        admin::{
-            expiry::CertificateEnds,
-            histogram::Histogram,
-            lag::Lag,
-            lines::{human, line},
-        },
-        capacity::disk::Space,
+    Node,
+    admin::{
+        expiry::CertificateEnds,
+        histogram::Histogram,
+        lag::Lag,
+        lines::{human, line},
     },
+    capacity::disk::Space,
+    conn::Ticket,
 };
 use base::{
     limits::Limits,

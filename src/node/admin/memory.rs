@@ -1,10 +1,7 @@
 //! What uses memory: MEMORY STATS, and MEMORY DOCTOR, which judges the same figures. Fields have Redis' names where
 //! they mean the same. Figures that are not measured, such as the allocator's overhead, are left out.
 
-use crate::{
-    conn::Ticket,
-    node::{LinkId, Node, links::End},
-};
+use crate::{LinkId, Node, conn::Ticket, links::End};
 use base::{proto::reply::ReplyWriter, record::Db};
 use data::store::RECORD_COST;
 

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use crate::node::{
+use crate::{
     Node,
     admin::{histogram::Histogram, problems::Kind, status::Slots},
     capacity,

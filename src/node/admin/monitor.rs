@@ -1,7 +1,7 @@
 //! MONITOR: shows every request before it is carried out. A monitor that does not read fast enough is closed, so that
 //! its output can't grow without limit.
 
-use crate::node::{LinkId, Node, links::End};
+use crate::{LinkId, Node, links::End};
 use base::{
     proto::{Args, Style},
     record::Db,

@@ -14,16 +14,14 @@ use std::{
 };
 
 use crate::{
-    conn::{Note, Ticket},
-    node::{
-        Access, LinkId,
-        admin::{
-            latency::Latency,
-            monitor::Feed,
-            slow_log::{Asker, SlowLog},
-        },
-        peers::reach::ReachLog,
+    Access, LinkId,
+    admin::{
+        latency::Latency,
+        monitor::Feed,
+        slow_log::{Asker, SlowLog},
     },
+    conn::{Note, Ticket},
+    peers::reach::ReachLog,
 };
 use base::{
     limits::Limits,

@@ -3,14 +3,12 @@
 use serde_json::{Map, Value, json};
 
 use crate::{
+    LinkId, Node,
+    admin::status::{Part, Slots},
+    capacity,
+    client::entrance::NO_USERS,
     conn::Ticket,
-    node::{
-        LinkId, Node,
-        admin::status::{Part, Slots},
-        capacity,
-        client::entrance::NO_USERS,
-        links::End,
-    },
+    links::End,
 };
 use base::{
     proto::http::{Get, Page, Refusal},

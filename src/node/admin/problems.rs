@@ -1,6 +1,6 @@
 //! What is wrong with a node and what to do about it: one list for STATUS, pages, metrics and the log.
 
-use crate::node::{
+use crate::{
     Node,
     admin::expiry::expiry_warning,
     capacity::{self, disk::checkpoint_estimate},

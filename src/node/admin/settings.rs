@@ -1,6 +1,6 @@
 //! Settings that the driver changes or saves while the node runs.
 
-use crate::node::Node;
+use crate::Node;
 use data::command::parameters::Settings;
 
 impl Node {

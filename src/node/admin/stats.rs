@@ -2,7 +2,7 @@
 
 use std::hash::{Hash, Hasher};
 
-use crate::node::{
+use crate::{
     admin::{lag::Lag, load::Load, observer::Observer, problems::ProblemLog, traffic::Traffic},
     client::fan_out::Counts,
 };

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt::Write as _};
 
-use crate::node::{
+use crate::{
     Node,
     paxos::Paxos,
     peers::{Peer, formation::Formation},

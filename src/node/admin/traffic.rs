@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use crate::node::{LinkId, Node, admin::lines::line, links::End};
+use crate::{LinkId, Node, admin::lines::line, links::End};
 use base::time::{Instant, Millis};
 use data::command::op::{Absence, Answer};
 

@@ -7,7 +7,7 @@
 //! Only a checkpoint gives back the space of deleted keys, and it is written beside the files that it
 //! replaces. So the data may grow only as far as one still fits.
 
-use crate::node::{LinkId, Node};
+use crate::{LinkId, Node};
 use base::{
     record::Db,
     time::{Instant, Millis, Now},

@@ -8,7 +8,10 @@
 
 use super::{counted, excess, tracks_usage, usage::Usage};
 use crate::{
-    node::{Node, client::local, paxos::request::ReplyTo, votes::Votes},
+    Node,
+    client::local,
+    paxos::request::ReplyTo,
+    votes::Votes,
     wire::{self, Frame},
 };
 use base::{

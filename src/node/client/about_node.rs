@@ -2,14 +2,12 @@
 //! connections, which are left to the node.
 
 use crate::{
-    conn::{Done, Ticket, Wait},
-    node::{
-        admin::observer::Observer,
-        client::{
-            executor::{Executor, NO_ROOM_TO_SAVE},
-            inquiry::About,
-        },
+    admin::observer::Observer,
+    client::{
+        executor::{Executor, NO_ROOM_TO_SAVE},
+        inquiry::About,
     },
+    conn::{Done, Ticket, Wait},
 };
 use base::{
     members::Change,

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, net::IpAddr};
 
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::node::{
+use crate::{
     Found, LinkId, Node, Proof,
     client::{
         admission::{Admission, Stage},

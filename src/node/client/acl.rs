@@ -1,11 +1,9 @@
 //! ACL, and the password of the default user.
 
 use crate::{
+    client::{executor::Executor, list},
     conn::{Connection, Done},
-    node::{
-        client::{executor::Executor, list},
-        peers::NO_PEER_MET,
-    },
+    peers::NO_PEER_MET,
 };
 use base::{
     proto::{Args, reply::ReplyWriter},

@@ -8,12 +8,10 @@
 use std::collections::VecDeque;
 
 use crate::{
+    LinkId, Node,
+    client::{fan_out::Join, local::Way},
     conn::Ticket,
-    node::{
-        LinkId, Node,
-        client::{fan_out::Join, local::Way},
-        replica::keyspace::{KeySearch, RandomSearch},
-    },
+    replica::keyspace::{KeySearch, RandomSearch},
 };
 use base::{proto::Args, record::Db, time::Now};
 use data::command::op::{Absence, Action, Op};

@@ -3,7 +3,7 @@
 //! The file counts while the cluster has no record of that user. So the way back from a lost password or from
 //! wrong rules is to delete the record.
 
-use crate::node::{Node, client::local};
+use crate::{Node, client::local};
 use base::{record::Db, time::Now};
 use data::acl::{DEFAULT_USER, PasswordHash};
 

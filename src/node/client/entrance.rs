@@ -7,15 +7,13 @@
 use smallvec::SmallVec;
 
 use crate::{
-    node::{
-        LinkId, Node,
-        client::{
-            Input, accounts,
-            admission::{Data, PeerUsers, Stage, Trust},
-        },
-        links::End,
-        peers::{Peer, inbound::Hangup},
+    LinkId, Node,
+    client::{
+        Input, accounts,
+        admission::{Data, PeerUsers, Stage, Trust},
     },
+    links::End,
+    peers::{Peer, inbound::Hangup},
     wire::{Frame, PROTOCOL_WITH_IDENTITY},
 };
 use base::{record::NodeId, time::Now};

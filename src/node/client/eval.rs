@@ -2,16 +2,14 @@
 //! runs it, as a step of an atomic batch.
 
 use crate::{
-    conn::{Done, Ticket},
-    node::{
-        capacity::disk::Fullness,
-        client::{
-            executor::{Executor, Place, needs_strong},
-            inquiry::About,
-            scripts::key_of,
-        },
-        ctx::Ctx,
+    capacity::disk::Fullness,
+    client::{
+        executor::{Executor, Place, needs_strong},
+        inquiry::About,
+        scripts::key_of,
     },
+    conn::{Done, Ticket},
+    ctx::Ctx,
 };
 use base::{
     proto::{Style, reply::ReplyWriter},

@@ -5,17 +5,15 @@
 //! the reply waits for all of them. A request that must be atomic and can't be is refused.
 
 use crate::{
-    conn::{Done, Transaction, Wait, Watched},
-    node::{
-        client::{
-            background::Kind,
-            eval::Prepared,
-            executor::{Executor, Place, needs_strong},
-            fan_out::{Counts, Element, Join, Shape, Tally},
-        },
-        paxos::request::{ReplyTo, WHOLE, slots_of},
-        peers::Service,
+    client::{
+        background::Kind,
+        eval::Prepared,
+        executor::{Executor, Place, needs_strong},
+        fan_out::{Counts, Element, Join, Shape, Tally},
     },
+    conn::{Done, Transaction, Wait, Watched},
+    paxos::request::{ReplyTo, WHOLE, slots_of},
+    peers::Service,
 };
 use base::{
     proto::{Args, Style, reply::ReplyWriter},

@@ -7,11 +7,9 @@ use std::{
 };
 
 use crate::{
+    LinkId,
     conn::{Ticket, Watched},
-    node::{
-        LinkId,
-        paxos::request::{IN_DOUBT, WHOLE},
-    },
+    paxos::request::{IN_DOUBT, WHOLE},
 };
 use base::{
     proto::{

@@ -1,9 +1,6 @@
 //! FLUSHALL: database 0 first, because it may refuse; then databases 1 and 2.
 
-use crate::{
-    conn::Ticket,
-    node::{LinkId, Node, client::fan_out::Join, paxos::request::ReplyTo},
-};
+use crate::{LinkId, Node, client::fan_out::Join, conn::Ticket, paxos::request::ReplyTo};
 use base::{record::Db, time::Now};
 use data::command::op::Answer;
 

@@ -2,14 +2,10 @@
 //! connection are carried out, and answered right after that, when the whole node is accessible.
 
 use crate::{
+    LinkId, Node,
+    admin::monitor::MONITORS_MAX,
+    client::{accounts::GUESS_PAUSE, background::Job, sleep::Delayed, state::Wrote, wait::Wanted},
     conn::Ticket,
-    node::{
-        LinkId, Node,
-        admin::monitor::MONITORS_MAX,
-        client::{
-            accounts::GUESS_PAUSE, background::Job, sleep::Delayed, state::Wrote, wait::Wanted,
-        },
-    },
 };
 use base::{
     members::Change,

@@ -3,12 +3,10 @@
 use std::{fmt::Write as _, net::SocketAddr};
 
 use crate::{
+    LinkId, Node,
+    client::state::{Addresses, ClientInfo},
     conn::{Connection, Ticket},
-    node::{
-        LinkId, Node,
-        client::state::{Addresses, ClientInfo},
-        links::End,
-    },
+    links::End,
 };
 use base::time::{Instant, Now};
 use data::command::Kill;

@@ -1,6 +1,6 @@
 //! Operations on this node's copy: all in database 2, and reads that READONLY allows.
 
-use crate::node::{
+use crate::{
     Node,
     ctx::Ctx,
     paxos::request::ReplyTo,
@@ -81,7 +81,7 @@ pub(crate) fn delete(
 pub(crate) enum Way {
     /// This node, on its copy.
     Copy,
-    /// A leader or a majority; for `fast` see [`crate::node::paxos::Paxos::submit`].
+    /// A leader or a majority; for `fast` see [`crate::paxos::Paxos::submit`].
     Majority { fast: bool },
 }
 

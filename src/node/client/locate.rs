@@ -4,8 +4,8 @@
 use std::{collections::BTreeMap, fmt::Write as _};
 
 use crate::{
+    LinkId, Node,
     conn::Ticket,
-    node::{LinkId, Node},
     wire::{COPIED, Frame, SILENT, TOMBSTONE},
 };
 use base::{

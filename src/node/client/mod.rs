@@ -1,13 +1,11 @@
 //! Requests of clients. The connection parses and orders them; here they are carried out.
 
 use crate::{
+    LinkId, Node,
+    admin::slow_log::{self, Asker},
+    client::executor::Executor,
     conn::{Connection, Host, Note, Request},
-    node::{
-        LinkId, Node,
-        admin::slow_log::{self, Asker},
-        client::executor::Executor,
-        links::End,
-    },
+    links::End,
 };
 use base::{limits::Limits, proto::Workspace, time::Now};
 use data::command::{Command, Spec};

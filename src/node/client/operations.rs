@@ -4,18 +4,16 @@
 use std::borrow::Borrow;
 
 use crate::{
-    conn::{Done, Host as _, Wait},
-    node::{
-        client::{
-            background::{Job, Kind, Many, OPS_PER_SLICE},
-            executor::{Executor, Place, needs_strong},
-            inquiry::About,
-            local::{self, Way},
-        },
-        ctx::Ctx,
-        paxos::request::{ReplyTo, Slots},
-        peers::Service,
+    client::{
+        background::{Job, Kind, Many, OPS_PER_SLICE},
+        executor::{Executor, Place, needs_strong},
+        inquiry::About,
+        local::{self, Way},
     },
+    conn::{Done, Host as _, Wait},
+    ctx::Ctx,
+    paxos::request::{ReplyTo, Slots},
+    peers::Service,
 };
 use base::{
     buffer::Shared,

@@ -1,7 +1,7 @@
 //! Pauses tell people from client libraries. A client that sends lines and then pauses waits for its replies
 //! like a person or a script, so it gets plain text ([`crate::conn::Connection::is_undecided`]).
 
-use crate::node::{
+use crate::{
     LinkId, Node,
     links::{End, Look},
 };

@@ -6,14 +6,12 @@
 //! refused, since the new name may already have the value.
 
 use crate::{
+    LinkId, Node,
     conn::Ticket,
-    node::{
-        LinkId, Node,
-        ctx::Ctx,
-        paxos::{
-            Paxos,
-            request::{CROSS_SLOT, IN_DOUBT, ReplyTo, slots_of},
-        },
+    ctx::Ctx,
+    paxos::{
+        Paxos,
+        request::{CROSS_SLOT, IN_DOUBT, ReplyTo, slots_of},
     },
 };
 use base::{record::Version, time::Now};

@@ -9,7 +9,7 @@ use std::{
     sync::Arc,
 };
 
-use crate::node::{LinkId, Node, client::Input};
+use crate::{LinkId, Node, client::Input};
 use base::{record::Db, time::Now};
 use data::{
     command::script::{self, Hash, KnownScript},

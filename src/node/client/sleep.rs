@@ -1,9 +1,6 @@
 //! DEBUG SLEEP and wrong passwords: delays the reply to one client. All others are served meanwhile.
 
-use crate::{
-    conn::Ticket,
-    node::{LinkId, Node},
-};
+use crate::{LinkId, Node, conn::Ticket};
 use base::{
     proto::http::{Get, Refusal},
     time::{Instant, Now},

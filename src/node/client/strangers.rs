@@ -4,7 +4,7 @@
 
 use std::collections::VecDeque;
 
-use crate::node::{
+use crate::{
     LinkId, Node,
     links::{End, Links},
 };

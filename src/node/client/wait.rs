@@ -9,10 +9,7 @@
 //! on disk, here and on other nodes with that option. This node may not hold what a majority has acknowledged,
 //! so it counts itself only if all members must acknowledge.
 
-use crate::{
-    conn::Ticket,
-    node::{LinkId, Node, client::state::Wrote, links::End, peers::Peers},
-};
+use crate::{LinkId, Node, client::state::Wrote, conn::Ticket, links::End, peers::Peers};
 use base::{
     probe::{Mutant, planted},
     record::NodeId,

@@ -1,13 +1,11 @@
 //! What a node does with a chosen map (M2, M3, M10, M11).
 
 use crate::{
-    node::{
-        LinkId, Node,
-        driver::Action,
-        links::{End, Side},
-        loss::NotVoting,
-        peers::{Service, inbound::Hangup},
-    },
+    LinkId, Node,
+    driver::Action,
+    links::{End, Side},
+    loss::NotVoting,
+    peers::{Service, inbound::Hangup},
     wire::Frame,
 };
 use base::{

@@ -1,9 +1,6 @@
 //! How the next map is chosen: one instance of Paxos for each epoch (M1).
 
-use crate::{
-    node::{Node, peers::inbound::Hangup, votes::Votes},
-    wire::Frame,
-};
+use crate::{Node, peers::inbound::Hangup, votes::Votes, wire::Frame};
 use base::{
     members::Map,
     probe::{Hook, reached},

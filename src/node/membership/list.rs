@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::node::{Node, admin::problems::size, membership::report::Pending, votes::Votes};
+use crate::{Node, admin::problems::size, membership::report::Pending, votes::Votes};
 use base::{
     members::{Member, Stage},
     time::Now,

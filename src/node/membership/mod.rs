@@ -8,11 +8,9 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    node::{
-        Node,
-        driver::Action,
-        membership::{choice::Round, requests::Request},
-    },
+    Node,
+    driver::Action,
+    membership::{choice::Round, requests::Request},
     wire::{PROTOCOL, PROTOCOL_OLDEST, PROTOCOL_WITH_MAPS},
 };
 use base::{

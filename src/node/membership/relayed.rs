@@ -1,13 +1,11 @@
-//! Both ends of [`crate::node::relays`].
+//! Both ends of [`crate::relays`].
 
 use crate::{
-    node::{
-        Node,
-        client::local,
-        paxos::request::ReplyTo,
-        peers::{Peer, inbound::Hangup},
-        relays::{FIRST_ID, Relay},
-    },
+    Node,
+    client::local,
+    paxos::request::ReplyTo,
+    peers::{Peer, inbound::Hangup},
+    relays::{FIRST_ID, Relay},
     wire::Frame,
 };
 use base::{

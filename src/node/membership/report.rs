@@ -1,11 +1,9 @@
 //! How far a change is: what each member reports, and when that is enough for the next step (M5 to M7).
 
 use crate::{
-    node::{
-        Node, capacity,
-        peers::{Peer, Report, Service, inbound::Hangup},
-        votes::{Quorums, Votes},
-    },
+    Node, capacity,
+    peers::{Peer, Report, Service, inbound::Hangup},
+    votes::{Quorums, Votes},
     wire::Frame,
 };
 use base::{

@@ -1,11 +1,7 @@
 //! Commands that change the members, and nodes that ask to join. Whoever is asked works out the next map, and
 //! suggests it until its own one is as wanted.
 
-use crate::{
-    conn::Ticket,
-    node::{LinkId, Node, peers::inbound::Hangup},
-    wire::Frame,
-};
+use crate::{LinkId, Node, conn::Ticket, peers::inbound::Hangup, wire::Frame};
 use base::{
     members::{Change, Intent, Map, MemberAddress, Stage},
     time::{Instant, Now},

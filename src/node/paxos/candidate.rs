@@ -15,7 +15,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::node::{
+use crate::{
     paxos::undecided::Undecided,
     votes::{Quorums, Votes},
 };

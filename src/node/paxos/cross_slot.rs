@@ -4,17 +4,15 @@
 //! refused.
 
 use crate::{
-    node::{
-        ctx::Ctx,
-        paxos::{
-            Paxos,
-            forward::{TOO_LARGE, refusals_of},
-            leader::atomic_batch::{BatchError, Led},
-            request::{ReplyTo, Request, slots_of},
-            route::Route,
-        },
-        peers::inbound::Hangup,
+    ctx::Ctx,
+    paxos::{
+        Paxos,
+        forward::{TOO_LARGE, refusals_of},
+        leader::atomic_batch::{BatchError, Led},
+        request::{ReplyTo, Request, slots_of},
+        route::Route,
     },
+    peers::inbound::Hangup,
     wire,
 };
 use base::{

@@ -13,13 +13,11 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    node::{
-        ctx::Ctx,
-        loss::NotVoting,
-        paxos::{Paxos, recovery::Recovery},
-        peers::{Peer, Peers},
-        votes::Votes,
-    },
+    ctx::Ctx,
+    loss::NotVoting,
+    paxos::{Paxos, recovery::Recovery},
+    peers::{Peer, Peers},
+    votes::Votes,
     wire::{self, Frame},
 };
 use base::{

@@ -1,6 +1,6 @@
 //! What database 0 keeps in the log besides records.
 
-use crate::node::{ctx::Ctx, paxos::Paxos};
+use crate::{ctx::Ctx, paxos::Paxos};
 use base::{
     probe::{Mutant, planted},
     record::Db,

@@ -6,13 +6,11 @@
 //! member promises a higher ballot to whoever asks.
 
 use crate::{
-    node::{
-        ctx::Ctx,
-        paxos::{
-            Paxos,
-            candidate::{Campaign, Next, Stage},
-            leadership::{self, can_lead},
-        },
+    ctx::Ctx,
+    paxos::{
+        Paxos,
+        candidate::{Campaign, Next, Stage},
+        leadership::{self, can_lead},
     },
     wire::{self, Frame, Promise},
 };

@@ -5,7 +5,7 @@
 //! pieces, faster where it finds much, and rests while no value has an expiry time. Only leaders
 //! expire: a member whose clock differs must not decide.
 
-use crate::node::{
+use crate::{
     ctx::Ctx,
     paxos::{Paxos, request::ReplyTo, route::Route},
 };

@@ -1,7 +1,7 @@
 //! FLUSHDB of database 0, at the node that got the request.
 //!
 //! Only the leader of a slot can delete its keys. So this node asks the leader of each slot, itself
-//! included ([`crate::node::paxos::flush_leader`]), and asks again where leaders change. The flush
+//! included ([`crate::paxos::flush_leader`]), and asks again where leaders change. The flush
 //! is complete when each slot has been empty at some time since the request; a key written
 //! meanwhile may survive or not. There is one flush at a time: requests that arrive while one runs
 //! share the next.
@@ -10,14 +10,12 @@
 //! because some keys are gone. If no leader was asked, nothing is.
 
 use crate::{
-    node::{
-        ctx::Ctx,
-        paxos::{
-            Paxos,
-            refusal::NO_LEADER,
-            request::{IN_DOUBT, ReplyTo},
-            route::Route,
-        },
+    ctx::Ctx,
+    paxos::{
+        Paxos,
+        refusal::NO_LEADER,
+        request::{IN_DOUBT, ReplyTo},
+        route::Route,
     },
     wire::Frame,
 };

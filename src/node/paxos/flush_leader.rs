@@ -11,13 +11,11 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    node::{
-        ctx::Ctx,
-        paxos::{
-            Paxos,
-            flush::FlushReport,
-            request::{ReplyTo, Request},
-        },
+    ctx::Ctx,
+    paxos::{
+        Paxos,
+        flush::FlushReport,
+        request::{ReplyTo, Request},
     },
     wire::Frame,
 };

@@ -10,11 +10,9 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    node::{
-        Ctx, Paxos,
-        paxos::request::Request,
-        votes::{Quorums, Votes},
-    },
+    ctx::Ctx,
+    paxos::{Paxos, request::Request},
+    votes::{Quorums, Votes},
     wire,
 };
 use base::{
@@ -290,7 +288,7 @@ impl Paxos {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::paxos::request::ReplyTo;
+    use crate::paxos::request::ReplyTo;
     use base::record::Ballot;
     use data::command::op::{Action, Op};
 

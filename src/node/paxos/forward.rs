@@ -8,12 +8,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
-    node::{
-        Ctx, Paxos,
-        paxos::{
-            Answer, IN_DOUBT, Outcome,
-            request::{CROSS_SLOT, Request},
-        },
+    ctx::Ctx,
+    paxos::{
+        Answer, IN_DOUBT, Outcome, Paxos,
+        request::{CROSS_SLOT, Request},
     },
     wire::Frame,
 };

@@ -10,10 +10,9 @@ use std::collections::BTreeMap;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::{
-    node::{
-        Ctx, Paxos,
-        peers::{Peers, inbound::Hangup},
-    },
+    ctx::Ctx,
+    paxos::Paxos,
+    peers::{Peers, inbound::Hangup},
     wire,
 };
 use base::{

@@ -1,7 +1,7 @@
 //! What keeps the cluster from continuing when members have lost too much, in the words of the log, of
 //! errors and of INFO.
 
-use crate::node::{
+use crate::{
     loss::NotVoting,
     paxos::Paxos,
     peers::{Peer, Peers},

@@ -9,16 +9,16 @@
 use std::collections::BTreeMap;
 
 use crate::{
+    LinkId,
     conn::Ticket,
-    node::{
-        Ctx, LinkId, Paxos,
-        inflight::Number,
-        paxos::{
-            pipelined_gets::PipelinedGets,
-            request::{ReplyTo, Request},
-        },
-        votes::{Quorums, Votes},
+    ctx::Ctx,
+    inflight::Number,
+    paxos::{
+        Paxos,
+        pipelined_gets::PipelinedGets,
+        request::{ReplyTo, Request},
     },
+    votes::{Quorums, Votes},
     wire,
 };
 use base::{

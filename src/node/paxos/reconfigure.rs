@@ -1,6 +1,6 @@
 //! What a new map means for database 0 (`docs/reconfiguration.md`).
 
-use crate::node::{
+use crate::{
     ctx::Ctx,
     paxos::{Paxos, candidate::Stage, disaster::Disaster, sync::SlotSync},
     votes::{Quorums, Votes},

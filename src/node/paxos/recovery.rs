@@ -4,7 +4,7 @@
 //! of each key from N-q+1 others that vote: whatever a majority has accepted, one of these has. A
 //! record that only its own disk has is no evidence of anything, and is removed: it may be older
 //! than a tombstone that was removed. Then everything it has is a copy, until the leader of a slot
-//! says otherwise ([`crate::node::paxos::survey`]).
+//! says otherwise ([`crate::paxos::survey`]).
 //!
 //! Each member that is asked first records that the node's earlier incarnations are over, and tells
 //! everybody. Their acknowledgements count for nothing that is not committed yet.
@@ -12,11 +12,9 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::{
-    node::{
-        ctx::Ctx,
-        paxos::{Paxos, candidate::own_versions, election::fetch},
-        votes::Votes,
-    },
+    ctx::Ctx,
+    paxos::{Paxos, candidate::own_versions, election::fetch},
+    votes::Votes,
     wire::{self, Frame},
 };
 use base::{

@@ -1,6 +1,6 @@
 //! The reply NOREPLICAS: why a request was not carried out.
 
-use crate::node::{paxos::Paxos, peers::Peers};
+use crate::{paxos::Paxos, peers::Peers};
 use data::command::op::Answer;
 
 /// The reason if a majority is reachable.

@@ -4,7 +4,9 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::{
-    node::{ctx::Ctx, paxos::Paxos, peers::Peer},
+    ctx::Ctx,
+    paxos::Paxos,
+    peers::Peer,
     wire::{DROP_OVERHEAD, FILL_OVERHEAD, Frame},
 };
 use base::{

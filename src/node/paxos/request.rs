@@ -1,9 +1,6 @@
 //! Requests: an operation on one key or a batch on several, who wants the answer, and until when.
 
-use crate::{
-    conn::Ticket,
-    node::{LinkId, paxos::pipelined_gets::PipelinedGets},
-};
+use crate::{LinkId, conn::Ticket, paxos::pipelined_gets::PipelinedGets};
 use base::{buffer::ShortBytes, record::NodeId, slot::Slot, time::Instant};
 use data::command::{
     batch::{Builder, Step, Work},

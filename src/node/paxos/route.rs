@@ -1,7 +1,7 @@
 //! Where an operation is executed: here if this node leads its slot, otherwise at the leader.
 //! Without a leader it waits.
 
-use crate::node::{
+use crate::{
     ctx::Ctx,
     paxos::{
         Paxos,

@@ -1,16 +1,14 @@
 //! What this node answers to other members: to candidates, leaders, followers and recovering nodes
 //! (`docs/protocol.md#acceptor`).
 //!
-//! An answer that shows something waits until that is durable ([`crate::node::peers::Peer::owe`]).
+//! An answer that shows something waits until that is durable ([`crate::peers::Peer::owe`]).
 //! A refusal shows nothing and leaves at once. A node that does not vote answers only members
 //! that recover.
 
 use crate::{
-    node::{
-        ctx::Ctx,
-        paxos::{Paxos, acceptor::Verdict, candidate::Stage, request::ReplyTo, route::Route},
-        peers::inbound::Hangup,
-    },
+    ctx::Ctx,
+    paxos::{Paxos, acceptor::Verdict, candidate::Stage, request::ReplyTo, route::Route},
+    peers::inbound::Hangup,
     wire::{self, Frame, Promise},
 };
 use base::{

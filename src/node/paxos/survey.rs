@@ -13,12 +13,10 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    node::{
-        ctx::Ctx,
-        paxos::{Paxos, repair::push_if_room},
-        peers::{Peer, Peers, inbound::Hangup},
-        votes::Votes,
-    },
+    ctx::Ctx,
+    paxos::{Paxos, repair::push_if_room},
+    peers::{Peer, Peers, inbound::Hangup},
+    votes::Votes,
     wire::{Frame, SLOT_CLEAN_SIZE, SURVEY_OVERHEAD},
 };
 use base::{

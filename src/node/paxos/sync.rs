@@ -5,10 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::{
-    node::{ctx::Ctx, paxos::Paxos, votes::Votes},
-    wire::Frame,
-};
+use crate::{ctx::Ctx, paxos::Paxos, votes::Votes, wire::Frame};
 use base::{
     members::{Map, Member},
     record::{Ballot, NodeId},

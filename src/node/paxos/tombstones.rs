@@ -7,7 +7,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::{
-    node::{ctx::Ctx, paxos::Paxos},
+    ctx::Ctx,
+    paxos::Paxos,
     wire::{DROP_OVERHEAD, Frame},
 };
 use base::{

@@ -12,15 +12,13 @@
 //! could tell whether such a request was executed.
 
 use crate::{
-    node::{
-        ctx::Ctx,
-        paxos::{
-            Paxos,
-            candidate::{Campaign, Stage},
-            leadership::can_lead,
-        },
-        peers::{Peers, StopNotice},
+    ctx::Ctx,
+    paxos::{
+        Paxos,
+        candidate::{Campaign, Stage},
+        leadership::can_lead,
     },
+    peers::{Peers, StopNotice},
     wire::Frame,
 };
 use base::{

@@ -4,10 +4,8 @@
 //! first. So a node passes on the addresses at which it reaches members, if the map has others.
 
 use crate::{
-    node::{
-        Action, Node,
-        peers::{Dialing, inbound::Hangup},
-    },
+    Action, Node,
+    peers::{Dialing, inbound::Hangup},
     wire::{Frame, PROTOCOL_WITH_IDENTITY},
 };
 use base::{members::MemberAddress, record::NodeId, time::Now};

@@ -11,7 +11,7 @@
 
 use std::hash::{Hash, Hasher};
 
-use crate::node::votes::Votes;
+use crate::votes::Votes;
 use base::{
     members::MEMBERS_MAX,
     probe::{Mutant, planted},

@@ -2,12 +2,10 @@
 //! for both log it.
 
 use crate::{
-    node::{
-        LinkId, Node,
-        driver::Action,
-        links::{End, PeerLink, Side},
-        peers::{clock, inbound::Hangup},
-    },
+    LinkId, Node,
+    driver::Action,
+    links::{End, PeerLink, Side},
+    peers::{clock, inbound::Hangup},
     wire::{
         Frame, Greeting, Hello, PROTOCOL, PROTOCOL_OLDEST, PROTOCOL_WITH_IDENTITY,
         PROTOCOL_WITH_MAPS, Welcome,

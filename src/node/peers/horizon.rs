@@ -1,4 +1,4 @@
-//! What this node knows of a peer's [horizon](crate::node::replica::horizon).
+//! What this node knows of a peer's [horizon](crate::replica::horizon).
 
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(crate) struct PeerHorizon {

@@ -7,16 +7,14 @@
 use std::fmt;
 
 use crate::{
-    node::{
-        LinkId, Node,
-        links::{PeerLink, Side},
-        loss::NotVoting,
-        peers::{
-            Peer, StopNotice,
-            repair::{self, Unexpected, Wanted},
-        },
-        replica::Refused,
+    LinkId, Node,
+    links::{PeerLink, Side},
+    loss::NotVoting,
+    peers::{
+        Peer, StopNotice,
+        repair::{self, Unexpected, Wanted},
     },
+    replica::Refused,
     wire::{FRAME_SIZE_MAX, Frame, FrameError, FrameStep, HELLO_SIZE_MAX},
 };
 use base::{

@@ -9,11 +9,9 @@
 //! client just before it failed, without having told any peer about the last frames.
 
 use crate::{
-    node::{
-        LinkId, Node,
-        loss::{LostData, NotVoting},
-        peers::Peers,
-    },
+    LinkId, Node,
+    loss::{LostData, NotVoting},
+    peers::Peers,
     wire::Frame,
 };
 use base::{

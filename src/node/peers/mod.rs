@@ -5,23 +5,21 @@
 //! generation rises with each session of an incarnation.
 
 use crate::{
-    node::{
-        LinkId,
-        client::admission::UsersTold,
-        loss::NotVoting,
-        peers::{
-            clock::Clock,
-            duplicates::Callers,
-            horizon::PeerHorizon,
-            log_end::{Logs, PeerLogs},
-            outbox::Outbox,
-            repair::{Repair, RepairPass, Unexpected},
-            restored::BackupGuard,
-            standing::Standing,
-        },
-        relays::Relays,
-        votes::{Ids, Quorums, Votes},
+    LinkId,
+    client::admission::UsersTold,
+    loss::NotVoting,
+    peers::{
+        clock::Clock,
+        duplicates::Callers,
+        horizon::PeerHorizon,
+        log_end::{Logs, PeerLogs},
+        outbox::Outbox,
+        repair::{Repair, RepairPass, Unexpected},
+        restored::BackupGuard,
+        standing::Standing,
     },
+    relays::Relays,
+    votes::{Ids, Quorums, Votes},
     wire::Frame,
 };
 use base::{

@@ -2,12 +2,11 @@
 //! records of repair get into the link's output.
 
 use crate::{
-    node::{
-        LinkId, Node, REFILLS_PER_TURN,
-        driver::Action,
-        links::{End, PeerLink, Side},
-        peers::{Dialing, Peer, inbound::Hangup, repair::RepairPass},
-    },
+    LinkId, Node,
+    driver::Action,
+    links::{End, PeerLink, Side},
+    node::REFILLS_PER_TURN,
+    peers::{Dialing, Peer, inbound::Hangup, repair::RepairPass},
     wire::{Frame, Greeting, Hello, PEER_BYTE, Welcome},
 };
 use base::{

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::node::Node;
+use crate::Node;
 use base::{
     record::NodeId,
     time::{Instant, Millis, Now},

@@ -12,7 +12,7 @@
 use std::collections::VecDeque;
 
 use crate::{
-    node::replica::Replica,
+    replica::Replica,
     wire::{self, Frame},
 };
 use base::{

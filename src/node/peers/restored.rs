@@ -9,7 +9,11 @@
 //! node recovers like an empty one.
 
 use crate::{
-    node::{LinkId, Node, links::Side, loss::NotVoting, peers::inbound::Hangup, votes::Votes},
+    LinkId, Node,
+    links::Side,
+    loss::NotVoting,
+    peers::inbound::Hangup,
+    votes::Votes,
     wire::{self, Frame, Greeting, Hello},
 };
 use base::{members::Members, record::NodeId, time::Now};

@@ -5,11 +5,9 @@
 //! of a member that runs elsewhere. The first ends when such a quorum turns up, the second never.
 
 use crate::{
-    node::{
-        LinkId, Node,
-        peers::{Peer, inbound::Hangup, service::Service},
-        votes::Votes,
-    },
+    LinkId, Node,
+    peers::{Peer, inbound::Hangup, service::Service},
+    votes::Votes,
     wire::{self, Frame, PROTOCOL_WITH_IDENTITY},
 };
 use base::{

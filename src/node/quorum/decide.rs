@@ -6,19 +6,17 @@ use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
-    node::{
-        ctx::Ctx,
-        inflight::Number,
-        paxos::request::ReplyTo,
-        peers::Peer,
-        quorum::{
-            Quorum,
-            tally::Report,
-            task::{Replicating, Stage, Step, Task},
-        },
-        replica::Replica,
-        votes::Votes,
+    ctx::Ctx,
+    inflight::Number,
+    paxos::request::ReplyTo,
+    peers::Peer,
+    quorum::{
+        Quorum,
+        tally::Report,
+        task::{Replicating, Stage, Step, Task},
     },
+    replica::Replica,
+    votes::Votes,
     wire::{self, Frame, Watermark},
 };
 use base::{

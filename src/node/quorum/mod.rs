@@ -23,21 +23,19 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
-    node::{
-        chains::Chains,
-        ctx::Ctx,
-        inflight::{Inflight, Number},
-        paxos::{
-            refusal::Refusal,
-            request::{IN_DOUBT, ReplyTo},
-        },
-        quorum::{
-            questions::Questions,
-            tally::Report,
-            task::{Stage, Task},
-        },
-        votes::{Quorums, Votes},
+    chains::Chains,
+    ctx::Ctx,
+    inflight::{Inflight, Number},
+    paxos::{
+        refusal::Refusal,
+        request::{IN_DOUBT, ReplyTo},
     },
+    quorum::{
+        questions::Questions,
+        tally::Report,
+        task::{Stage, Task},
+    },
+    votes::{Quorums, Votes},
     wire::{self, Frame},
 };
 use base::{

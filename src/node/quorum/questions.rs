@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::node::{inflight::Number, votes::Votes};
+use crate::{inflight::Number, votes::Votes};
 use base::record::NodeId;
 
 /// There are at most as many questions as turns fit into the time that a peer takes to answer or to

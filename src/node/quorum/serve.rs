@@ -2,12 +2,10 @@
 //! answer shows only what is durable here, and a replica that does not vote gives none.
 
 use crate::{
-    node::{
-        ctx::Ctx,
-        peers::inbound::Hangup,
-        quorum::{Quorum, decide::INVALID_RECORD, tally::Report, task::Task},
-        replica::{Refused, Replica},
-    },
+    ctx::Ctx,
+    peers::inbound::Hangup,
+    quorum::{Quorum, decide::INVALID_RECORD, tally::Report, task::Task},
+    replica::{Refused, Replica},
     wire::{self, Frame},
 };
 use base::{

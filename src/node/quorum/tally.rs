@@ -1,7 +1,7 @@
 //! What members have shown of one key, as far as an operation must know: the newest version, who
 //! has it, and who has answered.
 
-use crate::node::{replica::Replica, votes::Votes};
+use crate::{replica::Replica, votes::Votes};
 use base::record::{Db, NodeId, Version};
 
 /// What a member has of a key.
@@ -102,7 +102,7 @@ mod tests {
     }
 
     fn ids(votes: Votes) -> Vec<u16> {
-        votes.iter(crate::node::votes::Ids::of(std::iter::empty())).map(|node| node.0).collect()
+        votes.iter(crate::votes::Ids::of(std::iter::empty())).map(|node| node.0).collect()
     }
 
     #[test]

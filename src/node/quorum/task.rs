@@ -1,7 +1,7 @@
 //! A task: one operation on one key, or a flush, from the question to the reply. There is no input
 //! or output here: [`Task::next_step`] says what comes next.
 
-use crate::node::{
+use crate::{
     inflight::{Number, Replicated},
     paxos::request::ReplyTo,
     quorum::tally::{Report, Tally},

@@ -1,11 +1,7 @@
 //! Database 1 of one node of three, with scripted answers of the other two.
 
 use super::*;
-use crate::{
-    conn::Ticket,
-    node::{LinkId, peers::Peers, replica::Replica},
-    wire::FrameStep,
-};
+use crate::{LinkId, conn::Ticket, peers::Peers, replica::Replica, wire::FrameStep};
 use base::{
     record::Record,
     rng::Rng,

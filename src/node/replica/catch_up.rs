@@ -7,18 +7,16 @@
 //! A value that it removes may be a write that no other member ever had, so it is [saved](super::unmerged).
 
 use crate::{
-    node::{
-        LinkId, Node,
-        links::Side,
-        peers::{inbound::Hangup, repair::Dead},
-        replica::{
-            Refused,
-            horizon::{Round, Step},
-            is_possible,
-            watermark::Watermark,
-        },
-        votes::Votes,
+    LinkId, Node,
+    links::Side,
+    peers::{inbound::Hangup, repair::Dead},
+    replica::{
+        Refused,
+        horizon::{Round, Step},
+        is_possible,
+        watermark::Watermark,
     },
+    votes::Votes,
     wire::{self, Frame},
 };
 use base::{

@@ -9,7 +9,7 @@
 //! This file has the durable state, and says which records are taken and removed. Users are never
 //! covered: their tombstones are few, and wait for all members.
 
-use crate::node::{replica::watermark::Watermark, votes::Votes};
+use crate::{replica::watermark::Watermark, votes::Votes};
 use base::record::{Db, NodeId, Version};
 use log::Entry;
 

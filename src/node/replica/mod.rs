@@ -6,10 +6,10 @@
 //!
 //! Versions may be ahead of all clocks, after these were set back. Then new ones rise at half the speed
 //! of time: of two writes the later one still wins, also if neither node has heard of the other's, and
-//! the clocks catch up in the end. Wrong clocks are found by [`crate::node::peers::clock`].
+//! the clocks catch up in the end. Wrong clocks are found by [`crate::peers::clock`].
 
 use crate::{
-    node::replica::{
+    replica::{
         group_commit::GroupCommit,
         horizon::{Horizon, Taken},
         watermark::{Watermark, Watermarks},

@@ -1,6 +1,6 @@
 //! Removes tombstones and expired values of databases 1 and 2 (`docs/protocol.md#gc-watermark`).
 //!
-//! With each heartbeat a peer is told this node's [ watermark] (crate::node::replica::watermark), its row
+//! With each heartbeat a peer is told this node's [ watermark] (crate::replica::watermark), its row
 //! of marks, and up to where it will assign no more versions. The peer has applied everything before
 //! that frame: the stream comes first, and a repair pass has shown what is older.
 //!
@@ -12,16 +12,14 @@
 //! logged. A sweep in slices removes what it covers.
 
 use crate::{
-    node::{
-        LinkId, Node,
-        links::Side,
-        peers::{Cursor, inbound::Hangup},
-        replica::{
-            self, Refused,
-            rounds::Rounds,
-            unmerged::Unmerged,
-            watermark::{Mark, News, Told, Watermark},
-        },
+    LinkId, Node,
+    links::Side,
+    peers::{Cursor, inbound::Hangup},
+    replica::{
+        self, Refused,
+        rounds::Rounds,
+        unmerged::Unmerged,
+        watermark::{Mark, News, Told, Watermark},
     },
     wire::{self, Frame},
 };

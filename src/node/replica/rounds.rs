@@ -11,15 +11,13 @@
 //! pauses database 1, and coordinates a higher round, which overrules either outcome.
 
 use crate::{
-    node::{
-        Node,
-        peers::Peer,
-        replica::{
-            Refused,
-            horizon::{COVERED, Prepared, Round},
-        },
-        votes::Votes,
+    Node,
+    peers::Peer,
+    replica::{
+        Refused,
+        horizon::{COVERED, Prepared, Round},
     },
+    votes::Votes,
     wire::{Frame, PROTOCOL_WITH_HORIZON},
 };
 use base::{

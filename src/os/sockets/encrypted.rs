@@ -7,12 +7,11 @@ use mio::{Token, event::Event};
 
 use super::{Change, Read, Sockets, key, link_of};
 use crate::{
-    node::LinkId,
     os::socket::{Got, Layer, State},
     tls::{Failed, Link, NO_TLS, TLS_BYTE},
-    wire::PEER_BYTE,
 };
 use base::record::NodeId;
+use node::{LinkId, wire::PEER_BYTE};
 
 /// The most that is read at a time during a handshake. What comes after it must fit into a buffer.
 const HANDSHAKE_READ: usize = 4096;

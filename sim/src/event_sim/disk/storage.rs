@@ -1,8 +1,8 @@
 //! What a node asks of its disk during a turn.
 
 use base::members::Map;
-use quorate::{
-    node::{Append, ImagePart},
+use node::{
+    Append, ImagePart,
     turn::{Appended, Storage},
 };
 

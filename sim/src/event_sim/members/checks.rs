@@ -8,7 +8,7 @@ use base::{
     },
     record::{Ballot, Db, Record},
 };
-use quorate::node::Node;
+use node::Node;
 
 use super::{hosts, is_quorum};
 use crate::{

@@ -9,7 +9,7 @@ use base::{
     record::{Ballot, NodeId},
 };
 use log::Home;
-use quorate::node::Node;
+use node::Node;
 
 use super::World;
 use crate::{

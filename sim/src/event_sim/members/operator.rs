@@ -2,7 +2,7 @@
 //! machines that are gone.
 
 use base::members::{Intent, Map, Stage};
-use quorate::node::{Addresses, Node, Origin};
+use node::{Addresses, Node, Origin};
 
 use super::{hosts, is_quorum};
 use crate::{

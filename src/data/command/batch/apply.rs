@@ -74,7 +74,7 @@ impl Written {
 }
 
 impl Applied {
-    /// Bytes of all records, as `quorate::wire::push_record` encodes them.
+    /// Bytes of all records, as `node::wire::push_record` encodes them.
     #[must_use]
     pub fn size(&self) -> usize {
         self.written.iter().map(|written| 4 + written.record().encoded_size()).sum()

@@ -4,7 +4,7 @@
 //! must not leave before the log has what it shows. No write is kept in flight, and no read is
 //! confirmed.
 
-use crate::node::{
+use crate::{
     ctx::Ctx,
     paxos::{Answer, Paxos, leader::Leader},
     replica::Replica,

@@ -7,19 +7,17 @@
 //! has what it was computed from.
 
 use crate::{
-    node::{
-        ctx::Ctx,
-        inflight::Number,
-        paxos::{
-            leader::{
-                Leader, LedSlot,
-                write::{AtomicBatch, Body, TOMBSTONE, Write},
-            },
-            read_index::Read,
-            request::{ReplyTo, Request},
+    ctx::Ctx,
+    inflight::Number,
+    paxos::{
+        leader::{
+            Leader, LedSlot,
+            write::{AtomicBatch, Body, TOMBSTONE, Write},
         },
-        peers::Peer,
+        read_index::Read,
+        request::{ReplyTo, Request},
     },
+    peers::Peer,
     wire::{self, ATOMIC_BATCH_OVERHEAD, Frame},
 };
 use base::{
@@ -50,7 +48,7 @@ const TOO_MANY_SLOTS: &str = "ERR an atomic request can have keys of at most \
 /// versions were assigned. For the same reason a leader loses all slots of a batch in flight
 /// together.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::node::paxos) struct Led<'a>(pub(in crate::node::paxos) &'a [LedSlot]);
+pub(in crate::paxos) struct Led<'a>(pub(in crate::paxos) &'a [LedSlot]);
 
 impl Led<'_> {
     /// The slot of one of the batch's keys.
@@ -67,7 +65,7 @@ impl Led<'_> {
 
 /// Why a batch was not executed. Nothing of it was written.
 #[derive(Clone, Debug)]
-pub(in crate::node::paxos) enum BatchError {
+pub(in crate::paxos) enum BatchError {
     /// It is larger than an atomic batch may be.
     TooLarge(Answer<'static>),
     /// It has read records in flight that don't fit into its frame. They will be committed soon.
@@ -77,7 +75,7 @@ pub(in crate::node::paxos) enum BatchError {
 }
 
 impl Leader {
-    pub(in crate::node::paxos) fn execute_batch(
+    pub(in crate::paxos) fn execute_batch(
         &mut self,
         ctx: &mut Ctx<'_>,
         lua: &mut Engine,
@@ -220,7 +218,7 @@ impl Leader {
     /// such members could show a follower one key as it was after the batch, and another as it was
     /// before. The order of the stream ensures that, except for what is sent again after a new
     /// session or a lost link.
-    pub(in crate::node::paxos) fn send_batches(&mut self, to: &mut Peer) -> bool {
+    pub(in crate::paxos) fn send_batches(&mut self, to: &mut Peer) -> bool {
         if self.batches == 0 {
             return true;
         }
@@ -252,18 +250,18 @@ impl Leader {
     }
 
     /// Slots of the batches in flight that concern several, with versions up to `seq`.
-    pub(in crate::node::paxos) fn shared_slots(&self, seq: u64) -> SlotSet {
+    pub(in crate::paxos) fn shared_slots(&self, seq: u64) -> SlotSet {
         let by_then = self.cross_slot_batches().filter(|write| write.version.seq() <= seq);
         SlotSet::of(self.led.slots(), by_then.flat_map(Write::slots))
     }
 
     /// Whether a batch in flight concerns some of these slots and also others.
-    pub(in crate::node::paxos) fn splits_batch(&self, slots: &SlotSet) -> bool {
+    pub(in crate::paxos) fn splits_batch(&self, slots: &SlotSet) -> bool {
         self.cross_slot_batches().any(|write| write.is_in(slots) && !write.is_within(slots))
     }
 
     /// Adds the slots that batches in flight share with these.
-    pub(in crate::node::paxos) fn add_batch_slots(&self, slots: &mut SlotSet) {
+    pub(in crate::paxos) fn add_batch_slots(&self, slots: &mut SlotSet) {
         let mut more = true;
         while std::mem::take(&mut more) {
             for write in self.cross_slot_batches() {

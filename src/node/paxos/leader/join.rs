@@ -1,9 +1,6 @@
-//! Which GETs may wait as a part of the read before them ([`crate::node::paxos::pipelined_gets`]).
+//! Which GETs may wait as a part of the read before them ([`crate::paxos::pipelined_gets`]).
 
-use crate::{
-    conn::Ticket,
-    node::{LinkId, ctx::Ctx, paxos::Paxos},
-};
+use crate::{LinkId, conn::Ticket, ctx::Ctx, paxos::Paxos};
 use base::{
     probe::{Hook, reached},
     record::Db,

@@ -10,7 +10,7 @@
 //! Invariants: sequence numbers rise as long as the node runs, whatever the ballot. A write that a
 //! step-down leaves undecided is answered INDOUBT and never executed again.
 
-use crate::node::{
+use crate::{
     admin::count::Count,
     chains::Chains,
     ctx::Ctx,

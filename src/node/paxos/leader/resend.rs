@@ -3,12 +3,10 @@
 use std::collections::VecDeque;
 
 use crate::{
-    node::{
-        ctx::Ctx,
-        inflight::Number,
-        paxos::leader::{Leader, write::Write},
-        votes::Quorums,
-    },
+    ctx::Ctx,
+    inflight::Number,
+    paxos::leader::{Leader, write::Write},
+    votes::Quorums,
     wire::STREAM_OVERHEAD,
 };
 use base::{

@@ -1,6 +1,6 @@
 //! A write in flight: one record, or an atomic batch of several.
 
-use crate::node::{inflight::Replicated, paxos::request::ReplyTo, votes::Votes};
+use crate::{inflight::Replicated, paxos::request::ReplyTo, votes::Votes};
 use base::{
     buffer::ShortBytes,
     probe::claims::held_by,

@@ -243,7 +243,7 @@ fn flags_are_zero_or_one() {
 /// One frame of each kind, as bytes and as text. Only a new [`PROTOCOL`] may change the bytes.
 #[test]
 fn the_bytes_of_each_kind_are_as_ever() {
-    let golden = include_str!("../../tests/golden/frames.txt").lines();
+    let golden = include_str!("../../../tests/golden/frames.txt").lines();
     for (kind, line) in (1..).zip(golden.clone()) {
         let (hex, text) = line.split_once(' ').expect("two parts");
         let byte = |at: usize| u8::from_str_radix(&hex[at..at + 2], 16).expect("a byte");

@@ -1,30 +1,9 @@
-//! One member of a cluster, without a socket, file, clock or thread of its own.
-//!
-//! A driver replays the log (`recover`, `recovered`), then reports what happens (`handle_*`) in turns.
-//! [`crate::turn::finish_turn`] ends each turn: it takes bytes for links, batches for the log and
-//! [`Action`]s. The same inputs in the same order always give the same outputs.
-//!
-//! Bytes of a client go to `client`, frames of a peer through `dispatch` to `peers`, `paxos` (database 0)
-//! or `quorum` (database 1). All of them read and write the `replica`, this node's copy of the data.
-//! `timers` has the timers, `durable` the disk, `deliver` the end of a turn, `voting` the way to the
-//! first vote, `membership` changes of the members,
-//! `capacity` the limits of memory and disk, and `admin` what the node tells about itself.
+//! The parts of a node, and what a driver tells it about links.
 
 use std::collections::VecDeque;
 
-pub use crate::node::{
-    admin::{
-        expiry::{CertificateEnds, expiry_warning},
-        histogram::Histogram,
-        load::Measured,
-    },
-    capacity::disk::{Fullness, Space},
-    client::{list::Connected, state::Addresses},
-    driver::{Access, Action, LinkId, NodeConfig, Origin, Proof},
-    durable::{Append, Found},
-    replica::{checkpoint::ImagePart, hlc_ms},
-};
-use crate::node::{
+use crate::{
+    Access, Action, LinkId, NodeConfig, Origin,
     admin::{observer::Observer, stats::Stats},
     capacity::Capacity,
     client::{
@@ -54,96 +33,71 @@ use base::{
 };
 use data::store::Store;
 
-mod admin;
-mod capacity;
-mod chains;
-mod claims;
-mod client;
-mod closing;
-mod ctx;
-mod deliver;
-mod dispatch;
-mod driver;
-mod durable;
-mod inflight;
-mod links;
-mod loss;
-mod membership;
-mod opening;
-mod paxos;
-mod peers;
-mod quorum;
-mod relays;
-mod replica;
-mod timers;
-mod votes;
-mod voting;
-
 /// How often frames of stream and repair may be moved into one link's output in a turn, so that a peer
 /// that has much to catch up on does not hold up the others.
-const REFILLS_PER_TURN: u8 = 4;
+pub(crate) const REFILLS_PER_TURN: u8 = 4;
 
-/// See the [ module](self) for how to drive it.
+/// One member of a cluster. The [crate](crate) says how to drive it.
 #[derive(Clone, Debug, Hash)]
 pub struct Node {
-    members: Members,
-    slots: u32,
-    limits: Limits,
-    timing: Timing,
-    access: Access,
-    replica: Replica,
-    peers: Peers,
-    paxos: Paxos,
-    quorum: Quorum,
-    formation: Formation,
-    membership: Membership,
-    hearing: Hearing,
-    fan_outs: FanOuts,
-    renames: Renames,
-    scripts: Scripts,
+    pub(crate) members: Members,
+    pub(crate) slots: u32,
+    pub(crate) limits: Limits,
+    pub(crate) timing: Timing,
+    pub(crate) access: Access,
+    pub(crate) replica: Replica,
+    pub(crate) peers: Peers,
+    pub(crate) paxos: Paxos,
+    pub(crate) quorum: Quorum,
+    pub(crate) formation: Formation,
+    pub(crate) membership: Membership,
+    pub(crate) hearing: Hearing,
+    pub(crate) fan_outs: FanOuts,
+    pub(crate) renames: Renames,
+    pub(crate) scripts: Scripts,
     /// What clients asked about the node in this turn.
-    inquiries: Vec<Inquiry>,
-    waits: Waits,
-    locates: Locates,
-    background: Background,
-    sleeps: Sleeps,
-    accounts: Accounts,
-    strangers: Strangers,
-    observer: Observer,
-    capacity: Capacity,
+    pub(crate) inquiries: Vec<Inquiry>,
+    pub(crate) waits: Waits,
+    pub(crate) locates: Locates,
+    pub(crate) background: Background,
+    pub(crate) sleeps: Sleeps,
+    pub(crate) accounts: Accounts,
+    pub(crate) strangers: Strangers,
+    pub(crate) observer: Observer,
+    pub(crate) capacity: Capacity,
     /// Clients that were answered since their finished requests were last counted.
-    answered: Vec<LinkId>,
-    links: Links,
+    pub(crate) answered: Vec<LinkId>,
+    pub(crate) links: Links,
     /// Links between members that the other side dialed.
-    accepted: Vec<LinkId>,
+    pub(crate) accepted: Vec<LinkId>,
     /// Clients that don't read their replies.
-    slow_readers: Vec<Watch>,
+    pub(crate) slow_readers: Vec<Watch>,
     /// Clients whose replies wait for the disk.
-    held_clients: Vec<LinkId>,
-    checkpoint: Checkpoint,
-    removal: Removal,
-    lost_data: LostData,
+    pub(crate) held_clients: Vec<LinkId>,
+    pub(crate) checkpoint: Checkpoint,
+    pub(crate) removal: Removal,
+    pub(crate) lost_data: LostData,
     /// The bytes of the last part of a checkpoint.
-    slice: Vec<u8>,
+    pub(crate) slice: Vec<u8>,
     /// The disk had room for a part of a checkpoint when last asked.
-    image_room: bool,
+    pub(crate) image_room: bool,
     /// Links to peers with more to send than one turn allows.
-    runnable: VecDeque<LinkId>,
+    pub(crate) runnable: VecDeque<LinkId>,
     /// Clients that have read enough of their replies for their next requests.
-    resumable: VecDeque<LinkId>,
-    actions: VecDeque<Action>,
-    workspace: Workspace,
-    stats: Stats,
-    rng: Rng,
+    pub(crate) resumable: VecDeque<LinkId>,
+    pub(crate) actions: VecDeque<Action>,
+    pub(crate) workspace: Workspace,
+    pub(crate) stats: Stats,
+    pub(crate) rng: Rng,
     /// Bytes in the buffers of all clients.
-    buffered: usize,
-    overfull: Vec<Overfull>,
+    pub(crate) buffered: usize,
+    pub(crate) overfull: Vec<Overfull>,
     /// Set when the node stops: when it stops waiting for clients and peers.
-    draining: Option<Instant>,
+    pub(crate) draining: Option<Instant>,
     /// That time is over.
-    overdue: bool,
+    pub(crate) overdue: bool,
     /// A client has sent SHUTDOWN.
-    stops: bool,
+    pub(crate) stops: bool,
 }
 
 impl Node {
@@ -519,19 +473,19 @@ impl Node {
     }
 
     /// Whether requests of clients must wait. While the disk takes nothing, their writes are refused instead.
-    fn holds_clients(&self) -> bool {
+    pub(crate) fn holds_clients(&self) -> bool {
         self.is_loaded() || (self.is_log_full() && !self.capacity.disk.is_stalled())
     }
 
     /// Whether so much waits for the disk that nothing more may be written.
-    const fn is_log_full(&self) -> bool {
+    pub(crate) const fn is_log_full(&self) -> bool {
         self.replica.group_commit.gathered() > self.limits.log_gathered_max
     }
 
     /// How many bytes are kept for a client that sends without reading its replies. It is a share of
     /// what is free, so that there is room for others however many do that, and for a buffer that has to
     /// double.
-    const fn room_ahead(&self) -> usize {
+    pub(crate) const fn room_ahead(&self) -> usize {
         self.limits.buffers_total.saturating_sub(self.buffered) / 8
     }
 }

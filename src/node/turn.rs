@@ -4,7 +4,7 @@
 //! The order of outputs is decided here and nowhere else. The mio reactor and the simulators share this code, so
 //! the simulators find its bugs.
 
-use crate::node::{Action, Append, ImagePart, LinkId, Node};
+use crate::{Action, Append, ImagePart, LinkId, Node};
 use base::{
     members::{Map, Members},
     record::NodeId,
@@ -17,7 +17,7 @@ use base::{
 /// closed link within the same turn.
 pub trait Transport {
     /// Starts to connect to a member, and drops an earlier attempt that has not ended. The driver calls
-    /// [`Node::handle_open`] with [`crate::node::Origin::Dialed`], or [`Node::handle_dial_failed`], or neither.
+    /// [`Node::handle_open`] with [`crate::Origin::Dialed`], or [`Node::handle_dial_failed`], or neither.
     fn dial(&mut self, peer: NodeId);
 
     /// Sends as many of `bytes` as the link takes now, and returns how many. After a short count the driver

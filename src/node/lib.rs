@@ -1,0 +1,58 @@
+//! One member of a cluster. It owns the connections of clients, the links to peers, databases 0, 1 and 2,
+//! the members, and what operators ask. It knows nothing of the operating system: it has no socket, file,
+//! clock or thread.
+//!
+//! A driver replays the log (`recover`, `recovered`), then reports what happens (`handle_*`) in turns.
+//! [`turn::finish_turn`] ends each turn: it takes bytes for links, batches for the log and [`Action`]s. The
+//! same inputs in the same order always give the same outputs.
+//!
+//! Bytes of a client go through [`conn`] to `client`. Frames of a peer ([`wire`]) go through `dispatch` to
+//! `peers`, `paxos` (database 0) or `quorum` (database 1). All of them read and write the `replica`, this
+//! node's copy of the data. `timers` has the timers, `durable` the disk, `deliver` the end of a turn, `voting`
+//! the way to the first vote, `membership` changes of the members, `capacity` the limits of memory and disk,
+//! and `admin` what the node tells about itself. [`backup`] merges what the nodes of a cluster show.
+
+pub use crate::{
+    admin::{
+        expiry::{CertificateEnds, expiry_warning},
+        histogram::Histogram,
+        load::Measured,
+    },
+    capacity::disk::{Fullness, Space},
+    client::{list::Connected, state::Addresses},
+    driver::{Access, Action, LinkId, NodeConfig, Origin, Proof},
+    durable::{Append, Found},
+    node::Node,
+    replica::{checkpoint::ImagePart, hlc_ms},
+};
+
+pub mod backup;
+pub mod conn;
+pub mod turn;
+pub mod wire;
+
+mod admin;
+mod capacity;
+mod chains;
+mod claims;
+mod client;
+mod closing;
+mod ctx;
+mod deliver;
+mod dispatch;
+mod driver;
+mod durable;
+mod inflight;
+mod links;
+mod loss;
+mod membership;
+mod node;
+mod opening;
+mod paxos;
+mod peers;
+mod quorum;
+mod relays;
+mod replica;
+mod timers;
+mod votes;
+mod voting;
