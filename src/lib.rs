@@ -97,8 +97,6 @@
 //! | hook, planted bug | a place that simulations must pass; a bug that they must find |
 
 pub mod config;
-pub mod explore;
-pub mod fuzzing;
 pub mod os;
 pub mod text_file;
 pub mod tls;

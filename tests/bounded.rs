@@ -2,7 +2,7 @@
 //! and are answered once and in order.
 
 use base::{record::Db, time::Millis};
-use quorate::fuzzing::cluster::{Cluster, Setup};
+use harness::cluster::{Cluster, Setup};
 
 const MANY: usize = 3000;
 

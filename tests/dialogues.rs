@@ -23,7 +23,7 @@
 use std::{env, fmt::Write as _, fs, path::PathBuf};
 
 use base::time::Millis;
-use quorate::fuzzing::cluster::{Cluster, Setup};
+use harness::cluster::{Cluster, Setup};
 
 /// At least so many equal bytes are written as a repetition.
 const REPEAT_MIN: usize = 40;

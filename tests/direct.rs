@@ -2,7 +2,7 @@
 //! lines. Nobody can tell the two apart.
 
 use base::{rng::Rng, time::Millis};
-use quorate::fuzzing::cluster::{Cluster, Setup};
+use harness::cluster::{Cluster, Setup};
 
 /// `K` is replaced by one of a few keys.
 const REQUESTS: [&str; 27] = [

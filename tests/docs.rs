@@ -5,7 +5,7 @@
 
 use base::time::Millis;
 use data::command::{parameters, spec::Group, table::TABLE};
-use quorate::fuzzing::cluster::{Cluster, Setup};
+use harness::cluster::{Cluster, Setup};
 use std::{
     collections::BTreeSet,
     env,

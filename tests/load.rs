@@ -2,7 +2,7 @@
 //! is answered in the end, or the client is closed.
 
 use base::{limits::Limits, record::NodeId, slot::Slot, time::Millis};
-use quorate::fuzzing::cluster::{Cluster, Setup};
+use harness::cluster::{Cluster, Setup};
 
 const SLOTS: u32 = 16;
 

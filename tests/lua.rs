@@ -4,8 +4,8 @@ use std::cell::Cell;
 
 use base::{limits::Limits, time::Millis};
 use data::lua::Engine;
+use harness::fuzzing;
 use proptest::prelude::proptest;
-use quorate::fuzzing;
 
 const SMALL: Limits =
     Limits { script_steps_max: 300_000, script_memory_max: 2 << 20, ..Limits::DEFAULT };

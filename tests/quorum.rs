@@ -17,7 +17,7 @@ use data::{
     },
     command::op::{Action, Answer, Condition, Expiry, Op, SetReply},
 };
-use quorate::fuzzing::cluster::{Cluster, Setup};
+use harness::cluster::{Cluster, Setup};
 
 const KEYS: u64 = 2;
 const CLIENTS: usize = 5;

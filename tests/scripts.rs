@@ -24,8 +24,8 @@
 //!   waiting for a peer), `drained N`.
 
 use base::{record::Db, slot::Slot, time::Millis};
+use harness::cluster::{Cluster, Setup};
 use node::{Fullness, Measured, Space};
-use quorate::fuzzing::cluster::{Cluster, Setup};
 use std::{env, fmt::Write as _, fs, path::PathBuf};
 
 struct Script {

@@ -2,9 +2,9 @@
 
 use std::{collections::BTreeSet, fs, path::PathBuf};
 
+use harness::fuzzing;
 use node::wire::{FRAME_SIZE_MAX, Frame, FrameStep};
 use proptest::prelude::{any, proptest};
-use quorate::fuzzing;
 
 fn run(target: &str, body: fn(&[u8])) {
     let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("fuzz/seeds").join(target);
@@ -26,6 +26,12 @@ fn resp() {
 #[test]
 fn text() {
     run("text", fuzzing::text);
+}
+
+#[test]
+fn connection() {
+    run("resp", fuzzing::connection);
+    run("text", fuzzing::connection);
 }
 
 #[test]
@@ -68,6 +74,7 @@ proptest! {
     fn random_clients(data in proptest::collection::vec(any::<u8>(), 0..300)) {
         fuzzing::resp(&data);
         fuzzing::text(&data);
+        fuzzing::connection(&data);
     }
 
     #[test]

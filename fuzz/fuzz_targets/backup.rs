@@ -1,5 +1,5 @@
-//! Arbitrary bytes for `quorate::fuzzing::backup`, which says what must hold.
+//! Arbitrary bytes for `harness::fuzzing::backup`, which says what must hold.
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| quorate::fuzzing::backup(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| harness::fuzzing::backup(data));

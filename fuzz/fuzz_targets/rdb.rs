@@ -1,5 +1,5 @@
-//! Arbitrary bytes for `quorate::fuzzing::rdb`, which says what must hold.
+//! Arbitrary bytes for `harness::fuzzing::rdb`, which says what must hold.
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| quorate::fuzzing::rdb(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| harness::fuzzing::rdb(data));

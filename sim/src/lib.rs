@@ -17,6 +17,7 @@ pub mod describe;
 pub mod dialect;
 pub mod event_sim;
 pub mod exhaustive;
+pub mod explore;
 pub mod history;
 pub mod mutants;
 pub mod node_config;
@@ -30,5 +31,3 @@ pub mod runner;
 pub mod shrink;
 pub mod trace;
 pub mod turmoil_sim;
-
-pub use data::check;

@@ -1,7 +1,7 @@
 //! Eviction, on a cluster in memory: which keys go, which never do, and that replicas agree.
 
 use base::{limits::Limits, record::Db, rng::Rng, time::Millis};
-use quorate::fuzzing::cluster::{Cluster, Setup};
+use harness::cluster::{Cluster, Setup};
 
 /// Room for about a thousand keys.
 const LIMIT: u64 = 160_000;

@@ -15,8 +15,8 @@ use std::{
 };
 
 use base::time::Millis;
+use harness::cluster::{Cluster, Setup};
 use node::Node;
-use quorate::fuzzing::cluster::{Cluster, Setup};
 
 use super::common::{Client, Nodes, PATIENCE, wait_until};
 

@@ -10,11 +10,11 @@ use base::{
     rng::Rng,
 };
 use data::rdb::{self, Content};
+use harness::fuzzing;
 use log::{
     Entry,
     archive::{Reader, Writer},
 };
-use quorate::fuzzing;
 
 /// With the number of their keys that are no strings.
 const RDB_FILES: [(&str, usize); 5] = [

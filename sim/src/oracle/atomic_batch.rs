@@ -16,9 +16,10 @@ use std::{
 use super::{Failure, Observed, linear::FLUSH_REMOVES_MAX};
 use crate::{
     case::{Op, Part},
-    check::{Budget, History, Model, Operation, Verdict, search::check as search, strings::Text},
     history::{Entry, Outcome, in_order},
+    oracle::strings::Text,
 };
+use data::check::{Budget, History, Model, Operation, Verdict, search::check as search};
 
 const ORACLE: &str = "together";
 

@@ -14,13 +14,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Failure, Observed, State};
 use crate::{
     case::{Condition, Op},
-    check::{
-        Budget, History, Operation, Verdict, Violation,
-        search::check as search,
-        strings::{If, Strings, StringsOp, StringsOutcome, Tell, Term, Text},
-    },
     history::{Entry, Outcome, in_order},
+    oracle::strings::{If, Strings, StringsOp, StringsOutcome, Tell, Term, Text},
 };
+use data::check::{Budget, History, Operation, Verdict, Violation, search::check as search};
 
 mod terms;
 

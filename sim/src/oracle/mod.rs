@@ -22,6 +22,7 @@ pub mod maps;
 pub mod monotonic_reads;
 pub mod orderly_stop;
 pub mod scan;
+pub mod strings;
 pub mod thin_air;
 pub mod version_monotonicity;
 pub mod wait;

@@ -15,11 +15,11 @@ use std::{
 };
 
 use base::time::{Instant, Now};
+use harness::MemoryLog;
 use node::{
     Access, Addresses, LinkId, Node, NodeConfig, Origin,
     turn::{Storage as _, finish_turn},
 };
-use quorate::fuzzing::MemoryLog;
 use tokio::time::{Sleep, sleep};
 use turmoil::net::{TcpListener, TcpStream};
 

@@ -5,8 +5,8 @@ use std::{
     rc::Rc,
 };
 
+use harness::MemoryLog;
 use node::Node;
-use quorate::fuzzing::MemoryLog;
 
 use crate::{
     case::{Case, FaultClass},

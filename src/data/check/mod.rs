@@ -15,7 +15,6 @@ pub mod history;
 pub mod keys;
 pub mod model;
 pub mod search;
-pub mod strings;
 
 pub use history::{History, Operation};
 pub use model::Model;

@@ -13,7 +13,7 @@ use base::{
     time::Millis,
 };
 use data::command::Command;
-use quorate::fuzzing::cluster::{Cluster, Setup};
+use harness::cluster::{Cluster, Setup};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

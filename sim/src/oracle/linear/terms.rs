@@ -2,12 +2,10 @@
 
 use crate::{
     case::Op,
-    check::{
-        Operation,
-        strings::{Strings, StringsOp, StringsOutcome, Term},
-    },
     history::{Entry, Outcome},
+    oracle::strings::{Strings, StringsOp, StringsOutcome, Term},
 };
+use data::check::Operation;
 
 /// The expiry that an entry sets. `index` identifies the entry.
 pub(super) fn term(entry: &Entry, index: usize, skew_us: u64) -> Option<Term> {

@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::cluster::{Cluster, Setup};
+use crate::cluster::{Cluster, Setup};
 use base::{
     limits::{Limits, Timing},
     record::Db,

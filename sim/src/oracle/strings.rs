@@ -5,7 +5,7 @@
 
 use std::fmt::{self, Display};
 
-use super::model::Model;
+use data::check::Model;
 
 /// A prime, 2^61 - 1, and a base for polynomials modulo it.
 const PRIME: u64 = (1 << 61) - 1;

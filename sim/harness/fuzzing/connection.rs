@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use super::requests::LIMITS;
 use base::{
-    limits::Limits,
     proto::{Workspace, reply::ReplyWriter},
     record::{Db, Version},
 };
@@ -13,18 +13,13 @@ use data::command::{
 };
 use node::conn::{Connection, Done, Request};
 
-/// Small limits, so that a fuzzer's short inputs meet them.
-const LIMITS: Limits = Limits {
-    args_max: 16,
-    line_size_max: 64,
-    line_dropped_max: 128,
-    request_size_max: 256,
-    output_pause: 64,
-    ..Limits::DEFAULT
-};
-
 /// Runs one input. Its first byte chooses the cuts.
-pub fn resp(data: &[u8]) {
+pub fn connection(data: &[u8]) {
+    in_any_dialect(data);
+    as_text(data);
+}
+
+fn in_any_dialect(data: &[u8]) {
     let Some((cut, bytes)) = data.split_first() else { return };
     let whole = talk(bytes, bytes.len().max(1));
     assert_eq!(whole, talk(bytes, usize::from(*cut) + 1));
@@ -32,7 +27,7 @@ pub fn resp(data: &[u8]) {
 }
 
 /// The same after PROTO TEXT, where `*` has no meaning.
-pub fn text(data: &[u8]) {
+fn as_text(data: &[u8]) {
     let Some((cut, bytes)) = data.split_first() else { return };
     let pinned = [b"PROTO TEXT\n", bytes].concat();
     let whole = talk(&pinned, pinned.len());

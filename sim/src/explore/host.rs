@@ -13,12 +13,12 @@ use std::{
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::setup::{KEY, Loss, Setup};
-use crate::fuzzing::MemoryLog;
 use base::{
     members::Members,
     record::{Ballot, Db, NodeId, Version},
     time::{Instant, Now},
 };
+use harness::MemoryLog;
 use node::{
     Access, Addresses, LinkId, Node, NodeConfig, Origin,
     turn::{Storage as _, Transport, finish_turn},

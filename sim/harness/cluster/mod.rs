@@ -14,7 +14,7 @@ mod wires;
 
 use wires::Wires;
 
-use super::memory::MemoryLog;
+use crate::MemoryLog;
 use base::{
     limits::{Limits, Timing},
     members::Members,

@@ -1,8 +1,7 @@
-//! Arbitrary bytes as a backup and as an RDB file.
+//! Arbitrary bytes as a backup.
 
-use std::io::{self, BufReader};
+use std::io;
 
-use data::rdb;
 use log::archive;
 
 /// What is read as a backup is the same when it is written and read again.
@@ -36,20 +35,4 @@ fn entries_of(file: &[u8]) -> io::Result<Vec<u8>> {
         block.iter().for_each(|entry| entry.encode(&mut entries));
     }
     Ok(entries)
-}
-
-/// Keys and errors don't depend on the parts in which an RDB file arrives.
-pub fn rdb(data: &[u8]) {
-    let read = |part_size| {
-        let mut keys = Vec::new();
-        let end =
-            rdb::Reader::new(BufReader::with_capacity(part_size, data)).and_then(|mut reader| {
-                while let Some(key) = reader.next_key()? {
-                    keys.push(format!("{key:?}"));
-                }
-                Ok(reader.verified)
-            });
-        (keys, end.map_err(|error| error.to_string()))
-    };
-    assert_eq!(read(3), read(data.len() + 1));
 }

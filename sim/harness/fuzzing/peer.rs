@@ -1,7 +1,7 @@
 //! Frames between members: what is read can be written again, and nothing that a peer sends breaks
 //! a node.
 
-use super::memory::MemoryLog;
+use crate::MemoryLog;
 use base::{
     limits::{Limits, Timing},
     members::{Map, Members},

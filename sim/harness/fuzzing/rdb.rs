@@ -1,0 +1,21 @@
+//! Arbitrary bytes as an RDB file.
+
+use std::io::BufReader;
+
+use data::rdb;
+
+/// Keys and errors don't depend on the parts in which an RDB file arrives.
+pub fn rdb(data: &[u8]) {
+    let read = |part_size| {
+        let mut keys = Vec::new();
+        let end =
+            rdb::Reader::new(BufReader::with_capacity(part_size, data)).and_then(|mut reader| {
+                while let Some(key) = reader.next_key()? {
+                    keys.push(format!("{key:?}"));
+                }
+                Ok(reader.verified)
+            });
+        (keys, end.map_err(|error| error.to_string()))
+    };
+    assert_eq!(read(3), read(data.len() + 1));
+}
