@@ -7,7 +7,8 @@ const VARIABLE: &str = "QUORATE_COMMIT";
 
 fn main() {
     println!("cargo::rerun-if-env-changed={VARIABLE}");
-    // A change of these rebuilds the program anyway. A new commit alone rebuilds it only for a release.
+    // A change of these links the program anew anyway, and no library has this script. A new commit
+    // alone rebuilds it only for a release.
     println!("cargo::rerun-if-changed=src");
     println!("cargo::rerun-if-changed=Cargo.toml");
     if env::var("PROFILE").is_ok_and(|profile| profile == "release")

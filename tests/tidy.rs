@@ -15,7 +15,7 @@ const FUNCTION_LINES_MAX: usize = 70;
 const PLANTED_MAX: usize = 45;
 
 /// The folders of `src` that may use the operating system.
-const PROGRAM: [&str; 6] = ["cli", "config", "main.rs", "os", "text_file.rs", "tls"];
+const PROGRAM: [&str; 3] = ["cli", "main.rs", "os"];
 
 /// The modules that work on a `Read` or `Write` that is handed in.
 const STREAMS: [&str; 2] = ["archive.rs", "rdb"];

@@ -14,9 +14,10 @@ use std::{
 
 use base::limits::Timing;
 use clap::Args;
-use quorate::{
+use os::{
+    AccessOptions, DataOptions, PRIVATE_FOLDER, Reactor, Stopper,
     config::{Config, Fsync, Place},
-    os::{AccessOptions, DataOptions, PRIVATE_FOLDER, Reactor, Stopper, links_max},
+    links_max,
 };
 use tracing::info_span;
 

@@ -9,10 +9,7 @@ use std::{
 use base::address::{hide_passwords, without_password};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use log::{DiskError, OpenError};
-use quorate::{
-    config::ConfigError,
-    os::{BindError, NodeError},
-};
+use os::{BindError, NodeError, config::ConfigError};
 
 /// Why a command failed.
 #[derive(Debug)]

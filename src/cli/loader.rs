@@ -13,7 +13,7 @@ use std::{
 
 use base::record::Db;
 use clap::Args;
-use quorate::os::PRIVATE_FILE;
+use os::PRIVATE_FILE;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{

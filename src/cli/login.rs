@@ -6,7 +6,7 @@ use std::{
 };
 
 use clap::Args;
-use quorate::config::Password;
+use os::config::Password;
 
 use super::{
     failure::Failure,

@@ -37,13 +37,32 @@ const LEVELS: [(&str, &str); 8] = [
     ("verbose", "debug"),
     ("warning", "warn"),
 ];
-/// The crates that log.
-const SOURCES: [&str; 3] = ["mio", "quorate", "rustyline"];
+/// The crates that log. As a filter `quorate` matches all that begin so.
+const SOURCES: [&str; 8] = [
+    "mio",
+    "quorate",
+    "quorate_base",
+    "quorate_data",
+    "quorate_log",
+    "quorate_node",
+    "quorate_os",
+    "rustyline",
+];
+/// A filter may name each part of the program as if it were a module of `quorate`.
+const PARTS: [(&str, &str); 7] = [
+    ("quorate::config", "quorate_os::config"),
+    ("quorate::conn", "quorate_node::conn"),
+    ("quorate::log", "quorate_log"),
+    ("quorate::lua", "quorate_data::lua"),
+    ("quorate::node", "quorate_node"),
+    ("quorate::os", "quorate_os"),
+    ("quorate::tls", "quorate_os::tls"),
+];
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Logs")]
 pub(super) struct LogFlags {
-    /// Log this much: off, error, warn, info, debug, trace, or a filter like quorate::os=debug
+    /// Log this much: off, error, warn, info, debug, trace, or a filter like os=debug
     #[arg(long, value_name = "LEVEL", default_value = "info", value_parser = checked)]
     log: String,
 
@@ -191,9 +210,11 @@ fn checked(wanted: &str) -> Result<String, String> {
 
 /// Translates a filter into the language of tracing.
 fn normal(wanted: &str) -> Result<String, String> {
+    let wanted =
+        PARTS.iter().fold(wanted.to_owned(), |text, (part, path)| text.replace(part, path));
     // Filters with spans and fields are passed on: they may have commas, and their author knows the language.
     if wanted.contains('[') {
-        return Ok(wanted.to_owned());
+        return Ok(wanted);
     }
     let parts = wanted.split(',').map(str::trim).filter(|part| !part.is_empty());
     let parts = parts.map(|part| match part.split_once('=') {
@@ -237,7 +258,8 @@ mod tests {
             ("verbose", "debug"),
             ("nothing", "off"),
             ("quorate=Notice, warn,", "quorate=info,warn"),
-            ("quorate::node=trace", "quorate::node=trace"),
+            ("quorate::node=trace", "quorate_node=trace"),
+            ("quorate::tls::own=off,quorate_os=info", "quorate_os::tls::own=off,quorate_os=info"),
             ("quorate", "quorate"),
             ("quorate[node{name=a,b}]=debug", "quorate[node{name=a,b}]=debug"),
             ("loud", ""),

@@ -5,9 +5,10 @@ use std::{env, net::SocketAddr, path::PathBuf};
 use base::address::Address;
 use clap::Args;
 use node::Access;
-use quorate::{
+use os::{
+    AccessOptions, OwnMembers,
     config::{Config, ConfigError, Password, Place, Protection},
-    os::{AccessOptions, OwnMembers, listen_addresses, own_members},
+    listen_addresses, own_members,
     tls::TlsOptions,
 };
 use tracing::warn;

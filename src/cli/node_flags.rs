@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use base::{limits::Timing, members::MemberAddress, time::Millis};
 use clap::{Args, ValueEnum};
-use quorate::{config::Fsync, os::DataOptions};
+use os::{DataOptions, config::Fsync};
 
 #[derive(Debug, Args)]
 pub(super) struct NodeFlags {

@@ -13,7 +13,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use quorate::os::PRIVATE_FILE;
+use os::PRIVATE_FILE;
 use rustix::fs::{AtFlags, CWD, linkat};
 use tempfile::TempPath;
 

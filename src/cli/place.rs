@@ -9,8 +9,8 @@ use std::{
 
 use base::members::{MemberAddress, Members};
 use log::{Disk as _, Home, OpenError};
-use quorate::{
-    os::{DataOptions, Directory, JoinAnswer, NodeError, ask_to_join},
+use os::{
+    DataOptions, Directory, JoinAnswer, NodeError, ask_to_join,
     tls::{Tls, TlsFiles, TlsOptions},
 };
 

@@ -14,7 +14,7 @@ use std::{
 use base::record::{Db, Record};
 use clap::{Args, ValueEnum};
 use log::{CheckpointWriter, Disk as _, Entry, OpenError, Owner, Seq};
-use quorate::os::{Directory, NodeError};
+use os::{Directory, NodeError};
 use serde_json::json;
 
 use super::{

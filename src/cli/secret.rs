@@ -5,7 +5,7 @@
 use std::{io, path::PathBuf};
 
 use clap::Args;
-use quorate::tls::{Secret, authorities, client_certificate};
+use os::tls::{Secret, authorities, client_certificate};
 use rustix::fs::{FileType, Mode, fchmod, fstat};
 
 use super::{

@@ -6,9 +6,10 @@
 use std::{ffi::OsString, net::SocketAddr, path::Path};
 
 use base::members::Members;
-use quorate::{
+use os::{
+    AccessOptions, Listeners, Reactor, Recovered, Recovering,
     config::{Config, Fsync},
-    os::{AccessOptions, Listeners, Reactor, Recovered, Recovering, links_max},
+    links_max,
     tls::TlsFiles,
 };
 
@@ -22,7 +23,7 @@ use super::{
 
 pub(super) fn run(arguments: &[OsString]) -> Result<(), Failure> {
     // The reactor catches SIGHUP only after the recovery, which may take minutes.
-    quorate::os::defer_hang_up()?;
+    os::defer_hang_up()?;
     let loaded = Loaded::of(arguments)?;
     let (logs, _flushes_when_dropped) = Logs::start(&loaded.logs)?;
     let logs_elsewhere = loaded.logs.is_for_programs();
@@ -147,7 +148,7 @@ mod tests {
     use std::time::Duration;
 
     use log::Report;
-    use quorate::tls::{AskClients, TlsOptions};
+    use os::tls::{AskClients, TlsOptions};
 
     use super::*;
 

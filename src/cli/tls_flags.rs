@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
-use quorate::tls::{AskClients, HostName, TlsFiles, TlsOptions};
+use os::tls::{AskClients, HostName, TlsFiles, TlsOptions};
 
 use super::Failure;
 

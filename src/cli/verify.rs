@@ -12,7 +12,7 @@ use std::{
 use base::record::{Db, Version};
 use clap::Args;
 use log::{Entry, Verified, archive};
-use quorate::os::Directory;
+use os::Directory;
 use serde_json::{Value as Json, json};
 
 use super::{

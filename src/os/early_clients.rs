@@ -307,10 +307,8 @@ mod tests {
 
     use super::*;
     use crate::{
-        os::{
-            clock::Clock,
-            encryption::{Encryption, bench},
-        },
+        clock::Clock,
+        encryption::{Encryption, bench},
         tls::Secret,
     };
     use base::members::Members;

@@ -92,7 +92,7 @@ pub(super) mod bench {
     use node::Proof;
     use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _};
 
-    pub(in crate::os) fn encryption(secret: &Secret, members: &Members) -> Box<Encryption> {
+    pub(crate) fn encryption(secret: &Secret, members: &Members) -> Box<Encryption> {
         use std::os::unix::fs::PermissionsExt as _;
         let folder = tempfile::tempdir().expect("a place for tests");
         let path = folder.path().join("secret");
@@ -105,7 +105,7 @@ pub(super) mod bench {
     }
 
     /// A user with a certificate.
-    pub(in crate::os) fn user(
+    pub(crate) fn user(
         secret: &Secret,
         name: &str,
         stream: TcpStream,
@@ -128,12 +128,7 @@ pub(super) mod bench {
     }
 
     /// Another node that connects to the member `members.me()`, and sends `bytes`.
-    pub(in crate::os) fn node(
-        secret: &Secret,
-        members: &Members,
-        mut stream: &TcpStream,
-        bytes: &[u8],
-    ) {
+    pub(crate) fn node(secret: &Secret, members: &Members, mut stream: &TcpStream, bytes: &[u8]) {
         stream.set_read_timeout(Some(Duration::from_secs(20))).expect("a timeout");
         let mut own = encryption(secret, members);
         let mut link = Link::dial(&own.tls, members.address(members.me())).expect("it has a name");

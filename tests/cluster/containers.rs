@@ -9,7 +9,7 @@ use std::{
     process::Command,
 };
 
-use quorate::tls::Secret;
+use os::tls::Secret;
 use rcgen::{CertificateParams, KeyPair};
 use rustix::fs::{CWD, Mode, OFlags, mkfifoat};
 

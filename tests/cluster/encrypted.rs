@@ -9,7 +9,7 @@ use std::{
     thread,
 };
 
-use quorate::tls::{Secret, authorities, provider};
+use os::tls::{Secret, authorities, provider};
 use rustls::{
     ClientConfig, ClientConnection, RootCertStore, StreamOwned,
     pki_types::{CertificateDer, pem::PemObject as _},

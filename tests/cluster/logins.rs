@@ -2,7 +2,7 @@
 
 use std::{fs, process::Command};
 
-use quorate::tls::{Secret, authorities};
+use os::tls::{Secret, authorities};
 
 use super::common::{Client, Nodes, Outcome, PATIENCE, private_file, quorate, wait_until};
 

@@ -5,7 +5,7 @@
 use std::{env, fs, thread, time::Duration};
 
 use base::rng::Rng;
-use quorate::tls::Secret;
+use os::tls::Secret;
 
 use super::{
     common::{

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate::tls::{Secret, authorities};
+use os::tls::{Secret, authorities};
 use redis::{
     Client, Commands as _, Connection, ExistenceCheck, RedisError, RedisResult, SetExpiry,
     SetOptions, TlsCertificates,

@@ -4,7 +4,7 @@
 use std::{io, path::PathBuf, sync::Arc};
 
 use clap::Args;
-use quorate::tls::{
+use os::tls::{
     Holder,
     files::{Authorities, certified_key},
     flaw, provider,

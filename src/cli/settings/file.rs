@@ -9,7 +9,7 @@ use std::{
 };
 
 use clap::Arg;
-use quorate::text_file;
+use os::text_file;
 use tempfile::NamedTempFile;
 use toml_edit::{Document, DocumentMut, Item, Value};
 

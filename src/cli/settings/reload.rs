@@ -7,7 +7,7 @@ use std::ffi::OsString;
 
 use data::command::parameters::Settings;
 use node::Node;
-use quorate::{config::Password, os::Configuration};
+use os::{Configuration, config::Password};
 use tracing::{error, info, warn};
 
 use super::{

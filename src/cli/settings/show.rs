@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 
 use clap::Args;
-use quorate::tls::Tls;
+use os::tls::Tls;
 use serde_json::{Map, Value, json};
 
 use super::{Loaded, Setting};

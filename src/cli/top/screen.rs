@@ -37,7 +37,7 @@ impl Screen {
         }
         let before = tcgetattr(io::stdin())?;
         let mut signals = Signals::new([SIGHUP, SIGINT, SIGTERM])?;
-        quorate::os::on_signals_caught();
+        os::on_signals_caught();
         let (sender, quit) = mpsc::channel();
         let signalled = sender.clone();
         thread::spawn(move || signals.forever().next().map(|_| signalled.send(())));

@@ -7,7 +7,7 @@ use mio::{Token, event::Event};
 
 use super::{Change, Read, Sockets, key, link_of};
 use crate::{
-    os::socket::{Got, Layer, State},
+    socket::{Got, Layer, State},
     tls::{Failed, Link, NO_TLS, TLS_BYTE},
 };
 use base::record::NodeId;
@@ -168,7 +168,7 @@ impl Sockets {
     }
 
     /// Reads the files for TLS again, if there are any.
-    pub(in crate::os) fn reload(&mut self) {
+    pub(crate) fn reload(&mut self) {
         let Some(encryption) = &mut self.encryption else { return };
         encryption.reload();
         for (key, socket) in &mut self.slab {

@@ -9,10 +9,7 @@ use std::{
 use mio::{Events, Poll};
 
 use super::*;
-use crate::{
-    os::{encryption, tokens::WAKER},
-    tls::Secret,
-};
+use crate::{encryption, tls::Secret, tokens::WAKER};
 
 const PEER: NodeId = NodeId(1);
 

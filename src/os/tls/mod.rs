@@ -1,6 +1,6 @@
 //! TLS: who this node is, whom it believes, and the encryption of single links.
 //!
-//! It reads its files and does no other I/O: the driver ([`crate::os`]) moves the bytes.
+//! It reads its files and does no other I/O: the driver ([`crate`]) moves the bytes.
 //!
 //! Two kinds of links share a port. Those between members name the protocol `quorate-peer` in their first
 //! message (ALPN), and both sides show the certificate of a node. Clients name none, and show a certificate only

@@ -1,9 +1,14 @@
 //! The operating system: sockets, files, clocks, signals, and the event loop that drives a node with them.
-//! Only this folder of the library uses any of these.
+//! No crate below this one uses any of these. It also owns certificates and encryption ([`tls`]), a node's
+//! settings ([`config`]), and files that people write ([`text_file`]). It knows nothing of the command line.
 //!
 //! One thread runs one [`Reactor`]. It hands the node what arrived, carries out the node's output
 //! ([`node::turn::finish_turn`]), and sleeps. Two more threads write to its disk and send it messages.
 //! There is no async runtime, no thread pool, and no lock around the node's data.
+
+pub mod config;
+pub mod text_file;
+pub mod tls;
 
 mod access;
 mod cgroup;
