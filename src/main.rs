@@ -64,8 +64,8 @@
 //! | [`os`] | the reactor, sockets, files, TLS, signals | the command line |
 //! | this program | flags, the configuration file and the subcommands, in [`cli`] | |
 //!
-//! The proof is in the folder `sim`, and no part of the program: the simulators and the exhaustive search
-//! (`sim/src`), a disk and a cluster in memory (`sim/disk`, `sim/harness`), and abstract models (`sim/model`).
+//! The proof is in the folder `sim`, and no part of the program: the simulators (`sim/src`), the exhaustive
+//! search (`sim/explore`), a disk and a cluster in memory (`sim/disk`, `sim/harness`), and models (`sim/model`).
 //!
 //! # Exit codes
 //!

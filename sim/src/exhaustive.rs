@@ -5,7 +5,7 @@ use std::{
     time::Instant,
 };
 
-use crate::explore::{explore, setups};
+use explore::{explore, setups};
 
 /// The most states of one setup: they take some GiB.
 const STATES_MAX: usize = 4_000_000;

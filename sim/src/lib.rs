@@ -17,7 +17,6 @@ pub mod describe;
 pub mod dialect;
 pub mod event_sim;
 pub mod exhaustive;
-pub mod explore;
 pub mod history;
 pub mod mutants;
 pub mod node_config;

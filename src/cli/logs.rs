@@ -38,16 +38,8 @@ const LEVELS: [(&str, &str); 8] = [
     ("warning", "warn"),
 ];
 /// The crates that log. As a filter `quorate` matches all that begin so.
-const SOURCES: [&str; 8] = [
-    "mio",
-    "quorate",
-    "quorate_base",
-    "quorate_data",
-    "quorate_log",
-    "quorate_node",
-    "quorate_os",
-    "rustyline",
-];
+const SOURCES: [&str; 7] =
+    ["mio", "quorate", "quorate_data", "quorate_log", "quorate_node", "quorate_os", "rustyline"];
 /// A filter may name each part of the program as if it were a module of `quorate`.
 const PARTS: [(&str, &str); 7] = [
     ("quorate::config", "quorate_os::config"),

@@ -1,6 +1,6 @@
 //! Instructions per request on the hot path, counted by callgrind, without system calls.
 //!
-//! `cargo bench --bench instructions` writes them to `counts.txt` beside this file, so that a change shows in
+//! `cargo bench -p quorate-harness` writes them to `counts.txt` beside this file, so that a change shows in
 //! review. Profiles for `callgrind_annotate` stay in `target/tmp`.
 
 use std::{env, fs, hint::black_box, path::Path, process};
@@ -13,7 +13,7 @@ use base::{
     time::Millis,
 };
 use data::command::Command;
-use harness::cluster::{Cluster, Setup};
+use quorate_harness::cluster::{Cluster, Setup};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -52,7 +52,8 @@ fn main() {
         print!("{line}");
         counts += &line;
     }
-    fs::write(Path::new(file!()).with_file_name("counts.txt"), counts).expect("a writable clone");
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    fs::write(root.join("tests/bench/instructions/counts.txt"), counts).expect("a writable clone");
 }
 
 fn count(name: &str) -> usize {

@@ -57,7 +57,7 @@ fn each_planted_bug_fails_its_regression_case() -> Result<(), String> {
     catch_panics();
     let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../tests/cases");
     let mut survivors = Vec::new();
-    let table = include_str!("../KILLS.md");
+    let table = include_str!("../../KILLS.md");
     let open = open(table);
     println!("{} planted bugs, of which {} are open", Mutant::ALL.len(), open.len());
     let of_cases = |mutant: &&Mutant| !open.iter().any(|other| other == mutant.name());

@@ -4,7 +4,7 @@
 //! `cargo test --test explore -- --nocapture` prints the number of states of each setup. `cargo run
 //! --release -p sim -- --explore` also completes the searches that are cut short here.
 
-use sim::explore::{Found, explore, setups};
+use explore::{Found, explore, setups};
 
 /// Larger setups are cut at this number of states, so that the test takes less than a minute.
 const STATES_MAX: usize = 10_000;

@@ -1,0 +1,8 @@
+//! Tests of the simulators and of the exhaustive search.
+
+mod cases;
+mod determinism;
+mod docs;
+mod explore;
+mod page;
+mod torn;

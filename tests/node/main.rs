@@ -1,0 +1,13 @@
+//! Real nodes on a network and on logs in memory. `tests/cluster` has the tests with processes.
+
+mod access;
+mod bounded;
+mod dialogues;
+mod direct;
+mod eviction;
+mod full_log;
+mod load;
+mod lua;
+mod quorum;
+mod scripts;
+mod seeds;
