@@ -11,12 +11,11 @@ use super::{
     backup_from,
     login::Login,
     merged_copy::{MEMORY_MAX, MergedCopy},
-    output::{count, duration, now_ms, size},
+    output::{count, duration, now_ms, say, size},
     output_file::OutputFile,
     progress::Progress,
     resp::Targets,
     restore::DbFlag,
-    say,
     verify::{faults, read_directory},
 };
 use clap::Args;

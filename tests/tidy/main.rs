@@ -1,5 +1,7 @@
-//! The repository checks itself: sizes, one-way dependencies, and what may not be named below the
-//! turn.
+//! The repository checks itself: sizes, words, cycles of imports, and who may use the operating system. The
+//! compiler keeps the crates apart.
+
+mod imports;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -150,10 +152,6 @@ fn long_functions(text: &str) -> Vec<(usize, usize)> {
     long
 }
 
-fn leading_name(text: &str) -> String {
-    text.chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect()
-}
-
 #[test]
 fn words_are_the_fields() {
     let mut complaints = Vec::new();
@@ -175,118 +173,12 @@ fn words_are_the_fields() {
     report(&complaints);
 }
 
-/// Files import each other in one direction. A module and the modules below it count as one: they may
-/// share types.
-#[test]
-fn imports_make_no_cycle() {
-    let mut complaints = Vec::new();
-    for root in ["src", "sim/src"] {
-        let files = modules(root);
-        let imports = |module: &Vec<String>, text: &String| {
-            let code = code_of(without_tests(text));
-            let paths = paths_in(&code).into_iter().map(|path| resolve(module, &path));
-            let files = paths.filter_map(|path| file_of(&files, path));
-            files.filter(|used| !used.starts_with(module) && !module.starts_with(used)).collect()
-        };
-        let mut open: BTreeMap<_, BTreeSet<_>> =
-            files.iter().map(|(module, text)| (module.clone(), imports(module, text))).collect();
-        // What imports nothing that is left, or is imported by nothing that is left, is in no cycle.
-        loop {
-            let used: BTreeSet<_> = open.values().flatten().cloned().collect();
-            let before = open.len();
-            open.retain(|module, imports| !imports.is_empty() && used.contains(module));
-            let left: BTreeSet<_> = open.keys().cloned().collect();
-            open.values_mut().for_each(|imports| imports.retain(|used| left.contains(used)));
-            if open.len() == before {
-                break;
-            }
-        }
-        for (module, imports) in open {
-            let imports: Vec<String> = imports.iter().map(|used| used.join("::")).collect();
-            complaints.push(format!("{root}: {} uses {}", module.join("::"), imports.join(", ")));
-        }
-    }
-    report(&complaints);
-}
-
-/// The files below a crate's root, by the paths of their modules.
-fn modules(root: &str) -> BTreeMap<Vec<String>, String> {
-    let module = |path: &Path| {
-        let path = path.strip_prefix(root).expect("below the root").with_extension("");
-        let parts = path.iter().map(|part| part.to_string_lossy().into_owned());
-        parts.filter(|part| !["mod", "lib"].contains(&part.as_str())).collect::<Vec<String>>()
-    };
-    let files = sources(&[root]).into_iter().map(|(path, text)| (module(&path), text));
-    files.filter(|(module, _)| !module.iter().any(|part| part == "tests")).collect()
-}
-
-fn code_of(text: &str) -> String {
-    let lines = text.lines().filter(|line| !line.trim_start().starts_with("//"));
-    lines.flat_map(|line| [line, "\n"]).collect()
-}
-
-/// Every path that begins with `crate`, `self` or `super`, with the items of braced imports apart.
-fn paths_in(code: &str) -> Vec<Vec<String>> {
-    fn read(rest: &str, before: &[String], found: &mut Vec<Vec<String>>) -> usize {
-        let (mut path, mut at) = (before.to_vec(), 0);
-        loop {
-            let name = leading_name(&rest[at..]);
-            at += name.len();
-            path.push(name);
-            if !rest[at..].starts_with("::") {
-                break;
-            }
-            at += 2;
-            if rest[at..].starts_with('{') {
-                at += 1;
-                loop {
-                    at += rest[at..].len() - rest[at..].trim_start_matches([',', ' ', '\n']).len();
-                    if rest[at..].starts_with('}') || at >= rest.len() {
-                        return at + 1;
-                    }
-                    let step = read(&rest[at..], &path, found);
-                    // Something else than a name, as in a macro.
-                    at += step.max(1);
-                }
-            }
-        }
-        found.push(path);
-        at
-    }
-    let mut found = Vec::new();
-    for start in ["crate::", "super::", "self::"] {
-        for (at, _) in code.match_indices(start) {
-            let before = code[..at].chars().next_back();
-            if before.is_none_or(|c| !c.is_alphanumeric() && !"_:$".contains(c)) {
-                read(&code[at..], &[], &mut found);
-            }
-        }
-    }
-    found
-}
-
-fn resolve(module: &[String], path: &[String]) -> Vec<String> {
-    let ups = path.iter().take_while(|part| *part == "super").count();
-    let skipped =
-        path.iter().take_while(|part| ["super", "self", "crate"].contains(&part.as_str()));
-    let from = if path[0] == "crate" { &[] } else { &module[..module.len().saturating_sub(ups)] };
-    let rest = &path[skipped.count()..];
-    [from, rest].concat()
-}
-
-/// The file in which a path leads to something.
-fn file_of(files: &BTreeMap<Vec<String>, String>, mut path: Vec<String>) -> Option<Vec<String>> {
-    while !path.is_empty() && !files.contains_key(&path) {
-        path.pop();
-    }
-    Some(path).filter(|path| !path.is_empty())
-}
-
 #[test]
 fn only_the_program_uses_the_operating_system() {
     let mut complaints = Vec::new();
     for (path, text) in sources(&["src"]) {
-        if PROGRAM.iter().any(|folder| path.starts_with(Path::new("src").join(folder))) {
+        let is_test = path.iter().any(|part| part == "tests");
+        if is_test || PROGRAM.iter().any(|folder| path.starts_with(Path::new("src").join(folder))) {
             continue;
         }
         for (number, line) in without_tests(&text).lines().enumerate() {
@@ -308,7 +200,7 @@ fn only_the_program_uses_the_operating_system() {
 fn nothing_unfinished_or_banned() {
     let mut complaints = Vec::new();
     for (path, text) in all_sources() {
-        if path.ends_with("tests/tidy.rs") {
+        if path.ends_with(file!()) {
             continue;
         }
         for (number, line) in text.lines().enumerate() {
@@ -391,10 +283,4 @@ fn the_checks_can_fail() {
     assert_eq!(long_functions(&long), [(1, FUNCTION_LINES_MAX + 2)]);
     assert_eq!(long_functions("fn f() {\n}\n"), []);
     assert_eq!(without_tests("a\n#[cfg(test)]\nmod tests;"), "a");
-    let words = |text: &str| text.split("::").map(str::to_owned).collect::<Vec<String>>();
-    let paths = paths_in("use super::{a, b::{self, C}};\nlet x = crate::d::e();");
-    let all = ["crate::d::e", "super::a", "super::b::self", "super::b::C"].map(words);
-    assert_eq!(paths, all);
-    assert_eq!(resolve(&words("node::peers"), &all[3]), words("node::b::C"));
-    assert_eq!(resolve(&words("node::peers"), &all[0]), words("d::e"));
 }
