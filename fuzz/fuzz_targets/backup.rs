@@ -1,5 +1,8 @@
-//! Arbitrary bytes for `harness::fuzzing::backup`, which says what must hold.
+//! Arbitrary bytes as a backup. The body says what must hold.
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| harness::fuzzing::backup(data));
+#[path = "../../sim/harness/fuzzing/backup.rs"]
+mod body;
+
+libfuzzer_sys::fuzz_target!(|data: &[u8]| body::backup(data));

@@ -1,6 +1,8 @@
-//! Arbitrary and edited data directories: opening them never panics, and is repeatable. The body
-//! stands in `harness::fuzzing`, so that `cargo test` runs it on the seeds.
+//! Arbitrary bytes as a data directory. The body says what must hold.
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| harness::fuzzing::log(data));
+#[path = "../../sim/harness/fuzzing/directory.rs"]
+mod body;
+
+libfuzzer_sys::fuzz_target!(|data: &[u8]| body::log(data));

@@ -1,5 +1,8 @@
-//! Arbitrary bytes for `harness::fuzzing::lua`, which says what must hold.
+//! Arbitrary bytes as scripts and their parsers. The body says what must hold.
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| harness::fuzzing::lua(data));
+#[path = "../../sim/harness/fuzzing/lua.rs"]
+pub mod body;
+
+libfuzzer_sys::fuzz_target!(|data: &[u8]| body::lua(data));

@@ -1,5 +1,4 @@
-//! Operations, partitions, cuts and restarts on a cluster, against a map. The body stands in
-//! `harness::fuzzing`, so that `cargo test` runs it on the seeds.
+//! Arbitrary bytes as operations and faults on a cluster, against a map. The body says what must hold.
 
 #![no_main]
 

@@ -1,5 +1,4 @@
-//! Frames between nodes: read back as written, and nothing a peer says hurts a node. The body
-//! stands in `harness::fuzzing`, so that `cargo test` runs it on the seeds.
+//! Arbitrary bytes as what a peer sends to a node. The body says what must hold.
 
 #![no_main]
 

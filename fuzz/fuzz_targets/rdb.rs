@@ -1,5 +1,8 @@
-//! Arbitrary bytes for `harness::fuzzing::rdb`, which says what must hold.
+//! Arbitrary bytes as an RDB file. The body says what must hold.
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| harness::fuzzing::rdb(data));
+#[path = "../../sim/harness/fuzzing/rdb.rs"]
+mod body;
+
+libfuzzer_sys::fuzz_target!(|data: &[u8]| body::rdb(data));

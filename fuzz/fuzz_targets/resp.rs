@@ -1,6 +1,8 @@
-//! RESP requests, whole and cut into pieces: the same replies, no panic. The body stands in
-//! `harness::fuzzing`, so that `cargo test` runs it on the seeds.
+//! Arbitrary bytes as RESP requests. The body says what must hold.
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| harness::fuzzing::resp(data));
+#[path = "../../sim/harness/fuzzing/requests.rs"]
+pub mod body;
+
+libfuzzer_sys::fuzz_target!(|data: &[u8]| body::resp(data));

@@ -30,6 +30,7 @@ fn text() {
 
 #[test]
 fn connection() {
+    run("connection", fuzzing::connection);
     run("resp", fuzzing::connection);
     run("text", fuzzing::connection);
 }
