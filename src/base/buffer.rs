@@ -43,6 +43,7 @@ impl Shared {
     }
 
     /// Removes up to `count` bytes from the front, and returns how many.
+    #[inline]
     pub fn consume(&mut self, count: usize) -> usize {
         let count = count.min(self.bytes().len());
         self.start += count;
@@ -93,6 +94,7 @@ impl OutBuf {
     ///
     /// # Panics
     /// If there are fewer.
+    #[inline]
     pub fn consume(&mut self, count: usize) {
         assert!(count <= self.len(), "consumed {count} of {} pending bytes", self.len());
         self.head += count;
@@ -115,6 +117,7 @@ impl OutBuf {
         self.head = 0;
     }
 
+    #[inline]
     pub fn clear(&mut self) {
         self.bytes.clear();
         if self.bytes.capacity() > KEPT_WHEN_DRAINED {

@@ -58,6 +58,13 @@ impl Earliest {
         self.add(if so { Instant::ZERO } else { Instant::FAR });
     }
 
+    /// The earlier of two timers.
+    #[inline]
+    pub fn of(first: Option<Instant>, second: Option<Instant>) -> Option<Instant> {
+        Self(first.unwrap_or(Instant::FAR).min(second.unwrap_or(Instant::FAR))).get()
+    }
+
+    #[inline]
     pub fn get(self) -> Option<Instant> {
         (self.0 != Instant::FAR).then_some(self.0)
     }

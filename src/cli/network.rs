@@ -20,6 +20,10 @@ use super::{
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Other machines")]
 pub(super) struct Network {
+    #[expect(
+        rustdoc::broken_intra_doc_links,
+        reason = "this is the help, where [::] is an address"
+    )]
     /// Listen on these addresses too: IP addresses or names of this machine, or 0.0.0.0 or [::] for all
     /// [default: localhost only]
     #[arg(long, value_name = "ADDR[:PORT],...", value_delimiter = ',')]

@@ -10,7 +10,7 @@
 //!             checksum  u64      xxh3 of the block, seeded with that of the block or header before it
 //! ```
 //! Integers are little-endian. The chain of checksums finds blocks that are missing, swapped or of
-//! another backup. Format 1 is a checkpoint without an owner, which [`crate::verify`] reads.
+//! another backup. Format 1 is a checkpoint without an owner, which [`crate::verify()`] reads.
 
 use std::{
     fmt::Display,
@@ -145,7 +145,9 @@ impl<R: Read> Reader<R> {
             };
         }
         self.entries.resize(size, 0);
-        if decompress_into(&checked[HEAD_SIZE..], &mut self.entries).ok() != Some(size) {
+        if decompress_into(checked.get(HEAD_SIZE..).unwrap_or_default(), &mut self.entries).ok()
+            != Some(size)
+        {
             return Err(damaged());
         }
         let (mut rest, mut entries) = (&self.entries[..], Vec::new());

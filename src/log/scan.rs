@@ -223,7 +223,7 @@ pub struct Scan {
 
 impl Scan {
     /// Reads `files` of `owner`. Frames that the newest checkpoint covers are checked, but passed
-    /// on only with [`Files::all`].
+    /// on only with `Files::all`.
     pub fn run<D: Disk>(
         disk: &mut D,
         owner: Owner,

@@ -37,7 +37,7 @@ use data::store::Store;
 /// that has much to catch up on does not hold up the others.
 pub(crate) const REFILLS_PER_TURN: u8 = 4;
 
-/// One member of a cluster. The [crate](crate) says how to drive it.
+/// One member of a cluster. The [crate] says how to drive it.
 #[derive(Clone, Debug, Hash)]
 pub struct Node {
     pub(crate) members: Members,

@@ -5,6 +5,7 @@ const NUMBER_LINE_MAX: usize = 32;
 
 /// Parses an integer as strictly as Redis does in its protocol: no plus, no spaces, no leading
 /// zeros.
+#[inline]
 pub fn integer(text: &[u8]) -> Option<i64> {
     let (negative, digits) = match text {
         [b'-', digits @ ..] => (true, digits),

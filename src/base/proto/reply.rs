@@ -90,6 +90,7 @@ impl<'a> ReplyWriter<'a> {
         self.plain_line(b"");
     }
 
+    #[inline]
     pub fn bulk(&mut self, value: &[u8]) {
         match self.style {
             Style::Plain if is_plain(value) => self.plain_line(value),

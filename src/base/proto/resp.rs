@@ -33,6 +33,7 @@ const PIPELINE_ARGS_MAX: usize = 256;
 
 /// Parses up to `most` arrays at the start of `buf`, and returns each with its size. It stops before
 /// anything else than a complete and valid one, which is left to [`super::next_request`].
+#[inline]
 pub fn pipeline<'a>(
     buf: &'a [u8],
     most: usize,

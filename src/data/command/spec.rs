@@ -285,6 +285,7 @@ impl Spec {
     /// The index of the first word that must not be shown to others: a password or a user may
     /// follow.
     #[must_use]
+    #[inline]
     pub fn secret_from(&self, request: Args<'_>) -> usize {
         let before: &[&str] = match self.name {
             "auth" | "hello" => &["auth"],

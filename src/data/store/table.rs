@@ -30,6 +30,7 @@ pub(super) struct Table {
 }
 
 /// What a bucket keeps of a hash. Never zero, like that of buckets without a record.
+#[inline]
 fn fingerprint(hash: u64) -> u64 {
     (hash >> Handle::BITS).max(1)
 }

@@ -2,7 +2,7 @@
 //!
 //! Their replies are written straight to the output, without a ticket or a place. Neighbours that are alike form a
 //! [`Run`], which has one mark at the gate and one note, and is counted once. Clients see no difference from the
-//! general way (`tests/direct.rs`).
+//! general way (`tests/node/direct.rs`).
 
 use super::{Connection, Host, Wait, own::ReplyMode};
 use base::proto::{Args, Style};

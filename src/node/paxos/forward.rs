@@ -22,7 +22,7 @@ use base::{
         reached,
     },
     record::NodeId,
-    time::{Instant, Millis},
+    time::{Earliest, Instant, Millis},
 };
 
 /// First byte of the answer to a forwarded request: the answer follows.
@@ -206,7 +206,7 @@ impl Forwards {
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         let sent = self.open.first_key_value().map(|(_, sent)| sent.request.deadline);
         let parked = self.parked.first_key_value().map(|(_, request)| request.deadline);
-        [sent, parked].into_iter().flatten().min()
+        Earliest::of(sent, parked)
     }
 
     /// Whether parked requests can be tried again, because no forwarded ones are left in their

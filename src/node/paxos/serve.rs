@@ -1,7 +1,7 @@
 //! What this node answers to other members: to candidates, leaders, followers and recovering nodes
 //! (`docs/protocol.md#acceptor`).
 //!
-//! An answer that shows something waits until that is durable ([`crate::peers::Peer::owe`]).
+//! An answer that shows something waits until that is durable (`Peer::answer_when_durable`).
 //! A refusal shows nothing and leaves at once. A node that does not vote answers only members
 //! that recover.
 

@@ -3,7 +3,7 @@
 //!
 //! From time to time a leader puts a survey into all streams: the digests of its slots at that
 //! point of the stream. A member that has applied everything before it answers which slots are
-//! equal. Where one differs the leader repairs it ([`repair`]). Where a slot is equal at *all*
+//! equal. Where one differs the leader repairs it ([`super::repair`]). Where a slot is equal at *all*
 //! members, each has its tombstones and nothing older (I18), so they can be removed, and no record
 //! in it counts as a mere copy any longer.
 //!

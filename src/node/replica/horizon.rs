@@ -46,7 +46,7 @@ pub(crate) struct Round {
 }
 
 /// The rounds that this node has prepared, and whose outcome it does not know.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Prepared {
     /// The highest of their horizons.
     pub(crate) hlc: u64,
@@ -209,7 +209,7 @@ impl Horizon {
     }
 
     pub(crate) fn prepare(&mut self, round: Round) {
-        let before = self.prepared.unwrap_or(Prepared { hlc: 0, coordinators: Votes::default() });
+        let before = self.prepared.unwrap_or_default();
         let mut coordinators = before.coordinators;
         coordinators.add(round.coordinator);
         self.prepared = Some(Prepared { hlc: round.hlc.max(before.hlc), coordinators });

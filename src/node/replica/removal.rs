@@ -1,6 +1,6 @@
 //! Removes tombstones and expired values of databases 1 and 2 (`docs/protocol.md#gc-watermark`).
 //!
-//! With each heartbeat a peer is told this node's [ watermark] (crate::replica::watermark), its row
+//! With each heartbeat a peer is told this node's [watermark](super::watermark), its row
 //! of marks, and up to where it will assign no more versions. The peer has applied everything before
 //! that frame: the stream comes first, and a repair pass has shown what is older.
 //!
@@ -30,7 +30,7 @@ use base::{
         planted, reached,
     },
     record::{Db, NodeId, Record, Version},
-    time::{Instant, Millis, Now},
+    time::{Earliest, Instant, Millis, Now},
 };
 use data::store::{Found, PageCursor, Search};
 use std::hash::{Hash, Hasher};
@@ -97,8 +97,9 @@ impl Removal {
     pub(crate) const fn removed(&self) -> Removed {
         self.removed
     }
+
     pub(crate) fn next_timer(&self) -> Option<Instant> {
-        [self.look_at, self.rounds.due_at].into_iter().flatten().min()
+        Earliest::of(self.look_at, self.rounds.due_at)
     }
 
     pub(super) fn begin(&mut self) {

@@ -80,6 +80,7 @@ impl How {
 impl<'a> Work<'a> {
     /// Reads work that takes up all of `bytes`. `None` if they are malformed.
     #[must_use]
+    #[inline]
     pub fn decode(bytes: &'a [u8]) -> Option<Self> {
         match bytes.split_first() {
             Some((&BATCH, rest)) => Batch::decode(rest).map(Self::Batch),
@@ -89,6 +90,7 @@ impl<'a> Work<'a> {
 
     /// Whether it never writes.
     #[must_use]
+    #[inline]
     pub fn is_read(&self) -> bool {
         match self {
             Self::Batch(batch) => batch.steps().all(|step| step.is_read()),

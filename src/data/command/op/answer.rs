@@ -93,6 +93,7 @@ impl<'a> Answer<'a> {
 
     /// How many bytes [`Answer::encode`] writes.
     #[must_use]
+    #[inline]
     pub fn size(&self) -> usize {
         1 + match self {
             Self::Bulk(bytes) | Self::Written(bytes) => bytes.len(),
@@ -169,6 +170,7 @@ impl<'a> Answer<'a> {
     }
 
     #[must_use]
+    #[inline]
     pub fn into_owned(self) -> Answer<'static> {
         match self {
             Self::Bulk(value) => Answer::Bulk(Cow::Owned(value.into_owned())),

@@ -63,6 +63,7 @@ const REPLY_MASK: u8 = 0b11;
 
 impl<'a> Op<'a> {
     #[must_use]
+    #[inline]
     pub fn encoded(&self) -> ShortBytes {
         // Exact for the most frequent ones, whose memory is then allocated once.
         let more = match self.action {
@@ -95,6 +96,7 @@ impl<'a> Op<'a> {
     }
 
     /// Appends the encoding to `out`.
+    #[inline]
     pub fn encode(&self, out: &mut Vec<u8>) {
         debug_assert!(self.key.len() <= KEY_SIZE_MAX);
         out.extend_from_slice(&self.head());
@@ -154,6 +156,7 @@ impl<'a> Op<'a> {
 
     /// Reads an operation that takes up all of `bytes`. `None` if [`Op::encode`] never writes them.
     #[must_use]
+    #[inline]
     pub fn decode(bytes: &'a [u8]) -> Option<Self> {
         let ([kind, k0, k1], rest) = bytes.split_first_chunk::<HEAD_SIZE>()?;
         let (key, mut body) = rest.split_at_checked(usize::from(u16::from_le_bytes([*k0, *k1])))?;
@@ -330,6 +333,7 @@ impl SetReply {
     }
 }
 
+#[inline]
 fn encode_how(out: &mut Vec<u8>, condition: Condition<'_>, reply: SetReply, expiry: Expiry) {
     out.push(condition.kind() | reply.kind() << REPLY_SHIFT | expiry.kind() << EXPIRY_SHIFT);
     if let Expiry::At(time) | Expiry::In(time) = expiry {
@@ -348,6 +352,7 @@ fn encode_how(out: &mut Vec<u8>, condition: Condition<'_>, reply: SetReply, expi
     }
 }
 
+#[inline]
 fn decode_how<'a>(body: &mut &'a [u8]) -> Option<(Condition<'a>, SetReply, Expiry)> {
     let [how] = *chunk(body)?;
     let reply = SetReply::of_kind(how >> REPLY_SHIFT & REPLY_MASK)?;

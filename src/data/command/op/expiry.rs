@@ -36,6 +36,7 @@ impl Expiry {
 
     /// The expiry of a new value that does not depend on the held one. `None` if it is in the past.
     #[must_use]
+    #[inline]
     pub fn unheld(self, wall_ms: u64) -> Option<Option<u64>> {
         match self.end(None, wall_ms) {
             End::Over => None,

@@ -23,6 +23,7 @@ pub(super) mod strings;
 pub(super) type Checked<'a, T> = Result<T, CommandError<'a>>;
 
 /// The word at `index`. The table's arity has checked that it is there if the command needs it.
+#[inline]
 pub(super) fn word(args: Args<'_>, index: usize) -> &[u8] {
     args.get(index).unwrap_or_default()
 }
@@ -44,6 +45,7 @@ pub(super) fn keys(args: Args<'_>) -> Checked<'_, Args<'_>> {
     Ok(keys)
 }
 
+#[inline]
 pub(super) fn value(args: Args<'_>, index: usize) -> Checked<'_, &[u8]> {
     checked_value(word(args, index))
 }

@@ -36,7 +36,7 @@ use base::{
     },
     record::{Ballot, Db, NodeId, Record, Version},
     slot::SlotSet,
-    time::Instant,
+    time::{Earliest, Instant},
 };
 use data::{
     command::op::{Answer, Effect, Held, Op},
@@ -338,7 +338,7 @@ impl Leader {
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         let waiting = |write: &&Write| write.origin != ReplyTo::Nobody;
         let write = self.inflight.iter().find(waiting).map(|write| write.deadline);
-        [write, self.reads.deadline()].into_iter().flatten().min()
+        Earliest::of(write, self.reads.deadline())
     }
 
     fn assign(

@@ -61,7 +61,7 @@ pub(super) struct AtomicBatch {
     pub(super) hashes: Box<[u64]>,
     /// Its slots, without that of the first key.
     pub(super) others: Box<[u32]>,
-    /// As in [`Frame::AtomicBatch`].
+    /// As in [`crate::wire::Frame::AtomicBatch`].
     pub(super) led: Box<[u8]>,
     pub(super) records: Box<[u8]>,
 }
