@@ -270,7 +270,7 @@ fn sources(folder: &Path, found: &mut String) {
 fn cited_sections_of_the_protocol_exist() {
     let home = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut source = String::new();
-    ["src", "sim/src"].iter().for_each(|folder| sources(&home.join(folder), &mut source));
+    ["src", "sim"].iter().for_each(|folder| sources(&home.join(folder), &mut source));
     let page = fs::read_to_string(folder().join("protocol.md")).expect("a readable document");
     let (sections, mut cited) = (anchors(&page), 0);
     for rest in source.split("docs/protocol.md#").skip(1) {

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Draws a sample of mutants and lets the unit tests and the simulator judge them.
 
-    cargo mutants --list --json --diff -p quorate > mutants.json
+    cargo mutants --list --json --diff -p quorate-node -p quorate-log > mutants.json
     tests/mutants.py mutants.json                   # names the sample
     tests/mutants.py mutants.json --run COPY        # judges it in COPY, a checkout that may be changed
 
@@ -18,22 +18,20 @@ import subprocess
 from pathlib import Path
 
 ROOMS = ("src/node/paxos/", "src/node/peers/outbox.rs", "src/node/peers/repair.rs", "src/log/")
-# A disk for simulations and tests.
-NOT_THESE = ("src/log/memory.rs", "src/log/tests/")
 TEST = ["cargo", "test", "--locked", "-q"]
-SIM = ["cargo", "run", "--locked", "-q", "-p", "sim", "--bin", "sim", "--"]
+SIM = ["cargo", "run", "--locked", "-q", "--config", "profile.dev.package.sim.opt-level=1", "-p", "sim", "--bin", "sim", "--"]
 # Name, command, seconds. The first two only build.
 JUDGES = [
-    ("unit tests", [*TEST, "-p", "quorate", "--lib", "--test", "log"], 120),
-    ("kept cases", [*TEST, "-p", "sim", "--test", "cases", "regression_cases_pass"], 120),
+    ("unit tests", [*TEST, "-p", "quorate-node", "-p", "quorate-log", "-p", "quorate-disk"], 120),
+    ("kept cases", [*TEST, "-p", "sim", "--test", "sim", "regression_cases_pass"], 120),
     ("seeds", [*SIM, "--seeds", "1500", "--jobs", "2"], 600),
-    ("scripts", [*TEST, "-p", "quorate", "--test", "scripts"], 60),
-    ("search", [*TEST, "-p", "quorate", "--test", "explore"], 200),
+    ("scripts", [*TEST, "-p", "quorate", "--test", "node", "scripts::"], 60),
+    ("search", [*TEST, "-p", "sim", "--test", "sim", "explore::"], 200),
 ]
 BUILDS = {
-    "unit tests": [*TEST, "-p", "quorate", "--lib", "--test", "log", "--no-run"],
-    "kept cases": [*TEST, "-p", "sim", "--bin", "sim", "--test", "cases", "--no-run"],
-    "scripts": [*TEST, "-p", "quorate", "--test", "scripts", "--test", "explore", "--no-run"],
+    "unit tests": [*TEST, "-p", "quorate-node", "-p", "quorate-log", "-p", "quorate-disk", "--no-run"],
+    "kept cases": [*TEST, "-p", "sim", "--bin", "sim", "--test", "sim", "--no-run"],
+    "scripts": [*TEST, "-p", "quorate", "--test", "node", "--no-run"],
 }
 
 
@@ -42,7 +40,7 @@ def draw(mutants, seed, count):
     files = {}
     for mutant in mutants:
         file = mutant["file"]
-        if file.startswith(ROOMS) and not file.startswith(NOT_THESE):
+        if file.startswith(ROOMS):
             files.setdefault(file, []).append(mutant)
     total = sum(map(len, files.values()))
     share = {file: len(of_it) * count / total for file, of_it in files.items()}

@@ -215,7 +215,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// The heading of the part of the kill table that `tests/explore.rs` prints.
+/// The heading of the part of the kill table that `sim/tests/sim/explore.rs` prints.
 const SEARCHED: &str = "Shown by the exhaustive search";
 
 /// The single case to run, if one was asked for, and the command that runs it again.

@@ -17,7 +17,7 @@
 //! and to a node that holds back its first replies for a moment. The replies must always be the
 //! same.
 //!
-//! `UPDATE_DIALOGUES=1 cargo test --test dialogues` writes the received bytes into the files.
+//! `UPDATE_DIALOGUES=1 cargo test --test node dialogues` writes the received bytes into the files.
 //! Review the difference.
 
 use std::{env, fmt::Write as _, fs, path::PathBuf};

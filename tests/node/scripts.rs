@@ -1,7 +1,7 @@
 //! Golden scripts: commands for a cluster in memory, and what they print.
 //!
 //! Each file in `tests/scripts` has blocks of commands, a line `---`, and the expected output.
-//! `UPDATE_SCRIPTS=1 cargo test --test scripts` writes the output into the files. Review the
+//! `UPDATE_SCRIPTS=1 cargo test --test node scripts` writes the output into the files. Review the
 //! difference.
 //!
 //! The first command is `cluster key=value...`; `down=N` leaves a node out. The others are:

@@ -3,7 +3,7 @@
 //! `tests/golden/hashes.txt` has the event hashes of some seeds: simulator (a is event, b is turmoil),
 //! seed, hash. A hash covers every byte that a node sends and the time at which it does, so it changes
 //! with the behaviour of the node or a simulator, and with the drawing of cases. If the change was
-//! intended, `UPDATE_GOLDEN=1 cargo test -p sim --test determinism` records the new hashes. Otherwise
+//! intended, `UPDATE_GOLDEN=1 cargo test -p sim determinism` records the new hashes. Otherwise
 //! something outside the seed influences the run, such as the order of a map, an address, a clock or
 //! the width of an integer.
 

@@ -12,12 +12,15 @@ use sim::{case::FaultClass, oracle::Kind};
 /// Flags of other programs in the documents.
 const FOREIGN: &[&str] = &[
     "cold-start",
+    "config",
     "features",
     "fsync",
     "instr-profile",
     "no-default-features",
+    "no-run",
     "nocapture",
     "object",
+    "profile",
     "release",
     "repair",
     "test",

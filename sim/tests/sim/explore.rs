@@ -1,7 +1,7 @@
 //! The exhaustive search: no order of events breaks an invariant, and with a planted bug some order
 //! does.
 //!
-//! `cargo test --test explore -- --nocapture` prints the number of states of each setup. `cargo run
+//! `cargo test -p sim explore -- --nocapture` prints the number of states of each setup. `cargo run
 //! --release -p sim -- --explore` also completes the searches that are cut short here.
 
 use explore::{Found, explore, setups};

@@ -1,4 +1,4 @@
-//! Numbered entries, and a start that returns their numbers. `tests/log` uses them too.
+//! Numbered entries, and a start that returns their numbers. `sim/disk/tests` uses them too.
 
 use base::record::{Db, NodeId, Record, Version};
 use log::{Entry, Home, Mode, OpenError, Opened, open};
