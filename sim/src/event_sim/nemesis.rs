@@ -61,8 +61,12 @@ impl World<'_> {
     /// A disaster recovery start must continue above all promises of voters. A single node may have
     /// lost its promises with its disk.
     fn check_disaster_start(&mut self, node: usize, hook: Hook) {
-        let votes = |host: &Host| host.node.as_ref().is_some_and(|node| node.votes());
-        if hook == Hook::DisasterStartBegun && !self.hosts.iter().any(votes) {
+        // A node that was removed votes until it hears of that.
+        let is_member = |id: usize| {
+            self.node(node).is_some_and(|own| own.map().get(NodeId(id as u16)).is_some())
+        };
+        let has_voter = || (0..self.hosts.len()).any(|id| is_member(id) && self.votes(id));
+        if hook == Hook::DisasterStartBegun && !has_voter() {
             self.ballots.on_disaster_start();
         }
         if hook == Hook::DisasterStartEnded && self.hosts.len() > 1 {

@@ -98,7 +98,7 @@ fn adapt(config: &mut Config, chance: &mut Chance, sound: bool) {
 }
 
 /// If the power fails before the next start, nobody may know any more that a log was longer.
-fn keep_cuts_detectable(faults: &mut [Fault]) {
+pub(super) fn keep_cuts_detectable(faults: &mut [Fault]) {
     let outages = [FaultClass::Blackout, FaultClass::PowerLoss, FaultClass::Wipe];
     let has_outage = faults.iter().any(|fault| outages.contains(&fault.kind.class()));
     for fault in faults {

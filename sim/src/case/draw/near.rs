@@ -45,6 +45,7 @@ impl Case {
         let (faults, requests) = chance.pick(&CHANGES);
         if faults {
             case.change_faults(&mut chance);
+            super::members::keep_cuts_detectable(&mut case.faults);
         }
         if requests {
             case.change_requests(&mut chance);
