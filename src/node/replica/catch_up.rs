@@ -1,8 +1,9 @@
 //! A node that is behind a peer's [horizon](super::horizon) catches up (`docs/protocol.md#horizon`).
 //!
 //! A horizon is told before anything else on each link, so a node learns that it is behind before it
-//! can act on old records. It then takes no part in database 1. It shows its source all that it holds,
-//! and removes what the source does not keep. Then the source shows it everything, and it shows the source once more.
+//! can act on old records. It then takes no part in database 1, and picks a member with that horizon as
+//! its *source*. Three repair passes follow: it removes what the source has deleted, copies what the source
+//! holds, and removes what the source has deleted meanwhile.
 //!
 //! A value that it removes may be a write that no other member ever had, so it is [saved](super::unmerged).
 

@@ -1,4 +1,4 @@
-//! The horizon: up to it tombstones of databases 1 and 2 are removed though some members were away
+//! The horizon is a clock reading. Older tombstones of databases 1 and 2 are removed though members were away
 //! (`docs/protocol.md#horizon`).
 //!
 //! A node that has a horizon holds every record up to it that the cluster still has. So what it lacks

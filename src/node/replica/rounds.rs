@@ -140,8 +140,8 @@ impl Node {
                 attempt.ready.add(from);
                 rounds.due_at = Some(now.mono);
             }
-            // If it has raised the horizon, that was told before on this link. A node that is behind
-            // tells none.
+            // If the round has raised the horizon, this link has told that before. A node that is behind
+            // has not told its horizon, so it does not answer.
             None if !self.replica.horizon.is_behind() => {
                 let peer = self.peers.get_mut(from);
                 peer.into_iter().for_each(|peer| peer.say(&Frame::RoundOver { hlc }));
