@@ -9,8 +9,10 @@
 
 use std::collections::VecDeque;
 
-use crate::votes::{Quorums, Votes};
-use base::record::NodeId;
+use base::{
+    members::{Quorums, Votes},
+    record::NodeId,
+};
 use log::Batch;
 
 /// Numbers of writes rise.

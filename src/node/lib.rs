@@ -54,5 +54,4 @@ mod quorum;
 mod relays;
 mod replica;
 mod timers;
-mod votes;
 mod voting;

@@ -8,10 +8,10 @@ use crate::{
     conn::Connection,
     links::{End, Side},
     peers::{Dialing, Service, clock, repair::RepairPass},
-    votes::Votes,
     wire::Frame,
 };
 use base::{
+    members::Votes,
     probe::{Hook, reached},
     record::NodeId,
     time::{Earliest, Instant, Millis, Now},

@@ -2,8 +2,9 @@
 //! recovery starts. The rules are in `peers::formation`, `paxos::recovery` and `paxos::disaster`;
 //! here they act on the whole node.
 
-use crate::{LinkId, Node, peers::Peer, votes::Votes, wire::Frame};
+use crate::{LinkId, Node, peers::Peer, wire::Frame};
 use base::{
+    members::Votes,
     probe::{
         Hook,
         claims::{Word, say},

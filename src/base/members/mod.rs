@@ -12,11 +12,13 @@ mod address;
 mod change;
 mod identity;
 mod map;
+mod votes;
 
 pub use address::{MEMBERS_MAX, MemberAddress, MembersError, NAME_SIZE_MAX};
 pub use change::Change;
 pub use identity::{ClusterIdentity, Provenance};
 pub use map::{IDS_MAX, Intent, MAP_SIZE_MAX, Map, Member, Stage};
+pub use votes::{Ids, Quorums, Votes};
 
 /// A map, as one of its members sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

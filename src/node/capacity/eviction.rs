@@ -11,11 +11,11 @@ use crate::{
     Node,
     client::local,
     paxos::request::ReplyTo,
-    votes::Votes,
     wire::{self, Frame},
 };
 use base::{
     buffer::ShortBytes,
+    members::Votes,
     record::{Db, Record, Version},
     slot::Slot,
     time::{Instant, Millis, Now},

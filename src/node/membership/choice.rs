@@ -1,8 +1,8 @@
 //! How the next map is chosen: one instance of Paxos for each epoch (M1).
 
-use crate::{Node, peers::inbound::Hangup, votes::Votes, wire::Frame};
+use crate::{Node, peers::inbound::Hangup, wire::Frame};
 use base::{
-    members::Map,
+    members::{Map, Votes},
     probe::{Hook, reached},
     record::{Ballot, NodeId},
     time::Now,

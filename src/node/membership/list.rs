@@ -2,9 +2,9 @@
 
 use serde_json::{Value, json};
 
-use crate::{Node, admin::problems::size, membership::report::Pending, votes::Votes};
+use crate::{Node, admin::problems::size, membership::report::Pending};
 use base::{
-    members::{Member, Stage},
+    members::{Member, Stage, Votes},
     time::Now,
 };
 

@@ -3,11 +3,10 @@
 use crate::{
     Node, capacity,
     peers::{Peer, Report, Service, inbound::Hangup},
-    votes::{Quorums, Votes},
     wire::Frame,
 };
 use base::{
-    members::{Change, Intent, Member, Stage},
+    members::{Change, Intent, Member, Quorums, Stage, Votes},
     record::NodeId,
     slot::SlotSet,
     time::Now,

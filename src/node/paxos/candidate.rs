@@ -15,11 +15,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::{
-    paxos::undecided::Undecided,
-    votes::{Quorums, Votes},
-};
+use crate::paxos::undecided::Undecided;
 use base::{
+    members::{Quorums, Votes},
     record::{Ballot, Db, NodeId, Record, Version},
     slot::{Slot, SlotSet},
     time::Instant,

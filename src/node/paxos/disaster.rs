@@ -17,10 +17,10 @@ use crate::{
     loss::NotVoting,
     paxos::{Paxos, recovery::Recovery},
     peers::{Peer, Peers},
-    votes::Votes,
     wire::{self, Frame},
 };
 use base::{
+    members::Votes,
     probe::{Hook, Mutant, planted, reached},
     record::{Ballot, NodeId},
     slot::SlotSet,

@@ -12,10 +12,10 @@ use std::collections::BTreeMap;
 use crate::{
     ctx::Ctx,
     paxos::{Paxos, request::Request},
-    votes::{Quorums, Votes},
     wire,
 };
 use base::{
+    members::{Quorums, Votes},
     probe::{
         Hook, Mutant,
         claims::{HEARD, accepted_by, held_by_majority, must},

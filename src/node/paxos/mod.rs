@@ -35,12 +35,11 @@ use crate::{
         tombstones::Tombstones,
         transfer::Transfer,
     },
-    votes::{Quorums, Votes},
     wire::{self, Frame},
 };
 use base::{
     limits::{Limits, Timing},
-    members::Members,
+    members::{Members, Quorums, Votes},
     probe::{Hook, Mutant, claims::must, planted, reached},
     record::{Ballot, Db, NodeId},
     slot::SlotSet,

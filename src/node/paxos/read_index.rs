@@ -18,10 +18,10 @@ use crate::{
         pipelined_gets::PipelinedGets,
         request::{ReplyTo, Request},
     },
-    votes::{Quorums, Votes},
     wire,
 };
 use base::{
+    members::{Quorums, Votes},
     probe::{
         Mutant,
         claims::{Word, say},

@@ -3,10 +3,9 @@
 use crate::{
     ctx::Ctx,
     paxos::{Paxos, candidate::Stage, disaster::Disaster, sync::SlotSync},
-    votes::{Quorums, Votes},
 };
 use base::{
-    members::Members,
+    members::{Members, Quorums, Votes},
     record::{Ballot, NodeId},
     slot::SlotSet,
 };

@@ -14,10 +14,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use crate::{
     ctx::Ctx,
     paxos::{Paxos, candidate::own_versions, election::fetch},
-    votes::Votes,
     wire::{self, Frame},
 };
 use base::{
+    members::Votes,
     probe::{Hook, Mutant, planted, reached},
     record::{Ballot, Db, NodeId, Record, Version},
     slot::{Slot, SlotSet},

@@ -16,10 +16,10 @@ use crate::{
     ctx::Ctx,
     paxos::{Paxos, repair::push_if_room},
     peers::{Peer, Peers, inbound::Hangup},
-    votes::Votes,
     wire::{Frame, SLOT_CLEAN_SIZE, SURVEY_OVERHEAD},
 };
 use base::{
+    members::Votes,
     probe::{
         Hook, Mutant,
         claims::{must, surveyed},

@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::{ctx::Ctx, paxos::Paxos, votes::Votes, wire::Frame};
+use crate::{ctx::Ctx, paxos::Paxos, wire::Frame};
 use base::{
-    members::{Map, Member},
+    members::{Map, Member, Votes},
     record::{Ballot, NodeId},
     slot::SlotSet,
 };

@@ -11,9 +11,8 @@
 
 use std::hash::{Hash, Hasher};
 
-use crate::votes::Votes;
 use base::{
-    members::MEMBERS_MAX,
+    members::{MEMBERS_MAX, Votes},
     probe::{Mutant, planted},
     record::NodeId,
     time::{Instant, Millis, Now},

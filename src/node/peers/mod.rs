@@ -19,12 +19,11 @@ use crate::{
         standing::Standing,
     },
     relays::Relays,
-    votes::{Ids, Quorums, Votes},
     wire::Frame,
 };
 use base::{
     limits::{Limits, Timing},
-    members::Members,
+    members::{Ids, Members, Quorums, Votes},
     record::{Db, NodeId},
     rng::Rng,
     slot::SlotSet,

@@ -13,10 +13,13 @@ use crate::{
     links::Side,
     loss::NotVoting,
     peers::inbound::Hangup,
-    votes::Votes,
     wire::{self, Frame, Greeting, Hello},
 };
-use base::{members::Members, record::NodeId, time::Now};
+use base::{
+    members::{Members, Votes},
+    record::NodeId,
+    time::Now,
+};
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct BackupGuard {

@@ -7,11 +7,10 @@
 use crate::{
     LinkId, Node,
     peers::{Peer, inbound::Hangup, service::Service},
-    votes::Votes,
     wire::{self, Frame, PROTOCOL_WITH_IDENTITY},
 };
 use base::{
-    members::{ClusterIdentity, Map, Provenance},
+    members::{ClusterIdentity, Map, Provenance, Votes},
     probe::{Hook, reached},
     record::NodeId,
     time::Now,

@@ -16,10 +16,10 @@ use crate::{
         task::{Replicating, Stage, Step, Task},
     },
     replica::Replica,
-    votes::Votes,
     wire::{self, Frame, Watermark},
 };
 use base::{
+    members::Votes,
     probe::{
         Hook, Mutant,
         claims::{HEARD, held_by_majority},

@@ -35,12 +35,11 @@ use crate::{
         tally::Report,
         task::{Stage, Task},
     },
-    votes::{Quorums, Votes},
     wire::{self, Frame},
 };
 use base::{
     limits::{Limits, Timing},
-    members::Members,
+    members::{Members, Quorums, Votes},
     probe::{Hook, reached},
     record::{Db, NodeId, Version},
     time::Instant,

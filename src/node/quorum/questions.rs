@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::{inflight::Number, votes::Votes};
-use base::record::NodeId;
+use crate::inflight::Number;
+use base::{members::Votes, record::NodeId};
 
 /// There are at most as many questions as turns fit into the time that a peer takes to answer or to
 /// be given up.

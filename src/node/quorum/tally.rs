@@ -1,8 +1,11 @@
 //! What members have shown of one key, as far as an operation must know: the newest version, who
 //! has it, and who has answered.
 
-use crate::{replica::Replica, votes::Votes};
-use base::record::{Db, NodeId, Version};
+use crate::replica::Replica;
+use base::{
+    members::Votes,
+    record::{Db, NodeId, Version},
+};
 
 /// What a member has of a key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -102,7 +105,7 @@ mod tests {
     }
 
     fn ids(votes: Votes) -> Vec<u16> {
-        votes.iter(crate::votes::Ids::of(std::iter::empty())).map(|node| node.0).collect()
+        votes.iter(base::members::Ids::of(std::iter::empty())).map(|node| node.0).collect()
     }
 
     #[test]

@@ -5,10 +5,10 @@ use crate::{
     inflight::{Number, Replicated},
     paxos::request::ReplyTo,
     quorum::tally::{Report, Tally},
-    votes::{Quorums, Votes},
 };
 use base::{
     buffer::ShortBytes,
+    members::{Quorums, Votes},
     probe::claims::{HEARD, held_by},
     record::{Db, NodeId, Version},
     time::Instant,

@@ -17,10 +17,10 @@ use crate::{
         is_possible,
         watermark::Watermark,
     },
-    votes::Votes,
     wire::{self, Frame},
 };
 use base::{
+    members::Votes,
     probe::{Hook, reached},
     record::{NodeId, Record},
     time::Now,

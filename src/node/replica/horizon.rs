@@ -9,8 +9,11 @@
 //! This file has the durable state, and says which records are taken and removed. Users are never
 //! covered: their tombstones are few, and wait for all members.
 
-use crate::{replica::watermark::Watermark, votes::Votes};
-use base::record::{Db, NodeId, Version};
+use crate::replica::watermark::Watermark;
+use base::{
+    members::Votes,
+    record::{Db, NodeId, Version},
+};
 use log::Entry;
 
 /// The databases whose tombstones a horizon removes.

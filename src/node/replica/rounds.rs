@@ -17,10 +17,10 @@ use crate::{
         Refused,
         horizon::{COVERED, Prepared, Round},
     },
-    votes::Votes,
     wire::{Frame, PROTOCOL_WITH_HORIZON},
 };
 use base::{
+    members::Votes,
     probe::{Hook, reached},
     record::NodeId,
     time::{Instant, Now},

@@ -25,10 +25,10 @@ use crate::{
         request::{IN_DOUBT, OVERTAKEN, Outcome, ReplyTo, Request},
         undecided::{Undecided, UndecidedSlots},
     },
-    votes::Quorums,
 };
 use base::{
     buffer::ShortBytes,
+    members::Quorums,
     probe::{
         Hook, Mutant,
         claims::{held_by_majority, must},

@@ -6,10 +6,10 @@ use crate::{
     ctx::Ctx,
     inflight::Number,
     paxos::leader::{Leader, write::Write},
-    votes::Quorums,
     wire::STREAM_OVERHEAD,
 };
 use base::{
+    members::Quorums,
     record::{Db, NodeId},
     slot::SlotSet,
 };

@@ -1,8 +1,9 @@
 //! A write in flight: one record, or an atomic batch of several.
 
-use crate::{inflight::Replicated, paxos::request::ReplyTo, votes::Votes};
+use crate::{inflight::Replicated, paxos::request::ReplyTo};
 use base::{
     buffer::ShortBytes,
+    members::Votes,
     probe::claims::held_by,
     record::{Db, Version},
     slot::SlotSet,

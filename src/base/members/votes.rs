@@ -1,56 +1,54 @@
 //! Sets of members, and which of them are quorums.
 
-use base::{
-    members::{MEMBERS_MAX, Map},
-    record::NodeId,
-};
+use super::{address::MEMBERS_MAX, map::Map};
+use crate::record::NodeId;
 
 /// The members that have voted; each counts once.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Votes(u64);
+pub struct Votes(u64);
 
 impl Votes {
     /// Returns whether the member had not voted before.
-    pub(crate) const fn add(&mut self, node: NodeId) -> bool {
+    pub const fn add(&mut self, node: NodeId) -> bool {
         let before = self.0;
         self.0 |= bit(node);
         self.0 != before
     }
 
-    pub(crate) const fn retract(&mut self, node: NodeId) {
+    pub const fn retract(&mut self, node: NodeId) {
         self.0 &= !bit(node);
     }
 
-    pub(crate) const fn contains(self, node: NodeId) -> bool {
+    pub const fn contains(self, node: NodeId) -> bool {
         self.0 & bit(node) != 0
     }
 
-    pub(crate) const fn without(self, others: Self) -> Self {
+    pub const fn without(self, others: Self) -> Self {
         Self(self.0 & !others.0)
     }
 
-    pub(crate) const fn of_bits(bits: u64) -> Self {
+    pub const fn of_bits(bits: u64) -> Self {
         Self(bits)
     }
 
     /// A bit for each member.
-    pub(crate) const fn bits(self) -> u64 {
+    pub const fn bits(self) -> u64 {
         self.0
     }
 
-    pub(crate) const fn with(self, others: Self) -> Self {
+    pub const fn with(self, others: Self) -> Self {
         Self(self.0 | others.0)
     }
 
-    pub(crate) const fn among(self, others: Self) -> Self {
+    pub const fn among(self, others: Self) -> Self {
         Self(self.0 & others.0)
     }
 
-    pub(crate) const fn includes(self, others: Self) -> bool {
+    pub const fn includes(self, others: Self) -> bool {
         others.0 & !self.0 == 0
     }
 
-    pub(crate) fn iter(mut self, ids: Ids) -> impl Iterator<Item = NodeId> {
+    pub fn iter(mut self, ids: Ids) -> impl Iterator<Item = NodeId> {
         std::iter::from_fn(move || {
             let id = *ids.0.get(self.0.trailing_zeros() as usize)?;
             self.retract(id);
@@ -58,7 +56,7 @@ impl Votes {
         })
     }
 
-    pub(crate) const fn count(self) -> usize {
+    pub const fn count(self) -> usize {
         self.0.count_ones() as usize
     }
 }
@@ -74,10 +72,10 @@ impl FromIterator<NodeId> for Votes {
 
 /// Whose each bit is.
 #[derive(Clone, Copy, Debug, Hash)]
-pub(crate) struct Ids([NodeId; MEMBERS_MAX]);
+pub struct Ids([NodeId; MEMBERS_MAX]);
 
 impl Ids {
-    pub(crate) fn of(members: impl Iterator<Item = NodeId>) -> Self {
+    pub fn of(members: impl Iterator<Item = NodeId>) -> Self {
         let mut ids = std::array::from_fn(|bit| NodeId(bit as u16));
         members.for_each(|id| ids[id.bit()] = id);
         Self(ids)
@@ -86,45 +84,45 @@ impl Ids {
 
 /// A quorum is a majority of each of two sets. They differ only in a joint map.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Quorums([(Votes, usize); 2]);
+pub struct Quorums([(Votes, usize); 2]);
 
 impl Quorums {
-    pub(crate) fn of(map: &Map) -> Self {
+    pub fn of(map: &Map) -> Self {
         let sets: [Votes; 2] = [map.voters().collect(), map.candidates().collect()];
         Self(sets.map(|set| (set, set.count() / 2 + 1)))
     }
 
-    #[cfg(test)]
-    pub(crate) const fn any(needed: usize, of: u16) -> Self {
+    /// For tests: any `needed` of the first members.
+    pub const fn any(needed: usize, of: u16) -> Self {
         Self([(Votes((1 << of) - 1), needed); 2])
     }
 
     #[inline]
-    pub(crate) fn is_met(&self, votes: Votes) -> bool {
+    pub fn is_met(&self, votes: Votes) -> bool {
         let [old, new] = self.0;
         let has = |(set, needed): (Votes, usize)| votes.among(set).count() >= needed;
         has(old) && (new.0 == old.0 || has(new))
     }
 
     /// Whether every majority of either set has one of these members.
-    pub(crate) fn is_covered(&self, by: Votes) -> bool {
+    pub fn is_covered(&self, by: Votes) -> bool {
         self.0.iter().all(|(set, needed)| set.without(by).count() < *needed)
     }
 
     /// The members whose votes count.
-    pub(crate) const fn voters(&self) -> Votes {
+    pub const fn voters(&self) -> Votes {
         self.0[0].0.with(self.0[1].0)
     }
 
     /// How many of these members vote, of how many, and how many must: in the set where they are too few.
-    pub(crate) fn tally(&self, votes: Votes) -> (usize, usize, usize) {
+    pub fn tally(&self, votes: Votes) -> (usize, usize, usize) {
         let [old, new] =
             self.0.map(|(set, needed)| (votes.among(set).count(), set.count(), needed));
         if new.0 < new.2 { new } else { old }
     }
 
     /// For planted bugs.
-    pub(crate) fn off_by(self, votes: isize, is_planted: bool) -> Self {
+    pub fn off_by(self, votes: isize, is_planted: bool) -> Self {
         if is_planted {
             Self(self.0.map(|(set, needed)| (set, needed.saturating_add_signed(votes))))
         } else {
