@@ -99,6 +99,12 @@ pub struct Limits {
     pub checkpoint_rest: Millis,
     /// Bytes of a checkpoint that are encoded at a time: some 200 microseconds of work.
     pub checkpoint_slice: usize,
+    /// Bytes of entries that a follower is sent ahead of its acknowledgements: what a fast disk takes during a sync.
+    pub entries_window: u64,
+    /// Bytes of entries that stay in memory for a member that lacks them. One that lacks more gets a snapshot.
+    pub entries_kept: u64,
+    /// The same while a snapshot is sent: the writes of ten seconds under the heaviest load.
+    pub entries_kept_for_snapshot: u64,
 }
 
 impl Limits {
@@ -134,6 +140,9 @@ impl Limits {
         checkpoint_log_min: 64 * 1024 * 1024,
         checkpoint_rest: Millis(30_000),
         checkpoint_slice: 128 * 1024,
+        entries_window: 8 * 1024 * 1024,
+        entries_kept: 64 * 1024 * 1024,
+        entries_kept_for_snapshot: 1024 * 1024 * 1024,
     };
 
     /// Connections that only clients on this machine get, so that an operator always gets in.

@@ -338,6 +338,74 @@ named! {
     }
 }
 
+named! {
+    /// A planted bug of the Raft engine. The rules L1 to L12 are those of `docs/raft.md`.
+    Flaw {
+        /// L1: a vote is told before it is synced.
+        VoteNotSynced => "vote_not_synced",
+        /// A member votes for a candidate whose log is less up to date than its own.
+        VotesForAnyLog => "votes_for_any_log",
+        /// A member takes the entries of a leader of an earlier term.
+        FollowsDeposedLeader => "follows_deposed_leader",
+        /// A follower acknowledges entries that its disk lacks.
+        AcksMemory => "acks_memory",
+        /// A leader counts entries that its own disk lacks.
+        CountsOwnMemory => "counts_own_memory",
+        /// A leader commits an entry of an earlier term because a quorum has it.
+        CommitsEarlierTerm => "commits_earlier_term",
+        /// A follower commits entries that it has not compared with the leader's.
+        CommitsUnmatched => "commits_unmatched",
+        /// The voters change without a joint map.
+        SkipsJointMap => "skips_joint_map",
+        /// L5: a leader gives a read index before it has committed in its term.
+        ReadIndexBeforeCommit => "read_index_before_commit",
+        /// L5: a leader gives a read index without being confirmed.
+        ReadIndexUnconfirmed => "read_index_unconfirmed",
+        /// L10: the answers of a marked member count.
+        MarkedCounts => "marked_counts",
+        /// L10: a leader takes a late acknowledgement of an earlier incarnation.
+        OldAcksCount => "old_acks_count",
+        /// L10: a mark goes with the name of an earlier incarnation.
+        AnyNameUnmarks => "any_name_unmarks",
+        /// L10: a mark goes before the name is committed.
+        UnmarksUncommitted => "unmarks_uncommitted",
+        /// L11: of two voters both must be unmarked.
+        PairNeedsBoth => "pair_needs_both",
+        /// L12: a disaster recovery start goes on from any log.
+        DisasterTakesAnyLog => "disaster_takes_any_log",
+        /// L12: a disaster recovery start goes on in the next term.
+        DisasterReusesTerms => "disaster_reuses_terms",
+        /// A request that passes a limit, or is to be run again, keeps its changes.
+        HalfARequest => "half_a_request",
+        /// A transaction takes effect whatever became of what it watches.
+        WatchIgnored => "watch_not_checked",
+        /// An image shows keys as they are when it comes to them.
+        FuzzyImage => "fuzzy_image",
+        /// L3: a key is shown as absent before its deletion is committed.
+        AbsenceUncommitted => "absence_uncommitted",
+        /// L9: each member hides expired keys by its own clock.
+        ExpiresUnlogged => "expires_unlogged",
+        /// L2: a deposed leader keeps the changes that were not committed.
+        NoUndo => "no_undo",
+        /// L3: a leader shows changes that are not committed.
+        ShowsUncommitted => "shows_uncommitted",
+        /// L4: a leader answers a read without being confirmed.
+        LeaderUnconfirmed => "leader_unconfirmed",
+        /// L5: a follower answers a read without a read index.
+        ReadsWithoutIndex => "reads_without_index",
+        /// L6: a leader carries out forwarded requests again that come again on a new link.
+        ForwardedTwice => "forwarded_twice",
+        /// L6: a node takes the replies to requests of its earlier incarnation for its own.
+        TakesEarlierReplies => "takes_earlier_replies",
+        /// L7: requests are run again as soon as there is a later term.
+        RetriesUncommitted => "retries_uncommitted",
+        /// L7: requests are run again although a snapshot may have them.
+        RetriesHidden => "retries_hidden",
+        /// L8: a request joins a batch that is in flight.
+        JoinsFlight => "joins_flight",
+    }
+}
+
 /// Counts that this point was reached.
 #[cfg(not(feature = "hooks"))]
 #[inline]
@@ -350,11 +418,19 @@ pub const fn planted(_mutant: Mutant) -> bool {
     false
 }
 
+/// Whether this flaw is planted.
+#[cfg(not(feature = "mutants"))]
+#[inline]
+#[must_use]
+pub const fn flawed(_flaw: Flaw) -> bool {
+    false
+}
+
 #[cfg(feature = "hooks")]
 pub use hooks::{Passed, reached, take_reached};
 
 #[cfg(feature = "mutants")]
-pub use mutants::{plant, planted};
+pub use mutants::{flawed, plant, plant_flaw, planted};
 
 #[cfg(feature = "hooks")]
 mod hooks {
@@ -401,11 +477,12 @@ mod hooks {
 
 #[cfg(feature = "mutants")]
 mod mutants {
-    use super::Mutant;
+    use super::{Flaw, Mutant};
     use std::cell::Cell;
 
     thread_local! {
         static PLANTED: Cell<Option<Mutant>> = const { Cell::new(None) };
+        static FLAW: Cell<Option<Flaw>> = const { Cell::new(None) };
     }
 
     pub fn planted(mutant: Mutant) -> bool {
@@ -415,6 +492,16 @@ mod mutants {
     /// Plants one bug on this thread, and removes any other.
     pub fn plant(mutant: Option<Mutant>) {
         PLANTED.set(mutant);
+    }
+
+    #[must_use]
+    pub fn flawed(flaw: Flaw) -> bool {
+        FLAW.get() == Some(flaw)
+    }
+
+    /// The same for a flaw.
+    pub fn plant_flaw(flaw: Option<Flaw>) {
+        FLAW.set(flaw);
     }
 }
 

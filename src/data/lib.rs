@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`store`] | the tables in memory |
 //! | [`command`] | the table of commands, their arguments, and their effect on a key |
+//! | [`tx`] | requests in the strong databases: their changes, and their undo |
 //! | [`acl`] | users, and what each may do |
 //! | [`lua`] | scripts |
 //! | [`rdb`] | the files of Redis |
@@ -17,3 +18,4 @@ pub mod command;
 pub mod lua;
 pub mod rdb;
 pub mod store;
+pub mod tx;

@@ -13,6 +13,7 @@
 //!                8 known      member u16, incarnation u64
 //!                9 watermark  hybrid logical clock u64, incarnations, u64 each
 //!               10 map        ballot u64, map
+//!               11 strong     a part of the log or the image of the strong databases
 //!                8 protocol   32768 + member u16, version u64
 //!                5 cluster    17 zeros, 1 u8, identity u64
 //!                5 peer log   17 zeros, 2 u8, member u16, incarnation u64, frame u64
@@ -48,6 +49,7 @@ const FORMED: u8 = 7;
 const KNOWN: u8 = 8;
 const WATERMARK: u8 = 9;
 const MAP: u8 = 10;
+const STRONG: u8 = 11;
 
 /// Releases of protocol 9 skip what is known of so high an id. So they can still open the log after an
 /// upgrade, until something new is used.
@@ -146,6 +148,8 @@ pub enum Entry<'a> {
         slots: &'a [u8],
     },
     Record(Record<'a>),
+    /// Bytes of the Raft engine.
+    Strong(&'a [u8]),
 }
 
 impl<'a> Entry<'a> {
@@ -178,6 +182,7 @@ impl<'a> Entry<'a> {
                 (KNOWN, body.u16(PROTOCOL_OF | member.0).u64(version))
             }
             Self::Record(_) => (RECORD, body),
+            Self::Strong(part) => (STRONG, body.rest(part)),
             Self::Watermark { hlc, incarnations } => (WATERMARK, body.u64(hlc).rest(incarnations)),
         };
         let size = out.len() - start - ENTRY_HEAD_SIZE;
@@ -195,6 +200,17 @@ impl<'a> Entry<'a> {
         out.extend_from_slice(record);
     }
 
+    /// Appends an [`Entry::Strong`] whose bytes `encode` appends.
+    pub fn encode_strong(out: &mut Vec<u8>, encode: impl FnOnce(&mut Vec<u8>)) {
+        let start = out.len();
+        out.extend_from_slice(&[0; ENTRY_HEAD_SIZE]);
+        encode(out);
+        let size = out.len() - start - ENTRY_HEAD_SIZE;
+        if let Some(place) = out.get_mut(start..).and_then(<[u8]>::first_chunk_mut) {
+            *place = head(size, STRONG);
+        }
+    }
+
     /// Takes the first entry off `bytes`. Returns none if they are empty.
     pub fn split_first(bytes: &mut &'a [u8]) -> Result<Option<Self>, EntryError> {
         if bytes.is_empty() {
@@ -203,7 +219,7 @@ impl<'a> Entry<'a> {
         let ([s0, s1, s2, s3, kind], rest) =
             bytes.split_first_chunk::<ENTRY_HEAD_SIZE>().ok_or(EntryError::Short)?;
         let size = u32::from_le_bytes([*s0, *s1, *s2, *s3]) as usize;
-        if size > RECORD_SIZE_MAX {
+        if size > RECORD_SIZE_MAX && *kind != STRONG {
             return Err(EntryError::Body { kind: *kind });
         }
         let (body, rest) = rest.split_at_checked(size).ok_or(EntryError::Short)?;
@@ -225,7 +241,7 @@ impl<'a> Entry<'a> {
         if kind == RECORD {
             return Record::decode(body).map(Self::Record).map_err(EntryError::Record);
         }
-        if !(RECORD..=MAP).contains(&kind) {
+        if !(RECORD..=STRONG).contains(&kind) {
             return Err(EntryError::Kind(kind));
         }
         let mut fields = Fields::of(body);
@@ -240,6 +256,7 @@ impl<'a> Entry<'a> {
         Some(match kind {
             FLUSH => Self::Flush { db: fields.db()?, version: fields.version()? },
             BOUND => Self::Bound { hlc: fields.u64()? },
+            STRONG => Self::Strong(fields.rest()?),
             PROMISE => Self::Promise {
                 ballot: fields.ballot()?,
                 slots: fields.rest().filter(up_to(SLOT_SET_SIZE_MAX))?,

@@ -94,7 +94,7 @@ impl Verified {
             Entry::Watermark { hlc, incarnations } => {
                 self.watermark = (!incarnations.is_empty()).then_some(*hlc)
             }
-            Entry::Horizon { .. } => {}
+            Entry::Horizon { .. } | Entry::Strong(_) => {}
             Entry::Promise { .. } => self.promises += 1,
             Entry::Record(record) => {
                 self.records += 1;

@@ -80,6 +80,7 @@ impl Node {
             Side::Accepted { from: Some(from), .. } => {
                 if let Some(peer) = self.peers.get_mut(from).filter(|p| p.inbound == Some(link)) {
                     peer.inbound = None;
+                    self.on_inbound_gone(now, from);
                     self.capacity.eviction.current.retract(from);
                     self.replica.watermarks.on_link_lost(from);
                     self.on_link_changed(now, from);

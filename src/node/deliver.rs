@@ -45,6 +45,7 @@ impl Node {
         if self.observer.settings.memory_max > 0 || self.capacity.eviction.due_at.is_some() {
             self.evict(now);
         }
+        self.end_turn_of_strong(now);
         let (paxos, mut ctx) = self.paxos(now);
         paxos.end_turn(&mut ctx);
         let (quorum, mut ctx) = self.quorum(now);
@@ -171,7 +172,11 @@ impl Node {
     }
 
     /// `give` returns whether the connection has awaited any.
-    fn give_replies(&mut self, link: LinkId, give: impl FnOnce(&mut Connection, &Limits) -> bool) {
+    pub(crate) fn give_replies(
+        &mut self,
+        link: LinkId,
+        give: impl FnOnce(&mut Connection, &Limits) -> bool,
+    ) {
         let Some(End::Client { connection, .. }) = self.links.end_mut(link) else { return };
         let before = connection.buffered();
         if !give(connection, &self.limits) {

@@ -188,6 +188,9 @@ impl Node {
             }
             Frame::Flushed { db: Db::QUORUM, version } => Quorum::on_flushed(ctx, version),
             Frame::Logged { last } => self.on_logged(from, last, |peer| peer.cursor.incarnation),
+            Frame::Strong { is_last, part } => {
+                self.on_strong(now, (from, false), (is_last, part))?
+            }
             Frame::Stopping => self.on_stop_answered(from),
             Frame::Query { .. } | Frame::QueryFull { .. } | Frame::Flushed { .. } => {
                 return Err(Hangup::Unexpected);
@@ -260,6 +263,9 @@ impl Node {
             }
             Frame::Flushed { db: Db::QUORUM, version } => Quorum::on_flushed(ctx, version),
             Frame::Logged { last } => self.on_logged(from, last, |peer| peer.peer_incarnation),
+            Frame::Strong { is_last, part } => {
+                self.on_strong(now, (from, true), (is_last, part))?
+            }
             Frame::Stopping => paxos.on_stopping(ctx, from),
             Frame::Answers { .. } | Frame::FullAnswers { .. } | Frame::Flushed { .. } => {
                 return Err(Hangup::Unexpected);

@@ -85,6 +85,7 @@ impl Node {
         match entry {
             Entry::Cluster { identity } => self.peers.standing.recover(identity),
             Entry::Formed { directory_ids } => self.formation.recover(directory_ids),
+            Entry::Strong(part) => self.recover_strong(part),
             Entry::PeerLog { member, incarnation, last } => {
                 self.peers.logs.recover(member, incarnation, last);
             }
@@ -99,6 +100,7 @@ impl Node {
         self.replica.group_commit.begin_at(found.next);
         self.resume_map(now);
         let lost = found.loss != Loss::None;
+        self.resume_strong(now, &found);
         self.formation.set_directory_id(found.directory_id, found.loss);
         self.resume_protocols();
         let restored = found.restored || self.replica.has_chosen();
@@ -147,6 +149,7 @@ impl Node {
         let held = self.replica.group_commit.holds_peers();
         self.replica.group_commit.on_durable(batch);
         self.checkpoint.on_durable(batch);
+        self.strong.iter_mut().for_each(|strong| strong.on_written(now.mono, &mut self.rng));
         self.observer.on_durable(now);
         if held && !self.replica.group_commit.holds_peers() {
             let dialed = self.peers.iter().filter_map(|peer| peer.link());
@@ -162,6 +165,7 @@ impl Node {
     pub fn handle_saved(&mut self, now: Now) {
         let now = self.peers.clock.read(now);
         self.checkpoint.on_saved(now);
+        self.end_strong_checkpoint(true);
         tracing::info!(bytes = self.checkpoint.last_size(), "checkpoint complete");
         self.release(now);
     }
@@ -204,11 +208,21 @@ impl Node {
         if self.checkpoint.is_due(logged, self.limits.checkpoint_log_min) {
             self.checkpoint.want();
         }
-        if self.replica.group_commit.gathered() == 0 && !self.checkpoint.wants_segment() {
+        let may_rotate = self.strong.as_ref().is_none_or(|strong| strong.may_begin_checkpoint());
+        if let Some(strong) = self.strong.as_mut().filter(|strong| strong.has_unwritten()) {
+            self.replica.group_commit.log_with(|room, out| strong.write(room, out));
+        }
+        if self.replica.group_commit.gathered() == 0
+            && !(may_rotate && self.checkpoint.wants_segment())
+        {
             return None;
         }
-        let rotate = self.checkpoint.on_batch(self.replica.group_commit.gathering(), logged);
+        let rotate =
+            may_rotate && self.checkpoint.on_batch(self.replica.group_commit.gathering(), logged);
         if rotate {
+            self.strong
+                .iter_mut()
+                .for_each(|strong| strong.begin_checkpoint(&mut self.replica.store.strong));
             reached(Hook::CheckpointBegun);
             tracing::info!("checkpoint started");
         }
@@ -222,6 +236,17 @@ impl Node {
         self.image_room = room;
         if !room || !self.checkpoint.has_part() {
             return None;
+        }
+        self.slice.clear();
+        if let Some(strong) = self.strong.as_mut().filter(|_| self.checkpoint.takes_entries())
+            && strong.write_checkpoint(
+                &mut self.replica.store.strong,
+                self.limits.checkpoint_slice,
+                &mut self.slice,
+            )
+        {
+            self.checkpoint.on_entries(self.slice.len());
+            return Some(ImagePart::Entries(&self.slice));
         }
         let bound = self.replica.group_commit.latest_bound();
         let unlogged = self.replica.group_commit.wait_for_all();

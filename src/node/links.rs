@@ -117,7 +117,7 @@ impl PeerLink {
     pub(crate) fn last_sign(&mut self, now: Instant) -> Instant {
         let progressed = std::mem::take(&mut self.progressed);
         if progressed {
-            self.heard = now;
+            self.heard = self.heard.max(now);
         }
         self.heard
     }

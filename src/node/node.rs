@@ -20,6 +20,7 @@ use crate::{
     peers::{Dialing, Peers, formation::Formation, log_end::Hearing},
     quorum::Quorum,
     replica::{Replica, checkpoint::Checkpoint, removal::Removal},
+    strong::Engine,
     timers::Watch,
 };
 use base::{
@@ -48,6 +49,10 @@ pub struct Node {
     pub(crate) replica: Replica,
     pub(crate) peers: Peers,
     pub(crate) paxos: Paxos,
+    /// If it is there, it has the strong databases, and `paxos` has no keys.
+    pub(crate) strong: Option<Box<Engine>>,
+    /// The log has entries of that engine.
+    pub(crate) has_raft_entries: bool,
     pub(crate) quorum: Quorum,
     pub(crate) formation: Formation,
     pub(crate) membership: Membership,
@@ -118,6 +123,8 @@ impl Node {
             ),
             peers: Peers::new(&members, &limits, &timing, now),
             paxos: Paxos::new(&members, slots, limits, timing, now, rng.bits()),
+            strong: None,
+            has_raft_entries: false,
             quorum: Quorum::new(&members, limits, timing),
             formation: Formation::new(&members, incarnation),
             membership: Membership::default(),
@@ -297,6 +304,11 @@ impl Node {
                 connection.consume(count);
                 // Replies that were held back may have moved into the output.
                 self.buffered = self.buffered + connection.buffered() - before;
+                if let Some(strong) =
+                    self.strong.as_mut().filter(|_| !connection.is_backed_up(&self.limits))
+                {
+                    strong.unblock(link);
+                }
                 if waited && connection.can_resume() {
                     self.resumable.push_back(link);
                 }
@@ -364,7 +376,7 @@ impl Node {
             peers_owed.map(|peer| peer.outbox.len() > 0 || peer.repair.is_needed());
         let owed =
             clients_owed || peers_owed.any(|owed| owed) || !self.replica.group_commit.is_idle();
-        !owed && self.paxos.has_stopped(&self.peers)
+        !owed && self.paxos.has_stopped(&self.peers) && self.has_strong_stopped()
     }
 
     /// Whether a client has sent SHUTDOWN, or this node is removed. The driver then calls `handle_shutdown`.
@@ -398,6 +410,7 @@ impl Node {
     #[must_use]
     pub fn is_durable(&self) -> bool {
         self.replica.group_commit.is_idle()
+            && self.strong.as_ref().is_none_or(|strong| !strong.has_unwritten())
     }
 
     /// Whether this node votes in database 0: the cluster has formed, and this node has lost nothing
@@ -440,7 +453,8 @@ impl Node {
     pub fn under_way(&self) -> (usize, usize) {
         let (paxos, quorum) = (self.paxos.load(), self.quorum.load());
         let relays = self.peers.relays.load();
-        (paxos.0 + quorum.0 + relays.0, paxos.1 + quorum.1 + relays.1)
+        let strong = self.strong.as_ref().map_or((0, 0), |strong| strong.load());
+        (paxos.0 + quorum.0 + relays.0 + strong.0, paxos.1 + quorum.1 + relays.1 + strong.1)
     }
 
     /// Bytes in the buffers of all clients.

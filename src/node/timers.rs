@@ -127,6 +127,7 @@ impl Node {
             due.maybe(self.peers.relays.oldest().map(|since| since + self.timing.request));
         }
         due.maybe(self.paxos.next_timer());
+        due.maybe(self.strong.as_ref().and_then(|strong| strong.next_timer()));
         due.maybe(self.quorum.next_deadline());
         due.maybe(self.waits.next_timer());
         due.maybe(self.locates.next_timer());

@@ -58,6 +58,8 @@ impl Node {
     /// Before it votes, the node gets from the others what it may have lost.
     pub(crate) fn begin_recovery(&mut self, now: Now) {
         tracing::info!("this node recovers its data from the other members before it votes");
+        self.mark_strong(now);
+        self.start_strong(now);
         let (paxos, mut ctx) = self.paxos(now);
         paxos.begin_recovery(&mut ctx);
     }
@@ -179,6 +181,7 @@ impl Node {
         }
         self.maybe_choose_identity();
         self.peers.backup_guard.lift();
+        self.start_strong(now);
         let (paxos, mut ctx) = self.paxos(now);
         if paxos.start_voting(&mut ctx) {
             reached(Hook::DisasterStartEnded);

@@ -61,6 +61,8 @@ pub enum NodeError {
     Data { path: PathBuf, error: OpenError },
     /// The disk failed while the node ran.
     Disk(DiskError),
+    /// The data is intact, but not for a node with these settings.
+    Unfit { path: PathBuf, why: &'static str },
     /// Another system call failed.
     System(io::Error),
     /// The files for TLS can't be used.
@@ -76,6 +78,7 @@ impl fmt::Display for NodeError {
             Self::Disk(error) => write!(f, "the disk failed: {error}"),
             Self::System(error) => write!(f, "a system call failed: {error}"),
             Self::Tls(error) => error.fmt(f),
+            Self::Unfit { path, why } => write!(f, "data directory {}: {why}", path.display()),
         }
     }
 }
@@ -120,6 +123,7 @@ pub(super) fn open(
     } else {
         Mode::Normal
     };
+    choose_engine(node);
     let started = Instant::now();
     let mut replay = |entry: Entry<'_>| node.recover(entry);
     let mut progress = |progress| note(Recovering { progress, took: started.elapsed() });
@@ -130,6 +134,9 @@ pub(super) fn open(
     let opened =
         log::open_with(&mut directory, who, now.wall_ms, &mode, &mut replay, &mut progress);
     let opened = opened.map_err(failed)?;
+    if let Some(why) = node.objection_to_data() {
+        return Err(NodeError::Unfit { path: options.path.clone(), why });
+    }
     let found = Found::of(&opened, disaster);
     let Opened { appender, report, .. } = opened;
     log_report(&report);
@@ -137,6 +144,14 @@ pub(super) fn open(
     let log_size = report.bytes.saturating_sub(checkpoint_size);
     node.recovered(now, Found { checkpoint_size, log_size, ..found });
     Ok(Data { directory, appender, recovered: Recovered { report, took: started.elapsed() } })
+}
+
+/// The Raft engine is not complete, so it has no flags yet: see `docs/raft.md`.
+fn choose_engine(node: &mut Node) {
+    let is = |name: &str, value: &str| std::env::var_os(name).is_some_and(|set| set == value);
+    if is("QUORATE_ENGINE", "raft") {
+        node.use_raft(is("QUORATE_STRONG_DATABASES", "all"));
+    }
 }
 
 /// The id that Linux gives each boot of the machine; empty on other systems.

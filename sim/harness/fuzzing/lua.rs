@@ -8,6 +8,7 @@ use base::{
     rng::Rng,
     time::Millis,
 };
+use data::command::batch::Declared;
 use data::{command::batch::Call, lua::Engine};
 
 /// Whether `b` is `a` after encoding and decoding, which round numbers and cut deep tables.
@@ -88,7 +89,7 @@ pub fn eval(engine: &mut Engine, text: &[u8], arguments: &[&[u8]]) -> Vec<u8> {
     let call = Call { text, keys, arguments, style, read_only: false, user: b"", shortage: None };
     let applied =
         call.encoded().call().apply(|_| None, 0, |_| Version::NONE, &mut |call, keyspace| {
-            engine.run(call, keyspace, (0, &mut Rng::new(0)))
+            engine.run(call, &mut Declared::new(call, keyspace, 0, &mut Rng::new(0)))
         });
     let mut out = OutBuf::new();
     let answer = applied.map_or_else(|error| error, |applied| applied.answer);

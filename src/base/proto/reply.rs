@@ -58,6 +58,12 @@ impl<'a> ReplyWriter<'a> {
         if self.style == Style::Plain { self.simple("OK") } else { self.out.extend(b"+OK\r\n") }
     }
 
+    /// Bytes in the output, with those of earlier replies.
+    #[must_use]
+    pub const fn size(&self) -> usize {
+        self.out.len()
+    }
+
     /// Bytes of another protocol.
     pub(super) fn raw(&mut self, bytes: &[u8]) {
         self.out.extend(bytes);

@@ -106,6 +106,13 @@ impl<'a> Args<'a> {
         self.spans.iter().map(move |span| span.of(self.buf))
     }
 
+    /// Bytes from the first argument to the end of the last one.
+    #[inline]
+    #[must_use]
+    pub fn size(self) -> usize {
+        self.spans.first().zip(self.spans.last()).map_or(0, |(first, last)| last.end - first.start)
+    }
+
     /// The arguments in pairs, without a single last one.
     pub fn pairs(self) -> impl ExactSizeIterator<Item = (&'a [u8], &'a [u8])> + Clone {
         let pairs = self.spans.as_chunks::<2>().0.iter();

@@ -3,6 +3,7 @@
 use std::hash::{Hash, Hasher};
 
 use super::request::{Args, Span};
+use crate::record::fields::{Body, Fields};
 
 #[derive(Clone, Debug, Default)]
 pub struct Stored {
@@ -24,11 +25,7 @@ impl Hash for Stored {
 
 impl Stored {
     pub fn push(&mut self, args: Args<'_>) {
-        for arg in args.iter() {
-            let start = self.bytes.len();
-            self.bytes.extend_from_slice(arg);
-            self.spans.push(Span { start, end: self.bytes.len() });
-        }
+        args.iter().for_each(|arg| self.push_word(arg));
         self.ends.push(self.spans.len());
     }
 
@@ -52,11 +49,74 @@ impl Stored {
     }
 
     pub fn iter(&self) -> impl Iterator<Item = Args<'_>> {
-        let mut start = 0;
-        self.ends.iter().map(move |end| {
-            let spans = self.spans.get(start..*end).unwrap_or_default();
-            start = *end;
-            Args { buf: &self.bytes, spans }
-        })
+        (0..self.len()).map(|index| self.get(index))
+    }
+
+    /// # Panics
+    /// If there is no such request.
+    #[inline]
+    #[must_use]
+    pub fn get(&self, index: usize) -> Args<'_> {
+        let start =
+            index.checked_sub(1).and_then(|before| self.ends.get(before)).copied().unwrap_or(0);
+        let spans = self.ends.get(index).and_then(|end| self.spans.get(start..*end));
+        Args { buf: &self.bytes, spans: spans.expect("a stored request") }
+    }
+
+    /// Like [`Stored::push`] with one copy, which takes along what is between the arguments.
+    #[inline]
+    pub fn push_as_read(&mut self, args: Args<'_>) {
+        let (start, end) = (
+            args.spans.first().map_or(0, |span| span.start),
+            args.spans.last().map_or(0, |span| span.end),
+        );
+        debug_assert!(args.spans.is_sorted_by_key(|span| span.start));
+        let moved = |at: usize| at - start + self.bytes.len();
+        self.spans.extend(
+            args.spans.iter().map(|span| Span { start: moved(span.start), end: moved(span.end) }),
+        );
+        self.bytes.extend_from_slice(args.buf.get(start..end).unwrap_or_default());
+        self.end_request();
+    }
+
+    /// Adds an argument to the request that [`Stored::end_request`] completes.
+    pub fn push_word(&mut self, word: &[u8]) {
+        let start = self.bytes.len();
+        self.bytes.extend_from_slice(word);
+        self.spans.push(Span { start, end: self.bytes.len() });
+    }
+
+    #[inline]
+    pub fn end_request(&mut self) {
+        self.ends.push(self.spans.len());
+    }
+
+    pub fn clear(&mut self) {
+        self.bytes.clear();
+        self.spans.clear();
+        self.ends.clear();
+    }
+
+    /// Encodes the requests from `first` on: of each the number of arguments u32, then each after its size u32.
+    pub fn encode(&self, first: usize, out: &mut Vec<u8>) {
+        for args in (first..self.len()).map(|index| self.get(index)) {
+            args.iter().fold(Body::of(out).u32(args.len() as u32), Body::long);
+        }
+    }
+
+    #[must_use]
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        let (mut stored, mut fields, mut end) =
+            (Self { bytes: bytes.to_vec(), ..Self::default() }, Fields::of(bytes), 0);
+        while !fields.is_empty() {
+            end += 4;
+            for _ in 0..fields.u32().filter(|count| *count > 0)? {
+                let start = end + 4;
+                end = start + fields.long()?.len();
+                stored.spans.push(Span { start, end });
+            }
+            stored.end_request();
+        }
+        Some(stored)
     }
 }

@@ -25,6 +25,13 @@ impl<'v> Body<'v> {
         self.u16(bytes.len() as u16).rest(bytes)
     }
 
+    /// The same with a size of 32 bits.
+    #[inline]
+    pub fn long(self, bytes: &[u8]) -> Self {
+        debug_assert!(u32::try_from(bytes.len()).is_ok());
+        self.u32(bytes.len() as u32).rest(bytes)
+    }
+
     #[inline]
     pub fn u8(self, n: u8) -> Self {
         self.0.push(n);
@@ -134,6 +141,12 @@ impl<'a> Fields<'a> {
     pub fn sized(&mut self) -> Option<&'a [u8]> {
         let size = self.u16()?;
         self.bytes(usize::from(size))
+    }
+
+    #[inline]
+    pub fn long(&mut self) -> Option<&'a [u8]> {
+        let size = self.u32()?;
+        self.bytes(size as usize)
     }
 
     #[inline]

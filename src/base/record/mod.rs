@@ -185,6 +185,14 @@ impl<'a> Record<'a> {
         put(value);
     }
 
+    /// Reads the record at the start of `bytes`, and returns what follows it.
+    #[inline]
+    #[must_use]
+    pub fn split_first(bytes: &'a [u8]) -> Option<(Self, &'a [u8])> {
+        let (own, rest) = bytes.split_at_checked(Encoded::by_head(bytes)?.size())?;
+        Some((Self::decode(own).ok()?, rest))
+    }
+
     /// Reads a record that fills `bytes` exactly.
     pub fn decode(bytes: &'a [u8]) -> Result<Self, RecordError> {
         let encoded = Encoded::by_head(bytes).ok_or(RecordError::Short)?;

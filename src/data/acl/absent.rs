@@ -15,12 +15,12 @@ const COMMANDS: &str = "\
     hexpire hexpireat hexpiretime hget hgetall hgetdel hgetex hincrby hincrbyfloat hkeys hlen hmget hmset \
     hpersist hpexpire hpexpireat hpexpiretime hpttl hrandfield hscan hset hsetex hsetnx hstrlen httl hvals \
     latency|graph lindex linsert llen lmove lmpop lolwut lpop lpos lpush lpushx lrange lrem lset ltrim \
-    memory|malloc-stats migrate module|load module|loadex module|unload move msetex pfadd pfcount pfdebug \
+    memory|malloc-stats migrate module|load module|loadex module|unload msetex pfadd pfcount pfdebug \
     pfmerge pfselftest psubscribe psync publish pubsub pubsub|channels pubsub|help pubsub|numpat \
     pubsub|numsub pubsub|shardchannels pubsub|shardnumsub punsubscribe replconf replicaof restore \
     restore-asking rpop rpoplpush rpush rpushx sadd scard script|show sdiff sdiffstore sentinel sinter \
     sintercard sinterstore sismember slaveof smembers smismember smove sort sort_ro spop spublish \
-    srandmember srem sscan ssubscribe subscribe sunion sunionstore sunsubscribe swapdb sync trimslots \
+    srandmember srem sscan ssubscribe subscribe sunion sunionstore sunsubscribe sync trimslots \
     unsubscribe vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim \
     xack xackdel xadd xautoclaim xcfgset xclaim xdel xdelex xgroup xgroup|create xgroup|createconsumer \
     xgroup|delconsumer xgroup|destroy xgroup|help xgroup|setid xinfo xinfo|consumers xinfo|groups xinfo|help \

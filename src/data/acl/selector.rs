@@ -204,6 +204,11 @@ impl Selector {
         self.databases >> db.number() & 1 == 1
     }
 
+    /// Whether it allows any key.
+    pub(super) fn has_keys(&self) -> bool {
+        self.keys.as_ref().is_none_or(|keys| !keys.is_empty())
+    }
+
     pub(super) const fn may_access_all(&self) -> bool {
         self.keys.is_none()
     }

@@ -7,6 +7,7 @@ use super::{
     selector::{Denied, Selector},
 };
 use crate::command::{Spec, spec::Access};
+use crate::{store::strong::StrongDb, tx::Rights};
 use base::{
     proto::{Args, reply::ReplyWriter},
     record::{Db, VALUE_SIZE_MAX},
@@ -324,5 +325,22 @@ fn show_selector(selector: &Selector, reply: &mut ReplyWriter<'_>) {
     if let Some(databases) = selector.database_rules() {
         reply.bulk(b"databases");
         reply.bulk(databases.as_bytes());
+    }
+}
+
+impl Rights for User {
+    fn sees(&self, key: &[u8]) -> bool {
+        self.sees(key)
+    }
+
+    /// Rules name only the databases 0 to 2. A user who is limited to some of them gets none of the others.
+    fn may_use(&self, db: StrongDb) -> bool {
+        if db == StrongDb::FIRST {
+            return self.may_use(Db::STRONG);
+        }
+        let may_use_all = |selector: &Selector| Db::ALL.into_iter().all(|db| selector.may_use(db));
+        let uses_keys = |selector: &&Selector| selector.has_keys();
+        self.all_selectors().any(may_use_all)
+            && self.all_selectors().filter(uses_keys).all(may_use_all)
     }
 }

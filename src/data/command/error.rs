@@ -4,6 +4,7 @@
 use std::fmt;
 
 use super::op::errors::TOO_LONG;
+use base::proto::{Style, reply::ReplyWriter};
 use base::{
     proto::{Args, typed},
     record::{Db, KEY_SIZE_MAX, VALUE_SIZE_MAX},
@@ -57,6 +58,15 @@ pub enum CommandError<'a> {
 }
 
 impl<'a> CommandError<'a> {
+    /// Writes it as a reply, with advice in plain style.
+    #[cold]
+    pub fn write(self, reply: &mut ReplyWriter<'_>) {
+        match reply.style() {
+            Style::Plain => reply.error(self.for_people()),
+            Style::Resp | Style::Resp3 => reply.error(self),
+        }
+    }
+
     /// The error with advice.
     #[must_use]
     pub const fn for_people(self) -> ForPeople<'a> {

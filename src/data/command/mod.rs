@@ -22,6 +22,7 @@ pub mod tuning;
 mod error;
 mod parse;
 mod request;
+pub(crate) mod run;
 mod subcommands;
 
 pub use self::{
@@ -29,6 +30,7 @@ pub use self::{
     request::{
         AclAsk, Ask, ClientAsk, Command, CommandAsk, Eval, Fact, Kill, List, Script, ScriptAsk,
     },
+    run::databases::Selected,
     spec::Spec,
 };
 

@@ -1,14 +1,31 @@
 //! What the command table says of a command or subcommand.
 
 use super::{error::CommandError, request::Command};
+use crate::tx::Tx;
+use base::proto::reply::ReplyWriter;
 use base::proto::{Args, integer};
 
 /// How many commands the table has, without subcommands.
-pub(super) const COMMANDS: usize = 102;
+pub(super) const COMMANDS: usize = 104;
 
 pub(super) type Parsed<'a> = Result<Command<'a>, CommandError<'a>>;
 /// Parses the arguments of a request, whose number the table has checked.
 pub(super) type Parse = for<'a> fn(&'static Spec, Args<'a>) -> Parsed<'a>;
+
+/// Carries out a command in the strong databases. After an error it has changed and written nothing.
+pub type Function =
+    for<'a> fn(&mut Tx<'_>, Args<'a>, &mut ReplyWriter<'_>) -> Result<(), CommandError<'a>>;
+
+/// How a command runs in the strong databases.
+#[derive(Clone, Copy, Debug)]
+pub enum Run {
+    Function(Function),
+    /// The same, but only in a transaction or a script. Alone it is answered by the client's node.
+    Inside(Function),
+    /// Not at all: it is about the connection or the node.
+    Never,
+    Script,
+}
 
 /// A command, or a subcommand such as CLIENT ID.
 #[derive(Debug)]
@@ -29,6 +46,9 @@ pub struct Spec {
     pub usage: &'static str,
     pub summary: &'static str,
     pub(super) parse: Parse,
+    pub run: Run,
+    /// It can change a key.
+    pub may_write: bool,
     /// The first word of the usage.
     title: &'static str,
     /// Among all commands and subcommands, from 0.
@@ -170,10 +190,24 @@ impl Spec {
             usage,
             summary,
             parse,
+            run: Run::Never,
+            may_write: matches!(flags.as_bytes(), [b'w', b'r', ..]),
             title,
             number,
             subcommands,
         }
+    }
+
+    pub(super) const fn running(self, run: Run) -> Self {
+        let is_script = matches!(run, Run::Script)
+            && !matches!(self.flags.as_bytes(), [b'r', b'e', b'a', b'd', ..]);
+        Self { run, may_write: self.may_write || is_script, ..self }
+    }
+
+    /// Whether it can be a part of a transaction in the strong databases.
+    #[must_use]
+    pub fn is_nestable(&self) -> bool {
+        !matches!(self.run, Run::Never) && !matches!(self.name, "flushall" | "watch")
     }
 
     /// The command in capital letters, without a subcommand.
@@ -270,7 +304,7 @@ impl Spec {
     pub fn scope(&self) -> Scope {
         match self.name {
             "dbsize" | "keys" | "randomkey" | "scan" => Scope::Visible,
-            "flushdb" | "records" => Scope::Database,
+            "flushdb" | "records" | "swapdb" => Scope::Database,
             "flushall" | "monitor" => Scope::Everything,
             _ => Scope::Named,
         }
@@ -322,7 +356,7 @@ macro_rules! specs {
     ($(
         $name:literal $arity:literal $group:ident
         [$($first:literal $last:literal $step:literal $access:ident),*] $flags:literal $categories:literal
-        $usage:literal $summary:literal $parse:expr;
+        $usage:literal $summary:literal $parse:expr $(=> $run:expr)?;
     )*) => {
         [$(Spec::new(
             $name,
@@ -333,7 +367,7 @@ macro_rules! specs {
             $usage,
             $summary,
             $parse,
-        )),*]
+        )$(.running($run))?),*]
     };
 }
 pub(super) use specs;

@@ -11,6 +11,7 @@ use super::{
     request::{AclAsk, Ask, ClientAsk, Command, CommandAsk, Fact, ScriptAsk},
     spec::{Access, COMMANDS, Group, Keys, Parsed, Spec, specs},
 };
+use super::{run, spec::Run::Function};
 use base::proto::Args;
 
 pub(super) const NO_FUNCTIONS: CommandError<'static> =
@@ -271,7 +272,7 @@ pub(super) static SUBCOMMANDS: [Spec; 100] = numbered(specs! {
         |_, _| Ok(Command::Ask(Ask::MemoryStats));
     "memory|usage" -3 Server [2 0 1 Look] "readonly" ""
         "MEMORY USAGE key [SAMPLES n]" "Return the bytes that a key uses in this node's copy"
-        |_, a| admin::memory_usage(a);
+        |_, a| admin::memory_usage(a) => Function(run::keys::memory_usage);
     "module|help" 2 Server [] "loading stale" ""
         "MODULE HELP" "Print this help"
         help;
@@ -280,19 +281,19 @@ pub(super) static SUBCOMMANDS: [Spec; 100] = numbered(specs! {
         |_, _| Ok(Command::Fact(Fact::Names(&[])));
     "object|encoding" 3 Data [2 0 1 Look] "readonly" "keyspace"
         "OBJECT ENCODING key" "Show how Redis would store the value"
-        |s, a| key(s, a, Action::Encoding);
+        |s, a| key(s, a, Action::Encoding) => Function(run::keys::encoding);
     "object|freq" 3 Data [2 0 1 Look] "readonly" "keyspace"
         "OBJECT FREQ key" "Return an error: access frequencies are not recorded"
-        |s, a| key(s, a, Action::Refused(Refusal::Frequency));
+        |s, a| key(s, a, Action::Refused(Refusal::Frequency)) => Function(run::keys::freq);
     "object|help" 2 Data [] "loading stale" "keyspace"
         "OBJECT HELP" "Print this help"
         help;
     "object|idletime" 3 Data [2 0 1 Look] "readonly" "keyspace"
         "OBJECT IDLETIME key" "Return an error: access times are not recorded"
-        |s, a| key(s, a, Action::Refused(Refusal::IdleTime));
+        |s, a| key(s, a, Action::Refused(Refusal::IdleTime)) => Function(run::keys::idletime);
     "object|refcount" 3 Data [2 0 1 Look] "readonly" "keyspace"
         "OBJECT REFCOUNT key" "Return how many references Redis would hold to the value"
-        |s, a| key(s, a, Action::RefCount);
+        |s, a| key(s, a, Action::RefCount) => Function(run::keys::refcount);
     "script|debug" 3 Data [] "noscript" "scripting"
         "SCRIPT DEBUG YES|SYNC|NO" "Accept NO only: there is no debugger"
         |_, a| admin::script_debug(a);

@@ -10,174 +10,191 @@ use super::{
         strings, value, word,
     },
     request::{Ask, Command, CommandAsk, Fact, Script},
-    spec::{Access, COMMANDS, Group, Keys, Parsed, Spec, specs},
+    run,
+    spec::{
+        Access, COMMANDS, Group, Keys, Parsed,
+        Run::{self, Function, Inside},
+        Spec, specs,
+    },
     subcommands::{NO_FUNCTIONS, SUBCOMMANDS},
 };
 use base::proto::Args;
+
+const BETWEEN_LEVELS: CommandError<'static> = CommandError::Fixed(
+    "ERR this needs two strong databases; 0, 1 and 2 have different consistency levels",
+);
 
 /// All commands, without subcommands.
 pub static TABLE: [Spec; COMMANDS] = numbered(specs! {
     "get" 2 Data [1 0 1 Read] "readonly fast" "string"
         "GET key" "Get the value of a key"
-        |s, a| key(s, a, Action::Get);
+        |s, a| key(s, a, Action::Get) => Function(run::strings::get);
     "set" -3 Data [1 0 1 Update] "write denyoom" "string"
         "SET key value [options]"
         "Set the value of a key; options: NX XX IFEQ IFNE IFDEQ IFDNE, GET, EX PX EXAT PXAT KEEPTTL"
-        |s, a| key(s, a, strings::set(s, a)?);
+        |s, a| key(s, a, strings::set(a)?) => Function(run::strings::set);
     "setnx" 3 Data [1 0 1 Insert] "write denyoom fast" "string"
         "SETNX key value" "Set the key only if it does not exist; 1 if set, else 0"
-        |s, a| key(s, a, strings::plain_set(a, Condition::Absent, SetReply::Flag)?);
+        |s, a| key(s, a, strings::plain_set(a, Condition::Absent, SetReply::Flag)?) => Function(run::strings::setnx);
     "setex" 4 Data [1 0 1 Overwrite] "write denyoom" "string"
         "SETEX key seconds value" "Set the value, and make the key expire after this many seconds"
-        |s, a| key(s, a, strings::set_for(s, a, 1000)?);
+        |s, a| key(s, a, strings::set_for(s, a, 1000)?) => Function(run::strings::setex);
     "psetex" 4 Data [1 0 1 Overwrite] "write denyoom" "string"
         "PSETEX key milliseconds value" "Set the value, and make the key expire after this many milliseconds"
-        |s, a| key(s, a, strings::set_for(s, a, 1)?);
+        |s, a| key(s, a, strings::set_for(s, a, 1)?) => Function(run::strings::psetex);
     "getset" 3 Data [1 0 1 Update] "write denyoom fast" "string"
         "GETSET key value" "Set the value and return the old one"
-        |s, a| key(s, a, strings::plain_set(a, Condition::Always, SetReply::Held)?);
+        |s, a| key(s, a, strings::plain_set(a, Condition::Always, SetReply::Held)?) => Function(run::strings::getset);
     "getdel" 2 Data [1 0 1 Take] "write fast" "string"
         "GETDEL key" "Delete the key and return its value"
-        |s, a| key(s, a, Action::GetDelete);
+        |s, a| key(s, a, Action::GetDelete) => Function(run::strings::getdel);
     "getex" -2 Data [1 0 1 Update] "write fast" "string"
         "GETEX key [EX|PX|EXAT|PXAT t|PERSIST]" "Return the value and change when the key expires"
-        |s, a| key(s, a, expiry::get_ex(s, a)?);
+        |s, a| key(s, a, expiry::get_ex(s, a)?) => Function(run::strings::getex);
     "delex" -2 Data [1 0 1 Delete] "write fast" "string"
         "DELEX key [IFEQ|IFNE v|IFDEQ|IFDNE h]" "Delete the key if its value or digest matches; 1 if deleted, else 0"
-        |s, a| key(s, a, strings::del_ex(s, a)?);
+        |s, a| key(s, a, strings::del_ex(s, a)?) => Function(run::strings::delex);
     "digest" 2 Data [1 0 1 Read] "readonly fast" "string"
         "DIGEST key" "Return the XXH3 hash of the value, as IFDEQ and IFDNE take it"
-        |s, a| key(s, a, Action::Digest);
+        |s, a| key(s, a, Action::Digest) => Function(run::strings::digest);
     "mget" -2 Data [1 -1 1 Read] "readonly fast" "string"
         "MGET key [key ...]" "Get the values of several keys"
-        |_, a| Ok(Command::MGet { keys: keys(a)? });
+        |_, a| Ok(Command::MGet { keys: keys(a)? }) => Function(run::strings::mget);
     "mset" -3 Data [1 -1 2 Overwrite] "write denyoom" "string"
         "MSET key value [key value ...]" "Set several keys one by one; MSETNX is atomic"
-        |s, a| Ok(Command::MSet { pairs: strings::pairs(s, a)? });
+        |s, a| Ok(Command::MSet { pairs: strings::pairs(s, a)? }) => Function(run::strings::mset);
     "msetnx" -3 Data [1 -1 2 Insert] "write denyoom" "string"
         "MSETNX key value [key value ...]" "Set several keys atomically if none of them exists; 1 if set, else 0"
-        |s, a| Ok(Command::MSetNx { pairs: strings::pairs(s, a)? });
+        |s, a| Ok(Command::MSetNx { pairs: strings::pairs(s, a)? }) => Function(run::strings::msetnx);
     "incr" 2 Data [1 0 1 Update] "write denyoom fast" "string"
         "INCR key" "Add 1 to a number and return the sum"
-        |s, a| key(s, a, Action::Increment { by: 1 });
+        |s, a| key(s, a, Action::Increment { by: 1 }) => Function(run::strings::incr);
     "decr" 2 Data [1 0 1 Update] "write denyoom fast" "string"
         "DECR key" "Subtract 1 from a number and return the result"
-        |s, a| key(s, a, Action::Increment { by: -1 });
+        |s, a| key(s, a, Action::Increment { by: -1 }) => Function(run::strings::decr);
     "incrby" 3 Data [1 0 1 Update] "write denyoom fast" "string"
         "INCRBY key number" "Add to a number and return the sum"
-        |s, a| key(s, a, Action::Increment { by: number(a, 2)? });
+        |s, a| key(s, a, Action::Increment { by: number(a, 2)? }) => Function(run::strings::incrby);
     "decrby" 3 Data [1 0 1 Update] "write denyoom fast" "string"
         "DECRBY key number" "Subtract from a number and return the result"
-        |s, a| key(s, a, strings::decr_by(a)?);
+        |s, a| key(s, a, strings::decr_by(a)?) => Function(run::strings::decrby);
     "incrbyfloat" 3 Data [1 0 1 Update] "write denyoom fast" "string"
         "INCRBYFLOAT key number" "Add to a decimal number and return the sum"
-        |s, a| key(s, a, strings::incr_by_float(a)?);
+        |s, a| key(s, a, strings::incr_by_float(a)?) => Function(run::strings::incrbyfloat);
     "append" 3 Data [1 0 1 Append] "write denyoom fast" "string"
         "APPEND key value" "Append to the value and return its new length"
-        |s, a| key(s, a, Action::Append { value: value(a, 2)? });
+        |s, a| key(s, a, Action::Append { value: value(a, 2)? }) => Function(run::strings::append);
     "strlen" 2 Data [1 0 1 Look] "readonly fast" "string"
         "STRLEN key" "Return the length of the value in bytes"
-        |s, a| key(s, a, Action::Strlen);
+        |s, a| key(s, a, Action::Strlen) => Function(run::strings::strlen);
     "getrange" 4 Data [1 0 1 Read] "readonly" "string"
         "GETRANGE key start end" "Return part of the value, both ends included; -1 is the last byte"
-        |s, a| key(s, a, Action::GetRange { start: number(a, 2)?, end: number(a, 3)? });
+        |s, a| key(s, a, Action::GetRange { start: number(a, 2)?, end: number(a, 3)? })
+        => Function(run::strings::getrange);
     "substr" 4 Data [1 0 1 Read] "readonly" "string"
         "SUBSTR key start end" "Same as GETRANGE"
-        |s, a| key(s, a, Action::GetRange { start: number(a, 2)?, end: number(a, 3)? });
+        |s, a| key(s, a, Action::GetRange { start: number(a, 2)?, end: number(a, 3)? })
+        => Function(run::strings::getrange);
     "setrange" 4 Data [1 0 1 Change] "write denyoom" "string"
         "SETRANGE key offset value" "Overwrite part of the value and return its new length"
-        |s, a| key(s, a, strings::set_range(a)?);
+        |s, a| key(s, a, strings::set_range(a)?) => Function(run::strings::setrange);
     "getbit" 3 Data [1 0 1 Read] "readonly fast" "bitmap"
         "GETBIT key offset" "Return one bit of the value"
-        |s, a| key(s, a, Action::GetBit { offset: strings::bit_offset(a)? });
+        |s, a| key(s, a, Action::GetBit { offset: strings::bit_offset(a)? }) => Function(run::bits::getbit);
     "setbit" 4 Data [1 0 1 Update] "write denyoom" "bitmap"
         "SETBIT key offset 0|1" "Set or clear one bit and return its old value"
-        |s, a| key(s, a, strings::set_bit(a)?);
+        |s, a| key(s, a, strings::set_bit(a)?) => Function(run::bits::setbit);
     "bitcount" -2 Data [1 0 1 Read] "readonly" "bitmap"
         "BITCOUNT key [start end [BYTE|BIT]]" "Count the bits that are set"
-        |s, a| key(s, a, strings::bit_count(a)?);
+        |s, a| key(s, a, strings::bit_count(a)?) => Function(run::bits::bitcount);
     "lcs" -3 Data [1 1 1 Read] "readonly" "string"
         "LCS key key [LEN|IDX] [MINMATCHLEN n] ..." "Find the longest common subsequence of two values"
-        |_, a| several::lcs(a);
+        |_, a| several::lcs(a) => Function(run::strings::lcs);
     "rename" 3 Data [1 0 1 Take, 2 0 1 Overwrite] "write" "keyspace"
         "RENAME key newkey" "Rename a key; an existing newkey is overwritten"
-        |s, a| several::rename(s, a, How::Move);
+        |s, a| several::rename(s, a, How::Move) => Function(run::keys::rename);
     "renamenx" 3 Data [1 0 1 Take, 2 0 1 Insert] "write fast" "keyspace"
         "RENAMENX key newkey" "Rename a key only if newkey does not exist; 1 if renamed, else 0"
-        |s, a| several::rename(s, a, How::MoveUnlessTaken);
+        |s, a| several::rename(s, a, How::MoveUnlessTaken) => Function(run::keys::renamenx);
     "copy" -3 Data [1 0 1 Read, 2 0 1 Overwrite] "write denyoom" "keyspace"
         "COPY source destination [DB 0] [REPLACE]" "Copy the value to another key; 1 if copied, else 0"
-        several::copy;
+        several::copy => Function(run::keys::copy);
+    "move" 3 Data [1 0 1 Take] "write fast" "keyspace"
+        "MOVE key db" "Move a key to another strong database; 1 if moved, else 0"
+        |_, _| Err(BETWEEN_LEVELS) => Function(run::keys::move_key);
+    "swapdb" 3 Data [] "write fast" "keyspace dangerous"
+        "SWAPDB db db" "Swap the keys of two strong databases"
+        |_, _| Err(BETWEEN_LEVELS) => Function(run::databases::swapdb);
     "del" -2 Data [1 -1 1 Delete] "write" "keyspace"
         "DEL key [key ...]" "Delete keys and return how many existed"
-        |_, a| Ok(Command::Del { keys: keys(a)? });
+        |_, a| Ok(Command::Del { keys: keys(a)? }) => Function(run::keys::del);
     "unlink" -2 Data [1 -1 1 Delete] "write fast" "keyspace"
         "UNLINK key [key ...]" "Same as DEL"
-        |_, a| Ok(Command::Del { keys: keys(a)? });
+        |_, a| Ok(Command::Del { keys: keys(a)? }) => Function(run::keys::del);
     "exists" -2 Data [1 -1 1 Look] "readonly fast" "keyspace"
         "EXISTS key [key ...]" "Count how many of the keys exist"
-        |_, a| Ok(Command::Exists { keys: keys(a)? });
+        |_, a| Ok(Command::Exists { keys: keys(a)? }) => Function(run::keys::exists);
     "touch" -2 Data [1 -1 1 Look] "readonly fast" "keyspace"
         "TOUCH key [key ...]" "Same as EXISTS"
-        |_, a| Ok(Command::Exists { keys: keys(a)? });
+        |_, a| Ok(Command::Exists { keys: keys(a)? }) => Function(run::keys::exists);
     "type" 2 Data [1 0 1 Look] "readonly fast" "keyspace"
         "TYPE key" "Return string, or none if the key does not exist"
-        |s, a| key(s, a, Action::Type);
+        |s, a| key(s, a, Action::Type) => Function(run::keys::type_of);
     "object" -2 Data [] "" ""
         "OBJECT ENCODING key" "Show how Redis would store the value"
         |s, _| Err(arity(s));
     "expire" -3 Data [1 0 1 Change] "write fast" "keyspace"
         "EXPIRE key seconds [NX|XX|GT|LT]" "Make a key expire after this many seconds; 1 if set, else 0"
-        |s, a| key(s, a, expiry::expire(s, a, 1000, false)?);
+        |s, a| key(s, a, expiry::expire(s, a, 1000, false)?) => Function(run::expiry::expire::<1000, false>);
     "pexpire" -3 Data [1 0 1 Change] "write fast" "keyspace"
         "PEXPIRE key milliseconds [NX|XX|GT|LT]" "Make a key expire after this many milliseconds; 1 if set, else 0"
-        |s, a| key(s, a, expiry::expire(s, a, 1, false)?);
+        |s, a| key(s, a, expiry::expire(s, a, 1, false)?) => Function(run::expiry::expire::<1, false>);
     "expireat" -3 Data [1 0 1 Change] "write fast" "keyspace"
         "EXPIREAT key time [NX|XX|GT|LT]" "Make a key expire at this Unix time in seconds; 1 if set, else 0"
-        |s, a| key(s, a, expiry::expire(s, a, 1000, true)?);
+        |s, a| key(s, a, expiry::expire(s, a, 1000, true)?) => Function(run::expiry::expire::<1000, true>);
     "pexpireat" -3 Data [1 0 1 Change] "write fast" "keyspace"
         "PEXPIREAT key time [NX|XX|GT|LT]" "Make a key expire at this Unix time in milliseconds; 1 if set, else 0"
-        |s, a| key(s, a, expiry::expire(s, a, 1, true)?);
+        |s, a| key(s, a, expiry::expire(s, a, 1, true)?) => Function(run::expiry::expire::<1, true>);
     "ttl" 2 Data [1 0 1 Read] "readonly fast" "keyspace"
         "TTL key" "Return the seconds until a key expires; -1 never, -2 no such key"
-        |s, a| key(s, a, expiry::ttl(false, false));
+        |s, a| key(s, a, expiry::ttl(false, false)) => Function(run::expiry::ttl::<false, false>);
     "pttl" 2 Data [1 0 1 Read] "readonly fast" "keyspace"
         "PTTL key" "Return the milliseconds until a key expires; -1 never, -2 no such key"
-        |s, a| key(s, a, expiry::ttl(true, false));
+        |s, a| key(s, a, expiry::ttl(true, false)) => Function(run::expiry::ttl::<true, false>);
     "expiretime" 2 Data [1 0 1 Read] "readonly fast" "keyspace"
         "EXPIRETIME key" "Return the Unix time in seconds at which a key expires; -1 never, -2 no such key"
-        |s, a| key(s, a, expiry::ttl(false, true));
+        |s, a| key(s, a, expiry::ttl(false, true)) => Function(run::expiry::ttl::<false, true>);
     "pexpiretime" 2 Data [1 0 1 Read] "readonly fast" "keyspace"
         "PEXPIRETIME key" "Return the same time in milliseconds"
-        |s, a| key(s, a, expiry::ttl(true, true));
+        |s, a| key(s, a, expiry::ttl(true, true)) => Function(run::expiry::ttl::<true, true>);
     "persist" 2 Data [1 0 1 Change] "write fast" "keyspace"
         "PERSIST key" "Make a key never expire; 1 if it had an expiry, else 0"
-        |s, a| key(s, a, Action::Persist);
+        |s, a| key(s, a, Action::Persist) => Function(run::expiry::persist);
     "version" 2 Data [1 0 1 Look] "readonly fast" "keyspace"
         "VERSION key" "Return the version of a key, which rises with every write"
-        |s, a| key(s, a, Action::Version);
+        |s, a| key(s, a, Action::Version) => Function(run::keys::version);
     "replicas" 2 Data [1 0 1 Look] "readonly" "keyspace"
         "REPLICAS key" "Show which node holds which version of a key"
         |_, a| Ok(Command::Replicas { key: checked_key(word(a, 1))? });
     "keys" 2 Data [] "readonly" "keyspace dangerous"
         "KEYS pattern" "List all matching keys in this node's copy"
-        |_, a| Ok(Command::Keys { pattern: word(a, 1) });
+        |_, a| Ok(Command::Keys { pattern: word(a, 1) }) => Function(run::keys::keys);
     "scan" -2 Data [] "readonly" "keyspace"
         "SCAN cursor [MATCH p] [COUNT n] [TYPE t]"
         "List some keys in this node's copy, after the cursor for the next call"
-        |_, a| server::scan(a);
+        |_, a| server::scan(a) => Function(run::keys::scan);
     "randomkey" 1 Data [] "readonly" "keyspace"
         "RANDOMKEY" "Return a random key from this node's copy"
-        |_, _| Ok(Command::RandomKey);
+        |_, _| Ok(Command::RandomKey) => Function(run::keys::randomkey);
     "dbsize" 1 Data [] "readonly fast" "keyspace"
         "DBSIZE" "Count the keys in the selected database"
-        |_, _| Ok(Command::DbSize);
+        |_, _| Ok(Command::DbSize) => Function(run::databases::dbsize);
     "flushdb" -1 Data [] "write" "keyspace dangerous"
         "FLUSHDB [ASYNC|SYNC]" "Delete all keys in the selected database"
-        |_, a| server::flush(a, Command::FlushDb);
+        |_, a| server::flush(a, Command::FlushDb) => Function(run::databases::flushdb);
     "flushall" -1 Data [] "write" "keyspace dangerous"
         "FLUSHALL [ASYNC|SYNC]" "Delete all keys in all databases"
-        |_, a| server::flush(a, Command::FlushAll);
+        |_, a| server::flush(a, Command::FlushAll) => Function(run::databases::flushall);
     "multi" 1 Data [] "noscript loading stale fast allow_busy" "transaction"
         "MULTI" "Start a transaction: the next requests are queued until EXEC"
         |_, _| Ok(Command::Multi);
@@ -189,22 +206,22 @@ pub static TABLE: [Spec; COMMANDS] = numbered(specs! {
         |_, _| Ok(Command::Discard);
     "watch" -2 Data [1 -1 1 Look] "noscript loading stale fast allow_busy" "transaction"
         "WATCH key [key ...]" "Make EXEC do nothing if one of these keys is written before it"
-        |_, a| Ok(Command::Watch { keys: keys(a)? });
+        |_, a| Ok(Command::Watch { keys: keys(a)? }) => Function(run::keys::watch);
     "unwatch" 1 Data [] "noscript loading stale fast allow_busy" "transaction"
         "UNWATCH" "Stop watching keys"
-        |_, _| Ok(Command::Unwatch);
+        |_, _| Ok(Command::Unwatch) => Inside(run::other::unwatch);
     "eval" -3 Data [2 0 0 Update] "noscript stale skip_monitor no_mandatory_keys movablekeys" "scripting"
         "EVAL script numkeys [key ...] [arg ...]" "Run a Lua script atomically"
-        |_, a| several::eval(a, Script::Text(word(a, 1)), false);
+        |_, a| several::eval(a, Script::Text(word(a, 1)), false) => Run::Script;
     "evalsha" -3 Data [2 0 0 Update] "noscript stale skip_monitor no_mandatory_keys movablekeys" "scripting"
         "EVALSHA sha1 numkeys [key ...] [arg ...]" "Run a script by its SHA-1"
-        |_, a| several::eval(a, Script::Hash(word(a, 1)), false);
+        |_, a| several::eval(a, Script::Hash(word(a, 1)), false) => Run::Script;
     "eval_ro" -3 Data [2 0 0 Read] "readonly noscript stale skip_monitor no_mandatory_keys movablekeys" "scripting"
         "EVAL_RO script numkeys [key ...] ..." "Run a script that may not write"
-        |_, a| several::eval(a, Script::Text(word(a, 1)), true);
+        |_, a| several::eval(a, Script::Text(word(a, 1)), true) => Run::Script;
     "evalsha_ro" -3 Data [2 0 0 Read] "readonly noscript stale skip_monitor no_mandatory_keys movablekeys" "scripting"
         "EVALSHA_RO sha1 numkeys [key ...] ..." "Run a script that may not write by its SHA-1"
-        |_, a| several::eval(a, Script::Hash(word(a, 1)), true);
+        |_, a| several::eval(a, Script::Hash(word(a, 1)), true) => Run::Script;
     "fcall" -3 Data [2 0 0 Update] "noscript stale skip_monitor no_mandatory_keys movablekeys" "scripting"
         "FCALL function numkeys ..." "Return an error: there are no functions"
         |_, _| Err(NO_FUNCTIONS);
@@ -231,7 +248,7 @@ pub static TABLE: [Spec; COMMANDS] = numbered(specs! {
         |_, _| Ok(Command::Reset);
     "select" 2 Connection [] "loading stale fast" "connection"
         "SELECT 0|1|2|strong|quorum|eventual" "Choose the database, and with it the consistency level"
-        |_, a| connection::select(a);
+        |_, a| connection::select(a) => Inside(run::databases::select);
     "readonly" 1 Connection [] "loading stale fast" "connection"
         "READONLY" "Let this node's copy answer strong reads on this connection"
         |_, _| Ok(Command::ReadOnly { on: true });
@@ -243,10 +260,10 @@ pub static TABLE: [Spec; COMMANDS] = numbered(specs! {
         |_, a| connection::wait(a);
     "ping" -1 Connection [] "fast" "connection"
         "PING [message]" "Return PONG, or the message"
-        |s, a| Ok(Command::Ping { message: at_most_one(s, a)? });
+        |s, a| Ok(Command::Ping { message: at_most_one(s, a)? }) => Inside(run::other::ping);
     "echo" 2 Connection [] "loading stale fast" "connection"
         "ECHO message" "Return the message"
-        |_, a| Ok(Command::Echo { message: word(a, 1) });
+        |_, a| Ok(Command::Echo { message: word(a, 1) }) => Inside(run::other::echo);
     "proto" 2 Connection [] "loading stale fast" "connection"
         "PROTO TEXT|RESP" "Set the protocol instead of detecting it for each request"
         |_, a| connection::proto(a);
@@ -288,7 +305,7 @@ pub static TABLE: [Spec; COMMANDS] = numbered(specs! {
         |_, a| Ok(Command::Command { ask: CommandAsk::Info, names: a.from(2) });
     "time" 1 Server [] "loading stale fast" ""
         "TIME" "Return the Unix time in seconds and microseconds by this node's clock"
-        |_, _| Ok(Command::Time);
+        |_, _| Ok(Command::Time) => Inside(run::other::time);
     "role" 1 Server [] "noscript loading stale fast" "admin dangerous"
         "ROLE" "Return master: every node accepts writes"
         |_, _| Ok(Command::Fact(Fact::Role));

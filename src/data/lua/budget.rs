@@ -46,11 +46,15 @@ struct Cost {
 }
 
 const NOTHING: Cost = Cost { steps: 0, micros: 0 };
+/// So many times the usual budget is that of long work.
+const LONG: Cost = Cost { steps: 20, micros: 10 };
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Budget {
     pub(super) clock: Option<CpuClock>,
     most: Cost,
+    /// `most` is that of long work.
+    pub(super) is_long: bool,
     memory_max: usize,
     text_max: usize,
     /// Since the turn began.
@@ -63,12 +67,23 @@ impl Budget {
     pub(super) const fn new(limits: &Limits, time_max: Millis) -> Self {
         Self {
             clock: None,
+            is_long: false,
             most: Cost { steps: limits.script_steps_max, micros: time_max.0 * 1000 },
             memory_max: limits.script_memory_max,
             text_max: limits.script_size_max,
             used: NOTHING,
             before: NOTHING,
         }
+    }
+
+    pub(super) const fn set_long(&mut self, is_long: bool) {
+        let Cost { steps, micros } = self.most;
+        self.most = match (self.is_long, is_long) {
+            (false, true) => Cost { steps: steps * LONG.steps, micros: micros * LONG.micros },
+            (true, false) => Cost { steps: steps / LONG.steps, micros: micros / LONG.micros },
+            (false, false) | (true, true) => self.most,
+        };
+        self.is_long = is_long;
     }
 
     pub(super) const fn begin_request(&mut self) {
@@ -84,7 +99,7 @@ impl Budget {
             || self.used.micros > self.most.micros / TURN_SHARE
     }
 
-    const fn exceeded(&self) -> Option<Exceeded> {
+    pub(super) const fn exceeded(&self) -> Option<Exceeded> {
         if self.used.steps - self.before.steps > self.most.steps {
             Some(Exceeded::Steps)
         } else if self.used.micros - self.before.micros > self.most.micros {

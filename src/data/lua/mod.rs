@@ -13,11 +13,11 @@ use std::hash::{Hash, Hasher};
 use crate::{
     acl::{Denial, User},
     command::{
-        batch::{Call, Keyspace, ScriptResult},
+        batch::{Call, ScriptResult},
         script,
     },
 };
-use base::{limits::Limits, rng::Rng, time::Millis};
+use base::{limits::Limits, time::Millis};
 
 mod budget;
 mod commands;
@@ -30,6 +30,8 @@ mod source;
 use budget::Budget;
 pub use budget::CpuClock;
 use commands::Session;
+pub(crate) use commands::shown;
+pub use commands::{Commands, abort, charge};
 
 /// Denials that are kept for ACL LOG in one turn.
 const DENIALS_MAX: usize = 16;
@@ -84,23 +86,49 @@ impl Engine {
         interpreter::with(&mut self.budget, |lua| Ok(lua.compile(text)?.hash))
     }
 
-    /// Runs a script at `wall_ms`.
+    /// The scripts that follow get the large budget of long work, or the usual one again.
+    pub const fn set_long(&mut self, is_long: bool) {
+        self.budget.set_long(is_long);
+    }
+
+    #[must_use]
+    pub const fn is_long(&self) -> bool {
+        self.budget.is_long
+    }
+
+    /// Whether the scripts of this request have used up their steps or their time.
+    #[must_use]
+    pub const fn is_spent(&self) -> bool {
+        self.budget.exceeded().is_some()
+    }
+
+    /// Runs a script as the user whose permissions the call has.
     ///
     /// # Errors
     /// If it fails. The caller must discard what it has written.
-    pub fn run(
+    pub fn run(&mut self, call: &Call<'_>, commands: &mut dyn Commands) -> ScriptResult {
+        let mut last = self.user.take();
+        let user = user_of(call.user, &mut last)
+            .map_err(|error| reply::error(error.to_owned(), call.style));
+        let result = user.and_then(|user| self.run_on(call, user, commands));
+        self.user = last;
+        result
+    }
+
+    /// The same as this user, or as one who may do everything.
+    ///
+    /// # Errors
+    /// As above.
+    pub fn run_on(
         &mut self,
         call: &Call<'_>,
-        keyspace: &mut dyn Keyspace,
-        (wall_ms, rng): (u64, &mut Rng),
+        user: Option<&User>,
+        commands: &mut dyn Commands,
     ) -> ScriptResult {
-        let Self { budget, user, denials } = self;
-        let result = interpreter::with(budget, |lua| {
+        let result = interpreter::with(&mut self.budget, |lua| {
             let compiled = lua.compile(call.text)?;
             let call = compiled.flags.applied_to(*call)?;
-            let user = user_of(call.user, user)?;
-            let mut session = Session::new(&call, keyspace, (user, denials), (wall_ms, rng));
-            lua.run(&compiled, &call, &mut session)
+            lua.run(&compiled, &call, &mut Session::new(&call, commands, user, &mut self.denials))
         });
         result.map_err(|error| reply::error(error, call.style))
     }

@@ -3,28 +3,8 @@
 //! The few records that are newer than the flush move to a new arena. The old one, and tables in
 //! which every record is dead, are only set aside, and freed later.
 
-use std::hash::{Hash, Hasher};
-
-use super::{Counts, Database, Store, digest_item, table::Table};
+use super::{Counts, Database, Store, digest_item};
 use base::record::{Db, Version};
-
-/// Allocations freed at a time, at least: a fraction of a millisecond of work.
-const FREED_MIN: usize = 32;
-/// The same as a fraction of all that wait, so that a client that fills and flushes without end
-/// can't be faster.
-const FREED_PART: usize = 256;
-
-/// The memory of dead records, to be freed.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Garbage {
-    tables: Vec<Table>,
-    records: Vec<Vec<u8>>,
-}
-
-/// It is no part of the state.
-impl Hash for Garbage {
-    fn hash<H: Hasher>(&self, _: &mut H) {}
-}
 
 impl Store {
     /// Removes all records of `db` up to `version`, for good. Returns false if that was done
@@ -35,11 +15,11 @@ impl Store {
         }
         let Database { slots, arena, counts, flushed, .. } = &mut self.databases[db.index()];
         (*flushed, *counts) = (version, Counts::default());
-        let mut old = std::mem::take(arena);
+        let (mut old, mut dead) = (std::mem::take(arena), Vec::new());
         for index in slots.iter_mut().filter(|index| index.table.len() > 0) {
             index.digest = 0;
             if index.newest <= version {
-                self.garbage.tables.push(index.table.take());
+                dead.push(index.table.take());
             }
             for bucket in 0..index.table.buckets() {
                 let Some(handle) = index.table.get(bucket) else { continue };
@@ -53,57 +33,18 @@ impl Store {
                 index.table.set(bucket, arena.adopt(&mut old, handle));
             }
         }
-        self.garbage.records.extend(old.into_allocations());
+        self.garbage.add(dead, old);
         true
     }
 
     /// Whether dead records wait to be freed.
     pub const fn has_garbage(&self) -> bool {
-        !self.garbage.tables.is_empty() || !self.garbage.records.is_empty()
+        !self.garbage.is_empty() || self.strong.has_garbage()
     }
 
     /// Frees some dead records.
     pub fn free_garbage(&mut self) {
-        free_some(&mut self.garbage.tables);
-        free_some(&mut self.garbage.records);
-    }
-}
-
-fn free_some<T>(dead: &mut Vec<T>) {
-    dead.truncate(dead.len().saturating_sub(FREED_MIN.max(dead.len() / FREED_PART)));
-    if dead.is_empty() {
-        *dead = Vec::new();
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use base::record::{NodeId, Record};
-
-    #[test]
-    fn what_is_newer_than_a_flush_stays_and_the_rest_is_given_back_bit_by_bit() {
-        let (db, mut store) = (Db::EVENTUAL, Store::new(64, 1, 2));
-        let version = |hlc| Version::at(hlc, NodeId(0), 1);
-        let put = |store: &mut Store, key: u64, hlc| {
-            let key = format!("k{key}");
-            let (version, value) = (version(hlc), Some(&b"v"[..]));
-            store.merge(&Record { db, key: key.as_bytes(), version, expires_at_ms: None, value })
-        };
-        assert!((0..10_000).all(|key| put(&mut store, key, 10 + key)));
-        assert!((0..5).all(|key| put(&mut store, key, 50_000)));
-        assert!(store.flush(db, version(20_000)) && !store.flush(db, version(20_000)));
-        assert_eq!((store.live(db), store.has_garbage()), (5, true));
-        store.check();
-        assert!(!put(&mut store, 7, 20_000) && put(&mut store, 7, 20_001));
-        let before = store.garbage.tables.len();
-        assert!(before >= 59, "five slots keep something: {before}");
-        store.free_garbage();
-        assert_eq!(before - store.garbage.tables.len(), FREED_MIN);
-        while store.has_garbage() {
-            store.free_garbage();
-        }
-        assert_eq!((store.live(db), store.garbage.records.len()), (6, 0));
-        store.check();
+        self.garbage.free_some();
+        self.strong.free_garbage();
     }
 }

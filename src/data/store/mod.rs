@@ -14,7 +14,7 @@ use std::hash::{Hash, Hasher};
 
 use prefetch_index::prefetch_index;
 use smallvec::SmallVec;
-use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed, xxh3_128_with_seed};
+use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
 
 use base::{
     buffer::Shared,
@@ -23,41 +23,31 @@ use base::{
 };
 
 mod arena;
+mod cursor;
 mod flush;
+mod garbage;
+mod key;
 mod page;
+pub mod strong;
 mod sweep;
 mod table;
 
 use arena::{Arena, Handle};
-use flush::Garbage;
-pub use page::PageCursor;
+pub use cursor::{PageCursor, ScanCursor};
+use garbage::Garbage;
+pub use key::{Key, PREFETCH_MAX};
+use strong::StrongDb;
 pub use sweep::{Found, Search};
 use table::Table;
-
-/// Keys that are prefetched together: about as many loads as a core has under way.
-pub const PREFETCH_MAX: usize = 32;
 
 /// Bytes that a record uses besides its encoding: its share of a hash table, which is between three eighths
 /// and three quarters full, and what is left of its cell.
 pub const RECORD_COST: usize = 20;
 
-/// A key, with what a store needs to find it.
-#[derive(Clone, Copy, Debug)]
-pub struct Key<'a> {
-    pub bytes: &'a [u8],
-    pub slot: Slot,
-    hash: u64,
-}
-
-impl<'a> Key<'a> {
-    #[inline]
-    fn new(bytes: &'a [u8], slots: u32, seed: u64) -> Self {
-        Self { bytes, slot: Slot::of(bytes, slots), hash: xxh3_64_with_seed(bytes, seed) }
-    }
-}
-
 #[derive(Clone, Debug, Hash)]
 pub struct Store {
+    /// The strong databases of the Raft engine.
+    pub strong: strong::Tables,
     databases: [Database; Db::STORED_COUNT],
     slots: u32,
     /// Flushed records that are not freed yet.
@@ -168,9 +158,7 @@ impl Database {
     fn free(&mut self, handle: Handle, table_seed: u64) {
         self.arena.remove(handle, |key, from, to| {
             let key = Key::new(key, self.slots.len() as u32, table_seed);
-            let table = &mut self.slots[key.slot.index()].table;
-            let found = table.candidates(key.hash).find(|(_, handle)| *handle == from);
-            table.set(found.expect("each record is in its table").0, to);
+            key.relocate(&mut self.slots, |index| &mut index.table, from, to);
         });
     }
 
@@ -195,7 +183,8 @@ impl Store {
             flushed: Version::NONE,
         };
         let databases = std::array::from_fn(|_| database());
-        Self { databases, slots, garbage: Garbage::default(), table_seed, digest_seed }
+        let strong = strong::Tables::new(slots, table_seed);
+        Self { strong, databases, slots, garbage: Garbage::default(), table_seed, digest_seed }
     }
 
     pub const fn slots(&self) -> u32 {
@@ -269,12 +258,14 @@ impl Store {
 
     /// Keys that hold a value.
     pub const fn live(&self, db: Db) -> u64 {
-        self.database(db).counts.live
+        self.database(db).counts.live + self.of_strong(db).0
     }
 
     /// Keys with a value that expires, or has.
-    pub const fn expiring(&self, db: Db) -> u64 {
-        self.database(db).counts.expiring
+    pub fn expiring(&self, db: Db) -> u64 {
+        let strong =
+            StrongDb::all().filter(|_| db == Db::STRONG).map(|db| self.strong.counts(db).expiring);
+        self.database(db).counts.expiring + strong.sum::<u64>()
     }
 
     /// When these expire on average, in Unix milliseconds; 0 if there are none.
@@ -296,12 +287,13 @@ impl Store {
 
     /// Bytes of all records, tombstones included, without the overhead of tables and allocator.
     pub const fn bytes(&self, db: Db) -> u64 {
-        self.database(db).counts.bytes
+        self.database(db).counts.bytes + self.of_strong(db).1
     }
 
     /// Bytes of memory for the values and for the tombstones of all databases of clients.
     pub fn memory(&self) -> (u64, u64) {
-        Db::ALL.into_iter().fold((0, 0), |(values, dead), db| {
+        let (keys, bytes) = self.strong.keys_and_bytes();
+        Db::ALL.into_iter().fold((bytes + keys * RECORD_COST as u64, 0), |(values, dead), db| {
             let Counts { live, tombstones, bytes, dead_bytes, .. } = self.database(db).counts;
             let cost = RECORD_COST as u64;
             (values + bytes - dead_bytes + live * cost, dead + dead_bytes + tombstones * cost)
@@ -461,6 +453,7 @@ impl Store {
     /// # Panics
     /// If one is broken.
     pub fn check(&self) {
+        self.strong.check();
         for db in Db::STORED {
             let database = self.database(db);
             let mut counts = Counts::default();
@@ -479,6 +472,11 @@ impl Store {
             assert_eq!(database.arena.len() as u64, counts.live + counts.tombstones, "none leaks");
             assert_eq!(database.counts, counts, "counts of database {}", db.number());
         }
+    }
+
+    /// The keys and bytes of all strong databases count as those of database 0.
+    const fn of_strong(&self, db: Db) -> (u64, u64) {
+        if db.number() == Db::STRONG.number() { self.strong.keys_and_bytes() } else { (0, 0) }
     }
 
     const fn database(&self, db: Db) -> &Database {

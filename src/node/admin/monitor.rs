@@ -4,7 +4,6 @@
 use crate::{LinkId, Node, links::End};
 use base::{
     proto::{Args, Style},
-    record::Db,
     time::Now,
 };
 use data::command::Spec;
@@ -51,7 +50,7 @@ impl Feed {
     pub(crate) fn note(
         &mut self,
         now: Now,
-        (db, address): (Db, &str),
+        (db, address): (u8, &str),
         called: &'static Spec,
         args: Args<'_>,
     ) {
@@ -59,7 +58,7 @@ impl Feed {
             return;
         }
         let (seconds, micros) = (now.wall_ms / 1000, now.wall_ms % 1000 * 1000);
-        let head = format!("+{seconds}.{micros:06} [{} {address}]", db.number());
+        let head = format!("+{seconds}.{micros:06} [{} {address}]", db);
         self.lines.extend(head.as_bytes());
         let secret = called.secret_from(args);
         for (index, word) in args.iter().take(WORDS_MAX).enumerate() {

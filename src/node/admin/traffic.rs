@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 use crate::{LinkId, Node, admin::lines::line, links::End};
 use base::time::{Instant, Millis};
 use data::command::op::{Absence, Answer};
+use data::tx::Lookups;
 
 /// The time over which a rate is measured.
 const WINDOW: Millis = Millis(1500);
@@ -41,6 +42,11 @@ impl Traffic {
 
     pub(crate) const fn on_peer_received(&mut self, bytes: usize) {
         self.peers_received += bytes as u64;
+    }
+
+    pub(crate) const fn on_lookups(&mut self, lookups: Lookups) {
+        self.hits += lookups.hits as u64;
+        self.misses += lookups.misses as u64;
     }
 
     pub(crate) const fn on_looked_up(&mut self, found: bool) {

@@ -25,6 +25,7 @@ use data::{
     },
 };
 use log::Batch;
+use std::sync::Arc;
 
 /// What a recognized script may do to its key.
 const OF_KNOWN_SCRIPTS: [&str; 5] = ["del", "get", "incrby", "pexpire", "set"];
@@ -76,6 +77,23 @@ impl Executor<'_> {
             self.store_script(&hash);
         }
         Ok(prepared)
+    }
+
+    /// Keeps the script of a request for the strong databases. Returns it if the request has only its hash.
+    pub(super) fn resolve(&mut self, eval: Eval<'_>) -> Result<Option<(Hash, Arc<[u8]>)>, String> {
+        let hash = match eval.script {
+            Script::Hash(digits) => script::hash_of_hex(digits).ok_or(script::NO_SCRIPT)?,
+            Script::Text(text) => self.learn(text, false)?,
+        };
+        let cached =
+            self.scripts.get(&hash).map(|cached| (Arc::clone(&cached.text), cached.is_stored));
+        if matches!(cached, Some((_, false))) {
+            self.store_script(&hash);
+        }
+        match eval.script {
+            Script::Hash(_) => Ok(Some((hash, cached.ok_or(script::NO_SCRIPT)?.0))),
+            Script::Text(_) => Ok(None),
+        }
     }
 
     /// Runs a script that has no keys, or whose keys this node leads alone.

@@ -281,7 +281,7 @@ impl Executor<'_> {
             let origin = ReplyTo::Part { fan_out, index: index as u32 };
             match part {
                 Part::Step(Step::Op(op)) => {
-                    expected += self.submit(place, origin, self.replica.store.key(op.key), op)
+                    expected += self.submit_op(place, origin, self.replica.store.key(op.key), op)
                 }
                 Part::SetAll(_) | Part::Step(_) => {
                     let slots = slots_of(part.keys(), self.replica.store.slots());

@@ -32,6 +32,7 @@ use crate::{
         removal::Removal,
     },
 };
+use crate::{conn::Submission, strong::Engine};
 use base::{
     buffer::Shared,
     members::Members,
@@ -54,6 +55,7 @@ pub(super) struct Executor<'a> {
     pub(super) now: Now,
     pub(super) link: LinkId,
     pub(super) paxos: &'a mut Paxos,
+    pub(super) strong: Option<&'a mut Engine>,
     pub(super) quorum: &'a mut Quorum,
     pub(super) fan_outs: &'a mut FanOuts,
     pub(super) renames: &'a mut Renames,
@@ -152,7 +154,11 @@ impl Host for Executor<'_> {
         });
     }
 
-    #[inline]
+    #[inline(always)]
+    fn submit(&mut self, request: Submission<'_>) -> Result<(), String> {
+        self.submit_strong(request)
+    }
+
     fn refusal(&self) -> Option<String> {
         self.accounts.admission.refuses().then(|| NO_USERS.to_owned())
     }
@@ -201,7 +207,7 @@ impl Host for Executor<'_> {
     }
 
     #[inline]
-    fn begin(&mut self, called: &'static Spec, args: Args<'_>, db: Db) {
+    fn begin(&mut self, called: &'static Spec, args: Args<'_>, db: u8) {
         if self.observer.feed.is_on() {
             self.show_monitors(called, args, db);
         }
@@ -325,7 +331,7 @@ impl Executor<'_> {
     }
 
     #[cold]
-    fn show_monitors(&mut self, called: &'static Spec, args: Args<'_>, db: Db) {
+    fn show_monitors(&mut self, called: &'static Spec, args: Args<'_>, db: u8) {
         if called.name == "reset" {
             self.observer.feed.forget(self.link);
         }

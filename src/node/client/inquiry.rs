@@ -135,6 +135,9 @@ impl Node {
     pub(crate) fn forget_inquiries(&mut self, link: LinkId) {
         self.strangers.for_pages.retain(|open| *open != link);
         self.waits.forget(link);
+        self.strong
+            .iter_mut()
+            .for_each(|strong| strong.forget(link, &mut self.replica.store.strong));
         self.scripts.forget(link);
         self.locates.forget(link);
         self.background.forget(link);

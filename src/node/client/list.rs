@@ -36,6 +36,7 @@ impl Node {
             }
             self.buffered = self.buffered + met.buffered() - connection.buffered();
             met.set_login(connection.login().clone());
+            self.strong.iter().for_each(|strong| met.use_engine(strong.all_are_strong));
             (*connection, *fresh) = (met, false);
             self.links.mark_dirty(link);
             self.watch(now, link);
@@ -135,7 +136,7 @@ pub(crate) fn line(
     let (age, idle) = (seconds(*since), seconds(*heard));
     let name = String::from_utf8_lossy(connection.name());
     let [library, version] = connection.library().each_ref().map(|t| String::from_utf8_lossy(t));
-    let (db, resp) = (connection.db().number(), connection.resp());
+    let (db, resp) = (connection.db_number(), connection.resp());
     let (queued, queue) = connection.queued();
     let user = match connection.login().name() {
         b"" => "(none)".into(),

@@ -33,6 +33,7 @@ pub(crate) mod scripts;
 pub(crate) mod sleep;
 pub(crate) mod state;
 pub(crate) mod strangers;
+mod strong;
 pub(crate) mod wait;
 
 /// An event on a client's connection.
@@ -67,6 +68,10 @@ impl Input<'_> {
 impl Node {
     /// These bytes are about to come. Has the processor load what the first request of each will need.
     pub fn prefetch_inputs<'b>(&self, inputs: impl Iterator<Item = (LinkId, &'b [u8])>) {
+        if self.strong.is_some() {
+            // It loads the keys of a turn itself.
+            return;
+        }
         let keys = inputs.filter_map(|(link, bytes)| match self.links.end(link)? {
             End::Client { connection, .. } => connection.first_key(bytes),
             End::Peer(_) => None,
@@ -100,6 +105,7 @@ impl Node {
             now,
             link,
             paxos: &mut self.paxos,
+            strong: self.strong.as_deref_mut(),
             quorum: &mut self.quorum,
             fan_outs: &mut self.fan_outs,
             renames: &mut self.renames,

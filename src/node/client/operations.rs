@@ -164,7 +164,7 @@ impl Executor<'_> {
             return size.unwrap_or(0);
         }
         self.asked.on_lookup(self.now.mono, place.ticket, place.db, op.absence());
-        self.submit(place, ReplyTo::Client { link: self.link, ticket: place.ticket }, key, op)
+        self.submit_op(place, ReplyTo::Client { link: self.link, ticket: place.ticket }, key, op)
     }
 
     /// The same operation on several keys, with one joined answer.
@@ -198,7 +198,7 @@ impl Executor<'_> {
             let mut expected = 0;
             for (index, op) in ops.enumerate() {
                 let origin = ReplyTo::Part { fan_out, index: index as u32 };
-                expected += self.submit(place, origin, self.replica.store.key(op.key), &op);
+                expected += self.submit_op(place, origin, self.replica.store.key(op.key), &op);
             }
             return Done::Later(expected);
         }
@@ -320,7 +320,7 @@ impl Executor<'_> {
     }
 
     /// Returns the expected size of the answer.
-    pub(super) fn submit(
+    pub(super) fn submit_op(
         &mut self,
         place: Place,
         origin: ReplyTo,

@@ -140,7 +140,8 @@ impl Node {
 
     /// Limits scripts by time too. Without a clock only their steps and memory are, and a run can be
     /// repeated exactly.
-    pub const fn set_cpu_clock(&mut self, clock: CpuClock) {
+    pub fn set_cpu_clock(&mut self, clock: CpuClock) {
+        self.strong.iter_mut().for_each(|strong| strong.lua.set_clock(clock));
         self.paxos.lua().set_clock(clock);
     }
 
@@ -156,7 +157,8 @@ impl Node {
     }
 
     pub(crate) fn end_turn_of_scripts(&mut self, now: Now) {
-        for denial in self.paxos.lua().end_turn() {
+        let of_strong = self.strong.iter_mut().flat_map(|strong| strong.lua.end_turn());
+        for denial in self.paxos.lua().end_turn().into_iter().chain(of_strong) {
             // The client may be one of another node.
             let most = self.observer.settings.acl_log_len;
             self.observer.acl_log.note(now.wall_ms, denial, String::new(), most);

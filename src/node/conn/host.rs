@@ -1,6 +1,7 @@
 //! What a connection needs of its owner.
 
 use super::{Connection, Done, Note, Request, Run, Ticket, Wait};
+use base::proto::Stored;
 use base::{
     buffer::Shared,
     proto::{
@@ -15,6 +16,40 @@ use data::{
     command::{Spec, op::Op},
     store::Key,
 };
+use data::{
+    command::script,
+    store::strong::StrongDb,
+    tx::{self, Context},
+};
+use std::sync::Arc;
+
+/// A request, as the connection hands it over.
+#[derive(Clone, Copy, Debug)]
+pub struct Submission<'a> {
+    pub called: &'static Spec,
+    pub args: Args<'a>,
+    /// With EXEC.
+    pub transaction: Option<(&'a Stored, &'a [tx::Watched])>,
+    pub scripts: &'a [(script::Hash, Arc<[u8]>)],
+    pub context: &'a Context,
+    /// READONLY: this node's copy may answer a read.
+    pub readonly: bool,
+    /// Requests in a row may share one.
+    pub ticket: Ticket,
+    pub after: After,
+}
+
+/// What the node does with the reply of a request that is a batch of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum After {
+    /// It flushes databases 1 and 2.
+    FlushAll,
+    Nothing,
+    /// The connection is in this database, if the transaction was carried out.
+    Select(StrongDb),
+    /// The connection remembers what the reply says of the keys.
+    Watch,
+}
 
 /// The owner of a connection, which carries out requests.
 pub trait Host {
@@ -37,6 +72,14 @@ pub trait Host {
         _reply: (&mut ReplyWriter<'_>, &mut Option<Shared>),
     ) -> Option<Wait> {
         unreachable!("no operation of this host is direct")
+    }
+
+    /// Queues a request for the strong databases of [`super::Connection::use_engine`]. Its reply is deferred.
+    ///
+    /// # Errors
+    /// If it is refused at once.
+    fn submit(&mut self, _request: Submission<'_>) -> Result<(), String> {
+        unreachable!("this host has no such databases")
     }
 
     /// Such operations were answered. If they wait, [`Host::note`] follows.
@@ -117,7 +160,7 @@ pub trait Host {
     fn deny(&mut self, _client: &Connection, _denial: Denial) {}
 
     /// A request is about to be answered, by the host or by the connection itself.
-    fn begin(&mut self, _called: &'static Spec, _args: Args<'_>, _db: Db) {}
+    fn begin(&mut self, _called: &'static Spec, _args: Args<'_>, _db: u8) {}
 
     /// Whether anybody reads what [`Host::begin`] reports.
     fn is_watched(&self) -> bool {

@@ -21,7 +21,7 @@ pub use direct::Run;
 use dropping::{Dropped, Dropping};
 use gate::Gate;
 pub use gate::Wait;
-pub use host::Host;
+pub use host::{After, Host, Submission};
 use memchr::memchr;
 use multi::Multi;
 pub use multi::{Transaction, Watched};
@@ -39,12 +39,14 @@ use base::{
     },
     record::Db,
 };
+use chosen::Chosen;
 use data::{
     acl::{Login, User},
     command::{Command, CommandError, Spec},
     store::Key,
 };
 
+mod chosen;
 mod direct;
 mod dropping;
 mod gate;
@@ -58,6 +60,7 @@ mod own;
 mod pipeline;
 mod replies;
 mod spliced;
+mod strong;
 mod view;
 
 /// A command that the connection can't answer by itself.
@@ -106,6 +109,8 @@ pub struct Connection {
     /// It came to the port for HTTP.
     only_pages: bool,
     db: Db,
+    /// With the Raft engine: which strong database, and the keys that are watched there.
+    strong: Option<Box<Chosen>>,
     /// Set by READONLY and READWRITE.
     readonly: bool,
     /// Set by HELLO: replies to clients are in RESP3.
@@ -159,6 +164,7 @@ impl Connection {
             login: Login::Default,
             only_pages: false,
             db: Db::STRONG,
+            strong: None,
             readonly: false,
             resp3: false,
             id,
@@ -476,6 +482,11 @@ impl Connection {
         limits: &Limits,
         host: &mut impl Host,
     ) -> bool {
+        if let Some(called) = called.filter(|_| self.strong.is_some())
+            && let Some(is_taken) = self.take_strong((called, args), style, limits, host)
+        {
+            return is_taken;
+        }
         if self.multi.is_open() && !command.as_ref().is_ok_and(multi::is_immediate) {
             self.queue(args, *command, style, limits, host);
             return true;
@@ -517,7 +528,7 @@ impl Connection {
             if matches!(command, Ok(Command::Exec)) && host.is_watched() {
                 self.show_queued(host);
             }
-            host.begin(called, args, self.db);
+            host.begin(called, args, self.db_number());
         }
         match command {
             Ok(command) => match host.refusal().filter(|_| !own::is_setup(command)) {
@@ -548,10 +559,7 @@ impl Connection {
     }
 
     fn say_error(&mut self, error: CommandError<'_>, style: Style) {
-        self.replies.say(style, |reply| match style {
-            Style::Plain => reply.error(error.for_people()),
-            Style::Resp | Style::Resp3 => reply.error(error),
-        });
+        self.replies.say(style, |reply| error.write(reply));
     }
 
     const fn pause_until_answered(&mut self) {

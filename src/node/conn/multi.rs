@@ -55,6 +55,8 @@ pub(super) enum NotQueued {
     NotOffered,
     /// It selects another database, but a transaction is in one.
     OtherDb,
+    /// It selects a database that is not strong.
+    OtherLevel,
 }
 
 impl Multi {
@@ -74,14 +76,13 @@ impl Multi {
     pub(super) fn queue(
         &mut self,
         args: Args<'_>,
-        command: Option<&Command<'_>>,
-        db: Db,
+        allowed: Result<(), NotQueued>,
         limits: &Limits,
     ) -> Result<(), NotQueued> {
         let requests = &mut self.transaction.requests;
         let size = requests.size() + args.iter().map(<[u8]>::len).sum::<usize>();
         let fits = requests.len() < limits.queue_max && size <= limits.queue_size_max;
-        let outcome = match command.map_or(Ok(()), |command| may_queue(command, db)) {
+        let outcome = match allowed {
             Ok(()) if fits => {
                 requests.push(args);
                 Ok(())
@@ -183,7 +184,7 @@ pub(super) const fn is_immediate(command: &Command<'_>) -> bool {
 }
 
 /// Whether a command can be part of a transaction: it names its keys, or needs no data.
-fn may_queue(command: &Command<'_>, selected: Db) -> Result<(), NotQueued> {
+pub(super) fn may_queue(command: &Command<'_>, selected: Db) -> Result<(), NotQueued> {
     match command {
         Command::Copy { .. }
         | Command::Del { .. }

@@ -16,9 +16,12 @@ use data::{
     store::Key,
 };
 
-const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";
+pub(super) const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";
 const OTHER_DB: &str = "ERR SELECT of another database is not supported between MULTI and EXEC: a \
     transaction is in one database";
+
+const OTHER_LEVEL: &str = "ERR a transaction can select only strong databases; use 0 or 3 to 15, or start all nodes \
+    with QUORATE_STRONG_DATABASES=all";
 
 /// Which requests are answered, as CLIENT REPLY sets it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -77,6 +80,7 @@ impl Connection {
             | Command::Replicas { .. }
             | Command::Scan { .. }
             | Command::Wait { .. } => true,
+            Command::Info { .. } | Command::Save { .. } => self.strong.is_some(),
             Command::Op { op, .. } => self.readonly && op.is_read(),
             Command::Exists { .. } | Command::Lcs { .. } | Command::MGet { .. } => self.readonly,
             // Which keys are watched is not known before.
@@ -199,6 +203,7 @@ impl Connection {
         self.reply_mode = ReplyMode::On;
         self.replies.set_silent(false);
         self.name = Box::default();
+        self.reset_strong();
         self.multi.clear();
         let style = if style == Style::Plain { style } else { Style::Resp };
         self.replies.say(style, |reply| reply.simple("RESET"));
@@ -242,6 +247,7 @@ impl Connection {
         if let Some(error) = command.err().filter(|error| multi::is_early(error, args.len())) {
             if matches!(error, CommandError::Arity { name: "exec", .. }) {
                 self.multi.clear();
+                self.unwatch_strong();
             }
             self.multi.mark_broken();
             self.say_error(error, style);
@@ -253,7 +259,10 @@ impl Connection {
             self.multi.mark_broken();
             return host.refuse(Some(called), self.replies.last().failed);
         }
-        let queued = self.multi.queue(args, command.ok().as_ref(), self.db, limits);
+        let allowed = self.may_queue_strong(args).unwrap_or_else(|| {
+            command.map_or(Ok(()), |command| multi::may_queue(&command, self.db))
+        });
+        let queued = self.multi.queue(args, allowed, limits);
         self.replies.say(style, |reply| match queued {
             Ok(()) => reply.simple("QUEUED"),
             Err(NotQueued::Forbidden) => {
@@ -271,6 +280,7 @@ impl Connection {
                 reply.error(format_args!("ERR {name} is not supported between MULTI and EXEC"));
             }
             Err(NotQueued::OtherDb) => reply.error(OTHER_DB),
+            Err(NotQueued::OtherLevel) => reply.error(OTHER_LEVEL),
         });
         if queued.is_err() {
             host.refuse(Spec::of(args).ok(), self.replies.last().failed);
@@ -281,7 +291,7 @@ impl Connection {
     pub(super) fn show_queued(&self, host: &mut impl Host) {
         for args in self.multi.requests().into_iter().flat_map(|requests| requests.iter()) {
             if let Ok(called) = Spec::of(args) {
-                host.begin(called, args, self.db);
+                host.begin(called, args, self.db_number());
             }
         }
     }
@@ -325,11 +335,17 @@ impl Connection {
     /// MULTI, DISCARD and UNWATCH.
     fn begin_or_end(&mut self, command: &Command<'_>) -> Result<(), &'static str> {
         match (command, self.multi.is_open()) {
-            (Command::Discard, true) => self.multi.clear(),
+            (Command::Discard, true) => {
+                self.multi.clear();
+                self.unwatch_strong();
+            }
             (Command::Discard, false) => return Err("ERR DISCARD without MULTI"),
             (Command::Multi, true) => return Err("ERR MULTI calls can not be nested"),
             (Command::Multi, false) => self.multi.open(),
-            _ => self.multi.unwatch(),
+            _ => {
+                self.multi.unwatch();
+                self.unwatch_strong();
+            }
         }
         Ok(())
     }

@@ -31,6 +31,9 @@ impl Connection {
             return 0;
         }
         let requests = resp::pipeline(bytes, PREFETCH_MAX, limits, workspace);
+        if self.is_in_engine() {
+            return self.take_strong_pipeline(requests, limits, host);
+        }
         let mut hashed = SmallVec::<[_; PREFETCH_MAX]>::new();
         if requests.len() > 1 {
             let keys = requests.clone().map(|(args, _)| likely_key(args));
@@ -55,7 +58,7 @@ impl Connection {
             }
             (self.last.1, taken) = (size, taken + size);
             self.maybe_pause(limits);
-            if !self.takes_pipelines() {
+            if !self.takes_pipelines() || self.is_in_engine() {
                 break;
             }
         }
@@ -74,7 +77,7 @@ impl Connection {
     }
 
     /// Any request may change this, and with it how the next one is parsed.
-    fn takes_pipelines(&self) -> bool {
+    pub(super) fn takes_pipelines(&self) -> bool {
         self.parses() && self.speaks_resp()
     }
 }

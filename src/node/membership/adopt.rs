@@ -81,6 +81,7 @@ impl Node {
             .map(|member| format!("{} {} {}", member.id, member.name, member.state()));
         tracing::info!(epoch = map.epoch, stage = ?map.stage, "members: {}", all.collect::<Vec<_>>().join(", "));
         reached(Hook::MapAdopted);
+        self.strong.iter_mut().for_each(|strong| strong.raft.learn_map(&map));
         match map.stage {
             Stage::Joint => reached(Hook::MapJoint),
             Stage::Rescued => reached(Hook::MapRescued),

@@ -27,6 +27,9 @@ impl Node {
     /// Asks the coordinator to propose a map, which it does unless it is busy.
     pub(super) fn suggest(&mut self, now: Now, mut map: Map) {
         self.name_formation(&mut map);
+        if let Some(strong) = &mut self.strong {
+            return strong.suggest(&map);
+        }
         let coordinator = self.paxos.coordinator().filter(|id| self.is_upgraded(*id));
         match coordinator.and_then(|id| self.peers.get_mut(id)) {
             Some(peer) => peer.ask(&Frame::Suggest { map: &map.encode() }),

@@ -67,7 +67,7 @@ impl Node {
             json!({ "text": text, "joint": joint, "percent": percent, "seconds_left": seconds_left })
         });
         let (members, coordinator) =
-            (members.collect::<Value>(), self.paxos.coordinator().map(|id| id.0));
+            (members.collect::<Value>(), self.coordinator().map(|id| id.0));
         format!(
             "{}\n",
             json!({ "epoch": map.epoch, "coordinator": coordinator, "members": members, "change": change })

@@ -100,8 +100,8 @@ impl Node {
         let alive = self.those(|member| member.intent != Intent::Dead);
         if away.count() > 0 {
             Some(Pending::Away(away))
-        } else if !voting.includes(joining) {
-            Some(Pending::Copying(joining.without(voting)))
+        } else if !voting.without(self.marked()).includes(joining) {
+            Some(Pending::Copying(joining.without(voting.without(self.marked()))))
         } else if !self.peers.quorums.is_met(voting) || !Quorums::of(&map.advanced()).is_met(voting)
         {
             Some(Pending::Away(alive.without(voting)))
@@ -137,9 +137,9 @@ impl Node {
                 .flatten()
                 .filter(|_| self.votes())
         } else if map.stage == Stage::Rescued {
-            self.paxos.coordinates().map(|_| map.advanced())
+            self.coordinates().then(|| map.advanced())
         } else if map.is_changing() {
-            self.paxos.coordinates().filter(|_| self.pending().is_none()).map(|_| map.advanced())
+            (self.coordinates() && self.pending().is_none()).then(|| map.advanced())
         } else {
             return false;
         };

@@ -112,6 +112,10 @@ impl Paxos {
         self.members.ids().next().unwrap_or(self.me)
     }
 
+    pub(crate) const fn not_voting(&self) -> Option<NotVoting> {
+        self.disaster.own
+    }
+
     pub(crate) const fn set_not_voting(&mut self, why: NotVoting) {
         self.disaster.own = Some(why);
     }

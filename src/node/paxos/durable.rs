@@ -46,6 +46,7 @@ impl Paxos {
             | Entry::Horizon { .. }
             | Entry::Flush { .. }
             | Entry::Formed { .. }
+            | Entry::Strong(_)
             | Entry::Record(_) => {}
         }
     }

@@ -219,6 +219,7 @@ impl Node {
         // This node's own link may still lead to the peer's earlier incarnation, which never answers.
         let outdated = peer.link().filter(|_| peer.peer_incarnation != hello.incarnation);
         if let Some(older) = older {
+            self.on_inbound_gone(now, hello.from);
             self.drop_link(older);
         }
         if let Some(outdated) = outdated

@@ -41,6 +41,8 @@ pub(crate) enum Hangup {
     NotRestored,
     /// A record or flush is invalid.
     Refused(Refused),
+    /// Why a message about the strong databases is refused.
+    Strong(&'static str),
     /// The frame may not come now, or its content is malformed.
     Unexpected,
 }
@@ -69,6 +71,7 @@ impl fmt::Display for Hangup {
                     "its stream has an old write of database 1, which only a repair pass may bring"
                 )
             }
+            Self::Strong(why) => f.write_str(why),
             Self::Unexpected => write!(f, "a message was malformed or out of place"),
         }
     }
@@ -90,7 +93,7 @@ impl Node {
     /// Bytes on a link to a peer, whichever side dialed it.
     pub(crate) fn read_frames(&mut self, now: Now, link: LinkId, bytes: &[u8]) {
         let Some(open) = self.links.peer_mut(link).filter(|open| !open.closing) else { return };
-        open.heard = now.mono;
+        open.heard = open.heard.max(now.mono);
         self.stats.traffic.on_peer_received(bytes.len());
         let mut held = std::mem::take(&mut open.tail);
         let input = if held.is_empty() {

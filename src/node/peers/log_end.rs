@@ -270,6 +270,7 @@ impl Node {
         self.lost_data = LostData::RepairPasses;
         self.maybe_refilled();
         self.paxos.set_not_voting(why);
+        self.mark_strong(now);
         if self.formation.is_lost() {
             self.begin_recovery(now);
         }

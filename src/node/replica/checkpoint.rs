@@ -185,6 +185,16 @@ impl Checkpoint {
         self.stage == Stage::Wanted
     }
 
+    /// Whether entries are being written.
+    pub(crate) const fn takes_entries(&self) -> bool {
+        matches!(self.stage, Stage::Writing { .. })
+    }
+
+    /// It has got entries that are not of the store.
+    pub(crate) const fn on_entries(&mut self, size: usize) {
+        self.size += size as u64;
+    }
+
     /// Whether there is a part to be written now.
     pub(crate) const fn has_part(&self) -> bool {
         matches!(self.stage, Stage::Beginning | Stage::Writing { .. } | Stage::Logged)

@@ -185,6 +185,13 @@ impl GroupCommit {
         entry.encode(&mut self.bytes);
     }
 
+    /// Lets `write` add such entries, of at most the bytes that it is told. It returns whether they must be synced.
+    pub(crate) fn log_with(&mut self, write: impl FnOnce(usize, &mut Vec<u8>) -> bool) {
+        // With room for the heads of entries.
+        let room = (PAYLOAD_SIZE_MAX / 16 * 15).saturating_sub(self.bytes.len());
+        self.sync |= write(room, &mut self.bytes);
+    }
+
     /// Adds encoded entries that are about no key.
     pub(crate) fn log_entries(&mut self, entries: &[u8]) {
         self.bytes.extend_from_slice(entries);

@@ -1,25 +1,21 @@
 //! SCAN, KEYS and RANDOMKEY, which look through all keys of this node's copy.
 //!
-//! SCAN goes slot by slot. Its cursor has the slot, the place in the slot's table, and the table's
-//! layout. If the layout has changed, the slot begins again, so a key that is there all the time is
-//! returned at least once. Cursors are below 2^53, for some clients keep them as doubles.
-//!
 //! KEYS takes several turns. It returns a key that is there all the time exactly once.
 
 use std::sync::Arc;
 
 use base::{
     buffer::OutBuf,
-    probe::{Mutant, claims::Found, planted},
+    probe::claims::Found,
     proto::{Style, reply::ReplyWriter},
     record::{Db, Record},
     rng::Rng,
-    slot::{SLOTS_MAX, Slot},
+    slot::Slot,
 };
 use data::{
     acl::User,
     command::glob,
-    store::{PageCursor, Store},
+    store::{PageCursor, ScanCursor, Store},
 };
 
 /// Records that one SCAN looks at, whatever COUNT says. They take one or two milliseconds.
@@ -28,12 +24,6 @@ const SCANNED_MAX: u64 = 2048;
 const SEARCHED_PER_TURN: usize = 4096;
 /// Bytes of an answer to KEYS.
 const FOUND_SIZE_MAX: usize = 64 * 1024 * 1024;
-
-/// A SCAN cursor has, from the lowest bit, the place in the table together with a count of its moves,
-/// the size of the table, and the slot.
-const PLACE_BITS: u32 = 32;
-const SIZE_BITS: u32 = 5;
-const _: () = assert!(SLOTS_MAX as u64 <= 1 << (53 - PLACE_BITS - SIZE_BITS));
 
 /// The arguments of a SCAN.
 pub(crate) struct Scan<'a> {
@@ -48,72 +38,27 @@ pub(crate) struct Scan<'a> {
 impl Scan<'_> {
     pub(crate) fn run(&self, store: &Store, db: Db, wall_ms: u64, reply: &mut ReplyWriter<'_>) {
         let most = self.count.min(SCANNED_MAX);
-        let (mut slot, mut page) = self.place(store, db);
         let (mut found, mut seen) = (Vec::new(), 0);
-        let mut next = 0;
-        while slot < store.slots() {
-            let rest = store.page(db, Slot(slot), page, |record| {
-                seen += 1;
-                let fits = self.pattern.is_none_or(|pattern| glob::matches(pattern, record.key));
-                let fits = fits && self.user.is_none_or(|user| user.sees(record.key));
-                if fits && !self.nothing && record.visible(wall_ms).is_some() {
-                    found.push(record.key.to_vec());
-                }
-                seen < most
+        let layout = |slot| store.layout(db, Slot(slot));
+        let ScanCursor(next) =
+            ScanCursor(self.cursor).advance(store.slots(), layout, |slot, page| {
+                let rest = store.page(db, Slot(slot), page, |record| {
+                    seen += 1;
+                    let fits =
+                        self.pattern.is_none_or(|pattern| glob::matches(pattern, record.key));
+                    let fits = fits && self.user.is_none_or(|user| user.sees(record.key));
+                    if fits && !self.nothing && record.visible(wall_ms).is_some() {
+                        found.push(record.key.to_vec());
+                    }
+                    seen < most
+                });
+                (rest, seen < most)
             });
-            if let Some(rest) = rest {
-                next = cursor(slot, rest, store.slots());
-                break;
-            }
-            (slot, page) = (slot + 1, PageCursor::default());
-            if seen >= most && slot < store.slots() {
-                next = cursor(slot, page, store.slots());
-                break;
-            }
-        }
         reply.array(2);
         reply.bulk(next.to_string().as_bytes());
         reply.array(found.len());
         found.iter().for_each(|key| reply.key(key));
     }
-
-    /// The place of the cursor, or the beginning of its slot if the table's layout has changed.
-    fn place(&self, store: &Store, db: Db) -> (u32, PageCursor) {
-        let slot = (self.cursor >> (PLACE_BITS + SIZE_BITS)) as u32;
-        let layout = store.layout(db, Slot(slot));
-        let within = self.cursor & ((1 << (PLACE_BITS + SIZE_BITS)) - 1);
-        let place = within & ((1 << size_bits(layout)) - 1);
-        let moved = within - place != layout_bits(layout);
-        if within == 0 || (moved && !planted(Mutant::ScanSkips)) {
-            return (slot, PageCursor::default());
-        }
-        (slot, PageCursor::from_pair((layout, place)))
-    }
-}
-
-/// The cursor for a place; 0 is both the beginning and the end.
-fn cursor(slot: u32, page: PageCursor, slots: u32) -> u64 {
-    let (layout, place) = page.to_pair();
-    let at = |slot: u32| u64::from(slot) << (PLACE_BITS + SIZE_BITS);
-    match place >> size_bits(layout) {
-        0 if place > 0 => at(slot) | layout_bits(layout) | place,
-        0 => at(slot),
-        // The place is behind the end of the table.
-        _ if slot + 1 < slots => at(slot + 1),
-        _ => 0,
-    }
-}
-
-/// The bits of a cursor for the size and the moves of a table. A larger table moves its records less
-/// often, so fewer bits are enough to count the moves.
-const fn layout_bits(layout: u64) -> u64 {
-    let (size, renames) = (size_bits(layout), layout >> 32);
-    (size as u64) << PLACE_BITS | (renames << size) & u32::MAX as u64
-}
-
-/// How many bits the places of a table with this layout need.
-const fn size_bits(layout: u64) -> u32 {
-    (layout as u32 | 1).ilog2()
 }
 
 /// An iteration over a database, some records at a time.

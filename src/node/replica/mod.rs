@@ -126,7 +126,8 @@ impl Replica {
             | Entry::Cluster { .. }
             | Entry::PeerLog { .. }
             | Entry::Protocol { .. }
-            | Entry::Promise { .. } => 0,
+            | Entry::Promise { .. }
+            | Entry::Strong(_) => 0,
         };
         self.clock.hlc = self.clock.hlc.max(hlc);
     }

@@ -134,6 +134,7 @@ impl Node {
         peer.forget_acks();
         self.on_restarted(from, incarnation);
         if let Some(outdated) = outdated {
+            self.on_inbound_gone(now, from);
             self.drop_link(outdated);
         }
         let (paxos, mut ctx) = self.paxos(now);

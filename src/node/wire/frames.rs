@@ -313,6 +313,8 @@ frames! {
         55 Stopping
         /// The version of the last flush that the sender knows.
         44 Flushed { db: db, version: version }
+        /// A message about the strong databases, or a part of a long one.
+        74 Strong { is_last: flag, part: rest }
     }
 }
 

@@ -34,6 +34,13 @@ pub struct Call<'a, W = Words<'a>> {
 pub struct Words<'a>(&'a [u8]);
 
 impl<'a> Words<'a> {
+    /// Encodes arguments into an empty buffer.
+    pub fn of(args: Args<'_>, out: &'a mut Vec<u8>) -> Self {
+        out.reserve(args.iter().map(|word| 4 + word.len()).sum());
+        args.iter().for_each(|word| push_sized(out, word));
+        Self(out)
+    }
+
     pub fn iter(mut self) -> impl Iterator<Item = &'a [u8]> {
         std::iter::from_fn(move || next_sized(&mut self.0))
     }

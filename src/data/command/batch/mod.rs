@@ -6,12 +6,14 @@
 mod apply;
 mod call;
 mod codec;
+mod declared;
 
 pub use apply::{
     Applied, BATCH_RECORDS_MAX, Interpreter, Keyspace, LastVersions, ScriptResult, Written,
 };
 pub use call::{Call, EncodedCall, Words};
 pub use codec::{BATCH_SIZE_MAX, Batch, Builder, How, Step, Work, push_pair, watched};
+pub use declared::Declared;
 
 #[cfg(test)]
 mod tests;

@@ -26,7 +26,7 @@ const EMBEDDED_SIZE_MAX: usize = 44;
 const SHARED_NUMBERS: i64 = 10_000;
 
 impl Refusal {
-    const fn text(self) -> &'static str {
+    pub(in crate::command) const fn text(self) -> &'static str {
         match self {
             Self::ExpireTime => "ERR invalid expire time in 'getex' command",
             Self::Frequency => NO_FREQUENCY,
@@ -66,7 +66,9 @@ impl<'a> Op<'a> {
                 let digits = held.map(|held| format!("{:016x}", xxh3_64(held.value)));
                 (Effect::None, bulk(digits))
             }
-            Action::Encoding => (Effect::None, encoding(held)),
+            Action::Encoding => {
+                (Effect::None, bulk(held.map(|held| encoding_of(held.value).to_owned())))
+            }
             Action::Exists => (Effect::None, flag(held.is_some())),
             Action::Expire { expiry, when } => expiry::expire(held, expiry, when, wall_ms),
             Action::Extend { value, by, add, ends, keeps } => {
@@ -82,7 +84,10 @@ impl<'a> Op<'a> {
             Action::IncrementHeld { by } => number::increment(held, by),
             Action::IncrementFloat { by } => number::increment_float(held, by),
             Action::Persist => expiry::persist(held),
-            Action::RefCount => (Effect::None, references(held)),
+            Action::RefCount => (
+                Effect::None,
+                held.map_or(Answer::Nil, |held| Answer::Integer(references_to(held.value))),
+            ),
             Action::Refused(_) if held.is_none() => (Effect::None, Answer::Nil),
             Action::Refused(why) => (Effect::None, Answer::error(why.text())),
             Action::Set { value, condition, reply, expiry } => {
@@ -133,20 +138,16 @@ fn bulk<'h>(text: Option<String>) -> Answer<'h> {
 }
 
 /// Redis reports the largest number for the objects that it shares.
-fn references<'h>(held: Option<Held<'_>>) -> Answer<'h> {
-    held.map_or(Answer::Nil, |held| match integer(held.value) {
-        Some(0..SHARED_NUMBERS) => Answer::Integer(i64::from(i32::MAX)),
-        Some(_) | None => Answer::Integer(1),
-    })
+pub(in crate::command) fn references_to(value: &[u8]) -> i64 {
+    if matches!(integer(value), Some(0..SHARED_NUMBERS)) { i64::from(i32::MAX) } else { 1 }
 }
 
-fn encoding<'h>(held: Option<Held<'_>>) -> Answer<'h> {
-    let name = |held: Held<'_>| match held.value {
-        value if integer(value).is_some() => "int",
-        value if value.len() <= EMBEDDED_SIZE_MAX => "embstr",
+pub(in crate::command) fn encoding_of(value: &[u8]) -> &'static str {
+    match value {
+        _ if integer(value).is_some() => "int",
+        _ if value.len() <= EMBEDDED_SIZE_MAX => "embstr",
         _ => "raw",
-    };
-    held.map_or(Answer::Nil, |held| Answer::Bulk(Cow::Borrowed(name(held).as_bytes())))
+    }
 }
 
 fn append<'a, 'h>(held: Option<Held<'_>>, value: &'a [u8]) -> (Effect<'a>, Answer<'h>) {

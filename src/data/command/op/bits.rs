@@ -62,15 +62,18 @@ pub(super) fn count<'h>(
     range: Option<(i64, i64)>,
     unit: Unit,
 ) -> Answer<'h> {
-    let value = held.map_or(&[][..], |held| held.value);
+    Answer::Integer(count_bits(held.map_or(&[], |held| held.value), range, unit))
+}
+
+pub(in crate::command) fn count_bits(value: &[u8], range: Option<(i64, i64)>, unit: Unit) -> i64 {
     let places = value.len() * if unit == Unit::Bit { 8 } else { 1 };
     let span = match range {
         Some((start, end)) => span(start, end, places),
         None => places.checked_sub(1).map(|last| (0, last)),
     };
-    let Some((first, last)) = span else { return Answer::Integer(0) };
+    let Some((first, last)) = span else { return 0 };
     let ones = |bytes: &[u8]| bytes.iter().map(|byte| i64::from(byte.count_ones())).sum::<i64>();
-    let sum = match unit {
+    match unit {
         Unit::Byte => value.get(first..=last).map_or(0, ones),
         Unit::Bit => {
             // Whole bytes in the middle, single bits at the ends.
@@ -86,20 +89,19 @@ pub(super) fn count<'h>(
                 (first..=last).map(|at| i64::from(bit(value, at as u64))).sum()
             }
         }
-    };
-    Answer::Integer(sum)
+    }
 }
 
 fn bit(value: &[u8], offset: u64) -> bool {
     value.get((offset / 8) as usize).is_some_and(|byte| byte & mask(offset) != 0)
 }
 
-const fn mask(offset: u64) -> u8 {
+pub(in crate::command) const fn mask(offset: u64) -> u8 {
     0x80 >> (offset % 8)
 }
 
 /// The first and the last position of a range, in a value with `places` positions. `None` if it is empty.
-fn span(start: i64, end: i64, places: usize) -> Option<(usize, usize)> {
+pub(in crate::command) fn span(start: i64, end: i64, places: usize) -> Option<(usize, usize)> {
     let places = places as i64;
     if start < 0 && end < 0 && start > end {
         return None;

@@ -11,7 +11,7 @@ use super::{
 
 /// The new expiry of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum End {
+pub(in crate::command) enum End {
     /// In the past: the key is deleted.
     Over,
     /// In the future, or never.
@@ -21,7 +21,7 @@ pub(super) enum End {
 impl Expiry {
     /// The new expiry if the operation is carried out at `wall_ms`.
     #[inline]
-    pub(super) fn end(self, held: Option<Held<'_>>, wall_ms: u64) -> End {
+    pub(in crate::command) fn end(self, held: Option<Held<'_>>, wall_ms: u64) -> End {
         let at = match self {
             Self::At(at) => at,
             Self::In(span) => i64::try_from(wall_ms).unwrap_or(i64::MAX).saturating_add(span),
@@ -47,7 +47,7 @@ impl Expiry {
 
 impl When {
     /// Whether `after` may replace the expiry `before`. A time in the past counts as 0.
-    fn is_met(self, before: Option<u64>, after: End) -> bool {
+    pub(in crate::command) fn is_met(self, before: Option<u64>, after: End) -> bool {
         let after = match after {
             End::Over => 0,
             End::Open(after) => after.unwrap_or(u64::MAX),
@@ -118,12 +118,20 @@ pub(super) fn persist<'a, 'h>(held: Option<Held<'_>>) -> (Effect<'a>, Answer<'h>
 }
 
 pub(super) fn ttl<'h>(held: Option<Held<'_>>, form: TimeForm, wall_ms: u64) -> Answer<'h> {
-    let Some(held) = held else { return Answer::Integer(-2) };
-    let Some(end) = held.expires_at_ms else { return Answer::Integer(-1) };
+    Answer::Integer(time_to_live(held, form, wall_ms))
+}
+
+pub(in crate::command) fn time_to_live(
+    held: Option<Held<'_>>,
+    form: TimeForm,
+    wall_ms: u64,
+) -> i64 {
+    let Some(held) = held else { return -2 };
+    let Some(end) = held.expires_at_ms else { return -1 };
     let time = if form.absolute { end } else { end.saturating_sub(wall_ms) };
     // Seconds are rounded to the nearest, as in Redis.
     let time = if form.millis { time } else { time.saturating_add(500) / 1000 };
-    Answer::Integer(i64::try_from(time).unwrap_or(i64::MAX))
+    i64::try_from(time).unwrap_or(i64::MAX)
 }
 
 /// The same value with another expiry. It is copied, since the store that holds it is written next.

@@ -30,6 +30,12 @@ pub use codec::OP_SIZE_MAX;
 pub use held::{Effect, Held};
 pub use lookup::Absence;
 pub use number::is_float;
+pub(super) use {
+    apply::{encoding_of, references_to},
+    bits::{count_bits, mask, span},
+    expiry::{End, time_to_live},
+    number::float_sum,
+};
 
 #[cfg(test)]
 mod tests;

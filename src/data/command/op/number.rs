@@ -4,6 +4,7 @@
 //! digits before the point. Beyond that it does what Redis always does ([`Long`]): it adds in 80-bit
 //! floating point and shows 17 decimal places.
 
+use super::errors::OVERFLOW;
 use super::{
     answer::Answer,
     decimal,
@@ -13,7 +14,6 @@ use super::{
 };
 use base::proto::integer;
 
-pub(super) const OVERFLOW: &str = "ERR increment or decrement would overflow";
 const NAN_OR_INFINITY: &str = "ERR increment would produce NaN or Infinity";
 
 #[inline]
@@ -34,7 +34,7 @@ pub(super) fn increment_float<'a, 'h>(
     held: Option<Held<'_>>,
     by: &[u8],
 ) -> (Effect<'a>, Answer<'h>) {
-    match sum(held.map_or(b"0", |held| held.value), by) {
+    match float_sum(held.map_or(b"0", |held| held.value), by) {
         Ok(sum) => {
             let sum = sum.into_bytes();
             (Effect::put(sum.clone(), held), Answer::Bulk(sum.into()))
@@ -43,7 +43,7 @@ pub(super) fn increment_float<'a, 'h>(
     }
 }
 
-fn sum(before: &[u8], by: &[u8]) -> Result<String, &'static str> {
+pub(in crate::command) fn float_sum(before: &[u8], by: &[u8]) -> Result<String, &'static str> {
     let exact = decimal::parse(before).zip(decimal::parse(by));
     if let Some(sum) = exact.and_then(|(a, b)| a.checked_add(b)) {
         return Ok(decimal::show(sum));

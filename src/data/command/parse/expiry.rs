@@ -14,14 +14,14 @@ const SPAN_MAX: i64 = i64::MAX - 315_569_520_000_000;
 
 /// An option of SET or GETEX about time. Redis checks the syntax of all options before any number.
 #[derive(Clone, Copy)]
-pub(super) enum Timed<'a> {
+pub(in crate::command) enum Timed<'a> {
     Fixed(Expiry),
     Number { text: &'a [u8], scale: i64, absolute: bool },
 }
 
 impl<'a> Timed<'a> {
     /// Replaces an earlier option, which must be of the same kind, as in Redis.
-    pub(super) fn replace(
+    pub(in crate::command) fn replace(
         self,
         earlier: &mut Option<Self>,
         error: CommandError<'a>,
@@ -39,16 +39,16 @@ impl<'a> Timed<'a> {
         if same { Ok(()) } else { Err(error) }
     }
 
-    pub(super) fn expiry(self, spec: &'static Spec) -> Checked<'a, Expiry> {
+    pub(in crate::command) fn expiry(self, name: &'static str) -> Checked<'a, Expiry> {
         match self {
             Self::Fixed(expiry) => Ok(expiry),
-            Self::Number { text, scale, absolute } => positive(spec, text, scale, absolute),
+            Self::Number { text, scale, absolute } => positive(name, text, scale, absolute),
         }
     }
 }
 
 /// EX, PX, EXAT or PXAT, if the option is one of them.
-pub(super) fn timed<'a>(
+pub(in crate::command) fn timed<'a>(
     option: &[u8],
     mut operand: impl FnMut() -> Checked<'a, &'a [u8]>,
 ) -> Checked<'a, Option<Timed<'a>>> {
@@ -68,22 +68,22 @@ pub(super) fn timed<'a>(
 }
 
 /// A time that must be above zero.
-pub(super) fn positive<'a>(
-    spec: &'static Spec,
+pub(in crate::command) fn positive<'a>(
+    name: &'static str,
     text: &[u8],
     scale: i64,
     absolute: bool,
 ) -> Checked<'a, Expiry> {
-    match any(spec, text, scale, absolute)? {
-        Expiry::At(..=0) | Expiry::In(..=0) => Err(CommandError::ExpireTime { name: spec.name }),
+    match any(name, text, scale, absolute)? {
+        Expiry::At(..=0) | Expiry::In(..=0) => Err(CommandError::ExpireTime { name }),
         expiry => Ok(expiry),
     }
 }
 
-fn any<'a>(spec: &'static Spec, text: &[u8], scale: i64, absolute: bool) -> Checked<'a, Expiry> {
+fn any<'a>(name: &'static str, text: &[u8], scale: i64, absolute: bool) -> Checked<'a, Expiry> {
     let number = integer(text).ok_or(CommandError::Fixed(NOT_AN_INTEGER))?;
     let time = number.checked_mul(scale).filter(|time| absolute || *time <= SPAN_MAX);
-    let time = time.ok_or(CommandError::ExpireTime { name: spec.name })?;
+    let time = time.ok_or(CommandError::ExpireTime { name })?;
     Ok(if absolute { Expiry::At(time) } else { Expiry::In(time) })
 }
 
@@ -94,6 +94,16 @@ pub(in crate::command) fn expire<'a>(
     scale: i64,
     absolute: bool,
 ) -> Checked<'a, Action<'a>> {
+    let (expiry, when) = expire_options(spec.name, args, scale, absolute)?;
+    Ok(Action::Expire { expiry, when })
+}
+
+pub(in crate::command) fn expire_options<'a>(
+    name: &'static str,
+    args: Args<'a>,
+    scale: i64,
+    absolute: bool,
+) -> Checked<'a, (Expiry, When)> {
     let mut when = When::default();
     for option in args.from(3).iter() {
         let is = |name: &str| option.eq_ignore_ascii_case(name.as_bytes());
@@ -118,13 +128,10 @@ pub(in crate::command) fn expire<'a>(
         let error = "ERR GT and LT options at the same time are not compatible";
         return Err(CommandError::Fixed(error));
     }
-    Ok(Action::Expire { expiry: any(spec, word(args, 2), scale, absolute)?, when })
+    Ok((any(name, word(args, 2), scale, absolute)?, when))
 }
 
-pub(in crate::command) fn get_ex<'a>(
-    spec: &'static Spec,
-    args: Args<'a>,
-) -> Checked<'a, Action<'a>> {
+pub(in crate::command) fn get_ex_option(args: Args<'_>) -> Checked<'_, Option<Timed<'_>>> {
     let mut wanted = None;
     let mut options = args.from(2).iter();
     while let Some(option) = options.next() {
@@ -136,9 +143,16 @@ pub(in crate::command) fn get_ex<'a>(
         };
         timed.replace(&mut wanted, CommandError::Syntax)?;
     }
-    let Some(timed) = wanted else { return Ok(Action::Get) };
+    Ok(wanted)
+}
+
+pub(in crate::command) fn get_ex<'a>(
+    spec: &'static Spec,
+    args: Args<'a>,
+) -> Checked<'a, Action<'a>> {
+    let Some(timed) = get_ex_option(args)? else { return Ok(Action::Get) };
     // Redis looks for the key before it looks at the time.
-    Ok(match timed.expiry(spec) {
+    Ok(match timed.expiry(spec.name) {
         Ok(expiry) => Action::GetExpire { expiry },
         Err(CommandError::ExpireTime { .. }) => Action::Refused(Refusal::ExpireTime),
         Err(_) => Action::Refused(Refusal::NotAnInteger),

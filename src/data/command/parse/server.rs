@@ -13,7 +13,22 @@ use base::proto::{Args, integer};
 const SCAN_COUNT: u64 = 10;
 const INVALID_CURSOR: CommandError<'_> = CommandError::Fixed("ERR invalid cursor");
 
+/// See [`Command::Scan`].
+pub(in crate::command) struct ScanOptions<'a> {
+    pub(in crate::command) cursor: u64,
+    pub(in crate::command) pattern: Option<&'a [u8]>,
+    pub(in crate::command) count: u64,
+    pub(in crate::command) nothing: bool,
+}
+
 pub(in crate::command) fn scan(args: Args<'_>) -> Parsed<'_> {
+    let ScanOptions { cursor, pattern, count, nothing } = scan_options(args)?;
+    Ok(Command::Scan { cursor, pattern, count, nothing })
+}
+
+pub(in crate::command) fn scan_options(
+    args: Args<'_>,
+) -> Result<ScanOptions<'_>, CommandError<'_>> {
     // Redis reads an empty cursor as 0, and scripts begin with it.
     let cursor = if word(args, 1).is_empty() { Some(0) } else { unsigned(word(args, 1)) };
     let cursor = cursor.ok_or(INVALID_CURSOR)?;
@@ -32,7 +47,7 @@ pub(in crate::command) fn scan(args: Args<'_>) -> Parsed<'_> {
             return Err(CommandError::Syntax);
         }
     }
-    Ok(Command::Scan { cursor, pattern, count, nothing })
+    Ok(ScanOptions { cursor, pattern, count, nothing })
 }
 
 pub(in crate::command) fn records(args: Args<'_>) -> Parsed<'_> {
@@ -47,8 +62,12 @@ fn unsigned(text: &[u8]) -> Option<u64> {
 
 /// FLUSHALL, FLUSHDB.
 pub(in crate::command) fn flush<'a>(args: Args<'a>, command: Command<'a>) -> Parsed<'a> {
+    check_flush(args).map(|()| command)
+}
+
+pub(in crate::command) fn check_flush(args: Args<'_>) -> Result<(), CommandError<'_>> {
     let fits = args.len() <= 2 && is_flush_mode(args.get(1));
-    if fits { Ok(command) } else { Err(CommandError::Syntax) }
+    if fits { Ok(()) } else { Err(CommandError::Syntax) }
 }
 
 /// BGSAVE. With SCHEDULE Redis may wait for a rewrite of its log; here there is none to wait for.

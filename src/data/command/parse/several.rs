@@ -44,7 +44,7 @@ pub(in crate::command) fn rename<'a>(spec: &'static Spec, args: Args<'a>, how: H
     Ok(Command::Copy { name: spec.title(), from, to, how })
 }
 
-pub(super) fn database<'a>(number: i64) -> Checked<'a, Db> {
+pub(in crate::command) fn database<'a>(number: i64) -> Checked<'a, Db> {
     let db = u8::try_from(number).ok().and_then(Db::new);
     db.ok_or(CommandError::Database("ERR DB index is out of range"))
 }
@@ -56,6 +56,10 @@ fn operand_number<'a>(operand: Option<&[u8]>) -> Checked<'a, i64> {
 }
 
 pub(in crate::command) fn lcs(args: Args<'_>) -> Parsed<'_> {
+    Ok(Command::Lcs { keys: args.from(1).first(2), ask: lcs_options(args)? })
+}
+
+pub(in crate::command) fn lcs_options(args: Args<'_>) -> Checked<'_, LcsAsk> {
     let (mut length, mut places, mut with_length, mut least) = (false, false, false, 0);
     let mut options = args.from(3).iter();
     while let Some(option) = options.next() {
@@ -83,7 +87,7 @@ pub(in crate::command) fn lcs(args: Args<'_>) -> Parsed<'_> {
         (false, true) => LcsAsk::Places { least, with_length },
         (false, false) => LcsAsk::Text,
     };
-    Ok(Command::Lcs { keys, ask })
+    Ok(ask)
 }
 
 pub(in crate::command) fn eval<'a>(

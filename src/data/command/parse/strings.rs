@@ -34,14 +34,16 @@ pub(in crate::command) fn set_for<'a>(
     args: Args<'a>,
     scale: i64,
 ) -> Checked<'a, Action<'a>> {
-    let expiry = expiry::positive(spec, word(args, 2), scale, false)?;
+    let expiry = expiry::positive(spec.name, word(args, 2), scale, false)?;
     let (condition, reply) = (Condition::Always, SetReply::Outcome);
     Ok(Action::Set { value: value(args, 3)?, condition, reply, expiry })
 }
 
 /// SET with its options in any order: at most one condition, and at most one expiry. The same option
 /// twice counts once.
-pub(in crate::command) fn set<'a>(spec: &'static Spec, args: Args<'a>) -> Checked<'a, Action<'a>> {
+pub(in crate::command) fn set_options(
+    args: Args<'_>,
+) -> Checked<'_, (Condition<'_>, SetReply, Expiry)> {
     let (mut condition, mut reply, mut end) = (Condition::Always, SetReply::Outcome, None);
     let mut options = args.from(3).iter();
     while let Some(option) = options.next() {
@@ -68,12 +70,17 @@ pub(in crate::command) fn set<'a>(spec: &'static Spec, args: Args<'a>) -> Checke
         }
         condition = wanted;
     }
-    let expiry = end.unwrap_or(Timed::Fixed(Expiry::Never)).expiry(spec)?;
+    let expiry = end.unwrap_or(Timed::Fixed(Expiry::Never)).expiry("set")?;
+    Ok((condition, reply, expiry))
+}
+
+pub(in crate::command) fn set(args: Args<'_>) -> Checked<'_, Action<'_>> {
+    let (condition, reply, expiry) = set_options(args)?;
     Ok(Action::Set { value: value(args, 2)?, condition, reply, expiry })
 }
 
 /// A condition on the held value, if the option is one.
-fn compared<'a>(
+pub(in crate::command) fn compared<'a>(
     option: &[u8],
     mut operand: impl FnMut() -> Checked<'a, &'a [u8]>,
 ) -> Checked<'a, Option<Condition<'a>>> {
@@ -162,15 +169,25 @@ pub(in crate::command) fn bit_offset<'a>(args: Args<'_>) -> Checked<'a, u32> {
 }
 
 pub(in crate::command) fn set_bit(args: Args<'_>) -> Checked<'_, Action<'_>> {
+    set_bit_options(args).map(|(offset, on)| Action::SetBit { offset, on })
+}
+
+pub(in crate::command) fn set_bit_options(args: Args<'_>) -> Checked<'_, (u32, bool)> {
     let offset = bit_offset(args)?;
     match integer(word(args, 3)) {
         Some(0 | 1) if offset > BIT_OFFSET_MAX => Err(CommandError::Fixed(TOO_LONG)),
-        Some(bit @ (0 | 1)) => Ok(Action::SetBit { offset, on: bit == 1 }),
+        Some(bit @ (0 | 1)) => Ok((offset, bit == 1)),
         _ => Err(CommandError::Fixed("ERR bit is not an integer or out of range")),
     }
 }
 
 pub(in crate::command) fn bit_count(args: Args<'_>) -> Checked<'_, Action<'_>> {
+    bit_count_options(args).map(|(range, unit)| Action::BitCount { range, unit })
+}
+
+pub(in crate::command) fn bit_count_options(
+    args: Args<'_>,
+) -> Checked<'_, (Option<(i64, i64)>, Unit)> {
     let unit = match args.get(4) {
         None => Unit::Byte,
         Some(unit) if unit.eq_ignore_ascii_case(b"byte") => Unit::Byte,
@@ -182,5 +199,5 @@ pub(in crate::command) fn bit_count(args: Args<'_>) -> Checked<'_, Action<'_>> {
         4 | 5 => Some((number(args, 2)?, number(args, 3)?)),
         _ => return Err(CommandError::Syntax),
     };
-    Ok(Action::BitCount { range, unit })
+    Ok((range, unit))
 }

@@ -13,6 +13,7 @@ use base::{
     probe::{Hook, reached},
     record::{Db, Record, Version},
 };
+use data::command::batch::Declared;
 use data::{
     command::{
         batch::Call,
@@ -103,7 +104,7 @@ impl Paxos {
         };
         let held = |key: &[u8]| store.get(Db::STRONG, key);
         let applied = call.apply(held, wall_ms, assign, &mut |call, keyspace| {
-            self.lua.run(call, keyspace, (wall_ms, ctx.rng))
+            self.lua.run(call, &mut Declared::new(call, keyspace, wall_ms, ctx.rng))
         });
         for written in applied.iter().flat_map(|applied| &applied.written) {
             let key = ctx.replica.store.key(&written.key);

@@ -28,7 +28,7 @@ use base::{
 };
 use data::{
     command::{
-        batch::{BATCH_RECORDS_MAX, Batch, LastVersions, Written},
+        batch::{BATCH_RECORDS_MAX, Batch, Declared, LastVersions, Written},
         op::Answer,
     },
     lua::Engine,
@@ -107,7 +107,7 @@ impl Leader {
         let held = |key: &[u8]| store.get(Db::STRONG, key);
         let applied =
             batch.apply(held, ctx.now.wall_ms, versions, assign, &mut |call, keyspace| {
-                lua.run(call, keyspace, (ctx.now.wall_ms, ctx.rng))
+                lua.run(call, &mut Declared::new(call, keyspace, ctx.now.wall_ms, ctx.rng))
             });
         self.seq = seq;
         let mut applied = applied.map_err(BatchError::TooLarge)?;

@@ -26,6 +26,8 @@ use base::{
     },
 };
 
+mod runs;
+
 /// Places for which memory is kept while none is open: enough for a short pipeline, and little
 /// enough for 10,000 connections.
 const PLACES_KEPT: usize = 16;
@@ -58,6 +60,10 @@ pub(super) struct Replies {
     expected: usize,
     /// Replies are left out, as the client wants none.
     silent: bool,
+    /// Open places that are no runs.
+    others: usize,
+    /// Requests may join the last run.
+    is_run_open: bool,
     /// What became of the last reply.
     last: Answered,
     notes: Notes,
@@ -99,6 +105,8 @@ struct Place {
     silent: bool,
     /// The note of its request, while it is open.
     note: Option<Note>,
+    /// It is for requests in a row to the Raft engine, whose replies come in parts.
+    is_run: bool,
 }
 
 impl Replies {
@@ -276,6 +284,7 @@ impl Replies {
             return false;
         }
         self.expected -= mem::take(&mut place.expected);
+        self.others -= usize::from(!place.is_run);
         let (style, silent) = (place.style, place.silent);
         let mut reply = OutBuf::new();
         let direct = index == 0 && !silent;
@@ -450,7 +459,9 @@ impl Replies {
             wait: None,
             silent,
             note: None,
+            is_run: false,
         });
+        self.others += 1;
     }
 
     /// Gives `fresh` a place behind all others, or adds it to the last one.
@@ -470,7 +481,15 @@ impl Replies {
             self.held += reply.capacity();
             self.waits += usize::from(wait.is_some());
             let (reply, silent, note) = (Some(reply), false, None);
-            self.places.push_back(Place { style, reply, expected: 0, wait, silent, note });
+            self.places.push_back(Place {
+                style,
+                reply,
+                expected: 0,
+                wait,
+                silent,
+                note,
+                is_run: false,
+            });
         }
     }
 

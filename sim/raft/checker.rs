@@ -1,0 +1,87 @@
+//! The safety properties of Raft, checked against all that any member has ever shown.
+
+use std::collections::BTreeMap;
+
+use base::{members::Map, record::NodeId};
+use raft::{Entry, Index, Payload, Position, Raft, Term};
+
+/// Which property is broken.
+pub(crate) type Checked = Result<(), String>;
+
+pub(crate) fn require(holds: bool, otherwise: &str) -> Checked {
+    if holds { Ok(()) } else { Err(otherwise.to_owned()) }
+}
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct Checker {
+    /// Each entry with the term of the member that first knew it to be committed.
+    committed: Vec<(Entry, Term)>,
+    /// The leader of each term, and its incarnation.
+    leaders: BTreeMap<Term, (NodeId, u64)>,
+}
+
+impl Checker {
+    pub(crate) const fn commit(&self) -> Index {
+        Index(self.committed.len() as u64)
+    }
+
+    pub(crate) fn elections(&self) -> u64 {
+        self.leaders.len() as u64
+    }
+
+    /// The newest committed map, unless that is the first one.
+    pub(crate) fn map(&self) -> Option<&Map> {
+        self.committed.iter().rev().find_map(|(entry, _)| match &entry.payload {
+            Payload::Map(map) => Some(&**map),
+            Payload::Data(_) | Payload::Empty | Payload::Name { .. } => None,
+        })
+    }
+
+    /// A term has one leader, which has all that was committed in earlier terms.
+    pub(crate) fn on_leading(&mut self, leader: (NodeId, u64), raft: &Raft) -> Checked {
+        if let Some(known) = self.leaders.insert(raft.term(), leader) {
+            return require(known == leader, "two leaders in one term");
+        }
+        let earlier = self.committed.iter().take_while(|(_, term)| *term < raft.term()).count();
+        require(self.prefix_in(raft) >= earlier, "a leader lacks a committed entry")
+    }
+
+    /// All members commit the same entry at an index.
+    pub(crate) fn on_committed(&mut self, index: Index, entry: &Entry, term: Term) -> Checked {
+        if index == self.commit().next() {
+            self.committed.push((entry.clone(), term));
+        }
+        let known = self.committed.get(index.0 as usize - 1);
+        require(known.is_some_and(|(known, _)| known == entry), "a committed entry was replaced")
+    }
+
+    /// A snapshot has only committed entries.
+    pub(crate) fn on_snapshot(&self, last: Position) -> Checked {
+        let known = self.committed.get((last.index.0 as usize).wrapping_sub(1));
+        require(
+            known.map_or(Term(0), |(known, _)| known.term) == last.term,
+            "a snapshot is not committed",
+        )
+    }
+
+    /// In a disaster only what no disk has may be lost.
+    pub(crate) fn keep_what_is_in(&mut self, logs: &[Raft]) {
+        let kept = logs.iter().map(|raft| self.prefix_in(raft)).max();
+        self.committed.truncate(kept.unwrap_or(0));
+    }
+
+    pub(crate) fn forget_terms_from(&mut self, term: Term) {
+        self.leaders.split_off(&term);
+    }
+
+    /// How many of the committed entries a member has, in its log or in its snapshot.
+    fn prefix_in(&self, raft: &Raft) -> usize {
+        let has = |index, entry| {
+            raft.entry(index).map_or_else(|| index <= raft.commit(), |own| own == entry)
+        };
+        (1..)
+            .zip(&self.committed)
+            .take_while(|(index, (entry, _))| has(Index(*index), entry))
+            .count()
+    }
+}

@@ -1,0 +1,233 @@
+//! The owner of one member: its disk, its clock, and an application that applies entries and reads.
+
+use std::hash::{Hash, Hasher};
+
+use crate::checker::{Checked, Checker, require};
+use base::{
+    members::Map,
+    record::NodeId,
+    rng::Rng,
+    time::{Instant, Millis},
+};
+use raft::{Config, Fitness, Index, Mark, Message, Question, Raft, Record, Round, Snapshot, Term};
+
+/// What travels between owners.
+#[derive(Clone, Debug, Hash)]
+pub enum Packet {
+    /// The receiver of a snapshot has no use for it.
+    Declined,
+    Message(Message),
+    Snapshot(Term, Snapshot),
+}
+
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Host {
+    pub(crate) id: NodeId,
+    pub(crate) raft: Raft,
+    pub(crate) clock: Clock,
+    pub(crate) is_up: bool,
+    pub(crate) disk: Vec<Record>,
+    /// What the disk has been given, and is not durable yet.
+    pub(crate) writing: Option<Vec<Record>>,
+    pub(crate) applied: Index,
+    pub(crate) reads: Vec<Read>,
+    incarnation: u64,
+    /// A snapshot that has come, and is not on the disk yet.
+    loaded: Option<Snapshot>,
+}
+
+/// Time does not tell two states apart.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Clock(pub(crate) Instant);
+
+impl Hash for Clock {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
+}
+
+/// A read must show all that was committed anywhere when it arrived.
+#[derive(Clone, Copy, Debug, Hash)]
+pub(crate) struct Read {
+    least: Index,
+    way: Way,
+}
+
+#[derive(Clone, Copy, Debug, Hash)]
+enum Way {
+    Asked(Question),
+    /// A leader has read its whole log.
+    Held {
+        term: Term,
+        round: Round,
+        saw: Index,
+    },
+    New,
+}
+
+impl Host {
+    pub(crate) fn new(id: NodeId, map: &Map, config: Config) -> Self {
+        Self {
+            id,
+            raft: Raft::new(id, map, config),
+            clock: Clock::default(),
+            is_up: false,
+            disk: Vec::new(),
+            writing: None,
+            applied: Index(0),
+            reads: Vec::new(),
+            incarnation: 0,
+            loaded: None,
+        }
+    }
+
+    /// Ends the process, and reads the disk.
+    pub(crate) fn crash(&mut self, map: &Map, config: Config) -> Checked {
+        let (disk, incarnation, clock) =
+            (std::mem::take(&mut self.disk), self.incarnation, self.clock);
+        *self = Self { disk, incarnation, clock, ..Self::new(self.id, map, config) };
+        for record in &self.disk {
+            if let Record::Snapshot(snapshot) = record {
+                self.applied = snapshot.last.index;
+            }
+            self.raft.restore(record.clone()).map_err(|unfit| format!("a start fails: {unfit}"))?;
+        }
+        Ok(())
+    }
+
+    /// The disk keeps a mark as a data directory does.
+    pub(crate) fn mark_disk(&mut self, mark: Mark) {
+        let mut promise = self.raft.promise();
+        promise.mark = promise.mark.max(mark);
+        self.disk.push(Record::Promise(promise));
+    }
+
+    pub(crate) fn boot(&mut self, rng: &mut Rng) {
+        (self.is_up, self.incarnation) = (true, self.incarnation + 1);
+        self.raft.start(self.clock.0, self.incarnation, rng);
+    }
+
+    pub(crate) fn pass(&mut self, time: Millis) {
+        self.clock.0 = self.clock.0 + time;
+    }
+
+    pub(crate) fn read(&mut self, checker: &Checker) {
+        self.reads.push(Read { least: checker.commit(), way: Way::New });
+    }
+
+    /// Returns the answer to a snapshot, if there is one.
+    pub(crate) fn receive(
+        &mut self,
+        from: NodeId,
+        packet: Packet,
+        rng: &mut Rng,
+    ) -> Result<Option<Packet>, String> {
+        match packet {
+            Packet::Declined => self.raft.resend(from),
+            Packet::Message(message) => {
+                self.raft
+                    .handle(self.clock.0, from, message, rng)
+                    .map_err(|unfit| unfit.to_string())?;
+            }
+            Packet::Snapshot(term, snapshot) => {
+                if self.loaded.is_some() || !self.raft.wants_snapshot(term, &snapshot) {
+                    return Ok(Some(Packet::Declined));
+                }
+                self.raft.set_fitness(Fitness::Void);
+                self.loaded = Some(snapshot);
+            }
+        }
+        Ok(None)
+    }
+
+    /// The disk has what it was given. Returns whether that was a snapshot.
+    pub(crate) fn on_written(&mut self, rng: &mut Rng) -> bool {
+        let Some(records) = self.writing.take() else { return false };
+        let is_snapshot = matches!(records.first(), Some(Record::Snapshot(_)));
+        if let Some(snapshot) = self.loaded.take_if(|_| is_snapshot) {
+            (self.applied, self.disk) = (snapshot.last.index, records);
+            self.raft.install(snapshot);
+            self.raft.set_fitness(Fitness::Fit);
+        } else {
+            self.disk.extend(records);
+            self.raft.on_written(self.clock.0, rng);
+        }
+        is_snapshot
+    }
+
+    /// Returns the packets to send.
+    pub(crate) fn end_turn(
+        &mut self,
+        checker: &mut Checker,
+        rng: &mut Rng,
+    ) -> Result<Vec<(NodeId, Packet)>, String> {
+        self.begin_reads();
+        self.raft.end_turn(self.clock.0, rng);
+        if self.raft.leads().is_some() {
+            checker.on_leading((self.id, self.incarnation), &self.raft)?;
+        }
+        while self.applied < self.raft.commit() {
+            self.applied = self.applied.next();
+            let entry = self
+                .raft
+                .entry(self.applied)
+                .ok_or("an entry was dropped before it was applied")?;
+            checker.on_committed(self.applied, entry, self.raft.term())?;
+        }
+        self.end_reads()?;
+        self.begin_write();
+        let messages = std::iter::from_fn(|| self.raft.poll_message());
+        let mut packets: Vec<_> =
+            messages.map(|(to, message)| (to, Packet::Message(message))).collect();
+        while let Some((to, snapshot)) = self.raft.poll_snapshot() {
+            checker.on_snapshot(snapshot.last)?;
+            packets.push((to, Packet::Snapshot(self.raft.term(), snapshot)));
+        }
+        self.raft.compact(self.applied);
+        Ok(packets)
+    }
+
+    fn begin_write(&mut self) {
+        if self.writing.is_some() {
+            return;
+        }
+        if self.raft.has_unwritten(self.clock.0) {
+            let mut records = Vec::new();
+            self.raft.poll_write(u64::MAX, |record| records.push(record.clone()));
+            self.writing = Some(records);
+        } else if let Some(snapshot) = self.loaded.clone() {
+            self.writing =
+                Some(vec![Record::Snapshot(snapshot), Record::Promise(self.raft.promise())]);
+        }
+    }
+
+    fn begin_reads(&mut self) {
+        for Read { way, .. } in &mut self.reads {
+            *way = match (*way, self.raft.leads()) {
+                (Way::Asked(_), None) => *way,
+                (Way::Held { term, .. }, Some(leads)) if term == leads => *way,
+                (_, Some(term)) => {
+                    Way::Held { term, round: self.raft.confirm(), saw: self.raft.last().index }
+                }
+                (_, None) => Way::Asked(self.raft.ask()),
+            };
+        }
+    }
+
+    fn end_reads(&mut self) -> Checked {
+        for read in std::mem::take(&mut self.reads) {
+            let shown = match read.way {
+                Way::Asked(question) => (question <= self.raft.readable()).then_some(self.applied),
+                Way::Held { term, round, saw } => {
+                    let is_confirmed =
+                        self.raft.leads() == Some(term) && round <= self.raft.confirmed();
+                    (is_confirmed && saw <= self.applied).then_some(saw)
+                }
+                Way::New => None,
+            };
+            match shown {
+                Some(shown) => require(shown >= read.least, "a read misses a committed entry")?,
+                None => self.reads.push(read),
+            }
+        }
+        Ok(())
+    }
+}

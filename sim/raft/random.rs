@@ -1,0 +1,396 @@
+//! A storm of faults by a seed, and then calm, in which the members must come to rest.
+//!
+//! Each seed draws its own size, rates and kinds of faults, so that some runs have much of one fault. Disks are lost
+//! only as far as the voters can bear, except in a disaster.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::{
+    checker::{Checked, require},
+    world::{CONFIG, Event, Packet, World},
+};
+use base::{
+    members::{Map, Votes},
+    record::NodeId,
+    rng::Rng,
+    time::{Instant, Millis},
+};
+use raft::{Config, Mark, Message, Payload, Record};
+
+/// In milliseconds.
+const STORM: u64 = 8000;
+const CALM: u64 = 20_000;
+
+/// What the runs have done, to show that they reach it.
+#[derive(Debug, Default)]
+pub struct Totals {
+    pub commits: u64,
+    pub elections: u64,
+    pub lost_disks: u64,
+    pub snapshots: u64,
+    pub maps: u64,
+    pub disasters: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Fault {
+    Crash,
+    Disaster,
+    Gossip,
+    Heal,
+    Members,
+    Partition,
+    Pause,
+    Stall,
+    Stand,
+    Tail,
+    Transfer,
+    Wipe,
+}
+
+#[derive(Debug)]
+enum Due {
+    Arrival(NodeId, Packet),
+    Boot,
+    Client,
+    Fault,
+    Timer,
+    /// The write with this number is durable.
+    Written(u64),
+}
+
+/// What the simulation keeps of each member.
+#[derive(Clone, Copy, Debug, Default)]
+struct Machine {
+    paused_until: u64,
+    stalled_until: u64,
+    writes: u64,
+    is_writing: bool,
+    timer: Option<u64>,
+}
+
+struct Storm<'a> {
+    world: World,
+    machines: Vec<Machine>,
+    rng: Rng,
+    now: u64,
+    serial: u64,
+    queue: BTreeMap<(u64, u64), (NodeId, Due)>,
+    cut: BTreeSet<(NodeId, NodeId)>,
+    faults: Vec<Fault>,
+    /// In percent of the packets.
+    lost: u64,
+    late: u64,
+    /// The longest time for a write, between two requests, and between two faults.
+    disk_ms: u64,
+    client_ms: u64,
+    fault_ms: u64,
+    totals: &'a mut Totals,
+}
+
+/// # Errors
+/// If a property is broken.
+pub fn run(seed: u64, totals: &mut Totals) -> Result<(), String> {
+    let mut storm = Storm::new(seed, totals)?;
+    while let Some(((at, _), (id, due))) = storm.queue.pop_first() {
+        if at >= STORM && storm.now < STORM {
+            storm.calm();
+        }
+        storm.now = at;
+        storm.handle(id, due)?;
+        if at > STORM + 1000 {
+            let Some(why) = storm.world.unsettled() else { break };
+            if at >= STORM + CALM {
+                return Err(format!("{why}: {}", storm.world.states()));
+            }
+        }
+    }
+    storm.totals.commits += storm.world.checker.commit().0;
+    storm.totals.elections += storm.world.checker.elections();
+    storm.totals.maps += storm.world.checker.map().map_or(0, |map| u64::from(map.epoch) - 1);
+    storm.world.unsettled().map_or(Ok(()), |why| Err(why.to_owned()))
+}
+
+fn pick<T: Copy>(rng: &mut Rng, all: &[T]) -> T {
+    all[rng.below(all.len() as u64) as usize]
+}
+
+impl<'a> Storm<'a> {
+    fn new(seed: u64, totals: &'a mut Totals) -> Result<Self, String> {
+        use Fault::{
+            Crash, Gossip, Heal, Members, Partition, Pause, Stall, Stand, Tail, Transfer, Wipe,
+        };
+        let mut rng = Rng::new(seed);
+        let all =
+            [Crash, Crash, Partition, Partition, Pause, Stall, Stand, Stand, Tail, Transfer, Wipe];
+        let mut faults: Vec<Fault> =
+            (0..pick(&mut rng, &[2, 4, 8])).map(|_| pick(&mut rng, &all)).collect();
+        let more = pick(
+            &mut rng,
+            &[&[Heal][..], &[Heal, Members, Members, Gossip], &[Heal, Heal, Fault::Disaster]],
+        );
+        faults.extend(more);
+        let voters = pick(&mut rng, &[1, 2, 3, 3, 3, 4, 5]);
+        let members = if more.contains(&Members) { (voters + 2).min(5) } else { voters };
+        let (window, kept) =
+            (pick(&mut rng, &[1, 500, 1 << 20]), pick(&mut rng, &[1, 1000, 1 << 20]));
+        let world = World::new((voters, members), Config { window, kept, ..CONFIG }, &mut rng)?;
+        let mut storm = Self {
+            machines: vec![Machine::default(); world.hosts.len()],
+            world,
+            now: 0,
+            serial: 0,
+            queue: BTreeMap::new(),
+            cut: BTreeSet::new(),
+            faults,
+            lost: pick(&mut rng, &[0, 2, 15]),
+            late: pick(&mut rng, &[0, 3, 20]),
+            disk_ms: pick(&mut rng, &[2, 15, 90]),
+            client_ms: pick(&mut rng, &[15, 60, 400]),
+            fault_ms: pick(&mut rng, &[60, 300, 1200]),
+            rng,
+            totals,
+        };
+        storm.world.ids().for_each(|id| storm.later(0, id, Due::Timer));
+        storm.later(100, NodeId(0), Due::Client);
+        storm.later(200, NodeId(0), Due::Fault);
+        Ok(storm)
+    }
+
+    fn later(&mut self, delay: u64, at: NodeId, due: Due) {
+        self.serial += 1;
+        self.queue.insert((self.now + delay, self.serial), (at, due));
+    }
+
+    /// Any member; as often as not a leader.
+    fn anybody(&mut self) -> NodeId {
+        let ids: Vec<NodeId> = self.world.ids().collect();
+        let leader = ids.iter().find(|id| self.world.hosts[id.index()].raft.leads().is_some());
+        let other = pick(&mut self.rng, &ids);
+        pick(&mut self.rng, &[other, leader.copied().unwrap_or(other)])
+    }
+
+    fn handle(&mut self, at: NodeId, due: Due) -> Checked {
+        let (host, machine) = (&mut self.world.hosts[at.index()], &mut self.machines[at.index()]);
+        host.clock.0 = Instant::ZERO + Millis(self.now);
+        match due {
+            Due::Boot if !host.is_up => self.world.boot(at, &mut self.rng),
+            Due::Client | Due::Fault if self.now >= STORM + 500 => return Ok(()),
+            Due::Client => {
+                let (delay, next) = (1 + self.rng.below(self.client_ms), self.anybody());
+                self.later(delay, next, Due::Client);
+                if self.world.hosts[at.index()].is_up {
+                    let event = pick(&mut self.rng, &[Event::Read, Event::Write]);
+                    self.world.apply(at, event, &mut self.rng)?;
+                }
+            }
+            Due::Fault if self.now >= STORM => return Ok(()),
+            Due::Fault => {
+                let (delay, next) = (1 + self.rng.below(self.fault_ms), self.anybody());
+                self.later(delay, next, Due::Fault);
+                self.strike(at)?;
+            }
+            _ if !host.is_up => return Ok(()),
+            due if machine.paused_until > self.now => {
+                let delay = machine.paused_until - self.now;
+                self.later(delay, at, due);
+                return Ok(());
+            }
+            Due::Arrival(from, packet) => self.world.deliver((from, at), packet, &mut self.rng)?,
+            Due::Written(number) if number == machine.writes => {
+                machine.is_writing = false;
+                self.totals.snapshots += u64::from(host.on_written(&mut self.rng));
+            }
+            Due::Boot | Due::Written(_) => {}
+            Due::Timer => machine.timer = machine.timer.filter(|timer| *timer > self.now),
+        }
+        self.end_turn(at)
+    }
+
+    fn end_turn(&mut self, at: NodeId) -> Checked {
+        if self.world.hosts[at.index()].is_up {
+            self.world.end_turn(at, &mut self.rng)?;
+        }
+        for ((from, to), packets) in std::mem::take(&mut self.world.links) {
+            packets.into_iter().try_for_each(|packet| self.send(from, to, packet))?;
+        }
+        let (host, machine) = (&self.world.hosts[at.index()], &mut self.machines[at.index()]);
+        let next_write = host.raft.next_write().filter(|_| host.writing.is_none());
+        let timer = host.raft.next_timer().into_iter().chain(next_write).min();
+        let timer = timer.map(|timer| (timer.as_micros() / 1000).max(self.now + 1));
+        let timer = timer.filter(|timer| machine.timer.is_none_or(|set| *timer < set));
+        machine.timer = timer.or(machine.timer);
+        if let Some(records) = host.writing.as_ref().filter(|_| !machine.is_writing) {
+            records
+                .iter()
+                .try_for_each(|record| round_trip(record, Record::encode, Record::decode))?;
+            (machine.is_writing, machine.writes) = (true, machine.writes + 1);
+            let delay =
+                machine.stalled_until.saturating_sub(self.now) + self.rng.below(self.disk_ms);
+            let due = Due::Written(machine.writes);
+            self.later(delay, at, due);
+        }
+        timer.into_iter().for_each(|timer| self.later(timer - self.now, at, Due::Timer));
+        Ok(())
+    }
+
+    fn send(&mut self, from: NodeId, to: NodeId, packet: Packet) -> Checked {
+        if let Packet::Message(message) = &packet {
+            round_trip(message, Message::encode, Message::decode)?;
+        }
+        if self.cut.contains(&(from, to)) || self.rng.below(100) < self.lost {
+            return Ok(());
+        }
+        for _ in 0..=u64::from(self.rng.below(500) < self.late) {
+            let longest = if self.rng.below(100) < self.late { 600 } else { 4 };
+            let delay = 1 + self.rng.below(longest);
+            self.later(delay, to, Due::Arrival(from, packet.clone()));
+        }
+        Ok(())
+    }
+
+    fn strike(&mut self, at: NodeId) -> Checked {
+        let (fault, is_up) =
+            (pick(&mut self.rng, &self.faults), self.world.hosts[at.index()].is_up);
+        let (until, ids) = (self.now + self.rng.below(1000), self.world.ids());
+        match fault {
+            Fault::Heal => self.reconnect(),
+            Fault::Partition => {
+                let (side, is_one_way) = (Votes::of_bits(self.rng.bits()), self.rng.below(4) == 0);
+                let links = ids.clone().flat_map(|from| ids.clone().map(move |to| (from, to)));
+                let is_cut = |(from, to): &(NodeId, NodeId)| {
+                    side.contains(*from) != side.contains(*to)
+                        && (!is_one_way || side.contains(*from))
+                };
+                self.cut = links.filter(is_cut).collect();
+            }
+            _ if !is_up => {}
+            Fault::Crash => self.stop(at, Event::Crash)?,
+            Fault::Disaster => self.disaster()?,
+            Fault::Gossip => {
+                let host = &mut self.world.hosts[at.index()];
+                self.world.checker.map().into_iter().for_each(|map| host.raft.learn_map(map));
+            }
+            Fault::Members => {
+                let voters = self.rng.bits();
+                if self.is_bearable(None, Some(Votes::of_bits(voters).among(ids.collect()))) {
+                    self.world.apply(at, Event::Members(voters), &mut self.rng)?;
+                }
+            }
+            Fault::Pause => self.machines[at.index()].paused_until = until,
+            Fault::Stall => self.machines[at.index()].stalled_until = until,
+            Fault::Stand => self.world.apply(at, Event::Stand, &mut self.rng)?,
+            Fault::Tail | Fault::Wipe if !self.is_bearable(Some(at), None) => {}
+            Fault::Tail | Fault::Wipe => {
+                self.totals.lost_disks += 1;
+                self.stop(
+                    at,
+                    if fault == Fault::Tail { Event::Tail } else { Event::Wipe(Mark::Lost) },
+                )?;
+            }
+            Fault::Transfer => {
+                let (to, host) = (self.anybody(), &mut self.world.hosts[at.index()]);
+                host.raft.transfer(host.clock.0, to);
+            }
+        }
+        Ok(())
+    }
+
+    fn stop(&mut self, at: NodeId, how: Event) -> Checked {
+        self.world.crash(at, how)?;
+        let writes = self.machines[at.index()].writes + 1;
+        self.machines[at.index()] = Machine { writes, ..Machine::default() };
+        let longest = pick(&mut self.rng, &[10, 10, 1500]);
+        let delay = self.rng.below(longest);
+        self.later(delay, at, Due::Boot);
+        Ok(())
+    }
+
+    /// All members stop at once. Either each loses the end of its log, or some lose all and an operator accepts that.
+    fn disaster(&mut self) -> Checked {
+        let has_operator = self.rng.below(2) == 0
+            || self.world.hosts.iter().any(|host| host.raft.promise().mark > Mark::Tail);
+        let accepting = self.anybody();
+        for id in self.world.ids() {
+            let how = match has_operator {
+                true if id == accepting => Event::Wipe(Mark::Accepted),
+                true => pick(&mut self.rng, &[Event::Tail, Event::Tail, Event::Wipe(Mark::Lost)]),
+                false => Event::Tail,
+            };
+            self.stop(id, how)?;
+        }
+        // If all disks of the last start are lost, nothing tells how far its terms went.
+        self.world.forget_terms_above_disks();
+        self.world.accept_disaster();
+        self.queue.retain(|_, (_, due)| !matches!(due, Due::Arrival(..)));
+        self.totals.disasters += 1;
+        Ok(())
+    }
+
+    /// Whether each set of voters that may be in force can do without the lost disks, and perhaps one more.
+    fn is_bearable(&self, also_lost: Option<NodeId>, also_set: Option<Votes>) -> bool {
+        let is_marked = |records: &[Record]| {
+            let promise = records.iter().rev().find_map(|record| match record {
+                Record::Promise(promise) => Some(promise),
+                _ => None,
+            });
+            promise.is_some_and(|promise| promise.mark != Mark::None)
+        };
+        let marked =
+            self.world.hosts.iter().filter(|host| is_marked(&host.disk)).map(|host| host.id);
+        let lost: Votes = marked.chain(also_lost).collect();
+        let committed = self.world.checker.map().unwrap_or(&self.world.first);
+        let on_the_way = self.queue.values().flat_map(|(_, due)| maps_in(due));
+        let held = self.world.hosts.iter().map(|host| host.raft.map());
+        let maps =
+            held.chain(on_the_way).filter(|map| map.epoch > committed.epoch).chain([committed]);
+        let sets = maps.flat_map(|map| [map.voters().collect(), map.candidates().collect()]);
+        sets.chain(also_set)
+            .all(|set: Votes| set.among(lost).count() <= bearable_losses(set.count()))
+    }
+
+    /// New links: each owner says that what it has sent may be lost.
+    fn reconnect(&mut self) {
+        self.cut.clear();
+        let ids = self.world.ids();
+        for host in &mut self.world.hosts {
+            ids.clone().filter(|id| *id != host.id).for_each(|id| host.raft.on_connected(id));
+        }
+    }
+
+    fn calm(&mut self) {
+        (self.lost, self.late, self.disk_ms) = (0, 0, 2);
+        self.reconnect();
+        // Members tell each other the committed map on each new link.
+        if let Some(map) = self.world.checker.map() {
+            self.world.hosts.iter_mut().for_each(|host| host.raft.learn_map(map));
+        }
+    }
+}
+
+/// Less than half, or one of two (L11).
+const fn bearable_losses(voters: usize) -> usize {
+    if voters == 2 { 1 } else { voters.saturating_sub(1) / 2 }
+}
+
+fn maps_in(due: &Due) -> impl Iterator<Item = &Map> {
+    let entries = match due {
+        Due::Arrival(_, Packet::Message(Message { body: raft::Body::Append(append), .. })) => {
+            &append.entries[..]
+        }
+        _ => &[],
+    };
+    entries.iter().filter_map(|entry| {
+        if let Payload::Map(map) = &entry.payload { Some(&**map) } else { None }
+    })
+}
+
+fn round_trip<T: PartialEq>(
+    value: &T,
+    encode: fn(&T, &mut Vec<u8>),
+    decode: fn(&[u8]) -> Option<T>,
+) -> Checked {
+    let mut bytes = Vec::new();
+    encode(value, &mut bytes);
+    require(decode(&bytes).as_ref() == Some(value), "an encoding is not read back")
+}

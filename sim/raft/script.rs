@@ -1,0 +1,203 @@
+//! Scripts: a size such as `3/5` (voters/members), then steps. After each step all packets and writes that can
+//! happen do. No time passes unless a step says so.
+//!
+//! | step | |
+//! |---|---|
+//! | `stand:0` `timeout:0` `beat:0` `write:0` `read:0` | an [`Event`] at member 0 |
+//! | `crash:0` `tail:0` `wipe:0` `accept:0` | it starts again; `accept` wipes its disk and accepts a disaster |
+//! | `members:012` | each leader takes a step towards these voters |
+//! | `only:01,2>3` `all` | packets pass only within these groups and on these one-way links; on all links |
+//! | `hold:01` `free` `reverse` | packets from 0 to 1 wait; all arrive; all arrive, the newest first |
+//! | `stall:0` `unstall` | its disk takes nothing until it restarts; all disks work |
+//! | `window:1` `kept:1` | before the first step: bytes in flight, and bytes kept for a follower |
+//! | `disaster` | what no disk has may be lost |
+//! | `settle` | time passes until all is well, which it must be |
+
+use std::{collections::BTreeSet, fmt::Write};
+
+use crate::{
+    checker::Checked,
+    world::{CONFIG, Event, Packet, World},
+};
+use base::{record::NodeId, rng::Rng};
+use raft::{Body, Mark};
+
+type Link = (NodeId, NodeId);
+
+#[derive(Debug)]
+pub struct Script {
+    pub world: World,
+    /// What was sent, and the state after each step.
+    pub transcript: String,
+    rng: Rng,
+    cut: BTreeSet<Link>,
+    held: BTreeSet<Link>,
+    stalled: BTreeSet<NodeId>,
+}
+
+impl Script {
+    /// # Errors
+    /// If a property is broken, or the text is no script.
+    pub fn run(text: &str) -> Result<Self, String> {
+        let (mut words, mut config, mut rng) =
+            (text.split_whitespace().peekable(), CONFIG, Rng::new(0));
+        let size = words.next().and_then(|size| size.split_once('/'));
+        let size = size
+            .and_then(|(voters, all)| voters.parse().ok().zip(all.parse().ok()))
+            .ok_or("no size")?;
+        config.window = words.next_if_eq(&"window:1").map_or(config.window, |_| 1);
+        config.kept = words.next_if_eq(&"kept:1").map_or(config.kept, |_| 1);
+        let world = World::new(size, config, &mut rng)?;
+        let (cut, held, stalled) = Default::default();
+        let mut script = Self { world, transcript: String::new(), rng, cut, held, stalled };
+        for step in words {
+            script.transcript += &format!("> {step}\n");
+            script
+                .step(step)
+                .and_then(|()| script.flow())
+                .map_err(|failure| format!("{step}: {failure}"))?;
+            script.transcript += &format!("  = {}\n", script.world.states());
+        }
+        Ok(script)
+    }
+
+    fn step(&mut self, step: &str) -> Checked {
+        let (verb, operand) = step.split_once(':').unwrap_or((step, ""));
+        let named: Vec<NodeId> =
+            operand.chars().filter_map(|id| Some(NodeId(id.to_digit(10)? as u16))).collect();
+        let event = match (verb, &named[..]) {
+            ("accept", _) => Event::Wipe(Mark::Accepted),
+            ("beat", _) => Event::Beat,
+            ("crash", _) => Event::Crash,
+            ("read", _) => Event::Read,
+            ("stand", _) => Event::Stand,
+            ("tail", _) => Event::Tail,
+            ("timeout", _) => Event::Timeout,
+            ("wipe", _) => Event::Wipe(Mark::Lost),
+            ("write", _) => Event::Write,
+            ("members", _) => {
+                let event = Event::Members(named.iter().map(|id| 1 << id.0).sum());
+                let mut leaders = self
+                    .world
+                    .ids()
+                    .filter(|id| self.world.hosts[id.index()].raft.leads().is_some());
+                let leader = leaders.next().ok_or("no leader")?;
+                return self.world.apply(leader, event, &mut self.rng);
+            }
+            _ => return self.change_world(verb, operand, &named),
+        };
+        for at in named {
+            if matches!(event, Event::Crash | Event::Tail | Event::Wipe(_)) {
+                self.stalled.remove(&at);
+            }
+            self.world.apply(at, event, &mut self.rng)?;
+        }
+        Ok(())
+    }
+
+    fn change_world(&mut self, verb: &str, operand: &str, named: &[NodeId]) -> Checked {
+        match (verb, named) {
+            ("all", []) => self.cut.clear(),
+            ("disaster", []) => self.world.accept_disaster(),
+            ("free", []) => self.held.clear(),
+            ("hold", &[from, to]) => drop(self.held.insert((from, to))),
+            ("only", _) => {
+                let ids = self.world.ids();
+                let links = ids.clone().flat_map(|from| ids.clone().map(move |to| (from, to)));
+                self.cut = links
+                    .filter(|link| !operand.split(',').any(|group| connects(group, *link)))
+                    .collect();
+            }
+            ("reverse", []) => {
+                self.world
+                    .links
+                    .values_mut()
+                    .for_each(|packets| packets.make_contiguous().reverse());
+                self.held.clear();
+            }
+            ("settle", []) => return self.settle(),
+            ("stall", _) => self.stalled.extend(named),
+            ("unstall", []) => self.stalled.clear(),
+            _ => return Err("no such step".to_owned()),
+        }
+        Ok(())
+    }
+
+    fn settle(&mut self) -> Checked {
+        let told = self.transcript.len();
+        for _ in 0..50 {
+            for id in self.world.ids() {
+                self.world.apply(id, Event::Beat, &mut self.rng)?;
+                self.flow()?;
+            }
+        }
+        self.transcript.truncate(told);
+        self.world.unsettled().map_or(Ok(()), |why| Err(why.to_owned()))
+    }
+
+    /// Writes and packets, until none is left that can happen.
+    fn flow(&mut self) -> Checked {
+        for _ in 0..10_000 {
+            let can_write = |id: &NodeId| {
+                self.world.hosts[id.index()].writing.is_some() && !self.stalled.contains(id)
+            };
+            if let Some(id) = self.world.ids().find(can_write) {
+                self.world.apply(id, Event::Written, &mut self.rng)?;
+                continue;
+            }
+            let Some(&(from, to)) = self.world.links.keys().find(|link| !self.held.contains(link))
+            else {
+                return Ok(());
+            };
+            let Some(packet) = self.world.take(from, to) else { continue };
+            let is_lost = self.cut.contains(&(from, to));
+            let lost = if is_lost { " (lost)" } else { "" };
+            let _ = writeln!(self.transcript, "  {from} -> {to}  {}{lost}", describe(&packet));
+            if !is_lost {
+                self.world.deliver((from, to), packet, &mut self.rng)?;
+            }
+        }
+        Err("packets without end".to_owned())
+    }
+}
+
+/// Whether a group such as `012`, or a link such as `0>1`, lets a packet pass.
+fn connects(group: &str, (from, to): Link) -> bool {
+    let (from, to) = (from.0.to_string(), to.0.to_string());
+    if group.contains('>') {
+        group == format!("{from}>{to}")
+    } else {
+        group.contains(&from) && group.contains(&to)
+    }
+}
+
+fn describe(packet: &Packet) -> String {
+    let body = match packet {
+        Packet::Declined => return "declined".to_owned(),
+        Packet::Message(message) => &message.body,
+        Packet::Snapshot(_, snapshot) => return format!("snapshot up to {}", snapshot.last),
+    };
+    let pre = |is_pre_vote| if is_pre_vote { "pre-" } else { "" };
+    match body {
+        Body::Ack(ack) => match ack.rejected {
+            Some((index, hint)) => format!("lacks {}, try {}", index.0, hint.0),
+            None => format!("has {}, round {}", ack.durable.0, ack.round.0),
+        },
+        Body::Append(append) => {
+            let (count, commit, round) = (append.entries.len(), append.commit.0, append.round.0);
+            format!("append {count} after {}, commit {commit}, round {round}", append.previous)
+        }
+        Body::Ask { number, .. } => format!("question {number}"),
+        Body::Campaign(campaign) => {
+            format!("{}vote for log {}?", pre(campaign.is_pre_vote), campaign.last)
+        }
+        Body::Outdated => "outdated".to_owned(),
+        Body::ReadIndex { number, index, .. } => {
+            format!("read index {} for question {number}", index.0)
+        }
+        Body::Stand => "stand".to_owned(),
+        Body::Vote(vote) => {
+            format!("{}vote {}", pre(vote.is_pre_vote), if vote.is_granted { "yes" } else { "no" })
+        }
+    }
+}

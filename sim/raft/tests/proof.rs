@@ -1,0 +1,185 @@
+//! The scripts, a batch of seeds and the searches pass, and each planted bug of the Raft crate fails one of them.
+
+use std::{fs, path::Path};
+
+use base::probe::{Flaw, plant_flaw};
+use raft::Mark;
+use raft_sim::{
+    random::{self, Totals},
+    script::Script,
+    search::{self, Setup},
+    world::Event,
+};
+
+/// For each planted bug a script that shows it, and how.
+const STORIES: &[(Flaw, &str, &str)] = &[
+    (Flaw::VoteNotSynced, "3/3 only:01 stall:1 stand:0 only:12 crash:1 stand:2", "two leaders"),
+    (Flaw::VotesForAnyLog, "3/3 stand:0 only:01 write:0 only:12 stand:2", "lacks a committed"),
+    (
+        Flaw::FollowsDeposedLeader,
+        "3/3 stand:0 only:12 stand:2 write:2 only:01 write:0",
+        "contradicts",
+    ),
+    (
+        Flaw::AcksMemory,
+        "3/3 stand:0 only:01 stall:1 write:0 only:12 crash:1 stand:2",
+        "lacks a committed",
+    ),
+    (
+        Flaw::CountsOwnMemory,
+        "3/3 stand:0 only:01 stall:0 write:0 only: crash:0 only:02 stand:2",
+        "lacks a committed",
+    ),
+    (
+        Flaw::CommitsUnmatched,
+        "3/3 stand:0 only: write:0 only:12 stand:2 only:02 beat:2",
+        "committed",
+    ),
+    (Flaw::SkipsJointMap, "3/5 stand:0 only:034 members:034 only:12 stand:1", "lacks a committed"),
+    (Flaw::ReadIndexUnconfirmed, "5/5 stand:0 only:01,234 stand:2 write:2 read:1", "a read misses"),
+    (
+        Flaw::MarkedCounts,
+        "3/3 stand:0 only:01 write:0 only:12 wipe:1 crash:1 stand:2",
+        "lacks a committed",
+    ),
+    (Flaw::PairNeedsBoth, "2/2 stand:0 write:0 wipe:1 settle", "no leader"),
+    (
+        Flaw::DisasterReusesTerms,
+        "3/3 stand:0 only:12 stand:1 only: accept:1 wipe:2 crash:0 disaster all settle",
+        "two",
+    ),
+];
+
+#[test]
+fn stories_hold_and_show_their_planted_bugs() {
+    for (flaw, script, finding) in STORIES {
+        assert_eq!(Script::run(script).err(), None, "{script}");
+        let failure = with(*flaw, || Script::run(script).err());
+        assert!(
+            failure.as_ref().is_some_and(|failure| failure.contains(finding)),
+            "{flaw:?}: {failure:?}"
+        );
+    }
+}
+
+#[test]
+fn seeds_find_the_other_planted_bugs() {
+    use Flaw::*;
+    for flaw in
+        [CommitsEarlierTerm, OldAcksCount, AnyNameUnmarks, UnmarksUncommitted, DisasterTakesAnyLog]
+    {
+        let run = |seed| random::run(seed, &mut Totals::default());
+        let found = with(flaw, || (0..20_000).find_map(|seed| Some((seed, run(seed).err()?))));
+        println!("{flaw:?} random: {found:?}");
+    }
+}
+
+fn with<T>(flaw: Flaw, run: impl FnOnce() -> T) -> T {
+    plant_flaw(Some(flaw));
+    let outcome = run();
+    plant_flaw(None);
+    outcome
+}
+
+#[test]
+fn seeds_pass_and_reach_everything() {
+    let mut totals = Totals::default();
+    for seed in 0..1500 {
+        assert_eq!(random::run(seed, &mut totals), Ok(()), "seed {seed}");
+    }
+    let Totals { commits, elections, lost_disks, snapshots, maps, disasters } = totals;
+    assert!(
+        [commits, elections, lost_disks, snapshots, maps, disasters]
+            .iter()
+            .all(|count| *count > 500),
+        "{totals:?}"
+    );
+}
+
+const STATES_MAX: usize = 300_000;
+
+/// Each search with a planted bug that it finds.
+const SEARCHES: &[(Setup<'_>, Flaw)] = &[
+    (
+        Setup {
+            script: "3/3 stand:0",
+            events: &[(0, Event::Write), (1, Event::Crash), (2, Event::Stand)],
+            slow: &[1],
+        },
+        Flaw::AcksMemory,
+    ),
+    (
+        Setup {
+            script: "3/3 stand:0",
+            events: &[(0, Event::Write), (1, Event::Stand), (2, Event::Read)],
+            slow: &[],
+        },
+        Flaw::ReadIndexBeforeCommit,
+    ),
+    (
+        Setup {
+            script: "3/3 stand:0",
+            events: &[(0, Event::Write), (1, Event::Wipe(Mark::Lost)), (2, Event::Stand)],
+            slow: &[],
+        },
+        Flaw::MarkedCounts,
+    ),
+    (
+        Setup {
+            script: "3/3 stand:0",
+            events: &[(1, Event::Stand), (2, Event::Stand)],
+            slow: &[0],
+        },
+        Flaw::FollowsDeposedLeader,
+    ),
+    (
+        Setup {
+            script: "2/2 stand:0",
+            events: &[
+                (0, Event::Write),
+                (1, Event::Stand),
+                (0, Event::Crash),
+                (1, Event::Tail),
+                (0, Event::Read),
+            ],
+            slow: &[0, 1],
+        },
+        Flaw::CountsOwnMemory,
+    ),
+];
+
+#[test]
+fn searches_end_without_a_finding_and_find_planted_bugs() {
+    for (setup, flaw) in SEARCHES {
+        let states = search::run(*setup, STATES_MAX);
+        assert!(states.as_ref().is_ok_and(|states| *states > 10_000), "{setup:?}: {states:?}");
+        let failure = with(*flaw, || search::run(*setup, STATES_MAX).err());
+        assert!(
+            failure.as_ref().is_some_and(|failure| failure.contains(" after ")),
+            "{flaw:?}: {failure:?}"
+        );
+    }
+}
+
+/// `UPDATE_SCRIPTS=1` rewrites the transcripts. Each file begins with a comment and its script.
+#[test]
+fn scripts_have_their_transcripts() {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts");
+    let mut count = 0;
+    for file in fs::read_dir(folder).expect("a folder") {
+        let path = file.expect("a file").path();
+        let text = fs::read_to_string(&path).expect("a text");
+        let (head, expected) = text.split_once("\n---\n").expect("a line after the script");
+        let script: Vec<&str> = head.lines().filter(|line| !line.starts_with('#')).collect();
+        let transcript = Script::run(&script.join(" ")).map(|script| script.transcript);
+        let transcript =
+            transcript.unwrap_or_else(|failure| panic!("{}: {failure}", path.display()));
+        if std::env::var_os("UPDATE_SCRIPTS").is_some() {
+            fs::write(&path, format!("{head}\n---\n{transcript}")).expect("a writable file");
+        } else {
+            assert_eq!(transcript, expected, "{}", path.display());
+        }
+        count += 1;
+    }
+    assert!(count >= 10);
+}

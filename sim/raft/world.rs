@@ -1,0 +1,252 @@
+//! Some members, the packets between them, and all that can happen to them.
+
+use std::collections::{BTreeMap, VecDeque};
+
+pub use crate::host::Packet;
+use crate::{
+    checker::{Checked, Checker},
+    host::Host,
+};
+use base::{
+    members::{Intent, Map, MemberAddress, Stage},
+    record::NodeId,
+    rng::Rng,
+    time::Millis,
+};
+use raft::{Body, Config, Mark, Message, Record};
+
+/// With room for many entries.
+pub const CONFIG: Config = Config {
+    heartbeat: Millis(90),
+    silence: Millis(450),
+    stagger: Millis(20),
+    window: 1 << 20,
+    kept: 1 << 20,
+    kept_for_snapshot: 1 << 20,
+};
+
+#[derive(Clone, Debug, Hash)]
+pub struct World {
+    pub(crate) hosts: Vec<Host>,
+    /// By sender and receiver. None is empty.
+    pub(crate) links: BTreeMap<(NodeId, NodeId), VecDeque<Packet>>,
+    pub(crate) checker: Checker,
+    pub(crate) first: Map,
+    pub(crate) config: Config,
+    /// Each write has other data.
+    writes: u64,
+}
+
+/// Something that happens at one member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Event {
+    /// Its clock goes on by a heartbeat.
+    Beat,
+    /// It starts again.
+    Crash,
+    /// The first packet from this member arrives.
+    Deliver(NodeId),
+    /// If it leads, it takes the next step towards these voters, a bit each.
+    Members(u64),
+    Read,
+    /// It stands without a pre-vote, as in a transfer.
+    Stand,
+    /// It starts again without its last entry, and knows that.
+    Tail,
+    /// Its clock goes on until it has given up on its leader, or on its followers.
+    Timeout,
+    /// It starts again with an empty disk and this mark.
+    Wipe(Mark),
+    Write,
+    /// Its disk has what it was given.
+    Written,
+}
+
+impl World {
+    /// The first `voters` of `members` vote, and the others are learners.
+    ///
+    /// # Errors
+    /// Here and below: if a safety property is broken.
+    pub fn new(
+        (voters, members): (u16, u16),
+        config: Config,
+        rng: &mut Rng,
+    ) -> Result<Self, String> {
+        let address = |id| MemberAddress::Name("host".into(), 1000 + id);
+        let mut first = Map::first((0..members).map(address).collect());
+        first.members.iter_mut().for_each(|member| member.is_voter = member.id.0 < voters);
+        let hosts = (0..members).map(|id| Host::new(NodeId(id), &first, config)).collect();
+        let (links, checker) = (BTreeMap::new(), Checker::default());
+        let mut world = Self { hosts, links, checker, first, config, writes: 0 };
+        world.ids().for_each(|id| world.boot(id, rng));
+        Ok(world)
+    }
+
+    pub fn ids(&self) -> impl Iterator<Item = NodeId> + Clone + use<> {
+        (0..self.hosts.len() as u16).map(NodeId)
+    }
+
+    pub fn apply(&mut self, at: NodeId, event: Event, rng: &mut Rng) -> Checked {
+        let host = &mut self.hosts[at.index()];
+        match event {
+            Event::Beat => host.pass(self.config.heartbeat),
+            Event::Crash | Event::Tail | Event::Wipe(_) => {
+                self.crash(at, event)?;
+                self.boot(at, rng);
+                // It would ask for pre-votes at once.
+                return Ok(());
+            }
+            Event::Deliver(from) => {
+                let Some(packet) = self.take(from, at) else { return Ok(()) };
+                return self.deliver((from, at), packet, rng);
+            }
+            Event::Members(voters) => {
+                if let Some(map) = towards(host.raft.map(), voters) {
+                    // Without a joint map it must be refused.
+                    let hasty = Map { epoch: map.epoch, ..settled(&map) };
+                    let _ = host.raft.propose_map(&hasty).or_else(|_| host.raft.propose_map(&map));
+                }
+            }
+            Event::Read => host.read(&self.checker),
+            Event::Stand => {
+                let stand = Message { term: host.raft.term(), incarnation: 0, body: Body::Stand };
+                return self.deliver((NodeId(63), at), Packet::Message(stand), rng);
+            }
+            Event::Timeout => host.pass(Millis(3 * self.config.silence.0)),
+            Event::Write => {
+                self.writes += 1;
+                host.raft.propose(self.writes.to_le_bytes().to_vec());
+            }
+            Event::Written => drop(host.on_written(rng)),
+        }
+        self.end_turn(at, rng)
+    }
+
+    /// Stops a member, perhaps with damage to its disk.
+    pub(crate) fn crash(&mut self, at: NodeId, how: Event) -> Checked {
+        let host = &mut self.hosts[at.index()];
+        let mark = match how {
+            Event::Tail => {
+                // A promise or a snapshot is synced, and so is all before it.
+                let is_synced =
+                    |record: &Record| matches!(record, Record::Promise(_) | Record::Snapshot(_));
+                let unsynced = host.disk.iter().rposition(is_synced).map_or(0, |last| last + 1);
+                let entry =
+                    host.disk.iter().rposition(|record| matches!(record, Record::Entry { .. }));
+                host.disk.truncate(entry.unwrap_or(0).max(unsynced));
+                Mark::Tail
+            }
+            Event::Wipe(mark) => {
+                host.disk.clear();
+                mark
+            }
+            _ => Mark::None,
+        };
+        host.crash(&self.first, self.config)?;
+        if mark != Mark::None {
+            host.mark_disk(mark);
+            host.crash(&self.first, self.config)?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn boot(&mut self, at: NodeId, rng: &mut Rng) {
+        for other in self.ids().filter(|id| *id != at) {
+            self.hosts[at.index()].raft.on_connected(other);
+            self.hosts[other.index()].raft.on_connected(at);
+        }
+        self.hosts[at.index()].boot(rng);
+    }
+
+    pub(crate) fn take(&mut self, from: NodeId, to: NodeId) -> Option<Packet> {
+        let packet = self.links.get_mut(&(from, to))?.pop_front();
+        self.links.retain(|_, packets| !packets.is_empty());
+        packet
+    }
+
+    pub(crate) fn deliver(
+        &mut self,
+        (from, to): (NodeId, NodeId),
+        packet: Packet,
+        rng: &mut Rng,
+    ) -> Checked {
+        if let Some(answer) = self.hosts[to.index()].receive(from, packet, rng)? {
+            self.links.entry((to, from)).or_default().push_back(answer);
+        }
+        self.end_turn(to, rng)
+    }
+
+    pub(crate) fn end_turn(&mut self, at: NodeId, rng: &mut Rng) -> Checked {
+        for (to, packet) in self.hosts[at.index()].end_turn(&mut self.checker, rng)? {
+            self.links.entry((at, to)).or_default().push_back(packet);
+        }
+        Ok(())
+    }
+
+    /// Excuses the loss of entries that no disk has any more.
+    pub(crate) fn accept_disaster(&mut self) {
+        let logs: Vec<_> = self.hosts.iter().map(|host| host.raft.clone()).collect();
+        self.checker.keep_what_is_in(&logs);
+    }
+
+    /// Excuses the reuse of the terms of a disaster recovery start of which no disk has a trace.
+    pub(crate) fn forget_terms_above_disks(&mut self) {
+        let highest = self.hosts.iter().map(|host| host.raft.term().0).max().unwrap_or(0);
+        self.checker.forget_terms_from(raft::Term(highest + (1 << 19)));
+    }
+
+    /// Each member in a few words.
+    pub(crate) fn states(&self) -> String {
+        let states = self.hosts.iter().map(|host| {
+            let (raft, mark) = (&host.raft, host.raft.promise().mark);
+            let leads = if raft.leads().is_some() { " leads" } else { "" };
+            let marked = if mark == Mark::None { "" } else { " marked" };
+            let reads = if host.reads.is_empty() { "" } else { " reading" };
+            let (term, commit) = (raft.term().0, raft.commit().0);
+            format!(
+                "{} term {term} log {} commit {commit}{leads}{marked}{reads}",
+                host.id,
+                raft.last()
+            )
+        });
+        states.collect::<Vec<_>>().join(" | ")
+    }
+
+    /// Why the members have not come to rest with one leader and all data, if they have not.
+    #[must_use]
+    pub fn unsettled(&self) -> Option<&'static str> {
+        let any = |wrong: &dyn Fn(&Host) -> bool| self.hosts.iter().any(wrong);
+        if !any(&|host| host.raft.leads().is_some() && host.raft.commit() == host.raft.last().index)
+        {
+            Some("no leader has committed its log")
+        } else if any(&|host| host.applied < self.checker.commit()) {
+            Some("a member does not catch up")
+        } else if any(&|host| host.raft.promise().mark != Mark::None) {
+            Some("a mark never goes")
+        } else {
+            any(&|host| !host.reads.is_empty()).then_some("a read is never answered")
+        }
+    }
+}
+
+/// The next map on the way to these voters: a joint one, or the one after it. Those who leave stay as learners.
+fn towards(map: &Map, voters: u64) -> Option<Map> {
+    let mut next = Map { epoch: map.epoch + 1, ..map.clone() };
+    if map.stage == Stage::Joint {
+        return Some(settled(&next));
+    }
+    for member in &mut next.members {
+        member.intent = if voters >> member.id.0 & 1 == 1 { Intent::Stays } else { Intent::Leaves };
+    }
+    next.stage = Stage::Joint;
+    (next.candidates().count() > 0 && !next.candidates().eq(map.voters())).then_some(next)
+}
+
+/// The steady map whose voters are those that stay.
+fn settled(map: &Map) -> Map {
+    let mut next = Map { stage: Stage::Steady, ..map.clone() };
+    for member in next.members.iter_mut().filter(|_| map.stage == Stage::Joint) {
+        (member.is_voter, member.intent) = (member.stays(), Intent::Stays);
+    }
+    next
+}

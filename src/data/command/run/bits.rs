@@ -1,0 +1,39 @@
+//! Commands on the bits of a string. Bit 0 is the highest bit of the first byte.
+
+use super::words::{Done, count, key};
+use crate::{
+    command::{
+        op::{count_bits, mask},
+        parse::strings::{bit_count_options, bit_offset, set_bit_options},
+    },
+    tx::Tx,
+};
+use base::proto::{Args, reply::ReplyWriter};
+
+pub(crate) fn getbit<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
+    let offset = bit_offset(args)?;
+    let byte = tx.read(key(tx, args, 1)?).and_then(|held| held.value.get(offset as usize / 8));
+    count(byte.is_some_and(|byte| byte & mask(offset.into()) != 0), reply)
+}
+
+pub(crate) fn setbit<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
+    let ((offset, on), key) = (set_bit_options(args)?, key(tx, args, 1)?);
+    let (at, mask) = (offset as usize / 8, mask(offset.into()));
+    let byte = tx.get(key).and_then(|held| held.value.get(at).copied()).unwrap_or(0);
+    tx.splice(key, at, &[if on { byte | mask } else { byte & !mask }]);
+    count(byte & mask != 0, reply)
+}
+
+pub(crate) fn bitcount<'a>(
+    tx: &mut Tx<'_>,
+    args: Args<'a>,
+    reply: &mut ReplyWriter<'_>,
+) -> Done<'a> {
+    let (range, unit) = bit_count_options(args)?;
+    reply.integer(count_bits(
+        tx.read(key(tx, args, 1)?).map_or(&[], |held| held.value),
+        range,
+        unit,
+    ));
+    Ok(())
+}

@@ -1,0 +1,107 @@
+//! Commands on whole databases, and what their numbers and names mean.
+
+use super::words::{Done, count};
+use crate::{
+    command::{
+        error::CommandError::{self, Fixed},
+        op::errors::NOT_AN_INTEGER,
+        parse::{server, word},
+    },
+    store::strong::StrongDb,
+    tx::Tx,
+};
+use base::{
+    proto::{Args, integer, reply::ReplyWriter},
+    record::Db,
+};
+
+const OUT_OF_RANGE: &str = "ERR DB index is out of range";
+const NOT_STRONG: &str = "ERR databases 1 and 2 have other consistency levels, and can't be part of an atomic request; \
+use 0 or 3 to 15, or start all nodes with QUORATE_STRONG_DATABASES=all";
+const NOT_PERMITTED: &str = "NOPERM No permissions to access database";
+
+/// What SELECT chooses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Selected {
+    /// [`Db::QUORUM`] or [`Db::EVENTUAL`].
+    Level(Db),
+    Strong(StrongDb),
+}
+
+impl Selected {
+    /// By a number or the name of a level. If `all_are_strong`, only names choose the other levels.
+    ///
+    /// # Errors
+    /// If there is no such database.
+    pub fn of(word: &[u8], all_are_strong: bool) -> Result<Self, CommandError<'static>> {
+        match Db::ALL.into_iter().find(|db| word.eq_ignore_ascii_case(db.name().as_bytes())) {
+            Some(Db::STRONG) => Ok(Self::Strong(StrongDb::FIRST)),
+            Some(level) => Ok(Self::Level(level)),
+            None => Self::numbered(integer(word).ok_or(Fixed(NOT_AN_INTEGER))?, all_are_strong),
+        }
+    }
+
+    fn numbered(number: i64, all_are_strong: bool) -> Result<Self, CommandError<'static>> {
+        let db = u8::try_from(number).ok().and_then(StrongDb::new).ok_or(Fixed(OUT_OF_RANGE))?;
+        let level = Db::new(db.number()).filter(|level| *level != Db::STRONG && !all_are_strong);
+        Ok(level.map_or(Self::Strong(db), Self::Level))
+    }
+
+    fn usable(self, tx: &Tx<'_>) -> Result<StrongDb, CommandError<'static>> {
+        match self {
+            Self::Level(_) => Err(Fixed(NOT_STRONG)),
+            Self::Strong(db) if tx.may_use(db) => Ok(db),
+            Self::Strong(_) => Err(Fixed(NOT_PERMITTED)),
+        }
+    }
+}
+
+/// The strong database with this number, if the user may use it.
+pub(super) fn numbered(tx: &Tx<'_>, number: i64) -> Result<StrongDb, CommandError<'static>> {
+    Selected::numbered(number, tx.all_are_strong)?.usable(tx)
+}
+
+pub(crate) fn select<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
+    tx.select(Selected::of(word(args, 1), tx.all_are_strong)?.usable(tx)?);
+    reply.ok();
+    Ok(())
+}
+
+pub(crate) fn dbsize<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
+    let db = tx.db;
+    count(tx.tables().counts(db).keys as usize, reply)
+}
+
+pub(crate) fn flushdb<'a>(
+    tx: &mut Tx<'_>,
+    args: Args<'a>,
+    reply: &mut ReplyWriter<'_>,
+) -> Done<'a> {
+    server::check_flush(args)?;
+    tx.flush(tx.db);
+    reply.ok();
+    Ok(())
+}
+
+/// The strong databases. The client's node flushes the others afterwards.
+pub(crate) fn flushall<'a>(
+    tx: &mut Tx<'_>,
+    args: Args<'a>,
+    reply: &mut ReplyWriter<'_>,
+) -> Done<'a> {
+    server::check_flush(args)?;
+    StrongDb::all().for_each(|db| tx.flush(db));
+    reply.ok();
+    Ok(())
+}
+
+pub(crate) fn swapdb<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
+    let first = integer(word(args, 1)).ok_or(Fixed("ERR invalid first DB index"))?;
+    let second = integer(word(args, 2)).ok_or(Fixed("ERR invalid second DB index"))?;
+    let (first, second) = (numbered(tx, first)?, numbered(tx, second)?);
+    if first != second {
+        tx.swap(first, second);
+    }
+    reply.ok();
+    Ok(())
+}

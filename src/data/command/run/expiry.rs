@@ -1,0 +1,64 @@
+//! EXPIRE, TTL and their relatives. A time to live counts from when the leader carries the command out.
+
+use super::words::{Done, count, key};
+use crate::{
+    command::{
+        op::{End, TimeForm, time_to_live},
+        parse::expiry::expire_options,
+    },
+    store::Key,
+    tx::Tx,
+};
+use base::proto::{Args, reply::ReplyWriter};
+
+/// EXPIRE, PEXPIRE, EXPIREAT and PEXPIREAT. `SCALE` is the milliseconds of a unit.
+pub(crate) fn expire<'a, const SCALE: i64, const ABSOLUTE: bool>(
+    tx: &mut Tx<'_>,
+    args: Args<'a>,
+    reply: &mut ReplyWriter<'_>,
+) -> Done<'a> {
+    let names = if ABSOLUTE { ["expireat", "pexpireat"] } else { ["expire", "pexpire"] };
+    let (expiry, when) = expire_options(names[usize::from(SCALE == 1)], args, SCALE, ABSOLUTE)?;
+    let (key, end) = (key(tx, args, 1)?, expiry.end(None, tx.wall_ms));
+    let is_met = tx.get(key).is_some_and(|held| when.is_met(held.expires_at_ms, end));
+    if is_met {
+        apply_end(tx, key, end);
+    }
+    count(is_met, reply)
+}
+
+/// TTL, PTTL, EXPIRETIME and PEXPIRETIME.
+pub(crate) fn ttl<'a, const MILLIS: bool, const ABSOLUTE: bool>(
+    tx: &mut Tx<'_>,
+    args: Args<'a>,
+    reply: &mut ReplyWriter<'_>,
+) -> Done<'a> {
+    let wall_ms = tx.wall_ms;
+    reply.integer(time_to_live(
+        tx.read(key(tx, args, 1)?),
+        TimeForm { millis: MILLIS, absolute: ABSOLUTE },
+        wall_ms,
+    ));
+    Ok(())
+}
+
+pub(crate) fn persist<'a>(
+    tx: &mut Tx<'_>,
+    args: Args<'a>,
+    reply: &mut ReplyWriter<'_>,
+) -> Done<'a> {
+    let key = key(tx, args, 1)?;
+    let expires = tx.get(key).is_some_and(|held| held.expires_at_ms.is_some());
+    if expires {
+        tx.set_expiry(key, None);
+    }
+    count(expires, reply)
+}
+
+/// Gives a key that exists another end.
+pub(super) fn apply_end(tx: &mut Tx<'_>, key: Key<'_>, end: End) {
+    match end {
+        End::Open(at_ms) => tx.set_expiry(key, at_ms),
+        End::Over => drop(tx.delete(key)),
+    }
+}

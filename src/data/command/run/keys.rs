@@ -1,0 +1,257 @@
+//! Commands on keys, whatever they hold.
+
+use super::{
+    databases::numbered,
+    words::{Done, count, key, value_or_null},
+};
+use crate::{
+    command::{
+        error::CommandError::{self, Fixed},
+        glob,
+        op::{Refusal, encoding_of, references_to},
+        parse::{self, admin, number, server, word},
+    },
+    store::{
+        Key, PageCursor, RECORD_COST, ScanCursor,
+        strong::{StrongDb, Watch},
+    },
+    tx::Tx,
+};
+use base::{
+    buffer::OutBuf,
+    proto::{Args, reply::ReplyWriter},
+    record::Record,
+};
+
+type Reply<'r, 'o> = &'r mut ReplyWriter<'o>;
+
+const SAME: &str = "ERR source and destination objects are the same";
+/// Records that one SCAN looks at, whatever COUNT says. They take one or two milliseconds.
+const SCANNED_MAX: u64 = 2048;
+/// Bytes of an answer to KEYS.
+const FOUND_SIZE_MAX: usize = 64 * 1024 * 1024;
+/// Records that RANDOMKEY looks at for one that is not over and that its user may see.
+const TRIED_MAX: usize = 1 << 20;
+
+pub(crate) fn del<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    count(parse::keys(args)?.iter().filter(|key| tx.delete(tx.key(key))).count(), reply)
+}
+
+pub(crate) fn exists<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    count(parse::keys(args)?.iter().filter(|key| tx.read(tx.key(key)).is_some()).count(), reply)
+}
+
+pub(crate) fn type_of<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    reply.simple(if tx.read(key(tx, args, 1)?).is_some() { "string" } else { "none" });
+    Ok(())
+}
+
+pub(crate) fn version<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let digits = tx.read(key(tx, args, 1)?).map(|held| format!("{:032x}", held.version.to_bits()));
+    value_or_null(digits.as_ref().map(String::as_bytes), reply);
+    Ok(())
+}
+
+pub(crate) fn rename<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    rename_if(tx, args, true)?;
+    reply.ok();
+    Ok(())
+}
+
+pub(crate) fn renamenx<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    count(rename_if(tx, args, false)?, reply)
+}
+
+fn rename_if<'a>(
+    tx: &mut Tx<'_>,
+    args: Args<'a>,
+    replaces: bool,
+) -> Result<bool, CommandError<'a>> {
+    let (from, to) = (key(tx, args, 1)?, key(tx, args, 2)?);
+    tx.get(from).ok_or(Fixed("ERR no such key"))?;
+    Ok(from.bytes != to.bytes && copy_to(tx, from, (tx.db, to), replaces) && tx.delete(from))
+}
+
+pub(crate) fn copy<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let (mut replaces, mut db, mut at) = (false, tx.db, 3);
+    while let Some(option) = args.get(at) {
+        if option.eq_ignore_ascii_case(b"replace") {
+            (replaces, at) = (true, at + 1);
+        } else if option.eq_ignore_ascii_case(b"db") && at + 1 < args.len() {
+            (db, at) = (numbered(tx, number(args, at + 1)?)?, at + 2);
+        } else {
+            return Err(CommandError::Syntax);
+        }
+    }
+    let (from, to) = (key(tx, args, 1)?, key(tx, args, 2)?);
+    if (tx.db, from.bytes) == (db, to.bytes) {
+        return Err(Fixed(SAME));
+    }
+    count(copy_to(tx, from, (db, to), replaces), reply)
+}
+
+pub(crate) fn move_key<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let (db, key) = (numbered(tx, number(args, 2)?)?, key(tx, args, 1)?);
+    if db == tx.db {
+        return Err(Fixed(SAME));
+    }
+    count(copy_to(tx, key, (db, key), false) && tx.delete(key), reply)
+}
+
+/// Returns whether it has copied.
+fn copy_to(tx: &mut Tx<'_>, from: Key<'_>, (db, to): (StrongDb, Key<'_>), replaces: bool) -> bool {
+    let Some((value, end)) = tx.get(from).map(|held| (held.value.to_vec(), held.expires_at_ms))
+    else {
+        return false;
+    };
+    let own = std::mem::replace(&mut tx.db, db);
+    let is_free = replaces || tx.get(to).is_none();
+    if is_free {
+        tx.put(to, &value, end);
+    }
+    tx.select(own);
+    is_free
+}
+
+pub(crate) fn encoding<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    value_or_null(tx.read(key(tx, args, 2)?).map(|held| encoding_of(held.value).as_bytes()), reply);
+    Ok(())
+}
+
+pub(crate) fn refcount<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    integer_or_null(tx.read(key(tx, args, 2)?).map(|held| references_to(held.value)), reply)
+}
+
+pub(crate) fn freq<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    tx.read(key(tx, args, 2)?)
+        .map_or_else(|| integer_or_null(None, reply), |_| Err(Fixed(Refusal::Frequency.text())))
+}
+
+pub(crate) fn idletime<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    tx.read(key(tx, args, 2)?)
+        .map_or_else(|| integer_or_null(None, reply), |_| Err(Fixed(Refusal::IdleTime.text())))
+}
+
+pub(crate) fn memory_usage<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    admin::memory_usage(args)?;
+    let (key, db) = (key(tx, args, 2)?, tx.db);
+    let record = tx.get(key).is_some().then(|| tx.tables().get(db, key.bytes)).flatten();
+    integer_or_null(record.map(|record| (record.encoded_size() + RECORD_COST) as i64), reply)
+}
+
+fn integer_or_null<'a>(number: Option<i64>, reply: Reply<'_, '_>) -> Done<'a> {
+    match number {
+        Some(number) => reply.integer(number),
+        None => reply.null(),
+    }
+    Ok(())
+}
+
+/// Answers what the connection must remember of each key. Its client is told OK.
+pub(crate) fn watch<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let keys = parse::keys(args)?;
+    reply.array(keys.len());
+    for key in keys.iter() {
+        let existed = tx.get(tx.key(key)).is_some();
+        reply.bulk(&Watch { since: tx.tables().version(), existed }.to_bytes());
+    }
+    Ok(())
+}
+
+/// Whether the name of a record is shown to the user of a request.
+fn viewer<'t>(tx: &Tx<'t>) -> impl Fn(&Record<'_>) -> bool + use<'t> {
+    let (rights, wall_ms) = (tx.rights, tx.wall_ms);
+    move |record| {
+        record.visible(wall_ms).is_some() && rights.is_none_or(|rights| rights.sees(record.key))
+    }
+}
+
+pub(crate) fn keys<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let (is_shown, db, pattern) = (viewer(tx), tx.db, word(args, 1));
+    let (tables, mut found, mut count) = (tx.tables(), OutBuf::new(), 0);
+    for slot in 0..tables.slots() {
+        tables.page(db, slot, PageCursor::default(), |record| {
+            if is_shown(&record) && glob::matches(pattern, record.key) {
+                ReplyWriter::new(&mut found, reply.style()).key(record.key);
+                count += 1;
+            }
+            found.len() <= FOUND_SIZE_MAX
+        });
+    }
+    let looked_at = tables.counts(db).keys as usize + tables.slots() as usize / 32;
+    tx.charge(looked_at);
+    write_keys((count, found.pending()), true, reply);
+    Ok(())
+}
+
+/// Writes the reply to KEYS if all keys are found, or too many. Returns whether it did.
+pub(crate) fn write_keys(
+    (count, found): (usize, &[u8]),
+    is_done: bool,
+    reply: Reply<'_, '_>,
+) -> bool {
+    if found.len() > FOUND_SIZE_MAX {
+        reply.error(format_args!(
+            "ERR KEYS answers with {FOUND_SIZE_MAX} bytes at most, and more match; use SCAN"
+        ));
+    } else if is_done {
+        reply.array_of(count, found);
+    }
+    is_done || found.len() > FOUND_SIZE_MAX
+}
+
+pub(crate) fn scan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let server::ScanOptions { cursor, pattern, count, nothing } = server::scan_options(args)?;
+    let (is_shown, db, most) = (viewer(tx), tx.db, count.min(SCANNED_MAX));
+    let (tables, mut found, mut seen) = (tx.tables(), Vec::new(), 0);
+    let next = ScanCursor(cursor).advance(
+        tables.slots(),
+        |slot| tables.slot(db, slot).1,
+        |slot, page| {
+            let rest = tables.page(db, slot, page, |record| {
+                seen += 1;
+                if !nothing
+                    && is_shown(&record)
+                    && pattern.is_none_or(|pattern| glob::matches(pattern, record.key))
+                {
+                    found.push(record.key.to_vec());
+                }
+                seen < most
+            });
+            (rest, seen < most)
+        },
+    );
+    tx.charge(seen as usize);
+    reply.array(2);
+    reply.bulk(next.0.to_string().as_bytes());
+    reply.array(found.len());
+    found.iter().for_each(|key| reply.key(key));
+    Ok(())
+}
+
+/// A random key of the first slot that has any, from a random one on.
+pub(crate) fn randomkey<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let (is_shown, db, first, place) =
+        (viewer(tx), tx.db, tx.rng.bits() as u32, tx.rng.bits() as usize);
+    let (tables, mut chosen, mut tried) = (tx.tables(), None, 0);
+    for slot in (0..tables.slots()).map(|ahead| (first % tables.slots() + ahead) % tables.slots()) {
+        let mut left = place % tables.slot(db, slot).0.max(1) + 1;
+        tables.page(db, slot, PageCursor::default(), |record| {
+            tried += 1;
+            if is_shown(&record) {
+                left -= 1;
+                chosen.get_or_insert_with(Vec::new).splice(.., record.key.iter().copied());
+            }
+            left > 0 && tried < TRIED_MAX
+        });
+        if chosen.is_some() || tried >= TRIED_MAX {
+            break;
+        }
+    }
+    tx.charge(tried);
+    match chosen {
+        Some(key) => reply.key(&key),
+        None => reply.null(),
+    }
+    Ok(())
+}

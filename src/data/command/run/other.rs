@@ -1,0 +1,33 @@
+//! Commands that need no key, as a transaction or a script runs them. Alone they are answered by the client's node.
+
+use super::words::{Done, wrong_count};
+use crate::{
+    command::{op::Answer, parse::word},
+    tx::Tx,
+};
+use base::proto::{Args, reply::ReplyWriter};
+
+pub(crate) fn ping<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
+    match args.len() {
+        1 => reply.simple("PONG"),
+        2 => return echo(tx, args, reply),
+        _ => return Err(wrong_count(args)),
+    }
+    Ok(())
+}
+
+pub(crate) fn echo<'a>(_: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
+    reply.bulk(word(args, 1));
+    Ok(())
+}
+
+pub(crate) fn time<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
+    Answer::time(tx.wall_ms).write(reply);
+    Ok(())
+}
+
+/// The watched keys were checked before the transaction began.
+pub(crate) fn unwatch<'a>(_: &mut Tx<'_>, _: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
+    reply.ok();
+    Ok(())
+}

@@ -1,0 +1,78 @@
+//! The memory of flushed records, which is freed in parts.
+
+use std::hash::{Hash, Hasher};
+
+use super::{arena::Arena, table::Table};
+
+/// Allocations freed at a time, at least: a fraction of a millisecond of work.
+const FREED_MIN: usize = 32;
+/// The same as a fraction of all that wait, so that a client that fills and flushes without end
+/// can't be faster.
+const FREED_PART: usize = 256;
+
+/// The memory of dead records, to be freed.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Garbage {
+    tables: Vec<Table>,
+    records: Vec<Vec<u8>>,
+}
+
+/// It is no part of the state.
+impl Hash for Garbage {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
+}
+
+impl Garbage {
+    pub(super) fn add(&mut self, tables: impl IntoIterator<Item = Table>, arena: Arena) {
+        self.tables.extend(tables);
+        self.records.extend(arena.into_allocations());
+    }
+
+    pub(super) const fn is_empty(&self) -> bool {
+        self.tables.is_empty() && self.records.is_empty()
+    }
+
+    pub(super) fn free_some(&mut self) {
+        free_some(&mut self.tables);
+        free_some(&mut self.records);
+    }
+}
+
+fn free_some<T>(dead: &mut Vec<T>) {
+    dead.truncate(dead.len().saturating_sub(FREED_MIN.max(dead.len() / FREED_PART)));
+    if dead.is_empty() {
+        *dead = Vec::new();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use base::record::{NodeId, Record};
+
+    #[test]
+    fn what_is_newer_than_a_flush_stays_and_the_rest_is_given_back_bit_by_bit() {
+        let (db, mut store) = (Db::EVENTUAL, Store::new(64, 1, 2));
+        let version = |hlc| Version::at(hlc, NodeId(0), 1);
+        let put = |store: &mut Store, key: u64, hlc| {
+            let key = format!("k{key}");
+            let (version, value) = (version(hlc), Some(&b"v"[..]));
+            store.merge(&Record { db, key: key.as_bytes(), version, expires_at_ms: None, value })
+        };
+        assert!((0..10_000).all(|key| put(&mut store, key, 10 + key)));
+        assert!((0..5).all(|key| put(&mut store, key, 50_000)));
+        assert!(store.flush(db, version(20_000)) && !store.flush(db, version(20_000)));
+        assert_eq!((store.live(db), store.has_garbage()), (5, true));
+        store.check();
+        assert!(!put(&mut store, 7, 20_000) && put(&mut store, 7, 20_001));
+        let before = store.garbage.tables.len();
+        assert!(before >= 59, "five slots keep something: {before}");
+        store.free_garbage();
+        assert_eq!(before - store.garbage.tables.len(), FREED_MIN);
+        while store.has_garbage() {
+            store.free_garbage();
+        }
+        assert_eq!((store.live(db), store.garbage.records.len()), (6, 0));
+        store.check();
+    }
+}

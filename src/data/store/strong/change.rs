@@ -1,0 +1,189 @@
+//! Changes say what happened to a key, never how to decide it.
+//!
+//! ```text
+//!   kind u8, then  0 note    size u32, bytes
+//!                  1 put     database u8, a record as `base::record` has it
+//!                  2 delete  database u8, version u128, key
+//!                  3 expire  database u8, version u128, key, Unix milliseconds u64 or 0 for never
+//!                  4 splice  database u8, version u128, key, offset u32, size u32, bytes
+//!                  5 flush   database u8, version u128
+//!                  6 swap    database u8, version u128, database u8
+//! ```
+//! Integers are little-endian. A key has its size before it, in 16 bits.
+
+use base::record::{
+    Record, VALUE_SIZE_MAX, Version,
+    fields::{Body, Fields},
+};
+
+const NOTE: u8 = 0;
+const PUT: u8 = 1;
+const DELETE: u8 = 2;
+const EXPIRE: u8 = 3;
+const SPLICE: u8 = 4;
+const FLUSH: u8 = 5;
+const SWAP: u8 = 6;
+
+/// The number of a strong database.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct StrongDb(u8);
+
+impl StrongDb {
+    /// As many as Redis has.
+    pub const COUNT: usize = 16;
+    pub const FIRST: Self = Self(0);
+
+    #[must_use]
+    pub const fn new(number: u8) -> Option<Self> {
+        if (number as usize) < Self::COUNT { Some(Self(number)) } else { None }
+    }
+
+    pub fn all() -> impl Iterator<Item = Self> + Clone {
+        (0..Self::COUNT as u8).map(Self)
+    }
+
+    #[must_use]
+    pub const fn number(self) -> u8 {
+        self.0
+    }
+
+    #[inline]
+    pub(super) const fn index(self) -> usize {
+        self.0 as usize % Self::COUNT
+    }
+}
+
+/// Each but a note has a version above all before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Change<'a> {
+    Delete {
+        db: StrongDb,
+        version: Version,
+        key: &'a [u8],
+    },
+    /// Gives a key that exists another expiry.
+    Expire {
+        db: StrongDb,
+        version: Version,
+        key: &'a [u8],
+        at_ms: Option<u64>,
+    },
+    Flush {
+        db: StrongDb,
+        version: Version,
+    },
+    /// Bytes of the node, between the changes. They change no key.
+    Note(&'a [u8]),
+    /// The record has a value.
+    Put {
+        db: StrongDb,
+        record: Record<'a>,
+    },
+    /// Overwrites a part of a value. Zeros fill the gap behind a shorter or absent one.
+    Splice {
+        db: StrongDb,
+        version: Version,
+        key: &'a [u8],
+        offset: u32,
+        bytes: &'a [u8],
+    },
+    Swap {
+        db: StrongDb,
+        version: Version,
+        other: StrongDb,
+    },
+}
+
+impl<'a> Change<'a> {
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        let head =
+            |out, kind, db: StrongDb, version| Body::of(out).u8(kind).u8(db.0).version(version);
+        match *self {
+            Self::Delete { db, version, key } => head(out, DELETE, db, version).sized(key),
+            Self::Expire { db, version, key, at_ms } => {
+                head(out, EXPIRE, db, version).sized(key).u64(at_ms.unwrap_or(0))
+            }
+            Self::Flush { db, version } => head(out, FLUSH, db, version),
+            Self::Note(bytes) => Body::of(out).u8(NOTE).long(bytes),
+            Self::Put { db, record } => {
+                out.extend_from_slice(&[PUT, db.0]);
+                record.encode(out);
+                Body::of(out)
+            }
+            Self::Splice { db, version, key, offset, bytes } => {
+                head(out, SPLICE, db, version).sized(key).u32(offset).long(bytes)
+            }
+            Self::Swap { db, version, other } => head(out, SWAP, db, version).u8(other.0),
+        };
+    }
+
+    /// Appends the put of a record that is encoded already.
+    #[inline]
+    pub fn encode_put(db: StrongDb, record: &[u8], out: &mut Vec<u8>) {
+        out.extend_from_slice(&[PUT, db.0]);
+        out.extend_from_slice(record);
+    }
+
+    /// Appends a note of two parts.
+    #[inline]
+    pub fn encode_note(kind: u8, bytes: &[u8], out: &mut Vec<u8>) {
+        Body::of(out).u8(NOTE).u32(1 + bytes.len() as u32).u8(kind).rest(bytes);
+    }
+
+    /// The changes in `bytes`. One that can't be read is `None`, and the last item.
+    pub fn all(mut bytes: &'a [u8]) -> impl Iterator<Item = Option<Self>> + Clone {
+        std::iter::from_fn(move || {
+            let rest = Some(std::mem::take(&mut bytes)).filter(|rest| !rest.is_empty())?;
+            Some(Self::split_first(rest).map(|(change, rest)| {
+                bytes = rest;
+                change
+            }))
+        })
+    }
+
+    #[inline]
+    fn split_first(bytes: &'a [u8]) -> Option<(Self, &'a [u8])> {
+        let mut fields = Fields::of(bytes);
+        let kind = fields.u8()?;
+        if kind == NOTE {
+            return Some((Self::Note(fields.long()?), fields.rest()?));
+        }
+        let db = StrongDb::new(fields.u8()?)?;
+        if kind == PUT {
+            let (record, rest) = Record::split_first(fields.rest()?)?;
+            return record.value.map(|_| (Self::Put { db, record }, rest));
+        }
+        let version = fields.version()?;
+        let change = match kind {
+            DELETE => Self::Delete { db, version, key: fields.sized()? },
+            EXPIRE => Self::Expire {
+                db,
+                version,
+                key: fields.sized()?,
+                at_ms: Some(fields.u64()?).filter(|at| *at > 0),
+            },
+            SPLICE => {
+                let (key, offset, bytes) = (fields.sized()?, fields.u32()?, fields.long()?);
+                (offset as usize + bytes.len() <= VALUE_SIZE_MAX).then_some(())?;
+                Self::Splice { db, version, key, offset, bytes }
+            }
+            FLUSH => Self::Flush { db, version },
+            SWAP => Self::Swap { db, version, other: StrongDb::new(fields.u8()?)? },
+            _ => return None,
+        };
+        Some((change, fields.rest()?))
+    }
+
+    /// The key that it is about, if there is one.
+    #[inline]
+    #[must_use]
+    pub const fn key(&self) -> Option<(StrongDb, &'a [u8])> {
+        match *self {
+            Self::Delete { db, key, .. }
+            | Self::Expire { db, key, .. }
+            | Self::Splice { db, key, .. } => Some((db, key)),
+            Self::Put { db, record } => Some((db, record.key)),
+            Self::Flush { .. } | Self::Note(_) | Self::Swap { .. } => None,
+        }
+    }
+}

@@ -1,0 +1,229 @@
+//! The records of one strong database: a hash table for each slot, over one arena.
+
+use crate::store::{
+    arena::{Arena, Handle},
+    cursor::PageCursor,
+    garbage::Garbage,
+    key::Key,
+    table::Table,
+};
+use base::record::{Encoded, Record, Version};
+use prefetch_index::prefetch_index;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Database {
+    /// Empty until the first key comes, for most databases are never used.
+    slots: Vec<Table>,
+    arena: Arena,
+    pub(super) counts: Counts,
+    /// No record that it has or had is newer.
+    pub(super) newest: Version,
+    /// By slot: no value expires before this time. It is too high only in the slot where `sweep` is.
+    ends: Vec<u64>,
+    sweep: (usize, PageCursor),
+    /// How many need it: its number, undo after a flush, and images.
+    pub(super) holders: u32,
+}
+
+/// What a database holds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counts {
+    pub keys: u64,
+    /// Of the records, without tables and allocator.
+    pub bytes: u64,
+    pub expiring: u64,
+    /// The sum of the times at which these expire, in Unix milliseconds.
+    pub ends: u128,
+}
+
+/// Where a key's record is, until the next change.
+#[derive(Clone, Copy, Debug)]
+pub struct Found {
+    bucket: usize,
+    handle: Handle,
+}
+
+impl Counts {
+    #[inline]
+    fn change(&mut self, record: &Record<'_>, by: i64) {
+        self.keys = self.keys.wrapping_add_signed(by);
+        self.bytes = self.bytes.wrapping_add_signed(by * record.encoded_size() as i64);
+        if let Some(end) = record.expires_at_ms {
+            self.expiring = self.expiring.wrapping_add_signed(by);
+            self.ends = self.ends.wrapping_add_signed(i128::from(by) * i128::from(end));
+        }
+    }
+}
+
+impl Database {
+    pub(super) fn new() -> Self {
+        Self { holders: 1, ..Self::default() }
+    }
+
+    #[inline(always)]
+    pub(super) fn find(&self, key: Key<'_>) -> Option<Found> {
+        let mut candidates = self.slots.get(key.slot.index())?.candidates(key.hash);
+        let (bucket, handle) =
+            candidates.find(|(_, handle)| self.arena.get(*handle).key() == key.bytes)?;
+        Some(Found { bucket, handle })
+    }
+
+    #[inline(always)]
+    pub(super) fn encoded(&self, found: Found) -> Encoded<'_> {
+        self.arena.get(found.handle)
+    }
+
+    pub(super) fn large(&self, found: Found) -> Option<&std::sync::Arc<Vec<u8>>> {
+        self.arena.large(found.handle)
+    }
+
+    /// One of the three loads from memory that a lookup waits for: slot, bucket and record.
+    #[inline]
+    pub(super) fn prefetch(&self, key: Key<'_>, step: u8) {
+        match (step, self.slots.get(key.slot.index())) {
+            (0, _) | (_, None) => prefetch_index(&self.slots, key.slot.index()),
+            (1, Some(table)) => table.prefetch(key.hash),
+            (_, Some(table)) => table
+                .candidates(key.hash)
+                .take(1)
+                .for_each(|(_, handle)| self.arena.prefetch(handle)),
+        }
+    }
+
+    /// `found` is where the key is now. Returns the bytes of the record.
+    #[inline(always)]
+    pub(super) fn put(
+        &mut self,
+        key: Key<'_>,
+        found: Option<Found>,
+        record: &Record<'_>,
+        hashing: (u32, u64),
+    ) -> &[u8] {
+        let handle = match found {
+            Some(Found { handle, .. })
+                if record.is_shaped_like(&self.arena.get(handle).record()) =>
+            {
+                self.counts.change(&self.arena.get(handle).record(), -1);
+                record.encode_over(&mut self.arena.bytes_from_mut(handle)[..record.encoded_size()]);
+                handle
+            }
+            _ => self.place(key, found, record, hashing),
+        };
+        self.counts.change(record, 1);
+        self.newest = self.newest.max(record.version);
+        if let Some(end) = record.expires_at_ms {
+            self.ends[key.slot.index()] = self.ends[key.slot.index()].min(end);
+        }
+        self.arena.get(handle).bytes()
+    }
+
+    fn place(
+        &mut self,
+        key: Key<'_>,
+        found: Option<Found>,
+        record: &Record<'_>,
+        (slots, seed): (u32, u64),
+    ) -> Handle {
+        let Some(Found { bucket, handle: old }) = found else {
+            if self.slots.is_empty() {
+                // Not from 0, so that a cursor of an earlier incarnation or another node does not fit.
+                self.slots = vec![Table::new(seed as u32); slots as usize];
+                self.ends = vec![u64::MAX; slots as usize];
+            }
+            let handle = self.arena.insert(record);
+            self.slots[key.slot.index()].insert(key.hash, handle);
+            return handle;
+        };
+        self.counts.change(&self.arena.get(old).record(), -1);
+        if self.arena.overwrite(old, record) {
+            return old;
+        }
+        // Of another size class, so it is not among those that may move.
+        let handle = self.arena.insert(record);
+        self.slots[key.slot.index()].set(bucket, handle);
+        self.free(old, seed);
+        handle
+    }
+
+    pub(super) fn remove(&mut self, key: Key<'_>, found: Found, seed: u64) {
+        self.counts.change(&self.arena.get(found.handle).record(), -1);
+        self.slots[key.slot.index()].remove(found.bucket);
+        self.free(found.handle, seed);
+    }
+
+    fn free(&mut self, handle: Handle, seed: u64) {
+        self.arena.remove(handle, |key, from, to| {
+            Key::new(key, self.slots.len() as u32, seed).relocate(
+                &mut self.slots,
+                |table| table,
+                from,
+                to,
+            );
+        });
+    }
+
+    pub(super) fn table(&self, slot: u32) -> Option<&Table> {
+        self.slots.get(slot as usize)
+    }
+
+    /// Shows `visit` the records of a slot from `cursor` on, while it returns true. Returns where to go on.
+    pub(super) fn page(
+        &self,
+        slot: u32,
+        cursor: PageCursor,
+        visit: impl FnMut(Encoded<'_>) -> bool,
+    ) -> Option<PageCursor> {
+        cursor.visit(self.table(slot)?, &self.arena, visit)
+    }
+
+    /// Goes on looking for values that are over at `wall_ms`, through about `budget` records. The caller must delete
+    /// what is found. Returns whether it has come to the last slot.
+    pub(super) fn sweep(
+        &mut self,
+        wall_ms: u64,
+        budget: &mut usize,
+        mut found: impl FnMut(&[u8]),
+    ) -> bool {
+        while *budget > 0 {
+            let (mut slot, cursor) = self.sweep;
+            if cursor == PageCursor::default() {
+                let due = self.ends.iter().skip(slot).position(|end| *end <= wall_ms);
+                let Some(ahead) = due else {
+                    self.sweep.0 = 0;
+                    return true;
+                };
+                slot += ahead;
+                self.ends[slot] = u64::MAX;
+            }
+            let mut earliest = u64::MAX;
+            let rest = self.page(slot as u32, cursor, |held| {
+                match held.record().expires_at_ms {
+                    Some(end) if end <= wall_ms => found(held.key()),
+                    end => earliest = earliest.min(end.unwrap_or(u64::MAX)),
+                }
+                *budget = budget.saturating_sub(1);
+                *budget > 0
+            });
+            self.ends[slot] = self.ends[slot].min(earliest);
+            self.sweep =
+                rest.map_or_else(|| (slot + 1, PageCursor::default()), |rest| (slot, rest));
+        }
+        false
+    }
+
+    pub(super) fn discard(self, garbage: &mut Garbage) {
+        garbage.add(self.slots.into_iter().filter(|table| table.len() > 0), self.arena);
+    }
+
+    pub(super) fn records(&self) -> impl Iterator<Item = Encoded<'_>> {
+        self.slots.iter().flat_map(Table::handles).map(|handle| self.arena.get(handle))
+    }
+
+    /// # Panics
+    /// If the counts are not those of the tables, or a record leaks.
+    pub(super) fn check(&self) {
+        let mut counts = Counts::default();
+        self.records().for_each(|held| counts.change(&held.record(), 1));
+        assert_eq!((self.counts, self.arena.len() as u64), (counts, counts.keys));
+    }
+}

@@ -1,0 +1,101 @@
+//! An image is all keys as they were at one version, without a fork and without a pause.
+//!
+//! Its reader goes through the tables in slices, and passes over records that are newer than the image. The first
+//! change of a key that the reader has not reached hands the old record to the image. A key may be shown twice, with
+//! the same record.
+
+use slab::Slab;
+
+use super::{
+    change::{Change, StrongDb},
+    database::Database,
+};
+use crate::store::cursor::PageCursor;
+use base::{
+    buffer::OutBuf,
+    record::{Encoded, Record, Version},
+};
+
+/// Names an image that is being read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct ImageId(pub(super) usize);
+
+#[derive(Clone, Debug)]
+pub(super) struct Image {
+    version: Version,
+    /// The records of each database at that time. A flush or swap leaves them to the image.
+    pub(super) places: [usize; StrongDb::COUNT],
+    /// How far the reader is: database, slot and bucket.
+    at: (usize, u32),
+    cursor: PageCursor,
+    /// Puts of the records that were handed over.
+    handed: OutBuf,
+}
+
+impl Image {
+    pub(super) fn new(version: Version, places: [usize; StrongDb::COUNT]) -> Self {
+        Self { version, places, at: (0, 0), cursor: PageCursor::default(), handed: OutBuf::new() }
+    }
+
+    pub(super) const fn memory(&self) -> usize {
+        self.handed.capacity()
+    }
+
+    /// How much is read, in percent of the slots of the first database, which nearly always has the keys.
+    pub(super) fn percent(&self, slots: u32) -> u32 {
+        if self.at.0 > 0 { 99 } else { (u64::from(self.at.1) * 99 / u64::from(slots)) as u32 }
+    }
+
+    /// A record is about to change.
+    pub(super) fn on_change(&mut self, (place, slot): (usize, u32), held: Encoded<'_>) {
+        let db = StrongDb::all().find(|db| self.places[db.index()] == place);
+        if let Some(db) =
+            db.filter(|db| (db.index(), slot) >= self.at && held.record().version <= self.version)
+        {
+            Change::encode_put(db, held.bytes(), self.handed.tail());
+        }
+    }
+
+    /// Shows records until `budget` is used up. Each costs its size, and so does a little of each slot. Returns
+    /// whether all were shown.
+    pub(super) fn read(
+        &mut self,
+        databases: &Slab<Database>,
+        mut budget: usize,
+        mut show: impl FnMut(StrongDb, Record<'_>),
+    ) -> bool {
+        const SLOT_COST: usize = 16;
+        let mut taken = 0;
+        for change in Change::all(self.handed.pending()) {
+            let Some(Change::Put { db, record }) = change.filter(|_| taken < budget) else { break };
+            taken += 2 + record.encoded_size();
+            show(db, record);
+        }
+        self.handed.consume(taken);
+        // The tables get their share too, or writers could keep the reader from ever ending.
+        budget = budget.saturating_sub(taken).max(budget.div_ceil(2));
+        while budget > 0
+            && let Some(db) = StrongDb::new(self.at.0 as u8)
+        {
+            let (database, slot) = (&databases[self.places[db.index()]], self.at.1);
+            budget = budget.saturating_sub(SLOT_COST);
+            let rest = database.page(slot, self.cursor, |held| {
+                budget = budget.saturating_sub(held.bytes().len());
+                Some(held.record())
+                    .filter(|record| record.version <= self.version)
+                    .into_iter()
+                    .for_each(|record| show(db, record));
+                budget > 0
+            });
+            self.cursor = rest.unwrap_or_default();
+            if rest.is_none() {
+                self.at = if database.table(slot + 1).is_some() {
+                    (self.at.0, slot + 1)
+                } else {
+                    (self.at.0 + 1, 0)
+                };
+            }
+        }
+        self.at.0 == StrongDb::COUNT && self.handed.is_empty()
+    }
+}

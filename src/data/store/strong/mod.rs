@@ -1,0 +1,29 @@
+//! The keys of the sixteen strong databases.
+//!
+//! They change only by [changes](Change): a small closed set, which is all that is logged and replicated. So
+//! followers and a start know no command. There are no tombstones, for all members apply the same changes in the
+//! same order.
+//!
+//! | module | what it owns |
+//! |---|---|
+//! | `change` | the changes, and their encoding |
+//! | `database` | the records of one database |
+//! | `deletions` | the latest deletions, for WATCH and for reads of absent keys |
+//! | `undo` | how to take back the changes that are not committed |
+//! | `image` | a copy of all keys at one moment, which is read in slices while they change |
+//! | `tables` | all of these together |
+
+mod change;
+mod database;
+mod deletions;
+mod image;
+mod tables;
+mod undo;
+
+pub use change::{Change, StrongDb};
+pub use database::{Counts, Found};
+pub use image::ImageId;
+pub use tables::{Savepoint, Tables, Watch};
+
+#[cfg(test)]
+mod tests;

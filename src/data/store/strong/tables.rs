@@ -1,0 +1,509 @@
+//! The strong databases together: lookups, changes, undo and images.
+
+use std::hash::{Hash, Hasher};
+
+use slab::Slab;
+use smallvec::SmallVec;
+use xxhash_rust::xxh3::xxh3_128_with_seed;
+
+use super::{
+    change::{Change, StrongDb},
+    database::{Counts, Database, Found},
+    deletions::Deletions,
+    image::{Image, ImageId},
+    undo::{Arrangement, Binding, Step, Undo},
+};
+use crate::store::{
+    cursor::PageCursor,
+    garbage::Garbage,
+    key::{Key, PREFETCH_MAX},
+    table::Table,
+};
+use base::{
+    buffer::Shared,
+    probe::{Flaw, flawed},
+    record::{Db, Encoded, Record, Version},
+};
+
+#[derive(Clone, Debug)]
+pub struct Tables {
+    databases: Slab<Database>,
+    bindings: [Binding; StrongDb::COUNT],
+    /// That of the last change.
+    version: Version,
+    /// The sum of those of the sixteen databases.
+    keys_and_bytes: (u64, u64),
+    deletions: Deletions,
+    undo: Undo,
+    /// Changes can be taken back, as a leader needs it.
+    keeps_undo: bool,
+    images: Slab<Image>,
+    garbage: Garbage,
+    slots: u32,
+    /// Each node chooses its own, so that no client can fill one bucket.
+    seed: u64,
+}
+
+/// A state to which the tables can go back.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Savepoint {
+    undo: u64,
+    pub version: Version,
+}
+
+/// What WATCH remembers of a key. It is valid at every member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Watch {
+    /// That of the tables then.
+    pub since: Version,
+    pub existed: bool,
+}
+
+/// Reading.
+impl Tables {
+    #[must_use]
+    pub fn new(slots: u32, seed: u64) -> Self {
+        let mut databases = Slab::with_capacity(StrongDb::COUNT);
+        let bindings = std::array::from_fn(|_| Binding {
+            place: databases.insert(Database::new()),
+            ..Binding::default()
+        });
+        let (deletions, undo, images, garbage) = Default::default();
+        let (version, keys_and_bytes) = (Version::NONE, (0, 0));
+        Self {
+            databases,
+            bindings,
+            version,
+            keys_and_bytes,
+            deletions,
+            undo,
+            keeps_undo: false,
+            images,
+            garbage,
+            slots,
+            seed,
+        }
+    }
+
+    #[must_use]
+    pub const fn slots(&self) -> u32 {
+        self.slots
+    }
+
+    #[must_use]
+    pub const fn version(&self) -> Version {
+        self.version
+    }
+
+    #[inline]
+    #[must_use]
+    pub fn key<'k>(&self, bytes: &'k [u8]) -> Key<'k> {
+        Key::new(bytes, self.slots, self.seed)
+    }
+
+    #[inline(always)]
+    #[must_use]
+    pub fn find(&self, db: StrongDb, key: Key<'_>) -> Option<Found> {
+        self.database(db).find(key)
+    }
+
+    #[inline(always)]
+    #[must_use]
+    pub fn record(&self, db: StrongDb, found: Found) -> Record<'_> {
+        self.database(db).encoded(found).record()
+    }
+
+    /// The record of a key, expired or not.
+    #[must_use]
+    pub fn get(&self, db: StrongDb, key: &[u8]) -> Option<Record<'_>> {
+        self.find(db, self.key(key)).map(|found| self.record(db, found))
+    }
+
+    /// A value without a copy, if it is large. Later changes don't affect it.
+    #[must_use]
+    pub fn share(&self, db: StrongDb, found: Found) -> Option<Shared> {
+        Some(Shared::end_of(self.database(db).large(found)?, self.record(db, found).value?.len()))
+    }
+
+    /// The last change that can have affected a key whose record has this version, or that is absent.
+    #[inline]
+    #[must_use]
+    pub fn last_change(&self, db: StrongDb, key: Key<'_>, held: Option<Version>) -> Version {
+        let deleted = || {
+            if flawed(Flaw::AbsenceUncommitted) { Version::NONE } else { self.deletions.bound(key) }
+        };
+        held.unwrap_or_else(deleted).max(self.bindings[db.index()].replaced).min(self.version)
+    }
+
+    /// Whether a key has changed, or may have, since it was watched.
+    #[must_use]
+    pub fn has_changed(&self, db: StrongDb, key: Key<'_>, Watch { since, existed }: Watch) -> bool {
+        let Binding { replaced, lost, .. } = self.bindings[db.index()];
+        match self.find(db, key) {
+            Some(found) => !existed || self.record(db, found).version.max(replaced) > since,
+            None => existed || lost > since || self.deletions.is_since((db.number(), key), since),
+        }
+    }
+
+    /// Has the processor load the records of some keys. A lookup waits for memory three times, and here all keys take
+    /// each step together.
+    pub fn prefetch<'k>(
+        &self,
+        keys: impl Iterator<Item = (StrongDb, &'k [u8])>,
+    ) -> SmallVec<[Key<'k>; PREFETCH_MAX]> {
+        let (mut hashed, mut databases) = (SmallVec::new(), SmallVec::<[_; PREFETCH_MAX]>::new());
+        for (db, key) in keys.take(PREFETCH_MAX) {
+            let (database, key) = (self.database(db), self.key(key));
+            database.prefetch(key, 0);
+            hashed.push(key);
+            databases.push(database);
+        }
+        for step in [1, 2] {
+            databases.iter().zip(&hashed).for_each(|(database, key)| database.prefetch(*key, step));
+        }
+        hashed
+    }
+
+    #[must_use]
+    pub fn counts(&self, db: StrongDb) -> Counts {
+        self.database(db).counts
+    }
+
+    /// Of all databases.
+    #[must_use]
+    pub const fn keys_and_bytes(&self) -> (u64, u64) {
+        self.keys_and_bytes
+    }
+
+    /// Whether any key expires.
+    #[must_use]
+    pub fn has_expiring(&self) -> bool {
+        self.bindings.iter().any(|binding| self.databases[binding.place].counts.expiring > 0)
+    }
+
+    /// Bytes that undo and images hold.
+    #[must_use]
+    pub fn overhead(&self) -> usize {
+        self.undo.size() + self.images.iter().map(|(_, image)| image.memory()).sum::<usize>()
+    }
+
+    /// The number of keys in a slot, and the layout of its table.
+    #[must_use]
+    pub fn slot(&self, db: StrongDb, slot: u32) -> (usize, u64) {
+        self.database(db).table(slot).map_or((0, 0), |table: &Table| (table.len(), table.layout()))
+    }
+
+    /// Shows `visit` the records of a slot from `cursor` on, while it returns true. Returns where to go on.
+    pub fn page(
+        &self,
+        db: StrongDb,
+        slot: u32,
+        cursor: PageCursor,
+        mut visit: impl FnMut(Record<'_>) -> bool,
+    ) -> Option<PageCursor> {
+        self.database(db).page(slot, cursor, |held| visit(held.record()))
+    }
+
+    /// All records, in no particular order.
+    pub fn records(&self) -> impl Iterator<Item = (StrongDb, Record<'_>)> {
+        StrongDb::all()
+            .flat_map(|db| self.database(db).records().map(move |held| (db, held.record())))
+    }
+
+    /// Equal for equal contents. It reads all of them.
+    #[must_use]
+    pub fn digest(&self) -> u128 {
+        let of = |db: StrongDb| {
+            self.database(db)
+                .records()
+                .map(move |held| xxh3_128_with_seed(held.bytes(), db.number().into()))
+        };
+        StrongDb::all().flat_map(of).fold(self.version.to_bits(), u128::wrapping_add)
+    }
+
+    /// # Panics
+    /// If counts are wrong, or memory leaks.
+    pub fn check(&self) {
+        self.databases.iter().for_each(|(_, database)| database.check());
+        assert_eq!(self.keys_and_bytes, self.count_all());
+        let is_idle = self.images.is_empty() && self.undo.size() == 0;
+        assert!(!is_idle || self.databases.len() == StrongDb::COUNT, "a flushed database is kept");
+    }
+
+    #[inline(always)]
+    fn database(&self, db: StrongDb) -> &Database {
+        &self.databases[self.bindings[db.index()].place]
+    }
+
+    fn count_all(&self) -> (u64, u64) {
+        StrongDb::all()
+            .map(|db| self.counts(db))
+            .fold((0, 0), |(keys, bytes), one| (keys + one.keys, bytes + one.bytes))
+    }
+}
+
+/// Changing.
+impl Tables {
+    /// Applies encoded changes, and shows their notes to `on_note` in between. Returns false at a change that can't
+    /// be read.
+    pub fn apply_all(&mut self, changes: &[u8], mut on_note: impl FnMut(&mut Self, &[u8])) -> bool {
+        let mut changes = Change::all(changes).peekable();
+        while changes.peek().is_some() {
+            let Some(some) = changes
+                .by_ref()
+                .take(PREFETCH_MAX)
+                .collect::<Option<SmallVec<[_; PREFETCH_MAX]>>>()
+            else {
+                return false;
+            };
+            let mut hashed = self.prefetch(some.iter().filter_map(Change::key)).into_iter();
+            for change in some {
+                match change {
+                    Change::Note(note) => on_note(self, note),
+                    _ => self.apply_at(change, change.key().and_then(|_| hashed.next())),
+                }
+            }
+        }
+        true
+    }
+
+    /// `key` is its key, if that is hashed already.
+    #[inline]
+    pub fn apply_at(&mut self, change: Change<'_>, key: Option<Key<'_>>) {
+        let key = key.or_else(|| change.key().map(|(_, key)| self.key(key)));
+        match (change, key) {
+            (Change::Put { db, record }, Some(key)) => drop(self.put(db, key, &record)),
+            (Change::Delete { db, version, .. }, Some(key)) => {
+                self.remove(db, key);
+                self.deletions.note((db.number(), key), version, self.slots);
+                self.version = version;
+            }
+            (Change::Expire { db, version, at_ms, .. }, Some(key)) => {
+                self.edit(db, key, version, |_, end| *end = at_ms)
+            }
+            (Change::Splice { db, version, offset, bytes, .. }, Some(key)) => {
+                self.edit(db, key, version, |value, _| {
+                    let range = offset as usize..offset as usize + bytes.len();
+                    value.resize(value.len().max(range.end), 0);
+                    value[range].copy_from_slice(bytes);
+                })
+            }
+            (Change::Flush { db, version }, _) => self.flush(db, version),
+            (Change::Swap { db, version, other }, _) => self.swap([db, other], version),
+            (Change::Note(_), _) | (_, None) => {}
+        }
+    }
+
+    /// [`Change::Put`]. Returns the bytes of the record.
+    #[inline(always)]
+    pub fn put(&mut self, db: StrongDb, key: Key<'_>, record: &Record<'_>) -> &[u8] {
+        let found = self.before_change(db, key);
+        self.version = self.version.max(record.version);
+        let (keys, bytes) = &mut self.keys_and_bytes;
+        (*keys, *bytes) = (*keys + 1, *bytes + record.encoded_size() as u64);
+        self.databases[self.bindings[db.index()].place].put(
+            key,
+            found,
+            record,
+            (self.slots, self.seed),
+        )
+    }
+
+    /// Looks at about `budget` records for values that are over. The caller must delete them. Returns whether it has
+    /// looked at all that may be.
+    pub fn find_expired(
+        &mut self,
+        wall_ms: u64,
+        mut budget: usize,
+        found: &mut Vec<(StrongDb, Vec<u8>)>,
+    ) -> bool {
+        StrongDb::all().all(|db| {
+            let database = &mut self.databases[self.bindings[db.index()].place];
+            database.counts.expiring == 0
+                || database.sweep(wall_ms, &mut budget, |key| found.push((db, key.to_vec())))
+        })
+    }
+
+    /// Drops all keys and all undo. The keys of an image at this version follow, as puts.
+    pub fn reset(&mut self, version: Version) {
+        self.forget_undo(self.savepoint());
+        let keeps_undo = std::mem::take(&mut self.keeps_undo);
+        StrongDb::all().for_each(|db| self.flush(db, version));
+        self.bindings
+            .iter_mut()
+            .for_each(|binding| (binding.replaced, binding.lost) = (version, version));
+        (self.deletions, self.keeps_undo) = (Deletions::after(version), keeps_undo);
+    }
+
+    #[must_use]
+    pub const fn has_garbage(&self) -> bool {
+        !self.garbage.is_empty()
+    }
+
+    /// Frees some of the memory of flushed databases.
+    pub fn free_garbage(&mut self) {
+        self.garbage.free_some();
+    }
+
+    /// Saves the record of a key for undo and for images, and takes it out of the sums.
+    #[inline(always)]
+    fn before_change(&mut self, db: StrongDb, key: Key<'_>) -> Option<Found> {
+        let place = self.bindings[db.index()].place;
+        let found = self.databases[place].find(key);
+        let held = found.map(|found| self.databases[place].encoded(found));
+        if self.keeps_undo {
+            self.undo.note(db, key.bytes, held.map(Encoded::bytes));
+        }
+        if let Some(held) = held {
+            let (keys, bytes) = &mut self.keys_and_bytes;
+            (*keys, *bytes) = (*keys - 1, *bytes - held.bytes().len() as u64);
+            if !self.images.is_empty() && !flawed(Flaw::FuzzyImage) {
+                self.images
+                    .iter_mut()
+                    .for_each(|(_, image)| image.on_change((place, key.slot.0), held));
+            }
+        }
+        found
+    }
+
+    fn remove(&mut self, db: StrongDb, key: Key<'_>) {
+        if let Some(found) = self.before_change(db, key) {
+            self.databases[self.bindings[db.index()].place].remove(key, found, self.seed);
+        }
+    }
+
+    /// Puts the record that `change` makes of the value and the expiry of a key.
+    fn edit(
+        &mut self,
+        db: StrongDb,
+        key: Key<'_>,
+        version: Version,
+        change: impl FnOnce(&mut Vec<u8>, &mut Option<u64>),
+    ) {
+        let held = self.find(db, key).map(|found| self.record(db, found));
+        let mut expires_at_ms = held.and_then(|held| held.expires_at_ms);
+        let mut value = held.and_then(|held| held.value).unwrap_or_default().to_vec();
+        change(&mut value, &mut expires_at_ms);
+        self.put(
+            db,
+            key,
+            &Record { db: Db::STRONG, key: key.bytes, version, expires_at_ms, value: Some(&value) },
+        );
+    }
+
+    fn flush(&mut self, db: StrongDb, version: Version) {
+        let old = self.bindings[db.index()];
+        let lost = old.lost.max(self.databases[old.place].newest);
+        self.bindings[db.index()] =
+            Binding { place: self.databases.insert(Database::new()), replaced: version, lost };
+        if self.keeps_undo {
+            self.undo.note_arrangement(Arrangement::Flush(db, old));
+        } else {
+            release(&mut self.databases, &mut self.garbage, old.place);
+        }
+        (self.version, self.keys_and_bytes) = (version, self.count_all());
+    }
+
+    fn swap(&mut self, both: [StrongDb; 2], version: Version) {
+        let old @ [(first, a), (second, b)] = both.map(|db| (db, self.bindings[db.index()]));
+        self.bindings[first.index()] = Binding { place: b.place, replaced: version, lost: version };
+        self.bindings[second.index()] =
+            Binding { place: a.place, replaced: version, lost: version };
+        if self.keeps_undo {
+            self.undo.note_arrangement(Arrangement::Swap(old));
+        }
+        self.version = version;
+    }
+}
+
+/// Undo.
+impl Tables {
+    /// Whether changes from now on can be taken back.
+    pub const fn keep_undo(&mut self, keeps: bool) {
+        self.keeps_undo = keeps;
+    }
+
+    #[inline]
+    #[must_use]
+    pub const fn savepoint(&self) -> Savepoint {
+        Savepoint { undo: self.undo.end(), version: self.version }
+    }
+
+    /// Takes back all changes since then. No image may have begun later.
+    pub fn undo_to(&mut self, savepoint: Savepoint) {
+        let keeps_undo = std::mem::take(&mut self.keeps_undo);
+        while self.undo.end() > savepoint.undo
+            && let Some(step) = self.undo.pop()
+        {
+            match step {
+                Step::Rearrange(Arrangement::Flush(db, old)) => {
+                    let new = std::mem::replace(&mut self.bindings[db.index()], old);
+                    release(&mut self.databases, &mut self.garbage, new.place);
+                    self.keys_and_bytes = self.count_all();
+                }
+                Step::Rearrange(Arrangement::Swap(both)) => {
+                    both.into_iter().for_each(|(db, old)| self.bindings[db.index()] = old);
+                }
+                Step::Remove(db, key) => self.remove(db, self.key(&key)),
+                Step::Restore(db, bytes) => {
+                    let record = Encoded::at_start_of(&bytes).record();
+                    self.put(db, self.key(record.key), &record);
+                }
+            }
+        }
+        self.deletions.undo(savepoint.version);
+        (self.version, self.keeps_undo) = (savepoint.version, keeps_undo);
+    }
+
+    /// The changes until then will never be taken back.
+    pub fn forget_undo(&mut self, until: Savepoint) {
+        self.undo
+            .forget(until.undo, |place| release(&mut self.databases, &mut self.garbage, place));
+    }
+}
+
+/// Images.
+impl Tables {
+    /// Begins an image of all keys as they are now. It holds memory until [`Tables::end_image`]: at most as much as
+    /// the keys take now.
+    pub fn begin_image(&mut self) -> ImageId {
+        let places = self.bindings.map(|binding| binding.place);
+        places.iter().for_each(|place| self.databases[*place].holders += 1);
+        ImageId(self.images.insert(Image::new(self.version, places)))
+    }
+
+    /// Shows about `size` more bytes of records. Returns whether all were shown.
+    pub fn read_image(
+        &mut self,
+        image: ImageId,
+        size: usize,
+        show: impl FnMut(StrongDb, Record<'_>),
+    ) -> bool {
+        self.images[image.0].read(&self.databases, size, show)
+    }
+
+    #[must_use]
+    pub fn image_percent(&self, image: ImageId) -> u32 {
+        self.images[image.0].percent(self.slots)
+    }
+
+    pub fn end_image(&mut self, image: ImageId) {
+        for place in self.images.remove(image.0).places {
+            release(&mut self.databases, &mut self.garbage, place);
+        }
+    }
+}
+
+fn release(databases: &mut Slab<Database>, garbage: &mut Garbage, place: usize) {
+    databases[place].holders -= 1;
+    if databases[place].holders == 0 {
+        databases.remove(place).discard(garbage);
+    }
+}
+
+/// Hashes what is held, not where in the tables it is.
+impl Hash for Tables {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        (self.digest(), self.undo.size(), self.images.len()).hash(state);
+    }
+}

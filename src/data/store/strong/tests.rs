@@ -1,0 +1,208 @@
+//! The tables against a plain model: changes, their encoding, undo, images and WATCH.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Change, StrongDb, Tables, Watch};
+use base::{
+    probe::{Flaw, plant_flaw},
+    record::{Db, Record, Version},
+    rng::Rng,
+};
+
+type Model = BTreeMap<(StrongDb, Vec<u8>), (Vec<u8>, Option<u64>, Version)>;
+
+fn entry(
+    db: StrongDb,
+    record: Record<'_>,
+) -> ((StrongDb, Vec<u8>), (Vec<u8>, Option<u64>, Version)) {
+    (
+        (db, record.key.to_vec()),
+        (record.value.expect("a value").to_vec(), record.expires_at_ms, record.version),
+    )
+}
+
+fn contents(tables: &Tables) -> Model {
+    tables.check();
+    tables.records().map(|(db, record)| entry(db, record)).collect()
+}
+
+fn any_db(rng: &mut Rng) -> StrongDb {
+    StrongDb::new([0, 0, 3, 15][rng.below(4) as usize]).expect("a database")
+}
+
+fn any_key(rng: &mut Rng) -> Vec<u8> {
+    format!("key{}", rng.below(60)).into_bytes()
+}
+
+/// Makes a random change of the model, and returns it encoded.
+fn any_change(rng: &mut Rng, model: &mut Model, last: Version) -> Vec<u8> {
+    let (db, key, version) =
+        (any_db(rng), &any_key(rng)[..], Version::from_bits(last.to_bits() + 1));
+    let bytes = &vec![rng.bits() as u8; [0, 3, 3, 40, 3000][rng.below(5) as usize]][..];
+    let (at_ms, place) = ((rng.below(3) == 0).then(|| 1 + rng.below(100)), (db, key.to_vec()));
+    let change = match (rng.below(100), model.get_mut(&place)) {
+        (0, _) => {
+            model.retain(|(of, _), _| *of != db);
+            Change::Flush { db, version }
+        }
+        (1, _) => {
+            let other = any_db(rng);
+            let swapped = |of| {
+                if of == db {
+                    other
+                } else if of == other {
+                    db
+                } else {
+                    of
+                }
+            };
+            *model = std::mem::take(model)
+                .into_iter()
+                .map(|((of, key), held)| ((swapped(of), key), held))
+                .collect();
+            Change::Swap { db, version, other }
+        }
+        (2..30, Some(_)) => {
+            model.remove(&place);
+            Change::Delete { db, version, key }
+        }
+        (30..40, Some(held)) => {
+            (held.1, held.2) = (at_ms, version);
+            Change::Expire { db, version, key, at_ms }
+        }
+        (40..50, _) => {
+            let (held, offset) = (model.entry(place).or_default(), rng.below(50) as usize);
+            held.0.resize(held.0.len().max(offset + bytes.len()), 0);
+            held.0[offset..][..bytes.len()].copy_from_slice(bytes);
+            held.2 = version;
+            Change::Splice { db, version, key, offset: offset as u32, bytes }
+        }
+        _ => {
+            model.insert(place, (bytes.to_vec(), at_ms, version));
+            Change::Put {
+                db,
+                record: Record {
+                    db: Db::STRONG,
+                    key,
+                    version,
+                    expires_at_ms: at_ms,
+                    value: Some(bytes),
+                },
+            }
+        }
+    };
+    let mut encoded = Vec::new();
+    change.encode(&mut encoded);
+    assert_eq!(Change::all(&encoded).collect::<Vec<_>>(), [Some(change)]);
+    assert_eq!(Change::all(&encoded[..encoded.len() - 1]).collect::<Vec<_>>(), [None]);
+    encoded
+}
+
+fn change_some(rng: &mut Rng, count: u64, tables: &mut Tables, model: &mut Model) {
+    for _ in 0..count {
+        let change = any_change(rng, model, tables.version());
+        assert!(tables.apply_all(&change, |_, _| unreachable!("no note")));
+    }
+}
+
+#[test]
+fn changes_do_what_the_model_does_and_undo_takes_them_back() {
+    for seed in 0..40 {
+        let (rng, mut tables, mut model) =
+            (&mut Rng::new(seed), Tables::new(4, seed), Model::new());
+        tables.keep_undo(true);
+        let mut saved = Vec::new();
+        for _ in 0..40 {
+            saved.push((tables.savepoint(), model.clone()));
+            change_some(rng, 15, &mut tables, &mut model);
+            let at = rng.below(saved.len() as u64) as usize;
+            match rng.below(4) {
+                0 => {
+                    tables.undo_to(saved[at].0);
+                    assert_eq!(tables.savepoint(), saved[at].0);
+                    model = saved.split_off(at).remove(0).1;
+                }
+                1 => tables.forget_undo(saved.drain(..=at).next_back().expect("one").0),
+                _ => {}
+            }
+            assert_eq!(contents(&tables), model, "seed {seed}");
+        }
+        tables.forget_undo(tables.savepoint());
+        tables.check();
+    }
+}
+
+/// Whether each of some images was the tables at its beginning, while they changed and changes were taken back.
+fn images_are_exact() -> bool {
+    (0..60).all(|seed| {
+        let (rng, mut tables, mut model) =
+            (&mut Rng::new(seed), Tables::new(4, seed), Model::new());
+        change_some(rng, 200, &mut tables, &mut model);
+        tables.keep_undo(true);
+        let (image, expected, mut shown) = (tables.begin_image(), model.clone(), Model::new());
+        while !tables.read_image(image, 200, |db, record| shown.extend([entry(db, record)])) {
+            let before = (tables.savepoint(), model.clone());
+            change_some(rng, 6, &mut tables, &mut model);
+            if rng.below(3) == 0 {
+                tables.undo_to(before.0);
+                model = before.1;
+            }
+            tables.forget_undo(tables.savepoint());
+        }
+        tables.end_image(image);
+        assert_eq!(contents(&tables), model);
+        shown == expected
+    })
+}
+
+#[test]
+fn an_image_is_the_tables_at_one_moment() {
+    assert!(images_are_exact());
+    plant_flaw(Some(Flaw::FuzzyImage));
+    assert!(!images_are_exact());
+}
+
+#[test]
+fn watch_sees_every_change_of_its_key_and_no_other() {
+    let mut outcomes = BTreeSet::new();
+    for seed in 0..2000 {
+        let (rng, mut tables, mut model) =
+            (&mut Rng::new(seed), Tables::new(2, seed), Model::new());
+        change_some(rng, 40, &mut tables, &mut model);
+        let place = (any_db(rng), any_key(rng));
+        let watch = Watch { since: tables.version(), existed: model.contains_key(&place) };
+        let (mut is_changed, mut is_rearranged) = (false, false);
+        for _ in 0..60 {
+            let (before, change) =
+                (model.get(&place).cloned(), any_change(rng, &mut model, tables.version()));
+            is_changed |= before.as_ref() != model.get(&place);
+            is_rearranged |= Change::all(&change)
+                .any(|change| change.is_some_and(|change| change.key().is_none()));
+            tables.apply_all(&change, |_, _| {});
+        }
+        let told = tables.has_changed(place.0, tables.key(&place.1), watch);
+        // A flush or swap may have taken a key that came in between.
+        assert!(told == is_changed || (told && is_rearranged), "seed {seed}");
+        outcomes.insert((watch.existed, model.contains_key(&place), told));
+    }
+    assert_eq!(outcomes.len(), 6, "{outcomes:?}");
+}
+
+#[test]
+fn the_sweep_finds_exactly_what_is_over() {
+    for seed in 0..40 {
+        let (rng, mut tables, mut model) =
+            (&mut Rng::new(seed), Tables::new(4, seed), Model::new());
+        change_some(rng, 400, &mut tables, &mut model);
+        for wall_ms in [0, 30, 60, 100] {
+            let mut found = Vec::new();
+            while !tables.find_expired(wall_ms, 7, &mut found) {}
+            found.sort();
+            let over = model.extract_if(.., |_, held| held.1.is_some_and(|end| end <= wall_ms));
+            assert_eq!(found, over.map(|(place, _)| place).collect::<Vec<_>>(), "seed {seed}");
+            for (db, key) in &found {
+                tables.apply_at(Change::Delete { db: *db, version: tables.version(), key }, None);
+            }
+        }
+    }
+}

@@ -1,0 +1,30 @@
+//! Requests in the strong databases.
+//!
+//! A command is one function of a [`Tx`], its arguments and a reply. A single request, a step of a transaction and
+//! `redis.call` all call that function.
+//!
+//! | module | what it owns |
+//! |---|---|
+//! | `access` | [`Tx`]: the keys as a command sees them, and the changes that it makes |
+//! | `requests` | some requests of one client, as they are queued and forwarded |
+//! | `replies` | their replies |
+//! | `run` | carrying them out: each whole or not at all |
+//! | `script` | the commands of a script |
+//! | `listing` | KEYS in slices |
+
+mod access;
+mod listing;
+mod replies;
+mod requests;
+mod run;
+mod script;
+
+pub use access::{CHANGES_SIZE_MAX, Lookups, Mode, Rights, Tx};
+pub use listing::Listing;
+pub use replies::Replies;
+pub use requests::{Context, Requests, Watched};
+pub use run::{REPLY_SIZE_MAX, Stop};
+pub use script::parse_reply;
+
+#[cfg(test)]
+mod tests;

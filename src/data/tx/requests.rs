@@ -1,0 +1,275 @@
+//! Some requests of one client, as its node keeps them until they are answered, and as it forwards them.
+//!
+//! ```text
+//!   database u8, style u8, all are strong u8, user, shortage      the last two after their size u32
+//!   number of scripts u32; for each its hash, and its text after its size u32
+//!   the requests, as `base::proto::Stored` encodes them
+//! ```
+//! A transaction is `EXEC`, the number of its commands, three words for each watched key (database, key, watch), and
+//! then these commands.
+
+use std::{
+    borrow::Cow,
+    hash::{Hash, Hasher},
+    sync::Arc,
+};
+
+use crate::{
+    acl::User,
+    command::{
+        Spec,
+        script::{self, HASH_SIZE},
+        spec::Run,
+    },
+    store::strong::{StrongDb, Watch},
+};
+use base::{
+    proto::{Args, Stored, Style},
+    record::{
+        Version,
+        fields::{Body, Fields},
+    },
+};
+
+const STYLES: [Style; 3] = [Style::Plain, Style::Resp, Style::Resp3];
+
+/// What requests need of their connection.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Context {
+    pub db: StrongDb,
+    pub style: Style,
+    /// The numbers 1 and 2 name strong databases too.
+    pub all_are_strong: bool,
+    /// None for one who may do everything.
+    pub user: Option<Arc<User>>,
+    /// The error for commands of scripts that add data, if the client's node refuses them.
+    pub shortage: Option<Cow<'static, str>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Watched {
+    pub db: StrongDb,
+    pub key: Box<[u8]>,
+    pub watch: Watch,
+}
+
+#[derive(Clone, Debug, Hash)]
+pub struct Requests {
+    pub context: Context,
+    words: Stored,
+    list: Vec<Request>,
+    /// The texts for EVALSHA: the leader may not know them.
+    scripts: Vec<(script::Hash, Arc<[u8]>)>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Request {
+    called: &'static Spec,
+    /// Its place in `words`.
+    first: u32,
+    may_write: bool,
+}
+
+impl Hash for Request {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.first.hash(state);
+    }
+}
+
+impl Context {
+    /// Like `==`, without a look at the rules of the user.
+    #[inline]
+    #[must_use]
+    pub fn is(&self, other: &Self) -> bool {
+        (self.db, self.style) == (other.db, other.style)
+            && self.user.as_ref().map(Arc::as_ptr) == other.user.as_ref().map(Arc::as_ptr)
+            && self.shortage == other.shortage
+    }
+}
+
+impl Watch {
+    /// As WATCH answers it, and as it travels with EXEC.
+    #[must_use]
+    pub fn to_bytes(self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        Body::of(&mut bytes).version(self.since).flag(self.existed);
+        bytes
+    }
+
+    #[must_use]
+    pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        let mut fields = Fields::of(bytes);
+        let (since, existed): (Version, _) = (fields.version()?, fields.flag()?);
+        Some(Self { since, existed })
+    }
+}
+
+impl Requests {
+    #[must_use]
+    pub fn new(context: Context) -> Self {
+        Self { context, words: Stored::default(), list: Vec::new(), scripts: Vec::new() }
+    }
+
+    /// Drops the requests, and keeps their memory.
+    pub fn clear(&mut self) {
+        self.words.clear();
+        self.list.clear();
+        self.scripts.clear();
+    }
+
+    #[must_use]
+    pub const fn len(&self) -> usize {
+        self.list.len()
+    }
+
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.list.is_empty()
+    }
+
+    /// Bytes of their words.
+    #[must_use]
+    pub const fn size(&self) -> usize {
+        self.words.size()
+    }
+
+    #[must_use]
+    pub const fn memory(&self) -> usize {
+        self.words.memory() + self.list.capacity() * size_of::<Request>()
+    }
+
+    #[inline]
+    pub fn push(&mut self, called: &'static Spec, args: Args<'_>) {
+        self.list.push(Request {
+            called,
+            first: self.words.len() as u32,
+            may_write: called.may_write,
+        });
+        self.words.push_as_read(args);
+    }
+
+    /// Adds a transaction. Each of its requests calls a command that can be part of one.
+    pub fn push_transaction(
+        &mut self,
+        exec: &'static Spec,
+        watched: &[Watched],
+        commands: &Stored,
+    ) {
+        let may_write =
+            commands.iter().any(|args| Spec::of(args).is_ok_and(|called| called.may_write));
+        self.list.push(Request { called: exec, first: self.words.len() as u32, may_write });
+        self.words.push_word(b"EXEC");
+        self.words.push_word(&(commands.len() as u32).to_le_bytes());
+        for Watched { db, key, watch } in watched {
+            [&[db.number()], &key[..], &watch.to_bytes()]
+                .into_iter()
+                .for_each(|word| self.words.push_word(word));
+        }
+        self.words.end_request();
+        commands.iter().for_each(|args| self.words.push_as_read(args));
+    }
+
+    pub fn add_script(&mut self, hash: script::Hash, text: &Arc<[u8]>) {
+        if self.script(&hash).is_none() {
+            self.scripts.push((hash, Arc::clone(text)));
+        }
+    }
+
+    /// Bytes of the scripts.
+    #[must_use]
+    pub fn scripts_size(&self) -> usize {
+        self.scripts.iter().map(|(_, text)| text.len()).sum()
+    }
+
+    #[inline]
+    #[must_use]
+    pub fn called(&self, at: usize) -> &'static Spec {
+        self.list[at].called
+    }
+
+    /// The words of a request. Of a transaction only the first one is a client's.
+    #[inline]
+    #[must_use]
+    pub fn args(&self, at: usize) -> Args<'_> {
+        self.words.get(self.list[at].first as usize)
+    }
+
+    #[inline]
+    #[must_use]
+    pub fn may_write(&self, at: usize) -> bool {
+        self.list[at].may_write
+    }
+
+    /// The commands of a request that is a transaction.
+    pub fn commands(&self, at: usize) -> impl ExactSizeIterator<Item = Args<'_>> {
+        let end = self.list.get(at + 1).map_or(self.words.len(), |next| next.first as usize);
+        (self.list[at].first as usize + 1..end).map(|index| self.words.get(index))
+    }
+
+    /// What it watches. An item is none if it can't be read.
+    pub(super) fn watched(
+        &self,
+        at: usize,
+    ) -> impl Iterator<Item = Option<(StrongDb, &[u8], Watch)>> {
+        let words = self.args(at).from(2);
+        (0..words.len()).step_by(3).map(move |at| {
+            Some((
+                StrongDb::new(*words.get(at)?.first()?)?,
+                words.get(at + 1)?,
+                Watch::from_bytes(words.get(at + 2)?)?,
+            ))
+        })
+    }
+
+    pub(super) fn script(&self, hash: &script::Hash) -> Option<&[u8]> {
+        self.scripts.iter().find(|(known, _)| known == hash).map(|(_, text)| &**text)
+    }
+
+    /// Encodes the requests from `first` on.
+    pub fn encode(&self, first: usize, out: &mut Vec<u8>) {
+        let Context { db, style, all_are_strong, user, shortage } = &self.context;
+        let style = STYLES.iter().position(|known| known == style).unwrap_or_default();
+        let body = Body::of(out).u8(db.number()).u8(style as u8).flag(*all_are_strong);
+        let body = body.long(&user.as_deref().map(User::permissions).unwrap_or_default());
+        let body = body
+            .long(shortage.as_deref().unwrap_or_default().as_bytes())
+            .u32(self.scripts.len() as u32);
+        self.scripts.iter().fold(body, |body, (hash, text)| body.rest(hash).long(text));
+        self.words.encode(self.list[first].first as usize, out);
+    }
+
+    /// Reads what [`Requests::encode`] wrote. `user_of` reads the permissions of a user.
+    pub fn decode(bytes: &[u8], user_of: impl FnOnce(&[u8]) -> Option<Arc<User>>) -> Option<Self> {
+        let mut fields = Fields::of(bytes);
+        let (db, style) = (StrongDb::new(fields.u8()?)?, *STYLES.get(usize::from(fields.u8()?))?);
+        let (all_are_strong, user, shortage) =
+            (fields.flag()?, fields.long()?, str::from_utf8(fields.long()?).ok()?);
+        let user = if user.is_empty() { None } else { Some(user_of(user)?) };
+        let shortage = (!shortage.is_empty()).then(|| shortage.to_owned().into());
+        let mut requests = Self::new(Context { db, style, all_are_strong, user, shortage });
+        for _ in 0..fields.u32()? {
+            requests
+                .scripts
+                .push((fields.bytes(HASH_SIZE)?.try_into().ok()?, fields.long()?.into()));
+        }
+        requests.words = Stored::decode(fields.rest()?)?;
+        let mut first = 0;
+        while first < requests.words.len() {
+            first = requests.read_request(first)?;
+        }
+        (!requests.is_empty()).then_some(requests)
+    }
+
+    /// Adds the request that begins at this place of the words to the list. Returns where the next one begins.
+    fn read_request(&mut self, first: usize) -> Option<usize> {
+        let args = self.words.get(first);
+        let is_transaction = args.get(0) == Some(b"EXEC");
+        let called = Spec::of(if is_transaction { args.first(1) } else { args }).ok()?;
+        let count = if is_transaction { Fields::of(args.get(1)?).u32()? as usize } else { 0 };
+        let end = Some(first + 1 + count).filter(|end| *end <= self.words.len())?;
+        let writes = |index| Spec::of(self.words.get(index)).is_ok_and(|called| called.may_write);
+        let may_write = called.may_write || (first + 1..end).any(writes);
+        self.list.push(Request { called, first: first as u32, may_write });
+        (is_transaction || matches!(called.run, Run::Function(_) | Run::Script)).then_some(end)
+    }
+}

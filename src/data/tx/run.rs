@@ -1,0 +1,220 @@
+//! Carries out requests. Each takes effect whole or not at all: one that passes a limit is undone.
+
+use super::{
+    access::{CHANGES_SIZE_MAX, Rights, Tx},
+    replies::Replies,
+    requests::Requests,
+    script,
+};
+use crate::{
+    command::{Spec, spec::Run},
+    lua::Engine,
+    store::PREFETCH_MAX,
+};
+use base::{
+    probe::{Flaw, flawed},
+    proto::{Args, Style, reply::ReplyWriter},
+};
+
+/// Bytes of the reply of a request that may write. It may have to travel in the log.
+pub const REPLY_SIZE_MAX: usize = 24 * 1024 * 1024;
+/// Bytes of values that a transaction may go through: some dozen milliseconds of work.
+const WORK_SIZE_MAX: usize = 256 * 1024 * 1024;
+/// A transaction that goes through more keys takes longer than a heartbeat, and is long work.
+const SHORT_KEYS_MAX: usize = 300_000;
+/// A longer first argument is seldom a key, and takes longer to hash than to find.
+const PREFETCHED_SIZE_MAX: usize = 256;
+
+/// Why the next request was not carried out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stop {
+    /// There is none, or the caller had enough.
+    Done,
+    /// It takes long, and was undone. It is to be run again after [`Engine::set_long`].
+    Long,
+    /// It can't be carried out in this mode.
+    NeedsLeader,
+}
+
+/// Why a request is undone.
+pub(super) enum Failure {
+    /// More than so many bytes of something.
+    Limit(&'static str, usize),
+    Stop(Stop),
+}
+
+impl Requests {
+    /// Carries out the requests from `first` on, and adds a reply for each. After each, `goes_on` is told its number
+    /// and decides about the next. `may_share` lets a large value stand for a reply.
+    pub fn run<'a>(
+        &'a self,
+        (first, may_share): (usize, bool),
+        (tx, lua): (&mut Tx<'a>, &mut Engine),
+        replies: &mut Replies,
+        mut goes_on: impl FnMut(&mut Tx<'a>, &Replies, usize) -> bool,
+    ) -> Stop {
+        let context = &self.context;
+        tx.rights = context.user.as_deref().map(|user| user as &dyn Rights);
+        (tx.db, tx.all_are_strong) = (context.db, context.all_are_strong);
+        let may_share = may_share && context.style != Style::Plain;
+        for start in (first..self.len()).step_by(PREFETCH_MAX) {
+            let some = start..self.len().min(start + PREFETCH_MAX);
+            let keys = tx.prefetch(some.clone().map(|at| self.likely_key(at)));
+            for (at, key) in some.zip(keys) {
+                (tx.hint, tx.may_share) = (Some(key), may_share);
+                if let Err(stop) = self.run_one(at, tx, lua, replies) {
+                    return stop;
+                }
+                if !goes_on(tx, replies, at) {
+                    return Stop::Done;
+                }
+            }
+        }
+        Stop::Done
+    }
+
+    /// A wrong guess costs only time.
+    #[inline]
+    #[must_use]
+    pub fn likely_key(&self, at: usize) -> &[u8] {
+        let place = if matches!(self.called(at).run, Run::Script) { 3 } else { 1 };
+        self.args(at).get(place).filter(|key| key.len() <= PREFETCHED_SIZE_MAX).unwrap_or_default()
+    }
+
+    #[inline(always)]
+    fn run_one(
+        &self,
+        at: usize,
+        tx: &mut Tx<'_>,
+        lua: &mut Engine,
+        replies: &mut Replies,
+    ) -> Result<(), Stop> {
+        let (before, lookups, style) = (tx.savepoint(), tx.lookups, self.context.style);
+        let reply = &mut ReplyWriter::new(&mut replies.bytes, style);
+        let outcome = match self.called(at).run {
+            Run::Function(function) => {
+                function(tx, self.args(at), reply).unwrap_or_else(|error| error.write(reply));
+                if tx.needs_leader { Err(Failure::Stop(Stop::NeedsLeader)) } else { Ok(()) }
+            }
+            _ => self.run_several(at, tx, lua, reply),
+        };
+        let Err(failure) = outcome else {
+            replies.end(tx.shared.take());
+            return Ok(());
+        };
+        if !flawed(Flaw::HalfARequest) {
+            tx.undo_to(before);
+        }
+        replies.retract();
+        match failure {
+            Failure::Limit(what, most) => {
+                let error = format_args!(
+                    "ERR an atomic request can {what} at most {most} bytes; nothing written"
+                );
+                ReplyWriter::new(&mut replies.bytes, style).error(error);
+                replies.end(None);
+                Ok(())
+            }
+            Failure::Stop(stop) => {
+                (tx.lookups, tx.needs_leader, tx.shared) = (lookups, false, None);
+                Err(if tx.leads() { stop } else { Stop::NeedsLeader })
+            }
+        }
+    }
+
+    /// A script or a transaction.
+    #[inline(never)]
+    fn run_several(
+        &self,
+        at: usize,
+        tx: &mut Tx<'_>,
+        lua: &mut Engine,
+        reply: &mut ReplyWriter<'_>,
+    ) -> Result<(), Failure> {
+        (tx.may_share, tx.work) = (false, (0, 0));
+        lua.begin_request();
+        let outcome = match self.called(at) {
+            called if matches!(called.run, Run::Script) => {
+                self.step((called, self.args(at)), tx.changes.len(), tx, lua, reply)
+            }
+            _ => self.run_transaction(at, tx, lua, reply),
+        };
+        tx.db = self.context.db;
+        outcome
+    }
+
+    fn run_transaction(
+        &self,
+        at: usize,
+        tx: &mut Tx<'_>,
+        lua: &mut Engine,
+        reply: &mut ReplyWriter<'_>,
+    ) -> Result<(), Failure> {
+        let is_changed = self.watched(at).any(|watched| {
+            let Some((db, key, watch)) = watched else { return true };
+            let key = tx.key(key);
+            tx.select(db);
+            // This deletes a value that is over.
+            tx.get(key);
+            tx.tables().has_changed(db, key, watch)
+        });
+        tx.select(self.context.db);
+        if tx.needs_leader {
+            return Err(Failure::Stop(Stop::NeedsLeader));
+        }
+        if is_changed && !flawed(Flaw::WatchIgnored) {
+            reply.null_list();
+            return Ok(());
+        }
+        let (changes, size) = (tx.changes.len(), reply.size());
+        let size_max =
+            if self.may_write(at) { REPLY_SIZE_MAX } else { base::limits::REPLY_SIZE_MAX };
+        reply.array(self.commands(at).len());
+        for args in self.commands(at) {
+            match Spec::of(args) {
+                Ok(called) => self.step((called, args), changes, tx, lua, reply)?,
+                Err(error) => error.write(reply),
+            }
+            if reply.size() - size > size_max {
+                return Err(Failure::Limit("return", size_max));
+            } else if tx.work.1 > WORK_SIZE_MAX.max(size_max) {
+                return Err(Failure::Limit("read", WORK_SIZE_MAX.max(size_max)));
+            } else if tx.work.0 > SHORT_KEYS_MAX && !lua.is_long() {
+                return Err(Failure::Stop(Stop::Long));
+            }
+        }
+        Ok(())
+    }
+
+    /// A script, or a command of a transaction. The changes of the request begin at byte `changes`.
+    fn step(
+        &self,
+        (called, args): (&'static Spec, Args<'_>),
+        changes: usize,
+        tx: &mut Tx<'_>,
+        lua: &mut Engine,
+        reply: &mut ReplyWriter<'_>,
+    ) -> Result<(), Failure> {
+        match called.run {
+            Run::Function(function) | Run::Inside(function) if called.is_nestable() => {
+                function(tx, args, reply).unwrap_or_else(|error| error.write(reply));
+            }
+            Run::Script => {
+                if script::run(self, (called, args), (tx, changes), lua, reply) {
+                    return Err(Failure::Limit("write", CHANGES_SIZE_MAX));
+                }
+                if lua.is_spent() && !lua.is_long() {
+                    return Err(Failure::Stop(Stop::Long));
+                }
+            }
+            _ => reply.error("ERR Command not allowed inside a transaction"),
+        }
+        if tx.needs_leader {
+            Err(Failure::Stop(Stop::NeedsLeader))
+        } else if tx.changes.len() - changes > CHANGES_SIZE_MAX {
+            Err(Failure::Limit("write", CHANGES_SIZE_MAX))
+        } else {
+            Ok(())
+        }
+    }
+}

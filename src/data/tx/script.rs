@@ -1,0 +1,137 @@
+//! A script calls the same functions as a client does, on any key that its user may use.
+
+use super::{
+    access::{CHANGES_SIZE_MAX, Tx},
+    requests::Requests,
+};
+use crate::{
+    command::{
+        Command, Script, Spec,
+        batch::{Call, Words},
+        op::Answer,
+        script,
+        spec::Run,
+    },
+    lua::{self, Commands, Engine},
+};
+use base::{
+    buffer::OutBuf,
+    proto::{Args, Style, integer, reply::ReplyWriter},
+    rng::Rng,
+};
+
+/// Runs EVAL or one of its kind. A script that fails is undone. `changes` is where the changes of its request begin.
+/// Returns whether they became too many.
+pub(super) fn run(
+    requests: &Requests,
+    (called, args): (&'static Spec, Args<'_>),
+    (tx, changes): (&mut Tx<'_>, usize),
+    lua: &mut Engine,
+    reply: &mut ReplyWriter<'_>,
+) -> bool {
+    let eval = match Command::of(called, args) {
+        Ok(Command::Eval(eval)) => eval,
+        other => {
+            other.err().into_iter().for_each(|error| error.write(reply));
+            return false;
+        }
+    };
+    let text = match eval.script {
+        Script::Hash(digits) => script::hash_of_hex(digits).and_then(|hash| requests.script(&hash)),
+        Script::Text(text) => Some(text),
+    };
+    let Some(text) = text else {
+        reply.error(script::NO_SCRIPT);
+        return false;
+    };
+    let (context, (keys, arguments)) = (&requests.context, eval.operands());
+    let (encoded_keys, encoded_arguments) = (&mut Vec::new(), &mut Vec::new());
+    let (keys, arguments) =
+        (Words::of(keys, encoded_keys), Words::of(arguments, encoded_arguments));
+    let (style, read_only, shortage) = (context.style, eval.read_only, context.shortage.as_deref());
+    let call = Call { text, keys, arguments, style, read_only, user: &[], shortage };
+    let (before, db) = (tx.savepoint(), tx.db);
+    let mut caller = Caller { tx, changes, own_changes: before.1, out: OutBuf::new() };
+    let result = lua.run_on(&call, context.user.as_deref(), &mut caller);
+    let is_too_large = tx.changes.len() - changes > CHANGES_SIZE_MAX;
+    tx.select(db);
+    result.inspect_err(|_| tx.undo_to(before)).unwrap_or_else(|error| error).write(reply);
+    is_too_large
+}
+
+struct Caller<'t, 'a> {
+    tx: &'t mut Tx<'a>,
+    /// Where the changes of the request begin, and those of the script.
+    changes: usize,
+    own_changes: usize,
+    out: OutBuf,
+}
+
+impl Commands for Caller<'_, '_> {
+    fn call(
+        &mut self,
+        called: &'static Spec,
+        request: Args<'_>,
+    ) -> Result<Answer<'static>, String> {
+        let function = match called.run {
+            Run::Function(function) | Run::Inside(function)
+                if called.is_nestable() && !called.is("noscript") =>
+            {
+                function
+            }
+            _ => {
+                return Err(format!(
+                    "ERR This Redis command is not allowed from script: '{}'",
+                    called.name
+                ));
+            }
+        };
+        let (work, tx) = (self.tx.work, &mut *self.tx);
+        self.out.clear();
+        let outcome = function(tx, request, &mut ReplyWriter::new(&mut self.out, Style::Resp));
+        if tx.needs_leader || tx.changes.len() - self.changes > CHANGES_SIZE_MAX {
+            // The whole request is undone, so the script must not catch this.
+            return Err(lua::abort());
+        }
+        lua::charge(tx.work.0 - work.0, tx.work.1 - work.1)?;
+        // Scripts have a budget of their own.
+        tx.work = work;
+        outcome.map_err(|error| error.to_string())?;
+        match parse_reply(&mut self.out.pending()) {
+            Some(Answer::Error(error)) => Err(error.into_owned()),
+            Some(answer) => Ok(answer),
+            None => Err(format!("ERR a script can't read the reply of '{}'", called.name)),
+        }
+    }
+
+    fn has_written(&self) -> bool {
+        self.tx.changes.len() > self.own_changes
+    }
+
+    fn rng(&mut self) -> &mut Rng {
+        self.tx.rng
+    }
+}
+
+/// Takes a reply in RESP2 off the bytes that a command has written.
+pub fn parse_reply(bytes: &mut &[u8]) -> Option<Answer<'static>> {
+    let end = memchr::memchr(b'\r', bytes)?;
+    let ((sigil, line), rest) = (bytes.get(..end)?.split_first()?, bytes.get(end + 2..)?);
+    *bytes = rest;
+    let text = || String::from_utf8_lossy(line).into_owned().into();
+    Some(match (sigil, integer(line).map(usize::try_from)) {
+        (b'+', _) if line == b"OK" => Answer::Ok,
+        (b'+', _) => Answer::Status(text()),
+        (b'-', _) => Answer::Error(text()),
+        (b':', _) => Answer::Integer(integer(line)?),
+        (b'$' | b'*', Some(Err(_))) => Answer::Nil,
+        (b'$', Some(Ok(size))) => {
+            *bytes = rest.get(size.checked_add(2)?..)?;
+            Answer::Bulk(rest[..size].to_vec().into())
+        }
+        (b'*', Some(Ok(count))) => {
+            Answer::List((0..count).map(|_| parse_reply(bytes)).collect::<Option<_>>()?)
+        }
+        _ => return None,
+    })
+}

@@ -1,0 +1,265 @@
+//! Between connections and the Raft engine: requests go in with their scripts, and replies come out and are counted.
+
+use std::borrow::Cow;
+
+use super::{entrance::NO_USERS, executor::Executor};
+use crate::{
+    LinkId, Node,
+    admin::{
+        observer::Observer,
+        slow_log::{self, Asker},
+        stats::Stats,
+    },
+    conn::{After, Connection, Note, Submission},
+    links::End,
+    paxos::request::IN_DOUBT,
+    strong::{Batch, Engine, Outcome},
+};
+use base::{
+    buffer::OutBuf,
+    limits::Limits,
+    proto::{
+        Style,
+        reply::{ReplyWriter, error_code},
+    },
+    record::Db,
+    time::Now,
+};
+use data::{
+    command::{Command, Spec, op::Answer, spec::Run},
+    store::strong::Watch,
+    tx::{self, Context, Replies, Watched},
+};
+
+impl Executor<'_> {
+    /// See [`crate::conn::Host::submit`].
+    #[inline(always)]
+    pub(super) fn submit_strong(&mut self, request: Submission<'_>) -> Result<(), String> {
+        if self.accounts.admission.refuses() {
+            return Err(NO_USERS.to_owned());
+        }
+        if request.called.may_write || request.transaction.is_some() {
+            self.wrote.note(Db::STRONG);
+        }
+        if request.transaction.is_some()
+            || request.after == After::FlushAll
+            || matches!(request.called.run, Run::Script)
+        {
+            return self.submit_with_scripts(request);
+        }
+        self.strong.iter_mut().for_each(|strong| strong.submit(self.now.mono, self.link, &request));
+        Ok(())
+    }
+
+    /// The leader may not know a script yet, and does not know whether this node has room.
+    #[inline(never)]
+    fn submit_with_scripts(&mut self, request: Submission<'_>) -> Result<(), String> {
+        if request.after == After::FlushAll {
+            if let Some(Answer::Error(refusal)) = self.change_refusal() {
+                return Err(refusal.into_owned());
+            }
+            Db::ALL.into_iter().for_each(|db| self.wrote.note(db));
+        }
+        self.paxos.lua().begin_request();
+        let (mut scripts, commands) =
+            (Vec::new(), request.transaction.map(|(commands, _)| commands));
+        for args in commands.into_iter().flat_map(|commands| commands.iter()).chain([request.args])
+        {
+            let called = Spec::of(args).ok().filter(|called| matches!(called.run, Run::Script));
+            let Some(Ok(Command::Eval(eval))) = called.map(|called| Command::of(called, args))
+            else {
+                continue;
+            };
+            match self.resolve(eval) {
+                Ok(script) => scripts.extend(script),
+                Err(error) if commands.is_none() => return Err(error),
+                // It fails in its place among the others.
+                Err(_) => {}
+            }
+        }
+        let shortage =
+            self.capacity.shortage(&self.replica.store, &self.observer.settings).map(Cow::Borrowed);
+        let context = &Context { shortage, ..request.context.clone() };
+        let request = Submission { scripts: &scripts, context, ..request };
+        self.strong.iter_mut().for_each(|strong| strong.submit(self.now.mono, self.link, &request));
+        Ok(())
+    }
+}
+
+impl Node {
+    /// Gives connections the replies that may leave.
+    pub(crate) fn deliver_strong(&mut self, now: Now, strong: &mut Engine) {
+        while let Some((link, batch, replies, outcome)) = strong.poll_over() {
+            let failures = match outcome {
+                Outcome::Answered => None,
+                Outcome::Failed { end, is_in_doubt } => {
+                    Some(self.failures(batch, end, is_in_doubt))
+                }
+            };
+            let replies = failures.as_ref().unwrap_or(replies);
+            self.count_strong(now, link, batch, replies);
+            let mut is_backed_up = false;
+            match batch.places.front() {
+                Some(place) if batch.after == After::FlushAll && !is_error(batch, replies, 0) => {
+                    self.flush_others(now, (link, place.ticket), &Answer::Ok);
+                }
+                _ => self.give_replies(link, |connection, limits| {
+                    give(connection, limits, batch, replies);
+                    is_backed_up = connection.is_backed_up(limits);
+                    true
+                }),
+            }
+            strong.on_delivered(now.mono, link, is_backed_up);
+        }
+    }
+
+    /// The errors for the requests of a batch up to `end`.
+    #[cold]
+    fn failures(&self, batch: &Batch, end: usize, is_in_doubt: bool) -> Replies {
+        let (refusal, mut replies) =
+            (self.paxos.refusal(&self.peers, "no majority answered in time"), Replies::default());
+        for at in batch.first..end {
+            let may_write = batch.requests.may_write(at);
+            let (error, mut out) = (
+                if may_write && is_in_doubt { IN_DOUBT } else { refusal.reply(!may_write) },
+                OutBuf::new(),
+            );
+            error.write(&mut ReplyWriter::new(&mut out, batch.requests.context.style));
+            replies.push(out.pending());
+        }
+        replies
+    }
+
+    /// For INFO and the slow log. Requests in a row that are alike count together.
+    fn count_strong(&mut self, now: Now, link: LinkId, batch: &Batch, replies: &Replies) {
+        let Some(End::Client { connection, client_info, .. }) = self.links.end(link) else {
+            return;
+        };
+        let (observer, requests) = (&mut self.observer, &batch.requests);
+        self.stats.traffic.on_lookups(replies.lookups);
+        let (mut at, end) = (batch.first, batch.first + replies.len());
+        for place in &batch.places {
+            let micros = now.mono.as_micros().saturating_sub(place.since.as_micros());
+            let is_slow =
+                u64::try_from(observer.settings.slower_than_us).is_ok_and(|least| micros >= least);
+            while at < place.end.min(end) {
+                let (called, failed) =
+                    (requests.called(at), error_of(batch, replies, at - batch.first));
+                let is_alike = |next: &usize| {
+                    std::ptr::eq(requests.called(*next), called)
+                        && !is_error(batch, replies, next - batch.first)
+                };
+                let is_single = failed.is_some() || observer.settings.slower_than_us == 0;
+                let times = if is_single {
+                    1
+                } else {
+                    1 + (at + 1..place.end.min(end)).take_while(is_alike).count()
+                };
+                let mut words = Vec::new();
+                if is_slow {
+                    let args = requests.args(at);
+                    slow_log::pack(
+                        called,
+                        if called.name == "exec" { args.first(1) } else { args },
+                        &mut words,
+                    );
+                }
+                let mut note = Note::new(called, times as u32, place.since, Some(Db::STRONG));
+                note.failed = failed;
+                observer.end(now, &note, &words, || Asker {
+                    address: client_info.addresses.from,
+                    name: connection.name().into(),
+                });
+                count_commands((observer, &mut self.stats), now, &note, (batch, at..at + times));
+                at += times;
+            }
+        }
+    }
+}
+
+/// Counts requests among those of the strong level, and the commands of those that are transactions.
+fn count_commands(
+    (observer, stats): (&mut Observer, &mut Stats),
+    now: Now,
+    note: &Note,
+    (batch, some): (&Batch, std::ops::Range<usize>),
+) {
+    stats.load.on_begun(Db::STRONG, note.times);
+    if note.since == now.mono {
+        stats.load.on_instant(now.mono, Db::STRONG, note.times);
+    } else {
+        stats.load.on_ended(now.mono, (note.since, Db::STRONG), note.times);
+    }
+    if matches!(note.called.run, Run::Never) && note.failed.is_none() {
+        let commands = some.flat_map(|at| batch.requests.commands(at));
+        commands.flat_map(Spec::of).for_each(|called| observer.count(called, None));
+    }
+}
+
+#[inline]
+fn error_of(batch: &Batch, replies: &Replies, at: usize) -> Option<&'static str> {
+    error_code(replies.bytes(at, at + 1), batch.requests.context.style)
+}
+
+#[inline]
+fn is_error(batch: &Batch, replies: &Replies, at: usize) -> bool {
+    error_of(batch, replies, at).is_some()
+}
+
+/// Writes replies into the places of their requests.
+fn give(connection: &mut Connection, limits: &Limits, batch: &Batch, replies: &Replies) {
+    match batch.after {
+        After::Select(db) if is_carried_out(replies.bytes(0, 1), batch) => {
+            connection.select_strong(db)
+        }
+        After::Watch => return give_watch(connection, limits, batch, replies.bytes(0, 1)),
+        After::FlushAll | After::Nothing | After::Select(_) => {}
+    }
+    let (mut given, mut shared) = (0, replies.shared().iter().peekable());
+    for place in &batch.places {
+        let end = replies.len().min(place.end - batch.first);
+        while let Some((at, value)) = shared.next_if(|(at, _)| *at < end) {
+            connection.give(replies.bytes(given, *at));
+            connection.give_value(value);
+            given = *at;
+        }
+        connection.give(replies.bytes(given, end));
+        given = end;
+        connection.end_place(batch.first + end == place.end && !place.goes_on, limits);
+        if given == replies.len() {
+            break;
+        }
+    }
+}
+
+/// Whether the reply to EXEC is a list.
+fn is_carried_out(reply: &[u8], batch: &Batch) -> bool {
+    match batch.requests.context.style {
+        Style::Plain => reply.ends_with(b"END\n"),
+        Style::Resp | Style::Resp3 => reply.starts_with(b"*") && !reply.starts_with(b"*-"),
+    }
+}
+
+/// The connection remembers what the reply says of each key, and its client is told OK.
+fn give_watch(connection: &mut Connection, limits: &Limits, batch: &Batch, mut reply: &[u8]) {
+    let answer = tx::parse_reply(&mut reply).unwrap_or(Answer::Nil);
+    let watched = |(key, said): (&[u8], &Answer<'_>)| {
+        let Answer::Bulk(watch) = said else { return None };
+        Some(Watched {
+            db: batch.requests.context.db,
+            key: key.into(),
+            watch: Watch::from_bytes(watch)?,
+        })
+    };
+    let (keys, Answer::List(all)) = (batch.requests.args(0).from(1), &answer) else {
+        connection.watch_strong(None);
+        return batch.places.iter().for_each(|place| {
+            drop(connection.reply(place.ticket, limits, |reply| answer.write(reply)))
+        });
+    };
+    connection.watch_strong(keys.iter().zip(all).map(watched).collect());
+    batch
+        .places
+        .iter()
+        .for_each(|place| drop(connection.reply(place.ticket, limits, |reply| reply.ok())));
+}

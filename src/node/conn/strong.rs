@@ -1,0 +1,342 @@
+//! Requests for the strong databases of the Raft engine. The connection checks them and hands them over as they came.
+
+use super::{
+    After, Connection, Host, Submission, Ticket,
+    chosen::Chosen,
+    multi::{NotQueued, Transaction},
+    own::ABORTED,
+};
+use base::{
+    buffer::Shared,
+    limits::Limits,
+    proto::{Args, Style},
+    record::Db,
+};
+use data::{
+    acl::{self, Denial, Denied, Login},
+    command::{Command, CommandError, Selected, Spec, spec::Run},
+    store::strong::StrongDb,
+    tx::{Context, Rights, Watched},
+};
+
+/// What a request counts for in the limit of its connection, besides its bytes.
+const REQUEST_COST: usize = 64;
+
+impl Connection {
+    /// From now on its host has the strong databases in the Raft engine.
+    pub fn use_engine(&mut self, all_are_strong: bool) {
+        let context = Context {
+            db: StrongDb::FIRST,
+            style: Style::Resp,
+            all_are_strong,
+            user: None,
+            shortage: None,
+        };
+        self.strong = Some(Box::new(Chosen { context, watched: Vec::new(), selects: None }));
+    }
+
+    /// The number of its database.
+    #[must_use]
+    pub fn db_number(&self) -> u8 {
+        self.strong
+            .as_ref()
+            .filter(|_| self.db == Db::STRONG)
+            .map_or(self.db.number(), |chosen| chosen.context.db.number())
+    }
+
+    /// Replies for the first place that is open, whole and in its style.
+    #[inline]
+    pub fn give(&mut self, replies: &[u8]) {
+        self.replies.extend_run(replies);
+    }
+
+    /// The same for a large value.
+    pub fn give_value(&mut self, value: &Shared) {
+        self.replies.extend_run_by(value);
+    }
+
+    /// That place has all its replies, or the rest comes later.
+    pub fn end_place(&mut self, is_complete: bool, limits: &Limits) {
+        self.replies.end_run(is_complete);
+        if self.replies.size() > limits.output_pause && !self.closing {
+            self.maybe_pause(limits);
+        }
+    }
+
+    /// Whether the client must read before more of its requests are carried out.
+    #[must_use]
+    pub const fn is_backed_up(&self, limits: &Limits) -> bool {
+        self.replies.unread() > limits.output_pause
+    }
+
+    /// A transaction has selected this database.
+    pub fn select_strong(&mut self, db: StrongDb) {
+        self.strong.iter_mut().for_each(|chosen| chosen.context.db = db);
+    }
+
+    /// The result of a WATCH, none if it failed.
+    pub fn watch_strong(&mut self, watched: Option<Vec<Watched>>) {
+        match (&mut self.strong, watched) {
+            (Some(chosen), Some(more)) => chosen.watched.extend(more),
+            _ => self.multi.on_refused(),
+        }
+    }
+
+    pub(super) fn is_in_engine(&self) -> bool {
+        self.db == Db::STRONG && self.strong.is_some()
+    }
+
+    pub(super) fn unwatch_strong(&mut self) {
+        self.strong
+            .iter_mut()
+            .for_each(|chosen| (chosen.watched, chosen.selects) = (Vec::new(), None));
+    }
+
+    pub(super) fn reset_strong(&mut self) {
+        self.unwatch_strong();
+        self.select_strong(StrongDb::FIRST);
+    }
+
+    /// Takes complete requests in RESP, and returns their size.
+    pub(super) fn take_strong_pipeline<'a>(
+        &mut self,
+        requests: impl Iterator<Item = (Args<'a>, usize)>,
+        limits: &Limits,
+        host: &mut impl Host,
+    ) -> usize {
+        let mut taken = 0;
+        for (args, size) in requests {
+            let style = self.spoken(Style::Resp);
+            let is_taken = match Spec::of(args) {
+                // The most common requests name a key first, and need no parser here.
+                Ok(called @ Spec { run: Run::Function(_), keys: [_, ..], .. })
+                    if !self.multi.is_open() && called.is_nestable() =>
+                {
+                    self.submit((called, args), None, (style, After::Nothing), host)
+                }
+                _ => {
+                    let (called, command) = Command::called(args);
+                    self.request((called, args), None, &command, style, limits, host)
+                }
+            };
+            if !is_taken {
+                break;
+            }
+            (self.last.1, taken) = (size, taken + size);
+            self.maybe_pause(limits);
+            if !self.takes_pipelines() || !self.is_in_engine() {
+                break;
+            }
+        }
+        taken
+    }
+
+    /// Takes a request if it concerns these databases. Returns false then if it must wait.
+    pub(super) fn take_strong(
+        &mut self,
+        (called, args): (&'static Spec, Args<'_>),
+        style: Style,
+        limits: &Limits,
+        host: &mut impl Host,
+    ) -> Option<bool> {
+        let watched = self.strong.as_ref()?.watched.len();
+        let after = match called.name {
+            "exec" if self.multi.is_open() && (self.db == Db::STRONG || watched > 0) => {
+                return Some(self.exec_strong((called, args), style, host));
+            }
+            _ if self.multi.is_open() => return None,
+            "select" => {
+                self.select((called, args), style, host);
+                return Some(true);
+            }
+            "flushall" => After::FlushAll,
+            _ if self.db != Db::STRONG || matches!(called.run, Run::Inside(_) | Run::Never) => {
+                return None;
+            }
+            "watch" if watched + args.len() - 1 > limits.watched_max => {
+                self.multi.on_refused();
+                self.begin_reply();
+                let error =
+                    format_args!("ERR at most {} keys are watched at a time", limits.watched_max);
+                self.replies.say(style, |reply| reply.error(error));
+                host.end(called, args, self.replies.last().failed);
+                return Some(true);
+            }
+            "watch" => After::Watch,
+            _ => After::Nothing,
+        };
+        Some(self.submit((called, args), None, (style, after), host))
+    }
+
+    /// Whether a request can be part of a transaction, if that is one in these databases.
+    pub(super) fn may_queue_strong(&mut self, args: Args<'_>) -> Option<Result<(), NotQueued>> {
+        let chosen = self.strong.as_mut().filter(|_| self.db == Db::STRONG)?;
+        let called = Spec::of(args).ok().filter(|called| called.is_nestable())?;
+        if called.name == "select" {
+            match Selected::of(args.get(1)?, chosen.context.all_are_strong) {
+                Ok(Selected::Level(_)) => return Some(Err(NotQueued::OtherLevel)),
+                Ok(Selected::Strong(db))
+                    if self.login.limited().is_none_or(|user| Rights::may_use(&**user, db)) =>
+                {
+                    chosen.selects = Some(db);
+                }
+                // It fails when it is carried out.
+                Ok(Selected::Strong(_)) | Err(_) => {}
+            }
+        }
+        Some(Ok(()))
+    }
+
+    fn begin_reply(&mut self) {
+        self.replies.set_silent(self.reply_mode.is_silent());
+        self.reply_mode = self.reply_mode.next();
+    }
+
+    /// Whether the user and the node allow a request. If not, it is answered.
+    #[inline(always)]
+    fn begin_strong(
+        &mut self,
+        (called, args): (&'static Spec, Args<'_>),
+        style: Style,
+        host: &mut impl Host,
+    ) -> bool {
+        self.begin_reply();
+        if !self.may(called, args, &Err(CommandError::Syntax), style, host) {
+            host.refuse(Some(called), self.replies.last().failed);
+            return false;
+        }
+        self.last.0 = Some(called);
+        true
+    }
+
+    fn select(
+        &mut self,
+        (called, args): (&'static Spec, Args<'_>),
+        style: Style,
+        host: &mut impl Host,
+    ) {
+        if !self.begin_strong((called, args), style, host) {
+            return;
+        }
+        host.begin(called, args, self.db_number());
+        let all_are_strong =
+            self.strong.as_ref().is_some_and(|chosen| chosen.context.all_are_strong);
+        let selected = Selected::of(args.get(1).unwrap_or_default(), all_are_strong);
+        let is_denied = match (&self.login, selected) {
+            (Login::User(user), Ok(Selected::Level(db))) => !user.may_use(db),
+            (Login::User(user), Ok(Selected::Strong(db))) => !Rights::may_use(&**user, db),
+            _ => false,
+        };
+        if is_denied {
+            let error = Denied::Database.error(called, self.login.name());
+            host.deny(
+                self,
+                Denial::new(Denied::Database, acl::Context::Alone, called.name, self.login.name()),
+            );
+            self.replies.say(style, |reply| reply.error(format_args!("NOPERM {error}")));
+            return host.refuse(Some(called), self.replies.last().failed);
+        }
+        match selected {
+            Ok(Selected::Level(db)) => self.db = db,
+            Ok(Selected::Strong(db)) => {
+                self.db = Db::STRONG;
+                self.select_strong(db);
+            }
+            Err(_) => {}
+        }
+        self.replies.say(style, |reply| match selected {
+            Ok(_) => reply.ok(),
+            Err(error) => {
+                reply.error_with_hint(error, "databases are 0 to 15, and strong, quorum, eventual")
+            }
+        });
+        host.end(called, args, self.replies.last().failed);
+    }
+
+    fn exec_strong(
+        &mut self,
+        (called, args): (&'static Spec, Args<'_>),
+        style: Style,
+        host: &mut impl Host,
+    ) -> bool {
+        if !self.replies.takes_runs() {
+            self.pause_until_answered();
+            return false;
+        }
+        if host.is_watched() {
+            self.show_queued(host);
+        }
+        let Some(chosen) = &mut self.strong else { return true };
+        let (watched, selects) = (std::mem::take(&mut chosen.watched), chosen.selects.take());
+        let refusal = match self.multi.take() {
+            None => ABORTED.to_owned(),
+            Some(_) if self.db != Db::STRONG => {
+                "ERR the watched keys are in a strong database, so the queued requests must be too; SELECT it before MULTI".to_owned()
+            }
+            Some(transaction) => match self.denied_since(&transaction, host) {
+                Some(denied) => format!("EXECABORT Transaction discarded because of: {denied}"),
+                None => {
+                    let after = selects.map_or(After::Nothing, After::Select);
+                    return self.submit((called, args), Some((&transaction, &watched)), (style, after), host);
+                }
+            },
+        };
+        self.begin_reply();
+        self.replies.say(style, |reply| reply.error(refusal));
+        host.end(called, args, self.replies.last().failed);
+        true
+    }
+
+    /// Returns false if the request must wait.
+    #[inline(always)]
+    fn submit(
+        &mut self,
+        (called, args): (&'static Spec, Args<'_>),
+        transaction: Option<(&Transaction, &[Watched])>,
+        (style, after): (Style, After),
+        host: &mut impl Host,
+    ) -> bool {
+        if !self.replies.takes_runs() {
+            self.pause_until_answered();
+            return false;
+        }
+        if !self.begin_strong((called, args), style, host) {
+            if after == After::Watch {
+                self.multi.on_refused();
+            }
+            return true;
+        }
+        host.begin(called, args, self.db_number());
+        let (is_alone, user) = (after != After::Nothing, self.limited_user());
+        let Some(Chosen { context, .. }) = self.strong.as_deref_mut() else { return true };
+        // The node reads the reply to WATCH.
+        (context.style, context.user) =
+            (if after == After::Watch { Style::Resp } else { style }, user);
+        let ticket: Ticket = self.replies.run_for(style, is_alone);
+        let transaction =
+            transaction.map(|(transaction, watched)| (&transaction.requests, watched));
+        let size =
+            transaction.map_or(0, |(requests, _)| requests.size()) + args.size() + REQUEST_COST;
+        match host.submit(Submission {
+            called,
+            args,
+            transaction,
+            scripts: &[],
+            context,
+            readonly: self.readonly,
+            ticket,
+            after,
+        }) {
+            Ok(()) => self.replies.add_to_run((ticket, style), size, is_alone),
+            Err(error) => {
+                self.replies.say(style, |reply| reply.error(error));
+                host.end(called, args, self.replies.last().failed);
+                return true;
+            }
+        }
+        if is_alone {
+            self.pause_until_answered();
+        }
+        true
+    }
+}

@@ -1,0 +1,88 @@
+//! What a leader has of the requests that followers forward: those that wait for their turn, and replies that wait
+//! for their commit.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+};
+
+use super::notes::Tag;
+use base::{
+    probe::{Flaw, flawed},
+    record::NodeId,
+};
+use data::{acl::User, tx::Requests};
+use raft::Index;
+
+/// Bytes that wait: what four followers can have in flight. More are dropped, and end in doubt.
+const SIZE_MAX: usize = 256 * 1024 * 1024;
+/// Users whose permissions stay parsed.
+const USERS_MAX: usize = 16;
+
+/// It is for one term.
+#[derive(Clone, Debug, Default, Hash)]
+pub(super) struct Inbox {
+    waiting: VecDeque<Forwarded>,
+    size: usize,
+    /// By member: the incarnation and the number of the last requests that were taken.
+    taken: BTreeMap<NodeId, (u64, u64)>,
+    /// Encoded messages for members that are behind, each with the entry that must be committed first.
+    replies: VecDeque<(Index, NodeId, Vec<u8>)>,
+    users: VecDeque<(Box<[u8]>, Arc<User>)>,
+}
+
+#[derive(Clone, Debug, Hash)]
+pub(super) struct Forwarded {
+    pub(super) tag: Tag,
+    /// Its member can't wait for its own log, and gets the replies in a message.
+    pub(super) is_behind: bool,
+    pub(super) requests: Requests,
+}
+
+impl Inbox {
+    /// Takes each number once (L6). A member sends its numbers in order, on each new link from the lowest open one.
+    /// Returns false if the bytes are no requests.
+    pub(super) fn take(&mut self, tag: Tag, is_behind: bool, bytes: &[u8]) -> bool {
+        let last = self.taken.entry(tag.member).or_default();
+        let is_new = (tag.incarnation, tag.number) > *last || flawed(Flaw::ForwardedTwice);
+        if !is_new || self.size > SIZE_MAX {
+            return true;
+        }
+        *last = (tag.incarnation, tag.number);
+        let Some(requests) = Requests::decode(bytes, |permissions| self.user(permissions)) else {
+            return false;
+        };
+        self.size += requests.size();
+        self.waiting.push_back(Forwarded { tag, is_behind, requests });
+        true
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
+    }
+
+    pub(super) fn pop(&mut self) -> Option<Forwarded> {
+        self.waiting.pop_front().inspect(|forwarded| self.size -= forwarded.requests.size())
+    }
+
+    pub(super) fn reply_after(&mut self, index: Index, to: NodeId, message: Vec<u8>) {
+        self.replies.push_back((index, to, message));
+    }
+
+    /// The next message whose entry is committed.
+    pub(super) fn poll_reply(&mut self, commit: Index) -> Option<(NodeId, Vec<u8>)> {
+        self.replies
+            .pop_front_if(|(index, ..)| *index <= commit)
+            .map(|(_, to, message)| (to, message))
+    }
+
+    fn user(&mut self, permissions: &[u8]) -> Option<Arc<User>> {
+        if let Some((_, user)) = self.users.iter().find(|(known, _)| **known == *permissions) {
+            return Some(Arc::clone(user));
+        }
+        let user = Arc::new(User::with_permissions(permissions)?);
+        self.users.truncate(USERS_MAX - 1);
+        self.users.push_front((permissions.into(), Arc::clone(&user)));
+        Some(user)
+    }
+}

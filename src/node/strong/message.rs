@@ -1,0 +1,96 @@
+//! What members say to each other about the strong databases. Each message is its kind, u8, and then its fields in
+//! order. Integers are little-endian.
+
+use base::record::fields::{Body, Fields};
+use data::tx::{Lookups, Replies};
+use raft::Term;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Message<'a> {
+    /// An encoded [`raft::Message`].
+    Raft(&'a [u8]),
+    /// Encoded requests for the leader of this term, and no other (L6).
+    Forward { term: Term, incarnation: u64, number: u64, is_behind: bool, requests: &'a [u8] },
+    /// What became of them, for a member that is behind: see [`encode_replies`].
+    Replies { incarnation: u64, number: u64, replies: &'a [u8] },
+    /// The leader will be silent for a while, because of long work.
+    Busy { term: Term },
+    /// A map that the leader should append.
+    Suggest(&'a [u8]),
+    /// The next part of the leader's snapshot with this number, as a checkpoint has it.
+    Copy { term: Term, number: u64, part: &'a [u8] },
+    /// A follower has so many bytes of that snapshot.
+    Copied { number: u64, size: u64 },
+    /// It has no use for it, or not now.
+    Declined { number: u64 },
+}
+
+impl<'a> Message<'a> {
+    /// Whether it goes back on the link that the receiver has dialed. Such messages are short.
+    pub(super) const fn is_answer(&self) -> bool {
+        matches!(self, Self::Copied { .. } | Self::Declined { .. })
+    }
+
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        let out = Body::of(out);
+        match *self {
+            Self::Raft(bytes) => out.u8(1).rest(bytes),
+            Self::Forward { term, incarnation, number, is_behind, requests } => {
+                out.u8(2).u64(term.0).u64(incarnation).u64(number).flag(is_behind).rest(requests)
+            }
+            Self::Replies { incarnation, number, replies } => {
+                out.u8(3).u64(incarnation).u64(number).rest(replies)
+            }
+            Self::Busy { term } => out.u8(4).u64(term.0),
+            Self::Suggest(map) => out.u8(5).rest(map),
+            Self::Copy { term, number, part } => out.u8(6).u64(term.0).u64(number).rest(part),
+            Self::Copied { number, size } => out.u8(7).u64(number).u64(size),
+            Self::Declined { number } => out.u8(8).u64(number),
+        };
+    }
+
+    pub(super) fn decode(bytes: &'a [u8]) -> Option<Self> {
+        let mut fields = Fields::of(bytes);
+        let message = match fields.u8()? {
+            1 => Self::Raft(fields.rest()?),
+            2 => Self::Forward {
+                term: Term(fields.u64()?),
+                incarnation: fields.u64()?,
+                number: fields.u64()?,
+                is_behind: fields.flag()?,
+                requests: fields.rest()?,
+            },
+            3 => Self::Replies {
+                incarnation: fields.u64()?,
+                number: fields.u64()?,
+                replies: fields.rest()?,
+            },
+            4 => Self::Busy { term: Term(fields.u64()?) },
+            5 => Self::Suggest(fields.rest()?),
+            6 => Self::Copy {
+                term: Term(fields.u64()?),
+                number: fields.u64()?,
+                part: fields.rest()?,
+            },
+            7 => Self::Copied { number: fields.u64()?, size: fields.u64()? },
+            8 => Self::Declined { number: fields.u64()? },
+            _ => return None,
+        };
+        fields.is_empty().then_some(message)
+    }
+}
+
+/// Hits u32, misses u32, and each reply after its size u32.
+pub(super) fn encode_replies(replies: &Replies, out: &mut Vec<u8>) {
+    let head = Body::of(out).u32(replies.lookups.hits).u32(replies.lookups.misses);
+    (0..replies.len()).fold(head, |out, at| out.long(replies.bytes(at, at + 1)));
+}
+
+pub(super) fn decode_replies(bytes: &[u8]) -> Option<Replies> {
+    let (mut fields, mut replies) = (Fields::of(bytes), Replies::default());
+    replies.lookups = Lookups { hits: fields.u32()?, misses: fields.u32()? };
+    while !fields.is_empty() {
+        replies.push(fields.long()?);
+    }
+    Some(replies)
+}

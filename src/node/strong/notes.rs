@@ -1,0 +1,76 @@
+//! The notes by which an entry tells a follower what became of the requests that it has forwarded (L6).
+//!
+//! ```text
+//!   begin   member u16, incarnation u64, number u64, the leader's time in Unix milliseconds u64
+//!   reply   the bytes of the next reply
+//!   read    nothing: the follower runs the next request itself, at this place among the changes (L8)
+//!   end     hits u32, misses u32
+//! ```
+//! Each has its kind before it, u8. The leader may carry out only the first of the requests.
+
+use base::record::{
+    NodeId,
+    fields::{Body, Fields},
+};
+use data::{store::strong::Change, tx::Lookups};
+
+/// A longer reply to a read is not worth its place in the log of every member.
+pub(super) const READ_REPLY_SIZE_MAX: usize = 32;
+
+/// Names some forwarded requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Tag {
+    pub(super) member: NodeId,
+    pub(super) incarnation: u64,
+    pub(super) number: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Note<'a> {
+    Begin { tag: Tag, wall_ms: u64 },
+    End(Lookups),
+    Read,
+    Reply(&'a [u8]),
+}
+
+impl<'a> Note<'a> {
+    #[inline]
+    pub(super) fn encode(&self, changes: &mut Vec<u8>) {
+        let mut bytes = Vec::new();
+        match *self {
+            Self::Begin { tag, wall_ms } => {
+                Body::of(&mut bytes)
+                    .node(tag.member)
+                    .u64(tag.incarnation)
+                    .u64(tag.number)
+                    .u64(wall_ms);
+                Change::encode_note(1, &bytes, changes);
+            }
+            Self::Reply(reply) => Change::encode_note(2, reply, changes),
+            Self::Read => Change::encode_note(3, &[], changes),
+            Self::End(Lookups { hits, misses }) => {
+                Body::of(&mut bytes).u32(hits).u32(misses);
+                Change::encode_note(4, &bytes, changes);
+            }
+        }
+    }
+
+    #[inline]
+    pub(super) fn decode(bytes: &'a [u8]) -> Option<Self> {
+        let mut fields = Fields::of(bytes);
+        Some(match fields.u8()? {
+            1 => {
+                let tag = Tag {
+                    member: fields.node()?,
+                    incarnation: fields.u64()?,
+                    number: fields.u64()?,
+                };
+                Self::Begin { tag, wall_ms: fields.u64()? }
+            }
+            2 => Self::Reply(fields.rest()?),
+            3 => Self::Read,
+            4 => Self::End(Lookups { hits: fields.u32()?, misses: fields.u32()? }),
+            _ => return None,
+        })
+    }
+}

@@ -1,0 +1,272 @@
+//! The requests of one client, from their arrival to their replies.
+//!
+//! Requests that can be carried out together form a batch. Only the first batch is ever *in flight*: carried out at
+//! the leader, forwarded to it, or waiting for a read index. So a client's requests take effect in order (L8), and
+//! none begins in a later term while one is open in an earlier term (L7). They are kept until they are answered, for
+//! they may have to be run again.
+
+use std::collections::VecDeque;
+
+use crate::conn::{After, Submission, Ticket};
+use base::{
+    probe::{Flaw, flawed},
+    record::Version,
+    time::Instant,
+};
+use data::{
+    command::{Spec, spec::Scope},
+    tx::{Listing, Replies, Requests},
+};
+use raft::{Position, Question, Round, Term};
+
+/// A batch takes no more requests once it has so many bytes of requests, or of scripts.
+const BATCH_SIZE_MAX: usize = 1024 * 1024;
+/// An idle session keeps a batch of at most so much memory: enough for a short pipeline, and little enough for 10,000
+/// connections.
+const KEPT_SIZE_MAX: usize = 32 * 1024;
+
+/// Where the requests of a batch can run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Class {
+    /// On what this node has committed.
+    Copy,
+    /// A script without declared keys. If it touches none, it needs no other member.
+    Keyless,
+    /// KEYS. Otherwise like `Scan`.
+    Keys,
+    /// At any member, after the leader is confirmed.
+    Read,
+    /// The same, but never mixed with writes, for a cursor is of one node. Without a majority, like `Copy`.
+    Scan,
+    /// At the leader.
+    Write,
+}
+
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Batch {
+    pub(crate) requests: Requests,
+    /// So many are answered.
+    pub(crate) first: usize,
+    pub(crate) places: VecDeque<Place>,
+    pub(crate) after: After,
+    pub(super) class: Class,
+}
+
+/// Requests in a row that have one place among the replies of their connection.
+#[derive(Clone, Copy, Debug, Hash)]
+pub(crate) struct Place {
+    pub(crate) ticket: Ticket,
+    /// The number of the request after them.
+    pub(crate) end: usize,
+    pub(crate) since: Instant,
+    /// Later requests have the same ticket.
+    pub(crate) goes_on: bool,
+}
+
+/// How far the first batch is.
+#[derive(Clone, Debug, Default, Hash)]
+pub(super) enum Flight {
+    #[default]
+    Waiting,
+    /// A follower waits for a read index (L5).
+    Asked(Question),
+    /// A leader has carried it out without a change (L3, L4).
+    Confirming(Confirmation),
+    /// KEYS goes through an image. At a leader the reply waits afterwards.
+    Listing(Box<Listing>, Option<Confirmation>),
+    /// Its changes are in this entry, which may never be committed.
+    Logged(Position),
+    /// It is forwarded to the leader of this term (L6).
+    Sent { term: Term, number: u64 },
+    /// The node is to deliver this.
+    Over(Outcome),
+}
+
+/// What a reply of a leader waits for.
+#[derive(Clone, Copy, Debug, Hash)]
+pub(super) struct Confirmation {
+    pub(super) term: Term,
+    pub(super) round: Round,
+    pub(super) saw: Version,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Outcome {
+    /// The replies answer the first requests.
+    Answered,
+    /// The requests before this number get an error. Their writes may have taken effect, or certainly have not.
+    Failed { end: usize, is_in_doubt: bool },
+}
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(super) struct Session {
+    pub(super) batches: VecDeque<Batch>,
+    pub(super) flight: Flight,
+    pub(super) replies: Replies,
+    /// A snapshot may hide the entry that has the flight, so it must not be run again (L7).
+    pub(super) is_hidden: bool,
+    /// A write is in doubt. The next batch goes through the log, so that this write can't overtake it (L7).
+    pub(super) is_fenced: bool,
+    /// The first batch has waited for a majority in vain, and this node's copy may answer it.
+    pub(super) has_waited: bool,
+    /// Its client has yet to read earlier replies.
+    pub(super) is_blocked: bool,
+    /// It is in the list of sessions that can begin a flight, and in that of those that have one.
+    pub(super) is_queued: bool,
+    pub(super) is_flying: bool,
+    /// When its last flight succeeded, or its client last held it up. Waiting counts from then at the earliest.
+    pub(super) progress_at: Instant,
+    /// Bytes of its requests.
+    pub(super) size: usize,
+    spare: Option<Batch>,
+}
+
+impl Submission<'_> {
+    #[inline(always)]
+    fn class(&self) -> Class {
+        let may_write = match self.transaction {
+            None => self.called.may_write,
+            Some((commands, _)) => {
+                commands.iter().any(|args| Spec::of(args).is_ok_and(|called| called.may_write))
+            }
+        };
+        let class = if may_write { Class::Write } else { Class::Read };
+        // The most common requests name a key first.
+        if self.called.keys.first().is_some_and(|keys| keys.step > 0) {
+            return if self.readonly && !may_write && self.after == After::Nothing {
+                Class::Copy
+            } else {
+                class
+            };
+        }
+        match self.called.scope() {
+            Scope::Visible if self.called.name == "keys" => Class::Keys,
+            Scope::Visible if self.readonly => Class::Copy,
+            Scope::Visible => Class::Scan,
+            _ if self.called.runs_script() && self.args.get(2) == Some(b"0") => Class::Keyless,
+            Scope::Database | Scope::Everything | Scope::Named => class,
+        }
+    }
+}
+
+impl Batch {
+    /// The class that it has with one more request, if it takes that.
+    #[inline(always)]
+    fn joined(&self, class: Class, request: &Submission<'_>) -> Option<Class> {
+        let is_full = self.requests.size() >= BATCH_SIZE_MAX
+            || (!request.scripts.is_empty() && self.requests.scripts_size() >= BATCH_SIZE_MAX);
+        if is_full
+            || (self.after, request.after) != (After::Nothing, After::Nothing)
+            || !self.requests.context.is(request.context)
+        {
+            return None;
+        }
+        match (self.class, class) {
+            (Class::Keys, _) => None,
+            (Class::Read, Class::Write) | (Class::Write, Class::Read) => Some(Class::Write),
+            (own, _) => (own == class).then_some(own),
+        }
+    }
+
+    /// Whether one of the requests that are left can change a key.
+    pub(super) fn may_write(&self) -> bool {
+        (self.first..self.requests.len()).any(|at| self.requests.may_write(at))
+    }
+}
+
+impl Session {
+    /// Returns the bytes that it has added.
+    #[inline(always)]
+    pub(super) fn push(&mut self, now: Instant, request: &Submission<'_>) -> usize {
+        let class = request.class();
+        let is_open = self.batches.len() > 1
+            || matches!(self.flight, Flight::Waiting)
+            || flawed(Flaw::JoinsFlight);
+        let joined =
+            self.batches.back().filter(|_| is_open).and_then(|last| last.joined(class, request));
+        if let Some(last) = self.batches.back_mut().and_then(|last| last.places.back_mut()) {
+            last.goes_on = last.ticket == request.ticket && (joined.is_none() || last.since != now);
+        }
+        if joined.is_none() {
+            self.begin_batch(request);
+        }
+        let batch = self.batches.back_mut().expect("just begun");
+        let before = batch.requests.size();
+        match request.transaction {
+            None => batch.requests.push(request.called, request.args),
+            Some((commands, watched)) => {
+                batch.requests.push_transaction(request.called, watched, commands)
+            }
+        }
+        request.scripts.iter().for_each(|(hash, text)| batch.requests.add_script(*hash, text));
+        batch.class = joined.unwrap_or(class);
+        let end = batch.requests.len();
+        match batch.places.back_mut() {
+            Some(last) if last.ticket == request.ticket && last.since == now => last.end = end,
+            _ => batch.places.push_back(Place {
+                ticket: request.ticket,
+                end,
+                since: now,
+                goes_on: false,
+            }),
+        }
+        self.size += batch.requests.size() - before;
+        batch.requests.size() - before
+    }
+
+    fn begin_batch(&mut self, request: &Submission<'_>) {
+        let (context, after) = (request.context.clone(), request.after);
+        self.batches.push_back(match self.spare.take() {
+            Some(mut spare) => {
+                (spare.requests.context, spare.after) = (context, after);
+                spare
+            }
+            None => Batch {
+                requests: Requests::new(context),
+                first: 0,
+                places: VecDeque::new(),
+                after,
+                class: Class::Read,
+            },
+        });
+    }
+
+    /// Since when the oldest request waits for other members.
+    pub(super) fn waits_since(&self) -> Option<Instant> {
+        let oldest = self.batches.front()?.places.front()?.since;
+        let waits = match self.flight {
+            Flight::Waiting => !self.is_blocked,
+            Flight::Asked(_) | Flight::Confirming(_) | Flight::Logged(_) | Flight::Sent { .. } => {
+                true
+            }
+            Flight::Listing(..) | Flight::Over(_) => false,
+        };
+        waits.then_some(oldest.max(self.progress_at))
+    }
+
+    /// The first batch goes back to the start: nothing of its flight took effect, or ever will.
+    pub(super) fn restart(&mut self) {
+        self.replies.clear();
+        (self.flight, self.is_hidden) = (Flight::Waiting, false);
+    }
+
+    /// The requests of the first batch before `end` are answered. Returns the bytes that it has freed.
+    pub(super) fn on_delivered(&mut self, end: usize) -> usize {
+        self.restart();
+        self.has_waited = false;
+        let batch = self.batches.front_mut().expect("it was in flight");
+        batch.first = end;
+        while batch.places.pop_front_if(|place| place.end <= end).is_some() {}
+        let Some(mut done) = self.batches.pop_front_if(|batch| batch.first == batch.requests.len())
+        else {
+            return 0;
+        };
+        let size = done.requests.size();
+        self.size -= size;
+        done.requests.clear();
+        done.first = 0;
+        self.spare = Some(done)
+            .filter(|done| done.requests.memory() <= KEPT_SIZE_MAX || !self.batches.is_empty());
+        size
+    }
+}

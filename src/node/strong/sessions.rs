@@ -1,0 +1,194 @@
+//! The sessions of all clients, and the lists by which each is found when it is its turn.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::session::{Batch, Flight, Outcome, Session};
+use crate::{LinkId, conn::Submission};
+use base::time::Instant;
+use data::{store::strong::Tables, tx::Replies};
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(super) struct Sessions {
+    /// By link.
+    all: Vec<Option<Box<Session>>>,
+    /// Those that can begin a flight, in the order in which they could.
+    queued: VecDeque<LinkId>,
+    /// Those that have one.
+    flying: Vec<LinkId>,
+    /// Those whose flight is over.
+    over: VecDeque<LinkId>,
+    /// The forwarded flights by their numbers, which rise.
+    pub(super) sent: BTreeMap<u64, LinkId>,
+    /// Bytes of the requests of all sessions that are not blocked.
+    size: usize,
+}
+
+impl Sessions {
+    #[inline(always)]
+    pub(super) fn submit(&mut self, now: Instant, link: LinkId, request: &Submission<'_>) {
+        if self.all.len() <= link.index() {
+            self.all.resize_with(link.index() + 1, || None);
+        }
+        let session = self.all[link.index()].get_or_insert_default();
+        let added = session.push(now, request);
+        self.size += if session.is_blocked { 0 } else { added };
+        if !session.is_queued {
+            self.update(link);
+        }
+    }
+
+    /// Its connection is gone. What it has in flight may still take effect.
+    pub(super) fn remove(&mut self, link: LinkId, tables: &mut Tables) {
+        let Some(session) = self.all.get_mut(link.index()).and_then(Option::take) else { return };
+        self.size -= if session.is_blocked { 0 } else { session.size };
+        match session.flight {
+            Flight::Listing(listing, _) => tables.end_image(listing.image),
+            Flight::Sent { number, .. } => drop(self.sent.remove(&number)),
+            _ => {}
+        }
+        if !session.batches.is_empty() {
+            self.queued.retain(|other| *other != link);
+            self.flying.retain(|other| *other != link);
+            self.over.retain(|other| *other != link);
+        }
+    }
+
+    #[inline]
+    pub(super) fn get(&self, link: LinkId) -> Option<&Session> {
+        self.all.get(link.index())?.as_deref()
+    }
+
+    /// [`Sessions::update`] must follow a change of its flight.
+    #[inline]
+    pub(super) fn get_mut(&mut self, link: LinkId) -> Option<&mut Session> {
+        self.all.get_mut(link.index())?.as_deref_mut()
+    }
+
+    /// Puts a session into the list for the state of its flight.
+    pub(super) fn update(&mut self, link: LinkId) {
+        let Some(Some(session)) = self.all.get_mut(link.index()) else { return };
+        match session.flight {
+            Flight::Waiting
+                if session.is_blocked || session.batches.is_empty() || session.is_queued => {}
+            Flight::Waiting => {
+                session.is_queued = true;
+                self.queued.push_back(link);
+            }
+            Flight::Over(_) if self.over.back() == Some(&link) => {}
+            Flight::Over(_) => self.over.push_back(link),
+            _ if std::mem::replace(&mut session.is_flying, true) => {}
+            _ => self.flying.push(link),
+        }
+    }
+
+    pub(super) const fn size(&self) -> usize {
+        self.size
+    }
+
+    /// How many have requests that wait for something else than their client.
+    pub(super) fn busy(&self) -> usize {
+        self.queued.len() + self.flying.len() + self.over.len()
+    }
+
+    pub(super) fn queued(&self) -> impl ExactSizeIterator<Item = LinkId> {
+        self.queued.iter().copied()
+    }
+
+    /// The next one that can begin a flight.
+    pub(super) fn pop_queued(&mut self) -> Option<LinkId> {
+        let link = self.queued.pop_front()?;
+        self.get_mut(link)?.is_queued = false;
+        Some(link)
+    }
+
+    /// Lets `look` go on with each flight.
+    pub(super) fn look_at_flights(&mut self, mut look: impl FnMut(LinkId, &mut Session)) {
+        let mut flying = std::mem::take(&mut self.flying);
+        flying.retain(|link| {
+            let Some(Some(session)) = self.all.get_mut(link.index()) else { return false };
+            let number =
+                if let Flight::Sent { number, .. } = session.flight { Some(number) } else { None };
+            let was_flying = !matches!(session.flight, Flight::Over(_) | Flight::Waiting);
+            if was_flying {
+                look(*link, session);
+            }
+            if let Some(number) = number.filter(|_| !matches!(session.flight, Flight::Sent { .. }))
+            {
+                self.sent.remove(&number);
+            }
+            session.is_flying = !matches!(session.flight, Flight::Over(_) | Flight::Waiting);
+            let stays = session.is_flying;
+            if was_flying && !stays {
+                self.update(*link);
+            }
+            stays
+        });
+        self.flying = flying;
+    }
+
+    /// The same for each that can begin one.
+    pub(super) fn look_at_queued(&mut self, mut look: impl FnMut(&mut Session)) {
+        for _ in 0..self.queued.len() {
+            let Some(link) = self.pop_queued() else { return };
+            self.get_mut(link).into_iter().for_each(&mut look);
+            self.update(link);
+        }
+    }
+
+    /// Since when the request waits that has waited longest.
+    pub(super) fn oldest(&self) -> Option<Instant> {
+        self.queued
+            .iter()
+            .chain(&self.flying)
+            .filter_map(|link| self.get(*link)?.waits_since())
+            .min()
+    }
+
+    /// The next flight that is over. [`Sessions::on_delivered`] must follow.
+    pub(super) fn poll_over(&mut self) -> Option<(LinkId, &Batch, &Replies, Outcome)> {
+        let is_over = |link: &LinkId| {
+            self.get(*link).is_some_and(|session| matches!(session.flight, Flight::Over(_)))
+        };
+        let skipped = self.over.iter().take_while(|link| !is_over(link)).count();
+        let link = self.over.drain(..self.over.len().min(skipped + 1)).nth(skipped)?;
+        let session = self.get(link)?;
+        let Flight::Over(outcome) = session.flight else { return None };
+        Some((link, session.batches.front()?, &session.replies, outcome))
+    }
+
+    pub(super) fn on_delivered(&mut self, now: Instant, link: LinkId, is_blocked: bool) {
+        let Some(session) = self.get_mut(link) else { return };
+        let (Flight::Over(outcome), Some(batch)) = (&session.flight, session.batches.front())
+        else {
+            return;
+        };
+        let end = match *outcome {
+            Outcome::Answered => {
+                session.progress_at = now;
+                batch.first + session.replies.len()
+            }
+            Outcome::Failed { end, is_in_doubt } => {
+                session.is_fenced |= is_in_doubt;
+                end
+            }
+        };
+        let (freed, was_blocked) = (session.on_delivered(end), session.is_blocked);
+        self.size -= if was_blocked { 0 } else { freed };
+        self.set_blocked(link, is_blocked);
+        self.update(link);
+    }
+
+    /// While its client has much to read, a session begins no flight.
+    pub(super) fn set_blocked(&mut self, link: LinkId, is_blocked: bool) {
+        let Some(session) = self.get_mut(link).filter(|session| session.is_blocked != is_blocked)
+        else {
+            return;
+        };
+        session.is_blocked = is_blocked;
+        // Its time begins anew in the next turn.
+        session.progress_at = if is_blocked { session.progress_at } else { Instant::FAR };
+        let size = session.size;
+        self.size = if is_blocked { self.size - size } else { self.size + size };
+        self.update(link);
+    }
+}

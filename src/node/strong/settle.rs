@@ -1,0 +1,250 @@
+//! When the flight of some requests is over, and when it begins again (L3 to L8).
+
+use super::{
+    applied::Unreadable,
+    engine::{Engine, Turn},
+    notes::Note,
+    session::{Class, Confirmation, Flight, Outcome, Session},
+};
+use crate::LinkId;
+use base::{
+    probe::{Flaw, flawed},
+    time::Instant,
+};
+use data::{
+    lua,
+    store::strong::Tables,
+    tx::{Listing, Mode, Replies, Requests, Stop, Tx},
+};
+use raft::{Position, Raft};
+
+/// Requests and bytes of replies in one turn: some milliseconds of work.
+const REQUESTS_PER_TURN: usize = 16 * 1024;
+const SIZE_PER_TURN: usize = 8 * 1024 * 1024;
+
+/// What a turn has done so far.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Spent {
+    requests: usize,
+    size: usize,
+}
+
+impl Spent {
+    pub(super) fn add(&mut self, replies: &Replies, changes: usize) {
+        (self.requests, self.size) =
+            (self.requests + replies.len(), self.size + replies.size() + changes);
+    }
+
+    pub(super) const fn is_enough(self, lua: &lua::Engine) -> bool {
+        self.requests >= REQUESTS_PER_TURN || self.size >= SIZE_PER_TURN || lua.is_busy()
+    }
+}
+
+impl Engine {
+    /// Applies entries, and takes the replies to this node's requests out of them.
+    pub(super) fn apply_with_notes(&mut self, turn: &mut Turn<'_>) -> Result<(), Unreadable> {
+        let Self { applied, raft, sessions, lua, me, incarnation, .. } = self;
+        let mut found: Option<(LinkId, u64)> = None;
+        applied.follow(raft, turn.tables, |tables, at, note| {
+            let note = Note::decode(note);
+            if let Some(Note::Begin { tag, wall_ms }) = note {
+                let is_own = tag.member == *me
+                    && (tag.incarnation == *incarnation || flawed(Flaw::TakesEarlierReplies));
+                found = is_own
+                    .then(|| sessions.sent.remove(&tag.number))
+                    .flatten()
+                    .map(|link| (link, wall_ms));
+            }
+            let Some((link, wall_ms)) = found else { return };
+            let Some(Session { batches, replies, flight, is_fenced, .. }) = sessions.get_mut(link)
+            else {
+                return;
+            };
+            let Some(batch) = batches.front() else { return };
+            let next =
+                Some(batch.first + replies.len()).filter(|next| *next < batch.requests.len());
+            match (note, next) {
+                (Some(Note::Reply(reply)), Some(_)) => replies.push(reply),
+                (Some(Note::Read), Some(next)) => {
+                    let changes = &mut Vec::new();
+                    let tx = &mut Tx::new(tables, changes, turn.rng, Mode::Copy, wall_ms);
+                    // The leader has found it short, but by another processor.
+                    lua.set_long(true);
+                    batch.requests.run((next, true), (tx, lua), replies, |_, _, _| false);
+                    lua.set_long(false);
+                }
+                (Some(Note::End(lookups)), _) if !replies.is_empty() => {
+                    (replies.lookups, *flight, *is_fenced, found) =
+                        (lookups, Flight::Logged(at), false, None);
+                }
+                _ => {}
+            }
+        })
+    }
+
+    /// Goes on with each flight, and ends those that are overdue.
+    pub(super) fn end_flights(&mut self, turn: &mut Turn<'_>) {
+        let Self { sessions, raft, applied, content, lua, limits, work, .. } = self;
+        let (committed, version, mut spent) =
+            (applied.committed(), applied.committed_version(), Spent::default());
+        sessions.look_at_flights(|_, session| {
+            match &mut session.flight {
+                Flight::Asked(_) if raft.leads().is_some() || !content.is_whole() => {
+                    session.restart()
+                }
+                Flight::Asked(question)
+                    if *question > raft.readable() && !flawed(Flaw::ReadsWithoutIndex) => {}
+                Flight::Asked(_) if spent.is_enough(lua) => work.is_left = true,
+                Flight::Asked(_) => spent
+                    .add(read(turn, session, (Mode::Follower, None), lua, limits.output_pause), 0),
+                Flight::Confirming(wait) if raft.leads() != Some(wait.term) => session.restart(),
+                Flight::Confirming(wait) => {
+                    if wait.round <= raft.confirmed()
+                        && (wait.saw <= version || flawed(Flaw::ShowsUncommitted))
+                    {
+                        session.flight = Flight::Over(Outcome::Answered);
+                    }
+                }
+                Flight::Listing(..) if spent.is_enough(lua) => {}
+                Flight::Listing(..) => {
+                    spent.size += SIZE_PER_TURN / 4;
+                    list(turn.tables, session);
+                    work.is_left = true;
+                }
+                Flight::Logged(at) if is_committed(raft, *at, committed) => {
+                    session.flight = Flight::Over(Outcome::Answered)
+                }
+                Flight::Logged(Position { term, .. }) | Flight::Sent { term, .. } => {
+                    let over =
+                        if flawed(Flaw::RetriesUncommitted) { raft.term() } else { committed.term };
+                    if *term < over && content.is_whole() {
+                        on_term_over(session);
+                    }
+                }
+                Flight::Over(_) | Flight::Waiting => {}
+            }
+            work.is_left |= matches!(session.flight, Flight::Listing(..) | Flight::Waiting);
+        });
+        if self.work.deadline.take_if(|deadline| *deadline <= turn.now.mono).is_some() {
+            self.end_overdue(turn.now.mono);
+        }
+    }
+
+    /// The entries that have the flights so far may never be seen here.
+    pub(super) fn hide_flights(&mut self) {
+        self.sessions.look_at_flights(|_, session| {
+            session.is_hidden |= matches!(session.flight, Flight::Logged(_) | Flight::Sent { .. });
+            if matches!(session.flight, Flight::Asked(_)) {
+                session.restart();
+            }
+        });
+    }
+
+    /// A node that is its own majority waits for its disk without a deadline.
+    fn end_overdue(&mut self, now: Instant) {
+        let patience = self.timing.request;
+        let end = |session: &mut Session| {
+            session.progress_at = session.progress_at.min(now);
+            if session.waits_since().is_some_and(|since| since + patience <= now) {
+                give_up(session, |since| since + patience <= now);
+            }
+        };
+        if self.raft.is_sole_voter() && self.is_started() && self.content.is_whole() {
+            self.work.deadline = (self.sessions.busy() > 0).then_some(now + patience);
+            return;
+        }
+        self.sessions.look_at_queued(end);
+        self.sessions.look_at_flights(|_, session| end(session));
+        self.work.is_left = true;
+        self.work.deadline = self.sessions.oldest().map(|since| since.min(now) + patience);
+    }
+}
+
+/// Carries out the first batch without a change. A leader's replies then wait for `leads`, with what they have seen.
+pub(super) fn read<'s>(
+    turn: &mut Turn<'_>,
+    session: &'s mut Session,
+    (mode, leads): (Mode, Option<Confirmation>),
+    lua: &mut lua::Engine,
+    size_max: usize,
+) -> &'s Replies {
+    let batch = session.batches.front_mut().expect("it has a flight");
+    if batch.class == Class::Keys {
+        session.flight = Flight::Listing(
+            Box::new(Listing::new(turn.tables.begin_image(), turn.now.wall_ms)),
+            None,
+        );
+        return &session.replies;
+    }
+    let (changes, requests): (_, &Requests) = (&mut Vec::new(), &batch.requests);
+    let tx = &mut Tx::new(turn.tables, changes, turn.rng, mode, turn.now.wall_ms);
+    let stop =
+        requests.run((batch.first, true), (tx, lua), &mut session.replies, |_, replies, _| {
+            replies.size() < size_max
+        });
+    session.replies.lookups = tx.lookups;
+    session.flight = match leads.filter(|_| mode != Mode::Keyless) {
+        _ if session.replies.is_empty() => Flight::Waiting,
+        Some(wait) => Flight::Confirming(Confirmation { saw: tx.saw(), ..wait }),
+        None => Flight::Over(Outcome::Answered),
+    };
+    if stop != Stop::Done && session.replies.is_empty() {
+        batch.class = Class::Write;
+    }
+    &session.replies
+}
+
+/// Does a slice of KEYS.
+fn list(tables: &mut Tables, session: &mut Session) {
+    let (Flight::Listing(listing, wait), Some(batch)) =
+        (&mut session.flight, session.batches.front())
+    else {
+        return;
+    };
+    if listing.step(tables, &batch.requests, &mut session.replies) {
+        tables.end_image(listing.image);
+        session.flight = wait.map_or(Flight::Over(Outcome::Answered), Flight::Confirming);
+    }
+}
+
+/// Whether this very entry is committed, as far as the entries in memory show.
+fn is_committed(raft: &Raft, at: Position, committed: Position) -> bool {
+    at.index <= committed.index && raft.entry(at.index).is_some_and(|entry| entry.term == at.term)
+}
+
+/// An entry of a later term is committed, and the flight was in none before it: so it never will be in one (L7).
+fn on_term_over(session: &mut Session) {
+    let Some(batch) = session.batches.front() else { return };
+    if session.is_hidden && batch.may_write() && !flawed(Flaw::RetriesHidden) {
+        session.flight =
+            Flight::Over(Outcome::Failed { end: batch.requests.len(), is_in_doubt: true });
+    } else {
+        session.restart();
+    }
+}
+
+/// The oldest request is overdue. `is_overdue` tells that by the time of arrival.
+fn give_up(session: &mut Session, is_overdue: impl Fn(Instant) -> bool) {
+    let Some(batch) = session.batches.front() else { return };
+    let (end, is_in_doubt) = match session.flight {
+        Flight::Logged(_) if batch.may_write() => (batch.first + session.replies.len(), true),
+        Flight::Sent { .. } if batch.may_write() => (batch.requests.len(), true),
+        _ if matches!(batch.class, Class::Keys | Class::Scan) && !session.has_waited => {
+            // This node's copy answers instead.
+            session.restart();
+            (session.has_waited, session.progress_at) = (true, Instant::FAR);
+            return;
+        }
+        _ => (
+            batch
+                .places
+                .iter()
+                .take_while(|place| is_overdue(place.since))
+                .map(|place| place.end)
+                .last()
+                .unwrap_or(batch.requests.len()),
+            false,
+        ),
+    };
+    session.flight = Flight::Over(Outcome::Failed { end, is_in_doubt });
+}

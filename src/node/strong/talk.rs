@@ -1,0 +1,182 @@
+//! What each message of another member leads to, and what follows from links that come and go.
+
+use super::{
+    copies::Content,
+    engine::{Engine, Turn},
+    message::{Message, decode_replies},
+    notes::Tag,
+    serve::LONG_WORK,
+    session::{Flight, Outcome},
+    stored::{ImageReader, Part},
+};
+use base::{members::Map, record::NodeId, rng::Rng, time::Instant};
+use raft::{Fitness, Term};
+
+const MALFORMED: &str = "a message about the strong databases can't be read";
+
+/// What the node must do about a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Heard {
+    /// The sender will be silent for [`LONG_WORK`].
+    Busy,
+    Nothing,
+}
+
+impl Engine {
+    /// The link that this node has dialed to a member is live.
+    pub(crate) fn on_connected(&mut self, member: NodeId) {
+        self.connected.add(member);
+        self.raft.on_connected(member);
+        if self.raft.leader() == Some(member) {
+            self.forward_again(member);
+        }
+    }
+
+    pub(crate) fn on_disconnected(&mut self, member: NodeId) {
+        self.connected.retract(member);
+        self.raft.on_disconnected(member);
+        self.post.on_disconnected(member);
+    }
+
+    /// The link that a member has dialed is gone, or replaced.
+    pub(crate) fn on_silenced(&mut self, now: Instant, member: NodeId, rng: &mut Rng) {
+        self.post.take_begun(member);
+        self.raft.on_silenced(now, member, rng);
+        if matches!(self.content, Content::Loading { from: (leader, _), .. } if leader == member) {
+            self.content = Content::Missing;
+        }
+    }
+
+    /// Asks the leader to append a map. It does unless it is busy with another one.
+    pub(crate) fn suggest(&mut self, map: &Map) {
+        match self.raft.leader() {
+            Some(leader) if leader != self.me => {
+                self.post.send(leader, &Message::Suggest(&map.encode()))
+            }
+            _ => drop(self.raft.propose_map(map)),
+        }
+    }
+
+    /// Takes a frame. `is_answer` says that it came on the link that this node has dialed. An error closes the link.
+    pub(crate) fn on_frame(
+        &mut self,
+        turn: &mut Turn<'_>,
+        (from, is_answer): (NodeId, bool),
+        (is_last, part): (bool, &[u8]),
+    ) -> Result<Heard, &'static str> {
+        if !is_last {
+            self.raft.on_sign_of_life(turn.now.mono, from, turn.rng);
+            return (!is_answer && self.post.on_part(from, part))
+                .then_some(Heard::Nothing)
+                .ok_or(MALFORMED);
+        }
+        let mut begun = if is_answer { None } else { self.post.take_begun(from) };
+        begun.iter_mut().for_each(|begun| begun.extend_from_slice(part));
+        self.on_message(
+            turn,
+            from,
+            Message::decode(begun.as_deref().unwrap_or(part)).ok_or(MALFORMED)?,
+        )
+    }
+
+    fn on_message(
+        &mut self,
+        turn: &mut Turn<'_>,
+        from: NodeId,
+        message: Message<'_>,
+    ) -> Result<Heard, &'static str> {
+        let now = turn.now.mono;
+        match message {
+            Message::Raft(bytes) => {
+                let (message, leader) =
+                    (raft::Message::decode(bytes).ok_or(MALFORMED)?, self.raft.leader());
+                self.raft.handle(now, from, message, turn.rng).map_err(|unfit| unfit.0)?;
+                if leader.is_none() && self.raft.leader() == Some(from) {
+                    // This node may have had a new link while it knew of no leader.
+                    self.forward_again(from);
+                }
+            }
+            Message::Forward { term, incarnation, number, is_behind, requests } => {
+                self.follow_role();
+                // Requests for an earlier term go to the new leader when their node knows that they were not logged.
+                if self.raft.leads() == Some(term) {
+                    let tag = Tag { member: from, incarnation, number };
+                    self.inbox.take(tag, is_behind, requests).then_some(()).ok_or(MALFORMED)?;
+                }
+            }
+            Message::Replies { incarnation, number, replies }
+                if incarnation == self.incarnation =>
+            {
+                self.on_replies(number, replies).ok_or(MALFORMED)?;
+            }
+            Message::Busy { term } if term == self.raft.term() => {
+                self.raft.on_sign_of_life(now + LONG_WORK, from, turn.rng);
+                return Ok(Heard::Busy);
+            }
+            Message::Suggest(map) => {
+                drop(self.raft.propose_map(&Map::decode(map).ok_or(MALFORMED)?))
+            }
+            Message::Copy { term, number, part } => {
+                self.on_copy(turn, (from, term, number), part)?
+            }
+            Message::Copied { number, size } => self.copies.on_copied(from, number, size),
+            Message::Declined { number } => self.copies.on_declined(now, from, number),
+            Message::Busy { .. } | Message::Replies { .. } => {}
+        }
+        Ok(Heard::Nothing)
+    }
+
+    fn on_replies(&mut self, number: u64, bytes: &[u8]) -> Option<()> {
+        let replies = decode_replies(bytes)?;
+        let Some(link) = self.sessions.sent.get(&number).copied() else { return Some(()) };
+        let session = self.sessions.get_mut(link)?;
+        let batch = session.batches.front()?;
+        (1..=batch.requests.len() - batch.first).contains(&replies.len()).then_some(())?;
+        (session.replies, session.flight, session.is_fenced) =
+            (replies, Flight::Over(Outcome::Answered), false);
+        self.sessions.sent.remove(&number);
+        self.sessions.update(link);
+        Some(())
+    }
+
+    fn on_copy(
+        &mut self,
+        turn: &mut Turn<'_>,
+        (leader, term, number): (NodeId, Term, u64),
+        bytes: &[u8],
+    ) -> Result<(), &'static str> {
+        self.raft.on_sign_of_life(turn.now.mono, leader, turn.rng);
+        let is_free = !self.is_saving() && !self.needs_checkpoint();
+        match (Part::decode(bytes).ok_or(MALFORMED)?, &mut self.content) {
+            (Part::Begin(head), _) if is_free && self.raft.wants_snapshot(term, &head.snapshot) => {
+                tracing::info!(entry = %head.snapshot.last, "this node is far behind, and loads the leader's snapshot");
+                // What is committed here may still answer requests.
+                self.follow_log(turn);
+                self.end_flights(turn);
+                self.hide_flights();
+                self.raft.set_fitness(Fitness::Void);
+                let reader = ImageReader::begin(head, turn.tables);
+                self.content =
+                    Content::Loading { from: (leader, number), size: bytes.len() as u64, reader };
+            }
+            (Part::Keys(puts), Content::Loading { from, size, reader })
+                if *from == (leader, number) =>
+            {
+                reader.on_keys(puts, turn.tables).then_some(()).ok_or(MALFORMED)?;
+                *size += bytes.len() as u64;
+                self.post.send(leader, &Message::Copied { number, size: *size });
+            }
+            (Part::End { parts }, Content::Loading { from, reader, .. })
+                if *from == (leader, number) =>
+            {
+                reader.is_whole(parts).then_some(()).ok_or(MALFORMED)?;
+                self.content = Content::Loaded(reader.head.clone());
+            }
+            (Part::Begin(_) | Part::End { .. } | Part::Keys(_), _) => {
+                self.post.send(leader, &Message::Declined { number })
+            }
+            (Part::Numbers { .. } | Part::Raft(_), _) => return Err(MALFORMED),
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,195 @@
+//! The encoding of records and messages. Integers are little-endian.
+//!
+//! ```text
+//!   position  term u64, index u64
+//!   entry     term u64, kind u8, size u32, then nothing (0), data (1), a map (2), or member u16, incarnation u64 (3)
+//!   record    kind u8, then  1 commit    position
+//!                            2 entry     position before it, entry
+//!                            3 promise   term u64, mark u8, 0 or 1 u8, and after 1 the vote u16
+//!                            4 snapshot  position, map
+//!   message   term u64, incarnation u64, kind u8, then its fields in the order of their declaration
+//! ```
+
+use std::sync::Arc;
+
+use crate::{
+    entry::{Entry, Index, Mark, Payload, Position, Promise, Record, Snapshot, Term},
+    message::{Ack, Append, Body, Campaign, Fitness, Message, Round, Vote},
+};
+use base::{
+    members::Map,
+    record::fields::{Body as Out, Fields},
+};
+
+/// No term or index is higher, so that counting on from any that was read can't overflow.
+const NUMBER_MAX: u64 = 1 << 60;
+
+impl Record {
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        let out = Out::of(out);
+        match self {
+            Self::Commit(at) => put_position(out.u8(1), *at),
+            Self::Entry { previous, entry } => put_entry(put_position(out.u8(2), *previous), entry),
+            Self::Promise(Promise { term, vote, mark }) => {
+                let out = out.u8(3).u64(term.0).u8(*mark as u8).flag(vote.is_some());
+                vote.iter().fold(out, |out, vote| out.node(*vote))
+            }
+            Self::Snapshot(Snapshot { last, map }) => {
+                put_position(out.u8(4), *last).rest(&map.encode())
+            }
+        };
+    }
+
+    /// Reads a record that fills `bytes`.
+    #[must_use]
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        let fields = &mut Fields::of(bytes);
+        let record = match fields.u8()? {
+            1 => Self::Commit(position(fields)?),
+            2 => Self::Entry { previous: position(fields)?, entry: entry(fields)? },
+            3 => {
+                let (term, mark) = (term(fields)?, mark(fields)?);
+                let vote = if fields.flag()? { Some(fields.node()?) } else { None };
+                Self::Promise(Promise { term, vote, mark })
+            }
+            4 => Self::Snapshot(Snapshot {
+                last: position(fields)?,
+                map: Map::decode(fields.rest()?)?.into(),
+            }),
+            _ => return None,
+        };
+        fields.is_empty().then_some(record)
+    }
+}
+
+impl Message {
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        let out = Out::of(out).u64(self.term.0).u64(self.incarnation);
+        match &self.body {
+            Body::Ack(Ack { durable, rejected, round, mark, fitness }) => {
+                let rejected = rejected.map(|(index, hint)| (index.0, hint.0));
+                out.u8(1)
+                    .u64(durable.0)
+                    .maybe_pair(rejected)
+                    .u64(round.0)
+                    .u8(*mark as u8)
+                    .u8(*fitness as u8)
+            }
+            Body::Append(Append { previous, entries, commit, shared, round, is_urgent }) => {
+                let out = put_position(out.u8(2), *previous).u32(entries.len() as u32);
+                let out = entries.iter().fold(out, put_entry);
+                out.u64(commit.0).u64(shared.0).u64(round.0).flag(*is_urgent)
+            }
+            Body::Ask { number, mark } => out.u8(3).u64(*number).u8(*mark as u8),
+            Body::Campaign(Campaign { is_pre_vote, is_disaster, last }) => {
+                put_position(out.u8(4).flag(*is_pre_vote).flag(*is_disaster), *last)
+            }
+            Body::Outdated => out.u8(5),
+            Body::ReadIndex { incarnation, number, index } => {
+                out.u8(6).u64(*incarnation).u64(*number).u64(index.0)
+            }
+            Body::Stand => out.u8(7),
+            Body::Vote(Vote { is_pre_vote, is_granted, is_up_to_date, mark }) => {
+                out.u8(8).flag(*is_pre_vote).flag(*is_granted).flag(*is_up_to_date).u8(*mark as u8)
+            }
+        };
+    }
+
+    /// Reads a message that fills `bytes`.
+    #[must_use]
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        let fields = &mut Fields::of(bytes);
+        let (term, incarnation) = (term(fields)?, fields.u64()?);
+        let body = match fields.u8()? {
+            1 => Body::Ack(Ack {
+                durable: index(fields)?,
+                rejected: if fields.flag()? {
+                    Some((index(fields)?, index(fields)?))
+                } else {
+                    None
+                },
+                round: Round(fields.u64()?),
+                mark: mark(fields)?,
+                fitness: one_of(fields, [Fitness::Fit, Fitness::Reluctant, Fitness::Void])?,
+            }),
+            2 => Body::Append(append(fields, term)?),
+            3 => Body::Ask { number: fields.u64()?, mark: mark(fields)? },
+            4 => Body::Campaign(Campaign {
+                is_pre_vote: fields.flag()?,
+                is_disaster: fields.flag()?,
+                last: position(fields)?,
+            }),
+            5 => Body::Outdated,
+            6 => Body::ReadIndex {
+                incarnation: fields.u64()?,
+                number: fields.u64()?,
+                index: index(fields)?,
+            },
+            7 => Body::Stand,
+            8 => Body::Vote(Vote {
+                is_pre_vote: fields.flag()?,
+                is_granted: fields.flag()?,
+                is_up_to_date: fields.flag()?,
+                mark: mark(fields)?,
+            }),
+            _ => return None,
+        };
+        fields.is_empty().then_some(Self { term, incarnation, body })
+    }
+}
+
+/// The terms of a log never fall, and none is above its leader's.
+fn append(fields: &mut Fields<'_>, leader: Term) -> Option<Append> {
+    let (previous, count) = (position(fields)?, fields.u32()?);
+    let entries: Vec<Entry> = (0..count).map(|_| entry(fields)).collect::<Option<_>>()?;
+    let terms = entries.iter().map(|entry| entry.term);
+    std::iter::once(previous.term).chain(terms).chain([leader]).is_sorted().then_some(())?;
+    let (commit, shared, round) = (index(fields)?, index(fields)?, Round(fields.u64()?));
+    Some(Append { previous, entries, commit, shared, round, is_urgent: fields.flag()? })
+}
+
+fn put_position(out: Out<'_>, position: Position) -> Out<'_> {
+    out.u64(position.term.0).u64(position.index.0)
+}
+
+fn put_entry<'v>(out: Out<'v>, entry: &Entry) -> Out<'v> {
+    let out = out.u64(entry.term.0);
+    match &entry.payload {
+        Payload::Empty => out.u8(0).long(&[]),
+        Payload::Data(bytes) => out.u8(1).long(bytes),
+        Payload::Map(map) => out.u8(2).long(&map.encode()),
+        Payload::Name { member, incarnation } => out.u8(3).u32(10).node(*member).u64(*incarnation),
+    }
+}
+
+fn entry(fields: &mut Fields<'_>) -> Option<Entry> {
+    let (term, kind, mut body) = (term(fields)?, fields.u8()?, Fields::of(fields.long()?));
+    let payload = match kind {
+        0 => Payload::Empty,
+        1 => Payload::Data(Arc::new(body.rest()?.to_vec())),
+        2 => Payload::Map(Map::decode(body.rest()?)?.into()),
+        3 => Payload::Name { member: body.node()?, incarnation: body.u64()? },
+        _ => return None,
+    };
+    body.is_empty().then_some(Entry { term, payload })
+}
+
+fn position(fields: &mut Fields<'_>) -> Option<Position> {
+    Some(Position { term: term(fields)?, index: index(fields)? })
+}
+
+fn term(fields: &mut Fields<'_>) -> Option<Term> {
+    fields.u64().filter(|term| *term <= NUMBER_MAX).map(Term)
+}
+
+fn index(fields: &mut Fields<'_>) -> Option<Index> {
+    fields.u64().filter(|index| *index <= NUMBER_MAX).map(Index)
+}
+
+fn mark(fields: &mut Fields<'_>) -> Option<Mark> {
+    one_of(fields, [Mark::None, Mark::Tail, Mark::Lost, Mark::Accepted])
+}
+
+fn one_of<T: Copy, const N: usize>(fields: &mut Fields<'_>, all: [T; N]) -> Option<T> {
+    all.get(usize::from(fields.u8()?)).copied()
+}

@@ -1,0 +1,171 @@
+//! Elections: when a member stands, how it votes, and when it has won.
+//!
+//! A member first asks for pre-votes, which bind nobody, and only stands in a new term if it would win. So one that
+//! was cut off does not depose a leader when it returns.
+
+use crate::{
+    candidate::{Candidate, Win},
+    entry::{Mark, Promise, Term},
+    follower::Follower,
+    leader::Leader,
+    local::{Config, Local, Timer},
+    message::{Body, Campaign, Fitness, Vote},
+    raft::{Raft, Role},
+};
+use base::{
+    probe::{Flaw, flawed},
+    record::NodeId,
+    rng::Rng,
+    time::{Instant, Millis},
+};
+
+/// A disaster recovery start skips so many terms, for lost disks may have had later ones than any that is left (L12).
+const TERMS_SKIPPED: u64 = 1 << 20;
+
+impl Raft {
+    /// Becomes a follower without a leader.
+    pub(crate) fn follow(&mut self, now: Instant, term: Term, rng: &mut Rng) {
+        if term > self.local.promise.term {
+            self.local.promise = Promise { term, vote: None, ..self.local.promise };
+        }
+        (self.role, self.pre_vote) = (Role::Follower(Follower::default()), None);
+        self.wait(now, self.local.config.silence, rng);
+    }
+
+    pub(crate) fn wait(&mut self, now: Instant, patience: Millis, rng: &mut Rng) {
+        self.plan_election(now, self.leader(), patience, rng);
+    }
+
+    /// After `patience` the connected voters stand in the order of their ids, except the one that led.
+    pub(crate) fn plan_election(
+        &mut self,
+        now: Instant,
+        led: Option<NodeId>,
+        patience: Millis,
+        rng: &mut Rng,
+    ) {
+        let Local { me, config, connected, voters, fitness, .. } = &self.local;
+        let is_before = |id: &NodeId| id < me && connected.contains(*id) && Some(*id) != led;
+        let rank = voters.map().voters().filter(is_before).count() as u64;
+        let is_eager =
+            (*fitness == Fitness::Fit && voters.keeps(*me)) || self.local.is_sole_voter();
+        let delay = rank * config.stagger.0 + if is_eager { 0 } else { config.silence.0 };
+        let jitter = if patience.0 == 0 { 0 } else { rng.below(config.stagger.0 / 2 + 1) };
+        self.stands_at = self.is_started.then(|| Timer(now + Millis(patience.0 + delay + jitter)));
+    }
+
+    /// A member that the newest map leaves out must still stand while that map is not committed: it may be the only
+    /// one that has it.
+    pub(crate) fn may_stand(&self) -> bool {
+        let local = &self.local;
+        let voted_before = || local.committed_map().voters().any(|id| id == local.me);
+        local.fitness != Fitness::Void && (local.voters.has(local.me) || voted_before())
+    }
+
+    pub(crate) fn begin_pre_vote(&mut self, now: Instant, rng: &mut Rng) {
+        if let Role::Follower(follower) = &mut self.role {
+            follower.leader = None;
+        }
+        self.wait(now, self.local.config.heartbeat, rng);
+        if self.may_stand() && !self.local.holds_messages() {
+            // Earlier answers stay, or a link that is slower than the retries would never bring enough.
+            self.pre_vote.get_or_insert_with(|| Candidate::new(&self.local));
+            self.ask_voters(true, false);
+            self.count_votes(now, rng);
+        }
+    }
+
+    pub(crate) fn stand(&mut self, now: Instant, is_disaster: bool, rng: &mut Rng) {
+        let step =
+            if is_disaster && !flawed(Flaw::DisasterReusesTerms) { TERMS_SKIPPED } else { 1 };
+        self.follow(now, Term(self.local.promise.term.0 + step), rng);
+        self.vote_for(self.local.me, is_disaster);
+        self.role = Role::Candidate { votes: Candidate::new(&self.local), is_disaster };
+        self.ask_voters(false, is_disaster);
+    }
+
+    fn vote_for(&mut self, candidate: NodeId, is_disaster: bool) {
+        self.local.promise.vote = Some(candidate);
+        if is_disaster && self.local.is_marked() {
+            // If this start is cut short, the next one needs no operator.
+            self.local.promise.mark = Mark::Accepted;
+        }
+    }
+
+    fn ask_voters(&mut self, is_pre_vote: bool, is_disaster: bool) {
+        let peers: Vec<NodeId> = self.local.peers().collect();
+        peers.into_iter().for_each(|peer| self.ask_for_vote(peer, is_pre_vote, is_disaster));
+    }
+
+    pub(crate) fn ask_for_vote(&mut self, member: NodeId, is_pre_vote: bool, is_disaster: bool) {
+        if self.local.voters.has(member) && self.local.connected.contains(member) {
+            let last = self.local.log.last();
+            self.local.send(member, Body::Campaign(Campaign { is_pre_vote, is_disaster, last }));
+        }
+    }
+
+    pub(crate) fn on_campaign(
+        &mut self,
+        now: Instant,
+        from: NodeId,
+        campaign: Campaign,
+        rng: &mut Rng,
+    ) {
+        let Campaign { is_pre_vote, is_disaster, last } = campaign;
+        let (own, Config { silence, stagger, .. }) = (self.local.log.last(), self.local.config);
+        let is_up_to_date = last >= own || flawed(Flaw::VotesForAnyLog);
+        let is_free = match &self.role {
+            _ if !is_pre_vote => self.local.promise.vote.is_none_or(|vote| vote == from),
+            Role::Candidate { .. } => true,
+            // So a member that can't hear a leader whom others hear does not depose it.
+            Role::Follower(follower) => {
+                follower.leader.is_none() || follower.heard.0 + silence <= now
+            }
+            Role::Leader(_) => false,
+        };
+        let is_granted = is_free && (is_up_to_date || self.local.is_marked());
+        if is_granted && !is_pre_vote {
+            self.vote_for(from, is_disaster);
+            self.pre_vote = None;
+            self.wait(now, silence, rng);
+        } else if is_granted && is_up_to_date && (last > own || from < self.local.me) {
+            // Of two members that ask at once, one gives way.
+            self.pre_vote = None;
+            self.stands_at = self.stands_at.map(|at| Timer(at.0.max(now + stagger)));
+        }
+        let mark = self.local.promise.mark;
+        self.local.send(from, Body::Vote(Vote { is_pre_vote, is_granted, is_up_to_date, mark }));
+    }
+
+    pub(crate) fn on_vote(&mut self, now: Instant, from: NodeId, vote: Vote, rng: &mut Rng) {
+        match (&mut self.pre_vote, &mut self.role) {
+            (Some(votes), _) if vote.is_pre_vote => votes.on_vote(from, vote),
+            (_, Role::Candidate { votes, .. }) if !vote.is_pre_vote => {
+                votes.on_vote(from, vote);
+                if !vote.is_granted {
+                    // The votes may be split.
+                    self.wait(now, self.local.config.stagger, rng);
+                }
+            }
+            _ => return,
+        }
+        self.count_votes(now, rng);
+    }
+
+    pub(crate) fn count_votes(&mut self, now: Instant, rng: &mut Rng) {
+        if let Role::Candidate { votes, is_disaster } = &self.role
+            && let Some(win) = votes.outcome(&self.local)
+            && (win == Win::Quorum || *is_disaster)
+            && !self.local.holds_messages()
+        {
+            self.role =
+                Role::Leader(Box::new(Leader::new(now, &mut self.local, win == Win::Disaster)));
+            (self.pre_vote, self.stands_at) = (None, None);
+        } else if let Some(win) =
+            self.pre_vote.as_ref().and_then(|votes| votes.outcome(&self.local))
+            && self.may_stand()
+        {
+            self.stand(now, win == Win::Disaster, rng);
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! A follower: it takes the entries of one leader, and acknowledges what its disk has.
+
+use crate::{
+    entry::{Index, Mark, Payload},
+    local::{Local, Timer},
+    message::{Ack, Append, Body, Fitness, Round},
+};
+use base::{
+    probe::{Flaw, flawed},
+    record::NodeId,
+    time::{Instant, Millis},
+};
+
+/// All of it is about the leader of the present term.
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct Follower {
+    /// None until it is heard, and after it has fallen silent.
+    pub(crate) leader: Option<NodeId>,
+    pub(crate) heard: Timer,
+    repeated: Timer,
+    /// The log is the leader's up to here.
+    matched: Index,
+    /// The highest of each that the leader has told.
+    commit: Index,
+    shared: Index,
+    round: Round,
+    /// The last index that was acknowledged.
+    acked: Index,
+    owes_ack: bool,
+    rejected: Option<(Index, Index)>,
+    /// The entry that names this incarnation.
+    name: Option<Index>,
+}
+
+impl Follower {
+    pub(crate) const fn shared(&self) -> Index {
+        self.shared
+    }
+
+    /// The highest commit index that the leader has told.
+    pub(crate) const fn leader_commit(&self) -> Index {
+        self.commit
+    }
+
+    /// Returns the time from which silence counts. It may be in the future, while the leader is busy.
+    pub(crate) fn on_heard(&mut self, at: Instant, leader: NodeId) -> Instant {
+        (self.leader, self.heard) = (Some(leader), Timer(at.max(self.heard.0)));
+        self.heard.0
+    }
+
+    /// Whether open questions are to be asked again: of a new leader, and then once in each heartbeat.
+    pub(crate) fn poll_repeat(&mut self, now: Instant, heartbeat: Millis) -> bool {
+        let is_due = self.leader.is_none() || self.repeated.0 + heartbeat <= now;
+        self.repeated = if is_due { Timer(now) } else { self.repeated };
+        is_due
+    }
+
+    pub(crate) const fn owe_ack(&mut self) {
+        self.owes_ack = true;
+    }
+
+    /// Returns false if the entries contradict committed ones, which no leader's do.
+    pub(crate) fn on_append(&mut self, local: &mut Local, append: Append) -> bool {
+        let Append { previous, entries, commit, shared, round, is_urgent } = append;
+        (self.round, self.shared) = (self.round.max(round), shared);
+        self.commit = self.commit.max(commit);
+        self.owes_ack |= is_urgent;
+        if local.fitness == Fitness::Void {
+            return true;
+        }
+        if !local.log.matches(previous) {
+            // The leader's entries before `previous` have no higher term than that one.
+            let hint = local.log.last_within(previous.index.previous(), previous.term);
+            (self.rejected, self.owes_ack) = (Some((previous.index, hint)), true);
+            return previous.index > local.log.commit();
+        }
+        let mut index = previous.index;
+        for entry in entries {
+            index = index.next();
+            if let Payload::Name { member, incarnation } = entry.payload
+                && member == local.me
+                && (incarnation == local.incarnation || flawed(Flaw::AnyNameUnmarks))
+            {
+                self.name.get_or_insert(index);
+            }
+            if index > local.log.base().index
+                && local.log.entry(index).is_none_or(|own| own.term != entry.term)
+            {
+                if index <= local.log.commit() {
+                    return false;
+                }
+                local.log.truncate(index.previous());
+                local.log.push(entry);
+            }
+        }
+        local.count_by_newest_map();
+        self.matched = self.matched.max(index);
+        self.on_commit(local, commit);
+        true
+    }
+
+    /// The leader has committed its log up to an index.
+    pub(crate) fn on_commit(&mut self, local: &mut Local, commit: Index) {
+        self.commit = self.commit.max(commit);
+        let verified =
+            if flawed(Flaw::CommitsUnmatched) { local.log.last().index } else { self.matched };
+        local.log.commit_to(self.commit.min(verified));
+    }
+
+    /// The log was replaced by a snapshot that ends at this index.
+    pub(crate) const fn on_installed(&mut self, index: Index) {
+        (self.matched, self.rejected, self.owes_ack, self.name) = (index, None, true, None);
+    }
+
+    pub(crate) fn end_turn(&mut self, local: &mut Local) {
+        if local.is_marked() && self.name.is_some_and(|name| has_recovered(local, name)) {
+            unmark(local);
+            self.owes_ack = true;
+        }
+        let Some(leader) = self.leader else { return };
+        let on_disk = if flawed(Flaw::AcksMemory) { self.matched } else { local.log.durable() };
+        let durable = self.matched.min(on_disk);
+        if std::mem::take(&mut self.owes_ack) || durable > self.acked {
+            self.acked = durable;
+            let (rejected, mark, fitness) =
+                (self.rejected.take(), local.promise.mark, local.fitness);
+            local.send(
+                leader,
+                Body::Ack(Ack { durable, rejected, round: self.round, mark, fitness }),
+            );
+        }
+    }
+}
+
+/// Whether the entry that names this incarnation is committed, and on its disk (L10).
+pub(crate) fn has_recovered(local: &Local, name: Index) -> bool {
+    name <= local.log.durable() && (name <= local.log.commit() || flawed(Flaw::UnmarksUncommitted))
+}
+
+/// It may have voted in this term and forgotten it, so it votes from the next term on.
+pub(crate) const fn unmark(local: &mut Local) {
+    local.promise.mark = Mark::None;
+    if local.promise.vote.is_none() {
+        local.promise.vote = Some(local.me);
+    }
+}

@@ -1,0 +1,403 @@
+//! A leader: it replicates its log, commits what a quorum has, and has itself confirmed for reads.
+
+use std::{collections::VecDeque, sync::Arc};
+
+use crate::{
+    entry::{Index, Mark, Payload},
+    follower::{has_recovered, unmark},
+    local::{Local, Timer},
+    message::{Ack, Append, Body, Fitness, Round},
+    progress::Progress,
+    voters::{Tally, Voters},
+};
+use base::{
+    members::{Map, Votes},
+    probe::{Flaw, flawed},
+    record::NodeId,
+    time::{Earliest, Instant, Millis},
+};
+
+/// A round first goes only to the members that make a quorum, and a new commit index only to those that wait for
+/// it. The others get both so much later, unless entries have brought them.
+const SOON: Millis = Millis(5);
+/// Questions of followers that wait for a round. One that is dropped is asked again.
+const ASKERS_MAX: usize = 1024;
+
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Leader {
+    pub(crate) peers: Vec<Progress>,
+    /// The first entry of its term.
+    first: Index,
+    /// It was elected in a disaster recovery start, so all voters together are a quorum, marked or not (L12).
+    is_overruling: bool,
+    /// The entry that names this member, if it is marked.
+    name: Option<Index>,
+    /// The last round that has begun, and the last one that a quorum has answered.
+    round: Round,
+    confirmed: Round,
+    wants_round: bool,
+    askers: VecDeque<Asker>,
+    transfer: Option<Transfer>,
+    heartbeat_at: Timer,
+    soon_at: Option<Timer>,
+    /// No transfer begins by itself before this time, because the last one failed.
+    rests_until: Timer,
+}
+
+/// A follower's question for a read index.
+#[derive(Clone, Copy, Debug, Hash)]
+struct Asker {
+    id: NodeId,
+    incarnation: u64,
+    number: u64,
+    mark: Mark,
+    /// The first round after the question came.
+    round: Round,
+}
+
+#[derive(Clone, Copy, Debug, Hash)]
+struct Transfer {
+    to: NodeId,
+    until: Timer,
+    is_sent: bool,
+}
+
+/// Why a map is not appended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Refused {
+    /// The last map, or the leader's first entry, is not committed yet, or the leader hands over.
+    Busy,
+    NotLeader,
+    /// It does not follow the newest map, or changes the voters without a joint map.
+    NotNext,
+}
+
+impl Leader {
+    pub(crate) fn new(now: Instant, local: &mut Local, is_overruling: bool) -> Self {
+        let last = local.log.last().index;
+        let peers = local.peers().map(|id| Progress::new(now, id, last)).collect();
+        // After a rescue the map in force is in nobody's log.
+        let (_, logged) = local.log.map_at(last);
+        let map = Some(Arc::clone(local.voters.map())).filter(|map| map != logged);
+        let first = local.append(map.map_or(Payload::Empty, Payload::Map));
+        Self {
+            peers,
+            first,
+            is_overruling,
+            name: None,
+            round: Round(0),
+            confirmed: Round(0),
+            wants_round: false,
+            askers: VecDeque::new(),
+            transfer: None,
+            heartbeat_at: Timer(now + local.config.heartbeat),
+            soon_at: None,
+            rests_until: Timer(now),
+        }
+    }
+
+    pub(crate) fn peer(&self, id: NodeId) -> Option<&Progress> {
+        self.peers.iter().find(|peer| peer.id == id)
+    }
+
+    pub(crate) fn peer_mut(&mut self, id: NodeId) -> Option<&mut Progress> {
+        self.peers.iter_mut().find(|peer| peer.id == id)
+    }
+
+    /// Whether it knows all that earlier leaders have committed.
+    pub(crate) fn has_committed(&self, local: &Local) -> bool {
+        local.log.commit() >= self.first
+    }
+
+    pub(crate) const fn is_transferring(&self) -> bool {
+        self.transfer.is_some()
+    }
+
+    pub(crate) const fn want_round(&mut self) -> Round {
+        self.wants_round = true;
+        Round(self.round.0 + 1)
+    }
+
+    pub(crate) const fn confirmed(&self) -> Round {
+        self.confirmed
+    }
+
+    /// The index up to which all members have the log.
+    pub(crate) fn shared(&self, local: &Local) -> Index {
+        self.peers.iter().map(|peer| peer.matched).fold(local.log.durable(), Index::min)
+    }
+
+    /// The oldest snapshot that is being sent.
+    pub(crate) fn pinned(&self) -> Option<Index> {
+        self.peers.iter().filter_map(Progress::snapshot).min()
+    }
+
+    pub(crate) fn propose_map(&mut self, local: &mut Local, map: &Map) -> Result<Index, Refused> {
+        let next = Voters::of(Arc::new(map.clone()));
+        let is_safe = local.voters.may_precede(&next) || flawed(Flaw::SkipsJointMap);
+        if map.epoch != local.voters.map().epoch + 1 || !is_safe {
+            return Err(Refused::NotNext);
+        }
+        if !self.has_committed(local) || !local.is_map_committed() || self.is_transferring() {
+            return Err(Refused::Busy);
+        }
+        Ok(self.append_for_all(local, Payload::Map(Arc::clone(next.map()))))
+    }
+
+    /// Hands over to a voter, once that has the whole log. Returns false if it can't lead.
+    pub(crate) fn begin_transfer(&mut self, now: Instant, local: &Local, to: NodeId) -> bool {
+        let is_fit = self.peer(to).is_some_and(|peer| can_lead(now, local, peer));
+        if is_fit && self.transfer.is_none() {
+            self.transfer =
+                Some(Transfer { to, until: Timer(now + local.config.silence), is_sent: false });
+        }
+        is_fit
+    }
+
+    /// The voter that can take over soonest.
+    pub(crate) fn successor(&self, now: Instant, local: &Local) -> Option<NodeId> {
+        let fit = self.peers.iter().rev().filter(|peer| can_lead(now, local, peer));
+        fit.max_by_key(|peer| peer.matched).map(|peer| peer.id)
+    }
+
+    /// Returns false if it acknowledges what was never sent.
+    pub(crate) fn on_ack(
+        &mut self,
+        now: Instant,
+        local: &Local,
+        from: NodeId,
+        incarnation: u64,
+        ack: Ack,
+    ) -> bool {
+        let is_possible = ack.durable <= local.log.last().index && ack.round <= self.round;
+        if let Some(peer) = self.peer_mut(from).filter(|_| is_possible) {
+            peer.on_ack(now, &local.log, incarnation, ack);
+        }
+        is_possible
+    }
+
+    pub(crate) fn on_ask(&mut self, id: NodeId, incarnation: u64, number: u64, mark: Mark) {
+        if self.askers.len() < ASKERS_MAX && self.peer(id).is_some() {
+            self.askers.push_back(Asker {
+                id,
+                incarnation,
+                number,
+                mark,
+                round: Round(self.round.0 + 1),
+            });
+        }
+    }
+
+    /// Commits what a quorum has, and notes which round a quorum has answered.
+    pub(crate) fn advance(&mut self, local: &mut Local) {
+        let own = if flawed(Flaw::CountsOwnMemory) {
+            local.log.last().index
+        } else {
+            local.log.durable()
+        };
+        let agreed = Index(self.agreed(local, own.0, local.log.commit().0, |peer| peer.matched.0));
+        // An entry of an earlier term can be replaced although a quorum has it (figure 3.7 of the thesis).
+        if agreed >= self.first || flawed(Flaw::CommitsEarlierTerm) {
+            local.log.commit_to(agreed);
+        }
+        self.confirmed =
+            Round(self.agreed(local, self.round.0, self.confirmed.0, |peer| peer.round.0));
+    }
+
+    /// Whether the members that have answered lately are a quorum.
+    pub(crate) fn has_quorum(&self, now: Instant, local: &Local) -> bool {
+        self.is_quorum(
+            local,
+            self.tally(local, true, |peer| peer.heard.0 + local.config.silence > now),
+        )
+    }
+
+    /// Whether those to which there is a link are.
+    pub(crate) fn reaches_quorum(&self, local: &Local) -> bool {
+        self.is_quorum(local, self.tally(local, true, |peer| local.connected.contains(peer.id)))
+    }
+
+    pub(crate) fn next_timer(&self) -> Instant {
+        let mut due = Earliest::NONE;
+        due.maybe(self.soon_at.map(|at| at.0));
+        due.maybe(self.transfer.map(|transfer| transfer.until.0));
+        due.maybe((!self.peers.is_empty()).then_some(self.heartbeat_at.0));
+        due.get().unwrap_or(Instant::FAR)
+    }
+
+    pub(crate) fn end_turn(&mut self, now: Instant, local: &mut Local) {
+        self.follow_map(now, local);
+        self.name_marked(local);
+        self.advance(local);
+        self.answer_askers(local);
+        let is_heartbeat = self.heartbeat_at.0 <= now;
+        if is_heartbeat {
+            self.heartbeat_at = Timer(now + local.config.heartbeat);
+        }
+        let is_late = self.soon_at.take_if(|at| at.0 <= now).is_some();
+        let mut asked = Votes::default();
+        if std::mem::take(&mut self.wants_round) {
+            self.round.0 += 1;
+            asked = self.smallest_quorum(local);
+            self.advance(local);
+        }
+        let (shared, commit) = (self.shared(local), local.log.commit());
+        let mut is_owing = self.confirmed < self.round;
+        for peer in &mut self.peers {
+            if !local.connected.contains(peer.id) {
+                continue;
+            }
+            let is_overdue = is_late && self.confirmed < self.round && peer.asked < self.round;
+            let previous = peer.previous(&local.log);
+            let is_urgent =
+                peer.poll_probe() || is_heartbeat || is_overdue || asked.contains(peer.id);
+            let entries = peer.take_entries(&local.log, local.config.window);
+            let lacks_commit = peer.is_replicating() && peer.told < commit;
+            if is_urgent
+                || !entries.is_empty()
+                || (lacks_commit && (is_late || peer.told < peer.awaits))
+            {
+                peer.told = commit;
+                peer.asked = if is_urgent { self.round } else { peer.asked };
+                let append =
+                    Append { previous, entries, commit, shared, round: self.round, is_urgent };
+                local.send(peer.id, Body::Append(append));
+            } else {
+                is_owing |= lacks_commit;
+            }
+        }
+        if is_owing {
+            self.soon_at.get_or_insert(Timer(now + SOON));
+        }
+        self.run_transfer(now, local);
+    }
+
+    fn follow_map(&mut self, now: Instant, local: &Local) {
+        if !local.peers().eq(self.peers.iter().map(|peer| peer.id)) {
+            let known = |id| self.peer(id).cloned();
+            let new = |id| Progress::new(now, id, local.log.last().index);
+            self.peers = local.peers().map(|id| known(id).unwrap_or_else(|| new(id))).collect();
+        }
+    }
+
+    /// Appends the name of each marked member that takes entries, this one included (L10).
+    fn name_marked(&mut self, local: &mut Local) {
+        let is_due = |peer: &&mut Progress| {
+            peer.mark != Mark::None && !peer.is_named && peer.is_replicating()
+        };
+        while let Some(peer) = self.peers.iter_mut().find(is_due) {
+            peer.is_named = true;
+            let name = Payload::Name { member: peer.id, incarnation: peer.incarnation };
+            self.append_for_all(local, name);
+        }
+        match self.name {
+            _ if !local.is_marked() => {}
+            None => {
+                let name = Payload::Name { member: local.me, incarnation: local.incarnation };
+                self.name = Some(self.append_for_all(local, name));
+            }
+            Some(name) if has_recovered(local, name) => unmark(local),
+            Some(_) => {}
+        }
+    }
+
+    /// Appends an entry whose commit all members hear of at once.
+    fn append_for_all(&mut self, local: &mut Local, payload: Payload) -> Index {
+        let index = local.append(payload);
+        self.peers.iter_mut().for_each(|peer| peer.awaits = index);
+        index
+    }
+
+    /// A read index is the commit index of a leader that has committed in its term, and was confirmed after the
+    /// question came. The asker counts towards that for its own question (L5).
+    fn answer_askers(&mut self, local: &mut Local) {
+        if self.askers.is_empty()
+            || !(self.has_committed(local) || flawed(Flaw::ReadIndexBeforeCommit))
+        {
+            return;
+        }
+        let mut askers = std::mem::take(&mut self.askers);
+        askers.retain(|&Asker { id, incarnation, number, mark, round }| {
+            let mut tally = self.tally(local, true, |peer| peer.round >= round);
+            tally.add(id, mark);
+            let is_confirmed = self.is_quorum(local, tally) || flawed(Flaw::ReadIndexUnconfirmed);
+            if is_confirmed {
+                local.send(id, Body::ReadIndex { incarnation, number, index: local.log.commit() });
+            }
+            self.wants_round |= !is_confirmed && round > self.round;
+            !is_confirmed
+        });
+        self.askers = askers;
+    }
+
+    /// Enough followers to confirm this leader: those that answered last.
+    fn smallest_quorum(&self, local: &Local) -> Votes {
+        let mut chosen = Votes::default();
+        while !self.is_quorum(local, self.tally(local, true, |peer| chosen.contains(peer.id))) {
+            let is_left = |id| {
+                local.connected.without(chosen).contains(id) && local.voters.all().contains(id)
+            };
+            let left = self.peers.iter().filter(|peer| is_left(peer.id));
+            let Some(next) = left.max_by_key(|peer| (peer.mark == Mark::None, peer.round)) else {
+                break;
+            };
+            chosen.add(next.id);
+        }
+        chosen
+    }
+
+    fn run_transfer(&mut self, now: Instant, local: &mut Local) {
+        if self.transfer.take_if(|transfer| transfer.until.0 <= now).is_some() {
+            self.rests_until = Timer(now + Millis(4 * local.config.silence.0));
+        }
+        let wants_to_go = local.fitness != Fitness::Fit || !local.voters.keeps(local.me);
+        if wants_to_go
+            && self.rests_until.0 <= now
+            && let Some(to) = self.successor(now, local)
+        {
+            self.begin_transfer(now, local, to);
+        }
+        let Some(Transfer { to, is_sent: false, until }) = self.transfer else { return };
+        if self.peer(to).is_some_and(|peer| peer.matched == local.log.last().index) {
+            self.transfer = Some(Transfer { to, is_sent: true, until });
+            local.send(to, Body::Stand);
+        }
+    }
+
+    /// The highest value that a quorum has reached, or `least`.
+    fn agreed(&self, local: &Local, own: u64, least: u64, of: impl Fn(&Progress) -> u64) -> u64 {
+        self.peers.iter().map(&of).chain([own]).fold(least, |best, value| {
+            let is_agreed =
+                || self.is_quorum(local, self.tally(local, own >= value, |peer| of(peer) >= value));
+            if value > best && is_agreed() { value } else { best }
+        })
+    }
+
+    fn tally(&self, local: &Local, with_own: bool, says_yes: impl Fn(&Progress) -> bool) -> Tally {
+        let mut tally = Tally::default();
+        self.peers
+            .iter()
+            .filter(|peer| says_yes(peer))
+            .for_each(|peer| tally.add(peer.id, peer.mark));
+        if with_own {
+            tally.add(local.me, local.promise.mark);
+        }
+        tally
+    }
+
+    fn is_quorum(&self, local: &Local, tally: Tally) -> bool {
+        local.voters.is_quorum(tally)
+            || (self.is_overruling
+                && tally.unmarked.with(tally.marked).includes(local.voters.all()))
+    }
+}
+
+/// Whether a follower could lead, and would have the whole log soon.
+fn can_lead(now: Instant, local: &Local, peer: &Progress) -> bool {
+    (peer.mark, peer.fitness) == (Mark::None, Fitness::Fit)
+        && peer.is_replicating()
+        && local.connected.contains(peer.id)
+        && local.voters.keeps(peer.id)
+        && peer.heard.0 + Millis(2 * local.config.heartbeat.0) > now
+        && local.log.size(peer.matched, local.log.commit()) <= local.config.window
+}

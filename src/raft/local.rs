@@ -1,0 +1,230 @@
+//! What a member has in every role: its promise, its log, the members, and the messages that it has yet to send.
+
+use std::{
+    collections::VecDeque,
+    hash::{Hash, Hasher},
+    mem::discriminant,
+    sync::Arc,
+};
+
+use crate::{
+    entry::{Entry, Index, Mark, Payload, Position, Promise, Record, Snapshot},
+    log::Log,
+    message::{Body, Fitness, Message},
+    voters::Voters,
+};
+use base::{
+    members::{Map, Votes},
+    probe::{Flaw, flawed},
+    record::NodeId,
+    time::{Instant, Millis},
+};
+
+/// Times and sizes. Safety depends on none of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Config {
+    pub heartbeat: Millis,
+    /// After so long without a word, a follower gives up on its leader, and a leader on its quorum.
+    pub silence: Millis,
+    /// Each member waits so much longer than the one before it until it stands, so that votes are seldom split.
+    pub stagger: Millis,
+    /// Bytes of entries that a follower is sent ahead of its acknowledgements. One entry may be larger.
+    pub window: u64,
+    /// Bytes of applied entries that stay in memory for members that lack them.
+    pub kept: u64,
+    /// The same for a member that is sent a snapshot, and needs all entries after it.
+    pub kept_for_snapshot: u64,
+}
+
+/// A time that does not tell two states apart, for the exhaustive search.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Timer(pub(crate) Instant);
+
+impl Hash for Timer {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
+}
+
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Local {
+    pub(crate) me: NodeId,
+    pub(crate) incarnation: u64,
+    pub(crate) config: Config,
+    pub(crate) promise: Promise,
+    pub(crate) log: Log,
+    pub(crate) fitness: Fitness,
+    /// The members to which the owner has a link.
+    pub(crate) connected: Votes,
+    /// The newest of `known` and the maps in the log.
+    pub(crate) voters: Voters,
+    /// The newest map that the owner knows to be in force.
+    known: Arc<Map>,
+    /// The promise that the disk has been given, and the one that it has synced.
+    writing: Promise,
+    synced: Promise,
+    /// The commit index that the disk has been given, and when it gets a newer one at the latest.
+    written_commit: Index,
+    commit_due: Option<Timer>,
+    outbox: VecDeque<(NodeId, Message)>,
+}
+
+impl Local {
+    pub(crate) fn new(me: NodeId, map: Arc<Map>, config: Config) -> Self {
+        Self {
+            me,
+            incarnation: 0,
+            config,
+            promise: Promise::default(),
+            log: Log::new(Snapshot { last: Position::default(), map: Arc::clone(&map) }),
+            fitness: Fitness::Fit,
+            connected: Votes::default(),
+            voters: Voters::of(Arc::clone(&map)),
+            known: map,
+            writing: Promise::default(),
+            synced: Promise::default(),
+            written_commit: Index(0),
+            commit_due: None,
+            outbox: VecDeque::new(),
+        }
+    }
+
+    pub(crate) fn is_marked(&self) -> bool {
+        self.promise.mark != Mark::None
+    }
+
+    /// The other members, learners included.
+    pub(crate) fn peers(&self) -> impl Iterator<Item = NodeId> {
+        self.voters.map().those(|member| member.id != self.me)
+    }
+
+    /// Whether this member's own disk is a quorum.
+    pub(crate) fn is_sole_voter(&self) -> bool {
+        self.voters.all() == Votes::from_iter([self.me])
+    }
+
+    pub(crate) fn learn(&mut self, map: &Map) {
+        if map.epoch > self.known.epoch {
+            self.known = Arc::new(map.clone());
+            self.count_by_newest_map();
+        }
+    }
+
+    /// To be called after the log has changed.
+    pub(crate) fn count_by_newest_map(&mut self) {
+        let (_, logged) = self.log.map_at(self.log.last().index);
+        let newest = if logged.epoch > self.known.epoch { logged } else { &self.known };
+        if !Arc::ptr_eq(newest, self.voters.map()) {
+            self.voters = Voters::of(Arc::clone(newest));
+        }
+    }
+
+    /// The newest map that is known to be committed.
+    pub(crate) fn committed_map(&self) -> &Arc<Map> {
+        let (_, logged) = self.log.map_at(self.log.commit());
+        if logged.epoch > self.known.epoch { logged } else { &self.known }
+    }
+
+    pub(crate) fn is_map_committed(&self) -> bool {
+        self.committed_map().epoch == self.voters.map().epoch
+    }
+
+    /// Appends an entry of this member's term.
+    pub(crate) fn append(&mut self, payload: Payload) -> Index {
+        let is_map = matches!(payload, Payload::Map(_));
+        let index = self.log.push(Entry { term: self.promise.term, payload });
+        if is_map {
+            self.count_by_newest_map();
+        }
+        index
+    }
+
+    pub(crate) fn send(&mut self, to: NodeId, body: Body) {
+        if self.holds_messages() {
+            // A disk may take long, and a newer message of a kind makes the older one useless.
+            self.outbox.retain(|(other, old)| {
+                *other != to || discriminant(&old.body) != discriminant(&body)
+            });
+        }
+        self.outbox.push_back((
+            to,
+            Message { term: self.promise.term, incarnation: self.incarnation, body },
+        ));
+    }
+
+    /// Nothing leaves before the promise is synced (L1).
+    pub(crate) fn holds_messages(&self) -> bool {
+        (self.promise != self.synced || self.promise != self.writing)
+            && !flawed(Flaw::VoteNotSynced)
+    }
+
+    pub(crate) fn poll_message(&mut self) -> Option<(NodeId, Message)> {
+        if self.holds_messages() { None } else { self.outbox.pop_front() }
+    }
+
+    /// All that the disk has was replayed, or replaced by a snapshot.
+    pub(crate) fn on_log_restored(&mut self) {
+        self.log.on_writing(self.log.last().index);
+        self.log.on_written();
+        self.written_commit = self.log.commit();
+        self.count_by_newest_map();
+    }
+
+    pub(crate) const fn restore_promise(&mut self, promise: Promise) {
+        (self.promise, self.writing, self.synced) = (promise, promise, promise);
+    }
+
+    /// Whether the disk lacks something that can't wait.
+    pub(crate) fn has_unwritten(&self, now: Instant) -> bool {
+        self.promise != self.writing
+            || self.log.written() < self.log.last().index
+            || self.commit_due.is_some_and(|due| due.0 <= now)
+    }
+
+    /// The commit index goes to the disk with the next entries, or after a heartbeat. Only a start and a backup
+    /// need it.
+    pub(crate) fn plan_commit(&mut self, now: Instant) {
+        if self.written_commit < self.log.commit().min(self.log.written()) {
+            self.commit_due.get_or_insert(Timer(now + self.config.heartbeat));
+        }
+    }
+
+    pub(crate) fn commit_due(&self) -> Option<Instant> {
+        self.commit_due.map(|due| due.0)
+    }
+
+    /// Shows what the disk lacks, with entries of at most `room` bytes. Returns whether it must be synced.
+    /// `commits` says that an entry of this term is committed once this disk has it.
+    pub(crate) fn write(
+        &mut self,
+        room: u64,
+        commits: bool,
+        mut show: impl FnMut(&Record),
+    ) -> bool {
+        let must_sync = self.promise != self.writing;
+        if must_sync {
+            self.writing = self.promise;
+            show(&Record::Promise(self.promise));
+        }
+        let first = self.log.written();
+        let mut last = self.log.position(first).expect("an entry stays until it is written");
+        while let Some(entry) = self.log.entry(last.index.next())
+            && self.log.size(first, last.index.next()) <= room
+        {
+            show(&Record::Entry { previous: last, entry: entry.clone() });
+            last = Position { term: entry.term, index: last.index.next() };
+        }
+        self.log.on_writing(last.index);
+        let commits = commits && last.term == self.promise.term;
+        let commit = if commits { last.index } else { self.log.commit().min(last.index) };
+        if let Some(position) = self.log.position(commit).filter(|_| commit > self.written_commit) {
+            self.written_commit = commit;
+            show(&Record::Commit(position));
+        }
+        self.commit_due = None;
+        must_sync
+    }
+
+    pub(crate) const fn on_written(&mut self) {
+        self.synced = self.writing;
+        self.log.on_written();
+    }
+}

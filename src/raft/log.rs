@@ -1,0 +1,147 @@
+//! The entries in memory, and how many of them the disk has.
+//!
+//! ```text
+//!   base           durable       written          last
+//!    | on the disk  | being written | only in memory |
+//! ```
+//! Entries up to `base` are dropped: they are committed and applied. `commit` is between `base` and `last`. It may
+//! be above `durable`, for the disks of other members can be a quorum.
+
+use std::{collections::VecDeque, sync::Arc};
+
+use crate::entry::{Entry, Index, Payload, Position, Snapshot, Term};
+use base::members::Map;
+
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Log {
+    base: Snapshot,
+    /// Each with the sum of the sizes of all entries up to it.
+    entries: VecDeque<(Entry, u64)>,
+    /// That sum at `base`.
+    dropped: u64,
+    /// The maps among the entries, oldest first.
+    maps: Vec<(Index, Arc<Map>)>,
+    commit: Index,
+    written: Index,
+    durable: Index,
+}
+
+impl Log {
+    pub(crate) const fn new(base: Snapshot) -> Self {
+        let at = base.last.index;
+        Self {
+            base,
+            entries: VecDeque::new(),
+            dropped: 0,
+            maps: Vec::new(),
+            commit: at,
+            written: at,
+            durable: at,
+        }
+    }
+
+    pub(crate) const fn base(&self) -> Position {
+        self.base.last
+    }
+
+    pub(crate) fn last(&self) -> Position {
+        let term = self.entries.back().map_or(self.base.last.term, |(entry, _)| entry.term);
+        Position { term, index: Index(self.base.last.index.0 + self.entries.len() as u64) }
+    }
+
+    pub(crate) const fn commit(&self) -> Index {
+        self.commit
+    }
+
+    pub(crate) const fn written(&self) -> Index {
+        self.written
+    }
+
+    pub(crate) const fn durable(&self) -> Index {
+        self.durable
+    }
+
+    pub(crate) fn entry(&self, index: Index) -> Option<&Entry> {
+        self.stored(index).map(|(entry, _)| entry)
+    }
+
+    /// Nothing before `base` or after the last entry.
+    pub(crate) fn position(&self, index: Index) -> Option<Position> {
+        if index == self.base.last.index {
+            return Some(self.base.last);
+        }
+        self.entry(index).map(|entry| Position { term: entry.term, index })
+    }
+
+    /// Whether it has an entry of the present leader. That leader has all dropped entries too.
+    pub(crate) fn matches(&self, position: Position) -> bool {
+        position.index < self.base.last.index || self.position(position.index) == Some(position)
+    }
+
+    /// The highest index up to `index` whose term is at most `term`; not below `base`.
+    pub(crate) fn last_within(&self, index: Index, term: Term) -> Index {
+        let within = self.entries.partition_point(|(entry, _)| entry.term <= term);
+        Index(self.base.last.index.0 + within as u64).min(index.max(self.base.last.index))
+    }
+
+    /// The size of the entries after `after` and up to `last`, as far as they are in memory.
+    pub(crate) fn size(&self, after: Index, last: Index) -> u64 {
+        let sum = |index| self.stored(index).map_or(self.dropped, |(_, sum)| *sum);
+        sum(last).saturating_sub(sum(after))
+    }
+
+    /// The newest map up to an index, and the index of its entry.
+    pub(crate) fn map_at(&self, index: Index) -> (Index, &Arc<Map>) {
+        let newest = self.maps.iter().rev().find(|(at, _)| *at <= index);
+        newest.map_or((self.base.last.index, &self.base.map), |(at, map)| (*at, map))
+    }
+
+    pub(crate) fn push(&mut self, entry: Entry) -> Index {
+        let index = self.last().index.next();
+        if let Payload::Map(map) = &entry.payload {
+            self.maps.push((index, Arc::clone(map)));
+        }
+        let sum = self.entries.back().map_or(self.dropped, |(_, sum)| *sum) + entry.size();
+        self.entries.push_back((entry, sum));
+        index
+    }
+
+    /// Removes the entries after `kept`.
+    pub(crate) fn truncate(&mut self, kept: Index) {
+        assert!(kept >= self.commit, "a committed entry stays");
+        self.entries.truncate((kept.0 - self.base.last.index.0) as usize);
+        self.maps.retain(|(at, _)| *at <= kept);
+        (self.written, self.durable) = (self.written.min(kept), self.durable.min(kept));
+    }
+
+    pub(crate) fn commit_to(&mut self, index: Index) {
+        debug_assert!(index <= self.last().index, "only an entry of the log is committed");
+        self.commit = self.commit.max(index);
+    }
+
+    /// The disk has been given the entries up to an index.
+    pub(crate) const fn on_writing(&mut self, index: Index) {
+        self.written = index;
+    }
+
+    /// It has all that it was given.
+    pub(crate) const fn on_written(&mut self) {
+        self.durable = self.written;
+    }
+
+    /// Drops the first entry.
+    pub(crate) fn pop(&mut self) {
+        let Some((entry, sum)) = self.entries.pop_front() else { return };
+        self.base.last = Position { term: entry.term, index: self.base.last.index.next() };
+        debug_assert!(self.base.last.index <= self.commit.min(self.durable));
+        self.dropped = sum;
+        if let Payload::Map(map) = entry.payload {
+            self.base.map = map;
+            self.maps.remove(0);
+        }
+    }
+
+    fn stored(&self, index: Index) -> Option<&(Entry, u64)> {
+        self.entries.get(index.0.checked_sub(self.base.last.index.0 + 1)? as usize)
+    }
+}

@@ -1,0 +1,156 @@
+//! What a leader knows of one follower, and which entries that one gets next.
+
+use crate::{
+    entry::{Entry, Index, Mark, Position},
+    local::Timer,
+    log::Log,
+    message::{Ack, Fitness, Round},
+};
+use base::{
+    probe::{Flaw, flawed},
+    record::NodeId,
+    time::Instant,
+};
+
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Progress {
+    pub(crate) id: NodeId,
+    /// The newest that has answered; 0 before the first answer.
+    pub(crate) incarnation: u64,
+    pub(crate) mark: Mark,
+    pub(crate) fitness: Fitness,
+    /// Its disk has the leader's log up to here.
+    pub(crate) matched: Index,
+    /// The last round that it has answered, and when its last answer came.
+    pub(crate) round: Round,
+    pub(crate) heard: Timer,
+    /// The round in which it was last asked to answer at once.
+    pub(crate) asked: Round,
+    /// The commit index that it was last told, and the one that it waits to be told.
+    pub(crate) told: Index,
+    pub(crate) awaits: Index,
+    /// The log has an entry that names its incarnation, and no snapshot hides that entry from it.
+    pub(crate) is_named: bool,
+    next: Index,
+    flow: Flow,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Flow {
+    /// It is not known where the logs match. One append at a time asks.
+    Probing { is_sent: bool },
+    /// Entries are sent ahead of the acknowledgements.
+    Replicating,
+    /// It needs a snapshot. The index is that of the one that the owner sends.
+    Snapshot(Option<Index>),
+}
+
+impl Progress {
+    pub(crate) fn new(now: Instant, id: NodeId, last: Index) -> Self {
+        Self {
+            id,
+            incarnation: 0,
+            mark: Mark::None,
+            fitness: Fitness::Fit,
+            matched: Index(0),
+            round: Round(0),
+            heard: Timer(now),
+            asked: Round(0),
+            told: Index(0),
+            awaits: last.next(),
+            is_named: false,
+            next: last.next(),
+            flow: Flow::Probing { is_sent: false },
+        }
+    }
+
+    pub(crate) fn is_replicating(&self) -> bool {
+        self.flow == Flow::Replicating
+    }
+
+    pub(crate) fn needs_snapshot(&self) -> bool {
+        self.flow == Flow::Snapshot(None)
+    }
+
+    /// The index of the snapshot that it is being sent.
+    pub(crate) const fn snapshot(&self) -> Option<Index> {
+        if let Flow::Snapshot(index) = self.flow { index } else { None }
+    }
+
+    pub(crate) const fn on_snapshot_begun(&mut self, index: Index) {
+        (self.flow, self.is_named) = (Flow::Snapshot(Some(index)), false);
+    }
+
+    /// What was sent may be lost.
+    pub(crate) const fn probe(&mut self) {
+        (self.flow, self.told) = (Flow::Probing { is_sent: false }, Index(0));
+    }
+
+    pub(crate) fn on_ack(&mut self, now: Instant, log: &Log, incarnation: u64, ack: Ack) {
+        if incarnation < self.incarnation && !flawed(Flaw::OldAcksCount) {
+            return;
+        }
+        let has_lost = ack.mark != Mark::None && self.mark == Mark::None;
+        if self.incarnation != 0 && (incarnation > self.incarnation || has_lost) {
+            // What it acknowledged before may be gone (L10).
+            (self.matched, self.round, self.is_named) = (Index(0), Round(0), false);
+            self.probe();
+        }
+        self.incarnation = self.incarnation.max(incarnation);
+        (self.mark, self.fitness, self.heard) =
+            (ack.mark, ack.fitness, Timer(now.max(self.heard.0)));
+        self.round = self.round.max(ack.round);
+        self.matched = self.matched.max(ack.durable);
+        match (self.flow, ack.rejected) {
+            (Flow::Snapshot(index), _) => {
+                if ack.fitness != Fitness::Void
+                    && self.matched >= index.unwrap_or_else(|| log.base().index)
+                {
+                    (self.flow, self.next) = (Flow::Replicating, self.matched.next());
+                }
+            }
+            _ if ack.fitness == Fitness::Void => self.flow = Flow::Snapshot(None),
+            (Flow::Probing { .. }, Some((index, _))) if index != self.next.previous() => {}
+            (_, Some((_, hint))) => {
+                self.matched = self.matched.min(hint);
+                self.next = hint.next().min(self.next);
+                self.probe();
+            }
+            (Flow::Probing { is_sent: true }, None) if ack.durable.next() >= self.next => {
+                (self.flow, self.next) = (Flow::Replicating, ack.durable.next());
+            }
+            (Flow::Probing { .. } | Flow::Replicating, None) => {}
+        }
+    }
+
+    /// The entry that the next append follows. While it needs a snapshot that is the start of every log.
+    pub(crate) fn previous(&mut self, log: &Log) -> Position {
+        let previous = log.position(self.next.previous());
+        if previous.is_none() && self.snapshot().is_none() {
+            self.flow = Flow::Snapshot(None);
+        }
+        previous.filter(|_| !matches!(self.flow, Flow::Snapshot(_))).unwrap_or_default()
+    }
+
+    /// Whether a probe is to be sent. Returns true once for each.
+    pub(crate) fn poll_probe(&mut self) -> bool {
+        let is_due = self.flow == Flow::Probing { is_sent: false };
+        if is_due {
+            self.flow = Flow::Probing { is_sent: true };
+        }
+        is_due
+    }
+
+    /// The entries to send now: all new ones, until `window` bytes are not acknowledged.
+    pub(crate) fn take_entries(&mut self, log: &Log, window: u64) -> Vec<Entry> {
+        let mut entries = Vec::new();
+        while self.is_replicating()
+            && let Some(entry) = log.entry(self.next)
+            && log.size(self.matched, self.next.previous()) < window
+        {
+            entries.push(entry.clone());
+            self.next = self.next.next();
+        }
+        entries
+    }
+}

@@ -1,0 +1,104 @@
+//! Which answers are a quorum, when some of them are marked.
+
+use std::sync::Arc;
+
+use crate::entry::Mark;
+use base::{
+    members::{Map, Votes},
+    probe::{Flaw, flawed},
+    record::NodeId,
+};
+
+/// A map, with its sets of voters. The two differ only if it is joint.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Voters {
+    map: Arc<Map>,
+    sets: [Votes; 2],
+}
+
+/// The members that have said yes to something.
+#[derive(Clone, Copy, Debug, Default, Hash)]
+pub(crate) struct Tally {
+    pub(crate) unmarked: Votes,
+    pub(crate) marked: Votes,
+}
+
+impl Tally {
+    pub(crate) fn add(&mut self, member: NodeId, mark: Mark) {
+        let counts = mark == Mark::None || flawed(Flaw::MarkedCounts);
+        if counts { &mut self.unmarked } else { &mut self.marked }.add(member);
+    }
+}
+
+impl Voters {
+    pub(crate) fn of(map: Arc<Map>) -> Self {
+        Self { sets: [map.voters().collect(), map.candidates().collect()], map }
+    }
+
+    pub(crate) const fn map(&self) -> &Arc<Map> {
+        &self.map
+    }
+
+    pub(crate) const fn all(&self) -> Votes {
+        self.sets[0].with(self.sets[1])
+    }
+
+    pub(crate) fn has(&self, member: NodeId) -> bool {
+        self.all().contains(member) && self.map.get(member).is_some()
+    }
+
+    /// Whether a member is a voter that the map does not let go.
+    pub(crate) fn keeps(&self, member: NodeId) -> bool {
+        self.has(member) && self.map.get(member).is_some_and(|member| member.stays())
+    }
+
+    /// A quorum has an unmarked majority of each set (L10). In a set of two, one unmarked member has all that is
+    /// committed, so the other one may be marked (L11).
+    pub(crate) fn is_quorum(&self, Tally { unmarked, marked }: Tally) -> bool {
+        self.sets.iter().all(|set| {
+            let (size, sure) = (set.count(), set.among(unmarked).count());
+            let is_pair = size == 2 && !flawed(Flaw::PairNeedsBoth);
+            2 * sure > size || (is_pair && sure == 1 && unmarked.with(marked).includes(*set))
+        })
+    }
+
+    /// Whether the quorums of `next` all meet those of this map: the two have a set in common.
+    pub(crate) fn may_precede(&self, next: &Self) -> bool {
+        self.sets.iter().any(|set| next.sets.contains(set))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn subsets() -> impl Iterator<Item = Votes> + Clone {
+        (0..16).map(Votes::of_bits)
+    }
+
+    /// For all pairs of sets of up to four members: whoever may have lost data, two quorums share a member that
+    /// has lost nothing.
+    #[test]
+    fn any_two_quorums_share_an_unmarked_member() {
+        let map = Arc::new(base::members::Members::single(1).map().clone());
+        let sets = subsets().skip(1).flat_map(|old| subsets().skip(1).map(move |new| [old, new]));
+        let mut pairs = 0;
+        for (sets, marked) in sets.flat_map(|sets| subsets().map(move |marked| (sets, marked))) {
+            let voters = Voters { map: Arc::clone(&map), sets };
+            let earlier = subsets()
+                .filter(|yes| voters.is_quorum(Tally { unmarked: *yes, marked: Votes::default() }));
+            let tally =
+                |yes: Votes| Tally { unmarked: yes.without(marked), marked: yes.among(marked) };
+            for earlier in earlier {
+                for later in subsets().filter(|yes| voters.is_quorum(tally(*yes))) {
+                    assert!(
+                        earlier.among(later).without(marked).count() > 0,
+                        "{sets:?} {earlier:?} {later:?}"
+                    );
+                    pairs += 1;
+                }
+            }
+        }
+        assert!(pairs > 10_000);
+    }
+}
