@@ -100,9 +100,28 @@ impl Host {
         self.disk.push(Record::Promise(promise));
     }
 
+    /// The highest mark that it has now, or may have after a crash.
+    pub(crate) fn worst_mark(&self) -> Mark {
+        let last_in = |records: &[Record]| {
+            records.iter().rev().find_map(|record| match record {
+                Record::Promise(promise) => Some(promise.mark),
+                _ => None,
+            })
+        };
+        let stored = last_in(&self.disk).max(self.writing.as_deref().and_then(last_in));
+        stored.unwrap_or_default().max(self.raft.promise().mark)
+    }
+
     pub(crate) fn boot(&mut self, rng: &mut Rng) {
         (self.is_up, self.incarnation) = (true, self.incarnation + 1);
         self.raft.start(self.clock.0, self.incarnation, rng);
+    }
+
+    /// It would rather not lead, until it restarts or gets a snapshot.
+    pub(crate) fn become_reluctant(&mut self) {
+        if self.loaded.is_none() {
+            self.raft.set_fitness(Fitness::Reluctant);
+        }
     }
 
     pub(crate) fn pass(&mut self, time: Millis) {

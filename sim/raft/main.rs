@@ -1,20 +1,33 @@
-//! `raft-sim FIRST COUNT` runs so many seeds of the random simulation.
+//! `raft-sim FIRST COUNT` runs so many seeds of the random simulation. `raft-sim SCRIPT` prints the transcript of a
+//! script.
 
 use std::process::ExitCode;
 
+use raft_sim::{
+    random::{self, Totals},
+    script::Script,
+};
+
 fn main() -> ExitCode {
-    let numbers: Result<Vec<u64>, _> = std::env::args().skip(1).map(|word| word.parse()).collect();
-    let Ok(&[first, count]) = numbers.as_deref() else {
-        eprintln!("usage: raft-sim FIRST COUNT");
-        return ExitCode::from(2);
-    };
-    let mut totals = raft_sim::random::Totals::default();
-    for seed in first..first.saturating_add(count) {
-        if let Err(failure) = raft_sim::random::run(seed, &mut totals) {
-            println!("seed {seed}: {failure}");
-            return ExitCode::FAILURE;
+    let words: Vec<String> = std::env::args().skip(1).collect();
+    let numbers: Result<Vec<u64>, _> = words.iter().map(|word| word.parse()).collect();
+    let outcome = match (numbers.as_deref(), &words[..]) {
+        (Ok(&[first, count]), _) => run_seeds(first, count),
+        (Err(_), [script]) => Script::run(script).map(|script| script.transcript),
+        _ => {
+            eprintln!("usage: raft-sim FIRST COUNT | raft-sim SCRIPT");
+            return ExitCode::from(2);
         }
+    };
+    let (Ok(text) | Err(text)) = &outcome;
+    println!("{}", text.trim_end());
+    if outcome.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+fn run_seeds(first: u64, count: u64) -> Result<String, String> {
+    let mut totals = Totals::default();
+    for seed in first..first.saturating_add(count) {
+        random::run(seed, &mut totals).map_err(|failure| format!("seed {seed}: {failure}"))?;
     }
-    println!("{count} seeds passed: {totals:?}");
-    ExitCode::SUCCESS
+    Ok(format!("{count} seeds passed: {totals:?}"))
 }

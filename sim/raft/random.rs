@@ -36,11 +36,14 @@ pub struct Totals {
 enum Fault {
     Crash,
     Disaster,
+    Doubt,
     Gossip,
     Heal,
     Members,
     Partition,
     Pause,
+    Reluctance,
+    Revert,
     Stall,
     Stand,
     Tail,
@@ -53,6 +56,8 @@ enum Due {
     Arrival(NodeId, Packet),
     Boot,
     Client,
+    /// The links to a member that has stopped are closed.
+    Closed(NodeId),
     Fault,
     Timer,
     /// The write with this number is durable.
@@ -108,26 +113,33 @@ pub fn run(seed: u64, totals: &mut Totals) -> Result<(), String> {
     storm.totals.commits += storm.world.checker.commit().0;
     storm.totals.elections += storm.world.checker.elections();
     storm.totals.maps += storm.world.checker.map().map_or(0, |map| u64::from(map.epoch) - 1);
-    storm.world.unsettled().map_or(Ok(()), |why| Err(why.to_owned()))
+    storm.world.unsettled().map_or(Ok(()), |why| Err(format!("{why}: {}", storm.world.states())))
 }
 
-fn pick<T: Copy>(rng: &mut Rng, all: &[T]) -> T {
+pub(crate) fn pick<T: Copy>(rng: &mut Rng, all: &[T]) -> T {
     all[rng.below(all.len() as u64) as usize]
 }
 
 impl<'a> Storm<'a> {
     fn new(seed: u64, totals: &'a mut Totals) -> Result<Self, String> {
         use Fault::{
-            Crash, Gossip, Heal, Members, Partition, Pause, Stall, Stand, Tail, Transfer, Wipe,
+            Crash, Doubt, Gossip, Heal, Members, Partition, Pause, Reluctance, Revert, Stall,
+            Stand, Tail, Transfer, Wipe,
         };
         let mut rng = Rng::new(seed);
-        let all =
-            [Crash, Crash, Partition, Partition, Pause, Stall, Stand, Stand, Tail, Transfer, Wipe];
+        let all = [
+            Crash, Crash, Doubt, Partition, Partition, Pause, Reluctance, Stall, Stand, Stand,
+            Tail, Transfer, Wipe,
+        ];
         let mut faults: Vec<Fault> =
             (0..pick(&mut rng, &[2, 4, 8])).map(|_| pick(&mut rng, &all)).collect();
         let more = pick(
             &mut rng,
-            &[&[Heal][..], &[Heal, Members, Members, Gossip], &[Heal, Heal, Fault::Disaster]],
+            &[
+                &[Heal][..],
+                &[Heal, Members, Members, Members, Revert, Gossip],
+                &[Heal, Heal, Fault::Disaster],
+            ],
         );
         faults.extend(more);
         let voters = pick(&mut rng, &[1, 2, 3, 3, 3, 4, 5]);
@@ -197,6 +209,7 @@ impl<'a> Storm<'a> {
                 return Ok(());
             }
             Due::Arrival(from, packet) => self.world.deliver((from, at), packet, &mut self.rng)?,
+            Due::Closed(other) => self.world.close(at, other, &mut self.rng),
             Due::Written(number) if number == machine.writes => {
                 machine.is_writing = false;
                 self.totals.snapshots += u64::from(host.on_written(&mut self.rng));
@@ -278,9 +291,15 @@ impl<'a> Storm<'a> {
                 }
             }
             Fault::Pause => self.machines[at.index()].paused_until = until,
+            Fault::Reluctance => self.world.hosts[at.index()].become_reluctant(),
+            Fault::Revert => self.world.apply(at, Event::Revert, &mut self.rng)?,
             Fault::Stall => self.machines[at.index()].stalled_until = until,
             Fault::Stand => self.world.apply(at, Event::Stand, &mut self.rng)?,
-            Fault::Tail | Fault::Wipe if !self.is_bearable(Some(at), None) => {}
+            Fault::Doubt | Fault::Tail | Fault::Wipe if !self.is_bearable(Some(at), None) => {}
+            Fault::Doubt => {
+                let mark = pick(&mut self.rng, &[Mark::Tail, Mark::Lost]);
+                self.world.apply(at, Event::Doubt(mark), &mut self.rng)?;
+            }
             Fault::Tail | Fault::Wipe => {
                 self.totals.lost_disks += 1;
                 self.stop(
@@ -303,13 +322,19 @@ impl<'a> Storm<'a> {
         let longest = pick(&mut self.rng, &[10, 10, 1500]);
         let delay = self.rng.below(longest);
         self.later(delay, at, Due::Boot);
+        if self.rng.below(2) == 0 {
+            self.world
+                .ids()
+                .filter(|id| *id != at)
+                .for_each(|id| self.later(0, id, Due::Closed(at)));
+        }
         Ok(())
     }
 
     /// All members stop at once. Either each loses the end of its log, or some lose all and an operator accepts that.
     fn disaster(&mut self) -> Checked {
         let has_operator = self.rng.below(2) == 0
-            || self.world.hosts.iter().any(|host| host.raft.promise().mark > Mark::Tail);
+            || self.world.hosts.iter().any(|host| host.worst_mark() > Mark::Tail);
         let accepting = self.anybody();
         for id in self.world.ids() {
             let how = match has_operator {
@@ -329,15 +354,12 @@ impl<'a> Storm<'a> {
 
     /// Whether each set of voters that may be in force can do without the lost disks, and perhaps one more.
     fn is_bearable(&self, also_lost: Option<NodeId>, also_set: Option<Votes>) -> bool {
-        let is_marked = |records: &[Record]| {
-            let promise = records.iter().rev().find_map(|record| match record {
-                Record::Promise(promise) => Some(promise),
-                _ => None,
-            });
-            promise.is_some_and(|promise| promise.mark != Mark::None)
-        };
-        let marked =
-            self.world.hosts.iter().filter(|host| is_marked(&host.disk)).map(|host| host.id);
+        let marked = self
+            .world
+            .hosts
+            .iter()
+            .filter(|host| host.worst_mark() != Mark::None)
+            .map(|host| host.id);
         let lost: Votes = marked.chain(also_lost).collect();
         let committed = self.world.checker.map().unwrap_or(&self.world.first);
         let on_the_way = self.queue.values().flat_map(|(_, due)| maps_in(due));

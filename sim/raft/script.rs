@@ -3,24 +3,29 @@
 //!
 //! | step | |
 //! |---|---|
-//! | `stand:0` `timeout:0` `beat:0` `write:0` `read:0` | an [`Event`] at member 0 |
+//! | `stand:0` `timeout:0` `beat:0` `write:0` `read:0` `revert:0` | an [`Event`] at member 0 |
 //! | `crash:0` `tail:0` `wipe:0` `accept:0` | it starts again; `accept` wipes its disk and accepts a disaster |
-//! | `members:012` | each leader takes a step towards these voters |
+//! | `doubt:0` | it is marked as if it had lost its disk, and goes on |
+//! | `members:012` | the first leader takes a step towards these voters |
 //! | `only:01,2>3` `all` | packets pass only within these groups and on these one-way links; on all links |
 //! | `hold:01` `free` `reverse` | packets from 0 to 1 wait; all arrive; all arrive, the newest first |
+//! | `pass:01` | those that wait on this link arrive, and later ones wait again |
 //! | `stall:0` `unstall` | its disk takes nothing until it restarts; all disks work |
 //! | `window:1` `kept:1` | before the first step: bytes in flight, and bytes kept for a follower |
 //! | `disaster` | what no disk has may be lost |
 //! | `settle` | time passes until all is well, which it must be |
 
-use std::{collections::BTreeSet, fmt::Write};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    fmt::Write,
+};
 
 use crate::{
     checker::Checked,
     world::{CONFIG, Event, Packet, World},
 };
 use base::{record::NodeId, rng::Rng};
-use raft::{Body, Mark};
+use raft::{Ack, Body, Mark, Vote};
 
 type Link = (NodeId, NodeId);
 
@@ -69,7 +74,9 @@ impl Script {
             ("accept", _) => Event::Wipe(Mark::Accepted),
             ("beat", _) => Event::Beat,
             ("crash", _) => Event::Crash,
+            ("doubt", _) => Event::Doubt(Mark::Lost),
             ("read", _) => Event::Read,
+            ("revert", _) => Event::Revert,
             ("stand", _) => Event::Stand,
             ("tail", _) => Event::Tail,
             ("timeout", _) => Event::Timeout,
@@ -108,6 +115,10 @@ impl Script {
                     .filter(|link| !operand.split(',').any(|group| connects(group, *link)))
                     .collect();
             }
+            ("pass", &[from, to]) => {
+                let waiting = self.world.links.get(&(from, to)).map_or(0, VecDeque::len);
+                return (0..waiting).try_for_each(|_| self.carry((from, to)));
+            }
             ("reverse", []) => {
                 self.world
                     .links
@@ -145,19 +156,21 @@ impl Script {
                 self.world.apply(id, Event::Written, &mut self.rng)?;
                 continue;
             }
-            let Some(&(from, to)) = self.world.links.keys().find(|link| !self.held.contains(link))
-            else {
+            let Some(&link) = self.world.links.keys().find(|link| !self.held.contains(link)) else {
                 return Ok(());
             };
-            let Some(packet) = self.world.take(from, to) else { continue };
-            let is_lost = self.cut.contains(&(from, to));
-            let lost = if is_lost { " (lost)" } else { "" };
-            let _ = writeln!(self.transcript, "  {from} -> {to}  {}{lost}", describe(&packet));
-            if !is_lost {
-                self.world.deliver((from, to), packet, &mut self.rng)?;
-            }
+            self.carry(link)?;
         }
         Err("packets without end".to_owned())
+    }
+
+    /// The first packet of a link arrives, or is lost.
+    fn carry(&mut self, (from, to): Link) -> Checked {
+        let Some(packet) = self.world.take(from, to) else { return Ok(()) };
+        let is_lost = self.cut.contains(&(from, to));
+        let lost = if is_lost { " (lost)" } else { "" };
+        let _ = writeln!(self.transcript, "  {from} -> {to}  {}{lost}", describe(&packet));
+        if is_lost { Ok(()) } else { self.world.deliver((from, to), packet, &mut self.rng) }
     }
 }
 
@@ -178,7 +191,13 @@ fn describe(packet: &Packet) -> String {
         Packet::Snapshot(_, snapshot) => return format!("snapshot up to {}", snapshot.last),
     };
     let pre = |is_pre_vote| if is_pre_vote { "pre-" } else { "" };
-    match body {
+    let mark = match body {
+        Body::Ack(Ack { mark, .. }) | Body::Ask { mark, .. } | Body::Vote(Vote { mark, .. }) => {
+            *mark
+        }
+        _ => Mark::None,
+    };
+    let words = match body {
         Body::Ack(ack) => match ack.rejected {
             Some((index, hint)) => format!("lacks {}, try {}", index.0, hint.0),
             None => format!("has {}, round {}", ack.durable.0, ack.round.0),
@@ -199,5 +218,6 @@ fn describe(packet: &Packet) -> String {
         Body::Vote(vote) => {
             format!("{}vote {}", pre(vote.is_pre_vote), if vote.is_granted { "yes" } else { "no" })
         }
-    }
+    };
+    if mark == Mark::None { words } else { format!("{words}, marked {mark:?}") }
 }

@@ -46,9 +46,13 @@ pub enum Event {
     Crash,
     /// The first packet from this member arrives.
     Deliver(NodeId),
+    /// It learns that it may have lost data, and goes on in the same incarnation.
+    Doubt(Mark),
     /// If it leads, it takes the next step towards these voters, a bit each.
     Members(u64),
     Read,
+    /// If it leads under a joint map, it goes back to the old voters.
+    Revert,
     /// It stands without a pre-vote, as in a transfer.
     Stand,
     /// It starts again without its last entry, and knows that.
@@ -100,6 +104,7 @@ impl World {
                 let Some(packet) = self.take(from, at) else { return Ok(()) };
                 return self.deliver((from, at), packet, rng);
             }
+            Event::Doubt(mark) => host.raft.set_mark(host.clock.0, mark, rng),
             Event::Members(voters) => {
                 if let Some(map) = towards(host.raft.map(), voters) {
                     // Without a joint map it must be refused.
@@ -108,6 +113,11 @@ impl World {
                 }
             }
             Event::Read => host.read(&self.checker),
+            Event::Revert => {
+                if let Some(map) = reverted(host.raft.map()) {
+                    let _ = host.raft.propose_map(&map);
+                }
+            }
             Event::Stand => {
                 let stand = Message { term: host.raft.term(), incarnation: 0, body: Body::Stand };
                 return self.deliver((NodeId(63), at), Packet::Message(stand), rng);
@@ -156,6 +166,15 @@ impl World {
             self.hosts[other.index()].raft.on_connected(at);
         }
         self.hosts[at.index()].boot(rng);
+    }
+
+    /// A member notices that another one has stopped, unless that has started again.
+    pub(crate) fn close(&mut self, at: NodeId, other: NodeId, rng: &mut Rng) {
+        if !self.hosts[other.index()].is_up {
+            let host = &mut self.hosts[at.index()];
+            host.raft.on_disconnected(other);
+            host.raft.on_silenced(host.clock.0, other, rng);
+        }
     }
 
     pub(crate) fn take(&mut self, from: NodeId, to: NodeId) -> Option<Packet> {
@@ -240,6 +259,13 @@ fn towards(map: &Map, voters: u64) -> Option<Map> {
     }
     next.stage = Stage::Joint;
     (next.candidates().count() > 0 && !next.candidates().eq(map.voters())).then_some(next)
+}
+
+/// The map that takes a joint one back.
+fn reverted(map: &Map) -> Option<Map> {
+    let mut next = Map { epoch: map.epoch + 1, stage: Stage::Steady, ..map.clone() };
+    next.members.iter_mut().for_each(|member| member.intent = Intent::Stays);
+    (map.stage == Stage::Joint).then_some(next)
 }
 
 /// The steady map whose voters are those that stay.

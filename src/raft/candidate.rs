@@ -10,11 +10,11 @@ use base::{
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Candidate {
     granted: Tally,
-    /// Of those: who has no more up-to-date log, and who has lost at most its unsynced end.
+    /// Of those: who has no more up-to-date log, who has lost at most its unsynced end, and who accepts a disaster
+    /// recovery start.
     up_to_date: Votes,
     nearly_whole: Votes,
-    /// One of them accepts a disaster recovery start.
-    is_accepted: bool,
+    accepting: Votes,
 }
 
 /// How an election is won.
@@ -36,7 +36,12 @@ impl Candidate {
         candidate
     }
 
+    /// Only a member's last answer counts. A pre-vote can go on for long, and a member may find a leader meanwhile.
     pub(crate) fn on_vote(&mut self, from: NodeId, vote: Vote) {
+        self.granted.retract(from);
+        for votes in [&mut self.up_to_date, &mut self.nearly_whole, &mut self.accepting] {
+            votes.retract(from);
+        }
         if !vote.is_granted {
             return;
         }
@@ -47,7 +52,9 @@ impl Candidate {
         if vote.mark <= Mark::Tail {
             self.nearly_whole.add(from);
         }
-        self.is_accepted |= vote.mark == Mark::Accepted;
+        if vote.mark == Mark::Accepted {
+            self.accepting.add(from);
+        }
     }
 
     pub(crate) fn outcome(&self, local: &Local) -> Option<Win> {
@@ -56,7 +63,7 @@ impl Candidate {
             return (!local.is_marked()).then_some(Win::Quorum);
         }
         let nearly_whole = Tally { unmarked: self.nearly_whole, marked: self.up_to_date };
-        let is_allowed = self.is_accepted || local.voters.is_quorum(nearly_whole);
+        let is_allowed = self.accepting.count() > 0 || local.voters.is_quorum(nearly_whole);
         (is_allowed && self.up_to_date.includes(local.voters.all())).then_some(Win::Disaster)
     }
 }

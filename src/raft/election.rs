@@ -55,11 +55,16 @@ impl Raft {
     }
 
     /// A member that the newest map leaves out must still stand while that map is not committed: it may be the only
-    /// one that has it.
+    /// one that has it. That includes one that was about to join, if a joint map is taken back.
+    ///
+    /// So must a learner whose log is too new for a candidate that counts it as a voter: that candidate may be the
+    /// best of the voters. Either leads at most until its log is committed.
     pub(crate) fn may_stand(&self) -> bool {
         let local = &self.local;
-        let voted_before = || local.committed_map().voters().any(|id| id == local.me);
-        local.fitness != Fitness::Void && (local.voters.has(local.me) || voted_before())
+        let map = local.committed_map();
+        let voted_before = || map.voters().chain(map.candidates()).any(|id| id == local.me);
+        local.fitness != Fitness::Void
+            && (local.voters.has(local.me) || voted_before() || self.is_needed)
     }
 
     pub(crate) fn begin_pre_vote(&mut self, now: Instant, rng: &mut Rng) {
@@ -123,6 +128,7 @@ impl Raft {
             }
             Role::Leader(_) => false,
         };
+        self.is_needed |= is_free && !is_up_to_date && !self.local.voters.has(self.local.me);
         let is_granted = is_free && (is_up_to_date || self.local.is_marked());
         if is_granted && !is_pre_vote {
             self.vote_for(from, is_disaster);
@@ -160,7 +166,7 @@ impl Raft {
         {
             self.role =
                 Role::Leader(Box::new(Leader::new(now, &mut self.local, win == Win::Disaster)));
-            (self.pre_vote, self.stands_at) = (None, None);
+            (self.pre_vote, self.stands_at, self.is_needed) = (None, None, false);
         } else if let Some(win) =
             self.pre_vote.as_ref().and_then(|votes| votes.outcome(&self.local))
             && self.may_stand()

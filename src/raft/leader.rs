@@ -28,7 +28,8 @@ pub(crate) struct Leader {
     pub(crate) peers: Vec<Progress>,
     /// The first entry of its term.
     first: Index,
-    /// It was elected in a disaster recovery start, so all voters together are a quorum, marked or not (L12).
+    /// It was elected in a disaster recovery start, so all voters together are a quorum, marked or not (L12). That
+    /// ends when an ordinary quorum has its first entry: the next disaster needs a start of its own.
     is_overruling: bool,
     /// The entry that names this member, if it is marked.
     name: Option<Index>,
@@ -202,6 +203,10 @@ impl Leader {
         }
         self.confirmed =
             Round(self.agreed(local, self.round.0, self.confirmed.0, |peer| peer.round.0));
+        if self.is_overruling {
+            let tally = self.tally(local, own >= self.first, |peer| peer.matched >= self.first);
+            self.is_overruling = !local.voters.is_quorum(tally);
+        }
     }
 
     /// Whether the members that have answered lately are a quorum.
@@ -227,8 +232,8 @@ impl Leader {
 
     pub(crate) fn end_turn(&mut self, now: Instant, local: &mut Local) {
         self.follow_map(now, local);
-        self.name_marked(local);
         self.advance(local);
+        self.name_marked(now, local);
         self.answer_askers(local);
         let is_heartbeat = self.heartbeat_at.0 <= now;
         if is_heartbeat {
@@ -281,12 +286,11 @@ impl Leader {
     }
 
     /// Appends the name of each marked member that takes entries, this one included (L10).
-    fn name_marked(&mut self, local: &mut Local) {
-        let is_due = |peer: &&mut Progress| {
-            peer.mark != Mark::None && !peer.is_named && peer.is_replicating()
-        };
-        while let Some(peer) = self.peers.iter_mut().find(is_due) {
-            peer.is_named = true;
+    fn name_marked(&mut self, now: Instant, local: &mut Local) {
+        let (commit, patience) = (local.log.commit(), local.config.silence);
+        while let Some(peer) = self.peers.iter_mut().find(|peer| peer.needs_name(commit, patience))
+        {
+            peer.name = Some((local.log.last().index.next(), Timer(now)));
             let name = Payload::Name { member: peer.id, incarnation: peer.incarnation };
             self.append_for_all(local, name);
         }

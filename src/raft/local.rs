@@ -3,7 +3,6 @@
 use std::{
     collections::VecDeque,
     hash::{Hash, Hasher},
-    mem::discriminant,
     sync::Arc,
 };
 
@@ -140,9 +139,7 @@ impl Local {
     pub(crate) fn send(&mut self, to: NodeId, body: Body) {
         if self.holds_messages() {
             // A disk may take long, and a newer message of a kind makes the older one useless.
-            self.outbox.retain(|(other, old)| {
-                *other != to || discriminant(&old.body) != discriminant(&body)
-            });
+            self.outbox.retain(|(other, old)| *other != to || !body.supersedes(&old.body));
         }
         self.outbox.push_back((
             to,

@@ -1,5 +1,7 @@
 //! What members say to each other.
 
+use std::mem::discriminant;
+
 use crate::entry::{Entry, Index, Mark, Position, Term};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -39,6 +41,14 @@ impl Body {
     #[must_use]
     pub const fn is_answer(&self) -> bool {
         matches!(self, Self::Ack(_) | Self::Outdated | Self::ReadIndex { .. } | Self::Vote(_))
+    }
+
+    /// Whether both are of one kind. A pre-vote does not stand in for a vote.
+    pub(crate) fn supersedes(&self, older: &Self) -> bool {
+        match (self, older) {
+            (Self::Vote(new), Self::Vote(old)) => new.is_pre_vote == old.is_pre_vote,
+            _ => discriminant(self) == discriminant(older),
+        }
     }
 }
 
@@ -80,13 +90,17 @@ pub enum Fitness {
     /// It leads only if nobody else does, and hands over when it can: it stops, say, or its disk is full.
     Reluctant,
     /// Its owner has no state to apply entries to. It votes by its log, takes no entries, and needs a snapshot.
+    ///
+    /// The snapshot replaces its whole log. That is safe if it became void for a snapshot that it
+    /// [wanted](crate::Raft::wants_snapshot). For any other cause the owner must also [mark](crate::Raft::set_mark)
+    /// it, because it may give up entries that it has acknowledged.
     Void,
 }
 
 /// Asks for a vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Campaign {
-    /// It only asks whether the receiver would vote. That changes nobody's term.
+    /// It only asks whether the receiver would vote. That begins no term.
     pub is_pre_vote: bool,
     /// The election begins a disaster recovery start (L12).
     pub is_disaster: bool,

@@ -9,7 +9,7 @@ use crate::{
 use base::{
     probe::{Flaw, flawed},
     record::NodeId,
-    time::Instant,
+    time::{Instant, Millis},
 };
 
 #[derive(Clone, Debug, Hash)]
@@ -29,8 +29,8 @@ pub(crate) struct Progress {
     /// The commit index that it was last told, and the one that it waits to be told.
     pub(crate) told: Index,
     pub(crate) awaits: Index,
-    /// The log has an entry that names its incarnation, and no snapshot hides that entry from it.
-    pub(crate) is_named: bool,
+    /// The entry that names its incarnation, and when that was appended. None if a snapshot may hide it.
+    pub(crate) name: Option<(Index, Timer)>,
     next: Index,
     flow: Flow,
 }
@@ -58,7 +58,7 @@ impl Progress {
             asked: Round(0),
             told: Index(0),
             awaits: last.next(),
-            is_named: false,
+            name: None,
             next: last.next(),
             flow: Flow::Probing { is_sent: false },
         }
@@ -72,13 +72,22 @@ impl Progress {
         self.flow == Flow::Snapshot(None)
     }
 
+    /// Whether an entry is to name it (L10). A member that is marked anew while it runs forgets the name that it has
+    /// seen. So it gets another one if the mark outlasts both the commit of that name and `patience`.
+    pub(crate) fn needs_name(&self, commit: Index, patience: Millis) -> bool {
+        let is_spent = |(index, at): (Index, Timer)| {
+            index <= commit.min(self.matched) && at.0 + patience <= self.heard.0
+        };
+        self.mark != Mark::None && self.is_replicating() && self.name.is_none_or(is_spent)
+    }
+
     /// The index of the snapshot that it is being sent.
     pub(crate) const fn snapshot(&self) -> Option<Index> {
         if let Flow::Snapshot(index) = self.flow { index } else { None }
     }
 
     pub(crate) const fn on_snapshot_begun(&mut self, index: Index) {
-        (self.flow, self.is_named) = (Flow::Snapshot(Some(index)), false);
+        (self.flow, self.name) = (Flow::Snapshot(Some(index)), None);
     }
 
     /// What was sent may be lost.
@@ -93,7 +102,7 @@ impl Progress {
         let has_lost = ack.mark != Mark::None && self.mark == Mark::None;
         if self.incarnation != 0 && (incarnation > self.incarnation || has_lost) {
             // What it acknowledged before may be gone (L10).
-            (self.matched, self.round, self.is_named) = (Index(0), Round(0), false);
+            (self.matched, self.round, self.name) = (Index(0), Round(0), None);
             self.probe();
         }
         self.incarnation = self.incarnation.max(incarnation);
@@ -111,6 +120,9 @@ impl Progress {
             }
             _ if ack.fitness == Fitness::Void => self.flow = Flow::Snapshot(None),
             (Flow::Probing { .. }, Some((index, _))) if index != self.next.previous() => {}
+            (_, Some((_, hint))) if hint < log.base().index => {
+                (self.flow, self.matched) = (Flow::Snapshot(None), self.matched.min(hint));
+            }
             (_, Some((_, hint))) => {
                 self.matched = self.matched.min(hint);
                 self.next = hint.next().min(self.next);
@@ -123,13 +135,24 @@ impl Progress {
         }
     }
 
-    /// The entry that the next append follows. While it needs a snapshot that is the start of every log.
+    /// The entry that the next append follows.
+    ///
+    /// A follower may have more than the leader knows, for instance a snapshot whose acknowledgement was lost. So a
+    /// probe asks at least for the start of the log, and a heartbeat beside a snapshot for the end of that snapshot.
     pub(crate) fn previous(&mut self, log: &Log) -> Position {
-        let previous = log.position(self.next.previous());
-        if previous.is_none() && self.snapshot().is_none() {
-            self.flow = Flow::Snapshot(None);
+        let base = log.base();
+        if self.next <= base.index {
+            match self.flow {
+                Flow::Probing { is_sent: false } => self.next = base.index.next(),
+                Flow::Probing { is_sent: true } | Flow::Replicating => {
+                    self.flow = Flow::Snapshot(None)
+                }
+                Flow::Snapshot(_) => {}
+            }
         }
-        previous.filter(|_| !matches!(self.flow, Flow::Snapshot(_))).unwrap_or_default()
+        let index =
+            if let Flow::Snapshot(index) = self.flow { index } else { Some(self.next.previous()) };
+        index.and_then(|index| log.position(index)).unwrap_or(base)
     }
 
     /// Whether a probe is to be sent. Returns true once for each.

@@ -30,6 +30,8 @@ pub struct Raft {
     pub(crate) pre_vote: Option<Candidate>,
     /// When it asks for pre-votes, unless it hears a leader first.
     pub(crate) stands_at: Option<Timer>,
+    /// It has no vote by its own map, but a candidate with an older log has asked for one.
+    pub(crate) is_needed: bool,
     questions: Questions,
     /// Before that it takes no part.
     pub(crate) is_started: bool,
@@ -62,6 +64,7 @@ impl Raft {
             role: Role::Follower(Follower::default()),
             pre_vote: None,
             stands_at: None,
+            is_needed: false,
             questions: Questions::default(),
             is_started: false,
         }
@@ -260,8 +263,9 @@ impl Raft {
             }
             Role::Leader(leader) => {
                 leader.end_turn(now, &mut self.local);
-                let is_removed =
-                    !self.local.voters.has(self.local.me) && self.local.is_map_committed();
+                let is_removed = !self.local.voters.has(self.local.me)
+                    && self.local.is_map_committed()
+                    && leader.has_committed(&self.local);
                 if is_removed || !leader.has_quorum(now, &self.local) {
                     self.follow(now, self.local.promise.term, rng);
                 }
@@ -408,7 +412,7 @@ impl Raft {
     #[must_use]
     pub fn wants_snapshot(&self, term: Term, snapshot: &Snapshot) -> bool {
         let is_current = self.is_started && term == self.term() && self.as_leader().is_none();
-        // A void member has lacked a committed entry, so a quorum without it has all that it may give up.
+        // A void member is marked, or has lacked a committed entry: then a quorum without it has all that it gives up.
         is_current
             && (self.local.fitness == Fitness::Void || !self.local.log.matches(snapshot.last))
     }
@@ -574,8 +578,12 @@ impl Raft {
         }
         let heard = follower.on_heard(now, from);
         let fits = follower.on_append(&mut self.local, append);
-        self.pre_vote = None;
+        (self.pre_vote, self.is_needed) = (None, false);
         self.wait(heard, self.local.config.silence, rng);
-        if fits { Ok(()) } else { Err(Unfit("the leader's log contradicts committed entries")) }
+        if fits {
+            Ok(())
+        } else {
+            Err(Unfit("the leader's log contradicts entries that must stay"))
+        }
     }
 }

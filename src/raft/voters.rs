@@ -28,6 +28,11 @@ impl Tally {
         let counts = mark == Mark::None || flawed(Flaw::MarkedCounts);
         if counts { &mut self.unmarked } else { &mut self.marked }.add(member);
     }
+
+    pub(crate) const fn retract(&mut self, member: NodeId) {
+        self.unmarked.retract(member);
+        self.marked.retract(member);
+    }
 }
 
 impl Voters {

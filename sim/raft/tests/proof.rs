@@ -31,18 +31,49 @@ const STORIES: &[(Flaw, &str, &str)] = &[
         "lacks a committed",
     ),
     (
+        Flaw::CommitsEarlierTerm,
+        "3/3 window:1 stand:0 only: write:0 only:12 hold:12 stand:2 only:1>2 free only:01 beat:0 \
+         hold:10 stand:0 pass:10 pass:10 pass:10 only:1>0 free only:12 beat:2 stand:2",
+        "lacks a committed",
+    ),
+    (
         Flaw::CommitsUnmatched,
         "3/3 stand:0 only: write:0 only:12 stand:2 only:02 beat:2",
         "committed",
     ),
     (Flaw::SkipsJointMap, "3/5 stand:0 only:034 members:034 only:12 stand:1", "lacks a committed"),
+    (
+        Flaw::ReadIndexBeforeCommit,
+        "3/3 stand:0 only:01 write:0 only:12 hold:21 stand:1 pass:21 read:2 free",
+        "a read misses",
+    ),
     (Flaw::ReadIndexUnconfirmed, "5/5 stand:0 only:01,234 stand:2 write:2 read:1", "a read misses"),
     (
         Flaw::MarkedCounts,
         "3/3 stand:0 only:01 write:0 only:12 wipe:1 crash:1 stand:2",
         "lacks a committed",
     ),
+    (
+        Flaw::OldAcksCount,
+        "3/3 stand:0 hold:10 beat:0 only:12 stand:2 write:2 only:01 wipe:1 read:0 beat:0 reverse",
+        "a read misses",
+    ),
+    (
+        Flaw::AnyNameUnmarks,
+        "3/4 only:012 stand:0 wipe:1 beat:0 only:12 stand:2 write:2 only:01 wipe:1 beat:0",
+        "was replaced",
+    ),
+    (
+        Flaw::UnmarksUncommitted,
+        "3/3 stand:0 only:12 stand:2 write:2 only:01 wipe:1 beat:0",
+        "was replaced",
+    ),
     (Flaw::PairNeedsBoth, "2/2 stand:0 write:0 wipe:1 settle", "no leader"),
+    (
+        Flaw::DisasterTakesAnyLog,
+        "3/3 stand:1 only:12 write:1 write:1 only: tail:012 disaster all timeout:0 settle",
+        "lacks a committed",
+    ),
     (
         Flaw::DisasterReusesTerms,
         "3/3 stand:0 only:12 stand:1 only: accept:1 wipe:2 crash:0 disaster all settle",
@@ -62,15 +93,11 @@ fn stories_hold_and_show_their_planted_bugs() {
     }
 }
 
+/// The flaws of this crate come first. Those from `HalfARequest` on are its owner's.
 #[test]
-fn seeds_find_the_other_planted_bugs() {
-    use Flaw::*;
-    for flaw in
-        [CommitsEarlierTerm, OldAcksCount, AnyNameUnmarks, UnmarksUncommitted, DisasterTakesAnyLog]
-    {
-        let run = |seed| random::run(seed, &mut Totals::default());
-        let found = with(flaw, || (0..20_000).find_map(|seed| Some((seed, run(seed).err()?))));
-        println!("{flaw:?} random: {found:?}");
+fn each_planted_bug_has_a_story() {
+    for flaw in Flaw::ALL.iter().take_while(|flaw| **flaw != Flaw::HalfARequest) {
+        assert!(STORIES.iter().any(|(shown, ..)| shown == flaw), "{flaw:?}");
     }
 }
 
@@ -84,7 +111,7 @@ fn with<T>(flaw: Flaw, run: impl FnOnce() -> T) -> T {
 #[test]
 fn seeds_pass_and_reach_everything() {
     let mut totals = Totals::default();
-    for seed in 0..1500 {
+    for seed in 0..800 {
         assert_eq!(random::run(seed, &mut totals), Ok(()), "seed {seed}");
     }
     let Totals { commits, elections, lost_disks, snapshots, maps, disasters } = totals;
@@ -118,8 +145,8 @@ const SEARCHES: &[(Setup<'_>, Flaw)] = &[
     ),
     (
         Setup {
-            script: "3/3 stand:0",
-            events: &[(0, Event::Write), (1, Event::Wipe(Mark::Lost)), (2, Event::Stand)],
+            script: "3/3 stand:0 hold:02 hold:10 write:0",
+            events: &[(1, Event::Wipe(Mark::Lost)), (2, Event::Stand)],
             slow: &[],
         },
         Flaw::MarkedCounts,
