@@ -59,7 +59,7 @@ impl Follower {
         self.owes_ack = true;
     }
 
-    /// Returns false if the entries contradict committed ones, which no leader's do.
+    /// Returns false if the entries contradict committed ones or those that this leader has sent before.
     pub(crate) fn on_append(&mut self, local: &mut Local, append: Append) -> bool {
         let Append { previous, entries, commit, shared, round, is_urgent } = append;
         (self.round, self.shared) = (self.round.max(round), shared);
@@ -86,7 +86,10 @@ impl Follower {
             if index > local.log.base().index
                 && local.log.entry(index).is_none_or(|own| own.term != entry.term)
             {
-                if index <= local.log.commit() {
+                let before = local.log.position(index.previous());
+                if index <= local.log.commit().max(self.matched)
+                    || before.is_none_or(|before| before.term > entry.term)
+                {
                     return false;
                 }
                 local.log.truncate(index.previous());

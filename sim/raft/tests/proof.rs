@@ -5,6 +5,7 @@ use std::{fs, path::Path};
 use base::probe::{Flaw, plant_flaw};
 use raft::Mark;
 use raft_sim::{
+    noise,
     random::{self, Totals},
     script::Script,
     search::{self, Setup},
@@ -98,6 +99,13 @@ fn stories_hold_and_show_their_planted_bugs() {
 fn each_planted_bug_has_a_story() {
     for flaw in Flaw::ALL.iter().take_while(|flaw| **flaw != Flaw::HalfARequest) {
         assert!(STORIES.iter().any(|(shown, ..)| shown == flaw), "{flaw:?}");
+    }
+}
+
+#[test]
+fn noise_breaks_no_member() {
+    for seed in 0..2000 {
+        assert_eq!(noise::run(seed), Ok(()), "seed {seed}");
     }
 }
 

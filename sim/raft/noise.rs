@@ -1,0 +1,122 @@
+//! Messages and records that no correct member writes. A member may refuse or believe them, but must not panic, and
+//! must be able to start from what it then writes.
+//!
+//! Their numbers are small, so that they often fit the member's state. Some also have a byte changed or are cut off.
+
+use std::sync::Arc;
+
+use crate::{
+    checker::{Checked, require},
+    random::pick,
+    world::{CONFIG, World},
+};
+use base::{
+    members::Map,
+    record::NodeId,
+    rng::Rng,
+    time::{Instant, Millis},
+};
+use raft::{
+    Ack, Append, Body, Campaign, Config, Entry, Fitness, Index, Mark, Message, Payload, Position,
+    Raft, Record, Round, Term, Vote,
+};
+
+const TURNS: u64 = 200;
+
+/// # Errors
+/// If the member's state makes no sense any more.
+pub fn run(seed: u64) -> Checked {
+    let rng = &mut Rng::new(seed);
+    let config = Config { kept: pick(rng, &[1, 1 << 20]), ..CONFIG };
+    let mut world = World::new((pick(rng, &[1, 2, 3]), 3), config, rng)?;
+    let (raft, map) = (&mut world.hosts[0].raft, &world.first);
+    let (mut restarted, mut misread) =
+        (Raft::new(NodeId(0), map, config), Raft::new(NodeId(0), map, config));
+    for turn in 0..TURNS {
+        let now = Instant::ZERO + Millis(40 * turn);
+        let mut bytes = Vec::new();
+        message(raft, rng).encode(&mut bytes);
+        if let Some(message) = Message::decode(damaged(&mut bytes, rng)) {
+            let _ = raft.handle(now, NodeId(rng.below(4) as u16), message, rng);
+        }
+        raft.end_turn(now, rng);
+        require(raft.commit() <= raft.last().index, "more than the log is committed")?;
+        let mut records = Vec::new();
+        raft.poll_write(u64::MAX, |record| records.push(record.clone()));
+        raft.on_written(now, rng);
+        raft.advance();
+        for record in records {
+            bytes.clear();
+            record.encode(&mut bytes);
+            if let Some(record) = Record::decode(damaged(&mut bytes, rng)) {
+                let _ = misread.restore(record);
+            }
+            restarted.restore(record).map_err(|unfit| format!("a start fails: {unfit}"))?;
+        }
+        while raft.poll_message().is_some() || raft.poll_snapshot().is_some() {}
+        raft.compact(raft.commit());
+    }
+    Ok(())
+}
+
+fn damaged<'a>(bytes: &'a mut [u8], rng: &mut Rng) -> &'a [u8] {
+    let at = rng.below(bytes.len() as u64) as usize;
+    match rng.below(8) {
+        0 => return &bytes[..at],
+        1 => bytes[at] = pick(rng, &[0, 1, 2, 0x10, 0xff]),
+        _ => {}
+    }
+    bytes
+}
+
+fn message(raft: &Raft, rng: &mut Rng) -> Message {
+    let term = Term(raft.term().0 + u64::from(rng.below(16) == 0));
+    let index = |rng: &mut Rng| Index((raft.last().index.0 + 1).saturating_sub(rng.below(5)));
+    let older = |rng: &mut Rng| Term(term.0.saturating_sub(pick(rng, &[0, 0, 1, 2])));
+    let position = |rng: &mut Rng| Position { term: older(rng), index: index(rng) };
+    let flag = |rng: &mut Rng| rng.below(2) == 0;
+    let mark = pick(rng, &[Mark::None, Mark::None, Mark::None, Mark::Tail, Mark::Accepted]);
+    let (number, round) = (rng.below(3), Round(rng.below(2)));
+    let body = match rng.below(9) {
+        0 | 1 => Body::Ack(Ack {
+            durable: index(rng),
+            rejected: flag(rng).then(|| (index(rng), index(rng))),
+            round,
+            mark,
+            fitness: pick(rng, &[Fitness::Fit, Fitness::Fit, Fitness::Reluctant, Fitness::Void]),
+        }),
+        2 | 3 => Body::Append(Append {
+            previous: position(rng),
+            entries: (0..number)
+                .map(|_| Entry { term: older(rng), payload: payload(raft.map(), rng) })
+                .collect(),
+            commit: index(rng),
+            shared: index(rng),
+            round,
+            is_urgent: flag(rng),
+        }),
+        4 => Body::Ask { number, mark },
+        5 => Body::Campaign(Campaign {
+            is_pre_vote: flag(rng),
+            is_disaster: flag(rng),
+            last: position(rng),
+        }),
+        6 => Body::ReadIndex { incarnation: 1, number, index: index(rng) },
+        7 => Body::Stand,
+        _ => Body::Vote(Vote {
+            is_pre_vote: flag(rng),
+            is_granted: true,
+            is_up_to_date: flag(rng),
+            mark,
+        }),
+    };
+    Message { term, incarnation: rng.below(3), body }
+}
+
+fn payload(map: &Map, rng: &mut Rng) -> Payload {
+    match rng.below(8) {
+        0 => Payload::Map(Arc::new(map.advanced())),
+        1 => Payload::Name { member: NodeId(0), incarnation: 1 },
+        _ => Payload::Empty,
+    }
+}
