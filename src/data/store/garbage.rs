@@ -48,7 +48,8 @@ fn free_some<T>(dead: &mut Vec<T>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use base::record::{NodeId, Record};
+    use crate::store::Store;
+    use base::record::{Db, NodeId, Record, Version};
 
     #[test]
     fn what_is_newer_than_a_flush_stays_and_the_rest_is_given_back_bit_by_bit() {

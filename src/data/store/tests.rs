@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::{Just, Strategy, any, prop_assert_eq, prop_oneof, proptest};
 
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
 use super::*;
 use base::record::NodeId;
 

@@ -6,8 +6,8 @@ use proptest::prelude::{Just, Strategy, any, prop, prop_oneof};
 
 use super::{
     codec::*,
+    errors::OVERFLOW,
     errors::{NOT_AN_INTEGER, TOO_LONG},
-    number::OVERFLOW,
     *,
 };
 use base::{

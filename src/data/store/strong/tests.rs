@@ -9,12 +9,11 @@ use base::{
     rng::Rng,
 };
 
-type Model = BTreeMap<(StrongDb, Vec<u8>), (Vec<u8>, Option<u64>, Version)>;
+type Place = (StrongDb, Vec<u8>);
+type Held = (Vec<u8>, Option<u64>, Version);
+type Model = BTreeMap<Place, Held>;
 
-fn entry(
-    db: StrongDb,
-    record: Record<'_>,
-) -> ((StrongDb, Vec<u8>), (Vec<u8>, Option<u64>, Version)) {
+fn entry(db: StrongDb, record: Record<'_>) -> (Place, Held) {
     (
         (db, record.key.to_vec()),
         (record.value.expect("a value").to_vec(), record.expires_at_ms, record.version),
