@@ -16,7 +16,7 @@ use base::record::{Encoded, Record};
 /// Sizes of cells are multiples of this.
 const STEP: usize = 8;
 /// The largest record in a pool. Each size class in use may leave most of a chunk empty.
-const CELL_SIZE_MAX: usize = 2048;
+pub(super) const CELL_SIZE_MAX: usize = 2048;
 const OFFSET_BITS: u32 = 16;
 /// The largest size that the allocator packs without gaps: chunks of a mebibyte take 8 % more.
 const CHUNK_SIZE: usize = STEP << OFFSET_BITS;
@@ -78,6 +78,11 @@ impl Arena {
     /// The allocation of a large record, which is exactly its encoding.
     pub(super) fn large(&self, handle: Handle) -> Option<&Arc<Vec<u8>>> {
         self.large.get(handle.large()?)
+    }
+
+    /// The same, to be changed into the encoding of another large record.
+    pub(super) fn large_mut(&mut self, handle: Handle) -> Option<&mut Vec<u8>> {
+        self.large.get_mut(handle.large()?).map(Arc::make_mut)
     }
 
     /// Has the processor load the beginning of a record, without waiting for it.
@@ -150,6 +155,10 @@ impl Arena {
     pub(super) fn allocated(&self) -> usize {
         let large = self.large.iter().map(|(_, bytes)| bytes.capacity());
         self.chunks.iter().map(|(_, bytes)| bytes.capacity()).chain(large).sum()
+    }
+
+    pub(super) fn has_large(&self) -> bool {
+        !self.large.is_empty()
     }
 
     /// The number of records.

@@ -25,7 +25,7 @@ pub(super) struct Table {
     len: u32,
     /// Buckets that are not empty.
     used: u32,
-    /// How often it was rebuilt without growing.
+    /// How often records have moved while it did not grow.
     moves: u32,
 }
 
@@ -119,6 +119,27 @@ impl Table {
         if self.len == 0 {
             self.take();
         }
+    }
+
+    /// A record that was removed and is inserted again goes from `now` to the bucket that it had, or a cursor between
+    /// the two would miss it. Where that can't be, the layout changes.
+    pub(super) fn move_back(&mut self, now: usize, (layout, bucket): (u64, usize)) {
+        if layout == self.layout() && now == bucket {
+            return;
+        }
+        let mask = self.buckets() - 1;
+        let way = (0..=bucket.wrapping_sub(now) & mask).map(|ahead| (now + ahead) & mask);
+        let is_free = layout == self.layout() && self.get(bucket).is_none();
+        let empty = is_free.then(|| way.clone().filter(|at| self.buckets[*at] == EMPTY).count());
+        let Some(empty) =
+            empty.filter(|empty| self.used as usize + empty <= self.buckets() / 4 * 3)
+        else {
+            self.moves = self.moves.wrapping_add(1);
+            return;
+        };
+        way.for_each(|at| self.buckets[at] = self.buckets[at].max(REMOVED));
+        self.buckets.swap(now, bucket);
+        self.used += empty as u32;
     }
 
     /// Leaves it empty.

@@ -1,5 +1,6 @@
 //! The records of one strong database: a hash table for each slot, over one arena.
 
+use super::patch::Patch;
 use crate::store::{
     arena::{Arena, Handle},
     cursor::PageCursor,
@@ -73,6 +74,10 @@ impl Database {
         self.arena.get(found.handle)
     }
 
+    pub(super) fn has_large(&self) -> bool {
+        self.arena.has_large()
+    }
+
     pub(super) fn large(&self, found: Found) -> Option<&std::sync::Arc<Vec<u8>>> {
         self.arena.large(found.handle)
     }
@@ -109,12 +114,39 @@ impl Database {
             }
             _ => self.place(key, found, record, hashing),
         };
+        self.count_in(key, record);
+        self.arena.get(handle).bytes()
+    }
+
+    /// The record is large, and stays so.
+    pub(super) fn patch(&mut self, key: Key<'_>, Found { handle, .. }: Found, patch: &Patch<'_>) {
+        let held = self.arena.get(handle).record();
+        let old_size = held.value.map_or(0, <[u8]>::len);
+        self.counts.change(&held, -1);
+        patch.apply_to_record(self.arena.large_mut(handle).expect("a large record"), old_size);
+        self.count_in(key, &patch.part);
+        self.counts.bytes += (patch.encoded_size() - patch.part.encoded_size()) as u64;
+    }
+
+    #[inline(always)]
+    fn count_in(&mut self, key: Key<'_>, record: &Record<'_>) {
         self.counts.change(record, 1);
         self.newest = self.newest.max(record.version);
         if let Some(end) = record.expires_at_ms {
             self.ends[key.slot.index()] = self.ends[key.slot.index()].min(end);
         }
-        self.arena.get(handle).bytes()
+    }
+
+    /// The layout of a key's table, and its bucket there.
+    pub(super) fn bucket(&self, key: Key<'_>, found: Found) -> (u64, usize) {
+        (self.slots[key.slot.index()].layout(), found.bucket)
+    }
+
+    /// A key whose deletion was taken back gets what [`Database::bucket`] said before.
+    pub(super) fn move_back(&mut self, key: Key<'_>, to: (u64, usize)) {
+        if let Some(found) = self.find(key) {
+            self.slots[key.slot.index()].move_back(found.bucket, to);
+        }
     }
 
     fn place(

@@ -9,6 +9,7 @@
 //! | `change` | the changes, and their encoding |
 //! | `database` | the records of one database |
 //! | `deletions` | the latest deletions, for WATCH and for reads of absent keys |
+//! | `patch` | a change of a part of a record, in its place |
 //! | `undo` | how to take back the changes that are not committed |
 //! | `image` | a copy of all keys at one moment, which is read in slices while they change |
 //! | `tables` | all of these together |
@@ -17,6 +18,7 @@ mod change;
 mod database;
 mod deletions;
 mod image;
+mod patch;
 mod tables;
 mod undo;
 

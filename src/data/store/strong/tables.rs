@@ -11,9 +11,11 @@ use super::{
     database::{Counts, Database, Found},
     deletions::Deletions,
     image::{Image, ImageId},
+    patch::Patch,
     undo::{Arrangement, Binding, Step, Undo},
 };
 use crate::store::{
+    arena::CELL_SIZE_MAX,
     cursor::PageCursor,
     garbage::Garbage,
     key::{Key, PREFETCH_MAX},
@@ -22,7 +24,7 @@ use crate::store::{
 use base::{
     buffer::Shared,
     probe::{Flaw, flawed},
-    record::{Db, Encoded, Record, Version},
+    record::{Db, Encoded, Record, VALUE_SIZE_MAX, Version},
 };
 
 #[derive(Clone, Debug)]
@@ -158,7 +160,8 @@ impl Tables {
             hashed.push(key);
             databases.push(database);
         }
-        for step in [1, 2] {
+        // A single key would wait at each step, as its lookup does anyway.
+        for step in (1..=2).filter(|_| hashed.len() > 1) {
             databases.iter().zip(&hashed).for_each(|(database, key)| database.prefetch(*key, step));
         }
         hashed
@@ -173,6 +176,11 @@ impl Tables {
     #[must_use]
     pub const fn keys_and_bytes(&self) -> (u64, u64) {
         self.keys_and_bytes
+    }
+
+    /// No value of a database is longer.
+    pub(crate) fn value_size_max(&self, db: StrongDb) -> usize {
+        if self.database(db).has_large() { VALUE_SIZE_MAX } else { CELL_SIZE_MAX }
     }
 
     /// Whether any key expires.
@@ -206,8 +214,11 @@ impl Tables {
 
     /// All records, in no particular order.
     pub fn records(&self) -> impl Iterator<Item = (StrongDb, Record<'_>)> {
-        StrongDb::all()
-            .flat_map(|db| self.database(db).records().map(move |held| (db, held.record())))
+        StrongDb::all().flat_map(|db| self.records_of(db).map(move |record| (db, record)))
+    }
+
+    pub(crate) fn records_of(&self, db: StrongDb) -> impl Iterator<Item = Record<'_>> {
+        self.database(db).records().map(Encoded::record)
     }
 
     /// Equal for equal contents. It reads all of them.
@@ -279,14 +290,10 @@ impl Tables {
                 self.version = version;
             }
             (Change::Expire { db, version, at_ms, .. }, Some(key)) => {
-                self.edit(db, key, version, |_, end| *end = at_ms)
+                self.splice(db, key, version, (0, &[]), |_| at_ms);
             }
             (Change::Splice { db, version, offset, bytes, .. }, Some(key)) => {
-                self.edit(db, key, version, |value, _| {
-                    let range = offset as usize..offset as usize + bytes.len();
-                    value.resize(value.len().max(range.end), 0);
-                    value[range].copy_from_slice(bytes);
-                })
+                self.splice(db, key, version, (offset as usize, bytes), |end| end);
             }
             (Change::Flush { db, version }, _) => self.flush(db, version),
             (Change::Swap { db, version, other }, _) => self.swap([db, other], version),
@@ -297,10 +304,20 @@ impl Tables {
     /// [`Change::Put`]. Returns the bytes of the record.
     #[inline(always)]
     pub fn put(&mut self, db: StrongDb, key: Key<'_>, record: &Record<'_>) -> &[u8] {
-        let found = self.before_change(db, key);
-        self.version = self.version.max(record.version);
-        let (keys, bytes) = &mut self.keys_and_bytes;
-        (*keys, *bytes) = (*keys + 1, *bytes + record.encoded_size() as u64);
+        self.put_at(db, key, self.find(db, key), record)
+    }
+
+    /// The same for a key that was just looked up.
+    #[inline(always)]
+    pub(crate) fn put_at(
+        &mut self,
+        db: StrongDb,
+        key: Key<'_>,
+        found: Option<Found>,
+        record: &Record<'_>,
+    ) -> &[u8] {
+        self.save(db, key, found, record.encoded_size());
+        self.count_in(record.version, record.encoded_size());
         self.databases[self.bindings[db.index()].place].put(
             key,
             found,
@@ -345,55 +362,101 @@ impl Tables {
         self.garbage.free_some();
     }
 
-    /// Saves the record of a key for undo and for images, and takes it out of the sums.
+    /// Saves the record of a key for undo and for images. The one that takes its place has `size` bytes.
     #[inline(always)]
-    fn before_change(&mut self, db: StrongDb, key: Key<'_>) -> Option<Found> {
-        let place = self.bindings[db.index()].place;
-        let found = self.databases[place].find(key);
-        let held = found.map(|found| self.databases[place].encoded(found));
+    fn save(&mut self, db: StrongDb, key: Key<'_>, found: Option<Found>, size: usize) {
+        let database = &self.databases[self.bindings[db.index()].place];
         if self.keeps_undo {
-            self.undo.note(db, key.bytes, held.map(Encoded::bytes));
-        }
-        if let Some(held) = held {
-            let (keys, bytes) = &mut self.keys_and_bytes;
-            (*keys, *bytes) = (*keys - 1, *bytes - held.bytes().len() as u64);
-            if !self.images.is_empty() && !flawed(Flaw::FuzzyImage) {
-                self.images
-                    .iter_mut()
-                    .for_each(|(_, image)| image.on_change((place, key.slot.0), held));
+            match found.and_then(|found| database.large(found)).filter(|held| held.len() != size) {
+                Some(held) => self.undo.keep(db, held),
+                None => self.undo.note(
+                    db,
+                    key.bytes,
+                    found.map(|found| database.encoded(found).bytes()),
+                ),
             }
         }
-        found
+        if let Some(found) = found {
+            self.count_out(db, key, found);
+        }
+    }
+
+    /// Takes a record that is about to change out of the sums, and shows it to the images.
+    #[inline(always)]
+    fn count_out(&mut self, db: StrongDb, key: Key<'_>, found: Found) {
+        let place = self.bindings[db.index()].place;
+        let (held, (keys, bytes)) =
+            (self.databases[place].encoded(found), &mut self.keys_and_bytes);
+        (*keys, *bytes) = (*keys - 1, *bytes - held.bytes().len() as u64);
+        if !self.images.is_empty() && !flawed(Flaw::FuzzyImage) {
+            self.images
+                .iter_mut()
+                .for_each(|(_, image)| image.on_change((place, key.slot.0), held));
+        }
+    }
+
+    #[inline(always)]
+    fn count_in(&mut self, version: Version, size: usize) {
+        let (keys, bytes) = self.keys_and_bytes;
+        (self.version, self.keys_and_bytes) =
+            (self.version.max(version), (keys + 1, bytes + size as u64));
     }
 
     fn remove(&mut self, db: StrongDb, key: Key<'_>) {
-        if let Some(found) = self.before_change(db, key) {
-            self.databases[self.bindings[db.index()].place].remove(key, found, self.seed);
+        let place = self.bindings[db.index()].place;
+        let Some(found) = self.databases[place].find(key) else { return };
+        if self.keeps_undo {
+            self.undo.note_bucket(db, key.bytes, self.databases[place].bucket(key, found));
         }
+        self.save(db, key, Some(found), 0);
+        self.databases[place].remove(key, found, self.seed);
     }
 
-    /// Puts the record that `change` makes of the value and the expiry of a key.
-    fn edit(
+    /// Overwrites a part of a value, and gives it the expiry that `end` makes of the old one.
+    fn splice(
         &mut self,
         db: StrongDb,
         key: Key<'_>,
         version: Version,
-        change: impl FnOnce(&mut Vec<u8>, &mut Option<u64>),
+        (offset, bytes): (usize, &[u8]),
+        end: impl FnOnce(Option<u64>) -> Option<u64>,
     ) {
-        let held = self.find(db, key).map(|found| self.record(db, found));
-        let mut expires_at_ms = held.and_then(|held| held.expires_at_ms);
-        let mut value = held.and_then(|held| held.value).unwrap_or_default().to_vec();
-        change(&mut value, &mut expires_at_ms);
-        self.put(
-            db,
-            key,
-            &Record { db: Db::STRONG, key: key.bytes, version, expires_at_ms, value: Some(&value) },
-        );
+        let found = self.find(db, key);
+        let held = found.map(|found| self.record(db, found));
+        let expires_at_ms = end(held.and_then(|held| held.expires_at_ms));
+        let size =
+            held.and_then(|held| held.value).map_or(0, <[u8]>::len).max(offset + bytes.len());
+        let part =
+            Record { db: Db::STRONG, key: key.bytes, version, expires_at_ms, value: Some(bytes) };
+        self.patch(db, key, found, &Patch { part, offset, size });
+    }
+
+    fn patch(&mut self, db: StrongDb, key: Key<'_>, found: Option<Found>, patch: &Patch<'_>) {
+        let place = self.bindings[db.index()].place;
+        let held = found.map(|found| self.databases[place].encoded(found).record());
+        match found.zip(held) {
+            Some((found, held))
+                if held.encoded_size().min(patch.encoded_size()) > CELL_SIZE_MAX =>
+            {
+                if self.keeps_undo {
+                    self.undo.note_patch(db, &patch.inverse(held));
+                }
+                self.count_out(db, key, found);
+                self.count_in(patch.part.version, patch.encoded_size());
+                self.databases[place].patch(key, found, patch);
+            }
+            Some(_) | None => {
+                let mut value = held.and_then(|held| held.value).unwrap_or_default().to_vec();
+                patch.apply_to_value(&mut value, 0);
+                self.put_at(db, key, found, &Record { value: Some(&value), ..patch.part });
+            }
+        }
     }
 
     fn flush(&mut self, db: StrongDb, version: Version) {
         let old = self.bindings[db.index()];
-        let lost = old.lost.max(self.databases[old.place].newest);
+        // The newest record may have been taken back, and its version lie in the future.
+        let lost = old.lost.max(self.databases[old.place].newest.min(version));
         self.bindings[db.index()] =
             Binding { place: self.databases.insert(Database::new()), replaced: version, lost };
         if self.keeps_undo {
@@ -443,6 +506,15 @@ impl Tables {
                 }
                 Step::Rearrange(Arrangement::Swap(both)) => {
                     both.into_iter().for_each(|(db, old)| self.bindings[db.index()] = old);
+                }
+                Step::MoveBack(db, key, to) => {
+                    let key = self.key(&key);
+                    self.databases[self.bindings[db.index()].place].move_back(key, to);
+                }
+                Step::Patch(db, bytes) => {
+                    let patch = Patch::decode(&bytes).expect("a patch was written there");
+                    let key = self.key(patch.part.key);
+                    self.patch(db, key, self.find(db, key), &patch);
                 }
                 Step::Remove(db, key) => self.remove(db, self.key(&key)),
                 Step::Restore(db, bytes) => {

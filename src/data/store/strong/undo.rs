@@ -1,14 +1,24 @@
 //! How to take changes back, newest first. Old records are copied here, so that a value is still overwritten in place.
+//! Of a large one only the part that changes is copied, and one that leaves its place is kept as it is.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, sync::Arc};
 
-use super::change::StrongDb;
-use base::{buffer::OutBuf, record::Version};
+use super::{change::StrongDb, patch::Patch};
+use base::{
+    buffer::OutBuf,
+    record::{
+        Version,
+        fields::{Body, Fields},
+    },
+};
 
 /// Each step is its bytes, then their size u32, a database u8 and one of these.
 const RESTORE: u8 = 0;
 const REMOVE: u8 = 1;
 const REARRANGE: u8 = 2;
+const RESTORE_KEPT: u8 = 3;
+const PATCH: u8 = 4;
+const MOVE_BACK: u8 = 5;
 const TRAILER_SIZE: usize = 6;
 
 #[derive(Clone, Debug, Default)]
@@ -18,6 +28,9 @@ pub(super) struct Undo {
     forgotten: u64,
     /// Flushes and swaps, each with the position of its step.
     arrangements: VecDeque<(u64, Arrangement)>,
+    /// The same for large records, and the sum of their sizes.
+    kept: VecDeque<(u64, Arc<Vec<u8>>)>,
+    kept_size: usize,
 }
 
 /// Which records each database has, and when that last changed.
@@ -40,11 +53,15 @@ pub(super) enum Arrangement {
 }
 
 pub(super) enum Step {
+    /// A key that is restored already, with the layout of its table and its bucket before it was deleted.
+    MoveBack(StrongDb, Vec<u8>, (u64, usize)),
+    /// An encoded patch.
+    Patch(StrongDb, Vec<u8>),
     Rearrange(Arrangement),
     /// The key did not exist.
     Remove(StrongDb, Vec<u8>),
     /// An encoded record.
-    Restore(StrongDb, Vec<u8>),
+    Restore(StrongDb, Arc<Vec<u8>>),
 }
 
 impl Undo {
@@ -54,13 +71,33 @@ impl Undo {
     }
 
     pub(super) const fn size(&self) -> usize {
-        self.steps.len()
+        self.steps.len() + self.kept_size
     }
 
     /// A key is about to change. `held` is its record.
     #[inline]
     pub(super) fn note(&mut self, db: StrongDb, key: &[u8], held: Option<&[u8]>) {
         self.push(held.unwrap_or(key), db, if held.is_some() { RESTORE } else { REMOVE });
+    }
+
+    /// The same for a large record that is about to leave its place.
+    pub(super) fn keep(&mut self, db: StrongDb, held: &Arc<Vec<u8>>) {
+        self.kept.push_back((self.end(), Arc::clone(held)));
+        self.kept_size += held.len();
+        self.push(&[], db, RESTORE_KEPT);
+    }
+
+    pub(super) fn note_patch(&mut self, db: StrongDb, inverse: &Patch<'_>) {
+        let before = self.steps.len();
+        inverse.encode(self.steps.tail());
+        self.end_step(self.steps.len() - before, db, PATCH);
+    }
+
+    /// A key is about to be deleted from this bucket of a table with this layout.
+    pub(super) fn note_bucket(&mut self, db: StrongDb, key: &[u8], (layout, bucket): (u64, usize)) {
+        let before = self.steps.len();
+        Body::of(self.steps.tail()).u64(layout).u32(bucket as u32).rest(key);
+        self.end_step(self.steps.len() - before, db, MOVE_BACK);
     }
 
     pub(super) fn note_arrangement(&mut self, arrangement: Arrangement) {
@@ -70,8 +107,13 @@ impl Undo {
 
     #[inline]
     fn push(&mut self, bytes: &[u8], db: StrongDb, kind: u8) {
-        let [a, b, c, d] = (bytes.len() as u32).to_le_bytes();
         self.steps.extend(bytes);
+        self.end_step(bytes.len(), db, kind);
+    }
+
+    #[inline]
+    fn end_step(&mut self, size: usize, db: StrongDb, kind: u8) {
+        let [a, b, c, d] = (size as u32).to_le_bytes();
         self.steps.extend(&[a, b, c, d, db.number(), kind]);
     }
 
@@ -82,7 +124,18 @@ impl Undo {
         all.truncate(all.len() - TRAILER_SIZE);
         let bytes = all.split_off(all.len() - u32::from_le_bytes([a, b, c, d]) as usize);
         Some(match kind {
-            RESTORE => Step::Restore(db, bytes),
+            RESTORE => Step::Restore(db, bytes.into()),
+            RESTORE_KEPT => {
+                let (_, held) = self.kept.pop_back()?;
+                self.kept_size -= held.len();
+                Step::Restore(db, held)
+            }
+            PATCH => Step::Patch(db, bytes),
+            MOVE_BACK => {
+                let mut fields = Fields::of(&bytes);
+                let to = (fields.u64()?, fields.u32()? as usize);
+                Step::MoveBack(db, fields.rest()?.to_vec(), to)
+            }
             REMOVE => Step::Remove(db, bytes),
             _ => Step::Rearrange(self.arrangements.pop_back()?.1),
         })
@@ -93,6 +146,9 @@ impl Undo {
         let count = until.saturating_sub(self.forgotten);
         self.steps.consume_of_peer(count as usize);
         self.forgotten += count;
+        while let Some((_, held)) = self.kept.pop_front_if(|(at, _)| *at < until) {
+            self.kept_size -= held.len();
+        }
         while let Some((_, arrangement)) = self.arrangements.pop_front_if(|(at, _)| *at < until) {
             if let Arrangement::Flush(_, Binding { place, .. }) = arrangement {
                 release(place);
