@@ -24,6 +24,11 @@ pub const CHANGES_SIZE_MAX: usize = 34 * 1024 * 1024;
 /// A value of this size is sent from the table. Copying a shorter one takes less than the system call of its own that
 /// it would need in a pipeline.
 const SHARED_SIZE_MIN: usize = 48 * 1024;
+/// So many slots are passed in the time of one lookup.
+pub(crate) const SLOTS_PER_KEY: usize = 32;
+/// A flush deletes key by key if the database has no more bytes than so many for each slot. The undo of a flush keeps
+/// the tables of all slots, which take ten times as much.
+const DELETED_PER_SLOT: u64 = 4;
 
 /// Where a request runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,6 +56,22 @@ pub struct Lookups {
     pub misses: u32,
 }
 
+/// Where a key is in its table, until the next change.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Place {
+    found: Option<Found>,
+    is_over: bool,
+}
+
+/// A state to which a request can go back.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Before {
+    tables: Savepoint,
+    /// Bytes of the entry.
+    pub(super) changes: usize,
+    expired: u64,
+}
+
 pub struct Tx<'a> {
     tables: &'a mut Tables,
     /// The entry that is being made.
@@ -70,6 +91,8 @@ pub struct Tx<'a> {
     pub expired: u64,
     /// Keys and bytes that it has gone through.
     pub(super) work: (usize, usize),
+    /// A request that goes through more keys is undone.
+    pub(super) keys_max: usize,
     /// The request can't be carried out in this mode. Its reply means nothing.
     pub(super) needs_leader: bool,
     /// Whether a large value may stand for the whole reply, and that value.
@@ -99,6 +122,7 @@ impl<'a> Tx<'a> {
             lookups: Lookups::default(),
             expired: 0,
             work: (0, 0),
+            keys_max: usize::MAX,
             needs_leader: false,
             may_share: false,
             shared: None,
@@ -125,14 +149,39 @@ impl<'a> Tx<'a> {
     #[inline(always)]
     pub fn get(&mut self, key: Key<'_>) -> Option<Held<'_>> {
         let found = self.find(key)?;
-        Held::of(&self.tables.record(self.db, found), 0)
+        self.whole(found)
     }
 
     /// The same where Redis counts a hit or a miss.
     #[inline(always)]
     pub fn read(&mut self, key: Key<'_>) -> Option<Held<'_>> {
         let found = self.look_up(key)?;
+        self.whole(found)
+    }
+
+    /// [`Tx::get`] for a command whose work does not grow with the value.
+    #[inline(always)]
+    pub(crate) fn get_part(&mut self, key: Key<'_>) -> Option<Held<'_>> {
+        let found = self.find(key)?;
         Held::of(&self.tables.record(self.db, found), 0)
+    }
+
+    /// The same for [`Tx::read`].
+    #[inline(always)]
+    pub(crate) fn read_part(&mut self, key: Key<'_>) -> Option<Held<'_>> {
+        let found = self.look_up(key)?;
+        Held::of(&self.tables.record(self.db, found), 0)
+    }
+
+    /// [`Tx::get`] or [`Tx::read`] before [`Tx::put_at`].
+    #[inline(always)]
+    pub(crate) fn get_to_put(&mut self, key: Key<'_>, is_read: bool) -> (Option<Held<'_>>, Place) {
+        let place = self.place(key);
+        let found = place.found.filter(|_| !place.is_over);
+        if is_read {
+            self.count_lookup(found);
+        }
+        (found.and_then(|found| self.whole(found)), place)
     }
 
     /// The same for a value that is the whole reply. `Err` says that it is large and was taken as that, without a copy.
@@ -140,6 +189,7 @@ impl<'a> Tx<'a> {
     pub(crate) fn read_as_reply(&mut self, key: Key<'_>) -> Result<Option<&[u8]>, ()> {
         let Some(found) = self.look_up(key) else { return Ok(None) };
         let value = self.tables.record(self.db, found).value;
+        self.work.1 += value.map_or(0, <[u8]>::len);
         if self.may_share && value.is_some_and(|value| value.len() >= SHARED_SIZE_MIN) {
             self.shared = self.tables.share(self.db, found);
         }
@@ -153,18 +203,44 @@ impl<'a> Tx<'a> {
         self.tables
     }
 
-    /// A command has gone through so many keys.
-    pub(crate) const fn charge(&mut self, keys: usize) {
-        self.work.0 += keys;
+    /// No value of the database is longer.
+    pub(crate) fn value_size_max(&self) -> usize {
+        self.tables.value_size_max(self.db)
+    }
+
+    /// A command has gone through so many keys and bytes.
+    pub(crate) const fn charge(&mut self, keys: usize, bytes: usize) {
+        self.work = (self.work.0 + keys, self.work.1 + bytes);
+    }
+
+    /// Whether it has gone through too many keys. Then the request is undone, and its reply means nothing.
+    pub(crate) const fn is_spent(&self) -> bool {
+        self.work.0 > self.keys_max
     }
 
     #[inline(always)]
     pub fn put(&mut self, key: Key<'_>, value: &[u8], expires_at_ms: Option<u64>) {
+        let place = Place { found: self.tables.find(self.db, key), is_over: false };
+        self.put_at((key, place), value, expires_at_ms);
+    }
+
+    /// The same without a lookup. Nothing may have changed since the key was found at that place.
+    #[inline(always)]
+    pub(crate) fn put_at(
+        &mut self,
+        (key, place): (Key<'_>, Place),
+        value: &[u8],
+        expires_at_ms: Option<u64>,
+    ) {
         let Some(version) = self.next_version() else { return };
         self.work.1 += value.len();
         let record =
             Record { db: Db::STRONG, key: key.bytes, version, expires_at_ms, value: Some(value) };
-        Change::encode_put(self.db, self.tables.put(self.db, key, &record), self.changes);
+        Change::encode_put(
+            self.db,
+            self.tables.put_at(self.db, key, place.found, &record),
+            self.changes,
+        );
     }
 
     /// Returns whether the key existed.
@@ -181,9 +257,10 @@ impl<'a> Tx<'a> {
         self.change(Some(key), |db, version| Change::Expire { db, version, key: key.bytes, at_ms });
     }
 
-    /// Overwrites a part of a value that was just looked up. The part must end within the limit for values.
-    pub(crate) fn splice(&mut self, key: Key<'_>, offset: usize, bytes: &[u8]) {
-        self.work.1 += bytes.len();
+    /// Overwrites a part of a value that was just looked up, and has `size` bytes. The part must end within the limit
+    /// for values.
+    pub(crate) fn splice(&mut self, (key, size): (Key<'_>, usize), offset: usize, bytes: &[u8]) {
+        self.work.1 += offset.saturating_sub(size) + bytes.len();
         self.change(Some(key), |db, version| Change::Splice {
             db,
             version,
@@ -194,9 +271,18 @@ impl<'a> Tx<'a> {
     }
 
     pub(crate) fn flush(&mut self, db: StrongDb) {
-        if self.tables().counts(db).keys > 0 {
-            self.change(None, |_, version| Change::Flush { db, version });
+        let (counts, slots) = (self.tables().counts(db), self.tables.slots());
+        if counts.keys == 0 {
+            return;
         }
+        self.charge(slots as usize / SLOTS_PER_KEY, 0);
+        if counts.bytes > u64::from(slots) * DELETED_PER_SLOT {
+            return self.change(None, |_, version| Change::Flush { db, version });
+        }
+        let keys: Vec<_> = self.tables.records_of(db).map(|record| record.key.to_vec()).collect();
+        let own = std::mem::replace(&mut self.db, db);
+        keys.iter().for_each(|key| self.remove(self.key(key)));
+        self.db = own;
     }
 
     pub(crate) fn swap(&mut self, db: StrongDb, other: StrongDb) {
@@ -212,15 +298,43 @@ impl<'a> Tx<'a> {
     }
 
     #[inline]
-    pub(super) const fn savepoint(&self) -> (Savepoint, usize) {
-        (self.tables.savepoint(), self.changes.len())
+    pub(super) const fn savepoint(&self) -> Before {
+        Before {
+            tables: self.tables.savepoint(),
+            changes: self.changes.len(),
+            expired: self.expired,
+        }
     }
 
     /// Takes back the changes since then.
     #[cold]
-    pub(super) fn undo_to(&mut self, (savepoint, size): (Savepoint, usize)) {
-        self.tables.undo_to(savepoint);
-        self.changes.truncate(size);
+    pub(super) fn undo_to(&mut self, before: Before) {
+        self.tables.undo_to(before.tables);
+        self.changes.truncate(before.changes);
+        self.expired = before.expired;
+    }
+
+    /// The same, but keys that were found to be over stay deleted, for the reply may have shown their absence (L9).
+    #[cold]
+    pub(super) fn undo_all_but_expiries(&mut self, before: Before) {
+        let has_expired = self.expired > before.expired;
+        let undone = if has_expired { self.changes.split_off(before.changes) } else { Vec::new() };
+        self.undo_to(before);
+        // By number: where the keys of a database were before the swaps so far.
+        let (own, mut origins) = (self.db, Vec::from_iter(StrongDb::all()));
+        for change in Change::all(&undone).flatten() {
+            match change {
+                Change::Delete { db, key, .. } => {
+                    self.db = origins[usize::from(db.number())];
+                    self.find(self.key(key));
+                }
+                Change::Swap { db, other, .. } => {
+                    origins.swap(db.number().into(), other.number().into())
+                }
+                _ => {}
+            }
+        }
+        self.db = own;
     }
 
     pub(crate) fn prefetch<'k>(
@@ -231,40 +345,52 @@ impl<'a> Tx<'a> {
     }
 
     #[inline(always)]
+    fn whole(&mut self, found: Found) -> Option<Held<'_>> {
+        let held = Held::of(&self.tables.record(self.db, found), 0)?;
+        self.work.1 += held.value.len();
+        Some(held)
+    }
+
+    #[inline(always)]
     fn look_up(&mut self, key: Key<'_>) -> Option<Found> {
         let found = self.find(key);
-        *if found.is_some() { &mut self.lookups.hits } else { &mut self.lookups.misses } += 1;
+        self.count_lookup(found);
         found
     }
 
     #[inline(always)]
+    const fn count_lookup(&mut self, found: Option<Found>) {
+        *if found.is_some() { &mut self.lookups.hits } else { &mut self.lookups.misses } += 1;
+    }
+
+    #[inline(always)]
     fn find(&mut self, key: Key<'_>) -> Option<Found> {
+        let place = self.place(key);
+        place.found.filter(|_| !place.is_over)
+    }
+
+    #[inline(always)]
+    fn place(&mut self, key: Key<'_>) -> Place {
         let found = self.tables.find(self.db, key);
         let record = found.map(|found| self.tables.record(self.db, found));
-        self.saw = self.saw.max(self.tables.last_change(
-            self.db,
-            key,
-            record.map(|record| record.version),
-        ));
-        self.work = (
-            self.work.0 + 1,
-            self.work.1 + record.and_then(|record| record.value).map_or(0, <[u8]>::len),
-        );
+        let version = record.map(|record| record.version);
+        self.saw = self.saw.max(self.tables.last_change(self.db, key, version));
+        self.work.0 += 1;
         self.needs_leader |= self.mode == Mode::Keyless;
-        if record?.expires_at_ms.is_some_and(|end| end <= self.wall_ms) {
-            self.expire(key);
-            return None;
+        if record.and_then(|record| record.expires_at_ms).is_some_and(|end| end <= self.wall_ms) {
+            return self.expire(key);
         }
-        found
+        Place { found, is_over: false }
     }
 
     /// A key expires by a deletion that the leader logs, so that no member shows it afterwards (L9).
     #[cold]
-    fn expire(&mut self, key: Key<'_>) {
+    fn expire(&mut self, key: Key<'_>) -> Place {
         if self.mode != Mode::Copy && !flawed(Flaw::ExpiresUnlogged) {
             self.expired += u64::from(self.leads());
             self.remove(key);
         }
+        Place { found: self.tables.find(self.db, key), is_over: true }
     }
 
     fn remove(&mut self, key: Key<'_>) {

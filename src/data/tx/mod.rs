@@ -19,6 +19,7 @@ mod requests;
 mod run;
 mod script;
 
+pub(crate) use access::SLOTS_PER_KEY;
 pub use access::{CHANGES_SIZE_MAX, Lookups, Mode, Rights, Tx};
 pub use listing::Listing;
 pub use replies::Replies;

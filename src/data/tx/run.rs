@@ -22,13 +22,19 @@ pub const REPLY_SIZE_MAX: usize = 24 * 1024 * 1024;
 const WORK_SIZE_MAX: usize = 256 * 1024 * 1024;
 /// A transaction that goes through more keys takes longer than a heartbeat, and is long work.
 const SHORT_KEYS_MAX: usize = 300_000;
+/// The most for long work, which has ten times as long.
+const LONG_KEYS_MAX: usize = 10 * SHORT_KEYS_MAX;
+/// No more requests begin once those before have gone through so many keys, or bytes. A few bytes of a request can ask
+/// for megabytes of work, so neither replies nor changes show it.
+const ENOUGH: (usize, usize) = (SHORT_KEYS_MAX / 4, WORK_SIZE_MAX / 8);
+const TOO_MANY_CHANGES: Failure = Failure::Limit("write", CHANGES_SIZE_MAX, "bytes");
 /// A longer first argument is seldom a key, and takes longer to hash than to find.
 const PREFETCHED_SIZE_MAX: usize = 256;
 
 /// Why the next request was not carried out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stop {
-    /// There is none, or the caller had enough.
+    /// There is none, the caller had enough, or those before it were enough work for a turn.
     Done,
     /// It takes long, and was undone. It is to be run again after [`Engine::set_long`].
     Long,
@@ -38,8 +44,8 @@ pub enum Stop {
 
 /// Why a request is undone.
 pub(super) enum Failure {
-    /// More than so many bytes of something.
-    Limit(&'static str, usize),
+    /// What it did too much, the most, and of what.
+    Limit(&'static str, usize, &'static str),
     Stop(Stop),
 }
 
@@ -65,7 +71,7 @@ impl Requests {
                 if let Err(stop) = self.run_one(at, tx, lua, replies) {
                     return stop;
                 }
-                if !goes_on(tx, replies, at) {
+                if !goes_on(tx, replies, at) || tx.work.0 > ENOUGH.0 || tx.work.1 > ENOUGH.1 {
                     return Stop::Done;
                 }
             }
@@ -94,7 +100,7 @@ impl Requests {
         let outcome = match self.called(at).run {
             Run::Function(function) => {
                 function(tx, self.args(at), reply).unwrap_or_else(|error| error.write(reply));
-                if tx.needs_leader { Err(Failure::Stop(Stop::NeedsLeader)) } else { Ok(()) }
+                check(tx, before.changes)
             }
             _ => self.run_several(at, tx, lua, reply),
         };
@@ -107,9 +113,9 @@ impl Requests {
         }
         replies.retract();
         match failure {
-            Failure::Limit(what, most) => {
+            Failure::Limit(what, most, unit) => {
                 let error = format_args!(
-                    "ERR an atomic request can {what} at most {most} bytes; nothing written"
+                    "ERR an atomic request can {what} at most {most} {unit}; nothing written"
                 );
                 ReplyWriter::new(&mut replies.bytes, style).error(error);
                 replies.end(None);
@@ -131,7 +137,9 @@ impl Requests {
         lua: &mut Engine,
         reply: &mut ReplyWriter<'_>,
     ) -> Result<(), Failure> {
-        (tx.may_share, tx.work) = (false, (0, 0));
+        let (keys, bytes) = std::mem::take(&mut tx.work);
+        tx.keys_max = if lua.is_long() { LONG_KEYS_MAX } else { SHORT_KEYS_MAX };
+        tx.may_share = false;
         lua.begin_request();
         let outcome = match self.called(at) {
             called if matches!(called.run, Run::Script) => {
@@ -139,7 +147,8 @@ impl Requests {
             }
             _ => self.run_transaction(at, tx, lua, reply),
         };
-        tx.db = self.context.db;
+        (tx.db, tx.keys_max) = (self.context.db, usize::MAX);
+        tx.charge(keys, bytes);
         outcome
     }
 
@@ -155,8 +164,7 @@ impl Requests {
             let key = tx.key(key);
             tx.select(db);
             // This deletes a value that is over.
-            tx.get(key);
-            tx.tables().has_changed(db, key, watch)
+            tx.get_part(key).is_some() != watch.existed || tx.tables().has_changed(db, key, watch)
         });
         tx.select(self.context.db);
         if tx.needs_leader {
@@ -176,11 +184,9 @@ impl Requests {
                 Err(error) => error.write(reply),
             }
             if reply.size() - size > size_max {
-                return Err(Failure::Limit("return", size_max));
+                return Err(Failure::Limit("return", size_max, "bytes"));
             } else if tx.work.1 > WORK_SIZE_MAX.max(size_max) {
-                return Err(Failure::Limit("read", WORK_SIZE_MAX.max(size_max)));
-            } else if tx.work.0 > SHORT_KEYS_MAX && !lua.is_long() {
-                return Err(Failure::Stop(Stop::Long));
+                return Err(Failure::Limit("read", WORK_SIZE_MAX.max(size_max), "bytes"));
             }
         }
         Ok(())
@@ -201,7 +207,7 @@ impl Requests {
             }
             Run::Script => {
                 if script::run(self, (called, args), (tx, changes), lua, reply) {
-                    return Err(Failure::Limit("write", CHANGES_SIZE_MAX));
+                    return Err(TOO_MANY_CHANGES);
                 }
                 if lua.is_spent() && !lua.is_long() {
                     return Err(Failure::Stop(Stop::Long));
@@ -209,12 +215,22 @@ impl Requests {
             }
             _ => reply.error("ERR Command not allowed inside a transaction"),
         }
-        if tx.needs_leader {
-            Err(Failure::Stop(Stop::NeedsLeader))
-        } else if tx.changes.len() - changes > CHANGES_SIZE_MAX {
-            Err(Failure::Limit("write", CHANGES_SIZE_MAX))
-        } else {
-            Ok(())
+        match (tx.is_spent(), lua.is_long()) {
+            (false, _) => check(tx, changes),
+            (true, false) => Err(Failure::Stop(Stop::Long)),
+            (true, true) => Err(Failure::Limit("go through", LONG_KEYS_MAX, "keys")),
         }
+    }
+}
+
+/// Whether a request may stand after a command. Its changes begin at byte `changes`.
+#[inline(always)]
+const fn check(tx: &Tx<'_>, changes: usize) -> Result<(), Failure> {
+    if tx.needs_leader {
+        Err(Failure::Stop(Stop::NeedsLeader))
+    } else if tx.changes.len() - changes > CHANGES_SIZE_MAX {
+        Err(TOO_MANY_CHANGES)
+    } else {
+        Ok(())
     }
 }

@@ -51,11 +51,14 @@ pub(super) fn run(
     let (style, read_only, shortage) = (context.style, eval.read_only, context.shortage.as_deref());
     let call = Call { text, keys, arguments, style, read_only, user: &[], shortage };
     let (before, db) = (tx.savepoint(), tx.db);
-    let mut caller = Caller { tx, changes, own_changes: before.1, out: OutBuf::new() };
+    let mut caller = Caller { tx, changes, own_changes: before.changes, out: OutBuf::new() };
     let result = lua.run_on(&call, context.user.as_deref(), &mut caller);
     let is_too_large = tx.changes.len() - changes > CHANGES_SIZE_MAX;
     tx.select(db);
-    result.inspect_err(|_| tx.undo_to(before)).unwrap_or_else(|error| error).write(reply);
+    result
+        .inspect_err(|_| tx.undo_all_but_expiries(before))
+        .unwrap_or_else(|error| error)
+        .write(reply);
     is_too_large
 }
 
@@ -89,13 +92,13 @@ impl Commands for Caller<'_, '_> {
         let (work, tx) = (self.tx.work, &mut *self.tx);
         self.out.clear();
         let outcome = function(tx, request, &mut ReplyWriter::new(&mut self.out, Style::Resp));
-        if tx.needs_leader || tx.changes.len() - self.changes > CHANGES_SIZE_MAX {
+        if tx.needs_leader || tx.is_spent() || tx.changes.len() - self.changes > CHANGES_SIZE_MAX {
             // The whole request is undone, so the script must not catch this.
             return Err(lua::abort());
         }
-        lua::charge(tx.work.0 - work.0, tx.work.1 - work.1)?;
         // Scripts have a budget of their own.
-        tx.work = work;
+        let (keys, bytes) = std::mem::replace(&mut tx.work, work);
+        lua::charge(keys - work.0, bytes - work.1)?;
         outcome.map_err(|error| error.to_string())?;
         match parse_reply(&mut self.out.pending()) {
             Some(Answer::Error(error)) => Err(error.into_owned()),

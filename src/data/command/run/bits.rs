@@ -12,15 +12,21 @@ use base::proto::{Args, reply::ReplyWriter};
 
 pub(crate) fn getbit<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
     let offset = bit_offset(args)?;
-    let byte = tx.read(key(tx, args, 1)?).and_then(|held| held.value.get(offset as usize / 8));
+    let byte = tx.read_part(key(tx, args, 1)?).and_then(|held| held.value.get(offset as usize / 8));
     count(byte.is_some_and(|byte| byte & mask(offset.into()) != 0), reply)
 }
 
 pub(crate) fn setbit<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
     let ((offset, on), key) = (set_bit_options(args)?, key(tx, args, 1)?);
     let (at, mask) = (offset as usize / 8, mask(offset.into()));
-    let byte = tx.get(key).and_then(|held| held.value.get(at).copied()).unwrap_or(0);
-    tx.splice(key, at, &[if on { byte | mask } else { byte & !mask }]);
+    let value = tx.get_part(key).map_or(&[][..], |held| held.value);
+    let (held, size) = (value.get(at).copied(), value.len());
+    let byte = held.unwrap_or(0);
+    let new = if on { byte | mask } else { byte & !mask };
+    // As in Redis, a bit that stays as it is disturbs no WATCH.
+    if held != Some(new) {
+        tx.splice((key, size), at, &[new]);
+    }
     count(byte & mask != 0, reply)
 }
 

@@ -35,7 +35,7 @@ pub(crate) fn ttl<'a, const MILLIS: bool, const ABSOLUTE: bool>(
 ) -> Done<'a> {
     let wall_ms = tx.wall_ms;
     reply.integer(time_to_live(
-        tx.read(key(tx, args, 1)?),
+        tx.read_part(key(tx, args, 1)?),
         TimeForm { millis: MILLIS, absolute: ABSOLUTE },
         wall_ms,
     ));

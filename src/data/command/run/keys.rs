@@ -15,7 +15,7 @@ use crate::{
         Key, PageCursor, RECORD_COST, ScanCursor,
         strong::{StrongDb, Watch},
     },
-    tx::Tx,
+    tx::{SLOTS_PER_KEY, Tx},
 };
 use base::{
     buffer::OutBuf,
@@ -38,16 +38,20 @@ pub(crate) fn del<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> 
 }
 
 pub(crate) fn exists<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    count(parse::keys(args)?.iter().filter(|key| tx.read(tx.key(key)).is_some()).count(), reply)
+    count(
+        parse::keys(args)?.iter().filter(|key| tx.read_part(tx.key(key)).is_some()).count(),
+        reply,
+    )
 }
 
 pub(crate) fn type_of<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    reply.simple(if tx.read(key(tx, args, 1)?).is_some() { "string" } else { "none" });
+    reply.simple(if tx.read_part(key(tx, args, 1)?).is_some() { "string" } else { "none" });
     Ok(())
 }
 
 pub(crate) fn version<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let digits = tx.read(key(tx, args, 1)?).map(|held| format!("{:032x}", held.version.to_bits()));
+    let digits =
+        tx.read_part(key(tx, args, 1)?).map(|held| format!("{:032x}", held.version.to_bits()));
     value_or_null(digits.as_ref().map(String::as_bytes), reply);
     Ok(())
 }
@@ -68,7 +72,7 @@ fn rename_if<'a>(
     replaces: bool,
 ) -> Result<bool, CommandError<'a>> {
     let (from, to) = (key(tx, args, 1)?, key(tx, args, 2)?);
-    tx.get(from).ok_or(Fixed("ERR no such key"))?;
+    tx.get_part(from).ok_or(Fixed("ERR no such key"))?;
     Ok(from.bytes != to.bytes && copy_to(tx, from, (tx.db, to), replaces) && tx.delete(from))
 }
 
@@ -105,7 +109,7 @@ fn copy_to(tx: &mut Tx<'_>, from: Key<'_>, (db, to): (StrongDb, Key<'_>), replac
         return false;
     };
     let own = std::mem::replace(&mut tx.db, db);
-    let is_free = replaces || tx.get(to).is_none();
+    let is_free = replaces || tx.get_part(to).is_none();
     if is_free {
         tx.put(to, &value, end);
     }
@@ -135,7 +139,7 @@ pub(crate) fn idletime<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>
 pub(crate) fn memory_usage<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     admin::memory_usage(args)?;
     let (key, db) = (key(tx, args, 2)?, tx.db);
-    let record = tx.get(key).is_some().then(|| tx.tables().get(db, key.bytes)).flatten();
+    let record = tx.get_part(key).is_some().then(|| tx.tables().get(db, key.bytes)).flatten();
     integer_or_null(record.map(|record| (record.encoded_size() + RECORD_COST) as i64), reply)
 }
 
@@ -152,7 +156,7 @@ pub(crate) fn watch<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
     let keys = parse::keys(args)?;
     reply.array(keys.len());
     for key in keys.iter() {
-        let existed = tx.get(tx.key(key)).is_some();
+        let existed = tx.get_part(tx.key(key)).is_some();
         reply.bulk(&Watch { since: tx.tables().version(), existed }.to_bytes());
     }
     Ok(())
@@ -168,6 +172,11 @@ fn viewer<'t>(tx: &Tx<'t>) -> impl Fn(&Record<'_>) -> bool + use<'t> {
 
 pub(crate) fn keys<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (is_shown, db, pattern) = (viewer(tx), tx.db, word(args, 1));
+    let (keys, slots) = (tx.tables().counts(db).keys as usize, tx.tables().slots() as usize);
+    tx.charge(keys + slots / SLOTS_PER_KEY, 0);
+    if tx.is_spent() {
+        return Ok(());
+    }
     let (tables, mut found, mut count) = (tx.tables(), OutBuf::new(), 0);
     for slot in 0..tables.slots() {
         tables.page(db, slot, PageCursor::default(), |record| {
@@ -178,8 +187,7 @@ pub(crate) fn keys<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
             found.len() <= FOUND_SIZE_MAX
         });
     }
-    let looked_at = tables.counts(db).keys as usize + tables.slots() as usize / 32;
-    tx.charge(looked_at);
+    tx.charge(0, found.len());
     write_keys((count, found.pending()), true, reply);
     Ok(())
 }
@@ -203,11 +211,12 @@ pub(crate) fn write_keys(
 pub(crate) fn scan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let server::ScanOptions { cursor, pattern, count, nothing } = server::scan_options(args)?;
     let (is_shown, db, most) = (viewer(tx), tx.db, count.min(SCANNED_MAX));
-    let (tables, mut found, mut seen) = (tx.tables(), Vec::new(), 0);
+    let (tables, mut found, mut seen, mut slots) = (tx.tables(), Vec::new(), 0, 0);
     let next = ScanCursor(cursor).advance(
         tables.slots(),
         |slot| tables.slot(db, slot).1,
         |slot, page| {
+            slots += 1;
             let rest = tables.page(db, slot, page, |record| {
                 seen += 1;
                 if !nothing
@@ -221,7 +230,7 @@ pub(crate) fn scan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
             (rest, seen < most)
         },
     );
-    tx.charge(seen as usize);
+    tx.charge(seen as usize + slots / SLOTS_PER_KEY, found.iter().map(Vec::len).sum());
     reply.array(2);
     reply.bulk(next.0.to_string().as_bytes());
     reply.array(found.len());
@@ -233,8 +242,9 @@ pub(crate) fn scan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
 pub(crate) fn randomkey<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (is_shown, db, first, place) =
         (viewer(tx), tx.db, tx.rng.bits() as u32, tx.rng.bits() as usize);
-    let (tables, mut chosen, mut tried) = (tx.tables(), None, 0);
+    let (tables, mut chosen, mut tried, mut slots) = (tx.tables(), None, 0, 0);
     for slot in (0..tables.slots()).map(|ahead| (first % tables.slots() + ahead) % tables.slots()) {
+        slots += 1;
         let mut left = place % tables.slot(db, slot).0.max(1) + 1;
         tables.page(db, slot, PageCursor::default(), |record| {
             tried += 1;
@@ -248,7 +258,7 @@ pub(crate) fn randomkey<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: Reply<'_, '_>) 
             break;
         }
     }
-    tx.charge(tried);
+    tx.charge(tried + slots / SLOTS_PER_KEY, 0);
     match chosen {
         Some(key) => reply.key(&key),
         None => reply.null(),

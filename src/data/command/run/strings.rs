@@ -74,7 +74,7 @@ fn set_if<'a>(
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
     let (value, key, wall_ms) = (value(args, at)?, key(tx, args, 1)?, tx.wall_ms);
-    let held = if answer == SetReply::Held { tx.read(key) } else { tx.get(key) };
+    let (held, place) = tx.get_to_put(key, answer == SetReply::Held);
     let (is_met, end) = (condition.is_met(held), expiry.end(held, wall_ms));
     match answer {
         SetReply::Flag => reply.integer(is_met.into()),
@@ -84,7 +84,7 @@ fn set_if<'a>(
     }
     match end {
         _ if !is_met => {}
-        End::Open(expires_at_ms) => tx.put(key, value, expires_at_ms),
+        End::Open(expires_at_ms) => tx.put_at((key, place), value, expires_at_ms),
         End::Over => drop(tx.delete(key)),
     }
     Ok(())
@@ -130,15 +130,18 @@ pub(crate) fn digest<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
 }
 
 pub(crate) fn mget<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let keys = keys(args)?;
-    let mut size = |key| tx.get(tx.key(key)).map_or(0, |held| held.value.len());
-    if keys.len() > REPLY_SIZE_MAX / VALUE_SIZE_MAX
-        && keys.iter().map(&mut size).sum::<usize>() > REPLY_SIZE_MAX
-    {
+    let mut keys = keys(args)?;
+    let may_be_large = keys.len() > REPLY_SIZE_MAX / tx.value_size_max();
+    let mut size = |key| tx.get_part(tx.key(key)).map_or(0, |held| held.value.len());
+    if may_be_large && keys.iter().map(&mut size).sum::<usize>() > REPLY_SIZE_MAX {
         return Err(Fixed(REPLY_TOO_LARGE));
     }
     reply.array(keys.len());
-    keys.iter().for_each(|key| value_or_null(tx.read(tx.key(key)).map(|held| held.value), reply));
+    while !keys.is_empty() {
+        let some = tx.prefetch(keys.iter());
+        some.iter().for_each(|key| value_or_null(tx.read(*key).map(|held| held.value), reply));
+        keys = keys.from(some.len());
+    }
     Ok(())
 }
 
@@ -150,7 +153,7 @@ pub(crate) fn mset<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
 
 pub(crate) fn msetnx<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let pairs = pairs(args)?;
-    let is_free = pairs.pairs().all(|(key, _)| tx.get(tx.key(key)).is_none());
+    let is_free = pairs.pairs().all(|(key, _)| tx.get_part(tx.key(key)).is_none());
     if is_free {
         put_all(tx, pairs);
     }
@@ -198,10 +201,11 @@ pub(crate) fn decrby<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
 
 fn add<'a>(tx: &mut Tx<'_>, args: Args<'a>, by: i64, reply: Reply<'_, '_>) -> Done<'a> {
     let key = key(tx, args, 1)?;
+    let (held, place) = tx.get_to_put(key, false);
     let (before, end) =
-        tx.get(key).map_or((Some(0), None), |held| (integer(held.value), held.expires_at_ms));
+        held.map_or((Some(0), None), |held| (integer(held.value), held.expires_at_ms));
     let sum = before.ok_or(Fixed(NOT_AN_INTEGER))?.checked_add(by).ok_or(Fixed(OVERFLOW))?;
-    tx.put(key, itoa::Buffer::new().format(sum).as_bytes(), end);
+    tx.put_at((key, place), itoa::Buffer::new().format(sum).as_bytes(), end);
     reply.integer(sum);
     Ok(())
 }
@@ -219,22 +223,25 @@ pub(crate) fn incrbyfloat<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, 
 
 pub(crate) fn append<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (more, key) = (value(args, 2)?, key(tx, args, 1)?);
-    let size = tx.get(key).map_or(0, |held| held.value.len());
+    let size = tx.get_part(key).map_or(0, |held| held.value.len());
     if size + more.len() > VALUE_SIZE_MAX {
         return Err(Fixed(TOO_LONG));
     }
-    tx.splice(key, size, more);
+    tx.splice((key, size), size, more);
     count(size + more.len(), reply)
 }
 
 pub(crate) fn strlen<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    count(tx.read(key(tx, args, 1)?).map_or(0, |held| held.value.len()), reply)
+    count(tx.read_part(key(tx, args, 1)?).map_or(0, |held| held.value.len()), reply)
 }
 
 pub(crate) fn getrange<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (start, end) = (number(args, 2)?, number(args, 3)?);
-    let value = tx.read(key(tx, args, 1)?).map_or(&[][..], |held| held.value);
-    reply.bulk(span(start, end, value.len()).map_or(&[], |(first, last)| &value[first..=last]));
+    let value = tx.read_part(key(tx, args, 1)?).map_or(&[][..], |held| held.value);
+    let part = span(start, end, value.len()).map_or(&[][..], |(first, last)| &value[first..=last]);
+    reply.bulk(part);
+    let size = part.len();
+    tx.charge(0, size);
     Ok(())
 }
 
@@ -242,7 +249,7 @@ pub(crate) fn setrange<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>
     let offset =
         usize::try_from(number(args, 2)?).map_err(|_| Fixed("ERR offset is out of range"))?;
     let (part, key) = (value(args, 3)?, key(tx, args, 1)?);
-    let size = tx.get(key).map_or(0, |held| held.value.len());
+    let size = tx.get_part(key).map_or(0, |held| held.value.len());
     if part.is_empty() {
         // Nothing is written, whatever the offset.
         return count(size, reply);
@@ -250,7 +257,7 @@ pub(crate) fn setrange<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>
     if offset > VALUE_SIZE_MAX - part.len() {
         return Err(Fixed(TOO_LONG));
     }
-    tx.splice(key, offset, part);
+    tx.splice((key, size), offset, part);
     count(size.max(offset + part.len()), reply)
 }
 
@@ -261,6 +268,6 @@ pub(crate) fn lcs<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> 
     lcs::write(ask, &first, second, reply);
     // About the time of a lookup for each thousand cells.
     let cells = first.len().saturating_mul(second.len()).min(lcs::CELLS_MAX);
-    tx.charge(cells / 1000);
+    tx.charge(cells / 1000, 0);
     Ok(())
 }
