@@ -188,16 +188,16 @@ pub(in crate::command) fn bit_count(args: Args<'_>) -> Checked<'_, Action<'_>> {
 pub(in crate::command) fn bit_count_options(
     args: Args<'_>,
 ) -> Checked<'_, (Option<(i64, i64)>, Unit)> {
+    let range = match args.len() {
+        2 => None,
+        4 | 5 => Some((number(args, 2)?, number(args, 3)?)),
+        _ => return Err(CommandError::Syntax),
+    };
     let unit = match args.get(4) {
         None => Unit::Byte,
         Some(unit) if unit.eq_ignore_ascii_case(b"byte") => Unit::Byte,
         Some(unit) if unit.eq_ignore_ascii_case(b"bit") => Unit::Bit,
         Some(_) => return Err(CommandError::Syntax),
-    };
-    let range = match args.len() {
-        2 => None,
-        4 | 5 => Some((number(args, 2)?, number(args, 3)?)),
-        _ => return Err(CommandError::Syntax),
     };
     Ok((range, unit))
 }

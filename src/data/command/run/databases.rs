@@ -16,8 +16,10 @@ use base::{
 };
 
 const OUT_OF_RANGE: &str = "ERR DB index is out of range";
+const NOT_32_BITS: &str =
+    "ERR value is out of range, value must between -2147483648 and 2147483647";
 const NOT_STRONG: &str = "ERR databases 1 and 2 have other consistency levels, and can't be part of an atomic request; \
-use 0 or 3 to 15, or start all nodes with QUORATE_STRONG_DATABASES=all";
+use 0 or 3 to 15, or start all nodes with --strong-databases all";
 const NOT_PERMITTED: &str = "NOPERM No permissions to access database";
 
 /// What SELECT chooses.
@@ -42,6 +44,7 @@ impl Selected {
     }
 
     fn numbered(number: i64, all_are_strong: bool) -> Result<Self, CommandError<'static>> {
+        let number = i32::try_from(number).map_err(|_| Fixed(NOT_32_BITS))?;
         let db = u8::try_from(number).ok().and_then(StrongDb::new).ok_or(Fixed(OUT_OF_RANGE))?;
         let level = Db::new(db.number()).filter(|level| *level != Db::STRONG && !all_are_strong);
         Ok(level.map_or(Self::Strong(db), Self::Level))
@@ -96,8 +99,9 @@ pub(crate) fn flushall<'a>(
 }
 
 pub(crate) fn swapdb<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
-    let first = integer(word(args, 1)).ok_or(Fixed("ERR invalid first DB index"))?;
-    let second = integer(word(args, 2)).ok_or(Fixed("ERR invalid second DB index"))?;
+    let index = |at| integer(word(args, at)).filter(|number| i32::try_from(*number).is_ok());
+    let first = index(1).ok_or(Fixed("ERR invalid first DB index"))?;
+    let second = index(2).ok_or(Fixed("ERR invalid second DB index"))?;
     let (first, second) = (numbered(tx, first)?, numbered(tx, second)?);
     if first != second {
         tx.swap(first, second);
