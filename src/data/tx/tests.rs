@@ -1,1 +1,79 @@
-//! Tests.
+//! Requests on tables, without a node. `tests/differential` compares their replies with those of Redis.
+
+mod drawing;
+mod host;
+mod limits;
+mod replay;
+mod seeing;
+mod watching;
+
+use crate::store::strong::{Counts, StrongDb, Tables};
+use base::{
+    probe::{Flaw, plant_flaw},
+    record::{Record, Version},
+};
+use host::{Ask, Host, Ran};
+
+/// Database, key, value, expiry and version.
+type Row = (u8, Vec<u8>, Vec<u8>, Option<u64>, Version);
+
+/// All that members must agree on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Contents {
+    rows: Vec<Row>,
+    counts: Vec<Counts>,
+    keys_and_bytes: (u64, u64),
+    version: Version,
+}
+
+fn row(db: StrongDb, record: Record<'_>) -> Row {
+    let value = record.value.unwrap().to_vec();
+    (db.number(), record.key.to_vec(), value, record.expires_at_ms, record.version)
+}
+
+fn contents(tables: &Tables) -> Contents {
+    tables.check();
+    let mut rows: Vec<_> = tables.records().map(|(db, record)| row(db, record)).collect();
+    rows.sort();
+    let counts = StrongDb::all().map(|db| tables.counts(db)).collect();
+    Contents { rows, counts, keys_and_bytes: tables.keys_and_bytes(), version: tables.version() }
+}
+
+fn words(line: &str) -> Vec<Vec<u8>> {
+    line.split(' ').map(Vec::from).collect()
+}
+
+fn one(line: &str) -> Ask {
+    Ask::One(words(line))
+}
+
+fn multi(lines: &[&str]) -> Ask {
+    Ask::Multi(Vec::new(), lines.iter().map(|line| words(line)).collect())
+}
+
+fn eval(script: &str) -> Ask {
+    Ask::One(vec!["EVAL".into(), script.into(), "0".into()])
+}
+
+impl Host {
+    fn tell(&mut self, line: &str) -> String {
+        self.lead(&one(line)).text()
+    }
+}
+
+impl Ran {
+    /// The reply, with a space for each end of a line.
+    fn text(&self) -> String {
+        String::from_utf8_lossy(&self.reply).trim_end().replace("\r\n", " ")
+    }
+}
+
+/// A property holds, and does not with the flaw.
+#[track_caller]
+fn assert_caught(flaw: Flaw, holds: impl Fn() -> bool) {
+    assert!(holds(), "without {flaw:?}");
+    plant_flaw(Some(flaw));
+    let is_missed = holds();
+    plant_flaw(None);
+    assert!(!is_missed, "{flaw:?} is not caught");
+}

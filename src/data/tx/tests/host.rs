@@ -1,0 +1,115 @@
+//! As little of a node as requests need.
+
+use crate::{
+    command::Spec,
+    lua::Engine,
+    store::strong::{StrongDb, Tables, Watch},
+    tx::{Context, Mode, Replies, Requests, Stop, Tx, Watched},
+};
+use base::{
+    buffer::OutBuf,
+    limits::Limits,
+    proto::{Stored, Style, reply::ReplyWriter},
+    record::Version,
+    rng::Rng,
+    time::Millis,
+};
+
+pub(crate) type Words = Vec<Vec<u8>>;
+
+pub(crate) const LEADER: Mode = Mode::Leader { floor: Version::NONE };
+
+#[derive(Clone, Debug)]
+pub(crate) enum Ask {
+    One(Words),
+    Multi(Vec<Watched>, Vec<Words>),
+}
+
+#[derive(Clone)]
+pub(crate) struct Host {
+    pub(crate) tables: Tables,
+    pub(crate) lua: Engine,
+    pub(crate) rng: Rng,
+    pub(crate) wall_ms: u64,
+    pub(crate) context: Context,
+}
+
+/// What came of a request.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Ran {
+    pub(crate) stop: Stop,
+    pub(crate) reply: Vec<u8>,
+    pub(crate) changes: Vec<u8>,
+    pub(crate) saw: Version,
+    pub(crate) expired: u64,
+}
+
+impl Host {
+    pub(crate) fn new(slots: u32, seed: u64) -> Self {
+        let mut tables = Tables::new(slots, seed);
+        tables.keep_undo(true);
+        let (db, style) = (StrongDb::FIRST, Style::Resp);
+        let context = Context { db, style, all_are_strong: true, user: None, shortage: None };
+        let lua = Engine::new(&Limits::DEFAULT, Millis(90));
+        Self { tables, lua, rng: Rng::new(seed), wall_ms: 1_700_000_000_000, context }
+    }
+
+    /// Runs a request as a leader does: again as long work if it turns out to be that.
+    pub(crate) fn lead(&mut self, ask: &Ask) -> Ran {
+        let ran = self.run(LEADER, ask);
+        if ran.stop != Stop::Long {
+            return ran;
+        }
+        self.lua.set_long(true);
+        let ran = self.run(LEADER, ask);
+        self.lua.set_long(false);
+        ran
+    }
+
+    /// The request is encoded and decoded, as if it were forwarded.
+    pub(crate) fn run(&mut self, mode: Mode, ask: &Ask) -> Ran {
+        let (mut requests, mut stored) = (Requests::new(self.context.clone()), Stored::default());
+        let (mut changes, mut replies) = (Vec::new(), Replies::default());
+        match ask {
+            Ask::One(words) => {
+                store(words, &mut stored);
+                match Spec::of(stored.get(0)) {
+                    Ok(called) => requests.push(called, stored.get(0)),
+                    Err(error) => {
+                        let mut out = OutBuf::new();
+                        error.write(&mut ReplyWriter::new(&mut out, self.context.style));
+                        let (stop, reply) = (Stop::Done, out.pending().to_vec());
+                        return Ran { stop, reply, changes, saw: Version::NONE, expired: 0 };
+                    }
+                }
+            }
+            Ask::Multi(watched, commands) => {
+                commands.iter().for_each(|words| store(words, &mut stored));
+                requests.push_transaction(
+                    Spec::named(b"exec").expect("a command"),
+                    watched,
+                    &stored,
+                );
+            }
+        }
+        let mut encoded = Vec::new();
+        requests.encode(0, &mut encoded);
+        let requests = Requests::decode(&encoded, |_| self.context.user.clone()).expect("requests");
+        let mut tx = Tx::new(&mut self.tables, &mut changes, &mut self.rng, mode, self.wall_ms);
+        let stop = requests.run((0, false), (&mut tx, &mut self.lua), &mut replies, |_, _, _| true);
+        let (saw, expired) = (tx.saw(), tx.expired);
+        self.lua.end_turn();
+        Ran { stop, reply: replies.bytes(0, replies.len()).to_vec(), changes, saw, expired }
+    }
+
+    pub(crate) fn watch(&mut self, key: &[u8]) -> Watched {
+        let reply = self.lead(&Ask::One(vec!["WATCH".into(), key.into()])).reply;
+        let watch = reply.strip_prefix(b"*1\r\n$17\r\n").and_then(Watch::from_bytes);
+        Watched { db: self.context.db, key: key.into(), watch: watch.expect("a watch") }
+    }
+}
+
+pub(crate) fn store(words: &Words, stored: &mut Stored) {
+    words.iter().for_each(|word| stored.push_word(word));
+    stored.end_request();
+}

@@ -1,0 +1,214 @@
+//! Long work, limits, and what a request costs.
+
+use super::{
+    assert_caught, eval,
+    host::{Ask, Host, LEADER, store},
+    multi, one, words,
+};
+use crate::{
+    command::Spec,
+    store::strong::Tables,
+    tx::{Listing, Mode, Replies, Requests, Stop, Tx},
+};
+use base::{probe::Flaw, proto::Stored, slot::SLOTS};
+
+/// Whether a request ends in this way, and leaves nothing.
+fn is_undone(host: &mut Host, ask: &Ask, (stop, reply): (Stop, &str)) -> bool {
+    let before = (host.tables.digest(), host.tables.savepoint());
+    let ran = if stop == Stop::Long { host.run(LEADER, ask) } else { host.lead(ask) };
+    assert_eq!((ran.stop, &ran.text()[..]), (stop, reply));
+    host.tables.check();
+    ran.changes.is_empty() && before == (host.tables.digest(), host.tables.savepoint())
+}
+
+fn is_refused(host: &mut Host, ask: &Ask, limit: &str) -> bool {
+    is_undone(host, ask, (Stop::Done, &format!("-ERR {limit}; nothing written")))
+}
+
+/// It has a value of a mebibyte.
+fn with_large() -> Host {
+    let mut host = Host::new(4, 1);
+    assert_eq!(host.tell("SETRANGE large 1048575 x"), ":1048576");
+    host.tables.forget_undo(host.tables.savepoint());
+    host
+}
+
+fn repeated(line: &str, count: usize) -> Ask {
+    multi(&[vec!["SET first 1"], vec![line; count]].concat())
+}
+
+fn pipeline(host: &Host, lines: &[&str]) -> Requests {
+    let (mut requests, mut stored) = (Requests::new(host.context.clone()), Stored::default());
+    lines.iter().for_each(|line| store(&words(line), &mut stored));
+    stored.iter().for_each(|args| requests.push(Spec::of(args).unwrap(), args));
+    requests
+}
+
+fn run_all(host: &mut Host, lines: &[&str]) -> Replies {
+    let (requests, changes, mut replies) =
+        (pipeline(host, lines), &mut Vec::new(), Replies::default());
+    let tx = &mut Tx::new(&mut host.tables, changes, &mut host.rng, LEADER, host.wall_ms);
+    assert_eq!(
+        requests.run((0, true), (tx, &mut host.lua), &mut replies, |_, _, _| true),
+        Stop::Done
+    );
+    replies
+}
+
+#[test]
+fn a_request_past_a_limit_leaves_nothing() {
+    let caught = "for n = 1, 40 do pcall(redis.pcall, 'COPY', 'large', n) end return 1";
+    for (ask, limit) in [
+        (repeated("COPY large other REPLACE", 40), "write at most 35651584 bytes"),
+        (eval(caught), "write at most 35651584 bytes"),
+        (repeated("GET large", 30), "return at most 25165824 bytes"),
+        (repeated("DIGEST large", 300), "read at most 268435456 bytes"),
+    ] {
+        let limit = format!("an atomic request can {limit}");
+        assert!(is_refused(&mut with_large(), &ask, &limit), "{limit}");
+    }
+    let (ask, limit) =
+        (repeated("GET large", 30), "an atomic request can return at most 25165824 bytes");
+    assert_caught(Flaw::HalfARequest, || is_refused(&mut with_large(), &ask, limit));
+}
+
+#[test]
+fn a_single_command_has_limits_too() {
+    let mut host = with_large();
+    let reply = host.tell(&format!("MGET{}", " large".repeat(501)));
+    assert!(reply.starts_with("-ERR the reply would have more than 500 MiB"));
+    // Each key is in two changes: its expiry, and its new value.
+    let keys: Vec<_> = (0..300).map(|n| n.to_string() + &"k".repeat(60_000)).collect();
+    keys.iter().for_each(|key| drop(host.tell(&format!("SET {key} 1 PX 1"))));
+    host.wall_ms += 1;
+    let ask = one(&format!("MSETNX {} 2", keys.join(" 2 ")));
+    assert!(is_refused(&mut host, &ask, "an atomic request can write at most 35651584 bytes"));
+}
+
+#[test]
+fn a_script_over_30_000_keys_is_long_work() {
+    let mut host = Host::new(SLOTS, 1);
+    let ask = eval(
+        "for n = 1, 30000 do redis.call('INCR', 'k' .. n) redis.call('EXPIRE', 'k' .. n, 9) end return 1",
+    );
+    assert!(is_undone(&mut host, &ask, (Stop::Long, "")));
+    let (ran, mut follower) = (host.lead(&ask), Tables::new(SLOTS, 2));
+    assert_eq!(
+        [ran.text(), host.tell("DBSIZE"), host.tell("MGET k1 k30000")],
+        [":1", ":30000", "*2 $1 1 $1 1"]
+    );
+    assert!(follower.apply_all(&ran.changes, |_, _| {}));
+    assert_eq!(follower.digest(), host.tables.digest());
+}
+
+#[test]
+fn a_script_decodes_and_encodes_3_mb_of_json() {
+    let item = |n| format!(r#"{{"id":{n},"name":"user {n}","tags":["a","b"],"score":{n}.5}}"#);
+    let json = format!("[{}]", (0..48_000).map(item).collect::<Vec<_>>().join(","));
+    assert!(json.len() > 3_000_000);
+    let mut host = Host::new(4, 1);
+    host.lead(&Ask::One(vec!["SET".into(), "doc".into(), json.clone().into()]));
+    let script = "local doc = cjson.decode(redis.call('GET', 'doc')) doc[1].id = 1234
+        redis.call('SET', 'doc', cjson.encode(doc)) return #doc";
+    assert!(is_undone(&mut host, &eval(script), (Stop::Long, "")));
+    assert_eq!(host.lead(&eval(script)).text(), ":48000");
+    assert_eq!(host.tell("STRLEN doc"), format!(":{}", json.len() + 3));
+    assert!(host.tell("GETRANGE doc 0 60").contains(r#""id":1234"#));
+}
+
+#[test]
+fn a_script_past_the_limits_of_long_work_is_undone() {
+    let mut host = with_large();
+    let endless = "redis.call('DEL', 'large') while true do pcall(string.rep, 'x', 1e5) end";
+    assert!(is_refused(
+        &mut host,
+        &eval(endless),
+        "the script exceeded the limit of 100000000 instructions"
+    ));
+    let greedy = "redis.call('DEL', 'large') local all = {} for n = 1, 99 do all[n] = ('x'):rep(1e6 + n) end";
+    assert!(is_refused(
+        &mut host,
+        &eval(greedy),
+        "the script exceeded the limit of 67108864 bytes of memory"
+    ));
+}
+
+#[test]
+fn looks_at_all_keys_are_long_work_and_have_a_limit() {
+    let mut host = Host::new(SLOTS, 1);
+    host.lead(&eval("for n = 1, 20000 do redis.call('SET', n, 1) end"));
+    assert!(is_undone(&mut host, &repeated("KEYS none", 16), (Stop::Long, "")));
+    let reads = multi(&["KEYS none"; 16]);
+    assert_eq!(host.run(Mode::Follower, &reads).stop, Stop::NeedsLeader);
+    assert_eq!(host.lead(&reads).text(), format!("*16{}", " *0".repeat(16)));
+    let limit = "an atomic request can go through at most 3000000 keys";
+    assert!(is_refused(&mut host, &repeated("KEYS none", 150), limit));
+}
+
+#[test]
+fn a_change_of_a_large_value_costs_what_it_changes() {
+    let mut host = with_large();
+    let (savepoint, digest) = (host.tables.savepoint(), host.tables.digest());
+    let lines = [
+        "SETBIT large 7 1",
+        "APPEND large yz",
+        "STRLEN large",
+        "SETRANGE large 9 x",
+        "SETBIT large 7 0",
+    ];
+    let ran = host.run(LEADER, &multi(&[&lines.repeat(200)[..], &["EXPIRE large 9"]].concat()));
+    assert!(ran.text().ends_with(":1048976 :1 :1"));
+    assert!(
+        ran.changes.len() < 50_000 && host.tables.overhead() < 50_000,
+        "{}",
+        host.tables.overhead()
+    );
+    assert_eq!(host.tell("GETRANGE large 1048575 1048578"), "$4 xyzy");
+    host.tables.undo_to(savepoint);
+    assert_eq!(host.tables.digest(), digest);
+}
+
+#[test]
+fn a_shared_reply_keeps_its_value() {
+    let lines = ["GET large", "SETRANGE large 0 new", "GET large", "DEL large"];
+    let replies = run_all(&mut with_large(), &lines);
+    let shared =
+        replies.shared().iter().map(|(at, value)| (*at, &value.bytes()[..3], value.bytes().len()));
+    assert_eq!(shared.collect::<Vec<_>>(), [(0, &b"\0\0\0"[..], 1 << 20), (2, b"new", 1 << 20)]);
+    assert_eq!(replies.bytes(0, 4), b":1048576\r\n:1\r\n");
+}
+
+#[test]
+fn a_pipeline_of_costly_requests_pauses() {
+    let replies = run_all(&mut with_large(), &["DIGEST large"; 100]);
+    assert!((2..50).contains(&replies.len()), "{}", replies.len());
+}
+
+#[test]
+fn the_flush_of_a_few_keys_keeps_no_tables_for_undo() {
+    let mut host = Host::new(SLOTS, 1);
+    let ran = host.lead(&multi(&["SET a 1", "FLUSHDB", "DBSIZE"].repeat(20)));
+    assert!(ran.text().ends_with("+OK +OK :0"));
+    host.tables.forget_undo(host.tables.savepoint());
+    assert!(!host.tables.has_garbage());
+}
+
+#[test]
+fn keys_in_slices_shows_each_key_of_one_moment_once() {
+    let mut host = Host::new(1, 1);
+    host.lead(&eval("for n = 1, 3000 do redis.call('SET', n, ('x'):rep(300)) end"));
+    let (requests, mut replies) = (pipeline(&host, &["KEYS *"]), Replies::default());
+    let (mut listing, mut slices) = (Listing::new(host.tables.begin_image(), host.wall_ms), 1);
+    while !listing.step(&mut host.tables, &requests, &mut replies) {
+        let script =
+            format!("for n = {slices}, 3000, 9 do redis.pcall('RENAME', n, 'new' .. n) end");
+        host.lead(&eval(&script));
+        slices += 1;
+    }
+    let reply = String::from_utf8_lossy(replies.bytes(0, 1));
+    let mut keys: Vec<u32> =
+        reply.lines().skip(2).step_by(2).map(|key| key.parse().unwrap()).collect();
+    keys.sort_unstable();
+    assert!(slices > 2 && reply.starts_with("*3000\r\n") && keys.into_iter().eq(1..=3000));
+    assert_eq!(host.lead(&one("DBSIZE")).text(), ":3000");
+}

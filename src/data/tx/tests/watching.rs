@@ -1,0 +1,120 @@
+//! WATCH and EXEC, and the databases and users of transactions and scripts.
+
+use std::sync::Arc;
+
+use super::{
+    assert_caught, eval,
+    host::{Ask, Host},
+    multi, one, words,
+};
+use crate::{acl::User, tx::Watched};
+use base::probe::Flaw;
+
+fn takes_effect(host: &mut Host, watched: Watched) -> bool {
+    let ran = host.lead(&Ask::Multi(vec![watched], vec![words("SET done 1")]));
+    let is_done = host.tell("GETDEL done") == "$1 1";
+    assert_eq!(ran.text(), if is_done { "*1 +OK" } else { "*-1" });
+    is_done
+}
+
+/// Whether a transaction takes effect that watches a key during some requests. Only `a` and `brief` exist at first.
+fn survives(slots: u32, key: &str, between: &str) -> bool {
+    let mut host = Host::new(slots, 1);
+    host.lead(&multi(&["SET a 1", "SET brief 1 PX 5"]));
+    let watched = host.watch(key.as_bytes());
+    between.split(';').for_each(|line| drop(host.tell(line)));
+    host.wall_ms += 5;
+    takes_effect(&mut host, watched)
+}
+
+#[test]
+fn a_change_of_a_watched_key_stops_the_transaction() {
+    let of_a = [
+        "SET a 1",
+        "DEL a",
+        "EXPIRE a 9",
+        "APPEND a 1",
+        "MOVE a 3",
+        "FLUSHDB",
+        "FLUSHALL",
+        "SWAPDB 0 3",
+    ];
+    let of_absent = [
+        "SET z 1",
+        "SET z 1;DEL z",
+        "SET z 1;FLUSHDB",
+        "SET z 1;SWAPDB 0 3",
+        "RENAME a z",
+        "SET z 1 PX 1",
+    ];
+    let cases =
+        of_a.map(|lines| ("a", lines)).into_iter().chain(of_absent.map(|lines| ("z", lines)));
+    for (key, between) in cases.chain([("brief", "GET a")]) {
+        for slots in [1, 1024] {
+            assert_caught(Flaw::WatchIgnored, || !survives(slots, key, between));
+        }
+    }
+}
+
+#[test]
+fn other_changes_do_not() {
+    let unchanged = [
+        "GET a",
+        "SETNX a 2",
+        "PERSIST a",
+        "SETBIT a 0 0",
+        "RENAME a a",
+        "COPY a a DB 3",
+        "SWAPDB 3 4",
+    ];
+    for between in unchanged.into_iter().chain(["SET b 1;DEL b", "DEL z"]) {
+        assert!(survives(1, "a", between) && survives(1, "z", between), "{between}");
+    }
+    assert!(survives(1, "z", "FLUSHDB"));
+}
+
+#[test]
+fn changes_that_were_undone_stop_no_transaction() {
+    let mut host = Host::new(1, 1);
+    host.tell("SET a 1");
+    let (a, z) = (host.watch(b"a"), host.watch(b"z"));
+    host.lead(&eval(
+        "for n = 1, 99 do redis.call('SET', 'z', n) redis.call('DEL', 'a', 'z') end error()",
+    ));
+    assert!(takes_effect(&mut host, a) && takes_effect(&mut host, z));
+    // The flush has a lower version than the writes of the script had.
+    host.tell("FLUSHDB");
+    let z = host.watch(b"z");
+    assert!(takes_effect(&mut host, z));
+}
+
+#[test]
+fn select_lasts_to_the_end_of_its_script_or_transaction() {
+    let mut host = Host::new(4, 1);
+    let Ask::One(script) = eval("redis.call('SELECT', 4) redis.call('SET', 'k', 4)") else {
+        panic!()
+    };
+    let commands = vec![words("SELECT 3"), script, words("SET k 3")];
+    assert_eq!(host.lead(&Ask::Multi(Vec::new(), commands)).text(), "*3 +OK $-1 +OK");
+    let ran = host.lead(&multi(&["GET k", "SELECT 3", "GET k", "SELECT 4", "GET k"]));
+    assert_eq!(ran.text(), "*5 $-1 +OK $1 3 +OK $1 4");
+}
+
+#[test]
+fn other_levels_and_forbidden_keys_are_out_of_reach() {
+    let mut host = Host::new(4, 1);
+    host.tell("MSET mine 1 theirs 2");
+    host.context.all_are_strong = false;
+    for ask in
+        [one("MOVE mine 1"), one("SWAPDB 0 2"), one("COPY mine x DB 1"), multi(&["SELECT 2"])]
+    {
+        assert!(host.lead(&ask).text().contains("other consistency levels"), "{ask:?}");
+    }
+    host.context.user = Some(Arc::new(User::with_rules(b"ann", b"on ~m* +@all db=0").unwrap()));
+    assert!(host.tell("MOVE mine 3").starts_with("-NOPERM"));
+    assert_eq!([host.tell("KEYS *"), host.tell("RANDOMKEY")], ["*1 $4 mine", "$4 mine"]);
+    for call in ["'GET', 'theirs'", "'SELECT', 3", "'SWAPDB', 0, 3", "'FLUSHDB'"] {
+        let ran = host.lead(&eval(&format!("redis.call('DEL', 'mine') redis.call({call})")));
+        assert!(ran.text().contains("No permissions") && ran.changes.is_empty(), "{}", ran.text());
+    }
+}
