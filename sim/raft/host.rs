@@ -27,8 +27,11 @@ pub(crate) struct Host {
     pub(crate) clock: Clock,
     pub(crate) is_up: bool,
     pub(crate) disk: Vec<Record>,
+    /// So many of those records are synced, and outlast a power failure.
+    pub(crate) synced: usize,
     /// What the disk has been given, and is not durable yet.
     pub(crate) writing: Option<Vec<Record>>,
+    must_sync: bool,
     pub(crate) applied: Index,
     pub(crate) reads: Vec<Read>,
     incarnation: u64,
@@ -71,7 +74,9 @@ impl Host {
             clock: Clock::default(),
             is_up: false,
             disk: Vec::new(),
+            synced: 0,
             writing: None,
+            must_sync: false,
             applied: Index(0),
             reads: Vec::new(),
             incarnation: 0,
@@ -81,9 +86,9 @@ impl Host {
 
     /// Ends the process, and reads the disk.
     pub(crate) fn crash(&mut self, map: &Map, config: Config) -> Checked {
-        let (disk, incarnation, clock) =
-            (std::mem::take(&mut self.disk), self.incarnation, self.clock);
-        *self = Self { disk, incarnation, clock, ..Self::new(self.id, map, config) };
+        let (disk, synced, incarnation, clock) =
+            (std::mem::take(&mut self.disk), self.synced, self.incarnation, self.clock);
+        *self = Self { disk, synced, incarnation, clock, ..Self::new(self.id, map, config) };
         for record in &self.disk {
             if let Record::Snapshot(snapshot) = record {
                 self.applied = snapshot.last.index;
@@ -98,6 +103,7 @@ impl Host {
         let mut promise = self.raft.promise();
         promise.mark = promise.mark.max(mark);
         self.disk.push(Record::Promise(promise));
+        self.synced = self.disk.len();
     }
 
     /// The highest mark that it has now, or may have after a crash.
@@ -169,6 +175,9 @@ impl Host {
             self.disk.extend(records);
             self.raft.on_written(self.clock.0, rng);
         }
+        if std::mem::take(&mut self.must_sync) || is_snapshot {
+            self.synced = self.disk.len();
+        }
         is_snapshot
     }
 
@@ -210,7 +219,7 @@ impl Host {
         }
         if self.raft.has_unwritten(self.clock.0) {
             let mut records = Vec::new();
-            self.raft.poll_write(u64::MAX, |record| records.push(record.clone()));
+            self.must_sync = self.raft.poll_write(u64::MAX, |record| records.push(record.clone()));
             self.writing = Some(records);
         } else if let Some(snapshot) = self.loaded.clone() {
             self.writing =

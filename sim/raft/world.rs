@@ -55,7 +55,7 @@ pub enum Event {
     Revert,
     /// It stands without a pre-vote, as in a transfer.
     Stand,
-    /// It starts again without its last entry, and knows that.
+    /// It starts again without its last entry, unless that is synced, and is marked.
     Tail,
     /// Its clock goes on until it has given up on its leader, or on its followers.
     Timeout,
@@ -137,13 +137,9 @@ impl World {
         let host = &mut self.hosts[at.index()];
         let mark = match how {
             Event::Tail => {
-                // A promise or a snapshot is synced, and so is all before it.
-                let is_synced =
-                    |record: &Record| matches!(record, Record::Promise(_) | Record::Snapshot(_));
-                let unsynced = host.disk.iter().rposition(is_synced).map_or(0, |last| last + 1);
                 let entry =
                     host.disk.iter().rposition(|record| matches!(record, Record::Entry { .. }));
-                host.disk.truncate(entry.unwrap_or(0).max(unsynced));
+                host.disk.truncate(entry.unwrap_or(0).max(host.synced));
                 Mark::Tail
             }
             Event::Wipe(mark) => {

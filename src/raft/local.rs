@@ -196,7 +196,7 @@ impl Local {
         commits: bool,
         mut show: impl FnMut(&Record),
     ) -> bool {
-        let must_sync = self.promise != self.writing;
+        let mut must_sync = self.promise != self.writing;
         if must_sync {
             self.writing = self.promise;
             show(&Record::Promise(self.promise));
@@ -206,6 +206,8 @@ impl Local {
         while let Some(entry) = self.log.entry(last.index.next())
             && self.log.size(first, last.index.next()) <= room
         {
+            // A member that forgot a map could begin a disaster recovery start among voters that are long replaced.
+            must_sync |= matches!(entry.payload, Payload::Map(_));
             show(&Record::Entry { previous: last, entry: entry.clone() });
             last = Position { term: entry.term, index: last.index.next() };
         }

@@ -299,7 +299,8 @@ impl Raft {
     }
 
     /// Shows the records that the disk lacks, with entries of at most `room` bytes. They must become durable together
-    /// or not at all. Returns whether they must also be synced. [`Raft::on_written`] comes before the next call.
+    /// or not at all. Returns whether they must also be synced, as a promise and a map must. [`Raft::on_written`] comes
+    /// before the next call.
     pub fn poll_write(&mut self, room: u64, show: impl FnMut(&Record)) -> bool {
         let commits = self.as_leader().is_some() && self.local.is_sole_voter();
         self.local.write(room, commits, show)
