@@ -41,24 +41,16 @@ macro_rules! named {
 named! {
     /// A point that a node may reach.
     Hook {
-        /// A member refused a record because it has promised a higher ballot.
-        AcceptRefused => "accept_refused",
         /// A node acknowledges a position of a stream.
         AckSent => "ack_sent",
         /// A node refused a record because its key was deleted, by the GC watermark.
         BelowWatermarkRefused => "below_floor_refused",
         /// A live link has more unacknowledged bytes than its limit.
         Behind => "behind",
-        /// A candidate did not get enough answers in time.
-        CampaignLost => "campaign_lost",
-        /// A candidate has promised another one slots for which it stands.
-        CampaignOvertaken => "campaign_overtaken",
         /// Members refused a pre-vote because they hear a leader.
         PreVoteRefused => "canvass_denied",
         /// A node asks for a pre-vote.
         PreVoteSent => "canvassed",
-        /// Requests that can't be executed atomically were executed one after the other.
-        ExecutedApart => "carried_out_apart",
         /// A node's clock differs from those of the others, and stays so.
         ClockWrong => "clock_wrong",
         /// A node that was behind the horizon has caught up.
@@ -73,48 +65,34 @@ named! {
         DisasterStartBegun => "cold_start_begun",
         /// A node votes after a disaster recovery start.
         DisasterStartEnded => "cold_started",
-        /// The copies of a member count as accepted.
-        CopyAccepted => "copy_cleaned",
         /// Repair brought a record.
         CopyTaken => "copy_taken",
         /// A node that may lack something removed a record that a peer knows to be deleted.
         DeletedRemoved => "dead_dropped",
-        /// A candidate has won slots.
+        /// A candidate has won.
         Elected => "elected",
-        /// A leader removes a key for a flush.
-        Erased => "erased",
         /// A leader found that a value has expired.
         ExpiredByLeader => "expired_by_leader",
         /// The rest of an expired value was removed, by the GC watermark.
         ExpiredRemoved => "expired_removed",
         /// An expired value was freed, except for its version and expiry.
         ExpiredDropped => "expired_dropped",
-        /// A peer that stops accepts no more requests.
-        ShutdownNoticeHeard => "farewell_heard",
         /// A node hears of a horizon that was raised without it.
         FellBehind => "fell_behind",
-        /// A follower answered a read because a majority has the same version.
+        /// A follower answered a read after a read index.
         FollowerRead => "fast_read",
-        /// A follower did not find one version at a majority in time, and asks the leader.
-        FollowerReadUnclear => "fast_read_unclear",
-        /// A leader sends a record that was chosen under an earlier ballot.
-        Filled => "filled",
         /// A node without a GC watermark begins to take over that of another one.
         WatermarkDonorFound => "floor_donor_found",
         /// A GC watermark rose, so that something can be removed.
         WatermarkRaised => "floor_raised",
         /// A node without a GC watermark has one again.
         WatermarkTaken => "floor_taken",
-        /// All slots of database 0 were flushed.
-        Flushed => "flushed",
         /// A flush came from a peer.
         FlushTaken => "flush_taken",
         /// The cluster has formed.
         Formed => "formed",
         /// A request is forwarded to the leader.
         Forwarded => "forwarded",
-        /// A forwarded request came to a node that does not lead.
-        ForwardRefused => "forward_refused",
         /// A forwarded request came to the leader.
         ForwardTaken => "forward_taken",
         /// A part of a frame arrived.
@@ -123,24 +101,19 @@ named! {
         HorizonRaised => "horizon_raised",
         /// A write is in doubt.
         InDoubt => "in_doubt",
-        /// A leader begins no more requests until fewer are in progress.
-        LeaderFull => "leader_full",
-        /// A leader re-proposed its own record over one of an earlier ballot that only a member
-        /// has.
-        LeftoverReproposed => "leftover_overwritten",
         /// A node adopts a map of the members.
         MapAdopted => "map_adopted",
-        /// The coordinator finds that a quorum has accepted a map.
+        /// A node finds that a map is committed.
         MapChosen => "map_chosen",
         /// A node adopts a joint map.
         MapJoint => "map_joint",
-        /// The coordinator proposes a map.
+        /// A leader appends a map.
         MapProposed => "map_proposed",
         /// A node adopts the map of a rescue.
         MapRescued => "map_rescued",
         /// A link was refused because it did not prove that it is a member's.
         MemberRefused => "member_refused",
-        /// A write found no leader in time.
+        /// A request found no leader in time.
         NotWritten => "not_written",
         /// Repair offers the versions of a page.
         OfferSent => "offer_sent",
@@ -152,14 +125,8 @@ named! {
         CopyStoodAside => "copy_stood_aside",
         /// A link to an earlier incarnation of a peer was closed, because a new one is known.
         OutdatedClosed => "outdated_closed",
-        /// A request waits for a leader.
-        Parked => "parked",
         /// A link was closed because nothing was heard on it.
         PeerSilent => "peer_silent",
-        /// A candidate asks for promises.
-        PrepareSent => "prepare_sent",
-        /// A promise is sent.
-        PromiseSent => "promise_sent",
         /// A write of database 1 got its version.
         QuorumAssigned => "quorum_assigned",
         /// A read in database 1 asks for a record that is missing here.
@@ -168,16 +135,10 @@ named! {
         QuorumLanded => "quorum_landed",
         /// An operation in database 1 waits, because others transfer too much.
         QuorumQueued => "quorum_queued",
-        /// A leader without a majority stepped down.
-        QuorumLost => "quorum_lost",
         /// A member that showed an older version gets the record that a read in database 1 shows.
         QuorumWrittenBack => "quorum_written_back",
         /// A read waits until the last change of its key is durable.
         ReadHeld => "read_held",
-        /// A GET waits as a part of the read before it.
-        ReadJoined => "read_joined",
-        /// A read ended with its leader, because a later write may have been executed.
-        ReadOvertaken => "read_overtaken",
         /// A node showed its records to a client that copies the cluster.
         RecordsShown => "records_shown",
         /// A node has recovered.
@@ -186,46 +147,36 @@ named! {
         RecoveryBegun => "recovery_begun",
         /// A node learns that an earlier incarnation of a member is over.
         RecoveryLearnt => "recovery_learnt",
-        /// Recovery removed a record that no other member has.
-        RecoveryRemoved => "recovery_removed",
-        /// A member lacks more than its stream has room for, and gets it in parts.
-        RepairPaused => "repair_paused",
-        /// A leader re-proposed a record.
-        Reproposed => "restamped",
         /// A node begins its part in a round that raises the horizon.
         RoundJoined => "round_joined",
         /// A node waits for the outcome of such a round.
         RoundPrepared => "round_prepared",
         /// It takes a record that the coordinator of that round may refuse.
         RoundContested => "round_contested",
-        /// A leader assigned versions to an atomic batch.
-        AtomicBatchAssigned => "stamped_together",
-        /// An atomic batch was sent again.
-        AtomicBatchResent => "together_again",
-        /// A watched key has changed.
-        WatchFailed => "watch_failed",
+        /// Requests that were not logged in an earlier term begin again.
+        RunAgain => "run_again",
+        /// A follower begins to load the leader's snapshot.
+        SnapshotBegun => "snapshot_begun",
+        /// Its disk has that snapshot.
+        SnapshotInstalled => "snapshot_installed",
+        /// A candidate asks for votes.
+        Stood => "prepare_sent",
+        /// A vote is sent.
+        VoteSent => "promise_sent",
         /// A new session began with a peer.
         SessionBegun => "session_begun",
         /// A session went on over a new link, with frames to send again.
         SessionResumed => "session_resumed",
         /// A leader was deposed.
         SteppedDown => "stepped_down",
-        /// A leader begins a survey.
-        Surveyed => "surveyed",
-        /// A tombstone that all members have is removed.
-        TombstoneDropped => "tombstone_dropped",
         /// A tombstone was removed, by the GC watermark.
         TombstoneRemoved => "tombstone_removed",
         /// A tombstone got its version.
         TombstoneAssigned => "tombstone_stamped",
-        /// A member did not stand when a leader asked it to.
-        TransferFailed => "transfer_failed",
         /// A leader asks another member to stand.
         TransferSent => "transfer_sent",
         /// A node saves a write that it removes, and that perhaps no other member had.
         UnmergedSaved => "unmerged_saved",
-        /// A candidate has won a slot in which members differ.
-        WonUndecided => "unsettled",
         /// A repair pass was completed.
         RepairPassCompleted => "walk_completed",
         /// A repair pass ended with its link.
@@ -236,46 +187,17 @@ named! {
 named! {
     /// A planted bug.
     Mutant {
-        // Ballots and promises.
-        /// A member takes a leader's record though it has promised the slot to a higher ballot.
-        AcceptIgnoresPromised => "accept_ignores_promised",
-        /// Promises are forgotten at a restart.
-        PromiseNotDurable => "promise_not_durable",
-        /// A majority less one is enough.
-        QuorumOffByOne => "quorum_off_by_one",
-        /// A new leader shows undecided keys without re-proposing them.
-        NoReproposal => "no_restamp",
-        /// A write in doubt is executed again.
-        UnknownRetried => "unknown_retried",
-        /// A member grants a pre-vote while another candidate stands for the slot.
-        CandidatesInterrupt => "candidates_interrupt",
-        // Reads.
-        /// A leader reads without being confirmed by a majority.
-        ReadUnconfirmed => "read_unconfirmed",
-        /// A follower answers a read with the newest of unequal copies.
-        FollowerReadNewest => "fast_read_newest",
         // Members that lost data, and disaster recovery starts.
         /// A node whose data is gone votes at once.
         VotesAtOnce => "votes_at_once",
         /// A node recovers from one member too few.
         RecoversFromFew => "recovers_from_few",
-        /// A recovering node does not take over what others promised.
-        RecoveryDropsPromise => "recovery_drops_promise",
-        /// A recovering node keeps what only its disk shows.
-        RecoveryKeepsDisk => "recovery_keeps_disk",
         /// What a member acknowledged before it lost its data still counts.
         NoIncarnationCheck => "no_incarnation_check",
-        /// A disaster recovery start goes on from the highest ballot that a disk has.
-        DisasterStartReusesBallots => "cold_start_reuses_ballots",
+        /// A leader appends its own old table without merging those of other members.
+        OldTableOfOne => "old_table_of_one",
         /// A cluster forms with a member that was restored from a backup as if all had its data.
         RestoredCountsAsNew => "restored_counts_as_new",
-        // Atomic batches.
-        /// Of what a batch writes only the first record is written.
-        BatchHalfWritten => "batch_half_written",
-        /// What is newer than a batch goes to a member before the batch that has found no room.
-        BatchesOvertaken => "batches_overtaken",
-        /// A transaction takes effect whatever became of what it watches.
-        WatchIgnored => "watch_ignored",
         // Database 1.
         /// An operation of the quorum database asks a majority less one.
         QuorumReadOne => "quorum_read_one",
@@ -297,8 +219,6 @@ named! {
         // Deletions and flushes.
         /// Tombstones are removed though one member may not have seen them.
         WatermarkMajority => "floor_majority",
-        /// A tombstone of the strong database is dropped when a majority has it.
-        DroppedEarly => "dropped_early",
         /// An expired value is removed though another node's clock may be behind.
         ExpiredAtOnce => "expired_at_once",
         /// A node shows an expired value of its copy.

@@ -31,6 +31,7 @@
 //!   Earlier releases pass over it, and may have `unheard` with one such incarnation instead.
 //! - `members` are the founders. Once the members have changed, the format is 3, and a line `map` follows
 //!   with the map in Base64. The log may have a later one.
+//! - The format is 4, with or without a map, once the log has records of Raft.
 //! - `checksum` is the xxh3 of the lines before it.
 //!
 //! The file is replaced as a whole: written under another name, synced and renamed.
@@ -58,6 +59,8 @@ const SIZE_MAX: u64 = 64 * 1024;
 const WITH_DIRECTORY_ID: u16 = 2;
 /// The format of a directory that releases of protocol 9 can't read.
 const WITH_MAP: u16 = 3;
+/// The format of one that no release before Raft can read.
+const WITH_RAFT: u16 = 4;
 
 const TITLE: &str = "quorate identity";
 const EVERYSEC: &str = "everysec";
@@ -173,6 +176,14 @@ pub fn recovered<D: Disk>(disk: &mut D) -> Result<(), DiskError> {
     })
 }
 
+/// Records that the log has records of Raft, so that earlier releases refuse the directory by its format.
+pub fn upgraded<D: Disk>(disk: &mut D) -> Result<(), DiskError> {
+    if Identity::load(disk)?.is_ok_and(|identity| identity.has_raft) {
+        return Ok(());
+    }
+    Identity::change(disk, |identity| Identity { has_raft: true, ..identity })
+}
+
 /// Records that the node goes on under a higher number: see [`History::renumber`].
 pub fn renumbered<D: Disk>(disk: &mut D, incarnation: u64) -> Result<(), DiskError> {
     Identity::change(disk, |mut identity| {
@@ -192,6 +203,7 @@ pub(super) struct Identity {
     /// After a clean shutdown: the last frame before its mark.
     pub(super) ended: Option<Seq>,
     pub(super) history: History,
+    pub(super) has_raft: bool,
 }
 
 impl Identity {
@@ -263,7 +275,11 @@ impl Identity {
 
     fn text(&self) -> String {
         let Home { cluster, node, slots, members, map } = &self.home;
-        let format = if map.is_some() { WITH_MAP } else { FORMAT };
+        let format = match (self.has_raft, map) {
+            (true, _) => WITH_RAFT,
+            (false, Some(_)) => WITH_MAP,
+            (false, None) => FORMAT,
+        };
         let map = map.as_ref().map(|map| format!("map {}\n", BASE64_STANDARD.encode(map.encode())));
         let map = map.unwrap_or_default();
         let (incarnation, directory_id) = (self.incarnation, self.directory_id);
@@ -290,8 +306,8 @@ impl Identity {
         };
         let title = value(TITLE).and_then(|format| format.parse::<u16>().ok());
         let format = match title {
-            Some(format) if (FORMAT_OLDEST..=WITH_MAP).contains(&format) => format,
-            Some(found) => return Err(Fault::Format { found, known: WITH_MAP }),
+            Some(format) if (FORMAT_OLDEST..=WITH_RAFT).contains(&format) => format,
+            Some(found) => return Err(Fault::Format { found, known: WITH_RAFT }),
             None => return Err(Fault::Identity),
         };
         let mut read = || {
@@ -310,9 +326,10 @@ impl Identity {
             let boot = value("boot").filter(|boot| *boot != NO_BOOT).unwrap_or_default();
             let run_info = RunInfo { everysec, boot: boot.to_owned(), ..RunInfo::default() };
             let members = value("members")?.split_whitespace().map(str::to_owned).collect();
-            let map = match format {
-                WITH_MAP => Some(Map::decode(&BASE64_STANDARD.decode(value("map")?).ok()?)?),
-                _ => None,
+            let map = match value("map") {
+                Some(map) => Some(Map::decode(&BASE64_STANDARD.decode(map).ok()?)?),
+                None if format == WITH_MAP => return None,
+                None => None,
             };
             let home = Home { cluster, node, slots, members, map };
             let ended = value("ended").and_then(|last| last.parse().ok()).map(Seq);
@@ -323,7 +340,17 @@ impl Identity {
                 Some(history) => History::parse(history)?,
                 None => History::of_earlier_release(unheard, incarnation),
             };
-            Some(Self { home, incarnation, directory_id, loss, begun, run_info, ended, history })
+            Some(Self {
+                home,
+                incarnation,
+                directory_id,
+                loss,
+                begun,
+                run_info,
+                ended,
+                history,
+                has_raft: format == WITH_RAFT,
+            })
         };
         read().ok_or(Fault::Identity)
     }

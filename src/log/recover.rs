@@ -281,7 +281,18 @@ fn next_incarnation(found: &Found, home: &Home, run_info: &RunInfo, wall_ms: u64
         home.map = home.map.or_else(|| last.home.map.clone());
         history.clone_from(&last.history);
     }
-    Identity { home, incarnation, directory_id, loss, begun, run_info, ended: None, history }
+    let has_raft = matches!(found, Found::Mine(last) if last.has_raft);
+    Identity {
+        home,
+        incarnation,
+        directory_id,
+        loss,
+        begun,
+        run_info,
+        ended: None,
+        history,
+        has_raft,
+    }
 }
 
 fn identify<D: Disk>(disk: &mut D, home: &Home, names: &[String]) -> Result<Found, OpenError> {

@@ -1,7 +1,11 @@
-//! Copies a running cluster, with every write that was acknowledged before the copy began. Its
-//! nodes show their records by RECORDS.
+//! What a backup is made of, without I/O.
 //!
-//! A majority has every write that databases 0 and 1 have acknowledged. One of database 2 may be on
+//! The strong databases are one image. A node shows its parts by SNAPSHOT, which [`BackupReader`] checks. [`Replay`]
+//! finds the keys in a directory instead, and [`BackupWriter`] makes the parts of a file.
+//!
+//! [`ClusterCopy`] copies the other databases, with every write that was acknowledged before the copy
+//! began. The nodes show their records by RECORDS. A majority has every write that database 1 has
+//! acknowledged, and so it is with database 0 in a release before Raft. One of database 2 may be on
 //! a single node. So the copies of a majority that votes, or of all nodes, are merged by the
 //! highest version of each key.
 //!
@@ -19,6 +23,9 @@ use std::{collections::VecDeque, fmt, ops::Range};
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+pub use crate::strong::{
+    BackupReader, BackupWriter, ChangeCounts, Keys, MalformedPart, Piece, Replay,
+};
 use base::{
     probe::{Mutant, planted},
     record::{Db, Version},

@@ -28,10 +28,6 @@ impl Chains {
         }
     }
 
-    pub(crate) fn last(&self, key_hash: u64) -> Option<Number> {
-        self.last.find(key_hash, |(hash, _)| *hash == key_hash).map(|(_, number)| *number)
-    }
-
     pub(crate) fn end(&mut self, key_hash: u64, task: Number) {
         if let Ok(last) = self.last.find_entry(key_hash, |last| *last == (key_hash, task)) {
             last.remove();

@@ -1,10 +1,7 @@
 //! What simulations and their checks read from a node between turns.
 
 use crate::Node;
-use base::{
-    record::{Db, NodeId},
-    slot::Slot,
-};
+use base::record::{Db, NodeId};
 
 impl Node {
     /// A contradiction between parts of this node, if there is one.
@@ -33,14 +30,6 @@ impl Node {
             [Db::QUORUM, Db::EVENTUAL, Db::USERS].into_iter().map(|db| store.oldest_dead(db));
         let known = dead.any(|oldest| oldest <= watermarks.watermark().hlc);
         known && watermarks.is_sound() && !self.removal.is_under_way()
-    }
-
-    /// Whether this node's record of a key in database 0 is a copy: a recovery brought it, and no
-    /// leader has confirmed yet that it counts as accepted.
-    #[must_use]
-    pub fn counts_as_copy(&self, key: &[u8]) -> bool {
-        let slots = self.replica.store.slots();
-        self.paxos.acceptor().copied().contains(Slot::of(key, slots).0)
     }
 
     /// The highest horizon that this node knows of, and whether it has still to catch up with it.
@@ -78,7 +67,7 @@ impl Node {
     /// Whether this node knows that acknowledgements of earlier incarnations of a member don't count.
     #[must_use]
     pub fn knows_to_be_outlived(&self, member: NodeId, incarnation: u64) -> bool {
-        incarnation > 0 && self.paxos.has_known_loss(member, incarnation - 1)
+        incarnation > 0 && self.recovery.has_known_loss(member, incarnation - 1)
     }
 
     /// The id of this node's data directory, if the cluster may still be formed with it.

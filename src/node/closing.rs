@@ -84,8 +84,6 @@ impl Node {
                     self.capacity.eviction.current.retract(from);
                     self.replica.watermarks.on_link_lost(from);
                     self.on_link_changed(now, from);
-                    let (paxos, mut ctx) = self.paxos(now);
-                    paxos.on_inbound_lost(&mut ctx, from);
                 }
             }
             Side::Accepted { from: None, .. } => {}
@@ -101,8 +99,7 @@ impl Node {
                 } else {
                     self.on_unreachable(now, to);
                 }
-                let (paxos, mut ctx) = self.paxos(now);
-                paxos.on_lost(&mut ctx, to);
+                self.recovery.on_lost(to);
                 let (quorum, mut ctx) = self.quorum(now);
                 quorum.on_lost(&mut ctx, to);
                 self.on_relay_lost(now, to);

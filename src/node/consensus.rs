@@ -1,91 +1,72 @@
 //! The Raft engine in the node: when it takes part, its links, its turn, and the maps that it commits.
 
 use crate::{
-    Found, Node,
+    Node,
     capacity::disk::Fullness,
-    loss::NotVoting,
-    peers::inbound::Hangup,
+    peers::{OldTableShown, Peer, inbound::Hangup},
     strong::{Engine, Heard, LONG_WORK, Turn},
+    wire::Frame,
 };
 use base::{
     members::Votes,
+    probe::{Hook, Mutant, planted, reached},
     record::{Db, NodeId},
     time::Now,
 };
-use log::Loss;
 use raft::{Mark, Raft};
 
-const NEEDS_RAFT: &str =
-    "this directory was written with QUORATE_ENGINE=raft, and can be opened only with that";
-const NEEDS_PAXOS: &str =
-    "this directory has keys in database 0, which QUORATE_ENGINE=raft can't open yet";
-const HAS_OTHER_LEVELS: &str = "QUORATE_STRONG_DATABASES=all would give the numbers 1 and 2 to empty databases, but these have keys; \
+/// Slots of the old table that one turn drops.
+const SLOTS_PER_TURN: u32 = 32;
+const HAS_OTHER_LEVELS: &str = "--strong-databases all would give the numbers 1 and 2 to empty databases, but these have keys; \
     start without it, move the keys or delete them with SELECT 1 or 2 and FLUSHDB, and then start all nodes with it";
 
 impl Node {
-    /// Puts the strong databases on one Raft log. This comes before the log is replayed.
-    pub fn use_raft(&mut self, all_are_strong: bool) {
-        self.strong =
-            Some(Box::new(Engine::new(&self.members, self.limits, self.timing, all_are_strong)));
+    /// Makes the numbers 1 and 2 name strong databases too. This comes before the log is replayed.
+    pub const fn make_all_databases_strong(&mut self) {
+        self.strong.all_are_strong = true;
     }
 
-    /// The consensus of the strong databases, if they are on a Raft log.
-    #[must_use]
-    pub fn raft(&self) -> Option<&Raft> {
-        self.strong.as_ref().map(|strong| &strong.raft)
+    /// The consensus of the strong databases.
+    pub const fn raft(&self) -> &Raft {
+        &self.strong.raft
     }
 
-    /// Whether the tables of the strong databases are those of that log, and its last committed entry that they have.
-    #[must_use]
+    /// The last committed entry that the tables have, if they are those of the log, and it is founded.
     pub fn raft_applied(&self) -> Option<raft::Position> {
-        self.strong.as_ref().filter(|strong| strong.is_whole()).map(|strong| strong.applied())
+        (self.strong.is_whole() && self.strong.founding().is_done()).then(|| self.strong.applied())
     }
 
     /// Why this node must not go on with what it has replayed, if so.
-    #[must_use]
     pub fn objection_to_data(&self) -> Option<&'static str> {
-        let store = &self.replica.store;
-        let Some(strong) = &self.strong else { return self.has_raft_entries.then_some(NEEDS_RAFT) };
-        if store.records(Db::STRONG).next().is_some() {
-            return Some(NEEDS_PAXOS);
-        }
-        let has_keys = store.live(Db::QUORUM) + store.live(Db::EVENTUAL) > 0;
-        (strong.hides_levels() && has_keys).then_some(HAS_OTHER_LEVELS)
+        let has_keys =
+            self.replica.store.live(Db::QUORUM) + self.replica.store.live(Db::EVENTUAL) > 0;
+        (self.strong.hides_levels() && has_keys).then_some(HAS_OTHER_LEVELS)
     }
 
     pub(crate) fn recover_strong(&mut self, part: &[u8]) {
-        self.has_raft_entries = true;
-        self.strong
-            .iter_mut()
-            .for_each(|strong| strong.recover(part, &mut self.replica.store.strong));
+        self.strong.recover(part, &mut self.replica.store.strong);
+        self.replica.old.drop_before(
+            &mut self.replica.store,
+            self.strong.founding().next_slot,
+            u32::MAX,
+        );
     }
 
-    /// The log is replayed.
-    pub(crate) fn resume_strong(&mut self, now: Now, found: &Found) {
-        let mark = match found.loss {
-            Loss::None => Mark::None,
-            _ if found.disaster || self.members.len() == 1 => Mark::Accepted,
-            Loss::Tail => Mark::Tail,
-            Loss::More => Mark::Lost,
-        };
-        let map = self.map().clone();
-        if let Some(strong) = &mut self.strong {
-            strong.raft.learn_map(&map);
-            strong.raft.set_mark(now.mono, mark, &mut self.rng);
+    /// The log is replayed. A node alone asks nobody whether it may go on.
+    pub(crate) fn resume_strong(&mut self, now: Now, has_lost: bool) {
+        self.strong.raft.learn_map(&self.map().clone());
+        self.replica.old.look_again();
+        if self.members.len() == 1 {
+            self.strong.adopt_backup(&self.replica.store.strong);
+            if has_lost {
+                self.mark_strong(now, Mark::Accepted);
+            }
         }
     }
 
-    /// This node has found that it may lack what it has acknowledged (L10).
-    pub(crate) fn mark_strong(&mut self, now: Now) {
-        let mark = match self.paxos.not_voting() {
-            Some(NotVoting::Requested) => Mark::Accepted,
-            Some(NotVoting::UnsyncedTail) => Mark::Tail,
-            _ if self.members.len() == 1 => Mark::Accepted,
-            Some(NotVoting::Damaged | NotVoting::Empty | NotVoting::Restored) | None => Mark::Lost,
-        };
-        self.strong
-            .iter_mut()
-            .for_each(|strong| strong.raft.set_mark(now.mono, mark, &mut self.rng));
+    /// See [`Engine::mark`].
+    pub(crate) fn mark_strong(&mut self, now: Now, mark: Mark) {
+        self.with_strong(now, |strong, turn| strong.mark(turn, mark));
     }
 
     /// The cluster has formed, and this node knows whether it has lost data.
@@ -96,9 +77,7 @@ impl Node {
 
     /// The link that a member has dialed is gone, or replaced.
     pub(crate) fn on_inbound_gone(&mut self, now: Now, member: NodeId) {
-        self.strong
-            .iter_mut()
-            .for_each(|strong| strong.on_silenced(now.mono, member, &mut self.rng));
+        self.strong.on_silenced(now.mono, member, &mut self.rng);
     }
 
     /// See [`Engine::on_frame`].
@@ -110,67 +89,99 @@ impl Node {
     ) -> Result<(), Hangup> {
         self.note_links();
         let heard = self.with_strong(now, |strong, turn| strong.on_frame(turn, from, part));
-        let heard =
-            heard.unwrap_or(Err("it runs with QUORATE_ENGINE=raft, and this node does not"));
-        if heard.map_err(Hangup::Strong)? == Heard::Busy {
-            self.be_patient(now, Votes::from_iter([from.0]));
+        match heard.map_err(Hangup::Strong)? {
+            Heard::Busy => self.be_patient(now, Votes::from_iter([from.0])),
+            Heard::Nothing => {}
+            Heard::Used(keys) => self.capacity.usage.on_told(&self.replica.store, &keys),
         }
         Ok(())
     }
 
     pub(crate) fn end_turn_of_strong(&mut self, now: Now) {
-        let Some(strong) = &mut self.strong else { return };
-        if self.draining.is_some() {
-            strong.write_all();
-        }
-        if strong.is_started() {
+        if self.strong.is_started() {
             // Peers may have made it take a higher incarnation.
             self.start_strong(now);
+        } else {
+            self.strong.is_new = !self.formation.has_formed() && !self.replica.has_chosen();
         }
         self.note_links();
+        if self.strong.founds() && self.votes() {
+            self.run_founding();
+        }
+        self.capacity.usage.take_untold(|keys| self.strong.tell_used(keys));
         self.with_strong(now, Engine::end_turn);
-        let Some(mut strong) = self.strong.take() else { return };
-        self.deliver_strong(now, &mut strong);
-        strong.take_frames(|to, is_answer, frames| {
+        self.deliver_strong(now);
+        self.strong.take_frames(|to, is_answer, frames| {
             let Some(peer) = self.peers.get_mut(to) else { return };
             if is_answer { &mut peer.says } else { &mut peer.asks }.extend_from_slice(frames);
         });
-        if strong.needs_checkpoint() {
+        if self.strong.needs_checkpoint() {
             self.checkpoint.want();
         }
-        if strong.will_be_busy() {
+        if self.strong.will_be_busy() {
             self.be_patient(now, self.members.peers().collect());
         }
-        let committed =
-            Some(strong.raft.committed_map()).filter(|map| map.epoch > self.map().epoch).cloned();
-        self.strong = Some(strong);
-        committed.into_iter().for_each(|map| self.adopt(now, map));
+        if self.can_drop_old_records()
+            && self.replica.old.drop_before(
+                &mut self.replica.store,
+                self.strong.founding().next_slot,
+                SLOTS_PER_TURN,
+            )
+        {
+            self.checkpoint.want();
+        }
+        if self.strong.raft.committed_map().epoch > self.map().epoch {
+            reached(Hook::MapChosen);
+            self.adopt(now, self.strong.raft.committed_map().clone());
+        }
     }
 
-    pub(crate) fn end_strong_checkpoint(&mut self, is_saved: bool) {
-        self.strong
+    /// Whether the old table has records that this node's log has too, committed and durably.
+    pub(crate) fn can_drop_old_records(&self) -> bool {
+        self.replica.old.dropped() < self.strong.founding().next_slot
+            && self.strong.is_whole()
+            && self.strong.applied().index <= self.strong.raft.durable()
+    }
+
+    /// Whether this node merges the old table that a peer begins to show. The tables of members that may have lost data
+    /// count only in a disaster recovery start.
+    pub(crate) fn takes_old_table(&self, of: &Peer) -> bool {
+        !self.strong.founding().is_done()
+            && (!self.formation.is_part() || (self.strong.founds() && of.votes))
+    }
+
+    /// A leader appends its old table once it has merged one of each majority: that has every acknowledged write.
+    fn run_founding(&mut self) {
+        let heard = self.strong.followers_heard().among(self.peers.voting());
+        let shown = self
+            .peers
+            .iter()
+            .filter(|peer| peer.old_table == OldTableShown::Whole)
+            .map(|peer| peer.id);
+        let sources =
+            shown.collect::<Votes>().among(heard).with(Votes::from_iter([self.members.me()]));
+        let needs_none =
+            self.formation.has_formed_empty() || self.strong.founding().next_slot >= self.slots;
+        if needs_none || self.peers.quorums.is_covered(sources) || planted(Mutant::OldTableOfOne) {
+            return self.strong.found(
+                &self.replica.store,
+                self.replica.old.highest(),
+                &mut self.rng,
+            );
+        }
+        for peer in self
+            .peers
             .iter_mut()
-            .for_each(|strong| strong.end_checkpoint(&mut self.replica.store.strong, is_saved));
-    }
-
-    /// Whether a node that stops has handed over, if anybody can take over, and its log knows the commit index.
-    pub(crate) fn has_strong_stopped(&self) -> bool {
-        self.strong.as_ref().is_none_or(|strong| !strong.has_unwritten() && !strong.can_hand_over())
-    }
-
-    /// Who takes the next step of a change of the members.
-    pub(crate) fn coordinator(&self) -> Option<NodeId> {
-        self.raft().map_or_else(|| self.paxos.coordinator(), Raft::leader)
-    }
-
-    pub(crate) fn coordinates(&self) -> bool {
-        self.raft()
-            .map_or_else(|| self.paxos.coordinates().is_some(), |raft| raft.leads().is_some())
+            .filter(|peer| heard.contains(peer.id) && peer.old_table == OldTableShown::No)
+        {
+            peer.old_table = OldTableShown::Asked;
+            peer.ask(&Frame::ShowAll);
+        }
     }
 
     /// In a leader: the members that have yet to catch up with its log.
     pub(crate) fn marked(&self) -> Votes {
-        let followers = self.raft().into_iter().flat_map(Raft::followers);
+        let followers = self.strong.raft.followers();
         followers
             .filter(|(_, matched, mark)| *mark != Mark::None || matched.0 == 0)
             .map(|(member, ..)| member)
@@ -181,8 +192,9 @@ impl Node {
         &mut self,
         now: Now,
         work: impl FnOnce(&mut Engine, &mut Turn<'_>) -> T,
-    ) -> Option<T> {
-        let is_reluctant = self.draining.is_some()
+    ) -> T {
+        let is_reluctant = (self.draining.is_some() && !planted(Mutant::StopsWithoutTransfer))
+            || !self.recovery.votes()
             || self.peers.clock.is_wrong()
             || self.capacity.disk.space.fullness >= Fullness::Full;
         let turn = &mut Turn {
@@ -191,12 +203,12 @@ impl Node {
             rng: &mut self.rng,
             is_reluctant,
         };
-        Some(work(self.strong.as_mut()?, turn))
+        work(&mut self.strong, turn)
     }
 
     /// Tells the engine which of this node's own links have come and gone. One that is lost stays so for a round trip.
     fn note_links(&mut self) {
-        let (Some(strong), live) = (&mut self.strong, self.peers.in_reach()) else { return };
+        let (strong, live) = (&mut self.strong, self.peers.in_reach());
         if strong.connected != live {
             strong
                 .connected

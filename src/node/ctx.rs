@@ -1,11 +1,7 @@
-//! What databases 0 and 1 act on: time, chance, this replica and the other members.
+//! What database 1 and recovery act on: time, chance, this replica and the other members.
 
 use crate::{peers::Peers, replica::Replica, wire::Frame};
-use base::{
-    record::{Db, NodeId},
-    rng::Rng,
-    time::Now,
-};
+use base::{record::NodeId, rng::Rng, time::Now};
 use log::Batch;
 
 /// What a handler may change besides the database that it belongs to.
@@ -40,19 +36,5 @@ impl Ctx<'_> {
         answer: &Frame<'_>,
     ) {
         self.peers.get_mut(to).into_iter().for_each(|peer| peer.answer_when_durable(wait, answer));
-    }
-
-    /// The digest of a slot of database 0.
-    pub(crate) fn digest(&self, slot: u32) -> u128 {
-        self.replica.store.digest(Db::STRONG, slot, 1)
-    }
-
-    /// The digests of slots of database 0, encoded.
-    pub(crate) fn digests(&self, slots: impl IntoIterator<Item = u32>) -> Vec<u8> {
-        let mut digests = Vec::new();
-        for slot in slots {
-            digests.extend_from_slice(&self.digest(slot).to_le_bytes());
-        }
-        digests
     }
 }

@@ -1,18 +1,7 @@
 //! The end of a turn: answers go to clients, and frames to the other members.
 
-use crate::{
-    LinkId, Node,
-    client::fan_out::Joined,
-    conn::{Connection, Ticket},
-    links::End,
-    paxos::{
-        Paxos,
-        request::{Outcome, ReplyTo},
-    },
-    peers::Service,
-};
+use crate::{LinkId, Node, conn::Ticket, links::End, peers::Service, reply_to::ReplyTo};
 use base::{
-    limits::Limits,
     probe::{Hook, Mutant, planted, reached},
     proto::reply::ReplyWriter,
     time::Now,
@@ -46,8 +35,7 @@ impl Node {
             self.evict(now);
         }
         self.end_turn_of_strong(now);
-        let (paxos, mut ctx) = self.paxos(now);
-        paxos.end_turn(&mut ctx);
+
         let (quorum, mut ctx) = self.quorum(now);
         quorum.end_turn(&mut ctx);
         self.maybe_whole(now);
@@ -70,32 +58,6 @@ impl Node {
 
     /// Answers finished requests, and moves frames for other members into their links.
     fn deliver(&mut self, now: Now) {
-        loop {
-            let (paxos, mut ctx) = self.paxos(now);
-            let mut outcomes = paxos.take_outcomes(&mut ctx);
-            if outcomes.is_empty() {
-                break;
-            }
-            for outcome in outcomes.drain(..) {
-                match outcome {
-                    Outcome::Answered { origin, answer } => {
-                        self.deliver_answer(now, origin, answer)
-                    }
-                    Outcome::Gets { link, after, gets } => {
-                        self.give_replies(link, |connection, limits| {
-                            gets.iter(after).fold(false, |any, (ticket, _, answer)| {
-                                any | connection
-                                    .reply(ticket, limits, |writer| answer.write(writer))
-                            })
-                        })
-                    }
-                    Outcome::Retry(_) => {}
-                }
-            }
-            self.paxos.reuse(outcomes);
-        }
-        let (paxos, mut ctx) = self.paxos(now);
-        paxos.send_stop_notices(&mut ctx);
         for (origin, answer) in self.quorum.take_outcomes() {
             self.deliver_answer(now, origin, answer);
         }
@@ -109,42 +71,23 @@ impl Node {
     /// Hands the answer to an operation to whoever it is for.
     pub(crate) fn deliver_answer(&mut self, now: Now, origin: ReplyTo, answer: Answer<'static>) {
         match origin {
-            ReplyTo::FlushAll { link, ticket } => self.flush_others(now, (link, ticket), &answer),
             ReplyTo::Client { link, ticket } => {
                 self.count_answer(now, link, ticket, std::slice::from_ref(&answer));
                 self.reply(link, ticket, |writer| answer.write(writer));
             }
-            ReplyTo::SlotFlush { .. } | ReplyTo::Nobody => {}
+
             ReplyTo::Eviction { size, .. } => self.capacity.eviction.on_answer(now, size, &answer),
-            ReplyTo::Rename { number } => self.on_move(now, number, answer),
+
             ReplyTo::Part { fan_out, index } => {
                 if let Some(joined) = self.fan_outs.on_part(fan_out, index, answer) {
                     self.count_answer(now, joined.link, joined.ticket, joined.answers());
                     if let Some(counts) = joined.counts() {
                         self.stats.count_each(now.mono, &mut self.observer, &counts);
                     }
-                    self.give_joined(&joined);
+                    self.reply(joined.link, joined.ticket, |writer| joined.write(writer));
                 }
             }
-            ReplyTo::Peer { node, id } => {
-                let (_, mut ctx) = self.paxos(now);
-                Paxos::answer_forwarded(&mut ctx, node, id, &answer);
-            }
         }
-    }
-
-    /// Answers a request of several operations. If that was a WATCH, the connection remembers the
-    /// versions.
-    fn give_joined(&mut self, joined: &Joined) {
-        if let Some(watched) = joined.watched()
-            && let Some(End::Client { connection, .. }) = self.links.end_mut(joined.link)
-            && connection.awaits(joined.ticket)
-        {
-            let before = connection.buffered();
-            connection.on_watched(watched);
-            self.buffered = self.buffered + connection.buffered() - before;
-        }
-        self.reply(joined.link, joined.ticket, |writer| joined.write(writer));
     }
 
     /// Counts answers for INFO: how long the client waited, and whether keys were found.
@@ -168,20 +111,16 @@ impl Node {
         ticket: Ticket,
         write: impl FnOnce(&mut ReplyWriter<'_>),
     ) {
-        self.give_replies(link, |connection, limits| connection.reply(ticket, limits, write));
-    }
-
-    /// `give` returns whether the connection has awaited any.
-    pub(crate) fn give_replies(
-        &mut self,
-        link: LinkId,
-        give: impl FnOnce(&mut Connection, &Limits) -> bool,
-    ) {
         let Some(End::Client { connection, .. }) = self.links.end_mut(link) else { return };
         let before = connection.buffered();
-        if !give(connection, &self.limits) {
-            return;
+        if connection.reply(ticket, &self.limits, write) {
+            self.on_replies_given(link, before);
         }
+    }
+
+    /// A connection that held so many bytes `before` has got replies.
+    pub(crate) fn on_replies_given(&mut self, link: LinkId, before: usize) {
+        let Some(End::Client { connection, .. }) = self.links.end(link) else { return };
         let after = connection.buffered();
         self.buffered = self.buffered + after - before;
         let all = self.buffered > self.limits.buffers_total && after > before;

@@ -8,18 +8,15 @@ use crate::{
     LinkId, Node,
     ctx::Ctx,
     links::Side,
-    paxos::flush::FlushReport,
-    peers::inbound::Hangup,
+    peers::{Report, inbound::Hangup},
     quorum::Quorum,
-    replica::Refused,
-    wire::{
-        self, Frame, answers, horizon, identities, membership, notices, opening, questions, stream,
-    },
+    wire::{Frame, answers, horizon, identities, membership, notices, opening, questions, stream},
 };
 use base::{
-    record::{Db, NodeId, Record},
+    record::{Db, NodeId},
     time::Now,
 };
+use data::store::strong::StrongDb;
 
 impl Node {
     /// Handles a frame of `size` bytes. An error closes the link.
@@ -38,7 +35,7 @@ impl Node {
                 self.on_hello(now, link, &hello)?;
             }
             (Side::Accepted { from: None, .. }, Frame::Join { add, address }) => {
-                self.on_join(now, link, add, address)?
+                self.on_join(link, add, address)?
             }
             (_, membership!()) => self.on_membership(now, side, frame)?,
             (_, identities!()) => self.on_identities(now, side, frame)?,
@@ -72,18 +69,9 @@ impl Node {
     fn on_membership(&mut self, now: Now, side: Side, frame: Frame<'_>) -> Result<(), Hangup> {
         match (side, frame) {
             (_, Frame::Map { map }) => self.on_map(now, side, map),
-            (Side::Accepted { begun: true, .. }, Frame::Suggest { map }) => {
-                self.on_suggest(now, map)
-            }
-            (
-                Side::Accepted { from: Some(from), .. },
-                Frame::Propose { id, epoch, ballot, map },
-            ) => self.on_propose(now, (from, id), (epoch, ballot), map),
-            (Side::Dialed { to, live: true }, Frame::Accepted { id, ballot, map }) => {
-                self.on_accepted(now, (to, id), ballot, map)
-            }
-            (Side::Dialed { to, live: true }, Frame::Report { epoch, shown, bytes, synced }) => {
-                self.on_report(to, epoch, (shown, bytes), synced)
+            (Side::Dialed { to, live: true }, Frame::Report { epoch, shown, bytes }) => {
+                self.on_report(to, epoch, Report { shown, bytes });
+                Ok(())
             }
             _ => Err(Hangup::Unexpected),
         }
@@ -92,9 +80,9 @@ impl Node {
     fn on_identities(&mut self, now: Now, side: Side, frame: Frame<'_>) -> Result<(), Hangup> {
         match (side, frame) {
             (
-                Side::Accepted { from: Some(from), .. } | Side::Dialed { to: from, .. },
+                Side::Accepted { from: Some(_), .. } | Side::Dialed { .. },
                 Frame::Cluster { identity },
-            ) => self.on_cluster(now, from, identity),
+            ) => self.on_cluster(identity),
             (Side::Dialed { to, live: false }, Frame::Duplicate { incarnation, address }) => {
                 self.on_duplicate(now, to, incarnation, address);
                 Ok(())
@@ -108,25 +96,8 @@ impl Node {
 
     /// The next frame of a peer's stream.
     fn on_stream(&mut self, now: Now, from: NodeId, frame: Frame<'_>) -> Result<(), Hangup> {
-        let (paxos, ctx) = &mut self.paxos(now);
         match frame {
             Frame::Record { record, .. } => self.on_record(now, from, record)?,
-            Frame::AtomicBatch { led, records, .. } => {
-                let records = wire::records(records)
-                    .map(|record| strong_record(record.ok_or(Hangup::Unexpected)?));
-                let records: Vec<Record<'_>> = records.collect::<Result<_, Hangup>>()?;
-                paxos.on_atomic_batch(ctx, from, led, &records)?;
-            }
-            Frame::Fill { ballot, record, .. } => {
-                paxos.accept_record(ctx, from, ballot, &strong_record(record)?);
-            }
-            Frame::Drop { version, key, .. } => paxos.on_drop(ctx, key, version),
-            Frame::SlotClean { ballot, slot, digest, .. } => {
-                paxos.on_slot_clean(ctx, slot, ballot, digest);
-            }
-            Frame::Survey { id, slots, digests, .. } => {
-                paxos.on_survey(ctx, from, id, slots, digests)?;
-            }
             Frame::Flush { db, version, .. } => self.on_flush(now, db, version)?,
             opening!()
             | questions!()
@@ -150,7 +121,7 @@ impl Node {
         from: NodeId,
         frame: Frame<'_>,
     ) -> Result<(), Hangup> {
-        let Self { paxos, quorum, replica, peers, rng, .. } = self;
+        let Self { recovery, quorum, replica, peers, rng, .. } = self;
         let ctx = &mut Ctx { now, replica, peers, rng };
         match frame {
             Frame::Ping { asked_ms } => self.on_ping(now, (link, from), asked_ms),
@@ -161,27 +132,22 @@ impl Node {
             }
             Frame::Offer { db, entries } => self.on_offer(link, from, db, entries)?,
             Frame::Copy { record } => self.on_copy(now, from, record)?,
-            Frame::Locate { id, db, key } => self.on_locate(from, id, db, key),
+            Frame::Locate { id, db, number, key } => self.on_locate(
+                from,
+                id,
+                (db, StrongDb::new(number).ok_or(Hangup::Unexpected)?),
+                key,
+            ),
             Frame::Formation { directory_ids } => self.on_formation(now, directory_ids),
             Frame::Waiting { why } => self.on_waiting(from, why)?,
             Frame::DisasterStart { nonce, directory_ids } => {
                 self.on_disaster_start(now, from, nonce, directory_ids);
             }
-            Frame::PreVote { id, slots } => paxos.on_pre_vote(ctx, from, id, paxos.set(slots)?),
-            Frame::Prepare { id, ballot, slots } => {
-                paxos.on_prepare(ctx, from, id, ballot, paxos.set(slots)?);
+            Frame::Recover { nonce } => {
+                recovery.on_recover(ctx, from, nonce);
+                self.discard_outlived(now);
             }
-            Frame::Pull { ballot, slot, cursor } => paxos.on_pull(ctx, from, ballot, slot, cursor),
-            Frame::Fetch { ballot, slot, keys } => paxos.on_fetch(ctx, from, ballot, slot, keys)?,
-            Frame::Confirm { id, entries } => paxos.on_confirm(ctx, from, id, entries)?,
-            Frame::Lead { entries } => paxos.on_lead(ctx, from, entries)?,
-            Frame::Transfer { ballot, slots } => paxos.on_transfer(ctx, ballot, paxos.set(slots)?),
-            Frame::Forward { id, request } => paxos.on_forward(ctx, from, id, request)?,
-            Frame::FlushSlots { id, slots } => paxos.flush_slots(from, id, &paxos.set(slots)?),
-            Frame::Recover { nonce } => self.on_recover(now, from, nonce, false),
-            Frame::Gather { nonce } => self.on_recover(now, from, nonce, true),
-            Frame::Relay { id, db, op } => self.on_relay(now, (from, id), db, op)?,
-            Frame::Query { id, db: Db::STRONG, keys } => paxos.on_query(ctx, from, id, keys)?,
+            Frame::Relay { id, key } => self.on_relay(from, id, key),
             Frame::Query { id, db: Db::QUORUM, keys } => quorum.on_query(ctx, from, id, keys)?,
             Frame::QueryFull { id, db: Db::QUORUM, keys } => {
                 quorum.on_query_full(ctx, from, id, keys)?;
@@ -191,7 +157,7 @@ impl Node {
             Frame::Strong { is_last, part } => {
                 self.on_strong(now, (from, false), (is_last, part))?
             }
-            Frame::Stopping => self.on_stop_answered(from),
+
             Frame::Query { .. } | Frame::QueryFull { .. } | Frame::Flushed { .. } => {
                 return Err(Hangup::Unexpected);
             }
@@ -210,7 +176,7 @@ impl Node {
         from: NodeId,
         frame: Frame<'_>,
     ) -> Result<(), Hangup> {
-        let Self { paxos, quorum, replica, peers, rng, .. } = self;
+        let Self { recovery, quorum, replica, peers, rng, .. } = self;
         let ctx = &mut Ctx { now, replica, peers, rng };
         match frame {
             Frame::Ack { generation, pos } => self.on_ack(from, generation, pos)?,
@@ -225,36 +191,12 @@ impl Node {
                 self.on_formed(now, from, directory_id, formed);
             }
             Frame::DisasterStarting { nonce, directory_id, merged } => {
-                paxos.on_disaster_starting(from, nonce, directory_id, merged);
-            }
-            Frame::Backing { id, slots } => paxos.on_pre_voted(ctx, from, id, paxos.set(slots)?),
-            Frame::Promise(promise) => expected(paxos.on_promise(ctx, from, promise))?,
-            Frame::Nack { ballot, promised, slot } => {
-                paxos.on_nack(ctx, from, &[slot], (ballot, promised));
-            }
-            Frame::Versions { ballot, slot, next, entries, .. } => {
-                expected(paxos.on_versions(ctx, from, (ballot, slot), next, entries))?;
-            }
-            Frame::Records { ballot, slot, records } => {
-                expected(paxos.on_records(ctx, from, (ballot, slot), records))?;
-            }
-            Frame::Confirmed { id, bits } => paxos.on_confirmed(ctx, from, id, bits),
-            Frame::Surveyed { id, same, copied } => {
-                paxos.on_surveyed(ctx, from, id, &paxos.set(same)?, &paxos.set(copied)?);
+                recovery.on_disaster_starting(from, nonce, directory_id, merged);
             }
             Frame::Answer { id, answer } => self.on_answered(now, from, id, answer),
-            Frame::SlotsFlushed { id, done, failed } => {
-                let told = FlushReport { id, done: paxos.set(done)?, failed: paxos.set(failed)? };
-                paxos.on_slots_flushed(ctx, from, &told);
-            }
-            Frame::State { nonce, first, ballots, digests } => {
-                expected(paxos.on_state(ctx, from, (nonce, first), ballots, digests))?;
-            }
+            Frame::Recorded { nonce } => recovery.on_recorded(from, nonce),
             Frame::Users { trust, digest } => self.on_users(from, trust, digest)?,
             Frame::Known { member, incarnation } => self.on_known(now, member, incarnation),
-            Frame::Answers { id, db: Db::STRONG, entries, .. } => {
-                expected(paxos.on_answers(ctx, from, id, entries))?;
-            }
             Frame::Answers { id, db: Db::QUORUM, watermark, entries } => {
                 expected(quorum.on_answers(ctx, from, id, (watermark, entries)))?;
             }
@@ -266,7 +208,7 @@ impl Node {
             Frame::Strong { is_last, part } => {
                 self.on_strong(now, (from, true), (is_last, part))?
             }
-            Frame::Stopping => paxos.on_stopping(ctx, from),
+
             Frame::Answers { .. } | Frame::FullAnswers { .. } | Frame::Flushed { .. } => {
                 return Err(Hangup::Unexpected);
             }
@@ -278,26 +220,14 @@ impl Node {
     }
 
     fn on_known(&mut self, now: Now, member: NodeId, incarnation: u64) {
-        let (paxos, ctx) = &mut self.paxos(now);
-        paxos.learn_loss(ctx, member, incarnation);
-        self.discard_outlived(now);
-    }
-
-    /// A member recovers, or merges all disks in a disaster recovery start.
-    fn on_recover(&mut self, now: Now, from: NodeId, nonce: u64, merges: bool) {
-        self.share_accepted(from);
-        let (paxos, ctx) = &mut self.paxos(now);
-        if merges {
-            paxos.on_gather(ctx, from, nonce)
-        } else {
-            paxos.on_recover(ctx, from, nonce)
-        }
+        let (recovery, ctx) = &mut self.recovery(now);
+        recovery.learn_loss(ctx, member, incarnation);
         self.discard_outlived(now);
     }
 
     /// Members have lost what they acknowledged, so database 1 must not count it.
     fn discard_outlived(&mut self, now: Now) {
-        for member in self.paxos.take_new_losses().iter(self.peers.ids) {
+        for member in self.recovery.take_new_losses().iter(self.peers.ids) {
             let (quorum, mut ctx) = self.quorum(now);
             quorum.discard(&mut ctx, member);
             self.distrust_donor(member);
@@ -308,10 +238,4 @@ impl Node {
 /// What a handler made of a frame: nothing if the frame is malformed or was not asked for.
 fn expected(handled: Option<()>) -> Result<(), Hangup> {
     handled.ok_or(Hangup::Unexpected)
-}
-
-/// A record that must be of database 0.
-fn strong_record(bytes: &[u8]) -> Result<Record<'_>, Hangup> {
-    let record = Record::decode(bytes).map_err(Refused::Malformed)?;
-    if record.db == Db::STRONG { Ok(record) } else { Err(Hangup::Unexpected) }
 }

@@ -1,6 +1,8 @@
 //! The node and its disk: what a start reads back, what goes to the log and its checkpoints, and what
 //! may be said once it is durable.
 
+use crate::Action;
+use crate::peers::OldTableShown;
 use crate::{
     LinkId, Node,
     conn::Wait,
@@ -80,11 +82,11 @@ impl Found {
 impl Node {
     /// Replays an entry of the log. All entries are replayed in order, before anything else happens.
     pub fn recover(&mut self, entry: Entry<'_>) {
-        self.paxos.recover(&entry);
         self.membership.recover(&entry);
         match entry {
             Entry::Cluster { identity } => self.peers.standing.recover(identity),
             Entry::Formed { directory_ids } => self.formation.recover(directory_ids),
+            Entry::Known { member, incarnation } => self.recovery.recover(member, incarnation),
             Entry::Strong(part) => self.recover_strong(part),
             Entry::PeerLog { member, incarnation, last } => {
                 self.peers.logs.recover(member, incarnation, last);
@@ -100,7 +102,7 @@ impl Node {
         self.replica.group_commit.begin_at(found.next);
         self.resume_map(now);
         let lost = found.loss != Loss::None;
-        self.resume_strong(now, &found);
+        self.resume_strong(now, lost);
         self.formation.set_directory_id(found.directory_id, found.loss);
         self.resume_protocols();
         let restored = found.restored || self.replica.has_chosen();
@@ -127,14 +129,14 @@ impl Node {
         if self.formation.is_formed() {
             self.hear_or_vote(now);
         } else if self.formation.is_lost() {
-            self.paxos.set_not_voting(match found.loss {
+            self.recovery.set_not_voting(match found.loss {
                 _ if found.disaster => NotVoting::Requested,
                 Loss::None | Loss::Tail => NotVoting::UnsyncedTail,
                 Loss::More => NotVoting::Damaged,
             });
             self.begin_recovery(now);
         } else {
-            self.paxos.set_not_voting(match found.loss {
+            self.recovery.set_not_voting(match found.loss {
                 Loss::More if found.disaster => NotVoting::Requested,
                 Loss::More => NotVoting::Damaged,
                 Loss::None | Loss::Tail if restored => NotVoting::Restored,
@@ -149,7 +151,7 @@ impl Node {
         let held = self.replica.group_commit.holds_peers();
         self.replica.group_commit.on_durable(batch);
         self.checkpoint.on_durable(batch);
-        self.strong.iter_mut().for_each(|strong| strong.on_written(now.mono, &mut self.rng));
+        self.strong.on_written(now.mono, &mut self.rng);
         self.observer.on_durable(now);
         if held && !self.replica.group_commit.holds_peers() {
             let dialed = self.peers.iter().filter_map(|peer| peer.link());
@@ -165,7 +167,7 @@ impl Node {
     pub fn handle_saved(&mut self, now: Now) {
         let now = self.peers.clock.read(now);
         self.checkpoint.on_saved(now);
-        self.end_strong_checkpoint(true);
+        self.strong.end_checkpoint(&mut self.replica.store.strong, true);
         tracing::info!(bytes = self.checkpoint.last_size(), "checkpoint complete");
         self.release(now);
     }
@@ -177,6 +179,9 @@ impl Node {
         say(Word::RepairPassEnded(from.0));
         if let Some(peer) = self.peers.get_mut(from) {
             peer.has_full_pass = true;
+            if peer.old_table == OldTableShown::Partly {
+                peer.old_table = OldTableShown::Whole;
+            }
         }
         self.maybe_refilled();
     }
@@ -192,7 +197,7 @@ impl Node {
     /// Returns true once, when a node that had lost data has it again, as far as any peer has it.
     pub fn poll_recovered(&mut self) -> bool {
         let LostData::Durable(batch) = self.lost_data else { return false };
-        if !self.paxos.votes()
+        if !self.recovery.votes()
             || batch.is_some_and(|batch| !self.replica.group_commit.is_durable(batch))
         {
             return false;
@@ -208,9 +213,11 @@ impl Node {
         if self.checkpoint.is_due(logged, self.limits.checkpoint_log_min) {
             self.checkpoint.want();
         }
-        let may_rotate = self.strong.as_ref().is_none_or(|strong| strong.may_begin_checkpoint());
-        if let Some(strong) = self.strong.as_mut().filter(|strong| strong.has_unwritten()) {
-            self.replica.group_commit.log_with(|room, out| strong.write(room, out));
+        let may_rotate = self.strong.may_begin_checkpoint()
+            && (self.strong.raft.term().0 > 0 || !self.replica.old.may_go_back());
+        if self.strong.has_unwritten() {
+            self.supersede();
+            self.replica.group_commit.log_with(|room, out| self.strong.write(room, out));
         }
         if self.replica.group_commit.gathered() == 0
             && !(may_rotate && self.checkpoint.wants_segment())
@@ -220,15 +227,21 @@ impl Node {
         let rotate =
             may_rotate && self.checkpoint.on_batch(self.replica.group_commit.gathering(), logged);
         if rotate {
-            self.strong
-                .iter_mut()
-                .for_each(|strong| strong.begin_checkpoint(&mut self.replica.store.strong));
+            self.supersede();
+            self.strong.begin_checkpoint(&mut self.replica.store.strong);
             reached(Hook::CheckpointBegun);
             tracing::info!("checkpoint started");
         }
         self.observer.on_handed();
         let (batch, entries, sync) = self.replica.group_commit.take();
         Some(Append { batch, entries, sync, rotate })
+    }
+
+    /// The directory is about to get what no release before Raft can read.
+    fn supersede(&mut self) {
+        if !std::mem::replace(&mut self.replica.old.is_superseded, true) {
+            self.actions.push_back(Action::SaveFormat);
+        }
     }
 
     /// The next part of a checkpoint, if the disk has `room` for it.
@@ -238,8 +251,8 @@ impl Node {
             return None;
         }
         self.slice.clear();
-        if let Some(strong) = self.strong.as_mut().filter(|_| self.checkpoint.takes_entries())
-            && strong.write_checkpoint(
+        if self.checkpoint.takes_entries()
+            && self.strong.write_checkpoint(
                 &mut self.replica.store.strong,
                 self.limits.checkpoint_slice,
                 &mut self.slice,
@@ -252,7 +265,7 @@ impl Node {
         let unlogged = self.replica.group_commit.wait_for_all();
         let size = self.limits.checkpoint_slice;
         let (hlc, incarnations) = self.replica.watermark_kept();
-        let Self { paxos, formation, peers, membership, members, .. } = self;
+        let Self { recovery, formation, peers, membership, members, .. } = self;
         let others = |out: &mut Vec<u8>| {
             if let Some(directory_ids) = formation.kept() {
                 Entry::Formed { directory_ids }.encode(out);
@@ -261,7 +274,8 @@ impl Node {
             if !self.replica.horizon.is_unused() {
                 self.replica.horizon.entry().encode(out);
             }
-            paxos.log(out);
+            recovery.log(out);
+            self.replica.old.log(&self.replica.store, out);
             membership.log(members.map(), out);
             peers.standing.log(out);
             peers.logs.log(out);
@@ -353,8 +367,8 @@ impl Node {
         self.pay_parts(now);
         self.release_relayed(now);
         let directory_id = self.formation.directory_id();
-        let (paxos, mut ctx) = self.paxos(now);
-        paxos.on_durable(&mut ctx, batch, directory_id);
+        let (recovery, mut ctx) = self.recovery(now);
+        recovery.on_disaster_durable(&mut ctx, batch, directory_id);
         let (quorum, mut ctx) = self.quorum(now);
         quorum.on_durable(&mut ctx, batch);
     }

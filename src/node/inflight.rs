@@ -3,9 +3,6 @@
 //! A write has a position in the stream to each peer, and the cumulative acknowledgement of that
 //! position is the peer's vote. This node votes once its log has the batch with the write. Votes
 //! arrive in the order of the writes, so a queue per peer is enough.
-//!
-//! An acknowledgement counts only for what was sent on the same link: a refusal may have been lost
-//! with an earlier one. What a peer has applied from there is sent again ([`Inflight::on_resumed`]).
 
 use std::collections::VecDeque;
 
@@ -58,21 +55,9 @@ impl<T: Replicated> Inflight<T> {
         }
     }
 
-    /// How many writes need votes.
-    pub(crate) const fn len(&self) -> usize {
-        self.count
-    }
-
     /// How many numbers there are from the oldest write that needs votes to the newest.
     pub(crate) fn span(&self) -> usize {
         self.open.len()
-    }
-
-    /// Adds a write that this node logs in `batch`.
-    pub(crate) fn add(&mut self, item: T, batch: Batch) -> Number {
-        let number = self.open(item);
-        self.logged(number, batch);
-        number
     }
 
     /// Adds a write that is not logged yet.
@@ -108,12 +93,6 @@ impl<T: Replicated> Inflight<T> {
             .into_iter()
             .filter_map(|number| Some((number, self.on_vote(self.me, number)?)))
             .collect()
-    }
-
-    /// Whether a write still needs votes.
-    pub(crate) fn is_open(&self, number: Number) -> bool {
-        let index = number.checked_sub(self.first);
-        index.is_some_and(|index| matches!(self.open.get(index as usize), Some(Some(_))))
     }
 
     /// A write that still needs votes.
@@ -176,21 +155,6 @@ impl<T: Replicated> Inflight<T> {
         }
     }
 
-    /// A peer resumes its session at a position, on a new link. Returns the writes to be sent again.
-    pub(crate) fn on_resumed(&mut self, peer: NodeId, pos: u64) -> Vec<Number> {
-        let mut again = Vec::new();
-        while let Some(stream) = self.streams.get_mut(peer.bit())
-            && let Some((end, number)) = stream.front().copied()
-            && end <= pos
-        {
-            stream.pop_front();
-            if self.get_mut(number).is_some() {
-                again.push(number);
-            }
-        }
-        again
-    }
-
     /// A peer's stream starts anew, or the peer begins to vote. Returns the writes to be sent again: all
     /// that it has not voted for.
     pub(crate) fn on_restarted(&mut self, peer: NodeId) -> Vec<Number> {
@@ -207,23 +171,6 @@ impl<T: Replicated> Inflight<T> {
     /// The votes of a peer's earlier incarnation count no more.
     pub(crate) fn retract(&mut self, peer: NodeId) {
         self.open.iter_mut().flatten().for_each(|pending| pending.votes.retract(peer));
-    }
-
-    /// Gives up the writes that `which` selects, and hands them to `done`.
-    pub(crate) fn give_up(
-        &mut self,
-        mut which: impl FnMut(&T) -> bool,
-        mut done: impl FnMut(Number, T),
-    ) {
-        for (number, place) in (self.first..).zip(self.open.iter_mut()) {
-            if place.as_ref().is_some_and(|pending| which(&pending.item))
-                && let Some(pending) = place.take()
-            {
-                self.count -= 1;
-                done(number, pending.item);
-            }
-        }
-        self.trim();
     }
 
     /// The oldest write that needs votes.

@@ -7,9 +7,9 @@
 //! same inputs in the same order always give the same outputs.
 //!
 //! Bytes of a client go through [`conn`] to `client`. Frames of a peer ([`wire`]) go through `dispatch` to
-//! `peers`, `paxos` (database 0) or `quorum` (database 1). All of them read and write the `replica`, this
+//! `peers`, `strong` (the strong databases) or `quorum` (database 1). All of them read and write the `replica`, this
 //! node's copy of the data. `timers` has the timers, `durable` the disk, `deliver` the end of a turn, `voting`
-//! the way to the first vote, `membership` changes of the members, `capacity` the limits of memory and disk,
+//! and `recovery` the way to a vote, `membership` changes of the members, `capacity` the limits of memory and disk,
 //! and `admin` what the node tells about itself. [`backup`] merges what the nodes of a cluster show.
 
 pub use crate::{
@@ -49,11 +49,12 @@ mod loss;
 mod membership;
 mod node;
 mod opening;
-mod paxos;
 mod peers;
 mod quorum;
+mod recovery;
 mod relays;
 mod replica;
+mod reply_to;
 mod strong;
 mod timers;
 mod voting;

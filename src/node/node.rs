@@ -8,17 +8,17 @@ use crate::{
     capacity::Capacity,
     client::{
         Input, accounts::Accounts, admission::Admission, background::Background, fan_out::FanOuts,
-        inquiry::Inquiry, locate::Locates, rename::Renames, scripts::Scripts, sleep::Sleeps,
-        strangers::Strangers, wait::Waits,
+        inquiry::Inquiry, locate::Locates, scripts::Scripts, sleep::Sleeps, strangers::Strangers,
+        wait::Waits,
     },
     ctx::Ctx,
     deliver::Overfull,
     links::{End, Links, Side},
     loss::LostData,
     membership::Membership,
-    paxos::Paxos,
     peers::{Dialing, Peers, formation::Formation, log_end::Hearing},
     quorum::Quorum,
+    recovery::Recovery,
     replica::{Replica, checkpoint::Checkpoint, removal::Removal},
     strong::Engine,
     timers::Watch,
@@ -28,7 +28,7 @@ use base::{
     members::Members,
     probe::{Mutant, planted},
     proto::Workspace,
-    record::{Ballot, NodeId},
+    record::NodeId,
     rng::Rng,
     time::{Instant, Now},
 };
@@ -48,17 +48,14 @@ pub struct Node {
     pub(crate) access: Access,
     pub(crate) replica: Replica,
     pub(crate) peers: Peers,
-    pub(crate) paxos: Paxos,
-    /// If it is there, it has the strong databases, and `paxos` has no keys.
-    pub(crate) strong: Option<Box<Engine>>,
-    /// The log has entries of that engine.
-    pub(crate) has_raft_entries: bool,
+    pub(crate) strong: Engine,
+    pub(crate) recovery: Recovery,
     pub(crate) quorum: Quorum,
     pub(crate) formation: Formation,
     pub(crate) membership: Membership,
     pub(crate) hearing: Hearing,
     pub(crate) fan_outs: FanOuts,
-    pub(crate) renames: Renames,
+
     pub(crate) scripts: Scripts,
     /// What clients asked about the node in this turn.
     pub(crate) inquiries: Vec<Inquiry>,
@@ -122,15 +119,14 @@ impl Node {
                 limits.batch_keys_bits,
             ),
             peers: Peers::new(&members, &limits, &timing, now),
-            paxos: Paxos::new(&members, slots, limits, timing, now, rng.bits()),
-            strong: None,
-            has_raft_entries: false,
+            strong: Engine::new(&members, limits, timing),
+            recovery: Recovery::new(&members, timing),
             quorum: Quorum::new(&members, limits, timing),
             formation: Formation::new(&members, incarnation),
             membership: Membership::default(),
             hearing: Hearing::default(),
             fan_outs: FanOuts::default(),
-            renames: Renames::default(),
+
             scripts: Scripts::new(limits.scripts_max),
             inquiries: Vec::new(),
             waits: Waits::default(),
@@ -254,8 +250,7 @@ impl Node {
         self.stops = false;
         self.note_peer_logs(now, true);
         self.draining = Some(now.mono + self.timing.drain);
-        let (paxos, mut ctx) = self.paxos(now);
-        paxos.stop(&mut ctx);
+        self.strong.write_all();
         let clients = self.links.iter().filter(|(_, end)| matches!(end, End::Client { .. }));
         let clients: Vec<LinkId> = clients.map(|(link, _)| link).collect();
         for link in clients {
@@ -304,10 +299,8 @@ impl Node {
                 connection.consume(count);
                 // Replies that were held back may have moved into the output.
                 self.buffered = self.buffered + connection.buffered() - before;
-                if let Some(strong) =
-                    self.strong.as_mut().filter(|_| !connection.is_backed_up(&self.limits))
-                {
-                    strong.unblock(link);
+                if !connection.is_backed_up(&self.limits) {
+                    self.strong.unblock(link);
                 }
                 if waited && connection.can_resume() {
                     self.resumable.push_back(link);
@@ -353,7 +346,7 @@ impl Node {
         let can_resume = can_resume && !self.holds_clients();
         let can_go_on = !self.runnable.is_empty() || can_resume || self.can_write_image();
         let can_go_on = can_go_on || self.can_sweep() || self.replica.store.has_garbage();
-        let can_go_on = can_go_on || self.can_run_background();
+        let can_go_on = can_go_on || self.can_run_background() || self.can_drop_old_records();
         if can_go_on { Some(Instant::ZERO) } else { self.next_timer() }
     }
 
@@ -376,7 +369,10 @@ impl Node {
             peers_owed.map(|peer| peer.outbox.len() > 0 || peer.repair.is_needed());
         let owed =
             clients_owed || peers_owed.any(|owed| owed) || !self.replica.group_commit.is_idle();
-        !owed && self.paxos.has_stopped(&self.peers) && self.has_strong_stopped()
+        !owed
+            && !self.strong.has_unwritten()
+            && !self.strong.can_hand_over()
+            && self.strong.load().0 == 0
     }
 
     /// Whether a client has sent SHUTDOWN, or this node is removed. The driver then calls `handle_shutdown`.
@@ -409,34 +405,16 @@ impl Node {
     /// Whether everything is durable.
     #[must_use]
     pub fn is_durable(&self) -> bool {
-        self.replica.group_commit.is_idle()
-            && self.strong.as_ref().is_none_or(|strong| !strong.has_unwritten())
+        self.replica.group_commit.is_idle() && !self.strong.has_unwritten()
     }
 
-    /// Whether this node votes in database 0: the cluster has formed, and this node has lost nothing
+    /// Whether this node votes: the cluster has formed, and this node has lost nothing
     /// since, or has recovered.
     #[must_use]
     pub const fn votes(&self) -> bool {
-        self.paxos.votes()
+        self.recovery.votes()
     }
 
-    /// The ballot that this node has promised in a slot.
-    #[must_use]
-    pub fn promised(&self, slot: u32) -> Ballot {
-        self.paxos.acceptor().promised(slot)
-    }
-
-    /// The leader of a slot, as far as this node knows.
-    #[must_use]
-    pub fn leader_of(&self, slot: u32) -> Option<NodeId> {
-        self.paxos.leader_of(slot)
-    }
-
-    /// How many slots this node leads.
-    #[must_use]
-    pub fn slots_led(&self) -> usize {
-        self.paxos.led().len()
-    }
     #[must_use]
     pub const fn members(&self) -> &Members {
         &self.members
@@ -451,10 +429,9 @@ impl Node {
     /// How many operations of databases 0 and 1 are in progress, and how many bytes they hold.
     #[must_use]
     pub fn under_way(&self) -> (usize, usize) {
-        let (paxos, quorum) = (self.paxos.load(), self.quorum.load());
-        let relays = self.peers.relays.load();
-        let strong = self.strong.as_ref().map_or((0, 0), |strong| strong.load());
-        (paxos.0 + quorum.0 + relays.0 + strong.0, paxos.1 + quorum.1 + relays.1 + strong.1)
+        let (strong, quorum, relays) =
+            (self.strong.load(), self.quorum.load(), self.peers.relays.load());
+        (strong.0 + quorum.0 + relays.0, strong.1 + quorum.1 + relays.1)
     }
 
     /// Bytes in the buffers of all clients.
@@ -463,10 +440,10 @@ impl Node {
         self.buffered
     }
 
-    /// Database 0, and what it acts on.
-    pub(crate) const fn paxos(&mut self, now: Now) -> (&mut Paxos, Ctx<'_>) {
-        let Self { paxos, replica, peers, rng, .. } = self;
-        (paxos, Ctx { now, replica, peers, rng })
+    /// Whether this node votes, and what that acts on.
+    pub(crate) const fn recovery(&mut self, now: Now) -> (&mut Recovery, Ctx<'_>) {
+        let Self { recovery, replica, peers, rng, .. } = self;
+        (recovery, Ctx { now, replica, peers, rng })
     }
 
     /// Database 1, and what it acts on.

@@ -22,7 +22,7 @@ impl Node {
         let first = Ticket(self.stats.connections << 32);
         let mut connection = Box::new(Connection::numbered(self.stats.connections + 1, first));
         connection.set_login(self.accounts.users.before_login());
-        self.strong.iter().for_each(|strong| connection.use_engine(strong.all_are_strong));
+        connection.set_all_strong(self.strong.all_are_strong);
         let only_pages = self.access.http_port == Some(addresses.to.port());
         if only_pages {
             connection.serve_only_pages();

@@ -5,13 +5,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::paxos::request::ReplyTo;
+use crate::reply_to::ReplyTo;
 use base::{buffer::ShortBytes, record::NodeId, time::Instant};
 use data::command::op::{Answer, Op};
 use log::Batch;
-
-/// Forwarded requests have lower ids.
-pub(crate) const FIRST_ID: u64 = 3 << 62;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Relays {
@@ -54,11 +51,11 @@ impl Relays {
         self.sent.values().next().or_else(|| self.waiting.front()).map(|relay| relay.since)
     }
 
-    /// The next operation to send, with its id. Ids begin by `chance`, above those of forwarded requests, for
+    /// The next operation to send, with its id. Ids begin by `chance`, for
     /// a member may still answer an earlier incarnation.
     pub(crate) fn send(&mut self, chance: impl FnOnce() -> u64) -> Option<(u64, &Relay)> {
         let relay = self.waiting.pop_front()?;
-        self.last_id = if self.last_id == 0 { FIRST_ID | chance() >> 3 } else { self.last_id + 1 };
+        self.last_id = if self.last_id == 0 { (chance() >> 1) + 1 } else { self.last_id + 1 };
         Some((self.last_id, self.sent.entry(self.last_id).or_insert(relay)))
     }
 

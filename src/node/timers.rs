@@ -88,15 +88,13 @@ impl Node {
         if wrong {
             reached(Hook::ClockWrong);
             tracing::warn!(
-                "the clock of this node is {}; set it right. Until then this node leads no slots, \
-                 expires no keys, and refuses writes in databases 1 and 2",
+                "the clock of this node is {}; set it right. Until then this node leaves leading to \
+                 the others, and refuses writes in databases 1 and 2",
                 self.peers.clock.error()
             );
         } else {
             tracing::info!("the clock of this node agrees with a majority again");
         }
-        let (paxos, mut ctx) = self.paxos(now);
-        paxos.set_clock_wrong(&mut ctx, wrong);
     }
 
     /// The next time that [`Node::run_timers`] has something to do. Asked after each turn.
@@ -126,8 +124,7 @@ impl Node {
         if self.peers.service != Service::Full {
             due.maybe(self.peers.relays.oldest().map(|since| since + self.timing.request));
         }
-        due.maybe(self.paxos.next_timer());
-        due.maybe(self.strong.as_ref().and_then(|strong| strong.next_timer()));
+        due.maybe(self.strong.next_timer());
         due.maybe(self.quorum.next_deadline());
         due.maybe(self.waits.next_timer());
         due.maybe(self.locates.next_timer());
@@ -266,10 +263,9 @@ impl Node {
         self.log_obstacle(now);
         self.log_reach(now);
         self.run_horizon(now);
-        let (paxos, mut ctx) = self.paxos(now);
-        paxos.tick(&mut ctx);
+
         if self.quorum.next_deadline().is_some_and(|deadline| deadline <= now.mono) {
-            let refusal = self.paxos.refusal(&self.peers, "no majority answered in time");
+            let refusal = self.recovery.refusal(&self.peers, "no majority answered in time");
             let (quorum, mut ctx) = self.quorum(now);
             quorum.expire(&mut ctx, &refusal);
         }

@@ -62,6 +62,9 @@ pub trait Storage {
     /// The node has recovered what its disk had lost.
     fn set_recovered(&mut self);
 
+    /// See [`Action::SaveFormat`].
+    fn save_format(&mut self) {}
+
     /// See [`Action::SaveIncarnation`].
     fn save_incarnation(&mut self, _: u64) {}
 
@@ -123,6 +126,7 @@ where
             Action::Dial(peer) => transport.dial(peer),
             Action::HangUp(link) => transport.hang_up(link),
             Action::SetMembers => transport.set_members(node.members()),
+            Action::SaveFormat => storage.save_format(),
             Action::SaveIncarnation => storage.save_incarnation(node.incarnation()),
             Action::SaveMap => storage.save_map(node.map()),
         }

@@ -1,5 +1,5 @@
 //! Whether this node votes: the forming of the cluster, recovery after a loss of data, and disaster
-//! recovery starts. The rules are in `peers::formation`, `paxos::recovery` and `paxos::disaster`;
+//! recovery starts. The rules are in `peers::formation` and `recovery`;
 //! here they act on the whole node.
 
 use crate::{LinkId, Node, peers::Peer, wire::Frame};
@@ -13,6 +13,7 @@ use base::{
     record::NodeId,
     time::Now,
 };
+use raft::Mark;
 
 impl Node {
     /// A member says whether it votes.
@@ -20,12 +21,12 @@ impl Node {
         let Some(peer) = self.peers.get_mut(from) else { return };
         peer.on_formed(directory_id, votes);
         peer.waits = peer.waits.filter(|_| !votes);
-        let votes = votes && !self.paxos.has_known_loss(from, peer.peer_incarnation);
+        let votes = votes && !self.recovery.has_known_loss(from, peer.peer_incarnation);
         let begins = votes && !std::mem::replace(&mut peer.votes, votes);
         if begins {
-            let (paxos, mut ctx) = self.paxos(now);
-            paxos.on_session(&mut ctx, from, None);
-            paxos.on_live(&mut ctx, from);
+            let (recovery, mut ctx) = self.recovery(now);
+
+            recovery.on_live(&mut ctx, from);
             let (quorum, mut ctx) = self.quorum(now);
             quorum.on_live(&mut ctx, from, false);
         }
@@ -34,8 +35,8 @@ impl Node {
     /// A member says with which data directories the cluster has formed.
     pub(crate) fn on_formation(&mut self, now: Now, directory_ids: &[u8]) {
         let batch = self.replica.group_commit.gathering();
-        if self.paxos.is_ready() && self.formation.may_start_disaster() {
-            let directory_ids = self.paxos.disaster_directory_ids();
+        if self.recovery.is_ready() && self.formation.may_start_disaster() {
+            let directory_ids = self.recovery.disaster_directory_ids();
             self.replica
                 .group_commit
                 .log_formed(self.formation.start_disaster(directory_ids, batch));
@@ -49,8 +50,8 @@ impl Node {
                 tracing::warn!("this node has lost the data that it had when the cluster formed");
             }
             self.part_from_restored(now);
-            let (paxos, mut ctx) = self.paxos(now);
-            paxos.on_formed_without(&mut ctx);
+            let (recovery, mut ctx) = self.recovery(now);
+            recovery.on_formed_without(&mut ctx);
             self.begin_recovery(now);
         }
     }
@@ -58,16 +59,16 @@ impl Node {
     /// Before it votes, the node gets from the others what it may have lost.
     pub(crate) fn begin_recovery(&mut self, now: Now) {
         tracing::info!("this node recovers its data from the other members before it votes");
-        self.mark_strong(now);
+        self.mark_strong(now, Mark::Lost);
         self.start_strong(now);
-        let (paxos, mut ctx) = self.paxos(now);
-        paxos.begin_recovery(&mut ctx);
+        let (recovery, mut ctx) = self.recovery(now);
+        recovery.begin(&mut ctx);
     }
 
     /// During a recovery, closes the links of members that have begun to vote since their hello. What
     /// they have shown may be less than what they have acknowledged, so they begin again.
     pub(crate) fn restart_repair_of_new_voters(&mut self, now: Now) {
-        if !self.formation.is_lost() || self.paxos.is_ready() {
+        if !self.formation.is_lost() || self.recovery.is_ready() {
             return;
         }
         let same_incarnation = |peer: &&Peer| peer.peer_incarnation == peer.cursor.incarnation;
@@ -78,20 +79,21 @@ impl Node {
 
     /// Ends a recovery once all databases are complete.
     pub(crate) fn maybe_rejoin(&mut self) {
-        if !self.paxos.is_recovered() {
+        if !self.recovery.is_answered() || !self.strong.has_recovered() {
             return;
         }
 
         // The sources must include one of each majority that has acknowledged a write of database 1.
         // Each must have voted, and known that this node's earlier acknowledgements count no more.
-        let counts = |id| self.paxos.has_recorded_loss(id);
+        let counts = |id| self.recovery.has_recorded_loss(id);
         let sources = self.peers.iter().filter(|p| p.has_full_pass && p.voted && counts(p.id));
         let sources: Votes = sources.map(|peer| peer.id).collect();
         // Records whose deletion all others have forgotten must be gone from this node.
         let clean = self.replica.is_clean();
-        if !self.peers.quorums.is_covered(sources) || !clean || !self.paxos.take_recovered() {
+        if !self.peers.quorums.is_covered(sources) || !clean {
             return;
         }
+        self.recovery.end();
         sources.iter(self.peers.ids).for_each(|peer| say(Word::RecoveredFrom(peer.0)));
         tracing::info!("this node has recovered from the other members, and votes");
         let batch = self.replica.group_commit.gathering();
@@ -109,8 +111,8 @@ impl Node {
     ) {
         if self.formation.may_start_disaster() {
             let directory_id = self.formation.directory_id();
-            let (paxos, mut ctx) = self.paxos(now);
-            paxos.on_disaster_start(&mut ctx, from, (nonce, directory_ids), directory_id);
+            let (recovery, mut ctx) = self.recovery(now);
+            recovery.on_disaster_start(&mut ctx, from, (nonce, directory_ids), directory_id);
         }
     }
 
@@ -120,34 +122,41 @@ impl Node {
             return;
         }
         let directory_id = self.formation.directory_id();
-        let (paxos, mut ctx) = self.paxos(now);
-        if let Some(directory_ids) = paxos.lead_disaster_start(&mut ctx, directory_id) {
+        let (recovery, mut ctx) = self.recovery(now);
+        if let Some(directory_ids) = recovery.lead_disaster_start(&mut ctx, directory_id) {
             let batch = self.replica.group_commit.gathering();
             self.replica
                 .group_commit
                 .log_formed(self.formation.start_disaster(&directory_ids, batch));
         }
-        let first = self.paxos.merges_restored(&self.peers);
+        let first = self.recovery.merges_restored(&self.peers);
         if first {
             self.formation.set_restored();
         }
         // Databases 1 and 2 are merged once all others have shown what they have, and do not vote.
         let sources = self.peers.iter().filter(|peer| peer.has_full_pass && peer.waits.is_some());
-        if self.paxos.has_merged() && sources.count() + 1 >= self.members.len() {
+        if self.recovery.is_merging() && sources.count() + 1 >= self.members.len() {
+            if first {
+                self.strong.adopt_backup(&self.replica.store.strong);
+            }
+            // All agree to go on from the most up-to-date log.
+            if !self.strong.has_recovered() {
+                self.mark_strong(now, Mark::Accepted);
+            }
             let batch = self.replica.group_commit.gathering();
             if first {
                 self.replica.group_commit.force_sync();
             } else {
-                let directory_ids = self.formation.renounce(self.paxos.disaster_directory_ids());
+                let directory_ids = self.formation.renounce(self.recovery.disaster_directory_ids());
                 self.replica.group_commit.log_formed(directory_ids);
             }
-            self.paxos.on_merged(batch, first);
+            self.recovery.on_merged(batch, first);
         }
     }
 
     /// Logs why the cluster can't start, whenever the reason changes.
     pub(crate) fn log_obstacle(&mut self, now: Now) {
-        if let Some(obstacle) = self.paxos.new_obstacle(&self.peers, now.mono) {
+        if let Some(obstacle) = self.recovery.new_obstacle(&self.peers, now.mono) {
             tracing::warn!("databases 0 and 1 are stuck: {obstacle}");
         }
     }
@@ -181,9 +190,9 @@ impl Node {
         }
         self.maybe_choose_identity();
         self.peers.backup_guard.lift();
+        let is_after_disaster = self.recovery.start_voting();
         self.start_strong(now);
-        let (paxos, mut ctx) = self.paxos(now);
-        if paxos.start_voting(&mut ctx) {
+        if is_after_disaster {
             reached(Hook::DisasterStartEnded);
             self.stats.cold_starts += 1;
             tracing::warn!(

@@ -123,7 +123,9 @@ pub(super) fn open(
     } else {
         Mode::Normal
     };
-    choose_engine(node);
+    if std::env::var_os("QUORATE_STRONG_DATABASES").is_some_and(|set| set == "all") {
+        node.make_all_databases_strong();
+    }
     let started = Instant::now();
     let mut replay = |entry: Entry<'_>| node.recover(entry);
     let mut progress = |progress| note(Recovering { progress, took: started.elapsed() });
@@ -144,14 +146,6 @@ pub(super) fn open(
     let log_size = report.bytes.saturating_sub(checkpoint_size);
     node.recovered(now, Found { checkpoint_size, log_size, ..found });
     Ok(Data { directory, appender, recovered: Recovered { report, took: started.elapsed() } })
-}
-
-/// The Raft engine is not complete, so it has no flags yet: see `docs/raft.md`.
-fn choose_engine(node: &mut Node) {
-    let is = |name: &str, value: &str| std::env::var_os(name).is_some_and(|set| set == value);
-    if is("QUORATE_ENGINE", "raft") {
-        node.use_raft(is("QUORATE_STRONG_DATABASES", "all"));
-    }
 }
 
 /// The id that Linux gives each boot of the machine; empty on other systems.

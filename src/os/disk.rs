@@ -93,6 +93,8 @@ enum ImageJob {
     /// Not about a checkpoint, but nothing waits for it either.
     Recovered,
     /// The same.
+    Format,
+    /// The same.
     Map(Map),
     /// The same.
     Incarnation(u64),
@@ -268,6 +270,10 @@ impl Storage for DiskThreads {
         }
     }
 
+    fn save_format(&mut self) {
+        self.send_image(ImageJob::Format);
+    }
+
     fn save_incarnation(&mut self, incarnation: u64) {
         self.send_image(ImageJob::Incarnation(incarnation));
     }
@@ -315,6 +321,7 @@ fn run_image(
             }),
             ImageJob::Incarnation(number) => Ok(log::renumbered(&mut waiting_disk, number)?),
             ImageJob::Map(map) => Ok(log::save_map(&mut waiting_disk, map)?),
+            ImageJob::Format => Ok(log::upgraded(&mut waiting_disk)?),
             ImageJob::Recovered => Ok(log::recovered(&mut waiting_disk)?),
         };
         match outcome {

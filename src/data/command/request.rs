@@ -139,6 +139,7 @@ pub enum Command<'a> {
     Select {
         db: Db,
     },
+    Snapshot,
     Status,
     StatusJson,
     Time,

@@ -6,7 +6,7 @@ use base::proto::reply::ReplyWriter;
 use base::proto::{Args, integer};
 
 /// How many commands the table has, without subcommands.
-pub(super) const COMMANDS: usize = 104;
+pub(super) const COMMANDS: usize = 105;
 
 pub(super) type Parsed<'a> = Result<Command<'a>, CommandError<'a>>;
 /// Parses the arguments of a request, whose number the table has checked.
@@ -305,7 +305,7 @@ impl Spec {
         match self.name {
             "dbsize" | "keys" | "randomkey" | "scan" => Scope::Visible,
             "flushdb" | "records" | "swapdb" => Scope::Database,
-            "flushall" | "monitor" => Scope::Everything,
+            "flushall" | "monitor" | "snapshot" => Scope::Everything,
             _ => Scope::Named,
         }
     }

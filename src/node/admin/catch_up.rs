@@ -16,7 +16,7 @@ impl Node {
             self.observer.is_catching_up = !(self.votes()
                 && self.peers.have_quorum()
                 && is_shown
-                && self.paxos.has_caught_up());
+                && self.strong.has_caught_up());
         }
     }
 

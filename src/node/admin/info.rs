@@ -2,6 +2,7 @@
 
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
+use crate::strong::Engine;
 use crate::{
     admin::{
         lines::line,
@@ -10,12 +11,13 @@ use crate::{
         status::{Part, Slots},
     },
     capacity::{self, Capacity},
-    paxos::Paxos,
     peers::{Peers, formation::Formation},
+    recovery::Recovery,
     replica::{Replica, checkpoint::Checkpoint, hlc_ms, removal::Removal},
 };
 use base::{members::Members, proto::Args, record::Db, time::Now};
 use data::command::about::REDIS_VERSION;
+use data::store::strong::StrongDb;
 
 /// Writes the lines of one section.
 type Section = fn(&Source<'_>, &mut String);
@@ -26,7 +28,8 @@ pub(crate) struct Source<'a> {
     pub(crate) members: &'a Members,
     pub(crate) replica: &'a Replica,
     pub(crate) peers: &'a Peers,
-    pub(crate) paxos: &'a Paxos,
+    pub(crate) recovery: &'a Recovery,
+    pub(crate) strong: &'a Engine,
     pub(crate) formation: &'a Formation,
     pub(crate) stats: &'a Stats,
     pub(crate) observer: &'a Observer,
@@ -55,7 +58,7 @@ pub(crate) fn render(source: &Source<'_>) -> String {
         ("Replication", replication),
         ("CPU", |source, text| source.stats.load.write_processor(text)),
         ("Cluster", cluster),
-        ("Strong", paxos),
+        ("Strong", strong),
         ("Errorstats", |source, text| source.observer.write_errors(text)),
         ("Keyspace", keyspace),
     ];
@@ -173,8 +176,8 @@ fn persistence(source: &Source<'_>, text: &mut String) {
 }
 
 fn stats(source: &Source<'_>, text: &mut String) {
-    let Source { stats, observer, paxos, removal, .. } = source;
-    let expired = paxos.expired() + removal.removed().expired;
+    let Source { stats, observer, strong, removal, .. } = source;
+    let expired = strong.expired + removal.removed().expired;
     line(text, format_args!("total_connections_received:{}", stats.connections));
     line(text, format_args!("total_commands_processed:{}", observer.calls()));
     stats.traffic.write(text);
@@ -275,15 +278,15 @@ fn removal(source: &Source<'_>, text: &mut String) {
     line(text, format_args!("expired_removed:{}", removed.expired));
 }
 
-fn paxos(source: &Source<'_>, text: &mut String) {
-    let Source { members, peers, paxos, formation, replica, .. } = source;
-    let part = Part::own(paxos, formation);
-    let (voters, _, needed) = peers.tally(paxos.votes());
-    let slots = Slots::count(paxos, members, replica.store.slots());
+fn strong(source: &Source<'_>, text: &mut String) {
+    let Source { members, peers, recovery, formation, replica, .. } = source;
+    let part = Part::own(recovery, formation);
+    let (voters, _, needed) = peers.tally(recovery.votes());
+    let slots = Slots::count(source.strong, members, replica.store.slots());
     let (operations, size) = source.in_progress;
     line(text, format_args!("state:{}", part.name().replace(' ', "_")));
     line(text, format_args!("cold_starts:{}", source.stats.cold_starts));
-    if let Some(obstacle) = paxos.obstacle(peers) {
+    if let Some(obstacle) = recovery.obstacle(peers) {
         line(text, format_args!("obstacle:{obstacle}"));
     }
     line(text, format_args!("majority_reached:{}", u8::from(voters >= needed)));
@@ -297,17 +300,33 @@ fn paxos(source: &Source<'_>, text: &mut String) {
     for (id, led) in &slots.led {
         line(text, format_args!("slots_led_by_{id}:{led}"));
     }
-    line(text, format_args!("highest_ballot:{}", paxos.highest()));
+    line(text, format_args!("highest_ballot:{}", source.strong.ballot()));
     line(text, format_args!("operations:{operations}"));
     line(text, format_args!("operations_bytes:{size}"));
-    line(text, format_args!("operations_parked:{}", paxos.parked()));
+    line(text, format_args!("operations_parked:{}", source.strong.parked()));
 }
 
 fn keyspace(source: &Source<'_>, text: &mut String) {
     let store = &source.replica.store;
-    for db in Db::ALL.into_iter().filter(|db| store.live(*db) > 0) {
-        let (number, live, ends) = (db.number(), store.live(db), store.expiring(db));
-        let left = store.average_end(db).saturating_sub(source.now.wall_ms);
+    for db in StrongDb::all() {
+        let number = db.number();
+        let (live, ends, end) = match Db::new(number)
+            .filter(|level| *level != Db::STRONG && !source.strong.all_are_strong)
+        {
+            Some(level) => (store.live(level), store.expiring(level), store.average_end(level)),
+            None => {
+                let counts = store.strong.counts(db);
+                (
+                    counts.keys,
+                    counts.expiring,
+                    counts.ends.checked_div(counts.expiring.into()).unwrap_or(0) as u64,
+                )
+            }
+        };
+        if live == 0 {
+            continue;
+        }
+        let left = end.saturating_sub(source.now.wall_ms);
         line(text, format_args!("db{number}:keys={live},expires={ends},avg_ttl={left}"));
     }
 }

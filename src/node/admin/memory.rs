@@ -45,7 +45,7 @@ impl Node {
             End::Peer(_) => 0,
         });
         let buffers: usize = buffers.sum();
-        self.paxos.left_over() + self.quorum.left_over() + self.buffered.abs_diff(buffers)
+        self.strong.left_over() + self.quorum.left_over() + self.buffered.abs_diff(buffers)
     }
 
     pub(crate) fn tell_memory(&mut self, (link, ticket): (LinkId, Ticket)) {

@@ -127,12 +127,16 @@ impl Node {
     }
 
     fn cluster_metrics(&self, now: Now, out: &mut Metrics) {
-        let slots = Slots::count(&self.paxos, &self.members, self.slots);
+        let slots = Slots::count(&self.strong, &self.members, self.slots);
         out.begin("members", "Nodes of the cluster.").is(self.members.len());
         out.begin("voters", "Voting nodes in reach.").is(self.peers.tally(self.votes()).0);
-        out.begin("slots_led", "Slots that this node leads.").is(self.slots_led());
+        out.begin("slots_led", "Slots that this node leads.").is(slots.led_by(self.members.me()));
         out.begin("slots_without_leader", "Slots of which it knows no leader.").is(slots.vacant);
-        out.begin("elections_total", "Elections that it has begun.").is(self.paxos.elections.get());
+        out.begin("elections_total", "Elections that it has begun.").is(self
+            .strong
+            .elections
+            .0
+            .get());
         let peers = || self.peers.iter().map(|peer| (self.members.name(peer.id), peer));
         let each = |of: fn(&Peer) -> usize| peers().map(move |(name, peer)| (name, of(peer)));
         out.begin("peer_up", "Whether the peer is connected.")

@@ -44,7 +44,7 @@ impl Node {
     pub(crate) fn status_json(&self, now: Now) -> String {
         let (store, load, settings) =
             (&self.replica.store, &self.stats.load, &self.observer.settings);
-        let slots = Slots::count(&self.paxos, &self.members, self.slots);
+        let slots = Slots::count(&self.strong, &self.members, self.slots);
         let (voters, _, needed) = self.peers.tally(self.votes());
         let problems = self.problems(now).into_iter().map(|problem| {
             json!({ "name": problem.kind.name(), "critical": problem.kind.is_critical(), "text": problem.text })
@@ -69,7 +69,7 @@ impl Node {
             "problems": problems.collect::<Value>(),
             "majority": { "reached": voters >= needed, "voters": voters, "needed": needed },
             "slots": { "all": self.slots, "without_leader": slots.vacant },
-            "highest_ballot": self.paxos.highest().to_string(),
+            "highest_ballot": self.strong.ballot(),
             "members": self.members_json(now, &slots),
             "databases": databases,
             "clients": self.client_count(),
@@ -77,7 +77,7 @@ impl Node {
                 "per_second": self.stats.traffic.rates()[0].round() as u64,
                 "in_progress": self.under_way().0,
                 "bytes": self.under_way().1,
-                "waiting_for_leader": self.paxos.parked(),
+                "waiting_for_leader": self.strong.parked(),
             },
             "memory": {
                 "data_bytes": capacity::counted(store),
@@ -106,7 +106,7 @@ impl Node {
         let (mut members, me) = (peers.collect::<Vec<_>>(), self.members.me());
         let own = json!({
             "name": self.members.name(me),
-            "state": format!("this node, {}", Part::own(&self.paxos, &self.formation).name()),
+            "state": format!("this node, {}", Part::own(&self.recovery, &self.formation).name()),
             "up": true,
             "slots_led": slots.led_by(me),
         });

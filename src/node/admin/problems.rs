@@ -94,7 +94,7 @@ pub(super) struct ProblemLog(Vec<(Kind, Instant)>);
 impl Node {
     pub(super) fn problems(&self, now: Now) -> Vec<Problem> {
         let displaced = self.displacement().map(|text| (Kind::Displaced, text.to_owned()));
-        let stuck = displaced.or_else(|| Some((Kind::Stuck, self.paxos.obstacle(&self.peers)?)));
+        let stuck = displaced.or_else(|| Some((Kind::Stuck, self.recovery.obstacle(&self.peers)?)));
         let clock = self.peers.clock.is_wrong().then(|| {
             let until = "until it is set right, this node leads no slots and refuses writes to databases 1 and 2";
             (Kind::ClockWrong, format!("{}; {until}", self.peers.clock.error()))
@@ -154,8 +154,8 @@ impl Node {
         } else if self.peers.service == Service::Relayed && down.is_empty() {
             let text = "this node is joining the cluster, and passes requests to the others; wait";
             Some((Kind::NoMajority, text.to_owned()))
-        } else if !self.paxos.votes() || !self.peers.have_quorum() {
-            let why = self.paxos.refusal(&self.peers, "this node does not vote");
+        } else if !self.recovery.votes() || !self.peers.have_quorum() {
+            let why = self.recovery.refusal(&self.peers, "this node does not vote");
             let advice = if down.is_empty() {
                 "wait".to_owned()
             } else {

@@ -4,13 +4,13 @@ use std::{collections::BTreeMap, fmt::Write as _};
 
 use crate::{
     Node,
-    paxos::Paxos,
     peers::{Peer, formation::Formation},
+    recovery::Recovery,
+    strong::Engine,
 };
 use base::{
     members::Members,
     record::NodeId,
-    slot::SlotSet,
     time::{Millis, Now},
 };
 
@@ -29,10 +29,10 @@ pub(crate) enum Part {
 
 impl Part {
     /// This node's.
-    pub(crate) fn own(paxos: &Paxos, formation: &Formation) -> Self {
-        if paxos.votes() {
+    pub(crate) fn own(recovery: &Recovery, formation: &Formation) -> Self {
+        if recovery.votes() {
             Self::Voting
-        } else if paxos.is_recovering() || formation.is_lost() || formation.is_formed() {
+        } else if recovery.is_recovering() || formation.is_lost() || formation.is_formed() {
             Self::Recovering
         } else {
             Self::Unformed
@@ -67,16 +67,13 @@ pub(crate) struct Slots {
 }
 
 impl Slots {
-    pub(crate) fn count(paxos: &Paxos, members: &Members, slots: u32) -> Self {
-        let mut count = Self { led: members.ids().map(|id| (id, 0)).collect(), vacant: 0 };
-        for slot in SlotSet::full(slots).iter() {
-            let leader = paxos.leader_of(slot);
-            match leader.and_then(|leader| count.led.get_mut(&leader)) {
-                Some(led) => *led += 1,
-                None => count.vacant += 1,
-            }
-        }
-        count
+    pub(crate) fn count(strong: &Engine, members: &Members, slots: u32) -> Self {
+        let leader = strong.raft.leader();
+        let led: BTreeMap<_, _> = members
+            .ids()
+            .map(|id| (id, if Some(id) == leader { slots as usize } else { 0 }))
+            .collect();
+        Self { vacant: slots as usize - led.values().sum::<usize>(), led }
     }
 
     pub(crate) fn led_by(&self, member: NodeId) -> usize {
@@ -88,9 +85,9 @@ impl Node {
     pub(crate) fn status(&self, now: Now) -> String {
         let (members, me) = (&self.members, self.members.me());
         let (reached, count, needed) = self.peers.tally(self.votes());
-        let own = Part::own(&self.paxos, &self.formation);
+        let own = Part::own(&self.recovery, &self.formation);
         let reach = if reached >= needed { "reached" } else { "not reached" };
-        let slots = Slots::count(&self.paxos, members, self.slots);
+        let slots = Slots::count(&self.strong, members, self.slots);
         let (requests, size) = self.under_way();
         let mut text = String::new();
         // Writing to a string can't fail.
@@ -116,11 +113,11 @@ impl Node {
             "slots      {}, {} without a leader; highest ballot {}",
             self.slots,
             slots.vacant,
-            self.paxos.highest()
+            self.strong.ballot()
         ));
         line(format_args!(
             "requests   {requests} in progress with {size} bytes, {} waiting for a leader",
-            self.paxos.parked()
+            self.strong.parked()
         ));
         for member in members.ids() {
             let name = members.name(member);

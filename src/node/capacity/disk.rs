@@ -147,7 +147,7 @@ impl Node {
     pub fn handle_not_saved(&mut self, now: Now) {
         self.capacity.disk.save_at = Some(now.mono + SAVE_PAUSE);
         self.checkpoint.on_failed();
-        self.end_strong_checkpoint(false);
+        self.strong.end_checkpoint(&mut self.replica.store.strong, false);
     }
 
     /// Allows a checkpoint only if it fits, and begins one early if that frees much of a scarce disk.

@@ -1,7 +1,7 @@
 //! Eviction: a cursor goes round all keys, and of each sample the worst eighth is deleted.
 //!
-//! An eviction is a deletion like a client's, or repair would bring the key back. In database 0 only the
-//! key's leader evicts. In the others the node does whose clients are active, for it knows what they read.
+//! An eviction is a deletion like a client's, or repair would bring the key back. In the strong databases only
+//! the leader evicts, and followers tell it which keys their clients use. In the others the node does whose clients are active, for it knows what they read.
 //!
 //! A key that has an expiry in an outdated copy may have none by now. So database 1 asks a majority first,
 //! and in database 2 a volatile policy waits until this node has caught up.
@@ -10,7 +10,7 @@ use super::{counted, excess, tracks_usage, usage::Usage};
 use crate::{
     Node,
     client::local,
-    paxos::request::ReplyTo,
+    reply_to::ReplyTo,
     wire::{self, Frame},
 };
 use base::{
@@ -20,6 +20,7 @@ use base::{
     slot::Slot,
     time::{Instant, Millis, Now},
 };
+use data::store::strong::StrongDb;
 use data::{
     command::{
         eviction::Order,
@@ -57,6 +58,8 @@ pub(crate) struct Eviction {
     counted: u64,
     /// Counts through the databases of each slot.
     table: usize,
+    /// Which strong database, if it is their turn.
+    strong_db: StrongDb,
     page: PageCursor,
     /// Tables that the sample is of.
     tables: usize,
@@ -69,6 +72,7 @@ pub(crate) struct Eviction {
 struct Candidate {
     worth: u64,
     db: Db,
+    strong_db: StrongDb,
     key: ShortBytes,
     version: Version,
 }
@@ -147,6 +151,7 @@ impl Node {
                 break Some(now.mono + PAUSE);
             }
         };
+        self.strong.propose(&self.replica.store.strong);
         self.capacity.eviction.counted = counted(&self.replica.store);
     }
 
@@ -155,8 +160,9 @@ impl Node {
     fn sample(&mut self, now: Now, looks: &mut u64) -> bool {
         let table = self.capacity.eviction.table;
         let (db, slot) = (Db::ALL[table % Db::COUNT], (table / Db::COUNT) as u32);
-        let is_ours = self.may_evict(now, db, slot);
-        let Eviction { table, page, tables, sample, victims, .. } = &mut self.capacity.eviction;
+        let is_ours = self.may_evict(db);
+        let Eviction { table, strong_db, page, tables, sample, victims, .. } =
+            &mut self.capacity.eviction;
         *looks -= 1;
         let look = |record: Record<'_>| {
             *looks = looks.saturating_sub(1);
@@ -167,17 +173,33 @@ impl Node {
                 sample.push(Candidate {
                     worth,
                     db,
+                    strong_db: *strong_db,
                     key: record.key.into(),
                     version: record.version,
                 });
             }
             sample.len() < SAMPLE && *looks > 0
         };
-        let rest = is_ours.then(|| self.replica.store.page(db, Slot(slot), *page, look)).flatten();
+        let store = &self.replica.store;
+        let rest = match db {
+            _ if !is_ours => None,
+            Db::STRONG => store.strong.page(*strong_db, slot, *page, look),
+            _ => store.page(db, Slot(slot), *page, look),
+        };
         let round = self.slots as usize * Db::COUNT;
         *page = rest.unwrap_or_default();
         if rest.is_none() {
-            (*table, *tables) = ((*table + 1) % round, *tables + 1);
+            let has_keys = |next: &StrongDb| {
+                db == Db::STRONG
+                    && is_ours
+                    && next > strong_db
+                    && store.strong.counts(*next).keys > 0
+            };
+            let next = StrongDb::all().find(has_keys);
+            *strong_db = next.unwrap_or_default();
+            if next.is_none() {
+                (*table, *tables) = ((*table + 1) % round, *tables + 1);
+            }
         }
         if sample.len() < SAMPLE && *tables < round {
             return true;
@@ -189,15 +211,12 @@ impl Node {
         !victims.is_empty()
     }
 
-    fn may_evict(&mut self, now: Now, db: Db, slot: u32) -> bool {
+    fn may_evict(&self, db: Db) -> bool {
         let Settings { policy, caches, .. } = self.observer.settings;
         let (current, quorum) = (self.capacity.eviction.current, self.members.quorum());
         match db {
             _ if !caches.has(db) => false,
-            Db::STRONG => {
-                let (paxos, ctx) = self.paxos(now);
-                paxos.may_evict(&ctx, slot)
-            }
+            Db::STRONG => self.strong.takes_writes(),
             Db::QUORUM => self.votes() && self.peers.have_quorum() && !self.is_crowded(),
             _ if policy.volatile => {
                 current.count() + 1 >= quorum && self.peers.in_reach().without(current).count() == 0
@@ -207,19 +226,21 @@ impl Node {
     }
 
     /// Deletes a key, unless it was written or used, or the policy has changed, since it was chosen.
-    fn evict_one(&mut self, now: Now, Candidate { worth: was, db, key, version }: &Candidate) {
-        let held = self.replica.store.get(*db, key).filter(|held| held.version == *version);
+    fn evict_one(
+        &mut self,
+        now: Now,
+        Candidate { worth: was, db, strong_db, key, version }: &Candidate,
+    ) {
+        let held =
+            self.replica.store.held((*db, *strong_db), key).filter(|held| held.version == *version);
         let is = held.and_then(|held| worth(&held, &self.observer.settings, &self.capacity.usage));
         let size = held.map_or(0, |held| held.encoded_size() + RECORD_COST) as u32;
-        let slot = Slot::of(key, self.slots).0;
-        if is.is_none_or(|is| is > *was) || !self.may_evict(now, *db, slot) {
+
+        if is.is_none_or(|is| is > *was) || !self.may_evict(*db) {
             return;
         }
         let evicted = match *db {
-            Db::STRONG => {
-                let (paxos, mut ctx) = self.paxos(now);
-                paxos.evict(&mut ctx, slot, key)
-            }
+            Db::STRONG => self.with_strong(now, |strong, turn| strong.evict(turn, *strong_db, key)),
             Db::QUORUM => {
                 self.capacity.eviction.pending += u64::from(size);
                 let origin =
@@ -243,10 +264,6 @@ impl Node {
             Frame::Record { record, .. } => {
                 let written = Record::decode(record).ok().filter(|record| record.value.is_some());
                 written.map(|record| record.key).into_iter().for_each(touch);
-            }
-            // After the count of refusals.
-            Frame::Forward { request, .. } => {
-                request.get(4..).and_then(Op::key_of).into_iter().for_each(touch)
             }
             Frame::Query { keys, .. } => wire::keys(keys).map_while(|key| key).for_each(touch),
             _ => {}

@@ -14,6 +14,7 @@ pub(crate) mod disk;
 pub(crate) mod eviction;
 pub(crate) mod usage;
 
+use base::record::Db;
 use disk::Disk;
 use eviction::Eviction;
 use usage::Usage;
@@ -73,9 +74,14 @@ impl Capacity {
             return Err(error);
         }
         if tracks_usage(settings) {
+            let touch =
+                if settings.caches.has(Db::STRONG) { Usage::touch_and_tell } else { Usage::touch };
             match (called.key_range(), args.get(1)) {
-                ([1, 1, _], Some(key)) => self.usage.touch(store, key),
-                _ => called.keys_of(args).iter().for_each(|(key, _)| self.usage.touch(store, key)),
+                ([1, 1, _], Some(key)) => touch(&mut self.usage, store, key),
+                _ => called
+                    .keys_of(args)
+                    .iter()
+                    .for_each(|(key, _)| touch(&mut self.usage, store, key)),
             }
         }
         self.eviction.is_asked |= !called.keys.is_empty();

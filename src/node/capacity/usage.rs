@@ -9,6 +9,8 @@ use xxhash_rust::xxh3::xxh3_64;
 use base::record::Db;
 use data::store::Store;
 
+/// Bytes of hashes that a leader is told in one turn. A key beyond that counts as unused there.
+const UNTOLD_SIZE_MAX: usize = 256 * 1024;
 /// The sketch grows one shard at a time.
 const SHARDS: usize = 256;
 const LINE: usize = 16;
@@ -29,6 +31,8 @@ pub(crate) struct Usage {
     tick: u32,
     /// Since the last tick.
     uses: usize,
+    /// The hashes of the keys that clients have used in this turn, for the leader.
+    untold: Vec<u8>,
 }
 
 /// What is known of a key.
@@ -41,6 +45,35 @@ pub(super) struct Used {
 
 impl Usage {
     pub(crate) fn touch(&mut self, store: &Store, key: &[u8]) {
+        self.touch_hashed(store, xxh3_64(key));
+    }
+
+    /// The same for a key that the leader may evict.
+    pub(crate) fn touch_and_tell(&mut self, store: &Store, key: &[u8]) {
+        let hash = xxh3_64(key);
+        self.touch_hashed(store, hash);
+        if self.untold.len() < UNTOLD_SIZE_MAX {
+            self.untold.extend_from_slice(&hash.to_le_bytes());
+        }
+    }
+
+    pub(crate) fn take_untold(&mut self, tell: impl FnOnce(&[u8])) {
+        if !self.untold.is_empty() {
+            tell(&self.untold);
+            self.untold.clear();
+        }
+    }
+
+    /// What a follower's [`Usage::take_untold`] has shown.
+    pub(crate) fn on_told(&mut self, store: &Store, hashes: &[u8]) {
+        hashes
+            .as_chunks()
+            .0
+            .iter()
+            .for_each(|hash| self.touch_hashed(store, u64::from_le_bytes(*hash)));
+    }
+
+    fn touch_hashed(&mut self, store: &Store, hash: u64) {
         let keys = Db::ALL.into_iter().map(|db| store.live(db)).sum::<u64>() as usize;
         self.uses += 1;
         if self.uses > keys / TICKS_PER_ROUND {
@@ -49,7 +82,7 @@ impl Usage {
         if self.shards.is_empty() {
             self.shards = vec![vec![[0; LINE]]; SHARDS];
         }
-        let (shard, line, cells) = place(key);
+        let (shard, line, cells) = place(hash);
         let shard = &mut self.shards[shard];
         while shard.len() * SHARDS * KEYS_PER_LINE < keys {
             shard.extend_from_within(..);
@@ -63,7 +96,7 @@ impl Usage {
     }
 
     pub(super) fn of(&self, key: &[u8]) -> Used {
-        let (shard, line, cells) = place(key);
+        let (shard, line, cells) = place(xxh3_64(key));
         let line =
             self.shards.get(shard).map_or(&[0; LINE], |shard| &shard[line & (shard.len() - 1)]);
         let [a, b] = cells.map(|cell| read(line[cell], self.tick));
@@ -77,8 +110,7 @@ impl Usage {
 }
 
 /// The shard of a key, its line modulo their number, and its cells.
-fn place(key: &[u8]) -> (usize, usize, [usize; 2]) {
-    let hash = xxh3_64(key);
+fn place(hash: u64) -> (usize, usize, [usize; 2]) {
     let [shard, a, b, ..] = hash.to_le_bytes().map(usize::from);
     (shard % SHARDS, (hash >> 32) as usize, [a % LINE, b % LINE])
 }

@@ -1,18 +1,18 @@
 //! What clients ask of the node as a whole: CONFIG, SLOWLOG, LATENCY, MEMORY, and requests about other
 //! connections, which are left to the node.
 
+use super::executor::Place;
 use crate::{
     admin::observer::Observer,
     client::{
         executor::{Executor, NO_ROOM_TO_SAVE},
         inquiry::About,
     },
-    conn::{Done, Ticket, Wait},
+    conn::{Done, Wait},
 };
 use base::{
     members::Change,
     proto::{Args, integer, reply::ReplyWriter},
-    record::Db,
 };
 use data::{
     command::{Ask, parameters::Parameters},
@@ -20,13 +20,8 @@ use data::{
 };
 
 impl Executor<'_> {
-    pub(super) fn ask(
-        &mut self,
-        db: Db,
-        ticket: Ticket,
-        ask: Ask<'_>,
-        reply: &mut ReplyWriter<'_>,
-    ) -> Done {
+    pub(super) fn ask(&mut self, place: Place, ask: Ask<'_>, reply: &mut ReplyWriter<'_>) -> Done {
+        let Place { db, ticket, .. } = place;
         let about = match ask {
             Ask::Acl(ask) => return self.acl(db, ask, reply),
             Ask::ClientInfo => About::ClientInfo,
@@ -60,7 +55,7 @@ impl Executor<'_> {
             }
             Ask::ConfigSet(pairs) => return self.set_parameters(pairs, reply),
             Ask::MemoryUsage(key) => {
-                self.usage(db, key, reply);
+                self.usage(place, key, reply);
                 let wait = self.replica.group_commit.wait_for_key(db, key);
                 return Done::Now(wait.map(Wait::Durable));
             }
@@ -79,7 +74,7 @@ impl Executor<'_> {
             Ask::ConfigGet(patterns) => self.parameters().show(patterns, reply),
             Ask::ConfigResetStat => {
                 observer.reset();
-                let expired = self.paxos.expired() + self.removal.removed().expired;
+                let expired = self.strong.expired + self.removal.removed().expired;
                 self.stats.reset(expired);
                 self.capacity.eviction.evicted = 0;
                 reply.ok();
@@ -124,11 +119,10 @@ impl Executor<'_> {
     }
 
     /// MEMORY USAGE.
-    fn usage(&self, db: Db, key: &[u8], reply: &mut ReplyWriter<'_>) {
-        let store = &self.replica.store;
-        let shown = store.get(db, key).and_then(|record| record.visible(self.now.wall_ms));
-        match store.encoded(db, key).filter(|_| shown.is_some()) {
-            Some(bytes) => reply.integer((bytes.len() + RECORD_COST) as i64),
+    fn usage(&self, place: Place, key: &[u8], reply: &mut ReplyWriter<'_>) {
+        let held = self.replica.store.held((place.db, place.strong_db), key);
+        match held.filter(|record| record.visible(self.now.wall_ms).is_some()) {
+            Some(record) => reply.integer((record.encoded_size() + RECORD_COST) as i64),
             None => reply.null(),
         }
     }

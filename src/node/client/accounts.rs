@@ -41,8 +41,6 @@ pub(crate) struct Accounts {
     pub(super) pending: Pending,
     /// The start has found that any part of the disk may be lost.
     pub(super) is_damaged: bool,
-    /// All members can read rules about commands of Redis that do not exist here.
-    pub(super) keeps_absent_commands: bool,
     /// By stored user: a hash of its name and version.
     hashes: BTreeMap<Box<[u8]>, u128>,
     /// The exclusive or of them.
@@ -66,7 +64,7 @@ impl Accounts {
             admission,
             pending: Pending::default(),
             is_damaged: false,
-            keeps_absent_commands: false,
+
             hashes: BTreeMap::new(),
             digest: 0,
             quiet_until: Instant::ZERO,

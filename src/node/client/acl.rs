@@ -66,9 +66,7 @@ impl Executor<'_> {
             reply.error(format_args!("ERR {wrong}"));
             return Done::Now(None);
         }
-        if !self.accounts.keeps_absent_commands {
-            user.drop_absent_commands();
-        }
+
         if let Some(refusal) = self.users_refusal(|other| other == name, Some(&user)) {
             refusal.write(reply);
             return Done::Now(None);

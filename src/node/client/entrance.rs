@@ -14,7 +14,7 @@ use crate::{
     },
     links::End,
     peers::{Peer, inbound::Hangup},
-    wire::{Frame, PROTOCOL_WITH_IDENTITY},
+    wire::Frame,
 };
 use base::{record::NodeId, time::Now};
 
@@ -41,8 +41,6 @@ impl Node {
         self.maybe_reset_default_user(now);
         self.maybe_check_password_file();
         self.tell_users();
-        self.accounts.keeps_absent_commands =
-            self.members.peers().all(|peer| self.speaks(peer, PROTOCOL_WITH_IDENTITY));
     }
 
     /// Whether an input of a client is to be given to its connection.
@@ -84,16 +82,15 @@ impl Node {
     fn users_of(&self, peer: &Peer) -> PeerUsers {
         // Older releases tell nothing, and users that change all the time may never be the same.
         let has_shown_all = || {
-            let is_needed = peer.users.heard.is_none() || !self.accounts.admission.has_users();
+            let is_needed = !self.accounts.admission.has_users();
             is_needed && peer.has_full_pass && peer.voted && self.replica.watermarks.is_clean()
         };
         match peer.users.heard {
             _ if !peer.live && peer.logs.heard => PeerUsers::Unreachable,
             Some((trust, digest)) if digest == self.accounts.digest() => PeerUsers::Same(trust),
-            None if self.speaks(peer.id, PROTOCOL_WITH_IDENTITY) => PeerUsers::Awaited,
+            None => PeerUsers::Awaited,
             _ if has_shown_all() => PeerUsers::Same(Trust::Current),
             Some((trust, _)) => PeerUsers::Other(trust),
-            None => PeerUsers::Awaited,
         }
     }
 
@@ -124,9 +121,9 @@ impl Node {
     fn tell_users(&mut self) {
         let digest = self.accounts.digest();
         let own = (self.accounts.admission.trust(digest != 0), digest);
-        let is_upgraded = |peer: &Peer| self.speaks(peer.id, PROTOCOL_WITH_IDENTITY);
+
         let is_due = |peer: &&Peer| peer.inbound.is_some() && peer.users.said != Some(own);
-        let due = self.peers.iter().filter(is_due).filter(|peer| is_upgraded(peer));
+        let due = self.peers.iter().filter(is_due);
         for id in due.map(|peer| peer.id).collect::<Vec<_>>() {
             let Some(peer) = self.peers.get_mut(id) else { continue };
             peer.users.said = Some(own);

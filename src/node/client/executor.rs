@@ -14,25 +14,25 @@ use crate::{
         entrance::NO_USERS,
         fan_out::FanOuts,
         inquiry::{About, Inquiry},
-        rename::Renames,
         scripts::Scripts,
         slow_log,
         state::{ClientInfo, Wrote},
     },
-    conn::{Connection, Done, Run, Ticket, Transaction, Wait},
+    conn::{Connection, Done, Run, Submission, Ticket, Transaction, Wait},
     ctx::Ctx,
-    paxos::{Paxos, request::ReplyTo},
     peers::{Peers, Service, formation::Formation},
     quorum::Quorum,
+    recovery::Recovery,
     replica::{
         Replica,
         checkpoint::Checkpoint,
         keyspace::{KeySearch, RandomSearch, Scan},
-        records::{self, RecordsCursor},
+        records,
         removal::Removal,
     },
+    reply_to::ReplyTo,
+    strong::Engine,
 };
-use crate::{conn::Submission, strong::Engine};
 use base::{
     buffer::Shared,
     members::Members,
@@ -44,7 +44,7 @@ use base::{
 use data::{
     acl::{Denial, Login, LoginError, User},
     command::op::{Answer, Op},
-    store::Key,
+    store::{Key, strong::StrongDb},
 };
 
 pub(super) const NO_ROOM_TO_SAVE: &str =
@@ -54,13 +54,13 @@ pub(super) const NO_ROOM_TO_SAVE: &str =
 pub(super) struct Executor<'a> {
     pub(super) now: Now,
     pub(super) link: LinkId,
-    pub(super) paxos: &'a mut Paxos,
-    pub(super) strong: Option<&'a mut Engine>,
+    pub(super) recovery: &'a Recovery,
+    pub(super) strong: &'a mut Engine,
     pub(super) quorum: &'a mut Quorum,
     pub(super) fan_outs: &'a mut FanOuts,
-    pub(super) renames: &'a mut Renames,
+
     pub(super) scripts: &'a mut Scripts,
-    pub(super) all_run_lua: bool,
+
     pub(super) rng: &'a mut Rng,
     pub(super) replica: &'a mut Replica,
     pub(super) peers: &'a mut Peers,
@@ -85,28 +85,34 @@ pub(super) struct Executor<'a> {
     pub(super) asked: &'a mut Asked,
     /// For the note of the last request.
     pub(super) timed: Option<Db>,
-    /// The last request takes as long as the one before it, which stands for both in the slow log.
-    pub(super) joined: bool,
 }
 
 /// The context of a request.
 #[derive(Clone, Copy)]
 pub(super) struct Place {
     pub(super) db: Db,
+    pub(super) strong_db: StrongDb,
     pub(super) ticket: Ticket,
     /// READONLY: this node's copy may answer its reads.
     pub(super) readonly: bool,
-    /// Whether earlier requests of the connection have no answer yet.
-    pub(super) behind: bool,
 }
 
 impl Host for Executor<'_> {
     /// Carries out a request, or begins to. The result says what its reply must wait for.
     #[inline]
     fn execute(&mut self, request: Request<'_>) -> Done {
-        let Request { db, command, hashed, mut reply, ticket, readonly, behind, user, transaction } =
-            request;
-        let place = Place { db, ticket, readonly, behind };
+        let Request {
+            db,
+            strong_db,
+            command,
+            hashed,
+            mut reply,
+            ticket,
+            readonly,
+            user,
+            transaction,
+        } = request;
+        let place = Place { db, strong_db, ticket, readonly };
         let reply = &mut reply;
         match command {
             Command::Op { name, op } => self.op(place, name, self.key(hashed, op), op, reply),
@@ -146,12 +152,9 @@ impl Host for Executor<'_> {
         &self,
         db: Db,
         keys: impl Iterator<Item = &'k [u8]>,
-        mut hashed: impl FnMut(Key<'k>),
+        hashed: impl FnMut(Key<'k>),
     ) {
-        self.replica.store.prefetch(keys.map(|key| (db, key)), |key| {
-            self.paxos.acceptor().prefetch(key.slot);
-            hashed(key);
-        });
+        self.replica.store.prefetch(keys.map(|key| (db, key)), hashed);
     }
 
     #[inline(always)]
@@ -199,7 +202,7 @@ impl Host for Executor<'_> {
     }
 
     fn defers_script(&mut self) -> bool {
-        self.scripts.defer(self.link, self.paxos.lua().is_busy())
+        self.scripts.defer(self.link, self.strong.lua.is_busy())
     }
 
     fn deny(&mut self, client: &Connection, denial: Denial) {
@@ -241,8 +244,7 @@ impl Host for Executor<'_> {
             note.times += times;
             return None;
         }
-        let is_shown = !std::mem::take(&mut self.joined) || settings.slower_than_us == 0;
-        if is_shown && slow_log::is_on(settings) {
+        if slow_log::is_on(settings) {
             slow_log::pack(called, args, words);
         }
         Some(Note::new(called, times, since, timed))
@@ -271,21 +273,19 @@ impl Executor<'_> {
         reply: &mut ReplyWriter<'_>,
     ) -> Done {
         let Place { db, ticket, .. } = place;
-        let viewer = user.clone().filter(|user| !user.sees_all());
+        let viewer = user.filter(|user| !user.sees_all());
         match *command {
-            Command::Ask(ask) => self.ask(db, ticket, ask, reply),
-            Command::Copy { name, from, to, how } => {
-                self.copy(place, (name, how), (from, to), reply)
-            }
+            Command::Ask(ask) => self.ask(place, ask, reply),
+            Command::Copy { name, .. } => needs_strong_now(name, reply),
             Command::DbSize => {
                 reply.integer(self.replica.store.live(db) as i64);
                 Done::Now(self.all_durable())
             }
             Command::Del { keys } => self.ops(place, Kind::Delete, keys, reply),
-            Command::Eval(eval) => self.eval(place, eval, user.as_deref(), reply),
-            Command::Exec => self.exec(place, transaction, user.as_deref(), reply),
+            Command::Eval(_) => needs_strong_now("EVAL", reply),
+            Command::Exec => self.exec(place, transaction, reply),
             Command::Exists { keys } => self.ops(place, Kind::Exists, keys, reply),
-            Command::FlushAll => self.flush_all(ticket, reply),
+
             Command::FlushDb => self.flush(db, ticket, reply),
             Command::Info { sections } => self.info(sections, reply),
             Command::Keys { pattern } => {
@@ -299,14 +299,14 @@ impl Executor<'_> {
             Command::Lcs { keys, ask } => self.lcs(place, keys, ask, reply),
             Command::MGet { keys } => self.ops(place, Kind::Get, keys, reply),
             Command::MSet { pairs } => self.ops(place, Kind::Set, pairs, reply),
-            Command::MSetNx { pairs } => self.set_all(place, pairs, reply),
+            Command::MSetNx { .. } => needs_strong_now("MSETNX", reply),
             Command::RandomKey => {
                 let search = RandomSearch::new(&self.replica.store, db, self.rng).only_for(viewer);
                 self.inquire_alone(ticket, About::Job(Job::Random(Box::new(search))))
             }
             Command::Records { at } => self.records(db, at, reply),
             Command::Replicas { key } => {
-                self.inquire(ticket, About::Replicas { db, key: key.into() })
+                self.inquire(ticket, About::Replicas { db: (db, place.strong_db), key: key.into() })
             }
             Command::Save { background } => Done::Now(self.save(background, reply)),
             Command::Scan { cursor, pattern, count, nothing } => {
@@ -325,8 +325,8 @@ impl Executor<'_> {
                 let wrote = *self.wrote;
                 self.inquire(ticket, About::Wait { wrote, replicas, timeout })
             }
-            Command::Watch { keys } => self.watch(place, keys, reply),
-            other => unreachable!("the connection answers {other:?}"),
+            Command::Watch { .. } => needs_strong_now("WATCH", reply),
+            other => unreachable!("the connection or the engine answers {other:?}"),
         }
     }
 
@@ -351,18 +351,15 @@ impl Executor<'_> {
     /// RECORDS: a part of this node's copy for a backup.
     fn records(&self, db: Db, at: [u64; 3], reply: &mut ReplyWriter<'_>) -> Done {
         if reply.style() == Style::Plain {
-            reply.error("ERR RECORDS returns binary data, not text; use quorate backup");
+            reply.error(records::NO_TEXT);
             return Done::Now(None);
         }
-        if !self.paxos.votes() {
+        if !self.recovery.votes() {
             // Its copy may lack acknowledged writes.
-            let refusal = self.paxos.refusal(self.peers, "this node does not vote");
+            let refusal = self.recovery.refusal(self.peers, "this node does not vote");
             refusal.reply(true).write(reply);
             return Done::Now(None);
         }
-        let [slot, layout, place] = at;
-        let slot = u32::try_from(slot).unwrap_or(u32::MAX);
-        let at = RecordsCursor { slot, page: (layout, place) };
         records::write((&self.replica.store, self.replica.horizon_told(db)), db, at, reply);
         Done::Now(self.all_durable())
     }
@@ -386,9 +383,6 @@ impl Executor<'_> {
 
     pub(super) fn flush(&mut self, db: Db, ticket: Ticket, reply: &mut ReplyWriter<'_>) -> Done {
         self.wrote.note(db);
-        if db == Db::STRONG {
-            return self.flush_strong(ReplyTo::Client { link: self.link, ticket });
-        }
         if db == Db::QUORUM {
             let Self { now, replica, peers, rng, .. } = self;
             let mut ctx = Ctx { now: *now, replica, peers, rng };
@@ -407,30 +401,15 @@ impl Executor<'_> {
         Done::Now(self.all_durable())
     }
 
-    pub(super) fn flush_all(&mut self, ticket: Ticket, reply: &mut ReplyWriter<'_>) -> Done {
-        if let Some(refusal) = self.change_refusal() {
-            refusal.write(reply);
-            return Done::Now(None);
-        }
-        Db::ALL.into_iter().for_each(|db| self.wrote.note(db));
-        self.flush_strong(ReplyTo::FlushAll { link: self.link, ticket })
-    }
-
-    fn flush_strong(&mut self, origin: ReplyTo) -> Done {
-        let Self { now, replica, peers, rng, .. } = self;
-        let mut ctx = Ctx { now: *now, replica, peers, rng };
-        self.paxos.flush(&mut ctx, origin);
-        Done::Alone(0)
-    }
-
     pub(super) fn info(&self, sections: Args<'_>, reply: &mut ReplyWriter<'_>) -> Done {
-        let (paxos, quorum) = (self.paxos.load(), self.quorum.load());
+        let (strong, quorum) = (self.strong.load(), self.quorum.load());
         let text = info::render(&info::Source {
             now: self.now,
             members: self.members,
             replica: self.replica,
             peers: self.peers,
-            paxos: self.paxos,
+            recovery: self.recovery,
+            strong: self.strong,
             formation: self.formation,
             stats: self.stats,
             observer: self.observer,
@@ -440,7 +419,7 @@ impl Executor<'_> {
             clients: self.clients,
             blocked: self.blocked,
             scripts: self.scripts.len(),
-            in_progress: (paxos.0 + quorum.0, paxos.1 + quorum.1),
+            in_progress: (strong.0 + quorum.0, strong.1 + quorum.1),
             sections,
         });
         reply.lines(&text);
@@ -473,5 +452,12 @@ impl Executor<'_> {
 
 /// The error if a command does not exist in databases 1 and 2.
 pub(super) fn needs_strong(name: &str) -> String {
-    format!("ERR {name} reads before it writes and needs the strong database (SELECT 0)")
+    format!(
+        "ERR {name} reads before it writes and needs the strong database (SELECT 0); use 0 or 3 to 15, or start all nodes with --strong-databases all"
+    )
+}
+
+fn needs_strong_now(name: &str, reply: &mut ReplyWriter<'_>) -> Done {
+    reply.error(needs_strong(name));
+    Done::Now(None)
 }

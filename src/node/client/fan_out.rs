@@ -1,16 +1,12 @@
 //! Fan-out: a request becomes several operations, and their answers become one reply. The operations are
-//! independent, or form one atomic batch, which has one answer for all.
+//! independent.
 
 use std::{
     collections::{BTreeMap, VecDeque},
     hash::{Hash, Hasher},
 };
 
-use crate::{
-    LinkId,
-    conn::{Ticket, Watched},
-    paxos::request::{IN_DOUBT, WHOLE},
-};
+use crate::{LinkId, conn::Ticket, reply_to::IN_DOUBT};
 use base::{
     proto::{
         Style,
@@ -20,7 +16,7 @@ use base::{
     time::Instant,
 };
 use data::command::{
-    Spec, batch,
+    Spec,
     lcs::{self, LcsAsk},
     op::{Absence, Answer},
 };
@@ -42,8 +38,6 @@ pub(crate) enum Shape {
     /// EXEC: a list of these elements.
     Elements(Vec<Element>, Tally),
     Joined(Join),
-    /// WATCH: OK. The answers are the versions of these keys.
-    Watch(Vec<Box<[u8]>>),
 }
 
 /// An element of the reply to EXEC.
@@ -99,8 +93,6 @@ pub(crate) struct Joined {
     pub(crate) ticket: Ticket,
     shape: Shape,
     answers: Vec<Answer<'static>>,
-    /// Replaces all answers: an error, or nil for a transaction that was not carried out.
-    whole: Option<Answer<'static>>,
 }
 
 #[derive(Clone, Debug, Hash)]
@@ -154,10 +146,10 @@ impl FanOuts {
         let fan_out = self.open.remove(&number)?;
         let FanOut { link, ticket, shape, answers, .. } = fan_out;
         let answers = answers.into_iter().flatten().collect();
-        Some(Joined { link, ticket, shape, answers, whole: None })
+        Some(Joined { link, ticket, shape, answers })
     }
 
-    /// Takes the answer to one operation, or with [`WHOLE`] to all. Returns the request if it is complete.
+    /// Takes the answer to one operation. Returns the request if it is complete.
     pub(crate) fn on_part(
         &mut self,
         number: u64,
@@ -165,20 +157,7 @@ impl FanOuts {
         answer: Answer<'static>,
     ) -> Option<Joined> {
         let fan_out = self.open.get_mut(&number)?;
-        if index == WHOLE {
-            let FanOut { link, ticket, shape, answers, .. } = self.open.remove(&number)?;
-            let (answers, whole) = match answer {
-                Answer::List(all) if all.len() == answers.len() => (all, None),
-                whole => (Vec::new(), Some(whole)),
-            };
-            return Some(Joined { link, ticket, shape, answers, whole });
-        }
         let place = fan_out.answers.get_mut(index as usize)?;
-        // A batch of one step answers with a list.
-        let answer = match answer {
-            Answer::List(mut one) if one.len() == 1 => one.pop()?,
-            other => other,
-        };
         if place.replace(answer).is_none() {
             fan_out.missing -= 1;
         }
@@ -196,24 +175,12 @@ impl Joined {
     }
 
     pub(crate) fn write(&self, reply: &mut ReplyWriter<'_>) {
-        match &self.whole {
-            Some(whole) => whole.write(reply),
-            None => self.shape.write(&self.answers, reply),
-        }
+        self.shape.write(&self.answers, reply);
     }
 
     /// The counters of an EXEC that was carried out.
     pub(crate) fn counts(&self) -> Option<Counts> {
-        if self.whole.is_some() { None } else { self.shape.counts(&self.answers) }
-    }
-
-    /// The watched keys if it is a WATCH; `Some(None)` if it failed.
-    pub(crate) fn watched(&self) -> Option<Option<Vec<Watched>>> {
-        let Shape::Watch(keys) = &self.shape else { return None };
-        let versions = self.answers.iter().filter_map(batch::watched);
-        let watched = keys.iter().cloned().zip(versions);
-        let watched: Vec<_> = watched.map(|(key, version)| Watched { key, version }).collect();
-        Some((watched.len() == keys.len()).then_some(watched))
+        self.shape.counts(&self.answers)
     }
 }
 
@@ -231,7 +198,6 @@ impl Shape {
                 }
             }
             Self::Joined(join) => join.write(answers, reply),
-            Self::Watch(_) => reply.ok(),
         }
     }
 

@@ -1,20 +1,12 @@
-//! FLUSHALL: database 0 first, because it may refuse; then databases 1 and 2.
+//! FLUSHALL: the strong databases first, because they may refuse; then databases 1 and 2.
 
-use crate::{LinkId, Node, client::fan_out::Join, conn::Ticket, paxos::request::ReplyTo};
+use crate::{LinkId, Node, client::fan_out::Join, conn::Ticket, reply_to::ReplyTo};
 use base::{record::Db, time::Now};
 use data::command::op::Answer;
 
 impl Node {
-    /// Database 0 has answered for a FLUSHALL: flushes the other databases if it was flushed.
-    pub(crate) fn flush_others(
-        &mut self,
-        now: Now,
-        (link, ticket): (LinkId, Ticket),
-        paxos: &Answer<'static>,
-    ) {
-        if *paxos != Answer::Ok {
-            return self.reply(link, ticket, |writer| paxos.write(writer));
-        }
+    /// The strong databases are flushed for a FLUSHALL: flushes the others.
+    pub(crate) fn flush_others(&mut self, now: Now, (link, ticket): (LinkId, Ticket)) {
         // Database 0 counts as a part, so that a failure of another part makes the reply INDOUBT.
         let fan_out = self.fan_outs.begin(link, ticket, Join::AllOk, Db::COUNT);
         let part = |db: Db| ReplyTo::Part { fan_out, index: db.index() as u32 };

@@ -14,6 +14,7 @@ use base::{
     time::{Millis, Now},
 };
 use data::command::{Kill, op::Answer};
+use data::store::strong::StrongDb;
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Inquiry {
@@ -27,7 +28,7 @@ pub(crate) enum About {
     /// A request that takes several turns.
     Job(Job),
     Replicas {
-        db: Db,
+        db: (Db, StrongDb),
         key: Box<[u8]>,
     },
     ClientInfo,
@@ -135,9 +136,7 @@ impl Node {
     pub(crate) fn forget_inquiries(&mut self, link: LinkId) {
         self.strangers.for_pages.retain(|open| *open != link);
         self.waits.forget(link);
-        self.strong
-            .iter_mut()
-            .for_each(|strong| strong.forget(link, &mut self.replica.store.strong));
+        self.strong.forget(link, &mut self.replica.store.strong);
         self.scripts.forget(link);
         self.locates.forget(link);
         self.background.forget(link);

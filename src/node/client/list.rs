@@ -36,7 +36,7 @@ impl Node {
             }
             self.buffered = self.buffered + met.buffered() - connection.buffered();
             met.set_login(connection.login().clone());
-            self.strong.iter().for_each(|strong| met.use_engine(strong.all_are_strong));
+            met.set_all_strong(self.strong.all_are_strong);
             (*connection, *fresh) = (met, false);
             self.links.mark_dirty(link);
             self.watch(now, link);

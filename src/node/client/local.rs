@@ -2,10 +2,9 @@
 
 use crate::{
     Node,
-    ctx::Ctx,
-    paxos::request::ReplyTo,
     peers::{Peers, Service},
     replica::Replica,
+    reply_to::ReplyTo,
 };
 use base::{
     probe::{Mutant, planted},
@@ -81,8 +80,8 @@ pub(crate) fn delete(
 pub(crate) enum Way {
     /// This node, on its copy.
     Copy,
-    /// A leader or a majority; for `fast` see [`crate::paxos::Paxos::submit`].
-    Majority { fast: bool },
+    /// Other members take part.
+    Majority,
 }
 
 impl Node {
@@ -95,7 +94,7 @@ impl Node {
         op: &Op<'_>,
     ) {
         let origin = ReplyTo::Part { fan_out, index };
-        let Self { paxos, replica, peers, rng, fan_outs, .. } = self;
+        let Self { replica, peers, fan_outs, .. } = self;
         let key = replica.store.key(op.key);
         match way {
             Way::Copy => {
@@ -103,13 +102,10 @@ impl Node {
                 let joined = fan_outs.on_part(fan_out, index, answer);
                 debug_assert!(joined.is_none(), "it is complete when the log has all parts");
             }
-            Way::Majority { fast } if db == Db::STRONG => {
-                paxos.submit(&mut Ctx { now, replica, peers, rng }, origin, key, op, fast);
-            }
-            Way::Majority { .. } if db == Db::EVENTUAL && peers.service == Service::Relayed => {
+            Way::Majority if db == Db::EVENTUAL && peers.service == Service::Relayed => {
                 peers.relays.submit(now.mono, origin, op)
             }
-            Way::Majority { .. } => {
+            Way::Majority => {
                 self.execute_here(now, origin, db, op);
             }
         }

@@ -6,13 +6,13 @@ use std::{collections::BTreeMap, fmt::Write as _};
 use crate::{
     LinkId, Node,
     conn::Ticket,
-    wire::{COPIED, Frame, SILENT, TOMBSTONE},
+    wire::{Frame, SILENT, TOMBSTONE},
 };
 use base::{
     record::{Db, NodeId, Version},
-    slot::Slot,
     time::{Instant, Millis, Now},
 };
+use data::store::strong::StrongDb;
 use log::Batch;
 
 /// How long members have to answer.
@@ -30,7 +30,6 @@ struct Locate {
     link: LinkId,
     ticket: Ticket,
     db: Db,
-    slot: u32,
     until: Instant,
     /// Our own answer waits until this is durable.
     wait: Option<Batch>,
@@ -61,27 +60,32 @@ impl Node {
         &mut self,
         now: Now,
         (link, ticket): (LinkId, Ticket),
-        db: Db,
+        both @ (db, strong_db): (Db, StrongDb),
         key: &[u8],
     ) {
         self.locates.last_id += 1;
-        let (id, me, slot) = (self.locates.last_id, self.members.me(), Slot::of(key, self.slots).0);
-        let own = self.holding(db, key);
+        let (id, me, own) = (self.locates.last_id, self.members.me(), self.holding(both, key));
         let mut missing = 0;
         for peer in self.peers.iter_mut().filter(|peer| peer.live) {
-            peer.ask(&Frame::Locate { id, db, key });
+            peer.ask(&Frame::Locate { id, db, number: strong_db.number(), key });
             missing += 1;
         }
         let wait = self.replica.group_commit.wait_for_key(db, key);
         let (until, held) = (now.mono + PATIENCE, BTreeMap::from([(me, own)]));
-        let locate = Locate { link, ticket, db, slot, until, wait, missing, held };
+        let locate = Locate { link, ticket, db, until, wait, missing, held };
         self.locates.open.insert(id, locate);
         self.run_locates(now);
     }
 
     /// A member asks which version we hold.
-    pub(crate) fn on_locate(&mut self, from: NodeId, id: u64, db: Db, key: &[u8]) {
-        let Holding { version, flags } = self.holding(db, key);
+    pub(crate) fn on_locate(
+        &mut self,
+        from: NodeId,
+        id: u64,
+        both @ (db, _): (Db, StrongDb),
+        key: &[u8],
+    ) {
+        let Holding { version, flags } = self.holding(both, key);
         let wait = self.replica.group_commit.wait_for_key(db, key);
         if let Some(peer) = self.peers.get_mut(from) {
             peer.answer_when_durable(wait, &Frame::Located { id, version, flags });
@@ -114,17 +118,15 @@ impl Node {
         }
     }
 
-    fn holding(&self, db: Db, key: &[u8]) -> Holding {
-        let record = self.replica.store.get(db, key);
+    fn holding(&self, both @ (db, _): (Db, StrongDb), key: &[u8]) -> Holding {
+        let record = self.replica.store.held(both, key);
         let version = record.map_or(Version::NONE, |record| record.version);
         let mut flags = 0;
         if record.is_some_and(|record| record.value.is_none()) {
             flags |= TOMBSTONE;
         }
-        if db == Db::STRONG && !self.paxos.votes() {
+        if db == Db::STRONG && !self.recovery.votes() {
             flags |= SILENT;
-        } else if db == Db::STRONG && self.paxos.is_copy(Slot::of(key, self.slots).0) {
-            flags |= COPIED;
         }
         Holding { version, flags }
     }
@@ -133,8 +135,7 @@ impl Node {
         let mut text = String::new();
         for member in self.members.ids() {
             let name = self.members.name(member);
-            let leads =
-                locate.db == Db::STRONG && self.paxos.leader_of(locate.slot) == Some(member);
+            let leads = locate.db == Db::STRONG && self.strong.raft.leader() == Some(member);
             let leads = if leads { ", leads" } else { "" };
             let holding = locate.held.get(&member).copied();
             let what = holding
@@ -150,8 +151,6 @@ fn describe(db: Db, holding: Holding) -> String {
     let Holding { version, flags } = holding;
     let counts = if flags & SILENT != 0 {
         ", does not vote"
-    } else if flags & COPIED != 0 {
-        ", copied"
     } else if db == Db::STRONG && version != Version::NONE {
         ", accepted"
     } else {

@@ -28,7 +28,6 @@ pub(crate) mod local;
 pub(crate) mod locate;
 mod operations;
 pub(crate) mod pause;
-pub(crate) mod rename;
 pub(crate) mod scripts;
 pub(crate) mod sleep;
 pub(crate) mod state;
@@ -68,15 +67,11 @@ impl Input<'_> {
 impl Node {
     /// These bytes are about to come. Has the processor load what the first request of each will need.
     pub fn prefetch_inputs<'b>(&self, inputs: impl Iterator<Item = (LinkId, &'b [u8])>) {
-        if self.strong.is_some() {
-            // It loads the keys of a turn itself.
-            return;
-        }
         let keys = inputs.filter_map(|(link, bytes)| match self.links.end(link)? {
             End::Client { connection, .. } => connection.first_key(bytes),
             End::Peer(_) => None,
         });
-        self.replica.store.prefetch(keys, |key| self.paxos.acceptor().prefetch(key.slot));
+        self.replica.store.prefetch(keys, drop);
     }
 
     /// Whether a busy driver may leave a link unread for some turns. Others have short timers, which would take
@@ -90,7 +85,7 @@ impl Node {
         if !self.lets_in(link, input) {
             return;
         }
-        let (clients, all_run_lua) = (self.client_count(), self.all_run_lua());
+        let clients = self.client_count();
         let Some(End::Client { connection, waits, wrote, asked, client_info, proof, .. }) =
             self.links.end_mut(link)
         else {
@@ -104,13 +99,12 @@ impl Node {
         let mut executor = Executor {
             now,
             link,
-            paxos: &mut self.paxos,
-            strong: self.strong.as_deref_mut(),
+            recovery: &self.recovery,
+            strong: &mut self.strong,
             quorum: &mut self.quorum,
             fan_outs: &mut self.fan_outs,
-            renames: &mut self.renames,
+
             scripts: &mut self.scripts,
-            all_run_lua,
             rng: &mut self.rng,
             replica: &mut self.replica,
             peers: &mut self.peers,
@@ -131,7 +125,6 @@ impl Node {
             wrote,
             asked,
             timed: None,
-            joined: false,
         };
         input.give(connection, &self.limits, &mut self.workspace, &mut executor);
         client_info.login = executor.client_info.login;

@@ -11,11 +11,7 @@ use std::{
 
 use crate::{LinkId, Node, client::Input};
 use base::{record::Db, time::Now};
-use data::{
-    command::script::{self, Hash, KnownScript},
-    lua::CpuClock,
-    store::Store,
-};
+use data::{command::script::Hash, lua::CpuClock, store::Store};
 
 /// Before the hash in the key of a record.
 const PREFIX: &[u8] = b"\0script ";
@@ -23,7 +19,7 @@ const PREFIX: &[u8] = b"\0script ";
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Cached {
     pub(super) text: Arc<[u8]>,
-    pub(super) known: Option<KnownScript>,
+
     /// By SCRIPT LOAD: only another SCRIPT LOAD evicts it.
     pub(super) is_loaded: bool,
     /// Whether it has a record. Otherwise only this node knows it, until it stops.
@@ -79,9 +75,11 @@ impl Scripts {
 
     pub(super) fn insert(&mut self, hash: Hash, text: &[u8]) -> &mut Cached {
         self.uses += 1;
-        self.cached.entry(hash).or_insert_with(|| {
-            let (known, used) = (script::recognize(text), self.uses);
-            Cached { text: text.into(), known, is_loaded: false, is_stored: false, used }
+        self.cached.entry(hash).or_insert_with(|| Cached {
+            text: text.into(),
+            is_loaded: false,
+            is_stored: false,
+            used: self.uses,
         })
     }
 
@@ -132,22 +130,15 @@ impl Scripts {
 }
 
 impl Node {
-    /// Whether all members understand scripts in batches, their answers and their records. Until then
-    /// only the scripts of [`script::recognize`] run.
-    pub(crate) const fn all_run_lua(&self) -> bool {
-        !self.membership.has_outdated
-    }
-
     /// Limits scripts by time too. Without a clock only their steps and memory are, and a run can be
     /// repeated exactly.
     pub fn set_cpu_clock(&mut self, clock: CpuClock) {
-        self.strong.iter_mut().for_each(|strong| strong.lua.set_clock(clock));
-        self.paxos.lua().set_clock(clock);
+        self.strong.lua.set_clock(clock);
     }
 
     pub(crate) fn resume_scripts(&mut self, now: Now) {
         self.scripts.is_resuming = true;
-        while !self.paxos.lua().is_busy()
+        while !self.strong.lua.is_busy()
             && !self.holds_clients()
             && let Some(link) = self.scripts.waiting.pop_front()
         {
@@ -157,8 +148,7 @@ impl Node {
     }
 
     pub(crate) fn end_turn_of_scripts(&mut self, now: Now) {
-        let of_strong = self.strong.iter_mut().flat_map(|strong| strong.lua.end_turn());
-        for denial in self.paxos.lua().end_turn().into_iter().chain(of_strong) {
+        for denial in self.strong.lua.end_turn() {
             // The client may be one of another node.
             let most = self.observer.settings.acl_log_len;
             self.observer.acl_log.note(now.wall_ms, denial, String::new(), most);

@@ -4,16 +4,18 @@ use std::borrow::Cow;
 
 use super::{entrance::NO_USERS, executor::Executor};
 use crate::{
-    LinkId, Node,
+    Node,
     admin::{
         observer::Observer,
         slow_log::{self, Asker},
         stats::Stats,
     },
+    client::state::ClientInfo,
     conn::{After, Connection, Note, Submission},
     links::End,
-    paxos::request::IN_DOUBT,
-    strong::{Batch, Engine, Outcome},
+    recovery::refusal::Refusal,
+    reply_to::IN_DOUBT,
+    strong::{Batch, Outcome},
 };
 use base::{
     buffer::OutBuf,
@@ -47,7 +49,7 @@ impl Executor<'_> {
         {
             return self.submit_with_scripts(request);
         }
-        self.strong.iter_mut().for_each(|strong| strong.submit(self.now.mono, self.link, &request));
+        self.strong.submit(self.now.mono, self.link, &request);
         Ok(())
     }
 
@@ -60,7 +62,7 @@ impl Executor<'_> {
             }
             Db::ALL.into_iter().for_each(|db| self.wrote.note(db));
         }
-        self.paxos.lua().begin_request();
+        self.strong.lua.begin_request();
         let (mut scripts, commands) =
             (Vec::new(), request.transaction.map(|(commands, _)| commands));
         for args in commands.into_iter().flat_map(|commands| commands.iter()).chain([request.args])
@@ -81,98 +83,112 @@ impl Executor<'_> {
             self.capacity.shortage(&self.replica.store, &self.observer.settings).map(Cow::Borrowed);
         let context = &Context { shortage, ..request.context.clone() };
         let request = Submission { scripts: &scripts, context, ..request };
-        self.strong.iter_mut().for_each(|strong| strong.submit(self.now.mono, self.link, &request));
+        self.strong.submit(self.now.mono, self.link, &request);
         Ok(())
     }
 }
 
 impl Node {
     /// Gives connections the replies that may leave.
-    pub(crate) fn deliver_strong(&mut self, now: Now, strong: &mut Engine) {
-        while let Some((link, batch, replies, outcome)) = strong.poll_over() {
+    pub(crate) fn deliver_strong(&mut self, now: Now) {
+        while let Some((link, batch, replies, outcome)) = self.strong.poll_over() {
             let failures = match outcome {
                 Outcome::Answered => None,
-                Outcome::Failed { end, is_in_doubt } => {
-                    Some(self.failures(batch, end, is_in_doubt))
-                }
+                Outcome::Failed { end, is_in_doubt } => Some(failures(
+                    &self.recovery.refusal(&self.peers, "no majority answered in time"),
+                    batch,
+                    end,
+                    is_in_doubt,
+                )),
             };
             let replies = failures.as_ref().unwrap_or(replies);
-            self.count_strong(now, link, batch, replies);
-            let mut is_backed_up = false;
-            match batch.places.front() {
-                Some(place) if batch.after == After::FlushAll && !is_error(batch, replies, 0) => {
-                    self.flush_others(now, (link, place.ticket), &Answer::Ok);
+            let flushes = batch
+                .places
+                .front()
+                .filter(|_| batch.after == After::FlushAll && !is_error(batch, replies, 0));
+            let (flushes, mut is_backed_up) = (flushes.map(|place| place.ticket), false);
+            if let Some(End::Client { connection, client_info, .. }) = self.links.end_mut(link) {
+                count(
+                    (&mut self.observer, &mut self.stats),
+                    now,
+                    (connection, client_info),
+                    batch,
+                    replies,
+                );
+                if flushes.is_none() {
+                    let before = connection.buffered();
+                    give(connection, &self.limits, batch, replies);
+                    is_backed_up = connection.is_backed_up(&self.limits);
+                    self.on_replies_given(link, before);
                 }
-                _ => self.give_replies(link, |connection, limits| {
-                    give(connection, limits, batch, replies);
-                    is_backed_up = connection.is_backed_up(limits);
-                    true
-                }),
             }
-            strong.on_delivered(now.mono, link, is_backed_up);
+            self.strong.on_delivered(now.mono, link, is_backed_up);
+            flushes.into_iter().for_each(|ticket| self.flush_others(now, (link, ticket)));
         }
     }
+}
 
-    /// The errors for the requests of a batch up to `end`.
-    #[cold]
-    fn failures(&self, batch: &Batch, end: usize, is_in_doubt: bool) -> Replies {
-        let (refusal, mut replies) =
-            (self.paxos.refusal(&self.peers, "no majority answered in time"), Replies::default());
-        for at in batch.first..end {
-            let may_write = batch.requests.may_write(at);
-            let (error, mut out) = (
-                if may_write && is_in_doubt { IN_DOUBT } else { refusal.reply(!may_write) },
-                OutBuf::new(),
-            );
-            error.write(&mut ReplyWriter::new(&mut out, batch.requests.context.style));
-            replies.push(out.pending());
-        }
-        replies
+/// The errors for the requests of a batch up to `end`.
+#[cold]
+fn failures(refusal: &Refusal, batch: &Batch, end: usize, is_in_doubt: bool) -> Replies {
+    let mut replies = Replies::default();
+    for at in batch.first..end {
+        let may_write = batch.requests.may_write(at);
+        let (error, mut out) = (
+            if may_write && is_in_doubt { IN_DOUBT } else { refusal.reply(!may_write) },
+            OutBuf::new(),
+        );
+        error.write(&mut ReplyWriter::new(&mut out, batch.requests.context.style));
+        replies.push(out.pending());
     }
+    replies
+}
 
-    /// For INFO and the slow log. Requests in a row that are alike count together.
-    fn count_strong(&mut self, now: Now, link: LinkId, batch: &Batch, replies: &Replies) {
-        let Some(End::Client { connection, client_info, .. }) = self.links.end(link) else {
-            return;
-        };
-        let (observer, requests) = (&mut self.observer, &batch.requests);
-        self.stats.traffic.on_lookups(replies.lookups);
-        let (mut at, end) = (batch.first, batch.first + replies.len());
-        for place in &batch.places {
-            let micros = now.mono.as_micros().saturating_sub(place.since.as_micros());
-            let is_slow =
-                u64::try_from(observer.settings.slower_than_us).is_ok_and(|least| micros >= least);
-            while at < place.end.min(end) {
-                let (called, failed) =
-                    (requests.called(at), error_of(batch, replies, at - batch.first));
-                let is_alike = |next: &usize| {
-                    std::ptr::eq(requests.called(*next), called)
-                        && !is_error(batch, replies, next - batch.first)
-                };
-                let is_single = failed.is_some() || observer.settings.slower_than_us == 0;
-                let times = if is_single {
-                    1
-                } else {
-                    1 + (at + 1..place.end.min(end)).take_while(is_alike).count()
-                };
-                let mut words = Vec::new();
-                if is_slow {
-                    let args = requests.args(at);
-                    slow_log::pack(
-                        called,
-                        if called.name == "exec" { args.first(1) } else { args },
-                        &mut words,
-                    );
-                }
-                let mut note = Note::new(called, times as u32, place.since, Some(Db::STRONG));
-                note.failed = failed;
-                observer.end(now, &note, &words, || Asker {
-                    address: client_info.addresses.from,
-                    name: connection.name().into(),
-                });
-                count_commands((observer, &mut self.stats), now, &note, (batch, at..at + times));
-                at += times;
+/// For INFO and the slow log. Requests in a row that are alike count together.
+fn count(
+    (observer, stats): (&mut Observer, &mut Stats),
+    now: Now,
+    (connection, client_info): (&Connection, &ClientInfo),
+    batch: &Batch,
+    replies: &Replies,
+) {
+    let requests = &batch.requests;
+    stats.traffic.on_lookups(replies.lookups);
+    let (mut at, end) = (batch.first, batch.first + replies.len());
+    for place in &batch.places {
+        let micros = now.mono.as_micros().saturating_sub(place.since.as_micros());
+        let is_slow =
+            u64::try_from(observer.settings.slower_than_us).is_ok_and(|least| micros >= least);
+        while at < place.end.min(end) {
+            let (called, failed) =
+                (requests.called(at), error_of(batch, replies, at - batch.first));
+            let is_alike = |next: &usize| {
+                std::ptr::eq(requests.called(*next), called)
+                    && !is_error(batch, replies, next - batch.first)
+            };
+            let is_single = failed.is_some() || observer.settings.slower_than_us == 0;
+            let times = if is_single {
+                1
+            } else {
+                1 + (at + 1..place.end.min(end)).take_while(is_alike).count()
+            };
+            let mut words = Vec::new();
+            if is_slow {
+                let args = requests.args(at);
+                slow_log::pack(
+                    called,
+                    if called.name == "exec" { args.first(1) } else { args },
+                    &mut words,
+                );
             }
+            let mut note = Note::new(called, times as u32, place.since, Some(Db::STRONG));
+            note.failed = failed;
+            observer.end(now, &note, &words, || Asker {
+                address: client_info.addresses.from,
+                name: connection.name().into(),
+            });
+            count_commands((observer, stats), now, &note, (batch, at..at + times));
+            at += times;
         }
     }
 }
@@ -254,12 +270,12 @@ fn give_watch(connection: &mut Connection, limits: &Limits, batch: &Batch, mut r
     let (keys, Answer::List(all)) = (batch.requests.args(0).from(1), &answer) else {
         connection.watch_strong(None);
         return batch.places.iter().for_each(|place| {
-            drop(connection.reply(place.ticket, limits, |reply| answer.write(reply)))
+            connection.reply(place.ticket, limits, |reply| answer.write(reply));
         });
     };
     connection.watch_strong(keys.iter().zip(all).map(watched).collect());
     batch
         .places
         .iter()
-        .for_each(|place| drop(connection.reply(place.ticket, limits, |reply| reply.ok())));
+        .for_each(|place| _ = connection.reply(place.ticket, limits, |reply| reply.ok()));
 }

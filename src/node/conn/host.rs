@@ -74,12 +74,12 @@ pub trait Host {
         unreachable!("no operation of this host is direct")
     }
 
-    /// Queues a request for the strong databases of [`super::Connection::use_engine`]. Its reply is deferred.
+    /// Queues a request for the strong databases. Its reply is deferred.
     ///
     /// # Errors
     /// If it is refused at once.
     fn submit(&mut self, _request: Submission<'_>) -> Result<(), String> {
-        unreachable!("this host has no such databases")
+        Err(self.refusal().unwrap_or_else(|| "ERR there are no strong databases here".to_owned()))
     }
 
     /// Such operations were answered. If they wait, [`Host::note`] follows.

@@ -24,7 +24,7 @@ pub use gate::Wait;
 pub use host::{After, Host, Submission};
 use memchr::memchr;
 use multi::Multi;
-pub use multi::{Transaction, Watched};
+pub use multi::Transaction;
 pub use notes::Note;
 use own::ReplyMode;
 use replies::{Held, Replies};
@@ -40,6 +40,7 @@ use base::{
     record::Db,
 };
 use chosen::Chosen;
+use data::store::strong::StrongDb;
 use data::{
     acl::{Login, User},
     command::{Command, CommandError, Spec},
@@ -67,6 +68,8 @@ mod view;
 #[derive(Debug)]
 pub struct Request<'a> {
     pub db: Db,
+    /// Which one, if that is [`Db::STRONG`].
+    pub strong_db: StrongDb,
     pub command: &'a Command<'a>,
     /// What [`Host::prefetch`] made of the likely key.
     pub hashed: Option<&'a Key<'a>>,
@@ -76,8 +79,6 @@ pub struct Request<'a> {
     pub ticket: Ticket,
     /// READONLY: this node's copy may answer reads.
     pub readonly: bool,
-    /// Earlier requests of the connection are not answered yet.
-    pub behind: bool,
     /// Who asks, unless that user may do everything.
     pub user: Option<Arc<User>>,
     /// What EXEC is to carry out. None with other commands.
@@ -109,8 +110,7 @@ pub struct Connection {
     /// It came to the port for HTTP.
     only_pages: bool,
     db: Db,
-    /// With the Raft engine: which strong database, and the keys that are watched there.
-    strong: Option<Box<Chosen>>,
+    strong: Chosen,
     /// Set by READONLY and READWRITE.
     readonly: bool,
     /// Set by HELLO: replies to clients are in RESP3.
@@ -164,7 +164,7 @@ impl Connection {
             login: Login::Default,
             only_pages: false,
             db: Db::STRONG,
-            strong: None,
+            strong: Chosen::default(),
             readonly: false,
             resp3: false,
             id,
@@ -247,16 +247,6 @@ impl Connection {
             self.maybe_pause(limits);
         }
         awaited
-    }
-
-    /// The result of a deferred WATCH, none if it failed. This comes before its reply.
-    pub fn on_watched(&mut self, watched: Option<Vec<Watched>>) {
-        self.multi.on_watched(watched);
-    }
-
-    /// Whether this reply is still awaited.
-    pub fn awaits(&self, ticket: Ticket) -> bool {
-        self.replies.is_open(ticket)
     }
 
     /// The next reply bytes that may be sent; empty only if there are none.
@@ -346,7 +336,7 @@ impl Connection {
 
     /// Memory held, in bytes.
     pub fn buffered(&self) -> usize {
-        self.tail.capacity() + self.replies.memory() + self.multi.memory()
+        self.tail.capacity() + self.replies.memory() + self.multi.memory() + self.strong.memory()
     }
 
     /// The style of a reply: RESP is RESP3 after HELLO 3.
@@ -482,7 +472,7 @@ impl Connection {
         limits: &Limits,
         host: &mut impl Host,
     ) -> bool {
-        if let Some(called) = called.filter(|_| self.strong.is_some())
+        if let Some(called) = called
             && let Some(is_taken) = self.take_strong((called, args), style, limits, host)
         {
             return is_taken;
@@ -495,7 +485,7 @@ impl Connection {
         if !never_waits && command.as_ref().is_ok_and(|command| self.pause_before(command, host)) {
             return false;
         }
-        self.answer((called, args), hashed, command, style, limits, host);
+        self.answer((called, args), hashed, command, style, host);
         true
     }
 
@@ -515,7 +505,6 @@ impl Connection {
         hashed: Option<&Key<'_>>,
         command: &Result<Command<'_>, CommandError<'_>>,
         style: Style,
-        limits: &Limits,
         host: &mut impl Host,
     ) {
         self.replies.set_silent(self.reply_mode.is_silent());
@@ -536,7 +525,7 @@ impl Connection {
                 None if matches!(command, Command::Op { .. }) => {
                     self.hand_on(command, hashed, None, style, host);
                 }
-                None => self.carry_out(*command, style, limits, host),
+                None => self.carry_out(*command, style, host),
             },
             Err(error) => self.say_error(*error, style),
         }

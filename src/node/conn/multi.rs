@@ -1,14 +1,13 @@
-//! Transactions: the requests that a connection has queued since MULTI, and the keys that it
-//! watches.
+//! Transactions: the requests that a connection has queued since MULTI.
 //!
-//! The host checks the watched versions, and carries the requests out. EXEC is refused if one of
+//! The host carries them out. EXEC is refused if one of
 //! the requests was malformed, is not allowed in a transaction, or found no room. It is also
 //! refused if a WATCH failed, because the requests would be carried out unwatched.
 
 use base::{
     limits::Limits,
     proto::{Args, Stored},
-    record::{Db, Version},
+    record::Db,
 };
 use data::command::{Ask, Command, CommandError};
 
@@ -17,17 +16,6 @@ use data::command::{Ask, Command, CommandError};
 pub struct Transaction {
     /// Each is a command, though its options may be invalid.
     pub requests: Stored,
-    /// Keys that must still have these versions.
-    pub watched: Vec<Watched>,
-}
-
-/// A key and its version when it was watched.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Watched {
-    /// In database 0.
-    pub key: Box<[u8]>,
-    /// Perhaps that of a tombstone. [`Version::NONE`] if there was no record.
-    pub version: Version,
 }
 
 /// The transaction of a connection.
@@ -37,10 +25,6 @@ pub(super) struct Multi {
     open: bool,
     /// EXEC will be refused.
     broken: bool,
-    /// A WATCH is not answered yet. There is one at a time.
-    asked: bool,
-    /// That answer will come too late.
-    outdated: bool,
     transaction: Transaction,
 }
 
@@ -96,25 +80,17 @@ impl Multi {
 
     /// EXEC: returns the transaction unless it is broken. Afterwards there is none.
     pub(super) fn take(&mut self) -> Option<Transaction> {
-        debug_assert!(!self.asked, "EXEC waits for what it watches");
         let Self { broken, transaction, .. } = std::mem::take(self);
         (!broken).then_some(transaction)
     }
 
     /// DISCARD, RESET, and an EXEC with arguments.
     pub(super) fn clear(&mut self) {
-        let asked = self.asked;
-        *self = Self { asked, outdated: asked, ..Self::default() };
+        *self = Self::default();
     }
 
-    pub(super) fn unwatch(&mut self) {
-        self.transaction.watched = Vec::new();
+    pub(super) const fn unwatch(&mut self) {
         self.broken = false;
-    }
-
-    /// Whether `count` more keys can be watched.
-    pub(super) const fn may_watch(&self, count: usize, limits: &Limits) -> bool {
-        self.transaction.watched.len() + count <= limits.watched_max
     }
 
     /// What EXEC will carry out, if it is not refused.
@@ -127,35 +103,13 @@ impl Multi {
         self.open.then(|| self.transaction.requests.len())
     }
 
-    /// A WATCH waits for its answer.
-    pub(super) const fn on_asked(&mut self) {
-        self.asked = true;
-    }
-
-    /// The result of a WATCH, none if it failed.
-    pub(super) fn on_watched(&mut self, watched: Option<Vec<Watched>>) {
-        self.asked = false;
-        match watched {
-            _ if std::mem::take(&mut self.outdated) => {}
-            Some(more) => self.transaction.watched.extend(more),
-            None => self.broken = true,
-        }
-    }
-
     pub(super) const fn on_refused(&mut self) {
         self.broken = true;
     }
 
-    /// Whether a WATCH is not answered yet.
-    pub(super) const fn is_asking(&self) -> bool {
-        self.asked
-    }
-
     /// Memory held, in bytes.
     pub(super) fn memory(&self) -> usize {
-        let Transaction { requests, watched } = &self.transaction;
-        let keys = watched.iter().map(|watched| watched.key.len()).sum::<usize>();
-        requests.memory() + watched.capacity() * size_of::<Watched>() + keys
+        self.transaction.requests.memory()
     }
 }
 

@@ -1,7 +1,7 @@
 //! What a connection answers by itself, and what it hands to its host.
 
 use super::{
-    Connection, Done, Host, Request, Transaction,
+    Connection, Host, Request, Transaction,
     login::NO_LOGIN_HELLO,
     multi::{self, NotQueued},
 };
@@ -21,7 +21,7 @@ const OTHER_DB: &str = "ERR SELECT of another database is not supported between 
     transaction is in one database";
 
 const OTHER_LEVEL: &str = "ERR a transaction can select only strong databases; use 0 or 3 to 15, or start all nodes \
-    with QUORATE_STRONG_DATABASES=all";
+    with --strong-databases all";
 
 /// Which requests are answered, as CLIENT REPLY sets it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -80,15 +80,9 @@ impl Connection {
             | Command::Replicas { .. }
             | Command::Scan { .. }
             | Command::Wait { .. } => true,
-            Command::Info { .. } | Command::Save { .. } => self.strong.is_some(),
+            Command::Info { .. } | Command::Save { .. } => self.db.number() == Db::STRONG.number(),
             Command::Op { op, .. } => self.readonly && op.is_read(),
             Command::Exists { .. } | Command::Lcs { .. } | Command::MGet { .. } => self.readonly,
-            // Which keys are watched is not known before.
-            Command::Discard
-            | Command::Exec
-            | Command::Reset
-            | Command::Unwatch
-            | Command::Watch { .. } => self.multi.is_asking(),
             _ => false,
         }
     }
@@ -114,13 +108,7 @@ impl Connection {
     }
 
     /// Carries out a command that concerns only this connection, and hands others to the host.
-    pub(super) fn carry_out(
-        &mut self,
-        command: Command<'_>,
-        style: Style,
-        limits: &Limits,
-        host: &mut impl Host,
-    ) {
+    pub(super) fn carry_out(&mut self, command: Command<'_>, style: Style, host: &mut impl Host) {
         match command {
             Command::Auth { user, password } => self.auth(user, password, style, host),
             Command::Client(ask) => self.client(ask, style),
@@ -167,11 +155,7 @@ impl Connection {
                 self.login = host.before_login();
                 self.reset(style);
             }
-            Command::Select { db } => {
-                self.db = db;
-                self.replies.ok(style);
-            }
-            Command::Watch { keys } => self.watch(keys, style, limits, host),
+            Command::Watch { keys } => self.watch(keys, style, host),
             of_host => {
                 let may_change_users =
                     matches!(of_host, Command::Ask(Ask::Acl(_) | Ask::ConfigSet(_)));
@@ -209,7 +193,7 @@ impl Connection {
         self.replies.say(style, |reply| reply.simple("RESET"));
     }
 
-    /// Lets the host carry out a command. Returns whether it is answered already.
+    /// Lets the host carry out a command.
     #[inline]
     pub(super) fn hand_on(
         &mut self,
@@ -218,19 +202,22 @@ impl Connection {
         transaction: Option<&Transaction>,
         style: Style,
         host: &mut impl Host,
-    ) -> bool {
-        let (db, readonly) = (self.db, self.readonly);
-        let (ticket, behind) = (self.replies.next(), self.replies.has_open());
-        let user = self.limited_user();
-        let mut answered = true;
+    ) {
+        let (db, strong_db, readonly) = (self.db, self.strong.context.db, self.readonly);
+        let (ticket, user) = (self.replies.next(), self.limited_user());
         self.replies.answer(style, |reply| {
-            let request =
-                Request { db, command, hashed, reply, ticket, readonly, behind, user, transaction };
-            let done = host.execute(request);
-            answered = matches!(done, Done::Now(_));
-            done
+            host.execute(Request {
+                db,
+                strong_db,
+                command,
+                hashed,
+                reply,
+                ticket,
+                readonly,
+                user,
+                transaction,
+            })
         });
-        answered
     }
 
     /// A request between MULTI and EXEC.
@@ -314,22 +301,15 @@ impl Connection {
         }
     }
 
-    fn watch(&mut self, keys: Args<'_>, style: Style, limits: &Limits, host: &mut impl Host) {
+    /// WATCH where it can't be: in a transaction, or in database 1 or 2.
+    fn watch(&mut self, keys: Args<'_>, style: Style, host: &mut impl Host) {
         if self.multi.is_open() {
-            let error = "ERR WATCH inside MULTI is not allowed";
-            return self.replies.say(style, |reply| reply.error(error));
+            return self
+                .replies
+                .say(style, |reply| reply.error("ERR WATCH inside MULTI is not allowed"));
         }
-        if !self.multi.may_watch(keys.len(), limits) {
-            self.multi.on_refused();
-            let error = format!("ERR at most {} keys are watched at a time", limits.watched_max);
-            return self.replies.say(style, |reply| reply.error(error));
-        }
-        if self.hand_on(&Command::Watch { keys }, None, None, style, host) {
-            // The host never answers a WATCH at once, unless it refuses it.
-            self.multi.on_refused();
-        } else {
-            self.multi.on_asked();
-        }
+        self.hand_on(&Command::Watch { keys }, None, None, style, host);
+        self.multi.on_refused();
     }
 
     /// MULTI, DISCARD and UNWATCH.

@@ -68,7 +68,10 @@ impl Connection {
 
     /// The likely key of the first request in `bytes`, and its database.
     pub fn first_key<'b>(&self, bytes: &'b [u8]) -> Option<(Db, &'b [u8])> {
-        Some((self.db, resp::first_argument(bytes).filter(|_| self.speaks_resp())?))
+        Some((
+            self.db,
+            resp::first_argument(bytes).filter(|_| self.speaks_resp() && !self.is_in_engine())?,
+        ))
     }
 
     /// Whether the client has sent RESP, and need not log in any more.

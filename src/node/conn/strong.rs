@@ -1,8 +1,7 @@
-//! Requests for the strong databases of the Raft engine. The connection checks them and hands them over as they came.
+//! Requests for the strong databases. The connection checks them and hands them over as they came.
 
 use super::{
     After, Connection, Host, Submission, Ticket,
-    chosen::Chosen,
     multi::{NotQueued, Transaction},
     own::ABORTED,
 };
@@ -16,32 +15,21 @@ use data::{
     acl::{self, Denial, Denied, Login},
     command::{Command, CommandError, Selected, Spec, spec::Run},
     store::strong::StrongDb,
-    tx::{Context, Rights, Watched},
+    tx::{Rights, Watched},
 };
 
 /// What a request counts for in the limit of its connection, besides its bytes.
 const REQUEST_COST: usize = 64;
 
 impl Connection {
-    /// From now on its host has the strong databases in the Raft engine.
-    pub fn use_engine(&mut self, all_are_strong: bool) {
-        let context = Context {
-            db: StrongDb::FIRST,
-            style: Style::Resp,
-            all_are_strong,
-            user: None,
-            shortage: None,
-        };
-        self.strong = Some(Box::new(Chosen { context, watched: Vec::new(), selects: None }));
+    /// Whether the numbers 1 and 2 name strong databases too.
+    pub const fn set_all_strong(&mut self, all_are_strong: bool) {
+        self.strong.context.all_are_strong = all_are_strong;
     }
 
     /// The number of its database.
-    #[must_use]
     pub fn db_number(&self) -> u8 {
-        self.strong
-            .as_ref()
-            .filter(|_| self.db == Db::STRONG)
-            .map_or(self.db.number(), |chosen| chosen.context.db.number())
+        if self.db == Db::STRONG { self.strong.context.db.number() } else { self.db.number() }
     }
 
     /// Replies for the first place that is open, whole and in its style.
@@ -70,26 +58,24 @@ impl Connection {
     }
 
     /// A transaction has selected this database.
-    pub fn select_strong(&mut self, db: StrongDb) {
-        self.strong.iter_mut().for_each(|chosen| chosen.context.db = db);
+    pub const fn select_strong(&mut self, db: StrongDb) {
+        self.strong.context.db = db;
     }
 
     /// The result of a WATCH, none if it failed.
     pub fn watch_strong(&mut self, watched: Option<Vec<Watched>>) {
-        match (&mut self.strong, watched) {
-            (Some(chosen), Some(more)) => chosen.watched.extend(more),
-            _ => self.multi.on_refused(),
+        match watched {
+            Some(more) => self.strong.watch(more),
+            None => self.multi.on_refused(),
         }
     }
 
     pub(super) fn is_in_engine(&self) -> bool {
-        self.db == Db::STRONG && self.strong.is_some()
+        self.db == Db::STRONG
     }
 
     pub(super) fn unwatch_strong(&mut self) {
-        self.strong
-            .iter_mut()
-            .for_each(|chosen| (chosen.watched, chosen.selects) = (Vec::new(), None));
+        self.strong.take();
     }
 
     pub(super) fn reset_strong(&mut self) {
@@ -139,7 +125,7 @@ impl Connection {
         limits: &Limits,
         host: &mut impl Host,
     ) -> Option<bool> {
-        let watched = self.strong.as_ref()?.watched.len();
+        let watched = self.strong.watched.len();
         let after = match called.name {
             "exec" if self.multi.is_open() && (self.db == Db::STRONG || watched > 0) => {
                 return Some(self.exec_strong((called, args), style, host));
@@ -150,6 +136,8 @@ impl Connection {
                 return Some(true);
             }
             "flushall" => After::FlushAll,
+            "snapshot" => After::Nothing,
+            "records" if self.db == Db::STRONG => After::Nothing,
             _ if self.db != Db::STRONG || matches!(called.run, Run::Inside(_) | Run::Never) => {
                 return None;
             }
@@ -170,7 +158,7 @@ impl Connection {
 
     /// Whether a request can be part of a transaction, if that is one in these databases.
     pub(super) fn may_queue_strong(&mut self, args: Args<'_>) -> Option<Result<(), NotQueued>> {
-        let chosen = self.strong.as_mut().filter(|_| self.db == Db::STRONG)?;
+        let chosen = Some(&mut self.strong).filter(|_| self.db == Db::STRONG)?;
         let called = Spec::of(args).ok().filter(|called| called.is_nestable())?;
         if called.name == "select" {
             match Selected::of(args.get(1)?, chosen.context.all_are_strong) {
@@ -219,8 +207,7 @@ impl Connection {
             return;
         }
         host.begin(called, args, self.db_number());
-        let all_are_strong =
-            self.strong.as_ref().is_some_and(|chosen| chosen.context.all_are_strong);
+        let all_are_strong = self.strong.context.all_are_strong;
         let selected = Selected::of(args.get(1).unwrap_or_default(), all_are_strong);
         let is_denied = match (&self.login, selected) {
             (Login::User(user), Ok(Selected::Level(db))) => !user.may_use(db),
@@ -266,8 +253,7 @@ impl Connection {
         if host.is_watched() {
             self.show_queued(host);
         }
-        let Some(chosen) = &mut self.strong else { return true };
-        let (watched, selects) = (std::mem::take(&mut chosen.watched), chosen.selects.take());
+        let (watched, selects) = self.strong.take();
         let refusal = match self.multi.take() {
             None => ABORTED.to_owned(),
             Some(_) if self.db != Db::STRONG => {
@@ -308,7 +294,7 @@ impl Connection {
         }
         host.begin(called, args, self.db_number());
         let (is_alone, user) = (after != After::Nothing, self.limited_user());
-        let Some(Chosen { context, .. }) = self.strong.as_deref_mut() else { return true };
+        let context = &mut self.strong.context;
         // The node reads the reply to WATCH.
         (context.style, context.user) =
             (if after == After::Watch { Style::Resp } else { style }, user);

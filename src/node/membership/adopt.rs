@@ -51,7 +51,10 @@ impl Node {
             (_, theirs) => {
                 let formed_ms = theirs.map_or(map.formed, ClusterIdentity::formed_ms);
                 // A proposal can outlive all directories that its author knew.
-                self.accepted_map().is_none_or(|accepted| accepted.formed != map.formed)
+                self.membership
+                    .accepted
+                    .as_ref()
+                    .is_none_or(|(_, accepted)| accepted.formed != map.formed)
                     && self.formation.known_ids().min().is_some_and(|oldest| oldest > formed_ms)
             }
         };
@@ -81,7 +84,7 @@ impl Node {
             .map(|member| format!("{} {} {}", member.id, member.name, member.state()));
         tracing::info!(epoch = map.epoch, stage = ?map.stage, "members: {}", all.collect::<Vec<_>>().join(", "));
         reached(Hook::MapAdopted);
-        self.strong.iter_mut().for_each(|strong| strong.raft.learn_map(&map));
+        self.strong.raft.learn_map(&map);
         match map.stage {
             Stage::Joint => reached(Hook::MapJoint),
             Stage::Rescued => reached(Hook::MapRescued),
@@ -91,13 +94,9 @@ impl Node {
         self.replica.group_commit.log_map(Ballot::NONE, &bytes);
         self.membership.unsaved = Some(self.replica.group_commit.gathering());
         self.send_frames(now);
-        let (mut told, mut outdated) = (Vec::new(), Vec::new());
-        for peer in self.peers.iter() {
-            let links = if self.is_upgraded(peer.id) { &mut told } else { &mut outdated };
-            links.extend(peer.inbound.into_iter().chain(peer.link()));
-        }
-        told.into_iter().for_each(|link| self.say(link, Frame::Map { map: &bytes }));
-        outdated.into_iter().for_each(|link| self.close(now, link));
+        let links: Vec<LinkId> =
+            self.peers.iter().flat_map(|peer| [peer.inbound, peer.link()]).flatten().collect();
+        links.into_iter().for_each(|link| self.say(link, Frame::Map { map: &bytes }));
         let Some(mut members) = self.members.under(map.clone()) else {
             return self.leave(now, map);
         };
@@ -107,7 +106,7 @@ impl Node {
         }
         let gone: Vec<NodeId> = self.members.peers().filter(|id| map.get(*id).is_none()).collect();
         if self.formation.may_start_disaster()
-            && !self.paxos.is_ready()
+            && !self.recovery.is_ready()
             && map.stage != Stage::Rescued
         {
             self.distrust(&gone);
@@ -115,7 +114,7 @@ impl Node {
         gone.into_iter().for_each(|id| self.part_from(now, id));
         let merges = map.stage == Stage::Rescued && self.formation.has_formed();
         if merges {
-            self.stop_voting(now);
+            self.stop_voting();
         }
         self.set_members(now, members);
         if merges {
@@ -133,14 +132,14 @@ impl Node {
         let (map, membership) = (members.map(), &mut self.membership);
         membership.accepted.take_if(|(_, accepted)| accepted.epoch <= map.epoch);
         membership.protocols.retain(|id, _| map.get(*id).is_some());
-        (membership.round, membership.since, membership.due_at) = (None, now.mono, Some(now.mono));
+        (membership.since, membership.due_at) = (now.mono, Some(now.mono));
         self.peers.set_members(&members, &self.limits, now);
         self.replica.watermarks.set_members(members.ids().collect(), map.next_id);
         self.formation.on_members_changed();
         self.on_links_changed(now);
         self.stats.forget_lags();
-        let (paxos, mut ctx) = self.paxos(now);
-        paxos.set_members(&mut ctx, &members);
+        let (recovery, mut ctx) = self.recovery(now);
+        recovery.set_members(&mut ctx, &members);
         let (quorum, mut ctx) = self.quorum(now);
         quorum.set_members(&mut ctx, &members);
         self.members = members;
@@ -197,9 +196,8 @@ impl Node {
         dialed.into_iter().for_each(|link| self.close(now, link));
     }
 
-    pub(crate) fn stop_voting(&mut self, now: Now) {
-        let (paxos, mut ctx) = self.paxos(now);
-        paxos.stop_voting(&mut ctx);
+    pub(crate) fn stop_voting(&mut self) {
+        self.recovery.stop_voting();
         self.quorum.stop_voting();
         self.hearing.until = None;
     }
@@ -219,7 +217,7 @@ impl Node {
                  copy of acknowledged writes: save them with `quorate backup DIR FILE`"
             );
         }
-        self.stop_voting(now);
+        self.stop_voting();
         let peers: Vec<NodeId> = self.members.peers().collect();
         peers.into_iter().for_each(|id| self.part_from(now, id));
         (self.membership.newer, self.membership.due_at) = (Some(map), Some(now.mono));

@@ -67,7 +67,7 @@ impl Node {
             json!({ "text": text, "joint": joint, "percent": percent, "seconds_left": seconds_left })
         });
         let (members, coordinator) =
-            (members.collect::<Value>(), self.coordinator().map(|id| id.0));
+            (members.collect::<Value>(), self.strong.raft.leader().map(|id| id.0));
         format!(
             "{}\n",
             json!({ "epoch": map.epoch, "coordinator": coordinator, "members": members, "change": change })
@@ -104,9 +104,6 @@ impl Node {
                     "waiting for {}; start what is down, or take the change back: members stop",
                     self.names_of(members)
                 )
-            }
-            Some(Pending::Slots(count)) => {
-                format!("syncing database 0, {count} of {} slots left", self.slots)
             }
             Some(Pending::Passes(members)) => {
                 format!("syncing databases 1 and 2 from {}", self.names_of(members))

@@ -1,8 +1,8 @@
 //! Changes of the members (`docs/reconfiguration.md`).
 //!
-//! A command passes [`requests`], which suggests a map to the coordinator. That has it chosen
-//! ([`choice`]), and every node [`adopt`]s it. Members then [`report`] how far they are, until the
-//! coordinator can propose the next step. [`list`] shows all of that. A learner without data has the
+//! A command passes [`requests`], which suggests a map to the leader. That appends it to the log,
+//! and every node [`adopt`]s it once it is committed. Members then [`report`] how far they are, until the
+//! leader can propose the next step. [`list`] shows all of that. A learner without data has the
 //! operations of its clients [`relayed`].
 
 use std::collections::BTreeMap;
@@ -10,18 +10,17 @@ use std::collections::BTreeMap;
 use crate::{
     Node,
     driver::Action,
-    membership::{choice::Round, requests::Request},
-    wire::{PROTOCOL, PROTOCOL_OLDEST, PROTOCOL_WITH_MAPS},
+    membership::requests::Request,
+    wire::{PROTOCOL, PROTOCOL_OLDEST},
 };
 use base::{
-    members::Map,
+    members::{Map, Votes},
     record::{Ballot, NodeId},
     time::{Instant, Now},
 };
 use log::{Batch, Entry};
 
 mod adopt;
-mod choice;
 mod list;
 mod relayed;
 mod report;
@@ -32,16 +31,11 @@ pub(crate) struct Membership {
     /// The newest chosen map, where it is not this node's own: while the log is replayed, and for good if
     /// it does not list this node.
     newer: Option<Map>,
-    /// The proposal of the next map that this node has accepted.
+    /// A proposal of the next map that this node has accepted under a release before Raft.
     accepted: Option<(Ballot, Map)>,
-    /// In the coordinator.
-    round: Option<Round>,
-    last_round: u64,
     requests: Vec<Request>,
     /// By peer: the newest version that it spoke when it was last met.
     protocols: BTreeMap<NodeId, u64>,
-    /// One of them is older than [`PROTOCOL_WITH_MAPS`].
-    pub(crate) has_outdated: bool,
     /// Since when the present step has had all members that it needs.
     since: Instant,
     /// The batch of the log that has the map, until the driver is told.
@@ -99,12 +93,6 @@ impl Node {
         self.membership.newer.as_ref().unwrap_or_else(|| self.members.map())
     }
 
-    /// The proposal of the next map that this node has accepted.
-    #[must_use]
-    pub fn accepted_map(&self) -> Option<&Map> {
-        self.membership.accepted.as_ref().map(|(_, map)| map)
-    }
-
     /// Whether this node is no member any more. It then serves nothing, and wants to stop.
     #[must_use]
     pub fn is_removed(&self) -> bool {
@@ -116,18 +104,12 @@ impl Node {
         if member == self.members.me() {
             return Some(PROTOCOL.into());
         }
-        let least = (!self.members.map().is_first()).then_some(PROTOCOL_WITH_MAPS.into());
-        self.membership.protocols.get(&member).copied().max(least)
+        self.membership.protocols.get(&member).copied()
     }
 
-    /// Whether a member spoke at least this version of the protocol in its last hello.
-    pub(crate) fn speaks(&self, member: NodeId, version: u16) -> bool {
-        self.protocol_of(member) >= Some(version.into())
-    }
-
-    /// Whether a member knows changes of the members, and scripts.
+    /// Whether a member spoke this node's version of the protocol in its last hello.
     pub(crate) fn is_upgraded(&self, member: NodeId) -> bool {
-        self.speaks(member, PROTOCOL_WITH_MAPS)
+        self.protocol_of(member).is_none_or(|version| version >= PROTOCOL.into())
     }
 
     /// A member has said hello.
@@ -136,8 +118,8 @@ impl Node {
             let mut entry = Vec::new();
             Entry::Protocol { member, version }.encode(&mut entry);
             self.replica.group_commit.log_entries(&entry);
-            self.note_outdated();
         }
+        self.note_outdated();
     }
 
     /// A log that knows no member's version is of the release before, which all of them ran then.
@@ -153,8 +135,14 @@ impl Node {
     }
 
     fn note_outdated(&mut self) {
-        self.membership.has_outdated =
-            self.membership.protocols.keys().any(|peer| !self.is_upgraded(*peer));
+        let outdated: Votes = self.members.peers().filter(|id| !self.is_upgraded(*id)).collect();
+        self.peers.iter_mut().for_each(|peer| peer.is_outdated = outdated.contains(peer.id));
+    }
+
+    /// Asks the leader to append a map, which it does unless it is busy.
+    fn suggest(&mut self, mut map: Map) {
+        self.name_formation(&mut map);
+        self.strong.suggest(&map);
     }
 
     /// Goes on with what is under way, and repeats with each heartbeat what may have been lost.
@@ -162,15 +150,15 @@ impl Node {
         let Some(due_at) = self.membership.due_at else { return };
         if due_at <= now.mono {
             self.membership.due_at = Some(now.mono + self.timing.heartbeat);
-            self.repeat_round();
+
             self.run_requests(now);
             let is_unfinished = !self.is_removed() && self.push_on(now);
-            let Membership { round, requests, unsaved, due_at, .. } = &mut self.membership;
-            if !is_unfinished && round.is_none() && requests.is_empty() && unsaved.is_none() {
+            let Membership { requests, unsaved, due_at, .. } = &mut self.membership;
+            if !is_unfinished && requests.is_empty() && unsaved.is_none() {
                 *due_at = None;
             }
         }
-        self.run_round(now);
+
         let group_commit = &self.replica.group_commit;
         if self.membership.unsaved.take_if(|batch| group_commit.is_durable(*batch)).is_some() {
             self.actions.push_back(Action::SaveMap);

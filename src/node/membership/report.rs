@@ -2,13 +2,12 @@
 
 use crate::{
     Node, capacity,
-    peers::{Peer, Report, Service, inbound::Hangup},
+    peers::{Peer, Report, Service},
     wire::Frame,
 };
 use base::{
     members::{Change, Intent, Member, Quorums, Stage, Votes},
     record::NodeId,
-    slot::SlotSet,
     time::Now,
 };
 
@@ -19,8 +18,6 @@ pub(super) enum Pending {
     Away(Votes),
     /// These learners recover.
     Copying(Votes),
-    /// So many slots are not synced.
-    Slots(usize),
     /// Repair passes of these members.
     Passes(Votes),
 }
@@ -31,24 +28,16 @@ impl Node {
         if !self.members.map().is_changing() {
             return;
         }
-        let (Report { shown, bytes, synced }, epoch) =
-            (self.own_report(), self.members.map().epoch);
+        let (Report { shown, bytes }, epoch) = (self.own_report(), self.members.map().epoch);
         if let Some(peer) = self.peers.get_mut(to) {
-            peer.say(&Frame::Report { epoch, shown, bytes, synced: &synced.to_vec() });
+            peer.say(&Frame::Report { epoch, shown, bytes });
         }
     }
 
-    pub(crate) fn on_report(
-        &mut self,
-        from: NodeId,
-        epoch: u32,
-        (shown, bytes): (bool, u64),
-        synced: &[u8],
-    ) -> Result<(), Hangup> {
+    pub(crate) fn on_report(&mut self, from: NodeId, epoch: u32, report: Report) {
         if let Some(peer) = self.peers.get_mut(from).filter(|_| epoch == self.members.map().epoch) {
-            peer.report = Some(Report { shown, bytes, synced: self.paxos.set(synced)? });
+            peer.report = Some(report);
         }
-        Ok(())
     }
 
     fn own_report(&self) -> Report {
@@ -63,12 +52,10 @@ impl Node {
         let is_whole = self.votes() || !(own.is_voter || own.stays());
         // The others refuse some of its records, which it has yet to save.
         let is_whole = is_whole && !self.replica.horizon.is_behind();
-        let is_idle =
-            || self.paxos.has_resigned() && self.under_way().0 + self.background.load().0 == 0;
+        let is_idle = || self.under_way().0 + self.background.load().0 == 0;
         Report {
             shown: is_spread && is_whole && (!leaves || is_idle()),
             bytes: capacity::counted(&self.replica.store),
-            synced: self.paxos.sync.synced.clone(),
         }
     }
 
@@ -89,13 +76,8 @@ impl Node {
             (self.those(Member::joins), self.those(|member| member.intent == Intent::Leaves));
         let voting =
             if self.votes() { self.peers.voting() } else { self.peers.voting().without(me) };
-        let (mut synced, mut shown) = (SlotSet::new(self.slots), Votes::default());
-        for (id, report) in self.reports() {
-            synced.union_with(&report.synced);
-            if report.shown {
-                shown.add(id);
-            }
-        }
+        let shown: Votes =
+            self.reports().iter().filter(|(_, report)| report.shown).map(|(id, _)| *id).collect();
         let away = joining.with(leaving).without(self.peers.in_reach().with(me));
         let alive = self.those(|member| member.intent != Intent::Dead);
         if away.count() > 0 {
@@ -105,8 +87,6 @@ impl Node {
         } else if !self.peers.quorums.is_met(voting) || !Quorums::of(&map.advanced()).is_met(voting)
         {
             Some(Pending::Away(alive.without(voting)))
-        } else if synced.len() < self.slots as usize {
-            Some(Pending::Slots(self.slots as usize - synced.len()))
         } else if !self.peers.quorums.is_met(shown.among(voting)) || !shown.includes(leaving) {
             Some(Pending::Passes(alive.without(shown)))
         } else {
@@ -121,9 +101,6 @@ impl Node {
 
     /// Does this node's part towards a map that needs no further step. Returns whether there is any.
     pub(super) fn push_on(&mut self, now: Now) -> bool {
-        let (paxos, mut ctx) = self.paxos(now);
-        paxos.count_synced(&ctx);
-        paxos.resign(&mut ctx);
         if matches!(self.pending(), Some(Pending::Away(_))) {
             self.membership.since = now.mono;
         }
@@ -137,13 +114,13 @@ impl Node {
                 .flatten()
                 .filter(|_| self.votes())
         } else if map.stage == Stage::Rescued {
-            self.coordinates().then(|| map.advanced())
+            self.strong.raft.leads().is_some().then(|| map.advanced())
         } else if map.is_changing() {
-            (self.coordinates() && self.pending().is_none()).then(|| map.advanced())
+            (self.strong.raft.leads().is_some() && self.pending().is_none()).then(|| map.advanced())
         } else {
             return false;
         };
-        next.into_iter().for_each(|next| self.suggest(now, next));
+        next.into_iter().for_each(|next| self.suggest(next));
         true
     }
 }

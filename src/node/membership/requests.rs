@@ -57,7 +57,7 @@ impl Node {
             }
             Ok(Some(map)) => {
                 request.is_suggested = true;
-                self.suggest(now, map);
+                self.suggest(map);
             }
             Err(Objection::Refused(why)) if !request.is_suggested => {
                 return Some(Err(format!("ERR {why}")));
@@ -80,7 +80,7 @@ impl Node {
             return Ok(None);
         }
         if !self.formation.has_formed() || self.is_removed() {
-            return Err(Objection::Unavailable(self.paxos.refusal(&self.peers, "").to_string()));
+            return Err(Objection::Unavailable(self.recovery.refusal(&self.peers, "").to_string()));
         }
         if reached < needed && !matches!(change, Change::Rescue { .. }) {
             return Err(Objection::Unavailable(format!(
@@ -98,7 +98,7 @@ impl Node {
         Err(Objection::Refused(match (outdated, change) {
             (Some(id), _) => {
                 format!(
-                    "{} is not known to run a release that can change members; upgrade it",
+                    "{} ran an earlier release when it was last heard; upgrade it",
                     self.members.name(id)
                 )
             }
@@ -121,7 +121,6 @@ impl Node {
     /// A node that starts asks for the map. One that is to be added asks until the map lists it.
     pub(crate) fn on_join(
         &mut self,
-        now: Now,
         link: LinkId,
         add: bool,
         address: &[u8],
@@ -150,7 +149,7 @@ impl Node {
         };
         let delay = match planned {
             Ok(next) => {
-                next.into_iter().for_each(|next| self.suggest(now, next));
+                next.into_iter().for_each(|next| self.suggest(next));
                 String::new()
             }
             Err(Objection::Unavailable(why)) => why,

@@ -6,7 +6,7 @@
 use crate::{
     Action, Node,
     peers::{Dialing, inbound::Hangup},
-    wire::{Frame, PROTOCOL_WITH_IDENTITY},
+    wire::Frame,
 };
 use base::{members::MemberAddress, record::NodeId, time::Now};
 
@@ -52,14 +52,8 @@ impl Node {
         let moved = reached.filter(|member| *members.address(member.id) != member.address);
         let moved: Vec<_> =
             moved.map(|member| (member.id, members.address(member.id).to_string())).collect();
-        let current: Vec<NodeId> =
-            members.peers().filter(|id| self.speaks(*id, PROTOCOL_WITH_IDENTITY)).collect();
         for (member, address) in &moved {
-            for peer in self
-                .peers
-                .iter_mut()
-                .filter(|peer| peer.id != *member && current.contains(&peer.id))
-            {
+            for peer in self.peers.iter_mut().filter(|peer| peer.id != *member) {
                 peer.ask(&Frame::Address { member: *member, address: address.as_bytes() });
             }
         }

@@ -176,10 +176,6 @@ impl Clock {
         self.wrong.then(|| Answer::Error(refusal().into()))
     }
 
-    pub(crate) const fn is_wrong_at(&self, member: NodeId) -> bool {
-        self.wrong_at.contains(member)
-    }
-
     /// The slowest clock that is right. What has expired by it has expired everywhere. Nothing while the
     /// own clock is in doubt, or was never confirmed.
     pub(crate) fn slowest_ms(&self, now: Instant) -> Option<u64> {

@@ -37,6 +37,8 @@ pub(crate) struct Formation {
     directory_ids: Vec<u8>,
     /// The log has them, or is about to.
     kept: bool,
+    /// This incarnation has formed the cluster, so no member has an old table.
+    has_formed_empty: bool,
     /// The members that the log last named as missing.
     missing: Vec<NodeId>,
 }
@@ -64,6 +66,7 @@ impl Formation {
             stage: Stage::New,
             directory_ids: Vec::new(),
             kept: false,
+            has_formed_empty: false,
             missing: Vec::new(),
         }
     }
@@ -136,6 +139,10 @@ impl Formation {
         self.stage != Stage::New
     }
 
+    pub(crate) const fn has_formed_empty(&self) -> bool {
+        self.has_formed_empty
+    }
+
     /// Whether it is sure that this data directory has never been part of the cluster.
     pub(crate) fn has_never_voted(&self) -> bool {
         !self.kept && self.loss != Loss::More
@@ -185,6 +192,7 @@ impl Formation {
         if others.len() + 1 < self.founders? {
             return None;
         }
+        self.has_formed_empty = !self.restored;
         let mut all = Vec::new();
         [self.directory_id]
             .iter()

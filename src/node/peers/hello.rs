@@ -6,10 +6,7 @@ use crate::{
     driver::Action,
     links::{End, PeerLink, Side},
     peers::{clock, inbound::Hangup},
-    wire::{
-        Frame, Greeting, Hello, PROTOCOL, PROTOCOL_OLDEST, PROTOCOL_WITH_IDENTITY,
-        PROTOCOL_WITH_MAPS, Welcome,
-    },
+    wire::{Frame, Greeting, Hello, PROTOCOL, Welcome},
 };
 use base::{
     probe::{Hook, reached},
@@ -34,7 +31,7 @@ impl Node {
             return self.refuse(link, 0, &reason);
         }
         if let (Some(identity), None) = (greeting.provenance.identity, &greeting.map) {
-            self.on_cluster(now, hello.from, identity.to_bits())?;
+            self.on_cluster(identity.to_bits())?;
         }
         greeting.map.iter().for_each(|map| self.adopt(now, map.clone()));
         if !self.map().is_first() {
@@ -44,15 +41,10 @@ impl Node {
         {
             return self.refuse(link, incarnation, &reason);
         }
-        if let Some(reason) = self.horizon_objection(&caller, greeting.newest) {
-            return self.refuse(link, 0, &reason);
-        }
         self.on_link_changed(now, hello.from);
         self.greet_with_horizon(link);
         self.on_protocol(hello.from, greeting.newest.into());
-        if let Some(identity) =
-            self.cluster_identity().filter(|_| greeting.newest >= PROTOCOL_WITH_IDENTITY)
-        {
+        if let Some(identity) = self.cluster_identity() {
             self.say(link, Frame::Cluster { identity: identity.to_bits() });
         }
         if greeting.address.is_some_and(|address| self.members.set_address(hello.from, &address)) {
@@ -82,10 +74,13 @@ impl Node {
         hello: &Hello<'_>,
         greeting: &Greeting,
     ) -> Option<String> {
-        let (own, is_first) = (self.members.own().name.clone(), self.members.map().is_first());
-        if hello.protocol > PROTOCOL_WITH_MAPS
-            || greeting.newest < if is_first { PROTOCOL_OLDEST } else { PROTOCOL_WITH_MAPS }
-        {
+        let own = self.members.own().name.clone();
+        if hello.protocol != PROTOCOL {
+            let is_member = hello.cluster == self.members.cluster_id()
+                && self.members.peers().any(|id| id == hello.from);
+            if is_member && greeting.newest < PROTOCOL {
+                self.on_protocol(hello.from, greeting.newest.into());
+            }
             return Some(format!(
                 "{caller} uses version {} of the protocol between nodes, and {own} uses version {PROTOCOL}; \
                  upgrade the older one",
@@ -156,12 +151,7 @@ impl Node {
             format!("{caller} says that it is {from}, but {own} has that member at {known}");
         if peer.callers.is_duplicate(theirs) {
             let address = known.to_string();
-            if greeting.newest >= PROTOCOL_WITH_IDENTITY {
-                self.say(
-                    link,
-                    Frame::Duplicate { incarnation: theirs, address: address.as_bytes() },
-                );
-            }
+            self.say(link, Frame::Duplicate { incarnation: theirs, address: address.as_bytes() });
             return Some((0, format!("{taken}, and it is another process: this one is a copy")));
         }
         let is_elsewhere = greeting.address.as_ref().is_some_and(|address| address != known);
@@ -204,7 +194,7 @@ impl Node {
         self.capacity.eviction.current.retract(hello.from);
         // For a node that recovers, only what a voting peer shows counts. So it has to show all again if
         // it votes since this link opened.
-        let anew = hello.formed && !peer.voted && !self.paxos.votes();
+        let anew = hello.formed && !peer.voted && !self.recovery.votes();
         peer.on_formed(hello.directory_id, hello.formed);
         (peer.voted, peer.waits) = (hello.formed, None);
         let restarted = hello.incarnation > peer.cursor.incarnation;
@@ -234,19 +224,14 @@ impl Node {
         if let Some(End::Peer(open)) = self.links.end_mut(link) {
             open.side = Side::Accepted { from: Some(hello.from), begun: false };
         }
-        if restarted {
-            // It leads nothing any more.
-            let (paxos, mut ctx) = self.paxos(now);
-            paxos.on_inbound_lost(&mut ctx, hello.from);
-        }
         let incarnation = self.replica.incarnation();
-        let (directory_id, formed) = (self.formation.directory_id_told(), self.paxos.votes());
+        let (directory_id, formed) = (self.formation.directory_id_told(), self.recovery.votes());
         let (wall_ms, logged) =
             (self.peers.clock.shown_ms(now.mono), self.peers.logs.of(hello.from));
         let welcome =
             Welcome { incarnation, generation, pos, wall_ms, directory_id, formed, logged };
         self.say(link, Frame::Welcome(welcome));
-        let (paxos, mut ctx) = self.paxos(now);
-        paxos.tell_known_losses(&mut ctx, hello.from);
+        let (recovery, mut ctx) = self.recovery(now);
+        recovery.tell_known_losses(&mut ctx, hello.from);
     }
 }

@@ -6,12 +6,13 @@
 
 use std::fmt;
 
+use super::OldTableShown;
 use crate::{
     LinkId, Node,
     links::{PeerLink, Side},
     loss::NotVoting,
     peers::{
-        Peer, StopNotice,
+        Peer,
         repair::{self, Unexpected, Wanted},
     },
     replica::Refused,
@@ -22,7 +23,6 @@ use base::{
     record::{Db, NodeId, Record, Version},
     time::Now,
 };
-use data::command::op::Op;
 
 /// For a client whose first byte is that of a peer: it may have lost its place.
 const NO_NODE: &[u8] =
@@ -62,8 +62,8 @@ impl fmt::Display for Hangup {
             }
             Self::Refused(Refused::Ahead) => write!(f, "a version is later than any clock shows"),
             Self::Refused(Refused::Malformed(error)) => write!(f, "{error}"),
-            Self::Refused(Refused::Paxos) => {
-                write!(f, "a record of database 0 did not come from its leader")
+            Self::Refused(Refused::Strong) => {
+                write!(f, "its stream has a record of database 0")
             }
             Self::Refused(Refused::Contests) => {
                 write!(
@@ -154,11 +154,9 @@ impl Node {
             Frame::Copy { record } | Frame::Record { record, .. } => {
                 Record::decode(record).ok().map(|record| (record.db, record.key))
             }
-            // After the count of refusals.
-            Frame::Forward { request, .. } => Some((Db::STRONG, Op::key_of(request.get(4..)?)?)),
             _ => None,
         });
-        self.replica.store.prefetch(keys, |key| self.paxos.acceptor().prefetch(key.slot));
+        self.replica.store.prefetch(keys, drop);
         size
     }
 
@@ -177,8 +175,12 @@ impl Node {
         db: Db,
         entries: &[u8],
     ) -> Result<(), Hangup> {
-        refuse_strong(db)?;
-        let wanted = repair::wanted(&self.replica, from, db, entries);
+        let wanted = repair::wanted(
+            &self.replica,
+            from,
+            db,
+            if self.takes(from, db) { entries } else { &[] },
+        );
         let Wanted { bits, dead } = wanted.ok_or(Hangup::Unexpected)?;
         self.say(link, Frame::Want { bits: &bits, dead: &dead });
         Ok(())
@@ -187,12 +189,37 @@ impl Node {
     /// Repair: a record that this node lacks.
     pub(crate) fn on_copy(&mut self, now: Now, from: NodeId, record: &[u8]) -> Result<(), Hangup> {
         reached(Hook::CopyTaken);
+        if let Ok(old @ Record { db: Db::STRONG, .. }) = Record::decode(record) {
+            if self.takes(from, Db::STRONG) {
+                self.replica.merge_old(&old, record);
+            }
+            return Ok(());
+        }
         self.give_way(now, from, record);
         match self.replica.merge(now, from, record) {
             Err(Refused::Contests) => self.contest_round(now, record),
             merged => merged,
         }
         .map_err(Hangup::Refused)
+    }
+
+    /// A peer begins a repair pass.
+    pub(crate) fn on_old_table_begun(&mut self, from: NodeId) {
+        let takes = self.peers.iter().any(|peer| peer.id == from && self.takes_old_table(peer));
+        if let Some(peer) =
+            self.peers.get_mut(from).filter(|peer| peer.old_table != OldTableShown::Whole)
+        {
+            peer.old_table = if takes { OldTableShown::Partly } else { OldTableShown::No };
+        }
+    }
+
+    /// Whether this node takes what the present repair pass of a peer shows of a database.
+    fn takes(&self, from: NodeId, db: Db) -> bool {
+        db != Db::STRONG
+            || self
+                .peers
+                .iter()
+                .any(|peer| peer.id == from && peer.old_table == OldTableShown::Partly)
     }
 
     /// A peer does not vote, for a reason by its number.
@@ -202,13 +229,6 @@ impl Node {
             peer.waits = Some(why);
         }
         Ok(())
-    }
-
-    /// This node stops, and a peer has sent its last request.
-    pub(crate) fn on_stop_answered(&mut self, from: NodeId) {
-        if let Some(peer) = self.peers.get_mut(from) {
-            peer.stop_notice = StopNotice::Answered;
-        }
     }
 
     /// Notes the end of a peer's log. `incarnation` gives the peer's incarnation on this link.
@@ -223,17 +243,10 @@ impl Node {
         }
     }
 
-    /// A write in the peer's stream. In database 0 the peer must lead the record's slot.
+    /// A write in the peer's stream.
     pub(crate) fn on_record(&mut self, now: Now, from: NodeId, bytes: &[u8]) -> Result<(), Hangup> {
-        let record = Record::decode(bytes).map_err(Refused::Malformed)?;
-        if record.db == Db::STRONG {
-            let (paxos, mut ctx) = self.paxos(now);
-            paxos.accept_record(&mut ctx, from, record.version.ballot(), &record);
-        } else {
-            let taken = self.replica.merge(now, from, bytes);
-            taken.inspect_err(|refused| self.on_stream_refused(from, *refused))?;
-        }
-        Ok(())
+        let taken = self.replica.merge(now, from, bytes);
+        Ok(taken.inspect_err(|refused| self.on_stream_refused(from, *refused))?)
     }
 
     /// A record that contests a round must not be acknowledged, so the session of its stream ends.
@@ -279,7 +292,13 @@ impl Node {
         (first, span): (u32, u32),
         digests: &[u8],
     ) -> Result<(), Hangup> {
-        let bits = repair::differing(&self.replica.store, db, first, span, digests);
+        let bits = repair::differing(
+            &self.replica.store,
+            db,
+            first,
+            span,
+            if self.takes(from, db) { digests } else { &[] },
+        );
         let bits = bits.ok_or(Hangup::Unexpected)?;
         let flushed = self.replica.store.flushed(db);
         // The last question of a repair pass only asks whether everything before it was read.
@@ -299,7 +318,9 @@ impl Node {
 
     /// A flush in a peer's stream.
     pub(crate) fn on_flush(&mut self, now: Now, db: Db, version: Version) -> Result<(), Hangup> {
-        refuse_strong(db)?;
+        if db == Db::STRONG {
+            return Err(Refused::Strong.into());
+        }
         reached(Hook::FlushTaken);
         let taken = self.replica.merge_flush(now, db, version);
         Ok(taken.inspect_err(|_| self.stats.ahead += 1)?)
@@ -312,8 +333,9 @@ impl Node {
         db: Db,
         flushed: Version,
     ) -> Result<(), Hangup> {
-        refuse_strong(db)?;
-        self.replica.merge_flush(now, db, flushed)?;
+        if db != Db::STRONG {
+            self.replica.merge_flush(now, db, flushed)?;
+        }
         Ok(())
     }
 
@@ -376,9 +398,4 @@ impl Node {
             Some(_) | None => self.close(now, link),
         }
     }
-}
-
-/// Only databases 1 and 2 are merged; in database 0 a leader decides.
-fn refuse_strong(db: Db) -> Result<(), Hangup> {
-    if db == Db::STRONG { Err(Hangup::Unexpected) } else { Ok(()) }
 }

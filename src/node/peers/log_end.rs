@@ -193,7 +193,7 @@ impl Node {
             return self.begin_voting(now);
         }
         self.hearing.until = Some(now.mono + self.timing.silence);
-        self.paxos.set_asking_peers();
+        self.recovery.set_asking_peers();
     }
 
     /// Begins to vote if this node has waited only for its peers, and has heard them all.
@@ -243,7 +243,7 @@ impl Node {
             "this node's data are older than they once were: {evidence}. It recovers the missing \
              writes from its peers"
         );
-        self.stop_voting(now);
+        self.stop_voting();
         self.lose_data(now, NotVoting::Damaged);
         true
     }
@@ -269,8 +269,8 @@ impl Node {
         self.replica.lose(why == NotVoting::Requested);
         self.lost_data = LostData::RepairPasses;
         self.maybe_refilled();
-        self.paxos.set_not_voting(why);
-        self.mark_strong(now);
+        self.recovery.set_not_voting(why);
+
         if self.formation.is_lost() {
             self.begin_recovery(now);
         }

@@ -4,6 +4,11 @@
 //! stream over any number of links. It ends when either side restarts or the outbox overflows. Its
 //! generation rises with each session of an incarnation.
 
+use std::{
+    collections::{BTreeMap, VecDeque},
+    hash::{Hash, Hasher},
+};
+
 use crate::{
     LinkId,
     client::admission::UsersTold,
@@ -26,15 +31,10 @@ use base::{
     members::{Ids, Members, Quorums, Votes},
     record::{Db, NodeId},
     rng::Rng,
-    slot::SlotSet,
     time::{Instant, Millis, Now},
 };
 use data::command::op::Answer;
 use log::{Batch, Seq};
-use std::{
-    collections::{BTreeMap, VecDeque},
-    hash::{Hash, Hasher},
-};
 
 mod addresses;
 pub(crate) mod clock;
@@ -101,14 +101,11 @@ pub(crate) struct Peer {
     pub(crate) live: bool,
     /// When the last bytes had come on it, at the last heartbeat.
     pub(crate) heard: Instant,
-    /// It votes in database 0.
+    /// It votes.
     pub(crate) votes: bool,
-    /// It stops, and takes no more requests.
-    pub(crate) leaving: bool,
-    pub(crate) stop_notice: StopNotice,
-    /// By slot: requests that it has refused, and requests of its that this node has refused.
-    pub(crate) refusals_seen: BTreeMap<u32, u32>,
-    pub(crate) refusals_sent: BTreeMap<u32, u32>,
+    /// It ran a release before Raft when it was last heard.
+    pub(crate) is_outdated: bool,
+    pub(crate) old_table: OldTableShown,
     /// Acknowledgements that wait for a batch to be durable, one for each such batch.
     acks: VecDeque<(Option<Batch>, Cursor)>,
     /// It voted when it said hello on its present link.
@@ -134,16 +131,17 @@ pub(crate) struct Report {
     pub(crate) shown: bool,
     /// Of its data.
     pub(crate) bytes: u64,
-    pub(crate) synced: SlotSet,
 }
 
-/// Whether a peer knows that this node stops.
+/// How much of a peer's [old table](crate::replica::old_table) this node has merged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum StopNotice {
-    /// It has confirmed, and sends no more requests.
-    Answered,
-    None,
-    Sent,
+pub(crate) enum OldTableShown {
+    No,
+    /// It has asked for a repair pass.
+    Asked,
+    /// It merges what the present repair pass shows.
+    Partly,
+    Whole,
 }
 
 /// The state of the link dialed by this node.
@@ -191,10 +189,8 @@ impl Peer {
             live: false,
             heard: now.mono,
             votes: false,
-            leaving: false,
-            stop_notice: StopNotice::None,
-            refusals_seen: BTreeMap::new(),
-            refusals_sent: BTreeMap::new(),
+            is_outdated: false,
+            old_table: OldTableShown::No,
             acks: VecDeque::new(),
             voted: false,
             has_full_pass: false,
@@ -277,8 +273,9 @@ impl Peer {
     pub(crate) fn on_link_gone(&mut self) {
         self.repair.on_close();
         (self.live, self.votes, self.report) = (false, false, None);
-        self.refusals_seen.clear();
-        self.leaving = false;
+        if self.old_table == OldTableShown::Asked {
+            self.old_table = OldTableShown::No;
+        }
         self.horizon.on_link_gone();
         self.watermark_told = LastTold::default();
         self.logs.asked = Seq(0);
@@ -318,10 +315,9 @@ impl Peer {
         self.acks.clear();
         self.owed.clear();
         self.says.clear();
-        self.refusals_sent.clear();
+
         self.logs.said = Seq(0);
         self.users.said = None;
-        self.stop_notice = StopNotice::None;
     }
 
     /// Sends a question on the link dialed by this node, if that is live.
@@ -439,7 +435,7 @@ impl Peers {
         self.all.iter_mut().find(|peer| peer.id == id)
     }
 
-    /// This node, and the peers that answer as acceptors and can be asked.
+    /// This node, and the peers that vote and can be asked.
     pub(crate) fn voting(&self) -> Votes {
         self.all
             .iter()
@@ -475,17 +471,6 @@ impl Peers {
     /// The peers that can be asked.
     pub(crate) fn in_reach(&self) -> Votes {
         self.all.iter().filter(|peer| peer.live).map(|peer| peer.id).collect()
-    }
-
-    /// Whether a peer can be asked, and takes requests.
-    pub(crate) fn takes_requests(&self, id: NodeId) -> bool {
-        self.all.iter().any(|peer| peer.id == id && peer.live && !peer.leaving)
-    }
-
-    /// Whether no connected peer sends requests any more, as this node stops.
-    pub(crate) fn have_parted(&self) -> bool {
-        let mut linked = self.all.iter().filter(|peer| peer.inbound.is_some());
-        linked.all(|peer| peer.stop_notice == StopNotice::Answered)
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Peer> {

@@ -1,6 +1,7 @@
 //! The link that this node dials to a peer: hello, what the peer answers, and how the stream and the
 //! records of repair get into the link's output.
 
+use crate::wire::PROTOCOL;
 use crate::{
     LinkId, Node,
     driver::Action,
@@ -31,16 +32,16 @@ impl Node {
         peer.dialing = Dialing::Connected { link };
         let mut opened = PeerLink::new(Side::Dialed { to, live: false }, now);
         opened.out.push(PEER_BYTE);
-        let (protocol, greeting) = Greeting::encode(&self.members, &self.provenance());
+        let greeting = Greeting::encode(&self.members, &self.provenance());
         let hello = Hello {
-            protocol,
+            protocol: PROTOCOL,
             cluster: self.members.cluster_id(),
             slots: self.slots,
             from: self.members.me(),
             to,
             incarnation: self.replica.incarnation(),
             directory_id: self.formation.directory_id_told(),
-            formed: self.paxos.votes(),
+            formed: self.recovery.votes(),
             members: &greeting,
         };
         Frame::Hello(hello).encode(opened.out.tail());
@@ -105,10 +106,7 @@ impl Node {
         must(|| generation == peer.generation, "an acknowledgement counts for its own session");
         peer.reset_attempts();
         acknowledged(to.0, peer.generation, pos);
-        // A peer that refuses a record sends its `Nack` before the acknowledgement that covers it, so a
-        // refused record is never counted.
         if peer.votes {
-            self.paxos.on_ack(to, pos);
             self.quorum.on_ack(to, pos);
         }
         Ok(())
@@ -144,7 +142,7 @@ impl Node {
             None
         };
         let pos = resumed.unwrap_or(0);
-        let votes = peer.formed && !self.paxos.has_known_loss(to, incarnation);
+        let votes = peer.formed && !self.recovery.has_known_loss(to, incarnation);
         (peer.live, peer.votes) = (true, votes);
         peer.horizon.on_welcome();
         let (generation, repair_pass_needed) = (peer.generation, peer.repair.is_needed());
@@ -154,8 +152,8 @@ impl Node {
         }
         self.say(link, Frame::Begin { generation, pos });
         self.greet_with_horizon(link);
-        let (paxos, mut ctx) = self.paxos(now);
-        paxos.on_welcome(&mut ctx, to, incarnation);
+        let (recovery, mut ctx) = self.recovery(now);
+        recovery.on_welcome(&mut ctx, to, incarnation);
         tracing::info!(peer = %self.members.name(to), resumed = pos > 0, "peer connected");
         if repair_pass_needed {
             self.start_repair(now, to, link);
@@ -168,9 +166,9 @@ impl Node {
         {
             peer.ask(&Frame::Formation { directory_ids });
         }
-        let (paxos, mut ctx) = self.paxos(now);
-        paxos.on_session(&mut ctx, to, resumed);
-        paxos.on_live(&mut ctx, to);
+        let (recovery, mut ctx) = self.recovery(now);
+
+        recovery.on_live(&mut ctx, to);
         let (quorum, mut ctx) = self.quorum(now);
         quorum.on_live(&mut ctx, to, resumed.is_some());
         Ok(())

@@ -114,13 +114,6 @@ impl Outbox {
         self.acked
     }
 
-    /// Whether there is room for a frame that could also be sent later. Half of the space is kept for
-    /// frames that can't wait, but into an empty outbox a larger frame fits, too.
-    pub(crate) const fn has_room(&self, size: usize) -> bool {
-        let most = if self.frames.is_empty() { self.size_max } else { self.size_max / 2 };
-        !self.behind && self.frames.len() + size <= most
-    }
-
     /// Bytes that are not acknowledged.
     pub(crate) const fn len(&self) -> usize {
         self.frames.len()

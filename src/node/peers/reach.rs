@@ -38,7 +38,7 @@ impl Reach {
 impl Node {
     /// A node that does not vote logs something else.
     pub(crate) fn log_reach(&mut self, now: Now) {
-        if !self.paxos.votes() || self.draining.is_some() || self.capacity.disk.is_cut_off {
+        if !self.recovery.votes() || self.draining.is_some() || self.capacity.disk.is_cut_off {
             return;
         }
         self.log_members(now);

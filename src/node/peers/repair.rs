@@ -11,6 +11,7 @@
 
 use std::collections::VecDeque;
 
+use crate::replica::old_table;
 use crate::{
     replica::Replica,
     wire::{self, Frame},
@@ -22,9 +23,19 @@ use base::{
 };
 use data::store::{PageCursor, Store};
 
-/// In database 0 only the leader of a slot repairs it, for a record from another member could bring back
-/// what was deleted. Users are first, because a node's clients wait for them.
-const REPAIRED: [Db; 3] = [Db::USERS, Db::QUORUM, Db::EVENTUAL];
+/// Users are first, because a node's clients wait for them. Of database 0 only the old table is shown.
+const REPAIRED: [Db; 4] = [Db::USERS, Db::STRONG, Db::QUORUM, Db::EVENTUAL];
+
+/// The position in [`REPAIRED`] of the first database from `at` on that is shown. Most clusters have no users, and
+/// no old table.
+fn first_shown(store: &Store, at: usize) -> usize {
+    let is_empty = |db: &&Db| match **db {
+        Db::USERS => store.live(Db::USERS) + store.tombstones(Db::USERS) == 0,
+        Db::STRONG => old_table::records(store) == 0,
+        _ => false,
+    };
+    at + REPAIRED.iter().skip(at).take_while(is_empty).count()
+}
 
 /// Repair of one peer.
 #[derive(Clone, Debug, Default, Hash)]
@@ -123,9 +134,7 @@ impl Repair {
     /// Begins a pass. None may be in progress.
     pub(crate) fn start(&mut self, mut repair_pass: RepairPass<'_>) {
         (self.needed, self.stale) = (true, false);
-        // Most clusters have no users to show.
-        let store = repair_pass.store;
-        self.db = usize::from(store.live(Db::USERS) + store.tombstones(Db::USERS) == 0);
+        self.db = first_shown(repair_pass.store, 0);
         self.compare_spans(&mut repair_pass);
     }
 
@@ -237,7 +246,7 @@ impl Repair {
             compare(repair_pass, self.database(), first, end, 1);
             self.stage = Stage::Slots { first };
         } else if self.db + 1 < REPAIRED.len() {
-            self.db += 1;
+            self.db = first_shown(repair_pass.store, self.db + 1);
             self.compare_spans(repair_pass);
         } else {
             compare(repair_pass, self.database(), 0, 0, 1);
@@ -329,7 +338,11 @@ pub(crate) fn wanted(replica: &Replica, from: NodeId, db: Db, entries: &[u8]) ->
     let mut answer = Wanted::default();
     for (index, entry) in wire::offers(entries).enumerate() {
         let (version, key) = entry?;
-        if replica.is_dead(db, key, version) {
+        if db == Db::STRONG {
+            if replica.old.lacks(&replica.store, key, version) {
+                wire::set_bit(&mut answer.bits, index);
+            }
+        } else if replica.is_dead(db, key, version) {
             wire::set_bit(&mut answer.dead, index);
         } else if replica.lacks(from, db, key, version) {
             wire::set_bit(&mut answer.bits, index);

@@ -66,7 +66,7 @@ impl Node {
 
     /// Once all members have merged, this node waits for the news that the cluster has formed.
     fn guards_backup(&self) -> bool {
-        self.peers.backup_guard.is_on && !self.paxos.is_ready() && !self.formation.has_formed()
+        self.peers.backup_guard.is_on && !self.recovery.is_ready() && !self.formation.has_formed()
     }
 
     fn is_among(&self, mut directory_ids: impl Iterator<Item = u64>) -> bool {

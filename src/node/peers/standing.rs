@@ -6,8 +6,8 @@
 
 use crate::{
     LinkId, Node,
-    peers::{Peer, inbound::Hangup, service::Service},
-    wire::{self, Frame, PROTOCOL_WITH_IDENTITY},
+    peers::{inbound::Hangup, service::Service},
+    wire::{self, Frame},
 };
 use base::{
     members::{ClusterIdentity, Map, Provenance, Votes},
@@ -82,31 +82,18 @@ impl Node {
         if !has_none || self.members.me() != NodeId(0) || !self.formation.is_part() {
             return;
         }
-        let has_told = |id| self.speaks(id, PROTOCOL_WITH_IDENTITY);
-        if self.peers.iter().all(|peer| peer.live && has_told(peer.id)) {
+
+        if self.peers.iter().all(|peer| peer.live) {
             self.adopt_identity(ClusterIdentity::of(&self.provenance().directory_ids));
         }
     }
 
     /// A peer of this node's cluster names its identity. An error if this node has another one.
-    pub(crate) fn on_cluster(
-        &mut self,
-        now: Now,
-        from: NodeId,
-        identity: u64,
-    ) -> Result<(), Hangup> {
+    pub(crate) fn on_cluster(&mut self, identity: u64) -> Result<(), Hangup> {
         let identity = ClusterIdentity::from_bits(identity).ok_or(Hangup::Unexpected)?;
         match self.cluster_identity() {
             Some(own) if own != identity => return Err(Hangup::Foreign),
-            None if self.members.map().is_first() => {
-                self.adopt_identity(identity);
-                // A peer that may not know that frame must judge this node by a new hello.
-                let untold = self.peers.iter().filter(|peer| {
-                    peer.id != from && !self.speaks(peer.id, PROTOCOL_WITH_IDENTITY)
-                });
-                let links: Vec<LinkId> = untold.filter_map(Peer::link).collect();
-                links.into_iter().for_each(|link| self.close(now, link));
-            }
+            None if self.members.map().is_first() => self.adopt_identity(identity),
             Some(_) | None => {}
         }
         Ok(())
@@ -117,9 +104,9 @@ impl Node {
         tracing::info!("this node is of cluster {identity}");
         self.peers.standing.identity = Some(identity);
         self.replica.group_commit.log_cluster(identity);
-        let current = self.peers.iter().filter(|peer| self.speaks(peer.id, PROTOCOL_WITH_IDENTITY));
+
         let links: Vec<LinkId> =
-            current.flat_map(|peer| [peer.inbound, peer.link()]).flatten().collect();
+            self.peers.iter().flat_map(|peer| [peer.inbound, peer.link()]).flatten().collect();
         links
             .into_iter()
             .for_each(|link| self.say(link, Frame::Cluster { identity: identity.to_bits() }));
@@ -184,7 +171,7 @@ impl Node {
              directory; if member {id} is gone for good, first run: quorate members replace {id} --with {own} \
              --dead"
         ));
-        self.stop_voting(now);
+        self.stop_voting();
         self.close_peer_links(now);
         self.on_standing_changed();
     }

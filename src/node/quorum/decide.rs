@@ -8,7 +8,6 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::{
     ctx::Ctx,
     inflight::Number,
-    paxos::request::ReplyTo,
     peers::Peer,
     quorum::{
         Quorum,
@@ -16,6 +15,7 @@ use crate::{
         task::{Replicating, Stage, Step, Task},
     },
     replica::Replica,
+    reply_to::ReplyTo,
     wire::{self, Frame, Watermark},
 };
 use base::{

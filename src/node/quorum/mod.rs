@@ -20,21 +20,17 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use xxhash_rust::xxh3::xxh3_64;
-
 use crate::{
     chains::Chains,
     ctx::Ctx,
     inflight::{Inflight, Number},
-    paxos::{
-        refusal::Refusal,
-        request::{IN_DOUBT, ReplyTo},
-    },
     quorum::{
         questions::Questions,
         tally::Report,
         task::{Stage, Task},
     },
+    recovery::refusal::Refusal,
+    reply_to::{IN_DOUBT, ReplyTo},
     wire::{self, Frame},
 };
 use base::{
@@ -46,6 +42,7 @@ use base::{
 };
 use data::command::op::{Answer, Op};
 use log::Batch;
+use xxhash_rust::xxh3::xxh3_64;
 
 mod decide;
 mod questions;

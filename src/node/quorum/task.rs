@@ -3,8 +3,8 @@
 
 use crate::{
     inflight::{Number, Replicated},
-    paxos::request::ReplyTo,
     quorum::tally::{Report, Tally},
+    reply_to::ReplyTo,
 };
 use base::{
     buffer::ShortBytes,

@@ -130,7 +130,7 @@ impl Node {
 
     /// Ends all operations of database 1, for peers may refuse their records and still acknowledge them.
     pub(super) fn pause_quorum(&mut self, now: Now) {
-        let refusal = self.paxos.refusal(&self.peers, "this node catches up with the others");
+        let refusal = self.recovery.refusal(&self.peers, "this node catches up with the others");
         let overdue = Now { mono: now.mono + self.timing.request, ..now };
         let (quorum, mut ctx) = self.quorum(overdue);
         if quorum.votes() {

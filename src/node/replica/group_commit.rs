@@ -12,16 +12,15 @@
 
 use std::hash::{Hash, Hasher};
 
-use xxhash_rust::xxh3::xxh3_64;
-
 use crate::wire;
 use base::{
     members::ClusterIdentity,
     probe::{Hook, Mutant, claims, planted, reached},
     record::{Ballot, Db, NodeId, Version},
-    slot::SlotSet,
 };
 use log::{Batch, Entry, PAYLOAD_SIZE_MAX, Seq};
+use xxhash_rust::xxh3::xxh3_64;
+
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct GroupCommit {
     /// The batch that grows.
@@ -152,19 +151,6 @@ impl GroupCommit {
         }
         Entry::Flush { db, version }.encode(&mut self.bytes);
     }
-    pub(crate) fn log_promise(&mut self, ballot: Ballot, slots: &SlotSet) {
-        let mut bytes = Vec::new();
-        slots.to_bytes(&mut bytes);
-        Entry::Promise { ballot, slots: &bytes }.encode(&mut self.bytes);
-    }
-
-    /// The records of these slots are copies, which don't count as accepted, or are no longer.
-    pub(crate) fn log_copied(&mut self, slots: &SlotSet, set: bool) {
-        let mut bytes = Vec::new();
-        slots.to_bytes(&mut bytes);
-        Entry::Copied { slots: &bytes, set }.encode(&mut self.bytes);
-    }
-
     /// What a member acknowledged in incarnations before this one may be lost.
     pub(crate) fn log_known(&mut self, member: NodeId, incarnation: u64) {
         Entry::Known { member, incarnation }.encode(&mut self.bytes);
@@ -303,12 +289,6 @@ impl GroupCommit {
     /// Whether the disk has a batch.
     fn is_at_work(&self) -> bool {
         self.durable < self.handed.batch
-    }
-
-    /// Whether the batch that grows may soon be too large for the log. To stop reading is not enough:
-    /// each APPEND of one read may log the largest value.
-    pub(crate) const fn is_half_a_frame(&self) -> bool {
-        self.bytes.len() > PAYLOAD_SIZE_MAX / 2
     }
 
     /// Bytes of the batch that grows.

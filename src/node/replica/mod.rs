@@ -24,12 +24,14 @@ use base::{
 };
 use data::store::{Key, PageCursor, Store};
 use log::Entry;
+use old_table::OldTable;
 
 pub(crate) mod catch_up;
 pub(crate) mod checkpoint;
 pub(crate) mod group_commit;
 pub(crate) mod horizon;
 pub(crate) mod keyspace;
+pub(crate) mod old_table;
 pub(crate) mod records;
 pub(crate) mod removal;
 pub(crate) mod rounds;
@@ -44,6 +46,7 @@ pub(crate) struct Replica {
     pub(crate) group_commit: GroupCommit,
     pub(crate) watermarks: Watermarks,
     pub(crate) horizon: Horizon,
+    pub(crate) old: OldTable,
     /// Users whose records have changed since the node last looked.
     pub(crate) changed_users: Vec<Box<[u8]>>,
     clock: HybridClock,
@@ -66,8 +69,8 @@ pub(crate) enum Refused {
     /// Its version is later than any clock can be.
     Ahead,
     Malformed(RecordError),
-    /// It is of database 0, and did not come from a leader.
-    Paxos,
+    /// It is of database 0, whose writes are in the Raft log.
+    Strong,
     /// It would contest a prepared round: see [`Horizon::is_contested_by`].
     Contests,
 }
@@ -85,7 +88,16 @@ impl Replica {
         let group_commit = GroupCommit::new(set_bits);
         let clock = HybridClock { me, incarnation, hlc: 0, moved: None };
         let (horizon, changed_users) = (Horizon::default(), Vec::new());
-        Self { store, group_commit, watermarks, horizon, changed_users, clock, skew_max }
+        Self {
+            store,
+            group_commit,
+            watermarks,
+            horizon,
+            old: OldTable::default(),
+            changed_users,
+            clock,
+            skew_max,
+        }
     }
 
     /// Replays an entry of the log. New versions will be above all that it names.
@@ -118,6 +130,10 @@ impl Replica {
                 self.note_user(record.db, record.key);
                 if record.db == Db::STRONG { 0 } else { record.version.hlc() }
             }
+            Entry::Promise { ballot, .. } => {
+                self.old.on_promise(ballot);
+                0
+            }
             // Only about database 0 or the members.
             Entry::Copied { .. }
             | Entry::Formed { .. }
@@ -126,7 +142,6 @@ impl Replica {
             | Entry::Cluster { .. }
             | Entry::PeerLog { .. }
             | Entry::Protocol { .. }
-            | Entry::Promise { .. }
             | Entry::Strong(_) => 0,
         };
         self.clock.hlc = self.clock.hlc.max(hlc);
@@ -216,33 +231,6 @@ impl Replica {
         self.group_commit.bound(self.clock.hlc, reach(self.skew_max));
         self.group_commit.log_flush(db, version);
         version
-    }
-
-    /// Accepts a record of database 0, unless there is a newer one. The caller has checked its ballot.
-    /// Returns the bytes of a record that was accepted.
-    pub(crate) fn accept(&mut self, record: &Record<'_>) -> Option<&[u8]> {
-        self.accept_at(self.store.key(record.key), record)
-    }
-
-    /// The same for a key that is hashed already.
-    pub(crate) fn accept_at(&mut self, key: Key<'_>, record: &Record<'_>) -> Option<&[u8]> {
-        let decide = |held: Option<Record<'_>>| {
-            let held = held.map_or(Version::NONE, |held| held.version);
-            record.wins_over(held).then_some(*record)
-        };
-        self.update_strong(key, decide)
-    }
-
-    /// [`Store::update`] in database 0. The new record is logged.
-    #[inline(always)]
-    pub(crate) fn update_strong<'r>(
-        &mut self,
-        key: Key<'_>,
-        decide: impl FnOnce(Option<Record<'_>>) -> Option<Record<'r>>,
-    ) -> Option<&[u8]> {
-        let encoded = self.store.update(Db::STRONG, key, decide)?;
-        self.group_commit.log_record(Db::STRONG, key.bytes, encoded);
-        Some(encoded)
     }
 
     /// Removes a record if it has exactly this version, and returns whether it had. Nothing older of its
@@ -373,7 +361,7 @@ impl Replica {
     ) -> Result<(), Refused> {
         let record = Record::decode(encoded).map_err(Refused::Malformed)?;
         if record.db == Db::STRONG {
-            return Err(Refused::Paxos);
+            return Err(Refused::Strong);
         }
         self.witness(now, record.version)?;
         if is_doubted && self.refuses(from, record.db, record.key, record.version) {
@@ -389,6 +377,13 @@ impl Replica {
         }
         self.take(&record, encoded);
         Ok(())
+    }
+
+    /// Merges a record of a peer's old table.
+    pub(crate) fn merge_old(&mut self, record: &Record<'_>, encoded: &[u8]) {
+        if self.old.lacks(&self.store, record.key, record.version) {
+            self.take(record, encoded);
+        }
     }
 
     /// Merges a record that was refused because it [contests](Refused::Contests) a round. This node must

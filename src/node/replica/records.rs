@@ -4,6 +4,7 @@
 //! whole entries as in the log, and says where the next one begins. If the table of a slot has moved its
 //! records since, the slot begins again.
 
+use base::record::Record;
 use base::{
     probe::{Hook, reached},
     proto::reply::ReplyWriter,
@@ -18,23 +19,19 @@ const SIZE: usize = 256 * 1024;
 /// Records after which it ends, which take one or two milliseconds.
 const COUNT: usize = 4096;
 
-/// Where a page begins.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct RecordsCursor {
-    /// The number of slots means the end.
-    pub(crate) slot: u32,
-    /// The place in the slot's table.
-    pub(crate) page: (u64, u64),
-}
+pub(crate) const NO_TEXT: &str =
+    "ERR this command returns binary data, not text; use quorate backup";
 
-/// Writes the page at `at`: where the next one begins, and entries. A horizon comes first, unless it is 0.
+/// Takes records while it returns true.
+pub(crate) type Visit<'a> = &'a mut dyn FnMut(Record<'_>) -> bool;
+
+/// Writes the page of database 1 or 2 that begins at `at`. A horizon comes first, unless it is 0.
 pub(crate) fn write(
     (store, horizon): (&Store, u64),
     db: Db,
-    at: RecordsCursor,
+    at: [u64; 3],
     reply: &mut ReplyWriter<'_>,
 ) {
-    reached(Hook::RecordsShown);
     let mut entries = Vec::new();
     if horizon > 0 {
         Entry::Horizon { hlc: horizon, awaited: 0, needed: 0, prepared: 0, coordinators: 0 }
@@ -44,10 +41,27 @@ pub(crate) fn write(
     if flushed > Version::NONE {
         Entry::Flush { db, version: flushed }.encode(&mut entries);
     }
-    let RecordsCursor { mut slot, page } = at;
-    let (mut page, mut count) = (PageCursor::from_pair(page), 0);
-    while slot < store.slots() && entries.len() < SIZE && count < COUNT {
-        let rest = store.page(db, Slot(slot), page, |record| {
+    write_page(
+        entries,
+        (store.slots(), at),
+        |slot, page, visit| store.page(db, Slot(slot), page, visit),
+        reply,
+    );
+}
+
+/// Writes where the next page begins, and `entries` with the records of this one. A page begins at a slot, and a
+/// place in its table; the number of slots means the end.
+pub(crate) fn write_page(
+    mut entries: Vec<u8>,
+    (slots, [slot, layout, place]): (u32, [u64; 3]),
+    show: impl Fn(u32, PageCursor, Visit<'_>) -> Option<PageCursor>,
+    reply: &mut ReplyWriter<'_>,
+) {
+    reached(Hook::RecordsShown);
+    let (mut slot, mut page, mut count) =
+        (u32::try_from(slot).unwrap_or(u32::MAX), PageCursor::from_pair((layout, place)), 0);
+    while slot < slots && entries.len() < SIZE && count < COUNT {
+        let rest = show(slot, page, &mut |record| {
             Entry::Record(record).encode(&mut entries);
             count += 1;
             entries.len() < SIZE && count < COUNT
@@ -61,48 +75,4 @@ pub(crate) fn write(
         reply.bulk(number.to_string().as_bytes());
     }
     reply.bulk(&entries);
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use base::{
-        buffer::OutBuf,
-        proto::Style,
-        record::{NodeId, Record},
-    };
-
-    #[test]
-    fn pages_are_bounded_and_have_all_records() {
-        let mut store = Store::new(4, 1, 2);
-        let value = vec![b'v'; 1000];
-        for key in 0..2000_u64 {
-            let (key, version) = (key.to_le_bytes(), Version::at(key + 1, NodeId(0), 1));
-            let value = Some(&value[..]);
-            store.merge(&Record { db: Db::QUORUM, key: &key, version, expires_at_ms: None, value });
-        }
-        let (mut at, mut seen) = (RecordsCursor { slot: 0, page: (0, 0) }, 0);
-        while at.slot < 4 {
-            let mut out = OutBuf::new();
-            write((&store, 0), Db::QUORUM, at, &mut ReplyWriter::new(&mut out, Style::Resp));
-            let reply = out.pending();
-            assert!(reply.len() < SIZE + 2000);
-            let mut rest = reply.strip_prefix(b"*4\r\n").expect("four parts");
-            let mut next = || {
-                let head = rest.iter().position(|byte| *byte == b'\n').expect("a line") + 1;
-                let size = str::from_utf8(&rest[1..head - 2]).expect("text").parse().expect("size");
-                let (part, tail) = rest[head..].split_at(size);
-                rest = &tail[2..];
-                part
-            };
-            let number = |part: &[u8]| str::from_utf8(part).expect("text").parse().expect("number");
-            at.slot = number(next()) as u32;
-            at.page = (number(next()), number(next()));
-            let mut entries = next();
-            while let Some(Entry::Record(_)) = Entry::split_first(&mut entries).expect("entries") {
-                seen += 1;
-            }
-        }
-        assert_eq!(seen, 2000);
-    }
 }

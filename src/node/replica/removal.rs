@@ -11,6 +11,7 @@
 //! The watermark is raised only if something can then be removed, and not too often, for each time it is
 //! logged. A sweep in slices removes what it covers.
 
+use crate::peers::OldTableShown;
 use crate::{
     LinkId, Node,
     links::Side,
@@ -35,7 +36,7 @@ use base::{
 use data::store::{Found, PageCursor, Search};
 use std::hash::{Hash, Hasher};
 
-/// In database 0 the leaders remove tombstones.
+/// The strong databases have no tombstones.
 pub(super) const SWEPT: [Db; 3] = [Db::QUORUM, Db::EVENTUAL, Db::USERS];
 /// Records that one slice looks at. They take some tens of microseconds.
 const LOOKED_AT_PER_SLICE: usize = 1024;
@@ -117,7 +118,7 @@ impl Node {
     /// more is taken from that.
     pub(crate) fn on_restarted(&mut self, from: NodeId, incarnation: u64) {
         let Some(peer) = self.peers.get_mut(from) else { return };
-        peer.has_full_pass = false;
+        (peer.has_full_pass, peer.old_table) = (false, OldTableShown::No);
         peer.cursor = Cursor { incarnation, generation: 0, pos: 0 };
         self.replica.watermarks.on_incarnation(from, incarnation);
         self.distrust_donor(from);
@@ -137,8 +138,6 @@ impl Node {
             self.on_inbound_gone(now, from);
             self.drop_link(outdated);
         }
-        let (paxos, mut ctx) = self.paxos(now);
-        paxos.on_inbound_lost(&mut ctx, from);
     }
 
     /// Sends a peer watermark and marks if they have changed, or if a repair pass begins.
@@ -193,6 +192,7 @@ impl Node {
         if begins {
             say(Word::RepairPassBegun(from.0));
             self.on_pass_begun(from);
+            self.on_old_table_begun(from);
         }
         let Some(peer) = self.peers.get_mut(from) else { return Err(Hangup::Unexpected) };
         let (incarnation, epoch) = (peer.cursor.incarnation, peer.epoch);
@@ -282,7 +282,7 @@ impl Node {
             must(
                 || {
                     incarnations().all(|(member, incarnation)| {
-                        !self.paxos.has_known_loss(member, incarnation)
+                        !self.recovery.has_known_loss(member, incarnation)
                     })
                 },
                 "no watermark depends on what an incarnation that is over had applied",
@@ -294,7 +294,7 @@ impl Node {
     }
 
     fn watermark_reach(&self) -> Watermark {
-        let is_over = |member, incarnation| self.paxos.has_known_loss(member, incarnation);
+        let is_over = |member, incarnation| self.recovery.has_known_loss(member, incarnation);
         self.replica.watermarks.reach(is_over)
     }
 

@@ -17,7 +17,7 @@ use crate::{
         Refused,
         horizon::{COVERED, Prepared, Round},
     },
-    wire::{Frame, PROTOCOL_WITH_HORIZON},
+    wire::Frame,
 };
 use base::{
     members::Votes,
@@ -88,17 +88,6 @@ impl Node {
         let rounds = &mut self.removal.rounds;
         (rounds.attempt, rounds.has_shown) = (None, false);
         rounds.next = now.mono + self.timing.silence;
-    }
-
-    /// Why a member that speaks this version of the protocol is refused, if it is.
-    pub(crate) fn horizon_objection(&self, caller: &str, protocol: u16) -> Option<String> {
-        (protocol < PROTOCOL_WITH_HORIZON && self.replica.horizon.known() > 0).then(|| {
-            format!(
-                "{} has removed tombstones while a member was away, and the release of {caller} \
-                 could bring these keys back; upgrade it",
-                self.members.own().name
-            )
-        })
     }
 
     /// The coordinator asks this node to take part. `ready` says that it has handed everything over.
@@ -177,9 +166,7 @@ impl Node {
     /// This node and its connected peers, if it can take part in a round of these.
     fn participants(&self) -> Option<Votes> {
         let is_away = |peer: &Peer| !peer.live && peer.inbound.is_none();
-        let fits = |peer: &Peer| {
-            (is_connected(peer) || is_away(peer)) && self.speaks(peer.id, PROTOCOL_WITH_HORIZON)
-        };
+        let fits = |peer: &Peer| is_connected(peer) || is_away(peer);
         let members = self.peers.in_reach().with([self.members.me()].into_iter().collect());
         let can = self.votes()
             && !self.replica.horizon.is_behind()

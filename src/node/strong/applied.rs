@@ -1,10 +1,12 @@
 //! How far the tables are.
 //!
 //! A leader's tables are its whole log, committed or not, and it keeps the undo of what is not committed. A
-//! follower's are what is committed (L2).
+//! follower's are what is committed (L2). So are a leader's until the [founding](super::founding) is done: old records
+//! have low versions, so an image could not tell those that are not committed from the others.
 
 use std::collections::VecDeque;
 
+use super::{founding::Founding, notes::Note};
 use base::{
     probe::{Flaw, flawed},
     record::Version,
@@ -21,8 +23,7 @@ pub(super) struct Applied {
     open: VecDeque<(Position, Savepoint)>,
     /// The term for which the tables are a leader's.
     leads: Option<Term>,
-    /// The high half of a version is this plus the term of its leader, so versions leap when terms do (L12).
-    pub(super) version_base: u64,
+    pub(super) founding: Founding,
 }
 
 /// An entry whose changes can't be read.
@@ -31,8 +32,8 @@ pub(super) struct Unreadable(pub(super) Position);
 
 impl Applied {
     /// The tables are a snapshot.
-    pub(super) fn at(last: Position, tables: &Tables, version_base: u64) -> Self {
-        Self { committed: last, savepoint: tables.savepoint(), version_base, ..Self::default() }
+    pub(super) fn at(last: Position, tables: &Tables, founding: Founding) -> Self {
+        Self { committed: last, savepoint: tables.savepoint(), founding, ..Self::default() }
     }
 
     pub(super) const fn committed(&self) -> Position {
@@ -46,7 +47,7 @@ impl Applied {
 
     /// The versions of a leader are above this one.
     pub(super) const fn floor(&self, term: Term) -> Version {
-        Version::from_bits((self.version_base.saturating_add(term.0) as u128) << 64)
+        Version::from_bits((self.founding.version_base.saturating_add(term.0) as u128) << 64)
     }
 
     /// Makes the tables what the role and the commit index ask for. `on_note` gets the notes of each entry that is
@@ -55,24 +56,35 @@ impl Applied {
         &mut self,
         raft: &Raft,
         tables: &mut Tables,
-        mut on_note: impl FnMut(&mut Tables, Position, &[u8]),
+        mut on_note: impl FnMut(&mut Tables, Position, Note<'_>),
     ) -> Result<(), Unreadable> {
-        if self.leads != raft.leads() {
-            self.undo(tables);
-            self.leads = raft.leads();
-            tables.keep_undo(self.leads.is_some());
-        }
-        let last = if self.leads.is_some() { raft.last().index } else { raft.commit() };
-        while self.last() < last {
+        loop {
+            let leads = raft.leads().filter(|_| self.founding.is_done());
+            if self.leads != leads {
+                self.undo(tables);
+                self.leads = leads;
+                tables.keep_undo(leads.is_some());
+            }
+            if self.last() >= if leads.is_some() { raft.last().index } else { raft.commit() } {
+                break;
+            }
             let index = self.last().next();
             let entry = raft.entry(index).expect("an entry stays until it is applied");
-            let at = Position { term: entry.term, index };
+            let (at, was_done) = (Position { term: entry.term, index }, self.founding.is_done());
+            let on_note = |tables: &mut Tables, note: &[u8]| match Note::decode(note) {
+                Some(Note::Founding(founding)) => self.founding = founding,
+                note => note.into_iter().for_each(|note| on_note(tables, at, note)),
+            };
             if let Payload::Data(changes) = &entry.payload
-                && !tables.apply_all(changes, |tables, note| on_note(tables, at, note))
+                && !tables.apply_all(changes, on_note)
             {
                 return Err(Unreadable(at));
             }
-            self.open.push_back((at, tables.savepoint()));
+            if was_done {
+                self.open.push_back((at, tables.savepoint()));
+            } else {
+                (self.committed, self.savepoint) = (at, tables.savepoint());
+            }
         }
         while let Some(committed) = self.open.pop_front_if(|(at, _)| at.index <= raft.commit()) {
             (self.committed, self.savepoint) = committed;

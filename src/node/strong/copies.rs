@@ -97,7 +97,7 @@ impl Copies {
     pub(super) fn on_declined(&mut self, now: Instant, from: NodeId, number: u64) {
         self.of(from, number)
             .into_iter()
-            .for_each(|copy| drop(copy.ends_at.get_or_insert(now + RETRY)));
+            .for_each(|copy| copy.ends_at = copy.ends_at.or(Some(now + RETRY)));
     }
 
     pub(super) fn next_timer(&self) -> Option<Instant> {

@@ -1,28 +1,33 @@
 //! The parts of the strong databases together: their start, the end of a turn, and their disk.
 
-use std::collections::VecDeque;
-
 use super::{
     applied::{Applied, Unreadable},
     copies::{Content, Copies},
+    disk::Checkpoint,
+    founding::{BASES, Founding, Place},
     inbox::{Forwarded, Inbox},
     message::Message,
+    notes::Note,
     post::Post,
     session::{Batch, Outcome, Session},
     sessions::Sessions,
-    stored::{Head, ImageReader, ImageWriter, Part},
+    stored::{Head, ImageWriter},
 };
-use crate::{LinkId, conn::Submission};
+use crate::{LinkId, admin::count::Count, conn::Submission};
 use base::{
     limits::{Limits, Timing},
     members::{Members, Votes},
-    record::NodeId,
+    probe::{Hook, reached},
+    record::{NodeId, Version},
     rng::Rng,
     time::{Earliest, Instant, Millis, Now},
 };
-use data::{lua, store::strong::Tables, tx::Replies};
-use log::Entry;
-use raft::{Config, Fitness, Mark, Raft, Record, Snapshot, Term};
+use data::{
+    lua,
+    store::{Store, strong::Tables},
+    tx::Replies,
+};
+use raft::{Body, Campaign, Config, Fitness, Mark, Raft, Term, Vote};
 
 /// Each member waits so much longer than the one before it until it stands.
 const STAGGER: Millis = Millis(20);
@@ -35,6 +40,14 @@ pub(crate) struct Engine {
     pub(crate) all_are_strong: bool,
     /// Keys that this node has deleted because they were over.
     pub(crate) expired: u64,
+    /// Elections that this node has begun, without pre-votes, and the term of the last one.
+    pub(crate) elections: (Count, Term),
+    /// As far as this node knows, the cluster has not formed, and has no data.
+    pub(crate) is_new: bool,
+    /// The tables are a backup of this version, which the cluster has not adopted.
+    pub(super) backup: Option<Version>,
+    /// It has, and the log does not say so yet.
+    pub(super) adopts: bool,
     pub(super) me: NodeId,
     pub(super) incarnation: u64,
     pub(super) limits: Limits,
@@ -50,15 +63,15 @@ pub(crate) struct Engine {
     pub(crate) connected: Votes,
     /// The term that the inbox is for.
     led: Option<Term>,
-    checkpoint: Option<Checkpoint>,
+    pub(super) checkpoint: Option<Checkpoint>,
     /// The disk has records of Raft that are not durable yet.
-    is_writing: bool,
+    pub(super) is_writing: bool,
     /// What the log last said of `all_are_strong`.
-    were_all_strong: bool,
+    pub(super) were_all_strong: bool,
     /// The time of the last turn.
     now: Instant,
     /// The disk gets what is due by this time: that of the last turn, or the end of time if this node stops.
-    writes_due: Instant,
+    pub(super) writes_due: Instant,
 }
 
 /// What the engine works on in a turn.
@@ -87,6 +100,8 @@ pub(super) struct Work {
     /// When a leader looks for keys that are over.
     pub(super) sweep_at: Option<Instant>,
     pub(super) last_number: u64,
+    /// Where a leader goes on with the founding.
+    founding: Option<Place>,
     /// Bytes of the next entry that the last one suggests.
     pub(super) size_hint: usize,
 }
@@ -97,21 +112,9 @@ pub(super) enum Job {
     Own(LinkId),
 }
 
-/// What a checkpoint has yet to get.
-#[derive(Clone, Debug, Hash)]
-struct Checkpoint {
-    image: ImageWriter,
-    records: VecDeque<Record>,
-}
-
 /// Starting.
 impl Engine {
-    pub(crate) fn new(
-        members: &Members,
-        limits: Limits,
-        timing: Timing,
-        all_are_strong: bool,
-    ) -> Self {
+    pub(crate) fn new(members: &Members, limits: Limits, timing: Timing) -> Self {
         let config = Config {
             heartbeat: timing.heartbeat,
             silence: timing.silence,
@@ -123,8 +126,12 @@ impl Engine {
         Self {
             raft: Raft::new(members.me(), members.map(), config),
             lua: lua::Engine::new(&limits, timing.heartbeat),
-            all_are_strong,
+            all_are_strong: false,
             expired: 0,
+            elections: Default::default(),
+            is_new: false,
+            backup: None,
+            adopts: false,
             me: members.me(),
             incarnation: 0,
             limits,
@@ -146,57 +153,9 @@ impl Engine {
         }
     }
 
-    /// Replays a part of the checkpoint or the log. Only a repair leaves gaps. A member then keeps the log before the
-    /// first one, and gets the rest from a leader. A node alone keeps all that it can.
-    pub(crate) fn recover(&mut self, part: &[u8], tables: &mut Tables) {
-        let is_alone = self.raft.map().members.len() == 1;
-        match (Part::decode(part), &mut self.content) {
-            (Some(Part::Raft(record)), _) => {
-                if self.raft.restore(record.clone()).is_err() && is_alone {
-                    self.leap_to(record, tables);
-                }
-                self.apply_without_notes(tables);
-                self.raft.compact(self.applied.committed().index);
-            }
-            (Some(Part::Numbers { all_are_strong }), _) => self.were_all_strong = all_are_strong,
-            (Some(Part::Begin(head)), _) => {
-                let _ = self.raft.restore(Record::Snapshot(head.snapshot.clone()));
-                let reader = ImageReader::begin(head, tables);
-                self.applied =
-                    Applied::at(reader.head.snapshot.last, tables, reader.head.version_base);
-                if !is_alone {
-                    self.content = Content::Loading { from: (self.me, 0), size: 0, reader };
-                }
-            }
-            (Some(Part::Keys(puts)), Content::Loading { reader, .. }) => {
-                drop(reader.on_keys(puts, tables))
-            }
-            (Some(Part::Keys(puts)), _) if is_alone => drop(tables.apply_all(puts, |_, _| {})),
-            (Some(Part::End { parts }), Content::Loading { reader, .. })
-                if reader.is_whole(parts) =>
-            {
-                self.content = Content::Whole;
-            }
-            _ if is_alone => {}
-            (Some(Part::End { .. } | Part::Keys(_)) | None, _) => self.content = Content::Missing,
-        }
-    }
-
-    /// Goes on behind a gap in the log, as if the missing entries had no changes.
-    fn leap_to(&mut self, record: Record, tables: &mut Tables) {
-        if let Record::Entry { previous: last, .. } = record {
-            let _ = self.raft.restore(Record::Commit(self.raft.last()));
-            self.apply_without_notes(tables);
-            let _ = self
-                .raft
-                .restore(Record::Snapshot(Snapshot { last, map: self.raft.map().clone().into() }));
-            self.applied = Applied::at(last, tables, self.applied.version_base);
-            let _ = self.raft.restore(record);
-        }
-    }
-
     /// Takes part from now on, or goes on under a higher incarnation.
     pub(crate) fn start(&mut self, turn: &mut Turn<'_>, incarnation: u64) {
+        self.drop_backup(turn.tables);
         if self.incarnation == 0 && !self.content.is_whole() {
             tracing::error!(
                 "the checkpoint of the strong databases is damaged; this node needs a leader's copy"
@@ -235,9 +194,88 @@ impl Engine {
         self.raft.successor(self.now).is_some()
     }
 
-    /// Whether this node counts for a quorum.
-    pub(crate) fn votes(&self) -> bool {
-        self.is_started() && self.raft.promise().mark == Mark::None
+    /// Whether this node has all that the cluster began with, and counts for a quorum.
+    pub(crate) fn has_recovered(&self) -> bool {
+        self.is_started()
+            && self.raft.promise().mark == Mark::None
+            && self.is_whole()
+            && self.applied.founding.is_done()
+    }
+
+    /// Whether the tables have what a leader had committed when it was last heard.
+    pub(crate) fn has_caught_up(&self) -> bool {
+        let is_current = self.applied().term == self.raft.term()
+            && self.applied().index >= self.raft.leader_commit();
+        self.has_recovered() && self.is_serving() && is_current
+    }
+
+    /// How many clients wait for a leader.
+    pub(crate) fn parked(&self) -> usize {
+        if self.is_serving() { 0 } else { self.sessions.queued().len() }
+    }
+
+    /// Term and leader, in the form of the ballots of earlier releases.
+    pub(crate) fn ballot(&self) -> String {
+        format!(
+            "{}@{}",
+            self.raft.term().0,
+            self.raft.leader().or_else(|| self.raft.promise().vote).unwrap_or(NodeId(0))
+        )
+    }
+
+    /// This node may lack what it has acknowledged (L10), or takes part in a disaster recovery start (L12).
+    pub(crate) fn mark(&mut self, turn: &mut Turn<'_>, mark: Mark) {
+        self.drop_backup(turn.tables);
+        self.raft.set_mark(turn.now.mono, mark, turn.rng);
+    }
+}
+
+/// The founding.
+impl Engine {
+    /// As far as it is committed.
+    pub(crate) const fn founding(&self) -> Founding {
+        self.applied.founding
+    }
+
+    /// Whether this node leads, and has entries of the founding to append.
+    pub(crate) fn founds(&self) -> bool {
+        let is_left = self.work.founding.is_none_or(|place| place.slot < u32::MAX);
+        !self.applied.founding.is_done()
+            && self.raft.leads().is_some()
+            && self.raft.is_serving()
+            && self.is_whole()
+            && is_left
+    }
+
+    /// The followers that have answered this leader. They can't go back to a release before Raft.
+    pub(crate) fn followers_heard(&self) -> Votes {
+        self.raft
+            .followers()
+            .filter(|(_, matched, _)| matched.0 > 0)
+            .map(|(member, ..)| member)
+            .collect()
+    }
+
+    /// Appends the next of them, if there is room. `highest` is a version above all that this node has promised.
+    pub(crate) fn found(&mut self, store: &Store, highest: Version, rng: &mut Rng) {
+        if self.raft.size_after(self.raft.commit().min(self.raft.durable()))
+            > self.limits.entries_window
+        {
+            return;
+        }
+        let (next_slot, highest) =
+            (self.applied.founding.next_slot, highest.max(store.strong.version()));
+        let (place, mut changes) =
+            (self.work.founding.get_or_insert_with(|| Place::new(next_slot, highest)), Vec::new());
+        place.take(store, &mut changes);
+        let mut founding = Founding { next_slot: place.slot, version_base: 0 };
+        if place.slot >= store.slots() {
+            (founding.version_base, place.slot) =
+                (place.version_base(self.raft.term().0, rng.below(BASES)), u32::MAX);
+        }
+        Note::Founding(founding).encode(&mut changes);
+        self.raft.propose(changes);
+        self.work.is_left = true;
     }
 }
 
@@ -278,6 +316,11 @@ impl Engine {
         }
     }
 
+    /// Bytes that are counted wrongly.
+    pub(crate) fn left_over(&self) -> usize {
+        self.sessions.left_over()
+    }
+
     /// How many clients wait, and the bytes of their requests.
     pub(crate) fn load(&self) -> (usize, usize) {
         (self.sessions.busy(), self.sessions.size())
@@ -297,6 +340,7 @@ impl Engine {
         self.follow_log(turn);
         self.end_flights(turn);
         while let Some((to, message)) = self.raft.poll_message() {
+            self.note_sent(&message);
             self.post.send_encoded(to, message.body.is_answer(), |out| {
                 Message::Raft(&[]).encode(out);
                 message.encode(out);
@@ -331,6 +375,26 @@ impl Engine {
         due.get()
     }
 
+    fn note_sent(&mut self, message: &raft::Message) {
+        match message.body {
+            Body::Campaign(Campaign { is_pre_vote: true, .. }) => reached(Hook::PreVoteSent),
+            Body::Campaign(_)
+                if std::mem::replace(&mut self.elections.1, message.term) < message.term =>
+            {
+                reached(Hook::Stood);
+                self.elections.0.add();
+            }
+            Body::Stand => reached(Hook::TransferSent),
+            Body::Vote(Vote { is_pre_vote: true, is_granted: false, .. }) => {
+                reached(Hook::PreVoteRefused)
+            }
+            Body::Vote(Vote { is_pre_vote: false, is_granted: true, .. }) => {
+                reached(Hook::VoteSent)
+            }
+            _ => {}
+        }
+    }
+
     const fn fitness(&self, turn: &Turn<'_>) -> Fitness {
         match (self.content.is_whole(), turn.is_reluctant) {
             (false, _) => Fitness::Void,
@@ -358,21 +422,15 @@ impl Engine {
             "this node {}",
             if self.led.is_some() { "leads" } else { "no longer leads" }
         );
+        reached(if self.led.is_some() { Hook::Elected } else { Hook::SteppedDown });
         self.inbox = Inbox::default();
         if let Some((Job::Own(link), _)) = self.work.long.take() {
             self.sessions.update(link);
         }
-        (self.work.sweep_at, self.work.is_left) = (None, true);
+        (self.work.sweep_at, self.work.founding, self.work.is_left) = (None, None, true);
     }
 
-    fn apply_without_notes(&mut self, tables: &mut Tables) {
-        if self.content.is_whole() {
-            let outcome = self.applied.follow(&self.raft, tables, |_, _, _| {});
-            self.on_applied(outcome);
-        }
-    }
-
-    fn on_applied(&mut self, outcome: Result<(), Unreadable>) {
+    pub(super) fn on_applied(&mut self, outcome: Result<(), Unreadable>) {
         if let Err(Unreadable(at)) = outcome {
             tracing::error!(entry = %at, "an entry of the strong databases can't be read; this node needs a leader's copy");
             self.content = Content::Missing;
@@ -396,124 +454,16 @@ impl Engine {
         );
     }
 
-    fn begin_image(&mut self, tables: &mut Tables) -> ImageWriter {
+    pub(super) fn begin_image(&mut self, tables: &mut Tables) -> ImageWriter {
         let snapshot = self
             .raft
             .snapshot(self.applied.committed().index)
             .expect("an entry stays until it is applied");
         let head = Head {
             version: self.applied.committed_version(),
-            version_base: self.applied.version_base,
+            founding: self.applied.founding,
             snapshot,
         };
         ImageWriter::new(head, self.applied.begin_image(&self.raft, tables))
-    }
-}
-
-/// The disk.
-impl Engine {
-    pub(crate) fn has_unwritten(&self) -> bool {
-        self.raft.has_unwritten(self.writes_due) || self.were_all_strong != self.all_are_strong
-    }
-
-    /// Appends what the log lacks, with entries of at most `room` bytes. Returns whether it must be synced.
-    /// [`Engine::on_written`] comes before the next call.
-    pub(crate) fn write(&mut self, room: usize, out: &mut Vec<u8>) -> bool {
-        if std::mem::replace(&mut self.were_all_strong, self.all_are_strong) != self.all_are_strong
-        {
-            Entry::encode_strong(out, |out| Part::encode_numbers(self.all_are_strong, out));
-        }
-        self.raft.poll_write(room as u64, |record| {
-            self.is_writing = true;
-            Entry::encode_strong(out, |out| Part::encode_record(record, out));
-        })
-    }
-
-    /// This node stops, so its disk gets each commit index at once.
-    pub(crate) const fn write_all(&mut self) {
-        self.writes_due = Instant::FAR;
-    }
-
-    /// The disk has all that it was given.
-    pub(crate) fn on_written(&mut self, now: Instant, rng: &mut Rng) {
-        if std::mem::take(&mut self.is_writing) {
-            self.raft.on_written(now, rng);
-        }
-    }
-
-    /// Whether only a checkpoint is missing for a snapshot to count.
-    pub(crate) const fn needs_checkpoint(&self) -> bool {
-        matches!(self.content, Content::Loaded(_))
-    }
-
-    /// While a snapshot comes in, the old files are all that this node has.
-    pub(crate) fn may_begin_checkpoint(&self) -> bool {
-        match self.content {
-            Content::Loaded(_) => self.raft.durable() == self.raft.last().index,
-            Content::Loading { .. } | Content::Missing => false,
-            Content::Whole => true,
-        }
-    }
-
-    pub(super) const fn is_saving(&self) -> bool {
-        self.checkpoint.is_some()
-    }
-
-    /// A checkpoint begins, together with a new segment of the log. It has what is committed now, and the entries after
-    /// that: some of them are only in the segments that it replaces.
-    pub(crate) fn begin_checkpoint(&mut self, tables: &mut Tables) {
-        let mut records = VecDeque::from([Record::Promise(self.raft.promise())]);
-        let image = if let Content::Loaded(head) = &self.content {
-            ImageWriter::new(head.clone(), tables.begin_image())
-        } else {
-            let (image, mut previous) = (self.begin_image(tables), self.applied.committed());
-            while let Some(entry) = self.raft.entry(previous.index.next()).cloned() {
-                let position = raft::Position { term: entry.term, index: previous.index.next() };
-                records.push_back(Record::Entry {
-                    previous: std::mem::replace(&mut previous, position),
-                    entry,
-                });
-            }
-            image
-        };
-        self.checkpoint = Some(Checkpoint { image, records });
-    }
-
-    /// Appends about `size` bytes of the checkpoint. Returns false if it has all.
-    pub(crate) fn write_checkpoint(
-        &mut self,
-        tables: &mut Tables,
-        size: usize,
-        out: &mut Vec<u8>,
-    ) -> bool {
-        let Some(Checkpoint { image, records }) = &mut self.checkpoint else { return false };
-        if !image.is_done() {
-            Entry::encode_strong(out, |out| image.write(tables, size, out));
-            if image.is_done() && self.all_are_strong {
-                Entry::encode_strong(out, |out| Part::encode_numbers(true, out));
-            }
-        }
-        while image.is_done()
-            && out.len() < size
-            && let Some(record) = records.pop_front()
-        {
-            Entry::encode_strong(out, |out| Part::encode_record(&record, out));
-        }
-        !out.is_empty()
-    }
-
-    /// The checkpoint is durable, or has failed.
-    pub(crate) fn end_checkpoint(&mut self, tables: &mut Tables, is_saved: bool) {
-        let Some(mut checkpoint) = self.checkpoint.take() else { return };
-        checkpoint.image.abandon(tables);
-        if let Content::Loaded(head) = &self.content
-            && is_saved
-        {
-            tracing::info!(entry = %head.snapshot.last, "this node has the leader's snapshot");
-            self.applied = Applied::at(head.snapshot.last, tables, head.version_base);
-            self.raft.install(head.snapshot.clone());
-            self.raft.set_fitness(Fitness::Fit);
-            self.content = Content::Whole;
-        }
     }
 }

@@ -23,6 +23,8 @@ pub(super) enum Message<'a> {
     Copied { number: u64, size: u64 },
     /// It has no use for it, or not now.
     Declined { number: u64 },
+    /// The hashes of keys that the clients of a follower have used, u64 each.
+    Used(&'a [u8]),
 }
 
 impl<'a> Message<'a> {
@@ -46,6 +48,7 @@ impl<'a> Message<'a> {
             Self::Copy { term, number, part } => out.u8(6).u64(term.0).u64(number).rest(part),
             Self::Copied { number, size } => out.u8(7).u64(number).u64(size),
             Self::Declined { number } => out.u8(8).u64(number),
+            Self::Used(keys) => out.u8(9).rest(keys),
         };
     }
 
@@ -74,6 +77,7 @@ impl<'a> Message<'a> {
             },
             7 => Self::Copied { number: fields.u64()?, size: fields.u64()? },
             8 => Self::Declined { number: fields.u64()? },
+            9 => Self::Used(fields.rest()?),
             _ => return None,
         };
         fields.is_empty().then_some(message)

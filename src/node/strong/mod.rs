@@ -1,4 +1,4 @@
-//! The strong databases on one Raft log (`docs/raft.md`).
+//! The strong databases on one Raft log (`docs/protocol.md`).
 //!
 //! The leader carries out requests, the log carries their changes, and replies wait for the commit. A follower
 //! forwards writes, and answers reads itself once it has a read index.
@@ -13,17 +13,24 @@
 //! | `notes` | the replies in an entry, by which a follower learns what became of its requests |
 //! | `inbox` | the requests that followers have forwarded to a leader |
 //! | `copies` | snapshots for followers that are far behind |
+//! | `founding` | the first entries, which bring the keys of a release before Raft |
 //! | `stored` | what is in the log and in checkpoints |
+//! | `saved`, `replay` | the image in a backup, and the keys of a directory without its node |
 //! | `message`, `post` | what members say, and its way in frames |
-//! | `engine` | all of these together; `serve` begins flights, `settle` ends them, `talk` takes messages |
+//! | `engine` | all of these together; `serve` begins flights, `settle` ends them, `talk` takes messages, `disk` replays and writes, `export` serves backups |
 
 mod applied;
 mod copies;
+mod disk;
 mod engine;
+mod export;
+mod founding;
 mod inbox;
 mod message;
 mod notes;
 mod post;
+mod replay;
+mod saved;
 mod serve;
 mod session;
 mod sessions;
@@ -32,6 +39,8 @@ mod stored;
 mod talk;
 
 pub(crate) use engine::{Engine, Turn};
+pub use replay::{ChangeCounts, Replay};
+pub use saved::{BackupReader, BackupWriter, Keys, MalformedPart, Piece};
 pub(crate) use serve::LONG_WORK;
 pub(crate) use session::{Batch, Outcome};
 pub(crate) use talk::Heard;

@@ -5,15 +5,18 @@
 //!   reply   the bytes of the next reply
 //!   read    nothing: the follower runs the next request itself, at this place among the changes (L8)
 //!   end     hits u32, misses u32
+//!   founding  the next slot u32, the base of versions u64: see [`super::founding`]
 //! ```
 //! Each has its kind before it, u8. The leader may carry out only the first of the requests.
 
+use super::founding::Founding;
 use base::record::{
     NodeId,
     fields::{Body, Fields},
 };
 use data::{store::strong::Change, tx::Lookups};
 
+const FOUNDING: u8 = 5;
 /// A longer reply to a read is not worth its place in the log of every member.
 pub(super) const READ_REPLY_SIZE_MAX: usize = 32;
 
@@ -29,6 +32,7 @@ pub(super) struct Tag {
 pub(super) enum Note<'a> {
     Begin { tag: Tag, wall_ms: u64 },
     End(Lookups),
+    Founding(Founding),
     Read,
     Reply(&'a [u8]),
 }
@@ -45,6 +49,10 @@ impl<'a> Note<'a> {
                     .u64(tag.number)
                     .u64(wall_ms);
                 Change::encode_note(1, &bytes, changes);
+            }
+            Self::Founding(founding) => {
+                founding.encode(Body::of(&mut bytes));
+                Change::encode_note(FOUNDING, &bytes, changes);
             }
             Self::Reply(reply) => Change::encode_note(2, reply, changes),
             Self::Read => Change::encode_note(3, &[], changes),
@@ -69,6 +77,7 @@ impl<'a> Note<'a> {
             }
             2 => Self::Reply(fields.rest()?),
             3 => Self::Read,
+            FOUNDING => Self::Founding(Founding::decode(&mut fields)?),
             4 => Self::End(Lookups { hits: fields.u32()?, misses: fields.u32()? }),
             _ => return None,
         })

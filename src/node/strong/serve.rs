@@ -9,6 +9,7 @@ use super::{
     settle::{Spent, read},
 };
 use crate::LinkId;
+use base::probe::{Hook, reached};
 use base::{
     probe::{Flaw, flawed},
     record::{NodeId, Version},
@@ -66,30 +67,33 @@ impl Engine {
         self.propose(turn.tables);
     }
 
-    /// Deletes a key to make room. Returns false if this node can't now.
+    /// Deletes a key to make room. Returns false if this node can't now. [`Engine::propose`] must follow.
     pub(crate) fn evict(&mut self, turn: &mut Turn<'_>, db: StrongDb, key: &[u8]) -> bool {
         self.follow_log(turn);
         let Some(mode) = self.leader_mode().filter(|_| self.takes_writes()) else { return false };
         let tx =
             &mut Tx::new(turn.tables, &mut self.work.changes, turn.rng, mode, turn.now.wall_ms);
         tx.select(db);
-        let is_deleted = tx.delete(tx.key(key));
-        self.propose(turn.tables);
-        is_deleted
+        tx.delete(tx.key(key))
     }
 
     /// Whether this node leads, and its entries are not too far ahead of the commit index or its disk.
     pub(crate) fn takes_writes(&self) -> bool {
         let behind = self.raft.size_after(self.raft.commit().min(self.raft.durable()));
         self.raft.leads().is_some()
-            && self.raft.is_serving()
+            && self.is_serving()
             && behind <= self.limits.log_gathered_max as u64
+    }
+
+    /// Whether a new request has a good chance.
+    pub(crate) fn is_serving(&self) -> bool {
+        self.raft.is_serving() && (self.raft.leads().is_none() || self.applied.founding.is_done())
     }
 
     fn leader_mode(&self) -> Option<Mode> {
         self.raft
             .leads()
-            .filter(|_| self.content.is_whole())
+            .filter(|_| self.content.is_whole() && self.applied.founding.is_done())
             .map(|term| Mode::Leader { floor: self.applied.floor(term) })
     }
 
@@ -104,9 +108,10 @@ impl Engine {
 
     fn begin_flight(&mut self, turn: &mut Turn<'_>, link: LinkId, spent: &mut Spent) {
         let (is_serving, leads, takes_writes) =
-            (self.raft.is_serving(), self.raft.leads().is_some(), self.takes_writes());
+            (self.is_serving(), self.raft.leads().is_some(), self.takes_writes());
         // It can't wait for its own log.
-        let is_behind = !self.content.is_whole() || self.raft.leader_commit() > self.raft.commit();
+        let has_copy = self.content.is_whole() && self.applied.founding.is_done();
+        let is_behind = !has_copy || self.raft.leader_commit() > self.raft.commit();
         let has_majority = self.raft.leader().is_some() || self.raft.reaches_quorum();
         let Some(session) = self.sessions.get_mut(link) else { return };
         session.progress_at = session.progress_at.min(turn.now.mono);
@@ -116,10 +121,11 @@ impl Engine {
                 && (!has_majority || session.has_waited));
         match class {
             Class::Keyless => self.run_here(turn, link, Mode::Keyless, spent),
-            Class::Keys if leads && (is_local || is_serving) => {
+            Class::Export => self.export(turn, link),
+            Class::Keys if leads && has_copy && (is_local || is_serving) => {
                 self.list_committed(turn, link, !is_local)
             }
-            _ if is_local && self.content.is_whole() => {
+            _ if is_local && (has_copy || self.is_new) => {
                 self.run_here(turn, link, Mode::Copy, spent)
             }
             _ if !is_serving || (leads && class == Class::Write && !takes_writes) => {}
@@ -284,6 +290,7 @@ impl Engine {
                 tx.select(*db);
                 tx.get(tx.key(key));
             }
+            found.iter().for_each(|_| reached(Hook::ExpiredByLeader));
             self.expired += tx.expired;
         }
         if self.work.sweep_at.is_none() && turn.tables.has_expiring() {
@@ -292,7 +299,7 @@ impl Engine {
     }
 
     /// Makes an entry of the changes so far.
-    fn propose(&mut self, tables: &Tables) {
+    pub(crate) fn propose(&mut self, tables: &Tables) {
         if self.work.changes.is_empty() {
             return;
         }
@@ -317,6 +324,7 @@ impl Engine {
         else {
             return;
         };
+        reached(Hook::Forwarded);
         self.work.last_number += 1;
         let (term, number) = (self.raft.term(), self.work.last_number);
         // A snapshot that is on its way may be of a later moment than these requests.

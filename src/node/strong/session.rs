@@ -7,6 +7,7 @@
 
 use std::collections::VecDeque;
 
+use super::stored::ImageWriter;
 use crate::conn::{After, Submission, Ticket};
 use base::{
     probe::{Flaw, flawed},
@@ -30,6 +31,8 @@ const KEPT_SIZE_MAX: usize = 32 * 1024;
 pub(super) enum Class {
     /// On what this node has committed.
     Copy,
+    /// RECORDS and SNAPSHOT: on this node's tables, once they have all that was acknowledged before.
+    Export,
     /// A script without declared keys. If it touches none, it needs no other member.
     Keyless,
     /// KEYS. Otherwise like `Scan`.
@@ -109,6 +112,10 @@ pub(super) struct Session {
     pub(super) is_fenced: bool,
     /// The first batch has waited for a majority in vain, and this node's copy may answer it.
     pub(super) has_waited: bool,
+    /// The first batch, of [`Class::Export`], has waited for the leader's confirmation.
+    pub(super) is_confirmed: bool,
+    /// The image that SNAPSHOT goes through.
+    pub(super) export: Option<ImageWriter>,
     /// Its client has yet to read earlier replies.
     pub(super) is_blocked: bool,
     /// It is in the list of sessions that can begin a flight, and in that of those that have one.
@@ -140,6 +147,7 @@ impl Submission<'_> {
             };
         }
         match self.called.scope() {
+            _ if matches!(self.called.name, "records" | "snapshot") => Class::Export,
             Scope::Visible if self.called.name == "keys" => Class::Keys,
             Scope::Visible if self.readonly => Class::Copy,
             Scope::Visible => Class::Scan,
@@ -162,7 +170,7 @@ impl Batch {
             return None;
         }
         match (self.class, class) {
-            (Class::Keys, _) => None,
+            (Class::Export | Class::Keys, _) => None,
             (Class::Read, Class::Write) | (Class::Write, Class::Read) => Some(Class::Write),
             (own, _) => (own == class).then_some(own),
         }
@@ -250,10 +258,14 @@ impl Session {
         (self.flight, self.is_hidden) = (Flight::Waiting, false);
     }
 
+    pub(super) fn on_confirmed(&mut self) {
+        (self.flight, self.is_confirmed) = (Flight::Waiting, true);
+    }
+
     /// The requests of the first batch before `end` are answered. Returns the bytes that it has freed.
     pub(super) fn on_delivered(&mut self, end: usize) -> usize {
         self.restart();
-        self.has_waited = false;
+        (self.has_waited, self.is_confirmed) = (false, false);
         let batch = self.batches.front_mut().expect("it was in flight");
         batch.first = end;
         while batch.places.pop_front_if(|place| place.end <= end).is_some() {}

@@ -39,7 +39,10 @@ impl Sessions {
 
     /// Its connection is gone. What it has in flight may still take effect.
     pub(super) fn remove(&mut self, link: LinkId, tables: &mut Tables) {
-        let Some(session) = self.all.get_mut(link.index()).and_then(Option::take) else { return };
+        let Some(mut session) = self.all.get_mut(link.index()).and_then(Option::take) else {
+            return;
+        };
+        session.export.iter_mut().for_each(|export| export.abandon(tables));
         self.size -= if session.is_blocked { 0 } else { session.size };
         match session.flight {
             Flight::Listing(listing, _) => tables.end_image(listing.image),
@@ -79,6 +82,22 @@ impl Sessions {
             _ if std::mem::replace(&mut session.is_flying, true) => {}
             _ => self.flying.push(link),
         }
+    }
+
+    /// How many go through an image for SNAPSHOT.
+    pub(super) fn exports(&self) -> usize {
+        self.all.iter().flatten().filter(|session| session.export.is_some()).count()
+    }
+
+    pub(super) fn left_over(&self) -> usize {
+        self.size.abs_diff(
+            self.all
+                .iter()
+                .flatten()
+                .filter(|session| !session.is_blocked)
+                .map(|session| session.size)
+                .sum(),
+        )
     }
 
     pub(super) const fn size(&self) -> usize {

@@ -7,6 +7,7 @@ use super::{
     session::{Class, Confirmation, Flight, Outcome, Session},
 };
 use crate::LinkId;
+use base::probe::{Hook, reached};
 use base::{
     probe::{Flaw, flawed},
     time::Instant,
@@ -46,8 +47,7 @@ impl Engine {
         let Self { applied, raft, sessions, lua, me, incarnation, .. } = self;
         let mut found: Option<(LinkId, u64)> = None;
         applied.follow(raft, turn.tables, |tables, at, note| {
-            let note = Note::decode(note);
-            if let Some(Note::Begin { tag, wall_ms }) = note {
+            if let Note::Begin { tag, wall_ms } = note {
                 let is_own = tag.member == *me
                     && (tag.incarnation == *incarnation || flawed(Flaw::TakesEarlierReplies));
                 found = is_own
@@ -64,8 +64,8 @@ impl Engine {
             let next =
                 Some(batch.first + replies.len()).filter(|next| *next < batch.requests.len());
             match (note, next) {
-                (Some(Note::Reply(reply)), Some(_)) => replies.push(reply),
-                (Some(Note::Read), Some(next)) => {
+                (Note::Reply(reply), Some(_)) => replies.push(reply),
+                (Note::Read, Some(next)) => {
                     let changes = &mut Vec::new();
                     let tx = &mut Tx::new(tables, changes, turn.rng, Mode::Copy, wall_ms);
                     // The leader has found it short, but by another processor.
@@ -73,7 +73,7 @@ impl Engine {
                     batch.requests.run((next, true), (tx, lua), replies, |_, _, _| false);
                     lua.set_long(false);
                 }
-                (Some(Note::End(lookups)), _) if !replies.is_empty() => {
+                (Note::End(lookups), _) if !replies.is_empty() => {
                     (replies.lookups, *flight, *is_fenced, found) =
                         (lookups, Flight::Logged(at), false, None);
                 }
@@ -94,15 +94,32 @@ impl Engine {
                 }
                 Flight::Asked(question)
                     if *question > raft.readable() && !flawed(Flaw::ReadsWithoutIndex) => {}
+                Flight::Asked(_)
+                    if session
+                        .batches
+                        .front()
+                        .is_some_and(|batch| batch.class == Class::Export) =>
+                {
+                    session.on_confirmed()
+                }
                 Flight::Asked(_) if spent.is_enough(lua) => work.is_left = true,
-                Flight::Asked(_) => spent
-                    .add(read(turn, session, (Mode::Follower, None), lua, limits.output_pause), 0),
+                Flight::Asked(_) => {
+                    reached(Hook::FollowerRead);
+                    spent.add(
+                        read(turn, session, (Mode::Follower, None), lua, limits.output_pause),
+                        0,
+                    );
+                }
                 Flight::Confirming(wait) if raft.leads() != Some(wait.term) => session.restart(),
                 Flight::Confirming(wait) => {
                     if wait.round <= raft.confirmed()
                         && (wait.saw <= version || flawed(Flaw::ShowsUncommitted))
                     {
-                        session.flight = Flight::Over(Outcome::Answered);
+                        if session.replies.is_empty() {
+                            session.on_confirmed()
+                        } else {
+                            session.flight = Flight::Over(Outcome::Answered)
+                        }
                     }
                 }
                 Flight::Listing(..) if spent.is_enough(lua) => {}
@@ -112,6 +129,7 @@ impl Engine {
                     work.is_left = true;
                 }
                 Flight::Logged(at) if is_committed(raft, *at, committed) => {
+                    reached(Hook::Committed);
                     session.flight = Flight::Over(Outcome::Answered)
                 }
                 Flight::Logged(Position { term, .. }) | Flight::Sent { term, .. } => {
@@ -219,6 +237,7 @@ fn on_term_over(session: &mut Session) {
         session.flight =
             Flight::Over(Outcome::Failed { end: batch.requests.len(), is_in_doubt: true });
     } else {
+        reached(Hook::RunAgain);
         session.restart();
     }
 }
@@ -246,5 +265,6 @@ fn give_up(session: &mut Session, is_overdue: impl Fn(Instant) -> bool) {
             false,
         ),
     };
+    reached(if is_in_doubt { Hook::InDoubt } else { Hook::NotWritten });
     session.flight = Flight::Over(Outcome::Failed { end, is_in_doubt });
 }

@@ -2,14 +2,20 @@
 //!
 //! ```text
 //!   kind u8, then  1 raft   a record of Raft
-//!                  2 begin  the version of the tables u128, the base of versions u64, a snapshot record of Raft
+//!                  2 begin  the version of the tables u128, the founding, a snapshot record of Raft
 //!                  3 keys   puts, as changes are encoded
 //!                  4 end    the number of parts with keys, u64
 //!                  5 numbers  whether all databases are strong, u8
+//!                  6 backup   a version u128, at least that of each key
+//!                  7 adopted  nothing
 //! ```
-//! The log has only records of Raft, and `numbers`. A checkpoint has an image, from `begin` to `end`, and then the promise and the
-//! entries after the image. A follower that is far behind is sent an image in the same parts.
+//! The log has records of Raft, and `numbers`. A checkpoint has an image, from `begin` to `end`, and then the promise
+//! and the entries after the image. A follower that is far behind is sent an image in the same parts.
+//!
+//! A backup has an image that begins with `backup` instead. In a restored directory that image counts only if `adopted`
+//! follows before any record of Raft: the node may as well replace a lost disk in a cluster that runs.
 
+use super::founding::Founding;
 use base::record::{
     Version,
     fields::{Body, Fields},
@@ -19,12 +25,17 @@ use raft::{Record, Snapshot};
 
 const RAFT: u8 = 1;
 const BEGIN: u8 = 2;
-const KEYS: u8 = 3;
-const END: u8 = 4;
+pub(super) const KEYS: u8 = 3;
+pub(super) const END: u8 = 4;
 const NUMBERS: u8 = 5;
+const BACKUP: u8 = 6;
+const ADOPTED: u8 = 7;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Part<'a> {
+    /// The cluster begins with the backup of this directory.
+    Adopted,
+    Backup(Version),
     Begin(Head),
     End {
         parts: u64,
@@ -41,7 +52,7 @@ pub(super) enum Part<'a> {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Head {
     pub(super) version: Version,
-    pub(super) version_base: u64,
+    pub(super) founding: Founding,
     pub(super) snapshot: Snapshot,
 }
 
@@ -49,6 +60,19 @@ impl<'a> Part<'a> {
     pub(super) fn encode_record(record: &Record, out: &mut Vec<u8>) {
         out.push(RAFT);
         record.encode(out);
+    }
+
+    pub(super) fn encode_adopted(out: &mut Vec<u8>) {
+        out.push(ADOPTED);
+    }
+
+    pub(super) fn encode_backup(version: Version, out: &mut Vec<u8>) {
+        Body::of(out).u8(BACKUP).version(version);
+    }
+
+    pub(super) fn encode_begin(Head { version, founding, snapshot }: Head, out: &mut Vec<u8>) {
+        founding.encode(Body::of(out).u8(BEGIN).version(version));
+        Record::Snapshot(snapshot).encode(out);
     }
 
     pub(super) fn encode_numbers(all_are_strong: bool, out: &mut Vec<u8>) {
@@ -60,12 +84,14 @@ impl<'a> Part<'a> {
         let part = match fields.u8()? {
             RAFT => Self::Raft(Record::decode(fields.rest()?)?),
             BEGIN => {
-                let (version, version_base) = (fields.version()?, fields.u64()?);
+                let (version, founding) = (fields.version()?, Founding::decode(&mut fields)?);
                 let Record::Snapshot(snapshot) = Record::decode(fields.rest()?)? else {
                     return None;
                 };
-                Self::Begin(Head { version, version_base, snapshot })
+                Self::Begin(Head { version, founding, snapshot })
             }
+            ADOPTED => Self::Adopted,
+            BACKUP => Self::Backup(fields.version()?),
             KEYS => Self::Keys(fields.rest()?),
             END => Self::End { parts: fields.u64()? },
             NUMBERS => Self::Numbers { all_are_strong: fields.flag()? },
@@ -78,8 +104,8 @@ impl<'a> Part<'a> {
 /// Makes the parts of an image.
 #[derive(Clone, Debug, Hash)]
 pub(super) struct ImageWriter {
-    /// Until it is written.
-    head: Option<Head>,
+    /// The first part, until it is written.
+    first: Vec<u8>,
     /// Until all its keys are.
     image: Option<ImageId>,
     parts: u64,
@@ -87,8 +113,16 @@ pub(super) struct ImageWriter {
 }
 
 impl ImageWriter {
-    pub(super) const fn new(head: Head, image: ImageId) -> Self {
-        Self { head: Some(head), image: Some(image), parts: 0, is_done: false }
+    pub(super) fn new(head: Head, image: ImageId) -> Self {
+        let mut first = Vec::new();
+        Part::encode_begin(head, &mut first);
+        Self { first, image: Some(image), parts: 0, is_done: false }
+    }
+
+    pub(super) fn for_backup(version: Version, image: ImageId) -> Self {
+        let mut first = Vec::new();
+        Part::encode_backup(version, &mut first);
+        Self { first, image: Some(image), parts: 0, is_done: false }
     }
 
     pub(super) const fn is_done(&self) -> bool {
@@ -97,9 +131,8 @@ impl ImageWriter {
 
     /// Appends the next part, of about `size` bytes.
     pub(super) fn write(&mut self, tables: &mut Tables, size: usize, out: &mut Vec<u8>) {
-        if let Some(Head { version, version_base, snapshot }) = self.head.take() {
-            Body::of(out).u8(BEGIN).version(version).u64(version_base);
-            Record::Snapshot(snapshot).encode(out);
+        if !self.first.is_empty() {
+            out.append(&mut self.first);
         } else if let Some(image) = self.image {
             out.push(KEYS);
             self.parts += 1;

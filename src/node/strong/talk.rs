@@ -9,17 +9,20 @@ use super::{
     session::{Flight, Outcome},
     stored::{ImageReader, Part},
 };
+use base::probe::{Hook, reached};
 use base::{members::Map, record::NodeId, rng::Rng, time::Instant};
 use raft::{Fitness, Term};
 
 const MALFORMED: &str = "a message about the strong databases can't be read";
 
 /// What the node must do about a message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Heard {
     /// The sender will be silent for [`LONG_WORK`].
     Busy,
     Nothing,
+    /// Its clients have used these keys: see [`Engine::tell_used`].
+    Used(Vec<u8>),
 }
 
 impl Engine {
@@ -47,13 +50,27 @@ impl Engine {
         }
     }
 
+    /// Tells the leader, which evicts, what the clients of this node have used.
+    pub(crate) fn tell_used(&mut self, keys: &[u8]) {
+        if let Some(leader) = self.raft.leader().filter(|leader| *leader != self.me) {
+            self.post.send(leader, &Message::Used(keys));
+        }
+    }
+
     /// Asks the leader to append a map. It does unless it is busy with another one.
     pub(crate) fn suggest(&mut self, map: &Map) {
         match self.raft.leader() {
             Some(leader) if leader != self.me => {
                 self.post.send(leader, &Message::Suggest(&map.encode()))
             }
-            _ => drop(self.raft.propose_map(map)),
+            _ => self.propose_map(map),
+        }
+    }
+
+    /// The members stay as they are until the old tables are merged, for these are those of the present ones.
+    fn propose_map(&mut self, map: &Map) {
+        if self.applied.founding.is_done() && self.raft.propose_map(map).is_ok() {
+            reached(Hook::MapProposed);
         }
     }
 
@@ -101,6 +118,7 @@ impl Engine {
                 // Requests for an earlier term go to the new leader when their node knows that they were not logged.
                 if self.raft.leads() == Some(term) {
                     let tag = Tag { member: from, incarnation, number };
+                    reached(Hook::ForwardTaken);
                     self.inbox.take(tag, is_behind, requests).then_some(()).ok_or(MALFORMED)?;
                 }
             }
@@ -113,9 +131,8 @@ impl Engine {
                 self.raft.on_sign_of_life(now + LONG_WORK, from, turn.rng);
                 return Ok(Heard::Busy);
             }
-            Message::Suggest(map) => {
-                drop(self.raft.propose_map(&Map::decode(map).ok_or(MALFORMED)?))
-            }
+            Message::Suggest(map) => self.propose_map(&Map::decode(map).ok_or(MALFORMED)?),
+            Message::Used(keys) => return Ok(Heard::Used(keys.to_vec())),
             Message::Copy { term, number, part } => {
                 self.on_copy(turn, (from, term, number), part)?
             }
@@ -150,6 +167,7 @@ impl Engine {
         match (Part::decode(bytes).ok_or(MALFORMED)?, &mut self.content) {
             (Part::Begin(head), _) if is_free && self.raft.wants_snapshot(term, &head.snapshot) => {
                 tracing::info!(entry = %head.snapshot.last, "this node is far behind, and loads the leader's snapshot");
+                reached(Hook::SnapshotBegun);
                 // What is committed here may still answer requests.
                 self.follow_log(turn);
                 self.end_flights(turn);
@@ -175,7 +193,9 @@ impl Engine {
             (Part::Begin(_) | Part::End { .. } | Part::Keys(_), _) => {
                 self.post.send(leader, &Message::Declined { number })
             }
-            (Part::Numbers { .. } | Part::Raft(_), _) => return Err(MALFORMED),
+            (Part::Adopted | Part::Backup(_) | Part::Numbers { .. } | Part::Raft(_), _) => {
+                return Err(MALFORMED);
+            }
         }
         Ok(())
     }

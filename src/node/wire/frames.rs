@@ -11,7 +11,7 @@ use super::{
     FRAME_HEAD, FrameError, FrameStep, MAGIC,
     fields::{Body, Fields},
 };
-use base::record::{Ballot, Db, NodeId, Version};
+use base::record::{Db, NodeId, Version};
 
 /// The type of a field by the name of its encoding.
 macro_rules! wire {
@@ -23,17 +23,14 @@ macro_rules! wire {
     (flag) => { bool };
     (db) => { Db };
     (node) => { NodeId };
-    (ballot) => { Ballot };
     (version) => { Version };
     (pair) => { (u64, u64) };
-    (maybe_pair) => { Option<(u64, u64)> };
     (sized) => { &'a [u8] };
     (rest) => { &'a [u8] };
     (hello) => { Hello<'a> };
     (introduction) => { Hello<'a> };
     (welcome) => { Welcome };
     (watermark) => { Watermark<'a> };
-    (promise) => { Promise<'a> };
 }
 
 macro_rules! frames {
@@ -136,24 +133,11 @@ frames! {
     stream {
         /// A write whose version the sender has assigned.
         11 Record { pos: u64, record: rest }
-        /// Writes of one atomic batch in database 0: all are taken or none. `led` are the slots that
-        /// they were computed from, with the sender's ballots there: see [`confirms`](super::confirms).
-        54 AtomicBatch { pos: u64, led: sized, records: rest }
-        /// A record that was chosen under a lower ballot, for a member that lacks it.
-        23 Fill { pos: u64, ballot: ballot, record: rest }
-        /// All members hold this tombstone of database 0: it is removed, unless the key has another
-        /// version.
-        21 Drop { pos: u64, version: version, key: rest }
-        /// A member that has promised the ballot, and whose records in the slot have this digest, has
-        /// accepted all of them.
-        36 SlotClean { pos: u64, ballot: ballot, slot: u32, digest: u128 }
-        /// The digests of slots that the sender leads, to be compared.
-        39 Survey { pos: u64, id: u64, slots: sized, digests: rest }
         /// A flush: records of the database up to this version are dead.
         6 Flush { pos: u64, db: db, version: version }
     }
 
-    /// What else the dialer says. An answer repeats the question's `id`, `nonce` or ballot and slot.
+    /// What else the dialer says. An answer repeats the question's `id` or `nonce`.
     questions {
         /// A heartbeat. `asked_ms` is by the sender's own clock, and comes back in the answer.
         9 Ping { asked_ms: u64 }
@@ -165,8 +149,8 @@ frames! {
         8 Offer { db: db, entries: rest }
         /// Repair: a record that the receiver lacks.
         4 Copy { record: rest }
-        /// Which version of a key does the receiver hold?
-        47 Locate { id: u64, db: db, key: rest }
+        /// Which version of a key does the receiver hold? `number` chooses among the strong databases.
+        47 Locate { id: u64, db: db, number: u8, key: rest }
         /// The cluster has formed with these data directories, one a member in order of their ids.
         24 Formation { directory_ids: rest }
         /// The sender does not vote; `why` is the number of its reason.
@@ -174,39 +158,14 @@ frames! {
         /// The first member begins a disaster recovery start: without directory ids it asks the
         /// receiver not to vote meanwhile, with those of all members to merge what all have.
         50 DisasterStart { nonce: u64, directory_ids: rest }
-        /// In which of these slots would the receiver promise a higher ballot? This binds nobody: a
-        /// candidate that would not get a majority must not disturb the leader.
-        18 PreVote { id: u64, slots: rest }
-        /// A candidate asks for promises.
-        30 Prepare { id: u64, ballot: ballot, slots: rest }
-        /// Which versions does the receiver hold in a slot? `cursor` is where to go on, zeros at first.
-        /// Valid while the ballot is the highest promised; a recovering member asks under none.
-        32 Pull { ballot: ballot, slot: u32, cursor: pair }
-        /// Asks for the records of these keys of a slot, under the conditions of a `Pull`.
-        22 Fetch { ballot: ballot, slot: u32, keys: rest }
-        /// ReadIndex: has the receiver promised a higher ballot in any of these slots? See
-        /// [`confirms`](super::confirms).
-        19 Confirm { id: u64, entries: rest }
-        /// All slots that the sender leads. See [`leads`](super::leads).
-        28 Lead { entries: rest }
-        /// Leadership transfer: the sender leads these slots and wants the receiver to lead them.
-        37 Transfer { ballot: ballot, slots: rest }
-        /// A request for the leader of its slots: how many refusals the sender has seen (u32), then an
-        /// operation or a batch.
-        26 Forward { id: u64, request: rest }
-        /// A flush of database 0: the leader of these slots is to remove their keys.
-        45 FlushSlots { id: u64, slots: rest }
-        /// The sender may have lost data: what does the receiver know?
+        /// The sender may have lost data.
         42 Recover { nonce: u64 }
-        /// The same in a disaster recovery start, of a receiver that does not vote.
-        52 Gather { nonce: u64 }
         /// Which versions of these keys does the receiver hold? See [`keys`](super::keys).
         33 Query { id: u64, db: db, keys: rest }
         /// Asks for the records of these keys.
         34 QueryFull { id: u64, db: db, keys: rest }
-        /// An operation in database 1 or 2, from a learner without data. It gets an `Answer`, which in
-        /// database 2 is the record of its key.
-        62 Relay { id: u64, db: db, op: rest }
+        /// A learner without data asks for the record of a key in database 2.
+        62 Relay { id: u64, key: rest }
     }
 
     /// What the other side answers.
@@ -220,35 +179,16 @@ frames! {
         5 Differ { db: db, flushed: version, bits: rest }
         /// To an `Offer`: a bit for each entry that is wanted, and one for each whose key was deleted.
         13 Want { bits: sized, dead: rest }
-        /// To a `Locate`. `flags` are [`TOMBSTONE`](super::TOMBSTONE), [`COPIED`](super::COPIED) and
-        /// [`SILENT`](super::SILENT).
+        /// To a `Locate`. `flags` are [`TOMBSTONE`](super::TOMBSTONE) and [`SILENT`](super::SILENT).
         48 Located { id: u64, version: version, flags: u8 }
         /// Whether the sender votes, as the cluster has formed with its data; said when it changes.
         25 Formed { directory_id: u64, formed: flag }
         /// To a `DisasterStart`: the sender does not vote, or has merged durably.
         51 DisasterStarting { nonce: u64, directory_id: u64, merged: flag }
-        /// To a `PreVote`: in which slots the sender would promise.
-        17 Backing { id: u64, slots: rest }
-        31 Promise(promise)
-        /// A ballot is refused, for the sender has promised a higher one in the slot.
-        29 Nack { ballot: ballot, promised: ballot, slot: u32 }
-        /// To a `Pull`: a page of versions, where it begins, and where the next one does. See
-        /// [`offers`](super::offers).
-        38 Versions { ballot: ballot, slot: u32, from: pair, next: maybe_pair, entries: rest }
-        /// To a `Fetch`: the records that are held. See [`records`](super::records).
-        35 Records { ballot: ballot, slot: u32, records: rest }
-        /// To a `Confirm`: a set bit for each entry in which a higher ballot is promised.
-        20 Confirmed { id: u64, bits: rest }
-        /// To a `Survey`: the slots whose digest is the same, and those in which the sender holds
-        /// copies, which do not count as accepted.
-        40 Surveyed { id: u64, same: sized, copied: rest }
-        /// To a `Forward`: a byte for the outcome, then the answer, or the slots that were refused.
+        /// To a `Relay`: the record, or nothing.
         15 Answer { id: u64, answer: rest }
-        /// To a `FlushSlots`, one or more: slots whose keys are removed, and slots that the sender does
-        /// not lead.
-        46 SlotsFlushed { id: u64, done: sized, failed: rest }
-        /// To a `Recover` or `Gather`: ballots promised and digests of the slots from `first` on.
-        43 State { nonce: u64, first: u32, ballots: sized, digests: rest }
+        /// To a `Recover`: the sender votes, and its log says that the dialer's earlier incarnations are over.
+        43 Recorded { nonce: u64 }
         /// Earlier incarnations of a member are over, and may have lost what they acknowledged.
         41 Known { member: node, incarnation: u64 }
         /// To a `Query`, one entry a key. Keys that are not held were deleted if their version was up
@@ -257,23 +197,17 @@ frames! {
         /// To a `QueryFull`, one entry a key, empty if no record is held. See [`records`](super::records).
         27 FullAnswers { id: u64, db: db, records: rest }
         /// After a `Welcome` and with each change: the digest of the sender's users, and how far it
-        /// trusts them. From version 11 on.
+        /// trusts them.
         68 Users { trust: u8, digest: u128 }
     }
 
-    /// Changes of the members. Either side says `Map`, the dialer the next two, and the other side the rest.
+    /// Changes of the members. Either side says `Map`.
     membership {
         /// The sender's map, before all that it says under it, also before a `Welcome` or `Refuse`.
         57 Map { map: rest }
-        /// Asks the coordinator to propose this as the next map.
-        60 Suggest { map: rest }
-        /// The coordinator proposes the map after `epoch`. Without one it asks what was accepted.
-        61 Propose { id: u64, epoch: u32, ballot: ballot, map: rest }
-        /// To a `Propose`, or with id 0 to a `Recover` or `Gather`: the next map that is accepted, if any.
-        63 Accepted { id: u64, ballot: ballot, map: rest }
-        /// To a `Ping` while the members change: whether the sender has handed over databases 1 and 2, the
-        /// size of its data, and the slots that it has synced.
-        64 Report { epoch: u32, shown: flag, bytes: u64, synced: rest }
+        /// To a `Ping` while the members change: whether the sender has handed over databases 1 and 2, and
+        /// the size of its data.
+        64 Report { epoch: u32, shown: flag, bytes: u64 }
     }
 
     /// Who is who. Either side says `Cluster`, the other side `Duplicate`, and the dialer `Address`.
@@ -308,9 +242,6 @@ frames! {
     notices {
         /// The last durable frame of the sender's log, before anything that the log must have.
         56 Logged { last: u64 }
-        /// The side that answers stops, and takes no more of `Forward`; the dialer says the same in
-        /// return, and sends none.
-        55 Stopping
         /// The version of the last flush that the sender knows.
         44 Flushed { db: db, version: version }
         /// A message about the strong databases, or a part of a long one.
@@ -377,7 +308,7 @@ macro_rules! structs {
 structs! {
     /// Who dials, whom it means to reach, and what it knows. On the wire [`MAGIC`] is before it.
     introduction Hello<'a> {
-        /// The oldest protocol in which the dialer can serve its cluster.
+        /// The version of the protocol.
         protocol: u16,
         /// The hash of the list of founders.
         cluster: u64,
@@ -431,20 +362,6 @@ structs! {
         /// [`marks`](super::marks).
         row: rest,
     }
-
-    /// In which slots the sender accepts nothing below the ballot any more, and what it holds there.
-    promise Promise<'a> {
-        id: u64,
-        ballot: ballot,
-        /// The highest ballot promised in any slot that was asked about.
-        highest: ballot,
-        /// Slots in which the ballot is promised.
-        granted: sized,
-        /// Slots in which some records are copies, which do not count as accepted.
-        copied: sized,
-        /// One a granted slot, in their order: see [`digests`](super::digests).
-        digests: rest,
-    }
 }
 
 #[cfg(test)]
@@ -458,13 +375,7 @@ impl<'a> Frame<'a> {
     /// Where the frame stands in the dialer's stream, if it is part of that.
     pub(crate) const fn stream_pos(&self) -> Option<u64> {
         match *self {
-            Self::Record { pos, .. }
-            | Self::AtomicBatch { pos, .. }
-            | Self::Fill { pos, .. }
-            | Self::Drop { pos, .. }
-            | Self::SlotClean { pos, .. }
-            | Self::Survey { pos, .. }
-            | Self::Flush { pos, .. } => Some(pos),
+            Self::Record { pos, .. } | Self::Flush { pos, .. } => Some(pos),
             opening!()
             | questions!()
             | answers!()

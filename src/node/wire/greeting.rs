@@ -1,33 +1,24 @@
 //! Versions of the protocol, and the end of a hello, which tells them.
 //!
 //! ```text
-//!  version 9    the founders, one a line; from later releases also an empty line and "NEWEST ADDRESS"
-//!  version 10   newest version u16, size of the address u16, address, map
+//!  the names of the members, one a line
+//!  "#", the identity of the cluster or 0, and the directory ids, all in hexadecimal
+//!  an empty line, and "NEWEST ADDRESS"
+//!  once the members have changed: a zero byte and the map, and none of the first two
 //! ```
-//! Releases of version 9 refuse any other, and use the lines only in messages. So a hello is of that
-//! version until the members have changed. From version 11 on a line follows the founders: "#", the
-//! identity of the cluster or 0, and the directory ids, all in hexadecimal.
+//! Releases before Raft can read that much, and refuse it by its version. Their own hellos are of version 9, without
+//! the second line or the third, or of version 10: the newest version u16, the address after its size u16, the map.
 
 use base::{
     members::{ClusterIdentity, Map, MemberAddress, Members, Provenance},
-    record::fields::{Body, Fields},
+    record::fields::Fields,
 };
 
-/// The newest version. What it adds is used once all members speak it.
-pub const PROTOCOL: u16 = 12;
-
-/// The first version in which tombstones are removed while a member is away.
-pub const PROTOCOL_WITH_HORIZON: u16 = 12;
-
-/// The first version in which a cluster has an identity, and members tell each other their addresses and
-/// the state of their users. It has no frames from kind 69 on.
-pub const PROTOCOL_WITH_IDENTITY: u16 = 11;
-
-/// The first version in which members can change. It has no frames from kind 65 on.
-pub const PROTOCOL_WITH_MAPS: u16 = 10;
-
-/// The oldest version, which has no frames from kind 57 on.
+/// The version that all members must speak.
+pub const PROTOCOL: u16 = 13;
+/// The version of the first release.
 pub const PROTOCOL_OLDEST: u16 = 9;
+const PROTOCOL_WITH_MAPS: u16 = 10;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Greeting {
@@ -43,45 +34,58 @@ pub struct Greeting {
 }
 
 impl Greeting {
-    /// The version of a node's hello, and its end.
-    pub fn encode(members: &Members, provenance: &Provenance) -> (u16, Vec<u8>) {
-        let address = members.address(members.me()).to_string();
+    /// The end of a node's hello.
+    pub fn encode(members: &Members, provenance: &Provenance) -> Vec<u8> {
+        let identity = provenance.identity.map_or(0, ClusterIdentity::to_bits);
+        let numbers: Vec<String> = std::iter::once(&identity)
+            .chain(&provenance.directory_ids)
+            .map(|number| format!("{number:x}"))
+            .collect();
+        let (names, numbers, address) =
+            (members.names().join("\n"), numbers.join(" "), members.address(members.me()));
         if members.map().is_first() {
-            let identity = provenance.identity.map_or(0, ClusterIdentity::to_bits);
-            let numbers = std::iter::once(&identity).chain(&provenance.directory_ids);
-            let numbers: Vec<String> = numbers.map(|number| format!("{number:x}")).collect();
-            let (names, numbers) = (members.names().join("\n"), numbers.join(" "));
-            return (
-                PROTOCOL_OLDEST,
-                format!("{names}\n#{numbers}\n\n{PROTOCOL} {address}").into(),
-            );
+            return format!("{names}\n#{numbers}\n\n{PROTOCOL} {address}").into();
         }
-        let mut out = Vec::new();
-        Body::of(&mut out).u16(PROTOCOL).sized(address.as_bytes()).rest(&members.map().encode());
-        (PROTOCOL_WITH_MAPS, out)
+        [format!("\n\n{PROTOCOL} {address}\0").into(), members.map().encode()].concat()
     }
 
     pub fn decode(version: u16, bytes: &[u8]) -> Option<Self> {
         if version == PROTOCOL_WITH_MAPS {
             let mut fields = Fields::of(bytes);
-            let (newest, address) = (fields.u16()?, MemberAddress::decode(fields.sized()?));
-            let map = Map::decode(fields.rest()?)?;
-            let identity = ClusterIdentity::from_bits(map.formed);
-            let provenance = Provenance { identity, directory_ids: Vec::new() };
-            return Some(Self { newest, address, names: map.names(), map: Some(map), provenance });
+            return Self::with_map(fields.u16()?, fields.sized()?, fields.rest()?);
         }
-        let text = String::from_utf8_lossy(bytes);
+        let mut parts = bytes.splitn(2, |byte| *byte == 0);
+        let text = String::from_utf8_lossy(parts.next()?);
         let (names, more) = text.split_once("\n\n").unwrap_or((&text, ""));
         let (newest, address) = more.split_once(' ').unwrap_or_default();
+        let newest = newest.parse().unwrap_or(version);
+        if let Some(map) = parts.next() {
+            return Self::with_map(newest, address.as_bytes(), map);
+        }
         let (names, numbers) = names.split_once("\n#").unwrap_or((names, "0"));
         let mut numbers = numbers.split(' ').map(|number| u64::from_str_radix(number, 16).ok());
         let identity = ClusterIdentity::from_bits(numbers.next()??);
         Some(Self {
             provenance: Provenance { identity, directory_ids: numbers.collect::<Option<_>>()? },
-            newest: newest.parse().unwrap_or(version),
+            newest,
             address: MemberAddress::decode(address.as_bytes()),
             names: names.split('\n').map(str::to_owned).collect(),
             map: None,
+        })
+    }
+
+    fn with_map(newest: u16, address: &[u8], map: &[u8]) -> Option<Self> {
+        let map = Map::decode(map)?;
+        let provenance = Provenance {
+            identity: ClusterIdentity::from_bits(map.formed),
+            directory_ids: Vec::new(),
+        };
+        Some(Self {
+            newest,
+            address: MemberAddress::decode(address),
+            names: map.names(),
+            map: Some(map),
+            provenance,
         })
     }
 }

@@ -5,7 +5,7 @@
 //! malformed entry, and nothing after that.
 
 use super::fields::{Body, Fields};
-use base::record::{Ballot, Version};
+use base::record::Version;
 
 /// The flag of a [`states`] entry that counts as accepted.
 const ACCEPTED: u8 = 1;
@@ -20,26 +20,6 @@ pub fn directory_ids(directory_ids: &[u8]) -> impl Iterator<Item = Option<u64>> 
     list(directory_ids, Fields::u64)
 }
 
-/// Appends one entry of [`confirms`].
-pub fn push_confirm(entries: &mut Vec<u8>, slot: u32, ballot: Ballot) {
-    Body::of(entries).u32(slot).ballot(ballot);
-}
-
-/// Slots, and the ballot of the leader of each.
-pub fn confirms(entries: &[u8]) -> impl Iterator<Item = Option<(u32, Ballot)>> {
-    list(entries, |fields| Some((fields.u32()?, fields.ballot()?)))
-}
-
-/// Appends one entry of [`digests`].
-pub fn push_digest(digests: &mut Vec<u8>, digest: u128) {
-    Body::of(digests).u128(digest);
-}
-
-/// Digests of 16 bytes.
-pub fn digests(digests: &[u8]) -> impl Iterator<Item = Option<u128>> {
-    list(digests, Fields::u128)
-}
-
 /// Appends one entry of [`keys`].
 pub fn push_key(keys: &mut Vec<u8>, key: &[u8]) {
     Body::of(keys).sized(key);
@@ -48,16 +28,6 @@ pub fn push_key(keys: &mut Vec<u8>, key: &[u8]) {
 /// Keys, each after its size in 16 bits.
 pub fn keys(keys: &[u8]) -> impl Iterator<Item = Option<&[u8]>> + Clone {
     list(keys, Fields::sized)
-}
-
-/// Appends one entry of [`leads`].
-pub fn push_lead(entries: &mut Vec<u8>, ballot: Ballot, slots: &[u8]) {
-    Body::of(entries).ballot(ballot).sized(slots);
-}
-
-/// Ballots, and the slots led under each, as the bytes of a [`base::slot::SlotSet`].
-pub fn leads(entries: &[u8]) -> impl Iterator<Item = Option<(Ballot, &[u8])>> {
-    list(entries, |fields| Some((fields.ballot()?, fields.sized()?)))
 }
 
 /// Appends one entry of [`incarnations`].

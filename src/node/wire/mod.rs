@@ -23,18 +23,14 @@ mod greeting;
 mod lists;
 mod step;
 
-pub use frames::{Frame, Hello, Promise, Watermark, Welcome};
+pub use frames::{Frame, Hello, Watermark, Welcome};
 pub(crate) use frames::{
     answers, horizon, identities, membership, notices, opening, questions, stream,
 };
-pub use greeting::{
-    Greeting, PROTOCOL, PROTOCOL_OLDEST, PROTOCOL_WITH_HORIZON, PROTOCOL_WITH_IDENTITY,
-    PROTOCOL_WITH_MAPS,
-};
+pub use greeting::{Greeting, PROTOCOL, PROTOCOL_OLDEST};
 pub use lists::{
-    bit, confirms, digests, directory_ids, incarnations, keys, leads, marks, offers, push_confirm,
-    push_digest, push_directory_id, push_incarnation, push_key, push_lead, push_mark, push_offer,
-    push_record, push_state, records, set_bit, states,
+    bit, directory_ids, incarnations, keys, marks, offers, push_directory_id, push_incarnation,
+    push_key, push_mark, push_offer, push_record, push_state, records, set_bit, states,
 };
 pub use step::{FrameError, FrameStep};
 
@@ -44,7 +40,7 @@ pub const MAGIC: [u8; 8] = *b"quorate\x01";
 pub const PEER_BYTE: u8 = 0;
 /// Bytes of a frame before its body.
 pub const FRAME_HEAD: usize = 5;
-/// The longest frame has the records of an atomic batch, or one record or offer with a long key.
+/// The longest frame has one record or offer with a long key.
 pub const FRAME_SIZE_MAX: usize = RECORD_SIZE_MAX + 2 * KEY_SIZE_MAX + 1024;
 /// The longest frame before the other side is known: a hello with its list of members.
 pub const HELLO_SIZE_MAX: usize = MAP_SIZE_MAX + 2048;
@@ -53,23 +49,10 @@ pub const HELLO_SIZE_MAX: usize = MAP_SIZE_MAX + 2048;
 /// what
 /// follows `pos`.
 pub const STREAM_OVERHEAD: usize = FRAME_HEAD + 8;
-/// Bytes of a [`Frame::AtomicBatch`] besides its two lists.
-pub const ATOMIC_BATCH_OVERHEAD: usize = STREAM_OVERHEAD + 2;
-/// Bytes of a [`Frame::Drop`] besides the key.
-pub const DROP_OVERHEAD: usize = STREAM_OVERHEAD + 16;
-/// Bytes of a [`Frame::Fill`] besides the record.
-pub const FILL_OVERHEAD: usize = STREAM_OVERHEAD + 8;
 /// Bytes of a [`Frame::Flush`].
 pub const FLUSH_SIZE: usize = STREAM_OVERHEAD + 17;
-/// Bytes of a [`Frame::SlotClean`].
-pub const SLOT_CLEAN_SIZE: usize = STREAM_OVERHEAD + 28;
-/// Bytes of a [`Frame::Survey`] besides its slots and digests.
-pub const SURVEY_OVERHEAD: usize = STREAM_OVERHEAD + 10;
-
 /// Flag of a [`Frame::Located`]: the key was deleted.
 pub const TOMBSTONE: u8 = 1;
-/// Flag of a [`Frame::Located`]: the record is a copy, and counts for no majority.
-pub const COPIED: u8 = 2;
 /// Flag of a [`Frame::Located`]: the sender does not vote, so its record counts for no majority.
 pub const SILENT: u8 = 4;
 

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::command::op::{ANSWER_SIZE_MAX, Answer, Effect, Held};
 use base::{
-    probe::{Mutant, claims::absent_since, planted},
+    probe::claims::absent_since,
     record::{Db, KEY_SIZE_MAX, RECORD_SIZE_MAX, Record, VALUE_SIZE_MAX, Version},
 };
 
@@ -97,7 +97,7 @@ impl Batch<'_> {
     ) -> Result<Applied, Answer<'static>> {
         let mut view = View::new(held, wall_ms, versions, assign);
         let changed = self.watches().any(|(key, watched)| view.has_changed(key, watched));
-        if changed && !planted(Mutant::WatchIgnored) {
+        if changed {
             return Ok(Applied { answer: Answer::NilList, written: Vec::new() });
         }
         self.watches().for_each(|(key, watched)| claim_absent(key, watched));

@@ -323,12 +323,6 @@ impl Replies {
         true
     }
 
-    pub(super) fn is_open(&self, ticket: Ticket) -> bool {
-        let index = ticket.0.checked_sub(self.first);
-        let place = index.and_then(|index| self.places.get(index as usize));
-        place.is_some_and(|place| place.reply.is_none())
-    }
-
     /// See [`super::Connection::output_parts`].
     #[inline]
     pub(super) fn output(&self) -> [&[u8]; 3] {

@@ -1,9 +1,9 @@
 //! Disaster recovery start: how a cluster continues when too many members at once may lack what
 //! they acknowledged (`docs/protocol.md#disaster-recovery-start`).
 //!
-//! A member needs N-q+1 others that vote to recover. If q members recover at once there never are
-//! enough: the cluster is safe, but stuck. Then *all* N members merge their disks, and none of them
-//! votes. Acknowledged writes that no disk has are lost, and deletions that no disk has are undone,
+//! A member needs a majority that votes to recover, or in a pair the other one. If too many recover at once there
+//! never are enough: the cluster is safe, but stuck. Then *all* N members merge their disks, and none of them
+//! votes. The strong databases then go on from the most up-to-date log (L12). Acknowledged writes that no disk has are lost, and deletions that no disk has are undone,
 //! so this needs consent. Whoever chose `everysec` has given it for what a power failure takes from
 //! behind the last sync; all else needs an operator's word.
 //!
@@ -15,22 +15,17 @@ use std::collections::BTreeMap;
 use crate::{
     ctx::Ctx,
     loss::NotVoting,
-    paxos::{Paxos, recovery::Recovery},
     peers::{Peer, Peers},
+    recovery::Recovery,
     wire::{self, Frame},
 };
 use base::{
     members::Votes,
-    probe::{Hook, Mutant, planted, reached},
-    record::{Ballot, NodeId},
-    slot::SlotSet,
+    probe::{Hook, reached},
+    record::NodeId,
 };
 use log::Batch;
 
-/// By how much a start raises all ballots. Ballots that no disk has may have been promised and
-/// used, and clients have seen versions of theirs, which must not be assigned again. There were
-/// never so many, and the counter has room for 65,000 starts.
-const BALLOT_RAISE: u64 = 1 << 32;
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Disaster {
     /// This node asks all others whether it has lost anything, before it votes.
@@ -49,8 +44,6 @@ struct Part {
     /// Of all members' data.
     directory_ids: Vec<u8>,
     stage: Stage,
-    /// The highest ballot on all disks, once this node has merged.
-    highest_before: Option<Ballot>,
     /// The cluster forms for the first time, with restored data.
     first: bool,
 }
@@ -61,7 +54,6 @@ enum Stage {
     Standing,
     /// Gets from the others what it lacks.
     Merging,
-    Merged,
     /// What was merged must become durable.
     Logging(Batch),
     /// It is durable. This node votes as soon as it hears that any member does.
@@ -84,15 +76,6 @@ impl Disaster {
         self.part.is_some()
     }
 
-    /// The highest ballot that this node knew before it merged, if it has: the others merge from
-    /// that one. If they were shown the raised promise they would raise theirs above it once more.
-    /// They might then promise and use ballots that the next disaster recovery start chooses again,
-    /// if their disks are gone by then.
-    pub(super) fn highest_before(&self) -> Option<Ballot> {
-        let part = self.part.as_ref();
-        part.and_then(|part| part.highest_before)
-    }
-
     /// This node votes from now on. Returns whether after a disaster recovery start that may have
     /// lost something.
     pub(super) fn end(&mut self) -> bool {
@@ -106,14 +89,10 @@ impl Disaster {
     }
 }
 
-impl Paxos {
+impl Recovery {
     /// The member that leads a disaster recovery start, as it leads the formation.
     fn first(&self) -> NodeId {
         self.members.ids().next().unwrap_or(self.me)
-    }
-
-    pub(crate) const fn not_voting(&self) -> Option<NotVoting> {
-        self.disaster.own
     }
 
     pub(crate) const fn set_not_voting(&mut self, why: NotVoting) {
@@ -143,9 +122,7 @@ impl Paxos {
     /// 1. All others are asked to stand still. Each confirms that it does not vote, and drops the
     ///    answers that it has for an ordinary recovery. From then on no member can begin to vote:
     ///    the first one would need the answer of one that does.
-    /// 2. All merge. Each gets from all others what it lacks, the newest record of each key, and
-    ///    raises its promises above every ballot that was ever promised, so that old records stay
-    ///    below whatever a leader writes from now on. All of it counts as copied. Then each records
+    /// 2. All merge. Each gets from all others what it lacks, the newest record of each key. Then each records
     ///    that its data counts for this start alone, and says so when that is durable.
     /// 3. When all have, the cluster has formed again, and the first member votes. The others learn
     ///    that as they learn of a formation.
@@ -237,9 +214,9 @@ impl Paxos {
         self.disaster.round = None;
     }
 
-    /// Whether everything is merged, but not logged yet.
-    pub(crate) fn has_merged(&self) -> bool {
-        self.disaster.is_at(Stage::Merged)
+    /// Whether this node waits for the repair passes of all others, by which it merges.
+    pub(crate) fn is_merging(&self) -> bool {
+        self.disaster.is_at(Stage::Merging)
     }
 
     pub(crate) fn disaster_directory_ids(&self) -> &[u8] {
@@ -270,8 +247,7 @@ impl Paxos {
     ///
     /// Then all disks are merged in the same way: what the others lack must be on all of them
     /// before anybody votes. Nothing can be lost by that, so it needs nobody's consent, and a
-    /// member that goes away in the middle comes back as a restored one. Nobody has ever voted, so
-    /// what all members have in the end is what all have accepted, and need not be re-proposed.
+    /// member that goes away in the middle comes back as a restored one.
     pub(super) fn forms_restored(&self, peers: &Peers) -> bool {
         let reasons = self.reasons(peers);
         let unformed =
@@ -280,7 +256,7 @@ impl Paxos {
         unformed && nobody && reasons.iter().any(|(_, why)| *why == NotVoting::Restored)
     }
 
-    pub(super) fn on_disaster_durable(
+    pub(crate) fn on_disaster_durable(
         &mut self,
         ctx: &mut Ctx<'_>,
         durable: Batch,
@@ -307,16 +283,11 @@ impl Paxos {
     /// Takes part from now on. No answer that this node has got before will make it vote.
     fn join_start(&mut self, ctx: &mut Ctx<'_>, nonce: u64) {
         let (directory_ids, stage) = (Vec::new(), Stage::Standing);
-        self.disaster.part =
-            Some(Part { nonce, directory_ids, stage, highest_before: None, first: false });
-        let recovers = self.recovered || self.recovery.is_some();
-        (self.recovered, self.recovery) = (false, None);
-        if recovers {
-            self.begin_recovery(ctx);
-        }
+        self.disaster.part = Some(Part { nonce, directory_ids, stage, first: false });
+        self.begin_again(ctx);
     }
 
-    fn merge(&mut self, ctx: &mut Ctx<'_>, directory_ids: Vec<u8>) {
+    fn merge(&mut self, ctx: &Ctx<'_>, directory_ids: Vec<u8>) {
         reached(Hook::DisasterStartBegun);
         let count = self.members.len();
         if self.forms_restored(ctx.peers) {
@@ -328,41 +299,6 @@ impl Paxos {
         }
         if let Some(part) = &mut self.disaster.part {
             (part.directory_ids, part.stage) = (directory_ids, Stage::Merging);
-        }
-        self.merge_disks(ctx);
-    }
-
-    pub(super) fn merge_disks(&mut self, ctx: &mut Ctx<'_>) {
-        let recovery = Recovery::of_all(ctx.rng.bits());
-        self.ask_states(ctx, recovery);
-        self.maybe_recover_slots(ctx);
-    }
-
-    /// All slots are merged. This node promises a ballot above all earlier ones, and marks
-    /// everything as copied unless the cluster forms for the first time.
-    pub(super) fn finish_merge(&mut self, ctx: &mut Ctx<'_>) {
-        let first =
-            self.reasons(ctx.peers).len() == self.members.len() && self.forms_restored(ctx.peers);
-        let all = SlotSet::full(self.slots);
-        let promised = all.iter().map(|slot| self.acceptor.promised(slot));
-        let highest = promised.max().unwrap_or_default().max(self.highest);
-        let raise = if planted(Mutant::DisasterStartReusesBallots) { 1 } else { BALLOT_RAISE };
-        // Two clusters made from one backup must not give the same versions to different data: both
-        // may be restored into one cluster some day.
-        let nonce = self.disaster.part.as_ref().filter(|_| first).map_or(0, |part| part.nonce);
-        let raise = raise + nonce % BALLOT_RAISE;
-        let ballot =
-            Ballot::new((highest.counter() + raise).min(Ballot::COUNTER_MAX), self.first());
-        self.highest = ballot;
-        self.acceptor.recall(ballot, &all);
-        if !first {
-            self.acceptor.set_copied(&all, true);
-        }
-        let mut entries = Vec::new();
-        self.acceptor.log(&mut entries);
-        ctx.replica.group_commit.log_entries(&entries);
-        if let Some(part) = &mut self.disaster.part {
-            (part.stage, part.highest_before) = (Stage::Merged, Some(highest));
         }
     }
 }

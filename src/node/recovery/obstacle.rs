@@ -3,9 +3,10 @@
 
 use crate::{
     loss::NotVoting,
-    paxos::Paxos,
     peers::{Peer, Peers},
+    recovery::Recovery,
 };
+use base::members::Votes;
 use base::{record::NodeId, time::Instant};
 
 /// What was logged last of the obstacles.
@@ -16,7 +17,7 @@ pub(crate) struct ObstacleLog {
     new_since: Option<Instant>,
 }
 
-impl Paxos {
+impl Recovery {
     /// The members, this one included, that prevent a disaster recovery start without an operator's
     /// consent, and what to do about each.
     pub(super) fn blockers(&self, peers: &Peers) -> Vec<String> {
@@ -40,8 +41,8 @@ impl Paxos {
                 ),
                 NotVoting::Restored => format!(
                     "{name} has the data of a backup or an unfinished copy (to complete a restore, \
-                     move the files of the others aside; --cold-start on those merges all data \
-                     instead, and newer versions win)"
+                     move the files of the others aside; --cold-start on those goes on from their \
+                     strong databases instead, and merges databases 1 and 2)"
                 ),
                 NotVoting::Damaged | NotVoting::UnsyncedTail | NotVoting::Requested => {
                     format!(
@@ -66,6 +67,9 @@ impl Paxos {
         if let Some(advice) = peers.backup_guard.advice(&self.members) {
             return Some(advice);
         }
+        if let Some(advice) = self.outdated(peers) {
+            return Some(advice);
+        }
         let (me, voting) = (self.votes(), peers.voting().without([self.me].into_iter().collect()));
         let (voters, count, quorum) = self.quorums.tally(voting);
         let forgetful =
@@ -73,7 +77,10 @@ impl Paxos {
         let forgetful = forgetful.map(|peer| peer.id).chain((!me).then_some(self.me));
         let forgetful = forgetful.filter(|member| self.quorums.voters().contains(*member)).count();
         let formed = || self.reasons(peers).iter().any(|(_, why)| *why != NotVoting::Empty);
-        let well = if me { forgetful < quorum } else { !(self.is_recovering() || formed()) };
+        // Of a pair, one has all that is committed (L11).
+        let needed = if count == 2 { 1 } else { quorum };
+        let is_stuck = count - forgetful < needed;
+        let well = if me { !is_stuck } else { !(self.is_recovering() || formed()) };
         if well || self.forms_restored(peers) {
             return None;
         }
@@ -82,15 +89,15 @@ impl Paxos {
                 peers.iter().filter(|peer| which(peer)).map(|peer| self.members.name(peer.id));
             names.collect::<Vec<_>>().join(", ")
         };
-        let needed = count - quorum + 1;
+
         let absent = named(&|peer| !peer.live || !(peer.votes || peer.waits.is_some()));
-        if !me && self.quorums.is_covered(voting) {
+        if !me && voters >= needed {
             return None;
         }
         let stuck =
             format!("{forgetful} of {count} nodes may have lost writes, too many to recover");
         if !absent.is_empty() {
-            return Some(if forgetful >= quorum {
+            return Some(if is_stuck {
                 format!("{stuck}; a disaster recovery start waits for {absent}")
             } else {
                 format!(
@@ -112,6 +119,16 @@ impl Paxos {
             return Some(format!("{stuck}; a disaster recovery start is under way"));
         }
         Some(format!("{stuck}; a disaster recovery start waits: {}", blockers.join("; ")))
+    }
+
+    /// The members that run a release before Raft, if there is no majority without them.
+    fn outdated(&self, peers: &Peers) -> Option<String> {
+        let outdated: Votes =
+            peers.iter().filter(|peer| peer.is_outdated).map(|peer| peer.id).collect();
+        let names: Vec<&str> = outdated.iter(peers.ids).map(|id| self.members.name(id)).collect();
+        (!names.is_empty() && !self.quorums.is_met(peers.in_reach().with(Votes::from_iter([self.me])))).then(|| {
+format!("this node is upgraded, and waits for {}, which ran an earlier release when last heard; upgrade them now", names.join(", "))
+})
     }
 
     /// The same for the log, if it is new. It must have lasted for a while: when a cluster forms,

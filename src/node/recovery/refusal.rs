@@ -1,10 +1,7 @@
 //! The reply NOREPLICAS: why a request was not carried out.
 
-use crate::{paxos::Paxos, peers::Peers};
+use crate::{peers::Peers, recovery::Recovery};
 use data::command::op::Answer;
-
-/// The reason if a majority is reachable.
-pub(super) const NO_LEADER: &str = "no leader of this key's slot is reachable";
 
 /// Why requests are not carried out. Nothing of them was written.
 #[derive(Clone, Debug)]
@@ -28,7 +25,7 @@ impl std::fmt::Display for Refusal {
     }
 }
 
-impl Paxos {
+impl Recovery {
     /// `else_why` is the reason if this node votes and reaches a majority.
     pub(crate) fn refusal(&self, peers: &Peers, else_why: &str) -> Refusal {
         let why = if !self.votes() && !self.members.own().is_voter {
@@ -43,7 +40,7 @@ impl Paxos {
             "this node is asking its peers whether it has lost writes".to_owned()
         } else if !self.votes() {
             self.unformed(peers, "waiting until all nodes are connected to each other")
-        } else if self.reaches_quorum(peers) {
+        } else if peers.have_quorum() {
             else_why.to_owned()
         } else {
             let (reached, count, needed) = self.quorums.tally(peers.voting());

@@ -1,0 +1,246 @@
+//! The engine and its disk: what a start replays, what goes to the log, and checkpoints.
+
+use std::collections::VecDeque;
+
+use super::{
+    applied::Applied,
+    copies::Content,
+    engine::Engine,
+    founding::Founding,
+    stored::{Head, ImageReader, ImageWriter, Part},
+};
+use base::{
+    probe::{Hook, reached},
+    record::Version,
+    rng::Rng,
+    time::Instant,
+};
+use data::store::strong::Tables;
+use log::Entry;
+use raft::{Fitness, Index, Position, Record, Snapshot, Term};
+
+/// What a checkpoint has yet to get.
+#[derive(Clone, Debug, Hash)]
+pub(super) struct Checkpoint {
+    image: ImageWriter,
+    records: VecDeque<Record>,
+}
+
+/// A start.
+impl Engine {
+    /// Replays a part of the checkpoint or the log. Only a repair leaves gaps. A member then keeps the log before the
+    /// first one, and gets the rest from a leader. A node alone keeps all that it can.
+    pub(crate) fn recover(&mut self, part: &[u8], tables: &mut Tables) {
+        let is_alone = self.raft.map().members.len() == 1;
+        match (Part::decode(part), &mut self.content) {
+            (Some(Part::Raft(record)), _) => {
+                self.drop_backup(tables);
+                if self.raft.restore(record.clone()).is_err() && is_alone {
+                    self.leap_to(record, tables);
+                }
+                self.apply_without_notes(tables);
+                self.raft.compact(self.applied.committed().index);
+            }
+            (Some(Part::Numbers { all_are_strong }), _) => self.were_all_strong = all_are_strong,
+            (Some(Part::Adopted), _) => self.restore_backup(tables),
+            (Some(Part::Backup(version)), _) => {
+                let snapshot =
+                    Snapshot { last: Position::default(), map: self.raft.map().clone().into() };
+                self.begin_loading(
+                    Head { version, founding: Founding::default(), snapshot },
+                    tables,
+                );
+                self.backup = Some(version);
+            }
+            (Some(Part::Begin(head)), _) => self.begin_loading(head, tables),
+            (Some(Part::Keys(puts)), Content::Loading { reader, .. }) => {
+                _ = reader.on_keys(puts, tables)
+            }
+            (Some(Part::Keys(puts)), _) if is_alone => _ = tables.apply_all(puts, |_, _| {}),
+            (Some(Part::End { parts }), Content::Loading { reader, .. })
+                if reader.is_whole(parts) =>
+            {
+                self.content = Content::Whole;
+            }
+            _ if is_alone => {}
+            (Some(Part::End { .. } | Part::Keys(_)) | None, _) => self.content = Content::Missing,
+        }
+    }
+
+    /// The cluster forms for the first time, so the backup that this directory has may become its data.
+    pub(crate) fn adopt_backup(&mut self, tables: &Tables) {
+        self.adopts |= self.backup.is_some();
+        self.restore_backup(tables);
+    }
+
+    /// The cluster has data of its own.
+    pub(super) fn drop_backup(&mut self, tables: &mut Tables) {
+        if self.backup.take().is_some() {
+            tables.reset(Version::NONE);
+            (self.applied, self.content) = (Applied::default(), Content::Whole);
+        }
+    }
+
+    /// The backup stands for a log that ends at its version. So of several backups the newest one wins the election.
+    fn restore_backup(&mut self, tables: &Tables) {
+        let Some(bits) = self.backup.take().map(Version::to_bits) else { return };
+        let last = Position {
+            term: Term(((bits >> 64) as u64).max(1)),
+            index: Index((bits as u64).saturating_add(1)),
+        };
+        let _ = self
+            .raft
+            .restore(Record::Snapshot(Snapshot { last, map: self.raft.map().clone().into() }));
+        self.applied =
+            Applied::at(last, tables, Founding { next_slot: tables.slots(), version_base: 0 });
+    }
+
+    fn begin_loading(&mut self, head: Head, tables: &mut Tables) {
+        let _ = self.raft.restore(Record::Snapshot(head.snapshot.clone()));
+        let reader = ImageReader::begin(head, tables);
+        self.applied = Applied::at(reader.head.snapshot.last, tables, reader.head.founding);
+        if self.raft.map().members.len() > 1 {
+            self.content = Content::Loading { from: (self.me, 0), size: 0, reader };
+        }
+    }
+
+    /// Goes on behind a gap in the log, as if the missing entries had no changes.
+    fn leap_to(&mut self, record: Record, tables: &mut Tables) {
+        if let Record::Entry { previous: last, .. } = record {
+            let _ = self.raft.restore(Record::Commit(self.raft.last()));
+            self.apply_without_notes(tables);
+            let _ = self
+                .raft
+                .restore(Record::Snapshot(Snapshot { last, map: self.raft.map().clone().into() }));
+            self.applied = Applied::at(last, tables, self.applied.founding);
+            let _ = self.raft.restore(record);
+        }
+    }
+
+    fn apply_without_notes(&mut self, tables: &mut Tables) {
+        if self.content.is_whole() {
+            let outcome = self.applied.follow(&self.raft, tables, |_, _, _| {});
+            self.on_applied(outcome);
+        }
+    }
+}
+
+/// The log and checkpoints.
+impl Engine {
+    pub(crate) fn has_unwritten(&self) -> bool {
+        self.is_started()
+            && (self.raft.has_unwritten(self.writes_due)
+                || self.were_all_strong != self.all_are_strong)
+            || self.must_write()
+    }
+
+    /// Before its start it writes only what must not be forgotten.
+    fn must_write(&self) -> bool {
+        self.adopts || (self.backup.is_none() && self.raft.has_unwritten(Instant::ZERO))
+    }
+
+    /// Appends what the log lacks, with entries of at most `room` bytes. Returns whether it must be synced.
+    /// [`Engine::on_written`] comes before the next call.
+    pub(crate) fn write(&mut self, room: usize, out: &mut Vec<u8>) -> bool {
+        if std::mem::take(&mut self.adopts) {
+            Entry::encode_strong(out, Part::encode_adopted);
+        }
+        if std::mem::replace(&mut self.were_all_strong, self.all_are_strong) != self.all_are_strong
+        {
+            Entry::encode_strong(out, |out| Part::encode_numbers(self.all_are_strong, out));
+        }
+        self.raft.poll_write(room as u64, |record| {
+            self.is_writing = true;
+            Entry::encode_strong(out, |out| Part::encode_record(record, out));
+        })
+    }
+
+    /// This node stops, so its disk gets each commit index at once.
+    pub(crate) const fn write_all(&mut self) {
+        self.writes_due = Instant::FAR;
+    }
+
+    /// The disk has all that it was given.
+    pub(crate) fn on_written(&mut self, now: Instant, rng: &mut Rng) {
+        if std::mem::take(&mut self.is_writing) {
+            self.raft.on_written(now, rng);
+        }
+    }
+
+    /// Whether only a checkpoint is missing for a snapshot to count.
+    pub(crate) const fn needs_checkpoint(&self) -> bool {
+        matches!(self.content, Content::Loaded(_))
+    }
+
+    /// While a snapshot comes in, the old files are all that this node has.
+    pub(crate) fn may_begin_checkpoint(&self) -> bool {
+        match self.content {
+            Content::Loaded(_) => self.raft.durable() == self.raft.last().index,
+            Content::Loading { .. } | Content::Missing => false,
+            Content::Whole => self.backup.is_none(),
+        }
+    }
+
+    pub(super) const fn is_saving(&self) -> bool {
+        self.checkpoint.is_some()
+    }
+
+    /// A checkpoint begins, together with a new segment of the log. It has what is committed now, and the entries after
+    /// that: some of them are only in the segments that it replaces.
+    pub(crate) fn begin_checkpoint(&mut self, tables: &mut Tables) {
+        let mut records = VecDeque::from([Record::Promise(self.raft.promise())]);
+        let image = if let Content::Loaded(head) = &self.content {
+            ImageWriter::new(head.clone(), tables.begin_image())
+        } else {
+            let (image, mut previous) = (self.begin_image(tables), self.applied.committed());
+            while let Some(entry) = self.raft.entry(previous.index.next()).cloned() {
+                let position = Position { term: entry.term, index: previous.index.next() };
+                records.push_back(Record::Entry {
+                    previous: std::mem::replace(&mut previous, position),
+                    entry,
+                });
+            }
+            image
+        };
+        self.checkpoint = Some(Checkpoint { image, records });
+    }
+
+    /// Appends about `size` bytes of the checkpoint. Returns false if it has all.
+    pub(crate) fn write_checkpoint(
+        &mut self,
+        tables: &mut Tables,
+        size: usize,
+        out: &mut Vec<u8>,
+    ) -> bool {
+        let Some(Checkpoint { image, records }) = &mut self.checkpoint else { return false };
+        if !image.is_done() {
+            Entry::encode_strong(out, |out| image.write(tables, size, out));
+            if image.is_done() && self.all_are_strong {
+                Entry::encode_strong(out, |out| Part::encode_numbers(true, out));
+            }
+        }
+        while image.is_done()
+            && out.len() < size
+            && let Some(record) = records.pop_front()
+        {
+            Entry::encode_strong(out, |out| Part::encode_record(&record, out));
+        }
+        !out.is_empty()
+    }
+
+    /// The checkpoint is durable, or has failed.
+    pub(crate) fn end_checkpoint(&mut self, tables: &mut Tables, is_saved: bool) {
+        let Some(mut checkpoint) = self.checkpoint.take() else { return };
+        checkpoint.image.abandon(tables);
+        if let Content::Loaded(head) = &self.content
+            && is_saved
+        {
+            tracing::info!(entry = %head.snapshot.last, "this node has the leader's snapshot");
+            reached(Hook::SnapshotInstalled);
+            self.applied = Applied::at(head.snapshot.last, tables, head.founding);
+            self.raft.install(head.snapshot.clone());
+            self.raft.set_fitness(Fitness::Fit);
+            self.content = Content::Whole;
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! The first entries of a log, which come before any request.
+//!
+//! A directory of a release before Raft, or of a backup that such a release made, has an *old table*: the records of
+//! database 0 with their versions. A leader that has merged the old tables of enough members appends the result,
+//! slot by slot. The next leader goes on with the first slot that is not committed. The last of these entries chooses
+//! the base of all versions. A new cluster has only that one.
+
+use base::{
+    record::{
+        Db, Version,
+        fields::{Body, Fields},
+    },
+    slot::Slot,
+};
+use data::store::{
+    PageCursor, Store,
+    strong::{Change, StrongDb},
+};
+
+/// Bytes of records after which an entry ends.
+const ENTRY_SIZE: usize = 256 * 1024;
+/// The versions of an old table are below those of the log by so much in their high half. Ballots that no disk knows
+/// may have been used, and clients may hold fencing tokens of theirs.
+const ABOVE_OLD: u64 = 1 << 48;
+/// The base has so many values to choose from, so that two clusters don't give one version to different data.
+pub(super) const BASES: u64 = 1 << 32;
+
+/// How far these entries are.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Founding {
+    /// The log has the old records of all slots before this one.
+    pub(crate) next_slot: u32,
+    /// The high half of a version is this plus the term of its leader, so versions leap when terms do (L12). It is 0
+    /// before the last entry.
+    pub(super) version_base: u64,
+}
+
+/// Where a leader goes on in its old table.
+#[derive(Clone, Copy, Debug, Hash)]
+pub(super) struct Place {
+    pub(super) slot: u32,
+    page: PageCursor,
+    /// Of all versions that the old tables know.
+    highest: Version,
+}
+
+impl Founding {
+    pub(crate) const fn is_done(self) -> bool {
+        self.version_base > 0
+    }
+
+    pub(super) fn encode(self, out: Body<'_>) -> Body<'_> {
+        out.u32(self.next_slot).u64(self.version_base)
+    }
+
+    pub(super) fn decode(fields: &mut Fields<'_>) -> Option<Self> {
+        Some(Self { next_slot: fields.u32()?, version_base: fields.u64()? })
+    }
+}
+
+impl Place {
+    pub(super) fn new(slot: u32, highest: Version) -> Self {
+        Self { slot, page: PageCursor::default(), highest }
+    }
+
+    /// Appends the puts of the next entry.
+    pub(super) fn take(&mut self, old: &Store, changes: &mut Vec<u8>) {
+        while self.slot < old.slots() && changes.len() < ENTRY_SIZE {
+            let rest = old.page(Db::STRONG, Slot(self.slot), self.page, |record| {
+                self.highest = self.highest.max(record.version);
+                if record.value.is_some() {
+                    Change::Put { db: StrongDb::FIRST, record }.encode(changes);
+                }
+                changes.len() < ENTRY_SIZE
+            });
+            self.page = rest.unwrap_or_default();
+            self.slot += u32::from(rest.is_none());
+        }
+    }
+
+    /// The base of versions, for a leader of this term. `chance` is below [`BASES`].
+    pub(super) const fn version_base(&self, term: u64, chance: u64) -> u64 {
+        let highest = (self.highest.to_bits() >> 64) as u64;
+        let above = if highest < term { 0 } else { highest.saturating_add(ABOVE_OLD) };
+        above.saturating_add(BASES + chance)
+    }
+}

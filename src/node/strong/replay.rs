@@ -1,0 +1,371 @@
+//! Reads the strong databases of a directory without a node, for `backup` and `verify`.
+//!
+//! It judges the [parts](super::stored) as a [start](super::disk) does, but has no tables: it passes on the keys of the
+//! image and the changes that the log knows to be committed. Only the entries after those stay in memory.
+
+use std::collections::VecDeque;
+
+use super::{founding::Founding, notes::Note, saved::MalformedPart, stored::Part};
+use base::record::{Db, Version};
+use data::store::strong::{Change, StrongDb};
+use raft::{Entry, Index, Payload, Position, Record, Term};
+
+type Visit<'a> = &'a mut dyn FnMut(Change<'_>);
+
+/// What the parts so far say.
+#[derive(Clone, Debug, Default)]
+pub struct Replay {
+    /// It keeps all that a repair has left, for no leader can give it the rest.
+    is_alone: bool,
+    committed: Position,
+    /// The entries after that one.
+    open: VecDeque<Entry>,
+    promised: Term,
+    /// That of the image or the last committed change.
+    version: Version,
+    founding: Founding,
+    /// The parts with keys so far, while an image has not ended.
+    loading: Option<u64>,
+    /// The keys are of a backup that no cluster has adopted.
+    is_backup: bool,
+    /// Some keys are not of an old table.
+    has_own_keys: bool,
+    has_gap: bool,
+    all_are_strong: bool,
+    counts: ChangeCounts,
+}
+
+/// Of the image and the committed changes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ChangeCounts {
+    /// Changes of one key, deletions included.
+    pub records: u64,
+    pub deletions: u64,
+    pub flushes: u64,
+    /// The lowest and the highest one of these records.
+    pub versions: Option<(Version, Version)>,
+}
+
+impl Replay {
+    /// `is_alone` says that the directory's node is the only member.
+    #[must_use]
+    pub fn new(is_alone: bool) -> Self {
+        Self { is_alone, ..Self::default() }
+    }
+
+    /// Takes the next part of the checkpoint or the log, and shows the changes that count from now on.
+    ///
+    /// # Errors
+    /// If the part, or an entry that it commits, can't be read.
+    pub fn take(&mut self, part: &[u8], visit: Visit<'_>) -> Result<(), MalformedPart> {
+        match Part::decode(part).ok_or(MalformedPart::UNREADABLE)? {
+            Part::Adopted => self.adopt(),
+            Part::Backup(version) => {
+                self.begin(version, Position::default(), Founding::default(), visit);
+                (self.is_backup, self.has_own_keys) = (true, true);
+            }
+            Part::Begin(head) => self.begin(head.version, head.snapshot.last, head.founding, visit),
+            Part::End { parts } => self.has_gap |= self.loading.take() != Some(parts),
+            Part::Keys(puts) => {
+                match &mut self.loading {
+                    Some(parts) => *parts += 1,
+                    None => (self.has_gap, self.has_own_keys) = (true, true),
+                }
+                self.apply(puts, visit)?;
+            }
+            Part::Numbers { all_are_strong } => self.all_are_strong = all_are_strong,
+            Part::Raft(record) => {
+                if self.is_backup {
+                    self.begin(Version::NONE, Position::default(), Founding::default(), visit);
+                    self.loading = None;
+                }
+                self.take_record(record, visit)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The version of a backup of these keys, as SNAPSHOT would give it. None before the end of the founding in a
+    /// directory of so many `slots`: the keys are then a part of the old table.
+    #[must_use]
+    pub fn version(&self, slots: u32) -> Option<Version> {
+        let Founding { next_slot, version_base } = self.founding;
+        // A cluster that has adopted a backup takes no slot of an old table.
+        let is_image = self.has_own_keys || self.founding.is_done() || next_slot >= slots.max(1);
+        let floor = u128::from(version_base.saturating_add(self.committed.term.0)) << 64;
+        is_image.then(|| self.version.max(Version::from_bits(floor)))
+    }
+
+    /// The highest one that the node has promised or has an entry of.
+    #[must_use]
+    pub fn term(&self) -> u64 {
+        self.promised.max(self.last().term).0
+    }
+
+    #[must_use]
+    pub const fn commit_index(&self) -> u64 {
+        self.committed.index.0
+    }
+
+    /// How many entries follow the commit index.
+    #[must_use]
+    pub fn open_entries(&self) -> u64 {
+        self.open.len() as u64
+    }
+
+    /// Whether a repair has left out a part of the image or, at a node alone, of the log.
+    #[must_use]
+    pub const fn has_gap(&self) -> bool {
+        self.has_gap || self.loading.is_some()
+    }
+
+    /// Whether the numbers 1 and 2 name strong databases.
+    #[must_use]
+    pub const fn all_are_strong(&self) -> bool {
+        self.all_are_strong
+    }
+
+    #[must_use]
+    pub const fn counts(&self) -> ChangeCounts {
+        self.counts
+    }
+
+    /// An image begins, in place of all earlier keys.
+    fn begin(&mut self, version: Version, last: Position, founding: Founding, visit: Visit<'_>) {
+        if self.counts.records > 0 {
+            StrongDb::all().for_each(|db| visit(Change::Flush { db, version }));
+        }
+        let Self { is_alone, promised, all_are_strong, .. } = *self;
+        let kept = Self { is_alone, promised, all_are_strong, ..Self::default() };
+        *self = Self { committed: last, version, founding, loading: Some(0), ..kept };
+    }
+
+    /// The backup stands for a log that ends at its version.
+    fn adopt(&mut self) {
+        if std::mem::take(&mut self.is_backup) {
+            let bits = self.version.to_bits();
+            let term = Term(((bits >> 64) as u64).max(1));
+            self.committed = Position { term, index: Index((bits as u64).saturating_add(1)) };
+        }
+    }
+
+    fn take_record(&mut self, record: Record, visit: Visit<'_>) -> Result<(), MalformedPart> {
+        match record {
+            Record::Commit(at) if self.has(at) => self.commit(at.index, visit)?,
+            Record::Commit(_) => {}
+            Record::Entry { previous, .. } if previous.index < self.committed.index => {}
+            Record::Entry { previous, .. } if previous.index.0 == u64::MAX => {
+                return Err(MalformedPart("an entry has no index"));
+            }
+            Record::Entry { previous, entry } => {
+                if self.is_alone && !self.has(previous) {
+                    self.commit(self.last().index, visit)?;
+                    (self.committed, self.has_gap) = (previous, true);
+                }
+                if self.has(previous) {
+                    self.open.truncate((previous.index.0 - self.committed.index.0) as usize);
+                    self.open.push_back(entry);
+                }
+            }
+            Record::Promise(promise) => self.promised = promise.term,
+            Record::Snapshot(snapshot) => {
+                (self.committed, self.open) = (snapshot.last, VecDeque::new());
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether this is the last committed entry, or one after it.
+    fn has(&self, at: Position) -> bool {
+        let place = at.index.0.checked_sub(self.committed.index.0).and_then(|n| n.checked_sub(1));
+        let entry = place.and_then(|place| self.open.get(usize::try_from(place).ok()?));
+        at == self.committed || entry.is_some_and(|entry| entry.term == at.term)
+    }
+
+    fn last(&self) -> Position {
+        let term = self.open.back().map_or(self.committed.term, |entry| entry.term);
+        Position { term, index: Index(self.committed.index.0 + self.open_entries()) }
+    }
+
+    fn commit(&mut self, index: Index, visit: Visit<'_>) -> Result<(), MalformedPart> {
+        while self.committed.index < index
+            && let Some(Entry { term, payload }) = self.open.pop_front()
+        {
+            self.committed = Position { term, index: self.committed.index.next() };
+            if let Payload::Data(changes) = payload {
+                self.apply(&changes, visit)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn apply(&mut self, changes: &[u8], visit: Visit<'_>) -> Result<(), MalformedPart> {
+        for change in Change::all(changes) {
+            let unreadable = MalformedPart("a change can't be read");
+            let change = change.ok_or(unreadable)?;
+            let version = match change {
+                Change::Note(note) => {
+                    if let Some(Note::Founding(founding)) = Note::decode(note) {
+                        self.founding = founding;
+                    }
+                    continue;
+                }
+                Change::Put { record, .. } if record.db != Db::STRONG => return Err(unreadable),
+                Change::Put { record, .. } => record.version,
+                Change::Delete { version, .. }
+                | Change::Expire { version, .. }
+                | Change::Flush { version, .. }
+                | Change::Splice { version, .. }
+                | Change::Swap { version, .. } => version,
+            };
+            self.version = self.version.max(version);
+            self.counts.add(&change, version);
+            visit(change);
+        }
+        Ok(())
+    }
+}
+
+impl ChangeCounts {
+    fn add(&mut self, change: &Change<'_>, version: Version) {
+        self.flushes += u64::from(matches!(change, Change::Flush { .. }));
+        self.deletions += u64::from(matches!(change, Change::Delete { .. }));
+        if change.key().is_some() {
+            self.records += 1;
+            let (low, high) = self.versions.unwrap_or((version, version));
+            self.versions = Some((low.min(version), high.max(version)));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::saved::BackupWriter, *};
+    use data::store::strong::Tables;
+
+    const SLOTS: u32 = 8;
+
+    /// A directory, and the tables that its changes make.
+    struct Read(Replay, Tables);
+
+    const fn at(term: u64, index: u64) -> Position {
+        Position { term: Term(term), index: Index(index) }
+    }
+
+    fn record(key: &str, version: u128) -> base::record::Record<'_> {
+        let (key, version, value) = (key.as_bytes(), Version::from_bits(version), Some(&b"v"[..]));
+        base::record::Record { db: Db::STRONG, key, version, expires_at_ms: None, value }
+    }
+
+    fn put(key: &str, version: u128) -> Vec<u8> {
+        let mut changes = Vec::new();
+        Change::Put { db: StrongDb::FIRST, record: record(key, version) }.encode(&mut changes);
+        changes
+    }
+
+    impl Read {
+        fn new(is_alone: bool) -> Self {
+            Self(Replay::new(is_alone), Tables::new(SLOTS, 1))
+        }
+
+        /// With the key `saved`.
+        fn restored(version: u128) -> Self {
+            let mut read = Self::new(false);
+            let mut take = |part: &[u8]| read.take(part);
+            let mut writer = BackupWriter::begin(Version::from_bits(version), &mut take).unwrap();
+            writer.push((StrongDb::FIRST, record("saved", 1)), &mut take).unwrap();
+            writer.finish(take).unwrap();
+            read
+        }
+
+        fn take(&mut self, part: &[u8]) -> Result<(), MalformedPart> {
+            self.0.take(part, &mut |change| self.1.apply_at(change, None))
+        }
+
+        fn log(&mut self, record: &Record) -> Result<(), MalformedPart> {
+            let mut part = Vec::new();
+            Part::encode_record(record, &mut part);
+            self.take(&part)
+        }
+
+        fn append(&mut self, previous: Position, term: u64, changes: Vec<u8>) {
+            let entry = Entry { term: Term(term), payload: Payload::Data(changes.into()) };
+            self.log(&Record::Entry { previous, entry }).unwrap();
+        }
+
+        /// The keys after a commit.
+        fn commit(&mut self, at: Position) -> Vec<String> {
+            self.log(&Record::Commit(at)).unwrap();
+            let name = |key| String::from_utf8_lossy(key).into_owned();
+            let mut keys: Vec<_> = self.1.records().map(|(_, record)| name(record.key)).collect();
+            keys.sort();
+            keys
+        }
+    }
+
+    #[test]
+    fn only_what_is_committed_counts_and_a_later_entry_replaces_the_rest() {
+        let mut read = Read::new(false);
+        read.append(at(0, 0), 1, put("a", 1));
+        read.append(at(1, 1), 1, put("replaced", 2));
+        read.append(at(1, 2), 1, put("behind it", 3));
+        assert_eq!(read.commit(at(1, 1)), ["a"]);
+        read.append(at(1, 1), 2, put("b", 4));
+        read.append(at(2, 2), 2, put("open", 5));
+        assert_eq!(read.commit(at(1, 3)), ["a"]);
+        assert_eq!(read.commit(at(2, 2)), ["a", "b"]);
+        read.append(at(0, 0), 1, put("before the commit", 1));
+        assert_eq!((read.0.term(), read.0.commit_index(), read.0.open_entries()), (2, 2, 1));
+    }
+
+    #[test]
+    fn the_keys_are_an_image_once_the_founding_is_committed() {
+        let (mut read, mut last) = (Read::new(false), put("b", 2));
+        read.append(at(0, 0), 3, put("a", 1));
+        Note::Founding(Founding { next_slot: SLOTS, version_base: 10 }).encode(&mut last);
+        read.append(at(3, 1), 3, last);
+        assert_eq!((read.commit(at(3, 1)).len(), read.0.version(SLOTS)), (1, None));
+        read.commit(at(3, 2));
+        assert_eq!(read.0.version(SLOTS), Some(Version::from_bits(13 << 64)));
+        read.append(at(3, 2), 3, put("c", 13 << 64 | 1));
+        read.commit(at(3, 3));
+        assert_eq!(read.0.version(SLOTS), Some(Version::from_bits(13 << 64 | 1)));
+    }
+
+    #[test]
+    fn a_backup_counts_unless_the_log_begins_without_it() {
+        let version = 5 << 64 | 7;
+        let (mut adopted, mut dropped) = (Read::restored(version), Read::restored(version));
+        assert_eq!(adopted.0.version(0), Some(Version::from_bits(version)));
+        let mut part = Vec::new();
+        Part::encode_adopted(&mut part);
+        adopted.take(&part).unwrap();
+        adopted.append(at(5, 8), 6, put("new", version + 1));
+        assert_eq!(adopted.commit(at(6, 9)), ["new", "saved"]);
+        dropped.append(at(0, 0), 1, put("theirs", 1));
+        assert_eq!(dropped.commit(at(1, 1)), ["theirs"]);
+        assert!(!adopted.0.has_gap() && !dropped.0.has_gap());
+    }
+
+    #[test]
+    fn only_a_node_alone_goes_on_behind_a_gap() {
+        for (is_alone, keys) in [(false, &["a"][..]), (true, &["a", "c"])] {
+            let mut read = Read::new(is_alone);
+            read.append(at(0, 0), 1, put("a", 1));
+            read.commit(at(1, 1));
+            read.append(at(1, 2), 1, put("c", 3));
+            assert_eq!(read.commit(at(1, 3)), keys);
+            assert_eq!(read.0.has_gap(), is_alone);
+        }
+    }
+
+    #[test]
+    fn what_cannot_be_read_is_an_error() {
+        let mut read = Read::new(true);
+        assert_eq!(read.take(&[99]), Err(MalformedPart::UNREADABLE));
+        read.append(at(0, 0), 1, vec![99]);
+        assert!(read.log(&Record::Commit(at(1, 1))).is_err());
+        let entry = Entry { term: Term(1), payload: Payload::Empty };
+        assert!(read.log(&Record::Entry { previous: at(1, u64::MAX), entry }).is_err());
+    }
+}
