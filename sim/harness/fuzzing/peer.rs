@@ -12,8 +12,7 @@ use node::{
     Access, Addresses, LinkId, Node, NodeConfig, Origin,
     turn::{Transport, finish_turn},
     wire::{
-        self, FRAME_SIZE_MAX, Frame, FrameStep, Hello, PEER_BYTE, PROTOCOL_OLDEST, Promise,
-        Watermark, Welcome,
+        self, FRAME_SIZE_MAX, Frame, FrameStep, Hello, PEER_BYTE, PROTOCOL, Watermark, Welcome,
     },
 };
 
@@ -68,16 +67,7 @@ fn list_round_trip(frame: Frame<'_>) {
             read.for_each(|(version, accepted)| wire::push_state(out, version, accepted));
             entries
         }
-        Frame::Compare { digests, .. } | Frame::Promise(Promise { digests, .. }) => {
-            wire::digests(digests).flatten().for_each(|digest| wire::push_digest(out, digest));
-            digests
-        }
-        Frame::Confirm { entries, .. } => {
-            let read = wire::confirms(entries).flatten();
-            read.for_each(|(slot, ballot)| wire::push_confirm(out, slot, ballot));
-            entries
-        }
-        Frame::Fetch { keys, .. } | Frame::Query { keys, .. } | Frame::QueryFull { keys, .. } => {
+        Frame::Query { keys, .. } | Frame::QueryFull { keys, .. } => {
             wire::keys(keys).flatten().for_each(|key| wire::push_key(out, key));
             keys
         }
@@ -92,21 +82,16 @@ fn list_round_trip(frame: Frame<'_>) {
                 .for_each(|directory_id| wire::push_directory_id(out, directory_id));
             directory_ids
         }
-        Frame::FullAnswers { records, .. } | Frame::Records { records, .. } => {
+        Frame::FullAnswers { records, .. } => {
             wire::records(records).flatten().for_each(|record| wire::push_record(out, record));
             records
         }
-        Frame::Lead { entries } => {
-            let read = wire::leads(entries).flatten();
-            read.for_each(|(ballot, slots)| wire::push_lead(out, ballot, slots));
-            entries
-        }
-        Frame::Offer { entries, .. } | Frame::Versions { entries, .. } => {
+        Frame::Offer { entries, .. } => {
             let read = wire::offers(entries).flatten();
             read.for_each(|(version, key)| wire::push_offer(out, version, key));
             entries
         }
-        Frame::Map { map } | Frame::Joined { map, .. } | Frame::Propose { map, .. } => {
+        Frame::Map { map } | Frame::Joined { map, .. } => {
             out.extend(Map::decode(map).iter().flat_map(Map::encode));
             map
         }
@@ -142,7 +127,7 @@ fn greet(node: &Node, dialed: bool, input: &mut Vec<u8>) {
         return Frame::Welcome(welcome).encode(input);
     }
     let hello = Hello {
-        protocol: PROTOCOL_OLDEST,
+        protocol: PROTOCOL,
         cluster: node.members().cluster_id(),
         slots: 8,
         from: NodeId(1),
