@@ -113,7 +113,7 @@ impl World {
     fn may_tick(&self, at: usize) -> bool {
         let mut tickers = self.setup.tickers.iter().take(self.setup.nodes);
         // The heartbeats of followers take no change further, and would multiply its states.
-        let leader = self.node(at).and_then(|node| node.leader_of(0));
+        let leader = self.node(at).and_then(|node| node.raft().leader());
         let is_idle = self.setup.change.is_some() && leader.is_some_and(|id| id.index() != at);
         !is_idle && tickers.any(|role| self.at(*role) == at)
     }

@@ -15,7 +15,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::setup::{KEY, Loss, Setup};
 use base::{
     members::Members,
-    record::{Ballot, Db, NodeId, Version},
+    record::{Db, NodeId, Version},
     time::{Instant, Now},
 };
 use harness::MemoryLog;
@@ -69,8 +69,6 @@ struct Machine {
     disk: MemoryLog,
     mono: Instant,
     incarnation: u64,
-    /// The highest ballot that was promised durably here.
-    promised_durably: Ballot,
     /// Clients that will hang up, sorted.
     clients: Vec<LinkId>,
 }
@@ -109,7 +107,6 @@ impl Host {
             disk: MemoryLog::default(),
             mono: Instant::from_micros(1_000_000),
             incarnation: 0,
-            promised_durably: Ballot::NONE,
             clients: Vec::new(),
         };
         Self::of(machine, Vec::new())
@@ -138,10 +135,6 @@ impl Host {
         self.machine.mono
     }
 
-    pub(super) fn promised(&self) -> Ballot {
-        self.machine.promised()
-    }
-
     /// Whether the disk has a batch to complete.
     pub(super) fn is_working(&self) -> bool {
         !self.machine.disk.is_idle()
@@ -166,14 +159,7 @@ impl Host {
         }
         let mut machine = self.machine.clone();
         machine.take(&input, setup);
-        let (before, at_once) = (self.promised().max(machine.promised_durably), machine.promised());
         let turns = machine.run(is_slow)?;
-        let after = machine.promised();
-        if machine.node.is_some() && !(before <= at_once && at_once <= after) {
-            return Err(format!(
-                "I13: it promised {before:?}, then {at_once:?}, and now {after:?}"
-            ));
-        }
         let next = Self::of(machine, turns);
         successors.push((input, is_slow, Rc::clone(&next)));
         Ok(next)
@@ -183,10 +169,6 @@ impl Host {
 impl Machine {
     fn now(&self) -> Now {
         Now { mono: self.mono, wall_ms: EPOCH_MS + self.mono.as_micros() / 1000 }
-    }
-
-    fn promised(&self) -> Ballot {
-        self.node.as_ref().map_or(Ballot::NONE, |node| node.promised(0))
     }
 
     fn take(&mut self, input: &Input, setup: &Setup) {
@@ -216,11 +198,10 @@ impl Machine {
         self.node = None;
         self.clients.clear();
         match loss {
-            Loss::Undurable => return self.disk.crash(),
+            Loss::Undurable => self.disk.crash(),
             Loss::Batches(count) => self.disk.lose_batches(count.into()),
             Loss::Everything => self.disk.wipe(),
         }
-        self.promised_durably = Ballot::NONE;
     }
 
     fn start(&mut self, members: &Members, setup: &Setup) {
@@ -252,9 +233,6 @@ impl Machine {
             let due = !node.is_removed() && node.poll_timeout().is_some_and(|due| due <= now.mono);
             if !worked && due {
                 node.handle_timeout(now);
-            }
-            if self.disk.is_idle() {
-                self.promised_durably = self.promised_durably.max(node.promised(0));
             }
             let mut is_at_rest = !worked && !due;
             for answered in self

@@ -180,7 +180,7 @@ fn begin(setup: &Setup) -> Result<World, String> {
 fn elect(world: &mut World) -> Result<(), String> {
     for _ in 0..100 {
         run_to_rest(world)?;
-        let leads = |at: &usize| world.node(*at).is_some_and(|node| node.slots_led() > 0);
+        let leads = |at: &usize| world.node(*at).is_some_and(|node| node.raft().leads().is_some());
         if let Some(leader) = (0..world.setup.nodes).find(leads) {
             world.set_leader(leader);
             // A member that has promised gives the candidate time before it stands itself.
