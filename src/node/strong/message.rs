@@ -84,6 +84,35 @@ impl<'a> Message<'a> {
     }
 }
 
+/// The name of the message that the parts of some [`Frame::Strong`](crate::wire::Frame::Strong) make together, for
+/// traces. No frame has one of these names. None if it can't be read.
+#[must_use]
+pub fn name_of_message(bytes: &[u8]) -> Option<&'static str> {
+    Some(match Message::decode(bytes)? {
+        Message::Raft(bytes) => match raft::Message::decode(bytes)?.body {
+            raft::Body::Ack(_) => "AppendAck",
+            raft::Body::Append(append) if append.entries.is_empty() => "Heartbeat",
+            raft::Body::Append(_) => "Append",
+            raft::Body::Ask { .. } => "Ask",
+            raft::Body::Campaign(campaign) if campaign.is_pre_vote => "PreCampaign",
+            raft::Body::Campaign(_) => "Campaign",
+            raft::Body::Outdated => "Outdated",
+            raft::Body::ReadIndex { .. } => "ReadIndex",
+            raft::Body::Stand => "Stand",
+            raft::Body::Vote(vote) if vote.is_pre_vote => "PreVote",
+            raft::Body::Vote(_) => "Vote",
+        },
+        Message::Forward { .. } => "Forward",
+        Message::Replies { .. } => "Replies",
+        Message::Busy { .. } => "Busy",
+        Message::Suggest(_) => "Suggest",
+        Message::Copy { .. } => "Snapshot",
+        Message::Copied { .. } => "SnapshotAck",
+        Message::Declined { .. } => "Declined",
+        Message::Used(_) => "Used",
+    })
+}
+
 /// Hits u32, misses u32, and each reply after its size u32.
 pub(super) fn encode_replies(replies: &Replies, out: &mut Vec<u8>) {
     let head = Body::of(out).u32(replies.lookups.hits).u32(replies.lookups.misses);

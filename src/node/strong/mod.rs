@@ -16,6 +16,7 @@
 //! | `founding` | the first entries, which bring the keys of a release before Raft |
 //! | `stored` | what is in the log and in checkpoints |
 //! | `saved`, `replay` | the image in a backup, and the keys of a directory without its node |
+//! | `report` | what operators are told of the log |
 //! | `message`, `post` | what members say, and its way in frames |
 //! | `engine` | all of these together; `serve` begins flights, `settle` ends them, `talk` takes messages, `disk` replays and writes, `export` serves backups |
 
@@ -30,6 +31,7 @@ mod message;
 mod notes;
 mod post;
 mod replay;
+mod report;
 mod saved;
 mod serve;
 mod session;
@@ -39,6 +41,7 @@ mod stored;
 mod talk;
 
 pub(crate) use engine::{Engine, Turn};
+pub use message::name_of_message;
 pub use replay::{ChangeCounts, Replay};
 pub use saved::{BackupReader, BackupWriter, Keys, MalformedPart, Piece};
 pub(crate) use serve::LONG_WORK;

@@ -23,6 +23,7 @@ mod greeting;
 mod lists;
 mod step;
 
+pub use crate::strong::name_of_message;
 pub use frames::{Frame, Hello, Watermark, Welcome};
 pub(crate) use frames::{
     answers, horizon, identities, membership, notices, opening, questions, stream,
