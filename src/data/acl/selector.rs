@@ -9,10 +9,8 @@ use crate::command::{
     Spec, glob,
     spec::{Access, Scope},
 };
-use base::{
-    proto::{Args, integer},
-    record::Db,
-};
+use crate::store::strong::StrongDb;
+use base::proto::{Args, integer};
 
 /// Why a user may not do something.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -56,8 +54,8 @@ pub(super) struct Selector {
     keys: Option<Vec<KeyPattern>>,
     /// None allows all channels. There are none, but rules of Redis name them.
     channels: Option<Vec<Box<[u8]>>>,
-    /// A bit for each database.
-    databases: u8,
+    /// A bit for each number. The levels `quorum` and `eventual` go by those of 1 and 2.
+    databases: u16,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -67,7 +65,7 @@ struct KeyPattern {
     pattern: Box<[u8]>,
 }
 
-const ALL_DATABASES: u8 = (1 << Db::COUNT) - 1;
+const ALL_DATABASES: u16 = u16::MAX >> (u16::BITS as usize - StrongDb::COUNT);
 
 impl Selector {
     /// It allows nothing, in all databases.
@@ -129,9 +127,8 @@ impl Selector {
 
     fn apply_databases(&mut self, list: &[u8]) -> Result<(), RuleError> {
         let mut databases = 0;
-        for number in list.split(|byte| *byte == b',') {
-            let number = integer(number).and_then(|number| u8::try_from(number).ok());
-            databases |= 1 << number.and_then(Db::new).ok_or(RuleError::Syntax)?.number();
+        for word in list.split(|byte| *byte == b',') {
+            databases |= 1 << database(word).ok_or(RuleError::Syntax)?;
         }
         self.databases = databases;
         Ok(())
@@ -177,7 +174,7 @@ impl Selector {
         &self,
         called: &Spec,
         request: Args<'a>,
-        db: Db,
+        db: u8,
         keys: &[(&'a [u8], Access)],
     ) -> Result<(), Denied<'a>> {
         if !self.commands.allows(called, request) {
@@ -189,7 +186,7 @@ impl Selector {
             Scope::Visible | Scope::Database => self.may_use(db),
             Scope::Everything => self.databases == ALL_DATABASES,
         };
-        if !allowed {
+        if !allowed || !self.may_use_named(called, request) {
             return Err(Denied::Database);
         }
         if matches!(scope, Scope::Database | Scope::Everything) && self.keys.is_some() {
@@ -200,13 +197,21 @@ impl Selector {
         denied.map_or(Ok(()), Err)
     }
 
-    pub(super) const fn may_use(&self, db: Db) -> bool {
-        self.databases >> db.number() & 1 == 1
+    pub(super) const fn may_use(&self, db: u8) -> bool {
+        matches!(self.databases.checked_shr(db as u32), Some(bits) if bits & 1 == 1)
     }
 
-    /// Whether it allows any key.
-    pub(super) fn has_keys(&self) -> bool {
-        self.keys.as_ref().is_none_or(|keys| !keys.is_empty())
+    /// Whether it allows the databases into which a request carries keys. A wrong number is left to the command.
+    fn may_use_named(&self, called: &Spec, request: Args<'_>) -> bool {
+        let may_use = |at| request.get(at).and_then(database).is_none_or(|db| self.may_use(db));
+        let is_option =
+            |at: &usize| request.get(*at).is_some_and(|word| word.eq_ignore_ascii_case(b"db"));
+        match called.name {
+            "copy" => (3..request.len()).filter(is_option).all(|at| may_use(at + 1)),
+            "move" => may_use(2),
+            "swapdb" => may_use(1) && may_use(2),
+            _ => true,
+        }
     }
 
     pub(super) const fn may_access_all(&self) -> bool {
@@ -244,8 +249,8 @@ impl Selector {
 
     /// The rules for databases; none if all are allowed.
     pub(super) fn database_rules(&self) -> Option<String> {
-        let allowed = Db::ALL.into_iter().filter(|db| self.may_use(*db));
-        let allowed: Vec<String> = allowed.map(|db| db.number().to_string()).collect();
+        let allowed = StrongDb::all().map(StrongDb::number).filter(|db| self.may_use(*db));
+        let allowed: Vec<String> = allowed.map(|db| db.to_string()).collect();
         match self.databases {
             ALL_DATABASES => None,
             0 => Some("resetdbs".to_owned()),
@@ -265,4 +270,9 @@ impl Selector {
         rules.retain(|rule| !rule.is_empty());
         rules.join(&b' ')
     }
+}
+
+/// The number of a database.
+fn database(word: &[u8]) -> Option<u8> {
+    StrongDb::new(u8::try_from(integer(word)?).ok()?).map(StrongDb::number)
 }

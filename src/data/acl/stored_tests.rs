@@ -7,12 +7,11 @@ use crate::command::Spec;
 use base::{
     limits::Limits,
     proto::{Dialect, Progress, Step, Workspace, next_request},
-    record::Db,
 };
 
 /// Rules with commas between them.
 const RULES: &str = "on,off,nopass,resetpass,reset,>a,>b c,<a,clearselectors,sanitize-payload,allkeys,\
-    resetkeys,~*,%R~*,%W~*,%RW~*,~tmp:*,%R~tmp:*,%W~tmp:*,~,~a),~(,&*,&a,&),resetchannels,db=1,resetdbs,alldbs,\
+    resetkeys,~*,%R~*,%W~*,%RW~*,~tmp:*,%R~tmp:*,%W~tmp:*,~,~a),~(,&*,&a,&),resetchannels,db=1,db=15,resetdbs,alldbs,\
     +@all,-@all,+@read,-@fast,-@dangerous,+@hash,-@json,+get,-get,+select,-select,+select|0,+select|1,\
     +select|),+select|a b,+config,-config|set,+config|get,+debug|x,-debug,+debug|sleep,-replicaof,+hget,\
     -client|pause,+client,+xinfo|stream,-xinfo,(,),(+get,~a*),(%R~*,%W~*),(~a) +get),(+select|0) ~b),()";
@@ -28,7 +27,7 @@ fn may(user: &User, line: &str) -> bool {
     let step =
         next_request(line.as_bytes(), Dialect::Text, false, &limits, &mut workspace, &mut progress);
     let Step::Complete { args, .. } = step else { panic!("{step:?}") };
-    user.check(Spec::of(args).expect("a command"), args, Db::STRONG).is_ok()
+    user.check(Spec::of(args).expect("a command"), args, 0).is_ok()
 }
 
 proptest! {

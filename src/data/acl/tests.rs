@@ -5,7 +5,6 @@ use crate::command::Spec;
 use base::{
     limits::Limits,
     proto::{Dialect, Progress, Step, Workspace, next_request},
-    record::Db,
 };
 
 fn user(rules: &str) -> User {
@@ -23,7 +22,7 @@ fn wrong(rules: &str) -> String {
 }
 
 /// What a user gets for a request: `ok`, or why not.
-fn check(user: &User, db: Db, line: &str) -> String {
+fn check(user: &User, db: u8, line: &str) -> String {
     let (mut workspace, mut progress) = (Workspace::new(), Progress::default());
     let (line, limits) = (format!("{line}\n"), Limits::DEFAULT);
     let step =
@@ -40,7 +39,7 @@ fn check(user: &User, db: Db, line: &str) -> String {
 fn checks(rules: &str, expected: &[(&str, &str)]) {
     let user = user(rules);
     for (line, outcome) in expected {
-        assert_eq!(check(&user, Db::STRONG, line), *outcome, "{line} with {rules}");
+        assert_eq!(check(&user, 0, line), *outcome, "{line} with {rules}");
     }
 }
 
@@ -97,12 +96,37 @@ fn keys_are_allowed_by_pattern_and_access() {
 #[test]
 fn databases_are_allowed_by_number() {
     let user = user("+@all ~* db=1,2");
-    assert_eq!(check(&user, Db::STRONG, "GET a"), "database");
-    assert_eq!(check(&user, Db::STRONG, "PING"), "ok");
-    assert_eq!(check(&user, Db::QUORUM, "GET a"), "ok");
-    assert_eq!(check(&user, Db::QUORUM, "FLUSHDB"), "ok");
-    assert_eq!(check(&user, Db::QUORUM, "FLUSHALL"), "database");
-    assert!(user.may_use(Db::EVENTUAL) && !user.may_use(Db::STRONG));
+    assert_eq!(check(&user, 0, "GET a"), "database");
+    assert_eq!(check(&user, 0, "PING"), "ok");
+    assert_eq!(check(&user, 1, "GET a"), "ok");
+    assert_eq!(check(&user, 1, "FLUSHDB"), "ok");
+    assert_eq!(check(&user, 1, "FLUSHALL"), "database");
+    assert!(user.may_use(2) && !user.may_use(0));
+}
+
+#[test]
+fn a_user_who_is_limited_gets_only_the_databases_that_its_rules_name() {
+    let allowed = |rules: &str| {
+        let user = User::with_rules(b"ann", &user(rules).rules()).expect("it reads back");
+        (0..16).filter(|db| check(&user, *db, "GET a") == "ok").collect::<Vec<_>>()
+    };
+    assert_eq!(allowed("+@all ~* db=0,2"), [0, 2]);
+    assert_eq!(allowed("+@all ~* db=0,1,2"), [0, 1, 2]);
+    assert_eq!(allowed("+@all ~* db=15,3 (+get ~a db=7) (+get ~b)"), [3, 7, 15]);
+    assert_eq!(allowed("+@all ~*").len(), 16);
+    assert_eq!(check(&user("+@all ~* db=0,1,2"), 0, "FLUSHALL"), "database");
+}
+
+#[test]
+fn one_selector_must_allow_both_ends_of_a_move() {
+    let user = user("+@all ~* db=0,4 (+get ~public:* db=5)");
+    for request in
+        ["MOVE a _", "COPY a b REPLACE db _", "COPY a b DB 4 DB _", "SWAPDB 0 _", "SWAPDB _ 0"]
+    {
+        let outcomes = ["4", "5", "6"].map(|db| check(&user, 0, &request.replace('_', db)));
+        assert_eq!(outcomes, ["ok", "database", "database"], "{request}");
+    }
+    assert_eq!(check(&user, 0, "COPY db 5"), "ok", "these are keys");
 }
 
 #[test]
@@ -154,7 +178,7 @@ fn wrong_rules_change_nothing_and_show_no_password() {
         ("#12", "exactly 64 characters"),
         ("<secret", "'<(redacted)': The password you are trying to remove"),
         ("%X~a", "Syntax error"),
-        ("db=3", "Syntax error"),
+        ("db=16", "Syntax error"),
         ("(+get (+set", "Unmatched parenthesis in acl selector starting at '(+get'"),
         (")", "Syntax error"),
     ] {

@@ -10,7 +10,7 @@ use crate::command::{Spec, spec::Access};
 use crate::{store::strong::StrongDb, tx::Rights};
 use base::{
     proto::{Args, reply::ReplyWriter},
-    record::{Db, VALUE_SIZE_MAX},
+    record::VALUE_SIZE_MAX,
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -124,7 +124,7 @@ impl User {
     pub fn is_administrator(&self, by_certificate: bool) -> bool {
         let set_user = Spec::named(b"acl|setuser").expect("the table has it");
         let can_log_in = self.on && (self.nopass || !self.passwords.is_empty() || by_certificate);
-        can_log_in && self.check(set_user, Args::NONE, Db::STRONG).is_ok()
+        can_log_in && self.check(set_user, Args::NONE, 0).is_ok()
     }
 
     /// Applies all rules, or none of them.
@@ -206,11 +206,11 @@ impl User {
         Ok(())
     }
 
-    /// Whether this user may make a request in `db`.
+    /// Whether this user may make a request in the database with this number.
     ///
     /// # Errors
     /// If no selector allows all of it: what came closest.
-    pub fn check<'a>(&self, called: &Spec, request: Args<'a>, db: Db) -> Result<(), Denied<'a>> {
+    pub fn check<'a>(&self, called: &Spec, request: Args<'a>, db: u8) -> Result<(), Denied<'a>> {
         if self.is_free {
             return Ok(());
         }
@@ -223,13 +223,6 @@ impl User {
             }
         }
         Err(closest)
-    }
-
-    /// Whether a command of this user may read and write a key of database 0.
-    #[must_use]
-    pub fn may_update(&self, called: &Spec, key: &[u8]) -> bool {
-        let keys = [(key, Access::Update)];
-        self.all_selectors().any(|one| one.check(called, Args::NONE, Db::STRONG, &keys).is_ok())
     }
 
     /// Whether the names of all keys may be shown to this user.
@@ -245,7 +238,7 @@ impl User {
     }
 
     #[must_use]
-    pub fn may_use(&self, db: Db) -> bool {
+    pub fn may_use(&self, db: u8) -> bool {
         self.all_selectors().any(|selector| selector.may_use(db))
     }
 
@@ -333,14 +326,7 @@ impl Rights for User {
         self.sees(key)
     }
 
-    /// Rules name only the databases 0 to 2. A user who is limited to some of them gets none of the others.
     fn may_use(&self, db: StrongDb) -> bool {
-        if db == StrongDb::FIRST {
-            return self.may_use(Db::STRONG);
-        }
-        let may_use_all = |selector: &Selector| Db::ALL.into_iter().all(|db| selector.may_use(db));
-        let uses_keys = |selector: &&Selector| selector.has_keys();
-        self.all_selectors().any(may_use_all)
-            && self.all_selectors().filter(uses_keys).all(may_use_all)
+        self.may_use(db.number())
     }
 }

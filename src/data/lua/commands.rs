@@ -5,7 +5,7 @@ use crate::{
     acl::{Context, Denial, User},
     command::{CommandError, Spec, batch::Call, op::Answer},
 };
-use base::{proto::Args, record::Db, rng::Rng};
+use base::{proto::Args, rng::Rng};
 
 /// Steps for reading or writing one key.
 const KEY_STEPS: usize = 32;
@@ -22,6 +22,8 @@ pub trait Commands {
     /// The error reply, without its sign.
     fn call(&mut self, called: &'static Spec, request: Args<'_>)
     -> Result<Answer<'static>, String>;
+    /// The database that is selected.
+    fn db_number(&self) -> u8;
     fn has_written(&self) -> bool;
     fn rng(&mut self) -> &mut Rng;
 }
@@ -62,7 +64,7 @@ impl Host for Session<'_> {
     }
 
     fn permits(&self, called: &Spec, request: Args<'_>) -> bool {
-        self.user.is_none_or(|user| user.check(called, request, Db::STRONG).is_ok())
+        self.user.is_none_or(|user| user.check(called, request, self.commands.db_number()).is_ok())
     }
 
     fn random_bits(&mut self) -> u64 {
@@ -94,7 +96,7 @@ impl<'a> Session<'a> {
 
     fn admit(&mut self, called: &Spec, request: Args<'_>) -> Result<(), String> {
         if let Some(user) = self.user
-            && let Err(denied) = user.check(called, request, Db::STRONG)
+            && let Err(denied) = user.check(called, request, self.commands.db_number())
         {
             if self.denials.len() < DENIALS_MAX {
                 self.denials.push(Denial::new(denied, Context::Script, called.name, user.name()));

@@ -107,6 +107,10 @@ impl Commands for Caller<'_, '_> {
         }
     }
 
+    fn db_number(&self) -> u8 {
+        self.tx.db.number()
+    }
+
     fn has_written(&self) -> bool {
         self.tx.changes.len() > self.own_changes
     }

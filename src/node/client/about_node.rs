@@ -13,6 +13,7 @@ use crate::{
 use base::{
     members::Change,
     proto::{Args, integer, reply::ReplyWriter},
+    record::Db,
 };
 use data::{
     command::{Ask, parameters::Parameters},
@@ -23,7 +24,10 @@ impl Executor<'_> {
     pub(super) fn ask(&mut self, place: Place, ask: Ask<'_>, reply: &mut ReplyWriter<'_>) -> Done {
         let Place { db, ticket, .. } = place;
         let about = match ask {
-            Ask::Acl(ask) => return self.acl(db, ask, reply),
+            Ask::Acl(ask) => {
+                let number = if db == Db::STRONG { place.strong_db.number() } else { db.number() };
+                return self.acl(number, ask, reply);
+            }
             Ask::ClientInfo => About::ClientInfo,
             Ask::ClientKill(kill) => About::ClientKill(kill.into_owned()),
             Ask::ClientList(list) if list.none => About::ClientList(Some(Vec::new())),

@@ -21,7 +21,7 @@ const LOCKS_OUT: &str = "ERR this would leave no user who can log in and run ACL
     restart; first create one, as in ACL SETUSER admin on >password ~* +@all";
 
 impl Executor<'_> {
-    pub(super) fn acl(&mut self, db: Db, ask: AclAsk<'_>, reply: &mut ReplyWriter<'_>) -> Done {
+    pub(super) fn acl(&mut self, db: u8, ask: AclAsk<'_>, reply: &mut ReplyWriter<'_>) -> Done {
         let users = &self.accounts.users;
         match ask {
             AclAsk::DelUser(names) => return self.delete_users(names, reply),
@@ -145,7 +145,7 @@ impl Executor<'_> {
 }
 
 /// ACL DRYRUN.
-fn dry_run(users: &Users, db: Db, name: &[u8], request: Args<'_>, reply: &mut ReplyWriter<'_>) {
+fn dry_run(users: &Users, db: u8, name: &[u8], request: Args<'_>, reply: &mut ReplyWriter<'_>) {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let Some(user) = users.get(name) else {
         return reply.error(format_args!("ERR User '{}' not found", text(name)));

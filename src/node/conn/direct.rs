@@ -45,7 +45,7 @@ impl Connection {
         let is_allowed = || match &self.login {
             Login::Default => true,
             Login::Nobody => false,
-            Login::User(user) => user.check(called, args, self.db).is_ok(),
+            Login::User(user) => user.check(called, args, self.db_number()).is_ok(),
         };
         host.is_direct(self.db, op) && is_allowed() && host.admit(called, args).is_ok()
     }

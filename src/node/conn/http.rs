@@ -66,7 +66,7 @@ impl Connection {
         let called = Spec::named(get.page.command().as_bytes()).expect("the table has it");
         let checked = match &self.login {
             Login::Default => Ok(()),
-            Login::User(user) => user.check(called, Args::NONE, self.db),
+            Login::User(user) => user.check(called, Args::NONE, self.db_number()),
             Login::Nobody => {
                 self.refuse_page(get, Refusal::LOGIN);
                 return false;

@@ -9,7 +9,8 @@ use base::{
 };
 use data::{
     acl::{Context, DEFAULT_USER, Denial, Denied, Login, LoginError, User},
-    command::{Command, CommandError, Spec},
+    command::{CommandError, Selected, Spec},
+    store::strong::StrongDb,
 };
 
 const NO_LOGIN: &str = "NOAUTH Authentication required.";
@@ -49,13 +50,10 @@ impl Connection {
         &mut self,
         called: &'static Spec,
         args: Args<'_>,
-        command: &Result<Command<'_>, CommandError<'_>>,
         style: Style,
         host: &mut impl Host,
     ) -> bool {
-        if !matches!(self.login, Login::Default)
-            && !self.may_by_rules(called, args, command, style, host)
-        {
+        if !matches!(self.login, Login::Default) && !self.may_by_rules(called, args, style, host) {
             return false;
         }
         let Err(error) = host.admit(called, args) else { return true };
@@ -68,7 +66,6 @@ impl Connection {
         &mut self,
         called: &'static Spec,
         args: Args<'_>,
-        command: &Result<Command<'_>, CommandError<'_>>,
         style: Style,
         host: &mut impl Host,
     ) -> bool {
@@ -80,9 +77,8 @@ impl Connection {
                 return false;
             }
             Login::User(user) => {
-                let selects = matches!(command, Ok(Command::Select { db }) if !user.may_use(*db));
-                let denied = user.check(called, args, self.db).err();
-                denied.or_else(|| selects.then_some(Denied::Database))
+                let db = self.strong.selects.map_or_else(|| self.db_number(), StrongDb::number);
+                self.check(user, (called, args), db).err()
             }
         };
         let Some(denied) = denied else { return true };
@@ -93,16 +89,38 @@ impl Connection {
         false
     }
 
+    /// [`User::check`], and the database of a SELECT.
+    fn check<'a>(
+        &self,
+        user: &User,
+        (called, args): (&Spec, Args<'a>),
+        db: u8,
+    ) -> Result<(), Denied<'a>> {
+        user.check(called, args, db)?;
+        let may_select = self.selected_by(called, args).is_none_or(|db| user.may_use(db));
+        if may_select { Ok(()) } else { Err(Denied::Database) }
+    }
+
+    /// The number of the database that a request selects, if it is a valid SELECT.
+    fn selected_by(&self, called: &Spec, args: Args<'_>) -> Option<u8> {
+        let word = args.get(1).filter(|_| called.name == "select")?;
+        Some(match Selected::of(word, self.strong.context.all_are_strong).ok()? {
+            Selected::Level(db) => db.number(),
+            Selected::Strong(db) => db.number(),
+        })
+    }
+
     /// Why EXEC is refused, if the rules of the user or the room for writes have changed since MULTI.
     pub(super) fn denied_since(
         &self,
         transaction: &Transaction,
         host: &mut impl Host,
     ) -> Option<String> {
+        let mut db = self.db_number();
         for args in transaction.requests.iter() {
             let Ok(called) = Spec::of(args) else { continue };
             if let Login::User(user) = &self.login
-                && let Err(denied) = user.check(called, args, self.db)
+                && let Err(denied) = self.check(user, (called, args), db)
             {
                 let context = Context::Transaction;
                 host.deny(self, Denial::new(denied, context, called.name, user.name()));
@@ -111,6 +129,7 @@ impl Connection {
             if let Err(error) = host.admit(called, args) {
                 return Some(error.to_owned());
             }
+            db = self.selected_by(called, args).unwrap_or(db);
         }
         None
     }

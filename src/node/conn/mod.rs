@@ -510,7 +510,7 @@ impl Connection {
         self.replies.set_silent(self.reply_mode.is_silent());
         self.reply_mode = self.reply_mode.next();
         if let Some(called) = called {
-            if !self.may(called, args, command, style, host) {
+            if !self.may(called, args, style, host) {
                 return host.refuse(Some(called), self.replies.last().failed);
             }
             self.last.0 = Some(called);

@@ -241,7 +241,7 @@ impl Connection {
             return host.refuse(error.spec(), self.replies.last().failed);
         }
         if let Ok(called) = Spec::of(args)
-            && !self.may(called, args, &command, style, host)
+            && !self.may(called, args, style, host)
         {
             self.multi.mark_broken();
             return host.refuse(Some(called), self.replies.last().failed);

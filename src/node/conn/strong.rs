@@ -12,10 +12,9 @@ use base::{
     record::Db,
 };
 use data::{
-    acl::{self, Denial, Denied, Login},
-    command::{Command, CommandError, Selected, Spec, spec::Run},
+    command::{Command, Selected, Spec, spec::Run},
     store::strong::StrongDb,
-    tx::{Rights, Watched},
+    tx::Watched,
 };
 
 /// What a request counts for in the limit of its connection, besides its bytes.
@@ -163,13 +162,9 @@ impl Connection {
         if called.name == "select" {
             match Selected::of(args.get(1)?, chosen.context.all_are_strong) {
                 Ok(Selected::Level(_)) => return Some(Err(NotQueued::OtherLevel)),
-                Ok(Selected::Strong(db))
-                    if self.login.limited().is_none_or(|user| Rights::may_use(&**user, db)) =>
-                {
-                    chosen.selects = Some(db);
-                }
+                Ok(Selected::Strong(db)) => chosen.selects = Some(db),
                 // It fails when it is carried out.
-                Ok(Selected::Strong(_)) | Err(_) => {}
+                Err(_) => {}
             }
         }
         Some(Ok(()))
@@ -189,7 +184,7 @@ impl Connection {
         host: &mut impl Host,
     ) -> bool {
         self.begin_reply();
-        if !self.may(called, args, &Err(CommandError::Syntax), style, host) {
+        if !self.may(called, args, style, host) {
             host.refuse(Some(called), self.replies.last().failed);
             return false;
         }
@@ -209,20 +204,6 @@ impl Connection {
         host.begin(called, args, self.db_number());
         let all_are_strong = self.strong.context.all_are_strong;
         let selected = Selected::of(args.get(1).unwrap_or_default(), all_are_strong);
-        let is_denied = match (&self.login, selected) {
-            (Login::User(user), Ok(Selected::Level(db))) => !user.may_use(db),
-            (Login::User(user), Ok(Selected::Strong(db))) => !Rights::may_use(&**user, db),
-            _ => false,
-        };
-        if is_denied {
-            let error = Denied::Database.error(called, self.login.name());
-            host.deny(
-                self,
-                Denial::new(Denied::Database, acl::Context::Alone, called.name, self.login.name()),
-            );
-            self.replies.say(style, |reply| reply.error(format_args!("NOPERM {error}")));
-            return host.refuse(Some(called), self.replies.last().failed);
-        }
         match selected {
             Ok(Selected::Level(db)) => self.db = db,
             Ok(Selected::Strong(db)) => {

@@ -31,6 +31,10 @@ impl Commands for Declared<'_> {
         }
     }
 
+    fn db_number(&self) -> u8 {
+        0
+    }
+
     fn has_written(&self) -> bool {
         self.keyspace.has_written()
     }
