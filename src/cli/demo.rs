@@ -72,8 +72,13 @@ impl Demo {
             let members = config.into_members(port);
             let name = members.name(members.me()).to_owned();
             let path = data.join(format!("quorate-{port}"));
-            let options =
-                DataOptions { path, fsync: Fsync::Always, repair: false, disaster_start: false };
+            let options = DataOptions {
+                path,
+                fsync: Fsync::Always,
+                repair: false,
+                disaster_start: false,
+                all_are_strong: false,
+            };
             let (timing, access) = (Timing::DEFAULT, AccessOptions::default());
             let mut reactor =
                 Reactor::new(listeners, members, links_max, timing, access, &options, &mut |_| {})?;

@@ -3,14 +3,14 @@
 use base::record::Db;
 use clap::ValueEnum;
 
-/// Each level is a database.
+/// SELECT takes their names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Level {
-    /// Database 0: linearizable
+    /// Linearizable: database 0
     Strong,
-    /// Database 1: a majority, the newest version wins
+    /// A majority, the newest version wins: by default database 1
     Quorum,
-    /// Database 2: one node, the newest version wins
+    /// One node, the newest version wins: by default database 2
     Eventual,
 }
 

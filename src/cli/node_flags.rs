@@ -32,6 +32,10 @@ pub(super) struct NodeFlags {
     #[arg(long, value_enum, default_value_t = FsyncFlag::Always)]
     fsync: FsyncFlag,
 
+    /// Choose the databases that are strong; give all nodes the same
+    #[arg(long, value_enum, value_name = "WHICH", default_value_t = StrongDatabases::Default)]
+    strong_databases: StrongDatabases,
+
     /// Suspect another node after this many milliseconds of silence, 100 to 60000; heartbeats are five
     /// times as frequent
     #[arg(long, value_name = "MS", default_value_t = Timing::DEFAULT.silence.0)]
@@ -64,6 +68,14 @@ enum FsyncFlag {
     Everysec,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum StrongDatabases {
+    /// 0 and 3 to 15; the level of 1 is quorum, and that of 2 is eventual
+    Default,
+    /// 0 to 15, as applications for Redis expect; SELECT quorum and SELECT eventual reach the other levels
+    All,
+}
+
 impl FsyncFlag {
     const fn fsync(self) -> Fsync {
         match self {
@@ -86,6 +98,7 @@ impl NodeFlags {
             fsync: self.fsync.fsync(),
             repair,
             disaster_start,
+            all_are_strong: self.strong_databases == StrongDatabases::All,
         }
     }
 

@@ -30,6 +30,8 @@ pub struct DataOptions {
     pub repair: bool,
     /// Take part in a disaster recovery start: don't vote before one, or before a recovery.
     pub disaster_start: bool,
+    /// The numbers 1 and 2 name strong databases too.
+    pub all_are_strong: bool,
 }
 
 /// What a start found in its directory.
@@ -123,7 +125,7 @@ pub(super) fn open(
     } else {
         Mode::Normal
     };
-    if std::env::var_os("QUORATE_STRONG_DATABASES").is_some_and(|set| set == "all") {
+    if options.all_are_strong {
         node.make_all_databases_strong();
     }
     let started = Instant::now();

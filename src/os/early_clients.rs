@@ -44,6 +44,8 @@ pub(super) struct EarlyClients<'a> {
     pub(super) loading: &'a Loading,
     pub(super) limits: Limits,
     pub(super) links_max: usize,
+    /// The numbers 1 and 2 name strong databases too.
+    pub(super) all_are_strong: bool,
     pub(super) links: EarlyLinks,
 }
 
@@ -198,6 +200,7 @@ impl EarlyClients<'_> {
             let first = Ticket(self.links.count << 32);
             self.links.count += 1;
             let mut connection = Box::new(Connection::numbered(self.links.count, first));
+            connection.set_all_strong(self.all_are_strong);
             if only_pages {
                 connection.serve_only_pages();
             }
@@ -333,6 +336,7 @@ mod tests {
             loading: &loading,
             limits: Limits::DEFAULT,
             links_max: 10,
+            all_are_strong: true,
             links: EarlyLinks::default(),
         };
         early_clients.serve_while(&stopper, || recover(port)).expect("it ends")
@@ -375,6 +379,22 @@ mod tests {
         assert_eq!(named.map(|connection| connection.name()).collect::<Vec<_>>(), [b"joe"]);
         drop(ends);
     }
+
+    #[test]
+    fn numbers_select_what_they_will_once_the_node_runs() {
+        let recover = |port| {
+            let mut client = TcpStream::connect(("127.0.0.1", port)).expect("it listens");
+            client.write_all(b"SELECT 1\r\n").expect("it is open");
+            let mut line = String::new();
+            BufReader::new(&client).read_line(&mut line).expect("an answer");
+            assert_eq!(line, "+OK\r\n");
+            client
+        };
+        let (_client, Early { connected, .. }) = during_recovery(None, recover);
+        let connection = connected.links[0].2.as_ref().expect("it has spoken");
+        assert_eq!((connection.db(), connection.db_number()), (base::record::Db::STRONG, 1));
+    }
+
     #[test]
     fn encrypted_links_stay_too_with_what_they_have_proved() {
         let secret = Secret::random().expect("the system has randomness");

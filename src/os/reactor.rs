@@ -138,6 +138,7 @@ impl Reactor {
             // Nothing releases held replies before the node runs.
             limits: Limits { held_max: 0, ..limits },
             links_max,
+            all_are_strong: options.all_are_strong,
             links: EarlyLinks::default(),
         };
         let recover = || {
@@ -453,8 +454,13 @@ mod tests {
         let port = listeners.port();
         let data = tempfile::tempdir().expect("a place for tests");
         let path = data.path().to_owned();
-        let options =
-            DataOptions { path, fsync: Fsync::Always, repair: false, disaster_start: false };
+        let options = DataOptions {
+            path,
+            fsync: Fsync::Always,
+            repair: false,
+            disaster_start: false,
+            all_are_strong: false,
+        };
         let members = Members::single(port);
         let (timing, access) = (Timing::DEFAULT, AccessOptions::default());
         let reactor = Reactor::new(listeners, members, 100, timing, access, &options, &mut |_| {});

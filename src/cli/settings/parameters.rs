@@ -20,7 +20,12 @@ pub(super) const PARAMETERS: [[&str; 4]; 8] = [
         "POLICY",
         "Evict by this policy of Redis: allkeys-lru, -lfu or -random; volatile-lru, -lfu, -random or -ttl",
     ],
-    ["max-memory-databases", "maxmemory-databases", "DB,...", "Evict keys of these databases only"],
+    [
+        "max-memory-databases",
+        "maxmemory-databases",
+        "DB,...",
+        "Evict keys of these databases only: 0 is all strong ones, 1 is quorum, and 2 is eventual",
+    ],
     ["max-clients", "maxclients", "N", "Refuse more connections than this"],
     [
         "slowlog-log-slower-than",

@@ -32,7 +32,7 @@ pub(super) fn instead(name: &str) -> Option<Instead> {
         "daemonize" | "pidfile" | "supervised" => {
             Nothing("a node stays in the foreground, and notifies systemd if that has started it")
         }
-        "databases" => Nothing("there are always 3 databases, one for each consistency level"),
+        "databases" => Setting("strong-databases", " to choose their levels: there are always 16"),
         "logfile" => Setting("log-file", ""),
         "loglevel" => Setting("log", ""),
         "masterauth" | "primaryauth" | "tls-cluster" | "tls-replication" => {

@@ -43,7 +43,7 @@ Examples:
   quorate cli db1:9001 GET name               send it to another host
   quorate cli db1,db2,db3 GET name            send it to the first of these nodes that serves
   quorate cli redis://:PASSWORD@db1:9001/2    connect by a URL with password and database
-  quorate cli --level eventual SET name john  use database 2
+  quorate cli --level eventual SET name john  use the database of this level
   quorate cli --json MGET a b                 print JSON for programs
   cat photo.jpg | quorate cli -x SET photo    take the last argument from stdin
   quorate cli < commands.txt                  send a file: a command a line, # begins a comment
@@ -128,9 +128,12 @@ impl Cli {
         let host = self.host.as_deref().unwrap_or("localhost");
         let targets = Targets::parse_with(&[host], self.port)?;
         let access = self.login.access()?.to_all(&targets)?;
-        let level = self.level.map(|level| level.db().number().into());
-        let database = level.or(self.db).or_else(|| targets.database()).unwrap_or(0);
-        let database = database.to_string().into_bytes();
+        let database = match self.level {
+            Some(Level::Strong) => b"0".to_vec(),
+            // Its number may be that of a strong database.
+            Some(level) => level.name().into(),
+            None => self.db.or_else(|| targets.database()).unwrap_or(0).to_string().into_bytes(),
+        };
         let mut session = Session::new(targets, access, database, !self.resp2);
         if !self.command.is_empty() {
             let mut words: Vec<Vec<u8>> =
@@ -202,6 +205,7 @@ fn converse(session: &mut Session, look: Look) -> Result<(), Failure> {
             Ok(Some(refusal)) => complain(&refusal),
             Err(error) => complain(&error),
         }
+        session.learn_levels();
         match editor.read(&session.prompt()).map_err(failed)? {
             Typed::End => break,
             Typed::Interrupted => {}

@@ -30,8 +30,10 @@ pub(super) struct Session {
     database: Vec<u8>,
     /// The node that was chosen, and the connection to it.
     connection: Option<(Target, Connection)>,
-    /// Between MULTI and EXEC or DISCARD.
-    in_transaction: bool,
+    /// Between MULTI and EXEC or DISCARD: for each queued request its database, if it is a SELECT.
+    transaction: Option<Vec<Option<Vec<u8>>>>,
+    /// Whether the numbers 1 and 2 name strong databases at this node, once it was asked.
+    all_are_strong: Option<bool>,
 }
 
 /// Why there is no answer.
@@ -56,7 +58,15 @@ impl std::fmt::Display for Lost {
 
 impl Session {
     pub(super) fn new(targets: Targets, access: Access, database: Vec<u8>, resp3: bool) -> Self {
-        Self { targets, access, resp3, database, connection: None, in_transaction: false }
+        Self {
+            targets,
+            access,
+            resp3,
+            database,
+            connection: None,
+            transaction: None,
+            all_are_strong: None,
+        }
     }
 
     /// Changes to another server.
@@ -106,8 +116,7 @@ impl Session {
     }
 
     fn forget(&mut self) {
-        self.connection = None;
-        self.in_transaction = false;
+        (self.connection, self.transaction, self.all_are_strong) = (None, None, None);
     }
 
     /// Sends one request and waits for its answer.
@@ -180,23 +189,45 @@ impl Session {
         let Some(name) = words.first().map(|name| name.to_ascii_lowercase()) else { return };
         if answer.error().is_some() {
             // An EXEC that fails ends the transaction too.
-            self.in_transaction &= name != b"exec";
+            self.transaction.take_if(|_| name == b"exec");
             return;
         }
+        if let Some(queued) = self.transaction.as_mut().filter(|_| answer.text() == Some(b"QUEUED"))
+        {
+            return queued.push(words.get(1).filter(|_| name == b"select").cloned());
+        }
         match (name.as_slice(), words.get(1)) {
-            // In a transaction the answer is QUEUED.
             (b"select", Some(database)) if answer.text() == Some(b"OK") => {
                 self.database.clone_from(database);
             }
             (b"reset", _) => {
                 self.database = b"0".to_vec();
-                self.in_transaction = false;
+                self.transaction = None;
             }
-            (b"multi", _) => self.in_transaction = true,
-            (b"exec" | b"discard", _) => self.in_transaction = false,
+            (b"multi", _) => self.transaction = Some(Vec::new()),
+            (b"exec" | b"discard", _) => {
+                let queued = self.transaction.take().unwrap_or_default();
+                let Value::Array(answers) = answer else { return };
+                let done = queued.into_iter().zip(answers).filter(|(_, one)| one.error().is_none());
+                if let Some(database) = done.filter_map(|(database, _)| database).next_back() {
+                    self.database = database;
+                }
+            }
             (b"quit", _) => self.forget(),
             _ => {}
         }
+    }
+
+    /// Asks what the numbers 1 and 2 mean, if the prompt needs that. A node that does not tell has the default.
+    pub(super) fn learn_levels(&mut self) {
+        let is_needed = matches!(&self.database[..], b"1" | b"2") && self.all_are_strong.is_none();
+        let Some((_, connection)) = &mut self.connection else { return };
+        if !is_needed || self.transaction.is_some() || connection.server.as_deref() != Some(OURS) {
+            return;
+        }
+        let Ok(info) = connection.ask(&["INFO", "strong"]) else { return self.forget() };
+        let text = String::from_utf8_lossy(info.text().unwrap_or_default());
+        self.all_are_strong = Some(text.contains("strong_databases:all"));
     }
 
     /// The server, the database unless it is the first one, and `(TX)` in a transaction.
@@ -204,15 +235,16 @@ impl Session {
         let Some((target, connection)) = &self.connection else {
             return "not connected> ".to_owned();
         };
-        let ours = connection.server.as_deref() == Some(OURS);
+        let has_levels =
+            connection.server.as_deref() == Some(OURS) && self.all_are_strong != Some(true);
         let database = String::from_utf8_lossy(&self.database).to_ascii_lowercase();
         let level = match database.as_str() {
             "0" | "strong" => String::new(),
-            "1" if ours => "[quorum]".to_owned(),
-            "2" if ours => "[eventual]".to_owned(),
+            "1" if has_levels => "[quorum]".to_owned(),
+            "2" if has_levels => "[eventual]".to_owned(),
             other => format!("[{other}]"),
         };
-        let transaction = if self.in_transaction { "(TX)" } else { "" };
+        let transaction = if self.transaction.is_some() { "(TX)" } else { "" };
         format!("{target}{level}{transaction}> ")
     }
 }
@@ -302,7 +334,8 @@ mod tests {
             "-ERR no such database\r\n",
             "+OK\r\n",
             "+QUEUED\r\n",
-            "*1\r\n+OK\r\n",
+            "+QUEUED\r\n",
+            "*2\r\n+OK\r\n-ERR no such database\r\n",
             "+OK\r\n",
             "-EXECABORT no\r\n",
             "+RESET\r\n",
@@ -310,18 +343,28 @@ mod tests {
         assert_eq!(session.prompt(), "not connected> ");
         for (line, prompt) in [
             ("SELECT 1", "[quorum]> "),
-            ("SELECT 9", "[quorum]> "),
+            ("SELECT 99", "[quorum]> "),
             ("MULTI", "[quorum](TX)> "),
-            ("SELECT 2", "[quorum](TX)> "),
-            ("EXEC", "[quorum]> "),
-            ("multi", "[quorum](TX)> "),
-            ("exec", "[quorum]> "),
+            ("SELECT 5", "[quorum](TX)> "),
+            ("SELECT 99", "[quorum](TX)> "),
+            ("EXEC", "[5]> "),
+            ("multi", "[5](TX)> "),
+            ("exec", "[5]> "),
             ("RESET", "> "),
         ] {
             asked(&mut session, line).expect(line);
             let expected = format!("{}{prompt}", session.targets);
             assert_eq!(session.prompt(), expected, "{line}");
         }
+    }
+
+    #[test]
+    fn the_prompt_names_no_level_where_all_numbers_are_strong() {
+        let mut session =
+            session(&["%1\r\n+server\r\n+quorate\r\n", "+OK\r\n", "+strong_databases:all\r\n"]);
+        asked(&mut session, "SELECT 1").expect("it answers");
+        (0..2).for_each(|_| session.learn_levels());
+        assert_eq!(session.prompt(), format!("{}[1]> ", session.targets));
     }
 
     #[test]

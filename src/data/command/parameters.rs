@@ -11,10 +11,10 @@ use super::{
     glob,
     tuning::{self, Knob, NOT_AN_INTEGER, Reason, Tuning, within},
 };
+use crate::store::strong::StrongDb;
 use base::{
     limits::Limits,
     proto::{Args, integer, reply::ReplyWriter},
-    record::Db,
     time::Millis,
 };
 
@@ -133,7 +133,7 @@ impl Settings {
             Parameter::AppendFsync if self.synced => "always".to_owned(),
             Parameter::AppendFsync => "everysec".to_owned(),
             Parameter::Bind => address.ip().to_string(),
-            Parameter::Databases => Db::COUNT.to_string(),
+            Parameter::Databases => StrongDb::COUNT.to_string(),
             Parameter::LatencyMonitorThreshold => self.latency_threshold.0.to_string(),
             Parameter::MaxClients => self.clients_max.to_string(),
             Parameter::MaxMemory => self.memory_max.to_string(),
@@ -390,7 +390,7 @@ mod tests {
             ("appendonly no", "can't set immutable config"),
             ("maxmemory 1 maxmemory 2", "'maxmemory') - duplicate parameter"),
             ("hz x HZ 2", "'HZ') - duplicate parameter"),
-            ("hz x databases 3", "'databases') - can't set immutable config"),
+            ("hz x databases 16", "'databases') - can't set immutable config"),
             ("hz x nonsense 3", "ERR Unknown option or number of arguments for CONFIG SET - 'n"),
         ];
         for (line, text) in refused {
