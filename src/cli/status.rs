@@ -53,7 +53,7 @@ impl Status {
             return Ok(());
         }
         Err(Failure::Remote(format!(
-            "{node} reaches no majority, so databases 0 and 1 refuse requests there"
+            "{node} reaches no majority, so the levels strong and quorum refuse requests there"
         )))
     }
 }

@@ -49,7 +49,7 @@ impl Node {
             self.read_changed_users(now);
         }
         self.run_admission(now);
-        self.run_catch_up();
+        self.run_catch_up(now);
         self.expect_expiry(now);
         self.deliver(now);
         self.end_turn_of_scripts(now);

@@ -87,6 +87,10 @@ impl Node {
                 self.on_duplicate(now, to, incarnation, address);
                 Ok(())
             }
+            (Side::Dialed { to, live: false }, Frame::AllStrong) => {
+                self.peers.get_mut(to).ok_or(Hangup::Unexpected)?.all_are_strong = true;
+                Ok(())
+            }
             (Side::Accepted { begun: true, .. }, Frame::Address { member, address }) => {
                 self.on_address(now, member, address)
             }

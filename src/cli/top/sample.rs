@@ -1,9 +1,10 @@
 //! The figures of one node at one moment, from its INFO and STATUS. What a node does not tell is None.
 
 use crate::cli::resp::{Connection, Value};
+use data::store::strong::StrongDb;
 use std::{collections::BTreeMap, io, time::Instant};
 
-/// The levels, by number of their database.
+/// The consistency levels.
 pub(super) const LEVELS: [&str; 3] = ["strong", "quorum", "eventual"];
 /// Samples that are closer together give no rates.
 const SECONDS_MIN: f64 = 0.04;
@@ -20,6 +21,7 @@ struct Status {
     name: Option<String>,
     own: Option<String>,
     stuck: Option<String>,
+    warnings: Vec<String>,
     members: Vec<Member>,
 }
 
@@ -31,7 +33,9 @@ pub(in crate::cli) struct Member {
     pub(super) state: String,
     /// Bytes that it has not acknowledged; None for the node that tells this.
     pub(super) lacks: Option<u64>,
-    /// It lacks more than that, and a repair pass sends it.
+    /// Entries of the log that it lacks, if the leader tells this.
+    pub(super) entries: Option<u64>,
+    /// It lacks more than those bytes, and a repair pass or a snapshot sends it.
     pub(super) behind: bool,
 }
 
@@ -85,8 +89,24 @@ impl Sample {
 
     /// The number of keys in all databases.
     pub(super) fn keys(&self) -> u64 {
-        let databases = 0..LEVELS.len();
-        databases.filter_map(|db| self.part(&format!("db{db}"), "keys")).sum()
+        let numbered = (0..StrongDb::COUNT).filter_map(|db| self.part(&format!("db{db}"), "keys"));
+        let named = LEVELS.iter().filter_map(|level| self.number(&format!("keys_{level}")));
+        numbered.chain(named).sum()
+    }
+
+    /// The name of the leader that the node knows.
+    pub(super) fn leader(&self) -> Option<&str> {
+        self.fields.get("leader").map(String::as_str).filter(|name| !name.is_empty())
+    }
+
+    /// Whether it is that leader.
+    pub(super) fn leads(&self) -> bool {
+        self.leader().is_some() && self.leader() == self.name()
+    }
+
+    /// That it has no leader, or other databases than its peers.
+    pub(super) fn warnings(&self) -> &[String] {
+        &self.status.warnings
     }
 
     /// The node's name in the cluster.
@@ -131,6 +151,7 @@ fn read_status(text: &str) -> Status {
                 }
             }
             "stuck" => status.stuck = Some(rest.to_owned()),
+            "outage" | "databases" => status.warnings.push(rest.to_owned()),
             "member" => status.members.extend(read_member(rest)),
             _ => {}
         }
@@ -138,14 +159,17 @@ fn read_status(text: &str) -> Status {
     status
 }
 
-/// From `n1 localhost:9001: up, voting, leads 5461 slots, 0 bytes behind`.
+/// From `n1 localhost:9001: up, voting, 2 entries and 90 bytes behind`.
 fn read_member(line: &str) -> Option<Member> {
     let (who, what) = line.split_once(": ")?;
     let name = who.split_whitespace().nth(1)?.to_owned();
-    let (state, rest) = what.split_once(", leads ")?;
-    let (_, lag) = rest.split_once(", ").unwrap_or_default();
-    let lacks = lag.split_once(' ').and_then(|(digits, _)| digits.parse().ok());
-    Some(Member { name, state: state.to_owned(), lacks, behind: lag.contains(" catch") })
+    // Releases before Raft say how many slots each member leads.
+    let is_state =
+        |part: &&str| !part.starts_with("leads") && !part.contains(|c: char| c.is_ascii_digit());
+    let state = what.split(", ").take_while(is_state).collect::<Vec<_>>().join(", ");
+    let count = |unit| what.split_once(unit)?.0.rsplit(' ').next()?.parse().ok();
+    let (lacks, entries) = (count(" bytes behind"), count(" entries"));
+    Some(Member { name, state, lacks, entries, behind: what.contains(" catch") })
 }
 
 #[cfg(test)]
@@ -158,10 +182,10 @@ pub(super) mod tests {
 node       n0 localhost:9000, voting
 majority   reached: 2 of 3 nodes vote, 2 needed
 stuck      something is in the way
-slots      16384, 0 without a leader; highest ballot 3.1
+leader     n0 localhost:9000, term 3
 requests  0 in progress with 0 bytes, 0 waiting for a leader
-member     n0 localhost:9000: this node, voting, leads 10000 slots
-member     n1 localhost:9001: suspect, voting, leads 6384 slots, 512 bytes behind, catching up
+member     n0 localhost:9000: this node, voting, leads
+member     n1 localhost:9001: suspect, voting, 4 entries and 512 bytes behind, catching up
 member     n2 localhost:9002: up, recovering, leads 0 slots, 0 bytes behind
 ";
 
@@ -170,8 +194,8 @@ member     n2 localhost:9002: up, recovering, leads 0 slots, 0 bytes behind
             "# Server\r\nincarnation:{incarnation}\r\n\r\n# Load\r\nrequests_strong:{operations}\r\n\
              requests_quorum:0\r\nrequests_eventual:5\r\n\
              latency_us_strong:count=9,p50=400,p99=2500,p999=9000,max=9100\r\nlog_syncs:{operations}\r\n\
-             log_sync_us:{}\r\nused_memory_rss:52428800\r\nslots_led:10000\r\n\
-             db0:keys=7,expires=0,avg_ttl=0\r\ndb2:keys=3,expires=0,avg_ttl=0\r\n",
+             log_sync_us:{}\r\nused_memory_rss:52428800\r\nslots_led:16384\r\nleader:localhost:9000\r\nterm:3\r\n\
+             db0:keys=7,expires=0,avg_ttl=0\r\ndb15:keys=2,expires=0,avg_ttl=0\r\nkeys_quorum:1\r\n",
             operations * 1500
         );
         Sample::read(at, &info, STATUS)
@@ -208,5 +232,10 @@ member     n2 localhost:9002: up, recovering, leads 0 slots, 0 bytes behind
         assert_eq!(seen, expected);
         let lacks: Vec<_> = sample.members().iter().map(|m| (m.lacks, m.behind)).collect();
         assert_eq!(lacks, [(None, false), (Some(512), true), (Some(0), false)]);
+        let told: Vec<_> = sample.members().iter().map(|m| (m.state.as_str(), m.entries)).collect();
+        assert_eq!(
+            told,
+            [("this node, voting", None), ("suspect, voting", Some(4)), ("up, recovering", None)]
+        );
     }
 }

@@ -53,7 +53,9 @@ impl Seen<'_> {
 struct Reputation {
     /// The most bytes that it has not acknowledged to one of them.
     lag: Option<u64>,
-    /// It lacks more than that, and a repair pass sends it.
+    /// Entries that it lacks of the leader's log.
+    entries: Option<u64>,
+    /// It lacks more than those bytes, and a repair pass or a snapshot sends it.
     behind: bool,
     /// How many of them get no answer from it.
     suspected: usize,
@@ -65,6 +67,7 @@ impl Reputation {
         let told: Vec<_> = members.filter(|member| member.name == name).collect();
         Self {
             lag: told.iter().filter_map(|member| member.lacks).max(),
+            entries: told.iter().filter_map(|member| member.entries).max(),
             behind: told.iter().any(|member| member.behind),
             suspected: told.iter().filter(|member| member.is_suspect()).count(),
         }
@@ -95,7 +98,7 @@ const COLUMNS: [Column; 13] = [
     column("sync", "ms", 5, 5),
     column("syncs", "per s", 5, 8),
     column("lag", "", 8, 2),
-    column("leads", "slots", 5, 3),
+    column("term", "", 5, 3),
     column("memory", "", 9, 4),
     column("keys", "", 8, 6),
 ];
@@ -151,7 +154,7 @@ fn row(all: &[Seen<'_>], seen: &Seen<'_>) -> Row {
     let or_none = |text: Option<String>| text.unwrap_or_else(|| NONE.to_owned());
     let Reputation { lag, behind, .. } = Reputation::of(all, seen.name);
     let figures = [
-        or_none(sample.state().map(str::to_owned)),
+        or_none(if sample.leads() { Some("leader") } else { sample.state() }.map(str::to_owned)),
         whole(seen.rate(0)),
         whole(seen.rate(1)),
         whole(seen.rate(2)),
@@ -160,7 +163,7 @@ fn row(all: &[Seen<'_>], seen: &Seen<'_>) -> Row {
         or_none(seen.sync_ms().map(fine)),
         whole(seen.syncs_per_second()),
         if behind { "repair".to_owned() } else { or_none(lag.map(size)) },
-        or_none(sample.number("slots_led").map(|led| led.to_string())),
+        or_none(sample.number("term").map(|term| term.to_string())),
         or_none(sample.number("used_memory_rss").map(size)),
         sample.keys().to_string(),
     ];
@@ -194,6 +197,7 @@ fn problems(all: &[Seen<'_>]) -> Vec<String> {
         if let Some(stuck) = seen.sample().and_then(Sample::stuck) {
             add(&stuck);
         }
+        seen.sample().into_iter().flat_map(Sample::warnings).for_each(|warning| add(warning));
         if seen.sample().is_some_and(|sample| sample.number("majority_reached") == Some(0)) {
             add(&"it reaches no majority");
         }
@@ -217,7 +221,7 @@ fn fine(number: f64) -> String {
 /// The same figures as JSON.
 pub(super) fn json(all: &[Seen<'_>]) -> Json {
     let node = |seen: &Seen<'_>| {
-        let Reputation { lag, behind, suspected } = Reputation::of(all, seen.name);
+        let Reputation { lag, entries, behind, suspected } = Reputation::of(all, seen.name);
         let sample = match seen.now {
             Ok(sample) => sample,
             Err(error) => {
@@ -242,6 +246,9 @@ pub(super) fn json(all: &[Seen<'_>]) -> Json {
             "latency_us": latencies,
             "sync_ms": seen.sync_ms(),
             "syncs_per_second": seen.syncs_per_second(),
+            "leader": sample.leader(),
+            "term": sample.number("term"),
+            "lag_entries": entries,
             "lag_bytes": lag,
             "behind": behind,
             "suspected_by": suspected,
@@ -275,7 +282,7 @@ mod tests {
             let text = text(all, usize::MAX - 1);
             let row = text.lines().find(|line| line.starts_with("localhost:9000"));
             let row: Vec<&str> = row.expect("a row").split_whitespace().collect();
-            let expected = "localhost:9000 voting 200 0 0 0.40/2.50 - 1.50 200 - 10000 50.0 MiB 10";
+            let expected = "localhost:9000 leader 200 0 0 0.40/2.50 - 1.50 200 - 3 50.0 MiB 10";
             assert_eq!(row.join(" "), expected, "{text}");
             for line in [
                 "localhost:9001 no answer\n",
@@ -311,6 +318,7 @@ mod tests {
             assert_eq!(first["latency_us"]["strong"]["p99"], 2500);
             assert!(first["latency_us"]["quorum"].is_null() && first["lag_bytes"].is_null());
             assert_eq!((&first["sync_ms"], &first["keys"]), (&1.5.into(), &10.into()));
+            assert_eq!((&first["leader"], &first["term"]), (&"localhost:9000".into(), &3.into()));
             assert_eq!(told["nodes"][1]["error"], "refused");
             assert_eq!(told["nodes"][1]["suspected_by"], 1);
             assert_eq!(told["problems"].as_array().map(Vec::len), Some(3));

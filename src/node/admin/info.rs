@@ -5,10 +5,12 @@ use xxhash_rust::xxh3::xxh3_128_with_seed;
 use crate::strong::Engine;
 use crate::{
     admin::{
+        keyspace::{Numbered, numbered},
+        lag::Behind,
         lines::line,
         observer::Observer,
         stats::Stats,
-        status::{Part, Slots},
+        status::{Part, Slots, leader},
     },
     capacity::{self, Capacity},
     peers::{Peers, formation::Formation},
@@ -17,7 +19,6 @@ use crate::{
 };
 use base::{members::Members, proto::Args, record::Db, time::Now};
 use data::command::about::REDIS_VERSION;
-use data::store::strong::StrongDb;
 
 /// Writes the lines of one section.
 type Section = fn(&Source<'_>, &mut String);
@@ -137,6 +138,8 @@ fn memory(source: &Source<'_>, text: &mut String) {
     line(text, format_args!("maxmemory_policy:{}", settings.policy));
     let counted = capacity::counted(store);
     line(text, format_args!("mem_counted_for_evict:{counted}"));
+    line(text, format_args!("mem_replication_backlog:{}", source.strong.entries_size()));
+    line(text, format_args!("mem_undo:{}", store.strong.overhead()));
     if let Some(resident) = source.stats.load.resident() {
         line(text, format_args!("mem_not_counted_for_evict:{}", resident.saturating_sub(counted)));
     }
@@ -209,12 +212,13 @@ fn replication(source: &Source<'_>, text: &mut String) {
     for peer in source.peers.iter() {
         let name = source.members.name(peer.id);
         let link = if peer.link().is_some() { "up" } else { "down" };
-        let behind = u8::from(peer.outbox.is_behind());
-        let (lag, copied) = (peer.outbox.len(), peer.repair.copied());
+        let Behind { bytes: lag, entries, is_far } = Behind::of(peer, source.strong);
+        let (behind, copied) = (u8::from(is_far), peer.repair.copied());
+        let entries = entries.map(|count| format!(",lag_entries={count}")).unwrap_or_default();
         line(
             text,
             format_args!(
-                "peer{}:name={name},link={link},unacknowledged_bytes={lag},behind={behind},copied={copied}",
+                "peer{}:name={name},link={link},unacknowledged_bytes={lag},behind={behind},copied={copied}{entries}",
                 peer.id.0
             ),
         );
@@ -230,8 +234,9 @@ fn replicas(source: &Source<'_>, text: &mut String) {
     line(text, format_args!("connected_slaves:{}", connected().count()));
     for (index, peer) in connected().enumerate() {
         let (host, port) = host_and_port(source.members.name(peer.id));
-        let state = if peer.outbox.is_behind() { "send_bulk" } else { "online" };
-        let has = offset.saturating_sub(peer.outbox.len() as u64);
+        let behind = Behind::of(peer, source.strong);
+        let state = if behind.is_far { "send_bulk" } else { "online" };
+        let has = offset.saturating_sub(behind.bytes);
         let lag = source.now.mono.since(peer.heard).0 / 1000;
         line(
             text,
@@ -294,6 +299,8 @@ fn strong(source: &Source<'_>, text: &mut String) {
     line(text, format_args!("members_changing:{}", u8::from(members.map().is_changing())));
     line(text, format_args!("voters:{voters}"));
     line(text, format_args!("voters_needed:{needed}"));
+    line(text, format_args!("all_databases_strong:{}", u8::from(source.strong.all_are_strong)));
+    log(source, text);
     line(text, format_args!("slots:{}", replica.store.slots()));
     line(text, format_args!("slots_led:{}", slots.led_by(members.me())));
     line(text, format_args!("slots_vacant:{}", slots.vacant));
@@ -306,27 +313,28 @@ fn strong(source: &Source<'_>, text: &mut String) {
     line(text, format_args!("operations_parked:{}", source.strong.parked()));
 }
 
+/// Who leads, and how far this node is.
+fn log(source: &Source<'_>, text: &mut String) {
+    let Source { strong, members, replica, .. } = source;
+    let which = if strong.all_are_strong { "all" } else { "default" };
+    line(text, format_args!("strong_databases:{which}"));
+    // Keyspace has no number for them then.
+    for db in [Db::QUORUM, Db::EVENTUAL].into_iter().filter(|_| strong.all_are_strong) {
+        line(text, format_args!("keys_{}:{}", db.name(), replica.store.live(db)));
+    }
+    line(
+        text,
+        format_args!("leader:{}", leader(strong, members).map_or("", |id| members.name(id))),
+    );
+    line(text, format_args!("term:{}", strong.raft.term().0));
+    line(text, format_args!("commit_index:{}", strong.raft.leader_commit().0));
+    line(text, format_args!("applied_index:{}", strong.applied().index.0));
+}
+
 fn keyspace(source: &Source<'_>, text: &mut String) {
-    let store = &source.replica.store;
-    for db in StrongDb::all() {
-        let number = db.number();
-        let (live, ends, end) = match Db::new(number)
-            .filter(|level| *level != Db::STRONG && !source.strong.all_are_strong)
-        {
-            Some(level) => (store.live(level), store.expiring(level), store.average_end(level)),
-            None => {
-                let counts = store.strong.counts(db);
-                (
-                    counts.keys,
-                    counts.expiring,
-                    counts.ends.checked_div(counts.expiring.into()).unwrap_or(0) as u64,
-                )
-            }
-        };
-        if live == 0 {
-            continue;
-        }
-        let left = end.saturating_sub(source.now.wall_ms);
-        line(text, format_args!("db{number}:keys={live},expires={ends},avg_ttl={left}"));
+    for db in numbered(&source.replica.store, source.strong.all_are_strong) {
+        let Numbered { number, keys, expiring, average_end, .. } = db;
+        let left = average_end.saturating_sub(source.now.wall_ms);
+        line(text, format_args!("db{number}:keys={keys},expires={expiring},avg_ttl={left}"));
     }
 }

@@ -191,7 +191,7 @@ impl Node {
             .lags
             .iter_mut()
             .zip(self.peers.iter())
-            .for_each(|(lag, peer)| lag.look(now.mono, peer));
+            .for_each(|(lag, peer)| lag.look(now.mono, peer, &self.strong));
         self.on_space(now, measured.space);
         self.log_problems(now);
     }

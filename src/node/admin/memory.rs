@@ -1,9 +1,9 @@
 //! What uses memory: MEMORY STATS, and MEMORY DOCTOR, which judges the same figures. Fields have Redis' names where
 //! they mean the same. Figures that are not measured, such as the allocator's overhead, are left out.
 
-use crate::{LinkId, Node, conn::Ticket, links::End};
+use crate::{LinkId, Node, admin::lag::Behind, conn::Ticket, links::End};
 use base::{proto::reply::ReplyWriter, record::Db};
-use data::store::RECORD_COST;
+use data::store::{RECORD_COST, strong::StrongDb};
 
 /// Redis judges nothing below this either.
 const LITTLE: u64 = 5 << 20;
@@ -19,7 +19,7 @@ const UNACCOUNTED_MIN: u64 = 100 << 20;
 struct Account {
     /// Memory of the process, if the system reports it.
     resident: Option<u64>,
-    /// What peers have not acknowledged: the sum, and the most of one peer.
+    /// The streams and entries that are kept for peers, and the most that one of them has not acknowledged.
     peers: u64,
     peer_most: u64,
     /// Buffers of all clients, and the number of clients.
@@ -27,8 +27,10 @@ struct Account {
     clients: u64,
     /// Writes that the disk does not have yet.
     log: u64,
-    /// Records by database.
-    records: [u64; Db::COUNT],
+    /// Old values: for changes that are not committed, and for checkpoints and snapshots in progress.
+    undo: u64,
+    /// Records by the number of their database.
+    records: [u64; StrongDb::COUNT],
     keys: u64,
     tombstones: u64,
     /// Keys, values and versions.
@@ -59,10 +61,10 @@ impl Node {
     }
 
     /// Bytes by purpose. With `other` they add up to the memory of the process.
-    pub(crate) fn memory_by_purpose(&self) -> [(&'static str, u64); 7] {
-        let Account { resident, peers, buffers, log, .. } = self.account();
+    pub(crate) fn memory_by_purpose(&self) -> [(&'static str, u64); 8] {
+        let Account { resident, peers, buffers, log, undo, .. } = self.account();
         let ((values, dead), usage) = (self.replica.store.memory(), self.capacity.usage.size());
-        let known = values + dead + usage + peers + buffers + log;
+        let known = values + dead + usage + peers + buffers + log + undo;
         [
             ("data", values),
             ("tombstones", dead),
@@ -70,24 +72,36 @@ impl Node {
             ("replication", peers),
             ("clients", buffers),
             ("log", log),
+            ("undo", undo),
             ("other", resident.unwrap_or(0).saturating_sub(known)),
         ]
     }
 
     fn account(&self) -> Account {
         let store = &self.replica.store;
-        let owed = || self.peers.iter().map(|peer| peer.outbox.len() as u64);
+        let streams: u64 = self.peers.iter().map(|peer| peer.outbox.len() as u64).sum();
+        let owed = self.peers.iter().map(|peer| Behind::of(peer, &self.strong).bytes);
+        let mut records = [0; StrongDb::COUNT];
+        for db in Db::ALL {
+            records[db.index()] = store.live(db) + store.tombstones(db);
+        }
+        // So far the first number has the keys of all strong databases.
+        for (db, at) in StrongDb::all().zip(0..).skip(1) {
+            let keys = store.strong.counts(db).keys;
+            (records[0], records[at]) = (records[0] - keys, records[at] + keys);
+        }
         let sum = |count: fn(&data::store::Store, Db) -> u64| {
             Db::ALL.into_iter().map(|db| count(store, db)).sum::<u64>()
         };
         Account {
             resident: self.stats.load.resident(),
-            peers: owed().sum(),
-            peer_most: owed().max().unwrap_or(0),
+            peers: streams + self.strong.entries_size(),
+            peer_most: owed.max().unwrap_or(0),
             buffers: self.buffered as u64,
             clients: self.client_count() as u64,
             log: self.replica.group_commit.gathered() as u64,
-            records: Db::ALL.map(|db| store.live(db) + store.tombstones(db)),
+            undo: store.strong.overhead() as u64,
+            records,
             keys: sum(|store, db| store.live(db)),
             tombstones: sum(|store, db| store.tombstones(db)),
             dataset: sum(|store, db| store.bytes(db)),
@@ -101,11 +115,11 @@ impl Account {
     }
 
     fn overhead(&self) -> u64 {
-        self.tables() + self.peers + self.buffers + self.log
+        self.tables() + self.peers + self.buffers + self.log + self.undo
     }
 
     fn write(&self, reply: &mut ReplyWriter<'_>) {
-        let used = || Db::ALL.into_iter().zip(self.records).filter(|(_, records)| *records > 0);
+        let used = || StrongDb::all().zip(self.records).filter(|(_, records)| *records > 0);
         let each = (self.dataset + self.tables()).checked_div(self.keys).unwrap_or(0);
         let figures = [
             ("replication.backlog", self.peers),

@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use crate::{
     Node,
-    admin::{histogram::Histogram, problems::Kind, status::Slots},
+    admin::{histogram::Histogram, keyspace::numbered, lag::Behind, problems::Kind, status::Slots},
     capacity,
     peers::Peer,
 };
@@ -90,7 +90,8 @@ impl Node {
         out.begin("problem", "Whether this node has the problem.")
             .by("problem", Kind::NAMES.map(has));
         self.request_metrics(&mut out);
-        self.cluster_metrics(now, &mut out);
+        self.cluster_metrics(&mut out);
+        self.peer_metrics(now, &mut out);
         self.storage_metrics(&mut out);
         out.text
     }
@@ -126,32 +127,58 @@ impl Node {
             .by("reason", self.observer.acl_log.counts());
     }
 
-    fn cluster_metrics(&self, now: Now, out: &mut Metrics) {
+    fn cluster_metrics(&self, out: &mut Metrics) {
         let slots = Slots::count(&self.strong, &self.members, self.slots);
         out.begin("members", "Nodes of the cluster.").is(self.members.len());
         out.begin("voters", "Voting nodes in reach.").is(self.peers.tally(self.votes()).0);
-        out.begin("slots_led", "Slots that this node leads.").is(slots.led_by(self.members.me()));
-        out.begin("slots_without_leader", "Slots of which it knows no leader.").is(slots.vacant);
+        let raft = &self.strong.raft;
+        let leads = |id| (self.members.name(id), u8::from(raft.leader() == Some(id)));
+        out.begin("leader", "Whether this node knows the member to lead.")
+            .by("member", self.members.ids().map(leads));
+        out.begin("term", "The term of Raft.").is(raft.term().0);
+        out.begin("commit_index", "The last entry that this node knows to be committed.")
+            .is(raft.leader_commit().0);
+        out.begin("applied_index", "The last committed entry that it has applied.").is(self
+            .strong
+            .applied()
+            .index
+            .0);
+        out.begin("slots_led", "All slots if this node leads, else 0.")
+            .is(slots.led_by(self.members.me()));
+        out.begin("slots_without_leader", "All slots if it knows no leader, else 0.")
+            .is(slots.vacant);
         out.begin("elections_total", "Elections that it has begun.").is(self
             .strong
             .elections
             .0
             .get());
+    }
+
+    fn peer_metrics(&self, now: Now, out: &mut Metrics) {
         let peers = || self.peers.iter().map(|peer| (self.members.name(peer.id), peer));
-        let each = |of: fn(&Peer) -> usize| peers().map(move |(name, peer)| (name, of(peer)));
+        let each = |of: fn(&Peer, Behind) -> u64| {
+            peers().map(move |(name, peer)| (name, of(peer, Behind::of(peer, &self.strong))))
+        };
         out.begin("peer_up", "Whether the peer is connected.")
-            .by("peer", each(|peer| peer.live.into()));
+            .by("peer", each(|peer, _| peer.live.into()));
         out.begin(
             "peer_catching_up",
             "Whether it may lack more than its lag in records and bytes.",
         )
-        .by("peer", each(|peer| (!peer.is_whole() || !peer.live).into()));
-        out.begin("peer_lag_records", "Records that it has not acknowledged.")
-            .by("peer", each(|peer| peer.outbox.frames()));
+        .by("peer", each(|peer, behind| behind.is_catching_up(peer).into()));
+        let entries = |(name, peer)| Some((name, Behind::of(peer, &self.strong).entries?));
+        out.begin("peer_lag_entries", "Entries of the log that it lacks. Only the leader tells.")
+            .by("peer", peers().filter_map(entries));
+        out.begin("peer_lag_records", "Records and entries that it has not acknowledged.").by(
+            "peer",
+            each(|peer, behind| peer.outbox.frames() as u64 + behind.entries.unwrap_or(0)),
+        );
         out.begin("peer_lag_bytes", "Bytes that it has not acknowledged.")
-            .by("peer", each(|peer| peer.outbox.len()));
+            .by("peer", each(|_, behind| behind.bytes));
         let ages = peers().zip(&self.stats.lags);
-        let ages = ages.map(|((name, peer), lag)| (name, lag.age(now.mono, peer).0 as f64 / 1e3));
+        let ages = ages.map(|((name, peer), lag)| {
+            (name, lag.age(now.mono, peer, &self.strong).0 as f64 / 1e3)
+        });
         out.begin("peer_lag_seconds", "For how long it has been lacking something.")
             .by("peer", ages);
         let offset = |(name, peer): (_, &Peer)| {
@@ -169,6 +196,10 @@ impl Node {
             (self.replica.group_commit.logged(), measured.space.bytes.unzip());
         out.begin("keys", "Keys with a value.")
             .by("level", Db::ALL.map(|db| (db.name(), store.live(db))));
+        out.begin("database_keys", "The same by the number of their database.");
+        for db in numbered(store, self.strong.all_are_strong) {
+            out.sample("", &[("db", &db.number.to_string()), ("level", db.level.name())], db.keys);
+        }
         out.begin("tombstones", "Deleted keys that are remembered.")
             .by("level", Db::ALL.map(|db| (db.name(), store.tombstones(db))));
         out.begin("evicted_keys_total", "Keys that this node has evicted.")

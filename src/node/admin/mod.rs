@@ -5,6 +5,7 @@ pub(crate) mod count;
 pub(crate) mod expiry;
 pub(crate) mod histogram;
 pub(crate) mod info;
+mod keyspace;
 mod lag;
 pub(crate) mod latency;
 pub(crate) mod lines;

@@ -4,7 +4,11 @@ use serde_json::{Map, Value, json};
 
 use crate::{
     LinkId, Node,
-    admin::status::{Part, Slots},
+    admin::{
+        keyspace::numbered,
+        lag::Behind,
+        status::{Part, Slots, leader},
+    },
     capacity,
     client::entrance::NO_USERS,
     conn::Ticket,
@@ -51,10 +55,13 @@ impl Node {
         });
         let databases = Db::ALL.map(|db| {
             let named = |(name, figure): (&str, u64)| (name.to_owned(), figure.into());
+            let own = numbered(store, self.strong.all_are_strong).filter(|one| one.level == db);
+            let own = own.map(|one| json!({ "number": one.number, "keys": one.keys }));
             json!({
                 "number": db.number(),
                 "level": db.name(),
                 "keys": store.live(db),
+                "keyspace": own.collect::<Value>(),
                 "requests": load.begun[db.index()],
                 "latency_us": load.recent(now.mono, db).map(|all| Map::from_iter(all.map(named))),
             })
@@ -68,6 +75,10 @@ impl Node {
             "trusts_network": self.access.trusts_network,
             "problems": problems.collect::<Value>(),
             "majority": { "reached": voters >= needed, "voters": voters, "needed": needed },
+            "leader": leader(&self.strong, &self.members).map(|id| self.members.name(id)),
+            "term": self.strong.raft.term().0,
+            "log": { "committed": self.strong.raft.leader_commit().0, "applied": self.strong.applied().index.0 },
+            "strong_databases": if self.strong.all_are_strong { "all" } else { "default" },
             "slots": { "all": self.slots, "without_leader": slots.vacant },
             "highest_ballot": self.strong.ballot(),
             "members": self.members_json(now, &slots),
@@ -92,14 +103,17 @@ impl Node {
 
     fn members_json(&self, now: Now, slots: &Slots) -> Vec<Value> {
         let peers = self.peers.iter().enumerate().map(|(at, peer)| {
+            let behind = Behind::of(peer, &self.strong);
             json!({
                 "name": self.members.name(peer.id),
                 "state": self.state(now, peer),
                 "up": peer.live,
+                "leads": self.strong.raft.leader() == Some(peer.id),
                 "slots_led": slots.led_by(peer.id),
-                "catching_up": !peer.is_whole() || !peer.live,
-                "lag_bytes": peer.outbox.len(),
-                "lag_ms": self.stats.lags.get(at).map(|lag| lag.age(now.mono, peer).0),
+                "catching_up": behind.is_catching_up(peer),
+                "lag_entries": behind.entries,
+                "lag_bytes": behind.bytes,
+                "lag_ms": self.stats.lags.get(at).map(|lag| lag.age(now.mono, peer, &self.strong).0),
                 "clock_offset_ms": self.peers.clock.offset_ms(peer.id),
             })
         });
@@ -108,7 +122,9 @@ impl Node {
             "name": self.members.name(me),
             "state": format!("this node, {}", Part::own(&self.recovery, &self.formation).name()),
             "up": true,
+            "leads": self.strong.raft.leads().is_some(),
             "slots_led": slots.led_by(me),
+            "lag_entries": self.strong.unapplied(),
         });
         members.insert(self.members.ids().filter(|id| *id < me).count(), own);
         members

@@ -26,11 +26,13 @@ pub(super) enum Kind {
     AuthorityExpires,
     Displaced,
     CatchingUp,
+    NoLeader,
+    DatabasesDiffer,
 }
 
 impl Kind {
     /// In the order of their declaration.
-    pub(super) const NAMES: [&str; 13] = [
+    pub(super) const NAMES: [&str; 15] = [
         "stuck",
         "no_majority",
         "member_down",
@@ -44,6 +46,8 @@ impl Kind {
         "authority_expires",
         "displaced",
         "catching_up",
+        "no_leader",
+        "databases_differ",
     ];
 
     pub(super) const fn name(self) -> &'static str {
@@ -57,6 +61,8 @@ impl Kind {
             Self::Stuck => Some("stuck"),
             Self::Displaced => Some("displaced"),
             Self::CatchingUp => Some("copy"),
+            Self::NoLeader => Some("outage"),
+            Self::DatabasesDiffer => Some("databases"),
             Self::ClockWrong => Some("clock"),
             Self::DiskLow | Self::DiskFull => Some("disk"),
             Self::MemoryLow | Self::MemoryFull => Some("memory"),
@@ -73,6 +79,7 @@ impl Kind {
             Self::Stuck
                 | Self::Displaced
                 | Self::NoMajority
+                | Self::NoLeader
                 | Self::ClockWrong
                 | Self::DiskFull
                 | Self::MemoryFull
@@ -96,7 +103,7 @@ impl Node {
         let displaced = self.displacement().map(|text| (Kind::Displaced, text.to_owned()));
         let stuck = displaced.or_else(|| Some((Kind::Stuck, self.recovery.obstacle(&self.peers)?)));
         let clock = self.peers.clock.is_wrong().then(|| {
-            let until = "until it is set right, this node leads no slots and refuses writes to databases 1 and 2";
+            let until = "until it is set right, this node avoids leading and refuses writes to databases 1 and 2";
             (Kind::ClockWrong, format!("{}; {until}", self.peers.clock.error()))
         });
         let disaster = (self.stats.cold_starts > 0).then(|| {
@@ -104,7 +111,9 @@ impl Node {
             (Kind::DisasterStart, text.to_owned())
         });
         let behind = self.catch_up_problem().map(|text| (Kind::CatchingUp, text.to_owned()));
-        let all = [stuck.or_else(|| self.member_problem()), clock, disaster, behind];
+        let leader =
+            self.leader_problem(now).filter(|_| stuck.is_none()).map(|text| (Kind::NoLeader, text));
+        let all = [stuck.or_else(|| self.member_problem()), leader, clock, disaster, behind];
         let all = all.into_iter().flatten();
         all.chain(self.shortages(now)).map(|(kind, text)| Problem { kind, text }).collect()
     }
@@ -124,9 +133,12 @@ impl Node {
         problem.map(|problem| format!("{}: {}", problem.kind.name(), problem.text))
     }
 
-    /// Logs each shortage once, and its end. The other problems are logged where they are found.
+    /// Logs each shortage once, and its end; so too a leader that is missed. The other problems are logged where they are found.
     pub(super) fn log_problems(&mut self, now: Now) {
-        let shortages = self.shortages(now);
+        let is_missed = self.strong.founding().is_done();
+        let leader =
+            self.leader_problem(now).filter(|_| is_missed).map(|text| (Kind::NoLeader, text));
+        let shortages = self.shortages(now).chain(leader);
         let ProblemLog(logged) = &mut self.stats.problem_log;
         for (kind, text) in shortages {
             if let Some((_, seen)) = logged.iter_mut().find(|(known, _)| *known == kind) {
@@ -143,7 +155,22 @@ impl Node {
 
     fn shortages(&self, now: Now) -> impl Iterator<Item = (Kind, String)> + use<> {
         let ([disk_full, disk_low], [full, low]) = (self.disk_problems(), self.memory_problems());
-        [disk_full, disk_low, full, low].into_iter().chain(self.certificate_problems(now)).flatten()
+        [disk_full, disk_low, full, low, self.setting_problem()]
+            .into_iter()
+            .chain(self.certificate_problems(now))
+            .flatten()
+    }
+
+    fn setting_problem(&self) -> Option<(Kind, String)> {
+        let own = self.strong.all_are_strong;
+        let others = self.peers.iter().filter(|peer| peer.live && peer.all_are_strong != own);
+        let others = others.map(|peer| self.members.name(peer.id)).collect::<Vec<_>>().join(", ");
+        let (with, without) = if own { ("this node", &*others) } else { (&*others, "this node") };
+        let text = format!(
+            "--strong-databases all is set at {with} and not at {without}, so the numbers 1 and 2 name different \
+             databases there; restart nodes until all have the same setting"
+        );
+        (!others.is_empty()).then_some((Kind::DatabasesDiffer, text))
     }
 
     fn member_problem(&self) -> Option<(Kind, String)> {
@@ -163,10 +190,16 @@ impl Node {
             };
             Some((
                 Kind::NoMajority,
-                format!("{why}; databases 0 and 1 refuse requests here; {advice}"),
+                format!("{why}; the levels strong and quorum refuse requests here; {advice}"),
             ))
         } else {
-            let text = format!("can't reach {down}; start what is down, or check the network");
+            let mut text = format!("can't reach {down}; start what is down, or check the network");
+            for peer in self.peers.iter().filter(|peer| !peer.live && peer.is_outdated) {
+                text += &format!(
+                    "; {} ran an earlier release when last heard: upgrade it",
+                    self.members.name(peer.id)
+                );
+            }
             (!down.is_empty()).then_some((Kind::MemberDown, text))
         }
     }

@@ -29,6 +29,8 @@ pub(crate) struct Stats {
     pub(crate) load: Load,
     /// In the order of the peers.
     pub(super) lags: Vec<Lag>,
+    /// Since when this node has no leader that could take its requests.
+    pub(super) leaderless_since: Option<Instant>,
     pub(super) problem_log: ProblemLog,
 }
 
@@ -57,6 +59,7 @@ impl Stats {
             ahead: 0,
             load: Load::default(),
             lags: Vec::new(),
+            leaderless_since: None,
             problem_log: ProblemLog::default(),
         }
     }

@@ -31,14 +31,18 @@ const row = (cells, tone) => element("tr", cells.map((cell) => element("td", cel
 const notice = (tone, title, text) => element("p", [element("b", title), text], tone);
 const figure = (name, value, note) => element("div", [small(name), element("b", value), small(note)]);
 
-function lag({ up, lag_bytes, lag_ms, catching_up }) {
-  if (lag_bytes == null) return NONE;
+function lag({ up, leads, lag_entries, lag_bytes, lag_ms, catching_up }) {
   if (!up) return "unknown";
-  return [catching_up ? "must catch up" : bytes(lag_bytes), small(lag_ms ? `for ${time(lag_ms)}` : "")];
+  const entries = lag_entries == null ? "" : `${count(lag_entries)} entries`;
+  if (lag_bytes == null) return leads ? NONE : entries;
+  const amount = catching_up ? "must catch up" : bytes(lag_bytes);
+  return [amount, small(entries), small(lag_ms ? `for ${time(lag_ms)}` : "")];
 }
 
+const role = ({ up, leads }) => (leads ? "leader" : up ? "follower" : NONE);
+
 function show(status, before) {
-  const { majority, memory, disk, slots } = status;
+  const { majority, memory, disk, log } = status;
   document.title = `${status.problems.length ? "⚠ " : ""}${status.node} · quorate`;
   document.querySelector("h1").textContent = status.node;
   fill("about", [`quorate ${status.version}, up for ${time(status.uptime_ms)}`]);
@@ -46,19 +50,19 @@ function show(status, before) {
     notice(critical ? "critical" : "warning", name.replaceAll("_", " "), text));
   fill("problems", problems.length ? problems : [notice("good", "healthy", "This node knows of no problem.")]);
   const limit = memory.limit_bytes ? `of ${bytes(memory.limit_bytes)}, ` : "";
-  const leaderless = slots.without_leader ? `, ${count(slots.without_leader)} slots without a leader` : "";
   fill("figures", [
-    figure("voting nodes", `${majority.voters} of ${status.members.length}`, `${majority.needed} needed${leaderless}`),
+    figure("voting nodes", `${majority.voters} of ${status.members.length}`, `${majority.needed} needed`),
+    figure("leader", status.leader ?? "none", `term ${status.term}, ${count(log.committed)} entries committed`),
     figure("requests/s", count(status.requests.per_second), `connections: ${count(status.clients)}`),
     figure("data", bytes(memory.data_bytes), `${limit}process: ${bytes(memory.resident_bytes)}`),
     figure("free disk", bytes(disk.free_bytes), `of ${bytes(disk.total_bytes)}`),
   ]);
   fill("members", status.members.map((member) => row(
-    [[member.name, small(member.state)], count(member.slots_led), lag(member), time(member.clock_offset_ms)],
+    [[member.name, small(member.state)], role(member), lag(member), time(member.clock_offset_ms)],
     member.up ? "" : "critical")));
   const seconds = before ? (status.uptime_ms - before.uptime_ms) / 1000 : 0;
-  fill("databases", status.databases.map(({ number, level, keys, requests, latency_us }) => row([
-    `${number} ${level}`,
+  fill("databases", status.databases.map(({ number, level, keys, keyspace, requests, latency_us }) => row([
+    [level, small(keyspace.map((db) => `db${db.number}: ${count(db.keys)}`).join(", "))],
     count(keys),
     seconds > 0 ? count(Math.max(0, requests - before.databases[number].requests) / seconds) : NONE,
     ...["p50", "p99"].map((name) => took(latency_us?.[name])),

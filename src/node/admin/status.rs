@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, fmt::Write as _};
 
 use crate::{
     Node,
+    admin::lag::Behind,
     peers::{Peer, formation::Formation},
     recovery::Recovery,
     strong::Engine,
@@ -17,7 +18,7 @@ use base::{
 /// A member is suspected after this many missed heartbeats.
 const MISSED: u64 = 2;
 
-/// A node's part in database 0.
+/// A node's part in the strong databases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Part {
     /// The cluster has not formed yet.
@@ -59,7 +60,12 @@ impl Part {
     }
 }
 
-/// How many slots each member leads, and how many have no leader.
+/// The leader that this node hears, or is. One that this node's map does not have yet has no name.
+pub(super) fn leader(strong: &Engine, members: &Members) -> Option<NodeId> {
+    strong.raft.leader().filter(|leader| members.ids().any(|id| id == *leader))
+}
+
+/// Who leads, for tools that count slots: the leader leads all of them.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Slots {
     pub(crate) led: BTreeMap<NodeId, usize>,
@@ -87,7 +93,7 @@ impl Node {
         let (reached, count, needed) = self.peers.tally(self.votes());
         let own = Part::own(&self.recovery, &self.formation);
         let reach = if reached >= needed { "reached" } else { "not reached" };
-        let slots = Slots::count(&self.strong, members, self.slots);
+        let (leader, term) = (leader(&self.strong, members), self.strong.raft.term().0);
         let (requests, size) = self.under_way();
         let mut text = String::new();
         // Writing to a string can't fail.
@@ -109,34 +115,29 @@ impl Node {
                 "network    trusted (--trust-network): whoever reaches this node can read and change all data"
             ));
         }
-        line(format_args!(
-            "slots      {}, {} without a leader; highest ballot {}",
-            self.slots,
-            slots.vacant,
-            self.strong.ballot()
-        ));
+        match leader {
+            Some(id) => line(format_args!("leader     {id} {}, term {term}", members.name(id))),
+            None => line(format_args!("leader     none known, term {term}")),
+        }
+        let (commit, applied) = (self.strong.raft.leader_commit().0, self.strong.applied().index.0);
+        let rest =
+            if leader == Some(me) { "" } else { "; only the leader knows how far the others are" };
+        line(format_args!("log        {commit} entries committed, {applied} applied here{rest}"));
         line(format_args!(
             "requests   {requests} in progress with {size} bytes, {} waiting for a leader",
             self.strong.parked()
         ));
         for member in members.ids() {
             let name = members.name(member);
-            let leads = slots.led_by(member);
-            match self.peers.iter().find(|peer| peer.id == member) {
+            let leads = if leader == Some(member) { ", leads" } else { "" };
+            let what = match self.peers.iter().find(|peer| peer.id == member) {
                 Some(peer) => {
-                    let state = self.state(now, peer);
-                    let lag = lag(now, peer);
-                    line(format_args!(
-                        "member     {member} {name}: {state}, leads {leads} slots, {lag}"
-                    ));
+                    let lag = lag(now, peer, Behind::of(peer, &self.strong));
+                    format!("{}{leads}, {lag}", self.state(now, peer))
                 }
-                None => {
-                    let part = own.name();
-                    line(format_args!(
-                        "member     {member} {name}: this node, {part}, leads {leads} slots"
-                    ));
-                }
-            }
+                None => format!("this node, {}{leads}", own.name()),
+            };
+            line(format_args!("member     {member} {name}: {what}"));
         }
         text
     }
@@ -150,13 +151,12 @@ impl Node {
     }
 }
 
-/// How much a peer has not acknowledged. If the outbox overflowed, a repair pass sends the rest. What a peer
-/// out of reach lacks is not known: other nodes write too, and it may come back with an empty disk.
-fn lag(now: Now, peer: &Peer) -> String {
-    let lag = peer.outbox.len();
-    match (peer.outbox.is_behind(), peer.live) {
-        (_, false) => format!("not heard for {} s", now.mono.since(peer.heard).0 / 1000),
-        (false, true) => format!("{lag} bytes behind"),
-        (true, true) => format!("{lag} bytes behind, catching up"),
+/// How much a peer has not acknowledged. What a peer out of reach lacks is not known: other nodes write too, and it
+/// may come back with an empty disk.
+fn lag(now: Now, peer: &Peer, Behind { bytes, entries, is_far }: Behind) -> String {
+    if !peer.live {
+        return format!("not heard for {} s", now.mono.since(peer.heard).0 / 1000);
     }
+    let entries = entries.map(|count| format!("{count} entries and ")).unwrap_or_default();
+    format!("{entries}{bytes} bytes behind{}", if is_far { ", catching up" } else { "" })
 }

@@ -61,7 +61,9 @@ impl ClientInfo {
 /// To which databases a connection has written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Wrote {
-    /// Database 0 or 1, where a majority holds each acknowledged write.
+    /// A strong one, whose writes are entries of the log.
+    pub(super) strong: bool,
+    /// Database 1, where a majority holds each acknowledged write.
     pub(super) majority: bool,
     /// Database 2, where only this node holds it for certain.
     pub(super) alone: bool,
@@ -71,6 +73,10 @@ pub(crate) struct Wrote {
 
 impl Wrote {
     pub(crate) fn note(&mut self, db: Db) {
-        if db == Db::EVENTUAL { self.alone = true } else { self.majority = true }
+        match db {
+            Db::STRONG => self.strong = true,
+            Db::EVENTUAL => self.alone = true,
+            _ => self.majority = true,
+        }
     }
 }

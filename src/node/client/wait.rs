@@ -1,15 +1,20 @@
 //! WAIT: how many other members hold, durably, what a connection has written.
 //!
-//! A majority holds each acknowledged write of databases 0 and 1. It need not be the same majority for each
-//! write, and this node may be part of it, so `quorum - 1` other members hold each write for certain.
+//! A majority holds each acknowledged write of the levels strong and quorum. It need not be the same majority for
+//! each write, and this node may be part of it, so `quorum - 1` other members hold each write for certain. The
+//! leader knows more of strong writes: a follower holds them if it has what was committed at the request.
 //! Writes to database 2 are in our stream to each peer. A peer holds them if it has acknowledged the stream
 //! up to the request, or if a later session has completed a repair pass.
 //!
 //! WAITAOF asks the same about disks, and about this node too. With `--fsync always` acknowledged writes are
-//! on disk, here and on other nodes with that option. This node may not hold what a majority has acknowledged,
-//! so it counts itself only if all members must acknowledge.
+//! on disk, here and on other nodes with that option. This node may not hold what a majority has acknowledged.
+//! For database 1 it counts itself only if all members must acknowledge. For strong writes it does once its log has
+//! what was committed at the request, which a follower learns as for a read.
 
-use crate::{LinkId, Node, client::state::Wrote, conn::Ticket, links::End, peers::Peers};
+use crate::{
+    LinkId, Node, client::state::Wrote, conn::Ticket, links::End, peers::Peers,
+    replica::group_commit::GroupCommit, strong::Engine,
+};
 use base::{
     probe::{Mutant, planted},
     record::NodeId,
@@ -17,6 +22,7 @@ use base::{
 };
 use data::command::op::Answer;
 use log::Batch;
+use raft::{Index, Question};
 
 const NOT_SYNCED: &str = "ERR WAITAOF cannot count other nodes with --fsync everysec, which acknowledges writes \
     before they are on disk; start the nodes with --fsync always";
@@ -41,6 +47,8 @@ struct Waiting {
     wanted: Wanted,
     until: Option<Instant>,
     wrote: Wrote,
+    /// In a leader: the strong writes are in the log up to here.
+    entry: Option<Index>,
     marks: Vec<Mark>,
 }
 
@@ -68,10 +76,40 @@ pub(crate) struct Wanted {
 pub(crate) struct Local {
     /// Whether the request waits for this node.
     needed: bool,
-    /// This node has the writes on its disk when this batch is durable.
-    batch: Option<Batch>,
-    /// Whether this node holds all writes for certain.
-    holds: bool,
+    holds: Holds,
+}
+
+/// When this node has all writes on its disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Holds {
+    /// It can't tell.
+    Perhaps,
+    /// It has asked the leader what is committed.
+    Asked(Question),
+    /// Its log must reach this entry first.
+    Entry(Index),
+    /// When this batch is durable.
+    Batch(Option<Batch>),
+}
+
+impl Local {
+    /// Takes the steps that are possible now. `syncs` says that a batch is synced only on demand.
+    fn advance(&mut self, strong: &Engine, group_commit: &mut GroupCommit, syncs: bool) {
+        if let Holds::Asked(question) = self.holds {
+            let answered = (strong.raft.readable() >= question).then(|| strong.raft.commit());
+            match answered.or_else(|| strong.acknowledged()) {
+                Some(entry) => self.holds = Holds::Entry(entry),
+                None if !strong.is_serving() => self.holds = Holds::Perhaps,
+                None => {}
+            }
+        }
+        if matches!(self.holds, Holds::Entry(entry) if strong.raft.durable() >= entry) {
+            if self.needed && syncs {
+                group_commit.force_sync();
+            }
+            self.holds = Holds::Batch(group_commit.wait_for_all());
+        }
+    }
 }
 
 /// The end of the stream to a peer when the request came.
@@ -83,8 +121,8 @@ struct Mark {
 }
 
 impl Waiting {
-    /// How many other members hold all writes.
-    fn count(&self, peers: &Peers, quorum: usize) -> u64 {
+    /// How many other members hold each write, and whether that can still rise.
+    fn count(&self, peers: &Peers, strong: &Engine, quorum: usize) -> (u64, bool) {
         let has = |mark: &&Mark| {
             let peer = peers.iter().find(|peer| peer.id == mark.peer);
             peer.is_some_and(|peer| {
@@ -94,20 +132,21 @@ impl Waiting {
             })
         };
         let streams = if self.wrote.is_doubted { 0 } else { self.marks.iter().filter(has).count() };
-        let sure = quorum - 1;
-        let count = match (self.wrote.majority, self.wrote.alone) {
-            (true, false) => sure,
-            (true, true) => sure.min(streams),
-            (false, _) => streams,
-        };
-        count as u64
-    }
-
-    /// Whether the count can still rise.
-    const fn can_grow(&self, count: u64, quorum: usize) -> bool {
-        self.wrote.alone
-            && !self.wrote.is_doubted
-            && (!self.wrote.majority || count < quorum as u64 - 1)
+        let (sure, wrote) = (quorum - 1, self.wrote);
+        // For each level: how many hold its writes, and how many can come to.
+        let followers =
+            || strong.raft.followers().filter_map(|(_, matched, _)| Some(matched >= self.entry?));
+        let of_log = (followers().filter(|has| *has).count().max(sure), followers().count());
+        let of_streams = (streams, if wrote.alone && !wrote.is_doubted { usize::MAX } else { 0 });
+        let levels = [
+            wrote.strong.then_some(of_log),
+            wrote.majority.then_some((sure, sure)),
+            wrote.alone.then_some(of_streams),
+        ];
+        let least = levels.into_iter().flatten().map(|(count, most)| (count, most.max(count)));
+        let (count, most) =
+            least.reduce(|a, b| (a.0.min(b.0), a.1.min(b.1))).unwrap_or((streams, 0));
+        (count as u64, count < most)
     }
 }
 
@@ -186,7 +225,8 @@ impl Node {
         }
         let marks = self.marks();
         let until = timeout.map(|timeout| now.mono + timeout);
-        self.waits.open.push(Waiting { link, ticket, wanted, until, wrote, marks });
+        let entry = self.strong.acknowledged();
+        self.waits.open.push(Waiting { link, ticket, wanted, until, wrote, entry, marks });
         self.run_waits(now);
     }
 
@@ -203,12 +243,17 @@ impl Node {
         if replicas > 0 && !synced {
             return self.reply(link, ticket, |writer| writer.error(NOT_SYNCED));
         }
-        if needed && !synced {
-            self.replica.group_commit.force_sync();
-        }
-        let holds = !wrote.majority || self.members.quorum() == self.members.len();
-        let batch = self.replica.group_commit.wait_for_all();
-        let wanted = Wanted { local: Some(Local { needed, batch, holds }), replicas };
+        let is_in_all_quorums = self.members.quorum() == self.members.len();
+        let holds = if is_in_all_quorums || !(wrote.majority || wrote.strong) {
+            Holds::Entry(Index(0))
+        } else if wrote.majority {
+            Holds::Perhaps
+        } else {
+            self.strong
+                .acknowledged()
+                .map_or_else(|| Holds::Asked(self.strong.raft.ask()), Holds::Entry)
+        };
+        let wanted = Wanted { local: Some(Local { needed, holds }), replicas };
         self.begin_wait(now, (link, ticket), wrote, (wanted, timeout));
     }
 
@@ -222,17 +267,24 @@ impl Node {
         }
         let (peers, quorum, stops) = (&self.peers, self.members.quorum(), self.draining.is_some());
         let mut over = Vec::new();
-        let (group_commit, synced) = (&self.replica.group_commit, self.observer.settings.synced);
-        self.waits.open.retain(|waiting| {
+        let (group_commit, synced) =
+            (&mut self.replica.group_commit, self.observer.settings.synced);
+        self.waits.open.retain_mut(|waiting| {
+            waiting
+                .wanted
+                .local
+                .iter_mut()
+                .for_each(|local| local.advance(&self.strong, group_commit, !synced));
             let Wanted { local, replicas } = waiting.wanted;
-            let count = waiting.count(peers, quorum);
+            let (count, can_grow) = waiting.count(peers, &self.strong, quorum);
             let late = waiting.until.is_some_and(|until| until <= now.mono);
-            let enough = count >= replicas || !waiting.can_grow(count, quorum);
+            let enough = count >= replicas || !can_grow;
             let durable =
                 |batch: Option<Batch>| batch.is_none_or(|batch| group_commit.is_durable(batch));
-            let here = local.map(|local| local.holds && durable(local.batch));
-            let waits =
-                local.is_some_and(|local| local.needed && local.holds) && here == Some(false);
+            let here =
+                local.map(|local| matches!(local.holds, Holds::Batch(batch) if durable(batch)));
+            let waits = local.is_some_and(|local| local.needed && local.holds != Holds::Perhaps)
+                && here == Some(false);
             let ends = (enough && !waits) || late || stops;
             if ends {
                 let count = if local.is_some() && !synced { 0 } else { count };

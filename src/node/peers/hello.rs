@@ -54,6 +54,9 @@ impl Node {
         if let Some(peer) = self.peers.get_mut(hello.from) {
             peer.epoch = greeting.map.map_or(1, |map| map.epoch);
         }
+        if self.strong.all_are_strong {
+            self.say(link, Frame::AllStrong);
+        }
         self.welcome(now, link, hello);
         self.maybe_choose_identity();
         Ok(())

@@ -105,6 +105,8 @@ pub(crate) struct Peer {
     pub(crate) votes: bool,
     /// It ran a release before Raft when it was last heard.
     pub(crate) is_outdated: bool,
+    /// It runs with `--strong-databases all`, as it has said on the link dialed by this node.
+    pub(crate) all_are_strong: bool,
     pub(crate) old_table: OldTableShown,
     /// Acknowledgements that wait for a batch to be durable, one for each such batch.
     acks: VecDeque<(Option<Batch>, Cursor)>,
@@ -190,6 +192,7 @@ impl Peer {
             heard: now.mono,
             votes: false,
             is_outdated: false,
+            all_are_strong: false,
             old_table: OldTableShown::No,
             acks: VecDeque::new(),
             voted: false,
@@ -273,6 +276,7 @@ impl Peer {
     pub(crate) fn on_link_gone(&mut self) {
         self.repair.on_close();
         (self.live, self.votes, self.report) = (false, false, None);
+        self.all_are_strong = false;
         if self.old_table == OldTableShown::Asked {
             self.old_table = OldTableShown::No;
         }

@@ -126,9 +126,14 @@ impl Recovery {
         let outdated: Votes =
             peers.iter().filter(|peer| peer.is_outdated).map(|peer| peer.id).collect();
         let names: Vec<&str> = outdated.iter(peers.ids).map(|id| self.members.name(id)).collect();
-        (!names.is_empty() && !self.quorums.is_met(peers.in_reach().with(Votes::from_iter([self.me])))).then(|| {
-format!("this node is upgraded, and waits for {}, which ran an earlier release when last heard; upgrade them now", names.join(", "))
-})
+        let has_majority = self.quorums.is_met(peers.in_reach().with(Votes::from_iter([self.me])));
+        (!names.is_empty() && !has_majority).then(|| {
+            format!(
+                "this node is upgraded, and waits for {}, which ran an earlier release when last heard; \
+                 upgrade them now",
+                names.join(", ")
+            )
+        })
     }
 
     /// The same for the log, if it is new. It must have lasted for a while: when a cluster forms,

@@ -210,7 +210,7 @@ frames! {
         64 Report { epoch: u32, shown: flag, bytes: u64 }
     }
 
-    /// Who is who. Either side says `Cluster`, the other side `Duplicate`, and the dialer `Address`.
+    /// Who is who. Either side says `Cluster`, the other side `Duplicate` and `AllStrong`, and the dialer `Address`.
     identities {
         /// The identity of the sender's cluster: before a `Welcome`, and when the sender learns it.
         65 Cluster { identity: u64 }
@@ -219,6 +219,8 @@ frames! {
         66 Duplicate { incarnation: u64, address: rest }
         /// The sender reaches a member at another address than the map has.
         67 Address { member: node, address: rest }
+        /// Before a `Welcome`: at the sender the numbers 1 and 2 name strong databases.
+        75 AllStrong
     }
 
     /// Removing tombstones while members are away. Either side says `Horizon`, the other side

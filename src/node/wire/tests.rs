@@ -8,7 +8,7 @@ use base::{
     rng::Rng,
 };
 
-const KINDS: u8 = 74;
+const KINDS: u8 = 75;
 
 /// Fields for a frame: numbers from a seed, and byte strings from a pool.
 pub(super) struct Draw<'a> {
