@@ -30,12 +30,9 @@ const REPORT_AFTER: u64 = 32;
 /// From this many seeds on, a batch must reach every hook and see every class of faults that it
 /// has.
 const LONG_FROM: u64 = 5000;
-/// Hooks that even a long batch may miss, and what tests them instead: a record that arrives after
-/// everybody knows of its deletion (one seed in 8000; a unit test), a record that a recovery finds
-/// only on its own disk (the exhaustive search and a regression case), and a member that lacks more
-/// of one slot than its outbox can hold (a script).
-const RARE_HOOKS: [Hook; 3] =
-    [Hook::BelowWatermarkRefused, Hook::RecoveryRemoved, Hook::RepairPaused];
+/// A hook that even a long batch may miss: a record arrives after everybody knows of its deletion (one seed in 8000).
+/// A unit test has that.
+const RARE_HOOKS: [Hook; 1] = [Hook::BelowWatermarkRefused];
 /// Hooks that only changes of the members reach.
 const MAP_HOOKS: [Hook; 5] =
     [Hook::MapAdopted, Hook::MapChosen, Hook::MapJoint, Hook::MapProposed, Hook::MapRescued];

@@ -22,9 +22,6 @@ const IN_DOUBT: &str = "INDOUBT ";
 /// The error of a node without a majority or a leader.
 const NO_REPLICAS: &str = "NOREPLICAS ";
 
-/// The error for an atomic request whose keys have different leaders.
-const CROSS_SLOT: &str = "CROSSSLOT ";
-
 /// The error of INCR for other values than numbers.
 const NOT_NUMBER: &str = "ERR value is not an integer";
 
@@ -297,9 +294,6 @@ fn error(op: &Op, line: &str) -> Option<Outcome> {
     };
     if refused {
         return Some(Outcome::Refused);
-    }
-    if line.starts_with(CROSS_SLOT) && op.keys().len() > 1 {
-        return Some(Outcome::NotSet);
     }
     if line.starts_with(IN_DOUBT) && !alone {
         return Some(Outcome::InDoubt);

@@ -68,7 +68,10 @@ script_extends_any script_releases_any search_unsettled segment_removed_early se
 several_answered_early shown_before_it_voted stands_no_more stops_without_farewell \
 surveys_begin_alike surveys_not_waited_for tail_as_damage tail_not_rewritten \
 tombstone_forgotten ttl_in_seconds undurable_shown unwatch_ignored upkeep_crowds_out \
-wait_counts_unshown watch_first_only watch_forgets_drops";
+wait_counts_unshown watch_first_only watch_forgets_drops accept_ignores_promised promise_not_durable \
+    quorum_off_by_one no_restamp unknown_retried candidates_interrupt read_unconfirmed fast_read_newest \
+    recovery_drops_promise recovery_keeps_disk cold_start_reuses_ballots batch_half_written batches_overtaken \
+    watch_ignored dropped_early";
 
 /// How a planted bug was found, if it was.
 struct Kill {

@@ -136,7 +136,7 @@ impl<F: Fn(&Case) -> bool> Shrinker<F> {
         let simpler: [fn(&mut Case); 12] = [
             |case| case.config.turn_us = 0,
             |case| case.config.restored.clear(),
-            |case| case.config.restored.truncate(1),
+            |case| case.config.restored.truncate(if case.config.upgraded { usize::MAX } else { 1 }),
             |case| case.config.chop = None,
             |case| case.config.slow_link = None,
             |case| case.config.core = (0..case.config.nodes).collect(),

@@ -187,6 +187,25 @@ named! {
 named! {
     /// A planted bug.
     Mutant {
+        // The strong databases. The rules L1 to L12 are those of `docs/protocol.md`.
+        /// L2: a deposed leader keeps the changes that were not committed.
+        NoUndo => "no_undo",
+        /// L3: a leader shows changes that are not committed.
+        ShowsUncommitted => "shows_uncommitted",
+        /// L4: a leader answers a read without being confirmed.
+        LeaderUnconfirmed => "leader_unconfirmed",
+        /// L5: a follower answers a read without a read index.
+        ReadsWithoutIndex => "reads_without_index",
+        /// L6: a leader carries out forwarded requests again that come again on a new link.
+        ForwardedTwice => "forwarded_twice",
+        /// L6: a node takes the replies to requests of its earlier incarnation for its own.
+        TakesEarlierReplies => "takes_earlier_replies",
+        /// L7: requests are run again as soon as there is a later term.
+        RetriesUncommitted => "retries_uncommitted",
+        /// L7: requests are run again although a snapshot may have them.
+        RetriesHidden => "retries_hidden",
+        /// L8: a request joins a batch that is in flight.
+        JoinsFlight => "joins_flight",
         // Members that lost data, and disaster recovery starts.
         /// A node whose data is gone votes at once.
         VotesAtOnce => "votes_at_once",
@@ -259,7 +278,7 @@ named! {
 }
 
 named! {
-    /// A planted bug of the Raft engine. The rules L1 to L12 are those of `docs/raft.md`.
+    /// A planted bug of the crates `raft` and `data`. Their own tests find it.
     Flaw {
         /// L1: a vote is told before it is synced.
         VoteNotSynced => "vote_not_synced",
@@ -305,24 +324,6 @@ named! {
         AbsenceUncommitted => "absence_uncommitted",
         /// L9: each member hides expired keys by its own clock.
         ExpiresUnlogged => "expires_unlogged",
-        /// L2: a deposed leader keeps the changes that were not committed.
-        NoUndo => "no_undo",
-        /// L3: a leader shows changes that are not committed.
-        ShowsUncommitted => "shows_uncommitted",
-        /// L4: a leader answers a read without being confirmed.
-        LeaderUnconfirmed => "leader_unconfirmed",
-        /// L5: a follower answers a read without a read index.
-        ReadsWithoutIndex => "reads_without_index",
-        /// L6: a leader carries out forwarded requests again that come again on a new link.
-        ForwardedTwice => "forwarded_twice",
-        /// L6: a node takes the replies to requests of its earlier incarnation for its own.
-        TakesEarlierReplies => "takes_earlier_replies",
-        /// L7: requests are run again as soon as there is a later term.
-        RetriesUncommitted => "retries_uncommitted",
-        /// L7: requests are run again although a snapshot may have them.
-        RetriesHidden => "retries_hidden",
-        /// L8: a request joins a batch that is in flight.
-        JoinsFlight => "joins_flight",
     }
 }
 

@@ -61,6 +61,9 @@ pub(super) struct LimitsShape {
     #[serde(skip)]
     checkpoint_rest: Millis,
     checkpoint_slice: usize,
+    entries_window: u64,
+    entries_kept: u64,
+    entries_kept_for_snapshot: u64,
 }
 
 #[derive(Serialize, Deserialize)]

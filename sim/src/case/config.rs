@@ -12,10 +12,6 @@ use std::fmt;
 /// replicas.
 pub(super) const NEVER: Millis = Millis(24 * 3600 * 1000);
 
-/// An outbox of at least this size holds any single record, and so many digests that surveys reach
-/// all slots in turn. Smaller ones are drawn only if no client uses the strong database.
-pub(super) const SURVEYED_FROM: usize = 4 << 10;
-
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Config {
     pub nodes: usize,
@@ -54,6 +50,9 @@ pub struct Config {
     /// The nodes that start from a backup. The first one has the newest backup.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub restored: Vec<usize>,
+    /// These are all nodes, and have directories of a release before Raft instead. A majority has the newest data.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub upgraded: bool,
     pub disks: Disks,
     #[serde(with = "bounds::LimitsShape")]
     pub limits: Limits,
@@ -101,12 +100,6 @@ impl Config {
     /// Whether nodes compare their data periodically.
     pub fn repairs(&self) -> bool {
         self.timing.repair != NEVER
-    }
-
-    /// Whether leaders of the strong database survey all slots in turn. Only a survey finds a write
-    /// that a deposed leader alone has.
-    pub fn surveys(&self) -> bool {
-        self.repairs() && self.limits.outbox_size_max >= SURVEYED_FROM
     }
 
     /// The longest time until a message is read.
@@ -165,7 +158,12 @@ impl fmt::Display for Config {
             write!(f, ", turns of {} us", self.turn_us)?;
         }
         if !self.restored.is_empty() {
-            write!(f, ", restored {:?}", self.restored)?;
+            write!(
+                f,
+                ", {} {:?}",
+                if self.upgraded { "upgraded" } else { "restored" },
+                self.restored
+            )?;
         }
         write!(f, ", window {}, clocks off by {:?} ms", self.window, self.clock_offsets_ms)?;
         let Limits { outbox_size_max, link_output, offer_size, repair_span, .. } = self.limits;

@@ -1,4 +1,4 @@
-//! Clusters that start from backups.
+//! Clusters that start from backups, or from the directories of a release before Raft.
 //!
 //! The contents of a backup count as written and acknowledged before the run, so the same oracles
 //! judge them. One node has the newest backup. Others may have an older one, with fewer keys, older
@@ -21,7 +21,7 @@ use crate::{
 
 /// The percentage of seeds with restored nodes, among those whose faults can't destroy the only
 /// copy.
-const PERCENT: u64 = 10;
+const PERCENT: u64 = 16;
 
 /// A key in a backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,6 +55,8 @@ pub(super) fn add(seed: u64, config: &mut Config, faults: &[Fault]) {
     }
     let first = chance.below(config.nodes as u64) as usize;
     let others = chance.pick(&[0, 0, 0, 1, 1, config.nodes - 1]).min(config.nodes - 1);
+    config.upgraded = chance.percent(50);
+    let others = if config.upgraded { config.nodes - 1 } else { others };
     config.restored = (0..=others).map(|by| (first + by) % config.nodes).collect();
 }
 
@@ -63,7 +65,8 @@ impl Case {
     pub fn restored(&self) -> Vec<(usize, Vec<BackupRecord>)> {
         let written = self.saved();
         let of = |(place, node): (usize, &usize)| {
-            let older = place > 0 && Chance::new(self.seed, "older", *node as u64).percent(60);
+            let newest = if self.config.upgraded { self.config.nodes / 2 } else { 0 };
+            let older = place > newest && Chance::new(self.seed, "older", *node as u64).percent(60);
             let mut saved: Vec<BackupRecord> = Vec::new();
             for one in written.iter().filter(|one| !(older && one.later)) {
                 // A later write replaces an earlier one.

@@ -1,4 +1,4 @@
-//! Clusters in which no request fails without a fault, and runs whose only faults are orderly stops.
+//! Clusters in which no request fails without a fault, and runs whose faults no client of another node may notice.
 
 use super::{
     Case,
@@ -57,17 +57,21 @@ impl Config {
             && (output_pause >= 4096 && link_output >= 1000 && offer_size >= PAGE_MIN)
             && (outbox_size_max >= 1 << 20 && log_gathered_max >= 64 << 20)
             && self.limits.requests_max == Limits::DEFAULT.requests_max
+            && self.limits.entries_kept == Limits::DEFAULT.entries_kept
             && request.0 >= self.outlast_ms()
     }
 }
 
 impl Case {
-    /// Whether the only faults are SIGTERMs, one node after the other, each when the one before
+    /// Whether the only faults are stops, kills and pauses, one node after the other, each when the one before
     /// serves again. Then no request to another node may fail in the strong database.
     pub fn keeps_serving(&self) -> bool {
         let mut free_ms = 2 * self.config.join_ms();
         let one_by_one = self.faults.iter().all(|fault| {
-            let stops = matches!(fault.kind, FaultKind::Stop { .. });
+            let stops = matches!(
+                fault.kind,
+                FaultKind::Kill { .. } | FaultKind::Pause { .. } | FaultKind::Stop { .. }
+            );
             let rested = fault.at_ms().filter(|at_ms| stops && *at_ms >= free_ms);
             let Some(at_ms) = rested else { return false };
             free_ms = at_ms + fault.for_ms + self.config.rest_ms();

@@ -62,7 +62,9 @@ pub(super) fn encode_aborted(
         // The message must be the same in two runs.
         Abort::Error => ("EVAL", "error(math.random()..tostring({})..redis.call('time')[2])"),
         Abort::ReadOnly => ("EVAL_RO", ""),
-        Abort::UndeclaredKey => ("EVAL", "redis.call('get','other')"),
+        Abort::UndeclaredKey => {
+            ("EVAL", "redis.call('set','other',1) redis.call('incr',KEYS[1],2)")
+        }
     };
     let script = word(dialect, &format!("redis.call('set',KEYS[1],ARGV[1]) {then}"));
     words(dialect, &[name, &script, "1", key, value], out);
@@ -73,7 +75,7 @@ pub(super) const fn error_of(abort: Abort) -> &'static str {
         Abort::EndlessLoop => "instructions; nothing written",
         Abort::Error => "Nothing was written",
         Abort::ReadOnly => "read-only",
-        Abort::UndeclaredKey => "undeclared key 'other'",
+        Abort::UndeclaredKey => "ERR ",
     }
 }
 
@@ -87,7 +89,6 @@ pub(super) fn shown(dialect: Dialect, bytes: &[u8]) -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
-    use data::command::script::{KnownScript, recognize};
 
     use super::*;
     use crate::{
@@ -100,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn the_node_recognizes_the_scripts() {
+    fn scripts_are_encoded_in_both_dialects() {
         let (mut text, mut resp) = (Vec::new(), Vec::new());
         encode(Dialect::Text, &free(false), &mut text);
         encode(Dialect::Resp, &free(false), &mut resp);
@@ -111,12 +112,6 @@ mod tests {
             "*5\r\n$4\r\nEVAL\r\n${size}\r\n{script}\r\n$1\r\n1\r\n$1\r\nk\r\n$2\r\nv1\r\n"
         );
         assert_eq!(resp, wanted.into_bytes());
-        assert_eq!(recognize(script.as_bytes()), Some(KnownScript::Release));
-        let script = format!("{IF_HELD}{EXTEND} else return 0 end");
-        assert_eq!(
-            recognize(script.as_bytes()),
-            Some(KnownScript::Expire { unit: 1, keeps: false })
-        );
     }
 
     #[test]

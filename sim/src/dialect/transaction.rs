@@ -277,9 +277,7 @@ impl Replies<'_> {
 }
 
 fn is_error(line: &str) -> bool {
-    ["CROSSSLOT ", "ERR ", "EXECABORT ", "INDOUBT ", "NOREPLICAS "]
-        .iter()
-        .any(|code| line.starts_with(code))
+    ["ERR ", "EXECABORT ", "INDOUBT ", "NOREPLICAS "].iter().any(|code| line.starts_with(code))
 }
 
 #[cfg(test)]

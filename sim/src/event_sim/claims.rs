@@ -14,17 +14,13 @@ use data::store::Store;
 use node::Node;
 
 impl World<'_> {
-    /// Checks that a majority has what a node claims it has, and, if `looked`, that a voter still
-    /// has its values.
-    pub(super) fn check_claims(&mut self, id: usize, looked: bool) {
+    /// Checks that a majority has what a node claims it has.
+    pub(super) fn check_claims(&mut self, id: usize) {
         let heard = take_heard();
         let host = &mut self.hosts[id];
         let votes = host.node.as_ref().is_some_and(|node| node.votes());
         let begins_to_vote = votes && !std::mem::replace(&mut host.voted, votes);
         host.voted = votes;
-        if begins_to_vote {
-            host.votes_since_us = self.net.now_us;
-        }
         let judged = self.audit(id, begins_to_vote);
         self.note_claim(judged);
         if let Some(heard) = &heard {
@@ -35,14 +31,19 @@ impl World<'_> {
         self.note_removals(id, &claims);
         if self.case.changes_members() {
             let judged = claims.iter().try_for_each(|claim| self.check_counted(id, claim));
-            self.note_claim(judged.and_then(|()| self.check_chosen()));
+            self.note_claim(judged);
         }
         self.check_majority_claims(id, claims, begins_to_vote);
-        if !votes {
-            self.majority_evidence.forget_voter(id);
-        } else if looked && let Some(node) = &self.hosts[id].node {
-            let judged = self.majority_evidence.look(id, node.store());
-            self.note_claim(judged);
+    }
+
+    pub(super) fn check_log(&mut self, id: usize) {
+        let Some(node) = self.hosts[id].node.as_deref().filter(|_| self.roster.is_member(id))
+        else {
+            return;
+        };
+        match self.raft_log.look(id, node) {
+            Ok(true) => self.disaster_loss.on_disaster_start(self.net.now_us),
+            judged => self.note_claim(judged.map(drop)),
         }
     }
 
@@ -55,33 +56,11 @@ impl World<'_> {
         stores.retain(|(id, _)| self.roster.is_member(*id));
         let voters = Voters::under(self.roster.maps.newest(), &stores);
         let mut claims = claims.into_iter();
-        let judged = claims.try_for_each(|claim| {
-            let copies = self.copies(id, &claim);
-            majority_evidence.on_claim(id, claim, Voters { copies, ..voters })
-        });
+        let judged = claims.try_for_each(|claim| majority_evidence.on_claim(id, claim, voters));
         let voting = || if begins_to_vote { majority_evidence.on_voting(voters) } else { Ok(()) };
         let judged = judged.and_then(|()| voting());
         self.note_claim(judged);
         self.majority_evidence = majority_evidence;
-    }
-
-    /// The nodes that have only a copy of a record that `reader` counts as accepted. Only nodes
-    /// that have voted for some time count, so that `reader` did not ask their earlier incarnation.
-    fn copies(&self, reader: usize, claim: &Claim) -> u64 {
-        // A question lasts for one heartbeat by the clock of the reader.
-        let asked_us = 2000 * self.case.config.timing.heartbeat.0;
-        let since_us = self.net.now_us.saturating_sub(asked_us);
-        let paused = self.hosts[reader].resumed_us > since_us;
-        if !matches!(claim.says, Says::AcceptedBy(_)) || paused {
-            return 0;
-        }
-        let copied = |host: &Host| {
-            let node = host.node.as_ref();
-            host.votes_since_us < since_us
-                && node.is_some_and(|node| node.counts_as_copy(&claim.key))
-        };
-        let hosts = self.hosts.iter().enumerate();
-        hosts.filter(|(_, host)| copied(host)).fold(0, |copies, (node, _)| copies | 1 << node)
     }
 
     fn audit(&mut self, id: usize, begins_to_vote: bool) -> Result<(), Failure> {
@@ -116,7 +95,7 @@ impl World<'_> {
     /// Checks what a node claims against what it and others have.
     fn check_words(&mut self, id: usize, heard: &Heard) -> Result<(), Failure> {
         heard.words.iter().try_for_each(|word| self.word(id, *word))?;
-        heard.surveyed.iter().try_for_each(|surveyed| self.surveys.note(id, surveyed))?;
+
         let mut acknowledged = heard.acknowledged.iter();
         acknowledged.try_for_each(|acknowledged| self.acknowledged(id, *acknowledged))?;
         let Some(node) = &self.hosts[id].node else { return Ok(()) };
@@ -137,17 +116,6 @@ impl World<'_> {
     fn word(&mut self, id: usize, word: Word) -> Result<(), Failure> {
         match word {
             Word::Broken(rule) => audit::check_rules(id, Some(rule)),
-            Word::Refused { peer, slot } => {
-                self.refusals.note(id, peer, slot);
-                Ok(())
-            }
-            Word::Answered { at_leader, slot, number } => {
-                self.answers.note(id, at_leader, slot, number);
-                Ok(())
-            }
-            Word::BegunAgain { at_leader, slot, number } => {
-                self.answers.judge(id, at_leader, slot, number)
-            }
             Word::RepairPassBegun(peer) => {
                 let other = self.hosts.get(usize::from(peer)).and_then(|host| host.node.as_ref());
                 let votes = other.is_some_and(|other| other.votes());
@@ -160,7 +128,6 @@ impl World<'_> {
                 Ok(())
             }
             Word::RecoveredFrom(peer) => self.repair_passes.judge(id, peer),
-            Word::TurnedAway { peer, slot } => self.refusals.judge(id, peer, slot),
         }
     }
 

@@ -96,6 +96,7 @@ enum Part {
     Begin,
     Entries(Vec<u8>),
     End,
+    Format,
     Recovered,
     Map(Map),
     Incarnation(u64),
@@ -229,6 +230,7 @@ impl Drive {
                 writer.finish(&mut self.medium)?;
                 return Ok(true);
             }
+            Some(Part::Format) => log::upgraded(&mut self.medium)?,
             Some(Part::Recovered) => log::recovered(&mut self.medium)?,
             Some(Part::Incarnation(number)) => log::renumbered(&mut self.medium, number)?,
             Some(Part::Map(map)) => log::save_map(&mut self.medium, map)?,
@@ -424,7 +426,7 @@ impl World<'_> {
                         // lost, it forms again, which is like a disaster recovery start.
                         self.disaster_loss.on_loss(0);
                         self.disaster_loss.on_disaster_start(self.net.now_us);
-                        self.version_monotonicity.note_ballots_lost();
+                        self.raft_log.forget_all();
                     }
                     mode = Mode::Repair { suffix: self.hosts[id].incarnation.to_string() };
                     self.record(id, EventKind::DiskFailed, 1, &[]);

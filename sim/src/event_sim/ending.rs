@@ -5,12 +5,9 @@ use super::{World, host::Host, net::Event};
 use crate::{
     case::{Op, Step},
     history::{Entry, Outcome},
-    oracle::{self, Failure, Kind, Observed, Replica, convergence},
+    oracle::{self, Failure, Kind, Observed, Replica, convergence, digest},
 };
-use base::{
-    record::{Ballot, Db, Version},
-    slot::Slot,
-};
+use base::record::{Db, Version};
 use node::Node;
 
 /// How often replicas are compared at the end.
@@ -79,14 +76,12 @@ impl World<'_> {
 
     /// What must go once the members hear each other, also where no request comes.
     fn leftover(&self) -> Option<Failure> {
-        let led: usize = self.members().map(|(_, node)| node.slots_led()).sum();
-        let slots = self.case.config.slots as usize;
-        let too_many = || {
-            Failure::new(Kind::Liveness, "leaders", &format!("{slots} slots have {led} leaders"))
-        };
+        let leaders = self.members().filter(|(_, node)| node.raft().leads().is_some()).count();
+        let too_many =
+            || Failure::new(Kind::Liveness, "leaders", &format!("{leaders} members lead"));
         self.kept_tombstone()
             .or_else(|| self.piled_tombstones())
-            .or_else(|| (led > slots).then(too_many))
+            .or_else(|| (leaders > 1).then(too_many))
     }
 
     /// A probe for each node and database. The nodes share the keys of the strong database.
@@ -193,7 +188,7 @@ impl World<'_> {
     /// The databases in which the core must agree. In the strong one that takes a leader.
     fn must_agree(&self) -> &'static [Db] {
         let led = self.is_whole() || self.has_majority();
-        if led && self.case.config.surveys() { &Db::ALL } else { &convergence::LEADERLESS }
+        if led { &Db::ALL } else { &convergence::LEADERLESS }
     }
 
     /// Whether all members are in the core.
@@ -235,7 +230,8 @@ impl World<'_> {
     /// What was not done in time.
     fn overdue(&self, probes: &[Probe]) -> Failure {
         let unserved = probes.iter().find(|probe| !probe.served && self.must_serve(probe));
-        if let Some(difference) = convergence::difference(&self.replicas(), self.must_agree()) {
+        if let Some(mut difference) = convergence::difference(&self.replicas(), self.must_agree()) {
+            difference.detail += &self.log_state();
             return difference;
         }
         if let Some(difference) = self.wrong_users(true) {
@@ -254,34 +250,32 @@ impl World<'_> {
             return Failure::new(Kind::Liveness, "service", &detail);
         };
         let mut detail = format!("n{node} answered {:?} with {:?}", entry.op, entry.outcome);
-        if let (0, Some(key)) = (db, entry.key()) {
-            detail += &self.slot_state(key);
+        if *db == 0 {
+            detail += &self.log_state();
         }
         Failure::new(Kind::Liveness, "service", &detail)
     }
 
-    /// Who leads the slot of a key, according to each node, and what was promised.
-    fn slot_state(&self, key: &str) -> String {
-        let slot = Slot::of(key.as_bytes(), self.case.config.slots).0;
-        let mut text = format!("; slot {slot}:");
-        for (id, host) in self.hosts.iter().enumerate() {
-            let Some(node) = &host.node else { continue };
-            let leader =
-                node.leader_of(slot).map_or_else(|| "nobody".to_owned(), |id| id.to_string());
-            let votes = if node.votes() { "votes" } else { "does not vote" };
-            let promised = node.promised(slot);
-            text += &format!(" n{id} {votes}, promised {promised}, follows {leader};");
-        }
-        text
+    /// How far each node is with the log.
+    fn log_state(&self) -> String {
+        let state = |(id, node): (usize, &Node)| {
+            let (raft, votes) = (node.raft(), if node.votes() { "votes" } else { "does not vote" });
+            let leader = raft.leader().map_or_else(|| "nobody".to_owned(), |id| id.to_string());
+            let (term, last, commit, mark) =
+                (raft.term().0, raft.last(), raft.commit().0, raft.promise().mark);
+            format!(
+                "; n{id} {votes}, follows {leader} in term {term}, has {last}, commit {commit}, mark {mark:?}"
+            )
+        };
+        self.members().map(state).collect()
     }
 
     /// Whether digests and flush versions of the core are equal: a quick check.
     fn agrees(&self, core: &[usize]) -> bool {
-        let slots = self.case.config.slots;
         let dbs = self.must_agree();
         let images = core.iter().map(|node| {
             let store = self.hosts[*node].node.as_ref()?.store();
-            let image = |db| ((store.digest(db, 0, slots), store.flushed(db)), store.live(db));
+            let image = |db| ((digest(store, db), store.flushed(db)), store.live(db));
             Some(dbs.iter().map(|db| image(*db)).unzip::<_, _, Vec<_>, Vec<_>>())
         });
         let Some(images) = images.collect::<Option<Vec<_>>>() else { return false };
@@ -307,7 +301,7 @@ impl World<'_> {
         if self.refused_select {
             return safety("replies", "a SELECT was refused");
         }
-        (0..self.hosts.len()).for_each(|node| self.check_promises(node));
+
         self.version_monotonicity.check()?;
         self.overcounted.take().map_or(Ok(()), Err)?;
         self.false_claim.take().map_or(Ok(()), Err)?;
@@ -382,36 +376,6 @@ impl World<'_> {
                 let detail =
                     format!("n{id} removed the tombstone {version:x} before n{other} had it");
                 self.version_monotonicity.fail(db, &key, detail);
-            }
-        }
-    }
-
-    /// The promises of a running node, by slot.
-    pub(super) fn promised(&self, id: usize) -> impl Iterator<Item = Ballot> {
-        let node = self.hosts[id].node.iter();
-        node.flat_map(|node| (0..self.case.config.slots).map(|slot| node.promised(slot)))
-    }
-
-    /// Notes the highest promise of a node that is about to end. Promises of a node that does not
-    /// vote are copies.
-    pub(super) fn note_promised(&mut self, id: usize) {
-        let votes = self.hosts[id].node.as_ref().is_some_and(|node| node.votes());
-        if votes {
-            let highest = self.promised(id).max().unwrap_or(Ballot::NONE);
-            self.ballots.note_promised(highest);
-        }
-    }
-
-    /// A replica that has a record must have promised its ballot.
-    pub(super) fn check_promises(&mut self, id: usize) {
-        let Some(node) = &self.hosts[id].node else { return };
-        let slots = self.case.config.slots;
-        for record in node.store().records(Db::STRONG) {
-            let promised = node.promised(Slot::of(record.key, slots).0);
-            let ballot = record.version.ballot();
-            if ballot > promised {
-                let detail = format!("n{id} holds a record of {ballot} and promised {promised}");
-                self.version_monotonicity.fail(Db::STRONG, record.key, detail);
             }
         }
     }

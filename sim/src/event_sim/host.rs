@@ -79,12 +79,8 @@ pub(super) struct Host {
     /// Other nodes know that its log was longer, and it has not recovered since.
     pub(super) log_end_unknown: bool,
     pub(super) voted: bool,
-    /// Since when it votes.
-    pub(super) votes_since_us: u64,
     /// Since when it is paused.
     pub(super) paused_us: u64,
-    /// When the last pause ended.
-    pub(super) resumed_us: u64,
     /// When its last incarnation stopped working.
     pub(super) ended_us: u64,
 }
@@ -170,9 +166,7 @@ impl World<'_> {
         self.hosts[id].node = Some(node);
         self.back(id);
         self.version_monotonicity.forget(id);
-        self.majority_evidence.forget_voter(id);
-        self.surveys.forget(id);
-        self.answers.forget(id);
+        self.raft_log.on_started(id);
         self.repair_passes.forget(id);
         let incarnation = self.hosts[id].incarnation;
         self.record(id, EventKind::Boot, 0, &incarnation.to_le_bytes());
@@ -182,7 +176,6 @@ impl World<'_> {
 
     /// The node ends. `told` says whether its peers see their connections end.
     pub(super) fn end_incarnation(&mut self, id: usize, tells_peers: bool) {
-        self.note_promised(id);
         let Some(node) = self.hosts[id].node.take() else { return };
         self.stop_being_busy(id);
         self.hosts[id].drive.ended(node.incarnation());
@@ -320,7 +313,7 @@ impl World<'_> {
     /// After a pause: handles everything that arrived meanwhile.
     pub(super) fn wake_node(&mut self, id: usize) {
         self.hosts[id].paused = false;
-        self.hosts[id].resumed_us = self.net.now_us;
+
         self.stop_being_busy(id);
         // In random order, as a reactor could get them.
         let mut ends = self.hosts[id].ends();
@@ -451,7 +444,7 @@ impl World<'_> {
         self.version_monotonicity.note_watermark(id, watermark, node.is_durable());
         self.version_monotonicity.note_horizon(id, node.horizon());
         self.version_monotonicity.note_flushes(id, node.store(), node.is_durable());
-        self.version_monotonicity.note_recovery(id, !node.votes());
+
         self.watches.sample(id, node.store());
         let incarnation = self.hosts[id].incarnation;
         let looked = self.version_monotonicity.sample(id, incarnation, node.store(), watermark);
@@ -459,14 +452,14 @@ impl World<'_> {
         self.hosts[id].node = Some(node);
         self.follow_map(id, spoken);
         if looked {
-            self.check_promises(id);
             self.check_removed(id);
         }
         for (hook, count) in take_reached() {
             self.with_recording(|recording, now_us| recording.on_passed(now_us, id, hook, count));
             (0..count).for_each(|_| self.pass(id, hook));
         }
-        self.check_claims(id, looked);
+        self.check_claims(id);
+        self.check_log(id);
         if unwanted {
             self.audit_unread(id);
         }

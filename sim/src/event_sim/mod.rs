@@ -5,14 +5,19 @@
 //! half-open connections, paused processes, clocks that drift and jump, and faults that strike when
 //! a node reaches a hook.
 
+use std::{
+    collections::BTreeMap,
+    panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
+};
+
 use crate::{
     case::{Case, FaultClass},
     history::Entry,
     oracle::{
         Away, DisasterLoss, Failure, Kind, Taken,
-        audit::{Answers, DirectoryIds, Refusals, RepairPasses, Surveys},
-        ballots::Ballots,
+        audit::{DirectoryIds, RepairPasses},
         majority_evidence::MajorityEvidence,
+        raft_log::RaftLog,
         scan::Watches,
         version_monotonicity::VersionMonotonicity,
     },
@@ -30,10 +35,6 @@ use members::Roster;
 use memory_disk::MemoryDisk;
 use net::{Call, Caller, Event, Net, Owner, PROBES};
 use node::{Addresses, Node};
-use std::{
-    collections::BTreeMap,
-    panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
-};
 use stop::Phase;
 
 mod absences;
@@ -79,15 +80,13 @@ struct World<'c> {
     undecided: u64,
     trace: Trace,
     version_monotonicity: VersionMonotonicity,
-    ballots: Ballots,
+    raft_log: RaftLog,
     /// Claims of nodes about majorities.
     majority_evidence: MajorityEvidence,
     absences: absences::Absences,
     /// The data directories that nodes have voted with.
     directory_ids: DirectoryIds,
-    surveys: Surveys,
-    refusals: Refusals,
-    answers: Answers,
+
     repair_passes: RepairPasses,
     /// The first wrong claim of a node.
     false_claim: Option<Failure>,
@@ -164,13 +163,11 @@ impl<'c> World<'c> {
             backups: Vec::new(),
             trace: if events { Trace::default() } else { Trace::hash_only() },
             version_monotonicity: VersionMonotonicity::new(config.nodes),
-            ballots: Ballots::default(),
+            raft_log: RaftLog::default(),
             absences: absences::Absences::default(),
             majority_evidence: MajorityEvidence::default(),
             directory_ids: DirectoryIds::default(),
-            surveys: Surveys::default(),
-            refusals: Refusals::default(),
-            answers: Answers::default(),
+
             repair_passes: RepairPasses::default(),
             false_claim: None,
             users_at_start: None,

@@ -8,14 +8,9 @@ use super::{
 use crate::{
     case::{Fault, FaultClass, FaultKind, Way, When},
     chance::Chance,
-    oracle::majority_evidence::MajorityEvidence,
     trace::EventKind,
 };
-use base::{
-    probe::Hook,
-    record::{Ballot, NodeId},
-};
-use node::Node;
+use base::{probe::Hook, record::NodeId};
 
 /// Through a narrower link, nodes may need more time to connect than a starting node waits for
 /// them.
@@ -35,15 +30,18 @@ impl World<'_> {
         }
         self.hosts[node].log_end_unknown &=
             !matches!(hook, Hook::DisasterStartEnded | Hook::Recovered);
-        self.check_disaster_start(node, hook);
+        if hook == Hook::DisasterStartBegun
+            || self.hosts.len() == 1
+            || self.case.config.founders == Some(1)
+        {
+            self.raft_log.on_disaster_start();
+        }
+        if hook == Hook::Formed && self.forms_anew(node) {
+            self.raft_log.forget_all();
+        }
         self.note_claim(self.check_informed(node, hook));
         if hook == Hook::Recovered {
             self.check_recovery(node);
-        }
-        let are_up = |own: &Node| own.members().ids().all(|id| self.node(id.index()).is_some());
-        if hook == Hook::Recovered && self.node(node).is_some_and(are_up) {
-            let judged = MajorityEvidence::on_recovered(node, &self.stores(|_| true));
-            self.note_claim(judged);
         }
         for (index, fault) in self.case.faults.iter().enumerate() {
             let When::OnNth { node: at, hook: name, nth } = &fault.when else { continue };
@@ -54,25 +52,6 @@ impl World<'_> {
                 let soon_ms = chance.between(least, 2 * most);
                 let later_ms = chance.pick(&[0, soon_ms]);
                 self.net.schedule(self.net.now_us + later_ms * 1000, Event::Begin(index));
-            }
-        }
-    }
-
-    /// A disaster recovery start must continue above all promises of voters. A single node may have
-    /// lost its promises with its disk.
-    fn check_disaster_start(&mut self, node: usize, hook: Hook) {
-        // A node that was removed votes until it hears of that.
-        let is_member = |id: usize| {
-            self.node(node).is_some_and(|own| own.map().get(NodeId(id as u16)).is_some())
-        };
-        let has_voter = || (0..self.hosts.len()).any(|id| is_member(id) && self.votes(id));
-        if hook == Hook::DisasterStartBegun && !has_voter() {
-            self.ballots.on_disaster_start();
-        }
-        if hook == Hook::DisasterStartEnded && self.hosts.len() > 1 {
-            let least = self.promised(node).min().unwrap_or(Ballot::NONE);
-            if let Err(failure) = self.ballots.on_disaster_started(node, least) {
-                self.version_monotonicity.note(failure);
             }
         }
     }
@@ -122,7 +101,10 @@ impl World<'_> {
             FaultKind::ForeignDirectory { node, unnamed } => self.run_foreign(index, node, unnamed),
             FaultKind::HalfOpen { node, other } => self.cut(node, other, true),
             FaultKind::Isolation { node, way } => self.isolate(node, way, Net::block),
-            FaultKind::Kill { node } => self.go_down(node, true),
+            FaultKind::Kill { node } => {
+                self.note_away(node);
+                self.go_down(node, true);
+            }
             FaultKind::Misdirected { node, twin } => self.misdirect(node, twin),
             FaultKind::Move { node } => {
                 self.go_down(node, true);
@@ -139,6 +121,7 @@ impl World<'_> {
                 self.net.block(b, a);
             }
             FaultKind::Pause { node } => {
+                self.note_away(node);
                 let host = &mut self.hosts[node];
                 if !std::mem::replace(&mut host.paused, true) {
                     host.drive.catch_up(self.net.now_us);
@@ -209,7 +192,10 @@ impl World<'_> {
                 self.net.unblock(a, b);
                 self.net.unblock(b, a);
             }
-            FaultKind::Pause { node } => self.wake_node(node),
+            FaultKind::Pause { node } => {
+                self.back(node);
+                self.wake_node(node);
+            }
             FaultKind::SlowDisk { node, by_ms } => {
                 self.hosts[node].drive.slower_us -= by_ms * 1000;
             }

@@ -5,6 +5,9 @@ use log::Entry;
 
 use super::World;
 use crate::{case::BackupRecord, node_config::EPOCH_MS};
+use crate::{case::Case, node_config::node_config};
+use log::{Home, Mode, OpenError};
+use memory_disk::MemoryDisk;
 
 /// The age of the backups.
 const AGE_MS: u64 = 3_600_000;
@@ -17,6 +20,11 @@ impl World<'_> {
         for (node, saved) in self.case.restored() {
             let entries = saved.iter().map(|saved| Entry::Record(record(saved)));
             let medium = &mut self.hosts[node].drive.medium;
+            if self.case.config.upgraded {
+                write_old_directory(self.case, node, medium, entries)
+                    .expect("a healthy disk takes a log");
+                continue;
+            }
             log::backup(medium, entries).expect("a healthy disk without data takes a backup");
         }
         if !self.case.config.restored.is_empty() {
@@ -24,6 +32,29 @@ impl World<'_> {
         }
         self.history = self.case.before();
     }
+}
+
+/// The directory of a member of a cluster that has formed, after an orderly stop.
+fn write_old_directory<'e>(
+    case: &Case,
+    node: usize,
+    medium: &mut MemoryDisk,
+    records: impl Iterator<Item = Entry<'e>>,
+) -> Result<(), OpenError> {
+    // A directory's id is the time of its first start.
+    let id_of = |node: usize| EPOCH_MS - 2 * AGE_MS + node as u64;
+    let directory_ids: Vec<u8> =
+        (0..case.config.nodes).flat_map(|node| id_of(node).to_le_bytes()).collect();
+    let mut entries = Vec::new();
+    Entry::Formed { directory_ids: &directory_ids }.encode(&mut entries);
+    Entry::Promise { ballot: Ballot::new(3, NodeId(0)), slots: &[] }.encode(&mut entries);
+    records.for_each(|record| record.encode(&mut entries));
+    let home = Home::of(&node_config(case, node, 0).members, case.config.slots);
+    let mut appender =
+        log::open(medium, &home, id_of(node), &Mode::Normal, &mut |_| {}, &mut |_| {})?.appender;
+    appender.append(medium, &entries, false)?;
+    appender.close(medium)?;
+    Ok(log::ended(medium, &appender)?)
 }
 
 fn record(saved: &BackupRecord) -> Record<'_> {

@@ -6,6 +6,7 @@
 //! 3. The process ends, and its connections with it.
 
 use super::{World, net::Event};
+use crate::oracle::{Failure, Kind};
 use crate::{
     oracle::{Away, Stops},
     trace::EventKind,
@@ -26,8 +27,12 @@ impl World<'_> {
     /// Sends SIGTERM to a node, and keeps it down until the fault ends.
     pub(super) fn stop(&mut self, id: usize) {
         self.down[id] += 1;
-        self.away.push(Away { node: id, from_us: self.net.now_us, until_us: None });
+        self.note_away(id);
         self.signal(id);
+    }
+
+    pub(super) fn note_away(&mut self, id: usize) {
+        self.away.push(Away { node: id, from_us: self.net.now_us, until_us: None });
     }
 
     /// The node has started again, and serves once it is connected.
@@ -84,6 +89,14 @@ impl World<'_> {
     }
 
     fn begin_to_close(&mut self, id: usize) {
+        if self.node(id).is_some_and(|node| node.raft().leads().is_some())
+            && self.case.keeps_serving()
+        {
+            let detail = format!(
+                "n{id} still leads at the end of its stop, so clients wait for an election"
+            );
+            self.note_claim(Err(Failure::new(Kind::Liveness, "handover", &detail)));
+        }
         self.hosts[id].phase = Phase::Closing;
         let at_us = self.net.now_us + self.disk_time(id);
         self.net.schedule(at_us, Event::Closed(id, self.hosts[id].incarnation));

@@ -1,11 +1,10 @@
-//! Transactions on two keys are atomic, if the keys are in one slot or one node leads both slots.
+//! Transactions on two keys are atomic, whatever their slots.
 //!
 //! Two keys with a common prefix that ends with a brace are one object here. Clients write both at
 //! once, or only if neither exists; they read both at once, rename or copy one to the other, and
-//! run transactions on them. What they see must be linearizable (docs/protocol.md#atomic-batches).
+//! run transactions on them. What they see must be linearizable.
 //! Values that were read from watched keys must still be there when the transaction takes effect.
-//! Of a transaction in doubt each write is in doubt by itself, because it may take effect in part.
-//! After a RENAME or COPY in doubt, the pair is not checked any more.
+//! A request in doubt takes effect whole or not at all.
 
 use std::{
     borrow::Cow,
@@ -13,7 +12,7 @@ use std::{
     fmt,
 };
 
-use super::{Failure, Observed, linear::FLUSH_REMOVES_MAX};
+use super::{Failure, Observed};
 use crate::{
     case::{Op, Part},
     history::{Entry, Outcome, in_order},
@@ -87,17 +86,12 @@ fn operations(entries: &[&Entry]) -> Vec<Operation<Two>> {
     let moves = |entry: &&Entry| {
         matches!(entry.op, Op::Copy { .. } | Op::Rename { .. } | Op::RenameNx { .. })
     };
-    let uncertain = |entry: &&&Entry| {
-        moves(entry) && matches!(entry.outcome, Outcome::InDoubt | Outcome::Unknown)
-    };
-    let until = entries.iter().filter(uncertain).map(|entry| entry.start_us).min();
-    let until = until.unwrap_or(u64::MAX);
     let mut operations = Vec::new();
-    for entry in entries.iter().filter(|entry| entry.start_us < until) {
-        // NotSet: its keys had different leaders.
-        if !matches!(entry.outcome, Outcome::NotSet | Outcome::Refused | Outcome::Wrong(_)) {
-            push(entry, until, &mut operations);
-        }
+    for entry in entries
+        .iter()
+        .filter(|entry| !matches!(entry.outcome, Outcome::Refused | Outcome::Wrong(_)))
+    {
+        push(entry, &mut operations);
     }
     if !entries.iter().any(moves) {
         forget_unseen(&mut operations);
@@ -105,10 +99,10 @@ fn operations(entries: &[&Entry]) -> Vec<Operation<Two>> {
     operations
 }
 
-/// Adds what an entry did. If it had not ended at `until`, it may have done it.
-fn push(entry: &Entry, until: u64, operations: &mut Vec<Operation<Two>>) {
+/// Adds what an entry did.
+fn push(entry: &Entry, operations: &mut Vec<Operation<Two>>) {
     let certain = !matches!(entry.outcome, Outcome::InDoubt | Outcome::Unknown);
-    let end = entry.end_us.filter(|end| certain && *end < until);
+    let end = entry.end_us.filter(|_| certain);
     let start = entry.start_us;
     // Requests of one client on both keys take effect in order.
     let client = (entry.op.keys().len() == 2).then_some(entry.client);
@@ -121,25 +115,14 @@ fn push(entry: &Entry, until: u64, operations: &mut Vec<Operation<Two>>) {
     };
     match (&entry.op, &entry.outcome) {
         (Op::Both { value, .. }, _) => {
-            let value = Text::of(value.as_bytes());
-            if certain {
-                add(Did::SetBoth(value), Some(Saw::Done));
-            } else {
-                add(Did::Set(0, value), None);
-                add(Did::Set(1, value), None);
-            }
+            add(Did::SetBoth(Text::of(value.as_bytes())), Some(Saw::Done))
         }
         (Op::Del { key }, Outcome::Count(count)) => {
             let delete = Did::Run(vec![Step::Delete(place(key))]);
             add(delete, Some(Saw::Told(vec![Some(Text::spelling(*count))])));
         }
         (Op::Del { key }, _) => add(Did::Clear(place(key)), None),
-        // Each key is deleted by itself.
-        (Op::FlushDb, _) => {
-            for place in [0, 1].repeat(FLUSH_REMOVES_MAX) {
-                add(Did::Clear(place), Some(Saw::Done));
-            }
-        }
+        (Op::FlushDb, _) => add(Did::ClearBoth, Some(Saw::Done)),
         (Op::Get { key }, Outcome::Missing | Outcome::Value(_)) => {
             let found = match &entry.outcome {
                 Outcome::Value(value) => Some(Text::of(value)),
@@ -157,11 +140,10 @@ fn push(entry: &Entry, until: u64, operations: &mut Vec<Operation<Two>>) {
             }
         }
         (Op::MSetNx { value, .. }, outcome) => {
-            let value = Text::of(value.as_bytes());
-            match outcome {
-                Outcome::Count(count) => add(Did::SetFree(value), Some(Saw::Was(*count == 1))),
-                _ => [0, 1].into_iter().for_each(|place| add(Did::SetOneFree(place, value), None)),
-            }
+            add(
+                Did::SetFree(Text::of(value.as_bytes())),
+                Some(Saw::Was(*outcome == Outcome::Count(1))),
+            );
         }
         (Op::Transact { watched, parts, .. }, outcome) => {
             transact(entry, (*watched, parts), outcome, &mut add);
@@ -213,7 +195,8 @@ fn transact(
             add(Did::Run(all), Some(Saw::Told(values.iter().map(told).collect())));
         }
         Outcome::Done => add(Did::Run(steps), None),
-        _ => steps.into_iter().filter_map(Step::alone).for_each(|write| add(write, None)),
+        _ if entry.op.is_read() => {}
+        _ => add(Did::Run(steps), None),
     }
 }
 
@@ -234,14 +217,14 @@ fn forget_unseen(operations: &mut Vec<Operation<Two>>) {
     };
     let told = operations.iter().any(told);
     let unseen = |operation: &Operation<Two>| match operation.op {
-        Did::Set(_, value) | Did::SetOneFree(_, value) => {
+        Did::Set(_, value) | Did::SetBoth(value) => {
             operation.end.is_none() && !seen.contains(&value)
         }
         _ => false,
     };
     operations.retain(|operation| told || !unseen(operation));
     for operation in operations.iter_mut().filter(|operation| unseen(operation)) {
-        if let Did::Set(_, value) | Did::SetOneFree(_, value) = &mut operation.op {
+        if let Did::Set(_, value) | Did::SetBoth(value) = &mut operation.op {
             *value = Text::UNSEEN;
         }
     }
@@ -254,8 +237,8 @@ struct Two;
 /// A change of the pair or a read.
 #[derive(Clone, Debug, PartialEq)]
 enum Did {
-    Add(usize, i64),
     Clear(usize),
+    ClearBoth,
     /// Copies one value to the other key, if that has none.
     Copy(usize),
     /// Moves one value to the other key.
@@ -268,8 +251,6 @@ enum Did {
     SetBoth(Text),
     /// Sets both if neither has a value.
     SetFree(Text),
-    /// Sets one if it has no value.
-    SetOneFree(usize, Text),
 }
 
 /// A command of a transaction.
@@ -290,16 +271,6 @@ impl Step {
             Part::Get { .. } => Self::Read(place),
             Part::Set { value, .. } => Self::Set(place, Text::of(value.as_bytes())),
         }
-    }
-
-    /// The same outside of a transaction, if it writes.
-    const fn alone(self) -> Option<Did> {
-        Some(match self {
-            Self::Add(place, by) => Did::Add(place, by),
-            Self::Delete(place) => Did::Clear(place),
-            Self::Set(place, value) => Did::Set(place, value),
-            Self::Read(_) => return None,
-        })
     }
 
     /// Executes it and returns its reply.
@@ -344,10 +315,7 @@ impl Model for Two {
     fn step(state: &Self::State, op: &Self::Op) -> (Self::State, Self::Outcome) {
         let mut next = *state;
         match *op {
-            Did::Add(place, by) => {
-                Step::Add(place, by).take(&mut next);
-                (next, Saw::Done)
-            }
+            Did::ClearBoth => ([None; 2], Saw::Done),
             Did::Move(from) => {
                 let moved = next[from].is_some();
                 if moved {
@@ -388,10 +356,6 @@ impl Model for Two {
                 let free = next == [None; 2];
                 (if free { [Some(value); 2] } else { next }, Saw::Was(free))
             }
-            Did::SetOneFree(place, value) => {
-                next[place].get_or_insert(value);
-                (next, Saw::Done)
-            }
         }
     }
 }
@@ -399,7 +363,7 @@ impl Model for Two {
 impl fmt::Display for Did {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Add(..) => "add to one",
+            Self::ClearBoth => "flush",
             Self::Clear(_) => "delete one",
             Self::Copy(_) => "copy",
             Self::Move(_) => "rename",
@@ -409,7 +373,6 @@ impl fmt::Display for Did {
             Self::Set(..) => "write one",
             Self::SetBoth(_) => "write both",
             Self::SetFree(_) => "write both, unless one is there",
-            Self::SetOneFree(..) => "write one, unless it is there",
         })
     }
 }

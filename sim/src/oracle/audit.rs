@@ -6,36 +6,19 @@
 //!   every majority includes one. It recovers databases 1 and 2 from sync passes that began when
 //!   the sender voted.
 //! - KEYS lists only what is in the log. A reply about a key shows the version that the node has.
-//! - A survey begins with the slots that had no room in the last one.
-//! - A leader returns a forwarded request only if it has refused an earlier one.
-//! - A read is not restarted after a later one was answered.
 //! - A node always reads the first bytes of a connection.
 //! - Rules that the node itself states with [`base::probe::claims::must`] hold.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use base::probe::claims::{Claim, Says, Surveyed};
-
 use super::{Failure, Kind};
+use base::probe::claims::{Claim, Says};
 
 const ORACLE: &str = "audit";
 
 /// The nodes that have voted, and the id of the data directory with which each did.
 #[derive(Debug, Default)]
 pub struct DirectoryIds(BTreeSet<(usize, u64)>);
-
-/// The first slot without room in the last survey of each node, in its current incarnation.
-#[derive(Debug, Default)]
-pub struct Surveys(BTreeMap<usize, u32>);
-
-/// The node, peer and slot of all requests that a node has refused.
-#[derive(Debug, Default)]
-pub struct Refusals(BTreeSet<(usize, u16, u32)>);
-
-/// The number of the last answered request, by node, by whether the node was its leader, and by
-/// slot.
-#[derive(Debug, Default)]
-pub struct Answers(BTreeMap<(usize, bool, u32), u64>);
 
 /// Whether a peer voted when it began a sync pass to a node: for the current pass, and for the last
 /// complete one.
@@ -52,57 +35,6 @@ pub struct Session {
     pub incarnation: u64,
     pub generation: u64,
     pub pos: u64,
-}
-
-impl Surveys {
-    /// The node has ended.
-    pub fn forget(&mut self, node: usize) {
-        self.0.remove(&node);
-    }
-
-    /// Checks a new survey of a leader.
-    pub fn note(&mut self, node: usize, surveyed: &Surveyed) -> Result<(), Failure> {
-        let Surveyed { slots, left_out } = surveyed;
-        let before = self.0.remove(&node);
-        self.0.extend(left_out.map(|slot| (node, slot)));
-        match before.filter(|slot| slots.contains(slot) && slots.first() != Some(slot)) {
-            None => Ok(()),
-            Some(slot) => violation(
-                node,
-                &format!("asks last about slot {slot}, for which it had no room before"),
-            ),
-        }
-    }
-}
-
-impl Answers {
-    /// The node has ended.
-    pub fn forget(&mut self, node: usize) {
-        self.0.retain(|(other, ..), _| *other != node);
-    }
-
-    pub fn note(&mut self, node: usize, at_leader: bool, slot: u32, number: u64) {
-        let last = self.0.entry((node, at_leader, slot)).or_default();
-        *last = number.max(*last);
-    }
-
-    /// Checks a read that is restarted.
-    pub fn judge(
-        &self,
-        node: usize,
-        at_leader: bool,
-        slot: u32,
-        number: u64,
-    ) -> Result<(), Failure> {
-        match self.0.get(&(node, at_leader, slot)).filter(|last| **last > number) {
-            None => Ok(()),
-            Some(last) => {
-                let detail =
-                    format!("begins read {number} of slot {slot} anew, and has answered {last}");
-                violation(node, &detail)
-            }
-        }
-    }
 }
 
 impl RepairPasses {
@@ -131,25 +63,6 @@ impl RepairPasses {
         violation(
             node,
             &format!("has recovered by what n{peer} has not shown it whole since it votes"),
-        )
-    }
-}
-
-impl Refusals {
-    /// A node refuses a peer's request.
-    pub fn note(&mut self, node: usize, peer: u16, slot: u32) {
-        self.0.insert((node, peer, slot));
-    }
-
-    /// Checks a refusal by the leader of the slot: it may only keep the order after an earlier
-    /// refusal.
-    pub fn judge(&self, node: usize, peer: u16, slot: u32) -> Result<(), Failure> {
-        if self.0.contains(&(node, peer, slot)) {
-            return Ok(());
-        }
-        violation(
-            node,
-            &format!("leads slot {slot}, and sends back the first request for it of n{peer}"),
         )
     }
 }

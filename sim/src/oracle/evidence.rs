@@ -12,6 +12,7 @@ use crate::{
     case::Op,
     history::{Entry, Outcome},
 };
+use base::record::Record;
 
 /// The evidence of a run.
 #[derive(Clone, Debug, Default)]
@@ -155,11 +156,29 @@ impl Observed {
     }
 }
 
+/// What a node has of a database as clients see it: of database 0 the table of the log, not an old one.
+pub fn records(store: &Store, db: Db) -> impl Iterator<Item = Record<'_>> {
+    let strong = (db == Db::STRONG).then(|| store.strong.records().map(|(_, record)| record));
+    strong
+        .into_iter()
+        .flatten()
+        .chain((db != Db::STRONG).then(|| store.records(db)).into_iter().flatten())
+}
+
+/// It changes with these records.
+pub fn digest(store: &Store, db: Db) -> u128 {
+    if db == Db::STRONG {
+        store.strong.version().to_bits()
+    } else {
+        store.digest(db, 0, store.slots())
+    }
+}
+
 impl Replica {
     pub fn of(store: &Store) -> Self {
         let mut records = BTreeMap::new();
         for db in Db::ALL {
-            for record in store.records(db) {
+            for record in self::records(store, db) {
                 let state = State {
                     version: record.version.to_bits(),
                     value: record.value.map(<[u8]>::to_vec),

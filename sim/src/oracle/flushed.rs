@@ -40,8 +40,7 @@ pub fn check(observed: &Observed) -> Result<(), Failure> {
             let values = held.filter_map(|(_, state)| state.value.as_deref());
             holders.extend(values.filter_map(|v| Some((node, v, dead.get(v)?))).next());
         }
-        // In the strong database a member may lack a flush until a leader surveys the slot. A
-        // majority may not.
+        // In the strong database a member without a leader may lack a flush. A majority may not.
         let some = if flush.db == 0 { observed.quorum.max(1) } else { 1 };
         if let Some((node, value, key)) = holders.first().filter(|_| holders.len() >= some) {
             let value = brief(Some(value));

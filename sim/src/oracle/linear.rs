@@ -26,9 +26,6 @@ use terms::{by_own_clock, end_of_term, term};
 const ORACLE: &str = "linear";
 const ORACLE_HELD: &str = "chosen";
 
-/// How often a flush may remove a key that is written meanwhile, if its slot changes leaders.
-pub(super) const FLUSH_REMOVES_MAX: usize = 3;
-
 /// A longer search counts as undecided.
 const BUDGET: Budget = Budget { visits_max: 30_000 };
 
@@ -168,15 +165,12 @@ fn by_key<'h>(db: u8, history: &[&'h Entry]) -> BTreeMap<(u8, &'h str), Vec<&'h 
 }
 
 fn operations(key: &str, entries: &[&Entry], skew_us: u64) -> Vec<Operation<Strings>> {
-    let times = |entry: &Entry| if entry.op == Op::FlushDb { FLUSH_REMOVES_MAX } else { 1 };
     let terms = entries.iter().enumerate().map(|(index, entry)| term(entry, index, skew_us));
     let terms: Vec<Option<Term>> = terms.collect();
     let ends = terms.iter().any(Option::is_some);
     let mut operations = Vec::new();
     for (entry, term) in entries.iter().zip(&terms) {
-        let operation = operation(key, entry, *term, ends);
-        operations
-            .extend(operation.into_iter().flat_map(|one| std::iter::repeat_n(one, times(entry))));
+        operations.extend(operation(key, entry, *term, ends));
     }
     // In the quorum database a value does not expire for all readers at once.
     let strong = entries.iter().zip(terms).filter(|(entry, _)| entry.db == 0);
@@ -230,8 +224,7 @@ fn operation(
         Outcome::Page { .. } => return None,
         Outcome::Value(value) => Some(StringsOutcome::Found(Some(Text::of(value)))),
     };
-    // A flush stands for several removals.
-    let client = (entry.db == 0 && entry.op != Op::FlushDb).then_some(entry.client);
+    let client = (entry.db == 0).then_some(entry.client);
     Some(Operation { start, end, op, outcome, client })
 }
 

@@ -1,16 +1,8 @@
 //! What a node believes to be on a majority is there, and stays there.
 //!
-//! A leader answers a write when a majority has acknowledged it. A quorum operation is answered
-//! when a majority has the record, and a follower answers a read if a majority has accepted its
-//! version. At that moment, and whenever a member begins to vote again, only so few running voters
-//! may lack the version that the others and the nodes that are down can be a majority.
-//!
-//! Besides:
-//!
-//! - Each voter that was counted has the version. For a follower read, its record must not be a
-//!   copy.
-//! - What a member has recovered in the strong database, another member has too.
-//! - A voter keeps its values of the strong database until a leader removes a newer tombstone.
+//! An operation of database 1 is answered when a majority has the record. At that moment, and whenever a member begins
+//! to vote again, only so few running voters may lack the version that the others and the nodes that are down can be
+//! a majority. Each voter that was counted has the version.
 //!
 //! Keys with a tombstone, an expiry or a flush are skipped, because their records may be removed
 //! once all nodes have them.
@@ -34,10 +26,6 @@ pub struct MajorityEvidence {
     /// The newest claimed version of each key, if it is a value without expiry, and the node that
     /// claimed it.
     claims: BTreeMap<DbKey, (u128, usize)>,
-    /// The newest tombstone of each key of the strong database that a leader has removed.
-    taken_out: BTreeMap<Vec<u8>, u128>,
-    /// The values of each voter in the strong database, as of the last look.
-    values: BTreeMap<usize, Values>,
 }
 
 /// The voting members.
@@ -49,25 +37,13 @@ pub struct Voters<'a> {
     pub counted: u64,
     /// How many of them may lack what a majority has.
     pub lacking_max: usize,
-    /// A bit for each member whose record of the key in question is only a copy.
-    pub copies: u64,
 }
 
 impl<'a> Voters<'a> {
     pub fn under(map: &Map, stores: &'a [(usize, &'a Store)]) -> Self {
         let counted = map.voters().fold(0, |counted, id| counted | 1 << id.bit());
-        Self { stores, counted, lacking_max: (map.voters().count() - 1) / 2, copies: 0 }
+        Self { stores, counted, lacking_max: (map.voters().count() - 1) / 2 }
     }
-}
-
-/// The values of a voter in the strong database.
-#[derive(Debug, Default)]
-struct Values {
-    /// The digest at the last look, and the number of looks.
-    known: u128,
-    looks: u64,
-    /// The version of each key, and the last look that found it.
-    held: BTreeMap<Vec<u8>, (u128, u64)>,
 }
 
 impl MajorityEvidence {
@@ -85,24 +61,11 @@ impl MajorityEvidence {
     ) -> Result<(), Failure> {
         let Claim { db, key, version, says } = claim;
         let name = (db, key);
-        if says == Says::AbsentSince {
-            let newest = self.taken_out.get(&name.1).filter(|newest| **newest > version);
-            return newest.map_or(Ok(()), |newest| {
-                let detail = format!(
-                    "n{node} relied on its absence since {version:x}, and {newest:x} was removed later"
-                );
-                Err(Failure::of_key(ORACLE, name.0, &name.1, detail))
-            });
-        }
         if matches!(says, Says::Told | Says::Unlike(_)) {
             return Ok(());
         }
         if says == Says::TakenOut {
             self.claims.remove(&name);
-            if db == Db::STRONG.number() {
-                let newest = self.taken_out.entry(name.1).or_default();
-                *newest = version.max(*newest);
-            }
             return Ok(());
         }
         if version == 0 || self.claims.get(&name).is_some_and(|(newest, _)| *newest > version) {
@@ -120,74 +83,12 @@ impl MajorityEvidence {
             self.claims.remove(&name);
             return Ok(());
         }
-        if let Says::HeldBy(members) | Says::AcceptedBy(members) = says {
-            let copies = if matches!(says, Says::AcceptedBy(_)) { voters.copies } else { 0 };
-            return judge_each(&name, (version, node), members, Voters { copies, ..voters });
+        if let Says::HeldBy(members) = says {
+            return judge_each(&name, (version, node), members, voters);
         }
         let judged = judge(&name, (version, node), voters);
         self.claims.insert(name, (version, node));
         judged
-    }
-
-    /// Checks a member that has recovered the strong database, while all others are up: each of its
-    /// values is on another node too.
-    pub fn on_recovered(node: usize, stores: &[(usize, &Store)]) -> Result<(), Failure> {
-        let Some((_, own)) = stores.iter().find(|(at, _)| *at == node) else { return Ok(()) };
-        let others = || stores.iter().filter(|(at, _)| *at != node);
-        for record in own.records(Db::STRONG).filter(|record| record.value.is_some()) {
-            let known = |(_, store): &(usize, &Store)| {
-                let held = store.get(Db::STRONG, record.key);
-                held.is_some_and(|held| held.version >= record.version)
-            };
-            if others().count() > 0 && !others().any(known) {
-                let version = record.version.to_bits();
-                let detail = format!("n{node} has recovered {version:x}, which nobody else has");
-                return Err(Failure::of_key(ORACLE, Db::STRONG.number(), record.key, detail));
-            }
-        }
-        Ok(())
-    }
-
-    /// Checks that a voter has not lost a value of the strong database.
-    pub fn look(&mut self, node: usize, store: &Store) -> Result<(), Failure> {
-        let flushed = store.flushed(Db::STRONG).to_bits();
-        let digest = store.digest(Db::STRONG, 0, store.slots());
-        let Values { known, looks, held } = self.values.entry(node).or_default();
-        if std::mem::replace(known, digest) == digest {
-            return Ok(());
-        }
-        *looks += 1;
-        for record in store.records(Db::STRONG) {
-            let now = (record.version.to_bits(), *looks);
-            match (held.get_mut(record.key), record.value) {
-                (Some(before), Some(_)) => *before = now,
-                (None, Some(_)) => {
-                    held.insert(record.key.to_vec(), now);
-                }
-                (Some(_), None) => {
-                    held.remove(record.key);
-                }
-                (None, None) => {}
-            }
-        }
-        let (taken_out, mut lost) = (&self.taken_out, None);
-        held.retain(|key, (version, look)| {
-            let gone = look != looks;
-            let taken_out = || taken_out.get(key).is_some_and(|newest| *newest >= *version);
-            if gone && *version > flushed && !taken_out() {
-                lost.get_or_insert_with(|| (key.clone(), *version));
-            }
-            !gone
-        });
-        lost.map_or(Ok(()), |(key, version)| {
-            let detail = format!("n{node} lost {version:x}, and no newer tombstone was removed");
-            Err(Failure::of_key(ORACLE, Db::STRONG.number(), &key, detail))
-        })
-    }
-
-    /// A node does not vote or has ended, so its data may be replaced.
-    pub fn forget_voter(&mut self, node: usize) {
-        self.values.remove(&node);
     }
 
     /// Checks all claims again when a member begins to vote.
@@ -241,8 +142,6 @@ fn judge_each(
         }
         if newest < version {
             wrong.push(format!("n{node} holds {newest:x}"));
-        } else if newest == version && voters.copies >> node & 1 == 1 {
-            wrong.push(format!("n{node} has a copy of it"));
         }
     }
     if wrong.is_empty() {

@@ -4,14 +4,15 @@
 //! reason.
 
 use crate::{describe, history::Outcome};
-pub use evidence::{Away, DbKey, DisasterLoss, Held, Observed, Replica, State, Stops, Taken};
+pub use evidence::{
+    Away, DbKey, DisasterLoss, Held, Observed, Replica, State, Stops, Taken, digest, records,
+};
 pub use failure::{Failure, Kind};
 
 pub mod acknowledged;
 pub mod atomic_batch;
 pub mod audit;
 pub mod backup;
-pub mod ballots;
 pub mod convergence;
 mod evidence;
 mod failure;
@@ -21,6 +22,7 @@ pub mod majority_evidence;
 pub mod maps;
 pub mod monotonic_reads;
 pub mod orderly_stop;
+pub mod raft_log;
 pub mod scan;
 pub mod strings;
 pub mod thin_air;

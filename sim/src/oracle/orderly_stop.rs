@@ -1,6 +1,6 @@
-//! Clients of other nodes do not notice an orderly stop.
+//! Clients of other nodes get no error when a node is stopped, killed or frozen.
 //!
-//! While nodes stop one after the other and nothing else goes wrong, no request to another node is
+//! While nodes go one after the other and nothing else goes wrong, no request to another node is
 //! refused, in doubt or unanswered in the strong database. The other databases have no leaders to
 //! transfer.
 
@@ -27,7 +27,7 @@ pub fn check(observed: &Observed) -> Result<(), Failure> {
     let Some(entry) = asked.find(|entry| failed(entry) && !stops.concern(entry)) else {
         return Ok(());
     };
-    let detail = format!("{}, though only other nodes were stopping", describe_entry(entry));
+    let detail = format!("{}, though only other nodes were away", describe_entry(entry));
     Err(Failure::new(Kind::Liveness, ORACLE, &detail))
 }
 

@@ -53,7 +53,9 @@ impl Watches {
             _ => return,
         };
         self.open.retain(|watch| !(watch.client == entry.client && watch.goes_on && goes_on));
-        let (Some(store), Some(db)) = (store, Db::ALL.get(usize::from(entry.db))) else { return };
+        // A leader's tables have keys that are not committed, and need not be listed.
+        let db = Db::ALL.get(usize::from(entry.db)).filter(|db| **db != Db::STRONG);
+        let (Some(store), Some(db)) = (store, db) else { return };
         // Keys with an expiry may disappear at any time.
         let lasting = store
             .records(*db)

@@ -60,10 +60,6 @@ struct Seen {
     turns: u32,
     changes: u32,
     looks: u32,
-    /// The node recovers. Its data of the strong database is replaced.
-    recovers: bool,
-    /// It recovered at the last look.
-    recovered: bool,
     /// It had no watermark at some time since the last look.
     bare: bool,
     /// The highest horizon that it knows, and the highest that it was behind since the last look.
@@ -184,17 +180,6 @@ impl VersionMonotonicity {
         self.removing[node].clear();
     }
 
-    /// The only node of a cluster was repaired, so nobody knows which ballots were used. Versions
-    /// of the strong database may be used again.
-    pub fn note_ballots_lost(&mut self) {
-        self.bodies.retain(|((db, _), _), _| *db != Db::STRONG.number());
-    }
-
-    /// Notes whether a node does not vote because it may have lost data.
-    pub fn note_recovery(&mut self, node: usize, recovers: bool) {
-        self.nodes[node].recovers = recovers;
-    }
-
     /// The removed tombstones of databases 1 and 2 that the last look found.
     pub fn take_removed(&mut self) -> Vec<(Db, Vec<u8>, u128)> {
         std::mem::take(&mut self.removed_now)
@@ -247,7 +232,8 @@ impl VersionMonotonicity {
         let quorum = &mut seen.held[Db::QUORUM.index()];
         quorum.retain(|_, held| Version::from_bits(held.version).hlc() > behind);
         let watermark = watermark.map(|watermark| watermark.max(seen.horizon));
-        for (db, before) in Db::ALL.into_iter().zip(&mut seen.held) {
+        // The strong databases have their own oracle.
+        for (db, before) in Db::ALL.into_iter().zip(&mut seen.held).skip(1) {
             let digest = store.digest(db, 0, store.slots());
             if std::mem::replace(&mut seen.looked[db.index()], digest) == digest {
                 continue;
@@ -263,8 +249,8 @@ impl VersionMonotonicity {
                     Some(old) if *old == (Held { look: old.look, ..held }) => old.look = look,
                     Some(old) => {
                         let old = std::mem::replace(old, held);
-                        let replaced = db == Db::STRONG && seen.recovered;
-                        if version < old.version && old.version > flushed && !replaced {
+
+                        if version < old.version && old.version > flushed {
                             let now = Some(version);
                             self.went_back(node, incarnation, (db, record.key), old.version, now);
                         }
@@ -279,16 +265,13 @@ impl VersionMonotonicity {
             }
             before.retain(|key, held| {
                 let gone = held.look != look;
-                // In the strong database a tombstone may have been written and removed between two
-                // looks. Another oracle checks missing values.
-                let dropped = db == Db::STRONG;
-                if gone && !dropped && held.version > flushed {
+                if gone && held.version > flushed {
                     self.went(node, incarnation, (db, key), *held, watermark);
                 }
                 !gone
             });
         }
-        seen.recovered = seen.recovers;
+
         self.nodes[node] = seen;
     }
 

@@ -28,7 +28,7 @@ pub struct Bad {
 pub fn first_bad(run: &RecordedRun<'_>) -> Option<Bad> {
     let (failure, recording) = (run.report.failure.as_ref()?, run.recording);
     let history = &run.report.history;
-    let by_driver = ["audit", "disk", "growth", "held", "limits"].contains(&failure.oracle);
+    let by_driver = ["audit", "disk", "growth", "held", "limits", "log"].contains(&failure.oracle);
     if let (true, Some((at_us, node))) = (by_driver, recording.alarm) {
         let why = "The simulator found it at the end of this turn.";
         return Some(Bad { at_us, entry: None, node: Some(node), why });

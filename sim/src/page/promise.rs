@@ -48,6 +48,9 @@ pub(super) fn promise(failure: &Failure) -> &'static str {
         "shown" => "Reads on a node are monotonic: it never returns an older version than before.",
         "spin" => "A node finishes its work without time passing.",
         "thin air" => "Every value that is read or stored was written by a client.",
+        "log" => {
+            "A term has one leader, what is committed stays, and all members have the same keys after it."
+        }
         "together" => "Transactions are atomic.",
         "two runs differ" => "A case determines its run completely.",
         "waited" => "WAIT counts only nodes that have the writes.",

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use base::record::{Db, Record};
-use node::wire::{Frame, keys, offers, records};
+use node::wire::{Frame, keys, offers};
 
 use crate::oracle::DbKey;
 
@@ -35,11 +35,7 @@ impl FrameKeys {
     /// The keys of a frame, each once.
     pub(super) fn of(&mut self, from: usize, to: usize, frame: &Frame<'_>) -> Vec<DbKey> {
         let mut keys = self.named(from, to, frame);
-        if let Frame::Drop { pos, .. }
-        | Frame::Fill { pos, .. }
-        | Frame::Record { pos, .. }
-        | Frame::AtomicBatch { pos, .. } = frame
-        {
+        if let Frame::Record { pos, .. } = frame {
             self.owed.entry((from, to)).or_default().push_back((*pos, keys.clone()));
         }
         keys.sort();
@@ -56,19 +52,13 @@ impl FrameKeys {
                 self.owed.remove(&(from, to));
                 Vec::new()
             }
-            Frame::Copy { record } | Frame::Fill { record, .. } | Frame::Record { record, .. } => {
+            Frame::Copy { record } | Frame::Record { record, .. } => {
                 of_record(record).into_iter().collect()
             }
-            Frame::Drop { key, .. } => vec![of(Db::STRONG, key)],
-            Frame::Fetch { keys: list, .. } => {
-                keys(list).flatten().map(|key| of(Db::STRONG, key)).collect()
-            }
-            Frame::Forward { id, request } => {
-                let found = self.known_in(request);
-                self.asks((from, to, 'f', id), found)
-            }
+            Frame::Relay { id, key } => self.asks((from, to, 'f', id), vec![of(Db::EVENTUAL, key)]),
+            Frame::Strong { part, .. } => self.known_in(part),
             Frame::FullAnswers { id, .. } => self.answered((to, from, 'u', id)),
-            Frame::Locate { id, db, key } => self.asks((from, to, 'l', id), vec![of(db, key)]),
+            Frame::Locate { id, db, key, .. } => self.asks((from, to, 'l', id), vec![of(db, key)]),
             Frame::Located { id, .. } => self.answered((to, from, 'l', id)),
             Frame::Offer { db, entries } => {
                 offers(entries).flatten().map(|(_, key)| of(db, key)).collect()
@@ -80,12 +70,6 @@ impl FrameKeys {
             Frame::QueryFull { id, db, keys: list } => {
                 let found = keys(list).flatten().map(|key| of(db, key)).collect();
                 self.asks((from, to, 'u', id), found)
-            }
-            Frame::Records { records: list, .. } | Frame::AtomicBatch { records: list, .. } => {
-                records(list).flatten().filter_map(of_record).collect()
-            }
-            Frame::Versions { entries, .. } => {
-                offers(entries).flatten().map(|(_, key)| of(Db::STRONG, key)).collect()
             }
             // The others are about slots, members or the link itself.
             _ => Vec::new(),

@@ -30,13 +30,13 @@ use wire::Wire;
 /// Hooks that only accompany a message, which is recorded itself.
 const WITH_A_MESSAGE: [Hook; 9] = [
     Hook::AckSent,
-    Hook::ShutdownNoticeHeard,
+    Hook::TransferSent,
     Hook::Forwarded,
     Hook::ForwardTaken,
     Hook::FrameHeld,
     Hook::OfferSent,
-    Hook::PrepareSent,
-    Hook::PromiseSent,
+    Hook::Stood,
+    Hook::VoteSent,
     Hook::QuorumFetched,
 ];
 

@@ -7,7 +7,7 @@ use data::store::Store;
 use node::Node;
 
 use super::moment::Moment;
-use crate::oracle::{DbKey, State};
+use crate::oracle::{DbKey, State, digest, records};
 
 /// A change of one key on one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,13 +64,13 @@ impl View {
         store: &Store,
         changes: &mut Vec<Change>,
     ) {
-        let digests = Db::ALL.map(|db| store.digest(db, 0, store.slots()));
+        let digests = Db::ALL.map(|db| digest(store, db));
         if digests == self.digests {
             return;
         }
         self.digests = digests;
         let mut gone = std::mem::take(&mut self.held);
-        for record in Db::ALL.into_iter().flat_map(|db| store.records(db)) {
+        for record in Db::ALL.into_iter().flat_map(|db| records(store, db)) {
             let key = (record.db.number(), record.key.to_vec());
             let version = record.version.to_bits();
             if gone.remove(&key) != Some(version) {
@@ -94,7 +94,13 @@ impl View {
         let mut won = Vec::new();
         for (slot, before) in self.slot_states.iter_mut().enumerate() {
             let slot = slot as u32;
-            let now = (node.leader_of(slot), node.promised(slot));
+            let now = (
+                node.raft().leader(),
+                Ballot::new(
+                    node.raft().term().0 & Ballot::COUNTER_MAX,
+                    node.raft().leader().unwrap_or(NodeId(0)),
+                ),
+            );
             if now == *before {
                 continue;
             }

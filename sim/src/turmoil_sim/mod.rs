@@ -161,7 +161,14 @@ impl Run {
                 continue;
             }
             compare_at = now_ms + COMPARE_MS;
-            let dbs: &[Db] = if case.config.surveys() { &Db::ALL } else { &LEADERLESS };
+            let is_led = self
+                .shared
+                .nodes
+                .borrow()
+                .iter()
+                .flatten()
+                .any(|node| node.borrow().raft().leads().is_some());
+            let dbs: &[Db] = if is_led { &Db::ALL } else { &LEADERLESS };
             let difference = difference(&self.replicas(), dbs);
             match difference {
                 // Twice in a row, since messages may still have been in flight.

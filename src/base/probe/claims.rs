@@ -17,10 +17,6 @@ pub struct Claim {
 /// What a claim says about a version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Says {
-    /// The key has not been written since this version was assigned.
-    AbsentSince,
-    /// These members have accepted it, and their records are no copies; one bit each.
-    AcceptedBy(u64),
     /// These members have it or a newer one; one bit each.
     HeldBy(u64),
     HeldByMajority,
@@ -45,35 +41,12 @@ pub struct Acknowledged {
 pub enum Word {
     /// A rule that must hold does not.
     Broken(&'static str),
-    /// A request was answered. The requests of a slot that went to a leader are numbered, and so
-    /// are those that came to this one.
-    Answered {
-        /// The request came to this leader.
-        at_leader: bool,
-        slot: u32,
-        number: u64,
-    },
-    /// A read begins again, because no later request of its slot was answered.
-    BegunAgain { at_leader: bool, slot: u32, number: u64 },
     /// The node has recovered, because this peer has shown all that a voting member has.
     RecoveredFrom(u16),
-    /// The node tells a peer that nothing was done for its request.
-    Refused { peer: u16, slot: u32 },
     /// A peer begins to show all that it has.
     RepairPassBegun(u16),
     /// A peer has shown all that it has.
     RepairPassEnded(u16),
-    /// The node is about to refuse a peer's request, though it leads the slot and accepts others.
-    TurnedAway { peer: u16, slot: u32 },
-}
-
-/// A leader begins a survey.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Surveyed {
-    /// All slots that it leads, in this order.
-    pub slots: Vec<u32>,
-    /// From this slot on some member is not asked about all, because there is no room.
-    pub left_out: Option<u32>,
 }
 
 /// Everything that nodes have claimed.
@@ -81,7 +54,6 @@ pub struct Surveyed {
 pub struct Heard {
     pub claims: Vec<Claim>,
     pub acknowledged: Vec<Acknowledged>,
-    pub surveyed: Vec<Surveyed>,
     pub words: Vec<Word>,
 }
 
@@ -95,18 +67,6 @@ pub fn held_by_majority(db: u8, key: &[u8], version: u128) {
 #[inline]
 pub fn held_by(members: u64, db: u8, key: &[u8], version: u128) {
     claim(Says::HeldBy(members), db, key, version);
-}
-
-/// From now on a node relies on these members having accepted this version, not as a copy.
-#[inline]
-pub fn accepted_by(members: u64, db: u8, key: &[u8], version: u128) {
-    claim(Says::AcceptedBy(members), db, key, version);
-}
-
-/// A node relies on this key not having been written since this version was assigned.
-#[inline]
-pub fn absent_since(db: u8, key: &[u8], version: u128) {
-    claim(Says::AbsentSince, db, key, version);
 }
 
 /// A node removes this version of a key, which all others have or have removed.
@@ -137,13 +97,6 @@ pub fn must(holds: impl FnOnce() -> bool, rule: &'static str) {
     if HEARD && !holds() {
         say(Word::Broken(rule));
     }
-}
-
-/// A leader asks members about these slots, in this order, and has no room for those from
-/// `left_out` on.
-#[inline]
-pub fn surveyed(slots: &[u32], left_out: Option<u32>) {
-    hear(|heard| heard.surveyed.push(Surveyed { slots: slots.to_vec(), left_out }));
 }
 
 /// A node says that it has version `said` of a key, and has `held`.

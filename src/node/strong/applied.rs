@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use super::{founding::Founding, notes::Note};
 use base::{
-    probe::{Flaw, flawed},
+    probe::{Mutant, planted},
     record::Version,
 };
 use data::store::strong::{ImageId, Savepoint, Tables};
@@ -113,7 +113,7 @@ impl Applied {
     }
 
     fn undo(&mut self, tables: &mut Tables) {
-        if !std::mem::take(&mut self.open).is_empty() && !flawed(Flaw::NoUndo) {
+        if !std::mem::take(&mut self.open).is_empty() && !planted(Mutant::NoUndo) {
             tables.undo_to(self.savepoint);
         }
     }

@@ -48,6 +48,8 @@ pub(crate) struct Engine {
     pub(super) backup: Option<Version>,
     /// It has, and the log does not say so yet.
     pub(super) adopts: bool,
+    /// An entry could not be read, and Raft has no mark for that yet.
+    is_unreadable: bool,
     pub(super) me: NodeId,
     pub(super) incarnation: u64,
     pub(super) limits: Limits,
@@ -132,6 +134,7 @@ impl Engine {
             is_new: false,
             backup: None,
             adopts: false,
+            is_unreadable: false,
             me: members.me(),
             incarnation: 0,
             limits,
@@ -275,7 +278,6 @@ impl Engine {
         }
         Note::Founding(founding).encode(&mut changes);
         self.raft.propose(changes);
-        self.work.is_left = true;
     }
 }
 
@@ -371,7 +373,7 @@ impl Engine {
         due.maybe(self.work.sweep_at);
         due.maybe(self.copies.next_timer());
         due.maybe(self.raft.next_timer());
-        due.maybe(self.raft.next_write().filter(|_| !self.is_writing));
+        due.maybe(self.raft.next_write().filter(|due| *due > self.writes_due));
         due.get()
     }
 
@@ -410,6 +412,10 @@ impl Engine {
             let outcome = self.apply_with_notes(turn);
             self.on_applied(outcome);
         }
+        if std::mem::take(&mut self.is_unreadable) {
+            // A snapshot will replace entries that it has acknowledged.
+            self.raft.set_mark(turn.now.mono, Mark::Lost, turn.rng);
+        }
     }
 
     pub(super) fn follow_role(&mut self) {
@@ -433,7 +439,7 @@ impl Engine {
     pub(super) fn on_applied(&mut self, outcome: Result<(), Unreadable>) {
         if let Err(Unreadable(at)) = outcome {
             tracing::error!(entry = %at, "an entry of the strong databases can't be read; this node needs a leader's copy");
-            self.content = Content::Missing;
+            (self.content, self.is_unreadable) = (Content::Missing, true);
             self.raft.set_fitness(Fitness::Void);
         }
     }

@@ -8,7 +8,7 @@ use std::{
 
 use super::notes::Tag;
 use base::{
-    probe::{Flaw, flawed},
+    probe::{Mutant, planted},
     record::NodeId,
 };
 use data::{acl::User, tx::Requests};
@@ -44,7 +44,7 @@ impl Inbox {
     /// Returns false if the bytes are no requests.
     pub(super) fn take(&mut self, tag: Tag, is_behind: bool, bytes: &[u8]) -> bool {
         let last = self.taken.entry(tag.member).or_default();
-        let is_new = (tag.incarnation, tag.number) > *last || flawed(Flaw::ForwardedTwice);
+        let is_new = (tag.incarnation, tag.number) > *last || planted(Mutant::ForwardedTwice);
         if !is_new || self.size > SIZE_MAX {
             return true;
         }

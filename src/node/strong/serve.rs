@@ -11,7 +11,7 @@ use super::{
 use crate::LinkId;
 use base::probe::{Hook, reached};
 use base::{
-    probe::{Flaw, flawed},
+    probe::{Mutant, planted},
     record::{NodeId, Version},
     time::Millis,
 };
@@ -25,7 +25,7 @@ use data::{
 use raft::{Position, Round};
 
 /// How long a leader may be silent for one long request. Its budget ends before that.
-pub(crate) const LONG_WORK: Millis = Millis(1000);
+pub(crate) const LONG_WORK: Millis = Millis(2000);
 /// An entry takes no more requests once it has so many bytes.
 const ENTRY_SIZE_MAX: usize = 1024 * 1024;
 /// How often a leader looks for keys that are over, and at how many records in a turn.
@@ -203,7 +203,7 @@ impl Engine {
         let Some(batch) = session.batches.front() else { return false };
         let mut confirm = |saw| {
             let round =
-                if flawed(Flaw::LeaderUnconfirmed) { Round(0) } else { self.raft.confirm() };
+                if planted(Mutant::LeaderUnconfirmed) { Round(0) } else { self.raft.confirm() };
             Confirmation { term: at.term, round, saw }
         };
         let (before, size_max, is_long) =

@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use super::stored::ImageWriter;
 use crate::conn::{After, Submission, Ticket};
 use base::{
-    probe::{Flaw, flawed},
+    probe::{Mutant, planted},
     record::Version,
     time::Instant,
 };
@@ -189,7 +189,7 @@ impl Session {
         let class = request.class();
         let is_open = self.batches.len() > 1
             || matches!(self.flight, Flight::Waiting)
-            || flawed(Flaw::JoinsFlight);
+            || planted(Mutant::JoinsFlight);
         let joined =
             self.batches.back().filter(|_| is_open).and_then(|last| last.joined(class, request));
         if let Some(last) = self.batches.back_mut().and_then(|last| last.places.back_mut()) {

@@ -9,7 +9,7 @@ use super::{
 use crate::LinkId;
 use base::probe::{Hook, reached};
 use base::{
-    probe::{Flaw, flawed},
+    probe::{Mutant, planted},
     time::Instant,
 };
 use data::{
@@ -49,7 +49,7 @@ impl Engine {
         applied.follow(raft, turn.tables, |tables, at, note| {
             if let Note::Begin { tag, wall_ms } = note {
                 let is_own = tag.member == *me
-                    && (tag.incarnation == *incarnation || flawed(Flaw::TakesEarlierReplies));
+                    && (tag.incarnation == *incarnation || planted(Mutant::TakesEarlierReplies));
                 found = is_own
                     .then(|| sessions.sent.remove(&tag.number))
                     .flatten()
@@ -93,7 +93,7 @@ impl Engine {
                     session.restart()
                 }
                 Flight::Asked(question)
-                    if *question > raft.readable() && !flawed(Flaw::ReadsWithoutIndex) => {}
+                    if *question > raft.readable() && !planted(Mutant::ReadsWithoutIndex) => {}
                 Flight::Asked(_)
                     if session
                         .batches
@@ -113,7 +113,7 @@ impl Engine {
                 Flight::Confirming(wait) if raft.leads() != Some(wait.term) => session.restart(),
                 Flight::Confirming(wait) => {
                     if wait.round <= raft.confirmed()
-                        && (wait.saw <= version || flawed(Flaw::ShowsUncommitted))
+                        && (wait.saw <= version || planted(Mutant::ShowsUncommitted))
                     {
                         if session.replies.is_empty() {
                             session.on_confirmed()
@@ -133,8 +133,11 @@ impl Engine {
                     session.flight = Flight::Over(Outcome::Answered)
                 }
                 Flight::Logged(Position { term, .. }) | Flight::Sent { term, .. } => {
-                    let over =
-                        if flawed(Flaw::RetriesUncommitted) { raft.term() } else { committed.term };
+                    let over = if planted(Mutant::RetriesUncommitted) {
+                        raft.term()
+                    } else {
+                        committed.term
+                    };
                     if *term < over && content.is_whole() {
                         on_term_over(session);
                     }
@@ -233,7 +236,7 @@ fn is_committed(raft: &Raft, at: Position, committed: Position) -> bool {
 /// An entry of a later term is committed, and the flight was in none before it: so it never will be in one (L7).
 fn on_term_over(session: &mut Session) {
     let Some(batch) = session.batches.front() else { return };
-    if session.is_hidden && batch.may_write() && !flawed(Flaw::RetriesHidden) {
+    if session.is_hidden && batch.may_write() && !planted(Mutant::RetriesHidden) {
         session.flight =
             Flight::Over(Outcome::Failed { end: batch.requests.len(), is_in_doubt: true });
     } else {

@@ -119,6 +119,7 @@ impl Config {
             window_bytes: if tight { 200 } else { chance.pick(windows) },
             core,
             restored: Vec::new(),
+            upgraded: false,
             disks,
             limits: if tight { tight_limits(limits) } else { limits },
             timing,
@@ -260,6 +261,8 @@ fn draw_limits(seed: u64, latency_max_ms: u64) -> Limits {
         log_gathered_max: chance.pick(&[1, 1000, 64 << 20, 64 << 20]),
         checkpoint_log_min: chance.pick(&[1000, 10_000, 64 << 10, 64 << 20]),
         checkpoint_slice: chance.pick(&[1, 300, 32 << 10]),
+        entries_window: chance.pick(&[2000, 64 << 10, Limits::DEFAULT.entries_window]),
+        entries_kept: chance.pick(&[0, 2000, 20_000, Limits::DEFAULT.entries_kept]),
         requests_max,
         requests_size_max,
         ..Limits::DEFAULT

@@ -4,17 +4,16 @@
 //! nothing else. The others have the faults of an ordinary seed, faults that are aimed at the steps
 //! of a change, or both.
 
-use base::{probe::Hook, time::Millis};
-
 use super::{absences, plan::Plan, rolling, scans, schedule::Schedule, users, waits};
 use crate::{
     case::{
         Case, Command, Config, Dialect, Fault, FaultClass, FaultKind, Op, Step, VERSION, Way, When,
-        Workload, config::SURVEYED_FROM, value_of,
+        Workload, value_of,
     },
     chance::Chance,
     node_config::FIRST_PORT,
 };
+use base::{probe::Hook, time::Millis};
 
 mod plots;
 
@@ -91,7 +90,7 @@ fn adapt(config: &mut Config, chance: &mut Chance, sound: bool) {
     config.chop = config.chop.filter(|chop| chop.whole_percent >= 90);
     config.slots = config.slots.min(16);
     config.core = (0..config.nodes).collect();
-    config.limits.outbox_size_max = config.limits.outbox_size_max.max(SURVEYED_FROM);
+    config.limits.outbox_size_max = config.limits.outbox_size_max.max(4 << 10);
     config.timing.heartbeat = Millis(config.timing.silence.0 / chance.pick(&[3, 5]));
     config.timing.repair = Millis(chance.between(2, 12) * config.timing.silence.0);
     config.start_ms = config.start_ms.max(2 * config.join_ms());

@@ -30,23 +30,23 @@ const HOOKS: [Hook; 10] = [
 
 /// The same in the strong database.
 const STRONG_HOOKS: [Hook; 17] = [
-    Hook::AcceptRefused,
+    Hook::SnapshotInstalled,
     Hook::PreVoteSent,
     Hook::Committed,
     Hook::Committed,
     Hook::Elected,
     Hook::Elected,
     Hook::FollowerRead,
-    Hook::FollowerReadUnclear,
+    Hook::SnapshotBegun,
     Hook::Formed,
     Hook::Forwarded,
     Hook::ForwardTaken,
     Hook::InDoubt,
-    Hook::PrepareSent,
-    Hook::PromiseSent,
-    Hook::Reproposed,
+    Hook::Stood,
+    Hook::VoteSent,
+    Hook::RunAgain,
     Hook::SteppedDown,
-    Hook::WonUndecided,
+    Hook::SnapshotBegun,
 ];
 
 pub(super) struct Plan {

@@ -1,4 +1,4 @@
-//! Rolling restarts: one node after the other gets SIGTERM and is started again, while clients go
+//! Rolling restarts: one node after the other is stopped, killed or frozen and comes back, while clients go
 //! on.
 //!
 //! Usually nothing else goes wrong and the cluster is sound. Then clients of the other nodes must
@@ -17,9 +17,9 @@ use crate::{
 
 /// Hooks in the middle of a stop or of the elections after it.
 const STOP_HOOKS: [Hook; 5] =
-    [Hook::TransferSent, Hook::TransferSent, Hook::SteppedDown, Hook::PrepareSent, Hook::Elected];
+    [Hook::TransferSent, Hook::TransferSent, Hook::SteppedDown, Hook::Stood, Hook::Elected];
 pub(super) fn is_drawn(seed: u64) -> bool {
-    Chance::new(seed, "rolling", 0).percent(2)
+    Chance::new(seed, "rolling", 0).percent(5)
 }
 
 /// Whether there are no other faults.
@@ -66,6 +66,8 @@ pub(super) fn make_sound(config: &mut Config, chance: &mut Chance) {
         offer_size: offer_size.max(PAGE_MIN),
         log_gathered_max: log_gathered_max.max(64 << 20),
         requests_max: Limits::DEFAULT.requests_max,
+        entries_window: Limits::DEFAULT.entries_window,
+        entries_kept: Limits::DEFAULT.entries_kept,
         ..config.limits
     };
     // Four times, as in the drawn timing.
@@ -88,7 +90,14 @@ pub(super) fn faults(seed: u64, config: &Config) -> Vec<Fault> {
             1 => schedule.chance.between(300, 1500),
             _ => schedule.chance.between(silence, 2 * silence),
         };
-        schedule.add(When::At(at_ms), for_ms, FaultKind::Stop { node });
+        let kinds = [
+            FaultKind::Stop { node },
+            FaultKind::Stop { node },
+            FaultKind::Kill { node },
+            FaultKind::Pause { node },
+        ];
+        let kind = schedule.chance.pick(&kinds[..if has_only_stops(seed) { 4 } else { 1 }]);
+        schedule.add(When::At(at_ms), for_ms, kind);
         if has_only_stops(seed) {
             at_ms += for_ms + config.rest_ms() + schedule.chance.below(300);
         } else {
@@ -152,7 +161,9 @@ mod tests {
         for seed in (0..4000).filter(|seed| is_drawn(*seed)) {
             let case = Case::draw(seed);
             let stops = case.faults.iter().filter_map(|fault| match fault.kind {
-                FaultKind::Stop { node } => Some(node),
+                FaultKind::Kill { node } | FaultKind::Pause { node } | FaultKind::Stop { node } => {
+                    Some(node)
+                }
                 _ => None,
             });
             let mut stops: Vec<usize> = stops.collect();

@@ -20,10 +20,10 @@ const CLAIM_HOOKS: [Hook; 9] = [
     Hook::FollowerRead,
     Hook::FollowerRead,
     Hook::FollowerRead,
-    Hook::FollowerReadUnclear,
+    Hook::SnapshotBegun,
     Hook::ForwardTaken,
-    Hook::PromiseSent,
-    Hook::Reproposed,
+    Hook::VoteSent,
+    Hook::RunAgain,
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -423,7 +423,7 @@ impl Schedule<'_> {
 
     fn tombstone_drops(&mut self) {
         for leader in 0..self.config.nodes {
-            let when = self.on(leader, &[Hook::TombstoneDropped], &[1, 1, 2, 3]);
+            let when = self.on(leader, &[Hook::Committed], &[1, 1, 2, 3]);
             let turn = self.chance.between(1, 2) as usize;
             let (victim, late) = ((leader + turn) % 3, (leader + 3 - turn) % 3);
             let (down_ms, slower_ms) = (self.chance.between(20, 200), self.chance.between(20, 200));

@@ -44,6 +44,11 @@ impl Storage for Drive {
         });
     }
 
+    fn save_format(&mut self) {
+        self.asked.1 |= self.parts.is_empty();
+        self.parts.push_back(Part::Format);
+    }
+
     fn save_incarnation(&mut self, incarnation: u64) {
         self.asked.1 |= self.parts.is_empty();
         self.parts.push_back(Part::Incarnation(incarnation));

@@ -1,21 +1,20 @@
 //! What must hold while the members change.
 
-use base::{
-    members::{Intent, Map, Stage},
-    probe::{
-        Hook,
-        claims::{Claim, Says},
-    },
-    record::{Ballot, Db, Record},
-};
-use node::Node;
-
 use super::{hosts, is_quorum};
 use crate::{
     event_sim::World,
     history::{Entry, Outcome},
     oracle::{Failure, Kind, majority_evidence::Voters, maps, orderly_stop},
 };
+use base::{
+    members::{Intent, Map, Stage},
+    probe::{
+        Hook,
+        claims::{Claim, Says},
+    },
+    record::{Db, Record},
+};
+use node::Node;
 
 /// From the errors of nodes that take no such request now.
 const NO_USERS: &str = "LOADING this node does not have the users";
@@ -31,22 +30,6 @@ impl World<'_> {
             return Ok(());
         }
         Err(maps::failure(&format!("n{id} is back in epoch {epoch}, and has spoken in {spoken}")))
-    }
-
-    /// The newest map stays with a quorum of the one before, as far as its members vote (M1).
-    pub(in crate::event_sim) fn check_chosen(&self) -> Result<(), Failure> {
-        let map = self.roster.maps.newest();
-        let lacks = |node: &Node| {
-            node.votes() && node.map().epoch < map.epoch && node.accepted_map() != Some(map)
-        };
-        let has = |id| !self.node(id).is_some_and(lacks);
-        let is_kept = |before: &Map| {
-            before.those(|_| true).all(|id| has(id.index())) || is_quorum(before, has)
-        };
-        if map.stage == Stage::Rescued || self.roster.maps.previous().is_none_or(is_kept) {
-            return Ok(());
-        }
-        Err(maps::failure(&format!("no quorum has accepted the map of epoch {}", map.epoch)))
     }
 
     /// The map under which a node has done all of its last turn, unless that is the first.
@@ -67,16 +50,12 @@ impl World<'_> {
         id: usize,
         claim: &Claim,
     ) -> Result<(), Failure> {
-        let (Says::HeldBy(votes) | Says::AcceptedBy(votes), Some(map)) =
-            (claim.says, self.map_of_turn(id))
-        else {
+        let (Says::HeldBy(votes), Some(map)) = (claim.says, self.map_of_turn(id)) else {
             return Ok(());
         };
         let counts = |other: usize| votes >> other & 1 == 1;
         let mut counted = (0..self.hosts.len()).filter(|other| counts(*other));
-        // A read makes its claim with each answer.
-        let are_enough = matches!(claim.says, Says::AcceptedBy(_)) || is_quorum(map, counts);
-        if are_enough && counted.all(|other| self.has_spoken_under(other, map)) {
+        if is_quorum(map, counts) && counted.all(|other| self.has_spoken_under(other, map)) {
             return Ok(());
         }
         let (db, epoch) = (claim.db, map.epoch);
@@ -85,23 +64,18 @@ impl World<'_> {
         )))
     }
 
-    /// The same for an election (M3). Tombstones go by the answers of all members (M9, M10).
+    /// Tombstones go by the answers of all members (M9, M10).
     pub(in crate::event_sim) fn check_informed(
         &self,
         id: usize,
         hook: Hook,
     ) -> Result<(), Failure> {
         let Some(map) = self.map_of_turn(id) else { return Ok(()) };
-        let has_map = |other| self.has_spoken_under(other, map);
+
         let has_shown =
             |other| other == id || self.roster.passes.get(&(other, id)) >= Some(&map.epoch);
         let mut all = map.members.iter().map(|member| member.id.index());
-        let are_enough = match hook {
-            Hook::Elected => is_quorum(map, has_map),
-            Hook::TombstoneDropped => all.all(has_map),
-            Hook::WatermarkRaised => all.all(has_shown),
-            _ => true,
-        };
+        let are_enough = hook != Hook::WatermarkRaised || all.all(has_shown);
         if are_enough {
             return Ok(());
         }
@@ -153,38 +127,14 @@ impl World<'_> {
                 self.disaster_loss.on_loss(0);
                 self.majority_evidence.forget();
             }
-            Stage::Joint => {
-                self.roster.led = (0..self.case.config.slots).map(|slot| self.led(slot)).collect();
-            }
             Stage::Steady if before.stage == Stage::Joint && *map == before.advanced() => {
                 let mut stores = self.stores(Node::votes);
                 stores.retain(|(id, _)| hosts(before.those(|_| true)).contains(id));
                 self.majority_evidence.on_voting(Voters::under(map, &stores))?;
-                self.check_promised(map)?;
+
                 self.check_handed_over(before, map)?;
             }
-            Stage::Steady => {}
-        }
-        Ok(())
-    }
-
-    /// The highest ballot under which a member leads a slot.
-    fn led(&self, slot: u32) -> Ballot {
-        let leads = |node: &&Node| node.leader_of(slot) == Some(node.members().me());
-        let leaders = self.members().map(|(_, node)| node).filter(leads);
-        leaders.map(|node| node.promised(slot)).max().unwrap_or_default()
-    }
-
-    /// No majority of the new voters can follow a leader that was deposed before (M6).
-    fn check_promised(&self, map: &Map) -> Result<(), Failure> {
-        for (slot, ballot) in (0..).zip(&self.roster.led) {
-            let lags = |node: &Node| node.votes() && node.promised(slot) < *ballot;
-            if !is_quorum(map, |id| !self.node(id).is_some_and(lags)) {
-                let epoch = map.epoch;
-                let detail =
-                    format!("no majority of epoch {epoch} promised {ballot} in slot {slot}");
-                return Err(maps::failure(&detail));
-            }
+            Stage::Joint | Stage::Steady => {}
         }
         Ok(())
     }

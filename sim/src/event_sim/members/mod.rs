@@ -4,13 +4,6 @@
 
 use std::collections::BTreeMap;
 
-use base::{
-    members::{Map, Member, MemberAddress, Members, Stage},
-    record::{Ballot, NodeId},
-};
-use log::Home;
-use node::Node;
-
 use super::World;
 use crate::{
     case::{Case, FaultClass},
@@ -18,6 +11,12 @@ use crate::{
     node_config::{FIRST_PORT, address, first_map},
     oracle::maps::Maps,
 };
+use base::{
+    members::{Map, Member, MemberAddress, Members, Stage},
+    record::NodeId,
+};
+use log::Home;
+use node::Node;
 use operator::Errand;
 
 mod checks;
@@ -30,8 +29,6 @@ pub(super) struct Roster {
     pub(super) maps: Maps,
     machines: Vec<Machine>,
     errands: Vec<Errand>,
-    /// By slot: the highest ballot of a leader when the last joint map was chosen.
-    led: Vec<Ballot>,
     /// By sender and receiver: the epoch of the sender when its last repair pass began.
     passes: BTreeMap<(usize, usize), u32>,
 }
@@ -63,13 +60,7 @@ impl Roster {
         for (machine, member) in machines.iter_mut().zip(&first.members) {
             machine.address = Some(member.address.clone());
         }
-        Self {
-            maps: Maps::new(first),
-            machines,
-            errands: Vec::new(),
-            led: Vec::new(),
-            passes: BTreeMap::new(),
-        }
+        Self { maps: Maps::new(first), machines, errands: Vec::new(), passes: BTreeMap::new() }
     }
 
     pub(super) fn exists(&self, id: usize) -> bool {

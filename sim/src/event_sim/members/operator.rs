@@ -154,7 +154,7 @@ impl World<'_> {
                 || "is down".to_owned(),
                 |node| {
                     let votes = if node.votes() { "votes" } else { "does not vote" };
-                    format!("{votes} in {}, leads {}", node.map().epoch, node.slots_led())
+                    format!("{votes} in {}, follows {:?}", node.map().epoch, node.raft().leader())
                 },
             );
             detail += &format!(" {} {} {state};", member.id, member.state());

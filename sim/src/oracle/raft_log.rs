@@ -1,0 +1,129 @@
+//! The log of the strong databases, and the tables that follow from it. This is checked after each turn of a member.
+//!
+//! - A term has one leader, and that has all entries that are committed.
+//! - All members commit the same entry at an index, and have the same tables after it.
+//! - Equal versions of the tables have equal contents. So the tables of a leader that has undone changes, and of a
+//!   node that has started again or loaded a snapshot, equal those of a follower, which are a replay of the log.
+//! - Terms leap, and committed entries may be lost, only in a disaster recovery start.
+
+use std::collections::BTreeMap;
+
+use base::record::Version;
+use node::Node;
+use raft::{Index, Position, Term};
+
+use super::{Failure, Kind};
+
+const ORACLE: &str = "log";
+
+/// Elections never raise the term by so much.
+const LEAP: u64 = 1 << 19;
+
+#[derive(Debug, Default)]
+pub struct RaftLog {
+    leaders: BTreeMap<Term, usize>,
+    /// The term of each committed entry that was seen, and the version of the tables after it if that was seen too.
+    committed: BTreeMap<Index, (Term, Option<Version>)>,
+    digests: BTreeMap<Version, u128>,
+    /// By node: what it was last seen with.
+    seen: BTreeMap<usize, (Position, Version, bool)>,
+    /// Entries of earlier terms may be lost.
+    first_term: Term,
+    /// The members have agreed on a disaster recovery start, or begin with backups.
+    may_leap: bool,
+}
+
+impl RaftLog {
+    pub const fn on_disaster_start(&mut self) {
+        self.may_leap = true;
+    }
+
+    /// No disk knows of the log any more, so a new one begins.
+    pub fn forget_all(&mut self) {
+        *self = Self { may_leap: true, ..Self::default() };
+    }
+
+    pub fn on_started(&mut self, node: usize) {
+        self.seen.remove(&node);
+    }
+
+    /// Returns whether the node has just won the election of a disaster recovery start.
+    pub fn look(&mut self, id: usize, node: &Node) -> Result<bool, Failure> {
+        let raft = node.raft();
+        let has_leapt = match raft.leads() {
+            Some(term) if term >= self.first_term => self.on_leader(id, term, node)?,
+            _ => false,
+        };
+        let Some(applied) = node.raft_applied().filter(|applied| applied.term >= self.first_term)
+        else {
+            return Ok(has_leapt);
+        };
+        let (tables, leads) = (&node.store().strong, raft.leads().is_some());
+        let now = (applied, tables.version(), leads);
+        let before = self.seen.insert(id, now);
+        if before == Some(now) {
+            return Ok(has_leapt);
+        }
+        let is_all_committed = !leads || raft.last() == applied;
+        let (term, version) = self.committed.entry(applied.index).or_insert((applied.term, None));
+        if *term != applied.term {
+            return Err(failure(&format!(
+                "n{id} has committed {applied}, and another member one of term {}",
+                term.0
+            )));
+        }
+        if is_all_committed && *version.get_or_insert(tables.version()) != tables.version() {
+            return Err(failure(&format!(
+                "the tables of n{id} are not those of other members after {applied}"
+            )));
+        }
+        let is_new =
+            before.is_none_or(|(_, version, led)| (version, led) != (tables.version(), leads));
+        if is_new && tables.version() != Version::NONE {
+            let digest = tables.digest();
+            if *self.digests.entry(tables.version()).or_insert(digest) != digest {
+                return Err(failure(&format!(
+                    "n{id} has other keys than were seen at version {}",
+                    tables.version()
+                )));
+            }
+        }
+        Ok(has_leapt)
+    }
+
+    fn on_leader(&mut self, id: usize, term: Term, node: &Node) -> Result<bool, Failure> {
+        let highest = self.leaders.last_key_value().map_or(0, |(term, _)| term.0);
+        match self.leaders.insert(term, id) {
+            Some(other) if other == id => return Ok(false),
+            Some(other) => {
+                return Err(failure(&format!("n{other} and n{id} have both led term {}", term.0)));
+            }
+            None => {}
+        }
+        if term.0 >= highest + LEAP {
+            if !self.may_leap {
+                return Err(failure(&format!(
+                    "n{id} leaps to term {} without a disaster recovery start",
+                    term.0
+                )));
+            }
+            (self.first_term, self.committed) = (term, BTreeMap::new());
+            return Ok(highest > 0);
+        }
+        let raft = node.raft();
+        let Some((index, (of, _))) = self.committed.iter().rfind(|(_, (of, _))| *of < term) else {
+            return Ok(false);
+        };
+        if raft.last().index < *index || raft.entry(*index).is_some_and(|entry| entry.term != *of) {
+            return Err(failure(&format!(
+                "n{id} leads term {} without the committed entry {}@{}",
+                term.0, index.0, of.0
+            )));
+        }
+        Ok(false)
+    }
+}
+
+fn failure(detail: &str) -> Failure {
+    Failure::new(Kind::Safety, ORACLE, detail)
+}
