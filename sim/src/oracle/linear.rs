@@ -149,17 +149,18 @@ fn verdict(mut operations: Vec<Operation<Strings>>) -> Verdict {
     search(&history, &BUDGET)
 }
 
-/// The requests in a database, by key.
+/// The requests in a database, by key, in the order of the history. A flush concerns every key.
 fn by_key<'h>(db: u8, history: &[&'h Entry]) -> BTreeMap<(u8, &'h str), Vec<&'h Entry>> {
     let mut keys: BTreeMap<(u8, &str), Vec<&Entry>> = BTreeMap::new();
+    let mut flushes = Vec::new();
     for entry in history.iter().copied().filter(|entry| entry.db == db) {
         for key in entry.op.keys() {
-            keys.entry((db, key)).or_default().push(entry);
+            keys.entry((db, key)).or_insert_with(|| flushes.clone()).push(entry);
         }
-    }
-    let flushes = history.iter().copied().filter(|entry| entry.db == db && entry.op == Op::FlushDb);
-    for flush in flushes {
-        keys.values_mut().for_each(|entries| entries.push(flush));
+        if entry.op == Op::FlushDb {
+            flushes.push(entry);
+            keys.values_mut().for_each(|entries| entries.push(entry));
+        }
     }
     keys
 }
