@@ -29,13 +29,31 @@ groups:
       # One node that is cut off is no outage. Nodes that are all down report nothing.
       - alert: QuorateMajorityLost
         expr: >-
-          min by (job) (max by (job, instance) (quorate_problem{problem=~"no_majority|stuck"})) == 1
+          min by (job) (max by (job, instance) (quorate_problem{problem=~"no_majority|no_leader|stuck"})) == 1
           or max by (job) (up{job=~"quorate.*"}) == 0
         for: 30s
         labels: { severity: critical }
         annotations:
           summary: "No node of {{ $labels.job }} reports a working majority"
           runbook: docs/operations.md#majority-lost
+
+      # An election that ends within the deadline of requests does not count.
+      - alert: QuorateNoLeader
+        expr: quorate_problem{problem="no_leader"} == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} reaches a majority but no leader, and refuses strong requests"
+          runbook: docs/operations.md#majority-lost
+
+      # `for` outlasts a change of the setting, node by node.
+      - alert: QuorateDatabasesDiffer
+        expr: quorate_problem{problem="databases_differ"} == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} and a peer disagree about strong-databases"
+          runbook: docs/configuration.md#strong-databases
 
       - alert: QuorateDisplaced
         expr: quorate_problem{problem="displaced"} == 1

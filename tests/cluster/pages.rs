@@ -3,7 +3,9 @@
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use rcgen::{CertificateParams, KeyPair, date_time_ymd};
 
-use super::common::{Client, Nodes, Process, free_ports, private_file, quorate, wait_until};
+use super::common::{
+    Client, Nodes, Process, free_ports, private_file, quorate, wait_for, wait_until,
+};
 
 fn exchange(port: u16, request: &[u8]) -> String {
     let Some(client) = Client::try_connect(port) else { return String::new() };
@@ -142,4 +144,98 @@ fn an_expired_certificate_is_a_problem_until_it_is_renewed() {
             - node.logged().matches("problem over").count(),
         1
     );
+}
+
+fn status(port: u16) -> serde_json::Value {
+    serde_json::from_str(&get(port, "/status.json", "").1).expect("JSON")
+}
+
+/// The node that leads, once all agree on it.
+pub(crate) fn leader(nodes: &Nodes) -> usize {
+    wait_for("one leader", || {
+        let told: Vec<_> = nodes.ports.iter().map(|port| status(*port)["leader"].clone()).collect();
+        nodes
+            .ports
+            .iter()
+            .position(|port| told.iter().all(|name| *name == format!("localhost:{port}")))
+    })
+}
+
+#[test]
+fn all_views_name_the_leader_and_the_keys_of_each_database() {
+    let nodes = Nodes::start_with(3, &["--suspect-timeout", "5000"]);
+    let (leader, mut client) = (leader(&nodes), nodes.client(0));
+    assert_eq!(
+        ["SET a 1", "SELECT 15", "MSET a 1 b 2"].map(|request| client.ask(request)),
+        ["OK"; 3]
+    );
+    let (name, first) = (format!("localhost:{}", nodes.ports[leader]), status(nodes.ports[leader]));
+    let (term, committed) = (&first["term"], &first["log"]["committed"]);
+    for (node, port) in nodes.ports.iter().copied().enumerate() {
+        wait_until("a node that has all", || status(port)["log"]["applied"] == *committed);
+        let (json, slots) = (status(port), if node == leader { 16384 } else { 0 });
+        assert_eq!(
+            (&json["members"][leader]["leads"], &json["members"][node]["slots_led"]),
+            (&true.into(), &slots.into())
+        );
+        assert_eq!(
+            json["databases"][0]["keyspace"][1],
+            serde_json::json!({ "number": 15, "keys": 2 })
+        );
+        assert_eq!(metric(port, &format!("leader{{member=\"{name}\"}}")), 1.0);
+        assert_eq!(Some(metric(port, "term")), term.as_f64());
+        assert_eq!(metric(port, "keys{level=\"strong\"}"), 3.0);
+        assert_eq!(metric(port, "database_keys{db=\"15\",level=\"strong\"}"), 2.0);
+        let info = nodes.client(node).info("strong");
+        assert!(
+            info.contains(&format!("leader:{name}\r\nterm:{term}\r\ncommit_index:{committed}\r")),
+            "{info}"
+        );
+        let text = quorate(&["status", &port.to_string()]).stdout;
+        assert!(text.contains(&format!("leader     n{leader} {name}, term {term}\n")), "{text}");
+    }
+    let top = quorate(&["top", &name, "--once", "--interval", "0.1"]).stdout;
+    let row = top.lines().find(|line| line.starts_with(&name)).expect("a row");
+    assert!(row.contains(" leader ") && row.ends_with(" 3"), "{top}");
+    client.send(b"MEMORY STATS\r\n");
+    assert!(String::from_utf8_lossy(&client.finish()).contains("db.15\r"));
+}
+
+#[test]
+fn the_leader_tells_what_a_follower_lacks_of_the_log() {
+    let mut nodes = Nodes::start_with(3, &["--suspect-timeout", "10000"]);
+    let leader = leader(&nodes);
+    let (slow, port, mut client) = ((leader + 1) % 3, nodes.ports[leader], nodes.client(leader));
+    let name = format!("localhost:{}", nodes.ports[slow]);
+    let of_peer = |what: &str| metric(port, &format!("peer_{what}{{peer=\"{name}\"}}"));
+    wait_until("a peer that has all", || of_peer("catching_up") + of_peer("lag_records") == 0.0);
+    nodes.process(slow).signal("STOP");
+    (0..20).for_each(|n| assert_eq!(client.ask(&format!("SET k{n} {}", "v".repeat(1000))), "OK"));
+    assert_eq!((of_peer("lag_entries"), of_peer("lag_records")), (20.0, 20.0));
+    let bytes = of_peer("lag_bytes");
+    assert!((20e3..30e3).contains(&bytes), "{bytes}");
+    assert!(metric(port, "memory_bytes{purpose=\"replication\"}") >= bytes);
+    assert_eq!(status(port)["members"][slow]["lag_entries"], 20);
+    let info = client.info("replication");
+    assert!(info.contains(&format!("name={name},link=up,unacknowledged_bytes={bytes},")), "{info}");
+    let text = quorate(&["status", &port.to_string()]).stdout;
+    assert!(text.contains(&format!("20 entries and {bytes} bytes behind")), "{text}");
+    wait_until("a lag", || of_peer("lag_seconds") > 0.1);
+    nodes.process(slow).signal("CONT");
+    wait_until("no lag", || of_peer("lag_seconds") + of_peer("lag_bytes") == 0.0);
+}
+
+#[test]
+fn a_failover_leaves_the_other_nodes_ready() {
+    let mut nodes = Nodes::start(3);
+    let ports = nodes.ports.clone();
+    wait_until("readiness", || ports.iter().all(|port| get(*port, "/readyz", "").0 == 200));
+    let old = leader(&nodes);
+    let (port, name) = (ports[(old + 1) % 3], format!("localhost:{}", ports[old]));
+    nodes.process(old).signal("STOP");
+    wait_until("another leader", || {
+        let status = status(port);
+        assert_eq!(status["ready"], true, "{status}");
+        status["leader"].as_str().is_some_and(|leader| leader != name)
+    });
 }

@@ -46,7 +46,7 @@ fn the_exit_code_shows_whether_a_command_failed() {
             "quorate: ERR syntax error; \u{201c} (U+201C) is",
         ),
         (&["--json", "NONSENSE"], 1, "{\"error\":\"ERR unknown command", "quorate: ERR"),
-        (&["-n", "7", "PING"], 1, "", "quorate: SELECT 7: ERR"),
+        (&["-n", "16", "PING"], 1, "", "quorate: SELECT 16: ERR"),
         (&["-a", "secret", "PING"], 0, "PONG\n", "quorate: warning: others may see a password"),
         (
             &["--no-auth-warning", "-a", "secret", "PING"],
@@ -301,15 +301,17 @@ fn a_session_has_hints_and_colours_and_reconnects() {
 
 #[test]
 fn top_finds_all_nodes_and_shows_which_are_down() {
-    let mut nodes = Nodes::start(3);
+    let mut nodes = Nodes::start_with(3, &["--suspect-timeout", "5000"]);
     let one = format!("127.0.0.1:{}", nodes.ports[1]);
     let outcome = quorate(&["top", &one, "--once", "--interval", "0.2"]);
     assert_eq!(outcome.code, Some(0), "{}", outcome.stderr);
+    let leader = nodes.ports[super::pages::leader(&nodes)];
     for port in &nodes.ports {
+        let state = if *port == leader { "leader" } else { "voting" };
         let name = format!("localhost:{port} ");
         let row = outcome.stdout.lines().find(|line| line.starts_with(&name));
         let row: Vec<&str> = row.expect("a row for each").split_whitespace().collect();
-        assert_eq!((row.len() >= 13, row[1]), (true, "voting"), "{}", outcome.stdout);
+        assert_eq!((row.len() >= 13, row[1]), (true, state), "{}", outcome.stdout);
         assert!(row.contains(&"MiB"), "{}", outcome.stdout);
     }
     assert!(!outcome.stdout.contains('\x1b') && !outcome.stdout.contains("127.0.0.1"));
@@ -369,7 +371,7 @@ fn top_fits_the_terminal_and_restores_it() {
         let patience = Some(PATIENCE.as_millis() as u64);
         let mut session = rexpect::session::spawn_command(command, patience).expect("a terminal");
         let table = session.exp_string("Press q to quit.").expect("a table");
-        assert!(table.contains("\x1b[?1049h") && table.contains("voting"), "{table}");
+        assert!(table.contains("\x1b[?1049h") && table.contains("leader"), "{table}");
         let lines = table.split("\r\n").skip(1).map(|line| line.trim_end_matches("\x1b[K"));
         assert!(lines.clone().count() >= 4, "{table}");
         assert!(lines.clone().all(|line| line.chars().count() <= 80), "{table}");

@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeSet, thread};
 
-use super::common::{Client, Nodes, wait_until};
+use super::{
+    common::{Client, Nodes, wait_until},
+    pages::leader,
+};
 
 fn keys(name: &str, count: u32) -> BTreeSet<String> {
     (0..count).map(|n| format!("{name}{n}")).collect()
@@ -131,4 +134,41 @@ fn a_node_that_missed_too_much_is_repaired() {
     assert_eq!(nodes.client(1).table(&few), vec!["y"; 10]);
     let samples: BTreeSet<String> = big.iter().take(3).cloned().collect();
     assert!(nodes.client(1).table(&samples).iter().all(|held| *held == value));
+}
+
+fn wait_aof(client: &mut Client, words: &str) -> [String; 2] {
+    let here = client.ask(&format!("WAITAOF {words}"));
+    let [others, _end] = [(); 2].map(|()| client.line().expect("a reply").expect("a line"));
+    [here, others]
+}
+
+#[test]
+fn wait_counts_the_members_that_have_the_entry_for_certain() {
+    let mut nodes = Nodes::start_with(3, &["--suspect-timeout", "10000"]);
+    let leader = leader(&nodes);
+    let (follower, slow) = ((leader + 1) % 3, (leader + 2) % 3);
+    let (mut at_leader, mut at_follower) = (nodes.client(leader), nodes.client(follower));
+    assert_eq!(
+        ["SET a 1", "WAIT 2 0", "WAIT 3 0"].map(|line| at_leader.ask(line)),
+        ["OK", "2", "2"]
+    );
+    assert_eq!(wait_aof(&mut at_leader, "1 2 0"), ["1", "2"]);
+    assert_eq!(["SET a 2", "WAIT 2 0"].map(|line| at_follower.ask(line)), ["OK", "1"]);
+    assert_eq!(wait_aof(&mut at_follower, "1 2 0"), ["1", "1"]);
+
+    nodes.process(slow).signal("STOP");
+    assert_eq!(["SET a 3", "WAIT 2 50"].map(|line| at_leader.ask(line)), ["OK", "1"]);
+    assert_eq!(wait_aof(&mut at_leader, "1 2 50"), ["1", "1"]);
+    at_leader.send(b"WAIT 2 0\n");
+    let mut other = nodes.client(leader);
+    wait_until("a client that waits", || other.info("clients").contains("blocked_clients:1\r"));
+    nodes.process(slow).signal("CONT");
+    assert_eq!(at_leader.line().expect("a reply").as_deref(), Some("2"));
+
+    // The log says nothing of this write.
+    assert_eq!(
+        ["SELECT 1", "SET a 1", "WAIT 2 0"].map(|line| at_leader.ask(line)),
+        ["OK", "OK", "1"]
+    );
+    assert_eq!(wait_aof(&mut at_leader, "1 2 0"), ["0", "1"]);
 }

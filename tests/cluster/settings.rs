@@ -4,7 +4,9 @@ use std::{fs, os::unix::net::UnixDatagram, path::Path, process::Command};
 
 use serde_json::Value;
 
-use super::common::{Client, PATIENCE, Process, free_ports, private_file, quorate, wait_until};
+use super::common::{
+    Client, Nodes, PATIENCE, Process, free_ports, private_file, quorate, wait_until,
+};
 
 fn program(args: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
@@ -35,7 +37,7 @@ fn start(file: &str, notify: &Path) -> Process {
 fn flags_override_variables_which_override_the_file_however_it_was_saved() {
     let folder = tempfile::tempdir().expect("a place for tests");
     let text = "port = 7\nmax-clients = 1\nmax-memory = '1 GiB'\ntrust-network = true\n\
-                peers = ['localhost:8', 'localhost:9']\ndata = 'über'\n";
+                peers = ['localhost:8', 'localhost:9']\ndata = 'über'\nstrong-databases = 'all'\n";
     let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
     let wide: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
     for bytes in [text.as_bytes(), windows.as_bytes(), &wide] {
@@ -58,6 +60,7 @@ fn flags_override_variables_which_override_the_file_however_it_was_saved() {
             ("port", "7", "q.toml, line 1"),
             ("peers", "localhost:8,localhost:9", "q.toml, line 5"),
             ("data", &folder.path().join("über").display().to_string(), "line 6"),
+            ("strong-databases", "all", "line 7"),
             ("fsync", "always", "default"),
         ] {
             assert_eq!(all[name]["value"], value);
@@ -86,6 +89,8 @@ fn a_wrong_setting_is_refused_with_its_origin() {
         ("requirepass sesame", "line 2: this is not TOML"),
         ("port = 8", "line 2: this is not TOML: duplicate key"),
         ("fsync = 'no'", "line 2: fsync can't be \"no\": it must be one of always, everysec"),
+        ("strong-databases = 16", "it must be one of default, all"),
+        ("databases = 16", "strong-databases"),
         ("max-memory = '1.5gb'", "must be a memory value"),
         ("tls-only = 'yes'", "line 2: tls-only must be true or false"),
         ("[limits]", "all settings are at the top level"),
@@ -187,4 +192,107 @@ fn config_rewrite_keeps_comments_and_lasts_and_systemd_is_told() {
     );
     fs::remove_file(&file).expect("it is there");
     assert!(client.ask("CONFIG REWRITE").starts_with("ERR Rewriting config file: "));
+}
+
+fn asked(client: &mut Client, requests: &[&str]) -> Vec<String> {
+    requests.iter().map(|request| client.ask(request)).collect()
+}
+
+#[test]
+fn all_numbers_become_strong_only_if_no_key_is_hidden_by_that() {
+    let mut nodes = Nodes::start(1);
+    let mut client = nodes.client(0);
+    assert_eq!(parameter(&mut client, "databases"), "16");
+    assert_eq!(asked(&mut client, &["SELECT 1", "SET old 1"]), ["OK", "OK"]);
+    assert!(client.ask("INCR n").contains("--strong-databases all"));
+    nodes.kill(0);
+    let mut command = program(&[]);
+    command.args(nodes.args(0)).env("QUORATE_STRONG_DATABASES", "all");
+    let mut refused = Process::spawn(command);
+    assert!(!refused.wait().success());
+    wait_until("what to do", || refused.logged().contains("start without it"));
+
+    nodes.restart(0);
+    assert_eq!(asked(&mut nodes.client(0), &["SELECT 1", "DEL old"]), ["OK", "1"]);
+    nodes.kill(0);
+    nodes.add_flag("--strong-databases=all");
+    nodes.restart(0);
+    let mut client = nodes.client(0);
+    assert_eq!(asked(&mut client, &["SELECT 2", "INCR n"]), ["OK", "1"]);
+    let port = nodes.ports[0].to_string();
+    assert_eq!(
+        quorate(&["cli", "-p", &port, "--level", "eventual", "MSET", "n", "7", "m", "8"]).code,
+        Some(0)
+    );
+    assert_eq!(asked(&mut client, &["GET n", "SELECT eventual", "GET n"]), ["1", "OK", "7"]);
+    let info = client.info("everything");
+    for line in ["strong_databases:all\r", "keys_eventual:2\r", "db2:keys=1,"] {
+        assert!(info.contains(line), "no {line} in {info}");
+    }
+}
+
+#[test]
+fn members_that_disagree_about_the_strong_databases_say_so() {
+    let mut nodes = Nodes::start(2);
+    let problem = |nodes: &Nodes, node| {
+        let status: Value =
+            serde_json::from_str(&nodes.client(node).ask("STATUSJSON")).expect("JSON");
+        let mut all = status["problems"].as_array()?.iter();
+        Some(all.find(|one| one["name"] == "databases_differ")?["text"].as_str()?.to_owned())
+    };
+    nodes.add_flag("--strong-databases=all");
+    nodes.kill(1);
+    nodes.restart(1);
+    let [first, second] = [0, 1].map(|node| format!("localhost:{}", nodes.ports[node]));
+    for (node, said) in
+        [format!("at {second} and not at this node"), format!("at this node and not at {first}")]
+            .iter()
+            .enumerate()
+    {
+        wait_until(said, || problem(&nodes, node).is_some_and(|text| text.contains(said)));
+        wait_until("a warning", || nodes.process(node).logged().contains(said));
+        assert!(quorate(&["status", &nodes.ports[node].to_string()]).stdout.contains(said));
+    }
+    nodes.kill(0);
+    nodes.restart(0);
+    nodes.client(0).wait_for("GET a", "Not Found");
+    assert_eq!([problem(&nodes, 0), problem(&nodes, 1)], [None, None]);
+}
+
+#[test]
+fn rules_for_databases_hold_in_transactions_and_scripts() {
+    let nodes = Nodes::start(1);
+    let (mut admin, mut ann) = (nodes.client(0), nodes.client(0));
+    assert_eq!(admin.ask("ACL SETUSER ann on nopass ~* +@all db=0,4 (~* +get db=5)"), "OK");
+    let denied = "NOPERM No permissions to access database";
+    let requests = [
+        "AUTH ann x",
+        "SELECT 3",
+        "SELECT 4",
+        "SET a 1",
+        "MOVE a 5",
+        "SELECT 5",
+        "GET a",
+        "SET a 1",
+    ];
+    assert_eq!(
+        asked(&mut ann, &requests),
+        ["OK", denied, "OK", "OK", denied, "OK", "Not Found", denied]
+    );
+    let requests = ["SELECT 0", "MULTI", "SELECT 3", "SELECT 5", "SET a 1", "DISCARD", "SET a 1"];
+    assert_eq!(asked(&mut ann, &requests), ["OK", "OK", denied, "QUEUED", denied, "OK", "OK"]);
+    let script =
+        |db| format!("EVAL \"redis.call('select', {db}) return redis.call('incr', 'a')\" 0");
+    assert_eq!(ann.ask(&script(4)), "2");
+    for db in [3, 5] {
+        assert!(ann.ask(&script(db)).contains("No permissions to access database"), "{db}");
+    }
+    assert_eq!(asked(&mut ann, &["MULTI", "SELECT 4", "INCR a"]), ["OK", "QUEUED", "QUEUED"]);
+    assert_eq!(admin.ask("ACL SETUSER ann db=0 (~* +get db=4)"), "OK");
+    assert!(ann.ask("EXEC").ends_with(denied));
+    assert_eq!(
+        asked(&mut admin, &["SELECT 4", "GET a", "ACL DRYRUN ann GET a"]),
+        ["OK", "2", "OK"]
+    );
+    assert!(admin.ask("ACL DRYRUN ann SET a 1").ends_with("access the database"));
 }

@@ -36,7 +36,8 @@ def syncs(fast: int) -> Series:
     return {("a", "quorate_log_sync_duration_seconds_bucket", f'le="{le}"'): (0, n) for le, n in counts.items()}
 
 
-PROBLEMS = ["disk_low", "disk_full", "memory_low", "memory_full", "clock_wrong", "displaced"]
+PROBLEMS = ["disk_low", "disk_full", "memory_low", "memory_full", "clock_wrong", "displaced", "no_leader",
+            "databases_differ"]
 HEALTHY = (
     one("up", 1, on="abc") | one("info", 1, on="abc", version="1") | one("peer_up", 1) | one("peer_lag_seconds", 1)
     | one("peer_clock_offset_seconds", 0) | syncs(999) | one("elections_total", 50)
@@ -53,6 +54,7 @@ CASES: list[tuple[str, Series]] = [
     ("MemberUnreachable", one("peer_up", 0) | one("peer_lag_seconds", 0, 60) | problem("no_majority")),
     ("ReplicationLag", one("peer_lag_seconds", 40)),
     ("MajorityLost", problem("no_majority", on="ab") | problem("stuck", on="c")),
+    ("MajorityLost NoLeader", problem("no_leader", on="abc")),
     *[(name.title().replace("_", ""), problem(name)) for name in PROBLEMS],
     ("ClockOffset", one("peer_clock_offset_seconds", -2)),
     ("SlowDisk", syncs(900)),

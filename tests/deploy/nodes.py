@@ -63,7 +63,7 @@ class Node:
 
     def is_settled(self) -> bool:
         status = json.loads(get(self.http, "/status.json"))
-        return status["majority"]["voters"] == 3 and all(member["slots_led"] for member in status["members"])
+        return bool(status["majority"]["voters"] == 3 and status["leader"] and status["ready"])
 
 
 @contextmanager

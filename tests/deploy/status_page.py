@@ -35,6 +35,9 @@ def check_healthy(browser: Browser, node: Node) -> None:
     is_low = any(one["name"] == "disk_low" for one in json.loads(get(node.http, "/status.json"))["problems"])
     shows(browser, "#problems b", "disk low" if is_low else "healthy")
     shows(browser, "#figures", "3 of 3")
+    shows(browser, "#figures", "led by " + json.loads(get(node.http, "/status.json"))["leader"])
+    shows(browser, "#members td", "leader")
+    shows(browser, "#databases small", "db2: 1")
     assert MARKUP in browser.run("document.getElementById('slow').textContent"), "markup stays text"
     assert browser.complaints == [], browser.complaints
 

@@ -37,8 +37,9 @@ Examples:
 
 The columns fit the terminal; a wider one shows more of them. ops/s and syncs count since the last
 update. Latencies are those of the last 10 to 20 seconds, from reading a request to having its
-answer. lag is what other nodes have sent to a node and it has not acknowledged; \"repair\" means that
-it lacks more, and a repair pass sends it. memory is that of the process. - is an unknown figure.
+answer. lag is what a node lacks of the leader's log and of the writes of other nodes; \"repair\" means
+that it lacks more, and gets a snapshot or a repair pass. term rises with each election. memory is
+that of the process. - is an unknown figure.
 
 q, Ctrl-C or Ctrl-D ends it. A password can be given with -a or the variable QUORATE_PASSWORD.
 The default --timeout is 1 second. Exit code 1: no node answers.";

@@ -42,7 +42,7 @@ function lag({ up, leads, lag_entries, lag_bytes, lag_ms, catching_up }) {
 const role = ({ up, leads }) => (leads ? "leader" : up ? "follower" : NONE);
 
 function show(status, before) {
-  const { majority, memory, disk, log } = status;
+  const { majority, memory, disk } = status;
   document.title = `${status.problems.length ? "⚠ " : ""}${status.node} · quorate`;
   document.querySelector("h1").textContent = status.node;
   fill("about", [`quorate ${status.version}, up for ${time(status.uptime_ms)}`]);
@@ -52,7 +52,7 @@ function show(status, before) {
   const limit = memory.limit_bytes ? `of ${bytes(memory.limit_bytes)}, ` : "";
   fill("figures", [
     figure("voting nodes", `${majority.voters} of ${status.members.length}`, `${majority.needed} needed`),
-    figure("leader", status.leader ?? "none", `term ${status.term}, ${count(log.committed)} entries committed`),
+    figure("term", String(status.term), status.leader ? `led by ${status.leader}` : "no leader"),
     figure("requests/s", count(status.requests.per_second), `connections: ${count(status.clients)}`),
     figure("data", bytes(memory.data_bytes), `${limit}process: ${bytes(memory.resident_bytes)}`),
     figure("free disk", bytes(disk.free_bytes), `of ${bytes(disk.total_bytes)}`),
