@@ -18,38 +18,36 @@
 //!                 4. poll_action               -> dial, close
 //! ```
 //!
-//! # The path of a SET
+//! # The path of a SET in a strong database
 //!
 //! 1. `os/reactor.rs` reads the socket and calls [`node::Node::handle_bytes`].
-//! 2. [`node::conn::Connection`] parses the request ([`base::proto`]), finds its
-//!    [command](data::command), and gives it to the node, unless memory or disk are full (`node/capacity/`):
-//!    `Executor::op` in `node/client/operations.rs`. If no other node is needed, it takes the shorter
+//! 2. [`node::conn::Connection`] parses the request ([`base::proto`]), finds its [command](data::command), and
+//!    checks the user and the room in memory and on disk (`node/capacity/`). `node/conn/strong.rs` hands it to the
+//!    client's session (`node/strong/session.rs`), which keeps it until it is answered.
+//! 3. At the end of the turn `Engine::serve` (`node/strong/serve.rs`) takes it. A follower forwards it to the leader.
+//! 4. The leader calls the command's function (`data/command/run/`) with a [`data::tx::Tx`]. That changes the table,
+//!    keeps the undo, and adds the change to the entry of this turn.
+//! 5. Raft sends the entry to the followers while the leader writes it to its own [`log`]. It is committed when a
+//!    majority has it on disk. Followers then apply its changes (`node/strong/applied.rs`).
+//! 6. `node/strong/settle.rs` releases the reply. A follower finds the reply to what it forwarded in the entry.
+//!
+//! # The path of a SET in databases 1 and 2
+//!
+//! 1. The connection gives it to `Executor::op` (`node/client/operations.rs`). In database 2 it can take the shorter
 //!    way of `node/conn/direct.rs` to `Executor::direct_op`.
-//! 3. Database 0: `Paxos::submit` (`node/paxos/route.rs`) finds the leader of the key's slot. If that is
-//!    another node, `Paxos::forward` (`forward.rs`) sends the request there, where `Paxos::on_forward`
-//!    (`serve.rs`) takes it. `Leader::execute` (`leader/mod.rs`) assigns a version under its ballot.
-//!    Database 1: `Quorum::submit` asks a majority for versions first. Database 2:
-//!    `node/client/local.rs` assigns a version from this node's clock. A node without peers takes a
-//!    shorter way for database 0 (`node/paxos/leader/alone.rs`).
-//! 4. The record goes into the [store](data::store) of the node that assigned the version, the next batch of
-//!    its [`log`] (`node/replica/`), and the outbox of each peer (`node/peers/outbox.rs`).
-//! 5. The answer is complete when the log has the record, in databases 0 and 1 the logs of a majority
-//!    (`node/inflight.rs` counts them, then `Leader::commit`).
-//!    `node/deliver.rs` gives it to the client at the end of a turn, or sends it back to the node that
-//!    forwarded the request (`Paxos::on_forward_answered` in `forward.rs`).
+//! 2. Database 1: `Quorum::submit` asks a majority for versions first. Database 2: `node/client/local.rs` assigns a
+//!    version from this node's clock.
+//! 3. The record goes into this node's [store](data::store), the next batch of its log (`node/replica/`), and the
+//!    outbox of each peer (`node/peers/outbox.rs`). `Node::refill` (`node/peers/outbound.rs`) moves it into the link.
+//! 4. At the peer `Node::on_record` (`node/peers/inbound.rs`) merges it into the replica. When the log has it,
+//!    `Node::handle_durable` (`node/durable.rs`) sends one acknowledgement for all records so far.
+//! 5. `Node::on_ack` (`node/peers/outbound.rs`) drops them from the outbox, and counts a vote for each write that
+//!    waits for a majority (`node/inflight.rs`).
+//! 6. The answer is complete when the log has the record, in database 1 the logs of a majority. `node/deliver.rs`
+//!    gives it to the client at the end of a turn.
 //!
-//! # The path of a replicated record
-//!
-//! 1. `Node::refill` (`node/peers/outbound.rs`) moves records from a peer's outbox into its link.
-//! 2. There `Node::on_record` (`node/peers/inbound.rs`) merges a record into the replica. In database 0
-//!    the acceptor accepts it instead (`node/paxos/serve.rs`).
-//! 3. When the log has it, `Node::handle_durable` (`node/durable.rs`) sends one acknowledgement for all
-//!    records so far.
-//! 4. `Node::on_ack` (`node/peers/outbound.rs`) drops them from the outbox, and counts a vote for each
-//!    write that waits for a majority.
-//!
-//! `docs/protocol.md` is the specification. Comments cite its invariants by number (I1 to I18), and the
-//! rules of `docs/reconfiguration.md` (M1 to M11), which `node/membership/` follows.
+//! `docs/protocol.md` is the specification. Comments cite its invariants and rules by number (I3, L7), and the
+//! rules of `docs/reconfiguration.md` (M2), which `node/membership/` follows.
 //!
 //! # Crates
 //!
@@ -58,14 +56,16 @@
 //! | crate | has | knows nothing of |
 //! |---|---|---|
 //! | [`base`] | time, randomness, slots, records, members, limits, buffers, RESP and text | everything below |
-//! | [`data`] | tables, commands, users, Lua: Redis as a pure library | nodes, logs |
+//! | [`data`] | tables, changes and their undo, commands, users, Lua: Redis as a pure library | nodes, logs |
+//! | `raft` | consensus: elections, replication, read indexes, changes of the voters | keys, commands, links, files |
 //! | [`log`] | frames, segments, checkpoints, backups | commands, peers |
-//! | [`node`] | connections, peers, databases 0 to 2, changes of the members, what operators ask | the system |
+//! | [`node`] | connections, peers, the strong databases, databases 1 and 2, members, what operators ask | the system |
 //! | [`os`] | the reactor, sockets, files, TLS, signals | the command line |
 //! | this program | flags, the configuration file and the subcommands, in [`cli`] | |
 //!
 //! The proof is in the folder `sim`, and no part of the program: the simulators (`sim/src`), the exhaustive
-//! search (`sim/explore`), a disk and a cluster in memory (`sim/disk`, `sim/harness`), and models (`sim/model`).
+//! search (`sim/explore`), the scripts, simulation and search of Raft alone (`sim/raft`), a disk and a cluster in
+//! memory (`sim/disk`, `sim/harness`), and models (`sim/model`).
 //!
 //! # Exit codes
 //!
@@ -76,22 +76,25 @@
 //!
 //! | term | meaning |
 //! |---|---|
-//! | slot | one of 16,384 groups of keys, as in Redis Cluster; each has its own leader in database 0 |
-//! | ballot | (counter, node): the term of a leader |
-//! | version | the order of a key's records: (ballot, number) or (hybrid logical clock, node, incarnation) |
+//! | strong databases | 0 and 3 to 15, which share one Raft log |
+//! | term | the time of at most one leader, by its number |
+//! | entry | of the Raft log: the changes of some requests, or a map |
+//! | mark | of a member: it may have lost what it acknowledged, so its answers don't count |
+//! | slot | one of 16,384 groups of keys, as in Redis Cluster: the unit of digests and repair |
+//! | version | the order of a key's writes: (base plus term, number) or (hybrid logical clock, node, incarnation) |
+//! | old table, ballot | database 0 as a release before Raft has left it; what that release had for a term |
 //! | map, epoch | the list of members, and its number |
 //! | voter, learner | a member that majorities count; one that they don't count yet |
 //! | incarnation | one run of a node, from start to stop |
 //! | identity | of a cluster: what tells it from another one with the same founders |
 //! | displaced | of a node: its directory may be the wrong one, so it serves no data |
-//! | stream | the writes that a node sends to a peer, in order, over any number of links |
+//! | stream | the writes of databases 1 and 2 that a node sends to a peer, in order, over any number of links |
 //! | session | the life of a stream: it ends when a peer restarts or falls too far behind |
+//! | session, in `node/strong/` | the requests of one client that are not answered yet |
 //! | outbox | the part of a stream that the peer has not acknowledged |
 //! | group commit | one batch of log entries per turn, synced together |
 //! | in flight | written, but not yet durable at a majority |
 //! | parked | waiting for a leader |
-//! | undecided | of a record: perhaps no majority has it |
-//! | copied | of a slot: got in a recovery, and so no proof that anything was accepted |
 //! | repair pass | a comparison of two replicas by digests, which copies what is missing |
 //! | GC watermark | the version up to which all members have everything, so that tombstones can go |
 //! | horizon | the same among the members that stayed while others were away for long |

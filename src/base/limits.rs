@@ -55,7 +55,7 @@ pub struct Limits {
     pub script_steps_max: u64,
     /// Bytes that a script holds: enough to read the largest value and compute another.
     pub script_memory_max: usize,
-    /// Operations in databases 0 and 1 in progress, before no client is read any more: each takes
+    /// Operations outside database 2 in progress, before no client is read any more: each takes
     /// some hundred bytes here, and an entry in a frame to each member.
     pub requests_max: usize,
     /// Bytes of these operations and their answers, before no client is read any more. Also the
@@ -189,7 +189,7 @@ pub struct Timing {
     /// The most by which clocks may differ. A node whose clock is further from those of a majority
     /// uses theirs.
     pub skew_max: Millis,
-    /// The longest time for an operation in databases 0 and 1. Then it is answered NOREPLICAS if
+    /// The longest time for an operation outside database 2. Then it is answered NOREPLICAS if
     /// nothing was written, otherwise INDOUBT. Clients give up after 2 or 3 seconds and know
     /// neither; electing a leader takes less than one.
     pub request: Millis,

@@ -268,7 +268,7 @@ fn next_incarnation(found: &Found, home: &Home, run_info: &RunInfo, wall_ms: u64
             let loss = last.loss.max(if run_info.disaster { Loss::Tail } else { Loss::None });
             (incarnation, last.directory_id, loss, last.begun)
         }
-        // A damaged directory may have forgotten its promises, so it gets a new id.
+        // A damaged directory may have forgotten its votes, so it gets a new id.
         Found::Broken(_) | Found::Fresh | Found::Restored => {
             let incarnation = wall_ms.max(1);
             let broken = matches!(found, Found::Broken(_));

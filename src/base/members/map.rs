@@ -134,7 +134,7 @@ impl Map {
         self.those(|member| member.is_voter)
     }
 
-    /// Who may lead slots: the voters, but in a joint map the next ones.
+    /// The voters, but in a joint map the next ones.
     pub fn candidates(&self) -> impl Iterator<Item = NodeId> {
         self.those(
             |member| if self.stage == Stage::Joint { member.stays() } else { member.is_voter },

@@ -1,4 +1,4 @@
-//! Versions, which order the records of a key, and ballots.
+//! Versions, which order the records of a key, and the ballots of releases before Raft.
 
 use std::fmt;
 
@@ -23,7 +23,7 @@ impl fmt::Display for NodeId {
     }
 }
 
-/// One term of one leader in database 0. A member that has promised it refuses all lower ones. Zero
+/// One term of one leader in a release before Raft, as its directories and backups have it. Zero
 /// is none, and lower than any other.
 ///
 /// From the highest bit: counter (48), node (16). So no two nodes have the same ballot.
@@ -73,7 +73,8 @@ impl fmt::Display for Ballot {
 /// counter), node (16), incarnation (its lowest 48 bits). The clock is that of Kulkarni et al.,
 /// "Logical Physical Clocks", 2014, in one integer.
 ///
-/// In database 0: the ballot under which the record was accepted (64), and a sequence number (64).
+/// In the strong databases: a base plus the leader's term (64), and a sequence number (64). A release
+/// before Raft has a ballot in the high half.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Version(u128);
 
@@ -89,17 +90,17 @@ impl Version {
         Self((hlc as u128) << 64 | low as u128)
     }
 
-    /// The version of a record that is accepted in database 0.
+    /// The version of a record that a release before Raft has accepted in database 0.
     pub const fn accepted(ballot: Ballot, seq: u64) -> Self {
         Self((ballot.0 as u128) << 64 | seq as u128)
     }
 
-    /// Only of a version of database 0.
+    /// Only of a version that a release before Raft has assigned in database 0.
     pub const fn ballot(self) -> Ballot {
         Ballot((self.0 >> 64) as u64)
     }
 
-    /// Only of a version of database 0.
+    /// Only of a version of a strong database.
     pub const fn seq(self) -> u64 {
         self.0 as u64
     }

@@ -208,7 +208,7 @@ impl Formation {
             return None;
         }
         let ours = wire::directory_ids(directory_ids).nth(self.me.index()).flatten();
-        // What this node has lost may include promises and writes since the forming.
+        // What this node has lost may include votes and writes since the forming.
         let gone = self.loss != Loss::None || ours != Some(self.directory_id);
         if gone && !planted(Mutant::VotesAtOnce) {
             (self.directory_ids, self.stage) = (directory_ids.to_vec(), Stage::Lost);

@@ -197,7 +197,7 @@ impl GroupCommit {
         Entry::Cluster { identity }.encode(&mut self.bytes);
     }
 
-    /// A map that is proposed under a ballot, or chosen: then peers hear nothing before it is synced (M2).
+    /// A chosen map has no ballot. Peers hear nothing before it is synced (M2).
     pub(crate) fn log_map(&mut self, ballot: Ballot, map: &[u8]) {
         self.sync = true;
         if ballot == Ballot::NONE {
