@@ -16,7 +16,7 @@
 //!
 //! From the thesis it also has pre-vote, check-quorum, ReadIndex, leadership transfer, learners and joint consensus,
 //! and the leader writes its own disk while it sends. Beyond the thesis, a member may lose its disk: see [`Mark`].
-//! Comments cite the rules L1 to L12 of `docs/raft.md`.
+//! Comments cite the rules L1 to L12 of `docs/protocol.md`.
 //!
 //! Deliberately left out: leases, so that no read depends on a clock; the contents of snapshots, which the owner
 //! copies; and any change of the members that the owner did not propose.
