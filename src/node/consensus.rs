@@ -33,7 +33,7 @@ impl Node {
 
     /// The last committed entry that the tables have, if they are those of the log, and it is founded.
     pub fn raft_applied(&self) -> Option<raft::Position> {
-        (self.strong.is_whole() && self.strong.founding().is_done()).then(|| self.strong.applied())
+        self.strong.has_copy().then(|| self.strong.applied())
     }
 
     /// Why this node must not go on with what it has replayed, if so.

@@ -1,4 +1,4 @@
-//! The command RECORDS, which `quorate backup --from` uses.
+//! The commands RECORDS and SNAPSHOT, which `quorate backup --from` uses.
 
 use super::{Reply, encode_select, resp, words};
 use crate::case::Dialect;
@@ -8,6 +8,19 @@ pub fn encode(db: u8, at: [u64; 3], out: &mut Vec<u8>) {
     encode_select(Dialect::Resp, db, out);
     let [slot, layout, place] = at.map(|number| number.to_string());
     words(Dialect::Resp, &["RECORDS", &slot, &layout, &place], out);
+}
+
+/// Appends the request for the next part of an image.
+pub fn encode_snapshot(out: &mut Vec<u8>) {
+    words(Dialect::Resp, &["SNAPSHOT"], out);
+}
+
+/// Decodes its reply: None if it is not complete, or the error of the node.
+pub fn decode_snapshot(bytes: &[u8]) -> Option<Result<Vec<u8>, String>> {
+    Some(match resp(bytes)?.0 {
+        Reply::Bulk(part) => Ok(part),
+        other => Err(format!("{other:?}")),
+    })
 }
 
 /// A page of records.

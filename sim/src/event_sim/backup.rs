@@ -1,9 +1,9 @@
-//! Clients that run `quorate backup --from`. [`ClusterCopy`] decides what they request, as in the
-//! real command; only the connections are simulated.
+//! Clients that run `quorate backup --from`. They take the image of database 0 from one node. For the other
+//! databases [`ClusterCopy`] decides what they request, as in the real command; only the connections are simulated.
 
 use base::record::Db;
 use data::store::Store;
-use node::backup::{ClusterCopy, Next};
+use node::backup::{BackupReader, ClusterCopy, Next, Piece};
 
 use super::{
     World,
@@ -29,8 +29,44 @@ pub(super) struct BackupClient {
     lines: Vec<Line>,
     /// None until all nodes have answered or had enough time.
     copy: Option<ClusterCopy>,
+    image: Image,
     /// How often it has waited. Only the last timeout counts.
     waits: u64,
+}
+
+/// The copy of database 0.
+#[derive(Debug, Default)]
+struct Image {
+    /// Whether it is still missing.
+    is_wanted: bool,
+    /// The nodes that may give it. The last one is asked.
+    nodes: Vec<usize>,
+    reader: BackupReader,
+    keys: Replica,
+}
+
+impl Image {
+    fn asked(&self) -> Option<usize> {
+        self.nodes.last().copied().filter(|_| self.is_wanted)
+    }
+
+    /// Returns false if the part is malformed.
+    fn take(&mut self, part: &[u8]) -> bool {
+        match self.reader.take(part) {
+            Ok(Piece::AllAreStrong(_)) => {}
+            Ok(Piece::Begin(_)) => self.keys = Replica::default(),
+            Ok(Piece::End) => self.is_wanted = false,
+            Ok(Piece::Keys(keys)) => keys.iter().for_each(|(_, record)| self.keys.insert(record)),
+            Err(_) => return false,
+        }
+        true
+    }
+
+    /// The next node begins anew.
+    fn lose_node(&mut self) {
+        self.nodes.pop();
+        self.reader = BackupReader::default();
+    }
 }
 
 /// The connection to a node.
@@ -52,7 +88,9 @@ impl World<'_> {
     /// Connects to all nodes that the given one knows.
     pub(super) fn begin_backup(&mut self, client: usize, through: usize, op: Op) {
         let Op::Backup { databases } = &op else { return };
-        let databases = databases.iter().filter_map(|db| Db::new(*db)).collect();
+        let image = Image { is_wanted: databases.contains(&0), ..Image::default() };
+        let others = databases.iter().filter(|db| **db != 0);
+        let databases = others.filter_map(|db| Db::new(*db)).collect();
         let entry = self.history.len();
         let (_, db) = self.protocol_and_db(client);
         let (start_us, outcome) = (self.net.now_us, Outcome::Unknown);
@@ -62,7 +100,7 @@ impl World<'_> {
         });
         let nodes = self.case.config.nodes;
         let lines = (0..nodes).map(|_| Line::default()).collect();
-        let backup = BackupClient { entry, databases, through, lines, copy: None, waits: 0 };
+        let backup = BackupClient { entry, databases, through, lines, copy: None, image, waits: 0 };
         self.sim_clients[client].backup = Some(Box::new(backup));
         let from = Caller::BackupClient { client, session: self.sim_clients[client].session() };
         let at_us = self.net.now_us + 100 + self.case.config.latency_ms.1 * 500;
@@ -119,7 +157,10 @@ impl World<'_> {
             return self.end_backup(client, session, Outcome::Refused);
         }
         let lines = backup.lines.iter().enumerate();
-        let nodes = lines.filter(|(_, line)| line.end.is_some()).map(|(node, _)| node).collect();
+        let connected = lines.filter(|(_, line)| line.end.is_some());
+        let nodes: Vec<usize> = connected.map(|(node, _)| node).collect();
+        backup.image.nodes.clone_from(&nodes);
+        backup.image.nodes.sort_by_key(|node| *node == backup.through);
         let wanted = &backup.databases;
         backup.copy = Some(ClusterCopy::new(store, seed, (members, quorum), nodes, wanted));
         self.continue_backup(client, session);
@@ -129,27 +170,37 @@ impl World<'_> {
     fn continue_backup(&mut self, client: usize, session: u64) {
         let Some(backup) = self.backup(client, session) else { return };
         let Some(copy) = &mut backup.copy else { return };
-        match copy.next() {
-            Next::Answer { node, db, at } => {
-                let line = &mut backup.lines[node];
-                line.received.clear();
-                records::encode(db.number(), at, &mut line.unsent);
-                self.start_backup_timeout(client);
-                self.write_backup_request(client, session, node);
+        let node = match (backup.image.asked(), copy.next()) {
+            (Some(node), _) => {
+                records::encode_snapshot(&mut backup.lines[node].unsent);
+                node
             }
-            Next::Nodes { .. } => self.end_backup(client, session, Outcome::Refused),
-            Next::Nothing => self.end_backup(client, session, Outcome::Done),
-        }
+            _ if backup.image.is_wanted => {
+                return self.end_backup(client, session, Outcome::Refused);
+            }
+            (_, Next::Answer { node, db, at }) => {
+                records::encode(db.number(), at, &mut backup.lines[node].unsent);
+                node
+            }
+            (_, Next::Nodes { .. }) => return self.end_backup(client, session, Outcome::Refused),
+            (_, Next::Nothing) => return self.end_backup(client, session, Outcome::Done),
+        };
+        backup.lines[node].received.clear();
+        self.start_backup_timeout(client);
+        self.write_backup_request(client, session, node);
     }
 
     fn end_backup(&mut self, client: usize, session: u64, outcome: Outcome) {
         let now_us = self.net.now_us;
         let Some(backup) = self.backup(client, session) else { return };
         let (index, copy) = (backup.entry, backup.copy.take());
+        let image = std::mem::take(&mut backup.image.keys);
         let entry = &mut self.history[index];
         (entry.end_us, entry.outcome) = (Some(now_us), outcome);
         if let Some(copy) = copy.filter(|_| entry.outcome == Outcome::Done) {
-            self.backups.push(Taken { entry: index, replica: Replica::of(&copy.into_store()) });
+            let mut replica = Replica::of(&copy.into_store());
+            replica.records.extend(image.records);
+            self.backups.push(Taken { entry: index, replica });
         }
         self.with_recording(|recording, now_us| recording.on_answered(now_us, index));
         self.give_up(client);
@@ -183,6 +234,18 @@ impl World<'_> {
         let Some(backup) = self.backup(client, session) else { return };
         let line = &mut backup.lines[node];
         line.received.extend(bytes);
+        if let Some(source) = backup.image.asked() {
+            let good = match records::decode_snapshot(&line.received) {
+                _ if source != node => return,
+                Some(part) => part.is_ok_and(|part| backup.image.take(&part)),
+                None if gone => false,
+                None => return,
+            };
+            if !good {
+                backup.image.lose_node();
+            }
+            return self.continue_backup(client, session);
+        }
         let Some(copy) = backup.copy.as_mut().filter(|_| asked) else { return };
         let good = match records::decode(&line.received) {
             Some(Ok(shown)) => copy.take(shown.next, &shown.entries).is_ok(),
@@ -203,7 +266,11 @@ impl World<'_> {
             return;
         }
         let Some(copy) = &mut backup.copy else { return self.begin_copying(client, session) };
-        if let Next::Answer { node, .. } = copy.next() {
+        if let Some(node) = backup.image.asked() {
+            // Its late reply would be taken for records.
+            backup.image.lose_node();
+            copy.lose(node);
+        } else if let Next::Answer { node, .. } = copy.next() {
             copy.lose(node);
         }
         self.continue_backup(client, session);

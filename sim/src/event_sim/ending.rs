@@ -9,6 +9,7 @@ use crate::{
 };
 use base::record::{Db, Version};
 use node::Node;
+use raft::Mark;
 
 /// How often replicas are compared at the end.
 pub(super) const COMPARE_MS: u64 = 100;
@@ -157,12 +158,12 @@ impl World<'_> {
 
     /// Whether a node must serve a database. Databases 0 and 1 need a majority of voting members.
     fn must_serve(&self, probe: &Probe) -> bool {
-        probe.db == 2 || self.must_serve_majorities(probe.node)
+        probe.db == 2 || self.must_serve_majorities(probe.node, probe.db == 0)
     }
 
-    fn must_serve_majorities(&self, node: usize) -> bool {
+    fn must_serve_majorities(&self, node: usize, is_strong: bool) -> bool {
         let votes = self.hosts[node].node.as_ref().is_some_and(|node| node.votes());
-        self.is_whole() || (votes && self.has_majority())
+        self.is_whole() || (votes && self.has_majority(is_strong))
     }
 
     /// How long a client waits for a node. At the end, a node that takes few requests at a time
@@ -170,7 +171,7 @@ impl World<'_> {
     /// slow, or run into its timeout if the node has no majority.
     pub(super) fn patience_ms(&self, node: usize) -> u64 {
         let (far, busy) = self.slows();
-        let slow = far || busy || !self.must_serve_majorities(node);
+        let slow = far || busy || !self.must_serve_majorities(node, true);
         let waits = self.quiet && self.takes_few() && slow;
         self.case.config.patience_ms() * if waits { Db::COUNT as u64 } else { 1 }
     }
@@ -187,7 +188,7 @@ impl World<'_> {
 
     /// The databases in which the core must agree. In the strong one that takes a leader.
     fn must_agree(&self) -> &'static [Db] {
-        let led = self.is_whole() || self.has_majority();
+        let led = self.is_whole() || self.has_majority(true);
         if led { &Db::ALL } else { &convergence::LEADERLESS }
     }
 
@@ -196,9 +197,10 @@ impl World<'_> {
         self.case.config.core.len() == self.hosts.len()
     }
 
-    /// Whether a majority of the members votes.
-    fn has_majority(&self) -> bool {
-        let votes = |node: &&usize| self.hosts[**node].node.as_ref().is_some_and(|n| n.votes());
+    /// Whether a majority of the members votes, in the strong database or in database 1.
+    fn has_majority(&self, is_strong: bool) -> bool {
+        let counts = if is_strong { votes_everywhere } else { Node::votes };
+        let votes = |node: &&usize| self.hosts[**node].node.as_deref().is_some_and(counts);
         self.case.config.core.iter().filter(votes).count() >= self.quorum()
     }
 
@@ -308,7 +310,7 @@ impl World<'_> {
         self.wrong_users(settled).map_or(Ok(()), Err)?;
         self.returned_key().filter(|_| settled).map_or(Ok(()), Err)?;
         let nodes = self.hosts.iter().enumerate();
-        let voting = nodes.filter(|(_, host)| host.node.as_ref().is_some_and(|node| node.votes()));
+        let voting = nodes.filter(|(_, host)| host.node.as_deref().is_some_and(votes_everywhere));
         let observed = Observed {
             settled,
             no_data_lost: !self.lost && self.case.config.core.len() == self.hosts.len(),
@@ -379,6 +381,12 @@ impl World<'_> {
             }
         }
     }
+}
+
+/// In the strong database a disaster recovery start takes all members a little longer than in the others: until its
+/// leader has cleared their marks (L12).
+fn votes_everywhere(node: &Node) -> bool {
+    node.votes() && node.raft().promise().mark != Mark::Accepted
 }
 
 fn is_served(entry: &Entry) -> bool {

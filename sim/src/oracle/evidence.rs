@@ -176,18 +176,19 @@ pub fn digest(store: &Store, db: Db) -> u128 {
 
 impl Replica {
     pub fn of(store: &Store) -> Self {
-        let mut records = BTreeMap::new();
-        for db in Db::ALL {
-            for record in self::records(store, db) {
-                let state = State {
-                    version: record.version.to_bits(),
-                    value: record.value.map(<[u8]>::to_vec),
-                    expires_at_ms: record.expires_at_ms,
-                };
-                records.insert((db.number(), record.key.to_vec()), state);
-            }
-        }
-        Self { records, flushed: Db::ALL.map(|db| store.flushed(db).to_bits()) }
+        let flushed = Db::ALL.map(|db| store.flushed(db).to_bits());
+        let mut replica = Self { records: BTreeMap::new(), flushed };
+        Db::ALL.into_iter().flat_map(|db| records(store, db)).for_each(|one| replica.insert(one));
+        replica
+    }
+
+    pub fn insert(&mut self, record: Record<'_>) {
+        let state = State {
+            version: record.version.to_bits(),
+            value: record.value.map(<[u8]>::to_vec),
+            expires_at_ms: record.expires_at_ms,
+        };
+        self.records.insert((record.db.number(), record.key.to_vec()), state);
     }
 }
 

@@ -199,10 +199,7 @@ impl Engine {
 
     /// Whether this node has all that the cluster began with, and counts for a quorum.
     pub(crate) fn has_recovered(&self) -> bool {
-        self.is_started()
-            && self.raft.promise().mark == Mark::None
-            && self.is_whole()
-            && self.applied.founding.is_done()
+        self.is_started() && self.raft.promise().mark == Mark::None && self.has_copy()
     }
 
     /// Whether the tables have what a leader had committed when it was last heard.

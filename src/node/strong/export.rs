@@ -26,8 +26,9 @@ impl Engine {
     /// Waits until this node has all that was acknowledged before the request, and then answers it.
     pub(super) fn export(&mut self, turn: &mut Turn<'_>, link: LinkId) {
         let (is_serving, leads) = (self.is_serving(), self.raft.leads());
+        let has_copy = self.has_copy();
         let Some(session) = self.sessions.get_mut(link) else { return };
-        if session.export.is_some() || (session.is_confirmed && self.content.is_whole()) {
+        if session.export.is_some() || (session.is_confirmed && has_copy) {
             self.answer_export(turn, link);
         } else if let Some(term) = leads.filter(|_| is_serving) {
             session.flight = Flight::Confirming(Confirmation {
@@ -35,7 +36,7 @@ impl Engine {
                 round: self.raft.confirm(),
                 saw: Version::NONE,
             });
-        } else if is_serving && self.content.is_whole() {
+        } else if is_serving && has_copy {
             session.flight = Flight::Asked(self.raft.ask());
         }
     }

@@ -90,11 +90,14 @@ impl Engine {
         self.raft.is_serving() && (self.raft.leads().is_none() || self.applied.founding.is_done())
     }
 
+    /// Whether the tables are those of the log, with all keys that the cluster began with.
+    pub(crate) const fn has_copy(&self) -> bool {
+        self.content.is_whole() && self.applied.founding.is_done()
+    }
+
     fn leader_mode(&self) -> Option<Mode> {
-        self.raft
-            .leads()
-            .filter(|_| self.content.is_whole() && self.applied.founding.is_done())
-            .map(|term| Mode::Leader { floor: self.applied.floor(term) })
+        let term = self.raft.leads().filter(|_| self.has_copy())?;
+        Some(Mode::Leader { floor: self.applied.floor(term) })
     }
 
     /// Clients without pipelines have one request each, so their keys are loaded together.
@@ -110,7 +113,7 @@ impl Engine {
         let (is_serving, leads, takes_writes) =
             (self.is_serving(), self.raft.leads().is_some(), self.takes_writes());
         // It can't wait for its own log.
-        let has_copy = self.content.is_whole() && self.applied.founding.is_done();
+        let has_copy = self.has_copy();
         let is_behind = !has_copy || self.raft.leader_commit() > self.raft.commit();
         let has_majority = self.raft.leader().is_some() || self.raft.reaches_quorum();
         let Some(session) = self.sessions.get_mut(link) else { return };
