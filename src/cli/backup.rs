@@ -1,29 +1,32 @@
 //! `quorate backup`: the data of a running cluster in one file, or that of one node.
 //!
-//! `--from` merges the copies of several nodes ([`super::backup_from`]). DIR is read as it is on the
-//! disk, checkpoint and log, up to some frame of the log: the copy is the state of the node at that
-//! moment, whatever it writes meanwhile. Either way the file has each key once, with its version;
-//! deleted keys are in it as tombstones.
+//! `--from` asks the nodes ([`super::backup_from`]). DIR is read as it is on the disk, checkpoint and
+//! log, up to some frame of the log: the copy is the state of the node at that moment, whatever it
+//! writes meanwhile. Either way the file has the keys with their versions. Deleted keys of databases 1
+//! and 2 are in it as tombstones.
 
 use super::{
     Failure,
     backup_file::Contents,
     backup_from,
     login::Login,
-    merged_copy::{MEMORY_MAX, MergedCopy},
+    merged_copy::{MEMORY_MAX, MergedCopy, Strong},
     output::{count, duration, now_ms, say, size},
     output_file::OutputFile,
     progress::Progress,
     resp::Targets,
     restore::DbFlag,
-    verify::{faults, read_directory},
+    verify::{DirectoryRead, Item, read_directory},
 };
 use clap::Args;
 use log::{
-    Entry, Verified,
+    Entry,
     archive::{Sizes, Writer},
 };
-use node::hlc_ms;
+use node::{
+    backup::{BackupWriter, Keys},
+    hlc_ms,
+};
 use serde_json::json;
 use std::{
     io::{self, Write as _},
@@ -39,11 +42,13 @@ Examples:
   quorate restore monday.backup --data ./new-9000      start a new cluster from the copy
 
 With --from, any node of the cluster will do: it names the others. The file has every write that was
-acknowledged before the backup began, and perhaps later ones. Databases 0 and 1 need a majority of
-the nodes, database 2 needs all. If too many are down, no file is written and the exit code is 1.
+acknowledged before the backup began, and perhaps later ones. The strong databases, 0 and 3 to 15, are
+of one moment. They and database 1 need a majority of the nodes, database 2 needs all. If too many are
+down, no file is written and the exit code is 1.
 
-With DIR, the file has the data of this one node, which may lack writes that other nodes have
-acknowledged. The output says how much it may lack.
+With DIR, the file has the data of this one node, which may lack writes that the cluster has
+acknowledged. The strong databases go as far as its log knows them to be committed. The output says
+how much it may lack.
 
 The backup is compressed. It gets its name only when it is complete.
 The default --timeout is 10 seconds, and 5 to connect.";
@@ -63,7 +68,7 @@ pub(crate) struct Backup {
     #[arg(long, value_name = "HOST:PORT,...")]
     from: Option<String>,
 
-    /// Copy only these databases; needs --from [default: all]
+    /// Copy only these databases, where 0 stands for all strong ones; needs --from [default: all]
     #[arg(
         long,
         value_enum,
@@ -90,14 +95,13 @@ impl Backup {
         let failed = |error| output.failure(&error);
         let mut writer = Writer::new(&output.file, now_ms()).map_err(failed)?;
         let mut push = |entry: Entry<'_>| {
-            contents.note(entry);
+            contents.note(entry)?;
             writer.push(entry)
         };
         let (origin, complete, frame) = if let Some(dir) = &self.dir {
-            let verified = copy_directory(dir, &output, push)?;
-            let origin = format!("{}\n{}", moment(&verified), completeness(dir, &verified));
-            let alone = verified.home.is_none_or(|home| home.others() == 0);
-            (origin, alone && !verified.lost, Some(verified.last.0))
+            let read = copy_directory(dir, &output, push)?;
+            let origin = format!("{}\n{}", moment(&read), completeness(dir, &read));
+            (origin, read.is_alone() && !has_lost(&read), Some(read.verified.last.0))
         } else {
             let from = Targets::parse(self.from.as_deref().unwrap_or_default())?;
             let wanted = DbFlag::wanted(&self.db);
@@ -110,9 +114,11 @@ impl Backup {
                 None,
             )
         };
+        contents.finish().map_err(failed)?;
         let (_, Sizes { written, uncompressed }) = writer.finish().map_err(failed)?;
         output.publish()?;
-        let (Contents { records, tombstones, .. }, took) = (contents, begun.elapsed());
+        let (records, tombstones, took) =
+            (contents.records(), contents.tombstones, begun.elapsed());
         let report = if self.json {
             let told = json!({
                 "file": self.file.to_string_lossy(), "records": records, "tombstones": tombstones,
@@ -143,32 +149,52 @@ fn copy_directory(
     dir: &Path,
     output: &OutputFile,
     mut push: impl FnMut(Entry<'_>) -> io::Result<()>,
-) -> Result<Verified, Failure> {
+) -> Result<DirectoryRead, Failure> {
     let (mut copy, mut taken) = (MergedCopy::new(&output.folder, MEMORY_MAX), Ok(()));
-    let verified = read_directory(dir, &mut |entry| {
-        if taken.is_ok() {
-            taken = copy.take(entry);
-        }
+    let read = read_directory(dir, &mut |item| match item {
+        _ if taken.is_err() => {}
+        Item::Change(change) => taken = copy.change(change),
+        Item::Entry(entry) => taken = copy.take(entry),
     })?;
     taken.map_err(|e| Failure::disk("write temporary files in", output.folder.display(), &e))?;
-    if faults(&verified) > 0 {
-        let shown = dir.display();
+    let shown = dir.display();
+    if read.faults() > 0 {
         return Err(Failure::Refused(format!(
             "{shown} is damaged, and a backup would hide that; run `quorate verify {shown}`"
         )));
     }
+    if read.strong.has_gap() && !read.is_alone() {
+        return Err(Failure::Refused(format!(
+            "{shown} has lost a part of the strong databases in a repair; wait until its node has them \
+             from its peers, or use --from HOST:PORT"
+        )));
+    }
     let (mut progress, mut written) = (Progress::new("writing"), 0);
-    let finished = copy.finish(&mut |entry, share| {
+    let slots = read.verified.owner.map_or(0, |owner| owner.slots);
+    let old_table = Strong::OldTable { next_slot: read.strong.next_old_slot(), slots };
+    let strong = read.strong.version(slots).map_or(old_table, Strong::Image);
+    let finished = copy.finish(strong, &mut |entry, share| {
         progress.show((share * 1e6) as u64, 1_000_000, || format!("{} records", count(written)));
-        written += 1;
+        written += match entry {
+            Entry::Strong(part) => Keys::of(part).iter().count() as u64,
+            _ => 1,
+        };
         push(entry)
     });
     finished.map_err(|error| output.failure(&error))?;
-    Ok(verified)
+    if read.strong.all_are_strong() {
+        push(Entry::Strong(&BackupWriter::all_are_strong())).map_err(|e| output.failure(&e))?;
+    }
+    Ok(read)
+}
+
+/// Whether a repair has dropped something that the node has not got back.
+const fn has_lost(read: &DirectoryRead) -> bool {
+    read.verified.lost || read.strong.has_gap()
 }
 
 /// How complete the copy of one node is, as far as its files tell.
-fn completeness(dir: &Path, verified: &Verified) -> String {
+fn completeness(dir: &Path, DirectoryRead { verified, strong, .. }: &DirectoryRead) -> String {
     let end = if verified.clean { "was stopped" } else { "runs or was killed" };
     let ago = |time_ms: u64| now_ms().saturating_sub(time_ms) / 1000;
     let written = last_written_ms(dir).map_or_else(String::new, |time_ms| {
@@ -186,8 +212,14 @@ fn completeness(dir: &Path, verified: &Verified) -> String {
         ),
         Some(_) | None => "its files don't tell when it last agreed with others".to_owned(),
     };
+    let open = match strong.open_entries() {
+        0 => String::new(),
+        open => format!(
+            "; it does not know the last {open} entries of its log to be committed, so they are left out"
+        ),
+    };
     format!(
-        "copied one node of {}: {node}; {agreed}. Writes that other nodes have acknowledged without it are \
+        "copied one node of {}: {node}{open}; {agreed}. Writes that other nodes have acknowledged without it are \
          missing: to copy a whole running cluster, use --from HOST:PORT",
         others + 1
     )
@@ -203,9 +235,10 @@ fn last_written_ms(dir: &Path) -> Option<u64> {
 }
 
 /// Which state of which node was copied.
-fn moment(verified: &Verified) -> String {
+fn moment(read: &DirectoryRead) -> String {
+    let verified = &read.verified;
     let frame = format!("the state after frame {}", verified.last);
-    let lost = if verified.lost { ", which lacks what a repair has lost" } else { "" };
+    let lost = if has_lost(read) { ", which lacks what a repair has lost" } else { "" };
     match &verified.home {
         Some(home) => {
             let name = home.name();

@@ -7,11 +7,13 @@ use std::{
     path::Path,
 };
 
-use base::record::{Db, Version};
+use base::record::{Db, Record, Version};
+use data::store::strong::StrongDb;
 use log::{
     Disk, DiskError, Entry, Owner,
     archive::{self, Reader},
 };
+use node::backup::{BackupReader, Piece};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{failure::Failure, input_file::InputFile, progress::Progress};
@@ -26,29 +28,105 @@ type Visit<'a> = dyn FnMut(Entry<'_>) -> Result<(), Failure> + 'a;
 /// What a backup has.
 #[derive(Debug, Default)]
 pub(super) struct Contents {
-    pub(super) records: u64,
+    /// Those outside of the image.
+    records: u64,
     pub(super) tombstones: u64,
-    /// Records with a value, by database.
-    pub(super) keys: [u64; Db::STORED_COUNT],
+    /// Those of them with a value, by database.
+    keys: [u64; Db::STORED_COUNT],
     /// Records up to these versions are dead, wherever in the file they are.
     pub(super) flushed: [Option<Version>; Db::STORED_COUNT],
     /// Of keys and versions in their order.
     pub(super) digest: u64,
+    /// The version of the image of the strong databases, if there is one.
+    pub(super) image: Option<Version>,
+    /// Its keys, by database.
+    image_keys: [u64; StrongDb::COUNT],
+    /// The cluster ran with `--strong-databases all`.
+    all_are_strong: bool,
+    /// Database 0 is in records, as releases before Raft have it.
+    has_old_table: bool,
+    reader: BackupReader,
+    parts: u64,
+    /// The first parts, of images that broke off.
+    void_parts: u64,
 }
 
 impl Contents {
-    pub(super) fn note(&mut self, entry: Entry<'_>) {
-        if let Entry::Record(record) = entry {
-            self.records += 1;
-            self.tombstones += u64::from(record.value.is_none());
-            self.keys[record.db.index()] += u64::from(record.value.is_some());
-            for part in [record.key, &record.version.to_bits().to_le_bytes()] {
-                self.digest = xxh3_64_with_seed(part, self.digest);
+    pub(super) fn note(&mut self, entry: Entry<'_>) -> io::Result<()> {
+        match entry {
+            Entry::Record(record) => {
+                self.records += 1;
+                self.tombstones += u64::from(record.value.is_none());
+                self.keys[record.db.index()] += u64::from(record.value.is_some());
+                self.has_old_table |= record.db == Db::STRONG;
+                self.add_to_digest(&record);
             }
-        } else if let Entry::Flush { db, version } = entry {
-            self.flushed[db.index()] = self.flushed[db.index()].max(Some(version));
+            Entry::Flush { db, version } => {
+                self.flushed[db.index()] = self.flushed[db.index()].max(Some(version));
+            }
+            Entry::Strong(part) => self.note_part(part)?,
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Checks what shows only after the last entry.
+    pub(super) fn finish(&self) -> io::Result<()> {
+        if self.has_old_table && self.image.is_some() {
+            return Err(invalid("it has database 0 twice, as records and as an image"));
+        }
+        self.reader.finish().map_err(invalid)
+    }
+
+    pub(super) fn records(&self) -> u64 {
+        self.records + self.image_keys.iter().sum::<u64>()
+    }
+
+    /// Records with a value. [`Db::STRONG`] stands for all strong databases.
+    pub(super) fn keys(&self, db: Db) -> u64 {
+        if db == Db::STRONG { self.strong_keys().iter().sum() } else { self.keys[db.index()] }
+    }
+
+    /// The same for each strong database.
+    pub(super) fn strong_keys(&self) -> [u64; StrongDb::COUNT] {
+        let mut keys = self.image_keys;
+        keys[0] += self.keys[Db::STRONG.index()];
+        keys
+    }
+
+    /// Whether the numbers 1 and 2 name strong databases here, so that the other levels go by their names.
+    pub(super) fn are_all_strong(&self) -> bool {
+        self.all_are_strong
+            || [Db::QUORUM, Db::EVENTUAL].iter().any(|db| self.image_keys[db.index()] > 0)
+    }
+
+    fn note_part(&mut self, part: &[u8]) -> io::Result<()> {
+        match self.reader.take(part).map_err(invalid)? {
+            Piece::AllAreStrong(all_are_strong) => self.all_are_strong = all_are_strong,
+            Piece::Begin(version) => {
+                (self.image, self.image_keys) = (Some(version), Default::default());
+                (self.void_parts, self.all_are_strong) = (self.parts, false);
+            }
+            Piece::End => {}
+            Piece::Keys(keys) => keys.iter().for_each(|(db, record)| {
+                self.image_keys[usize::from(db.number())] += 1;
+                self.digest ^= u64::from(db.number());
+                self.add_to_digest(&record);
+            }),
+        }
+        self.parts += 1;
+        Ok(())
+    }
+
+    fn add_to_digest(&mut self, record: &Record<'_>) {
+        for part in [record.key, &record.version.to_bits().to_le_bytes()] {
+            self.digest = xxh3_64_with_seed(part, self.digest);
         }
     }
+}
+
+fn invalid(why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
+    io::Error::new(ErrorKind::InvalidData, why)
 }
 
 /// A backup that was found intact.
@@ -56,6 +134,7 @@ impl Contents {
 pub(super) struct BackupFile {
     pub(super) input: InputFile,
     pub(super) contents: Contents,
+    pub(super) format: u16,
     /// None in format 1.
     pub(super) begun_ms: Option<u64>,
 }
@@ -65,32 +144,40 @@ impl BackupFile {
     pub(super) fn check(path: &Path) -> Result<Self, Failure> {
         let input = InputFile::open(path, &[archive::MAGIC, CHECKPOINT_MAGIC], "backup", ADVICE)?;
         let (mut contents, mut progress) = (Contents::default(), Progress::new("checking"));
-        let mut note = |entry: Entry<'_>| {
-            contents.note(entry);
-            Ok(())
-        };
-        let begun_ms = read(&input, &mut note, &mut |offset| progress.bytes(offset, input.size))?;
-        Ok(Self { input, contents, begun_ms })
+        let malformed = |error| Failure::Refused(format!("{}: {error}", input.name));
+        let mut note = |entry: Entry<'_>| contents.note(entry).map_err(malformed);
+        let (format, begun_ms) =
+            read(&input, &mut note, &mut |offset| progress.bytes(offset, input.size))?;
+        contents.finish().map_err(malformed)?;
+        Ok(Self { input, contents, format, begun_ms })
     }
 
-    /// Calls `visit` with every entry, and `progress` now and then with the bytes that were read.
+    /// Calls `visit` with every entry that counts, and `progress` now and then with the bytes that were read.
     pub(super) fn walk(
         &self,
         visit: &mut Visit<'_>,
         progress: &mut dyn FnMut(u64),
     ) -> Result<(), Failure> {
-        read(&self.input, visit, progress).map(drop)
+        let mut void_parts = self.contents.void_parts;
+        let mut pass = |entry: Entry<'_>| match entry {
+            Entry::Strong(_) if void_parts > 0 => {
+                void_parts -= 1;
+                Ok(())
+            }
+            _ => visit(entry),
+        };
+        read(&self.input, &mut pass, progress).map(drop)
     }
 }
 
-/// Returns when the backup was begun, if it tells.
+/// Returns the format, and when the backup was begun if it tells.
 fn read(
     input: &InputFile,
     visit: &mut Visit<'_>,
     progress: &mut dyn FnMut(u64),
-) -> Result<Option<u64>, Failure> {
+) -> Result<(u16, Option<u64>), Failure> {
     if input.start == CHECKPOINT_MAGIC {
-        return Checkpoint(input).walk(visit, progress).map(|()| None);
+        return Checkpoint(input).walk(visit, progress).map(|()| (1, None));
     }
     let failed = |error| input.failure(&error);
     let mut reader = Reader::new(input.rewound()?).map_err(failed)?;
@@ -98,7 +185,7 @@ fn read(
         block.into_iter().try_for_each(&mut *visit)?;
         progress(reader.offset);
     }
-    Ok(Some(reader.begun_ms))
+    Ok((reader.format, Some(reader.begun_ms)))
 }
 
 /// A backup in format 1 as a read-only [`Disk`], for the code that reads data directories.

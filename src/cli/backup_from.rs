@@ -1,5 +1,5 @@
 //! `quorate backup --from`: asks the nodes of a running cluster for what a copy of it takes
-//! ([`node::backup`]).
+//! ([`node::backup`]): one node for an image of the strong databases, and several for the records of the others.
 
 use std::{
     hash::{BuildHasher as _, RandomState},
@@ -8,13 +8,13 @@ use std::{
 };
 
 use base::{record::Db, slot::SLOTS_MAX};
-use data::store::Store;
+use data::store::{Store, strong::StrongDb};
 use log::Entry;
-use node::backup::{ClusterCopy, MalformedAnswer, Next};
+use node::backup::{BackupReader, BackupWriter, ClusterCopy, MalformedAnswer, Next, Piece};
 
 use super::{
     Failure,
-    output::keys,
+    output::{keys, plain},
     progress::Progress,
     resp::{Access, Connection, Target, Targets, Value},
     top::Sample,
@@ -29,6 +29,34 @@ struct Source {
     connection: Connection,
     /// The database that the connection has chosen.
     db: Db,
+    /// The connection has failed.
+    is_lost: bool,
+}
+
+/// Why a node has shown no whole image.
+enum NoImage {
+    /// Its release is from before Raft.
+    TooOld,
+    /// It has refused to begin, and the connection can be used further.
+    Refused(String),
+    Lost(io::Error),
+    /// The backup can't be written.
+    Output(Failure),
+}
+
+/// Where the entries go.
+struct Output<V> {
+    visit: V,
+    progress: Progress,
+    /// Keys so far, and about how many there are.
+    copied: u64,
+    total: u64,
+}
+
+impl<V: FnMut(Entry<'_>) -> Result<(), Failure>> Output<V> {
+    fn show_progress(&mut self) {
+        self.progress.show(self.copied, self.total, || keys(self.copied));
+    }
 }
 
 /// All nodes of the cluster.
@@ -40,56 +68,48 @@ struct Nodes {
     all: usize,
     quorum: usize,
     slots: u32,
-    /// By database, as the first node counts them.
-    keys: [u64; Db::COUNT],
+    /// By the number of the database, as the first node counts them.
+    keys: [u64; StrongDb::COUNT],
+    all_are_strong: bool,
 }
 
-/// Copies these databases from the cluster of the nodes at `from`.
+/// Copies these databases from the cluster of the nodes at `from`. [`Db::STRONG`] stands for all strong ones.
 pub(super) fn gather(
     from: &Targets,
     access: &Access,
     wanted: &[Db],
-    mut visit: impl FnMut(Entry<'_>) -> Result<(), Failure>,
+    visit: impl FnMut(Entry<'_>) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let access = access.to_all(from)?;
     let (target, _) = from.enter(&access, PATIENCE)?;
     // The others will want the same.
     let mut nodes = Nodes::find(&target, &access.to(&target)?)?;
+    let levels: Vec<Db> = wanted.iter().copied().filter(|db| *db != Db::STRONG).collect();
     // Rather now than after the other databases are copied.
-    if wanted.contains(&Db::EVENTUAL) && (nodes.quorum..nodes.all).contains(&nodes.sources.len()) {
-        return Err(nodes.too_few(Db::EVENTUAL, nodes.all));
-    }
-    let total = wanted.iter().map(|db| nodes.keys[db.index()]).fold(0, u64::saturating_add);
-    let (mut progress, mut copied) = (Progress::new("copying"), 0);
-    let seed = RandomState::new().hash_one(nodes.slots);
-    let empty = Store::new(nodes.slots, 0, seed);
-    let sources = (0..nodes.sources.len()).collect();
-    let mut copy = ClusterCopy::new(empty, seed, (nodes.all, nodes.quorum), sources, wanted);
-    loop {
-        match copy.next() {
-            Next::Answer { node, db, at } => {
-                if let Err(error) = nodes.ask(node, db, at, &mut copy) {
-                    copy.lose(node);
-                    let name = nodes.sources.get(node).map_or("", |source| &source.name);
-                    nodes.missing.push(format!("{name}: {error}"));
-                }
-                copy.drain(|entry| {
-                    copied += u64::from(matches!(entry, Entry::Record(one) if one.value.is_some()));
-                    visit(entry)
-                })?;
-                progress.show(copied, total, || keys(copied));
-            }
-            Next::Nodes { db, needed } => return Err(nodes.too_few(db, needed)),
-            Next::Nothing => return Ok(()),
+    for db in &levels {
+        let needed = if *db == Db::EVENTUAL { nodes.all } else { nodes.quorum };
+        if nodes.sources.len() < needed {
+            return Err(nodes.too_few(*db, needed));
         }
     }
+    let total = nodes.keys_of(wanted);
+    let mut output = Output { visit, progress: Progress::new("copying"), copied: 0, total };
+    if wanted.contains(&Db::STRONG) {
+        nodes.copy_strong(&mut output)?;
+    }
+    if nodes.all_are_strong {
+        (output.visit)(Entry::Strong(&BackupWriter::all_are_strong()))?;
+    }
+    let sources = nodes.sources.iter().enumerate().filter(|(_, source)| !source.is_lost);
+    let sources = sources.map(|(node, _)| node).collect();
+    nodes.merge(sources, &levels, &mut output)
 }
 
 impl Nodes {
     /// Connects to all nodes that one knows of.
     fn find(target: &Target, access: &Access) -> Result<Self, Failure> {
         let failed = |error| Failure::Remote(format!("can't talk to {target}: {error}"));
-        let (_, sample) = meet(target, access).map_err(failed)?;
+        let (mut connection, sample) = meet(target, access).map_err(failed)?;
         let figure = |name| {
             let missing = || failed(io::Error::other(format!("INFO tells no {name}")));
             sample.number(name).ok_or_else(missing)
@@ -98,8 +118,7 @@ impl Nodes {
         if !(1..=SLOTS_MAX).contains(&slots) {
             return Err(failed(io::Error::other(format!("INFO tells {slots} slots"))));
         }
-        let keys =
-            Db::ALL.map(|db| sample.part(&format!("db{}", db.number()), "keys").unwrap_or(0));
+        let keys = std::array::from_fn(|db| sample.part(&format!("db{db}"), "keys").unwrap_or(0));
         let all = sample.members().len();
         // Learners may lack what a majority of the voters has.
         let quorum = if figure("members_changing").is_ok_and(|changing| changing > 0) {
@@ -107,14 +126,19 @@ impl Nodes {
         } else {
             quorum
         };
-        let mut nodes = Self { sources: Vec::new(), missing: Vec::new(), all, quorum, slots, keys };
+        let info = connection.ask(&["INFO", "strong"]).map_err(failed)?;
+        let info = String::from_utf8_lossy(info.text().unwrap_or_default());
+        let all_are_strong = info.lines().any(|line| line == "strong_databases:all");
+        drop(connection);
+        let (sources, missing) = (Vec::new(), Vec::new());
+        let mut nodes = Self { sources, missing, all, quorum, slots, keys, all_are_strong };
         for member in sample.members() {
             let name = member.name.clone();
             let met = Target::parse(&name).map_err(|error| io::Error::other(error.to_string()));
             let met = met.and_then(|target| meet(&target, access));
             match met {
                 Ok((connection, sample)) if sample.state() == Some("voting") => {
-                    nodes.sources.push(Source { name, connection, db: Db::STRONG });
+                    nodes.sources.push(Source { name, connection, db: Db::STRONG, is_lost: false });
                 }
                 Ok((_, sample)) => {
                     let state = sample.state().unwrap_or("in an unknown state");
@@ -126,11 +150,87 @@ impl Nodes {
         Ok(nodes)
     }
 
+    /// About how many keys these databases have.
+    fn keys_of(&self, wanted: &[Db]) -> u64 {
+        let level = |number| Db::new(number).filter(|_| !self.all_are_strong).unwrap_or(Db::STRONG);
+        let chosen = (0..).zip(self.keys).filter(|(number, _)| wanted.contains(&level(*number)));
+        chosen.map(|(_, keys)| keys).fold(0, u64::saturating_add)
+    }
+
+    /// Takes the image of one node. If that fails, the image of the next one makes it void.
+    fn copy_strong(
+        &mut self,
+        output: &mut Output<impl FnMut(Entry<'_>) -> Result<(), Failure>>,
+    ) -> Result<(), Failure> {
+        let (mut old, mut reasons) = (Vec::new(), self.missing.clone());
+        for node in 0..self.sources.len() {
+            let why = match self.sources[node].copy_image(output) {
+                Ok(()) => return Ok(()),
+                Err(NoImage::Output(failure)) => return Err(failure),
+                Err(NoImage::Refused(why)) => why,
+                Err(NoImage::Lost(error)) => {
+                    self.lose(node, &error);
+                    error.to_string()
+                }
+                Err(NoImage::TooOld) => {
+                    old.push(node);
+                    "it runs an earlier release".to_owned()
+                }
+            };
+            // The others are no majority, so they have no log yet.
+            if old.len() >= self.quorum {
+                return self.merge(old, &[Db::STRONG], output);
+            }
+            reasons.push(format!("{}: {}", self.sources[node].name, plain(why)));
+        }
+        Err(Failure::Remote(format!(
+            "no backup was written: no node has shown all of the strong databases ({})",
+            reasons.join("; ")
+        )))
+    }
+
+    /// Merges the records that these nodes have of some databases.
+    fn merge(
+        &mut self,
+        sources: Vec<usize>,
+        wanted: &[Db],
+        output: &mut Output<impl FnMut(Entry<'_>) -> Result<(), Failure>>,
+    ) -> Result<(), Failure> {
+        let seed = RandomState::new().hash_one(self.slots);
+        let empty = Store::new(self.slots, 0, seed);
+        let mut copy = ClusterCopy::new(empty, seed, (self.all, self.quorum), sources, wanted);
+        loop {
+            match copy.next() {
+                Next::Answer { node, db, at } => {
+                    if let Err(error) = self.ask(node, db, at, &mut copy) {
+                        copy.lose(node);
+                        self.lose(node, &error);
+                    }
+                    copy.drain(|entry| {
+                        let is_key = matches!(entry, Entry::Record(one) if one.value.is_some());
+                        output.copied += u64::from(is_key);
+                        (output.visit)(entry)
+                    })?;
+                    output.show_progress();
+                }
+                Next::Nodes { db, needed } => return Err(self.too_few(db, needed)),
+                Next::Nothing => return Ok(()),
+            }
+        }
+    }
+
+    fn lose(&mut self, node: usize, error: &io::Error) {
+        let Some(source) = self.sources.get_mut(node) else { return };
+        source.is_lost = true;
+        self.missing.push(format!("{}: {error}", source.name));
+    }
+
     /// Asks one of them for records, and gives them to the copy.
     fn ask(&mut self, node: usize, db: Db, at: [u64; 3], copy: &mut ClusterCopy) -> io::Result<()> {
         let source = self.sources.get_mut(node).ok_or(io::ErrorKind::NotFound)?;
         if source.db != db {
-            source.ask(&["SELECT", &db.number().to_string()])?;
+            // Its number may be that of a strong database.
+            source.ask(&["SELECT", db.name()])?;
             source.db = db;
         }
         let [slot, layout, place] = at.map(|number| number.to_string());
@@ -162,6 +262,42 @@ fn meet(target: &Target, access: &Access) -> io::Result<(Connection, Sample)> {
 }
 
 impl Source {
+    /// Passes on the node's image of the strong databases.
+    fn copy_image(
+        &mut self,
+        output: &mut Output<impl FnMut(Entry<'_>) -> Result<(), Failure>>,
+    ) -> Result<(), NoImage> {
+        let lost = |why: &str| NoImage::Lost(io::Error::other(why.to_owned()));
+        let (mut reader, mut image) = (BackupReader::default(), None);
+        output.copied = 0;
+        loop {
+            let reply = self.connection.ask(&["SNAPSHOT"]).map_err(NoImage::Lost)?;
+            match reply.error() {
+                Some(why) if image.is_some() => return Err(lost(why)),
+                Some(why) if why.starts_with("ERR unknown command") => return Err(NoImage::TooOld),
+                Some(why) => return Err(NoImage::Refused(why.to_owned())),
+                None => {}
+            }
+            let piece = reader.take(reply.text().unwrap_or_default());
+            let piece = piece.map_err(|error| NoImage::Lost(io::Error::other(error)))?;
+            // The node's parts may be too long for a block of the file.
+            let mut write =
+                |part: &[u8]| (output.visit)(Entry::Strong(part)).map_err(NoImage::Output);
+            match (piece, &mut image) {
+                (Piece::Begin(version), None) => image = Some(BackupWriter::begin(version, write)?),
+                (Piece::Keys(keys), Some(image)) => {
+                    for key in keys.iter() {
+                        image.push(key, &mut write)?;
+                        output.copied += 1;
+                    }
+                }
+                (Piece::End, Some(image)) => return image.finish(write),
+                _ => return Err(lost("its answer to SNAPSHOT is out of place")),
+            }
+            output.show_progress();
+        }
+    }
+
     fn ask(&mut self, words: &[&str]) -> io::Result<Value> {
         let reply = self.connection.ask(words)?;
         match reply.error() {

@@ -13,6 +13,7 @@ use std::{
 
 use base::record::Db;
 use clap::Args;
+use data::store::strong::StrongDb;
 use os::PRIVATE_FILE;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -41,6 +42,46 @@ pub(super) struct ResumeFlags {
     pub(super) resume_file: Option<PathBuf>,
 }
 
+/// The database that a key is written to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Destination {
+    /// [`Db::QUORUM`] or [`Db::EVENTUAL`], whatever the numbers 1 and 2 mean in the cluster.
+    Level(Db),
+    /// Whichever has this number there.
+    Numbered(u8),
+}
+
+impl Destination {
+    /// Where a connection starts.
+    pub(super) const STRONG: Self = Self::Numbered(0);
+
+    /// By a number or the name of a level.
+    pub(super) fn parse(word: &str) -> Option<Self> {
+        match Db::ALL.into_iter().find(|db| db.name() == word) {
+            Some(Db::STRONG) => Some(Self::STRONG),
+            Some(level) => Some(Self::Level(level)),
+            None => StrongDb::new(word.parse().ok()?).map(|db| Self::Numbered(db.number())),
+        }
+    }
+
+    /// As SELECT takes it: for a level, its name.
+    pub(super) fn number(self) -> String {
+        match self {
+            Self::Level(db) => db.name().to_owned(),
+            Self::Numbered(number) => number.to_string(),
+        }
+    }
+
+    /// Whether the two are one database in some cluster.
+    pub(super) fn may_be(self, other: Self) -> bool {
+        let [own, other] = [self, other].map(|one| match one {
+            Self::Level(db) => db.number(),
+            Self::Numbered(number) => number,
+        });
+        own == other
+    }
+}
+
 pub(super) struct Loader {
     to: Targets,
     pub(super) pipeline: Pipeline,
@@ -57,7 +98,7 @@ pub(super) struct Loader {
     /// Keys that were not sent because of that.
     pub(super) written_before: u64,
     /// The last of these that does not expire.
-    sample: Option<(Db, Vec<u8>)>,
+    sample: Option<(Destination, Vec<u8>)>,
 }
 
 impl Loader {
@@ -120,7 +161,7 @@ impl Loader {
     /// Writes a key. After a failure only [`Self::finish`] may be called.
     pub(super) fn set(
         &mut self,
-        db: Db,
+        db: Destination,
         key: &[u8],
         value: &[u8],
         expires_at_ms: Option<u64>,

@@ -3,10 +3,9 @@
 
 use std::{collections::VecDeque, io, time::Duration};
 
-use base::record::Db;
-
 use super::{
     failure::Failure,
+    loader::Destination as Db,
     output::{KEY_SHOWN_MAX, plain, shown_key},
     resp::{Access, Connection, Target, Targets, Value, append_request},
 };

@@ -1,8 +1,8 @@
 //! `quorate restore FILE`: restores a backup.
 //!
 //! `--data DIR` creates the data directory of a node in a new cluster. Keys keep their versions and tombstones. The
-//! other nodes may start empty or from a backup too: a new cluster merges what all nodes have. `--to` writes each key
-//! to a running cluster as a client does, with a new version.
+//! other nodes may start empty or from a backup too: a new cluster takes the newest image of the strong databases, and
+//! merges all other records. `--to` writes each key to a running cluster as a client does, with a new version.
 //!
 //! The whole backup is checked before anything is written, so that a damaged one is never restored in part.
 
@@ -14,13 +14,14 @@ use std::{
 use base::record::{Db, Record};
 use clap::{Args, ValueEnum};
 use log::{CheckpointWriter, Disk as _, Entry, OpenError, Owner, Seq};
+use node::backup::Keys;
 use os::{Directory, NodeError};
 use serde_json::json;
 
 use super::{
-    backup_file::{BackupFile, Contents},
+    backup_file::BackupFile,
     failure::Failure,
-    loader::{Loader, ResumeFlags},
+    loader::{Destination, Loader, ResumeFlags},
     login::Login,
     output::{keys, now_ms, plain, say},
     progress::Progress,
@@ -45,12 +46,14 @@ Examples:
 
 The whole backup is checked before anything is written.
 
-With --data, one restored directory is enough for a new cluster: it serves databases 0 and 1 once all
-nodes have the data. If several nodes start from backups, the newest version of each key wins. All
-nodes need the same --peers, and no --join. A restored node refuses nodes that still have their old
-data; to restore into a cluster that has data, use --to.
+With --data, one restored directory is enough for a new cluster: it serves once all nodes have met. If
+several nodes start from backups, the strong databases are those of the newest backup, and in
+databases 1 and 2 the newest version of each key wins. All nodes need the same --peers, and no --join.
+A restored node refuses nodes that still have their old data; to restore into a cluster that has data,
+use --to.
 
-With --to, keys of the backup overwrite those of the cluster. Deleted and expired keys are left out.
+With --to, each key of the backup goes to the database of its number, and overwrites the key of the
+same name. Deleted and expired keys are left out.
 The default --timeout is 30 seconds, and 5 to connect.";
 
 #[derive(Debug, Args)]
@@ -68,7 +71,7 @@ pub(crate) struct Restore {
     #[arg(long, value_name = "HOST:PORT,...")]
     to: Option<String>,
 
-    /// Restore only these databases; needs --to [default: all]
+    /// Restore only these databases, where 0 stands for all strong ones; needs --to [default: all]
     #[arg(
         long,
         value_enum,
@@ -90,7 +93,7 @@ pub(crate) struct Restore {
     login: Login,
 }
 
-/// [`Db`] as a flag.
+/// [`Db`] as a flag. 0 stands for all strong databases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum DbFlag {
     #[value(name = "0", alias = "strong")]
@@ -108,7 +111,7 @@ impl DbFlag {
         Db::ALL.into_iter().filter(named).collect()
     }
 
-    pub(super) const fn db(self) -> Db {
+    const fn db(self) -> Db {
         match self {
             Self::Strong => Db::STRONG,
             Self::Quorum => Db::QUORUM,
@@ -151,7 +154,7 @@ impl Restore {
         backup.walk(&mut write, &mut |offset| progress.bytes(offset, backup.input.size))?;
         let saved = checkpoint.finish(&mut directory)?;
         drop(progress);
-        let Contents { records, tombstones, .. } = backup.contents;
+        let (records, tombstones) = (backup.contents.records(), backup.contents.tombstones);
         if self.json {
             let told = json!({
                 "directory": data.to_string_lossy(), "records": records, "tombstones": tombstones,
@@ -164,6 +167,11 @@ impl Restore {
                  Now start one node of a new cluster with --data {shown}, and the others without data.\n\
                  Give all the same --peers, which lists the nodes that you have now, and no --join.\n"
             ));
+            if backup.contents.are_all_strong() {
+                say(format_args!(
+                    "Give all --strong-databases all, for the numbers 1 and 2 name strong databases here.\n"
+                ));
+            }
         }
         Ok(())
     }
@@ -172,7 +180,7 @@ impl Restore {
         let (access, wanted) = (self.login.access()?.to_all(to)?, DbFlag::wanted(&self.db));
         let (begun, backup) = (Instant::now(), self.check()?);
         let contents = &backup.contents;
-        let total = wanted.iter().map(|db| contents.keys[db.index()]).sum();
+        let total = wanted.iter().map(|db| contents.keys(*db)).sum();
         let mut loader = Loader::connect(to, &access, total)?;
         loader.resumable(
             &self.resume,
@@ -180,8 +188,7 @@ impl Restore {
             &format!("{} {wanted:?}", contents.digest),
         )?;
         let (wall_ms, mut deleted, mut expired) = (now_ms(), 0_u64, 0_u64);
-        let mut write = |entry: Entry<'_>| {
-            let Entry::Record(record) = entry else { return Ok(()) };
+        let mut set = |to: Destination, record: Record<'_>| {
             let Record { db, key, version, expires_at_ms, value } = record;
             if !wanted.contains(&db) {
                 return Ok(());
@@ -189,7 +196,7 @@ impl Restore {
             if value.is_none() || Some(version) <= contents.flushed[db.index()] {
                 deleted += 1;
             } else if let Some(value) = record.visible(wall_ms) {
-                return loader.set(db, key, value, expires_at_ms);
+                return loader.set(to, key, value, expires_at_ms);
             } else {
                 expired += 1;
             }
@@ -197,6 +204,17 @@ impl Restore {
                 loader.pass();
             }
             Ok(())
+        };
+        let by_name = contents.are_all_strong();
+        let mut write = |entry: Entry<'_>| match entry {
+            Entry::Record(record) if by_name && record.db != Db::STRONG => {
+                set(Destination::Level(record.db), record)
+            }
+            Entry::Record(record) => set(Destination::Numbered(record.db.number()), record),
+            Entry::Strong(part) => Keys::of(part)
+                .iter()
+                .try_for_each(|(db, record)| set(Destination::Numbered(db.number()), record)),
+            _ => Ok(()),
         };
         let read = backup.walk(&mut write, &mut |_| {});
         let outcome = loader.finish(read);

@@ -11,7 +11,9 @@ use std::{
 
 use base::record::{Db, Version};
 use clap::Args;
-use log::{Entry, Verified, archive};
+use data::store::strong::Change;
+use log::{Entry, Home, Verified};
+use node::backup::{ChangeCounts, MalformedPart, Replay};
 use os::Directory;
 use serde_json::{Value as Json, json};
 
@@ -51,20 +53,23 @@ impl Verify {
         }
         let shown = self.path.display().to_string();
         let mut flushes = 0;
-        let verified = read_directory(&self.path, &mut |entry| {
+        let mut read = read_directory(&self.path, &mut |item| {
             // A checkpoint also has an entry for each database that was never flushed.
-            let flushed = matches!(entry, Entry::Flush { version, .. } if version > Version::NONE);
+            let flushed = matches!(item, Item::Entry(Entry::Flush { version, .. }) if version > Version::NONE);
             flushes += u64::from(flushed);
         })?;
-        let faults = faults(&verified);
+        let (faults, counts) = (read.faults(), read.strong.counts());
+        let flushes = flushes + counts.flushes;
+        add_counts(&mut read.verified, counts);
         if self.json {
-            say(format_args!("{}\n", to_json(&shown, &verified, flushes)));
+            say(format_args!("{}\n", to_json(&shown, &read, flushes)));
         } else {
             let result = if faults == 0 { "result      intact\n" } else { "" };
-            say(format_args!("directory   {shown}\n{}{result}", describe(&verified, flushes)));
+            say(format_args!("directory   {shown}\n{}{result}", describe(&read, flushes)));
         }
         if faults > 0 {
-            let can_repair = verified.findings.iter().all(|finding| finding.fault.is_damage());
+            let can_repair = read.malformed.is_none()
+                && read.verified.findings.iter().all(|finding| finding.fault.is_damage());
             let advice =
                 if can_repair { "; to repair it, start its node with --repair" } else { "" };
             return Err(Failure::Refused(format!("{shown} is not intact: {faults} found{advice}")));
@@ -73,20 +78,64 @@ impl Verify {
     }
 }
 
+/// What a data directory has.
+#[derive(Clone, Copy)]
+pub(super) enum Item<'a> {
+    /// A committed change of the strong databases, or a key of their image.
+    Change(Change<'a>),
+    Entry(Entry<'a>),
+}
+
+/// A data directory that was read to its end.
+pub(super) struct DirectoryRead {
+    pub(super) verified: Verified,
+    pub(super) strong: Replay,
+    /// What has ended the replay of the strong databases, though its checksum is right.
+    malformed: Option<MalformedPart>,
+}
+
+impl DirectoryRead {
+    /// The number of findings, with those beyond the bound of their list.
+    pub(super) fn faults(&self) -> u64 {
+        let Verified { findings, findings_more, .. } = &self.verified;
+        findings.len() as u64 + findings_more + u64::from(self.malformed.is_some())
+    }
+
+    /// Whether its node has no peers.
+    pub(super) fn is_alone(&self) -> bool {
+        is_alone(self.verified.home.as_ref())
+    }
+}
+
+fn is_alone(home: Option<&Home>) -> bool {
+    home.is_none_or(|home| home.others() == 0)
+}
+
 /// Reads a data directory, also if a node uses it. Refuses one without data: more likely its name is wrong than
 /// the node is empty.
 pub(super) fn read_directory(
     path: &Path,
-    visit: &mut dyn FnMut(Entry<'_>),
-) -> Result<Verified, Failure> {
+    visit: &mut dyn FnMut(Item<'_>),
+) -> Result<DirectoryRead, Failure> {
     let mut directory =
         Directory::look(path).map_err(|error| Failure::Refused(error.to_string()))?;
+    let (mut strong, mut malformed) =
+        (Replay::new(is_alone(Home::read(&mut directory).as_ref())), None);
+    let mut take = |entry: Entry<'_>| match entry {
+        Entry::Strong(_) if malformed.is_some() => {}
+        Entry::Strong(part) => {
+            malformed = strong.take(part, &mut |change| visit(Item::Change(change))).err();
+        }
+        _ => visit(Item::Entry(entry)),
+    };
     let mut progress = Progress::new("reading");
     let mut show = |read: log::Progress| progress.bytes(read.bytes, read.bytes_total);
-    let verified = log::verify_with(&mut directory, visit, &mut show)?;
-    let files = verified.checkpoint.is_some() || verified.segments > 0;
-    if files || verified.home.is_some() || faults(&verified) > 0 {
-        return Ok(verified);
+    let verified = log::verify_with(&mut directory, &mut take, &mut show)?;
+    let is_there =
+        verified.checkpoint.is_some() || verified.segments > 0 || verified.home.is_some();
+    let read = DirectoryRead { verified, strong, malformed };
+    if is_there || read.faults() > 0 {
+        return Ok(read);
     }
     let shown = path.display();
     Err(Failure::Refused(format!(
@@ -94,12 +143,25 @@ pub(super) fn read_directory(
     )))
 }
 
-/// The number of findings, with those beyond the bound of their list.
-pub(super) fn faults(verified: &Verified) -> u64 {
-    verified.findings.len() as u64 + verified.findings_more
+/// Counts the changes of the strong databases as records too, and their deletions as tombstones.
+fn add_counts(verified: &mut Verified, strong: ChangeCounts) {
+    verified.records += strong.records;
+    verified.tombstones += strong.deletions;
+    let both = verified.versions.into_iter().chain(strong.versions);
+    verified.versions = both.reduce(|one, other| (one.0.min(other.0), one.1.max(other.1)));
 }
 
-fn describe(verified: &Verified, flushes: u64) -> String {
+fn describe_raft(strong: &Replay) -> String {
+    let (term, commit) = (strong.term(), strong.commit_index());
+    let open = match strong.open_entries() {
+        0 => String::new(),
+        open => format!(", and {open} more not known to be committed"),
+    };
+    let gap = if strong.has_gap() { "; a part is missing" } else { "" };
+    format!("term {term}, committed up to entry {commit}{open}{gap}")
+}
+
+fn describe(DirectoryRead { verified, strong, malformed }: &DirectoryRead, flushes: u64) -> String {
     let mut text = String::new();
     let mut line = |name: &str, content: &dyn Display| {
         // Writing to a string can't fail.
@@ -125,6 +187,9 @@ fn describe(verified: &Verified, flushes: u64) -> String {
     line("segments", &segments);
     let (frames, bytes) = (verified.frames, size(verified.bytes));
     line("frames", &format_args!("{frames} intact, {bytes}"));
+    if strong.term() > 0 || strong.has_gap() {
+        line("raft", &describe_raft(strong));
+    }
     let (records, tombstones) = (verified.records, verified.tombstones);
     line(
         "records",
@@ -158,13 +223,15 @@ fn describe(verified: &Verified, flushes: u64) -> String {
         );
     }
     verified.findings.iter().for_each(|finding| line("found", finding));
+    malformed.iter().for_each(|malformed| line("found", malformed));
     if verified.findings_more > 0 {
         line("found", &format_args!("{} more", verified.findings_more));
     }
     text
 }
 
-fn to_json(directory: &str, verified: &Verified, flushes: u64) -> Json {
+fn to_json(directory: &str, read: &DirectoryRead, flushes: u64) -> Json {
+    let DirectoryRead { verified, strong, malformed } = read;
     let owner = verified.home.as_ref().map(|home| {
         let (node, cluster) = (home.node.index(), format!("{:016x}", home.cluster));
         json!({ "node": node, "name": home.name(), "cluster": cluster })
@@ -175,8 +242,12 @@ fn to_json(directory: &str, verified: &Verified, flushes: u64) -> Json {
         let fault = found.fault.to_string();
         json!({ "file": found.file, "offset": found.offset, "frame": found.seq.0, "fault": fault })
     };
+    let unplaced =
+        |why: String| json!({ "file": null, "offset": null, "frame": null, "fault": why });
+    let malformed = malformed.map(|malformed| unplaced(malformed.to_string()));
+    let findings = verified.findings.iter().map(found).chain(malformed);
     json!({
-        "directory": directory, "intact": faults(verified) == 0, "owner": owner, "lost": verified.lost,
+        "directory": directory, "intact": read.faults() == 0, "owner": owner, "lost": verified.lost,
         "incarnation": verified.incarnation, "first_incarnation": verified.directory_id,
         "checkpoint": verified.checkpoint.map(|start| start.0), "segments": verified.segments,
         "last_frame": verified.last.0, "synced_frame": verified.synced.0, "closed": verified.clean,
@@ -186,20 +257,22 @@ fn to_json(directory: &str, verified: &Verified, flushes: u64) -> Json {
         "cluster_identity": verified.cluster.map(|identity| identity.to_string()),
         "formed_nodes": verified.directory_ids.as_ref().map(Vec::len),
         "versions": verified.versions.map(|(low, high)| [low.to_string(), high.to_string()]),
-        "torn_end": verified.cut.as_ref().map(torn), "faults": faults(verified),
-        "findings": verified.findings.iter().map(found).collect::<Json>(),
+        "torn_end": verified.cut.as_ref().map(torn), "faults": read.faults(),
+        "findings": findings.collect::<Json>(),
+        "term": strong.term(), "commit_index": strong.commit_index(),
+        "open_entries": strong.open_entries(),
     })
 }
 
 fn describe_backup(backup: &BackupFile, json: bool) -> String {
-    let BackupFile { input, contents, begun_ms } = backup;
-    let format = begun_ms.map_or(1, |_| archive::FORMAT);
-    let held = &contents.keys[..Db::COUNT];
+    let BackupFile { input, contents, format, begun_ms } = backup;
+    let strong = contents.strong_keys();
     if json {
         let told = json!({
             "file": input.name, "intact": true, "format": format, "bytes": input.size,
-            "begun_unix_ms": begun_ms, "keys": held, "records": contents.records,
-            "tombstones": contents.tombstones,
+            "begun_unix_ms": begun_ms, "keys": Db::ALL.map(|db| contents.keys(db)),
+            "strong_keys": strong, "records": contents.records(), "tombstones": contents.tombstones,
+            "version": contents.image.map(|version| format!("{:032x}", version.to_bits())),
         });
         return told.to_string();
     }
@@ -207,9 +280,19 @@ fn describe_backup(backup: &BackupFile, json: bool) -> String {
         vec![format!("backup      {}, {} in format {format}", input.name, size(input.size))];
     let age = begun_ms.map(|ms| Duration::from_millis(now_ms().saturating_sub(ms)));
     lines.extend(age.map(|age| format!("begun       {} ago", duration(age))));
-    lines.extend(
-        held.iter().enumerate().map(|(db, held)| format!("database {db}  {}", keys(*held))),
-    );
+    lines.extend(contents.image.map(|version| format!("version     {:032x}", version.to_bits())));
+    let levels = [Db::QUORUM, Db::EVENTUAL];
+    for (number, held) in strong.into_iter().enumerate() {
+        let level =
+            levels.into_iter().find(|db| db.index() == number && !contents.are_all_strong());
+        let held = level.map_or(held, |db| contents.keys(db));
+        if number < Db::COUNT || held > 0 {
+            lines.push(format!("database {number:<2} {}", keys(held)));
+        }
+    }
+    if contents.are_all_strong() {
+        lines.extend(levels.map(|db| format!("{:<11} {}", db.name(), keys(contents.keys(db)))));
+    }
     lines.push(format!("tombstones  {}\nresult      intact", count(contents.tombstones)));
     lines.join("\n")
 }

@@ -10,7 +10,11 @@
 //!             checksum  u64      xxh3 of the block, seeded with that of the block or header before it
 //! ```
 //! Integers are little-endian. The chain of checksums finds blocks that are missing, swapped or of
-//! another backup. Format 1 is a checkpoint without an owner, which [`crate::verify()`] reads.
+//! another backup.
+//!
+//! 1. A checkpoint without an owner, which [`crate::verify()`] reads.
+//! 2. These blocks. Database 0 is in records, like the others.
+//! 3. The strong databases may be an image instead, in entries [`Entry::Strong`].
 
 use std::{
     fmt::Display,
@@ -27,7 +31,9 @@ use base::record::{
 };
 
 pub const MAGIC: &[u8] = b"quorabak";
-pub const FORMAT: u16 = 2;
+/// The format that is written.
+pub const FORMAT: u16 = 3;
+const FORMAT_WITHOUT_IMAGE: u16 = 2;
 const HEADER_SIZE: usize = 18;
 const HEAD_SIZE: usize = 8;
 const CHECKSUM_SIZE: usize = 8;
@@ -59,8 +65,17 @@ impl<W: Write> Writer<W> {
         Ok(Self { out, entries: Vec::new(), checksum: xxh3_64(&header), sizes })
     }
 
+    /// Fails for an entry that is far longer than the largest record, for no block has room for it.
     pub fn push(&mut self, entry: Entry<'_>) -> io::Result<()> {
+        let start = self.entries.len();
         entry.encode(&mut self.entries);
+        if self.entries.len() > BLOCK_SIZE_MAX {
+            self.entries.truncate(start);
+            return Err(io::Error::new(
+                ErrorKind::InvalidInput,
+                "an entry is too long for a backup",
+            ));
+        }
         if self.entries.len() >= BLOCK_SIZE { self.end_block() } else { Ok(()) }
     }
 
@@ -97,6 +112,7 @@ pub struct Reader<R> {
     input: R,
     /// Where the next block begins.
     pub offset: u64,
+    pub format: u16,
     pub begun_ms: u64,
     checksum: u64,
     block: Vec<u8>,
@@ -106,17 +122,18 @@ pub struct Reader<R> {
 impl<R: Read> Reader<R> {
     pub fn new(input: R) -> io::Result<Self> {
         let (block, entries) = (Vec::new(), Vec::new());
-        let mut reader = Self { input, offset: 0, begun_ms: 0, checksum: 0, block, entries };
+        let mut reader =
+            Self { input, offset: 0, format: 0, begun_ms: 0, checksum: 0, block, entries };
         reader.fill(HEADER_SIZE)?;
         let mut fields = Fields::of(reader.block.strip_prefix(MAGIC).unwrap_or_default());
         let (format, begun_ms) =
             fields.u16().zip(fields.u64()).ok_or_else(|| invalid(0, "it is no backup"))?;
-        if format != FORMAT {
+        if !(FORMAT_WITHOUT_IMAGE..=FORMAT).contains(&format) {
             let known = format!("this version of quorate reads formats 1 to {FORMAT}");
             return Err(invalid(0, format_args!("in format {format}; {known}")));
         }
         let checksum = xxh3_64(&reader.block);
-        Ok(Self { offset: HEADER_SIZE as u64, begun_ms, checksum, ..reader })
+        Ok(Self { offset: HEADER_SIZE as u64, format, begun_ms, checksum, ..reader })
     }
 
     /// The entries of the next block. None says that the backup was complete and intact.
@@ -152,7 +169,9 @@ impl<R: Read> Reader<R> {
         }
         let (mut rest, mut entries) = (&self.entries[..], Vec::new());
         while let Some(entry) = Entry::split_first(&mut rest).map_err(|error| invalid(at, error))? {
-            if entry.is_of_replica() {
+            if !entry.may_be_in_backup()
+                || (self.format == FORMAT_WITHOUT_IMAGE && entry.is_of_replica())
+            {
                 return Err(damaged());
             }
             entries.push(entry);

@@ -19,8 +19,8 @@
 //!                5 peer log   17 zeros, 2 u8, member u16, incarnation u64, frame u64
 //!                5 horizon    1 u8, 16 zeros, own, awaited, needed and prepared one, coordinators, u64 each
 //! ```
-//! Integers are little-endian; slots are the bytes of a [`base::slot::SlotSet`]. Format 1 has only
-//! the first three kinds.
+//! Integers are little-endian; slots are a bit each, from the lowest bit of the first byte. Format 1
+//! has only the first three kinds.
 //!
 //! Entries are replayed in the order in which they were written: a record, its tombstone and the
 //! tombstone's removal in another order would bring the record back. Decoding does not check that a
@@ -75,7 +75,7 @@ pub enum Entry<'a> {
     },
     /// Whether the records in these slots are copies, which do not count as accepted.
     Copied {
-        /// A [`base::slot::SlotSet`], of at most [`SLOT_SET_SIZE_MAX`] bytes.
+        /// A bit for each slot, in at most [`SLOT_SET_SIZE_MAX`] bytes.
         slots: &'a [u8],
         /// False if the slots are no longer copied.
         set: bool,
@@ -144,11 +144,11 @@ pub enum Entry<'a> {
     Promise {
         /// An earlier promise of a higher ballot still holds.
         ballot: Ballot,
-        /// A [`base::slot::SlotSet`], of at most [`SLOT_SET_SIZE_MAX`] bytes.
+        /// A bit for each slot, in at most [`SLOT_SET_SIZE_MAX`] bytes.
         slots: &'a [u8],
     },
     Record(Record<'a>),
-    /// Bytes of the Raft engine.
+    /// A part of the log or the image of the strong databases. The crate `node` knows its format.
     Strong(&'a [u8]),
 }
 
@@ -228,8 +228,13 @@ impl<'a> Entry<'a> {
         Ok(Some(entry))
     }
 
-    /// Whether the entry is about this replica or its cluster, and not about data. A backup leaves
-    /// it out.
+    /// Whether a backup may have the entry. Of the strong databases it has only an image.
+    pub const fn may_be_in_backup(&self) -> bool {
+        matches!(self, Self::Strong(_)) || !self.is_of_replica()
+    }
+
+    /// Whether the entry of a log is about this replica or its cluster, so that a backup can't take it
+    /// as it is.
     pub const fn is_of_replica(&self) -> bool {
         !matches!(
             self,
@@ -373,6 +378,7 @@ mod tests {
             Entry::Watermark { hlc: 9, incarnations: &[7; 24] },
             Entry::Watermark { hlc: 0, incarnations: &[] },
             Entry::Formed { directory_ids: &[] },
+            Entry::Strong(b"a part"),
             Entry::Horizon { hlc: 1, awaited: 2, needed: 3, prepared: 4, coordinators: 5 },
             Entry::Protocol { member: NodeId(2), version: 10 },
             Entry::Cluster { identity: ClusterIdentity::of(&[7, 8]) },
@@ -439,7 +445,7 @@ mod tests {
         for (kind, first, size) in [(FLUSH, 4, 17), (DROP, 4, 20), (COPIED, 2, 2)] {
             assert_eq!(refused(kind, first, size), EntryError::Body { kind });
         }
-        for kind in [0, MAP + 1] {
+        for kind in [0, STRONG + 1] {
             assert_eq!(refused(kind, 0, 0), EntryError::Kind(kind));
         }
     }

@@ -48,7 +48,8 @@ pub struct Verified {
     pub frames: u64,
     /// Bytes of these.
     pub bytes: u64,
-    /// Records that count, tombstones included; a key may have several.
+    /// Records that count, tombstones included; a key may have several. Those in an [`Entry::Strong`]
+    /// are not among them.
     pub records: u64,
     pub tombstones: u64,
     pub flushes: u64,
@@ -187,7 +188,7 @@ pub fn backup<'a, D: Disk>(
     }
     let mut writer = CheckpointWriter::begin(disk, Owner::NOBODY, Seq(1))?;
     let mut gathered = Vec::new();
-    for entry in entries.filter(|entry| !entry.is_of_replica()) {
+    for entry in entries.filter(Entry::may_be_in_backup) {
         entry.encode(&mut gathered);
         if gathered.len() >= PART_SIZE {
             writer.write(disk, &gathered)?;

@@ -2,10 +2,12 @@
 
 use std::io;
 
-use log::archive;
+use log::{Entry, archive};
+use node::backup::{BackupReader, Keys, Piece, Replay};
 
 /// What is read as a backup is the same when it is written and read again.
 pub fn backup(data: &[u8]) {
+    strong_parts(data);
     // A fuzzer finds no checksums, so the bytes are also put behind a valid one.
     let sealed = written(|writer| match data.split_first() {
         Some((size, payload)) => writer.write_block((*size).into(), payload),
@@ -21,6 +23,19 @@ pub fn backup(data: &[u8]) {
             Ok(())
         });
         assert_eq!(entries_of(&again).expect("it was just written"), entries);
+        strong_parts(&entries);
+    }
+}
+
+/// The parts of the strong databases among some entries are refused, or have the keys that were checked.
+fn strong_parts(mut entries: &[u8]) {
+    let (mut reader, mut replays) = (BackupReader::default(), [false, true].map(Replay::new));
+    while let Ok(Some(entry)) = Entry::split_first(&mut entries) {
+        let Entry::Strong(part) = entry else { continue };
+        let replayed = replays.each_mut().map(|replay| replay.take(part, &mut |_| {}));
+        if let Ok(Piece::Keys(keys)) = reader.take(part) {
+            assert_eq!((keys, replayed), (Keys::of(part), [Ok(()); 2]));
+        }
     }
 }
 

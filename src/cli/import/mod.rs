@@ -12,8 +12,7 @@ use std::{
     time::Instant,
 };
 
-use base::record::Db;
-use clap::{Args, ValueEnum as _};
+use clap::Args;
 use data::rdb::{self, Content, Key};
 use serde_json::json;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -21,12 +20,11 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::{
     failure::Failure,
     input_file::InputFile,
-    loader::{Loader, ResumeFlags},
+    loader::{Destination, Loader, ResumeFlags},
     login::{self, Login},
     output::{duration, keys, now_ms, plain, say, warn},
     progress::Progress,
     resp::{Target, Targets},
-    restore::DbFlag,
 };
 use left_out::LeftOut;
 use scan::{Found, Server};
@@ -38,12 +36,13 @@ const EXAMPLES: &str = "\
 Examples:
   quorate import dump.rdb --dry-run                 check the file, and list what would be left out
   quorate import dump.rdb --to localhost:9000       import database 0 of the file
-  quorate import redis://db1:6379 --db 0,5=2        from a server: database 0, and 5 into 2
+  quorate import redis://db1:6379 --db 0,5=5,1=3    from a server: databases 0 and 5, and 1 into 3
   redis-cli -h db1 --rdb - | quorate import -       a snapshot of a server
 
 Strings are imported with their expiry times, and replace keys of the same name. Other types are left
-out and listed. Here a database is a consistency level, so only Redis' database 0 is imported unless
---db or the URL names others. A file is checked to its end before the first key is written.
+out and listed. Only Redis' database 0 is imported unless --db or the URL names others. Here databases
+0 and 3 to 15 are strong, and 1 and 2 have weaker consistency levels unless the nodes run with
+--strong-databases all. A file is checked to its end before the first key is written.
 
 A source that is known to lack writes is refused: the base file of an append-only folder, or a replica
 that is not in sync with its primary.
@@ -62,9 +61,9 @@ pub(crate) struct Import {
     #[arg(long, value_name = "HOST:PORT,...", default_value = "localhost:9000")]
     to: String,
 
-    /// Import these databases of Redis, each into database TO, or 0 [default: that of the URL, or 0]
+    /// Import these databases of Redis, each into database TO (0 to 15), or 0 [default: that of the URL, or 0]
     #[arg(long, value_name = "FROM[=TO],...", value_delimiter = ',', value_parser = mapping)]
-    db: Vec<(u64, Db)>,
+    db: Vec<(u64, Destination)>,
 
     /// Only read the source and report; no cluster is needed
     #[arg(long, conflicts_with_all = ["resume", "resume_file"])]
@@ -101,7 +100,7 @@ pub(crate) struct Import {
 struct Run {
     begun: Instant,
     to: Targets,
-    databases: BTreeMap<u64, Db>,
+    databases: BTreeMap<u64, Destination>,
     /// None in a dry run.
     loader: Option<Loader>,
     /// Keys that can be imported.
@@ -144,18 +143,19 @@ impl Import {
         }
     }
 
-    fn databases(&self, of_url: Option<u16>) -> Result<BTreeMap<u64, Db>, Failure> {
+    fn databases(&self, of_url: Option<u16>) -> Result<BTreeMap<u64, Destination>, Failure> {
         let mut databases = BTreeMap::new();
         for (from, to) in &self.db {
-            if databases.values().any(|taken| taken == to) || databases.insert(*from, *to).is_some()
+            if databases.values().any(|taken| to.may_be(*taken))
+                || databases.insert(*from, *to).is_some()
             {
                 let text = "--db names a database twice, and keys could overwrite each other; give \
-                            each its own, as in --db 0,1=1, or import them one after the other";
+                            each its own, as in --db 0,5=5, or import them one after the other";
                 return Err(Failure::Refused(text.to_owned()));
             }
         }
         if databases.is_empty() {
-            databases.insert(of_url.unwrap_or(0).into(), Db::STRONG);
+            databases.insert(of_url.unwrap_or(0).into(), Destination::STRONG);
         }
         Ok(databases)
     }
@@ -365,8 +365,8 @@ fn unchosen(db: u64) -> String {
     format!("database {db} not in --db")
 }
 
-fn mapping(text: &str) -> Result<(u64, Db), &'static str> {
+fn mapping(text: &str) -> Result<(u64, Destination), &'static str> {
     let (from, to) = text.split_once('=').unwrap_or((text, "0"));
-    let pair = from.parse().ok().zip(DbFlag::from_str(to, false).ok().map(DbFlag::db));
-    pair.ok_or("it must be a database of Redis, and perhaps = and 0, 1 or 2, like 5=2")
+    let pair = from.parse().ok().zip(Destination::parse(to));
+    pair.ok_or("it must be a database of Redis, and perhaps = and one from 0 to 15, like 5=5")
 }

@@ -299,7 +299,6 @@ fn strong(source: &Source<'_>, text: &mut String) {
     line(text, format_args!("members_changing:{}", u8::from(members.map().is_changing())));
     line(text, format_args!("voters:{voters}"));
     line(text, format_args!("voters_needed:{needed}"));
-    line(text, format_args!("all_databases_strong:{}", u8::from(source.strong.all_are_strong)));
     log(source, text);
     line(text, format_args!("slots:{}", replica.store.slots()));
     line(text, format_args!("slots_led:{}", slots.led_by(members.me())));

@@ -96,6 +96,12 @@ impl Replay {
         is_image.then(|| self.version.max(Version::from_bits(floor)))
     }
 
+    /// The log has taken the keys of all slots before this one from the old tables, so their old records are void.
+    #[must_use]
+    pub const fn next_old_slot(&self) -> u32 {
+        self.founding.next_slot
+    }
+
     /// The highest one that the node has promised or has an entry of.
     #[must_use]
     pub fn term(&self) -> u64 {
