@@ -2,21 +2,24 @@
 
 use std::{
     fs,
-    io::{self, Read as _},
+    io::{self, BufRead as _, BufReader, Read as _, Write as _},
     net::{Shutdown, TcpListener, TcpStream},
     process::Command,
     thread,
 };
 
-use base::record::{Db, NodeId, Version};
+use base::record::{Db, NodeId, Record, VALUE_SIZE_MAX, Version};
 use log::Entry;
 use serde_json::{Value as Json, json};
 
 use super::{
-    common::{Nodes, PATIENCE, Process, quorate, run_with_input, wait_for},
+    common::{Nodes, Outcome, PATIENCE, Process, quorate, run_with_input, wait_for, wait_until},
     copies::run,
     directory::{expect_refusal, files},
-    formats::{Strings, all_strings, fixture, record, write_backup},
+    formats::{
+        Strings, all_strings, changed_strings, fixture, image, record, records_of, strong,
+        write_backup,
+    },
 };
 
 pub(super) const PROGRAM: &str = env!("CARGO_BIN_EXE_quorate");
@@ -36,7 +39,7 @@ pub(super) fn path(nodes: &Nodes, name: &str) -> String {
 /// All that clients see.
 pub(super) fn held(nodes: &Nodes) -> Strings {
     let mut held = Strings::new();
-    for db in 0..3 {
+    for db in 0..16 {
         let client =
             redis::Client::open(format!("redis://{}/{db}", address(nodes))).expect("a URL");
         let connection = &mut client.get_connection().expect("a node");
@@ -52,19 +55,23 @@ pub(super) fn held(nodes: &Nodes) -> Strings {
 /// The fixtures stay as they are, so that backups of released versions can always be restored.
 #[test]
 fn each_format_is_restored_in_both_ways() {
-    for format in [1, 2] {
+    for (format, keys, all) in [
+        (1, [11, 0, 1], all_strings(2)),
+        (2, [11, 0, 1], all_strings(2)),
+        (3, [7, 1, 1], changed_strings()),
+    ] {
         let file = fixture(&format!("backup/format-{format}"));
         let told = json_of(&["verify", &file]);
-        assert_eq!((&told["format"], &told["keys"]), (&json!(format), &json!([11, 0, 1])));
+        assert_eq!((&told["format"], &told["keys"]), (&json!(format), &json!(keys)));
         let mut nodes = Nodes::prepare(1, &[]);
         let directory = nodes.directory(0).display().to_string();
         fs::create_dir_all(&directory).unwrap();
         fs::write(nodes.directory(0).join("checkpoint.tmp"), "of a restore that was killed")
             .unwrap();
-        assert_eq!(json_of(&["restore", &file, "--data", &directory])["records"], 12);
-        assert_eq!(json_of(&["verify", &directory])["records"], 12);
+        assert_eq!(json_of(&["restore", &file, "--data", &directory])["records"], all.len());
+        assert_eq!(json_of(&["verify", &directory])["records"], all.len());
         nodes.start_all();
-        assert_eq!(held(&nodes), all_strings(2));
+        assert_eq!(held(&nodes), all);
 
         assert_eq!(nodes.client(0).ask("FLUSHALL"), "OK");
         let (bytes, cut, to) = (fs::read(&file).unwrap(), path(&nodes, "cut"), address(&nodes));
@@ -73,8 +80,121 @@ fn each_format_is_restored_in_both_ways() {
         expect_refusal(&quorate(&["verify", &cut]), 2, &["cut, byte "]);
         assert_eq!(held(&nodes), Strings::new());
         run_with_input(PROGRAM, &["restore", "-", "--to", &to], &bytes);
-        assert_eq!(held(&nodes), all_strings(2));
+        assert_eq!(held(&nodes), all);
     }
+}
+
+/// Expects these keys on a node that starts from a backup, and on one that it is written to.
+fn expect_restored(file: &str, all: &Strings) {
+    let (mut new, running) = (Nodes::prepare(1, &[]), Nodes::start(1));
+    run(&["restore", file, "--data", &new.directory(0).display().to_string()]);
+    new.start_all();
+    assert_eq!(json_of(&["restore", file, "--to", &address(&running)])["written"], all.len());
+    assert!(held(&new) == *all && held(&running) == *all, "{file}");
+}
+
+/// Each kind of change follows a checkpoint.
+#[test]
+fn all_databases_are_copied_and_restored() {
+    let nodes = Nodes::start(3);
+    let commands = include_bytes!("all_changes.txt");
+    run_with_input(PROGRAM, &["cli", &address(&nodes)], commands);
+    assert_eq!(held(&nodes), changed_strings());
+    let [cluster, one, part] = ["cluster", "one", "part"].map(|name| path(&nodes, name));
+    run(&["backup", "--from", &address(&nodes), &cluster]);
+    let told = json_of(&["verify", &cluster]);
+    assert_eq!(told["strong_keys"], json!([4, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 2]));
+    let shown = run(&["verify", &cluster]).stdout;
+    assert!(
+        shown.contains("database 2  1 key\ndatabase 3  1 key\ndatabase 15 2 keys\n"),
+        "{shown}"
+    );
+    wait_until("the last commit on the disk", || {
+        let _ = fs::remove_file(&one);
+        run(&["backup", &nodes.directory(0).display().to_string(), &one]);
+        json_of(&["verify", &one])["version"] == told["version"]
+    });
+    [&cluster, &one].iter().for_each(|file| expect_restored(file, &changed_strings()));
+
+    let (other, mut strong) = (Nodes::start(1), changed_strings());
+    strong.retain(|(db, _), _| ![1, 2].contains(db));
+    run(&["backup", "--from", &address(&nodes), &part, "--db", "0"]);
+    assert_eq!(json_of(&["verify", &part])["keys"], json!([7, 0, 0]));
+    run(&["restore", &cluster, "--to", &address(&other), "--db", "0"]);
+    assert_eq!(held(&other), strong);
+}
+
+/// Before its node has started, after that, and after a checkpoint.
+#[test]
+fn a_restored_directory_is_copied() {
+    for (format, key, mut all) in [(2, "plain", all_strings(2)), (3, "kept", changed_strings())] {
+        let (mut nodes, saved) =
+            (Nodes::prepare(1, &[]), fixture(&format!("backup/format-{format}")));
+        let directory = nodes.directory(0).display().to_string();
+        let [unstarted, started, later] = ["a", "b", "c"].map(|name| path(&nodes, name));
+        run(&["restore", &saved, "--data", &directory]);
+        run(&["backup", &directory, &unstarted]);
+        let version =
+            |file: &str| json_of(&["verify", file])["version"].as_str().map(str::to_owned);
+        assert_eq!(version(&unstarted), version(&saved));
+        expect_restored(&unstarted, &all);
+
+        nodes.start_all();
+        let mut client = nodes.client(0);
+        all.remove(&(0, key.into()));
+        assert_eq!(client.ask(&format!("DEL {key}")), "1");
+        run(&["backup", &directory, &started]);
+        assert_eq!(client.ask("SAVE"), "OK");
+        run(&["backup", &directory, &later]);
+        assert!(version(&started) > version(&saved) && version(&later) == version(&started));
+        [&started, &later].iter().for_each(|file| expect_restored(file, &all));
+    }
+}
+
+#[test]
+fn values_of_the_largest_size_are_copied_and_restored() {
+    let nodes = Nodes::start(1);
+    let mut client = nodes.client(0);
+    for request in ["SELECT 0", "SELECT 15"] {
+        assert_eq!(client.ask(request), "OK");
+        assert_eq!(client.ask("SET small 1"), "OK");
+        let size = client.ask(&format!("SETRANGE large {} x", VALUE_SIZE_MAX - 1));
+        assert_eq!(size, VALUE_SIZE_MAX.to_string());
+    }
+    let (cluster, one, all) = (path(&nodes, "cluster"), path(&nodes, "one"), held(&nodes));
+    run(&["backup", "--from", &address(&nodes), &cluster]);
+    run(&["backup", &nodes.directory(0).display().to_string(), &one]);
+    [&cluster, &one].iter().for_each(|file| expect_restored(file, &all));
+}
+
+/// The levels are then reached by their names, and may have keys of the same names.
+#[test]
+fn the_numbers_1_and_2_may_be_strong() {
+    let flags = ["--strong-databases", "all"];
+    let from = Nodes::start_with(1, &flags);
+    let databases = ["1", "quorum", "eventual"];
+    let in_each = |nodes: &Nodes, command: &str| {
+        let mut client = nodes.client(0);
+        databases.map(|db| {
+            assert_eq!(client.ask(&format!("SELECT {db}")), "OK");
+            client.ask(&command.replace("DB", db))
+        })
+    };
+    assert_eq!(in_each(&from, "SET k DB"), ["OK"; 3]);
+    let (cluster, one) = (path(&from, "cluster"), path(&from, "one"));
+    run(&["backup", "--from", &address(&from), &cluster]);
+    run(&["backup", &from.directory(0).display().to_string(), &one]);
+    for file in [&cluster, &one] {
+        let (mut new, running) = (Nodes::prepare(1, &flags), Nodes::start_with(1, &flags));
+        let told = run(&["restore", file, "--data", &new.directory(0).display().to_string()]);
+        assert!(told.stdout.contains("--strong-databases all"), "{}", told.stdout);
+        new.start_all();
+        run(&["restore", file, "--to", &address(&running)]);
+        assert_eq!([in_each(&new, "GET k"), in_each(&running, "GET k")], [databases; 2]);
+    }
+    let plain = Nodes::start(1);
+    run(&["restore", &cluster, "--to", &address(&plain), "--db", "0"]);
+    assert_eq!(held(&plain), [((1, b"k".to_vec()), (b"1".to_vec(), None))].into());
 }
 
 /// The data takes several ranges of slots.
@@ -113,6 +233,78 @@ fn accept(listener: &TcpListener) -> TcpStream {
     let (client, _) = wait_for("a client", || listener.accept().ok());
     client.set_nonblocking(false).expect("a socket");
     client
+}
+
+fn bulk(bytes: &[u8]) -> Vec<u8> {
+    [format!("${}\r\n", bytes.len()).as_bytes(), bytes, b"\r\n"].concat()
+}
+
+/// Plays the first of these members for one backup, which connects three times. It gives these `replies` to SNAPSHOT
+/// and RECORDS, and then hangs up.
+fn play_node(listener: &TcpListener, members: &[&str], replies: Vec<Vec<u8>>) {
+    let member = |name| format!("member n0 {name}: up, voting, leads 0 slots\n");
+    let status: String = members.iter().map(member).collect();
+    let status = format!("node n0 {}, voting\n{status}", members[0]);
+    let mut replies = replies.into_iter();
+    for _ in 0..3 {
+        let client = accept(listener);
+        for line in BufReader::new(&client).lines().map_while(Result::ok) {
+            let reply = match line.as_str() {
+                "HELLO" => b"+OK\r\n".to_vec(),
+                "INFO" => bulk(b"slots:1\r\nvoters_needed:1\r\n"),
+                "STATUS" => bulk(status.as_bytes()),
+                "SNAPSHOT" | "RECORDS" if replies.len() == 0 => return,
+                "SNAPSHOT" | "RECORDS" => replies.next().unwrap_or_default(),
+                _ => continue,
+            };
+            (&client).write_all(&reply).expect("it reads");
+        }
+    }
+}
+
+/// A backup of the strong databases from a played node and these others.
+fn backup_beside(others: &[&str], replies: Vec<Vec<u8>>, file: &str) -> Outcome {
+    let (listener, from) = listen();
+    thread::scope(|scope| {
+        scope.spawn(|| play_node(&listener, &[&[from.as_str()], others].concat(), replies));
+        quorate(&["backup", "--from", &from, file, "--db", "0"])
+    })
+}
+
+#[test]
+fn the_image_of_a_node_that_fails_is_void() {
+    let (nodes, large) = (Nodes::start(1), vec![b'v'; 100_000]);
+    assert_eq!(nodes.client(0).ask("SET real 1"), "OK");
+    let parts = image([(0, &b"void"[..], &large[..]), (3, b"void", &large)]);
+    let begun: Vec<_> = parts[..3].iter().map(|part| bulk(part)).collect();
+    for (last, why) in [
+        (None, "closed the connection"),
+        (Some(bulk(b"\x03nonsense")), "a key can't be read"),
+        (Some(bulk(&parts[0])), "out of place"),
+        (Some(b"-NOREPLICAS no majority\r\n".to_vec()), "NOREPLICAS"),
+    ] {
+        let (file, replies) = (path(&nodes, why), [&begun[..], last.as_slice()].concat());
+        expect_refusal(&backup_beside(&[], replies.clone(), &file), 1, &["no backup", why]);
+        let outcome = backup_beside(&[&address(&nodes)], replies, &file);
+        assert!(outcome.stdout.contains(": 1 records"), "{}{}", outcome.stdout, outcome.stderr);
+        expect_restored(&file, &held(&nodes));
+    }
+}
+
+#[test]
+fn a_release_without_snapshot_is_copied_by_records() {
+    let (folder, mut entries) = (tempfile::tempdir().unwrap(), Vec::new());
+    let (file, version) =
+        (folder.path().join("backup").display().to_string(), Version::from_bits(1));
+    let record =
+        Record { db: Db::STRONG, key: b"k", version, expires_at_ms: None, value: Some(b"v") };
+    Entry::Record(record).encode(&mut entries);
+    let page = [b"*4\r\n".to_vec(), bulk(b"1"), bulk(b"0"), bulk(b"0"), bulk(&entries)].concat();
+    let replies = vec![b"-ERR unknown command 'SNAPSHOT'\r\n".to_vec(), page];
+    let outcome = backup_beside(&[], replies, &file);
+    assert_eq!(outcome.code, Some(0), "{}", outcome.stderr);
+    assert_eq!(records_of(&file), [((0, "k".to_owned()), Some("v".to_owned()))]);
+    expect_restored(&file, &[((0, b"k".to_vec()), (b"v".to_vec(), None))].into());
 }
 
 /// The header of the file is written before the first node is asked.
@@ -160,6 +352,22 @@ fn an_interrupted_restore_is_resumed() {
     assert_eq!(resumed.code, Some(0), "{}", resumed.stderr);
     assert_eq!([client.ask("DBSIZE"), client.ask("GET k0")], ["5000", "newer"]);
     assert!(fs::metadata(note).is_err());
+}
+
+#[test]
+fn the_restore_of_an_image_is_resumed() {
+    let nodes = Nodes::start(1);
+    let (file, to) = (path(&nodes, "backup"), address(&nodes));
+    let keys =
+        [(0, b"a"), (3, b"a"), (3, b"b"), (15, b"c")].map(|(db, key)| (db, &key[..], &b"v"[..]));
+    fs::write(&file, write_backup(strong(&image(keys)))).unwrap();
+    assert_eq!(nodes.client(0).ask("ACL SETUSER some on >word +@all ~a ~c"), "OK");
+    let refused = quorate(&["restore", &file, "--to", &format!("redis://some:word@{to}")]);
+    expect_refusal(&refused, 1, &["database 3, key b: NOPERM"]);
+    let told = json_of(&["restore", &file, "--to", &to, "--resume"]);
+    assert_eq!([&told["written_before"], &told["written"]], [2, 2]);
+    let all = keys.map(|(db, key, value)| ((db.into(), key.into()), (value.into(), None)));
+    assert_eq!(held(&nodes), all.into());
 }
 
 #[test]

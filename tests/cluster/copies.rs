@@ -9,12 +9,11 @@ use std::{
     thread,
 };
 
-use log::Entry;
-
 use super::{
+    backups::{address, path},
     common::{Client, Nodes, Outcome, free_ports, quorate, wait_for_strong, wait_until},
     directory::{expect_refusal, files},
-    formats::read_backup,
+    formats::records_of,
 };
 
 /// The keys of a client that writes during a backup.
@@ -27,18 +26,13 @@ pub(super) fn run(args: &[&str]) -> Outcome {
 }
 
 /// The numbers in a backup by key. Each key occurs once.
-fn numbers(backup: &[u8]) -> BTreeMap<u64, u64> {
-    let number = |bytes: &[u8]| -> u64 {
-        let text = std::str::from_utf8(bytes).expect("text");
-        text.trim_start_matches('k').parse().expect("a number")
-    };
+fn numbers(file: &str) -> BTreeMap<u64, u64> {
+    let number = |text: &str| -> u64 { text.trim_start_matches('k').parse().expect("a number") };
     let mut numbers = BTreeMap::new();
-    let read = read_backup(backup, |entry| {
-        let Entry::Record(record) = entry else { return };
-        let value = number(record.value.expect("nothing was deleted"));
-        assert_eq!(numbers.insert(number(record.key), value), None, "a key stands there twice");
-    });
-    read.expect("an intact backup");
+    for ((_, key), value) in records_of(file) {
+        let value = number(&value.expect("nothing was deleted"));
+        assert_eq!(numbers.insert(number(&key), value), None, "a key stands there twice");
+    }
     numbers
 }
 
@@ -71,7 +65,7 @@ fn a_backup_of_a_running_node_is_consistent() {
             let file = nodes.data.path().join(format!("{round}.backup"));
             let before = acknowledged.load(Ordering::Relaxed);
             run(&["backup", &directory, &file.display().to_string()]);
-            let numbers = numbers(&fs::read(&file).expect("a backup"));
+            let numbers = numbers(&file.display().to_string());
             let written = numbers.values().max().map_or(0, |last| last + 1);
             assert!(written >= before, "{before} were acknowledged, {written} are there");
             let last_of = |key: u64| (written - 1 - key) / KEYS * KEYS + key;
@@ -83,16 +77,70 @@ fn a_backup_of_a_running_node_is_consistent() {
     });
 }
 
-/// The values in a backup by database and key. Deleted keys have none.
+/// The values in a backup by database and key. Tombstones have none.
 fn values(file: &str) -> BTreeMap<(u8, String), Option<String>> {
-    let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).expect("text");
-    let mut values = BTreeMap::new();
-    let read = read_backup(&fs::read(file).expect("a backup"), |entry| {
-        let Entry::Record(record) = entry else { return };
-        values.insert((record.db.number(), text(record.key)), record.value.map(text));
+    records_of(file).into_iter().collect()
+}
+
+/// Step `n` writes its number to two keys at once: by MSET, or by MULTI in two databases.
+fn write_groups(nodes: &Nodes, stop: &AtomicBool, acknowledged: &AtomicU64) {
+    let client = redis::Client::open(format!("redis://{}", address(nodes))).expect("a URL");
+    let connection = &mut client.get_connection().expect("a node");
+    for first in (0..).step_by(20).take_while(|_| !stop.load(Ordering::Relaxed)) {
+        let mut steps = redis::pipe();
+        for n in first..first + 20 {
+            // Long enough for an image of many parts.
+            let (group, value) = (n % KEYS, format!("{n:02000}"));
+            let [a, b] = ["a", "b"].map(|name| format!("{name}{group}"));
+            if group % 2 == 0 {
+                steps.mset(&[(&a, &value), (&b, &value)]);
+            } else {
+                steps.cmd("MULTI").set(&a, &value).cmd("SELECT").arg(3).set(&b, &value);
+                steps.cmd("SELECT").arg(0).cmd("EXEC");
+            }
+        }
+        steps.exec(connection).expect("no errors");
+        acknowledged.store(first + 20, Ordering::Relaxed);
+    }
+}
+
+/// Each backup has exactly the steps up to some point, whichever node it is of.
+#[test]
+fn a_backup_has_no_half_transaction() {
+    let nodes = Nodes::start(3);
+    let (stop, acknowledged) = (AtomicBool::new(false), AtomicU64::new(0));
+    let copies = thread::scope(|scope| {
+        scope.spawn(|| write_groups(&nodes, &stop, &acknowledged));
+        let copy = |round: usize| {
+            wait_until("all keys", || acknowledged.load(Ordering::Relaxed) > KEYS);
+            let (file, before) =
+                (path(&nodes, &round.to_string()), acknowledged.load(Ordering::Relaxed));
+            if round.is_multiple_of(2) {
+                run(&["backup", "--from", &address(&nodes), &file, "--db", "0"]);
+                return (file, before);
+            }
+            run(&["backup", &nodes.directory(round % 3).display().to_string(), &file]);
+            (file, 0)
+        };
+        let copier = scope.spawn(move || (0..6).map(copy).collect::<Vec<_>>());
+        let copies = copier.join();
+        stop.store(true, Ordering::Relaxed);
+        copies.expect("all backups succeed")
     });
-    read.expect("an intact backup");
-    values
+    let mut most = 0;
+    for (file, before) in copies {
+        let number = |value: Option<String>| value.expect("a value").parse().expect("a number");
+        let held: BTreeMap<_, u64> =
+            records_of(&file).into_iter().map(|(key, value)| (key, number(value))).collect();
+        let steps = held.values().max().map_or(0, |last| last + 1);
+        assert!(steps >= before, "{before} were acknowledged, {steps} are there");
+        let keys =
+            |n: u64| [(0, format!("a{}", n % KEYS)), (n as u8 % 2 * 3, format!("b{}", n % KEYS))];
+        let last = (steps.saturating_sub(KEYS)..steps).flat_map(|n| keys(n).map(|key| (key, n)));
+        assert_eq!(held, last.collect(), "the state after {steps} steps");
+        most = most.max(steps);
+    }
+    assert!(most > KEYS, "only {most} steps");
 }
 
 /// One node is paused while the others acknowledge writes. A backup of database 2 needs all nodes,
@@ -117,6 +165,8 @@ fn a_cluster_backup_has_writes_that_a_lagging_node_lacks() {
         assert_eq!(client.ask("DEL k9"), "1");
         expected.insert((db, "k9".to_owned()), None);
     }
+    // The strong databases have no tombstones.
+    expected.remove(&(0, "k9".to_owned()));
     let outcome = quorate(&["backup", "--from", &from, &refused]);
     let frozen = format!("localhost:{}: ", nodes.ports[0]);
     expect_refusal(&outcome, 1, &["database 2 takes 3 of 3 nodes, reached 2", &frozen, "--db 0,1"]);
@@ -200,9 +250,7 @@ fn backed_up() -> (Nodes, String) {
     // Tombstones are removed when all members have them.
     wait_until("removed tombstones", || {
         let info = client.info("replication");
-        ["strong", "quorum", "eventual"]
-            .iter()
-            .all(|name| info.contains(&format!("tombstones_{name}:0")))
+        ["quorum", "eventual"].iter().all(|name| info.contains(&format!("tombstones_{name}:0")))
     });
     let file = nodes.data.path().join("one.backup").display().to_string();
     let made = run(&["backup", &nodes.directory(0).display().to_string(), &file]);
@@ -275,6 +323,53 @@ fn one_restored_directory_is_enough() {
             assert_eq!(client.ask("GET k9"), "Not Found");
         }
     }
+}
+
+/// A merge would bring back the key that was deleted between the two.
+#[test]
+fn the_newest_of_two_backups_wins_whole() {
+    let from = Nodes::start(1);
+    let (old, new, mut client) = (path(&from, "old"), path(&from, "new"), from.client(0));
+    assert_eq!(client.ask("MSET deleted 1 changed old"), "OK");
+    run(&["backup", "--from", &address(&from), &old]);
+    assert_eq!([client.ask("SET changed new"), client.ask("DEL deleted")], ["OK", "1"]);
+    run(&["backup", &from.directory(0).display().to_string(), &new]);
+    for files in [[Some(&old), Some(&old), Some(&new)], [Some(&new), None, Some(&old)]] {
+        let mut nodes = Nodes::prepare(3, &[]);
+        for (node, file) in
+            files.iter().enumerate().filter_map(|(node, file)| Some((node, (*file)?)))
+        {
+            run(&["restore", file, "--data", &nodes.directory(node).display().to_string()]);
+        }
+        nodes.start_all();
+        nodes.wait_for_value("changed", "new");
+        (0..3).for_each(|node| assert_eq!(nodes.client(node).ask("GET deleted"), "Not Found"));
+    }
+}
+
+/// Its own copy too: a backup of its directory shows that.
+#[test]
+fn a_restored_node_that_replaces_a_lost_disk_takes_the_data_of_the_cluster() {
+    let mut nodes = Nodes::start(3);
+    let (file, directory) = (path(&nodes, "backup"), nodes.directory(2).display().to_string());
+    assert_eq!(nodes.client(0).ask("MSET deleted 1 changed old"), "OK");
+    run(&["backup", "--from", &address(&nodes), &file]);
+    nodes.kill(2);
+    let mut client = nodes.client(0);
+    client.wait_for("SET changed new", "OK");
+    assert_eq!(client.ask("DEL deleted"), "1");
+    fs::remove_dir_all(&directory).expect("ours");
+    run(&["restore", &file, "--data", &directory]);
+    nodes.restart(2);
+    nodes.wait_for_value("changed", "new");
+    assert_eq!(nodes.client(2).ask("GET deleted"), "Not Found");
+    let (copy, expected) =
+        (path(&nodes, "copy"), [((0, "changed".to_owned()), Some("new".to_owned()))]);
+    wait_until("the data of the cluster on its disk", || {
+        let _ = fs::remove_file(&copy);
+        run(&["backup", &directory, &copy]);
+        records_of(&copy) == expected
+    });
 }
 
 #[test]

@@ -1,19 +1,32 @@
-//! The readers of backups and RDB files, on real files and on damaged ones.
+//! The readers of backups, directories and RDB files, on real files and on damaged ones.
 //!
 //! Each file of `fuzz/seeds/rdb` was saved by the server in its name after `redis-cli < all_types.txt`. Older
-//! servers refuse some of these commands.
+//! servers refuse some of these commands. The folder `raft-directory` is that of a node alone which was killed after
+//! `redis-cli < all_changes.txt`, and `fuzz/seeds/backup/format-3` is its backup.
 
-use std::{collections::BTreeMap, fs, io};
+use std::{collections::BTreeMap, fs, io, path::Path};
 
 use base::{
     record::{Db, KEY_SIZE_MAX, NodeId, Record, VALUE_SIZE_MAX, Version},
     rng::Rng,
 };
-use data::rdb::{self, Content};
+use data::{
+    rdb::{self, Content},
+    store::strong::StrongDb,
+};
 use harness::fuzzing;
 use log::{
     Entry,
     archive::{Reader, Writer},
+};
+use node::backup::{BackupReader, BackupWriter, Piece};
+use serde_json::json;
+
+use super::{
+    backups::{address, held, json_of, path},
+    common::{Nodes, quorate},
+    copies::run,
+    directory::expect_refusal,
 };
 
 /// With the number of their keys that are no strings.
@@ -53,6 +66,23 @@ pub(super) fn all_strings(fifth: u64) -> Strings {
     all
 }
 
+/// The strings after `all_changes.txt`.
+pub(super) fn changed_strings() -> Strings {
+    let end = Some(4_102_444_800_123);
+    let all: [(u64, &str, &str, Option<u64>); 9] = [
+        (0, "kept", "saved", None),
+        (0, "grown", "hello world", end),
+        (0, "patched", "jello", None),
+        (0, "ends", "soon", end),
+        (1, "one", "1", None),
+        (2, "two", "2", None),
+        (3, "moved", "from 0", None),
+        (15, "swapped", "from 4", None),
+        (15, "late", "15", None),
+    ];
+    all.map(|(db, key, value, end)| ((db, key.into()), (value.into(), end))).into()
+}
+
 /// The strings, and the types of the other keys with the start of their names.
 fn read_rdb(file: &[u8]) -> io::Result<(Strings, Vec<(String, String)>)> {
     let (mut reader, mut strings, mut others) =
@@ -71,12 +101,52 @@ fn read_rdb(file: &[u8]) -> io::Result<(Strings, Vec<(String, String)>)> {
 }
 
 /// Calls `visit` with each entry of a backup.
-pub(super) fn read_backup(file: &[u8], mut visit: impl FnMut(Entry<'_>)) -> io::Result<()> {
+fn read_backup(file: &[u8], mut visit: impl FnMut(Entry<'_>)) -> io::Result<()> {
     let mut reader = Reader::new(file)?;
     while let Some(block) = reader.next_block()? {
         block.into_iter().for_each(&mut visit);
     }
     Ok(())
+}
+
+/// The value of each record in a backup, by the number of its database and its key. A tombstone has none.
+pub(super) fn records_of(file: &str) -> Vec<((u8, String), Option<String>)> {
+    let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).expect("text");
+    let told = |db: u8, record: Record<'_>| ((db, text(record.key)), record.value.map(text));
+    let (mut all, mut reader) = (Vec::new(), BackupReader::default());
+    let read = read_backup(&fs::read(file).expect("a backup"), |entry| match entry {
+        Entry::Record(record) => all.push(told(record.db.number(), record)),
+        Entry::Strong(part) => match reader.take(part).expect("a part of an image") {
+            Piece::Begin(_) => all.clear(),
+            Piece::Keys(keys) => all.extend(keys.iter().map(|(db, one)| told(db.number(), one))),
+            Piece::AllAreStrong(_) | Piece::End => {}
+        },
+        _ => {}
+    });
+    read.expect("an intact backup");
+    reader.finish().expect("a whole image");
+    all
+}
+
+/// The parts of an image with these databases, keys and values.
+pub(super) fn image<'a>(keys: impl IntoIterator<Item = (u8, &'a [u8], &'a [u8])>) -> Vec<Vec<u8>> {
+    let (mut parts, version) = (Vec::new(), Version::from_bits(1 << 64));
+    let mut write = |part: &[u8]| {
+        parts.push(part.to_vec());
+        io::Result::Ok(())
+    };
+    let mut writer = BackupWriter::begin(version, &mut write).expect("memory");
+    for (db, key, value) in keys {
+        let record =
+            Record { db: Db::STRONG, key, version, expires_at_ms: None, value: Some(value) };
+        writer.push((StrongDb::new(db).expect("a database"), record), &mut write).expect("memory");
+    }
+    writer.finish(write).expect("memory");
+    parts
+}
+
+pub(super) fn strong(parts: &[Vec<u8>]) -> impl Iterator<Item = Entry<'_>> {
+    parts.iter().map(|part| Entry::Strong(part))
 }
 
 pub(super) fn write_backup<'a>(entries: impl IntoIterator<Item = Entry<'a>>) -> Vec<u8> {
@@ -161,4 +231,70 @@ fn a_block_has_room_for_the_largest_record_and_is_missed() {
     assert_eq!(reader.next_block().unwrap().map(|block| block.len()), Some(2));
     let without = [&file[..start], &file[reader.offset as usize..]].concat();
     assert!(read_backup(&without, |_| {}).is_err());
+}
+
+#[test]
+fn a_block_has_room_for_the_largest_key_of_an_image() {
+    let bytes = vec![0; VALUE_SIZE_MAX];
+    let small = |size| (0, &b""[..], &bytes[..size]);
+    let parts = image([small(32_700), small(32_700), (15, &bytes[..KEY_SIZE_MAX], &bytes[..])]);
+    let (file, mut rest) = (write_backup(strong(&parts)), strong(&parts));
+    read_backup(&file, |entry| assert!(Some(entry) == rest.next())).expect("intact");
+    assert!(rest.next().is_none());
+    let too_long = Entry::Strong(&[&bytes[..], &bytes].concat());
+    assert!(Writer::new(Vec::new(), 1).unwrap().push(too_long).is_err());
+}
+
+#[test]
+fn malformed_images_are_refused() {
+    let nodes = Nodes::prepare(1, &[]);
+    let (file, data) = (path(&nodes, "backup"), path(&nodes, "new"));
+    let parts = image([(3, &b"k"[..], &b"v"[..])]);
+    let [begin, keys, end] = [0, 1, 2].map(|part| Entry::Strong(&parts[part]));
+    let version = Version::from_bits(1);
+    let old = Record { db: Db::STRONG, key: b"k", version, expires_at_ms: None, value: Some(b"v") };
+    for (entries, why) in [
+        (vec![begin, keys], "a part is missing"),
+        (vec![begin, end], "a part is missing"),
+        (vec![keys, end], "out of place"),
+        (vec![begin, Entry::Strong(&parts[1][..9]), end], "a key can't be read"),
+        (vec![Entry::Strong(&[])], "a part can't be read"),
+        (vec![begin, keys, end, Entry::Record(old)], "database 0 twice"),
+    ] {
+        fs::write(&file, write_backup(entries)).unwrap();
+        expect_refusal(&quorate(&["verify", &file]), 2, &[why]);
+        let restored = quorate(&["restore", &file, "--data", &data]);
+        expect_refusal(&restored, 2, &[why, "nothing was restored"]);
+    }
+    let mut directory = os::Directory::own(Path::new(&data)).unwrap();
+    log::backup(&mut directory, [begin, Entry::Strong(&parts[1][..9]), end].into_iter()).unwrap();
+    let verified = quorate(&["verify", &data]);
+    expect_refusal(&verified, 2, &["is not intact: 1 found"]);
+    assert!(verified.stdout.contains("a change can't be read"), "{}", verified.stdout);
+    expect_refusal(&quorate(&["backup", &data, &path(&nodes, "copy")]), 2, &["is damaged"]);
+}
+
+/// The fixture stays as it is, so that directories of released versions can always be opened.
+#[test]
+fn a_directory_with_a_raft_log_is_verified_copied_and_opened() {
+    let mut nodes = Nodes::prepare(1, &[]);
+    let (data, file) = (nodes.directory(0), path(&nodes, "backup"));
+    fs::create_dir(&data).unwrap();
+    let fixture = format!("{}/tests/cluster/raft-directory", env!("CARGO_MANIFEST_DIR"));
+    for file in fs::read_dir(&fixture).unwrap().map(Result::unwrap) {
+        fs::copy(file.path(), data.join(file.file_name())).unwrap();
+    }
+    let told = json_of(&["verify", &fixture]);
+    let figures =
+        ["records", "tombstones", "flushes", "term", "commit_index"].map(|name| &told[name]);
+    assert_eq!(json!(figures), json!([21, 2, 1, 1, 8]));
+    assert!(run(&["verify", &fixture]).stdout.contains("term 1, committed up to entry 8\n"));
+    assert_eq!(json_of(&["backup", &fixture, &file])["records"], 9);
+    let other = Nodes::start(1);
+    run(&["restore", &file, "--to", &address(&other)]);
+    assert_eq!(held(&other), changed_strings());
+    // The directory was written at another port.
+    nodes.add_flag(&format!("--advertise=localhost:{}", nodes.ports[0]));
+    nodes.start_all();
+    assert_eq!(held(&nodes), changed_strings());
 }

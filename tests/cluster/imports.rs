@@ -43,6 +43,14 @@ fn a_file_is_checked_and_then_imported() {
     assert_eq!(held(&nodes), Strings::new());
     run_with_input(PROGRAM, &["import", "-", "--to", &to, "--db", "0,5=2"], &good);
     assert_eq!(held(&nodes), all_strings(2));
+    for (flag, why) in [("5=16", "from 0 to 15"), ("0=1,5=quorum", "twice")] {
+        expect_refusal(&quorate(&["import", &file, "--to", &to, "--db", flag]), 2, &[why]);
+    }
+    for fifth in [5, 15] {
+        assert_eq!(nodes.client(0).ask("FLUSHALL"), "OK");
+        run(&["import", &file, "--to", &to, "--db", &format!("0,5={fifth}")]);
+        assert_eq!(held(&nodes), all_strings(fifth));
+    }
 }
 
 #[test]
