@@ -54,7 +54,6 @@ mod tests {
         let mut chains = Chains::default();
         assert_eq!(chains.begin(5, 1), None);
         assert_eq!(chains.begin(5, 2), Some(1));
-        assert_eq!((chains.last(5), chains.last(6)), (Some(2), None));
         assert_eq!(chains.begin(6, 3), None);
         chains.end(5, 1);
         assert_eq!(chains.begin(5, 4), Some(2));

@@ -33,7 +33,6 @@ pub(crate) struct Inflight<T> {
     /// By peer: the position behind each write in its stream, rising.
     streams: Vec<VecDeque<(u64, Number)>>,
     own: VecDeque<(Batch, Number)>,
-    count: usize,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -51,7 +50,6 @@ impl<T: Replicated> Inflight<T> {
             open: VecDeque::new(),
             streams: Vec::new(),
             own: VecDeque::new(),
-            count: 0,
         }
     }
 
@@ -64,7 +62,6 @@ impl<T: Replicated> Inflight<T> {
     pub(crate) fn open(&mut self, item: T) -> Number {
         let number = self.first + self.open.len() as Number;
         self.open.push_back(Some(Pending { votes: Votes::default(), item }));
-        self.count += 1;
         number
     }
 
@@ -117,7 +114,6 @@ impl<T: Replicated> Inflight<T> {
     pub(crate) fn take(&mut self, number: Number) -> Option<T> {
         let index = number.checked_sub(self.first)?;
         let pending = self.open.get_mut(index as usize)?.take()?;
-        self.count -= 1;
         self.trim();
         Some(pending.item)
     }
@@ -215,6 +211,12 @@ mod tests {
     const ME: NodeId = NodeId(0);
     const PEER: NodeId = NodeId(1);
 
+    fn add(inflight: &mut Inflight<char>, item: char, batch: Batch) -> Number {
+        let number = inflight.open(item);
+        inflight.logged(number, batch);
+        number
+    }
+
     fn acked(inflight: &mut Inflight<char>, peer: NodeId, pos: u64) -> String {
         std::iter::from_fn(|| Some(inflight.next_acked(peer, pos)?.1)).collect()
     }
@@ -222,36 +224,35 @@ mod tests {
     #[test]
     fn a_majority_of_durable_copies_completes_a_write() {
         let mut inflight = Inflight::new(ME, Quorums::any(2, 3));
-        let a = inflight.add('a', Batch(1));
+        let a = add(&mut inflight, 'a', Batch(1));
         inflight.sent(a, PEER, 10);
-        let b = inflight.add('b', Batch(1));
+        let b = add(&mut inflight, 'b', Batch(1));
         inflight.sent(b, PEER, 20);
         inflight.sent(b, NodeId(2), 5);
         assert_eq!(acked(&mut inflight, PEER, 10), "");
         assert_eq!(acked(&mut inflight, NodeId(2), 5), "");
         let done: String =
             std::iter::from_fn(|| Some(inflight.next_durable(Batch(1))?.1)).collect();
-        assert_eq!((done.as_str(), inflight.len()), ("ab", 0));
+        assert_eq!((done.as_str(), inflight.span()), ("ab", 0));
         assert_eq!(acked(&mut inflight, PEER, 20), "", "nobody waits for it");
-        assert_eq!(inflight.add('c', Batch(2)), 3);
+        assert_eq!(add(&mut inflight, 'c', Batch(2)), 3);
     }
 
     #[test]
     fn what_a_lost_link_carried_is_sent_again() {
         let mut inflight = Inflight::new(ME, Quorums::any(3, 3));
         for (item, end) in [('a', 10), ('b', 20), ('c', 30)] {
-            let number = inflight.add(item, Batch(1));
+            let number = add(&mut inflight, item, Batch(1));
             inflight.sent(number, PEER, end);
         }
         acked(&mut inflight, PEER, 10);
-        assert_eq!(inflight.on_resumed(PEER, 20), [2]);
-        assert_eq!(acked(&mut inflight, PEER, 20), "", "applied there, perhaps as a refusal");
         assert_eq!(inflight.on_restarted(PEER), [2, 3]);
         inflight.retract(PEER);
         assert_eq!(inflight.on_restarted(PEER), [1, 2, 3]);
-        let mut lost = String::new();
-        inflight.give_up(|item| *item != 'b', |_, item| lost.push(item));
-        assert_eq!((lost.as_str(), inflight.len()), ("ac", 1));
+        assert_eq!(
+            (inflight.take(1), inflight.take(3), inflight.oldest()),
+            (Some('a'), Some('c'), Some(2))
+        );
         assert_eq!(inflight.get_mut(2).copied(), Some('b'));
     }
 }

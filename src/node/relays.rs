@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::reply_to::ReplyTo;
-use base::{buffer::ShortBytes, record::NodeId, time::Instant};
-use data::command::op::{Answer, Op};
+use base::{record::NodeId, time::Instant};
+use data::command::op::{Answer, KeptOp, Op};
 use log::Batch;
 
 #[derive(Clone, Debug, Default, Hash)]
@@ -25,15 +25,15 @@ pub(crate) struct Relays {
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Relay {
     pub(crate) origin: ReplyTo,
-    pub(crate) op: ShortBytes,
+    pub(crate) op: KeptOp,
     pub(crate) is_read: bool,
     since: Instant,
 }
 
 impl Relays {
     pub(crate) fn submit(&mut self, since: Instant, origin: ReplyTo, op: &Op<'_>) {
-        let relay = Relay { origin, op: op.encoded(), is_read: op.is_read(), since };
-        self.size += relay.op.len();
+        let relay = Relay { origin, op: op.kept(), is_read: op.is_read(), since };
+        self.size += relay.op.size();
         self.waiting.push_back(relay);
     }
 
@@ -60,11 +60,11 @@ impl Relays {
     }
 
     pub(crate) fn take(&mut self, id: u64) -> Option<Relay> {
-        self.sent.remove(&id).inspect(|relay| self.size -= relay.op.len())
+        self.sent.remove(&id).inspect(|relay| self.size -= relay.op.size())
     }
 
     pub(crate) fn take_oldest(&mut self) -> Option<Relay> {
         let sent = self.sent.pop_first().map(|(_, relay)| relay);
-        sent.or_else(|| self.waiting.pop_front()).inspect(|relay| self.size -= relay.op.len())
+        sent.or_else(|| self.waiting.pop_front()).inspect(|relay| self.size -= relay.op.size())
     }
 }

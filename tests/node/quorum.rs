@@ -12,10 +12,10 @@ use base::{rng::Rng, time::Millis};
 use data::{
     check::{
         Budget, History, Operation, Verdict,
-        cell::{self, Cell, Told},
+        cell::{self, Action, Cell, Told},
         search,
     },
-    command::op::{Action, Answer, Condition, Expiry, Op, SetReply},
+    command::op::{Answer, Condition, SetReply},
 };
 use harness::cluster::{Cluster, Setup};
 
@@ -320,13 +320,13 @@ fn is_register(history: &[Done]) -> bool {
                 written = value.to_string();
                 let (condition, reply) = (Condition::Always, SetReply::Outcome);
                 let value = written.as_bytes();
-                (Action::Set { value, condition, reply, expiry: Expiry::Never }, None)
+                (Action::Set { value, condition, reply }, None)
             }
         };
         all.push(Operation {
             start: done.begun,
             end: (done.ended < u64::MAX).then_some(done.ended),
-            op: cell::Asked::new(&Op::new(b"k", action)),
+            op: cell::Asked::new(b"k", action),
             outcome: told.map(Told),
             client: None,
         });

@@ -10,8 +10,10 @@ use std::{
     net::{Ipv4Addr, SocketAddr},
 };
 
+mod image;
 mod wires;
 
+use image::image;
 use wires::Wires;
 
 use crate::MemoryLog;
@@ -573,22 +575,4 @@ impl Cluster {
 fn addresses(client: usize, node: usize) -> Addresses {
     let local = |port: usize| SocketAddr::from((Ipv4Addr::LOCALHOST, port as u16));
     Addresses { from: local(40_000 + client % 20_000), to: local(9000 + node) }
-}
-
-/// Everything that replicas must agree on, in order.
-fn image(node: &Node) -> Vec<Vec<u8>> {
-    let store = node.store();
-    store.check();
-    let mut all = Vec::new();
-    for db in base::record::Db::ALL {
-        all.push(store.flushed(db).to_bits().to_be_bytes().to_vec());
-        let records = store.records(db).map(|record| {
-            let mut bytes = Vec::new();
-            record.encode(&mut bytes);
-            bytes
-        });
-        all.extend(records);
-    }
-    all.sort();
-    all
 }

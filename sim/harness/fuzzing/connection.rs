@@ -1,17 +1,33 @@
 //! A client's bytes, whole and in pieces: the replies must be the same however they are cut.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
-use super::requests::LIMITS;
+use super::{lua::carry_out, requests::LIMITS};
 use base::{
-    proto::{Workspace, reply::ReplyWriter},
+    limits::Limits,
+    proto::Workspace,
     record::{Db, Version},
+    time::Millis,
 };
-use data::command::{
-    Command,
-    op::{Effect, Held},
+use data::{
+    command::{
+        Command,
+        op::{Action, Held},
+    },
+    lua::Engine,
+    store::strong::Tables,
+    tx::{Replies, Requests},
 };
-use node::conn::{Connection, Done, Request};
+use node::conn::{After, Connection, Done, Host, Request, Submission, Ticket};
+
+/// The real commands for the strong databases, and a map for the other two.
+struct Store {
+    tables: Tables,
+    lua: Engine,
+    map: BTreeMap<(Db, Vec<u8>), Vec<u8>>,
+    /// The replies of each run that are not given yet.
+    runs: VecDeque<(Ticket, After, Replies)>,
+}
 
 /// Runs one input. Its first byte chooses the cuts.
 pub fn connection(data: &[u8]) {
@@ -44,29 +60,28 @@ fn as_text(data: &[u8]) {
 fn talk(input: &[u8], piece: usize) -> Vec<u8> {
     let mut connection = Connection::new();
     let mut workspace = Workspace::default();
-    let mut map: BTreeMap<(Db, Vec<u8>), Vec<u8>> = BTreeMap::new();
-    let mut execute = |request: Request<'_>| {
-        let Request { db, command, mut reply, .. } = request;
-        run(&mut map, db, *command, &mut reply);
-        Done::Now(None)
-    };
+    let limits = Limits { script_steps_max: 5000, script_memory_max: 1 << 20, ..Limits::DEFAULT };
+    let (tables, lua) = (Tables::new(1, 0), Engine::new(&limits, Millis(0)));
+    let mut store = Store { tables, lua, map: BTreeMap::new(), runs: VecDeque::new() };
     let mut replies = Vec::new();
     for bytes in input.chunks(piece) {
         while connection.is_paused() {
             take(&mut connection, piece, &mut replies);
-            connection.resume(&LIMITS, &mut workspace, &mut execute);
+            store.resume(&mut connection, &mut workspace);
         }
         if !connection.wants_read() {
             break;
         }
         assert!(connection.first_key(bytes).is_none_or(|(_, key)| key.len() < bytes.len()));
-        connection.handle_bytes(bytes, &LIMITS, &mut workspace, &mut execute);
+        connection.handle_bytes(bytes, &LIMITS, &mut workspace, &mut store);
+        store.resume(&mut connection, &mut workspace);
     }
-    connection.handle_eof(&LIMITS, &mut workspace, &mut execute);
+    connection.handle_eof(&LIMITS, &mut workspace, &mut store);
+    store.resume(&mut connection, &mut workspace);
     while !connection.is_finished() {
         assert!(!connection.output().is_empty(), "an ended connection owes replies or is finished");
         take(&mut connection, piece, &mut replies);
-        connection.resume(&LIMITS, &mut workspace, &mut execute);
+        store.resume(&mut connection, &mut workspace);
     }
     replies
 }
@@ -77,34 +92,68 @@ fn take(connection: &mut Connection, piece: usize, replies: &mut Vec<u8>) {
     connection.consume(taken);
 }
 
-fn run(
-    map: &mut BTreeMap<(Db, Vec<u8>), Vec<u8>>,
-    db: Db,
-    command: Command<'_>,
-    reply: &mut ReplyWriter<'_>,
-) {
-    match command {
-        Command::Op { op, .. } => {
-            let place = (db, op.key.to_vec());
-            let value = map.get(&place).cloned();
-            let held = |value| Held { value, expires_at_ms: None, version: Version::NONE };
-            let (effect, answer) = op.apply(value.as_deref().map(held), 0);
-            answer.write(reply);
-            match effect {
-                Effect::Delete => drop(map.remove(&place)),
-                Effect::None => {}
-                Effect::Put { value, .. } => drop(map.insert(place, value.into_owned())),
+impl Store {
+    /// Gives all replies, also those of requests that have waited for them.
+    fn resume(&mut self, connection: &mut Connection, workspace: &mut Workspace) {
+        connection.resume(&LIMITS, workspace, self);
+        while let Some((ticket, after, replies)) = self.runs.pop_front() {
+            if let After::Select(db) = after {
+                connection.select_strong(db);
             }
+            if after == After::Watch {
+                connection.reply(ticket, &LIMITS, |reply| reply.ok());
+            } else {
+                connection.give(replies.bytes(0, replies.len()));
+                connection.end_place(true, &LIMITS);
+            }
+            connection.resume(&LIMITS, workspace, self);
         }
-        Command::Del { keys } => {
-            let deleted = keys.iter().filter(|key| map.remove(&(db, key.to_vec())).is_some());
-            reply.integer(deleted.count() as i64);
+    }
+}
+
+impl Host for Store {
+    fn execute(&mut self, request: Request<'_>) -> Done {
+        let (Request { db, command, mut reply, .. }, map) = (request, &mut self.map);
+        match *command {
+            Command::Op { op } => {
+                let place = (db, op.key.to_vec());
+                let held = |value| Held { value, expires_at_ms: None, version: Version::NONE };
+                op.answer(map.get(&place).map(Vec::as_slice).map(held), 0).write(&mut reply);
+                match op.action {
+                    Action::Delete => drop(map.remove(&place)),
+                    Action::Set { .. } => drop(map.insert(place, op.value.to_vec())),
+                    _ => {}
+                }
+            }
+            Command::Del { keys } => {
+                let deleted = keys.iter().filter(|key| map.remove(&(db, key.to_vec())).is_some());
+                reply.integer(deleted.count() as i64);
+            }
+            Command::Exists { keys } => {
+                let held = keys.iter().filter(|key| map.contains_key(&(db, key.to_vec())));
+                reply.integer(held.count() as i64);
+            }
+            Command::DbSize => reply.integer(map.len() as i64),
+            _ => reply.ok(),
         }
-        Command::Exists { keys } => {
-            let held = keys.iter().filter(|key| map.contains_key(&(db, key.to_vec())));
-            reply.integer(held.count() as i64);
+        Done::Now(None)
+    }
+
+    fn submit(&mut self, request: Submission<'_>) -> Result<(), String> {
+        let mut requests = Requests::new(request.context.clone());
+        match request.transaction {
+            Some((commands, watched)) => {
+                requests.push_transaction(request.called, watched, commands)
+            }
+            None if matches!(request.called.name, "records" | "snapshot") => {
+                return Err("ERR no copy here".to_owned());
+            }
+            None => requests.push(request.called, request.args),
         }
-        Command::DbSize => reply.integer(map.len() as i64),
-        _ => reply.ok(),
+        let run = self.runs.pop_back_if(|(ticket, ..)| *ticket == request.ticket);
+        let mut replies = run.map(|(.., replies)| replies).unwrap_or_default();
+        carry_out(&requests, (&mut self.tables, &mut self.lua), &mut replies);
+        self.runs.push_back((request.ticket, request.after, replies));
+        Ok(())
     }
 }

@@ -1,15 +1,18 @@
 //! Arbitrary bytes as a script, and as the input of each parser that scripts have.
 
 use base::{
-    buffer::OutBuf,
     limits::Limits,
-    proto::{Style, Workspace, reply::ReplyWriter},
+    proto::{Style, Workspace},
     record::Version,
     rng::Rng,
     time::Millis,
 };
-use data::command::batch::Declared;
-use data::{command::batch::Call, lua::Engine};
+use data::{
+    command::Spec,
+    lua::Engine,
+    store::strong::{StrongDb, Tables},
+    tx::{Context, Mode, Replies, Requests, Stop, Tx},
+};
 
 /// Whether `b` is `a` after encoding and decoding, which round numbers and cut deep tables.
 const SAME: &str = "local function same(a, b, depth)
@@ -49,7 +52,7 @@ const PATTERNS: &str = "local pattern, text = ... local all = ''
 /// If not.
 pub fn lua(data: &[u8]) {
     let Some((choice, rest)) = data.split_first() else { return };
-    let limits = Limits { script_steps_max: 50_000, script_memory_max: 1 << 20, ..Limits::DEFAULT };
+    let limits = Limits { script_steps_max: 2_500, script_memory_max: 1 << 20, ..Limits::DEFAULT };
     let run =
         |text: &[u8], words: &[&[u8]]| eval(&mut Engine::new(&limits, Millis(0)), text, words);
     let mut lines = rest.splitn(2, |byte| *byte == b'\n');
@@ -82,17 +85,33 @@ pub fn lua(data: &[u8]) {
 /// The reply in RESP3 to a script whose one key is `k`, and does not exist.
 pub fn eval(engine: &mut Engine, text: &[u8], arguments: &[&[u8]]) -> Vec<u8> {
     let mut words = Workspace::new();
-    for word in [&b"k"[..]].iter().chain(arguments) {
+    for word in [b"EVAL", text, b"1", b"k"].iter().chain(arguments) {
         words.push(word);
     }
-    let (keys, arguments, style) = (words.pushed().first(1), words.pushed().from(1), Style::Resp3);
-    let call = Call { text, keys, arguments, style, read_only: false, user: b"", shortage: None };
-    let applied =
-        call.encoded().call().apply(|_| None, 0, |_| Version::NONE, &mut |call, keyspace| {
-            engine.run(call, &mut Declared::new(call, keyspace, 0, &mut Rng::new(0)))
-        });
-    let mut out = OutBuf::new();
-    let answer = applied.map_or_else(|error| error, |applied| applied.answer);
-    answer.write(&mut ReplyWriter::new(&mut out, style));
-    out.pending().to_vec()
+    let (db, style) = (StrongDb::FIRST, Style::Resp3);
+    let mut requests =
+        Requests::new(Context { db, style, all_are_strong: false, user: None, shortage: None });
+    requests.push(Spec::named(b"eval").expect("a command"), words.pushed());
+    let mut replies = Replies::default();
+    carry_out(&requests, (&mut Tables::new(1, 0), engine), &mut replies);
+    replies.bytes(0, 1).to_vec()
+}
+
+/// Carries out requests as a leader does, and adds their replies. One that turns out long runs again as long work. Returns the changes.
+pub(super) fn carry_out(
+    requests: &Requests,
+    (tables, lua): (&mut Tables, &mut Engine),
+    replies: &mut Replies,
+) -> Vec<u8> {
+    let (mut changes, mut rng, before) = (Vec::new(), Rng::new(0), replies.len());
+    tables.keep_undo(true);
+    while replies.len() - before < requests.len() {
+        let mut tx =
+            Tx::new(tables, &mut changes, &mut rng, Mode::Leader { floor: Version::NONE }, 0);
+        let stop =
+            requests.run((replies.len() - before, false), (&mut tx, lua), replies, |_, _, _| false);
+        assert!(stop == Stop::Done || stop == Stop::Long && !lua.is_long(), "{stop:?}");
+        lua.set_long(stop == Stop::Long);
+    }
+    changes
 }

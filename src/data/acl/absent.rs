@@ -42,7 +42,6 @@ const MODULES: [(&str, &str); 8] = [
 ];
 
 /// Whether a rule names such a command, subcommand or category. `rule` is in lower case, without its sign.
-/// Releases before protocol 11 refuse these rules.
 pub(super) fn is_named(rule: &str) -> bool {
     let is_command = |name: &str| COMMANDS.split(' ').any(|absent| absent == name);
     let is_word = |word: &str| {

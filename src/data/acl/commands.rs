@@ -115,11 +115,6 @@ impl Commands {
         self.rules.push((allows, rule.into()));
     }
 
-    /// Drops the rules about commands that do not exist here.
-    pub(super) fn drop_absent(&mut self) {
-        self.rules.retain(|(_, rule)| !absent::is_named(rule));
-    }
-
     /// The rules that lead here.
     pub(super) fn rules(&self) -> String {
         let mut text = (if self.all { "+@all" } else { "-@all" }).to_owned();

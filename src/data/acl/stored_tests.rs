@@ -63,14 +63,12 @@ fn rules_without_a_text_are_refused() {
 
 #[test]
 fn commands_of_redis_may_be_named_and_misspelled_ones_not() {
-    let mut named = user("~* +@all -replicaof -CLIENT|PAUSE +xinfo|stream -json.set -@search -get")
+    let named = user("~* +@all -replicaof -CLIENT|PAUSE +xinfo|stream -json.set -@search -get")
         .expect("valid");
     let rules =
         "off ~* resetchannels +@all -replicaof -client|pause +xinfo|stream -json.set -@search -get";
     assert_eq!(String::from_utf8_lossy(&named.rules()), rules);
     assert!(may(&named, "CLIENT LIST") && !may(&named, "GET a"));
-    named.drop_absent_commands();
-    assert_eq!(Ok(named), user("~* +@all -get"));
     for misspelled in ["-flushal", "-replicaoff", "-client|paus", "-json.", "-@jsonn", "-"] {
         assert!(user(misspelled).is_err(), "{misspelled}");
     }

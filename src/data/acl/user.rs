@@ -148,11 +148,6 @@ impl User {
         Ok(())
     }
 
-    /// Drops the rules about commands of Redis that do not exist here. They have no effect.
-    pub fn drop_absent_commands(&mut self) {
-        self.all_selectors_mut().for_each(|selector| selector.commands.drop_absent());
-    }
-
     fn apply_all<'a>(
         &mut self,
         words: impl IntoIterator<Item = &'a [u8]>,
@@ -225,16 +220,16 @@ impl User {
         Err(closest)
     }
 
-    /// Whether the names of all keys may be shown to this user.
+    /// Whether the names of all keys of a database may be shown to this user.
     #[must_use]
-    pub fn sees_all(&self) -> bool {
-        self.is_free || self.all_selectors().any(Selector::may_access_all)
+    pub fn sees_all(&self, db: u8) -> bool {
+        self.is_free || self.all_selectors().any(|one| one.may_use(db) && one.may_access_all())
     }
 
     /// Whether the name of a key may be shown to this user.
     #[must_use]
-    pub fn sees(&self, key: &[u8]) -> bool {
-        self.all_selectors().any(|selector| selector.may_access(key, Access::Look))
+    pub fn sees(&self, db: u8, key: &[u8]) -> bool {
+        self.all_selectors().any(|one| one.may_use(db) && one.may_access(key, Access::Look))
     }
 
     #[must_use]
@@ -322,8 +317,8 @@ fn show_selector(selector: &Selector, reply: &mut ReplyWriter<'_>) {
 }
 
 impl Rights for User {
-    fn sees(&self, key: &[u8]) -> bool {
-        self.sees(key)
+    fn sees(&self, db: StrongDb, key: &[u8]) -> bool {
+        self.sees(db.number(), key)
     }
 
     fn may_use(&self, db: StrongDb) -> bool {

@@ -1,35 +1,89 @@
-//! A key of database 0 as a [`Model`]: every operation of [`crate::command::op`] on one value.
+//! A key of a strong database as a [`Model`]: the commands that workloads send for one value.
 //!
-//! The result comes from [`Op::apply`], which nodes use too: a mistake there is for its own tests
-//! to find. Expiry and VERSION are left out, because time and ballots are no part of the state.
+//! It does not call the commands of the nodes, so their mistakes show. Expiry and VERSION are left out,
+//! because time and versions are no part of the state.
 
 use super::model::Model;
-use crate::command::op::{Action, Answer, Condition, Effect, Held, Op, SetReply};
-use base::record::Version;
+use crate::command::op::{Answer, Condition, Held, SetReply};
+use base::{proto::integer, record::Version};
 use std::fmt::{self, Display};
 
 /// The model of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cell;
 
-/// An encoded operation.
+/// A command of the model.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action<'a> {
+    Append { value: &'a [u8] },
+    Delete,
+    Exists,
+    Get,
+    GetDelete,
+    Increment { by: i64 },
+    Set { value: &'a [u8], condition: Condition<'a>, reply: SetReply },
+    Strlen,
+}
+
+/// A command and its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Asked(Box<[u8]>);
+pub struct Asked {
+    key: Box<[u8]>,
+    /// The value and the operand of the condition, which `action` lacks.
+    bytes: [Box<[u8]>; 2],
+    action: Action<'static>,
+}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Told(pub Answer<'static>);
 
+impl<'a> Action<'a> {
+    /// The same with another value (0) and another operand (1).
+    fn with<'b>(self, mut other: impl FnMut(usize, &'a [u8]) -> &'b [u8]) -> Action<'b> {
+        match self {
+            Self::Append { value } => Action::Append { value: other(0, value) },
+            Self::Delete => Action::Delete,
+            Self::Exists => Action::Exists,
+            Self::Get => Action::Get,
+            Self::GetDelete => Action::GetDelete,
+            Self::Increment { by } => Action::Increment { by },
+            Self::Set { value, condition, reply } => {
+                let condition = match condition {
+                    Condition::Absent => Condition::Absent,
+                    Condition::Always => Condition::Always,
+                    Condition::Different(operand) => Condition::Different(other(1, operand)),
+                    Condition::DigestDifferent(hash) => Condition::DigestDifferent(hash),
+                    Condition::DigestEqual(hash) => Condition::DigestEqual(hash),
+                    Condition::Equal(operand) => Condition::Equal(other(1, operand)),
+                    Condition::Present => Condition::Present,
+                };
+                Action::Set { value: other(0, value), condition, reply }
+            }
+            Self::Strlen => Action::Strlen,
+        }
+    }
+}
+
 impl Asked {
-    pub fn new(op: &Op<'_>) -> Self {
-        Self(op.encoded().into_boxed_slice())
+    pub fn new(key: &[u8], action: Action<'_>) -> Self {
+        let mut bytes = <[Box<[u8]>; 2]>::default();
+        let action = action.with(|at, word| {
+            bytes[at] = word.into();
+            &[]
+        });
+        Self { key: key.into(), bytes, action }
     }
 
-    pub fn op(&self) -> Op<'_> {
-        Op::decode(&self.0).expect("encoded by ourselves")
+    pub fn key(&self) -> &[u8] {
+        &self.key
+    }
+
+    pub fn action(&self) -> Action<'_> {
+        self.action.with(|at, _| &self.bytes[at])
     }
 
     pub fn words(&self) -> Vec<Vec<u8>> {
-        let Op { key, action } = self.op();
+        let (key, action) = (self.key(), self.action());
         let number;
         let (name, rest): (&str, Vec<&[u8]>) = match action {
             Action::Append { value } => ("APPEND", vec![value]),
@@ -41,10 +95,10 @@ impl Asked {
                 number = by.to_string();
                 ("INCRBY", vec![number.as_bytes()])
             }
-            Action::Set { value, condition: Condition::Absent, reply: SetReply::Flag, .. } => {
+            Action::Set { value, condition: Condition::Absent, reply: SetReply::Flag } => {
                 ("SETNX", vec![value])
             }
-            Action::Set { value, condition, reply, .. } => {
+            Action::Set { value, condition, reply } => {
                 let mut words = vec![value];
                 match condition {
                     Condition::Absent => words.push(b"NX"),
@@ -62,9 +116,6 @@ impl Asked {
                 ("SET", words)
             }
             Action::Strlen => ("STRLEN", Vec::new()),
-            Action::Version => ("VERSION", Vec::new()),
-            // No workload has them yet.
-            other => unreachable!("{other:?} is not checked"),
         };
         let words = [name.as_bytes(), key].into_iter().chain(rest);
         words.map(<[u8]>::to_vec).collect()
@@ -81,15 +132,41 @@ impl Model for Cell {
     }
 
     fn step(state: &Self::State, asked: &Self::Op) -> (Self::State, Self::Outcome) {
-        let held = |value| Held { value, expires_at_ms: None, version: Version::NONE };
-        let (effect, answer) = asked.op().apply(state.as_deref().map(held), 0);
-        let after = match effect {
-            Effect::Delete => None,
-            Effect::None => state.clone(),
-            Effect::Put { value, .. } => Some(value.into_owned()),
+        let old = state.as_deref().unwrap_or_default();
+        let shown = || state.clone().map_or(Answer::Nil, |value| Answer::Bulk(value.into()));
+        let (after, answer) = match asked.action() {
+            Action::Append { value } => {
+                (Some([old, value].concat()), Answer::Integer((old.len() + value.len()) as i64))
+            }
+            Action::Delete => (None, Answer::Integer(state.is_some().into())),
+            Action::Exists => (state.clone(), Answer::Integer(state.is_some().into())),
+            Action::Get => (state.clone(), shown()),
+            Action::GetDelete => (None, shown()),
+            Action::Increment { by } => match sum(state.as_deref(), by) {
+                Ok(sum) => (Some(sum.to_string().into_bytes()), Answer::Integer(sum)),
+                Err(error) => (state.clone(), Answer::Error(error.into())),
+            },
+            Action::Set { value, condition, reply } => {
+                let held = |value| Held { value, expires_at_ms: None, version: Version::NONE };
+                let is_met = condition.is_met(state.as_deref().map(held));
+                let answer = match reply {
+                    SetReply::Flag => Answer::Integer(is_met.into()),
+                    SetReply::Held => shown(),
+                    SetReply::Outcome if is_met => Answer::Ok,
+                    SetReply::Outcome => Answer::NotSet,
+                };
+                (if is_met { Some(value.to_vec()) } else { state.clone() }, answer)
+            }
+            Action::Strlen => (state.clone(), Answer::Integer(old.len() as i64)),
         };
-        (after, Told(answer.into_owned()))
+        (after, Told(answer))
     }
+}
+
+fn sum(value: Option<&[u8]>, by: i64) -> Result<i64, &'static str> {
+    let before =
+        value.map_or(Some(0), integer).ok_or("ERR value is not an integer or out of range")?;
+    before.checked_add(by).ok_or("ERR increment or decrement would overflow")
 }
 
 impl Display for Asked {
@@ -122,22 +199,14 @@ impl Display for Told {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::op::Expiry;
 
     #[test]
     fn words_are_what_the_parser_takes() {
-        let action = Action::Set {
-            value: b"v",
-            condition: Condition::Equal(b"w"),
-            reply: SetReply::Held,
-            expiry: Expiry::Never,
-        };
-        let asked = Asked::new(&Op::new(b"key", action));
+        let action =
+            Action::Set { value: b"v", condition: Condition::Equal(b"w"), reply: SetReply::Held };
+        let asked = Asked::new(b"key", action);
         assert_eq!(asked.to_string(), "SET v IFEQ w GET");
         assert_eq!(asked.words().concat(), b"SETkeyvIFEQwGET");
-        assert_eq!(
-            Asked::new(&Op::new(b"k", Action::Increment { by: -2 })).to_string(),
-            "INCRBY -2"
-        );
+        assert_eq!(Asked::new(b"k", Action::Increment { by: -2 }).to_string(), "INCRBY -2");
     }
 }

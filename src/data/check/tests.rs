@@ -15,7 +15,10 @@ use super::{
     History, Model, Operation,
     cell::{Asked, Cell, Told},
 };
-use crate::command::op::{Action, Answer, Condition, Expiry, Op, SetReply};
+use crate::{
+    check::cell::Action,
+    command::op::{Answer, Condition, SetReply},
+};
 use base::rng::Rng;
 
 fn chance(rng: &mut Rng, one_in: u64) -> bool {
@@ -23,11 +26,11 @@ fn chance(rng: &mut Rng, one_in: u64) -> bool {
 }
 
 fn asked(action: Action<'_>) -> Asked {
-    Asked::new(&Op::new(b"k", action))
+    Asked::new(b"k", action)
 }
 
 fn set<'v>(value: &'v [u8], condition: Condition<'v>) -> Action<'v> {
-    Action::Set { value, condition, reply: SetReply::Outcome, expiry: Expiry::Never }
+    Action::Set { value, condition, reply: SetReply::Outcome }
 }
 
 fn bulk(value: impl ToString) -> Answer<'static> {

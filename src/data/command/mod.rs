@@ -1,12 +1,11 @@
 //! Commands: from the arguments of a request ([`base::proto::Args`]) to a [`Command`].
 //!
 //! The [`table`] has the name, help and parser of each command. A command borrows its arguments, and
-//! parsing allocates nothing on the common paths. Nothing is carried out here, except what one key
-//! ([`op`]) or an atomic batch ([`batch`]) comes to, which is pure: `node::conn` answers what concerns a
-//! connection alone, the node the rest.
+//! parsing allocates nothing on the common paths. In the strong databases a command is carried out by its
+//! function in `run`. In databases 1 and 2 it becomes operations ([`op`]), which are the node's business. `node::conn`
+//! answers what concerns a connection alone.
 
 pub mod about;
-pub mod batch;
 pub mod eviction;
 pub mod facts;
 pub mod glob;

@@ -1,10 +1,6 @@
 //! What a request asks for, with its arguments named and checked.
 
-use super::{
-    batch::How,
-    lcs::LcsAsk,
-    op::{Action, Op},
-};
+use super::{lcs::LcsAsk, op::Op};
 use base::{
     proto::{Args, Dialect},
     record::Db,
@@ -27,14 +23,6 @@ pub enum Command<'a> {
         ask: CommandAsk,
         /// About these commands; about all if it is empty.
         names: Args<'a>,
-    },
-    /// COPY, RENAME, RENAMENX.
-    Copy {
-        /// The command in capital letters.
-        name: &'static str,
-        from: &'a [u8],
-        to: &'a [u8],
-        how: How,
     },
     DbSize,
     /// DEL, UNLINK.
@@ -88,15 +76,14 @@ pub enum Command<'a> {
         /// Keys and values in turn.
         pairs: Args<'a>,
     },
-    MSetNx {
-        /// Keys and values in turn.
-        pairs: Args<'a>,
-    },
     Multi,
-    /// An operation on one key: GET, SET, INCR and the like.
-    Op {
+    /// It reads before it writes, so databases 1 and 2 refuse it.
+    NeedsStrong {
         /// The command in capital letters.
         name: &'static str,
+    },
+    /// An operation on one key: GET, SET and the like.
+    Op {
         op: Op<'a>,
     },
     Ping {
@@ -153,12 +140,6 @@ pub enum Command<'a> {
         /// `None` waits forever.
         timeout: Option<Millis>,
     },
-}
-
-impl<'a> Command<'a> {
-    pub(super) const fn op(name: &'static str, key: &'a [u8], action: Action<'a>) -> Self {
-        Self::Op { name, op: Op::new(key, action) }
-    }
 }
 
 /// CLIENT, as far as it concerns the connection alone.

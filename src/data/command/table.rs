@@ -2,12 +2,11 @@
 //! COMMAND read it. It is in the order of HELP.
 
 use super::{
-    batch::How,
     error::CommandError,
-    op::{Action, Condition, SetReply},
+    op::{Action, Op},
     parse::{
         arity, at_most_one, checked_key, connection, expiry, key, keys, number, server, several,
-        strings, value, word,
+        strings, strong, value, word,
     },
     request::{Ask, Command, CommandAsk, Fact, Script},
     run,
@@ -32,28 +31,28 @@ pub static TABLE: [Spec; COMMANDS] = numbered(specs! {
     "set" -3 Data [1 0 1 Update] "write denyoom" "string"
         "SET key value [options]"
         "Set the value of a key; options: NX XX IFEQ IFNE IFDEQ IFDNE, GET, EX PX EXAT PXAT KEEPTTL"
-        |s, a| key(s, a, strings::set(a)?) => Function(run::strings::set);
+        strings::set => Function(run::strings::set);
     "setnx" 3 Data [1 0 1 Insert] "write denyoom fast" "string"
         "SETNX key value" "Set the key only if it does not exist; 1 if set, else 0"
-        |s, a| key(s, a, strings::plain_set(a, Condition::Absent, SetReply::Flag)?) => Function(run::strings::setnx);
+        |s, a| strong(s, a, value(a, 2)?) => Function(run::strings::setnx);
     "setex" 4 Data [1 0 1 Overwrite] "write denyoom" "string"
         "SETEX key seconds value" "Set the value, and make the key expire after this many seconds"
-        |s, a| key(s, a, strings::set_for(s, a, 1000)?) => Function(run::strings::setex);
+        |s, a| strings::set_for(s, a, 1000) => Function(run::strings::setex);
     "psetex" 4 Data [1 0 1 Overwrite] "write denyoom" "string"
         "PSETEX key milliseconds value" "Set the value, and make the key expire after this many milliseconds"
-        |s, a| key(s, a, strings::set_for(s, a, 1)?) => Function(run::strings::psetex);
+        |s, a| strings::set_for(s, a, 1) => Function(run::strings::psetex);
     "getset" 3 Data [1 0 1 Update] "write denyoom fast" "string"
         "GETSET key value" "Set the value and return the old one"
-        |s, a| key(s, a, strings::plain_set(a, Condition::Always, SetReply::Held)?) => Function(run::strings::getset);
+        |s, a| strong(s, a, value(a, 2)?) => Function(run::strings::getset);
     "getdel" 2 Data [1 0 1 Take] "write fast" "string"
         "GETDEL key" "Delete the key and return its value"
-        |s, a| key(s, a, Action::GetDelete) => Function(run::strings::getdel);
+        |s, a| strong(s, a, ()) => Function(run::strings::getdel);
     "getex" -2 Data [1 0 1 Update] "write fast" "string"
         "GETEX key [EX|PX|EXAT|PXAT t|PERSIST]" "Return the value and change when the key expires"
-        |s, a| key(s, a, expiry::get_ex(s, a)?) => Function(run::strings::getex);
+        expiry::get_ex => Function(run::strings::getex);
     "delex" -2 Data [1 0 1 Delete] "write fast" "string"
         "DELEX key [IFEQ|IFNE v|IFDEQ|IFDNE h]" "Delete the key if its value or digest matches; 1 if deleted, else 0"
-        |s, a| key(s, a, strings::del_ex(s, a)?) => Function(run::strings::delex);
+        strings::del_ex => Function(run::strings::delex);
     "digest" 2 Data [1 0 1 Read] "readonly fast" "string"
         "DIGEST key" "Return the XXH3 hash of the value, as IFDEQ and IFDNE take it"
         |s, a| key(s, a, Action::Digest) => Function(run::strings::digest);
@@ -65,25 +64,25 @@ pub static TABLE: [Spec; COMMANDS] = numbered(specs! {
         |s, a| Ok(Command::MSet { pairs: strings::pairs(s, a)? }) => Function(run::strings::mset);
     "msetnx" -3 Data [1 -1 2 Insert] "write denyoom" "string"
         "MSETNX key value [key value ...]" "Set several keys atomically if none of them exists; 1 if set, else 0"
-        |s, a| Ok(Command::MSetNx { pairs: strings::pairs(s, a)? }) => Function(run::strings::msetnx);
+        |s, a| strong(s, a, strings::pairs(s, a)?) => Function(run::strings::msetnx);
     "incr" 2 Data [1 0 1 Update] "write denyoom fast" "string"
         "INCR key" "Add 1 to a number and return the sum"
-        |s, a| key(s, a, Action::Increment { by: 1 }) => Function(run::strings::incr);
+        |s, a| strong(s, a, ()) => Function(run::strings::incr);
     "decr" 2 Data [1 0 1 Update] "write denyoom fast" "string"
         "DECR key" "Subtract 1 from a number and return the result"
-        |s, a| key(s, a, Action::Increment { by: -1 }) => Function(run::strings::decr);
+        |s, a| strong(s, a, ()) => Function(run::strings::decr);
     "incrby" 3 Data [1 0 1 Update] "write denyoom fast" "string"
         "INCRBY key number" "Add to a number and return the sum"
-        |s, a| key(s, a, Action::Increment { by: number(a, 2)? }) => Function(run::strings::incrby);
+        |s, a| strong(s, a, number(a, 2)?) => Function(run::strings::incrby);
     "decrby" 3 Data [1 0 1 Update] "write denyoom fast" "string"
         "DECRBY key number" "Subtract from a number and return the result"
-        |s, a| key(s, a, strings::decr_by(a)?) => Function(run::strings::decrby);
+        |s, a| strong(s, a, strings::decrement(a)?) => Function(run::strings::decrby);
     "incrbyfloat" 3 Data [1 0 1 Update] "write denyoom fast" "string"
         "INCRBYFLOAT key number" "Add to a decimal number and return the sum"
-        |s, a| key(s, a, strings::incr_by_float(a)?) => Function(run::strings::incrbyfloat);
+        |s, a| strong(s, a, strings::float(a)?) => Function(run::strings::incrbyfloat);
     "append" 3 Data [1 0 1 Append] "write denyoom fast" "string"
         "APPEND key value" "Append to the value and return its new length"
-        |s, a| key(s, a, Action::Append { value: value(a, 2)? }) => Function(run::strings::append);
+        |s, a| strong(s, a, value(a, 2)?) => Function(run::strings::append);
     "strlen" 2 Data [1 0 1 Look] "readonly fast" "string"
         "STRLEN key" "Return the length of the value in bytes"
         |s, a| key(s, a, Action::Strlen) => Function(run::strings::strlen);
@@ -97,13 +96,13 @@ pub static TABLE: [Spec; COMMANDS] = numbered(specs! {
         => Function(run::strings::getrange);
     "setrange" 4 Data [1 0 1 Change] "write denyoom" "string"
         "SETRANGE key offset value" "Overwrite part of the value and return its new length"
-        |s, a| key(s, a, strings::set_range(a)?) => Function(run::strings::setrange);
+        strings::set_range => Function(run::strings::setrange);
     "getbit" 3 Data [1 0 1 Read] "readonly fast" "bitmap"
         "GETBIT key offset" "Return one bit of the value"
         |s, a| key(s, a, Action::GetBit { offset: strings::bit_offset(a)? }) => Function(run::bits::getbit);
     "setbit" 4 Data [1 0 1 Update] "write denyoom" "bitmap"
         "SETBIT key offset 0|1" "Set or clear one bit and return its old value"
-        |s, a| key(s, a, strings::set_bit(a)?) => Function(run::bits::setbit);
+        |s, a| strong(s, a, strings::set_bit_options(a)?) => Function(run::bits::setbit);
     "bitcount" -2 Data [1 0 1 Read] "readonly" "bitmap"
         "BITCOUNT key [start end [BYTE|BIT]]" "Count the bits that are set"
         |s, a| key(s, a, strings::bit_count(a)?) => Function(run::bits::bitcount);
@@ -112,10 +111,10 @@ pub static TABLE: [Spec; COMMANDS] = numbered(specs! {
         |_, a| several::lcs(a) => Function(run::strings::lcs);
     "rename" 3 Data [1 0 1 Take, 2 0 1 Overwrite] "write" "keyspace"
         "RENAME key newkey" "Rename a key; an existing newkey is overwritten"
-        |s, a| several::rename(s, a, How::Move) => Function(run::keys::rename);
+        several::rename => Function(run::keys::rename);
     "renamenx" 3 Data [1 0 1 Take, 2 0 1 Insert] "write fast" "keyspace"
         "RENAMENX key newkey" "Rename a key only if newkey does not exist; 1 if renamed, else 0"
-        |s, a| several::rename(s, a, How::MoveUnlessTaken) => Function(run::keys::renamenx);
+        several::rename => Function(run::keys::renamenx);
     "copy" -3 Data [1 0 1 Read, 2 0 1 Overwrite] "write denyoom" "keyspace"
         "COPY source destination [DB 0] [REPLACE]" "Copy the value to another key; 1 if copied, else 0"
         several::copy => Function(run::keys::copy);
@@ -145,16 +144,16 @@ pub static TABLE: [Spec; COMMANDS] = numbered(specs! {
         |s, _| Err(arity(s));
     "expire" -3 Data [1 0 1 Change] "write fast" "keyspace"
         "EXPIRE key seconds [NX|XX|GT|LT]" "Make a key expire after this many seconds; 1 if set, else 0"
-        |s, a| key(s, a, expiry::expire(s, a, 1000, false)?) => Function(run::expiry::expire::<1000, false>);
+        |s, a| expiry::expire(s, a, 1000, false) => Function(run::expiry::expire::<1000, false>);
     "pexpire" -3 Data [1 0 1 Change] "write fast" "keyspace"
         "PEXPIRE key milliseconds [NX|XX|GT|LT]" "Make a key expire after this many milliseconds; 1 if set, else 0"
-        |s, a| key(s, a, expiry::expire(s, a, 1, false)?) => Function(run::expiry::expire::<1, false>);
+        |s, a| expiry::expire(s, a, 1, false) => Function(run::expiry::expire::<1, false>);
     "expireat" -3 Data [1 0 1 Change] "write fast" "keyspace"
         "EXPIREAT key time [NX|XX|GT|LT]" "Make a key expire at this Unix time in seconds; 1 if set, else 0"
-        |s, a| key(s, a, expiry::expire(s, a, 1000, true)?) => Function(run::expiry::expire::<1000, true>);
+        |s, a| expiry::expire(s, a, 1000, true) => Function(run::expiry::expire::<1000, true>);
     "pexpireat" -3 Data [1 0 1 Change] "write fast" "keyspace"
         "PEXPIREAT key time [NX|XX|GT|LT]" "Make a key expire at this Unix time in milliseconds; 1 if set, else 0"
-        |s, a| key(s, a, expiry::expire(s, a, 1, true)?) => Function(run::expiry::expire::<1, true>);
+        |s, a| expiry::expire(s, a, 1, true) => Function(run::expiry::expire::<1, true>);
     "ttl" 2 Data [1 0 1 Read] "readonly fast" "keyspace"
         "TTL key" "Return the seconds until a key expires; -1 never, -2 no such key"
         |s, a| key(s, a, expiry::ttl(false, false)) => Function(run::expiry::ttl::<false, false>);
@@ -169,7 +168,7 @@ pub static TABLE: [Spec; COMMANDS] = numbered(specs! {
         |s, a| key(s, a, expiry::ttl(true, true)) => Function(run::expiry::ttl::<true, true>);
     "persist" 2 Data [1 0 1 Change] "write fast" "keyspace"
         "PERSIST key" "Make a key never expire; 1 if it had an expiry, else 0"
-        |s, a| key(s, a, Action::Persist) => Function(run::expiry::persist);
+        |s, a| strong(s, a, ()) => Function(run::expiry::persist);
     "version" 2 Data [1 0 1 Look] "readonly fast" "keyspace"
         "VERSION key" "Return the version of a key, which rises with every write"
         |s, a| key(s, a, Action::Version) => Function(run::keys::version);
@@ -506,19 +505,15 @@ impl<'a> Command<'a> {
     /// search nor a parser.
     #[inline(always)]
     pub fn called(args: Args<'a>) -> (Option<&'static Spec>, Parsed<'a>) {
-        let plain = |at: usize, action| {
-            let key = checked_key(word(args, 1));
-            (Some(&TABLE[at]), key.map(|key| Self::op(TABLE[at].title(), key, action)))
+        let plain = |at: usize, op: Op<'a>| {
+            (Some(&TABLE[at]), checked_key(op.key).map(|_| Self::Op { op }))
         };
         match (args.len(), word(args, 0)) {
             (2, name) if name.eq_ignore_ascii_case(b"get") => {
-                plain(const { number_of("get") }, Action::Get)
+                plain(const { number_of("get") }, Op::new(word(args, 1), Action::Get))
             }
             (3, name) if name.eq_ignore_ascii_case(b"set") && value(args, 2).is_ok() => {
-                plain(const { number_of("set") }, Action::set(word(args, 2)))
-            }
-            (2, name) if name.eq_ignore_ascii_case(b"incr") => {
-                plain(const { number_of("incr") }, Action::Increment { by: 1 })
+                plain(const { number_of("set") }, Op::set(word(args, 1), word(args, 2)))
             }
             _ => match Spec::of(args) {
                 Ok(spec) => (Some(spec), Self::of(spec, args)),

@@ -1,7 +1,7 @@
 //! What requests parse to, and the errors of those that are not commands.
 
 use super::{
-    op::{Action, Condition, Expiry, Op, SetReply},
+    op::{Action, Expiry, Op, Refusal},
     *,
 };
 use base::{
@@ -57,6 +57,7 @@ fn commands() {
         ("PING a", "Ping { message: Some([97]) }"),
         ("QUIT now", "Quit"),
         ("SELECT 2", "Select { db: Db(2) }"),
+        ("SELECT 15", "Select { db: Db(0) }"),
         ("SELECT Quorum", "Select { db: Db(1) }"),
         ("COMMAND DOCS x", "Command { ask: Docs, names: [x] }"),
         ("CONFIG get save", "Ask(ConfigGet([save]))"),
@@ -110,45 +111,35 @@ fn commands() {
 const SET_ADVICE: &str = "; usage: SET key value [NX|XX|IFEQ v|IFNE v] [GET] [EX seconds]; \
     put a value with spaces in quotes";
 
-/// The action that a line on the key `k` parses to, with the command's name.
-#[track_caller]
-fn check_action(line: &str, title: &str, expected: Action<'_>) {
-    let expected =
-        format!("{:?}", Command::Op { name: title_of(title), op: Op::new(b"k", expected) });
-    assert_eq!(parse(line), Ok(expected), "{line}");
-}
-
-fn title_of(name: &str) -> &'static str {
-    table::lookup(name.as_bytes()).expect("a command").title()
+#[test]
+fn commands_that_only_read_set_or_delete_a_key_are_operations() {
+    let (of, set) = (|action| Op::new(b"k", action), Op::set(b"k", b"v"));
+    for (line, op) in [
+        ("get k", of(Action::Get)),
+        ("GETEX k", of(Action::Get)),
+        ("GETEX k EX 0", of(Action::Refused(Refusal::ExpireTime))),
+        ("Strlen k", of(Action::Strlen)),
+        ("SETRANGE k 99999999999 ''", of(Action::Strlen)),
+        ("VERSION k", of(Action::Version)),
+        ("DELEX k", of(Action::Delete)),
+        ("SeT k v", set),
+        ("SET k v PXAT 7", Op { action: Action::Set { expiry: Expiry::At(7) }, ..set }),
+        ("SETEX k 2 v", Op { action: Action::Set { expiry: Expiry::In(2000) }, ..set }),
+    ] {
+        assert_eq!(parse(line), Ok(format!("{:?}", Command::Op { op })), "{line}");
+    }
 }
 
 #[test]
-fn commands_on_one_key_are_operations() {
-    let set =
-        |condition, reply| Action::Set { value: b"v", condition, reply, expiry: Expiry::Never };
-    let (always, outcome, held) = (Condition::Always, SetReply::Outcome, SetReply::Held);
-    for (line, title, expected) in [
-        ("get k", "GET", Action::Get),
-        ("Strlen k", "STRLEN", Action::Strlen),
-        ("VERSION k", "VERSION", Action::Version),
-        ("GETDEL k", "GETDEL", Action::GetDelete),
-        ("APPEND k v", "APPEND", Action::Append { value: b"v" }),
-        ("incr k", "INCR", Action::Increment { by: 1 }),
-        ("DECR k", "DECR", Action::Increment { by: -1 }),
-        ("INCRBY k -5", "INCRBY", Action::Increment { by: -5 }),
-        ("INCRBY k -9223372036854775808", "INCRBY", Action::Increment { by: i64::MIN }),
-        ("DECRBY k -9223372036854775807", "DECRBY", Action::Increment { by: i64::MAX }),
-        ("GETSET k v", "GETSET", set(always, held)),
-        ("SETNX k v", "SETNX", set(Condition::Absent, SetReply::Flag)),
-        ("SeT k v", "SET", set(always, outcome)),
-        ("SET k v gEt", "SET", set(always, held)),
-        ("SET k v NX", "SET", set(Condition::Absent, outcome)),
-        ("SET k v nx GET nx", "SET", set(Condition::Absent, held)),
-        ("SET k v XX", "SET", set(Condition::Present, outcome)),
-        ("SET k v IFEQ nx", "SET", set(Condition::Equal(b"nx"), outcome)),
-        ("SET k v GET IFNE \"\"", "SET", set(Condition::Different(b""), held)),
-    ] {
-        check_action(line, title, expected);
+fn commands_that_read_before_they_write_need_a_strong_database() {
+    let lines = "GETDEL k; APPEND k v; incr k; DECR k; INCRBY k -9223372036854775808; \
+        DECRBY k -9223372036854775807; INCRBYFLOAT k .5; GETSET k v; SETNX k v; SET k v gEt; SET k v nx GET nx; \
+        SET k v XX; SET k v IFEQ nx; SET k v GET IFNE ''; SET k v KEEPTTL; GETEX k PERSIST; DELEX k IFEQ v; \
+        SETRANGE k 1 v; SETBIT k 1 1; PERSIST k; EXPIRE k 1; PEXPIREAT k 1 GT; MSETNX k v; RENAME k l; \
+        RENAMENX k l; COPY k l REPLACE DB 5";
+    for line in lines.split("; ") {
+        let name = line.split(' ').next().expect("a name").to_uppercase();
+        assert_eq!(parse(line), Ok(format!("NeedsStrong {{ name: {name:?} }}")), "{line}");
     }
 }
 
@@ -258,7 +249,7 @@ fn errors_in_both_wordings() {
     for (line, words) in [
         ("SELECT weak", "ERR value is not an integer or out of range"),
         ("SELECT 01", "ERR value is not an integer or out of range"),
-        ("SELECT 3", "ERR DB index is out of range"),
+        ("SELECT 16", "ERR DB index is out of range"),
         ("SELECT -1", "ERR DB index is out of range"),
         ("SELECT 258", "ERR DB index is out of range"),
     ] {

@@ -1,9 +1,9 @@
 //! The commands of a script: which ones it may call, and what they come to.
 
-use super::{DENIALS_MAX, budget};
+use super::{Call, DENIALS_MAX, budget};
 use crate::{
     acl::{Context, Denial, User},
-    command::{CommandError, Spec, batch::Call, op::Answer},
+    command::{CommandError, Spec, op::Answer},
 };
 use base::{proto::Args, rng::Rng};
 
@@ -130,6 +130,6 @@ pub fn abort() -> String {
     budget::exceed(budget::Exceeded::Memory).to_string()
 }
 
-pub(crate) fn shown(word: &[u8]) -> impl std::fmt::Display {
+fn shown(word: &[u8]) -> impl std::fmt::Display {
     String::from_utf8_lossy(&word[..word.len().min(SHOWN_MAX)])
 }

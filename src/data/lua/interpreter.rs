@@ -10,6 +10,7 @@ use mlua::{Function, Lua, LuaOptions, LuaString, RegistryKey, StdLib, Table, Val
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
+    Call,
     budget::{self, Budget},
     commands::{Host, Session},
     library,
@@ -18,10 +19,10 @@ use super::{
     source::{self, Flags},
 };
 use crate::command::{
-    batch::{Call, Words},
     op::Answer,
     script::{self, Hash},
 };
+use base::proto::Args;
 
 /// The name of every script in error messages, as in Redis.
 const SCRIPT: &str = "@user_script";
@@ -158,8 +159,8 @@ impl Interpreter {
         self.xpcall.call((&compiled.function, &self.note_line))
     }
 
-    fn list(&self, words: Words<'_>) -> mlua::Result<Table> {
-        let list = self.lua.create_table_with_capacity(words.iter().count(), 0)?;
+    fn list(&self, words: Args<'_>) -> mlua::Result<Table> {
+        let list = self.lua.create_table_with_capacity(words.len(), 0)?;
         for (index, word) in (1..).zip(words.iter()) {
             budget::add(VALUE_STEPS + budget::steps_of(word.len()));
             match str::from_utf8(word) {

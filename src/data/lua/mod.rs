@@ -1,7 +1,7 @@
 //! Runs scripts in Lua 5.1, sandboxed as in Redis (`docs/scripts.md`).
 //!
-//! [`Engine::run`] gets a script with its keys and arguments, and the keys' values as a step of an
-//! atomic batch sees them. Leaders, versions and replication are the caller's business.
+//! [`Engine::run`] gets a script with its keys and arguments, and what carries out its
+//! commands. Leaders, versions and replication are the caller's business.
 //!
 //! The interpreter belongs to the thread, for a node can be copied and sent to another thread, and an
 //! interpreter can't. It is only a cache: all that scripts share is read-only, and they see neither
@@ -12,12 +12,13 @@ use std::hash::{Hash, Hasher};
 
 use crate::{
     acl::{Denial, User},
-    command::{
-        batch::{Call, ScriptResult},
-        script,
-    },
+    command::{op::Answer, script},
 };
-use base::{limits::Limits, time::Millis};
+use base::{
+    limits::Limits,
+    proto::{Args, Style},
+    time::Millis,
+};
 
 mod budget;
 mod commands;
@@ -30,18 +31,28 @@ mod source;
 use budget::Budget;
 pub use budget::CpuClock;
 use commands::Session;
-pub(crate) use commands::shown;
 pub use commands::{Commands, abort, charge};
 
 /// Denials that are kept for ACL LOG in one turn.
 const DENIALS_MAX: usize = 16;
 
+/// One run of a script.
+#[derive(Clone, Copy, Debug)]
+pub struct Call<'a> {
+    pub text: &'a [u8],
+    pub keys: Args<'a>,
+    pub arguments: Args<'a>,
+    /// Of the client.
+    pub style: Style,
+    pub read_only: bool,
+    /// The error for writes that add data, if the client's node refuses them.
+    pub shortage: Option<&'a str>,
+}
+
 /// What a node keeps between scripts.
 #[derive(Clone, Debug)]
 pub struct Engine {
     budget: Budget,
-    /// The last user with restrictions, and its encoding in a [`Call`].
-    user: Option<(Box<[u8]>, User)>,
     denials: Vec<Denial>,
 }
 
@@ -54,7 +65,7 @@ impl Engine {
     /// `time_max` has no effect without [`Engine::set_clock`].
     #[must_use]
     pub const fn new(limits: &Limits, time_max: Millis) -> Self {
-        Self { budget: Budget::new(limits, time_max), user: None, denials: Vec::new() }
+        Self { budget: Budget::new(limits, time_max), denials: Vec::new() }
     }
 
     pub const fn set_clock(&mut self, clock: CpuClock) {
@@ -102,29 +113,16 @@ impl Engine {
         self.budget.exceeded().is_some()
     }
 
-    /// Runs a script as the user whose permissions the call has.
+    /// Runs a script as this user, or as one who may do everything.
     ///
     /// # Errors
     /// If it fails. The caller must discard what it has written.
-    pub fn run(&mut self, call: &Call<'_>, commands: &mut dyn Commands) -> ScriptResult {
-        let mut last = self.user.take();
-        let user = user_of(call.user, &mut last)
-            .map_err(|error| reply::error(error.to_owned(), call.style));
-        let result = user.and_then(|user| self.run_on(call, user, commands));
-        self.user = last;
-        result
-    }
-
-    /// The same as this user, or as one who may do everything.
-    ///
-    /// # Errors
-    /// As above.
-    pub fn run_on(
+    pub fn run(
         &mut self,
         call: &Call<'_>,
         user: Option<&User>,
         commands: &mut dyn Commands,
-    ) -> ScriptResult {
+    ) -> Result<Answer<'static>, Answer<'static>> {
         let result = interpreter::with(&mut self.budget, |lua| {
             let compiled = lua.compile(call.text)?;
             let call = compiled.flags.applied_to(*call)?;
@@ -132,19 +130,4 @@ impl Engine {
         });
         result.map_err(|error| reply::error(error, call.style))
     }
-}
-
-fn user_of<'u>(
-    encoded: &[u8],
-    last: &'u mut Option<(Box<[u8]>, User)>,
-) -> Result<Option<&'u User>, &'static str> {
-    if encoded.is_empty() {
-        return Ok(None);
-    }
-    if last.as_ref().is_none_or(|(known, _)| **known != *encoded) {
-        let user = User::with_permissions(encoded)
-            .ok_or("NOPERM the leader of these keys does not know the rules of this user")?;
-        *last = Some((encoded.into(), user));
-    }
-    Ok(last.as_ref().map(|(_, user)| user))
 }

@@ -5,14 +5,8 @@ use super::{
     requests::Requests,
 };
 use crate::{
-    command::{
-        Command, Script, Spec,
-        batch::{Call, Words},
-        op::Answer,
-        script,
-        spec::Run,
-    },
-    lua::{self, Commands, Engine},
+    command::{Command, Script, Spec, op::Answer, script, spec::Run},
+    lua::{self, Call, Commands, Engine},
 };
 use base::{
     buffer::OutBuf,
@@ -45,14 +39,11 @@ pub(super) fn run(
         return false;
     };
     let (context, (keys, arguments)) = (&requests.context, eval.operands());
-    let (encoded_keys, encoded_arguments) = (&mut Vec::new(), &mut Vec::new());
-    let (keys, arguments) =
-        (Words::of(keys, encoded_keys), Words::of(arguments, encoded_arguments));
     let (style, read_only, shortage) = (context.style, eval.read_only, context.shortage.as_deref());
-    let call = Call { text, keys, arguments, style, read_only, user: &[], shortage };
+    let call = Call { text, keys, arguments, style, read_only, shortage };
     let (before, db) = (tx.savepoint(), tx.db);
     let mut caller = Caller { tx, changes, own_changes: before.changes, out: OutBuf::new() };
-    let result = lua.run_on(&call, context.user.as_deref(), &mut caller);
+    let result = lua.run(&call, context.user.as_deref(), &mut caller);
     let is_too_large = tx.changes.len() - changes > CHANGES_SIZE_MAX;
     tx.select(db);
     result

@@ -71,7 +71,7 @@ impl Executor<'_> {
             refusal.write(reply);
             return Done::Now(None);
         }
-        let answer = self.local(Db::USERS, &Op::new(name, Action::set(&user.rules())));
+        let answer = self.local(Db::USERS, &Op::set(name, &user.rules()));
         if matches!(answer, Answer::Ok) {
             // The next request of the connection may need the change.
             self.accounts.users.put(user);

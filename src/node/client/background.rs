@@ -80,7 +80,7 @@ impl Kind {
             Self::Delete => Action::Delete,
             Self::Exists => Action::Exists,
             Self::Get => Action::Get,
-            Self::Set => Action::set(value),
+            Self::Set => return Op::set(key, value),
         };
         Op::new(key, action)
     }

@@ -101,7 +101,7 @@ impl Executor<'_> {
     fn store_script(&mut self, hash: &Hash) {
         if self.stores_scripts()
             && let Some(value) = self.scripts.get(hash).map(|cached| cached.value())
-            && self.local(Db::USERS, &Op::new(&key_of(hash), Action::set(&value))) == Answer::Ok
+            && self.local(Db::USERS, &Op::set(&key_of(hash), &value)) == Answer::Ok
         {
             self.scripts.on_changed(&self.replica.store, &key_of(hash));
         }

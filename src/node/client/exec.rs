@@ -87,15 +87,11 @@ impl Executor<'_> {
     /// Adds a request of a transaction to the plan.
     fn plan<'a>(&self, command: Command<'a>, plan: &mut Plan<'a>) {
         let ops = |keys: Args<'a>, action| keys.iter().map(move |key| Op::new(key, action));
-        let set = |(key, value)| Op::new(key, Action::set(value));
+        let set = |(key, value)| Op::set(key, value);
         match command {
             Command::Eval(_) => plan.error(needs_strong("EVAL")),
-            Command::Copy { name, .. } => plan.error(needs_strong(name)),
-            Command::MSetNx { .. } => plan.error(needs_strong("MSETNX")),
-            Command::Op { name, op } if op.is_conditional() => {
-                plan.error(needs_strong(name));
-            }
-            Command::Op { op, .. } => plan.join(Join::One, std::iter::once(op)),
+            Command::NeedsStrong { name } => plan.error(needs_strong(name)),
+            Command::Op { op } => plan.join(Join::One, std::iter::once(op)),
             Command::Del { keys } => plan.join(Join::Sum, ops(keys, Action::Delete)),
             Command::Exists { keys } => plan.join(Join::Sum, ops(keys, Action::Exists)),
             Command::MGet { keys } => plan.join(Join::List, ops(keys, Action::Get)),
@@ -163,7 +159,7 @@ impl Executor<'_> {
 /// How the answers to a command say that a key does not exist, if it looks keys up.
 const fn absence(command: &Command<'_>) -> Option<Absence> {
     match command {
-        Command::Op { op, .. } => op.absence(),
+        Command::Op { op } => op.absence(),
         Command::Exists { .. } => Kind::Exists.absence(),
         Command::MGet { .. } => Kind::Get.absence(),
         _ => None,

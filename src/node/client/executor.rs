@@ -115,15 +115,15 @@ impl Host for Executor<'_> {
         let place = Place { db, strong_db, ticket, readonly };
         let reply = &mut reply;
         match command {
-            Command::Op { name, op } => self.op(place, name, self.key(hashed, op), op, reply),
+            Command::Op { op } => self.op(place, self.key(hashed, op), op, reply),
             other => self.dispatch(place, other, (user, transaction), reply),
         }
     }
 
     #[inline(always)]
-    fn is_direct(&self, db: Db, op: &Op<'_>) -> bool {
+    fn is_direct(&self, db: Db) -> bool {
         let is_observed = self.observer.feed.is_on() || self.observer.settings.slower_than_us == 0;
-        !is_observed && !self.accounts.admission.refuses() && self.needs_nobody(db, op)
+        !is_observed && !self.accounts.admission.refuses() && self.needs_nobody(db)
     }
 
     #[inline(always)]
@@ -273,10 +273,9 @@ impl Executor<'_> {
         reply: &mut ReplyWriter<'_>,
     ) -> Done {
         let Place { db, ticket, .. } = place;
-        let viewer = user.filter(|user| !user.sees_all());
+        let viewer = user.filter(|user| !user.sees_all(db.number()));
         match *command {
             Command::Ask(ask) => self.ask(place, ask, reply),
-            Command::Copy { name, .. } => needs_strong_now(name, reply),
             Command::DbSize => {
                 reply.integer(self.replica.store.live(db) as i64);
                 Done::Now(self.all_durable())
@@ -299,7 +298,7 @@ impl Executor<'_> {
             Command::Lcs { keys, ask } => self.lcs(place, keys, ask, reply),
             Command::MGet { keys } => self.ops(place, Kind::Get, keys, reply),
             Command::MSet { pairs } => self.ops(place, Kind::Set, pairs, reply),
-            Command::MSetNx { .. } => needs_strong_now("MSETNX", reply),
+            Command::NeedsStrong { name } => needs_strong_now(name, reply),
             Command::RandomKey => {
                 let search = RandomSearch::new(&self.replica.store, db, self.rng).only_for(viewer);
                 self.inquire_alone(ticket, About::Job(Job::Random(Box::new(search))))

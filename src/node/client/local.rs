@@ -30,9 +30,9 @@ pub(crate) fn carry_out(
         return refusal;
     }
     match op.action {
-        Action::Set { value, expiry, .. } => {
+        Action::Set { expiry } => {
             if let Some(expires_at_ms) = expiry.unheld(now.wall_ms) {
-                let record = replica.set_at(now, db, key, value, expires_at_ms);
+                let record = replica.set_at(now, db, key, op.value, expires_at_ms);
                 peers.iter_mut().for_each(|peer| {
                     peer.outbox.push_record(record);
                 });
@@ -42,10 +42,7 @@ pub(crate) fn carry_out(
             Answer::Ok
         }
         Action::Delete => Answer::Integer(i64::from(delete(now, (replica, peers), db, op.key))),
-        _ => {
-            debug_assert!(op.is_read(), "others are for the strong database");
-            op.apply(held(replica, now.wall_ms, db, key), now.wall_ms).1.into_owned()
-        }
+        _ => op.answer(held(replica, now.wall_ms, db, key), now.wall_ms).into_owned(),
     }
 }
 

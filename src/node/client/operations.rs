@@ -6,7 +6,7 @@ use std::borrow::Borrow;
 use crate::{
     client::{
         background::{Job, Kind, Many, OPS_PER_SLICE},
-        executor::{Executor, Place, needs_strong},
+        executor::{Executor, Place},
         inquiry::About,
         local::{self, Way},
     },
@@ -22,7 +22,7 @@ use base::{
     record::{Db, VALUE_SIZE_MAX},
 };
 use data::{
-    command::op::{Action, Answer, Condition, Op, SetReply},
+    command::op::{Action, Answer, Op},
     store::Key,
 };
 use log::Batch;
@@ -36,15 +36,10 @@ impl Executor<'_> {
     pub(super) fn op(
         &mut self,
         place: Place,
-        name: &str,
         key: Key<'_>,
         op: &Op<'_>,
         reply: &mut ReplyWriter<'_>,
     ) -> Done {
-        if op.is_conditional() {
-            reply.error(needs_strong(name));
-            return Done::Now(None);
-        }
         let way = self.begin_op(place, op.is_read());
         if way == Way::Majority {
             return Done::Later(self.defer(place, op));
@@ -53,10 +48,10 @@ impl Executor<'_> {
         self.end_op(place.db, batch)
     }
 
-    /// Whether this node alone carries out an operation.
+    /// Whether this node alone carries out the operations of a database.
     #[inline(always)]
-    pub(super) fn needs_nobody(&self, db: Db, op: &Op<'_>) -> bool {
-        self.peers.service == Service::Full && db == Db::EVENTUAL && !op.is_conditional()
+    pub(super) fn needs_nobody(&self, db: Db) -> bool {
+        self.peers.service == Service::Full && db == Db::EVENTUAL
     }
 
     /// Carries out such an operation; the caller counts it. Returns the batch that the reply must wait for.
@@ -71,22 +66,10 @@ impl Executor<'_> {
         // Each arm is a copy of the same code, from which the compiler removes what other actions need.
         match op.action {
             Action::Get => self.direct_get(db, key, reply, large),
-
-            Action::Set {
-                value,
-                condition: Condition::Always,
-                reply: SetReply::Outcome,
-                expiry,
-            } => {
-                let (condition, outcome) = (Condition::Always, SetReply::Outcome);
-                self.direct(db, key, reply, || Action::Set {
-                    value,
-                    condition,
-                    reply: outcome,
-                    expiry,
-                })
+            Action::Set { expiry } => {
+                self.direct(db, key, reply, || Op { action: Action::Set { expiry }, ..*op })
             }
-            _ => self.direct(db, key, reply, || op.action),
+            _ => self.direct(db, key, reply, || *op),
         }
     }
 
@@ -115,9 +98,9 @@ impl Executor<'_> {
         db: Db,
         key: Key<'a>,
         reply: &mut ReplyWriter<'_>,
-        action: impl FnOnce() -> Action<'a>,
+        op: impl FnOnce() -> Op<'a>,
     ) -> Option<Batch> {
-        let op = Op::new(key.bytes, action());
+        let op = op();
         if !op.is_read() {
             self.wrote.note(db);
         }
@@ -213,7 +196,7 @@ impl Executor<'_> {
         if op.is_read() {
             let held = local::held(self.replica, wall_ms, db, key);
             traffic.on_looked_up(held.is_some());
-            show(&op.apply(held, wall_ms).1);
+            show(&op.answer(held, wall_ms));
         } else {
             show(&local::carry_out(self.now, (self.replica, self.peers), db, key, op));
         }

@@ -39,7 +39,6 @@ impl Connection {
     pub(super) fn may_direct(
         &self,
         (called, args): (&'static Spec, Args<'_>),
-        op: &Op<'_>,
         host: &mut impl Host,
     ) -> bool {
         let is_allowed = || match &self.login {
@@ -47,7 +46,7 @@ impl Connection {
             Login::Nobody => false,
             Login::User(user) => user.check(called, args, self.db_number()).is_ok(),
         };
-        host.is_direct(self.db, op) && is_allowed() && host.admit(called, args).is_ok()
+        host.is_direct(self.db) && is_allowed() && host.admit(called, args).is_ok()
     }
 
     #[inline(always)]

@@ -56,9 +56,9 @@ pub trait Host {
     /// Carries out a request, or begins to.
     fn execute(&mut self, request: Request<'_>) -> Done;
 
-    /// Whether an operation can be answered at once, and nobody wants to see it by itself. Then
+    /// Whether operations can be answered at once, and nobody wants to see each by itself. Then
     /// [`Host::execute_direct`] and [`Host::end_run`] may stand for `begin`, `execute` and `end`.
-    fn is_direct(&self, _db: Db, _op: &Op<'_>) -> bool {
+    fn is_direct(&self, _db: Db) -> bool {
         false
     }
 

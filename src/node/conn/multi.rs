@@ -140,15 +140,14 @@ pub(super) const fn is_immediate(command: &Command<'_>) -> bool {
 /// Whether a command can be part of a transaction: it names its keys, or needs no data.
 pub(super) fn may_queue(command: &Command<'_>, selected: Db) -> Result<(), NotQueued> {
     match command {
-        Command::Copy { .. }
-        | Command::Del { .. }
+        Command::Del { .. }
         | Command::Echo { .. }
         | Command::Eval(_)
         | Command::Exists { .. }
         | Command::Lcs { .. }
         | Command::MGet { .. }
         | Command::MSet { .. }
-        | Command::MSetNx { .. }
+        | Command::NeedsStrong { .. }
         | Command::Op { .. }
         | Command::Ping { .. }
         | Command::Time

@@ -81,7 +81,7 @@ impl Connection {
             | Command::Scan { .. }
             | Command::Wait { .. } => true,
             Command::Info { .. } | Command::Save { .. } => self.db.number() == Db::STRONG.number(),
-            Command::Op { op, .. } => self.readonly && op.is_read(),
+            Command::Op { op } => self.readonly && op.is_read(),
             Command::Exists { .. } | Command::Lcs { .. } | Command::MGet { .. } => self.readonly,
             _ => false,
         }

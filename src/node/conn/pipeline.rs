@@ -44,8 +44,8 @@ impl Connection {
         for (args, size) in requests {
             let (hashed, (called, command)) = (hashed.next(), Command::called(args));
             if is_direct
-                && let (Some(called), Ok(Command::Op { op, .. })) = (called, &command)
-                && self.may_direct((called, args), op, host)
+                && let (Some(called), Ok(Command::Op { op })) = (called, &command)
+                && self.may_direct((called, args), host)
             {
                 self.answer_direct((called, args), hashed, op, &mut run, host);
             } else {

@@ -1,16 +1,15 @@
 //! Dialogues: bytes in, replies out. [`check`] runs each in many ways: the replies are the same
 //! however the input is cut, and however slowly they are read.
 
-use std::collections::BTreeMap;
-
 use proptest::prelude::prop;
 
 use super::*;
-use base::record::Version;
-use data::command::op::{Effect, Held};
+use store::Store;
 
 mod deferred;
 mod hold;
+mod store;
+mod strong;
 
 const LIMITS: Limits = Limits {
     args_max: 8,
@@ -27,7 +26,7 @@ struct Pair {
     limits: Limits,
     /// How many bytes the client reads at a time; all there is, without.
     reads: Option<usize>,
-    store: BTreeMap<(Db, Vec<u8>), Vec<u8>>,
+    store: Store,
     received: Vec<u8>,
 }
 
@@ -38,40 +37,29 @@ impl Pair {
             workspace: Workspace::new(),
             limits,
             reads: None,
-            store: BTreeMap::new(),
+            store: Store::new(),
             received: Vec::new(),
         }
+    }
+
+    fn at(db: Db, limits: Limits) -> Self {
+        let mut pair = Self::new(limits);
+        pair.connection.db = db;
+        pair
     }
 
     /// One input: bytes, the end of the input, or a chance to resume.
     fn input(&mut self, input: Input<'_>) {
         let Self { connection, workspace, limits, store, .. } = self;
-        let mut execute = |request: Request<'_>| {
-            let Request { db, command, mut reply, .. } = request;
-            match command {
-                Command::Op { op, .. } => {
-                    let place = (db, op.key.to_vec());
-                    let value = store.get(&place).cloned();
-                    let held = |value| Held { value, expires_at_ms: None, version: Version::NONE };
-                    let (effect, answer) = op.apply(value.as_deref().map(held), 0);
-                    answer.write(&mut reply);
-                    match effect {
-                        Effect::Delete => drop(store.remove(&place)),
-                        Effect::None => {}
-                        Effect::Put { value, .. } => drop(store.insert(place, value.into_owned())),
-                    }
-                }
-                Command::DbSize => reply.integer(store.len() as i64),
-                other => reply.error(format_args!("ERR no {other:?} here")),
-            }
-            Done::Now(None)
-        };
         match input {
             Input::Bytes(bytes) => {
-                connection.handle_bytes(bytes, limits, workspace, &mut execute);
+                connection.handle_bytes(bytes, limits, workspace, store);
             }
-            Input::Eof => connection.handle_eof(limits, workspace, &mut execute),
-            Input::Resume => connection.resume(limits, workspace, &mut execute),
+            Input::Eof => connection.handle_eof(limits, workspace, store),
+            Input::Resume => connection.resume(limits, workspace, store),
+        }
+        while store.deliver(connection, limits) {
+            connection.resume(limits, workspace, store);
         }
         assert!(!connection.closing || connection.tail.is_empty());
     }
@@ -107,12 +95,19 @@ enum Input<'a> {
     Resume,
 }
 
+/// Runs a dialogue in a strong database and in database 2, whose requests take different ways.
+#[track_caller]
+fn check(input: &[u8], expected: &str) {
+    check_in(Db::STRONG, input, expected);
+    check_in(Db::EVENTUAL, input, expected);
+}
+
 /// Runs a dialogue whole, cut in two at every place, byte by byte, with hardly any room for output,
 /// and with a client that sends all before it reads. Each time the replies must be `expected`.
 #[track_caller]
-fn check(input: &[u8], expected: &str) {
+fn check_in(db: Db, input: &[u8], expected: &str) {
     let run = |limits: Limits, pieces: &[&[u8]], reads| {
-        let mut pair = Pair { reads, ..Pair::new(limits) };
+        let mut pair = Pair { reads, ..Pair::at(db, limits) };
         pieces.iter().for_each(|piece| pair.send(piece));
         pair.end()
     };
@@ -126,7 +121,7 @@ fn check(input: &[u8], expected: &str) {
     let bytes: Vec<&[u8]> = input.chunks(1).collect();
     assert_eq!(run(LIMITS, &bytes, None), expected, "byte by byte");
     assert_eq!(run(tiny, &bytes, Some(1)), expected, "paused, byte by byte");
-    let mut pair = Pair { reads: Some(1), ..Pair::new(tiny) };
+    let mut pair = Pair { reads: Some(1), ..Pair::at(db, tiny) };
     pair.input(Input::Bytes(input));
     assert_eq!(pair.end(), expected, "all sent before anything is read");
 }
@@ -154,11 +149,13 @@ fn the_protocol_can_be_pinned() {
 
 #[test]
 fn the_largest_family_of_commands() {
-    check(
+    check_in(
+        Db::STRONG,
         b"INCR n\nINCRBY n 41\nGETSET n x\r\nINCR n\nAPPEND n yz\nSTRLEN n\nGETDEL n\nGET n\n",
         "1\n42\n$2\r\n42\r\nERR value is not an integer or out of range\n3\n3\nxyz\nNot Found\n",
     );
-    check(
+    check_in(
+        Db::STRONG,
         b"SET a 1 NX\nSET a 2 NX\nSET a 2 NX\r\nSET a 3 IFEQ 2 GET\nSET a 3 ifeq 1\nGET a\n",
         "OK\nNot Set\n$-1\r\n1\nOK\n3\n",
     );
@@ -170,7 +167,10 @@ fn the_largest_family_of_commands() {
 
 #[test]
 fn databases_are_apart() {
-    check(b"SET a 1\nSELECT eventual\nGET a\nSELECT 0\nGET a\n", "OK\nOK\nNot Found\nOK\n1\n");
+    for other in ["eventual", "1", "15"] {
+        let input = format!("SET a 1\nSELECT {other}\nGET a\nSELECT 0\nGET a\n");
+        check_in(Db::STRONG, input.as_bytes(), "OK\nOK\nNot Found\nOK\n1\n");
+    }
 }
 
 #[test]
@@ -287,7 +287,8 @@ proptest::proptest! {
     #[test]
     fn any_cut_gives_the_same_replies(
         parts in prop::collection::vec(prop::sample::select(vec![
-            "PING\n", "PING\r\n", "SET a 'b c'\n", "GET a\n", "DBSIZE\n", "SELECT 1\n", "nonsense \"\n",
+            "PING\n", "PING\r\n", "SET a 'b c'\n", "GET a\n", "DBSIZE\n", "SELECT 1\n", "SELECT 3\n",
+            "nonsense \"\n",
             "*1\r\n$4\r\nPING\r\n", "*2\r\n$3\r\nGET\r\n$1\r\na\r\n", "*0\r\n", "*1\r\n$x", "\n", "\r",
             "PROTO TEXT\n", "PROTO RESP\n", "ECHO \"\\x00\"\n", "QUIT\n", "HELP get\n", "*", "$1\r\n", "\x16",
             "a long line that by itself is not over its limit but close to it, as it has to be",

@@ -21,8 +21,7 @@ impl Node {
             self.send_relays();
         } else if !self.peers.relays.has_sent() {
             while let Some(Relay { origin, op, .. }) = self.peers.relays.take_oldest() {
-                let op = Op::decode(&op).expect("encoded by ourselves");
-                self.execute_here(now, origin, Db::EVENTUAL, &op);
+                self.execute_here(now, origin, Db::EVENTUAL, &op.op());
             }
         }
         self.update_service();
@@ -39,7 +38,7 @@ impl Node {
         let Some(to) = to else { return };
         let mut frames = Vec::new();
         while let Some((id, Relay { op, .. })) = self.peers.relays.send(|| self.rng.bits()) {
-            Frame::Relay { id, key: Op::key_of(op).unwrap_or_default() }.encode(&mut frames);
+            Frame::Relay { id, key: op.op().key }.encode(&mut frames);
         }
         self.peers.get_mut(to).into_iter().for_each(|peer| peer.asks.append(&mut frames));
     }
@@ -68,8 +67,7 @@ impl Node {
             let refusal = self.recovery.refusal(&self.peers, "a member sent a bad record");
             return self.deliver_answer(now, relay.origin, refusal.reply(relay.is_read));
         }
-        let op = Op::decode(&relay.op).expect("encoded by ourselves");
-        self.execute_here(now, relay.origin, Db::EVENTUAL, &op);
+        self.execute_here(now, relay.origin, Db::EVENTUAL, &relay.op.op());
     }
 
     pub(crate) fn on_relay(&mut self, from: NodeId, id: u64, key: &[u8]) {

@@ -12,7 +12,7 @@
 use std::hash::{Hash, Hasher};
 
 use base::{
-    members::{MEMBERS_MAX, Votes},
+    members::MEMBERS_MAX,
     probe::{Mutant, planted},
     record::NodeId,
     time::{Instant, Millis, Now},
@@ -63,8 +63,6 @@ pub(crate) struct Clock {
     instead: Option<Offset>,
     /// By member.
     others: Vec<Option<Seen>>,
-    /// Members whose clocks are wrong.
-    wrong_at: Votes,
     doubted_since: Option<Instant>,
     wrong: bool,
 }
@@ -86,7 +84,6 @@ impl Clock {
             known: None,
             instead: None,
             others: vec![None; members],
-            wrong_at: Votes::default(),
             doubted_since: None,
             wrong: false,
         }
@@ -216,10 +213,6 @@ impl Clock {
             (moved.or(behind), moved.or(behind).is_some())
         };
         self.instead = instead;
-        let used = instead.unwrap_or(self.own);
-        let others = self.others.iter().enumerate();
-        let wrong_at = others.filter(|(_, seen)| seen.is_some_and(|seen| !self.agree(seen, used)));
-        self.wrong_at = wrong_at.map(|(member, _)| NodeId(member as u16)).collect();
         self.doubted_since = doubted.then(|| self.doubted_since.unwrap_or(now));
     }
 }
@@ -324,7 +317,10 @@ mod tests {
             // One after the other.
             world.off[1] = Some(0);
             assert_eq!(world.later(), (by, false));
-            assert!(world.clock.is_wrong_at(NodeId(1)) && !world.clock.is_wrong_at(NodeId(2)));
+            let is_apart = |member| {
+                world.clock.offset_ms(NodeId(member)).is_some_and(|by| by.abs() > HOUR / 2)
+            };
+            assert!(is_apart(1) && !is_apart(2));
             world.off[2] = Some(0);
             assert_eq!(world.later(), (0, true), "we are the last");
             world.off[0] = Some(0);

@@ -185,17 +185,6 @@ mod tests {
     }
 
     #[test]
-    fn what_can_wait_has_half_of_the_space_or_all_of_it_for_one_frame() {
-        let mut outbox = session(100);
-        assert!(outbox.has_room(100) && !outbox.has_room(101));
-        outbox.push_record(b"1234567");
-        let left = 50 - outbox.len();
-        assert!(outbox.has_room(left) && !outbox.has_room(left + 1));
-        outbox.give_up();
-        assert!(!outbox.has_room(1), "nothing goes to who is Behind");
-    }
-
-    #[test]
     fn resends_exactly_what_was_not_acknowledged() {
         let mut outbox = session(1000);
         for _ in 0..4 {

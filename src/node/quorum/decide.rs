@@ -217,7 +217,7 @@ impl Quorum {
         let record = store.get(Db::QUORUM, key);
         // A copy that has not recovered may hold a value whose deletion the others have forgotten.
         if !self.votes && record.is_some_and(|record| querying.tally.was_deleted(record.version)) {
-            return Decided::Over(op.apply(None, ctx.now.wall_ms).1.into_owned());
+            return Decided::Over(op.answer(None, ctx.now.wall_ms).into_owned());
         }
         let visible = record.and_then(|record| Held::of(&record, ctx.now.wall_ms));
         let is_volatile = matches!(task.origin, ReplyTo::Eviction { volatile: true, .. });
@@ -230,7 +230,7 @@ impl Quorum {
         }
         let version = record.map_or_else(|| store.flushed(Db::QUORUM), |record| record.version);
         let holders = querying.tally.holders(version);
-        let answer = op.apply(visible, ctx.now.wall_ms).1.into_owned();
+        let answer = op.answer(visible, ctx.now.wall_ms).into_owned();
         let charge = record.map_or(0, |record| record.encoded_size());
         if !self.quorums.is_met(holders) && !self.charge(number, charge) {
             return Decided::Queued;
@@ -262,11 +262,11 @@ impl Quorum {
             }
             Some(op) => {
                 let (record, answer) = match op.action {
-                    Action::Set { value, expiry, .. } => {
+                    Action::Set { expiry } => {
                         // An expiry time in the past is kept: a tombstone needs a value that it
                         // deletes, and there may be one that this node has not seen.
                         let end = expiry.unheld(now.wall_ms).unwrap_or(Some(now.wall_ms));
-                        (Some(ctx.replica.set(now, db, op.key, value, end)), Answer::Ok)
+                        (Some(ctx.replica.set(now, db, op.key, op.value, end)), Answer::Ok)
                     }
                     _ => (ctx.replica.delete(now, db, op.key), Answer::Integer(1)),
                 };

@@ -136,7 +136,6 @@ impl Quorum {
     /// An operation that does not depend on a condition: nothing here can read and write a key in
     /// one step.
     pub(crate) fn submit(&mut self, ctx: &mut Ctx<'_>, origin: ReplyTo, op: &Op<'_>) {
-        debug_assert!(!op.is_conditional());
         let number = self.open(Task::new(origin, Some(op), ctx.now.mono + self.timing.request));
         if let Some(before) = self.chains.begin(xxh3_64(op.key), number) {
             self.link(before, number);

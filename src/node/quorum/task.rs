@@ -7,13 +7,12 @@ use crate::{
     reply_to::ReplyTo,
 };
 use base::{
-    buffer::ShortBytes,
     members::{Quorums, Votes},
     probe::claims::{HEARD, held_by},
     record::{Db, NodeId, Version},
     time::Instant,
 };
-use data::command::op::{Action, Answer, Op};
+use data::command::op::{Action, Answer, KeptOp, Op};
 
 /// Bytes that a task takes besides its operation.
 const TASK_SIZE: usize = 256;
@@ -22,8 +21,8 @@ const TASK_SIZE: usize = 256;
 pub(crate) struct Task {
     pub(crate) origin: ReplyTo,
     pub(crate) deadline: Instant,
-    /// As [`Op::encode`] writes it; none for a flush.
-    op: Option<ShortBytes>,
+    /// None for a flush.
+    op: Option<KeptOp>,
     /// It depends on what the key holds.
     pub(crate) looks: bool,
     pub(crate) stage: Stage,
@@ -84,19 +83,19 @@ impl Replicated for Task {
 impl Task {
     pub(crate) fn new(origin: ReplyTo, op: Option<&Op<'_>>, deadline: Instant) -> Self {
         let looks = op.is_some_and(|op| op.is_read() || matches!(op.action, Action::Delete));
-        let op = op.map(Op::encoded);
+        let op = op.map(Op::kept);
         let stage = Stage::Querying(Querying::default());
         Self { origin, deadline, op, looks, stage, sent: Votes::default(), charge: 0 }
     }
 
     /// None for a flush.
     pub(crate) fn op(&self) -> Option<Op<'_>> {
-        self.op.as_ref().map(|bytes| Op::decode(bytes).expect("encoded by ourselves"))
+        self.op.as_ref().map(KeptOp::op)
     }
 
     /// Empty for a flush.
     pub(crate) fn key(&self) -> &[u8] {
-        self.op.as_deref().and_then(Op::key_of).unwrap_or_default()
+        self.op().map_or(&[], |op| op.key)
     }
 
     pub(crate) const fn is_flush(&self) -> bool {
@@ -108,7 +107,7 @@ impl Task {
             Stage::Querying(_) => 0,
             Stage::Replicating(replicating) => replicating.answer.size(),
         };
-        TASK_SIZE + self.op.as_ref().map_or(0, |op| op.len()) + answer
+        TASK_SIZE + self.op.as_ref().map_or(0, KeptOp::size) + answer
     }
 
     pub(crate) const fn querying(&mut self) -> Option<&mut Querying> {

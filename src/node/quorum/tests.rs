@@ -7,10 +7,7 @@ use base::{
     rng::Rng,
     time::{Millis, Now},
 };
-use data::{
-    command::op::{Action, Condition, Expiry, SetReply},
-    store::Store,
-};
+use data::{command::op::Action, store::Store};
 
 const ME: NodeId = NodeId(0);
 const A: NodeId = NodeId(1);
@@ -61,23 +58,17 @@ impl World {
         ReplyTo::Client { link: LinkId(9), ticket: Ticket(self.tickets) }
     }
 
-    fn submit(&mut self, action: Action<'_>) {
+    fn submit(&mut self, op: Op<'_>) {
         let origin = self.origin();
-        self.with(|quorum, ctx| quorum.submit(ctx, origin, &Op::new(b"k", action)));
+        self.with(|quorum, ctx| quorum.submit(ctx, origin, &op));
     }
 
     fn get(&mut self) {
-        self.submit(Action::Get);
+        self.submit(Op::new(b"k", Action::Get));
     }
 
     fn set(&mut self, value: &str) {
-        let (value, condition) = (value.as_bytes(), Condition::Always);
-        self.submit(Action::Set {
-            value,
-            condition,
-            reply: SetReply::Outcome,
-            expiry: Expiry::Never,
-        });
+        self.submit(Op::set(b"k", value.as_bytes()));
     }
 
     /// Ends the turn. Returns what a peer was newly asked.
@@ -395,7 +386,7 @@ fn a_pipeline_on_one_key_keeps_its_order() {
     world.get();
     world.set("new");
     world.get();
-    world.submit(Action::Delete);
+    world.submit(Op::new(b"k", Action::Delete));
     world.get();
     let id = world.query(A);
     let own = world.own();
@@ -441,7 +432,7 @@ fn nothing_overtakes_a_read_that_fetches() {
 #[test]
 fn a_deletion_counts_what_the_newest_record_holds() {
     let mut world = World::new();
-    world.submit(Action::Delete);
+    world.submit(Op::new(b"k", Action::Delete));
     world.hear(A, shown(10));
     let asked = world.asked(A);
     let [Asked::QueryFull(id)] = asked[..] else { panic!("{asked:?}") };

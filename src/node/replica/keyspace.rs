@@ -46,7 +46,8 @@ impl Scan<'_> {
                     seen += 1;
                     let fits =
                         self.pattern.is_none_or(|pattern| glob::matches(pattern, record.key));
-                    let fits = fits && self.user.is_none_or(|user| user.sees(record.key));
+                    let fits = fits
+                        && self.user.is_none_or(|user| user.sees(record.db.number(), record.key));
                     if fits && !self.nothing && record.visible(wall_ms).is_some() {
                         found.push(record.key.to_vec());
                     }
@@ -152,7 +153,8 @@ impl KeySearch {
             let db = iteration.db.number();
             let slot_done = iteration.step(store, |record| {
                 left -= 1;
-                let seen = user.as_ref().is_none_or(|user| user.sees(record.key));
+                let seen =
+                    user.as_ref().is_none_or(|user| user.sees(record.db.number(), record.key));
                 if seen && record.visible(wall_ms).is_some() && glob::matches(pattern, record.key) {
                     *count += 1;
                     ReplyWriter::new(found, *style).key(record.key);
@@ -236,7 +238,8 @@ impl RandomSearch {
             let Self { iteration, skip, passed, chosen, user, .. } = self;
             let slot_done = iteration.step(store, |record| {
                 left -= 1;
-                let seen = user.as_ref().is_none_or(|user| user.sees(record.key));
+                let seen =
+                    user.as_ref().is_none_or(|user| user.sees(record.db.number(), record.key));
                 if seen && record.visible(wall_ms).is_some() {
                     *chosen = Some(record.key.to_vec());
                     *passed += 1;
@@ -328,7 +331,7 @@ mod tests {
 
     #[test]
     fn cursors_are_exact_as_doubles_and_miss_nothing_while_tables_change() {
-        for slots in [1, 16, base::slot::SLOTS, SLOTS_MAX] {
+        for slots in [1, 16, base::slot::SLOTS, base::slot::SLOTS_MAX] {
             let mut store = Store::new(slots, 1, u64::MAX);
             (0..3000).for_each(|key| put(&mut store, key, Some(b"v")));
             for count in [1, 10, 1000] {
@@ -363,9 +366,20 @@ mod tests {
         scan.run(&first, DB, 0, &mut ReplyWriter::new(&mut out, Style::Plain));
         let text = String::from_utf8_lossy(out.pending()).into_owned();
         let cursor = text.lines().next().and_then(|line| line.parse().ok()).expect("a cursor");
-        let scan = Scan { cursor, ..scan };
-        assert_ne!(scan.place(&first, DB).1, PageCursor::default());
-        assert_eq!(scan.place(&second, DB), (0, PageCursor::default()));
+        let place = |store: &Store| {
+            let mut place = None;
+            let _ = ScanCursor(cursor).advance(
+                4,
+                |slot| store.layout(DB, Slot(slot)),
+                |slot, page| {
+                    place = Some((slot, page));
+                    (None, false)
+                },
+            );
+            place.expect("a slot is read")
+        };
+        assert_ne!(place(&first).1, PageCursor::default());
+        assert_eq!(place(&second), (0, PageCursor::default()));
     }
 
     #[test]

@@ -1,14 +1,22 @@
 //! Frames read back as they were written, and malformed ones are refused.
 
-use proptest::prelude::{any, prop_assert, prop_assert_eq, proptest};
+use proptest::{
+    prelude::{any, prop_assert, prop_assert_eq, proptest},
+    sample::select,
+};
 
 use super::*;
 use base::{
-    record::{Ballot, Db, NodeId, Version},
+    record::{Db, NodeId, Version},
     rng::Rng,
 };
 
-const KINDS: u8 = 75;
+/// The kinds that exist. The gaps are those of earlier releases.
+fn kinds() -> Vec<u8> {
+    let exists =
+        |kind: &u8| Frame::draw(*kind, &mut Draw { rng: Rng::new(0), pool: &[] }).is_some();
+    (0..=u8::MAX).filter(exists).collect()
+}
 
 /// Fields for a frame: numbers from a seed, and byte strings from a pool.
 pub(super) struct Draw<'a> {
@@ -49,20 +57,12 @@ impl<'a> Draw<'a> {
         NodeId(self.u16())
     }
 
-    pub(super) fn ballot(&mut self) -> Ballot {
-        Ballot::from_bits(self.u64())
-    }
-
     pub(super) fn version(&mut self) -> Version {
         Version::from_bits(self.u128())
     }
 
     pub(super) fn pair(&mut self) -> (u64, u64) {
         (self.u64(), self.u64())
-    }
-
-    pub(super) fn maybe_pair(&mut self) -> Option<(u64, u64)> {
-        self.flag().then(|| self.pair())
     }
 
     pub(super) fn sized(&mut self) -> &'a [u8] {
@@ -89,7 +89,7 @@ type Push<'a> = &'a dyn Fn(&mut Vec<u8>, u64, u32, &[u8]);
 proptest! {
     #[test]
     fn every_frame_reads_back_at_any_cut(
-        kind in 1..=KINDS,
+        kind in select(kinds()),
         seed in any::<u64>(),
         pool in proptest::collection::vec(any::<u8>(), 0..80),
         cut in any::<proptest::sample::Index>(),
@@ -108,7 +108,7 @@ proptest! {
     /// frame.
     #[test]
     fn cut_bodies_never_read_as_the_whole(
-        kind in 1..=KINDS,
+        kind in select(kinds()),
         seed in any::<u64>(),
         pool in proptest::collection::vec(any::<u8>(), 0..80),
     ) {
@@ -130,7 +130,7 @@ proptest! {
     }
 
     #[test]
-    fn frames_without_a_variable_part_have_one_size(kind in 1..=KINDS, seed in any::<u64>()) {
+    fn frames_without_a_variable_part_have_one_size(kind in select(kinds()), seed in any::<u64>()) {
         let mut bytes = encoded(&frame(kind, seed, &[]));
         let fixed = bytes.len() == encoded(&frame(kind, seed, &[0; 40])).len();
         bytes.push(0);
@@ -153,8 +153,7 @@ proptest! {
             entries.iter().for_each(|(a, b, bytes)| push(&mut list, *a, *b, bytes));
             list
         };
-        let ballot = Ballot::from_bits;
-        let version = |a| Version::accepted(ballot(a), a);
+        let version = |a| Version::at(a, NodeId(1), a);
         let rows = || entries.iter().map(|(a, b, bytes)| (*a, *b, bytes.as_slice()));
 
         let list = with(&|list, a, _, _| push_directory_id(list, a));
@@ -163,14 +162,8 @@ proptest! {
         prop_assert!(incarnations(&list).eq(rows().map(|(a, ..)| Some(a))));
         let list = with(&|list, a, b, _| push_mark(list, a, u64::from(b)));
         prop_assert!(marks(&list).eq(rows().map(|(a, b, _)| Some((a, u64::from(b))))));
-        let list = with(&|list, a, b, _| push_confirm(list, b, ballot(a)));
-        prop_assert!(confirms(&list).eq(rows().map(|(a, b, _)| Some((b, ballot(a))))));
-        let list = with(&|list, a, _, _| push_digest(list, version(a).to_bits()));
-        prop_assert!(digests(&list).eq(rows().map(|(a, ..)| Some(version(a).to_bits()))));
         let list = with(&|list, _, _, bytes| push_key(list, bytes));
         prop_assert!(keys(&list).eq(rows().map(|(.., bytes)| Some(bytes))));
-        let list = with(&|list, a, _, bytes| push_lead(list, ballot(a), bytes));
-        prop_assert!(leads(&list).eq(rows().map(|(a, _, bytes)| Some((ballot(a), bytes)))));
         let list = with(&|list, a, _, bytes| push_offer(list, version(a), bytes));
         prop_assert!(offers(&list).eq(rows().map(|(a, _, bytes)| Some((version(a), bytes)))));
         let list = with(&|list, _, _, bytes| push_record(list, bytes));
@@ -185,8 +178,8 @@ proptest! {
         fn ends<T>(mut list: impl Iterator<Item = Option<T>>) -> bool {
             !list.any(|entry| entry.is_none()) || list.next().is_none()
         }
-        prop_assert!(ends(directory_ids(&bytes)) && ends(confirms(&bytes)) && ends(digests(&bytes)));
-        prop_assert!(ends(keys(&bytes)) && ends(leads(&bytes)) && ends(offers(&bytes)));
+        prop_assert!(ends(directory_ids(&bytes)) && ends(incarnations(&bytes)) && ends(marks(&bytes)));
+        prop_assert!(ends(keys(&bytes)) && ends(offers(&bytes)));
         prop_assert!(ends(records(&bytes)) && ends(states(&bytes)));
     }
 
@@ -203,7 +196,7 @@ proptest! {
 fn sizes_and_kinds_are_checked_before_anything_is_kept() {
     let too_long = FrameError::Size { size: 17, limit: 16 };
     assert_eq!(Frame::next(&[17, 0, 0, 0], 16), FrameStep::Broken(too_long));
-    for kind in [0, KINDS + 1, 255] {
+    for kind in (0..=u8::MAX).filter(|kind| !kinds().contains(kind)) {
         let bytes = [1, 0, 0, 0, kind];
         assert_eq!(Frame::next(&bytes, 16), FrameStep::Broken(FrameError::Kind(kind)));
     }
@@ -220,15 +213,10 @@ fn sizes_and_kinds_are_checked_before_anything_is_kept() {
 
 #[test]
 fn stream_frames_are_as_long_as_their_constants_say() {
-    let (pos, ballot, version) = (1, Ballot::from_bits(2), Version::from_bits(3));
+    let (pos, version) = (1, Version::from_bits(3));
     let size = |frame: Frame<'_>| encoded(&frame).len();
-    assert_eq!(size(Frame::Drop { pos, version, key: b"key" }), DROP_OVERHEAD + 3);
-    assert_eq!(size(Frame::Fill { pos, ballot, record: b"record" }), FILL_OVERHEAD + 6);
     assert_eq!(size(Frame::Flush { pos, db: Db::QUORUM, version }), FLUSH_SIZE);
     assert_eq!(size(Frame::Record { pos, record: b"record" }), STREAM_OVERHEAD + 6);
-    let atomic_batch = Frame::AtomicBatch { pos, led: b"led", records: b"records" };
-    assert_eq!(size(atomic_batch), ATOMIC_BATCH_OVERHEAD + 10);
-    assert_eq!(size(Frame::SlotClean { pos, ballot, slot: 4, digest: 5 }), SLOT_CLEAN_SIZE);
 }
 
 #[test]
@@ -244,7 +232,7 @@ fn flags_are_zero_or_one() {
 #[test]
 fn the_bytes_of_each_kind_are_as_ever() {
     let golden = include_str!("../../../tests/golden/frames.txt").lines();
-    for (kind, line) in (1..).zip(golden.clone()) {
+    for (kind, line) in kinds().into_iter().zip(golden.clone()) {
         let (hex, text) = line.split_once(' ').expect("two parts");
         let byte = |at: usize| u8::from_str_radix(&hex[at..at + 2], 16).expect("a byte");
         let bytes: Vec<u8> = (0..hex.len()).step_by(2).map(byte).collect();
@@ -254,5 +242,5 @@ fn the_bytes_of_each_kind_are_as_ever() {
         assert_eq!((bytes[4], format!("{frame:?}").as_str()), (kind, text));
         assert_eq!(encoded(&frame), bytes, "{text}");
     }
-    assert_eq!(golden.count(), usize::from(KINDS));
+    assert_eq!(golden.count(), kinds().len());
 }

@@ -2,8 +2,12 @@
 
 use super::{asked, bulk, set};
 use crate::{
-    check::{Budget, History, Operation, Verdict, Violation, cell::Told, search::check},
-    command::op::{Action, Answer, Condition},
+    check::{
+        Budget, History, Operation, Verdict, Violation,
+        cell::{Action, Told},
+        search::check,
+    },
+    command::op::{Answer, Condition},
 };
 
 type Cells = History<crate::check::cell::Cell>;

@@ -8,10 +8,10 @@ use super::{asked, bulk, history, honest, is_honest, is_linearizable, set, small
 use crate::{
     check::{
         Budget, Operation, Verdict,
-        cell::Told,
+        cell::{Action, Told},
         search::{Rules, check, check_with},
     },
-    command::op::{Action, Answer, Condition},
+    command::op::{Answer, Condition},
 };
 use base::rng::Rng;
 

@@ -1,32 +1,8 @@
 //! The answer to an operation, before it is written in the protocol of a connection.
-//!
-//! ```text
-//!  0  kind  u8
-//!  1  depends on the kind: nothing; an i64; bytes up to the end; or answers, each after its size u32
-//! ```
-//! Integers are little-endian.
 
 use std::borrow::Cow;
 
-use base::{
-    proto::reply::{ReplyWriter, starts_with_code},
-    record::VALUE_SIZE_MAX,
-};
-
-/// Bytes of an encoded answer: the largest value and some more.
-pub const ANSWER_SIZE_MAX: usize = VALUE_SIZE_MAX + 1024;
-
-const BULK: u8 = 1;
-const ERROR: u8 = 2;
-const INTEGER: u8 = 3;
-const NIL: u8 = 4;
-const NOT_SET: u8 = 5;
-const OK: u8 = 6;
-const TEXT: u8 = 7;
-const STATUS: u8 = 8;
-const LIST: u8 = 9;
-const NIL_LIST: u8 = 10;
-const WRITTEN: u8 = 20;
+use base::proto::reply::ReplyWriter;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Answer<'a> {
@@ -34,7 +10,6 @@ pub enum Answer<'a> {
     /// Begins with an error code, such as `ERR`.
     Error(Cow<'a, str>),
     Integer(i64),
-    /// Encoded lists do not contain lists.
     List(Vec<Self>),
     Nil,
     /// Instead of a list: nothing was carried out.
@@ -49,7 +24,7 @@ pub enum Answer<'a> {
     Written(Cow<'a, [u8]>),
 }
 
-impl<'a> Answer<'a> {
+impl Answer<'_> {
     pub(super) const fn error(text: &'static str) -> Self {
         Self::Error(Cow::Borrowed(text))
     }
@@ -91,81 +66,15 @@ impl<'a> Answer<'a> {
         }
     }
 
-    /// How many bytes [`Answer::encode`] writes.
+    /// Bytes that it holds.
     #[must_use]
     #[inline]
     pub fn size(&self) -> usize {
-        1 + match self {
+        match self {
             Self::Bulk(bytes) | Self::Written(bytes) => bytes.len(),
             Self::Error(text) | Self::Status(text) | Self::Text(text) => text.len(),
-            Self::Integer(_) => 8,
-            Self::List(answers) => answers.iter().map(|answer| 4 + answer.size()).sum(),
-            Self::Nil | Self::NilList | Self::NotSet | Self::Ok => 0,
-        }
-    }
-
-    pub fn encode(&self, out: &mut Vec<u8>) {
-        debug_assert!(self.size() <= ANSWER_SIZE_MAX);
-        match self {
-            Self::Bulk(value) => {
-                out.push(BULK);
-                out.extend_from_slice(value);
-            }
-            Self::Error(error) => {
-                out.push(ERROR);
-                out.extend_from_slice(error.as_bytes());
-            }
-            Self::Integer(number) => {
-                out.push(INTEGER);
-                out.extend_from_slice(&number.to_le_bytes());
-            }
-            Self::List(answers) => {
-                out.push(LIST);
-                for answer in answers {
-                    out.extend_from_slice(&(answer.size() as u32).to_le_bytes());
-                    answer.encode(out);
-                }
-            }
-            Self::Nil => out.push(NIL),
-            Self::NilList => out.push(NIL_LIST),
-            Self::NotSet => out.push(NOT_SET),
-            Self::Ok => out.push(OK),
-            Self::Status(word) => {
-                out.push(STATUS);
-                out.extend_from_slice(word.as_bytes());
-            }
-            Self::Text(text) => {
-                out.push(TEXT);
-                out.extend_from_slice(text.as_bytes());
-            }
-            Self::Written(bytes) => {
-                out.push(WRITTEN);
-                out.extend_from_slice(bytes);
-            }
-        }
-    }
-
-    /// Reads an answer that takes up all of `bytes`. `None` if [`Answer::encode`] never writes them.
-    #[must_use]
-    pub fn decode(bytes: &'a [u8]) -> Option<Self> {
-        if bytes.len() > ANSWER_SIZE_MAX {
-            return None;
-        }
-        let (kind, body) = bytes.split_first()?;
-        let bare = |answer| body.is_empty().then_some(answer);
-        match *kind {
-            BULK if body.len() <= VALUE_SIZE_MAX => Some(Self::Bulk(Cow::Borrowed(body))),
-            ERROR if starts_with_code(body) => Some(Self::Error(text(body)?)),
-            INTEGER => Some(Self::Integer(i64::from_le_bytes(body.try_into().ok()?))),
-            LIST => list(body),
-            NIL_LIST => bare(Self::NilList),
-            NIL => bare(Self::Nil),
-            NOT_SET => bare(Self::NotSet),
-            OK => bare(Self::Ok),
-            STATUS if !body.iter().any(u8::is_ascii_control) => Some(Self::Status(text(body)?)),
-            TEXT => Some(Self::Text(text(body)?)),
-            WRITTEN if body.ends_with(b"\n") => Some(Self::Written(Cow::Borrowed(body))),
-            _ => None,
+            Self::List(answers) => answers.iter().map(Self::size).sum(),
+            Self::Integer(_) | Self::Nil | Self::NilList | Self::NotSet | Self::Ok => 0,
         }
     }
 
@@ -188,23 +97,4 @@ impl<'a> Answer<'a> {
             Self::Written(bytes) => Answer::Written(Cow::Owned(bytes.into_owned())),
         }
     }
-}
-
-/// Refuses lists within lists, so that a peer can't cause deep recursion.
-fn list(mut bytes: &[u8]) -> Option<Answer<'_>> {
-    let mut answers = Vec::new();
-    while !bytes.is_empty() {
-        let (size, rest) = bytes.split_first_chunk::<4>()?;
-        let (answer, rest) = rest.split_at_checked(u32::from_le_bytes(*size) as usize)?;
-        if answer.first() == Some(&LIST) {
-            return None;
-        }
-        answers.push(Answer::decode(answer)?);
-        bytes = rest;
-    }
-    Some(Answer::List(answers))
-}
-
-fn text(bytes: &[u8]) -> Option<Cow<'_, str>> {
-    str::from_utf8(bytes).ok().map(Cow::Borrowed)
 }

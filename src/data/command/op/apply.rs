@@ -1,19 +1,19 @@
-//! Carries out operations.
+//! What operations answer.
 
 use std::borrow::Cow;
 
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
-    action::{Action, Condition, Expiry, Op, Refusal, SetReply},
+    action::{Action, Op},
     answer::Answer,
-    bits,
-    errors::{NOT_AN_INTEGER, TOO_LONG},
-    expiry::{self, End},
-    held::{Effect, Held},
-    number,
+    bits::{bit, count_bits, part},
+    errors::NOT_AN_INTEGER,
+    expiry::time_to_live,
+    held::Held,
+    options::Refusal,
 };
-use base::{proto::integer, record::VALUE_SIZE_MAX};
+use base::proto::integer;
 
 const NO_FREQUENCY: &str = "ERR An LFU maxmemory policy is not selected, access frequency not \
     tracked. Please note that \
@@ -36,100 +36,38 @@ impl Refusal {
     }
 }
 
-impl<'a> Op<'a> {
-    /// What the operation does at `wall_ms` to the held value, and what it answers. `held` is `None` if
-    /// the key does not exist.
+impl Op<'_> {
+    /// What the operation answers at `wall_ms`. `held` is `None` if the key does not exist.
     #[inline(always)]
     #[must_use]
-    pub fn apply<'h>(&self, held: Option<Held<'h>>, wall_ms: u64) -> (Effect<'a>, Answer<'h>) {
-        // The most common actions need no call.
+    pub fn answer<'h>(&self, held: Option<Held<'h>>, wall_ms: u64) -> Answer<'h> {
+        // The most common action needs no call.
         match self.action {
-            Action::Get => (Effect::None, shown(held)),
-            Action::Set { value, condition, reply, expiry } => {
-                set(held, value, (condition, reply), expiry, wall_ms)
-            }
-            Action::Increment { by } => number::increment(held, by),
-            _ => self.apply_any(held, wall_ms),
+            Action::Get => shown(held),
+            _ => self.answer_any(held, wall_ms),
         }
     }
 
-    fn apply_any<'h>(&self, held: Option<Held<'h>>, wall_ms: u64) -> (Effect<'a>, Answer<'h>) {
+    fn answer_any<'h>(&self, held: Option<Held<'h>>, wall_ms: u64) -> Answer<'h> {
+        let value = held.map_or(&[][..], |held| held.value);
         match self.action {
-            Action::Append { value } => append(held, value),
-            Action::BitCount { range, unit } => (Effect::None, bits::count(held, range, unit)),
-            Action::Delete => (delete(held), flag(held.is_some())),
-            Action::DeleteIf { condition } => {
-                let met = held.is_some() && condition.is_met(held);
-                (if met { Effect::Delete } else { Effect::None }, flag(met))
-            }
-            Action::Digest => {
-                let digits = held.map(|held| format!("{:016x}", xxh3_64(held.value)));
-                (Effect::None, bulk(digits))
-            }
-            Action::Encoding => {
-                (Effect::None, bulk(held.map(|held| encoding_of(held.value).to_owned())))
-            }
-            Action::Exists => (Effect::None, flag(held.is_some())),
-            Action::Expire { expiry, when } => expiry::expire(held, expiry, when, wall_ms),
-            Action::Extend { value, by, add, ends, keeps } => {
-                expiry::extend(held, value, by, (add, ends, keeps), wall_ms)
-            }
-            Action::Get => (Effect::None, shown(held)),
-            Action::GetBit { offset } => (Effect::None, bits::get(held, offset)),
-            Action::GetDelete => (delete(held), shown(held)),
-            Action::GetExpire { expiry } => expiry::get_expire(held, expiry, wall_ms),
-            Action::GetRange { start, end } => (Effect::None, bits::range(held, start, end)),
-            Action::Increment { by } => number::increment(held, by),
-            Action::IncrementHeld { .. } if held.is_none() => (Effect::None, Answer::Nil),
-            Action::IncrementHeld { by } => number::increment(held, by),
-            Action::IncrementFloat { by } => number::increment_float(held, by),
-            Action::Persist => expiry::persist(held),
-            Action::RefCount => (
-                Effect::None,
-                held.map_or(Answer::Nil, |held| Answer::Integer(references_to(held.value))),
-            ),
-            Action::Refused(_) if held.is_none() => (Effect::None, Answer::Nil),
-            Action::Refused(why) => (Effect::None, Answer::error(why.text())),
-            Action::Set { value, condition, reply, expiry } => {
-                set(held, value, (condition, reply), expiry, wall_ms)
-            }
-            Action::SetBit { offset, on } => bits::set(held, offset, on),
-            Action::SetRange { offset, value } => bits::overwrite(held, offset, value),
-            Action::Strlen => (Effect::None, size(held.map_or(0, |held| held.value.len()))),
-            Action::Ttl { form } => (Effect::None, expiry::ttl(held, form, wall_ms)),
-            Action::Type => {
-                let name = if held.is_some() { "string" } else { "none" };
-                (Effect::None, Answer::Status(Cow::Borrowed(name)))
-            }
-            Action::Version => {
-                let digits = held.map(|held| format!("{:032x}", held.version.to_bits()));
-                (Effect::None, bulk(digits))
-            }
+            Action::BitCount { range, unit } => Answer::Integer(count_bits(value, range, unit)),
+            Action::Delete | Action::Exists => Answer::Integer(held.is_some().into()),
+            Action::Digest => bulk(held.map(|held| format!("{:016x}", xxh3_64(held.value)))),
+            Action::Encoding => bulk(held.map(|held| encoding_of(held.value).to_owned())),
+            Action::Get => shown(held),
+            Action::GetBit { offset } => Answer::Integer(bit(value, offset.into()).into()),
+            Action::GetRange { start, end } => Answer::Bulk(part(value, start, end).into()),
+            Action::RefCount | Action::Refused(_) if held.is_none() => Answer::Nil,
+            Action::RefCount => Answer::Integer(references_to(value)),
+            Action::Refused(why) => Answer::error(why.text()),
+            Action::Set { .. } => Answer::Ok,
+            Action::Strlen => Answer::Integer(value.len() as i64),
+            Action::Ttl { form } => Answer::Integer(time_to_live(held, form, wall_ms)),
+            Action::Type => Answer::Status(if held.is_some() { "string" } else { "none" }.into()),
+            Action::Version => bulk(held.map(|held| format!("{:032x}", held.version.to_bits()))),
         }
     }
-}
-
-#[inline(always)]
-fn set<'a, 'h>(
-    held: Option<Held<'h>>,
-    value: &'a [u8],
-    (condition, reply): (Condition<'_>, SetReply),
-    expiry: Expiry,
-    wall_ms: u64,
-) -> (Effect<'a>, Answer<'h>) {
-    let met = condition.is_met(held);
-    let answer = match reply {
-        SetReply::Flag => flag(met),
-        SetReply::Held => shown(held),
-        SetReply::Outcome if met => Answer::Ok,
-        SetReply::Outcome => Answer::NotSet,
-    };
-    let effect = match expiry.end(held, wall_ms) {
-        _ if !met => Effect::None,
-        End::Over => delete(held),
-        End::Open(expires_at_ms) => Effect::Put { value: Cow::Borrowed(value), expires_at_ms },
-    };
-    (effect, answer)
 }
 
 /// A text, or nil if the key does not exist.
@@ -150,30 +88,9 @@ pub(in crate::command) fn encoding_of(value: &[u8]) -> &'static str {
     }
 }
 
-fn append<'a, 'h>(held: Option<Held<'_>>, value: &'a [u8]) -> (Effect<'a>, Answer<'h>) {
-    let Some(known) = held else { return (Effect::put(value, None), size(value.len())) };
-    let sum = known.value.len() + value.len();
-    if sum > VALUE_SIZE_MAX {
-        return (Effect::None, Answer::error(TOO_LONG));
-    }
-    (Effect::put([known.value, value].concat(), held), size(sum))
-}
-
-const fn delete<'a>(held: Option<Held<'_>>) -> Effect<'a> {
-    if held.is_some() { Effect::Delete } else { Effect::None }
-}
-
 const fn shown(held: Option<Held<'_>>) -> Answer<'_> {
     match held {
         Some(held) => Answer::Bulk(Cow::Borrowed(held.value)),
         None => Answer::Nil,
     }
-}
-
-const fn flag<'h>(is: bool) -> Answer<'h> {
-    Answer::Integer(is as i64)
-}
-
-const fn size<'h>(size: usize) -> Answer<'h> {
-    Answer::Integer(size as i64)
 }

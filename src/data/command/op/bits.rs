@@ -1,68 +1,12 @@
 //! Parts of values: ranges of bytes, and bits. Bit 0 is the highest bit of the first byte.
 
-use super::{
-    action::Unit,
-    answer::Answer,
-    errors::TOO_LONG,
-    held::{Effect, Held},
-};
-use base::record::VALUE_SIZE_MAX;
+use super::options::Unit;
 
-pub(super) fn range(held: Option<Held<'_>>, start: i64, end: i64) -> Answer<'_> {
-    let value = held.map_or(&[][..], |held| held.value);
-    let part = span(start, end, value.len()).and_then(|(first, last)| value.get(first..=last));
-    Answer::Bulk(part.unwrap_or_default().into())
-}
-
-pub(super) fn overwrite<'a, 'h>(
-    held: Option<Held<'_>>,
-    offset: u32,
-    part: &[u8],
-) -> (Effect<'a>, Answer<'h>) {
-    let value = held.map_or(&[][..], |held| held.value);
-    if part.is_empty() {
-        return (Effect::None, Answer::Integer(value.len() as i64));
-    }
-    let offset = offset as usize;
-    let size = value.len().max(offset + part.len());
-    if size > VALUE_SIZE_MAX {
-        return (Effect::None, Answer::error(TOO_LONG));
-    }
-    let mut after = value.to_vec();
-    after.resize(size, 0);
-    if let Some(place) = after.get_mut(offset..offset + part.len()) {
-        place.copy_from_slice(part);
-    }
-    (Effect::put(after, held), Answer::Integer(size as i64))
-}
-
-pub(super) fn get<'h>(held: Option<Held<'_>>, offset: u32) -> Answer<'h> {
-    Answer::Integer(held.map_or(0, |held| i64::from(bit(held.value, u64::from(offset)))))
-}
-
-pub(super) fn set<'a, 'h>(
-    held: Option<Held<'_>>,
-    offset: u32,
-    on: bool,
-) -> (Effect<'a>, Answer<'h>) {
-    let value = held.map_or(&[][..], |held| held.value);
-    let before = Answer::Integer(i64::from(bit(value, u64::from(offset))));
-    let at = (offset / 8) as usize;
-    let mut after = value.to_vec();
-    after.resize(value.len().max(at + 1), 0);
-    if let Some(byte) = after.get_mut(at) {
-        let mask = mask(u64::from(offset));
-        *byte = if on { *byte | mask } else { *byte & !mask };
-    }
-    (Effect::put(after, held), before)
-}
-
-pub(super) fn count<'h>(
-    held: Option<Held<'_>>,
-    range: Option<(i64, i64)>,
-    unit: Unit,
-) -> Answer<'h> {
-    Answer::Integer(count_bits(held.map_or(&[], |held| held.value), range, unit))
+/// The bytes from `start` up to and including `end`. Negative positions count from the end.
+pub(in crate::command) fn part(value: &[u8], start: i64, end: i64) -> &[u8] {
+    span(start, end, value.len())
+        .and_then(|(first, last)| value.get(first..=last))
+        .unwrap_or_default()
 }
 
 pub(in crate::command) fn count_bits(value: &[u8], range: Option<(i64, i64)>, unit: Unit) -> i64 {
@@ -92,7 +36,7 @@ pub(in crate::command) fn count_bits(value: &[u8], range: Option<(i64, i64)>, un
     }
 }
 
-fn bit(value: &[u8], offset: u64) -> bool {
+pub(in crate::command) fn bit(value: &[u8], offset: u64) -> bool {
     value.get((offset / 8) as usize).is_some_and(|byte| byte & mask(offset) != 0)
 }
 
@@ -101,7 +45,7 @@ pub(in crate::command) const fn mask(offset: u64) -> u8 {
 }
 
 /// The first and the last position of a range, in a value with `places` positions. `None` if it is empty.
-pub(in crate::command) fn span(start: i64, end: i64, places: usize) -> Option<(usize, usize)> {
+fn span(start: i64, end: i64, places: usize) -> Option<(usize, usize)> {
     let places = places as i64;
     if start < 0 && end < 0 && start > end {
         return None;

@@ -4,9 +4,8 @@
 //! the version. The same clock later finds the value expired.
 
 use super::{
-    action::{Expiry, TimeForm, When},
-    answer::Answer,
-    held::{Effect, Held},
+    held::Held,
+    options::{Expiry, TimeForm, When},
 };
 
 /// The new expiry of a value.
@@ -60,67 +59,6 @@ impl When {
     }
 }
 
-pub(super) fn expire<'a, 'h>(
-    held: Option<Held<'_>>,
-    expiry: Expiry,
-    when: When,
-    wall_ms: u64,
-) -> (Effect<'a>, Answer<'h>) {
-    let Some(known) = held else { return (Effect::None, Answer::Integer(0)) };
-    let end = expiry.end(held, wall_ms);
-    if !when.is_met(known.expires_at_ms, end) {
-        return (Effect::None, Answer::Integer(0));
-    }
-    (with_end(known, end), Answer::Integer(1))
-}
-
-/// See [`super::Action::Extend`] for the flags.
-pub(super) fn extend<'a, 'h>(
-    held: Option<Held<'_>>,
-    value: &[u8],
-    by: i64,
-    (add, ends, keeps): (bool, bool, bool),
-    wall_ms: u64,
-) -> (Effect<'a>, Answer<'h>) {
-    let unmet = (Effect::None, Answer::Integer(0));
-    let Some(known) = held.filter(|held| held.value == value) else { return unmet };
-    let expiry = match known.expires_at_ms {
-        None if ends => return unmet,
-        Some(end) if add => Expiry::At(i64::try_from(end).unwrap_or(i64::MAX).saturating_add(by)),
-        Some(_) | None => Expiry::In(by),
-    };
-    let end = expiry.end(held, wall_ms);
-    let effect = if keeps && end == End::Over { Effect::None } else { with_end(known, end) };
-    (effect, Answer::Integer(1))
-}
-
-pub(super) fn get_expire<'a, 'h>(
-    held: Option<Held<'h>>,
-    expiry: Expiry,
-    wall_ms: u64,
-) -> (Effect<'a>, Answer<'h>) {
-    let Some(known) = held else { return (Effect::None, Answer::Nil) };
-    let answer = Answer::Bulk(known.value.into());
-    let end = expiry.end(held, wall_ms);
-    if end == End::Open(known.expires_at_ms) {
-        return (Effect::None, answer);
-    }
-    (with_end(known, end), answer)
-}
-
-pub(super) fn persist<'a, 'h>(held: Option<Held<'_>>) -> (Effect<'a>, Answer<'h>) {
-    match held {
-        Some(known) if known.expires_at_ms.is_some() => {
-            (with_end(known, End::Open(None)), Answer::Integer(1))
-        }
-        Some(_) | None => (Effect::None, Answer::Integer(0)),
-    }
-}
-
-pub(super) fn ttl<'h>(held: Option<Held<'_>>, form: TimeForm, wall_ms: u64) -> Answer<'h> {
-    Answer::Integer(time_to_live(held, form, wall_ms))
-}
-
 pub(in crate::command) fn time_to_live(
     held: Option<Held<'_>>,
     form: TimeForm,
@@ -132,14 +70,4 @@ pub(in crate::command) fn time_to_live(
     // Seconds are rounded to the nearest, as in Redis.
     let time = if form.millis { time } else { time.saturating_add(500) / 1000 };
     i64::try_from(time).unwrap_or(i64::MAX)
-}
-
-/// The same value with another expiry. It is copied, since the store that holds it is written next.
-fn with_end<'a>(held: Held<'_>, end: End) -> Effect<'a> {
-    match end {
-        End::Over => Effect::Delete,
-        End::Open(expires_at_ms) => {
-            Effect::Put { value: held.value.to_vec().into(), expires_at_ms }
-        }
-    }
 }

@@ -2,7 +2,7 @@
 //! asked another node sees only the answer.
 
 use super::{
-    action::{Action, Op, SetReply},
+    action::{Action, Op},
     answer::Answer,
 };
 
@@ -18,19 +18,15 @@ pub enum Absence {
 }
 
 impl Op<'_> {
-    /// How its answer says that the key does not exist. `None` if Redis does not count it as a lookup:
-    /// it counts reads, and writes that answer the old value.
+    /// How its answer says that the key does not exist. `None` for a write: Redis counts only reads as lookups.
     #[must_use]
     pub const fn absence(&self) -> Option<Absence> {
         match self.action {
             Action::Digest
             | Action::Encoding
             | Action::Get
-            | Action::GetDelete
-            | Action::GetExpire { .. }
             | Action::RefCount
             | Action::Refused(_)
-            | Action::Set { reply: SetReply::Held, .. }
             | Action::Version => Some(Absence::Nil),
             Action::BitCount { .. } | Action::Exists | Action::GetBit { .. } | Action::Strlen => {
                 Some(Absence::Zero)
@@ -38,7 +34,7 @@ impl Op<'_> {
             Action::GetRange { .. } => Some(Absence::Empty),
             Action::Ttl { .. } => Some(Absence::NoTime),
             Action::Type => Some(Absence::NoType),
-            _ => None,
+            Action::Delete | Action::Set { .. } => None,
         }
     }
 }
@@ -73,7 +69,6 @@ mod tests {
             Action::Encoding,
             Action::Exists,
             Action::Get,
-            Action::GetDelete,
             Action::GetRange { start: 0, end: -1 },
             Action::Strlen,
             Action::Ttl { form },
@@ -84,7 +79,7 @@ mod tests {
         for action in reads {
             let op = Op::new(b"k", action);
             let absence = op.absence().expect("it looks a key up");
-            let found = |held| absence.is_refuted(&op.apply(held, 0).1);
+            let found = |held| absence.is_refuted(&op.answer(held, 0));
             assert_eq!((found(None), found(Some(held))), (Some(false), Some(true)), "{action:?}");
             assert_eq!(absence.is_refuted(&Answer::Error("ERR".into())), None);
         }

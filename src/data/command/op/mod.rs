@@ -1,11 +1,7 @@
-//! Operations on one key: what a client wants ([`Op`]), what that does to the held value ([`Effect`])
-//! and what the client is told ([`Answer`]).
+//! Operations on one key of database 1 or 2: what a client wants ([`Op`]), and what it is told ([`Answer`]).
+//! They read, set or delete. Versions, databases and waiting are the caller's business.
 //!
-//! [`Op::apply`] is pure, so any node can carry an operation out for another: operations and answers
-//! have an encoding. Versions, databases and waiting are the caller's business.
-//!
-//! An operation whose effect is [`Effect::None`] is a read of the held value, whatever its name: a SET
-//! whose condition fails shows the state of its key as a GET does.
+//! The commands of the strong databases share the options, and the arithmetic on times, numbers and bits.
 
 #![deny(clippy::indexing_slicing)]
 
@@ -13,7 +9,6 @@ mod action;
 mod answer;
 mod apply;
 mod bits;
-mod codec;
 mod decimal;
 pub(super) mod errors;
 mod expiry;
@@ -21,20 +16,19 @@ mod held;
 mod long;
 mod lookup;
 mod number;
+mod options;
 
-pub use action::{
-    Action, BIT_OFFSET_MAX, Condition, Expiry, Op, Refusal, SetReply, TimeForm, Unit, When,
-};
-pub use answer::{ANSWER_SIZE_MAX, Answer};
-pub use codec::OP_SIZE_MAX;
-pub use held::{Effect, Held};
+pub use action::{Action, KeptOp, Op};
+pub use answer::Answer;
+pub use held::Held;
 pub use lookup::Absence;
-pub use number::is_float;
+pub use options::{Condition, Expiry, Refusal, SetReply, TimeForm, Unit};
 pub(super) use {
     apply::{encoding_of, references_to},
-    bits::{count_bits, mask, span},
+    bits::{bit, count_bits, mask, part},
     expiry::{End, time_to_live},
-    number::float_sum,
+    number::{float_sum, is_float},
+    options::{BIT_OFFSET_MAX, When},
 };
 
 #[cfg(test)]

@@ -1,34 +1,21 @@
-//! What operations do and answer, and that their encoding can be decoded.
+//! What operations answer, what options mean, and the arithmetic that all databases share.
 
 use std::borrow::Cow;
 
-use proptest::prelude::{Just, Strategy, any, prop, prop_oneof};
+use proptest::prelude::{any, prop};
+use xxhash_rust::xxh3::xxh3_64;
 
-use super::{
-    codec::*,
-    errors::OVERFLOW,
-    errors::{NOT_AN_INTEGER, TOO_LONG},
-    *,
-};
+use super::{errors::NOT_A_FLOAT, *};
 use base::{
     buffer::OutBuf,
     proto::{Style, reply::ReplyWriter},
-    record::{Db, KEY_SIZE_MAX, NodeId, Record, VALUE_SIZE_MAX, Version},
+    record::{Db, NodeId, Record, Version},
 };
 
-mod parts;
-
-const DEADLINE: Option<u64> = Some(77);
-const REFUSALS: [Refusal; 4] =
-    [Refusal::ExpireTime, Refusal::Frequency, Refusal::IdleTime, Refusal::NotAnInteger];
+const NOW: u64 = 50;
 
 fn held(value: &[u8]) -> Held<'_> {
-    let version = Version::at(5 << 16, NodeId(2), 9);
-    Held { value, expires_at_ms: DEADLINE, version }
-}
-
-fn put(value: &[u8], expires_at_ms: Option<u64>) -> Effect<'_> {
-    Effect::Put { value: Cow::Borrowed(value), expires_at_ms }
+    Held { value, expires_at_ms: Some(70), version: Version::at(5 << 16, NodeId(2), 9) }
 }
 
 fn error(text: &str) -> Answer<'_> {
@@ -39,145 +26,71 @@ fn bulk(value: &[u8]) -> Answer<'_> {
     Answer::Bulk(Cow::Borrowed(value))
 }
 
-#[track_caller]
-fn check(action: Action<'_>, value: Option<&[u8]>, effect: &Effect<'_>, answer: &Answer<'_>) {
-    let (did, said) = Op::new(b"k", action).apply(value.map(held), 0);
-    assert_eq!((&did, &said), (effect, answer));
+fn answer(action: Action, held: Option<Held<'_>>) -> Answer<'_> {
+    Op::new(b"k", action).answer(held, NOW)
 }
 
 #[test]
-fn increments_keep_the_expiry_and_refuse_other_values() {
-    let by = |by| Action::Increment { by };
-    let none = &Effect::None;
-    check(by(1), None, &put(b"1", None), &Answer::Integer(1));
-    check(by(-3), None, &put(b"-3", None), &Answer::Integer(-3));
-    check(by(5), Some(b"-7"), &put(b"-2", DEADLINE), &Answer::Integer(-2));
-    for value in ["", "a", "01", " 1", "1.0", "+1", "9223372036854775808"] {
-        check(by(1), Some(value.as_bytes()), none, &error(NOT_AN_INTEGER));
+fn answers_with_and_without_the_key() {
+    let (digest, number) = (format!("{:016x}", xxh3_64(b"four")), Answer::Integer);
+    for (action, with, without) in [
+        (Action::Delete, number(1), number(0)),
+        (Action::Digest, bulk(digest.as_bytes()), Answer::Nil),
+        (Action::Encoding, bulk(b"embstr"), Answer::Nil),
+        (Action::Exists, number(1), number(0)),
+        (Action::Get, bulk(b"four"), Answer::Nil),
+        (Action::RefCount, number(1), Answer::Nil),
+        (Action::Strlen, number(4), number(0)),
+        (Action::Type, Answer::Status("string".into()), Answer::Status("none".into())),
+        (Action::Version, bulk(b"00000000000500000002000000000009"), Answer::Nil),
+    ] {
+        assert_eq!((answer(action, Some(held(b"four"))), answer(action, None)), (with, without));
+        assert_eq!(Op::new(b"k", action).is_read(), action != Action::Delete);
     }
-    check(by(1), Some(b"9223372036854775807"), none, &error(OVERFLOW));
-    check(by(i64::MIN), Some(b"-1"), none, &error(OVERFLOW));
-    check(
-        by(0),
-        Some(b"9223372036854775807"),
-        &put(b"9223372036854775807", DEADLINE),
-        &Answer::Integer(i64::MAX),
-    );
-}
-
-#[test]
-fn absent_keys_answer_nil() {
-    let by = |by| Action::IncrementHeld { by };
-    let none = &Effect::None;
-    check(by(1), None, none, &Answer::Nil);
-    check(by(-3), Some(b"5"), &put(b"2", DEADLINE), &Answer::Integer(2));
-    check(by(1), Some(b"x"), none, &error(NOT_AN_INTEGER));
-    for why in REFUSALS {
-        check(Action::Refused(why), None, none, &Answer::Nil);
-        let (did, said) = Op::new(b"k", Action::Refused(why)).apply(Some(held(b"v")), 0);
-        assert!(did == Effect::None && matches!(said, Answer::Error(_)), "{said:?}");
-    }
-    check(Action::RefCount, None, none, &Answer::Nil);
-    for (value, count) in [("0", i64::from(i32::MAX)), ("9999", i64::from(i32::MAX))]
-        .into_iter()
-        .chain(["10000", "-1", "07", "x"].map(|value| (value, 1)))
-    {
-        check(Action::RefCount, Some(value.as_bytes()), none, &Answer::Integer(count));
+    for why in [Refusal::ExpireTime, Refusal::Frequency, Refusal::IdleTime, Refusal::NotAnInteger] {
+        assert_eq!(answer(Action::Refused(why), None), Answer::Nil);
+        assert_eq!(answer(Action::Refused(why), Some(held(b"v"))), error(why.text()));
     }
 }
 
 #[test]
-fn appends_keep_the_expiry_and_respect_the_limit() {
-    let append = |value| Action::Append { value };
-    check(append(b"ab"), None, &put(b"ab", None), &Answer::Integer(2));
-    check(append(b"c"), Some(b"ab"), &put(b"abc", DEADLINE), &Answer::Integer(3));
-    let most = vec![b'x'; VALUE_SIZE_MAX];
-    check(append(b""), Some(&most), &put(&most, DEADLINE), &Answer::Integer(most.len() as i64));
-    check(append(b"y"), Some(&most), &Effect::None, &error(TOO_LONG));
+fn small_numbers_are_shared_objects() {
+    assert_eq!([&b"0"[..], b"9999"].map(references_to), [i64::from(i32::MAX); 2]);
+    assert_eq!([&b"10000"[..], b"-1", b"07", b"x"].map(references_to), [1; 4]);
 }
 
 #[test]
-fn set_drops_the_expiry_and_answers_as_asked() {
-    let set =
-        |condition, reply| Action::Set { value: b"v", condition, reply, expiry: Expiry::Never };
-    let (ok, no) = (&put(b"v", None), &Effect::None);
-    let conditions = [
-        (Condition::Always, true, true, true),
-        (Condition::Absent, true, false, false),
-        (Condition::Present, false, true, true),
-        (Condition::Equal(b"a"), false, true, false),
-        (Condition::Different(b"a"), true, false, true),
-    ];
-    for (condition, on_absent, on_a, on_b) in conditions {
-        for (value, met) in [(None, on_absent), (Some(&b"a"[..]), on_a), (Some(b"b"), on_b)] {
-            let effect = if met { ok } else { no };
-            let outcome = if met { Answer::Ok } else { Answer::NotSet };
-            check(set(condition, SetReply::Outcome), value, effect, &outcome);
-            let before = value.map_or(Answer::Nil, bulk);
-            check(set(condition, SetReply::Held), value, effect, &before);
-            let number = Answer::Integer(i64::from(met));
-            check(set(condition, SetReply::Flag), value, effect, &number);
-        }
+fn a_kept_operation_is_the_same() {
+    let long = [7; 100];
+    for op in [Op::new(b"", Action::Get), Op::set(b"k", b""), Op::set(b"key", &long)] {
+        assert_eq!((op.kept().op(), op.kept().size()), (op, op.key.len() + op.value.len()));
     }
 }
 
 #[test]
-fn absent_keys_are_not_deleted() {
-    let (some, none) = (Some(&b"v"[..]), &Effect::None);
-    check(Action::Delete, some, &Effect::Delete, &Answer::Integer(1));
-    check(Action::Delete, None, none, &Answer::Integer(0));
-    check(Action::GetDelete, some, &Effect::Delete, &bulk(b"v"));
-    check(Action::GetDelete, None, none, &Answer::Nil);
-}
-
-#[test]
-fn reads_write_nothing() {
-    let (some, none) = (Some(&b"four"[..]), &Effect::None);
-    check(Action::Exists, some, none, &Answer::Integer(1));
-    check(Action::Exists, None, none, &Answer::Integer(0));
-    check(Action::Get, some, none, &bulk(b"four"));
-    check(Action::Get, None, none, &Answer::Nil);
-    check(Action::Strlen, some, none, &Answer::Integer(4));
-    check(Action::Strlen, None, none, &Answer::Integer(0));
-    check(Action::Version, some, none, &bulk(b"00000000000500000002000000000009"));
-    check(Action::Version, None, none, &Answer::Nil);
+fn conditions_compare_with_the_held_value() {
+    let hash = xxh3_64(b"a");
+    for (condition, expected) in [
+        (Condition::Always, [true, true, true]),
+        (Condition::Absent, [true, false, false]),
+        (Condition::Present, [false, true, true]),
+        (Condition::Equal(b"a"), [false, true, false]),
+        (Condition::Different(b"a"), [true, false, true]),
+        (Condition::DigestEqual(hash), [false, true, false]),
+        (Condition::DigestDifferent(hash), [true, false, true]),
+    ] {
+        let met = [None, Some(held(b"a")), Some(held(b"b"))].map(|held| condition.is_met(held));
+        assert_eq!(met, expected, "{condition:?}");
+    }
 }
 
 #[test]
 fn versions_as_text_have_the_order_of_versions() {
-    let text = |version| {
-        let (_, answer) =
-            Op::new(b"k", Action::Version).apply(Some(Held { version, ..held(b"") }), 0);
-        answer
-    };
+    let text = |version| answer(Action::Version, Some(Held { version, ..held(b"") }));
     let Answer::Bulk(low) = text(Version::from_bits(9)) else { panic!("a text") };
     let Answer::Bulk(high) = text(Version::from_bits(u128::MAX / 3)) else { panic!("a text") };
     assert!(low < high);
     assert_eq!((low.len(), high.len()), (32, 32));
-}
-
-#[test]
-fn only_plain_set_and_del_are_unconditional() {
-    let set =
-        |condition, reply| Action::Set { value: b"v", condition, reply, expiry: Expiry::Never };
-    let reads = [Action::Exists, Action::Get, Action::Strlen, Action::Version];
-    let blind = [Action::Delete, set(Condition::Always, SetReply::Outcome)];
-    let looking = [
-        Action::Append { value: b"v" },
-        Action::GetDelete,
-        Action::Increment { by: 1 },
-        set(Condition::Always, SetReply::Held),
-        set(Condition::Absent, SetReply::Flag),
-        set(Condition::Equal(b"a"), SetReply::Outcome),
-    ];
-    let kinds = |actions: &[Action<'static>]| {
-        let kind =
-            |&action| (Op::new(b"k", action).is_read(), Op::new(b"k", action).is_conditional());
-        actions.iter().map(kind).collect::<Vec<_>>()
-    };
-    assert_eq!(kinds(&reads), [(true, false); 4]);
-    assert_eq!(kinds(&blind), [(false, false); 2]);
-    assert_eq!(kinds(&looking), [(false, true); 6]);
 }
 
 #[test]
@@ -189,36 +102,6 @@ fn expired_values_are_not_held() {
     assert_eq!(Held::of(&record, 99), Some(seen));
     assert_eq!(Held::of(&record, 100), None);
     assert_eq!(Held::of(&Record { value: None, ..record }, 0), None);
-}
-
-#[test]
-fn sizes_over_the_limit_are_refused() {
-    let long = vec![b'x'; VALUE_SIZE_MAX + 1];
-    let (most, _) = long.split_at(VALUE_SIZE_MAX);
-    let set = |condition, value| Action::Set {
-        value,
-        condition,
-        reply: SetReply::Outcome,
-        expiry: Expiry::Never,
-    };
-    let bytes = |head: &[u8], operand: &[u8], value: &[u8]| [head, operand, value].concat();
-    let operation = |bytes: &[u8], action| {
-        assert_eq!(Op::decode(bytes), Some(Op::new(b"k", action)));
-    };
-    operation(&bytes(&[APPEND, 1, 0, b'k'], b"", most), Action::Append { value: most });
-    assert_eq!(Op::decode(&bytes(&[APPEND, 1, 0, b'k'], b"", &long)), None);
-    operation(&bytes(&[SET, 1, 0, b'k', 0], b"", most), set(Condition::Always, most));
-    assert_eq!(Op::decode(&bytes(&[SET, 1, 0, b'k', 0], b"", &long)), None);
-    let head = |size: usize| [&[SET, 1, 0, b'k', 3], &(size as u32).to_le_bytes()[..]].concat();
-    let full = bytes(&head(most.len()), most, most);
-    operation(&full, set(Condition::Equal(most), most));
-    // A time would come on top.
-    assert_eq!(full.len() + 8, OP_SIZE_MAX - KEY_SIZE_MAX + 1);
-    assert_eq!(Op::decode(&bytes(&head(long.len()), &long, b"")), None);
-    let answer = bytes(&[1], b"", most);
-    assert!(answer.len() < ANSWER_SIZE_MAX);
-    assert_eq!(Answer::decode(&answer), Some(bulk(most)));
-    assert_eq!(Answer::decode(&bytes(&[1], b"", &long)), None);
 }
 
 #[test]
@@ -246,214 +129,140 @@ fn answers_have_the_style_of_the_connection() {
     }
 }
 
-/// An operation that owns its bytes.
-#[derive(Clone, Debug)]
-struct Drawn {
-    key: Vec<u8>,
-    kind: u8,
-    value: Vec<u8>,
-    operand: Vec<u8>,
-    condition: u8,
-    reply: SetReply,
-    by: i64,
+#[test]
+fn a_time_is_absolute_or_relative_and_one_in_the_past_is_over() {
+    let end = |expiry: Expiry| expiry.end(Some(held(b"old")), NOW);
+    assert_eq!(end(Expiry::In(5)), End::Open(Some(55)));
+    assert_eq!(end(Expiry::At(60)), End::Open(Some(60)));
+    assert_eq!(end(Expiry::Keep), End::Open(Some(70)));
+    assert_eq!(Expiry::Keep.end(None, NOW), End::Open(None));
+    assert_eq!(end(Expiry::Never), End::Open(None));
+    assert_eq!(end(Expiry::At(50)), End::Over);
+    assert_eq!(end(Expiry::In(i64::MAX)), End::Open(Some(i64::MAX as u64)));
+    assert_eq!(Expiry::In(5).unheld(NOW), Some(Some(55)));
+    assert_eq!(Expiry::At(-1).unheld(NOW), None);
 }
 
-impl Drawn {
-    fn op(&self) -> Op<'_> {
-        let condition = match self.condition {
-            0 => Condition::Absent,
-            1 => Condition::Always,
-            2 => Condition::Different(&self.operand),
-            3 => Condition::Equal(&self.operand),
-            _ => Condition::Present,
-        };
-        let action = match self.kind {
-            0 => Action::Append { value: &self.value },
-            1 => Action::Delete,
-            2 => Action::Exists,
-            3 => Action::Get,
-            4 => Action::GetDelete,
-            5 => Action::Increment { by: self.by },
-            6 => Action::Strlen,
-            7 => Action::Version,
-            _ => Action::Set {
-                value: &self.value,
-                condition,
-                reply: self.reply,
-                expiry: Expiry::Never,
-            },
-        };
-        Op::new(&self.key, action)
+#[test]
+fn expire_checks_its_conditions() {
+    let always = When::default();
+    let (nx, xx) = (When { never: true, ..always }, When { ends: true, ..always });
+    let (gt, lt) = (When { later: true, ..always }, When { earlier: true, ..always });
+    // For a key that expires at 70, and one that never does.
+    for (at, when, expected) in [
+        (60, always, [true, true]),
+        (40, always, [true, true]),
+        (60, nx, [false, true]),
+        (60, xx, [true, false]),
+        (80, gt, [true, false]),
+        (70, gt, [false, false]),
+        (60, lt, [true, true]),
+        (80, lt, [false, true]),
+        (-1, lt, [true, true]),
+        (80, When { ends: true, ..lt }, [false, false]),
+    ] {
+        let end = Expiry::At(at).end(None, NOW);
+        assert_eq!(
+            [Some(70), None].map(|before| when.is_met(before, end)),
+            expected,
+            "{at} {when:?}"
+        );
     }
 }
 
-/// Values that are often numbers, and often the same.
-fn values() -> impl Strategy<Value = Vec<u8>> {
-    prop_oneof![
-        prop::sample::select(&["", "a", "1", "-5", "9223372036854775807"][..])
-            .prop_map(|text| text.as_bytes().to_vec()),
-        prop::collection::vec(any::<u8>(), 0..40),
-    ]
-}
-
-fn ops() -> impl Strategy<Value = Drawn> {
-    let replies = prop_oneof![Just(SetReply::Flag), Just(SetReply::Held), Just(SetReply::Outcome)];
-    let by = prop_oneof![any::<i64>(), -3..3_i64];
-    let key = prop::collection::vec(any::<u8>(), 0..20);
-    (key, 0..14_u8, values(), values(), 0..5_u8, replies, by).prop_map(
-        |(key, kind, value, operand, condition, reply, by)| Drawn {
-            key,
-            kind,
-            value,
-            operand,
-            condition,
-            reply,
-            by,
-        },
-    )
-}
-
-fn answers() -> impl Strategy<Value = Answer<'static>> {
-    let list = prop::collection::vec(plain_answers(), 0..5).prop_map(Answer::List);
-    prop_oneof![7 => plain_answers(), 1 => list, 1 => Just(Answer::NilList)]
-}
-
-fn plain_answers() -> impl Strategy<Value = Answer<'static>> {
-    let text = || prop::collection::vec(any::<char>(), 0..20).prop_map(String::from_iter);
-    prop_oneof![
-        values().prop_map(|value| Answer::Bulk(Cow::Owned(value))),
-        text().prop_map(|text| Answer::Error(Cow::Owned(format!("INDOUBT {text}")))),
-        any::<i64>().prop_map(Answer::Integer),
-        Just(Answer::Nil),
-        Just(Answer::NotSet),
-        Just(Answer::Ok),
-        text().prop_map(|text| Answer::Text(Cow::Owned(text))),
-    ]
-}
-
-/// A plain model after Redis' documentation. Values are far below the limit, and numbers are parsed by the standard
-/// library.
-fn model(op: &Op<'_>, value: Option<&[u8]>) -> (Option<Vec<u8>>, Answer<'static>) {
-    let old = value.map(<[u8]>::to_vec);
-    let shown = old.clone().map_or(Answer::Nil, |value| Answer::Bulk(Cow::Owned(value)));
-    let length = |value: &Option<Vec<u8>>| value.as_ref().map_or(0, Vec::len) as i64;
-    let there = Answer::Integer(i64::from(old.is_some()));
-    match op.action {
-        Action::Append { value } => {
-            let new = Some([old.unwrap_or_default(), value.to_vec()].concat());
-            let length = length(&new);
-            (new, Answer::Integer(length))
-        }
-        Action::Delete => (None, there),
-        Action::Exists => (old, there),
-        Action::Get => (old, shown),
-        Action::GetDelete => (None, shown),
-        Action::Increment { by } => {
-            let text = String::from_utf8(old.clone().unwrap_or_else(|| b"0".to_vec()));
-            let text = text.unwrap_or_default();
-            match text.parse::<i64>().ok().filter(|number| number.to_string() == text) {
-                None => (old, error(NOT_AN_INTEGER)),
-                Some(number) => match number.checked_add(by) {
-                    None => (old, error(OVERFLOW)),
-                    Some(sum) => (Some(sum.to_string().into_bytes()), Answer::Integer(sum)),
-                },
-            }
-        }
-        Action::Set { value: new, condition, reply, .. } => {
-            let met = match condition {
-                Condition::Absent => old.is_none(),
-                Condition::Always => true,
-                Condition::Different(operand) => value != Some(operand),
-                Condition::Equal(operand) => value == Some(operand),
-                Condition::Present => old.is_some(),
-                Condition::DigestDifferent(_) | Condition::DigestEqual(_) => {
-                    unreachable!("not drawn")
-                }
-            };
-            let answer = match (reply, met) {
-                (SetReply::Flag, _) => Answer::Integer(i64::from(met)),
-                (SetReply::Held, _) => shown,
-                (SetReply::Outcome, true) => Answer::Ok,
-                (SetReply::Outcome, false) => Answer::NotSet,
-            };
-            (if met { Some(new.to_vec()) } else { old }, answer)
-        }
-        Action::Strlen => {
-            let length = length(&old);
-            (old, Answer::Integer(length))
-        }
-        Action::Version => {
-            let digits = old.as_ref().map(|_| b"00000000000500000002000000000009".to_vec());
-            (old, digits.map_or(Answer::Nil, |digits| Answer::Bulk(Cow::Owned(digits))))
-        }
-        _ => unreachable!("not drawn: see `parts`"),
+#[test]
+fn times_to_live_are_rounded_as_in_redis() {
+    let ending = |expires_at_ms| Some(Held { expires_at_ms, ..held(b"v") });
+    for (millis, absolute, number) in
+        [(true, false, 1520), (false, false, 2), (true, true, 1570), (false, true, 2)]
+    {
+        let ttl = |held| answer(Action::Ttl { form: TimeForm { millis, absolute } }, held);
+        assert_eq!(
+            [ending(Some(1570)), ending(None), None].map(ttl),
+            [number, -1, -2].map(Answer::Integer)
+        );
     }
+}
+
+#[test]
+fn decimal_numbers_are_exact() {
+    let sum = |value: &[u8], by: &[u8]| float_sum(value, by).unwrap_or_else(str::to_owned);
+    let sums = [
+        ("10.5", "0.1", "10.6"),
+        ("0.1", "0.2", "0.3"),
+        ("5.0e3", "2.0e2", "5200"),
+        ("3", "-3", "0"),
+        ("-1.5", "0.25", "-1.25"),
+        ("1e-17", "0", "0.00000000000000001"),
+        ("1e20", "0.5", "100000000000000000000.5"),
+        // Beyond that as Redis has them, which computes in 80 bits.
+        ("1e40", "1", "9999999999999999999783686092270256259072"),
+        ("123456789012345678901234567890", "1", "123456789012345678899921813504"),
+        ("1.7e308", "-1.7e308", "0"),
+        ("0.1234567890123456789", "0", "0.12345678901234568"),
+        ("1e-20", "0", "0"),
+        ("-1e-17", "-1e-18", "-0.00000000000000001"),
+        ("0x10", "0x1.8p1", "19"),
+        ("0X1p-1", "-0x.8", "0"),
+        (".5", "5.", "5.5"),
+        ("1", ".", NOT_A_FLOAT),
+        ("1", "+", NOT_A_FLOAT),
+        ("", "1", NOT_A_FLOAT),
+        ("1", "1e", NOT_A_FLOAT),
+        ("1", "0x", NOT_A_FLOAT),
+        ("1", "+-1", NOT_A_FLOAT),
+        ("1", "1_0", NOT_A_FLOAT),
+        ("1e5000", "1", NOT_A_FLOAT),
+        ("1e-5000", "1", NOT_A_FLOAT),
+        ("-infinity", "1", "ERR increment would produce NaN or Infinity"),
+        ("Inf", "-inf", "ERR increment would produce NaN or Infinity"),
+        ("1.1e4932", "1.1e4932", "ERR increment would produce NaN or Infinity"),
+        ("a", "1", NOT_A_FLOAT),
+        ("1", "nan", NOT_A_FLOAT),
+        (" 1", "1", NOT_A_FLOAT),
+        ("1", "inf", "ERR increment would produce NaN or Infinity"),
+    ];
+    for (value, by, wanted) in sums {
+        assert_eq!(sum(value.as_bytes(), by.as_bytes()), wanted, "{value} + {by}");
+    }
+    let largest = sum(b"0", b"1e4932");
+    assert!(largest.starts_with("1000000000000000000006018949387963891"), "{largest}");
+    assert_eq!(largest.len(), 4933);
+    assert_eq!(sum(largest.as_bytes(), b"-1e4932"), "0");
+    assert_eq!(sum(&[b'1'; 5120], b"1"), NOT_A_FLOAT);
+}
+
+/// The positions of a range, one by one, after Redis' documentation.
+fn slow_range(size: usize, start: i64, end: i64) -> Vec<usize> {
+    let size = size as i64;
+    let from_end = |place: i64| if place < 0 { (size + place).max(0) } else { place };
+    if start < 0 && end < 0 && start > end {
+        return Vec::new();
+    }
+    let (start, end) = (from_end(start), from_end(end));
+    (0..size).filter(|at| (start..=end).contains(at)).map(|at| at as usize).collect()
 }
 
 proptest::proptest! {
     #[test]
-    fn operations_are_decoded_as_encoded(drawn in ops(), cut in any::<prop::sample::Index>()) {
-        let op = drawn.op();
-        let mut bytes = Vec::new();
-        op.encode(&mut bytes);
-        assert_eq!(&*op.encoded(), &bytes[..]);
-        assert_eq!(Op::decode(&bytes), Some(op));
-        // A truncated encoding is refused, or is that of another operation.
-        let cut = &bytes[..cut.index(bytes.len())];
-        if let Some(other) = Op::decode(cut) {
-            let mut again = Vec::new();
-            other.encode(&mut again);
-            assert_eq!(again, cut);
-            assert_ne!(other, op);
-        }
-    }
-
-    #[test]
-    fn answers_are_decoded_as_encoded(answer in answers()) {
-        let mut bytes = Vec::new();
-        answer.encode(&mut bytes);
-        assert_eq!(bytes.len(), answer.size());
-        assert_eq!(Answer::decode(&bytes), Some(answer.clone()));
-        assert_eq!(answer.clone().into_owned(), answer);
-    }
-
-    #[test]
-    fn any_bytes_are_refused_or_encode_to_the_same(
-        kind in 0..12_u8,
-        key_size in 0..4_u8,
-        body in prop::collection::vec(prop_oneof![0..6_u8, any::<u8>()], 0..24),
+    fn ranges_and_bits_agree_with_a_plain_model(
+        value in prop::collection::vec(any::<u8>(), 0..20),
+        start in -25..25_i64,
+        end in -25..25_i64,
+        offset in 0..200_u32,
     ) {
-        for bytes in [[&[kind, key_size, 0], &body[..]].concat(), [&[kind], &body[..]].concat()] {
-            let mut again = Vec::new();
-            if let Some(op) = Op::decode(&bytes) {
-                op.encode(&mut again);
-                assert_eq!(again, bytes);
-            }
-            again.clear();
-            if let Some(answer) = Answer::decode(&bytes) {
-                answer.encode(&mut again);
-                assert_eq!(again, bytes);
-                answer.write(&mut ReplyWriter::new(&mut OutBuf::new(), Style::Plain));
-            }
-        }
-    }
-
-    #[test]
-    fn apply_does_what_the_model_does(drawn in ops(), value in prop::option::of(values())) {
-        let op = drawn.op();
-        let held = value.as_deref().map(held);
-        let (effect, answer) = op.apply(held, 0);
-        let after = match &effect {
-            Effect::Delete => None,
-            Effect::None => value.clone(),
-            Effect::Put { value, .. } => Some(value.to_vec()),
-        };
-        assert_eq!((after, answer), model(&op, value.as_deref()));
-        assert!(!(op.is_read() && effect.writes()));
-        assert!(!(effect == Effect::Delete && held.is_none()));
-        let keeps = matches!(op.action, Action::Append { .. } | Action::Increment { .. });
-        if let Effect::Put { expires_at_ms, .. } = effect {
-            assert_eq!(expires_at_ms, if keeps && held.is_some() { DEADLINE } else { None });
-        }
+        let (of, number) = (|action| answer(action, Some(held(&value))), |n: usize| Answer::Integer(n as i64));
+        let bits: Vec<bool> =
+            value.iter().flat_map(|byte| (0..8).map(move |bit| byte & (0x80 >> bit) != 0)).collect();
+        let range: Vec<u8> = slow_range(value.len(), start, end).iter().map(|at| value[*at]).collect();
+        assert_eq!(of(Action::GetRange { start, end }), bulk(&range));
+        let count = |unit| of(Action::BitCount { range: Some((start, end)), unit });
+        assert_eq!(count(Unit::Byte), number(range.iter().map(|byte| byte.count_ones() as usize).sum()));
+        let ones = slow_range(bits.len(), start, end).iter().filter(|at| bits[**at]).count();
+        assert_eq!(count(Unit::Bit), number(ones));
+        let all = bits.iter().filter(|bit| **bit).count();
+        assert_eq!(of(Action::BitCount { range: None, unit: Unit::Byte }), number(all));
+        let is_set = bits.get(offset as usize) == Some(&true);
+        assert_eq!(of(Action::GetBit { offset }), number(is_set.into()));
     }
 }

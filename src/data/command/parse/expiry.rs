@@ -1,10 +1,10 @@
 //! Times as arguments: the options of SET and GETEX, and EXPIRE and its relatives.
 
-use super::{Checked, word};
+use super::{Checked, key, strong, word};
 use crate::command::{
     error::CommandError,
     op::{Action, Expiry, Refusal, TimeForm, When, errors::NOT_AN_INTEGER},
-    spec::Spec,
+    spec::{Parsed, Spec},
 };
 use base::proto::{Args, integer};
 
@@ -93,9 +93,8 @@ pub(in crate::command) fn expire<'a>(
     args: Args<'a>,
     scale: i64,
     absolute: bool,
-) -> Checked<'a, Action<'a>> {
-    let (expiry, when) = expire_options(spec.name, args, scale, absolute)?;
-    Ok(Action::Expire { expiry, when })
+) -> Parsed<'a> {
+    strong(spec, args, expire_options(spec.name, args, scale, absolute)?)
 }
 
 pub(in crate::command) fn expire_options<'a>(
@@ -146,20 +145,18 @@ pub(in crate::command) fn get_ex_option(args: Args<'_>) -> Checked<'_, Option<Ti
     Ok(wanted)
 }
 
-pub(in crate::command) fn get_ex<'a>(
-    spec: &'static Spec,
-    args: Args<'a>,
-) -> Checked<'a, Action<'a>> {
-    let Some(timed) = get_ex_option(args)? else { return Ok(Action::Get) };
+pub(in crate::command) fn get_ex<'a>(spec: &'static Spec, args: Args<'a>) -> Parsed<'a> {
     // Redis looks for the key before it looks at the time.
-    Ok(match timed.expiry(spec.name) {
-        Ok(expiry) => Action::GetExpire { expiry },
-        Err(CommandError::ExpireTime { .. }) => Action::Refused(Refusal::ExpireTime),
-        Err(_) => Action::Refused(Refusal::NotAnInteger),
-    })
+    let action = match get_ex_option(args)?.map(|timed| timed.expiry(spec.name)) {
+        None => Action::Get,
+        Some(Ok(expiry)) => return strong(spec, args, expiry),
+        Some(Err(CommandError::ExpireTime { .. })) => Action::Refused(Refusal::ExpireTime),
+        Some(Err(_)) => Action::Refused(Refusal::NotAnInteger),
+    };
+    key(spec, args, action)
 }
 
 /// TTL, PTTL, EXPIRETIME, PEXPIRETIME.
-pub(in crate::command) const fn ttl<'a>(millis: bool, absolute: bool) -> Action<'a> {
+pub(in crate::command) const fn ttl(millis: bool, absolute: bool) -> Action {
     Action::Ttl { form: TimeForm { millis, absolute } }
 }

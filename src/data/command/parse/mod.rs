@@ -2,7 +2,7 @@
 
 use super::{
     error::CommandError,
-    op::{Action, errors::NOT_AN_INTEGER},
+    op::{Action, Op, errors::NOT_AN_INTEGER},
     request::Command,
     spec::{Parsed, Spec},
 };
@@ -33,9 +33,15 @@ pub(super) fn number<'a>(args: Args<'_>, index: usize) -> Checked<'a, i64> {
 }
 
 /// An operation on the command's one key.
-pub(super) fn key<'a>(spec: &'static Spec, args: Args<'a>, action: Action<'a>) -> Parsed<'a> {
+pub(super) fn key<'a>(spec: &'static Spec, args: Args<'a>, action: Action) -> Parsed<'a> {
     let at = spec.keys.first().map_or(1, |keys| keys.first);
-    Ok(Command::op(spec.title(), checked_key(word(args, at))?, action))
+    Ok(Command::Op { op: Op::new(checked_key(word(args, at))?, action) })
+}
+
+/// A command that reads its key before it writes. `_options` were checked, so that their errors come first.
+pub(super) fn strong<'a>(spec: &'static Spec, args: Args<'a>, _options: impl Sized) -> Parsed<'a> {
+    checked_key(word(args, 1))?;
+    Ok(Command::NeedsStrong { name: spec.title() })
 }
 
 /// All arguments as keys.

@@ -1,29 +1,27 @@
 //! Commands on several keys, and scripts.
 
-use super::{Checked, checked_key, checked_value, number, word};
+use super::{Checked, checked_key, checked_value, number, strong, word};
 use crate::command::{
-    batch::How,
     error::CommandError,
     lcs::LcsAsk,
     op::errors::NOT_AN_INTEGER,
     request::{Command, Eval, Script},
     spec::{Parsed, Spec},
 };
+use crate::store::strong::StrongDb;
 use base::{
     proto::{Args, integer},
     record::Db,
 };
 
-/// COPY works in database 0 only.
+/// COPY as databases 1 and 2 see it.
 pub(in crate::command) fn copy<'a>(spec: &'static Spec, args: Args<'a>) -> Parsed<'a> {
-    let (mut how, mut db) = (How::Copy, Db::STRONG);
+    let mut db = Db::STRONG;
     let mut options = args.from(3).iter();
     while let Some(option) = options.next() {
-        if option.eq_ignore_ascii_case(b"replace") {
-            how = How::Replace;
-        } else if option.eq_ignore_ascii_case(b"db") {
+        if option.eq_ignore_ascii_case(b"db") {
             db = database(operand_number(options.next())?)?;
-        } else {
+        } else if !option.eq_ignore_ascii_case(b"replace") {
             return Err(CommandError::Syntax);
         }
     }
@@ -35,18 +33,20 @@ pub(in crate::command) fn copy<'a>(spec: &'static Spec, args: Args<'a>) -> Parse
         checked_key(word(args, 1))?;
         return Err(CommandError::Fixed("ERR source and destination objects are the same"));
     }
-    rename(spec, args, how)
+    rename(spec, args)
 }
 
 /// RENAME, RENAMENX.
-pub(in crate::command) fn rename<'a>(spec: &'static Spec, args: Args<'a>, how: How) -> Parsed<'a> {
-    let (from, to) = (checked_key(word(args, 1))?, checked_key(word(args, 2))?);
-    Ok(Command::Copy { name: spec.title(), from, to, how })
+pub(in crate::command) fn rename<'a>(spec: &'static Spec, args: Args<'a>) -> Parsed<'a> {
+    checked_key(word(args, 1))?;
+    strong(spec, args, checked_key(word(args, 2))?)
 }
 
+/// The level of a database.
 pub(in crate::command) fn database<'a>(number: i64) -> Checked<'a, Db> {
-    let db = u8::try_from(number).ok().and_then(Db::new);
-    db.ok_or(CommandError::Database("ERR DB index is out of range"))
+    let db = u8::try_from(number).ok().and_then(StrongDb::new);
+    db.map(|db| Db::new(db.number()).unwrap_or(Db::STRONG))
+        .ok_or(CommandError::Database("ERR DB index is out of range"))
 }
 
 /// The number after an option.

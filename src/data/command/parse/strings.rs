@@ -3,40 +3,37 @@
 use super::{
     Checked, arity, checked_key, checked_value,
     expiry::{self, Timed},
-    number, value, word,
+    key, number, strong, value, word,
 };
 use crate::command::{
     error::CommandError,
     op::{
-        Action, BIT_OFFSET_MAX, Condition, Expiry, SetReply, Unit,
+        Action, BIT_OFFSET_MAX, Condition, Expiry, Op, SetReply, Unit,
         errors::{NOT_A_FLOAT, TOO_LONG},
         is_float,
     },
-    spec::Spec,
+    request::Command,
+    spec::{Parsed, Spec},
 };
 use base::{
     proto::{Args, integer},
     record::VALUE_SIZE_MAX,
 };
 
-/// SETNX, GETSET.
-pub(in crate::command) fn plain_set<'a>(
-    args: Args<'a>,
-    condition: Condition<'a>,
-    reply: SetReply,
-) -> Checked<'a, Action<'a>> {
-    Ok(Action::Set { value: value(args, 2)?, condition, reply, expiry: Expiry::Never })
-}
-
 /// SETEX, PSETEX. `scale` is the milliseconds of a unit.
 pub(in crate::command) fn set_for<'a>(
     spec: &'static Spec,
     args: Args<'a>,
     scale: i64,
-) -> Checked<'a, Action<'a>> {
+) -> Parsed<'a> {
     let expiry = expiry::positive(spec.name, word(args, 2), scale, false)?;
-    let (condition, reply) = (Condition::Always, SetReply::Outcome);
-    Ok(Action::Set { value: value(args, 3)?, condition, reply, expiry })
+    plain_set(args, value(args, 3)?, expiry)
+}
+
+fn plain_set<'a>(args: Args<'a>, value: &'a [u8], expiry: Expiry) -> Parsed<'a> {
+    Ok(Command::Op {
+        op: Op { key: checked_key(word(args, 1))?, value, action: Action::Set { expiry } },
+    })
 }
 
 /// SET with its options in any order: at most one condition, and at most one expiry. The same option
@@ -74,9 +71,13 @@ pub(in crate::command) fn set_options(
     Ok((condition, reply, expiry))
 }
 
-pub(in crate::command) fn set(args: Args<'_>) -> Checked<'_, Action<'_>> {
-    let (condition, reply, expiry) = set_options(args)?;
-    Ok(Action::Set { value: value(args, 2)?, condition, reply, expiry })
+pub(in crate::command) fn set<'a>(spec: &'static Spec, args: Args<'a>) -> Parsed<'a> {
+    match (set_options(args)?, value(args, 2)?) {
+        ((Condition::Always, SetReply::Outcome, expiry), value) if expiry != Expiry::Keep => {
+            plain_set(args, value, expiry)
+        }
+        options => strong(spec, args, options),
+    }
 }
 
 /// A condition on the held value, if the option is one.
@@ -107,16 +108,12 @@ fn digest<'a>(text: &[u8]) -> Checked<'a, u64> {
     hash.ok_or(CommandError::Fixed("ERR must be exactly 16 hexadecimal characters"))
 }
 
-pub(in crate::command) fn del_ex<'a>(
-    spec: &'static Spec,
-    args: Args<'a>,
-) -> Checked<'a, Action<'a>> {
-    let Some(option) = args.get(2) else { return Ok(Action::Delete) };
+pub(in crate::command) fn del_ex<'a>(spec: &'static Spec, args: Args<'a>) -> Parsed<'a> {
+    let Some(option) = args.get(2) else { return key(spec, args, Action::Delete) };
     if args.len() != 4 {
         return Err(arity(spec));
     }
-    let condition = compared(option, || Ok(word(args, 3)))?;
-    Ok(Action::DeleteIf { condition: condition.ok_or(CommandError::Syntax)? })
+    strong(spec, args, compared(option, || Ok(word(args, 3)))?.ok_or(CommandError::Syntax)?)
 }
 
 /// The keys and values of MSET and MSETNX.
@@ -132,33 +129,31 @@ pub(in crate::command) fn pairs<'a>(spec: &'static Spec, args: Args<'a>) -> Chec
     Ok(pairs)
 }
 
-pub(in crate::command) fn decr_by(args: Args<'_>) -> Checked<'_, Action<'_>> {
-    let by = number(args, 2)?.checked_neg();
-    let by = by.ok_or(CommandError::Fixed("ERR decrement would overflow"))?;
-    Ok(Action::Increment { by })
+/// What DECRBY adds.
+pub(in crate::command) fn decrement(args: Args<'_>) -> Checked<'_, i64> {
+    number(args, 2)?.checked_neg().ok_or(CommandError::Fixed("ERR decrement would overflow"))
 }
 
-pub(in crate::command) fn incr_by_float(args: Args<'_>) -> Checked<'_, Action<'_>> {
-    let by = word(args, 2);
-    if is_float(by) {
-        Ok(Action::IncrementFloat { by })
-    } else {
-        Err(CommandError::Fixed(NOT_A_FLOAT))
-    }
+/// What INCRBYFLOAT adds.
+pub(in crate::command) fn float(args: Args<'_>) -> Checked<'_, &[u8]> {
+    Some(word(args, 2)).filter(|by| is_float(by)).ok_or(CommandError::Fixed(NOT_A_FLOAT))
 }
 
-pub(in crate::command) fn set_range(args: Args<'_>) -> Checked<'_, Action<'_>> {
-    let offset = u64::try_from(number(args, 2)?);
+/// The offset and the bytes of SETRANGE. Without bytes nothing is written, whatever the offset.
+pub(in crate::command) fn overwritten(args: Args<'_>) -> Checked<'_, (usize, &[u8])> {
+    let offset = usize::try_from(number(args, 2)?);
     let offset = offset.map_err(|_| CommandError::Fixed("ERR offset is out of range"))?;
-    let value = value(args, 3)?;
-    if value.is_empty() {
-        // Nothing is written, whatever the offset.
-        return Ok(Action::Strlen);
+    let part = value(args, 3)?;
+    if !part.is_empty() && offset > VALUE_SIZE_MAX - part.len() {
+        return Err(CommandError::Fixed(TOO_LONG));
     }
-    let fits = offset <= (VALUE_SIZE_MAX - value.len()) as u64;
-    match u32::try_from(offset) {
-        Ok(offset) if fits => Ok(Action::SetRange { offset, value }),
-        Ok(_) | Err(_) => Err(CommandError::Fixed(TOO_LONG)),
+    Ok((offset, part))
+}
+
+pub(in crate::command) fn set_range<'a>(spec: &'static Spec, args: Args<'a>) -> Parsed<'a> {
+    match overwritten(args)? {
+        (_, []) => key(spec, args, Action::Strlen),
+        options => strong(spec, args, options),
     }
 }
 
@@ -166,10 +161,6 @@ pub(in crate::command) fn set_range(args: Args<'_>) -> Checked<'_, Action<'_>> {
 pub(in crate::command) fn bit_offset<'a>(args: Args<'_>) -> Checked<'a, u32> {
     let offset = integer(word(args, 2)).and_then(|offset| u32::try_from(offset).ok());
     offset.ok_or(CommandError::Fixed("ERR bit offset is not an integer or out of range"))
-}
-
-pub(in crate::command) fn set_bit(args: Args<'_>) -> Checked<'_, Action<'_>> {
-    set_bit_options(args).map(|(offset, on)| Action::SetBit { offset, on })
 }
 
 pub(in crate::command) fn set_bit_options(args: Args<'_>) -> Checked<'_, (u32, bool)> {
@@ -181,7 +172,7 @@ pub(in crate::command) fn set_bit_options(args: Args<'_>) -> Checked<'_, (u32, b
     }
 }
 
-pub(in crate::command) fn bit_count(args: Args<'_>) -> Checked<'_, Action<'_>> {
+pub(in crate::command) fn bit_count(args: Args<'_>) -> Checked<'_, Action> {
     bit_count_options(args).map(|(range, unit)| Action::BitCount { range, unit })
 }
 

@@ -3,7 +3,7 @@
 use super::words::{Done, count, key};
 use crate::{
     command::{
-        op::{count_bits, mask},
+        op::{bit, count_bits, mask},
         parse::strings::{bit_count_options, bit_offset, set_bit_options},
     },
     tx::Tx,
@@ -12,8 +12,7 @@ use base::proto::{Args, reply::ReplyWriter};
 
 pub(crate) fn getbit<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
     let offset = bit_offset(args)?;
-    let byte = tx.read_part(key(tx, args, 1)?).and_then(|held| held.value.get(offset as usize / 8));
-    count(byte.is_some_and(|byte| byte & mask(offset.into()) != 0), reply)
+    count(tx.read_part(key(tx, args, 1)?).is_some_and(|held| bit(held.value, offset.into())), reply)
 }
 
 pub(crate) fn setbit<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {

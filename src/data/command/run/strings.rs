@@ -12,8 +12,8 @@ use crate::{
         lcs,
         op::{
             Condition, End, Expiry, SetReply,
-            errors::{NOT_A_FLOAT, NOT_AN_INTEGER, OVERFLOW, TOO_LONG},
-            float_sum, is_float, span,
+            errors::{NOT_AN_INTEGER, OVERFLOW, TOO_LONG},
+            float_sum, part,
         },
         parse::{checked_key, checked_value, expiry, keys, number, several, strings, value, word},
     },
@@ -191,12 +191,7 @@ pub(crate) fn incrby<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
 }
 
 pub(crate) fn decrby<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    add(
-        tx,
-        args,
-        number(args, 2)?.checked_neg().ok_or(Fixed("ERR decrement would overflow"))?,
-        reply,
-    )
+    add(tx, args, strings::decrement(args)?, reply)
 }
 
 fn add<'a>(tx: &mut Tx<'_>, args: Args<'a>, by: i64, reply: Reply<'_, '_>) -> Done<'a> {
@@ -211,7 +206,7 @@ fn add<'a>(tx: &mut Tx<'_>, args: Args<'a>, by: i64, reply: Reply<'_, '_>) -> Do
 }
 
 pub(crate) fn incrbyfloat<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let by = Some(word(args, 2)).filter(|by| is_float(by)).ok_or(Fixed(NOT_A_FLOAT))?;
+    let by = strings::float(args)?;
     let key = key(tx, args, 1)?;
     let (before, end) =
         tx.get(key).map_or((&b"0"[..], None), |held| (held.value, held.expires_at_ms));
@@ -238,7 +233,7 @@ pub(crate) fn strlen<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
 pub(crate) fn getrange<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (start, end) = (number(args, 2)?, number(args, 3)?);
     let value = tx.read_part(key(tx, args, 1)?).map_or(&[][..], |held| held.value);
-    let part = span(start, end, value.len()).map_or(&[][..], |(first, last)| &value[first..=last]);
+    let part = part(value, start, end);
     reply.bulk(part);
     let size = part.len();
     tx.charge(0, size);
@@ -246,16 +241,10 @@ pub(crate) fn getrange<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>
 }
 
 pub(crate) fn setrange<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let offset =
-        usize::try_from(number(args, 2)?).map_err(|_| Fixed("ERR offset is out of range"))?;
-    let (part, key) = (value(args, 3)?, key(tx, args, 1)?);
+    let ((offset, part), key) = (strings::overwritten(args)?, key(tx, args, 1)?);
     let size = tx.get_part(key).map_or(0, |held| held.value.len());
     if part.is_empty() {
-        // Nothing is written, whatever the offset.
         return count(size, reply);
-    }
-    if offset > VALUE_SIZE_MAX - part.len() {
-        return Err(Fixed(TOO_LONG));
     }
     tx.splice((key, size), offset, part);
     count(size.max(offset + part.len()), reply)

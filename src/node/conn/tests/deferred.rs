@@ -1,4 +1,4 @@
-//! Deferred replies: given in any order, they leave in the order of their requests.
+//! Deferred replies of databases 1 and 2: given in any order, they leave in the order of their requests.
 //!
 //! The node behind the connection is told by each key what to do: `GET now` is answered at once,
 //! `GET wait2` when two checkpoints are complete, `GET later` when the test gives the reply. All
@@ -25,7 +25,6 @@ struct Asked {
     ticket: Ticket,
     db: Db,
     readonly: bool,
-    behind: bool,
     /// The reply as it will be received.
     reply: Vec<u8>,
     text: String,
@@ -42,7 +41,7 @@ enum State {
 impl Talk {
     fn new(limits: Limits) -> Self {
         Self {
-            connection: Connection::new(),
+            connection: Connection { db: Db::QUORUM, ..Connection::new() },
             workspace: Workspace::new(),
             limits,
             asked: Vec::new(),
@@ -54,8 +53,8 @@ impl Talk {
     fn input(&mut self, input: Input<'_>) {
         let Self { connection, workspace, limits, asked, saved, .. } = self;
         let mut execute = |request: Request<'_>| {
-            let Request { db, command, mut reply, ticket, readonly, behind, .. } = request;
-            let Command::Op { op, .. } = command else { panic!("{command:?}") };
+            let Request { db, command, mut reply, ticket, readonly, .. } = request;
+            let Command::Op { op } = command else { panic!("{command:?}") };
             let key = String::from_utf8_lossy(op.key);
             let text = format!("{} {key}", asked.len());
             let mut out = OutBuf::new();
@@ -78,7 +77,7 @@ impl Talk {
                 reply.bulk(text.as_bytes());
             }
             let reply = out.pending().to_vec();
-            asked.push(Asked { ticket, db, readonly, behind, reply, text, state });
+            asked.push(Asked { ticket, db, readonly, reply, text, state });
             done
         };
         match input {
@@ -226,22 +225,10 @@ fn what_replies_are_expected_to_hold_counts_as_if_it_were_there() {
 }
 
 #[test]
-fn requests_say_what_they_come_behind() {
-    let mut talk = Talk::new(LIMITS);
-    talk.send(b"GET now\nGET later\nPING\nGET later\n");
-    assert!(talk.give(1));
-    talk.send(b"GET now\n");
-    assert!(talk.give(2));
-    talk.send(b"GET now\n");
-    let behind: Vec<bool> = talk.asked.iter().map(|asked| asked.behind).collect();
-    assert_eq!(behind, [false, false, true, true, false]);
-}
-
-#[test]
 fn the_connections_own_commands_keep_the_order() {
     let mut talk = Talk::new(LIMITS);
     talk.send(
-        b"GET later\nSELECT 1\nGET later\nPROTO RESP\nPING\nGET later\nnonsense\nPROTO TEXT\n",
+        b"GET later\nSELECT 2\nGET later\nPROTO RESP\nPING\nGET later\nnonsense\nPROTO TEXT\n",
     );
     talk.send(b"*1\r\nGET 'a\nGET now\n");
     assert_eq!(talk.read_all(), "");
@@ -255,13 +242,13 @@ fn the_connections_own_commands_keep_the_order() {
          \\\" is a quote within quotes\n3 now\n"
     );
     let databases: Vec<u8> = talk.asked.iter().map(|asked| asked.db.number()).collect();
-    assert_eq!(databases, [0, 1, 1, 1]);
+    assert_eq!(databases, [1, 2, 2, 2]);
 }
 
 #[test]
 fn requests_say_whether_a_copy_may_answer() {
     let mut talk = Talk::new(LIMITS);
-    talk.send(b"GET now\nREADONLY\nGET later\nSELECT 1\nGET now\nREADWRITE\nGET now\n");
+    talk.send(b"GET now\nREADONLY\nGET later\nSELECT 2\nGET now\nREADWRITE\nGET now\n");
     let readonly: Vec<bool> = talk.asked.iter().map(|asked| asked.readonly).collect();
     // What shows this node's copy waits for all before it.
     assert_eq!(readonly, [false, true]);

@@ -2,6 +2,10 @@
 
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
+pub const FULL: &str = "ERR too many scripts are loaded; SCRIPT FLUSH removes them";
+/// For an unknown hash. Clients send the script then.
+pub const NO_SCRIPT: &str = "NOSCRIPT No matching script. Please use EVAL.";
+
 pub const HASH_SIZE: usize = 20;
 
 pub type Hash = [u8; HASH_SIZE];
