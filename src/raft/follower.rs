@@ -48,9 +48,10 @@ impl Follower {
         self.heard.0
     }
 
-    /// Whether open questions are to be asked again: of a new leader, and then once in each heartbeat.
-    pub(crate) fn poll_repeat(&mut self, now: Instant, heartbeat: Millis) -> bool {
-        let is_due = self.leader.is_none() || self.repeated.0 + heartbeat <= now;
+    /// Whether open questions are to be asked again: of a new leader, and then twice in each `silence`. Each costs
+    /// the leader a round, so more would choke a link that is slow already.
+    pub(crate) fn poll_repeat(&mut self, now: Instant, silence: Millis) -> bool {
+        let is_due = self.leader.is_none() || self.repeated.0 + Millis(silence.0 / 2) <= now;
         self.repeated = if is_due { Timer(now) } else { self.repeated };
         is_due
     }

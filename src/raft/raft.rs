@@ -574,7 +574,7 @@ impl Raft {
             self.follow(now, self.local.promise.term, rng);
         }
         let Role::Follower(follower) = &mut self.role else { return Ok(()) };
-        if follower.poll_repeat(now, self.local.config.heartbeat) {
+        if follower.poll_repeat(now, self.local.config.silence) {
             self.questions.repeat();
         }
         let heard = follower.on_heard(now, from);

@@ -129,7 +129,9 @@ impl World<'_> {
             if !probe.served {
                 probe.first = self.history.len();
                 self.attempt(probe, at_once);
-                probe.wait_ms = AGAIN_MS;
+                // So the probes of a slow link get out of each other's way.
+                let stagger_ms = AGAIN_MS + 37 * probe.sim_client as u64;
+                probe.wait_ms = (probe.wait_ms + stagger_ms).min(self.case.settle_ms() / 16);
             }
         }
         let may_wait = |probe: &Probe| probe.served || !self.must_serve(probe);

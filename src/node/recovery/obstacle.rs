@@ -71,15 +71,18 @@ impl Recovery {
             return Some(advice);
         }
         let (me, voting) = (self.votes(), peers.voting().without([self.me].into_iter().collect()));
-        let (voters, count, quorum) = self.quorums.tally(voting);
+        let (voters, count, _) = self.quorums.tally(voting);
         let forgetful =
             peers.iter().filter(|peer| peer.live && !peer.votes && peer.waits.is_some());
         let forgetful = forgetful.map(|peer| peer.id).chain((!me).then_some(self.me));
-        let forgetful = forgetful.filter(|member| self.quorums.voters().contains(*member)).count();
+        // While the members change, the set with the fewest others counts.
+        let (others, all, _) =
+            self.quorums.tally(self.quorums.voters().without(forgetful.collect()));
+        let forgetful = all - others;
         let formed = || self.reasons(peers).iter().any(|(_, why)| *why != NotVoting::Empty);
         // Of a pair, one has all that is committed (L11).
-        let needed = if count == 2 { 1 } else { quorum };
-        let is_stuck = count - forgetful < needed;
+        let needed_of = |count: usize| if count == 2 { 1 } else { count / 2 + 1 };
+        let (needed, is_stuck) = (needed_of(count), others < needed_of(all));
         let well = if me { !is_stuck } else { !(self.is_recovering() || formed()) };
         if well || self.forms_restored(peers) {
             return None;
@@ -94,8 +97,7 @@ impl Recovery {
         if !me && voters >= needed {
             return None;
         }
-        let stuck =
-            format!("{forgetful} of {count} nodes may have lost writes, too many to recover");
+        let stuck = format!("{forgetful} of {all} nodes may have lost writes, too many to recover");
         if !absent.is_empty() {
             return Some(if is_stuck {
                 format!("{stuck}; a disaster recovery start waits for {absent}")

@@ -54,6 +54,9 @@ impl Engine {
             if let Some(forwarded) = forwarded.then(|| self.inbox.pop()).flatten() {
                 self.run_job(turn, Job::Forwarded(Box::new(forwarded)), &mut spent);
             }
+            if self.work.long.is_some() {
+                break;
+            }
             if own > 1 && (queued - own).is_multiple_of(PREFETCH_MAX) {
                 self.prefetch(turn.tables);
             }
