@@ -318,7 +318,8 @@ impl Reactor {
     fn hear_seeds(&mut self, now: Now) {
         let Some(seeds) = &self.seeds else { return };
         seeds.set_wanted(self.node.misses_members());
-        while let Some((member, address)) = seeds.poll() {
+        while let Some(((member, address), map)) = seeds.poll() {
+            self.node.handle_map(now, map);
             self.node.handle_address(now, member, &address);
         }
     }

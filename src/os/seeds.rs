@@ -1,7 +1,7 @@
 //! Asks the nodes that `--join` names where they are, for as long as a member is out of reach.
 //!
 //! After all addresses have changed, these are the only ones that a node knows, and they may start later
-//! than it does.
+//! than it does. Their map names the members if all that the node knew were replaced while it was away.
 
 use std::{
     io,
@@ -20,17 +20,20 @@ use super::{
 };
 use crate::tls::{Tls, TlsOptions};
 use base::{
-    members::{MEMBERS_MAX, MemberAddress, Members},
+    members::{MEMBERS_MAX, Map, MemberAddress, Members},
     record::NodeId,
 };
 
 /// Between two rounds of questions.
 const PAUSE: Duration = Duration::from_millis(250);
 
+/// A member that has answered, its address, and its map.
+type Found = ((NodeId, MemberAddress), Map);
+
 /// The thread that asks. It ends when this is dropped.
 pub(super) struct Seeds {
     is_wanted: Arc<AtomicBool>,
-    found: Receiver<(NodeId, MemberAddress)>,
+    found: Receiver<Found>,
 }
 
 struct Asker {
@@ -38,7 +41,7 @@ struct Asker {
     members: Members,
     tls: Option<TlsOptions>,
     is_wanted: Weak<AtomicBool>,
-    found: SyncSender<(NodeId, MemberAddress)>,
+    found: SyncSender<Found>,
     waker: Stopper,
 }
 
@@ -73,8 +76,7 @@ impl Seeds {
         self.is_wanted.store(is_wanted, Ordering::Relaxed);
     }
 
-    /// A member that has answered, and its address.
-    pub(super) fn poll(&self) -> Option<(NodeId, MemberAddress)> {
+    pub(super) fn poll(&self) -> Option<Found> {
         self.found.try_recv().ok()
     }
 }
@@ -102,7 +104,7 @@ impl Asker {
             if let Ok(JoinAnswer::Map { map, from, .. }) =
                 ask_to_join(seed, (own, false), tls.as_mut())
                 && map.cluster == self.members.cluster_id()
-                && self.found.try_send(from).is_ok()
+                && self.found.try_send((from, map)).is_ok()
             {
                 self.waker.wake();
             }

@@ -8,13 +8,24 @@ use crate::{
     peers::{Dialing, inbound::Hangup},
     wire::Frame,
 };
-use base::{members::MemberAddress, record::NodeId, time::Now};
+use base::{
+    members::{Map, MemberAddress},
+    record::NodeId,
+    time::Now,
+};
 
 impl Node {
     /// Whether a member is out of reach, so that the driver may look for its address.
     #[must_use]
     pub fn misses_members(&self) -> bool {
         !self.is_apart() && self.peers.iter().any(|peer| !peer.live)
+    }
+
+    /// A member that the driver has found has this map.
+    pub fn handle_map(&mut self, now: Now, map: Map) {
+        if self.misses_members() && !self.is_foreign(&map) {
+            self.adopt(now, map);
+        }
     }
 
     /// A member is said to be at this address. That counts only if there is no link with it.

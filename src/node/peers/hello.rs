@@ -162,7 +162,9 @@ impl Node {
         if is_elsewhere || theirs >= seen {
             peer.callers.on_hello(clock::millis(now.mono), theirs);
         }
-        if is_elsewhere && (is_new || peer.live) {
+        // A link that was being dialed when the map brought an earlier address leads to the caller itself.
+        let is_other_live = peer.live && peer.peer_incarnation != theirs;
+        if is_elsewhere && (is_new || is_other_live) {
             return Some((0, taken));
         }
         (theirs < seen)

@@ -86,12 +86,27 @@ impl World<'_> {
                 continue;
             };
             helped_ms = now_ms;
+            self.answer_seeds();
             if is_quorum(&map, |id| self.votes(id)) {
                 quorate_ms = now_ms;
                 self.remove_dead(&map);
             } else if now_ms > quorate_ms + settle_ms / 4 {
                 quorate_ms = now_ms;
                 self.restore_quorum(&map);
+            }
+        }
+    }
+
+    /// A node that has moved was given `--join` with the members. It asks them while it reaches nobody.
+    fn answer_seeds(&mut self) {
+        let maps = self.members().map(|(_, node)| node.map());
+        let Some(map) = maps.max_by_key(|map| map.epoch).cloned() else { return };
+        for id in hosts(map.those(|_| true)) {
+            let is_behind = self.node(id).is_some_and(|node| node.map().epoch < map.epoch);
+            if is_behind && self.roster.machines[id].has_moved && !self.hosts[id].paused {
+                let now = self.now(id);
+                self.hosts[id].node.iter_mut().for_each(|node| node.handle_map(now, map.clone()));
+                self.turn(id);
             }
         }
     }
