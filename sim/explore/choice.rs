@@ -1,15 +1,13 @@
 //! What can happen next in a world.
 
-use std::fmt;
-
 use super::{
     host::Input,
     outcomes::Fate,
-    setup::{Loss, NEAR, Pace, Role, Setup},
+    setup::{Loss, Pace, Role, Setup},
     wires::{Side, Wire},
     world::World,
 };
-use node::wire::{FRAME_SIZE_MAX, Frame, FrameStep};
+use node::wire::{FRAME_SIZE_MAX, Frame, FrameStep, name_of_message};
 
 /// The most events that may follow from one choice without taking time.
 const PROMPT_MAX: usize = 1_000;
@@ -38,7 +36,7 @@ pub(super) enum Choice {
     Mute(usize),
     /// A node starts again.
     Start(usize),
-    /// A timer fires that is near.
+    /// The timers fire that are near.
     Tick(usize),
 }
 
@@ -84,8 +82,8 @@ impl World {
                     choices.push(Choice::Connect(at, to));
                 }
             }
-            if let Some(due) = host.next_timer {
-                let near = due <= host.mono() + NEAR;
+            if host.next_timer.is_some() {
+                let near = host.has_near_timer();
                 if near && spent.ticks < setup.ticks && self.may_tick(at) {
                     choices.push(Choice::Tick(at));
                 } else if !near && spent.lates < setup.lates {
@@ -208,8 +206,8 @@ impl World {
         Ok(())
     }
 
-    /// Delivers what is no choice: answers, unless the setup makes them one, and what concerns the
-    /// other databases alone.
+    /// Delivers what is no choice: answers, unless the setup makes them one, and pings and
+    /// repair.
     fn deliver_at_once(&mut self) -> Result<(), String> {
         let answers = self.setup.answers == Pace::AtOnce;
         let other = |wire: &Wire, side| wire.end(side).pieces.front().is_some_and(|p| is_other(p));
@@ -266,7 +264,7 @@ impl World {
     }
 }
 
-/// Whether a piece has only heartbeats, and repair of the other databases.
+/// Whether a piece has only pings, and repair of databases 1 and 2.
 fn is_other(mut bytes: &[u8]) -> bool {
     while let FrameStep::Complete { frame, consumed } = Frame::next(bytes, FRAME_SIZE_MAX) {
         let other = matches!(
@@ -285,18 +283,15 @@ fn is_other(mut bytes: &[u8]) -> bool {
     bytes.is_empty()
 }
 
-/// The names of the frames of a piece.
+/// The names of the frames of a piece, or of the messages in them.
 fn frames(mut bytes: &[u8]) -> String {
-    struct Name<'a>(&'a Frame<'a>);
-    impl fmt::Display for Name<'_> {
-        fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            let text = format!("{:?}", self.0);
-            f.write_str(text.split([' ', '(']).next().unwrap_or_default())
-        }
-    }
     let mut names = Vec::new();
     while let FrameStep::Complete { frame, consumed } = Frame::next(bytes, FRAME_SIZE_MAX) {
-        names.push(Name(&frame).to_string());
+        let text = match frame {
+            Frame::Strong { part, .. } => name_of_message(part).unwrap_or("Strong").to_owned(),
+            _ => format!("{frame:?}"),
+        };
+        names.extend(text.split([' ', '(']).next().map(str::to_owned));
         bytes = &bytes[consumed..];
     }
     names.join(", ")

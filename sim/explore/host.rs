@@ -12,10 +12,10 @@ use std::{
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::setup::{KEY, Loss, Setup};
+use super::setup::{Loss, NEAR, Setup};
 use base::{
     members::Members,
-    record::{Db, NodeId, Version},
+    record::{Db, NodeId},
     time::{Instant, Now},
 };
 use harness::MemoryLog;
@@ -56,8 +56,6 @@ pub(super) struct Host {
     pub(super) turns: Vec<Turn>,
     /// When the next timer fires, if that is not now.
     pub(super) next_timer: Option<Instant>,
-    /// The version and value of the key.
-    pub(super) held: (Version, Option<Vec<u8>>),
     fingerprint: OnceCell<u64>,
     /// By input, and by whether the disk was slow.
     successors: RefCell<Vec<(Input, bool, Rc<Self>)>>,
@@ -114,12 +112,8 @@ impl Host {
 
     fn of(machine: Machine, turns: Vec<Turn>) -> Rc<Self> {
         let node = machine.node.as_ref();
-        let record = node.and_then(|node| node.store().get(Db::STRONG, KEY.as_bytes()));
         Rc::new(Self {
             next_timer: node.and_then(Node::poll_timeout).filter(|due| *due > machine.mono),
-            held: record.map_or((Version::NONE, None), |record| {
-                (record.version, record.value.map(Vec::from))
-            }),
             machine,
             turns,
             fingerprint: OnceCell::new(),
@@ -140,8 +134,14 @@ impl Host {
         !self.machine.disk.is_idle()
     }
 
+    /// Whether a tick would fire a timer.
+    pub(super) fn has_near_timer(&self) -> bool {
+        self.next_timer.is_some_and(|due| due <= self.mono() + NEAR)
+    }
+
+    /// The hash of a node leaves out the timers of Raft.
     pub(super) fn fingerprint(&self) -> u64 {
-        *self.fingerprint.get_or_init(|| fingerprint(&self.machine))
+        *self.fingerprint.get_or_init(|| fingerprint(&(&self.machine, self.has_near_timer())))
     }
 
     /// The host when all has happened that follows from an input.
@@ -188,6 +188,9 @@ impl Machine {
                 self.clients.extend(hangs_up.then_some(link));
                 self.clients.sort_unstable();
                 node.handle_open(now, *link, Origin::Accepted(Addresses::UNKNOWN));
+                if setup.db != Db::STRONG {
+                    select(node, now, *link, setup.db);
+                }
                 node.handle_bytes(now, *link, format!("{words}\r\n").as_bytes());
             }
             (Input::Time(_), Some(node)) => node.handle_timeout(now),
@@ -249,6 +252,14 @@ impl Machine {
         }
         Err("it does not come to rest".to_owned())
     }
+}
+
+/// A client chooses its database, and reads the reply.
+fn select(node: &mut Node, now: Now, link: LinkId, db: Db) {
+    const OK: &[u8] = b"+OK\r\n";
+    node.handle_bytes(now, link, format!("SELECT {}\r\n", db.number()).as_bytes());
+    assert_eq!(node.output(link).concat(), OK, "SELECT is answered at once");
+    node.consume(link, OK.len());
 }
 
 pub(super) fn fingerprint(state: &impl Hash) -> u64 {

@@ -1,19 +1,93 @@
-//! Checks the invariants in each world (`docs/protocol.md#invariants`).
+//! Checks the invariants in each world (`docs/protocol.md#invariants`). Those that compare a node with earlier
+//! worlds are in [`past`](super::past).
 
-use super::{host::Host, outcomes::Fate, world::World};
+use super::{host::Host, outcomes::Fate, past::position, world::World};
+use base::{
+    members::{Member, Stage},
+    record::{Db, NodeId},
+};
+use node::Node;
+use raft::{Mark, Position, Raft};
 
 impl World {
     /// Checks this world. `before` is the one before the last step.
     pub(super) fn judge(&self, before: &Self) -> Result<(), String> {
-        if self.outcomes != before.outcomes && !self.outcomes.is_legal(&self.acts, None) {
+        let answered = self.outcomes != before.outcomes;
+        if answered && !self.outcomes.is_legal(&self.acts, None) {
             return Err(format!("not linearizable: {}", self.outcomes.tell(&self.acts)));
+        }
+        self.judge_leaders()?;
+        self.judge_quorums()?;
+        if self.setup.db == Db::STRONG
+            && (answered || self.past.committed_value() != before.past.committed_value())
+        {
+            self.judge_committed_value()?;
         }
         Ok(())
     }
 
     /// Whether the terms are within the setup's limit.
     pub(super) fn is_within(&self) -> bool {
-        self.hosts().filter_map(Host::node).all(|node| node.raft().term().0 <= self.setup.ballots)
+        self.rafts().all(|raft| raft.term().0 <= self.setup.terms)
+    }
+
+    /// A leader has all that was committed up to its term.
+    fn judge_leaders(&self) -> Result<(), String> {
+        for raft in self.rafts() {
+            if let (Some(term), Some(leader)) = (raft.leads(), raft.leader())
+                && let Some(at) = self.past.committed_by(term).filter(|at| !has(raft, *at))
+            {
+                return Err(format!(
+                    "n{} leads {term:?} without the committed entry {at}",
+                    leader.0
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// What is committed stays: the members whose disks lack it, and whose votes count, are no quorum.
+    fn judge_quorums(&self) -> Result<(), String> {
+        let (at, Some(map)) = (self.past.committed(), self.maps.values().last()) else {
+            return Ok(());
+        };
+        let lacks = |id: NodeId| {
+            let raft = self.node(id.index()).filter(|node| node.votes()).map(Node::raft);
+            raft.is_some_and(|raft| {
+                raft.promise().mark == Mark::None && !(has(raft, at) && at.index <= raft.durable())
+            })
+        };
+        if is_majority(map.voters(), lacks)
+            && (map.stage != Stage::Joint || is_majority(map.those(Member::stays), lacks))
+        {
+            return Err(format!("a quorum lacks the committed entry {at}"));
+        }
+        Ok(())
+    }
+
+    /// What is committed is what a read may return.
+    fn judge_committed_value(&self) -> Result<(), String> {
+        let Some(value) = self.past.committed_value() else { return Ok(()) };
+        if self.outcomes.is_legal(&self.acts, Some(value)) {
+            return Ok(());
+        }
+        let value =
+            value.map_or_else(|| "nothing".into(), |value| value.escape_ascii().to_string());
+        Err(format!("{value} is committed after: {}", self.outcomes.tell(&self.acts)))
+    }
+
+    fn rafts(&self) -> impl Iterator<Item = &Raft> {
+        self.hosts().filter_map(Host::node).map(Node::raft)
+    }
+
+    /// Whether all faults have struck, a leader of the newest term serves, and all that can connect again vote.
+    pub(super) fn has_recovered(&self) -> bool {
+        let (setup, spent) = (&self.setup, self.spent);
+        let newest = self.rafts().map(Raft::term).max();
+        let is_back = |host: &Host| host.node().is_some_and(Node::votes) || !setup.reconnects;
+        (spent.crashes, spent.breaks, spent.mutes) == (setup.crashes, setup.breaks, setup.mutes)
+            && self.rafts().any(|raft| raft.leads() == newest && raft.is_serving())
+            && self.hosts().all(is_back)
     }
 
     /// Whether every operation was sent and answered.
@@ -21,4 +95,13 @@ impl World {
         let over = |fate: &Fate| !matches!(fate, Fate::Asked { .. } | Fate::Unasked);
         self.outcomes.fates.iter().all(over)
     }
+}
+
+/// Whether a log has a committed entry. What a member has committed itself was compared then.
+fn has(raft: &Raft, at: Position) -> bool {
+    at.index <= raft.commit() || position(raft, at.index) == Some(at)
+}
+
+fn is_majority(of: impl Iterator<Item = NodeId>, counts: impl Fn(NodeId) -> bool) -> bool {
+    of.map(|id| if counts(id) { 1 } else { -1 }).sum::<i32>() > 0
 }

@@ -46,12 +46,12 @@ impl World {
         self.maps.values().find_map(|map| Members::joining(map.clone(), &address))
     }
 
-    /// M1: an epoch has one map. Remembers the one that a node has.
+    /// An epoch has one map. Remembers the one that a node has.
     pub(super) fn note_map(&mut self, at: usize) -> Result<(), String> {
         let is_new = |map: &&Map| self.maps.get(&map.epoch) != Some(map);
         let Some(map) = self.node(at).map(Node::map).filter(is_new).cloned() else { return Ok(()) };
         let other = Rc::make_mut(&mut self.maps).insert(map.epoch, map);
-        other.map_or(Ok(()), |other| Err(format!("M1: epoch {} has two maps", other.epoch)))
+        other.map_or(Ok(()), |other| Err(format!("epoch {} has two maps", other.epoch)))
     }
 
     /// Whether all members of the last map of the change have it, and vote.

@@ -11,10 +11,11 @@ use std::{
 
 use super::{
     choice::Choice,
-    setup::{NEAR, Role, Setup},
+    setup::{Role, Setup},
     world::World,
 };
-use base::{members::Stage, time::Millis};
+use base::members::Stage;
+use node::Node;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Found {
@@ -25,6 +26,8 @@ pub struct Found {
     pub depth: usize,
     /// Worlds in which every operation was sent and answered.
     pub told: usize,
+    /// Those of them in which the cluster has got over all faults that the setup allows.
+    pub recovered: usize,
     /// Those of them in which a change of the members is complete.
     pub changed: usize,
     /// Nothing is left to search.
@@ -75,6 +78,7 @@ pub fn explore(setup: &Setup, states_max: usize) -> Found {
         steps: 0,
         depth: 0,
         told: 0,
+        recovered: 0,
         changed: 0,
         complete: false,
         violation: None,
@@ -116,6 +120,7 @@ pub fn explore(setup: &Setup, states_max: usize) -> Found {
             }
             found.depth = found.depth.max(depth + 1);
             found.told += usize::from(next.is_told());
+            found.recovered += usize::from(next.is_told() && next.has_recovered());
             found.changed += usize::from(next.is_told() && next.has_changed_members());
             ways.push((at, choice));
             open.push_back((ways.len() - 1, depth + 1, next));
@@ -157,13 +162,7 @@ fn begin(setup: &Setup) -> Result<World, String> {
     let free = Setup { stalled: &[], slow_links: &[], reconnects: true, ..*setup };
     let mut world = World::new(free)?;
     run_to_rest(&mut world)?;
-    let votes = |world: &World, at| world.node(at).is_some_and(|node| node.votes());
-    if !(0..setup.founders()).all(|at| votes(&world, at)) {
-        return Err("the cluster does not form".to_owned());
-    }
-    if setup.led {
-        elect(&mut world)?;
-    }
+    elect(&mut world)?;
     for (index, (role, _)) in setup.before.iter().enumerate() {
         let at = world.at(*role);
         world.ask(at, index)?;
@@ -176,26 +175,26 @@ fn begin(setup: &Setup) -> Result<World, String> {
     Ok(world)
 }
 
-/// Lets time pass until a node leads.
+/// Lets time pass until a node leads, and all founders vote and have applied its whole log.
 fn elect(world: &mut World) -> Result<(), String> {
-    for _ in 0..100 {
-        run_to_rest(world)?;
+    let founders = 0..world.setup.founders();
+    for _ in 0..10 {
         let leads = |at: &usize| world.node(*at).is_some_and(|node| node.raft().leads().is_some());
-        if let Some(leader) = (0..world.setup.nodes).find(leads) {
+        let leader = founders.clone().find(leads);
+        let last = leader.and_then(|at| world.node(at)).map(|node| node.raft().last());
+        let is_ready = |node: &Node| node.votes() && node.raft_applied() == last;
+        if let Some(leader) = leader
+            && founders.clone().all(|at| world.node(at).is_some_and(is_ready))
+        {
             world.set_leader(leader);
-            // A member that has promised gives the candidate time before it stands itself.
-            world.wait(Millis(world.setup.timing().silence.0 / 5 + 1))?;
-            return run_to_rest(world);
+            return Ok(());
         }
-        let near = |at: &usize| {
-            let host = world.host(*at);
-            host.next_timer.filter(|due| *due <= host.mono() + NEAR)
-        };
-        let first = (0..world.setup.nodes).filter(|at| near(at).is_some()).min_by_key(near);
-        let Some(first) = first else { break };
-        world.fire(first)?;
+        let near = founders.clone().find(|at| world.host(*at).has_near_timer());
+        let Some(next) = leader.or(near) else { break };
+        world.fire(next)?;
+        run_to_rest(world)?;
     }
-    Err("nobody is elected".to_owned())
+    Err("the cluster does not form".to_owned())
 }
 
 /// Asks for the change of the members, and lets time pass until the map is joint.

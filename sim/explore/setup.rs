@@ -2,16 +2,18 @@
 
 use base::{
     limits::{Limits, Timing},
+    record::Db,
     time::Millis,
 };
 use data::{
-    check::cell::Asked,
-    command::op::{Action, Condition, Expiry, Op, SetReply},
+    check::cell::{Action, Asked},
+    command::op::{Condition, SetReply},
 };
 
 /// The key of all operations; there is one slot.
 pub(super) const KEY: &str = "k";
-/// Timers up to so far ahead may fire at any time. Later ones fire only where a setup allows it.
+/// A tick moves a clock so far, and may come at any time if a timer is due by then. Later timers fire only where a
+/// setup allows it.
 pub(super) const NEAR: Millis = Millis(1_000);
 
 /// An operation on the one key.
@@ -42,7 +44,6 @@ impl Act {
             value: value.as_bytes(),
             condition,
             reply,
-            expiry: Expiry::Never,
         };
         let action = match self {
             Self::Delete => Action::Delete,
@@ -51,15 +52,15 @@ impl Act {
             Self::Set(value) => set(value, Condition::Always, SetReply::Outcome),
             Self::SetAbsent(value) => set(value, Condition::Absent, SetReply::Flag),
         };
-        Asked::new(&Op::new(KEY.as_bytes(), action))
+        Asked::new(KEY.as_bytes(), action)
     }
 }
 
 /// A node by its part when the search begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Role {
-    /// It leads, or would lead if all were connected.
     Leader,
+    /// In the order in which they stand.
     Other(u8),
 }
 
@@ -103,8 +104,8 @@ pub struct Setup {
     /// Its name in tests and on the command line.
     pub name: &'static str,
     pub nodes: usize,
-    /// A leader is elected before the search begins. Otherwise there is no candidate yet.
-    pub led: bool,
+    /// The database of the key: 0 or 1.
+    pub db: Db,
     /// Completed before the search begins.
     pub before: &'static [Ask],
     /// Sent during the search, each once, at any time.
@@ -115,8 +116,8 @@ pub struct Setup {
     pub change: Option<Change>,
     /// The change has got to its joint map before the search begins.
     pub joint: bool,
-    /// The highest ballot's counter.
-    pub ballots: u64,
+    /// The highest term. The search begins in term 1.
+    pub terms: u64,
     /// Who may crash, and what is lost then.
     pub crashers: &'static [(Role, Loss)],
     /// How often, all together.
@@ -145,8 +146,6 @@ pub struct Setup {
     pub slow_disks: &'static [Role],
     /// When answers on a link arrive.
     pub answers: Pace,
-    /// Surveys are near timers.
-    pub surveys: bool,
 }
 
 impl Setup {
@@ -154,13 +153,13 @@ impl Setup {
     pub const PLAIN: Self = Self {
         name: "plain",
         nodes: 3,
-        led: true,
+        db: Db::STRONG,
         before: &[],
         asks: &[],
         in_order: false,
         change: None,
         joint: false,
-        ballots: 2,
+        terms: 2,
         crashers: &[],
         crashes: 0,
         brittle: &[],
@@ -175,7 +174,6 @@ impl Setup {
         lates: 0,
         slow_disks: &[],
         answers: Pace::AtOnce,
-        surveys: false,
     };
 
     pub(super) const fn founders(&self) -> usize {
@@ -187,16 +185,17 @@ impl Setup {
         Limits { batch_keys_bits: 64, ..Limits::DEFAULT }
     }
 
-    /// Nothing happens by itself: periodic timers are far, and retries are due at once.
+    /// Nothing happens by itself: periodic timers are far, and retries are due at once. But a change of
+    /// the members goes on by heartbeats, so then each tick is one.
     pub(super) const fn timing(&self) -> Timing {
-        let heartbeat = if self.surveys { Millis(500) } else { Millis(20_000_000) };
+        let heartbeat = if self.change.is_some() { NEAR } else { Millis(20_000_000) };
         Timing {
             heartbeat,
             silence: Millis(10_000_000),
             dial: Millis(100_000_000_000),
             redial_min: Millis(0),
             redial_max: Millis(0),
-            repair: Millis(if self.surveys { 5_000 } else { 40_000_000_000 }),
+            repair: Millis(40_000_000_000),
             request: Millis(30_000_000),
             ..Timing::DEFAULT
         }

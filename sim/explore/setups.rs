@@ -1,6 +1,7 @@
 //! The setups that are searched: small ones for every day, larger ones for when there is time.
 
 use super::setup::{Act, Change, Loss, Pace, Role, Setup};
+use base::record::Db;
 
 const L: Role = Role::Leader;
 const A: Role = Role::Other(0);
@@ -8,102 +9,90 @@ const B: Role = Role::Other(1);
 const C: Role = Role::Other(2);
 const D: Role = Role::Other(3);
 
-/// Three nodes, one key, one to three operations, two ballots, one fault.
+/// No timer fires, and clients ask in order.
+const CALM: Setup = Setup { in_order: true, tickers: &[], ..Setup::PLAIN };
+/// When the leader is gone, A stands at once, and B at any time.
+const ELECTION: Setup = Setup { tickers: &[B], ticks: 1, ..CALM };
+/// The others take the leader for dead, at any time.
+const DEPOSED: Setup = Setup { muters: &[L], mutes: 1, ..ELECTION };
+/// And it hears of no election.
+const CUT_OFF: Setup = Setup { stalled: &[(A, L), (B, L)], reconnects: false, ..DEPOSED };
+/// Only what the first leader says takes time.
+const FROM_LEADER: &[(Role, Role)] = &[(L, A), (L, B)];
+const QUORUM: Setup = Setup { db: Db::QUORUM, ..CALM };
+
+/// One key, one to three operations, two terms, one or two faults.
 pub const SMALL: &[Setup] = &[
-    // A write at a leader that is being replaced, and a read at its successor.
-    Setup {
-        name: "takeover",
-        asks: &[(L, Act::Increment), (B, Act::Get)],
-        muters: &[L],
-        mutes: 1,
-        reconnects: false,
-        tickers: &[B],
-        ..Setup::PLAIN
-    },
-    // The same, and the old leader comes back with what it had to send.
+    // A write at a leader that is being replaced, and a read at a follower.
+    Setup { name: "takeover", asks: &[(L, Act::Increment), (B, Act::Get)], ..CUT_OFF },
+    // Two may succeed, and the old leader takes part.
+    Setup { name: "rivals", asks: &[(L, Act::Increment)], reconnects: false, ..DEPOSED },
+    // The old leader comes back with what it had to send.
     Setup {
         name: "old leader returns",
-        asks: &[(L, Act::Increment), (B, Act::Get)],
-        in_order: true,
-        muters: &[L],
-        mutes: 1,
-        tickers: &[B],
-        ..Setup::PLAIN
+        asks: &[(L, Act::Increment), (B, Act::Increment)],
+        slow_links: &[(L, A), (L, B), (A, L)],
+        ..DEPOSED
     },
-    // Two may succeed.
-    Setup {
-        name: "rivals",
-        asks: &[(L, Act::Increment)],
-        muters: &[L],
-        mutes: 1,
-        reconnects: false,
-        ..Setup::PLAIN
-    },
-    // What a leader that may be replaced shows of its own write.
+    // A read at a leader that does not know that it has a successor.
+    Setup { name: "stale read", asks: &[(B, Act::Set("a")), (L, Act::Get)], ..CUT_OFF },
+    // What a leader shows of its own write.
     Setup {
         name: "own write",
         asks: &[(L, Act::Set("a")), (L, Act::SetAbsent("b")), (L, Act::Get)],
-        in_order: true,
-        muters: &[L],
-        mutes: 1,
-        reconnects: false,
-        tickers: &[B],
-        ..Setup::PLAIN
+        slow_disks: &[L],
+        ..CALM
     },
-    // A read at a leader that does not know that it has a successor.
+    // The same of a deletion.
     Setup {
-        name: "stale read",
-        asks: &[(B, Act::Set("a")), (L, Act::Get)],
-        in_order: true,
-        muters: &[L],
-        mutes: 1,
-        reconnects: false,
-        tickers: &[B],
-        ..Setup::PLAIN
-    },
-    // The same while an older read's confirmation is under way.
-    Setup {
-        name: "old confirmation",
-        asks: &[(L, Act::Get), (B, Act::Set("a")), (L, Act::Get)],
-        in_order: true,
-        answers: Pace::Free,
-        muters: &[L],
-        mutes: 1,
-        stalled: &[(B, L), (L, B)],
-        reconnects: false,
-        tickers: &[B],
-        ..Setup::PLAIN
+        name: "own deletion",
+        before: &[(L, Act::Set("a"))],
+        asks: &[(L, Act::Delete), (L, Act::Get), (A, Act::Get)],
+        slow_disks: &[L],
+        ..CALM
     },
     // Reads at followers while a write spreads.
     Setup {
-        name: "fast read",
+        name: "follower reads",
         asks: &[(L, Act::Set("a")), (A, Act::Get), (B, Act::Get)],
-        ..Setup::PLAIN
+        in_order: false,
+        ..CALM
     },
-    // The same while a deletion spreads.
-    Setup {
-        name: "fast read of nothing",
-        asks: &[(L, Act::Set("a")), (L, Act::Delete), (B, Act::Get)],
-        in_order: true,
-        ..Setup::PLAIN
-    },
-    // A request on its way to the leader, and its link breaks.
+    // A request is on its way to the leader, and its link breaks.
     Setup {
         name: "forwarded",
         asks: &[(A, Act::Increment), (L, Act::Increment)],
+        in_order: false,
         brittle: &[(A, L)],
         breaks: 1,
-        ..Setup::PLAIN
+        ..CALM
+    },
+    // The leader crashes instead.
+    Setup {
+        name: "forwarded to the dead",
+        asks: &[(B, Act::Increment)],
+        crashers: &[(L, Loss::Undurable)],
+        crashes: 1,
+        reconnects: false,
+        ..ELECTION
+    },
+    // A follower finds the replies for its earlier incarnation in the log.
+    Setup {
+        name: "forwarder restarts",
+        asks: &[(A, Act::Increment), (A, Act::Set("a"))],
+        crashers: &[(A, Loss::Undurable)],
+        crashes: 1,
+        slow_links: FROM_LEADER,
+        ..CALM
     },
     // A leader crashes and comes back.
     Setup {
         name: "leader restarts",
-        asks: &[(L, Act::Increment), (L, Act::Increment)],
-        in_order: true,
+        asks: &[(L, Act::Increment), (A, Act::Increment)],
         crashers: &[(L, Loss::Undurable)],
         crashes: 1,
-        tickers: &[L],
-        ..Setup::PLAIN
+        slow_links: FROM_LEADER,
+        ..ELECTION
     },
     // A voter crashes and comes back while the leader is being replaced.
     Setup {
@@ -111,106 +100,85 @@ pub const SMALL: &[Setup] = &[
         asks: &[(L, Act::Increment)],
         crashers: &[(A, Loss::Undurable)],
         crashes: 1,
-        muters: &[L],
-        mutes: 1,
-        tickers: &[B],
-        ..Setup::PLAIN
+        slow_links: &[(L, A), (A, B), (B, A)],
+        ..DEPOSED
     },
-    // A voter loses all that it had, and recovers.
+    // A leader crashes before its own disk, or that of a follower, has an entry.
     Setup {
-        name: "data lost",
-        asks: &[(L, Act::Increment)],
-        crashers: &[(A, Loss::Everything)],
-        crashes: 1,
-        tickers: &[],
-        ..Setup::PLAIN
-    },
-    // A power failure takes a voter's last batch, and it recovers.
-    Setup {
-        name: "power failure",
-        asks: &[(L, Act::Increment)],
-        crashers: &[(A, Loss::Batches(1))],
-        crashes: 1,
-        tickers: &[],
-        ..Setup::PLAIN
-    },
-    // The same while the leader is being replaced.
-    Setup {
-        name: "promise lost",
-        crashers: &[(A, Loss::Batches(1))],
-        crashes: 1,
-        muters: &[L],
-        mutes: 1,
-        tickers: &[B],
-        ..Setup::PLAIN
-    },
-    // A tombstone is dropped when all members have it.
-    Setup {
-        name: "drop",
-        before: &[(L, Act::Set("a"))],
-        asks: &[(L, Act::Delete)],
-        surveys: true,
-        tickers: &[L],
-        ticks: 3,
-        ..Setup::PLAIN
-    },
-    // A power failure takes back the tombstone and that it was dropped.
-    Setup {
-        name: "drop and power failure",
-        before: &[(L, Act::Set("a"))],
-        asks: &[(L, Act::Delete)],
-        surveys: true,
-        tickers: &[L],
-        ticks: 1,
-        crashers: &[(A, Loss::Batches(2))],
-        crashes: 1,
-        ..Setup::PLAIN
-    },
-    // A leader crashes before its own disk has what others do.
-    Setup {
-        name: "slow disk",
+        name: "slow disks",
         asks: &[(L, Act::Set("a")), (A, Act::Get)],
-        in_order: true,
-        slow_disks: &[L],
+        slow_disks: &[L, A],
         crashers: &[(L, Loss::Undurable)],
         crashes: 1,
-        tickers: &[],
-        ..Setup::PLAIN
+        reconnects: false,
+        ..CALM
     },
-    // A leader comes back while a voter still owes an answer to its earlier incarnation.
+    // A follower loses all that it had, or its last batch, and recovers.
     Setup {
-        name: "old session",
-        asks: &[(L, Act::Increment), (L, Act::Increment)],
-        in_order: true,
-        slow_disks: &[A],
-        crashers: &[(L, Loss::Undurable)],
+        name: "follower loses data",
+        asks: &[(L, Act::Increment)],
+        crashers: &[(A, Loss::Everything), (A, Loss::Batches(1))],
         crashes: 1,
-        tickers: &[L],
-        ..Setup::PLAIN
+        slow_links: FROM_LEADER,
+        ..CALM
     },
-    // Of five, one acknowledges a write, loses it by a power failure, and recovers from members
-    // that never had it.
+    // The leader does.
+    Setup {
+        name: "leader loses data",
+        asks: &[(L, Act::Increment), (B, Act::Get)],
+        crashers: &[(L, Loss::Everything), (L, Loss::Batches(1))],
+        crashes: 1,
+        slow_links: FROM_LEADER,
+        ..ELECTION
+    },
+    // One of two members does (L11).
+    Setup {
+        name: "pair loses data",
+        nodes: 2,
+        asks: &[(L, Act::Increment), (A, Act::Get)],
+        crashers: &[(L, Loss::Everything), (A, Loss::Everything)],
+        crashes: 1,
+        slow_links: &[(L, A)],
+        tickers: &[L, A],
+        ..ELECTION
+    },
+    // Of five, one acknowledges a write, and loses it by a power failure before it is committed.
     Setup {
         name: "acknowledged and forgotten",
         nodes: 5,
         asks: &[(L, Act::Increment)],
         crashers: &[(A, Loss::Batches(1))],
         crashes: 1,
-        stalled: &[(L, C), (L, D), (A, L), (C, L), (D, L), (C, D), (D, C), (B, C), (B, D)],
-        tickers: &[],
-        ..Setup::PLAIN
+        slow_links: &[(L, A), (L, B), (L, C)],
+        stalled: &[(L, D)],
+        ..CALM
+    },
+    // Database 1: two reads while a write spreads.
+    Setup {
+        name: "quorum reads",
+        asks: &[(L, Act::Set("a")), (L, Act::Get), (B, Act::Get)],
+        ..QUORUM
+    },
+    // Two writes at different nodes.
+    Setup {
+        name: "quorum writes",
+        asks: &[(L, Act::Set("a")), (A, Act::Set("b")), (B, Act::Get)],
+        slow_links: &[(L, A), (L, B), (A, B), (B, L)],
+        ..QUORUM
+    },
+    // One of the two nodes that have a write loses it.
+    Setup {
+        name: "quorum loses data",
+        asks: &[(L, Act::Set("a")), (B, Act::Get)],
+        crashers: &[(A, Loss::Everything)],
+        crashes: 1,
+        slow_links: &[(L, A), (L, B), (B, L)],
+        ..QUORUM
     },
 ];
 
-/// A change takes four heartbeats of its coordinator.
-const CHANGE: Setup = Setup {
-    asks: &[(L, Act::Increment)],
-    in_order: true,
-    surveys: true,
-    tickers: &[L],
-    ticks: 4,
-    ..Setup::PLAIN
-};
+/// A change takes four heartbeats of the leader.
+const CHANGE: Setup = Setup { asks: &[(L, Act::Increment)], tickers: &[L], ticks: 4, ..CALM };
 /// C takes the place of B, so the old majority L, B and the new one A, C have nobody in common.
 const REPLACE: Setup = Setup { nodes: 4, change: Some(Change::Replace(B)), joint: true, ..CHANGE };
 
@@ -226,13 +194,13 @@ pub const CHANGES: &[Setup] = &[
         slow_links: &[(C, L)],
         ..CHANGE
     },
-    // The coordinator leaves, while a request is on its way to it.
+    // The leader hands over and leaves, while a request is on its way to it.
     Setup {
         name: "remove the leader",
         change: Some(Change::Remove(L)),
         asks: &[(A, Act::Increment)],
         slow_links: &[(A, L)],
-        tickers: &[L, A, B],
+        tickers: &[A],
         ..CHANGE
     },
     // A member that was called dead comes back, before or after the last step.
@@ -263,7 +231,7 @@ pub const CHANGES: &[Setup] = &[
         ticks: 3,
         ..REPLACE
     },
-    // The coordinator is deposed while a write is on its way to the learner.
+    // The leader is deposed while a write is on its way to the learner.
     Setup {
         name: "replace and take over",
         muters: &[L],
@@ -273,16 +241,16 @@ pub const CHANGES: &[Setup] = &[
         tickers: &[L, A],
         ..REPLACE
     },
-    // The coordinator crashes while it proposes the last map.
+    // The leader crashes while it proposes the last map.
     Setup {
-        name: "coordinator restarts",
+        name: "remove and restart",
         change: Some(Change::Remove(B)),
         joint: true,
         before: &[(L, Act::Increment)],
         asks: &[],
         crashers: &[(L, Loss::Undurable)],
         crashes: 1,
-        ballots: 3,
+        terms: 3,
         slow_links: &[(L, A)],
         tickers: &[L, A],
         ..CHANGE
@@ -292,76 +260,62 @@ pub const CHANGES: &[Setup] = &[
 /// Larger limits, which take much time and memory.
 pub const LARGE: &[Setup] = &[
     Setup {
-        name: "A1",
+        name: "three clients",
         asks: &[(L, Act::Increment), (A, Act::Increment), (B, Act::Get)],
-        muters: &[L],
-        mutes: 1,
-        ..Setup::PLAIN
+        in_order: false,
+        ..DEPOSED
     },
     Setup {
-        name: "A2",
+        name: "three terms",
         asks: &[(L, Act::Increment), (A, Act::Increment), (B, Act::Get)],
         muters: &[L, A, B],
         mutes: 2,
+        ticks: 2,
         lates: 2,
-        ballots: 3,
+        terms: 3,
         ..Setup::PLAIN
     },
     Setup {
-        name: "A3",
+        name: "crash and timeout",
         asks: &[(L, Act::Set("a")), (B, Act::SetAbsent("b")), (A, Act::Get)],
         crashers: &[(L, Loss::Undurable), (A, Loss::Undurable)],
         crashes: 1,
-        ballots: 3,
+        ticks: 2,
         lates: 1,
+        terms: 3,
         ..Setup::PLAIN
     },
     Setup {
-        name: "A4",
+        name: "late answers",
         asks: &[(L, Act::Increment), (L, Act::Get), (A, Act::Get)],
         brittle: &[(L, A), (L, B), (A, L), (B, L)],
         breaks: 1,
         crashers: &[(L, Loss::Undurable)],
         crashes: 1,
         answers: Pace::Free,
-        ..Setup::PLAIN
+        ..ELECTION
     },
     Setup {
-        name: "X4",
-        asks: &[(L, Act::Set("a")), (L, Act::Delete), (A, Act::SetAbsent("b")), (B, Act::Get)],
-        surveys: true,
-        ticks: 4,
-        muters: &[L],
-        mutes: 1,
-        ..Setup::PLAIN
-    },
-    Setup {
-        name: "R1",
+        name: "loss and takeover",
         asks: &[(L, Act::Increment), (B, Act::Get)],
-        crashers: &[(L, Loss::Batches(1)), (A, Loss::Batches(1)), (A, Loss::Batches(2))],
+        crashers: &[(A, Loss::Everything), (A, Loss::Batches(1)), (A, Loss::Batches(2))],
         crashes: 1,
-        muters: &[L],
-        mutes: 1,
-        ..Setup::PLAIN
+        slow_links: &[(L, A), (L, B), (B, L)],
+        ..DEPOSED
     },
     Setup {
-        name: "copied",
-        asks: &[(L, Act::Set("a")), (A, Act::Get), (B, Act::Get)],
-        in_order: true,
-        crashers: &[(A, Loss::Batches(1))],
+        name: "reads while recovering",
+        asks: &[(L, Act::Increment), (A, Act::Get)],
+        crashers: &[(A, Loss::Everything), (A, Loss::Batches(1)), (A, Loss::Batches(2))],
         crashes: 1,
-        muters: &[L],
-        mutes: 1,
-        tickers: &[B],
-        ..Setup::PLAIN
+        slow_links: &[(L, A), (L, B), (A, L)],
+        ..CALM
     },
+    Setup { name: "five", nodes: 5, asks: &[(L, Act::Increment), (B, Act::Get)], ..DEPOSED },
     Setup {
-        name: "five",
-        nodes: 5,
-        asks: &[(L, Act::Increment), (B, Act::Get)],
-        muters: &[L],
-        mutes: 1,
-        ..Setup::PLAIN
+        name: "quorum on all links",
+        asks: &[(L, Act::Set("a")), (A, Act::Set("b")), (B, Act::Get), (A, Act::Get)],
+        ..QUORUM
     },
 ];
 

@@ -10,14 +10,11 @@ use std::{collections::BTreeMap, rc::Rc};
 use super::{
     host::{Host, Input, Turn, fingerprint},
     outcomes::Outcomes,
-    setup::{Act, Loss, Role, Setup},
+    past::Past,
+    setup::{Act, Loss, NEAR, Role, Setup},
     wires::{Side, Wires},
 };
-use base::{
-    members::Map,
-    record::{NodeId, Version},
-    time::Millis,
-};
+use base::{members::Map, record::NodeId};
 use node::{Addresses, LinkId, Node, Origin};
 
 /// How often each event has happened that a setup limits.
@@ -47,10 +44,8 @@ pub(super) struct World {
     pub(super) spent: Spent,
     /// The hosts by their roles.
     roles: Rc<[usize]>,
-    /// Every version that was seen on the way here, with its value. It is not compared,
-    /// because it is only about the past.
-    bodies: Rc<BTreeMap<Version, Option<Vec<u8>>>>,
-    /// The same for maps, by epoch.
+    /// It is not compared, and neither are the maps that were seen on the way here, by epoch.
+    pub(super) past: Past,
     pub(super) maps: Rc<BTreeMap<u32, Map>>,
 }
 
@@ -66,7 +61,7 @@ impl World {
             outcomes: Outcomes::new(acts.len()),
             spent: Spent::default(),
             roles: (0..setup.nodes).collect(),
-            bodies: Rc::new(BTreeMap::new()),
+            past: Past::default(),
             maps: Rc::default(),
             operator: None,
             setup: Rc::new(setup),
@@ -163,9 +158,11 @@ impl World {
         Ok(())
     }
 
-    /// Moves the clock of a host to its next timer.
+    /// Moves the clock of a host by a tick, or to its next timer if that is later. So the jitter of near timers makes
+    /// no states.
     pub(super) fn fire(&mut self, at: usize) -> Result<(), String> {
-        self.host(at).next_timer.map_or(Ok(()), |due| self.input(at, Input::Time(due)))
+        let (host, tick) = (self.host(at), self.host(at).mono() + NEAR);
+        self.input(at, Input::Time(host.next_timer.map_or(tick, |due| due.max(tick))))
     }
 
     /// Connects two hosts that want to be, up to the answer to the dialer's hello.
@@ -197,12 +194,6 @@ impl World {
             }
         }
         Ok(())
-    }
-
-    /// Time passes everywhere, and nothing else happens.
-    pub(super) fn wait(&mut self, span: Millis) -> Result<(), String> {
-        (0..self.hosts.len())
-            .try_for_each(|at| self.input(at, Input::Time(self.host(at).mono() + span)))
     }
 
     /// A node crashes, and all others know at once.
@@ -249,7 +240,9 @@ impl World {
             .map_err(|why| format!("n{at}: {why}"))?;
         host.turns.iter().try_for_each(|turn| self.carry_out(at, turn))?;
         self.hosts[at] = host;
-        self.note_body(at)?;
+        if let Some(node) = self.hosts[at].node() {
+            self.past.note(node, self.setup.db).map_err(|why| format!("n{at} {why}"))?;
+        }
         self.note_map(at)
     }
 
@@ -269,17 +262,6 @@ impl World {
             }
         }
         turn.dialed.iter().for_each(|peer| self.wishes[at] |= 1 << peer.index());
-        Ok(())
-    }
-
-    /// I1: a version names one value. Remembers the version that a node holds.
-    fn note_body(&mut self, at: usize) -> Result<(), String> {
-        let (version, body) = &self.hosts[at].held;
-        match self.bodies.get(version) {
-            Some(known) if known != body => return Err(format!("I1: {version:?} has two bodies")),
-            Some(_) => {}
-            None => _ = Rc::make_mut(&mut self.bodies).insert(*version, body.clone()),
-        }
         Ok(())
     }
 }

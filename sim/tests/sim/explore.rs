@@ -2,111 +2,98 @@
 //! does.
 //!
 //! `cargo test -p sim explore -- --nocapture` prints the number of states of each setup. `cargo run
-//! --release -p sim -- --explore` also completes the searches that are cut short here.
+//! --release -p sim -- --explore --large` searches larger ones.
 
-use explore::{Found, explore, setups};
+use explore::{Found, Setup, explore, setups};
 
-/// Larger setups are cut at this number of states, so that the test takes less than a minute.
-const STATES_MAX: usize = 10_000;
-/// More than any setup in `COMPLETE` has.
-const WHOLE_MAX: usize = 60_000;
-
-/// The setups that are searched completely.
-const COMPLETE: &[&str] = &[
-    "data lost",
-    "drop",
-    "fast read",
-    "fast read of nothing",
-    "forwarded",
-    "old confirmation",
-    "own write",
-    "power failure",
-    "slow disk",
-    "stale read",
-    "takeover",
-];
+/// More than any small setup has.
+const STATES_MAX: usize = 40_000;
 
 /// A search copies nodes all the time.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+/// Searches a setup completely.
+fn search(setup: &Setup) -> Found {
+    let found = explore(setup, STATES_MAX);
+    let Found { states, steps, depth, .. } = found;
+    println!("{:28} {states:6} states, {steps:6} steps, {depth:2} deep", setup.name);
+    if let Some(violation) = &found.violation {
+        panic!("{}: {violation}", setup.name);
+    }
+    assert!(found.complete, "{} is cut", setup.name);
+    found
+}
+
 #[test]
 fn no_order_of_events_breaks_an_invariant() {
     let mut states = 0;
     for setup in setups::SMALL {
-        let whole = COMPLETE.contains(&setup.name);
-        let found = explore(setup, if whole { WHOLE_MAX } else { STATES_MAX });
-        let Found { states: count, steps, depth, complete, violation, .. } = found;
-        println!(
-            "{:28} {count:6} states, {steps:6} steps, {depth:2} deep, {}",
-            setup.name,
-            if complete { "complete" } else { "cut" },
-        );
-        if let Some(violation) = violation {
-            panic!("{}: {violation}", setup.name);
-        }
-        assert!(complete || !whole, "{} is cut", setup.name);
-        states += count;
+        let found = search(setup);
+        assert!(found.recovered > 0, "{}: the cluster never gets over its faults", setup.name);
+        states += found.states;
     }
     println!("{states} states in all");
-    assert!(states >= 100_000, "only {states} states");
+    assert!(states >= 50_000, "only {states} states");
 }
 
 #[test]
 fn the_members_change_and_no_order_of_events_breaks_an_invariant() {
     for setup in setups::CHANGES {
-        let Found { states, changed, complete, violation, .. } = explore(setup, STATES_MAX);
-        println!("{:28} {states:6} states, {changed:6} after the change", setup.name);
-        if let Some(violation) = violation {
-            panic!("{}: {violation}", setup.name);
-        }
-        assert!(complete, "{} is cut", setup.name);
-        assert!(changed > 0, "{}: the change is never complete", setup.name);
+        assert!(search(setup).changed > 0, "{}: the change is never complete", setup.name);
     }
 }
 
 mod planted {
-    use super::{explore, setups};
-    use base::probe::{Mutant, plant};
+    use super::{STATES_MAX, explore, setups};
+    use base::probe::{Flaw, Mutant, plant, plant_flaw};
 
     /// Each planted bug, and the setup that shows it.
-    const SHOWN: &[(Mutant, &str)] = &[
-        (Mutant::AcceptIgnoresPromised, "old leader returns"),
-        (Mutant::DroppedEarly, "drop"),
-        (Mutant::FollowerReadNewest, "slow disk"),
-        (Mutant::NoIncarnationCheck, "acknowledged and forgotten"),
-        (Mutant::NoReproposal, "takeover"),
-        (Mutant::PromiseNotDurable, "leader restarts"),
-        (Mutant::QuorumOffByOne, "takeover"),
-        (Mutant::ReadUnconfirmed, "stale read"),
-        (Mutant::RecoversFromFew, "power failure"),
-        (Mutant::RecoveryDropsPromise, "promise lost"),
-        (Mutant::RecoveryKeepsDisk, "drop and power failure"),
-        (Mutant::UnknownRetried, "forwarded"),
-        (Mutant::VotesAtOnce, "data lost"),
+    const MUTANTS: &[(Mutant, &str)] = &[
+        (Mutant::ForwardedTwice, "forwarded"),
+        (Mutant::LeaderUnconfirmed, "stale read"),
+        (Mutant::NoUndo, "old leader returns"),
+        (Mutant::QuorumReadNoWriteBack, "quorum reads"),
+        (Mutant::QuorumReadOne, "quorum reads"),
+        (Mutant::ReadsWithoutIndex, "follower reads"),
+        (Mutant::RetriesUncommitted, "forwarded to the dead"),
+        (Mutant::ShowsUncommitted, "own write"),
+        (Mutant::TakesEarlierReplies, "forwarder restarts"),
+        (Mutant::VersionIgnoresSeen, "quorum writes"),
+        (Mutant::VotesAtOnce, "quorum loses data"),
     ];
-    /// None of them takes more than 99,965.
-    const STATES_MAX: usize = 150_000;
+    const FLAWS: &[(Flaw, &str)] = &[
+        (Flaw::AbsenceUncommitted, "own deletion"),
+        (Flaw::AcksMemory, "slow disks"),
+        (Flaw::CountsOwnMemory, "slow disks"),
+        (Flaw::FollowsDeposedLeader, "old leader returns"),
+        (Flaw::MarkedCounts, "leader loses data"),
+        (Flaw::ReadIndexBeforeCommit, "takeover"),
+        (Flaw::VotesForAnyLog, "takeover"),
+    ];
+
+    /// Whether the search finds the bug that is planted. Prints its line of `sim/KILLS.md`.
+    fn is_found(bug: &str, name: &str) -> bool {
+        let found = explore(setups::named(name).expect("a setup of that name"), STATES_MAX);
+        let Some(violation) = found.violation else { return false };
+        let (states, steps) = (found.states, violation.steps.len());
+        println!("{bug:30} {name:27} {states:7} {steps:6}  {}", violation.reason);
+        true
+    }
 
     #[test]
     fn planted_bugs_are_found() {
         let mut survivors = Vec::new();
-        for (mutant, name) in SHOWN {
-            let setup = setups::named(name).expect("a setup of that name");
+        for (mutant, name) in MUTANTS {
             plant(Some(*mutant));
-            let found = explore(setup, STATES_MAX);
-            plant(None);
-            match found.violation {
-                Some(violation) => println!(
-                    "{:30} {name}: {} states, {} steps: {}",
-                    mutant.name(),
-                    found.states,
-                    violation.steps.len(),
-                    violation.reason,
-                ),
-                None => survivors.push(mutant.name()),
-            }
+            survivors.extend((!is_found(mutant.name(), name)).then_some(mutant.name()));
         }
+        plant(None);
+        for (flaw, name) in FLAWS {
+            plant_flaw(Some(*flaw));
+            survivors.extend((!is_found(flaw.name(), name)).then_some(flaw.name()));
+        }
+        plant_flaw(None);
         assert_eq!(survivors, [""; 0], "these do not show");
     }
 }
