@@ -118,6 +118,13 @@ fn a_user_who_is_limited_gets_only_the_databases_that_its_rules_name() {
 }
 
 #[test]
+fn names_are_shown_by_the_rules_for_their_database() {
+    let user = user("+@all ~* db=0 (+keys ~public:*)");
+    assert!(user.sees_all(0) && user.sees(0, b"secret"));
+    assert!(!user.sees_all(5) && !user.sees(5, b"secret") && user.sees(5, b"public:1"));
+}
+
+#[test]
 fn one_selector_must_allow_both_ends_of_a_move() {
     let user = user("+@all ~* db=0,4 (+get ~public:* db=5)");
     for request in

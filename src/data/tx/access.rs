@@ -45,7 +45,7 @@ pub enum Mode {
 
 /// What the user of a request may do, as far as that depends on more than the request's words.
 pub trait Rights {
-    fn sees(&self, key: &[u8]) -> bool;
+    fn sees(&self, db: StrongDb, key: &[u8]) -> bool;
     fn may_use(&self, db: StrongDb) -> bool;
 }
 

@@ -47,7 +47,7 @@ impl Listing {
             let is_shown = db == context.db
                 && record.visible(self.wall_ms).is_some()
                 && glob::matches(pattern, record.key)
-                && context.user.as_ref().is_none_or(|user| user.sees(record.key));
+                && context.user.as_ref().is_none_or(|user| user.sees(db.number(), record.key));
             let Some(hash) = is_shown.then(|| xxh3_128(record.key)) else { return };
             if self.seen.find(hash as u64, |seen| *seen == hash).is_none() {
                 self.seen.insert_unique(hash as u64, hash, |seen| *seen as u64);

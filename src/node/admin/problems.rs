@@ -133,7 +133,7 @@ impl Node {
         problem.map(|problem| format!("{}: {}", problem.kind.name(), problem.text))
     }
 
-    /// Logs each shortage once, and its end; so too a leader that is missed. The other problems are logged where they are found.
+    /// Logs each shortage and a missing leader once, and their end. The other problems are logged where they are found.
     pub(super) fn log_problems(&mut self, now: Now) {
         let is_missed = self.strong.founding().is_done();
         let leader =

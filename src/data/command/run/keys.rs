@@ -164,9 +164,9 @@ pub(crate) fn watch<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
 
 /// Whether the name of a record is shown to the user of a request.
 fn viewer<'t>(tx: &Tx<'t>) -> impl Fn(&Record<'_>) -> bool + use<'t> {
-    let (rights, wall_ms) = (tx.rights, tx.wall_ms);
+    let (rights, db, wall_ms) = (tx.rights, tx.db, tx.wall_ms);
     move |record| {
-        record.visible(wall_ms).is_some() && rights.is_none_or(|rights| rights.sees(record.key))
+        record.visible(wall_ms).is_some() && rights.is_none_or(|rights| rights.sees(db, record.key))
     }
 }
 
