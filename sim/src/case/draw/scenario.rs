@@ -38,9 +38,10 @@ pub(super) enum Scenario {
     /// The node with the slow clock loses its disk and its clock falls back further, while only one
     /// other node has its data.
     SlowClock,
-    /// A leader drops a tombstone. One of the others loses it in a power failure, and one learns of
-    /// the drop late.
-    TombstoneDrops,
+    /// The followers see their links to the leader end and elect another one, while it notices nothing.
+    Unawares,
+    /// All disks are slow, so a leader's changes wait long for their commit.
+    SlowCommits,
     /// The clock of one node is fast, and values expire.
     FastClock,
     /// All but one node have slow disks, and lose power just after that one has answered.
@@ -73,11 +74,10 @@ impl Scenario {
             return Some(Self::ClockSteps);
         }
         let mut narrow = Chance::new(seed, "narrow drama", 0);
-        if narrow.percent(7) {
+        if narrow.percent(6) {
             let scenarios = [
                 Self::Ahead,
                 Self::SlowClock,
-                Self::TombstoneDrops,
                 Self::FastClock,
                 Self::MisdirectedFrames,
             ];
@@ -94,8 +94,10 @@ impl Scenario {
             Self::LeaderReturns,
             Self::Rotation,
             Self::DiskLoss,
+            Self::Unawares,
+            Self::SlowCommits,
         ];
-        chance.percent(22).then(|| chance.pick(&scenarios))
+        chance.percent(27).then(|| chance.pick(&scenarios))
     }
 
     /// The database that its clients use.
@@ -105,7 +107,8 @@ impl Scenario {
             Self::Ahead | Self::MisdirectedFrames => 2,
             Self::Around
             | Self::LaggingDeletes
-            | Self::TombstoneDrops
+            | Self::Unawares
+            | Self::SlowCommits
             | Self::FastClock
             | Self::SlowDisks
             | Self::SlowLinks
@@ -123,7 +126,8 @@ impl Scenario {
             Self::Around | Self::Pauses | Self::Rotation => chance.pick(&[3, 3, 3, 3, 5]),
             Self::LaggingDeletes
             | Self::SlowClock
-            | Self::TombstoneDrops
+            | Self::Unawares
+            | Self::SlowCommits
             | Self::SlowDisks
             | Self::LeaderReturns => 3,
             Self::Ahead | Self::FastClock => chance.pick(&[2, 2, 3]),
@@ -137,7 +141,7 @@ impl Scenario {
     /// Some scenarios need writes that are lost in a power failure.
     pub(super) fn disks(self) -> Disks {
         Disks {
-            everysec: matches!(self, Self::TombstoneDrops | Self::MisdirectedFrames),
+            everysec: matches!(self, Self::MisdirectedFrames),
             ..Disks::default()
         }
     }
@@ -173,7 +177,8 @@ impl Scenario {
             Self::Around => schedule.around(),
             Self::LaggingDeletes => schedule.lagging_deletes(),
             Self::SlowClock => schedule.slow_clock(seed),
-            Self::TombstoneDrops => schedule.tombstone_drops(),
+            Self::Unawares => schedule.unawares(),
+            Self::SlowCommits => schedule.slow_commits(),
             Self::FastClock => {}
             Self::SlowDisks => schedule.slow_disks(),
             Self::SlowLinks => schedule.slow_links(),
@@ -421,18 +426,22 @@ impl Schedule<'_> {
         }
     }
 
-    fn tombstone_drops(&mut self) {
+    fn unawares(&mut self) {
         for leader in 0..self.config.nodes {
-            let when = self.on(leader, &[Hook::Committed], &[1, 1, 2, 3]);
-            let turn = self.chance.between(1, 2) as usize;
-            let (victim, late) = ((leader + turn) % 3, (leader + 3 - turn) % 3);
-            let (down_ms, slower_ms) = (self.chance.between(20, 200), self.chance.between(20, 200));
-            self.add(when.clone(), down_ms, FaultKind::PowerLoss { node: victim });
-            let slow = FaultKind::SlowLink { a: victim, b: leader, by_ms: slower_ms };
-            self.add(when.clone(), 3000, slow);
-            // At about the time when the node that was down has been told what the other one has.
-            let late_ms = down_ms + slower_ms * self.chance.between(2, 10);
-            self.add(when, late_ms, FaultKind::OneWay { from: leader, to: late });
+            let when = self.on(leader, &[Hook::ForwardTaken], &[1, 2, 3, 5]);
+            for node in (0..self.config.nodes).filter(|node| *node != leader) {
+                self.add(when.clone(), 1, FaultKind::HalfOpen { node, other: leader });
+            }
+            let for_ms = self.long_ms() / 2;
+            self.add(when, for_ms, FaultKind::Isolation { node: leader, way: Way::Both });
+        }
+    }
+
+    fn slow_commits(&mut self) {
+        let by_ms = self.chance.pick(&[100, 200, 400]);
+        for node in 0..self.config.nodes {
+            let (when, for_ms) = self.always();
+            self.add(when, for_ms, FaultKind::SlowDisk { node, by_ms });
         }
     }
 
