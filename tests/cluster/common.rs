@@ -312,6 +312,16 @@ impl Nodes {
         client
     }
 
+    /// Waits until exactly one running node leads, and returns it. None of them may be frozen.
+    pub(crate) fn leader(&self) -> usize {
+        wait_for("one leader", || {
+            let up = (0..self.ports.len()).filter(|node| self.processes[*node].is_some());
+            let leads = |node: &usize| !self.client(*node).info("all").contains("slots_led:0\r");
+            let leaders: Vec<usize> = up.filter(leads).collect();
+            (leaders.len() == 1).then(|| leaders[0])
+        })
+    }
+
     /// Waits until `key` has this value on every running node.
     pub(crate) fn wait_for_value(&self, key: &str, value: &str) {
         for node in (0..self.ports.len()).filter(|node| self.processes[*node].is_some()) {
@@ -349,8 +359,7 @@ pub(crate) fn serve_args(port: u16, peers: &[u16], data: &Path) -> Vec<String> {
     args
 }
 
-/// Waits until a node serves the strong database, so all slots have leaders. It uses reads, which
-/// leave no trace.
+/// Waits until a node serves the strong databases. It uses reads, which leave no trace.
 pub(crate) fn wait_for_strong(port: u16) {
     let keys: Vec<String> = (0..50).map(|n| format!("nothing{n}")).collect();
     let mut client = Client::connect(port);

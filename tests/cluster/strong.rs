@@ -1,5 +1,5 @@
 //! The strong database under kill -9, SIGSTOP and restarts. `quorate check` uses all nodes
-//! meanwhile and checks that the results are linearizable. At the end all replicas must be
+//! meanwhile and checks that the results are linearizable, transactions included. At the end all replicas must be
 //! identical.
 //!
 //! `QUORATE_STRONG_SECONDS` sets the duration, `QUORATE_CRASH_SEED` the times of the faults.
@@ -31,9 +31,9 @@ fn pause(rng: &mut Rng, longest_ms: u64) {
     thread::sleep(Duration::from_millis(rng.below(longest_ms)));
 }
 
-/// One fault at a time, so there is always a majority.
+/// One fault at a time, so there is always a majority. Most of them hit the leader.
 fn disturb(nodes: &mut Nodes, rng: &mut Rng) {
-    let victim = rng.below(3) as usize;
+    let victim = if rng.below(2) == 0 { nodes.leader() } else { rng.below(3) as usize };
     if rng.below(3) == 0 {
         nodes.process(victim).signal("STOP");
         pause(rng, FAULT_MAX_MS);
@@ -46,10 +46,11 @@ fn disturb(nodes: &mut Nodes, rng: &mut Rng) {
     pause(rng, REST_MAX_MS);
 }
 
-/// The keys in a history, in the spelling of its JSON lines.
+/// The keys in a history, in the spelling of its JSON lines. Any name may be that of a group.
 fn keys_of(history: &str) -> BTreeSet<String> {
     let key = |line: &str| Some(line.split_once("\"key\":\"")?.1.split_once('"')?.0.to_owned());
-    history.lines().map(|line| key(line).expect("every line has a key")).collect()
+    let names = history.lines().map(|line| key(line).expect("every line has a key"));
+    names.flat_map(|name| ["", ":a", ":b", ":c"].map(|end| format!("{name}{end}"))).collect()
 }
 
 #[test]
@@ -81,10 +82,12 @@ fn clients_see_linearizable_results_while_nodes_fail() {
     let history = fs::read_to_string(file).expect("the history");
     let answered = history.matches("\"type\":\"ok\"").count();
     assert!(answered > 200, "only {answered} operations in {faults} faults");
+    let whole = history.lines().filter(|line| line.contains("MULTI") && line.contains("\"ok\""));
+    assert!(whole.count() > 20, "hardly a transaction in {faults} faults");
 
-    // Read from the leaders, and from every copy.
+    // Read through the leader, and from every copy.
     let keys = keys_of(&history);
-    assert!(keys.len() >= 6, "{keys:?}");
+    assert!(keys.len() >= 4 * 9, "{keys:?}");
     let table = nodes.wait_for_agreement(&keys);
     for node in 0..3 {
         wait_until("copies that agree", || {

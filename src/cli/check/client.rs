@@ -8,14 +8,14 @@ use std::{
 use base::rng::Rng;
 use data::{
     check::{
-        cell::{Asked, Told},
-        keys::{Event, Fate},
+        cell::{Action, Told},
+        keys::{Event, Fate, Request},
     },
-    command::op::{Action, Answer, SetReply},
+    command::op::{Answer, SetReply},
 };
 
 use super::workload::{Keys, Workload};
-use crate::cli::resp::{Access, Connection, Target, Value};
+use crate::cli::resp::{Access, Connection, Target, Value, append_request};
 
 /// How long a node may take to answer: longer than nodes let an operation wait.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -115,26 +115,56 @@ impl<'k> Client<'k> {
     }
 }
 
-fn ask(connection: &mut Connection, asked: &Asked) -> io::Result<Fate> {
-    let conditional = matches!(asked.op().action, Action::Set { reply: SetReply::Outcome, .. });
-    fate(connection.ask(&asked.words())?, conditional)
+fn ask(connection: &mut Connection, request: &Request) -> io::Result<Fate> {
+    match request {
+        Request::Group(transaction) => match &transaction.words()[..] {
+            [words] => fate(connection.ask(words)?, false),
+            commands => transact(connection, commands),
+        },
+        Request::Key(asked) => {
+            let action = asked.action();
+            let conditional = matches!(action, Action::Set { reply: SetReply::Outcome, .. });
+            fate(connection.ask(&asked.words())?, conditional)
+        }
+    }
+}
+
+fn transact(connection: &mut Connection, commands: &[Vec<String>]) -> io::Result<Fate> {
+    // Behind a refused MULTI the commands would be carried out one by one.
+    if let Value::Error(text) = connection.ask(&["MULTI"])? {
+        return Ok(Fate::Failed(text));
+    }
+    let mut requests = Vec::new();
+    commands.iter().for_each(|words| append_request(words, &mut requests));
+    append_request(&["EXEC"], &mut requests);
+    connection.send(&requests)?;
+    // A command that is not queued makes EXEC fail.
+    commands.iter().try_for_each(|_| connection.answer().map(drop))?;
+    fate(connection.answer()?, false)
 }
 
 /// What a reply says. To a `conditional` SET, null means that its condition did not hold.
 fn fate(reply: Value, conditional: bool) -> io::Result<Fate> {
-    Ok(Fate::Ok(Told(match reply {
-        Value::Simple(text) if text == "OK" => Answer::Ok,
-        Value::Error(text) if RESULTS.iter().any(|result| text.starts_with(result)) => {
-            Answer::Error(text.into())
-        }
-        Value::Error(text) if text.starts_with("INDOUBT") => return Ok(Fate::Unknown(text)),
-        Value::Error(text) => return Ok(Fate::Failed(text)),
-        Value::Integer(number) => Answer::Integer(number),
-        Value::Null if conditional => Answer::NotSet,
-        Value::Null => Answer::Nil,
+    let is_result = |text: &str| RESULTS.iter().any(|result| text.starts_with(result));
+    Ok(match reply {
+        Value::Error(text) if text.starts_with("INDOUBT") => Fate::Unknown(text),
+        Value::Error(text) if !is_result(&text) => Fate::Failed(text),
+        Value::Null if conditional => Fate::Ok(Told(Answer::NotSet)),
+        reply => Fate::Ok(Told(answer(reply)?)),
+    })
+}
+
+/// An error in the reply to EXEC is an answer like any other, which no order explains.
+fn answer(reply: Value) -> io::Result<Answer<'static>> {
+    Ok(match reply {
+        Value::Array(all) => Answer::List(all.into_iter().map(answer).collect::<Result<_, _>>()?),
         Value::Bulk(value) => Answer::Bulk(value.into()),
+        Value::Error(text) => Answer::Error(text.into()),
+        Value::Integer(number) => Answer::Integer(number),
+        Value::Null => Answer::Nil,
+        Value::Simple(text) if text == "OK" => Answer::Ok,
         other => return Err(io::Error::other(format!("unexpected reply {other:?}"))),
-    })))
+    })
 }
 
 #[cfg(test)]
@@ -161,7 +191,8 @@ mod tests {
             ("-INDOUBT so\r\n", false, Some(Fate::Unknown("INDOUBT so".to_owned()))),
             ("+O", false, None),
             ("+PONG\r\n", false, None),
-            ("*0\r\n", false, None),
+            ("*2\r\n+OK\r\n$-1\r\n", false, ok(Answer::List(vec![Answer::Ok, Answer::Nil]))),
+            ("*1\r\n+QUEUED\r\n", false, None),
         ] {
             let reply = Value::read(&mut bytes.as_bytes());
             let read = reply.and_then(|reply| super::fate(reply, conditional));

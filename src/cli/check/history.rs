@@ -5,17 +5,31 @@
 //! ```
 //! Times are nanoseconds since the start. `type` is `ok` for an answer, `fail` for an operation that certainly
 //! had no effect, and `info` for one that may have had an effect. `answer` is the answer or the reason.
+//!
+//! For a group of keys, `f` is the command or MULTI, `key` is the name of the group, and `value` has all commands,
+//! with the letters that end the names of the keys: `INCRBY a 1; MGET a b`.
 
 use std::io::{self, Write};
 
-use data::check::keys::{Event, Fate};
+use data::check::keys::{Event, Fate, Request};
 use serde_json::json;
 
 /// Writes one line.
 pub(super) fn write(event: &Event, out: &mut impl Write) -> io::Result<()> {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let words = event.asked.words();
-    let word = |index: usize| words.get(index).map(|word| text(word)).unwrap_or_default();
+    let (command, key, value) = match &event.asked {
+        Request::Group(transaction) => {
+            let command = match &transaction.words()[..] {
+                [words] => words[0].clone(),
+                _ => "MULTI".to_owned(),
+            };
+            (command, transaction.group.clone(), transaction.to_string())
+        }
+        Request::Key(asked) => {
+            let words = asked.words();
+            (text(&words[0]), text(&words[1]), text(&words[2..].join(&b' ')))
+        }
+    };
     let (kind, answer) = match &event.fate {
         Fate::Failed(why) => ("fail", why.clone()),
         Fate::Ok(told) => ("ok", told.to_string()),
@@ -23,9 +37,9 @@ pub(super) fn write(event: &Event, out: &mut impl Write) -> io::Result<()> {
     };
     let line = json!({
         "process": event.process,
-        "f": word(0),
-        "key": word(1),
-        "value": text(&words.get(2..).unwrap_or_default().join(&b' ')),
+        "f": command,
+        "key": key,
+        "value": value,
         "start": event.start,
         "end": event.end,
         "type": kind,
@@ -37,8 +51,8 @@ pub(super) fn write(event: &Event, out: &mut impl Write) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use data::{
-        check::cell::{Asked, Told},
-        command::op::{Action, Answer, Condition, Expiry, Op, SetReply},
+        check::cell::{Action, Asked, Told},
+        command::op::{Answer, Condition, SetReply},
     };
 
     use super::*;
@@ -46,9 +60,8 @@ mod tests {
     #[test]
     fn an_event_is_a_line_of_json() {
         let (value, condition) = (&b"a\"\\\n\x01"[..], Condition::Absent);
-        let action =
-            Action::Set { value, condition, reply: SetReply::Outcome, expiry: Expiry::Never };
-        let asked = Asked::new(&Op::new(b"k", action));
+        let action = Action::Set { value, condition, reply: SetReply::Outcome };
+        let asked = Request::Key(Asked::new(b"k", action));
         let fate = Fate::Ok(Told(Answer::Ok));
         let event = Event { process: 7, asked, start: 1, end: 2, fate };
         let mut line = Vec::new();

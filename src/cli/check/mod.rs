@@ -1,7 +1,8 @@
-//! `quorate check HOST:PORT,...`: checks that the strong database of a running cluster is linearizable.
+//! `quorate check HOST:PORT,...`: checks that database 0 of a running cluster is linearizable, transactions included.
 //!
-//! Clients on all nodes do all kinds of operations on a few keys with their own prefix, and record requests and
-//! answers with their times. [`data::check`] then looks for an order of all operations that explains the answers.
+//! Clients on all nodes do all kinds of operations on a few keys with their own prefix, and transactions on a few
+//! groups of keys. They record requests and answers with their times. [`data::check`] then looks for an order of all
+//! operations that explains the answers.
 //! After a while each key is replaced by a new one, so that the history of a key stays short enough to check.
 
 mod client;
@@ -40,7 +41,8 @@ Examples:
   quorate check localhost:9000,localhost:9001 --seconds 60 --history history.jsonl
 
 Kill, stop and restart nodes while it runs: the answers must still be those of a single copy of the
-data. Exit code 0: they are. Exit code 1: they are not, or no node answered.
+data, in which each command and transaction is one step. Exit code 0: they are. Exit code 1: they
+are not, or no node answered.
 
 It writes keys named check:... to database 0 and leaves them there. The default --timeout is 5
 seconds, and 1 to connect; after it, a client goes to the next node.";
@@ -69,6 +71,10 @@ pub(crate) struct Check {
     #[arg(long, default_value_t = 6, value_parser = clap::value_parser!(u64).range(1..=100_000))]
     keys: u64,
 
+    /// Also use this many groups of three keys, with MSET, MGET, MULTI and the like
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(..=100_000))]
+    groups: u64,
+
     /// Write all requests and answers to this file, one JSON object a line [default: none]
     #[arg(long, value_name = "FILE")]
     history: Option<PathBuf>,
@@ -86,7 +92,7 @@ impl Check {
         let nodes = self.nodes()?;
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let seed = since.as_nanos() as u64 ^ u64::from(process::id());
-        let keys = Keys::new(format!("check:{seed:x}"), self.keys);
+        let keys = Keys::new(format!("check:{seed:x}"), self.keys, self.groups);
         let began = Instant::now();
         let until = began + Duration::from_secs(self.seconds);
         let events = self.ask(&nodes, &keys, seed, (began, until));
@@ -220,7 +226,7 @@ fn summary(events: &[Event], judgement: &Judgement, clients: u64, took: Duration
     for key in &judgement.undecided {
         let _ = writeln!(
             text,
-            "undecided   {}: too many orders to try; use more --keys or fewer --clients",
+            "undecided   {}: too many orders to try; use more --keys and --groups, or fewer --clients",
             key.escape_ascii()
         );
     }
@@ -234,8 +240,7 @@ fn verdict(events: &[Event], judgement: &Judgement) -> Result<(), Failure> {
     if !judgement.violations.is_empty() {
         let count = judgement.violations.len();
         return Err(Failure::Remote(format!(
-            "NOT linearizable: no order of the requests explains the answers for {count} of {} keys",
-            judgement.keys
+            "NOT linearizable: no order of the requests explains the answers for {count} keys or groups"
         )));
     }
     if count(events, |fate| matches!(fate, Fate::Ok(_))) == 0 {
@@ -253,16 +258,16 @@ fn verdict(events: &[Event], judgement: &Judgement) -> Result<(), Failure> {
 mod tests {
     use data::{
         check::{
-            cell::{Asked, Told},
-            keys::judge,
+            cell::{Action, Asked, Told},
+            keys::{Request, judge},
         },
-        command::op::{Action, Answer, Op},
+        command::op::Answer,
     };
 
     use super::*;
 
     fn read(start: u64, fate: Fate) -> Event {
-        let asked = Asked::new(&Op::new(b"k", Action::Get));
+        let asked = Request::Key(Asked::new(b"k", Action::Get));
         Event { process: 0, asked, start, end: start + 1, fate }
     }
 

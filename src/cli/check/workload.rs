@@ -2,13 +2,18 @@
 //!
 //! Even keys hold text and odd keys hold numbers, so that INCR mostly succeeds. Each written value is unique.
 //! Conditions compare with the value that the client saw last, so that they often hold.
+//! Groups of keys get commands over several keys, alone and in transactions.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use base::rng::Rng;
 use data::{
-    check::cell::Asked,
-    command::op::{Action, Condition, Expiry, Op, SetReply},
+    check::{
+        cell::{Action, Asked},
+        group::{self, Command, Transaction},
+        keys::Request,
+    },
+    command::op::{Condition, SetReply},
 };
 
 /// Operations on a key before another replaces it.
@@ -16,16 +21,19 @@ const OPERATIONS_MAX: u64 = 400;
 /// An operation with an unknown outcome counts as so many, because it makes the history harder to check.
 const UNKNOWN_WEIGHT: u64 = 40;
 
-/// The places for keys, shared by all clients. Each place has one key at a time.
+/// The places for keys, shared by all clients. Each place has one key or group at a time.
 pub(super) struct Keys {
     prefix: String,
+    /// The places from this one on are for groups.
+    first_group: usize,
     /// Operations so far, by place.
     counts: Vec<AtomicU64>,
 }
 
 impl Keys {
-    pub(super) fn new(prefix: String, count: u64) -> Self {
-        Self { prefix, counts: (0..count).map(|_| AtomicU64::new(0)).collect() }
+    pub(super) fn new(prefix: String, keys: u64, groups: u64) -> Self {
+        let counts = (0..keys + groups).map(|_| AtomicU64::new(0)).collect();
+        Self { prefix, first_group: keys as usize, counts }
     }
 
     /// The current key of a place, for one more operation.
@@ -56,11 +64,14 @@ impl<'k> Workload<'k> {
     }
 
     /// The next operation, and the place of its key.
-    pub(super) fn next(&mut self) -> (usize, Asked) {
+    pub(super) fn next(&mut self) -> (usize, Request) {
         let place = self.rng.below(self.keys.counts.len() as u64) as usize;
         let key = self.keys.name(place);
-        let asked =
-            if place.is_multiple_of(2) { self.text(place, &key) } else { self.number(place, &key) };
+        let asked = match place {
+            _ if place >= self.keys.first_group => Request::Group(self.transaction(key)),
+            _ if place.is_multiple_of(2) => Request::Key(self.text(place, &key)),
+            _ => Request::Key(self.number(place, &key)),
+        };
         (place, asked)
     }
 
@@ -87,7 +98,7 @@ impl<'k> Workload<'k> {
             12 => Action::Append { value: b"+" },
             choice => self.set(choice - 13, &value, &seen),
         };
-        Asked::new(&Op::new(key.as_bytes(), action))
+        Asked::new(key.as_bytes(), action)
     }
 
     fn number(&mut self, place: usize, key: &str) -> Asked {
@@ -102,7 +113,28 @@ impl<'k> Workload<'k> {
             14 => Action::Exists,
             choice => self.set(choice - 15, &value, &seen),
         };
-        Asked::new(&Op::new(key.as_bytes(), action))
+        Asked::new(key.as_bytes(), action)
+    }
+
+    fn transaction(&mut self, group: String) -> Transaction {
+        let count = if self.one_in(2) { 1 } else { 2 + self.rng.below(3) };
+        Transaction { group, commands: (0..count).map(|_| self.command()).collect() }
+    }
+
+    fn command(&mut self) -> Command {
+        self.writes += 1;
+        let value = (self.client * 1_000_000_000 + self.writes * 1000).cast_signed();
+        let first = self.rng.below(group::SIZE as u64) as usize;
+        let count = 2 + self.rng.below(group::SIZE as u64 - 1) as usize;
+        let keys: Vec<usize> = (first..first + count).map(|key| key % group::SIZE).collect();
+        match self.rng.below(16) {
+            0..=6 => Command::Read(keys),
+            7..=9 => Command::Write(keys, value),
+            10..=12 => Command::Add(first, 1),
+            13 => Command::Copy { from: first, to: keys[1] },
+            14 => Command::Claim(keys, value),
+            _ => Command::Delete(keys),
+        }
     }
 
     fn set<'v>(&mut self, choice: u64, value: &'v [u8], seen: &'v [u8]) -> Action<'v> {
@@ -118,7 +150,7 @@ impl<'k> Workload<'k> {
             1 => SetReply::Held,
             _ => SetReply::Outcome,
         };
-        Action::Set { value, condition, reply, expiry: Expiry::Never }
+        Action::Set { value, condition, reply }
     }
 }
 
@@ -130,11 +162,11 @@ mod tests {
 
     #[test]
     fn all_operations_occur_and_keys_are_replaced() {
-        let keys = Keys::new("check".to_owned(), 2);
+        let keys = Keys::new("check".to_owned(), 2, 0);
         let mut workload = Workload::new(&keys, Rng::new(7), 3);
         let (mut kinds, mut names) = (BTreeSet::new(), BTreeSet::new());
         for _ in 0..5 * OPERATIONS_MAX {
-            let (place, asked) = workload.next();
+            let (place, Request::Key(asked)) = workload.next() else { panic!("a group") };
             let words = asked.words();
             let value = words.get(2).cloned().unwrap_or_default();
             kinds.insert(words.first().cloned());
@@ -144,5 +176,18 @@ mod tests {
         assert_eq!(kinds.len(), 9, "{kinds:?}");
         assert!((5..=7).contains(&names.len()), "{names:?}");
         keys.doubt(0);
+    }
+
+    #[test]
+    fn groups_get_all_commands_alone_and_in_transactions() {
+        let keys = Keys::new("check".to_owned(), 0, 1);
+        let mut workload = Workload::new(&keys, Rng::new(7), 3);
+        let (mut kinds, mut names) = (BTreeSet::new(), BTreeSet::new());
+        for _ in 0..2 * OPERATIONS_MAX {
+            let (_, Request::Group(asked)) = workload.next() else { panic!("a single key") };
+            kinds.insert((asked.words().remove(0).remove(0), asked.commands.len() > 1));
+            names.insert(asked.group);
+        }
+        assert_eq!((kinds.len(), names.len()), (2 * 6, 2), "{kinds:?} {names:?}");
     }
 }

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use super::{
     cell::{Asked, Cell, Told},
+    group::{self, Group, Transaction},
     history::{History, Operation},
+    model::Model,
     search::{self, Budget, Verdict, Violation},
 };
 
@@ -18,12 +20,19 @@ pub enum Fate {
     Unknown(String),
 }
 
+/// What a client asks for. No key is used in both ways.
+#[derive(Clone, Debug)]
+pub enum Request {
+    Group(Transaction),
+    Key(Asked),
+}
+
 /// One operation of one client.
 #[derive(Clone, Debug)]
 pub struct Event {
     /// The client. After an operation with an unknown result it goes on as another process.
     pub process: u64,
-    pub asked: Asked,
+    pub asked: Request,
     /// When it was sent, by a clock that all clients share.
     pub start: u64,
     /// When its result was known, or given up.
@@ -35,54 +44,75 @@ pub struct Event {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Judgement {
     pub keys: usize,
-    /// Keys for which the budget was too small.
+    /// Keys and groups for which the budget was too small.
     pub undecided: Vec<Vec<u8>>,
-    /// Keys that are not linearizable.
+    /// Keys and groups that are not linearizable.
     pub violations: Vec<(Vec<u8>, Violation)>,
 }
 
-/// Judges each key by itself. That is enough, because linearizability is local.
+/// Judges each key and each group by itself. That is enough, because linearizability is local.
 pub fn judge<'e>(events: impl IntoIterator<Item = &'e Event>, budget: &Budget) -> Judgement {
-    let mut keys: BTreeMap<Vec<u8>, History<Cell>> = BTreeMap::new();
+    let (mut keys, mut groups) = (Histories::<Cell>::new(), Histories::<Group>::new());
     for event in events {
-        let (end, outcome) = match &event.fate {
-            Fate::Failed(_) => continue,
-            Fate::Ok(told) => (Some(event.end), Some(told.clone())),
-            Fate::Unknown(_) => (None, None),
-        };
-        let history = keys.entry(event.asked.op().key.to_vec()).or_default();
-        let (start, op) = (event.start, event.asked.clone());
-        history.push(Operation { start, end, op, outcome, client: None });
-    }
-    let mut judgement = Judgement { keys: keys.len(), ..Judgement::default() };
-    for (key, history) in keys {
-        match search::check(&history, budget) {
-            Verdict::Linearizable => {}
-            Verdict::Unknown => judgement.undecided.push(key),
-            Verdict::Violation(violation) => judgement.violations.push((key, violation)),
+        match &event.asked {
+            Request::Group(asked) => record(&mut groups, asked.group.as_bytes(), asked, event),
+            Request::Key(asked) => record(&mut keys, asked.key(), asked, event),
         }
     }
+    let count = keys.len() + groups.len() * group::SIZE;
+    let mut judgement = Judgement { keys: count, ..Judgement::default() };
+    judgement.add(keys, budget);
+    judgement.add(groups, budget);
     judgement
+}
+
+/// By the name of a key or group.
+type Histories<M> = BTreeMap<Vec<u8>, History<M>>;
+
+fn record<M: Model<Outcome = Told>>(
+    all: &mut Histories<M>,
+    name: &[u8],
+    op: &M::Op,
+    event: &Event,
+) {
+    let (end, outcome) = match &event.fate {
+        Fate::Failed(_) => return,
+        Fate::Ok(told) => (Some(event.end), Some(told.clone())),
+        Fate::Unknown(_) => (None, None),
+    };
+    let operation = Operation { start: event.start, end, op: op.clone(), outcome, client: None };
+    all.entry(name.to_vec()).or_default().push(operation);
+}
+
+impl Judgement {
+    fn add<M: Model>(&mut self, histories: Histories<M>, budget: &Budget) {
+        for (name, history) in histories {
+            match search::check(&history, budget) {
+                Verdict::Linearizable => {}
+                Verdict::Unknown => self.undecided.push(name),
+                Verdict::Violation(violation) => self.violations.push((name, violation)),
+            }
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::op::{Action, Answer, Condition, Expiry, Op, SetReply};
+    use crate::{
+        check::cell::Action,
+        command::op::{Answer, Condition, SetReply},
+    };
 
     fn event(key: &[u8], start: u64, action: Action<'_>, fate: Fate) -> Event {
-        let asked = Asked::new(&Op::new(key, action));
+        let asked = Request::Key(Asked::new(key, action));
         Event { process: 0, asked, start, end: start + 1, fate }
     }
 
     #[test]
     fn each_key_is_judged_by_itself_and_failures_count_as_nothing() {
-        let write = Action::Set {
-            value: b"v",
-            condition: Condition::Always,
-            reply: SetReply::Outcome,
-            expiry: Expiry::Never,
-        };
+        let write =
+            Action::Set { value: b"v", condition: Condition::Always, reply: SetReply::Outcome };
         let seen = |value: &'static [u8]| Fate::Ok(Told(Answer::Bulk(value.into())));
         let refused = || Fate::Failed("NOREPLICAS".to_owned());
         let doubt = || Fate::Unknown("INDOUBT".to_owned());
