@@ -8,7 +8,7 @@ use std::{
 };
 
 use base::record::NodeId;
-use node::wire::{Frame, Hello, PEER_BYTE, PROTOCOL_OLDEST};
+use node::wire::{Frame, Hello, PEER_BYTE, PROTOCOL};
 use socket2::SockRef;
 
 use super::common::{Client, Nodes, Process, answers, free_ports, serve_args, wait_until};
@@ -55,7 +55,7 @@ fn send_and_leave(port: u16, bytes: &[u8]) {
 fn hello(cluster: u64, from: u16, members: &[u8]) -> Vec<u8> {
     let (from, to) = (NodeId(from), NodeId(0));
     let hello = Hello {
-        protocol: PROTOCOL_OLDEST,
+        protocol: PROTOCOL,
         cluster,
         slots: 16_384,
         from,

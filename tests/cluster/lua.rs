@@ -46,7 +46,25 @@ fn a_script_of_slow_instructions_ends_by_the_clock() {
         "redis.call('del', 'k') local s = ('1'):rep(1e6) for i = 1, 1e5 do local n = s + 1 end";
     assert_eq!(
         client.ask(&format!("EVAL \"{script}\" 1 k")),
-        "ERR the script exceeded the limit of 90 ms of processor time; nothing written"
+        "ERR the script exceeded the limit of 900 ms of processor time; nothing written"
     );
     assert_eq!(client.ask("GET k"), "before");
+}
+
+#[test]
+fn a_script_over_30000_keys_keeps_the_leader_in_place() {
+    let mut nodes = Nodes::start(3);
+    let leader = nodes.leader();
+    let elections = |nodes: &mut Nodes| -> usize {
+        (0..3).map(|node| nodes.process(node).logged().matches("this node leads").count()).sum()
+    };
+    let before = elections(&mut nodes);
+    let add = "for i = 1, 30000 do redis.call('incr', 'k' .. i) end return redis.call('dbsize')";
+    let sum = "local n = 0 for _, k in ipairs(redis.call('keys', 'k*')) do n = n + redis.call('get', k) end return n";
+    for node in 0..3 {
+        assert_eq!(nodes.client(node).ask(&format!("EVAL \"{add}\" 0")), "30000");
+        let total = nodes.client((node + 1) % 3).ask(&format!("EVAL \"{sum}\" 0"));
+        assert_eq!(total, (30_000 * (node + 1)).to_string());
+    }
+    assert_eq!((nodes.leader(), elections(&mut nodes)), (leader, before));
 }

@@ -30,6 +30,7 @@ mod hostile;
 mod identity;
 mod import_sources;
 mod imports;
+mod laggards;
 mod large_replies;
 mod ledger;
 mod lines;

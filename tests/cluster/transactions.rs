@@ -1,9 +1,9 @@
 //! Transactions have the same replies as in Redis, on one connection and with another client that
 //! writes in between. On three nodes, of which one is killed, they are atomic.
 //!
-//! Some requests are not drawn because the difference is intended: SELECT of another database,
-//! HELLO and similar ones between MULTI and EXEC, which are refused here; MSETNX, RENAMENX and COPY
-//! across slots; and those that `differential` lists.
+//! Some requests are not drawn because the difference is intended: SELECT of database 1 or 2,
+//! HELLO and similar ones between MULTI and EXEC, which are refused here; and those that
+//! `differential` lists.
 
 use std::{
     sync::{
@@ -25,8 +25,8 @@ use super::{
 const REQUESTS: usize = 12_000;
 /// Requests that are sent at once.
 const PIPELINE: usize = 40;
-/// Keys of one slot.
-const TOGETHER: [&str; 4] = ["a", "{a}x", "{a}y", "{a}z"];
+/// A few keys of different slots, on which requests meet often.
+const FEW: [&str; 4] = ["a", "x", "y", "z"];
 /// How long the clients of three nodes work.
 const SPAN: Duration = Duration::from_secs(4);
 
@@ -37,25 +37,25 @@ fn words(line: &str) -> Vec<Vec<u8>> {
 /// The keys that a command may have.
 #[derive(Clone, Copy, PartialEq)]
 enum Keys {
-    /// Any keys, outside of transactions: then RENAME may use several slots.
+    /// Any keys, outside of transactions.
     Alone,
     /// Any keys, in a transaction.
     Apart,
-    /// Keys of one slot.
-    AtomicBatch,
+    /// A few keys, in a transaction that may watch one.
+    Few,
 }
 
 /// A command that may be in a transaction or not.
 fn command(drawing: &mut Drawing, keys: Keys) -> Vec<Vec<u8>> {
     let any = |drawing: &mut Drawing| match keys {
         Keys::Alone | Keys::Apart => drawing.key(),
-        Keys::AtomicBatch => drawing.of(&TOGETHER).into(),
+        Keys::Few => drawing.of(&FEW).into(),
     };
-    let (key, other) = (drawing.of(&TOGETHER).into(), drawing.of(&TOGETHER).into());
+    let (key, other) = (drawing.of(&FEW).into(), drawing.of(&FEW).into());
     match drawing.0.below(14) {
         0 | 1 => vec![b"SET".to_vec(), any(drawing), drawing.value()],
         2 => vec![drawing.of(&["GET", "GETDEL", "INCR", "STRLEN", "TYPE"]).into(), any(drawing)],
-        3 if keys == Keys::AtomicBatch => vec![b"MGET".to_vec(), key, other],
+        3 if keys == Keys::Few => vec![b"MGET".to_vec(), key, other],
         3 => drawing.several(),
         4 => vec![b"APPEND".to_vec(), key, drawing.value()],
         5 => vec![b"SETRANGE".to_vec(), key, drawing.small(), drawing.value()],
@@ -82,11 +82,11 @@ fn session(drawing: &mut Drawing) -> Vec<Vec<Vec<u8>>> {
     let mut requests = Vec::new();
     let keys = match drawing.0.below(10) {
         0 => Keys::Alone,
-        1..=5 => Keys::AtomicBatch,
+        1..=5 => Keys::Few,
         _ => Keys::Apart,
     };
-    if keys == Keys::AtomicBatch && drawing.chance(60) {
-        requests.push(vec![b"WATCH".to_vec(), drawing.of(&TOGETHER).into()]);
+    if keys == Keys::Few && drawing.chance(60) {
+        requests.push(vec![b"WATCH".to_vec(), drawing.of(&FEW).into()]);
     }
     if keys != Keys::Alone {
         requests.push(words("MULTI"));
@@ -166,7 +166,7 @@ fn writes_of_other_clients_fail_a_watch_like_in_redis() {
     for _ in 0..600 {
         let mut watch = vec![b"WATCH".to_vec()];
         for _ in 0..1 + drawing.0.below(2) {
-            watch.push(drawing.of(&TOGETHER).into());
+            watch.push(drawing.of(&FEW).into());
         }
         differ.extend(compare(&mut first, &[watch]));
         for _ in 0..drawing.0.below(3) {
@@ -176,7 +176,7 @@ fn writes_of_other_clients_fail_a_watch_like_in_redis() {
         }
         differ.extend(compare(&mut first, &[words("MULTI")]));
         for _ in 0..drawing.0.below(3) {
-            let key: Vec<u8> = drawing.of(&TOGETHER).into();
+            let key: Vec<u8> = drawing.of(&FEW).into();
             let queued = vec![b"SET".to_vec(), key, drawing.value()];
             differ.extend(compare(&mut first, &[queued]));
         }
@@ -328,11 +328,11 @@ struct Counted {
     sure: AtomicU64,
     doubtful: AtomicU64,
     conflicts: AtomicU64,
-    /// Reads of pairs, and those that found two different values.
+    /// Reads that found a whole pair, and those that found half of a transaction.
     pairs: AtomicU64,
-    unequal: Mutex<Vec<[String; 2]>>,
-    /// Values of transactions in doubt.
-    in_doubt: Mutex<Vec<String>>,
+    unequal: Mutex<Vec<String>>,
+    /// What a client of the node that stays up got in place of an answer.
+    errors: Mutex<Vec<String>>,
     over: AtomicBool,
 }
 
@@ -342,10 +342,12 @@ fn count_up(port: u16, counted: &Counted) {
     while !counted.over.load(Ordering::Relaxed) {
         let first = [words("UNWATCH"), words("WATCH {n}"), words("GET {n}")];
         let Some(replies) = ask(&mut server, port, &first) else { continue };
-        let Some(number) = replies[2].split("\\r\\n").nth(1).map(str::parse::<u64>) else {
-            continue;
+        let next = match replies[2].split("\\r\\n").nth(1).map(str::parse::<u64>) {
+            Some(Ok(number)) => number + 1,
+            _ if replies[2] == "$-1\\r\\n" => 1,
+            // The read was refused.
+            _ => continue,
         };
-        let next = if replies[2] == "$-1\\r\\n" { 1 } else { number.unwrap_or(0) + 1 };
         let then = [words("MULTI"), words(&format!("SET {{n}} {next}")), words("EXEC")];
         match ask(&mut server, port, &then).as_deref() {
             Some([.., done]) if done == "*1\\r\\n+OK\\r\\n" => &counted.sure,
@@ -362,29 +364,26 @@ fn count_up(port: u16, counted: &Counted) {
 }
 
 /// Writes or reads both keys of a pair.
-fn write_and_read(port: u16, client: usize, counted: &Counted) {
+fn write_and_read(port: u16, (client, stays_up): (usize, bool), counted: &Counted) {
     let (mut server, mut number) = (None, 0);
     while !counted.over.load(Ordering::Relaxed) {
         number += 1;
         let value = format!("v{client}.{number}");
-        let set = |key: &str| words(&format!("SET {{p}}{key} {value}"));
+        let set = |key: &str| words(&format!("SET p{key} {value}"));
         let writes = [words("MULTI"), set("a"), set("b"), words("EXEC")];
-        counted.in_doubt.lock().expect("no panics").push(value.clone());
         let done = ask(&mut server, port, &writes);
-        let sure = done.is_some_and(|replies| replies[3] == "*2\\r\\n+OK\\r\\n+OK\\r\\n");
-        if sure {
-            counted.in_doubt.lock().expect("no panics").retain(|other| *other != value);
+        let sure = done.as_ref().is_some_and(|replies| replies[3] == "*2\\r\\n+OK\\r\\n+OK\\r\\n");
+        if !sure && stays_up {
+            counted.errors.lock().expect("no panics").push(format!("{done:?}"));
         }
-        let reads = [words("MULTI"), words("GET {p}a"), words("GET {p}b"), words("EXEC")];
+        let reads = [words("MULTI"), words("GET pa"), words("GET pb"), words("EXEC")];
         let Some(replies) = ask(&mut server, port, &reads) else { continue };
         let values: Vec<&str> =
             replies[3].split("\\r\\n").filter(|part| part.starts_with('v')).collect();
-        if let [a, b] = values[..] {
-            counted.pairs.fetch_add(1, Ordering::Relaxed);
-            if a != b {
-                let pair = [a.to_owned(), b.to_owned()];
-                counted.unequal.lock().expect("no panics").push(pair);
-            }
+        match values[..] {
+            [] => {}
+            [a, b] if a == b => _ = counted.pairs.fetch_add(1, Ordering::Relaxed),
+            _ => counted.unequal.lock().expect("no panics").push(replies[3].clone()),
         }
     }
 }
@@ -393,15 +392,16 @@ fn write_and_read(port: u16, client: usize, counted: &Counted) {
 fn transactions_on_three_nodes_are_atomic() {
     let mut nodes = Nodes::start(3);
     let ports = nodes.ports.clone();
-    let counted = Counted::default();
+    let (counted, leader) = (Counted::default(), nodes.leader());
     thread::scope(|scope| {
         for (client, port) in ports.iter().copied().enumerate() {
             let counted = &counted;
             scope.spawn(move || count_up(port, counted));
-            scope.spawn(move || write_and_read(port, client, counted));
+            scope
+                .spawn(move || write_and_read(port, (client, client == (leader + 2) % 3), counted));
         }
         thread::sleep(SPAN / 4);
-        for victim in [0, 1] {
+        for victim in [leader, (leader + 1) % 3] {
             nodes.kill(victim);
             thread::sleep(SPAN / 4);
             nodes.restart(victim);
@@ -412,10 +412,8 @@ fn transactions_on_three_nodes_are_atomic() {
     let [sure, doubtful, conflicts, pairs] =
         [&counted.sure, &counted.doubtful, &counted.conflicts, &counted.pairs]
             .map(|count| count.load(Ordering::Relaxed));
-    // Only a transaction in doubt may be incomplete.
-    let doubt = counted.in_doubt.into_inner().expect("no panics");
-    let mut wrong = counted.unequal.into_inner().expect("no panics");
-    wrong.retain(|pair| !pair.iter().any(|value| doubt.contains(value)));
+    let [wrong, errors] =
+        [counted.unequal, counted.errors].map(|all| all.into_inner().expect("no panics"));
     let mut total = 0;
     wait_until("the number", || {
         let told = nodes.client(2).ask("GET {n}");
@@ -423,7 +421,7 @@ fn transactions_on_three_nodes_are_atomic() {
     });
     let told = format!("{sure} sure, {doubtful} in doubt, {conflicts} conflicts, {pairs} reads");
     eprintln!("{told}; the number is {total}");
-    assert!(wrong.is_empty(), "{told}; {wrong:?}");
+    assert!(wrong.is_empty() && errors.is_empty(), "{told}; {wrong:?} {errors:?}");
     assert!((sure..=sure + doubtful).contains(&total), "{told}; the number is {total}");
     assert!(sure > 20 && conflicts > 0 && pairs > 20, "{told}");
 }
