@@ -247,8 +247,10 @@ impl Node {
             if !is_heeded && replica.watermarks.is_sound() {
                 continue;
             }
-            let is_common =
-                replica.horizon.is_common(*version) || replica.watermarks.known().covers(*version);
+            // Once it has caught up, the watermark passes records that a peer has acknowledged and refused.
+            let is_common = replica.horizon.is_behind()
+                && (replica.horizon.is_common(*version)
+                    || replica.watermarks.known().covers(*version));
             let is_unique = |held: &Record<'_>| {
                 held.version == *version && held.visible(now.wall_ms).is_some() && !is_common
             };

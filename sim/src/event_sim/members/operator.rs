@@ -113,7 +113,9 @@ impl World<'_> {
 
     fn is_complete(&self) -> bool {
         let map = self.roster.maps.newest();
-        let rests = |node: &Node| node.map() == map && node.votes() && !node.works_on_members();
+        // A map in a log may still be committed, though its command has given up.
+        let has_it = |node: &Node| node.map() == map && node.raft().map() == map;
+        let rests = |node: &Node| has_it(node) && node.votes() && !node.works_on_members();
         let mut members = map.members.iter().map(|member| (member.id.index(), &member.address));
         (map.stage == Stage::Steady && !map.is_changing() && self.untold().is_none())
             && members.all(|(id, address)| {
