@@ -1,16 +1,15 @@
-//! Explicit-state models of the rules M1 to M11 of `docs/reconfiguration.md`.
+//! Explicit-state models of databases 1 and 2 under the rules of `docs/reconfiguration.md`.
 //!
-//! [`choice`], [`strong`], [`quorum`] and [`watermark`] are the models. Each runs in a [`world`],
-//! and [`search`] goes through its [`scenarios`]. They share no code with the server.
+//! [`quorum`] and [`watermark`] are the models. Each runs in a [`world`], and [`search`] goes through
+//! its [`scenarios`]. They share no code with the server, and take it as given that an epoch has one
+//! map: Raft sees to that (`sim/raft`).
 
-mod choice;
 mod map;
 mod protocol;
 mod quorum;
 mod scenarios;
 mod search;
 mod setup;
-mod strong;
 mod watermark;
 mod world;
 
@@ -45,7 +44,7 @@ fn main() -> ExitCode {
     if surprises == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// `wanted` is a rule, as `M6`, or one clause, as `M6Promised`.
+/// `wanted` is a rule, as `M7`, or one clause, as `M7Quorum`.
 fn without(wanted: Option<&str>) -> Vec<(Scenario, Option<Rule>)> {
     let mut runs = Vec::new();
     for scenario in RULES {

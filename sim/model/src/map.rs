@@ -146,14 +146,3 @@ impl Map {
         nodes.is_majority_of(self.voters) && nodes.is_majority_of(self.staying)
     }
 }
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct Ballot(u8, Node);
-
-impl Ballot {
-    pub(crate) const FIRST: Self = Self(1, Node::A);
-
-    pub(crate) const fn next(self, node: Node) -> Self {
-        Self(self.0 + 1, node)
-    }
-}

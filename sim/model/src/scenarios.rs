@@ -1,18 +1,14 @@
 //! What is searched: small scenarios that need a rule, and large ones with all faults together.
 
 use crate::{
-    choice::Choice,
     quorum::Quorum,
     search::{Outcome, Search},
     setup::{Rule, Setup},
-    strong::Strong,
     watermark::Watermark,
 };
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Model {
-    Choice,
-    Strong,
     Quorum,
     Watermark,
 }
@@ -31,8 +27,6 @@ impl Scenario {
     pub(crate) fn run(self, without: Option<Rule>) -> Outcome {
         let setup = Setup::new(self.maps, self.budget, without);
         match self.model {
-            Model::Choice => self.search.run::<Choice>(&setup),
-            Model::Strong => self.search.run::<Strong>(&setup),
             Model::Quorum => self.search.run::<Quorum>(&setup),
             Model::Watermark => self.search.run::<Watermark>(&setup),
         }
@@ -51,37 +45,26 @@ const fn scenario(model: Model, maps: &'static str, budget: &'static str) -> Sce
     Scenario { model, maps, budget, search: Search::Exhaustive, needs: &[] }
 }
 
-const REPLACE: &str = "ABC+D ABC>ABD ABD";
 const JOIN_AND_REPLACE: &str = "ABC ABC+D ABC>ABD ABD";
 const REMOVE_DEAD: &str = "ABC ABc>AB AB";
 
 pub(crate) const RULES: &[Scenario] = &[
-    scenario(Model::Choice, "ABC ABC", "elect loss")
-        .needs(&[Rule::M1AskFirst, Rule::M1CopyProposal]),
-    scenario(Model::Strong, REPLACE, "elect write").needs(&[Rule::M2MapFirst]),
-    scenario(Model::Strong, REPLACE, "write restart").needs(&[Rule::M2Durable]),
-    scenario(Model::Strong, REPLACE, "deposed write write").needs(&[Rule::M3VoidCounted]),
-    scenario(Model::Strong, REPLACE, "deposed write write delay").needs(&[Rule::M3VoidDelayed]),
-    scenario(Model::Strong, REPLACE, "write read").needs(&[
+    scenario(Model::Quorum, "ABC ABC>A A", "write read").needs(&[
         Rule::M3VoidOwn,
         Rule::M4Joint,
-        Rule::M5Equal,
-        Rule::M5SameMap,
+        Rule::M7SameMap,
     ]),
-    scenario(Model::Strong, REPLACE, "deposed write read")
-        .needs(&[Rule::M6Promised, Rule::M6PromisedFirst]),
-    scenario(Model::Strong, REPLACE, "write loss").needs(&[
+    scenario(Model::Quorum, "ABC Abc>A A", "write loss").needs(&[
+        Rule::M2MapFirst,
+        Rule::M7Quorum,
+        Rule::M7Recovered,
         Rule::M8Voters,
         Rule::M8Staying,
-        Rule::M8VoidLost,
     ]),
-    scenario(Model::Strong, REMOVE_DEAD, "delete loss").needs(&[Rule::M8StartOver]),
-    scenario(Model::Strong, "ABC ABC+D", "delete loss").needs(&[Rule::M8SourceLost]),
-    scenario(Model::Strong, REPLACE, "delete").needs(&[Rule::M9Learners]),
-    scenario(Model::Strong, REMOVE_DEAD, "delete elect").needs(&[Rule::M11Unlisted]),
-    scenario(Model::Quorum, "ABC ABC>A A", "write read").needs(&[Rule::M3VoidOwn, Rule::M7SameMap]),
-    scenario(Model::Quorum, "ABC Abc>A A", "write loss")
-        .needs(&[Rule::M7Quorum, Rule::M7Recovered]),
+    scenario(Model::Quorum, "A+BCD A>BCD BCD", "write read delay")
+        .walks(2_000)
+        .needs(&[Rule::M3VoidCounted]),
+    scenario(Model::Quorum, "ABCDE", "write loss").walks(500).needs(&[Rule::M8VoidLost]),
     scenario(Model::Quorum, "AB+C AB+C>A A", "local").needs(&[
         Rule::M7Leavers,
         Rule::M7Learners,
@@ -98,16 +81,12 @@ pub(crate) const RULES: &[Scenario] = &[
     scenario(Model::Watermark, REMOVE_DEAD, "write delete loss")
         .walks(8_000)
         .needs(&[Rule::M8NewDonor, Rule::M8DropGone]),
+    scenario(Model::Watermark, REMOVE_DEAD, "write delete delay restart loss")
+        .walks(2_000)
+        .needs(&[Rule::M2Durable, Rule::M8StartOver]),
 ];
 
 pub(crate) const DEEP: &[Scenario] = &[
-    scenario(Model::Choice, REPLACE, "elect loss"),
-    scenario(Model::Strong, REPLACE, "elect write read"),
-    scenario(Model::Strong, REPLACE, "deposed write write loss"),
-    scenario(Model::Strong, JOIN_AND_REPLACE, "elect delete"),
-    scenario(Model::Strong, JOIN_AND_REPLACE, "delete loss"),
-    scenario(Model::Strong, "ABC+D ABC>ABD ABC+D ABC>BCD BCD", "deposed write write read"),
-    scenario(Model::Strong, "ABC+D ABC>ABD ABD ABD>AD AD", "deposed write write read"),
     scenario(Model::Quorum, JOIN_AND_REPLACE, "write"),
     scenario(Model::Watermark, REMOVE_DEAD, "write delete"),
     scenario(Model::Watermark, "AB AB+C", "write delete"),
@@ -127,10 +106,7 @@ const CHANGES: [&str; 8] = [
     "AB AB+CD AB>ABCD ABCD ABCD>C C",
 ];
 
-const FAULTS: [(Model, &str); 5] = [
-    (Model::Choice, "elect elect elect delay delay restart loss"),
-    (Model::Strong, "elect elect write write delete read read repropose delay delay restart loss"),
-    (Model::Strong, "deposed elect write write read read delay delay"),
+const FAULTS: [(Model, &str); 2] = [
     (Model::Quorum, "write write read local delay delay restart loss"),
     (Model::Watermark, "write delete delay delay restart loss"),
 ];

@@ -5,30 +5,16 @@ use crate::map::{Epoch, Map, Set};
 /// A clause of a rule of `docs/reconfiguration.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Rule {
-    /// The coordinator proposes what a quorum has accepted, if anything.
-    M1AskFirst,
-    /// A recovery copies the accepted proposal.
-    M1CopyProposal,
     /// The map goes before all that is said under it.
     M2MapFirst,
     /// The map outlasts a restart.
     M2Durable,
     /// A new map voids the answers so far,
     M3VoidCounted,
-    /// those on their way,
-    M3VoidDelayed,
     /// and what the node has read of its own copy.
     M3VoidOwn,
     /// The map before the last step has two majorities.
     M4Joint,
-    /// The slot is equal at a quorum,
-    M5Equal,
-    /// under that very map.
-    M5SameMap,
-    /// A quorum has promised the leader's ballot,
-    M6Promised,
-    /// each member before it was found equal.
-    M6PromisedFirst,
     /// A quorum has completed repair passes,
     M7Quorum,
     /// and so has every leaver that is not dead,
@@ -51,10 +37,8 @@ pub(crate) enum Rule {
     M8NewDonor,
     /// and drops the records that were written by nodes that are gone.
     M8DropGone,
-    /// What a member said before it lost data is void,
+    /// What a member said before it lost data is void.
     M8VoidLost,
-    /// and a recovery that has heard it starts over.
-    M8SourceLost,
     /// The removal of a tombstone waits for learners.
     M9Learners,
     /// A new map voids all marks.
@@ -72,37 +56,29 @@ pub(crate) enum Rule {
 /// How often each may still happen in a run. All other steps are unbounded.
 #[derive(Clone, Copy, Default, Hash)]
 pub(crate) struct Budget {
-    pub(crate) elections: u8,
     pub(crate) writes: u8,
     /// Of database 2.
     pub(crate) local_writes: u8,
     pub(crate) reads: u8,
-    /// Of records that are decided, because a member has a leftover of an earlier ballot.
-    pub(crate) reproposals: u8,
     pub(crate) delays: u8,
     pub(crate) restarts: u8,
     pub(crate) deletion: bool,
     pub(crate) disk_loss: bool,
-    /// An election has happened before the first step: B has won it, and A does not know.
-    pub(crate) deposed: bool,
 }
 
 impl Budget {
-    /// Each word allows one event, as in `elect write write loss`.
+    /// Each word allows one event, as in `write write read loss`.
     fn parse(text: &str) -> Self {
         let mut budget = Self::default();
         for word in text.split_whitespace() {
             match word {
-                "elect" => budget.elections += 1,
                 "write" => budget.writes += 1,
                 "local" => budget.local_writes += 1,
                 "read" => budget.reads += 1,
-                "repropose" => budget.reproposals += 1,
                 "delay" => budget.delays += 1,
                 "restart" => budget.restarts += 1,
                 "delete" => budget.deletion = true,
                 "loss" => budget.disk_loss = true,
-                "deposed" => budget.deposed = true,
                 _ => panic!("no such event: {word}"),
             }
         }
@@ -139,7 +115,7 @@ impl Setup {
         (self.maps.len() - 1) as Epoch
     }
 
-    /// Whether the next map has other voters or fewer members, and so has to wait for M5 to M7.
+    /// Whether the next map has other voters or fewer members, and so has to wait for M7.
     pub(crate) fn is_before_last_step(&self, epoch: Epoch) -> bool {
         let (map, next) = (self.map(epoch), self.map(self.last().min(epoch + 1)));
         map.voters != next.voters || !next.listed.has_all(map.listed)

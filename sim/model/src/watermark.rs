@@ -226,7 +226,7 @@ impl Protocol for Watermark {
         }
     }
 
-    /// Of M5 to M7 the watermark needs only that a quorum knows the joint map.
+    /// Of M7 the watermark needs only that a quorum knows the joint map.
     fn chooses_next(&mut self, setup: &Setup, cluster: &Cluster) -> bool {
         let informed =
             (Set::ALL - cluster.recovering).filter(|node| cluster.epochs[node] == cluster.chosen);

@@ -217,7 +217,7 @@ impl<P: Protocol> World<P> {
                 reply = self.protocol.answer(at, from, question).map(Body::Answer);
             }
             Body::Recover => reply = Some(Body::Disk(self.protocol.disk(me))),
-            Body::Answer(answer) if is_current || !setup.obeys(Rule::M3VoidDelayed) => {
+            Body::Answer(answer) if is_current => {
                 self.protocol.on_answer(at, from.node, answer);
             }
             Body::Disk(disk) if is_current && at.is_recovering() => {
@@ -239,7 +239,7 @@ impl<P: Protocol> World<P> {
         if from.aware_of_loss && setup.obeys(Rule::M8VoidLost) {
             self.cluster.aware_of_loss.add(me);
             self.protocol.void(me, lost);
-            if self.sources[me].has_all(lost) && setup.obeys(Rule::M8SourceLost) {
+            if self.sources[me].has_all(lost) {
                 self.restart_recovery(self.at(setup, me));
             }
         }
