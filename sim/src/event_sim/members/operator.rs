@@ -87,7 +87,7 @@ impl World<'_> {
             };
             helped_ms = now_ms;
             self.answer_seeds();
-            if is_quorum(&map, |id| self.votes(id)) {
+            if self.has_quorum(&map) {
                 quorate_ms = now_ms;
                 self.remove_dead(&map);
             } else if now_ms > quorate_ms + settle_ms / 4 {
@@ -95,6 +95,13 @@ impl World<'_> {
                 self.restore_quorum(&map);
             }
         }
+    }
+
+    /// Whether a quorum votes under a map, and under a later one in a log: Raft counts by that before it is committed.
+    fn has_quorum(&self, map: &Map) -> bool {
+        let logged = self.members().map(|(_, node)| node.raft().map());
+        let mut maps = logged.filter(|logged| logged.epoch > map.epoch).chain([map]);
+        maps.all(|map| is_quorum(map, |id| self.votes(id)))
     }
 
     /// A node that has moved was given `--join` with the members. It asks them while it reaches nobody.
