@@ -174,6 +174,8 @@ def check_bad(reader, data, failure):
     check("and in sight", reader.browser.run("state.from") < op[3] and reader.browser.run("state.to") > failure["at"])
     check("the table is of its time", at in reader.text("#replicas h2"), reader.text("#replicas"))
     check("and says who leads", sum("leads" in row[2] for row in reader.table().values()) > 0, reader.table())
+    check("and in which term", any(re.search(r"follows n\d, term \d+$", row[2]) for row in reader.table().values()),
+          reader.table())
     reader.browser.key(".")
     check("a step leads to the next event", reader.browser.run("state.cursor") > failure["at"])
     reader.browser.key("b")

@@ -33,7 +33,6 @@ pub(super) fn of(run: &RecordedRun<'_>) -> Value {
         "hash": format!("{:016x}", report.trace.hash()),
         "nodes": config.nodes,
         "clients": config.clients,
-        "slots": config.slots,
         "core": config.core,
         "end": recording.end_us,
         "quiet": recording.quiet_us.map_or(-1, |at| at as i64),
@@ -46,9 +45,9 @@ pub(super) fn of(run: &RecordedRun<'_>) -> Value {
         "messages": recording.messages.iter().map(|one| message_row(one, &names)).collect::<Vec<_>>(),
         "unfinished": recording.unfinished(),
         "changes": change_rows(&recording.changes, &names),
-        "offices": recording.slot_states.iter().map(|one| {
+        "offices": recording.offices.iter().map(|one| {
             let leader = one.leader.map_or(-1, |leader| leader.index() as i64);
-            json!([one.at.at_us, one.node, one.slot, leader, one.promised.to_string()])
+            json!([one.at.at_us, one.node, leader, one.term.0])
         }).collect::<Vec<_>>(),
         "lives": recording.incarnations.iter().map(|one| {
             json!([one.node, one.number, one.from.at_us, end_of(one.to)])
@@ -174,7 +173,7 @@ fn change_row(change: &Change, rank: usize, names: &Names) -> Value {
     let Some(state) = &change.state else { return json!([change.at.at_us, change.node, key]) };
     let version = Version::from_bits(state.version);
     let version = match change.key.0 {
-        0 => format!("{}.{}", version.ballot(), version.seq()),
+        0 => format!("{:x}.{}", state.version >> 64, state.version as u64),
         _ => version.to_string(),
     };
     let value = state.value.as_deref().map(|value| shorten(&describe::value(value)));
@@ -232,10 +231,7 @@ pub(super) fn mark(what: &MarkKind) -> (&'static str, String) {
         }
         MarkKind::Votes(true) => ("vote", "votes in database 0".to_owned()),
         MarkKind::Votes(false) => ("vote", "votes no more in database 0".to_owned()),
-        MarkKind::Won(slots) => {
-            let slots: Vec<String> = slots.iter().map(ToString::to_string).collect();
-            ("won", format!("leads slot {}", slots.join(", ")))
-        }
+        MarkKind::Won(term) => ("won", format!("leads in term {}", term.0)),
     }
 }
 

@@ -408,7 +408,7 @@ function drawMarks(context) {
   }
 }
 
-// A flag for won slots, a diamond for a vote, a dot for a commit, a stroke for other hooks.
+// A flag for a won election, a diamond for a vote, a dot for a commit, a stroke for other hooks.
 function drawMark(context, kind, x, y) {
   context.fillStyle = kind === 'commit' ? colours.groups[0] : colours.groups[1];
   context.strokeStyle = kind === 'hook' ? colours.soft : context.fillStyle;

@@ -7,15 +7,16 @@ pub(super) const GROUPS: [&str; 6] =
 /// The group of a kind, as an index of [`GROUPS`]. Unknown kinds belong to links.
 pub(super) fn group(kind: &str) -> usize {
     match kind {
-        "Ack" | "Begin" | "Drop" | "Fill" | "Watermark" | "Flush" | "Logged" | "Record"
-        | "SlotClean" | "AtomicBatch" => 0,
-        "Backing" | "PreVote" | "Confirm" | "Confirmed" | "Fetch" | "Lead" | "Nack" | "Prepare"
-        | "Promise" | "Pull" | "Records" | "Survey" | "Surveyed" | "Transfer" | "Versions" => 1,
-        "Answer" | "Answers" | "Stopping" | "FlushSlots" | "Forward" | "FullAnswers" | "Locate"
-        | "Located" | "Query" | "QueryFull" | "SlotsFlushed" => 2,
-        "DisasterStart" | "DisasterStarting" | "Compare" | "Copy" | "Differ" | "Flushed"
-        | "Formation" | "Formed" | "Gather" | "Known" | "Offer" | "Recover" | "State"
-        | "Waiting" | "Want" | "Horizon" | "Round" | "Prepared" | "RoundOver" | "ShowAll" => 3,
+        "Ack" | "Append" | "AppendAck" | "Begin" | "Flush" | "Logged" | "Part" | "Record"
+        | "Watermark" => 0,
+        "Busy" | "Campaign" | "Heartbeat" | "Outdated" | "PreCampaign" | "PreVote" | "Stand"
+        | "Suggest" | "Vote" => 1,
+        "Answer" | "Answers" | "Ask" | "Forward" | "FullAnswers" | "Locate" | "Located"
+        | "Query" | "QueryFull" | "ReadIndex" | "Relay" | "Replies" | "Used" => 2,
+        "Compare" | "Copy" | "Declined" | "Differ" | "DisasterStart" | "DisasterStarting"
+        | "Flushed" | "Formation" | "Formed" | "Horizon" | "Known" | "Offer" | "Prepared"
+        | "Recorded" | "Recover" | "Round" | "RoundOver" | "ShowAll" | "Snapshot"
+        | "SnapshotAck" | "Waiting" | "Want" => 3,
         "Request" | "Reply" => 5,
         _ => 4,
     }

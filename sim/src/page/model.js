@@ -20,7 +20,7 @@ const messages = run.messages.map(([from, to, sent, end, fate, kind, size, ofKey
 const changes = run.changes.map(([at, node, key, version, value, expires, rank]) => ({
   at, node, key, version, value, expires, rank, gone: version === undefined,
 }));
-const offices = run.offices.map(([at, node, slot, leader, promised]) => ({ at, node, slot, leader, promised }));
+const offices = run.offices.map(([at, node, leader, term]) => ({ at, node, leader, term }));
 const lives = run.lives.map(([node, number, from, to]) => ({ node, number, from, to: to < 0 ? END : to, ended: to >= 0 }));
 const faults = run.faults.map(([from, to, type, words, nodes, client], index) => ({
   index, from, to: to < 0 ? END : to, type, words, nodes, client,
@@ -69,19 +69,14 @@ for (const fault of faults) {
   fault.look = Object.keys(faultKinds).find((look) => faultKinds[look].includes(fault.type)) || 'slow';
 }
 
-// Changes by node and key, and by node and slot, in order of time.
+// Changes by node and key, and terms and leaders by node, in order of time.
 const changesOf = new Map();
 for (const change of changes) {
   const name = `${change.node}/${change.key}`;
   if (!changesOf.has(name)) changesOf.set(name, []);
   changesOf.get(name).push(change);
 }
-const officesOf = new Map();
-for (const office of offices) {
-  const name = `${office.node}/${office.slot}`;
-  if (!officesOf.has(name)) officesOf.set(name, []);
-  officesOf.get(name).push(office);
-}
+const officesOf = Array.from({ length: NODES }, (_, node) => offices.filter((office) => office.node === node));
 
 // The last of `list` not after `at`.
 function lastBy(list, at) {
@@ -94,7 +89,7 @@ function lastBy(list, at) {
   return low > 0 ? list[low - 1] : undefined;
 }
 const heldAt = (node, key, at) => lastBy(changesOf.get(`${node}/${key}`), at);
-const officeAt = (node, slot, at) => lastBy(officesOf.get(`${node}/${slot}`), at);
+const officeAt = (node, at) => lastBy(officesOf[node], at);
 const lifeAt = (node, at) => lives.find((life) => life.node === node && life.from <= at && (at < life.to || !life.ended));
 const isPaused = (node, at) => faults.some((fault) => fault.look === 'pause' && fault.nodes.includes(node) && fault.from <= at && at < fault.to);
 
@@ -126,15 +121,8 @@ function filter() {
     ops: ops.filter((op) => node(op.node) && about(op.keys)),
     messages: chosen,
     latest: chosen.map((message) => { latest = Math.max(latest, message.end); return latest; }),
-    marks: marks.filter((mark) => node(mark.node) && isWonFor(mark)),
+    marks: marks.filter((mark) => node(mark.node)),
   };
-}
-
-// For a single key, only its slot counts.
-function isWonFor(mark) {
-  if (state.key < 0 || mark.kind !== 'won') return true;
-  const slots = mark.text.match(/\d+/g) || [];
-  return slots.includes(String(keys[state.key].slot));
 }
 
 function messagesBetween(from, to) {

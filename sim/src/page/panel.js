@@ -112,7 +112,7 @@ function showReplicas() {
     return;
   }
   const table = make('table');
-  const head = ['Node', 'Holds', 'Version', 'Slot'].map((name) => {
+  const head = ['Node', 'Holds', 'Version', 'Role'].map((name) => {
     const cell = make('th', '', name);
     cell.scope = 'col';
     return cell;
@@ -121,13 +121,13 @@ function showReplicas() {
   for (const key of chosen) table.append(replicaRows(keys[key]));
   box.append(table);
   if (chosen.some((key) => keys[key].db === 0)) {
-    box.append(make('p', 'hint', 'Slot: whom the node follows in it, and the ballot that it has promised.'));
+    box.append(make('p', 'hint', 'Role: whom the node follows, and in which term. A leader also holds what is not committed.'));
   }
 }
 
 function replicaRows(key) {
   const body = make('tbody');
-  const title = make('th', '', `${key.name} \u00b7 database ${key.db}, slot ${key.slot}`);
+  const title = make('th', '', `${key.name} \u00b7 database ${key.db}${key.db === 0 ? '' : `, slot ${key.slot}`}`);
   title.colSpan = 4;
   title.scope = 'rowgroup';
   body.append(make('tr', 'key', title));
@@ -144,7 +144,7 @@ function replicaRows(key) {
     const cell = make('td', 'mono', holds);
     if (missing ? newest >= 0 : change.rank < newest) cell.append(make('span', 'tag', missing ? 'lacks it' : 'older'));
     const version = make('td', 'mono version', missing ? '' : versionWords(change.version));
-    body.append(make('tr', up ? '' : 'down', name, cell, version, slotCell(key, node, up)));
+    body.append(make('tr', up ? '' : 'down', name, cell, version, roleCell(key, node, up)));
   });
   return body;
 }
@@ -156,14 +156,14 @@ function versionWords(version) {
   return words;
 }
 
-function slotCell(key, node, up) {
+function roleCell(key, node, up) {
   if (!up) return make('td', '', 'down');
   const paused = isPaused(node, state.cursor) ? 'stands still; ' : '';
   if (key.db !== 0) return make('td', '', paused || 'up');
-  const office = officeAt(node, key.slot, state.cursor);
+  const office = officeAt(node, state.cursor);
   if (!office) return make('td', '', `${paused}none yet`);
   const who = office.leader === node ? make('span', 'lead', '\u2691 leads') : office.leader < 0 ? 'no leader' : `follows n${office.leader}`;
-  return make('td', '', paused, who, `, ${office.promised}`);
+  return make('td', '', paused, who, `, term ${office.term}`);
 }
 
 // The tooltip of the item under the pointer.
@@ -293,7 +293,7 @@ function showLegend() {
     [bar(0), 'request, answered'], [bar(1), 'failed: nothing was written'], [bar(2), 'unknown: may have happened'],
     [fault('crash'), 'no process, no power'], [fault('net'), 'cut off, links broken'], [fault('pause'), 'stands still'],
     [fault('disk'), 'disk fails'], [fault('slow'), 'slow, or clock jumps'], [fault('down'), 'down'],
-    [mark('won'), 'take-over of slots'], [mark('commit'), 'commit by a leader'], [mark('vote'), 'votes, or no more'], [mark('hook'), 'something else is passed'],
+    [mark('won'), 'election won'], [mark('commit'), 'commit by a leader'], [mark('vote'), 'votes, or no more'], [mark('hook'), 'something else is passed'],
   ];
   const list = make('ul');
   rows.forEach(([paint, text]) => list.append(make('li', '', swatch(36, 16, paint), text)));

@@ -33,6 +33,7 @@ pub(super) fn promise(failure: &Failure) -> &'static str {
             "The requests on this key took effect one after the other, each at one moment between \
              its start and its reply."
         }
+        "maps" => "An epoch has one map of the members.",
         "panic" => "No node panics.",
         "replies" => "Each reply fits its request.",
         "returned" => {
@@ -41,6 +42,11 @@ pub(super) fn promise(failure: &Failure) -> &'static str {
         "scan" => {
             "A scan of a node's keys returns each key that exists all the time, and none \
              that nobody wrote."
+        }
+        "serial" => "The requests on all keys took effect one after the other, each of them whole.",
+        "serial" => {
+            "All requests to database 0 took effect one after the other, each as a whole at one \
+             moment between its start and its reply."
         }
         "service" => {
             "Once no faults occur any more, every core node serves every database within a limited time."
@@ -83,10 +89,14 @@ mod tests {
             include_str!("../oracle/thin_air.rs"),
             include_str!("../oracle/atomic_batch.rs"),
             include_str!("../oracle/wait.rs"),
+            include_str!("../oracle/backup.rs"),
+            include_str!("../oracle/maps.rs"),
+            include_str!("../oracle/raft_log.rs"),
+            include_str!("../oracle/serial.rs"),
         ];
         let named = sources.iter().flat_map(|source| source.split("const ORACLE").skip(1));
         let names: Vec<&str> = named.filter_map(|after| after.split('"').nth(1)).collect();
-        assert_eq!(names.len(), 13, "{names:?}");
+        assert_eq!(names.len(), 17, "{names:?}");
         for name in names {
             let failure = Failure { oracle: name, ..Failure::new(Kind::Safety, "", "") };
             assert_ne!(promise(&failure), general, "{name}");

@@ -1,6 +1,6 @@
 //! A run as text for ShiViz (Beschastnikh et al., "Debugging distributed systems", 2016): a line
 //! for each event, with the vector clock of its host. Messages order the events of different hosts.
-//! Heartbeats are left out.
+//! Pings and their answers are left out.
 //!
 //! The first line is the expression that parses the others. The second one would separate several
 //! runs, and is empty.

@@ -1,8 +1,8 @@
 //! Finds the keys that a frame between nodes is about.
 //!
 //! Most frames name them. An answer only has the number of its question, and an acknowledgement a
-//! position of the stream, so these are remembered. A forwarded request is encoded, so known keys
-//! are searched in its bytes.
+//! position of the stream, so these are remembered. Forwarded requests and entries of the log are
+//! encoded, so known keys are searched in their bytes.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -124,16 +124,21 @@ mod tests {
     #[test]
     fn answers_and_acknowledgements_have_the_keys_of_their_question() {
         let mut frame_keys = FrameKeys::new(vec![b"k1".to_vec(), b"k10".to_vec()]);
-        let k10 = vec![of(Db::STRONG, b"k10")];
-        let op = b"\x02\x00k10\x01\x00v";
-        assert_eq!(frame_keys.of(0, 1, &Frame::Forward { id: 4, request: op }), k10);
+        let strong = vec![of(Db::STRONG, b"k10")];
+        let part = b"\x02\x00k10\x01\x00v";
+        assert_eq!(frame_keys.of(0, 1, &Frame::Strong { is_last: true, part }), strong);
+        let (k1, k10) = (vec![of(Db::EVENTUAL, b"k1")], vec![of(Db::EVENTUAL, b"k10")]);
+        assert_eq!(frame_keys.of(0, 1, &Frame::Relay { id: 4, key: b"k10" }), k10);
         assert_eq!(frame_keys.of(1, 0, &Frame::Answer { id: 4, answer: b"" }), k10);
         assert_eq!(frame_keys.of(0, 1, &Frame::Answer { id: 4, answer: b"" }), []);
-        let drop = |pos, key| Frame::Drop { pos, version: base::record::Version::NONE, key };
-        assert_eq!(frame_keys.of(0, 1, &drop(5, b"k1")), [of(Db::STRONG, b"k1")]);
-        assert_eq!(frame_keys.of(0, 1, &drop(9, b"k10")), k10);
+        for (pos, key, keys) in [(5, &b"k1"[..], &k1), (9, b"k10", &k10)] {
+            let (version, record) = (base::record::Version::from_bits(1), &mut Vec::new());
+            Record { db: Db::EVENTUAL, key, version, expires_at_ms: None, value: None }
+                .encode(record);
+            assert_eq!(frame_keys.of(0, 1, &Frame::Record { pos, record }), *keys);
+        }
         let ack = |pos| Frame::Ack { generation: 1, pos };
-        assert_eq!(frame_keys.of(1, 0, &ack(9)), [of(Db::STRONG, b"k1")]);
+        assert_eq!(frame_keys.of(1, 0, &ack(9)), k1);
         assert_eq!(frame_keys.of(1, 0, &ack(12)), k10);
         assert_eq!(frame_keys.of(1, 0, &ack(12)), []);
     }

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use base::probe::Hook;
 use node::Node;
+use raft::Term;
 
 use crate::{
     case::Case,
@@ -21,7 +22,7 @@ mod view;
 mod wire;
 
 pub use moment::Moment;
-pub use view::{Change, SlotState};
+pub use view::{Change, Office};
 pub use wire::{Fate, Message};
 
 use view::View;
@@ -53,12 +54,12 @@ pub struct Recording {
     pub messages: Vec<Message>,
     pub incarnations: Vec<Incarnation>,
     pub faults: Vec<FaultSpan>,
-    /// Hooks that nodes reached, slots that they won, and changes of their vote.
+    /// Hooks that nodes reached, elections that they won, and changes of their vote.
     pub marks: Vec<Mark>,
     /// Every change of a node's data.
     pub changes: Vec<Change>,
-    /// Every change of the leader that a node follows in a slot, and of its promise there.
-    pub slot_states: Vec<SlotState>,
+    /// Every change of the leader that a node follows, or of its term.
+    pub offices: Vec<Office>,
     /// When clients asked and were answered: the entry of the history, and whether it is the
     /// answer.
     pub client_events: Vec<(Moment, usize, bool)>,
@@ -112,8 +113,8 @@ pub enum MarkKind {
     Passed(Hook, u32),
     /// The node votes in the strong database from now on, or no longer.
     Votes(bool),
-    /// The node now leads these slots of the strong database.
-    Won(Vec<u32>),
+    /// The node now leads in this term.
+    Won(Term),
 }
 
 impl Recording {
@@ -130,7 +131,7 @@ impl Recording {
         Self {
             nodes,
             wire: Wire::new(nodes, keys.collect()),
-            views: vec![View::new(case.config.slots); nodes],
+            views: vec![View::default(); nodes],
             ..Self::default()
         }
     }
@@ -198,7 +199,7 @@ impl Recording {
         {
             incarnation.to.get_or_insert(at);
         }
-        self.views[node].forget(at, node, &mut self.slot_states);
+        self.offices.extend(self.views[node].forget(at, node));
     }
 
     pub fn on_fault(&mut self, at_us: u64, index: usize) {
@@ -227,9 +228,11 @@ impl Recording {
         let at = self.moment(at_us);
         let view = &mut self.views[id];
         view.compare_store(at, id, node.store(), &mut self.changes);
-        let won = view.compare_slots(at, id, node, &mut self.slot_states);
+        let office = view.office_now(at, id, node.raft());
+        self.offices.extend(office);
+        let won = office.and_then(|_| node.raft().leads());
         let voted = view.votes_now(node.votes());
-        let what = [(!won.is_empty()).then_some(MarkKind::Won(won)), voted.map(MarkKind::Votes)];
+        let what = [won.map(MarkKind::Won), voted.map(MarkKind::Votes)];
         self.marks.extend(what.into_iter().flatten().map(|what| Mark { at, node: id, what }));
     }
 

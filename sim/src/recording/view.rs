@@ -1,10 +1,10 @@
-//! The data and leaders of a node after its last turn.
+//! The data and the leader of a node after its last turn.
 
 use std::collections::BTreeMap;
 
-use base::record::{Ballot, Db, NodeId};
+use base::record::{Db, NodeId};
 use data::store::Store;
-use node::Node;
+use raft::{Raft, Term};
 
 use super::moment::Moment;
 use crate::oracle::{DbKey, State, digest, records};
@@ -19,42 +19,30 @@ pub struct Change {
     pub state: Option<State>,
 }
 
-/// A change of one slot of the strong database on one node.
+/// A change of the term or the leader that one node knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SlotState {
+pub struct Office {
     pub at: Moment,
     pub node: usize,
-    pub slot: u32,
-    /// The leader that the node follows.
+    pub term: Term,
+    /// The leader that the node follows, or is.
     pub leader: Option<NodeId>,
-    /// The ballot that it has promised.
-    pub promised: Ballot,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct View {
     digests: [u128; Db::COUNT],
     held: BTreeMap<DbKey, u128>,
-    slot_states: Vec<(Option<NodeId>, Ballot)>,
+    office: (Term, Option<NodeId>),
     votes: bool,
 }
 
 impl View {
-    pub(super) fn new(slots: u32) -> Self {
-        let slot_states = vec![(None, Ballot::NONE); slots as usize];
-        Self { digests: [0; Db::COUNT], held: BTreeMap::new(), slot_states, votes: false }
-    }
-
     /// The node has ended. Changes of its data by the restart are recorded after the next
     /// incarnation's first turn.
-    pub(super) fn forget(&mut self, at: Moment, node: usize, slot_states: &mut Vec<SlotState>) {
+    pub(super) fn forget(&mut self, at: Moment, node: usize) -> Option<Office> {
         self.votes = false;
-        for (slot, office) in self.slot_states.iter_mut().enumerate() {
-            if office.0.take().is_some() {
-                let promised = office.1;
-                slot_states.push(SlotState { at, node, slot: slot as u32, leader: None, promised });
-            }
-        }
+        self.office.1.take().map(|_| Office { at, node, term: self.office.0, leader: None })
     }
 
     pub(super) fn compare_store(
@@ -83,36 +71,15 @@ impl View {
         changes.extend(gone.into_keys().map(|key| Change { at, node, key, state: None }));
     }
 
-    /// The slots that the node has won since its last turn.
-    pub(super) fn compare_slots(
-        &mut self,
-        at: Moment,
-        id: usize,
-        node: &Node,
-        slot_states: &mut Vec<SlotState>,
-    ) -> Vec<u32> {
-        let mut won = Vec::new();
-        for (slot, before) in self.slot_states.iter_mut().enumerate() {
-            let slot = slot as u32;
-            let now = (
-                node.raft().leader(),
-                Ballot::new(
-                    node.raft().term().0 & Ballot::COUNTER_MAX,
-                    node.raft().leader().unwrap_or(NodeId(0)),
-                ),
-            );
-            if now == *before {
-                continue;
-            }
-            let leads =
-                |office: (Option<NodeId>, Ballot)| office.0.is_some_and(|l| l.index() == id);
-            if leads(now) && !(leads(*before) && before.1 == now.1) {
-                won.push(slot);
-            }
-            *before = now;
-            slot_states.push(SlotState { at, node: id, slot, leader: now.0, promised: now.1 });
-        }
-        won
+    /// The term and the leader, if one of them has changed.
+    pub(super) fn office_now(&mut self, at: Moment, node: usize, raft: &Raft) -> Option<Office> {
+        let now @ (term, leader) = (raft.term(), raft.leader());
+        (std::mem::replace(&mut self.office, now) != now).then_some(Office {
+            at,
+            node,
+            term,
+            leader,
+        })
     }
 
     /// Whether the node votes, if that has changed.

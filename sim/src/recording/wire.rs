@@ -9,7 +9,7 @@ use std::{
     ops::Range,
 };
 
-use node::wire::{FRAME_SIZE_MAX, Frame, FrameStep};
+use node::wire::{FRAME_SIZE_MAX, Frame, FrameStep, name_of_message};
 
 use super::{frame_keys::FrameKeys, moment::Moment};
 use crate::oracle::DbKey;
@@ -21,7 +21,7 @@ pub struct Message {
     /// When its last byte was sent.
     pub sent: Moment,
     pub size: usize,
-    /// The kind of its frame, or `Request` or `Reply`.
+    /// The kind of its frame or of the message that ends in it, or `Request` or `Reply`.
     pub kind: String,
     /// The keys that it is about, if known.
     pub keys: Vec<DbKey>,
@@ -51,6 +51,8 @@ struct Stream {
     entries: Range<usize>,
     /// An incomplete frame.
     partial: Vec<u8>,
+    /// The parts so far of a message about the strong databases.
+    parts: Vec<u8>,
     sent: u64,
     read: u64,
     /// Messages that were not read yet.
@@ -88,9 +90,19 @@ impl Wire {
         assert_eq!((self.streams.len(), ends.1), (ends.0, ends.0 + 1), "ends come in pairs");
         let between_nodes = a < self.nodes && b < self.nodes;
         for (from, to, greets) in [(b, a, false), (a, b, between_nodes)] {
-            let (partial, due) = (Vec::new(), VecDeque::new());
+            let (partial, parts, due) = (Vec::new(), Vec::new(), VecDeque::new());
             let (sent, read, entries) = (0, 0, 0..0);
-            self.streams.push(Stream { from, to, greets, entries, partial, sent, read, due });
+            self.streams.push(Stream {
+                from,
+                to,
+                greets,
+                entries,
+                partial,
+                parts,
+                sent,
+                read,
+                due,
+            });
         }
     }
 
@@ -130,7 +142,7 @@ impl Wire {
             let (size, kind, keys) = match Frame::next(rest, FRAME_SIZE_MAX) {
                 FrameStep::Complete { frame, consumed } => {
                     let keys = self.frame_keys.of(from, to, &frame);
-                    (consumed, name(&frame), keys)
+                    (consumed, name(&frame, &mut stream.parts), keys)
                 }
                 FrameStep::Incomplete { .. } => break,
                 FrameStep::Broken(_) => (rest.len(), "Broken".to_owned(), Vec::new()),
@@ -179,7 +191,8 @@ impl Wire {
     }
 }
 
-fn name(frame: &Frame<'_>) -> String {
+/// A long message about the strong databases has its name in its last frame. `parts` are those before.
+fn name(frame: &Frame<'_>, parts: &mut Vec<u8>) -> String {
     /// Takes only the first word, because a frame may be long.
     struct Word(String);
 
@@ -189,6 +202,11 @@ fn name(frame: &Frame<'_>) -> String {
             self.0.push_str(word);
             if word.len() == text.len() { Ok(()) } else { Err(std::fmt::Error) }
         }
+    }
+    if let Frame::Strong { is_last, part } = frame {
+        parts.extend_from_slice(part);
+        let name = if *is_last { name_of_message(&std::mem::take(parts)) } else { Some("Part") };
+        return name.unwrap_or("Broken").to_owned();
     }
     let mut word = Word(String::new());
     // Stops early with an error, as intended.
@@ -232,6 +250,16 @@ mod tests {
         assert_eq!(messages[1].fate, Fate::UnderWay, "it ends in the second piece");
         wire.on_lost(AT, 1, 2, &mut messages);
         assert_eq!(messages[1].fate, Fate::Lost(AT));
+    }
+
+    #[test]
+    fn a_message_in_several_frames_is_named_by_the_last() {
+        let parts = &mut Vec::new();
+        let mut name_of = |is_last, part| name(&Frame::Strong { is_last, part }, parts);
+        // The kind of `Busy`, and then its term.
+        assert_eq!(name_of(false, &[4, 1, 0, 0]), "Part");
+        assert_eq!(name_of(true, &[0; 5]), "Busy");
+        assert_eq!(name_of(true, &[0; 5]), "Broken");
     }
 
     #[test]

@@ -149,25 +149,45 @@ fn incarnations_follow_each_other() {
 }
 
 #[test]
-fn slots_are_won_by_elected_nodes() {
-    let mut won = 0;
+fn each_term_is_won_once_by_an_elected_node_whom_others_follow() {
+    let (mut won, mut followed) = (0, 0);
     for seed in [1, 2, 3] {
         let (_, recording) = run_recorded(&Case::draw(seed));
+        let mut leaders = BTreeMap::new();
         for mark in &recording.marks {
-            let MarkKind::Won(slots) = &mark.what else { continue };
-            won += slots.len();
+            let MarkKind::Won(term) = mark.what else { continue };
+            assert_eq!(leaders.insert(term, mark.node), None, "seed {seed}: {mark:?}");
             let same = |other: &Mark| (other.at.at_us, other.node) == (mark.at.at_us, mark.node);
             let elected = |other: &Mark| matches!(other.what, MarkKind::Passed(Hook::Elected, _));
             assert!(recording.marks.iter().any(|m| same(m) && elected(m)), "seed {seed}: {mark:?}");
         }
+        for office in &recording.offices {
+            let Some(leader) = office.leader else { continue };
+            assert_eq!(leaders.get(&office.term), Some(&leader.index()), "seed {seed}: {office:?}");
+            followed += usize::from(leader.index() != office.node);
+        }
+        won += leaders.len();
     }
-    assert!(won > 10, "{won} slots");
+    assert!(won > 3 && followed > 3, "{won} terms were won, and {followed} nodes followed");
+}
+
+#[test]
+fn appends_and_forwarded_requests_name_their_keys() {
+    let mut kinds = BTreeSet::new();
+    for seed in [1, 2, 3] {
+        let (_, recording) = run_recorded(&Case::draw(seed));
+        let strong =
+            recording.messages.into_iter().filter(|one| one.keys.iter().any(|key| key.0 == 0));
+        kinds.extend(strong.map(|message| message.kind));
+    }
+    assert!(kinds.contains("Append") && kinds.contains("Forward"), "{kinds:?}");
+    assert!(!kinds.contains("Heartbeat") && !kinds.contains("AppendAck"), "{kinds:?}");
 }
 
 /// Without cut writes, nodes read only whole messages.
 #[test]
 fn a_message_is_delivered_with_its_last_byte() {
-    let case = case("fast_read_newest");
+    let case = case("quorum_read_one");
     assert!(case.config.chop.is_none());
     let (report, recording) = run_recorded(&case);
     assert!(report.coverage.answered > 0);
@@ -301,18 +321,18 @@ fn the_page_of_a_failed_run_names_the_promise_and_the_first_bad_event() -> Resul
         plant(None);
         (case, report, recording)
     };
-    let (case, report, recording) = told("read_unconfirmed");
+    let (case, report, recording) = told("reads_without_index");
     let page = html(&case, &report, &recording);
     let data = data(&page);
     let failure = &data["failure"];
-    // A deposed leader returns nothing, long after a write was acknowledged.
+    // A follower returns nothing, after a write was acknowledged.
     let seen = (&failure["oracle"], &failure["kind"], &failure["about"]);
-    assert_eq!(seen, (&"linear".into(), &"Safety".into(), &"hot0 in database 0".into()));
+    assert_eq!(seen, (&"linear".into(), &"Safety".into(), &"hot1 in database 0".into()));
     let op = &rows(&data, "ops")[number(&failure["op"]) as usize];
     let key = number(&failure["key"]) as usize;
-    assert_eq!((&op[6], &op[7]), (&"GET hot0".into(), &"nothing".into()));
+    assert_eq!((&op[6], &op[7]), (&"GET hot1".into(), &"nothing".into()));
     assert_eq!((&op[4], &op[8][0]), (&failure["at"], &failure["key"]));
-    assert_eq!(rows(&data, "keys")[key][1], "hot0");
+    assert_eq!(rows(&data, "keys")[key][1], "hot1");
     let bad = first_bad(&RecordedRun {
         case: &case,
         report: &report,
@@ -320,7 +340,7 @@ fn the_page_of_a_failed_run_names_the_promise_and_the_first_bad_event() -> Resul
         command: "",
     });
     let bad = bad.ok_or("no first bad event")?;
-    let after = |entry: &&Entry| entry.start_us > bad.at_us && entry.key() == Some("hot0");
+    let after = |entry: &&Entry| entry.start_us > bad.at_us && entry.key() == Some("hot1");
     assert!(report.history.iter().any(|entry| after(&entry)), "it is not simply the last one");
     // Found at the end of the run: the first bad event is the last change of the key.
     let (case, report, recording) = told("repair_skips_slot");
@@ -341,7 +361,7 @@ fn the_page_of_a_failed_run_names_the_promise_and_the_first_bad_event() -> Resul
     assert!(bad.at_us + 1_000_000 < recording.end_us, "long before the end");
     // Found by the simulator in a turn of a node, or a panic that ends the run.
     let seen =
-        [("stamp_ignores_seen", "panic"), ("damage_as_tail", "disk"), ("fast_read_newest", "held")];
+        [("stamp_ignores_seen", "panic"), ("damage_as_tail", "disk"), ("votes_at_once", "log")];
     for (name, oracle) in seen {
         let (case, report, recording) = told(name);
         let failure = report.failure.clone().ok_or(name)?;
