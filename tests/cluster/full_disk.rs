@@ -183,7 +183,8 @@ fn a_node_whose_write_waits_for_room_can_be_stopped() {
     nodes.start_all();
     let (mut reader, writer) = (nodes.client(0), nodes.client(0));
     assert_eq!(reader.ask("SET before 1"), "OK");
-    writer.send(b"SETRANGE large 9000000 x\n");
+    let value = "x".repeat(9_000_000);
+    writer.send(format!("*3\r\n$3\r\nSET\r\n$5\r\nlarge\r\n$9000000\r\n{value}\r\n").as_bytes());
     wait_until("a full disk", || reader.info("persistence").contains("aof_last_write_status:err"));
     assert_eq!(reader.ask("GET before"), "1");
     nodes.process(0).signal("TERM");

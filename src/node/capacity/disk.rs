@@ -107,7 +107,10 @@ fn records_size(store: &Store) -> u64 {
 
 impl Node {
     pub(crate) fn on_space(&mut self, now: Now, space: Space) {
-        let (gathered, is_log_full) = (self.replica.group_commit.gathered(), self.is_log_full());
+        // Entries of the strong databases wait in Raft's memory until the disk takes more.
+        let entries = self.raft().size_after(self.raft().durable()) as usize;
+        let (gathered, is_log_full) =
+            (self.replica.group_commit.gathered() + entries, self.is_log_full());
         let disk = &mut self.capacity.disk;
         disk.space = space;
         if space.fullness == Fullness::Stalled {
