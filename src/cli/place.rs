@@ -75,12 +75,16 @@ impl Place<'_> {
         let home = Directory::look(&self.data.path)
             .ok()
             .and_then(|mut directory| Home::read(&mut directory));
+        let is_of_other_release = || {
+            Directory::look(&self.data.path)
+                .is_ok_and(|mut directory| Home::has_unknown_format(&mut directory))
+        };
         match home {
             Some(home) if home.map.is_some() || !self.join.is_empty() || self.has_moved(&home) => {
                 self.resume(&home)
             }
-            None if !self.join.is_empty() => self.join(),
-            // Opening the directory finds out if it is another node's.
+            None if !self.join.is_empty() && !is_of_other_release() => self.join(),
+            // Opening the directory finds out if it is another node's, or another release's.
             Some(_) | None => Ok(self.flagged.clone()),
         }
     }

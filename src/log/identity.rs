@@ -109,6 +109,11 @@ impl Home {
         Some(Identity::load(disk).ok()?.ok()?.home)
     }
 
+    /// Whether a directory says so in a format that this release does not know.
+    pub fn has_unknown_format<D: Disk>(disk: &mut D) -> bool {
+        matches!(Identity::load(disk), Ok(Err(Fault::Format { .. })))
+    }
+
     /// The last map that it has.
     pub fn last_map(&self) -> Option<Map> {
         let founders = self.members.iter().map(|name| MemberAddress::parse(name).ok());
