@@ -249,6 +249,7 @@ impl Connection {
             },
         };
         self.begin_reply();
+        host.begin(called, args, self.db_number());
         self.replies.say(style, |reply| reply.error(refusal));
         host.end(called, args, self.replies.last().failed);
         true
