@@ -72,7 +72,7 @@ for (const RESP of [2, 3]) {
   }, undefined, '/2');
   await run('about the server', async (c) => {
     assert.match(await c.info('server'), /redis_version:7/);
-    assert.equal((await c.configGet('databases')).databases, '3');
+    assert.equal((await c.configGet('databases')).databases, '16');
     assert.equal(await c.ping(), 'PONG');
     await c.clientSetName('js');
     assert.equal(await c.clientGetName(), 'js');

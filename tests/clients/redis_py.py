@@ -157,7 +157,7 @@ def server(p):
     assert r.client_getname() in ("checks", b"checks")
     info = r.info()
     same((info["redis_version"][:2], info["role"], info["loading"]), ("7.", "master", 0))
-    same(r.config_get("databases"), {"databases": "3"})
+    same(r.config_get("databases"), {"databases": "16"})
     assert r.time()[0] > 0 and r.lastsave() is not None and r.command_count() > 60
     assert r.client_id() > 0 and "get" in r.command()
     same(r.object("encoding", "count"), b"int")
