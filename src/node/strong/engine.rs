@@ -332,11 +332,16 @@ impl Engine {
         (self.now, self.work.is_left) = (turn.now.mono, false);
         self.writes_due = self.writes_due.max(turn.now.mono);
         self.raft.set_fitness(self.fitness(turn));
+        let was_founding = self.founds();
         self.raft.advance();
         self.follow_log(turn);
         self.serve(turn);
+        let was_serving = self.is_serving();
         self.raft.end_turn(turn.now.mono, turn.rng);
         self.follow_log(turn);
+        // Nothing else may happen that would bring the turn for this work.
+        self.work.is_left |=
+            (self.founds() && !was_founding) || (self.is_serving() && !was_serving);
         self.end_flights(turn);
         while let Some((to, message)) = self.raft.poll_message() {
             self.note_sent(&message);
