@@ -95,16 +95,6 @@ impl Version {
         Self((ballot.0 as u128) << 64 | seq as u128)
     }
 
-    /// Only of a version that a release before Raft has assigned in database 0.
-    pub const fn ballot(self) -> Ballot {
-        Ballot((self.0 >> 64) as u64)
-    }
-
-    /// Only of a version of a strong database.
-    pub const fn seq(self) -> u64 {
-        self.0 as u64
-    }
-
     /// The clock reading. Only of a version of databases 1 and 2.
     pub const fn hlc(self) -> u64 {
         (self.0 >> 64) as u64
@@ -180,7 +170,6 @@ mod tests {
         assert!(Version::accepted(low, 2) > Version::accepted(low, 1));
         assert_eq!(Version::accepted(Ballot::NONE, 0), Version::NONE);
         let version = Version::accepted(low, 3);
-        assert_eq!((version.ballot(), version.seq()), (low, 3));
         assert_eq!(Version::from_bits(version.to_bits()), version);
     }
 }

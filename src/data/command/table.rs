@@ -60,7 +60,7 @@ pub static TABLE: [Spec; COMMANDS] = numbered(specs! {
         "MGET key [key ...]" "Get the values of several keys"
         |_, a| Ok(Command::MGet { keys: keys(a)? }) => Function(run::strings::mget);
     "mset" -3 Data [1 -1 2 Overwrite] "write denyoom" "string"
-        "MSET key value [key value ...]" "Set several keys one by one; MSETNX is atomic"
+        "MSET key value [key value ...]" "Set several keys; atomically in a strong database"
         |s, a| Ok(Command::MSet { pairs: strings::pairs(s, a)? }) => Function(run::strings::mset);
     "msetnx" -3 Data [1 -1 2 Insert] "write denyoom" "string"
         "MSETNX key value [key value ...]" "Set several keys atomically if none of them exists; 1 if set, else 0"
@@ -116,7 +116,7 @@ pub static TABLE: [Spec; COMMANDS] = numbered(specs! {
         "RENAMENX key newkey" "Rename a key only if newkey does not exist; 1 if renamed, else 0"
         several::rename => Function(run::keys::renamenx);
     "copy" -3 Data [1 0 1 Read, 2 0 1 Overwrite] "write denyoom" "keyspace"
-        "COPY source destination [DB 0] [REPLACE]" "Copy the value to another key; 1 if copied, else 0"
+        "COPY source destination [DB n] [REPLACE]" "Copy the value to another key; 1 if copied, else 0"
         several::copy => Function(run::keys::copy);
     "move" 3 Data [1 0 1 Take] "write fast" "keyspace"
         "MOVE key db" "Move a key to another strong database; 1 if moved, else 0"
@@ -198,7 +198,7 @@ pub static TABLE: [Spec; COMMANDS] = numbered(specs! {
         "MULTI" "Start a transaction: the next requests are queued until EXEC"
         |_, _| Ok(Command::Multi);
     "exec" 1 Data [] "noscript loading stale skip_slowlog" "transaction"
-        "EXEC" "Run the queued requests, atomically if one node leads all their keys"
+        "EXEC" "Run the queued requests; atomically in a strong database"
         |_, _| Ok(Command::Exec);
     "discard" 1 Data [] "noscript loading stale fast allow_busy" "transaction"
         "DISCARD" "Drop the queued requests and leave the transaction"
@@ -246,7 +246,7 @@ pub static TABLE: [Spec; COMMANDS] = numbered(specs! {
         "RESET" "Reset the connection to its initial state"
         |_, _| Ok(Command::Reset);
     "select" 2 Connection [] "loading stale fast" "connection"
-        "SELECT 0|1|2|strong|quorum|eventual" "Choose the database, and with it the consistency level"
+        "SELECT 0..15|strong|quorum|eventual" "Choose the database, and with it the consistency level"
         |_, a| connection::select(a) => Inside(run::databases::select);
     "readonly" 1 Connection [] "loading stale fast" "connection"
         "READONLY" "Let this node's copy answer strong reads on this connection"

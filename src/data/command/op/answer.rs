@@ -12,14 +12,11 @@ pub enum Answer<'a> {
     Integer(i64),
     List(Vec<Self>),
     Nil,
-    /// Instead of a list: nothing was carried out.
-    NilList,
     /// A condition was not met, so nothing was written.
     NotSet,
     Ok,
     /// A word that is not data, such as a type.
     Status(Cow<'a, str>),
-    Text(Cow<'a, str>),
     /// The reply of a script, in the style of its client.
     Written(Cow<'a, [u8]>),
 }
@@ -57,11 +54,9 @@ impl Answer<'_> {
                 answers.iter().for_each(|answer| answer.write(reply));
             }
             Self::Nil => reply.null(),
-            Self::NilList => reply.null_list(),
             Self::NotSet => reply.not_set(),
             Self::Ok => reply.ok(),
             Self::Status(word) => reply.simple(word),
-            Self::Text(text) => reply.lines(text),
             Self::Written(bytes) => reply.one_written(bytes),
         }
     }
@@ -72,9 +67,9 @@ impl Answer<'_> {
     pub fn size(&self) -> usize {
         match self {
             Self::Bulk(bytes) | Self::Written(bytes) => bytes.len(),
-            Self::Error(text) | Self::Status(text) | Self::Text(text) => text.len(),
+            Self::Error(text) | Self::Status(text) => text.len(),
             Self::List(answers) => answers.iter().map(Self::size).sum(),
-            Self::Integer(_) | Self::Nil | Self::NilList | Self::NotSet | Self::Ok => 0,
+            Self::Integer(_) | Self::Nil | Self::NotSet | Self::Ok => 0,
         }
     }
 
@@ -88,12 +83,10 @@ impl Answer<'_> {
             Self::List(answers) => {
                 Answer::List(answers.into_iter().map(Answer::into_owned).collect())
             }
-            Self::NilList => Answer::NilList,
             Self::Nil => Answer::Nil,
             Self::NotSet => Answer::NotSet,
             Self::Ok => Answer::Ok,
             Self::Status(word) => Answer::Status(Cow::Owned(word.into_owned())),
-            Self::Text(text) => Answer::Text(Cow::Owned(text.into_owned())),
             Self::Written(bytes) => Answer::Written(Cow::Owned(bytes.into_owned())),
         }
     }

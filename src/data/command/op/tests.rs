@@ -117,11 +117,9 @@ fn answers_have_the_style_of_the_connection() {
         (Answer::Integer(-4), ":-4\r\n", "-4\n"),
         (Answer::Nil, "$-1\r\n", "Not Found\n"),
         (Answer::List(vec![Answer::Ok, Answer::Integer(1)]), "*2\r\n+OK\r\n:1\r\n", "OK\n1\nEND\n"),
-        (Answer::NilList, "*-1\r\n", "Not Set\n"),
         (Answer::NotSet, "$-1\r\n", "Not Set\n"),
         (Answer::Ok, "+OK\r\n", "OK\n"),
         (Answer::Status(Cow::Borrowed("string")), "+string\r\n", "string\n"),
-        (Answer::Text(Cow::Borrowed("a\nb\n")), "$4\r\na\nb\n\r\n", "a\nb\nEND\n"),
     ];
     for (answer, clients, people) in cases {
         assert_eq!(text(&answer, Style::Resp), clients);

@@ -9,7 +9,7 @@ use crate::{
     command::{CommandError, Spec, about::REDIS_VERSION, op::Answer, script},
     lua::{
         budget,
-        native::{self, Arguments, Library, VALUE_STEPS, error_reply, wrapped},
+        native::{Arguments, Library, VALUE_STEPS, error_reply, wrapped},
         reply::decimal,
     },
 };
@@ -122,12 +122,9 @@ fn value(lua: &Lua, answer: &Answer<'_>, resp3: bool) -> Result<Value> {
             }
             Ok(Value::Table(list))
         }
-        Answer::Nil | Answer::NilList | Answer::NotSet => {
-            Ok(if resp3 { Value::Nil } else { Value::Boolean(false) })
-        }
+        Answer::Nil | Answer::NotSet => Ok(if resp3 { Value::Nil } else { Value::Boolean(false) }),
         Answer::Ok => lua.create_table_from([("ok", "OK")]).map(Value::Table),
         Answer::Status(word) => wrapped(lua, "ok", word.as_bytes()),
-        Answer::Text(text) => native::string(lua, text.as_bytes()),
     }
 }
 
