@@ -1,10 +1,14 @@
 //! A log in memory. It completes batches when it is told to, and replays them to the node's next
 //! incarnation.
 
+use std::convert::Infallible;
+
 use base::time::Now;
+use data::store::strong::Tables;
 use log::{Batch, Entry, Loss};
 use node::{
     Append, Found, ImagePart, Node,
+    backup::{BackupWriter, Replay},
     turn::{Appended, Storage},
 };
 
@@ -24,9 +28,22 @@ pub struct MemoryLog {
     loss: Loss,
     /// It began with a backup.
     restored: bool,
+    /// Where the newest segment begins.
+    segment: usize,
+    /// The checkpoint that is being written, and whether it is whole.
+    image: Checkpoint,
     saving: bool,
+    /// Old ones stay, as does the log before them, for a disk that goes back to its mark.
+    checkpoints: Vec<Checkpoint>,
     /// Nothing becomes durable.
     pub stalled: bool,
+}
+
+/// Entries that stand for so many bytes of the log.
+#[derive(Clone, Debug, Default, Hash)]
+struct Checkpoint {
+    entries: Vec<u8>,
+    replaces: usize,
 }
 
 impl MemoryLog {
@@ -40,6 +57,8 @@ impl MemoryLog {
             return true;
         }
         if std::mem::take(&mut self.saving) {
+            self.synced = self.synced.max(self.image.replaces);
+            self.checkpoints.push(std::mem::take(&mut self.image));
             node.handle_saved(now);
             return true;
         }
@@ -83,7 +102,17 @@ impl MemoryLog {
     fn cut(&mut self, size: usize) {
         self.durable.truncate(size);
         self.batches.retain(|begin| *begin < size);
-        self.synced = self.synced.min(size);
+        self.checkpoints.retain(|checkpoint| checkpoint.replaces <= size);
+        (self.synced, self.segment) = (self.synced.min(size), self.segment.min(size));
+    }
+
+    /// Those of the newest checkpoint, and of the log after it.
+    fn entries(&self) -> impl Iterator<Item = Entry<'_>> {
+        let (image, replaced) =
+            self.checkpoints.last().map_or((&[][..], 0), |last| (&last.entries, last.replaces));
+        [image, &self.durable[replaced..]].into_iter().flat_map(|mut rest| {
+            std::iter::from_fn(move || Entry::split_first(&mut rest).expect("entries were logged"))
+        })
     }
 
     /// The disk was damaged, and anything may be missing.
@@ -102,13 +131,27 @@ impl MemoryLog {
         self.loss = Loss::More;
     }
 
-    /// What a backup has of everything that is durable.
-    pub fn backup(&self) -> Vec<u8> {
-        let (mut rest, mut backup) = (&self.durable[..], Vec::new());
-        while let Some(entry) = Entry::split_first(&mut rest).expect("entries were logged") {
-            if !entry.is_of_replica() {
+    /// What a backup has of everything that is durable, for a cluster of several nodes.
+    pub fn backup(&self, slots: u32) -> Vec<u8> {
+        let mut backup = Vec::new();
+        let (mut replay, mut tables) = (Replay::new(false), Tables::new(slots, 0));
+        for entry in self.entries() {
+            if let Entry::Strong(part) = entry {
+                replay
+                    .take(part, &mut |change| tables.apply_at(change, None))
+                    .expect("parts were logged");
+            } else if !entry.is_of_replica() {
                 entry.encode(&mut backup);
             }
+        }
+        if let Some(version) = replay.version(slots) {
+            let mut write = |part: &[u8]| {
+                Entry::Strong(part).encode(&mut backup);
+                Ok::<_, Infallible>(())
+            };
+            let Ok(mut image) = BackupWriter::begin(version, &mut write);
+            let Ok(()) = tables.records().try_for_each(|key| image.push(key, &mut write));
+            let Ok(()) = image.finish(write);
         }
         backup
     }
@@ -127,10 +170,7 @@ impl MemoryLog {
     /// Replays everything to a node, and begins an incarnation. `disaster` says that an operator
     /// wants a disaster recovery start.
     pub fn recover(&mut self, node: &mut Node, now: Now, incarnation: u64, disaster: bool) {
-        let mut rest = &self.durable[..];
-        while let Some(entry) = Entry::split_first(&mut rest).expect("entries were logged") {
-            node.recover(entry);
-        }
+        self.entries().for_each(|entry| node.recover(entry));
         if self.directory_id == 0 {
             self.directory_id = incarnation;
         }
@@ -152,6 +192,9 @@ impl Storage for MemoryLog {
 
     fn append(&mut self, append: Append<'_>) -> Appended {
         assert!(self.at_work.is_none(), "one batch at a time");
+        if append.rotate {
+            self.segment = self.durable.len();
+        }
         self.at_work = Some((append.batch, std::mem::take(append.entries), append.sync));
         Appended::UnderWay
     }
@@ -161,7 +204,13 @@ impl Storage for MemoryLog {
     }
 
     fn write_image(&mut self, part: ImagePart<'_>) {
-        self.saving |= part == ImagePart::End;
+        match part {
+            ImagePart::Begin => {
+                self.image = Checkpoint { entries: Vec::new(), replaces: self.segment }
+            }
+            ImagePart::Entries(entries) => self.image.entries.extend(entries),
+            ImagePart::End => self.saving = true,
+        }
     }
 
     fn set_recovered(&mut self) {

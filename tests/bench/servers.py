@@ -135,9 +135,7 @@ class Server:
         if not all(ask(port, "GET", "ready").startswith("$") for port in self.ports):
             return False
         if self.program.kind == "quorate":
-            led = [re.search(r"slots_led:(\d+)", ask(port, "INFO")) for port in self.ports]
-            # Leaders have their shares, so none is about to hand slots over.
-            return all(one and int(one[1]) > 0.8 * 16384 / len(led) for one in led)
+            return self.leader() is not None
         return all("master_link_status:up" in ask(port, "INFO", "replication") for port in self.ports[1:])
 
     def etcd_metric(self, port: int, name: str) -> float:
@@ -152,12 +150,9 @@ class Server:
     def etcd_leader(self) -> int | None:
         return next((port for port in self.ports if self.etcd_metric(port, "etcd_server_is_leader")), None)
 
-    def leader_of(self, key: str) -> int:
-        """The port of the quorate node that leads the slot of a key."""
-        found = re.search(r":(\d+): .*, leads", ask(self.ports[0], "REPLICAS", key))
-        if not found:
-            raise SystemExit(f"{key} has no leader")
-        return int(found[1])
+    def leader(self) -> int | None:
+        """The port of the quorate node that leads the strong databases."""
+        return next((port for port in self.ports if re.search(r"slots_led:[1-9]", ask(port, "INFO"))), None)
 
     def cpu_seconds(self) -> float:
         """Of all threads, and of child processes that have ended."""

@@ -136,6 +136,12 @@ impl Cluster {
         self.hosts[node].node.as_ref()
     }
 
+    /// The node that leads in the highest term.
+    pub fn leader(&self) -> Option<usize> {
+        let terms = (0..self.len()).filter_map(|at| Some((self.node(at)?.raft().leads()?, at)));
+        terms.max().map(|(_, at)| at)
+    }
+
     /// How many nodes there are, also those that are down.
     pub const fn len(&self) -> usize {
         self.hosts.len()
@@ -234,7 +240,7 @@ impl Cluster {
     /// A node that is down gets a backup of another one instead of its own data.
     pub fn restore(&mut self, node: usize, from: usize) {
         assert!(self.hosts[node].node.is_none(), "node {node} is up");
-        let backup = self.hosts[from].disk.backup();
+        let backup = self.hosts[from].disk.backup(self.setup.slots);
         self.hosts[node].disk.restore(backup);
     }
 

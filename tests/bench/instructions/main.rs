@@ -115,11 +115,11 @@ fn reply() {
     });
 }
 
-/// Whole turns of all nodes, with their network and disks in memory.
+/// Whole turns of all nodes, with their network and disks in memory. The client is at the leader.
 fn serve(nodes: usize, db: u8, command: &str, depth: usize) {
     let mut cluster = Cluster::new(Setup { nodes, slots: SLOTS, ..Setup::default() });
     cluster.advance(Millis(3000));
-    let client = cluster.connect(0);
+    let client = cluster.connect(cluster.leader().expect("one was elected"));
     cluster.ask(client, format!("SELECT {db}\r\n").as_bytes());
     for bytes in pipelines(if command == "INCR" { command } else { "SET" }, 128) {
         cluster.ask(client, bytes.as_bytes());
