@@ -151,49 +151,9 @@ mod tests {
     }
 
     #[test]
-    fn a_survey_begins_with_the_slots_that_had_no_room() {
-        let survey = |slots: &[u32], left_out| Surveyed { slots: slots.to_vec(), left_out };
-        let mut surveys = Surveys::default();
-        for good in [
-            survey(&[0, 1, 2, 3], Some(2)),
-            survey(&[2, 3, 0, 1], Some(0)),
-            survey(&[1, 2, 3], None),
-            survey(&[0, 1, 2, 3], Some(2)),
-        ] {
-            assert_eq!(surveys.note(1, &good), Ok(()));
-        }
-        assert_eq!(surveys.note(0, &survey(&[0, 1, 2, 3], None)), Ok(()), "another leader");
-        let again = surveys.note(1, &survey(&[0, 1, 2, 3], Some(2)));
-        assert!(again.is_err_and(|failure| failure.detail.contains("slot 2")));
-        surveys.forget(1);
-        assert_eq!(surveys.note(1, &survey(&[0, 1, 2, 3], None)), Ok(()), "another incarnation");
-    }
-
-    #[test]
-    fn a_leader_refuses_only_after_an_earlier_refusal() {
-        let mut refusals = Refusals::default();
-        refusals.note(1, 2, 7);
-        assert_eq!(refusals.judge(1, 2, 7), Ok(()));
-        for (node, peer, slot) in [(0, 2, 7), (1, 0, 7), (1, 2, 8)] {
-            let judged = refusals.judge(node, peer, slot);
-            assert!(judged.is_err_and(|failure| failure.detail.contains("first request")));
-        }
+    fn enough_others_know_of_a_recovery() {
         assert_eq!(check_recovery(1, 2, 2), Ok(()));
         assert!(check_recovery(1, 1, 2).is_err_and(|failure| failure.detail.contains("1 of 2")));
-    }
-
-    #[test]
-    fn a_read_is_not_restarted_after_a_later_answer() {
-        let mut answers = Answers::default();
-        answers.note(0, true, 3, 7);
-        answers.note(0, true, 3, 5);
-        for good in [(0, true, 3, 8), (0, true, 4, 1), (0, false, 3, 1), (1, true, 3, 1)] {
-            assert_eq!(answers.judge(good.0, good.1, good.2, good.3), Ok(()));
-        }
-        let judged = answers.judge(0, true, 3, 6);
-        assert!(judged.is_err_and(|failure| failure.detail.contains("has answered 7")));
-        answers.forget(0);
-        assert_eq!(answers.judge(0, true, 3, 6), Ok(()), "another incarnation");
     }
 
     #[test]

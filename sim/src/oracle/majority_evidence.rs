@@ -157,22 +157,14 @@ mod tests {
 
     use super::*;
 
-    fn holding(db: Db, version: u128, value: Option<&[u8]>) -> Store {
+    fn store(version: u128, value: Option<&[u8]>) -> Store {
         let mut store = Store::new(1, 0, 0);
         let version = Version::from_bits(version);
-        let record = Record { db, key: b"k", version, expires_at_ms: None, value };
+        let record = Record { db: Db::QUORUM, key: b"k", version, expires_at_ms: None, value };
         if version != Version::NONE {
             assert!(store.merge(&record));
         }
         store
-    }
-
-    fn store(version: u128, value: Option<&[u8]>) -> Store {
-        holding(Db::QUORUM, version, value)
-    }
-
-    fn strong(version: u128, value: Option<&[u8]>) -> Store {
-        holding(Db::STRONG, version, value)
     }
 
     fn claim(version: u128) -> Claim {
@@ -180,7 +172,7 @@ mod tests {
     }
 
     fn of_three<'a>(stores: &'a [(usize, &'a Store)]) -> Voters<'a> {
-        Voters { stores, counted: 0b111, lacking_max: 1, copies: 0 }
+        Voters { stores, counted: 0b111, lacking_max: 1 }
     }
 
     #[test]
@@ -204,18 +196,14 @@ mod tests {
         let (old, new, newer) = (store(4, Some(b"a")), store(5, Some(b"b")), store(6, Some(b"c")));
         let stores = [(0, &new), (1, &newer), (2, &old)];
         let mut majority_evidence = MajorityEvidence::default();
-        let mut judge = |says, copies| {
-            let voters = Voters { copies, ..of_three(&stores) };
-            majority_evidence.on_claim(0, Claim { says, ..claim(5) }, voters).map_err(|f| f.detail)
+        let mut judge = |members| {
+            let claim = Claim { says: Says::HeldBy(members), ..claim(5) };
+            majority_evidence.on_claim(0, claim, of_three(&stores)).map_err(|f| f.detail)
         };
-        for good in [Says::HeldBy(0b0011), Says::HeldBy(0b1001), Says::AcceptedBy(0b0011)] {
-            assert_eq!(judge(good, 0b0010), Ok(()), "n1 holds something newer, n3 does not vote");
-        }
-        let wrong = judge(Says::HeldBy(0b0111), 0).expect_err("n2 does not hold it");
+        assert_eq!(judge(0b0011), Ok(()), "n1 holds something newer");
+        assert_eq!(judge(0b1001), Ok(()), "n3 does not vote");
+        let wrong = judge(0b0111).expect_err("n2 does not hold it");
         assert!(wrong.contains("n2 holds 4"), "{wrong}");
-        assert_eq!(judge(Says::HeldBy(0b0001), 0b0001), Ok(()), "a copy counts as held");
-        let wrong = judge(Says::AcceptedBy(0b0001), 0b0001).expect_err("n0 has a copy");
-        assert!(wrong.contains("n0 has a copy"), "{wrong}");
     }
 
     #[test]
@@ -231,39 +219,6 @@ mod tests {
         assert!(majority_evidence.on_voting(of_three(&after)).is_err());
         majority_evidence.forget();
         assert_eq!(majority_evidence.on_voting(of_three(&after)), Ok(()));
-    }
-
-    #[test]
-    fn a_value_is_removed_only_after_a_newer_tombstone() {
-        let taken_out = |version| Claim { db: 0, says: Says::TakenOut, ..claim(version) };
-        let (value, dead, nothing) = (strong(5, Some(b"v")), strong(6, None), store(0, None));
-        let mut majority_evidence = MajorityEvidence::default();
-        for held in [&value, &dead, &nothing, &value] {
-            assert_eq!(majority_evidence.look(1, held), Ok(()));
-        }
-        let stale = majority_evidence.on_claim(0, taken_out(4), of_three(&[]));
-        assert_eq!((stale, majority_evidence.look(1, &nothing).is_err()), (Ok(()), true));
-        assert_eq!(majority_evidence.look(1, &value), Ok(()));
-        assert_eq!(majority_evidence.on_claim(0, taken_out(6), of_three(&[])), Ok(()));
-        assert_eq!(majority_evidence.look(1, &nothing), Ok(()));
-        assert_eq!(majority_evidence.look(2, &strong(7, Some(b"v"))), Ok(()));
-        majority_evidence.forget_voter(2);
-        assert_eq!(majority_evidence.look(2, &nothing), Ok(()));
-    }
-
-    #[test]
-    fn recovered_values_are_on_another_member() {
-        let value = |version| strong(version, Some(b"v"));
-        let (mine, same, older, nothing) = (value(5), value(5), value(4), store(0, None));
-        let recovered =
-            |other| MajorityEvidence::on_recovered(0, &[(0, &mine), (1, other), (2, &older)]);
-        assert_eq!(recovered(&same), Ok(()));
-        assert!(recovered(&nothing).is_err_and(|failure| failure.detail.contains("nobody else")));
-        assert_eq!(
-            MajorityEvidence::on_recovered(0, &[(0, &mine)]),
-            Ok(()),
-            "there is nobody else"
-        );
     }
 
     #[test]

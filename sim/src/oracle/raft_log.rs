@@ -127,3 +127,114 @@ impl RaftLog {
 fn failure(detail: &str) -> Failure {
     Failure::new(Kind::Safety, ORACLE, detail)
 }
+
+#[cfg(test)]
+mod tests {
+    use base::time::Millis;
+    use harness::cluster::{Cluster, Setup};
+
+    use super::*;
+
+    fn elect(cluster: &mut Cluster) -> usize {
+        assert!(cluster.advance_until(Millis(20_000), |cluster| cluster.leader().is_some()));
+        cluster.advance(Millis(1000));
+        cluster.leader().expect("it stays")
+    }
+
+    /// Three nodes that have committed these requests. Two such clusters differ only by them.
+    fn after(requests: &[&str]) -> Cluster {
+        let mut cluster = Cluster::new(Setup::default());
+        let leader = elect(&mut cluster);
+        let client = cluster.connect(leader);
+        for request in requests {
+            assert_eq!(cluster.ask(client, format!("{request}\n").as_bytes()), b"OK\n");
+        }
+        cluster.advance(Millis(1000));
+        cluster
+    }
+
+    fn fail_over(mut cluster: Cluster) -> Cluster {
+        cluster.crash(cluster.leader().expect("a leader"));
+        elect(&mut cluster);
+        cluster
+    }
+
+    /// Whether a disaster recovery start was seen, or the violation.
+    fn look(oracle: &mut RaftLog, cluster: &Cluster) -> Result<bool, String> {
+        let mut nodes = (0..cluster.len()).filter_map(|id| Some((id, cluster.node(id)?)));
+        let any = nodes.try_fold(false, |any, (id, node)| Ok(any | oracle.look(id, node)?));
+        any.map_err(|failure: Failure| failure.detail)
+    }
+
+    /// What the oracle says if the nodes of `first` start again as those of `second`.
+    fn violation(first: &Cluster, second: &Cluster) -> String {
+        let mut oracle = RaftLog::default();
+        assert_eq!(look(&mut oracle, first), Ok(false));
+        (0..first.len()).for_each(|id| oracle.on_started(id));
+        let violation = look(&mut oracle, second).expect_err("they differ");
+        oracle.forget_all();
+        assert_eq!(look(&mut oracle, second), Ok(false), "as a new log it is fine");
+        violation
+    }
+
+    #[test]
+    fn a_failover_and_a_restart_pass() {
+        let (mut oracle, cluster) = (RaftLog::default(), after(&["SET a 1", "SET b 2"]));
+        assert_eq!(look(&mut oracle, &cluster), Ok(false));
+        let old = cluster.leader().expect("a leader");
+        let mut cluster = fail_over(cluster);
+        assert_eq!(look(&mut oracle, &cluster), Ok(false));
+        cluster.restart(old);
+        oracle.on_started(old);
+        cluster.advance(Millis(2000));
+        assert_eq!(look(&mut oracle, &cluster), Ok(false));
+        assert_eq!((oracle.leaders.len(), oracle.seen.len()), (2, 3));
+    }
+
+    #[test]
+    fn two_leaders_of_a_term_are_found() {
+        let (mut oracle, cluster) = (RaftLog::default(), after(&[]));
+        let leader = cluster.leader().and_then(|id| cluster.node(id)).expect("a leader");
+        assert_eq!(oracle.look(0, leader), Ok(false));
+        assert!(oracle.look(1, leader).is_err_and(|failure| failure.detail.contains("both led")));
+    }
+
+    #[test]
+    fn tables_that_differ_after_an_entry_are_found() {
+        let one = after(&["SET a 1"]);
+        let why = violation(&one, &after(&["SET a 2"]));
+        assert!(why.contains("other keys"), "{why}");
+        let why = violation(&one, &after(&["MSET a 1 b 2"]));
+        assert!(why.contains("not those of other members"), "{why}");
+    }
+
+    #[test]
+    fn a_leader_without_a_committed_entry_is_found() {
+        let (mut oracle, lacking) = (RaftLog::default(), fail_over(after(&[])));
+        assert_eq!(look(&mut oracle, &after(&["SET a 1", "SET b 2"])), Ok(false));
+        let id = lacking.leader().expect("a leader");
+        let seen = oracle.look(id, lacking.node(id).expect("it is up"));
+        assert!(seen.is_err_and(|failure| failure.detail.contains("without the committed entry")));
+    }
+
+    #[test]
+    fn two_committed_entries_at_one_index_are_found() {
+        let why = violation(&fail_over(after(&[])), &after(&["SET a 1"]));
+        assert!(why.contains("another member one of term"), "{why}");
+    }
+
+    #[test]
+    fn terms_leap_only_in_a_disaster_recovery_start() {
+        let mut cluster = after(&["SET a 1"]);
+        let mut oracles = [RaftLog::default(), RaftLog::default()];
+        oracles.iter_mut().for_each(|oracle| assert_eq!(look(oracle, &cluster), Ok(false)));
+        for id in 0..3 {
+            cluster.lose_power(id);
+        }
+        (0..3).for_each(|id| cluster.restart_cold(id));
+        elect(&mut cluster);
+        oracles[0].on_disaster_start();
+        assert_eq!(look(&mut oracles[0], &cluster), Ok(true));
+        assert!(look(&mut oracles[1], &cluster).is_err_and(|why| why.contains("leaps")));
+    }
+}

@@ -379,28 +379,6 @@ mod tests {
     }
 
     #[test]
-    fn a_recovering_node_may_go_back_in_the_strong_database() {
-        for (db, recovers, good) in
-            [(Db::STRONG, true, true), (Db::STRONG, false, false), (Db::QUORUM, true, false)]
-        {
-            let held = |hlc| {
-                let (mut store, version) = (Store::new(4, 1, 1), Version::at(hlc, NodeId(0), 1));
-                let value = Some(&b"a"[..]);
-                store.merge(&Record { db, key: b"k", version, expires_at_ms: None, value });
-                store
-            };
-            let mut oracle = VersionMonotonicity::new(1);
-            oracle.note_recovery(0, recovers);
-            oracle.look(0, 1, &held(5), Some(0));
-            oracle.note_recovery(0, false);
-            oracle.look(0, 1, &held(4), Some(0));
-            assert_eq!(oracle.check().is_ok(), good, "{db:?}, {recovers}");
-            oracle.look(0, 1, &held(3), Some(0));
-            assert!(oracle.check().is_err(), "it votes by then");
-        }
-    }
-
-    #[test]
     fn a_lower_version_or_a_missing_key_is_found() {
         for later in [store(4, b"z"), Store::new(4, 1, 1)] {
             let mut oracle = VersionMonotonicity::new(1);
@@ -526,24 +504,6 @@ mod tests {
         held.flush(Db::QUORUM, Version::at(9, NodeId(1), 1));
         oracle.look(0, 1, &held, Some(0));
         assert_eq!(oracle.check(), Ok(()));
-    }
-
-    #[test]
-    fn ballots_may_be_lost_with_the_only_node() {
-        for (db, forgiven) in [(Db::STRONG, true), (Db::QUORUM, false)] {
-            let held = |value: &'static [u8]| {
-                let (mut store, value) = (Store::new(4, 1, 1), Some(value));
-                let version = Version::at(5, NodeId(0), 1);
-                store.merge(&Record { db, key: b"k", version, expires_at_ms: None, value });
-                store
-            };
-            let mut oracle = VersionMonotonicity::new(1);
-            oracle.look(0, 1, &held(b"a"), Some(0));
-            oracle.forget(0);
-            oracle.note_ballots_lost();
-            oracle.look(0, 2, &held(b"b"), Some(0));
-            assert_eq!(oracle.check().is_ok(), forgiven, "{db:?}");
-        }
     }
 
     #[test]

@@ -18,6 +18,11 @@ use crate::{
 /// Hooks in the middle of a stop or of the elections after it.
 const STOP_HOOKS: [Hook; 5] =
     [Hook::TransferSent, Hook::TransferSent, Hook::SteppedDown, Hook::Stood, Hook::Elected];
+/// With a longer silence, a minute is too short for each node to stop and then serve for a while.
+const SILENCE_MAX: Millis = Millis(2000);
+/// Each stopped node is back by then, so that the faults end within a minute.
+const BACK_BY_MS: u64 = 55_000;
+
 pub(super) fn is_drawn(seed: u64) -> bool {
     Chance::new(seed, "rolling", 0).percent(5)
 }
@@ -42,6 +47,9 @@ pub(super) fn adapt(seed: u64, config: &mut Config) {
     config.start_ms = config.start_ms.max(2 * config.join_ms());
     if has_only_stops(seed) {
         make_sound(config, &mut chance);
+        config.timing.silence = config.timing.silence.min(SILENCE_MAX);
+        config.timing.heartbeat = config.timing.heartbeat.min(Millis(SILENCE_MAX.0 / 2));
+        config.timing.request = Millis(config.outlast_ms());
     }
     let ends = faults(seed, config).into_iter();
     let ends = ends.filter_map(|fault| Some(fault.at_ms()? + fault.for_ms));
@@ -90,6 +98,9 @@ pub(super) fn faults(seed: u64, config: &Config) -> Vec<Fault> {
             1 => schedule.chance.between(300, 1500),
             _ => schedule.chance.between(silence, 2 * silence),
         };
+        if at_ms + for_ms > BACK_BY_MS {
+            break;
+        }
         let kinds = [
             FaultKind::Stop { node },
             FaultKind::Stop { node },

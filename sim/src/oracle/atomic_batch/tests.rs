@@ -49,12 +49,14 @@ fn a_half_visible_write_is_found() {
 }
 
 #[test]
-fn half_of_a_write_in_doubt_may_be_visible() {
+fn a_write_in_doubt_is_whole_or_absent() {
     let one = both("v1", (1, 2), Outcome::Done);
     let half = read([Some("v2"), Some("v1")], (5, 6));
-    let with = |outcome| wrong(&[one.clone(), both("v2", (3, 4), outcome), half.clone()]);
-    assert!(!with(Outcome::InDoubt) && !with(Outcome::Unknown));
-    assert!(with(Outcome::Refused) && with(Outcome::Done));
+    for outcome in [Outcome::InDoubt, Outcome::Unknown] {
+        let with = |read| wrong(&[one.clone(), both("v2", (3, 4), outcome.clone()), read]);
+        assert!(with(half.clone()));
+        assert!(!with(read([Some("v1"); 2], (5, 6))) && !with(read([Some("v2"); 2], (5, 6))));
+    }
     let unseen: Vec<Entry> = (0..60)
         .map(|n| both(&format!("x{n}"), (3, 4), Outcome::InDoubt))
         .chain([one, half])
@@ -83,12 +85,14 @@ fn a_renamed_value_is_under_one_key() {
     assert!(!after(Outcome::Done, [None, Some("v1")]));
     for held in [[Some("v1"), None], [Some("v1"); 2], [None; 2]] {
         assert!(after(Outcome::Done, held));
-        assert!(!after(Outcome::InDoubt, held), "nothing is said of it from then on");
+        assert_eq!(after(Outcome::InDoubt, held), held != [Some("v1"), None]);
     }
+    assert!(!after(Outcome::InDoubt, [None, Some("v1")]));
     assert!(after(Outcome::Missing, [Some("v1"), None]), "there was something to rename");
     assert!(!after(Outcome::Refused, [Some("v1"), None]));
     assert!(after(Outcome::Refused, [None, Some("v1")]));
 }
+
 fn part(kind: &str, index: usize, value: &str) -> Part {
     let key = keys().swap_remove(index);
     match kind {
@@ -118,11 +122,12 @@ fn a_transaction_is_atomic() {
     assert!(!wrong(&[first(), adds(3, Some(&["2", "10"])), look(9, &["2", "10"])]));
     assert!(wrong(&[first(), adds(3, Some(&["2", "5"]))]), "it was added to one only");
     assert!(wrong(&[first(), adds(3, Some(&["2", "10"])), look(5, &["2", "5"])]));
-    // In doubt: it may have been executed in part.
-    for replies in [["1", "5"], ["2", "10"], ["2", "5"], ["1", "10"]] {
-        assert!(!wrong(&[first(), adds(7, None), look(20, &replies)]));
+    for (replies, is_whole) in
+        [(["1", "5"], true), (["2", "10"], true), (["2", "5"], false), (["1", "10"], false)]
+    {
+        assert_eq!(wrong(&[first(), adds(7, None), look(20, &replies)]), !is_whole, "in doubt");
     }
-    assert!(wrong(&[first(), adds(7, None), look(20, &["3", "5"])]), "but not twice");
+    assert!(wrong(&[first(), adds(7, None), look(20, &["3", "15"])]), "not twice");
 }
 
 #[test]
@@ -195,7 +200,7 @@ fn msetnx_sets_both_keys_or_none() {
 fn msetnx_in_doubt_overwrites_nothing() {
     let doubt = || unless("v1", (1, 2), Outcome::InDoubt);
     for held in [[None; 2], [Some("v1"), None], [None, Some("v1")], [Some("v1"); 2]] {
-        assert!(!wrong(&[doubt(), read(held, (5, 6))]));
+        assert_eq!(wrong(&[doubt(), read(held, (5, 6))]), held[0] != held[1]);
     }
     let over = read([Some("v1"), None], (7, 8));
     assert!(wrong(&[set(0, "v0", (0, 0)), doubt(), over]), "one was there all the time");
@@ -227,6 +232,6 @@ fn copy_and_renamenx_do_not_replace_a_key() {
     assert!(!wrong(&[a(), b(), not(), then([v1, v2])]) && wrong(&[a(), b(), done()]));
     assert!(wrong(&[a(), not()]) && wrong(&[not()]) && wrong(&[a(), rename(Outcome::Missing)]));
     assert!(!wrong(&[rename(Outcome::Missing)]));
-    let doubt = [a(), rename(Outcome::InDoubt), then([v1, v1])];
-    assert!(!wrong(&doubt), "nothing is said of it from then on");
+    let doubt = |held| wrong(&[a(), rename(Outcome::InDoubt), then(held)]);
+    assert!(doubt([v1, v1]) && !doubt([v1, None]) && !doubt([None, v1]));
 }
