@@ -18,12 +18,12 @@ pub enum Op {
     Backup {
         databases: Vec<u8>,
     },
-    /// SET of several keys to one value between MULTI and EXEC. The keys are in one slot.
+    /// SET of several keys to one value between MULTI and EXEC.
     Both {
         keys: Vec<String>,
         value: String,
     },
-    /// COPY within a slot.
+    /// COPY.
     Copy {
         from: String,
         to: String,
@@ -69,7 +69,7 @@ pub enum Op {
     Get {
         key: String,
     },
-    /// GET of several keys of one slot between MULTI and EXEC.
+    /// GET of several keys between MULTI and EXEC.
     GetBoth {
         keys: Vec<String>,
     },
@@ -82,7 +82,7 @@ pub enum Op {
         key: String,
         value: String,
     },
-    /// Independent requests between MULTI and EXEC. They are not atomic.
+    /// Independent requests between MULTI and EXEC. They are atomic only in database 0.
     InOrder {
         /// No key is set twice.
         parts: Vec<Part>,
@@ -103,7 +103,7 @@ pub enum Op {
         keys: Vec<String>,
         value: String,
     },
-    /// MSETNX of keys of one slot to one value.
+    /// MSETNX of all keys to one value.
     MSetNx {
         keys: Vec<String>,
         value: String,
@@ -119,12 +119,12 @@ pub enum Op {
         #[serde(default, skip_serializing_if = "is_false")]
         by_hash: bool,
     },
-    /// RENAME within a slot.
+    /// RENAME.
     Rename {
         from: String,
         to: String,
     },
-    /// RENAMENX within a slot.
+    /// RENAMENX.
     RenameNx {
         from: String,
         to: String,
@@ -173,7 +173,7 @@ pub enum Op {
         key: String,
         value: String,
     },
-    /// A transaction on keys of one slot.
+    /// A transaction.
     Transact {
         /// Whether all keys are watched and read first.
         watched: bool,

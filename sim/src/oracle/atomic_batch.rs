@@ -1,4 +1,4 @@
-//! Transactions on two keys are atomic, whatever their slots.
+//! Transactions on a pair of keys are atomic. [`super::serial`] judges those on any keys.
 //!
 //! Two keys with a common prefix that ends with a brace are one object here. Clients write both at
 //! once, or only if neither exists; they read both at once, rename or copy one to the other, and

@@ -21,7 +21,8 @@ use data::check::{Budget, History, Operation, Verdict, Violation, search::check 
 
 mod terms;
 
-use terms::{by_own_clock, end_of_term, term};
+pub(super) use terms::term;
+use terms::{by_own_clock, end_of_term};
 
 const ORACLE: &str = "linear";
 const ORACLE_HELD: &str = "chosen";
@@ -181,7 +182,7 @@ fn operations(key: &str, entries: &[&Entry], skew_us: u64) -> Vec<Operation<Stri
 
 /// What an entry did to a key or may have done. `ends` says whether some value of the key has an
 /// expiry.
-fn operation(
+pub(super) fn operation(
     key: &str,
     entry: &Entry,
     term: Option<Term>,

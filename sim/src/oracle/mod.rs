@@ -24,6 +24,7 @@ pub mod monotonic_reads;
 pub mod orderly_stop;
 pub mod raft_log;
 pub mod scan;
+pub mod serial;
 pub mod strings;
 pub mod thin_air;
 pub mod version_monotonicity;
@@ -37,8 +38,10 @@ pub fn check(observed: &Observed) -> Result<u64, Failure> {
             return Err(Failure::new(Kind::Safety, "replies", &detail));
         }
     }
-    let undecided =
-        linear::check(observed)? + atomic_batch::check(observed)? + backup::check(observed)?;
+    let undecided = linear::check(observed)?
+        + atomic_batch::check(observed)?
+        + serial::check(observed)?
+        + backup::check(observed)?;
     thin_air::check(observed)?;
     orderly_stop::check(observed)?;
     scan::check(observed)?;

@@ -222,6 +222,12 @@ pub struct Held {
     term: Option<Term>,
 }
 
+impl Held {
+    pub const fn term(self) -> Option<Term> {
+        self.term
+    }
+}
+
 /// Whether PTTL may answer this for what a key holds.
 fn may_tell(held: Option<Held>, told: i64, span: (u64, u64)) -> bool {
     match (held, u64::try_from(told)) {

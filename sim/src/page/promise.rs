@@ -43,7 +43,6 @@ pub(super) fn promise(failure: &Failure) -> &'static str {
             "A scan of a node's keys returns each key that exists all the time, and none \
              that nobody wrote."
         }
-        "serial" => "The requests on all keys took effect one after the other, each of them whole.",
         "serial" => {
             "All requests to database 0 took effect one after the other, each as a whole at one \
              moment between its start and its reply."

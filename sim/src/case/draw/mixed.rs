@@ -37,8 +37,6 @@ pub(super) struct Mixed {
     searches_percent: u64,
     /// Slots per database.
     slots: u32,
-    /// The keys of a pair are in different slots, which may have different leaders.
-    apart: bool,
 }
 
 /// How the names of a pair of keys begin: usually with a hash tag, so that both are in one slot.
@@ -47,7 +45,7 @@ pub(super) fn opening(seed: u64) -> &'static str {
 }
 
 impl Mixed {
-    pub(super) fn draw(seed: u64, (nodes, slots): (usize, u32)) -> Self {
+    pub(super) fn draw(seed: u64, slots: u32) -> Self {
         let mut chance = Chance::new(seed, "mixed share", 0);
         Self {
             terms_percent: chance.pick(&[0, 0, 5, 30, 80]),
@@ -63,28 +61,6 @@ impl Mixed {
             ordered_percent: chance.pick(&[0, 0, 10, 30]),
             searches_percent: chance.pick(&[0, 0, 0, 0, 10, 30]),
             slots,
-            apart: nodes > 1 && opening(seed) == "{}",
-        }
-    }
-
-    /// A request on a pair of keys that is atomic also if their slots have different leaders: it
-    /// watches its keys, or fails with CROSSSLOT.
-    pub(super) fn atomic(&self, chance: &mut Chance, op: Op) -> Op {
-        let watched = |parts| Op::Transact { watched: true, parts, script: false };
-        match op {
-            op if !self.apart => op,
-            Op::Both { keys, value } => {
-                let value = value.split('-').next().unwrap_or_default().to_owned();
-                let set = |key| Part::Set { key, value: value.clone() };
-                watched(keys.into_iter().map(set).collect())
-            }
-            Op::GetBoth { mut keys } if chance.percent(30) => Op::Get { key: keys.remove(0) },
-            Op::GetBoth { keys } => {
-                watched(keys.into_iter().map(|key| Part::Get { key }).collect())
-            }
-            Op::Rename { from, to } => Op::RenameNx { from, to },
-            Op::Transact { parts, .. } => watched(parts),
-            op => op,
         }
     }
 

@@ -19,6 +19,7 @@ mod schedule;
 mod scripts;
 mod sizes;
 mod style;
+mod unrelated;
 mod users;
 mod waits;
 mod workload;
@@ -63,6 +64,7 @@ impl Case {
         waits::add(seed, &config, &mut workload);
         users::add(seed, &config, &mut workload);
         scripts::add(seed, &mut config, &mut workload);
+        unrelated::add(seed, &mut workload);
         if has_absences {
             absences::add_clients(seed, &mut config, &mut workload, &faults);
         }

@@ -143,7 +143,7 @@ impl Style {
             torn_percent: chance.pick(&[0, 0, if rolling::has_only_stops(seed) { 0 } else { 10 }]),
             readers_percent: chance.pick(&[0, 30, 60]),
             strong: Strong::draw(seed, config),
-            mixed: Mixed::draw(seed, (config.nodes, config.slots)),
+            mixed: Mixed::draw(seed, config.slots),
         }
     }
 
@@ -220,8 +220,7 @@ impl Style {
         match by.1 {
             0 => {
                 let about = (self.strong.terms_percent > 0, self.strong.batches.opening);
-                let op = self.mixed.strong(&mut chance, op, about);
-                self.mixed.atomic(&mut chance, op)
+                self.mixed.strong(&mut chance, op, about)
             }
             _ => {
                 let other = self.key(&mut Chance::new(seed, "other key", number));

@@ -8,7 +8,7 @@ use crate::{
 use data::check::Operation;
 
 /// The expiry that an entry sets. `index` identifies the entry.
-pub(super) fn term(entry: &Entry, index: usize, skew_us: u64) -> Option<Term> {
+pub(in crate::oracle) fn term(entry: &Entry, index: usize, skew_us: u64) -> Option<Term> {
     let for_us = for_ms(&entry.op)? * 1000;
     let over_from = (entry.start_us + for_us).saturating_sub(skew_us).max(entry.start_us);
     let certain = !matches!(entry.outcome, Outcome::InDoubt | Outcome::Unknown);
