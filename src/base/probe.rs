@@ -204,8 +204,8 @@ named! {
         RetriesUncommitted => "retries_uncommitted",
         /// L7: requests are run again although a snapshot may have them.
         RetriesHidden => "retries_hidden",
-        /// L8: a request joins a batch that is in flight.
-        JoinsFlight => "joins_flight",
+        /// A transaction depends only on the first of the keys that it watches.
+        WatchesOneKey => "watches_one_key",
         // Members that lost data, and disaster recovery starts.
         /// A node whose data is gone votes at once.
         VotesAtOnce => "votes_at_once",
@@ -278,7 +278,7 @@ named! {
 }
 
 named! {
-    /// A planted bug of the crates `raft` and `data`. Their own tests find it.
+    /// A planted bug that the tests of its own crate find, not the simulator.
     Flaw {
         /// L1: a vote is told before it is synced.
         VoteNotSynced => "vote_not_synced",
@@ -314,6 +314,8 @@ named! {
         DisasterTakesAnyLog => "disaster_takes_any_log",
         /// L12: a disaster recovery start goes on in the next term.
         DisasterReusesTerms => "disaster_reuses_terms",
+        /// L8: a request joins a batch that is under way.
+        JoinsAttempt => "joins_attempt",
         /// A request that passes a limit, or is to be run again, keeps its changes.
         HalfARequest => "half_a_request",
         /// A transaction takes effect whatever became of what it watches.

@@ -1,6 +1,5 @@
 //! The consistency levels, as flags name them.
 
-use base::record::Db;
 use clap::ValueEnum;
 
 /// SELECT takes their names.
@@ -15,14 +14,6 @@ pub(super) enum Level {
 }
 
 impl Level {
-    pub(super) const fn db(self) -> Db {
-        match self {
-            Self::Strong => Db::STRONG,
-            Self::Quorum => Db::QUORUM,
-            Self::Eventual => Db::EVENTUAL,
-        }
-    }
-
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::Strong => "strong",

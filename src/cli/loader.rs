@@ -11,13 +11,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use base::record::Db;
 use clap::Args;
-use data::store::strong::StrongDb;
 use os::PRIVATE_FILE;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
+    destination::Destination,
     failure::Failure,
     input_file::InputFile,
     output::{count, plain, warn},
@@ -40,46 +39,6 @@ pub(super) struct ResumeFlags {
     /// Note in this file how far the run is [default: the name of the input with .resume added]
     #[arg(long, value_name = "FILE")]
     pub(super) resume_file: Option<PathBuf>,
-}
-
-/// The database that a key is written to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Destination {
-    /// [`Db::QUORUM`] or [`Db::EVENTUAL`], whatever the numbers 1 and 2 mean in the cluster.
-    Level(Db),
-    /// Whichever has this number there.
-    Numbered(u8),
-}
-
-impl Destination {
-    /// Where a connection starts.
-    pub(super) const STRONG: Self = Self::Numbered(0);
-
-    /// By a number or the name of a level.
-    pub(super) fn parse(word: &str) -> Option<Self> {
-        match Db::ALL.into_iter().find(|db| db.name() == word) {
-            Some(Db::STRONG) => Some(Self::STRONG),
-            Some(level) => Some(Self::Level(level)),
-            None => StrongDb::new(word.parse().ok()?).map(|db| Self::Numbered(db.number())),
-        }
-    }
-
-    /// As SELECT takes it: for a level, its name.
-    pub(super) fn number(self) -> String {
-        match self {
-            Self::Level(db) => db.name().to_owned(),
-            Self::Numbered(number) => number.to_string(),
-        }
-    }
-
-    /// Whether the two are one database in some cluster.
-    pub(super) fn may_be(self, other: Self) -> bool {
-        let [own, other] = [self, other].map(|one| match one {
-            Self::Level(db) => db.number(),
-            Self::Numbered(number) => number,
-        });
-        own == other
-    }
 }
 
 pub(super) struct Loader {

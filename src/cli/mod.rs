@@ -11,6 +11,7 @@ mod bench;
 mod check;
 mod completions;
 mod demo;
+mod destination;
 mod failure;
 mod import;
 mod input_file;

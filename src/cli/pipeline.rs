@@ -4,8 +4,8 @@
 use std::{collections::VecDeque, io, time::Duration};
 
 use super::{
+    destination::Destination,
     failure::Failure,
-    loader::Destination as Db,
     output::{KEY_SHOWN_MAX, plain, shown_key},
     resp::{Access, Connection, Target, Targets, Value, append_request},
 };
@@ -27,7 +27,7 @@ pub(super) struct Pipeline {
     connection: Connection,
     out: Vec<u8>,
     waiting: VecDeque<Asked>,
-    db: Db,
+    db: Destination,
     unavailable_in_a_row: usize,
     /// The position of the last SET that was acknowledged before any was refused.
     pub(super) acknowledged: u64,
@@ -53,7 +53,7 @@ impl Pipeline {
             connection,
             out: Vec::new(),
             waiting: VecDeque::new(),
-            db: Db::STRONG,
+            db: Destination::STRONG,
             unavailable_in_a_row: 0,
             acknowledged: 0,
             written: 0,
@@ -66,7 +66,7 @@ impl Pipeline {
     pub(super) fn set(
         &mut self,
         position: u64,
-        db: Db,
+        db: Destination,
         key: &[u8],
         value: &[u8],
         expires_at_ms: Option<u64>,
@@ -97,14 +97,14 @@ impl Pipeline {
     }
 
     /// Whether the node says that a key does not exist.
-    pub(super) fn lacks(&mut self, db: Db, key: &[u8]) -> io::Result<bool> {
+    pub(super) fn lacks(&mut self, db: Destination, key: &[u8]) -> io::Result<bool> {
         self.select(db)?;
         self.finish()?;
         Ok(self.connection.ask(&[b"EXISTS", key])? == Value::Integer(0))
     }
 
     /// Not pipelined: if it is refused, the requests behind it would go to the wrong database.
-    fn select(&mut self, db: Db) -> io::Result<()> {
+    fn select(&mut self, db: Destination) -> io::Result<()> {
         if db != self.db {
             self.finish()?;
             let number = db.number().to_string();

@@ -20,8 +20,9 @@ use serde_json::json;
 
 use super::{
     backup_file::BackupFile,
+    destination::Destination,
     failure::Failure,
-    loader::{Destination, Loader, ResumeFlags},
+    loader::{Loader, ResumeFlags},
     login::Login,
     output::{keys, now_ms, plain, say},
     progress::Progress,

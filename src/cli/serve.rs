@@ -133,8 +133,10 @@ fn cluster_lines(listeners: &Listeners, members: &Members) -> String {
     let majority = match (members.map().voters().count(), members.quorum()) {
         _ if !members.own().is_voter => "it votes once it has all data".to_owned(),
         (1, _) => "it is a majority by itself".to_owned(),
-        (2, _) => "a majority is 2 of 2: while one node is down, databases 0 and 1 refuse requests"
-            .to_owned(),
+        (2, _) => {
+            "a majority is 2 of 2: while one node is down, all databases but 2 refuse requests"
+                .to_owned()
+        }
         (count, quorum) => format!("a majority is {quorum} of {count}"),
     };
     format!(

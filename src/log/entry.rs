@@ -124,7 +124,7 @@ pub enum Entry<'a> {
         /// The first one that counts.
         incarnation: u64,
     },
-    /// A [`Map`] that was accepted under a ballot or, without one, is chosen.
+    /// A committed [`Map`]. A release before Raft also logs one that it has only accepted, with its ballot.
     Map {
         ballot: Ballot,
         map: &'a [u8],
@@ -140,9 +140,8 @@ pub enum Entry<'a> {
         member: NodeId,
         version: u64,
     },
-    /// Nothing below this ballot is accepted in these slots any more.
+    /// Of a release before Raft: it has promised these slots to a ballot. Its versions are below the highest one.
     Promise {
-        /// An earlier promise of a higher ballot still holds.
         ballot: Ballot,
         /// A bit for each slot, in at most [`SLOT_SET_SIZE_MAX`] bytes.
         slots: &'a [u8],

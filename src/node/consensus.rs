@@ -17,8 +17,9 @@ use raft::{Mark, Raft};
 
 /// Slots of the old table that one turn drops.
 const SLOTS_PER_TURN: u32 = 32;
-const HAS_OTHER_LEVELS: &str = "--strong-databases all would give the numbers 1 and 2 to empty databases, but these have keys; \
-    start without it, move the keys or delete them with SELECT 1 or 2 and FLUSHDB, and then start all nodes with it";
+const HAS_OTHER_LEVELS: &str = "--strong-databases all would give the numbers 1 and 2 to empty databases, but \
+    these have keys; start without it, move the keys or delete them with SELECT 1 or 2 and FLUSHDB, and then \
+    start all nodes with it";
 
 impl Node {
     /// Makes the numbers 1 and 2 name strong databases too. This comes before the log is replayed.
@@ -196,7 +197,8 @@ impl Node {
         let is_reluctant = (self.draining.is_some() && !planted(Mutant::StopsWithoutTransfer))
             || !self.recovery.votes()
             || self.peers.clock.is_wrong()
-            || self.capacity.disk.space.fullness >= Fullness::Full;
+            || self.capacity.disk.space.fullness >= Fullness::Full
+            || (self.strong.raft.leads().is_some() && !self.is_dialed_by_quorum());
         let turn = &mut Turn {
             now,
             tables: &mut self.replica.store.strong,
@@ -204,6 +206,12 @@ impl Node {
             is_reluctant,
         };
         work(&mut self.strong, turn)
+    }
+
+    /// Followers send their requests on links that they dial. A leader that they can't dial serves only itself.
+    fn is_dialed_by_quorum(&self) -> bool {
+        let dialers = self.peers.iter().filter(|peer| peer.inbound.is_some()).map(|peer| peer.id);
+        self.peers.quorums.is_met(dialers.chain([self.members.me()]).collect())
     }
 
     /// Tells the engine which of this node's own links have come and gone. One that is lost stays so for a round trip.

@@ -426,7 +426,7 @@ impl Node {
         self.peers.iter().map(|peer| peer.outbox.len()).max().unwrap_or(0)
     }
 
-    /// How many operations of databases 0 and 1 are in progress, and how many bytes they hold.
+    /// How many operations of the strong databases and database 1 are in progress, and how many bytes they hold.
     #[must_use]
     pub fn under_way(&self) -> (usize, usize) {
         let (strong, quorum, relays) =

@@ -157,7 +157,7 @@ impl Node {
     /// Logs why the cluster can't start, whenever the reason changes.
     pub(crate) fn log_obstacle(&mut self, now: Now) {
         if let Some(obstacle) = self.recovery.new_obstacle(&self.peers, now.mono) {
-            tracing::warn!("databases 0 and 1 are stuck: {obstacle}");
+            tracing::warn!("all databases but 2 are stuck: {obstacle}");
         }
     }
 

@@ -109,8 +109,7 @@ impl Reactor {
         say: &mut dyn FnMut(Recovering),
     ) -> Result<Self, NodeError> {
         let (mut poll, clock) = (Poll::new()?, Clock::start());
-        let now = clock.now();
-        let stopper = Stopper::new(poll.registry(), WAKER)?;
+        let (now, stopper) = (clock.now(), Stopper::new(poll.registry(), WAKER)?);
         listeners.register(poll.registry(), LISTENERS)?;
         let tls = Encryption::of(access.tls.as_ref(), &members)?;
         let mut sockets = Sockets::new(poll.registry().try_clone()?, &members, &stopper, tls);

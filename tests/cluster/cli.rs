@@ -220,7 +220,7 @@ fn all_nodes_can_be_given_one_list_with_spaces() {
     let peers = &node.lines(2)[1];
     assert!(peers.contains(&format!("localhost:{peer}; this node is ")), "{peers}");
     assert!(peers.ends_with(
-        "a majority is 2 of 2: while one node is down, databases 0 and 1 refuse requests"
+        "a majority is 2 of 2: while one node is down, all databases but 2 refuse requests"
     ));
 }
 

@@ -20,8 +20,7 @@ const CYCLES: &[(&str, usize)] = &[
     ("sim/src/page", 3),
     ("src/cli/settings", 2),
     ("src/data/lua", 10),
-    ("src/data/store", 2),
-    ("src/node/admin/info", 69),
+    ("src/node/admin/info", 49),
     ("src/node/conn", 9),
 ];
 

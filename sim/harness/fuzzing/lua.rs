@@ -97,7 +97,8 @@ pub fn eval(engine: &mut Engine, text: &[u8], arguments: &[&[u8]]) -> Vec<u8> {
     replies.bytes(0, 1).to_vec()
 }
 
-/// Carries out requests as a leader does, and adds their replies. One that turns out long runs again as long work. Returns the changes.
+/// Carries out requests as a leader does, and adds their replies. One that turns out long runs again as long work.
+/// Returns the changes.
 pub(super) fn carry_out(
     requests: &Requests,
     (tables, lua): (&mut Tables, &mut Engine),

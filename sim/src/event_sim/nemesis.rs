@@ -120,14 +120,7 @@ impl World<'_> {
                 self.net.block(a, b);
                 self.net.block(b, a);
             }
-            FaultKind::Pause { node } => {
-                self.note_away(node);
-                let host = &mut self.hosts[node];
-                if !std::mem::replace(&mut host.paused, true) {
-                    host.drive.catch_up(self.net.now_us);
-                    host.paused_us = self.net.now_us;
-                }
-            }
+            FaultKind::Pause { node } => self.pause(node),
             FaultKind::PowerLoss { node } => self.go_down(node, false),
             FaultKind::Reset { a, b } => self.cut(a, b, false),
             FaultKind::SetBack { node } => self.take_snapshot(index, node),
@@ -150,6 +143,15 @@ impl World<'_> {
             FaultKind::Wipe { node } => self.wipe(node),
         }
         fault.kind.nodes().into_iter().for_each(|node| self.plan_trouble(node, fault.kind));
+    }
+
+    fn pause(&mut self, node: usize) {
+        self.note_away(node);
+        let host = &mut self.hosts[node];
+        if !std::mem::replace(&mut host.paused, true) {
+            host.drive.catch_up(self.net.now_us);
+            host.paused_us = self.net.now_us;
+        }
     }
 
     pub(super) fn end_fault(&mut self, index: usize) {

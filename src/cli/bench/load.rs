@@ -65,7 +65,7 @@ pub(super) struct Server<'p> {
     /// The host and the address of each node.
     pub(super) nodes: &'p [(String, SocketAddr)],
     pub(super) access: &'p Access,
-    pub(super) db: u16,
+    pub(super) db: &'p str,
 }
 
 /// Runs one round. `progress` is called about every [`TICK`].
@@ -276,7 +276,7 @@ impl Load<'_> {
                     append_request(&words, &mut link.out);
                     link.waiting.push_back(opening);
                 }
-                append_request(&["SELECT", &self.server.db.to_string()], &mut link.out);
+                append_request(&["SELECT", self.server.db], &mut link.out);
                 link.waiting.push_back(opening);
             }
             Err(error) => self.lose(at, &error.to_string()),

@@ -159,7 +159,8 @@ struct Subject {
     name: String,
     /// The host and the address of each node.
     nodes: Vec<(String, SocketAddr)>,
-    db: u16,
+    /// As SELECT takes it.
+    db: String,
     access: Access,
 }
 
@@ -179,7 +180,7 @@ impl Subject {
             return Err(Failure::Remote(failures.join("\n")));
         }
         failures.iter().for_each(|failure| warn(format_args!("left out: {failure}")));
-        let db = db.or_else(|| targets.database()).unwrap_or(0);
+        let db = db.or_else(|| targets.database()).unwrap_or(0).to_string();
         Ok(Self { name: targets.to_string(), nodes, db, access })
     }
 }
@@ -235,7 +236,9 @@ impl Bench {
         let mut levels = self.level.clone();
         levels.dedup();
         let own = |level: &Level| {
-            let (name, db) = (level.name().to_owned(), level.db().number().into());
+            // The numbers 1 and 2 may name strong databases. Other servers than quorate know only numbers.
+            let db = if *level == Level::Strong { "0" } else { level.name() };
+            let (name, db) = (level.name().to_owned(), db.to_owned());
             Subject { name, db, ..own.clone() }
         };
         let mut subjects: Vec<Subject> = levels.iter().map(own).collect();
@@ -309,7 +312,7 @@ fn measure(
             format!("{} ops/s, {} errors", count(rate as u64), tally.failed())
         });
     };
-    let server = load::Server { nodes: &subject.nodes, access: &subject.access, db: subject.db };
+    let server = load::Server { nodes: &subject.nodes, access: &subject.access, db: &subject.db };
     Ok(load::run(plan, pressure, round, server, &mut progress)?)
 }
 

@@ -18,9 +18,10 @@ use serde_json::json;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{
+    destination::Destination,
     failure::Failure,
     input_file::InputFile,
-    loader::{Destination, Loader, ResumeFlags},
+    loader::{Loader, ResumeFlags},
     login::{self, Login},
     output::{duration, keys, now_ms, plain, say, warn},
     progress::Progress,

@@ -20,7 +20,7 @@ use super::{
 use base::proto::Args;
 
 const BETWEEN_LEVELS: CommandError<'static> = CommandError::Fixed(
-    "ERR this needs two strong databases; 0, 1 and 2 have different consistency levels",
+    "ERR this needs two strong databases; use 0 or 3 to 15, or start all nodes with --strong-databases all",
 );
 
 /// All commands, without subcommands.

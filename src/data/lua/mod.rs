@@ -14,13 +14,10 @@ use crate::{
     acl::{Denial, User},
     command::{op::Answer, script},
 };
-use base::{
-    limits::Limits,
-    proto::{Args, Style},
-    time::Millis,
-};
+use base::{limits::Limits, time::Millis};
 
 mod budget;
+mod call;
 mod commands;
 mod interpreter;
 mod library;
@@ -30,24 +27,12 @@ mod source;
 
 use budget::Budget;
 pub use budget::CpuClock;
+pub use call::Call;
 use commands::Session;
 pub use commands::{Commands, abort, charge};
 
 /// Denials that are kept for ACL LOG in one turn.
 const DENIALS_MAX: usize = 16;
-
-/// One run of a script.
-#[derive(Clone, Copy, Debug)]
-pub struct Call<'a> {
-    pub text: &'a [u8],
-    pub keys: Args<'a>,
-    pub arguments: Args<'a>,
-    /// Of the client.
-    pub style: Style,
-    pub read_only: bool,
-    /// The error for writes that add data, if the client's node refuses them.
-    pub shortage: Option<&'a str>,
-}
 
 /// What a node keeps between scripts.
 #[derive(Clone, Debug)]

@@ -2,8 +2,7 @@
 
 use mlua::{Error, Function, Lua, Table, chunk::ChunkMode};
 
-use super::Call;
-use super::budget;
+use super::{budget, call::Call};
 
 /// Words of a text that add to a list of jumps. The compiler can't be interrupted, and takes time with
 /// the square of such a list's length: some 20 ms for this one.

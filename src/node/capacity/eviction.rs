@@ -1,7 +1,8 @@
 //! Eviction: a cursor goes round all keys, and of each sample the worst eighth is deleted.
 //!
 //! An eviction is a deletion like a client's, or repair would bring the key back. In the strong databases only
-//! the leader evicts, and followers tell it which keys their clients use. In the others the node does whose clients are active, for it knows what they read.
+//! the leader evicts, and followers tell it which keys their clients use. In the others the node does whose clients
+//! are active, for it knows what they read.
 //!
 //! A key that has an expiry in an outdated copy may have none by now. So database 1 asks a majority first,
 //! and in database 2 a volatile policy waits until this node has caught up.

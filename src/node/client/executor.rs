@@ -452,7 +452,8 @@ impl Executor<'_> {
 /// The error if a command does not exist in databases 1 and 2.
 pub(super) fn needs_strong(name: &str) -> String {
     format!(
-        "ERR {name} reads before it writes and needs the strong database (SELECT 0); use 0 or 3 to 15, or start all nodes with --strong-databases all"
+        "ERR {name} reads before it writes and needs the strong database (SELECT 0); use 0 or 3 to 15, \
+         or start all nodes with --strong-databases all"
     )
 }
 

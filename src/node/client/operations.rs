@@ -1,5 +1,5 @@
-//! Operations of databases 1 and 2 on one key, or on several independent ones. If they need no other member, the reply is
-//! written at once and waits only for the log. Otherwise it is deferred.
+//! Operations of databases 1 and 2 on one key, or on several independent ones. If they need no other member, the
+//! reply is written at once and waits only for the log. Otherwise it is deferred.
 
 use std::borrow::Borrow;
 

@@ -238,7 +238,9 @@ impl Connection {
         let refusal = match self.multi.take() {
             None => ABORTED.to_owned(),
             Some(_) if self.db != Db::STRONG => {
-                "ERR the watched keys are in a strong database, so the queued requests must be too; SELECT it before MULTI".to_owned()
+                "ERR the watched keys are in a strong database, so the queued requests must be too; \
+                 SELECT it before MULTI"
+                    .to_owned()
             }
             Some(transaction) => match self.denied_since(&transaction, host) {
                 Some(denied) => format!("EXECABORT Transaction discarded because of: {denied}"),

@@ -50,7 +50,7 @@ impl Node {
                 let gone = self.peers.iter().filter(|peer| !peer.votes_in_reach());
                 let gone: Vec<&str> = gone.map(|peer| self.members.name(peer.id)).collect();
                 tracing::warn!(
-                    "majority lost: {reached} of {} nodes reached, {needed} needed; databases 0 and 1 \
+                    "majority lost: {reached} of {} nodes reached, {needed} needed; all databases but 2 \
                      refuse requests until {} can be reached again",
                     count,
                     gone.join(" or ")

@@ -3,9 +3,9 @@
 //!
 //! A member needs a majority that votes to recover, or in a pair the other one. If too many recover at once there
 //! never are enough: the cluster is safe, but stuck. Then *all* N members merge their disks, and none of them
-//! votes. The strong databases then go on from the most up-to-date log (L12). Acknowledged writes that no disk has are lost, and deletions that no disk has are undone,
-//! so this needs consent. Whoever chose `everysec` has given it for what a power failure takes from
-//! behind the last sync; all else needs an operator's word.
+//! votes. The strong databases then go on from the most up-to-date log (L12). Acknowledged writes that no disk has are
+//! lost, and deletions that no disk has are undone, so this needs consent. Whoever chose `everysec` has given it for
+//! what a power failure takes from behind the last sync; all else needs an operator's word.
 //!
 //! A link that breaks ends the attempt, up to the decision. A member that goes away after it comes
 //! back as one that recovers: it finds enough that vote, or all are as before.

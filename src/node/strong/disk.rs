@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use super::{
     applied::Applied,
     copies::Content,
-    engine::Engine,
+    engine::{Checkpoint, Engine},
     founding::Founding,
     stored::{Head, ImageReader, ImageWriter, Part},
 };
@@ -18,13 +18,6 @@ use base::{
 use data::store::strong::Tables;
 use log::Entry;
 use raft::{Fitness, Index, Position, Record, Snapshot, Term};
-
-/// What a checkpoint has yet to get.
-#[derive(Clone, Debug, Hash)]
-pub(super) struct Checkpoint {
-    image: ImageWriter,
-    records: VecDeque<Record>,
-}
 
 /// A start.
 impl Engine {

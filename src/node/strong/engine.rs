@@ -1,9 +1,10 @@
 //! The parts of the strong databases together: their start, the end of a turn, and their disk.
 
+use std::collections::VecDeque;
+
 use super::{
     applied::{Applied, Unreadable},
     copies::{Content, Copies},
-    disk::Checkpoint,
     founding::{BASES, Founding, Place},
     inbox::{Forwarded, Inbox},
     message::Message,
@@ -27,10 +28,14 @@ use data::{
     store::{Store, strong::Tables},
     tx::Replies,
 };
-use raft::{Body, Campaign, Config, Fitness, Mark, Raft, Term, Vote};
+use raft::{Body, Campaign, Config, Fitness, Mark, Raft, Record, Term, Vote};
 
 /// Each member waits so much longer than the one before it until it stands.
 const STAGGER: Millis = Millis(20);
+/// How long a leader may be silent for one long request. Its budget ends before that.
+pub(crate) const LONG_WORK: Millis = Millis(2000);
+/// A long script may take ten times as long, and must end well within [`LONG_WORK`] however rare heartbeats are.
+const SHORT_WORK_MAX: Millis = Millis(LONG_WORK.0 / 20);
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Engine {
@@ -74,6 +79,13 @@ pub(crate) struct Engine {
     now: Instant,
     /// The disk gets what is due by this time: that of the last turn, or the end of time if this node stops.
     pub(super) writes_due: Instant,
+}
+
+/// What a checkpoint has yet to get.
+#[derive(Clone, Debug, Hash)]
+pub(super) struct Checkpoint {
+    pub(super) image: ImageWriter,
+    pub(super) records: VecDeque<Record>,
 }
 
 /// What the engine works on in a turn.
@@ -127,7 +139,7 @@ impl Engine {
         };
         Self {
             raft: Raft::new(members.me(), members.map(), config),
-            lua: lua::Engine::new(&limits, timing.heartbeat),
+            lua: lua::Engine::new(&limits, timing.heartbeat.min(SHORT_WORK_MAX)),
             all_are_strong: false,
             expired: 0,
             elections: Default::default(),
@@ -166,7 +178,7 @@ impl Engine {
             self.content = Content::Missing;
         }
         if incarnation > self.incarnation {
-            self.hide_flights();
+            self.hide_attempts();
             self.incarnation = incarnation;
             self.raft.set_fitness(self.fitness(turn));
             self.raft.start(turn.now.mono, incarnation, turn.rng);
@@ -292,7 +304,7 @@ impl Engine {
         self.work.long.take_if(|(job, _)| matches!(job, Job::Own(own) if *own == link));
     }
 
-    /// The next requests whose flight is over. [`Engine::on_delivered`] must follow.
+    /// The next requests whose attempt is over. [`Engine::on_delivered`] must follow.
     pub(crate) fn poll_over(&mut self) -> Option<(LinkId, &Batch, &Replies, Outcome)> {
         self.sessions.poll_over()
     }
@@ -342,7 +354,7 @@ impl Engine {
         // Nothing else may happen that would bring the turn for this work.
         self.work.is_left |=
             (self.founds() && !was_founding) || (self.is_serving() && !was_serving);
-        self.end_flights(turn);
+        self.end_attempts(turn);
         while let Some((to, message)) = self.raft.poll_message() {
             self.note_sent(&message);
             self.post.send_encoded(to, message.body.is_answer(), |out| {
@@ -440,7 +452,10 @@ impl Engine {
 
     pub(super) fn on_applied(&mut self, outcome: Result<(), Unreadable>) {
         if let Err(Unreadable(at)) = outcome {
-            tracing::error!(entry = %at, "an entry of the strong databases can't be read; this node needs a leader's copy");
+            tracing::error!(
+                entry = %at,
+                "an entry of the strong databases can't be read; this node needs a leader's copy"
+            );
             (self.content, self.is_unreadable) = (Content::Missing, true);
             self.raft.set_fitness(Fitness::Void);
         }

@@ -5,7 +5,7 @@
 
 use super::{
     engine::{Engine, Turn},
-    session::{Confirmation, Flight, Outcome},
+    session::{Attempt, Confirmation, Outcome},
     stored::ImageWriter,
 };
 use crate::{LinkId, replica::records};
@@ -31,13 +31,13 @@ impl Engine {
         if session.export.is_some() || (session.is_confirmed && has_copy) {
             self.answer_export(turn, link);
         } else if let Some(term) = leads.filter(|_| is_serving) {
-            session.flight = Flight::Confirming(Confirmation {
+            session.attempt = Attempt::Confirming(Confirmation {
                 term,
                 round: self.raft.confirm(),
                 saw: Version::NONE,
             });
         } else if is_serving && has_copy {
-            session.flight = Flight::Asked(self.raft.ask());
+            session.attempt = Attempt::Asked(self.raft.ask());
         }
     }
 
@@ -48,7 +48,7 @@ impl Engine {
         let Some(batch) = session.batches.front() else { return };
         let (context, mut out) = (&batch.requests.context, OutBuf::new());
         let reply = &mut ReplyWriter::new(&mut out, context.style);
-        session.flight = Flight::Over(Outcome::Answered);
+        session.attempt = Attempt::Over(Outcome::Answered);
         match Command::parse(batch.requests.args(batch.first)) {
             Err(error) => error.write(reply),
             Ok(_) if context.style == Style::Plain => reply.error(records::NO_TEXT),
@@ -58,7 +58,7 @@ impl Engine {
                 };
                 records::write_page(Vec::new(), (turn.tables.slots(), at), show, reply);
                 if let Some(term) = self.raft.leads() {
-                    session.flight = Flight::Confirming(Confirmation {
+                    session.attempt = Attempt::Confirming(Confirmation {
                         term,
                         round: Round(0),
                         saw: turn.tables.version(),

@@ -14,7 +14,7 @@ use base::{
 use data::{acl::User, tx::Requests};
 use raft::Index;
 
-/// Bytes that wait: what four followers can have in flight. More are dropped, and end in doubt.
+/// Bytes that wait: what four followers can have under way. More are dropped, and end in doubt.
 const SIZE_MAX: usize = 256 * 1024 * 1024;
 /// Users whose permissions stay parsed.
 const USERS_MAX: usize = 16;

@@ -18,7 +18,9 @@
 //! | `saved`, `replay` | the image in a backup, and the keys of a directory without its node |
 //! | `report` | what operators are told of the log |
 //! | `message`, `post` | what members say, and its way in frames |
-//! | `engine` | all of these together; `serve` begins flights, `settle` ends them, `talk` takes messages, `disk` replays and writes, `export` serves backups |
+//! | `engine` | all of these together |
+//! | `serve`, `settle` | the engine's methods that begin attempts, and that end them |
+//! | `talk`, `disk`, `export` | those that take messages, replay and write the log, and serve backups |
 
 mod applied;
 mod copies;
@@ -40,10 +42,9 @@ mod settle;
 mod stored;
 mod talk;
 
-pub(crate) use engine::{Engine, Turn};
+pub(crate) use engine::{Engine, LONG_WORK, Turn};
 pub use message::name_of_message;
 pub use replay::{ChangeCounts, Replay};
 pub use saved::{BackupReader, BackupWriter, Keys, MalformedPart, Piece};
-pub(crate) use serve::LONG_WORK;
 pub(crate) use session::{Batch, Outcome};
 pub(crate) use talk::Heard;

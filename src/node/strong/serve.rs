@@ -1,11 +1,11 @@
-//! How the flight of some requests begins: at a leader, at a follower, or on this node's copy.
+//! How the attempt of some requests begins: at a leader, at a follower, or on this node's copy.
 
 use super::{
-    engine::{Engine, Job, Turn},
+    engine::{Engine, Job, LONG_WORK, Turn},
     inbox::Forwarded,
     message::{Message, encode_replies},
     notes::{Note, READ_REPLY_SIZE_MAX},
-    session::{Class, Confirmation, Flight, Session},
+    session::{Attempt, Class, Confirmation, Session},
     settle::{Spent, read},
 };
 use crate::LinkId;
@@ -24,8 +24,6 @@ use data::{
 };
 use raft::{Position, Round};
 
-/// How long a leader may be silent for one long request. Its budget ends before that.
-pub(crate) const LONG_WORK: Millis = Millis(2000);
 /// An entry takes no more requests once it has so many bytes.
 const ENTRY_SIZE_MAX: usize = 1024 * 1024;
 /// How often a leader looks for keys that are over, and at how many records in a turn.
@@ -33,7 +31,7 @@ const SWEEP: Millis = Millis(100);
 const SWEPT_PER_TURN: usize = 2048;
 
 impl Engine {
-    /// Begins the flights that can begin.
+    /// Begins the attempts that can begin.
     pub(super) fn serve(&mut self, turn: &mut Turn<'_>) {
         let mut spent = Spent::default();
         if let Some((job, _)) = self.work.long.take_if(|(_, at)| *at <= turn.now.mono) {
@@ -61,7 +59,7 @@ impl Engine {
                 self.prefetch(turn.tables);
             }
             if let Some(link) = (own > 0).then(|| self.sessions.pop_queued()).flatten() {
-                self.begin_flight(turn, link, &mut spent);
+                self.begin_attempt(turn, link, &mut spent);
                 self.sessions.update(link);
             }
             own = own.saturating_sub(1);
@@ -112,7 +110,7 @@ impl Engine {
         );
     }
 
-    fn begin_flight(&mut self, turn: &mut Turn<'_>, link: LinkId, spent: &mut Spent) {
+    fn begin_attempt(&mut self, turn: &mut Turn<'_>, link: LinkId, spent: &mut Spent) {
         let (is_serving, leads, takes_writes) =
             (self.is_serving(), self.raft.leads().is_some(), self.takes_writes());
         // It can't wait for its own log.
@@ -137,7 +135,7 @@ impl Engine {
             _ if !is_serving || (leads && class == Class::Write && !takes_writes) => {}
             _ if leads => self.run_job(turn, Job::Own(link), spent),
             Class::Keys | Class::Read | Class::Scan if !is_behind && !session.is_fenced => {
-                session.flight = Flight::Asked(self.raft.ask());
+                session.attempt = Attempt::Asked(self.raft.ask());
             }
             _ => self.forward(link, is_behind),
         }
@@ -152,7 +150,7 @@ impl Engine {
             saw: turn.tables.version(),
         });
         spent.add(read(turn, session, (mode, leads), &mut self.lua, self.limits.output_pause), 0);
-        self.work.is_left |= matches!(session.flight, Flight::Listing(..) | Flight::Waiting);
+        self.work.is_left |= matches!(session.attempt, Attempt::Listing(..) | Attempt::Waiting);
     }
 
     /// Begins KEYS at a leader.
@@ -166,7 +164,7 @@ impl Engine {
         let Some(session) = self.sessions.get_mut(link) else { return };
         let listing =
             Listing::new(self.applied.begin_image(&self.raft, turn.tables), turn.now.wall_ms);
-        session.flight = Flight::Listing(Box::new(listing), wait);
+        session.attempt = Attempt::Listing(Box::new(listing), wait);
     }
 
     /// Carries out requests as the leader.
@@ -202,7 +200,7 @@ impl Engine {
         (mode, at): (Mode, Position),
         spent: &mut Spent,
     ) -> bool {
-        let Some(session @ Session { flight: Flight::Waiting, .. }) = self.sessions.get_mut(link)
+        let Some(session @ Session { attempt: Attempt::Waiting, .. }) = self.sessions.get_mut(link)
         else {
             return false;
         };
@@ -231,10 +229,10 @@ impl Engine {
         if session.replies.is_empty() {
             return stop == Stop::Long;
         }
-        session.flight = if tx.changes.len() > before {
-            Flight::Logged(at)
+        session.attempt = if tx.changes.len() > before {
+            Attempt::Logged(at)
         } else {
-            Flight::Confirming(confirm(tx.saw()))
+            Attempt::Confirming(confirm(tx.saw()))
         };
         self.sessions.update(link);
         false
@@ -334,21 +332,21 @@ impl Engine {
         self.work.last_number += 1;
         let (term, number) = (self.raft.term(), self.work.last_number);
         // A snapshot that is on its way may be of a later moment than these requests.
-        (session.flight, session.is_hidden) =
-            (Flight::Sent { term, number }, !self.content.is_whole());
+        (session.attempt, session.is_hidden) =
+            (Attempt::Sent { term, number }, !self.content.is_whole());
         self.sessions.sent.insert(number, link);
-        self.send_flight(leader, link, is_behind);
+        self.send_attempt(leader, link, is_behind);
     }
 
     /// There is a new link to the leader, so what was forwarded in its term may not have arrived.
     pub(super) fn forward_again(&mut self, leader: NodeId) {
         for link in self.sessions.sent.values().copied().collect::<Vec<_>>() {
-            self.send_flight(leader, link, !self.content.is_whole());
+            self.send_attempt(leader, link, !self.content.is_whole());
         }
     }
 
-    fn send_flight(&mut self, leader: NodeId, link: LinkId, is_behind: bool) {
-        if let Some(Session { flight: Flight::Sent { term, number }, batches, .. }) =
+    fn send_attempt(&mut self, leader: NodeId, link: LinkId, is_behind: bool) {
+        if let Some(Session { attempt: Attempt::Sent { term, number }, batches, .. }) =
             self.sessions.get(link)
             && let Some(batch) = batches.front().filter(|_| *term == self.raft.term())
         {

@@ -1,16 +1,16 @@
 //! The requests of one client, from their arrival to their replies.
 //!
-//! Requests that can be carried out together form a batch. Only the first batch is ever *in flight*: carried out at
-//! the leader, forwarded to it, or waiting for a read index. So a client's requests take effect in order (L8), and
-//! none begins in a later term while one is open in an earlier term (L7). They are kept until they are answered, for
-//! they may have to be run again.
+//! Requests that can be carried out together form a batch. Only the first batch ever has an *attempt* under way: it is
+//! carried out at the leader, forwarded to it, or waits for a read index. So a client's requests take effect in order
+//! (L8), and none begins in a later term while one is open in an earlier term (L7). They are kept until they are
+//! answered, for they may need another attempt.
 
 use std::collections::VecDeque;
 
 use super::stored::ImageWriter;
 use crate::conn::{After, Submission, Ticket};
 use base::{
-    probe::{Mutant, planted},
+    probe::{Flaw, Mutant, flawed, planted},
     record::Version,
     time::Instant,
 };
@@ -68,7 +68,7 @@ pub(crate) struct Place {
 
 /// How far the first batch is.
 #[derive(Clone, Debug, Default, Hash)]
-pub(super) enum Flight {
+pub(super) enum Attempt {
     #[default]
     Waiting,
     /// A follower waits for a read index (L5).
@@ -104,9 +104,9 @@ pub(crate) enum Outcome {
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Session {
     pub(super) batches: VecDeque<Batch>,
-    pub(super) flight: Flight,
+    pub(super) attempt: Attempt,
     pub(super) replies: Replies,
-    /// A snapshot may hide the entry that has the flight, so it must not be run again (L7).
+    /// A snapshot may hide the entry that has the attempt, so it must not be run again (L7).
     pub(super) is_hidden: bool,
     /// A write is in doubt. The next batch goes through the log, so that this write can't overtake it (L7).
     pub(super) is_fenced: bool,
@@ -118,10 +118,10 @@ pub(super) struct Session {
     pub(super) export: Option<ImageWriter>,
     /// Its client has yet to read earlier replies.
     pub(super) is_blocked: bool,
-    /// It is in the list of sessions that can begin a flight, and in that of those that have one.
+    /// It is in the list of sessions that can begin an attempt, and in that of those that have one.
     pub(super) is_queued: bool,
     pub(super) is_flying: bool,
-    /// When its last flight succeeded, or its client last held it up. Waiting counts from then at the earliest.
+    /// When its last attempt succeeded, or its client last held it up. Waiting counts from then at the earliest.
     pub(super) progress_at: Instant,
     /// Bytes of its requests.
     pub(super) size: usize,
@@ -188,8 +188,8 @@ impl Session {
     pub(super) fn push(&mut self, now: Instant, request: &Submission<'_>) -> usize {
         let class = request.class();
         let is_open = self.batches.len() > 1
-            || matches!(self.flight, Flight::Waiting)
-            || planted(Mutant::JoinsFlight);
+            || matches!(self.attempt, Attempt::Waiting)
+            || flawed(Flaw::JoinsAttempt);
         let joined =
             self.batches.back().filter(|_| is_open).and_then(|last| last.joined(class, request));
         if let Some(last) = self.batches.back_mut().and_then(|last| last.places.back_mut()) {
@@ -203,6 +203,8 @@ impl Session {
         match request.transaction {
             None => batch.requests.push(request.called, request.args),
             Some((commands, watched)) => {
+                let watched =
+                    watched.get(..1).filter(|_| planted(Mutant::WatchesOneKey)).unwrap_or(watched);
                 batch.requests.push_transaction(request.called, watched, commands)
             }
         }
@@ -242,31 +244,32 @@ impl Session {
     /// Since when the oldest request waits for other members.
     pub(super) fn waits_since(&self) -> Option<Instant> {
         let oldest = self.batches.front()?.places.front()?.since;
-        let waits = match self.flight {
-            Flight::Waiting => !self.is_blocked,
-            Flight::Asked(_) | Flight::Confirming(_) | Flight::Logged(_) | Flight::Sent { .. } => {
-                true
-            }
-            Flight::Listing(..) | Flight::Over(_) => false,
+        let waits = match self.attempt {
+            Attempt::Waiting => !self.is_blocked,
+            Attempt::Asked(_)
+            | Attempt::Confirming(_)
+            | Attempt::Logged(_)
+            | Attempt::Sent { .. } => true,
+            Attempt::Listing(..) | Attempt::Over(_) => false,
         };
         waits.then_some(oldest.max(self.progress_at))
     }
 
-    /// The first batch goes back to the start: nothing of its flight took effect, or ever will.
+    /// The first batch goes back to the start: nothing of its attempt took effect, or ever will.
     pub(super) fn restart(&mut self) {
         self.replies.clear();
-        (self.flight, self.is_hidden) = (Flight::Waiting, false);
+        (self.attempt, self.is_hidden) = (Attempt::Waiting, false);
     }
 
     pub(super) fn on_confirmed(&mut self) {
-        (self.flight, self.is_confirmed) = (Flight::Waiting, true);
+        (self.attempt, self.is_confirmed) = (Attempt::Waiting, true);
     }
 
     /// The requests of the first batch before `end` are answered. Returns the bytes that it has freed.
     pub(super) fn on_delivered(&mut self, end: usize) -> usize {
         self.restart();
         (self.has_waited, self.is_confirmed) = (false, false);
-        let batch = self.batches.front_mut().expect("it was in flight");
+        let batch = self.batches.front_mut().expect("it was under way");
         batch.first = end;
         while batch.places.pop_front_if(|place| place.end <= end).is_some() {}
         let Some(mut done) = self.batches.pop_front_if(|batch| batch.first == batch.requests.len())

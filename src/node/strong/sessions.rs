@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::session::{Batch, Flight, Outcome, Session};
+use super::session::{Attempt, Batch, Outcome, Session};
 use crate::{LinkId, conn::Submission};
 use base::time::Instant;
 use data::{store::strong::Tables, tx::Replies};
@@ -11,13 +11,13 @@ use data::{store::strong::Tables, tx::Replies};
 pub(super) struct Sessions {
     /// By link.
     all: Vec<Option<Box<Session>>>,
-    /// Those that can begin a flight, in the order in which they could.
+    /// Those that can begin an attempt, in the order in which they could.
     queued: VecDeque<LinkId>,
     /// Those that have one.
     flying: Vec<LinkId>,
-    /// Those whose flight is over.
+    /// Those whose attempt is over.
     over: VecDeque<LinkId>,
-    /// The forwarded flights by their numbers, which rise.
+    /// The forwarded attempts by their numbers, which rise.
     pub(super) sent: BTreeMap<u64, LinkId>,
     /// Bytes of the requests of all sessions that are not blocked.
     size: usize,
@@ -37,16 +37,16 @@ impl Sessions {
         }
     }
 
-    /// Its connection is gone. What it has in flight may still take effect.
+    /// Its connection is gone. What it has under way may still take effect.
     pub(super) fn remove(&mut self, link: LinkId, tables: &mut Tables) {
         let Some(mut session) = self.all.get_mut(link.index()).and_then(Option::take) else {
             return;
         };
         session.export.iter_mut().for_each(|export| export.abandon(tables));
         self.size -= if session.is_blocked { 0 } else { session.size };
-        match session.flight {
-            Flight::Listing(listing, _) => tables.end_image(listing.image),
-            Flight::Sent { number, .. } => drop(self.sent.remove(&number)),
+        match session.attempt {
+            Attempt::Listing(listing, _) => tables.end_image(listing.image),
+            Attempt::Sent { number, .. } => drop(self.sent.remove(&number)),
             _ => {}
         }
         if !session.batches.is_empty() {
@@ -61,24 +61,24 @@ impl Sessions {
         self.all.get(link.index())?.as_deref()
     }
 
-    /// [`Sessions::update`] must follow a change of its flight.
+    /// [`Sessions::update`] must follow a change of its attempt.
     #[inline]
     pub(super) fn get_mut(&mut self, link: LinkId) -> Option<&mut Session> {
         self.all.get_mut(link.index())?.as_deref_mut()
     }
 
-    /// Puts a session into the list for the state of its flight.
+    /// Puts a session into the list for the state of its attempt.
     pub(super) fn update(&mut self, link: LinkId) {
         let Some(Some(session)) = self.all.get_mut(link.index()) else { return };
-        match session.flight {
-            Flight::Waiting
+        match session.attempt {
+            Attempt::Waiting
                 if session.is_blocked || session.batches.is_empty() || session.is_queued => {}
-            Flight::Waiting => {
+            Attempt::Waiting => {
                 session.is_queued = true;
                 self.queued.push_back(link);
             }
-            Flight::Over(_) if self.over.back() == Some(&link) => {}
-            Flight::Over(_) => self.over.push_back(link),
+            Attempt::Over(_) if self.over.back() == Some(&link) => {}
+            Attempt::Over(_) => self.over.push_back(link),
             _ if std::mem::replace(&mut session.is_flying, true) => {}
             _ => self.flying.push(link),
         }
@@ -113,29 +113,33 @@ impl Sessions {
         self.queued.iter().copied()
     }
 
-    /// The next one that can begin a flight.
+    /// The next one that can begin an attempt.
     pub(super) fn pop_queued(&mut self) -> Option<LinkId> {
         let link = self.queued.pop_front()?;
         self.get_mut(link)?.is_queued = false;
         Some(link)
     }
 
-    /// Lets `look` go on with each flight.
-    pub(super) fn look_at_flights(&mut self, mut look: impl FnMut(LinkId, &mut Session)) {
+    /// Lets `look` go on with each attempt.
+    pub(super) fn look_at_attempts(&mut self, mut look: impl FnMut(LinkId, &mut Session)) {
         let mut flying = std::mem::take(&mut self.flying);
         flying.retain(|link| {
             let Some(Some(session)) = self.all.get_mut(link.index()) else { return false };
-            let number =
-                if let Flight::Sent { number, .. } = session.flight { Some(number) } else { None };
-            let was_flying = !matches!(session.flight, Flight::Over(_) | Flight::Waiting);
+            let number = if let Attempt::Sent { number, .. } = session.attempt {
+                Some(number)
+            } else {
+                None
+            };
+            let was_flying = !matches!(session.attempt, Attempt::Over(_) | Attempt::Waiting);
             if was_flying {
                 look(*link, session);
             }
-            if let Some(number) = number.filter(|_| !matches!(session.flight, Flight::Sent { .. }))
+            if let Some(number) =
+                number.filter(|_| !matches!(session.attempt, Attempt::Sent { .. }))
             {
                 self.sent.remove(&number);
             }
-            session.is_flying = !matches!(session.flight, Flight::Over(_) | Flight::Waiting);
+            session.is_flying = !matches!(session.attempt, Attempt::Over(_) | Attempt::Waiting);
             let stays = session.is_flying;
             if was_flying && !stays {
                 self.update(*link);
@@ -163,21 +167,21 @@ impl Sessions {
             .min()
     }
 
-    /// The next flight that is over. [`Sessions::on_delivered`] must follow.
+    /// The next attempt that is over. [`Sessions::on_delivered`] must follow.
     pub(super) fn poll_over(&mut self) -> Option<(LinkId, &Batch, &Replies, Outcome)> {
         let is_over = |link: &LinkId| {
-            self.get(*link).is_some_and(|session| matches!(session.flight, Flight::Over(_)))
+            self.get(*link).is_some_and(|session| matches!(session.attempt, Attempt::Over(_)))
         };
         let skipped = self.over.iter().take_while(|link| !is_over(link)).count();
         let link = self.over.drain(..self.over.len().min(skipped + 1)).nth(skipped)?;
         let session = self.get(link)?;
-        let Flight::Over(outcome) = session.flight else { return None };
+        let Attempt::Over(outcome) = session.attempt else { return None };
         Some((link, session.batches.front()?, &session.replies, outcome))
     }
 
     pub(super) fn on_delivered(&mut self, now: Instant, link: LinkId, is_blocked: bool) {
         let Some(session) = self.get_mut(link) else { return };
-        let (Flight::Over(outcome), Some(batch)) = (&session.flight, session.batches.front())
+        let (Attempt::Over(outcome), Some(batch)) = (&session.attempt, session.batches.front())
         else {
             return;
         };
@@ -197,7 +201,7 @@ impl Sessions {
         self.update(link);
     }
 
-    /// While its client has much to read, a session begins no flight.
+    /// While its client has much to read, a session begins no attempt.
     pub(super) fn set_blocked(&mut self, link: LinkId, is_blocked: bool) {
         let Some(session) = self.get_mut(link).filter(|session| session.is_blocked != is_blocked)
         else {

@@ -1,10 +1,10 @@
-//! When the flight of some requests is over, and when it begins again (L3 to L8).
+//! When the attempt of some requests is over, and when it begins again (L3 to L8).
 
 use super::{
     applied::Unreadable,
     engine::{Engine, Turn},
     notes::Note,
-    session::{Class, Confirmation, Flight, Outcome, Session},
+    session::{Attempt, Class, Confirmation, Outcome, Session},
 };
 use crate::LinkId;
 use base::probe::{Hook, reached};
@@ -56,7 +56,7 @@ impl Engine {
                     .map(|link| (link, wall_ms));
             }
             let Some((link, wall_ms)) = found else { return };
-            let Some(Session { batches, replies, flight, is_fenced, .. }) = sessions.get_mut(link)
+            let Some(Session { batches, replies, attempt, is_fenced, .. }) = sessions.get_mut(link)
             else {
                 return;
             };
@@ -74,27 +74,27 @@ impl Engine {
                     lua.set_long(false);
                 }
                 (Note::End(lookups), _) if !replies.is_empty() => {
-                    (replies.lookups, *flight, *is_fenced, found) =
-                        (lookups, Flight::Logged(at), false, None);
+                    (replies.lookups, *attempt, *is_fenced, found) =
+                        (lookups, Attempt::Logged(at), false, None);
                 }
                 _ => {}
             }
         })
     }
 
-    /// Goes on with each flight, and ends those that are overdue.
-    pub(super) fn end_flights(&mut self, turn: &mut Turn<'_>) {
+    /// Goes on with each attempt, and ends those that are overdue.
+    pub(super) fn end_attempts(&mut self, turn: &mut Turn<'_>) {
         let Self { sessions, raft, applied, content, lua, limits, work, .. } = self;
         let (committed, version, mut spent) =
             (applied.committed(), applied.committed_version(), Spent::default());
-        sessions.look_at_flights(|_, session| {
-            match &mut session.flight {
-                Flight::Asked(_) if raft.leads().is_some() || !content.is_whole() => {
+        sessions.look_at_attempts(|_, session| {
+            match &mut session.attempt {
+                Attempt::Asked(_) if raft.leads().is_some() || !content.is_whole() => {
                     session.restart()
                 }
-                Flight::Asked(question)
+                Attempt::Asked(question)
                     if *question > raft.readable() && !planted(Mutant::ReadsWithoutIndex) => {}
-                Flight::Asked(_)
+                Attempt::Asked(_)
                     if session
                         .batches
                         .front()
@@ -102,37 +102,37 @@ impl Engine {
                 {
                     session.on_confirmed()
                 }
-                Flight::Asked(_) if spent.is_enough(lua) => work.is_left = true,
-                Flight::Asked(_) => {
+                Attempt::Asked(_) if spent.is_enough(lua) => work.is_left = true,
+                Attempt::Asked(_) => {
                     reached(Hook::FollowerRead);
                     spent.add(
                         read(turn, session, (Mode::Follower, None), lua, limits.output_pause),
                         0,
                     );
                 }
-                Flight::Confirming(wait) if raft.leads() != Some(wait.term) => session.restart(),
-                Flight::Confirming(wait) => {
+                Attempt::Confirming(wait) if raft.leads() != Some(wait.term) => session.restart(),
+                Attempt::Confirming(wait) => {
                     if wait.round <= raft.confirmed()
                         && (wait.saw <= version || planted(Mutant::ShowsUncommitted))
                     {
                         if session.replies.is_empty() {
                             session.on_confirmed()
                         } else {
-                            session.flight = Flight::Over(Outcome::Answered)
+                            session.attempt = Attempt::Over(Outcome::Answered)
                         }
                     }
                 }
-                Flight::Listing(..) if spent.is_enough(lua) => {}
-                Flight::Listing(..) => {
+                Attempt::Listing(..) if spent.is_enough(lua) => {}
+                Attempt::Listing(..) => {
                     spent.size += SIZE_PER_TURN / 4;
                     list(turn.tables, session);
                     work.is_left = true;
                 }
-                Flight::Logged(at) if is_committed(raft, *at, committed) => {
+                Attempt::Logged(at) if is_committed(raft, *at, committed) => {
                     reached(Hook::Committed);
-                    session.flight = Flight::Over(Outcome::Answered)
+                    session.attempt = Attempt::Over(Outcome::Answered)
                 }
-                Flight::Logged(Position { term, .. }) | Flight::Sent { term, .. } => {
+                Attempt::Logged(Position { term, .. }) | Attempt::Sent { term, .. } => {
                     let over = if planted(Mutant::RetriesUncommitted) {
                         raft.term()
                     } else {
@@ -142,20 +142,21 @@ impl Engine {
                         on_term_over(session);
                     }
                 }
-                Flight::Over(_) | Flight::Waiting => {}
+                Attempt::Over(_) | Attempt::Waiting => {}
             }
-            work.is_left |= matches!(session.flight, Flight::Listing(..) | Flight::Waiting);
+            work.is_left |= matches!(session.attempt, Attempt::Listing(..) | Attempt::Waiting);
         });
         if self.work.deadline.take_if(|deadline| *deadline <= turn.now.mono).is_some() {
             self.end_overdue(turn.now.mono);
         }
     }
 
-    /// The entries that have the flights so far may never be seen here.
-    pub(super) fn hide_flights(&mut self) {
-        self.sessions.look_at_flights(|_, session| {
-            session.is_hidden |= matches!(session.flight, Flight::Logged(_) | Flight::Sent { .. });
-            if matches!(session.flight, Flight::Asked(_)) {
+    /// The entries that have the attempts so far may never be seen here.
+    pub(super) fn hide_attempts(&mut self) {
+        self.sessions.look_at_attempts(|_, session| {
+            session.is_hidden |=
+                matches!(session.attempt, Attempt::Logged(_) | Attempt::Sent { .. });
+            if matches!(session.attempt, Attempt::Asked(_)) {
                 session.restart();
             }
         });
@@ -175,7 +176,7 @@ impl Engine {
             return;
         }
         self.sessions.look_at_queued(end);
-        self.sessions.look_at_flights(|_, session| end(session));
+        self.sessions.look_at_attempts(|_, session| end(session));
         self.work.is_left = true;
         self.work.deadline = self.sessions.oldest().map(|since| since.min(now) + patience);
     }
@@ -189,9 +190,9 @@ pub(super) fn read<'s>(
     lua: &mut lua::Engine,
     size_max: usize,
 ) -> &'s Replies {
-    let batch = session.batches.front_mut().expect("it has a flight");
+    let batch = session.batches.front_mut().expect("it has an attempt");
     if batch.class == Class::Keys {
-        session.flight = Flight::Listing(
+        session.attempt = Attempt::Listing(
             Box::new(Listing::new(turn.tables.begin_image(), turn.now.wall_ms)),
             None,
         );
@@ -204,10 +205,10 @@ pub(super) fn read<'s>(
             replies.size() < size_max
         });
     session.replies.lookups = tx.lookups;
-    session.flight = match leads.filter(|_| mode != Mode::Keyless) {
-        _ if session.replies.is_empty() => Flight::Waiting,
-        Some(wait) => Flight::Confirming(Confirmation { saw: tx.saw(), ..wait }),
-        None => Flight::Over(Outcome::Answered),
+    session.attempt = match leads.filter(|_| mode != Mode::Keyless) {
+        _ if session.replies.is_empty() => Attempt::Waiting,
+        Some(wait) => Attempt::Confirming(Confirmation { saw: tx.saw(), ..wait }),
+        None => Attempt::Over(Outcome::Answered),
     };
     if stop != Stop::Done && session.replies.is_empty() {
         batch.class = Class::Write;
@@ -217,14 +218,14 @@ pub(super) fn read<'s>(
 
 /// Does a slice of KEYS.
 fn list(tables: &mut Tables, session: &mut Session) {
-    let (Flight::Listing(listing, wait), Some(batch)) =
-        (&mut session.flight, session.batches.front())
+    let (Attempt::Listing(listing, wait), Some(batch)) =
+        (&mut session.attempt, session.batches.front())
     else {
         return;
     };
     if listing.step(tables, &batch.requests, &mut session.replies) {
         tables.end_image(listing.image);
-        session.flight = wait.map_or(Flight::Over(Outcome::Answered), Flight::Confirming);
+        session.attempt = wait.map_or(Attempt::Over(Outcome::Answered), Attempt::Confirming);
     }
 }
 
@@ -233,12 +234,12 @@ fn is_committed(raft: &Raft, at: Position, committed: Position) -> bool {
     at.index <= committed.index && raft.entry(at.index).is_some_and(|entry| entry.term == at.term)
 }
 
-/// An entry of a later term is committed, and the flight was in none before it: so it never will be in one (L7).
+/// An entry of a later term is committed, and the attempt was in none before it: so it never will be in one (L7).
 fn on_term_over(session: &mut Session) {
     let Some(batch) = session.batches.front() else { return };
     if session.is_hidden && batch.may_write() && !planted(Mutant::RetriesHidden) {
-        session.flight =
-            Flight::Over(Outcome::Failed { end: batch.requests.len(), is_in_doubt: true });
+        session.attempt =
+            Attempt::Over(Outcome::Failed { end: batch.requests.len(), is_in_doubt: true });
     } else {
         reached(Hook::RunAgain);
         session.restart();
@@ -248,9 +249,9 @@ fn on_term_over(session: &mut Session) {
 /// The oldest request is overdue. `is_overdue` tells that by the time of arrival.
 fn give_up(session: &mut Session, is_overdue: impl Fn(Instant) -> bool) {
     let Some(batch) = session.batches.front() else { return };
-    let (end, is_in_doubt) = match session.flight {
-        Flight::Logged(_) if batch.may_write() => (batch.first + session.replies.len(), true),
-        Flight::Sent { .. } if batch.may_write() => (batch.requests.len(), true),
+    let (end, is_in_doubt) = match session.attempt {
+        Attempt::Logged(_) if batch.may_write() => (batch.first + session.replies.len(), true),
+        Attempt::Sent { .. } if batch.may_write() => (batch.requests.len(), true),
         _ if matches!(batch.class, Class::Keys | Class::Scan) && !session.has_waited => {
             // This node's copy answers instead.
             session.restart();
@@ -269,5 +270,5 @@ fn give_up(session: &mut Session, is_overdue: impl Fn(Instant) -> bool) {
         ),
     };
     reached(if is_in_doubt { Hook::InDoubt } else { Hook::NotWritten });
-    session.flight = Flight::Over(Outcome::Failed { end, is_in_doubt });
+    session.attempt = Attempt::Over(Outcome::Failed { end, is_in_doubt });
 }

@@ -2,11 +2,10 @@
 
 use super::{
     copies::Content,
-    engine::{Engine, Turn},
+    engine::{Engine, LONG_WORK, Turn},
     message::{Message, decode_replies},
     notes::Tag,
-    serve::LONG_WORK,
-    session::{Flight, Outcome},
+    session::{Attempt, Outcome},
     stored::{ImageReader, Part},
 };
 use base::probe::{Hook, reached};
@@ -149,8 +148,8 @@ impl Engine {
         let session = self.sessions.get_mut(link)?;
         let batch = session.batches.front()?;
         (1..=batch.requests.len() - batch.first).contains(&replies.len()).then_some(())?;
-        (session.replies, session.flight, session.is_fenced) =
-            (replies, Flight::Over(Outcome::Answered), false);
+        (session.replies, session.attempt, session.is_fenced) =
+            (replies, Attempt::Over(Outcome::Answered), false);
         self.sessions.sent.remove(&number);
         self.sessions.update(link);
         Some(())
@@ -170,8 +169,8 @@ impl Engine {
                 reached(Hook::SnapshotBegun);
                 // What is committed here may still answer requests.
                 self.follow_log(turn);
-                self.end_flights(turn);
-                self.hide_flights();
+                self.end_attempts(turn);
+                self.hide_attempts();
                 self.raft.set_fitness(Fitness::Void);
                 let reader = ImageReader::begin(head, turn.tables);
                 self.content =

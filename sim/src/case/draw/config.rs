@@ -91,9 +91,8 @@ impl Config {
         let span_ms = chance.between(1, 7) * 1000;
         let span_ms = start_ms + if brief { brief::span_ms(seed) } else { span_ms };
         let skew = timing.skew_max.0.min(4000) / 3;
-        let offset = |chance: &mut Chance| chance.between(0, skew) as i64 - (skew / 2) as i64;
-        let skewed = chance.percent(60);
-        let offset = |chance: &mut Chance| if skewed { offset(chance) } else { 0 };
+        let (skewed, half) = (chance.percent(60), (skew / 2) as i64);
+        let offset = |by: &mut Chance| if skewed { by.between(0, skew) as i64 - half } else { 0 };
         // Through a narrow window an operation takes many round trips. At the end every database
         // has to serve, whichever the clients used.
         let quick = slowest_ms <= 50;

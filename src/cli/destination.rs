@@ -1,0 +1,43 @@
+//! The database that `restore --to` or `import` writes a key to.
+
+use base::record::Db;
+use data::store::strong::StrongDb;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Destination {
+    /// [`Db::QUORUM`] or [`Db::EVENTUAL`], whatever the numbers 1 and 2 mean in the cluster.
+    Level(Db),
+    /// Whichever has this number there.
+    Numbered(u8),
+}
+
+impl Destination {
+    /// Where a connection starts.
+    pub(super) const STRONG: Self = Self::Numbered(0);
+
+    /// By a number or the name of a level.
+    pub(super) fn parse(word: &str) -> Option<Self> {
+        match Db::ALL.into_iter().find(|db| db.name() == word) {
+            Some(Db::STRONG) => Some(Self::STRONG),
+            Some(level) => Some(Self::Level(level)),
+            None => StrongDb::new(word.parse().ok()?).map(|db| Self::Numbered(db.number())),
+        }
+    }
+
+    /// As SELECT takes it: for a level, its name.
+    pub(super) fn number(self) -> String {
+        match self {
+            Self::Level(db) => db.name().to_owned(),
+            Self::Numbered(number) => number.to_string(),
+        }
+    }
+
+    /// Whether the two are one database in some cluster.
+    pub(super) fn may_be(self, other: Self) -> bool {
+        let [own, other] = [self, other].map(|one| match one {
+            Self::Level(db) => db.number(),
+            Self::Numbered(number) => number,
+        });
+        own == other
+    }
+}
