@@ -3,18 +3,25 @@
 use std::{collections::BTreeSet, fs, path::PathBuf};
 
 use harness::fuzzing;
-use node::wire::{FRAME_SIZE_MAX, Frame, FrameStep};
-use proptest::prelude::{any, proptest};
+use node::wire::{FRAME_SIZE_MAX, Frame, FrameError, FrameStep};
+use proptest::{
+    prelude::{any, prop_oneof, proptest},
+    sample::Index,
+};
 
-fn run(target: &str, body: fn(&[u8])) {
+fn seeds(target: &str) -> Vec<(PathBuf, Vec<u8>)> {
     let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("fuzz/seeds").join(target);
     let entries = fs::read_dir(&folder).expect("the folder of seeds");
     let mut paths: Vec<PathBuf> = entries.map(|entry| entry.expect("readable").path()).collect();
     paths.sort();
     assert!(paths.len() >= 3, "{target} has no seeds");
-    for path in &paths {
+    paths.into_iter().map(|path| (path.clone(), fs::read(path).expect("a readable seed"))).collect()
+}
+
+fn run(target: &str, body: fn(&[u8])) {
+    for (path, bytes) in seeds(target) {
         println!("{}", path.display());
-        body(&fs::read(path).expect("a readable seed"));
+        body(&bytes);
     }
 }
 
@@ -38,6 +45,16 @@ fn connection() {
 #[test]
 fn peer() {
     run("peer", fuzzing::peer);
+}
+
+/// Seeds whose names begin with `bad` are malformed, and no others.
+#[test]
+fn strong() {
+    for (path, bytes) in seeds("strong") {
+        let is_bad =
+            path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"bad"));
+        assert_eq!(fuzzing::is_read_by_strong(&bytes), !is_bad, "{}", path.display());
+    }
 }
 
 #[test]
@@ -83,6 +100,17 @@ proptest! {
         fuzzing::peer(&data);
     }
 
+    /// Random bytes seldom get past the first field, so these are seeds with some bytes changed.
+    #[test]
+    fn changed_seeds_of_the_strong_databases(
+        seed in proptest::sample::select(seeds("strong")),
+        edits in proptest::collection::vec((any::<Index>(), prop_oneof![0..9_u8, any::<u8>()]), 1..4),
+    ) {
+        let (_, mut bytes) = seed;
+        edits.into_iter().for_each(|(at, byte)| *at.get_mut(&mut bytes) = byte);
+        fuzzing::strong(&bytes);
+    }
+
     #[test]
     fn random_files(data in proptest::collection::vec(any::<u8>(), 1..300)) {
         fuzzing::log(&data);
@@ -98,10 +126,8 @@ proptest! {
 /// them.
 #[test]
 fn peer_seeds_have_every_kind_of_frame() {
-    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("fuzz/seeds/peer");
     let mut kinds = BTreeSet::new();
-    for entry in fs::read_dir(&folder).expect("the folder of seeds") {
-        let bytes = fs::read(entry.expect("readable").path()).expect("a readable seed");
+    for (_, bytes) in seeds("peer") {
         let mut rest = bytes.get(1..).unwrap_or_default();
         while let FrameStep::Complete { consumed, .. } = Frame::next(rest, FRAME_SIZE_MAX) {
             kinds.insert(rest[4]);
@@ -109,5 +135,8 @@ fn peer_seeds_have_every_kind_of_frame() {
         }
     }
     kinds.extend([2, 14]);
-    assert_eq!(kinds, (1..=64).collect());
+    let exists = |kind: &u8| {
+        Frame::next(&[1, 0, 0, 0, *kind], 1) != FrameStep::Broken(FrameError::Kind(*kind))
+    };
+    assert_eq!(kinds, (0..=u8::MAX).filter(exists).collect());
 }

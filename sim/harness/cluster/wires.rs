@@ -11,6 +11,16 @@ pub(super) struct Wires<'a> {
     pub(super) dials: Vec<NodeId>,
 }
 
+impl Cluster {
+    /// Puts bytes on the first or the second link from one node to another, as if that node had sent them.
+    pub fn forge(&mut self, (from, to): (usize, usize), link: usize, bytes: &[u8]) {
+        let is_of = |end: End, node| matches!(end, End::Node(at, _) if at == node);
+        let mut pipes =
+            self.pipes.iter_mut().filter(|(end, pipe)| is_of(**end, from) && is_of(pipe.to, to));
+        pipes.nth(link).into_iter().for_each(|(_, pipe)| pipe.bytes.extend(bytes));
+    }
+}
+
 impl Transport for Wires<'_> {
     fn dial(&mut self, peer: NodeId) {
         self.dials.push(peer);

@@ -11,6 +11,7 @@ mod model;
 mod peer;
 mod rdb;
 mod requests;
+mod strong;
 
 pub use backup::backup;
 pub use connection::connection;
@@ -20,3 +21,4 @@ pub use model::model;
 pub use peer::peer;
 pub use rdb::rdb;
 pub use requests::{resp, text};
+pub use strong::{is_read_by_strong, strong};

@@ -100,7 +100,7 @@ fn list_round_trip(frame: Frame<'_>) {
     assert!(list.starts_with(&again));
 }
 
-fn node() -> Node {
+pub(super) fn node() -> Node {
     let members = Members::form("localhost:9000", &["localhost:9001".to_owned()]);
     let members = members.expect("two names");
     let (limits, timing) = (Limits::DEFAULT, Timing::DEFAULT);
@@ -142,7 +142,7 @@ fn greet(node: &Node, dialed: bool, input: &mut Vec<u8>) {
 }
 
 /// Takes everything and keeps nothing.
-struct Void;
+pub(super) struct Void;
 
 impl Transport for Void {
     fn dial(&mut self, _peer: NodeId) {}
