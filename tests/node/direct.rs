@@ -144,8 +144,10 @@ fn a_large_value_is_sent_as_it_was_when_it_was_read() {
         session.ask(&[format!("SELECT {db}"), format!("SET k {old}")]);
         session.cluster.stall_disk(0, true);
         let set = format!("SET k {new}");
-        let early =
-            session.ask(&["GET k", "SET a 1", "GET k", &set, "GET k", "GET k", "DEL k", "GET k"]);
+        let requests = ["GET k", "SET a 1", "GET k", &set, "GET k", "GET k", "DEL k", "GET k"];
+        // In a strong database, requests that arrive together are answered together.
+        let (first, rest) = requests.split_at(if db == 0 { 1 } else { requests.len() });
+        let early = session.ask(first) + &session.ask(rest);
         assert!(early == bulk(&old), "what follows a write waits for the log");
         let late = ["+OK\r\n", &bulk(&old), "+OK\r\n", &bulk(&new), &bulk(&new), ":1\r\n$-1\r\n"];
         assert!(session.finish_writes() == late.concat());

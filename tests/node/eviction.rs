@@ -57,7 +57,8 @@ impl Cache {
         assert!(self.cluster.advance_until(Millis(60_000), Cluster::agrees));
         let store = self.cluster.node(0).expect("it is up").store();
         assert!(store.memory().0 <= LIMIT + LIMIT / 16, "{:?}", store.memory());
-        let values = store.records(self.db).filter(|record| record.value.is_some());
+        let strong = store.strong.records().map(|(_, record)| record);
+        let values = store.records(self.db).chain(strong).filter(|record| record.value.is_some());
         values.filter(|record| record.key.starts_with(prefix.as_bytes())).count()
     }
 }

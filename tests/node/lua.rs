@@ -4,11 +4,15 @@ use std::cell::Cell;
 
 use base::{limits::Limits, time::Millis};
 use data::lua::Engine;
-use harness::fuzzing;
+use harness::{
+    cluster::{Cluster, Setup},
+    fuzzing,
+};
 use proptest::prelude::proptest;
 
+/// Long work has twenty times the steps, and ten times the time.
 const SMALL: Limits =
-    Limits { script_steps_max: 300_000, script_memory_max: 2 << 20, ..Limits::DEFAULT };
+    Limits { script_steps_max: 15_000, script_memory_max: 2 << 20, ..Limits::DEFAULT };
 
 fn eval(engine: &mut Engine, script: &str) -> String {
     String::from_utf8_lossy(&fuzzing::eval(engine, script.as_bytes(), &[])).into_owned()
@@ -50,8 +54,10 @@ fn no_work_is_endless() {
         local t = {} for i = 1, 99 do t[i] = t end cmsgpack.pack(t)
         cjson.encode_sparse_array(false, 0) cjson.encode{[2e9] = 1}
         redis.sha1hex(('a'):rep(1e6))
+        redis.call('setrange', 'k', 1e6, 'a') local t = {} for i = 1, 50 do t[i] = 'k' end \
+          redis.pcall('mget', unpack(t))
         redis.call('setrange', 'k', 1e6, 'a') local t = {} for i = 1, 5e3 do t[i] = 'k' end \
-          redis.pcall('mget', unpack(t))",
+          for i = 1, 9 do redis.pcall('mget', unpack(t)) end",
     );
     assert_eq!(run("return #(''):rep(2^31 - 1)"), ":0\r\n");
 }
@@ -145,18 +151,32 @@ fn a_script_sees_nothing_of_earlier_ones() {
 }
 
 #[test]
-fn a_request_has_one_budget_and_a_turn_a_share() {
-    let (mut engine, long) = (Engine::new(&SMALL, Millis(0)), "for i = 1, 2e5 do end return 1");
+fn a_turn_has_a_share_of_the_budget() {
+    let mut engine = Engine::new(&SMALL, Millis(0));
     assert_eq!(eval(&mut engine, "return 1"), ":1\r\n");
     assert!(!engine.is_busy());
-    assert_eq!(eval(&mut engine, long), ":1\r\n");
+    assert_eq!(eval(&mut engine, "for i = 1, 1e4 do end return 1"), ":1\r\n");
     assert!(engine.is_busy());
-    assert!(eval(&mut engine, long).contains("exceeded"));
-    assert!(eval(&mut engine, "return 1").contains("exceeded"));
-    engine.begin_request();
-    assert_eq!(eval(&mut engine, long), ":1\r\n");
     engine.end_turn();
     assert!(!engine.is_busy());
+}
+
+#[test]
+fn the_scripts_of_a_transaction_share_one_budget() {
+    let mut cluster = Cluster::new(Setup { nodes: 1, limits: SMALL, ..Setup::default() });
+    let (client, long) = (cluster.connect(0), "EVAL 'for i = 1, 2e5 do end return 1' 0\n");
+    let mut ask = |requests: &str| {
+        cluster.send(client, requests.as_bytes());
+        cluster.advance(Millis(100));
+        String::from_utf8_lossy(&cluster.take_received(client)).into_owned()
+    };
+    let replies = ask(&format!("MULTI\n{long}{long}EVAL 'return 1' 0\nEXEC\n"));
+    let lines: Vec<&str> = replies.lines().skip(4).collect();
+    assert!(
+        matches!(lines[..], ["1", second, third, "END"] if second.contains("exceeded") && third == second),
+        "{replies}"
+    );
+    assert_eq!(ask(&long.repeat(2)), "1\n1\n");
 }
 
 /// With this clock each reading takes a millisecond.
@@ -164,7 +184,7 @@ fn a_request_has_one_budget_and_a_turn_a_share() {
 fn the_clock_is_read_more_often_when_strings_are_large() {
     thread_local!(static MICROS: Cell<u64> = const { Cell::new(0) });
     let compare = |size: &str| {
-        let mut engine = Engine::new(&Limits::DEFAULT, Millis(50));
+        let mut engine = Engine::new(&Limits::DEFAULT, Millis(5));
         engine.set_clock(|| MICROS.replace(MICROS.get() + 1000));
         eval(&mut engine, &format!("local s = ('a'):rep({size}) for i = 1, 99 do end return 1"))
     };

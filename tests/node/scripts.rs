@@ -20,12 +20,15 @@
 //!   connect to it), `heal`, `clock N MS`, `advance MS`,
 //!   `converge MS`, `rounds N` (delivers one piece on every link, N times).
 //! - State: `table [DB]` (the value of each key on each node), `info N WORD` (lines of INFO with
-//!   the word), `leader KEY`, `led N` (how many slots it leads), `outbox N` (whether data is
+//!   the word), `leader` (according to each node), `outbox N` (whether data is
 //!   waiting for a peer), `drained N`.
 
-use base::{record::Db, slot::Slot, time::Millis};
+use base::{
+    record::{Db, Record},
+    time::Millis,
+};
 use harness::cluster::{Cluster, Setup};
-use node::{Fullness, Measured, Space};
+use node::{Fullness, Measured, Node, Space};
 use std::{env, fmt::Write as _, fs, path::PathBuf};
 
 struct Script {
@@ -88,7 +91,7 @@ impl Script {
             }
             "send" => return self.send(at(0), rest.split_once(' ').map_or("", |(_, b)| b)),
             "replies" => return self.replies(at(0)),
-            "leader" => return self.leader(rest.as_bytes()),
+            "leader" => return self.leader(),
             "table" => return self.table(numbers.first().map_or(0, |db| *db as u8)),
             "info" => return self.info(at(0), rest.split_once(' ').map_or("", |(_, w)| w)),
             "crash" => {
@@ -121,10 +124,6 @@ impl Script {
             "converge" => {
                 let done = self.cluster.advance_until(Millis(at(0) as u64), Cluster::agrees);
                 return if done { "all agree\n" } else { "replicas differ\n" }.to_owned();
-            }
-            "led" => {
-                let node = self.cluster.node(at(0)).expect("the node is up");
-                return format!("{}\n", node.slots_led());
             }
             "drained" | "outbox" => {
                 let node = self.cluster.node(at(0)).expect("the node is up");
@@ -176,16 +175,15 @@ impl Script {
         shown
     }
 
-    /// The leader of a key's slot, according to each node.
-    fn leader(&self, key: &[u8]) -> String {
+    /// The leader, according to each node.
+    fn leader(&self) -> String {
         let mut shown = "leader:".to_owned();
         for node in (0..self.cluster.len()).map(|n| self.cluster.node(n)) {
-            let leader =
-                match node.map(|node| node.leader_of(Slot::of(key, node.store().slots()).0)) {
-                    None => "(down)".to_owned(),
-                    Some(None) => "-".to_owned(),
-                    Some(Some(leader)) => leader.to_string(),
-                };
+            let leader = match node.map(|node| node.raft().leader()) {
+                None => "(down)".to_owned(),
+                Some(None) => "-".to_owned(),
+                Some(Some(leader)) => leader.to_string(),
+            };
             write!(shown, " {leader}").expect("writing to a string");
         }
         shown + "\n"
@@ -210,7 +208,7 @@ impl Script {
         let nodes: Vec<_> = (0..self.cluster.len()).map(|n| self.cluster.node(n)).collect();
         let mut keys: Vec<Vec<u8>> = Vec::new();
         for node in nodes.iter().flatten() {
-            keys.extend(node.store().records(db).map(|record| record.key.to_vec()));
+            keys.extend(records(node, db).map(|record| record.key.to_vec()));
         }
         keys.sort();
         keys.dedup();
@@ -218,7 +216,8 @@ impl Script {
         for key in keys {
             write!(shown, "{}:", key.escape_ascii()).expect("writing to a string");
             for node in &nodes {
-                let cell = match node.map(|node| node.store().get(db, &key)) {
+                let cell = match node.map(|node| records(node, db).find(|record| record.key == key))
+                {
                     None => "(down)".to_owned(),
                     Some(None) => "-".to_owned(),
                     Some(Some(record)) => record.value.map_or_else(
@@ -239,6 +238,12 @@ impl Script {
         let text = String::from_utf8(reply).expect("INFO is text");
         text.lines().filter(|line| line.contains(word)).flat_map(|line| [line, "\n"]).collect()
     }
+}
+
+fn records(node: &Node, db: Db) -> impl Iterator<Item = Record<'_>> {
+    let strong =
+        node.store().strong.records().filter(move |(of, _)| db == Db::STRONG && of.number() == 0);
+    node.store().records(db).chain(strong.map(|(_, record)| record))
 }
 
 fn unescape(text: &str) -> Vec<u8> {
