@@ -151,8 +151,9 @@ fn incarnations_follow_each_other() {
 #[test]
 fn each_term_is_won_once_by_an_elected_node_whom_others_follow() {
     let (mut won, mut followed) = (0, 0);
-    for seed in [1, 2, 3] {
-        let (_, recording) = run_recorded(&Case::draw(seed));
+    // In the last one the leader changes.
+    for case in [Case::draw(1), Case::draw(2), case("retries_uncommitted")] {
+        let (seed, (_, recording)) = (case.seed, run_recorded(&case));
         let mut leaders = BTreeMap::new();
         for mark in &recording.marks {
             let MarkKind::Won(term) = mark.what else { continue };
