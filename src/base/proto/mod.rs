@@ -11,6 +11,7 @@
 #![deny(clippy::indexing_slicing)]
 
 pub mod http;
+pub mod lists;
 pub mod reply;
 pub mod resp;
 pub mod text;

@@ -22,6 +22,7 @@ use base::{
     limits::Limits,
     proto::{
         Style,
+        lists::errors_in_list,
         reply::{ReplyWriter, error_code},
     },
     record::Db,
@@ -187,7 +188,7 @@ fn count(
                 address: client_info.addresses.from,
                 name: connection.name().into(),
             });
-            count_commands((observer, stats), now, &note, (batch, at..at + times));
+            count_commands((observer, stats), now, &note, (batch, replies, at..at + times));
             at += times;
         }
     }
@@ -198,17 +199,31 @@ fn count_commands(
     (observer, stats): (&mut Observer, &mut Stats),
     now: Now,
     note: &Note,
-    (batch, some): (&Batch, std::ops::Range<usize>),
+    (batch, replies, some): (&Batch, &Replies, std::ops::Range<usize>),
 ) {
-    stats.load.on_begun(Db::STRONG, note.times);
-    if note.since == now.mono {
-        stats.load.on_instant(now.mono, Db::STRONG, note.times);
-    } else {
-        stats.load.on_ended(now.mono, (note.since, Db::STRONG), note.times);
+    let mut times = note.times;
+    let may_be_exec = matches!(note.called.run, Run::Never);
+    for at in some.take_while(|_| may_be_exec) {
+        let (reply, commands) =
+            (replies.bytes(at - batch.first, at - batch.first + 1), batch.requests.commands(at));
+        if !is_carried_out(reply, batch) {
+            continue;
+        }
+        let (errors, mut operations) =
+            (errors_in_list(reply, commands.len(), batch.requests.context.style), 0_u32);
+        for (called, failed) in commands.map(Spec::of).zip(errors) {
+            let Ok(called) = called else { continue };
+            observer.count(called, failed);
+            operations += u32::from(!matches!(called.run, Run::Inside(_)));
+        }
+        // They count in place of EXEC.
+        times += operations.saturating_sub(1);
     }
-    if matches!(note.called.run, Run::Never) && note.failed.is_none() {
-        let commands = some.flat_map(|at| batch.requests.commands(at));
-        commands.flat_map(Spec::of).for_each(|called| observer.count(called, None));
+    stats.load.on_begun(Db::STRONG, times);
+    if note.since == now.mono {
+        stats.load.on_instant(now.mono, Db::STRONG, times);
+    } else {
+        stats.load.on_ended(now.mono, (note.since, Db::STRONG), times);
     }
 }
 
