@@ -1,7 +1,8 @@
 //! Requests on many keys, or on all: they take several turns, so that others are served meanwhile,
 //! and are answered once and in order.
 
-use base::{record::Db, time::Millis};
+use base::time::Millis;
+use data::store::strong::StrongDb;
 use harness::cluster::{Cluster, Setup};
 
 const MANY: usize = 3000;
@@ -142,14 +143,20 @@ fn long_scripts_take_turns() {
         let mut setup = Setup { nodes, piece: 1 << 20, ..Setup::default() };
         setup.limits.script_steps_max = 10_000;
         let mut cluster = Cluster::new(setup);
+        // The first turn of a node alone.
+        cluster.connect(0);
         cluster.advance(Millis(1000));
-        let (greedy, modest) = (cluster.connect(asked), cluster.connect(asked));
+        let leader = cluster.leader().expect("one was elected");
+        let [greedy, modest] = [(); 2].map(|()| cluster.connect((leader + asked) % nodes));
         cluster.ask(greedy, request.replace(" n\r", " other\r").as_bytes());
         cluster.send(greedy, request.repeat(20).as_bytes());
         // No timer runs.
         while cluster.deliver() {}
-        let store = cluster.node(asked).expect("it runs").store();
-        assert_eq!(store.get(Db::STRONG, b"n").and_then(|record| record.value), Some(&b"1"[..]));
+        let store = cluster.node(leader).expect("it runs").store();
+        assert_eq!(
+            store.strong.get(StrongDb::FIRST, b"n").and_then(|record| record.value),
+            Some(&b"1"[..])
+        );
         cluster.send(modest, request.as_bytes());
         cluster.advance(Millis(1000));
         let [many, one] = [greedy, modest].map(|client| {
@@ -158,6 +165,6 @@ fn long_scripts_take_turns() {
         });
         assert!(many.is_sorted() && many.len() == 20, "{many:?}");
         assert_eq!(many.iter().chain(&one).sum::<u32>(), (1..=21).sum::<u32>(), "each runs once");
-        assert!(nodes > 1 || one == [3], "clients take turns: {one:?}");
+        assert!(nodes > 1 || one[0] <= 3, "clients take turns: {one:?}");
     }
 }

@@ -71,7 +71,8 @@ impl Requests {
                 if let Err(stop) = self.run_one(at, tx, lua, replies) {
                     return stop;
                 }
-                if !goes_on(tx, replies, at) || tx.work.0 > ENOUGH.0 || tx.work.1 > ENOUGH.1 {
+                let is_enough = tx.work.0 > ENOUGH.0 || tx.work.1 > ENOUGH.1 || lua.is_busy();
+                if !goes_on(tx, replies, at) || is_enough {
                     return Stop::Done;
                 }
             }
