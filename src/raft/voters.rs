@@ -61,6 +61,9 @@ impl Voters {
     /// committed, so the other one may be marked (L11).
     pub(crate) fn is_quorum(&self, Tally { unmarked, marked }: Tally) -> bool {
         self.sets.iter().all(|set| {
+            if set.bits() != 0 && unmarked.includes(*set) {
+                return true;
+            }
             let (size, sure) = (set.count(), set.among(unmarked).count());
             let is_pair = size == 2 && !flawed(Flaw::PairNeedsBoth);
             2 * sure > size || (is_pair && sure == 1 && unmarked.with(marked).includes(*set))

@@ -8,6 +8,7 @@ mod eviction;
 mod full_log;
 mod load;
 mod lua;
+mod pipelines;
 mod quorum;
 mod scripts;
 mod seeds;

@@ -113,6 +113,8 @@ pub(super) struct Work {
     pub(super) deadline: Option<Instant>,
     /// When a leader looks for keys that are over.
     pub(super) sweep_at: Option<Instant>,
+    /// The version of the tables when it last asked whether any key expires.
+    pub(super) swept: Option<Version>,
     pub(super) last_number: u64,
     /// Where a leader goes on with the founding.
     founding: Option<Place>,
@@ -447,7 +449,8 @@ impl Engine {
         if let Some((Job::Own(link), _)) = self.work.long.take() {
             self.sessions.update(link);
         }
-        (self.work.sweep_at, self.work.founding, self.work.is_left) = (None, None, true);
+        (self.work.sweep_at, self.work.swept) = (None, None);
+        (self.work.founding, self.work.is_left) = (None, true);
     }
 
     pub(super) fn on_applied(&mut self, outcome: Result<(), Unreadable>) {

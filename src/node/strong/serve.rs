@@ -42,7 +42,7 @@ impl Engine {
         let queued = self.sessions.queued().len();
         let mut own = queued;
         while self.work.long.is_none() {
-            let forwarded = self.takes_writes() && !self.inbox.is_empty();
+            let forwarded = !self.inbox.is_empty() && self.takes_writes();
             if own == 0 && !forwarded {
                 break;
             } else if spent.is_enough(&self.lua) {
@@ -80,10 +80,12 @@ impl Engine {
 
     /// Whether this node leads, and its entries are not too far ahead of the commit index or its disk.
     pub(crate) fn takes_writes(&self) -> bool {
+        self.raft.leads().is_some() && self.is_serving() && self.has_room()
+    }
+
+    fn has_room(&self) -> bool {
         let behind = self.raft.size_after(self.raft.commit().min(self.raft.durable()));
-        self.raft.leads().is_some()
-            && self.is_serving()
-            && behind <= self.limits.log_gathered_max as u64
+        behind <= self.limits.log_gathered_max as u64
     }
 
     /// Whether a new request has a good chance.
@@ -111,8 +113,8 @@ impl Engine {
     }
 
     fn begin_attempt(&mut self, turn: &mut Turn<'_>, link: LinkId, spent: &mut Spent) {
-        let (is_serving, leads, takes_writes) =
-            (self.is_serving(), self.raft.leads().is_some(), self.takes_writes());
+        let (is_serving, leads) = (self.is_serving(), self.raft.leads().is_some());
+        let is_full = leads && !self.has_room();
         // It can't wait for its own log.
         let has_copy = self.has_copy();
         let is_behind = !has_copy || self.raft.leader_commit() > self.raft.commit();
@@ -132,7 +134,7 @@ impl Engine {
             _ if is_local && (has_copy || self.is_new) => {
                 self.run_here(turn, link, Mode::Copy, spent)
             }
-            _ if !is_serving || (leads && class == Class::Write && !takes_writes) => {}
+            _ if !is_serving || (is_full && class == Class::Write) => {}
             _ if leads => self.run_job(turn, Job::Own(link), spent),
             Class::Keys | Class::Read | Class::Scan if !is_behind && !session.is_fenced => {
                 session.attempt = Attempt::Asked(self.raft.ask());
@@ -297,7 +299,9 @@ impl Engine {
             found.iter().for_each(|_| reached(Hook::ExpiredByLeader));
             self.expired += tx.expired;
         }
-        if self.work.sweep_at.is_none() && turn.tables.has_expiring() {
+        let version = turn.tables.version();
+        let has_changed = std::mem::replace(&mut self.work.swept, Some(version)) != Some(version);
+        if self.work.sweep_at.is_none() && (is_due || has_changed) && turn.tables.has_expiring() {
             self.work.sweep_at = Some(turn.now.mono + SWEEP);
         }
     }

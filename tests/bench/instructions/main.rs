@@ -119,7 +119,9 @@ fn reply() {
 fn serve(nodes: usize, db: u8, command: &str, depth: usize) {
     let mut cluster = Cluster::new(Setup { nodes, slots: SLOTS, ..Setup::default() });
     cluster.advance(Millis(3000));
-    let client = cluster.connect(cluster.leader().expect("one was elected"));
+    // A node alone has had no turn yet.
+    let leader = if nodes == 1 { 0 } else { cluster.leader().expect("one was elected") };
+    let client = cluster.connect(leader);
     cluster.ask(client, format!("SELECT {db}\r\n").as_bytes());
     for bytes in pipelines(if command == "INCR" { command } else { "SET" }, 128) {
         cluster.ask(client, bytes.as_bytes());
