@@ -314,10 +314,10 @@ named! {
         DisasterTakesAnyLog => "disaster_takes_any_log",
         /// L12: a disaster recovery start goes on in the next term.
         DisasterReusesTerms => "disaster_reuses_terms",
-        /// L8: a request joins a batch that is under way.
-        JoinsAttempt => "joins_attempt",
         /// A request that passes a limit, or is to be run again, keeps its changes.
         HalfARequest => "half_a_request",
+        /// L8: a request joins a batch that is under way.
+        JoinsAttempt => "joins_attempt",
         /// A transaction takes effect whatever became of what it watches.
         WatchIgnored => "watch_not_checked",
         /// An image shows keys as they are when it comes to them.

@@ -230,8 +230,9 @@ impl Raft {
         let was_held = self.local.holds_messages();
         self.local.on_written();
         if was_held && self.local.promise.vote.is_some() && self.leader().is_none() {
-            // The vote leaves only now.
-            self.wait(now, self.local.config.silence, rng);
+            // The vote leaves only now. A sole voter has nobody to wait for.
+            let patience = if self.is_sole_voter() { Millis(0) } else { self.local.config.silence };
+            self.wait(now, patience, rng);
             self.count_votes(now, rng);
         }
     }

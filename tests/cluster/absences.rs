@@ -64,7 +64,8 @@ fn deleted_keys_stay_deleted_and_writes_of_the_absent_member_are_handed_over_or_
     churn(&nodes, 1, (1, "quorum"));
     assert!(nodes.process(0).logged().contains("they are now removed without it"));
 
-    // One member that has the horizon is enough, also after its restart.
+    // One member that has the horizon is enough, also after its restart. Its log has that before a later write.
+    assert_eq!(client(&nodes, 1, 1).ask("SET later new"), "OK");
     nodes.kill_all(&[0, 1]);
     nodes.restart_all(&[1, 2]);
     wait_until_caught_up(&nodes, 2, 1);

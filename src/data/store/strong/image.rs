@@ -41,11 +41,6 @@ impl Image {
         self.handed.capacity()
     }
 
-    /// How much is read, in percent of the slots of the first database, which nearly always has the keys.
-    pub(super) fn percent(&self, slots: u32) -> u32 {
-        if self.at.0 > 0 { 99 } else { (u64::from(self.at.1) * 99 / u64::from(slots)) as u32 }
-    }
-
     /// A record is about to change.
     pub(super) fn on_change(&mut self, (place, slot): (usize, u32), held: Encoded<'_>) {
         let db = StrongDb::all().find(|db| self.places[db.index()] == place);

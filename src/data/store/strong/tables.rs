@@ -554,11 +554,6 @@ impl Tables {
         self.images[image.0].read(&self.databases, size, show)
     }
 
-    #[must_use]
-    pub fn image_percent(&self, image: ImageId) -> u32 {
-        self.images[image.0].percent(self.slots)
-    }
-
     pub fn end_image(&mut self, image: ImageId) {
         for place in self.images.remove(image.0).places {
             release(&mut self.databases, &mut self.garbage, place);
