@@ -12,6 +12,9 @@ const KEPT_WHEN_DRAINED: usize = 32 * 1024;
 /// The same for peers, which are few: enough for the writes of a turn.
 const KEPT_FOR_PEER: usize = 1024 * 1024;
 
+/// Fewer bytes are copied as fast as they are moved.
+const MOVED_SIZE_MIN: usize = 4096;
+
 /// A buffer with more capacity is trimmed. Doubling it would take much of what all clients together may hold.
 const LARGE: usize = 64 * 1024 * 1024;
 /// The room that it keeps, so that short replies behind a long one do not move it.
@@ -48,6 +51,16 @@ impl Shared {
         let count = count.min(self.bytes().len());
         self.start += count;
         count
+    }
+}
+
+/// Moves bytes to the end of a vector. Many bytes for an empty one are not copied: the two exchange their memory.
+#[inline]
+pub fn move_bytes(from: &mut Vec<u8>, to: &mut Vec<u8>) {
+    if to.is_empty() && from.len() >= MOVED_SIZE_MIN {
+        std::mem::swap(from, to);
+    } else {
+        to.append(from);
     }
 }
 

@@ -8,6 +8,7 @@ use crate::{
     wire::Frame,
 };
 use base::{
+    buffer::move_bytes,
     members::Votes,
     probe::{Hook, Mutant, planted, reached},
     record::{Db, NodeId},
@@ -114,7 +115,7 @@ impl Node {
         self.deliver_strong(now);
         self.strong.take_frames(|to, is_answer, frames| {
             let Some(peer) = self.peers.get_mut(to) else { return };
-            if is_answer { &mut peer.says } else { &mut peer.asks }.extend_from_slice(frames);
+            move_bytes(frames, if is_answer { &mut peer.says } else { &mut peer.asks });
         });
         if self.strong.needs_checkpoint() {
             self.checkpoint.want();

@@ -2,6 +2,7 @@
 
 use crate::{LinkId, Node, conn::Ticket, links::End, peers::Service, reply_to::ReplyTo};
 use base::{
+    buffer::move_bytes,
     probe::{Hook, Mutant, planted, reached},
     proto::reply::ReplyWriter,
     time::Now,
@@ -158,7 +159,7 @@ impl Node {
                 && let Some(open) = self.links.peer_mut(link)
             {
                 peer.logs.tell_asked(position, open.out.tail());
-                open.out.extend(&peer.asks);
+                move_bytes(&mut peer.asks, open.out.tail());
                 if peer.outbox.is_behind() {
                     behind.push((peer.id, link));
                 } else {

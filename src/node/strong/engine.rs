@@ -377,7 +377,7 @@ impl Engine {
     }
 
     /// Shows the frames for each member, and whether they are answers.
-    pub(crate) fn take_frames(&mut self, show: impl FnMut(NodeId, bool, &[u8])) {
+    pub(crate) fn take_frames(&mut self, show: impl FnMut(NodeId, bool, &mut Vec<u8>)) {
         self.post.take(show);
     }
 

@@ -57,7 +57,7 @@ impl Post {
     }
 
     /// Shows the frames for each member, and whether they are answers. They are gone afterwards.
-    pub(super) fn take(&mut self, mut show: impl FnMut(NodeId, bool, &[u8])) {
+    pub(super) fn take(&mut self, mut show: impl FnMut(NodeId, bool, &mut Vec<u8>)) {
         for (&(to, is_answer), frames) in
             self.frames.iter_mut().filter(|(_, frames)| !frames.is_empty())
         {
