@@ -474,12 +474,12 @@ impl Store {
         }
     }
 
-        /// The record of a key as clients name it: for [`Db::STRONG`], in that strong database.
+    /// The record of a key as clients name it: for [`Db::STRONG`], in that strong database.
     pub fn held(&self, (db, strong_db): (Db, StrongDb), key: &[u8]) -> Option<Record<'_>> {
         if db == Db::STRONG { self.strong.get(strong_db, key) } else { self.get(db, key) }
     }
 
-/// The keys and bytes of all strong databases count as those of database 0.
+    /// The keys and bytes of all strong databases count as those of database 0.
     const fn of_strong(&self, db: Db) -> (u64, u64) {
         if db.number() == Db::STRONG.number() { self.strong.keys_and_bytes() } else { (0, 0) }
     }

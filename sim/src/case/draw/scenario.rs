@@ -75,12 +75,8 @@ impl Scenario {
         }
         let mut narrow = Chance::new(seed, "narrow drama", 0);
         if narrow.percent(6) {
-            let scenarios = [
-                Self::Ahead,
-                Self::SlowClock,
-                Self::FastClock,
-                Self::MisdirectedFrames,
-            ];
+            let scenarios =
+                [Self::Ahead, Self::SlowClock, Self::FastClock, Self::MisdirectedFrames];
             return Some(narrow.pick(&scenarios));
         }
         let mut chance = Chance::new(seed, "drama", 0);
@@ -140,10 +136,7 @@ impl Scenario {
 
     /// Some scenarios need writes that are lost in a power failure.
     pub(super) fn disks(self) -> Disks {
-        Disks {
-            everysec: matches!(self, Self::MisdirectedFrames),
-            ..Disks::default()
-        }
+        Disks { everysec: matches!(self, Self::MisdirectedFrames), ..Disks::default() }
     }
 
     /// A node's clock that is wrong from the start on.
