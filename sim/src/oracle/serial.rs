@@ -5,7 +5,7 @@
 //! pipeline keep their order. One in doubt takes effect whole and once, or never. The values that were read from
 //! watched keys are still there when the transaction takes effect. Keys are not listed here: see [`super::scan`].
 //!
-//! This file turns the history into requests, [`model`] says what they do, and [`search`] looks for the order.
+//! This file turns the history into requests, `model` says what they do, and `search` looks for the order.
 
 use std::collections::BTreeMap;
 

@@ -300,7 +300,7 @@ impl Engine {
             self.expired += tx.expired;
         }
         let version = turn.tables.version();
-        let has_changed = std::mem::replace(&mut self.work.swept, Some(version)) != Some(version);
+        let has_changed = self.work.swept.replace(version) != Some(version);
         if self.work.sweep_at.is_none() && (is_due || has_changed) && turn.tables.has_expiring() {
             self.work.sweep_at = Some(turn.now.mono + SWEEP);
         }
