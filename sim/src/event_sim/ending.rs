@@ -278,7 +278,10 @@ impl World<'_> {
     fn agrees(&self, core: &[usize]) -> bool {
         let dbs = self.must_agree();
         let images = core.iter().map(|node| {
-            let store = self.hosts[*node].node.as_ref()?.store();
+            // Tables that load a snapshot have its version before they have its keys.
+            let is_whole =
+                |node: &&Node| !dbs.contains(&Db::STRONG) || node.raft_applied().is_some();
+            let store = self.node(*node).filter(is_whole)?.store();
             let image = |db| ((digest(store, db), store.flushed(db)), store.live(db));
             Some(dbs.iter().map(|db| image(*db)).unzip::<_, _, Vec<_>, Vec<_>>())
         });
