@@ -12,10 +12,10 @@ use std::{
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::setup::{KEY, Loss, Setup};
+use super::setup::{Loss, NEAR, Setup};
 use base::{
     members::Members,
-    record::{Ballot, Db, NodeId, Version},
+    record::{Db, NodeId},
     time::{Instant, Now},
 };
 use harness::MemoryLog;
@@ -56,8 +56,6 @@ pub(super) struct Host {
     pub(super) turns: Vec<Turn>,
     /// When the next timer fires, if that is not now.
     pub(super) next_timer: Option<Instant>,
-    /// The version and value of the key.
-    pub(super) held: (Version, Option<Vec<u8>>),
     fingerprint: OnceCell<u64>,
     /// By input, and by whether the disk was slow.
     successors: RefCell<Vec<(Input, bool, Rc<Self>)>>,
@@ -69,8 +67,6 @@ struct Machine {
     disk: MemoryLog,
     mono: Instant,
     incarnation: u64,
-    /// The highest ballot that was promised durably here.
-    promised_durably: Ballot,
     /// Clients that will hang up, sorted.
     clients: Vec<LinkId>,
 }
@@ -109,7 +105,6 @@ impl Host {
             disk: MemoryLog::default(),
             mono: Instant::from_micros(1_000_000),
             incarnation: 0,
-            promised_durably: Ballot::NONE,
             clients: Vec::new(),
         };
         Self::of(machine, Vec::new())
@@ -117,12 +112,8 @@ impl Host {
 
     fn of(machine: Machine, turns: Vec<Turn>) -> Rc<Self> {
         let node = machine.node.as_ref();
-        let record = node.and_then(|node| node.store().get(Db::STRONG, KEY.as_bytes()));
         Rc::new(Self {
             next_timer: node.and_then(Node::poll_timeout).filter(|due| *due > machine.mono),
-            held: record.map_or((Version::NONE, None), |record| {
-                (record.version, record.value.map(Vec::from))
-            }),
             machine,
             turns,
             fingerprint: OnceCell::new(),
@@ -138,17 +129,19 @@ impl Host {
         self.machine.mono
     }
 
-    pub(super) fn promised(&self) -> Ballot {
-        self.machine.promised()
-    }
-
     /// Whether the disk has a batch to complete.
     pub(super) fn is_working(&self) -> bool {
         !self.machine.disk.is_idle()
     }
 
+    /// Whether a tick would fire a timer.
+    pub(super) fn has_near_timer(&self) -> bool {
+        self.next_timer.is_some_and(|due| due <= self.mono() + NEAR)
+    }
+
+    /// The hash of a node leaves out the timers of Raft.
     pub(super) fn fingerprint(&self) -> u64 {
-        *self.fingerprint.get_or_init(|| fingerprint(&self.machine))
+        *self.fingerprint.get_or_init(|| fingerprint(&(&self.machine, self.has_near_timer())))
     }
 
     /// The host when all has happened that follows from an input.
@@ -166,14 +159,7 @@ impl Host {
         }
         let mut machine = self.machine.clone();
         machine.take(&input, setup);
-        let (before, at_once) = (self.promised().max(machine.promised_durably), machine.promised());
         let turns = machine.run(is_slow)?;
-        let after = machine.promised();
-        if machine.node.is_some() && !(before <= at_once && at_once <= after) {
-            return Err(format!(
-                "I13: it promised {before:?}, then {at_once:?}, and now {after:?}"
-            ));
-        }
         let next = Self::of(machine, turns);
         successors.push((input, is_slow, Rc::clone(&next)));
         Ok(next)
@@ -183,10 +169,6 @@ impl Host {
 impl Machine {
     fn now(&self) -> Now {
         Now { mono: self.mono, wall_ms: EPOCH_MS + self.mono.as_micros() / 1000 }
-    }
-
-    fn promised(&self) -> Ballot {
-        self.node.as_ref().map_or(Ballot::NONE, |node| node.promised(0))
     }
 
     fn take(&mut self, input: &Input, setup: &Setup) {
@@ -206,6 +188,9 @@ impl Machine {
                 self.clients.extend(hangs_up.then_some(link));
                 self.clients.sort_unstable();
                 node.handle_open(now, *link, Origin::Accepted(Addresses::UNKNOWN));
+                if setup.db != Db::STRONG {
+                    select(node, now, *link, setup.db);
+                }
                 node.handle_bytes(now, *link, format!("{words}\r\n").as_bytes());
             }
             (Input::Time(_), Some(node)) => node.handle_timeout(now),
@@ -216,11 +201,10 @@ impl Machine {
         self.node = None;
         self.clients.clear();
         match loss {
-            Loss::Undurable => return self.disk.crash(),
+            Loss::Undurable => self.disk.crash(),
             Loss::Batches(count) => self.disk.lose_batches(count.into()),
             Loss::Everything => self.disk.wipe(),
         }
-        self.promised_durably = Ballot::NONE;
     }
 
     fn start(&mut self, members: &Members, setup: &Setup) {
@@ -253,9 +237,6 @@ impl Machine {
             if !worked && due {
                 node.handle_timeout(now);
             }
-            if self.disk.is_idle() {
-                self.promised_durably = self.promised_durably.max(node.promised(0));
-            }
             let mut is_at_rest = !worked && !due;
             for answered in self
                 .clients
@@ -271,6 +252,14 @@ impl Machine {
         }
         Err("it does not come to rest".to_owned())
     }
+}
+
+/// A client chooses its database, and reads the reply.
+fn select(node: &mut Node, now: Now, link: LinkId, db: Db) {
+    const OK: &[u8] = b"+OK\r\n";
+    node.handle_bytes(now, link, format!("SELECT {}\r\n", db.number()).as_bytes());
+    assert_eq!(node.output(link).concat(), OK, "SELECT is answered at once");
+    node.consume(link, OK.len());
 }
 
 pub(super) fn fingerprint(state: &impl Hash) -> u64 {

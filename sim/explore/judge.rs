@@ -1,107 +1,93 @@
-//! Checks the invariants in each world (`docs/protocol.md#invariants`).
+//! Checks the invariants in each world (`docs/protocol.md#invariants`). Those that compare a node with earlier
+//! worlds are in [`past`](super::past).
 
-use std::collections::BTreeSet;
-
-use super::{outcomes::Fate, world::World};
+use super::{host::Host, outcomes::Fate, past::position, world::World};
 use base::{
     members::{Member, Stage},
-    record::NodeId,
+    record::{Db, NodeId},
 };
 use node::Node;
+use raft::{Mark, Position, Raft};
 
 impl World {
     /// Checks this world. `before` is the one before the last step.
     pub(super) fn judge(&self, before: &Self) -> Result<(), String> {
         let answered = self.outcomes != before.outcomes;
         if answered && !self.outcomes.is_legal(&self.acts, None) {
-            return Err(format!("I15: not linearizable: {}", self.outcomes.tell(&self.acts)));
+            return Err(format!("not linearizable: {}", self.outcomes.tell(&self.acts)));
         }
-        self.judge_tables()?;
         self.judge_leaders()?;
-        self.judge_majorities(before, answered)
-    }
-
-    /// Whether the ballots are within the setup's limit.
-    pub(super) fn is_within(&self) -> bool {
-        let bound = self.setup.ballots;
-        self.hosts().all(|host| host.promised().counter() <= bound)
-    }
-
-    /// I13: what a voting member has accepted is of no higher ballot than it has promised.
-    fn judge_tables(&self) -> Result<(), String> {
-        for (at, node) in self.voters() {
-            let (held, promised) = (self.host(at).held.0, node.promised(0));
-            if held.ballot() > promised {
-                return Err(format!("I13: n{at} holds {held:?} and has promised {promised:?}"));
-            }
+        self.judge_quorums()?;
+        if self.setup.db == Db::STRONG
+            && (answered || self.past.committed_value() != before.past.committed_value())
+        {
+            self.judge_committed_value()?;
         }
         Ok(())
     }
 
-    /// I14: a node leads under a ballot of its own, which a majority has promised and not
-    /// forgotten.
+    /// Whether the terms are within the setup's limit.
+    pub(super) fn is_within(&self) -> bool {
+        self.rafts().all(|raft| raft.term().0 <= self.setup.terms)
+    }
+
+    /// A leader has all that was committed up to its term.
     fn judge_leaders(&self) -> Result<(), String> {
-        for (at, node) in self.voters() {
-            let ballot = node.promised(0);
-            let may_have_promised =
-                |id| self.voter(id).is_none_or(|voter| voter.promised(0) >= ballot);
-            if node.slots_led() > 0 && !is_majority(node.map().voters(), may_have_promised) {
+        for raft in self.rafts() {
+            if let (Some(term), Some(leader)) = (raft.leads(), raft.leader())
+                && let Some(at) = self.past.committed_by(term).filter(|at| !has(raft, *at))
+            {
                 return Err(format!(
-                    "I14: n{at} leads under {ballot:?}, which no majority promised"
+                    "n{} leads {term:?} without the committed entry {at}",
+                    leader.0
                 ));
             }
-            if node.slots_led() > 0 && ballot.node() != NodeId(at as u16) {
-                return Err(format!("I14: n{at} leads, and its promise is {ballot:?}"));
-            }
         }
         Ok(())
     }
 
-    /// I16: whichever majority of the voting members is asked, the newest of their records is one
-    /// that a read may return.
-    fn judge_majorities(&self, before: &Self, answered: bool) -> Result<(), String> {
-        // Values that could be read before need no second look, unless clients know more now.
-        let known = if answered { BTreeSet::new() } else { before.shown() };
-        for value in self.shown().difference(&known) {
-            if !self.outcomes.is_legal(&self.acts, Some(*value)) {
-                let value =
-                    value.map_or("nothing".into(), |value| value.escape_ascii().to_string());
-                let told = self.outcomes.tell(&self.acts);
-                return Err(format!("I16: a majority of voters would show {value} after: {told}"));
-            }
+    /// What is committed stays: the members whose disks lack it, and whose votes count, are no quorum.
+    fn judge_quorums(&self) -> Result<(), String> {
+        let (at, Some(map)) = (self.past.committed(), self.maps.values().last()) else {
+            return Ok(());
+        };
+        let lacks = |id: NodeId| {
+            let raft = self.node(id.index()).filter(|node| node.votes()).map(Node::raft);
+            raft.is_some_and(|raft| {
+                raft.promise().mark == Mark::None && !(has(raft, at) && at.index <= raft.durable())
+            })
+        };
+        if is_majority(map.voters(), lacks)
+            && (map.stage != Stage::Joint || is_majority(map.those(Member::stays), lacks))
+        {
+            return Err(format!("a quorum lacks the committed entry {at}"));
         }
         Ok(())
     }
 
-    /// The values that quorums would show. A map counts while a quorum of it knows no later one.
-    fn shown(&self) -> BTreeSet<Option<&[u8]>> {
-        let mut shown = BTreeSet::new();
-        for map in self.maps.values() {
-            let answer = |id| {
-                self.voter(id)
-                    .filter(|node| node.map().epoch <= map.epoch)
-                    .map(|_| &self.host(id.index()).held)
-            };
-            for (newest, value) in map.members.iter().filter_map(|member| answer(member.id)) {
-                let is_asked = |id| answer(id).is_some_and(|(version, _)| version <= newest);
-                if is_majority(map.voters(), is_asked)
-                    && (map.stage != Stage::Joint
-                        || is_majority(map.those(Member::stays), is_asked))
-                {
-                    shown.insert(value.as_deref());
-                }
-            }
+    /// What is committed is what a read may return.
+    fn judge_committed_value(&self) -> Result<(), String> {
+        let Some(value) = self.past.committed_value() else { return Ok(()) };
+        if self.outcomes.is_legal(&self.acts, Some(value)) {
+            return Ok(());
         }
-        shown
+        let value =
+            value.map_or_else(|| "nothing".into(), |value| value.escape_ascii().to_string());
+        Err(format!("{value} is committed after: {}", self.outcomes.tell(&self.acts)))
     }
 
-    fn voter(&self, id: NodeId) -> Option<&Node> {
-        self.node(id.index()).filter(|node| node.votes())
+    fn rafts(&self) -> impl Iterator<Item = &Raft> {
+        self.hosts().filter_map(Host::node).map(Node::raft)
     }
 
-    fn voters(&self) -> impl Iterator<Item = (usize, &Node)> {
-        let up = self.hosts().enumerate().filter_map(|(at, host)| Some((at, host.node()?)));
-        up.filter(|(_, node)| node.votes())
+    /// Whether all faults have struck, a leader of the newest term serves, and all that can connect again vote.
+    pub(super) fn has_recovered(&self) -> bool {
+        let (setup, spent) = (&self.setup, self.spent);
+        let newest = self.rafts().map(Raft::term).max();
+        let is_back = |host: &Host| host.node().is_some_and(Node::votes) || !setup.reconnects;
+        (spent.crashes, spent.breaks, spent.mutes) == (setup.crashes, setup.breaks, setup.mutes)
+            && self.rafts().any(|raft| raft.leads() == newest && raft.is_serving())
+            && self.hosts().all(is_back)
     }
 
     /// Whether every operation was sent and answered.
@@ -109,6 +95,11 @@ impl World {
         let over = |fate: &Fate| !matches!(fate, Fate::Asked { .. } | Fate::Unasked);
         self.outcomes.fates.iter().all(over)
     }
+}
+
+/// Whether a log has a committed entry. What a member has committed itself was compared then.
+fn has(raft: &Raft, at: Position) -> bool {
+    at.index <= raft.commit() || position(raft, at.index) == Some(at)
 }
 
 fn is_majority(of: impl Iterator<Item = NodeId>, counts: impl Fn(NodeId) -> bool) -> bool {

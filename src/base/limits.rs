@@ -55,7 +55,7 @@ pub struct Limits {
     pub script_steps_max: u64,
     /// Bytes that a script holds: enough to read the largest value and compute another.
     pub script_memory_max: usize,
-    /// Operations in databases 0 and 1 in progress, before no client is read any more: each takes
+    /// Operations outside database 2 in progress, before no client is read any more: each takes
     /// some hundred bytes here, and an entry in a frame to each member.
     pub requests_max: usize,
     /// Bytes of these operations and their answers, before no client is read any more. Also the
@@ -99,6 +99,12 @@ pub struct Limits {
     pub checkpoint_rest: Millis,
     /// Bytes of a checkpoint that are encoded at a time: some 200 microseconds of work.
     pub checkpoint_slice: usize,
+    /// Bytes of entries that a follower is sent ahead of its acknowledgements: what a fast disk takes during a sync.
+    pub entries_window: u64,
+    /// Bytes of entries that stay in memory for a member that lacks them. One that lacks more gets a snapshot.
+    pub entries_kept: u64,
+    /// The same while a snapshot is sent: the writes of ten seconds under the heaviest load.
+    pub entries_kept_for_snapshot: u64,
 }
 
 impl Limits {
@@ -134,6 +140,9 @@ impl Limits {
         checkpoint_log_min: 64 * 1024 * 1024,
         checkpoint_rest: Millis(30_000),
         checkpoint_slice: 128 * 1024,
+        entries_window: 8 * 1024 * 1024,
+        entries_kept: 64 * 1024 * 1024,
+        entries_kept_for_snapshot: 1024 * 1024 * 1024,
     };
 
     /// Connections that only clients on this machine get, so that an operator always gets in.
@@ -180,7 +189,7 @@ pub struct Timing {
     /// The most by which clocks may differ. A node whose clock is further from those of a majority
     /// uses theirs.
     pub skew_max: Millis,
-    /// The longest time for an operation in databases 0 and 1. Then it is answered NOREPLICAS if
+    /// The longest time for an operation outside database 2. Then it is answered NOREPLICAS if
     /// nothing was written, otherwise INDOUBT. Clients give up after 2 or 3 seconds and know
     /// neither; electing a leader takes less than one.
     pub request: Millis,

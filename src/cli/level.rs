@@ -1,28 +1,19 @@
 //! The consistency levels, as flags name them.
 
-use base::record::Db;
 use clap::ValueEnum;
 
-/// Each level is a database.
+/// SELECT takes their names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Level {
-    /// Database 0: linearizable
+    /// Linearizable: database 0
     Strong,
-    /// Database 1: a majority, the newest version wins
+    /// A majority, the newest version wins: by default database 1
     Quorum,
-    /// Database 2: one node, the newest version wins
+    /// One node, the newest version wins: by default database 2
     Eventual,
 }
 
 impl Level {
-    pub(super) const fn db(self) -> Db {
-        match self {
-            Self::Strong => Db::STRONG,
-            Self::Quorum => Db::QUORUM,
-            Self::Eventual => Db::EVENTUAL,
-        }
-    }
-
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::Strong => "strong",

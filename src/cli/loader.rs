@@ -11,12 +11,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use base::record::Db;
 use clap::Args;
 use os::PRIVATE_FILE;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
+    destination::Destination,
     failure::Failure,
     input_file::InputFile,
     output::{count, plain, warn},
@@ -57,7 +57,7 @@ pub(super) struct Loader {
     /// Keys that were not sent because of that.
     pub(super) written_before: u64,
     /// The last of these that does not expire.
-    sample: Option<(Db, Vec<u8>)>,
+    sample: Option<(Destination, Vec<u8>)>,
 }
 
 impl Loader {
@@ -120,7 +120,7 @@ impl Loader {
     /// Writes a key. After a failure only [`Self::finish`] may be called.
     pub(super) fn set(
         &mut self,
-        db: Db,
+        db: Destination,
         key: &[u8],
         value: &[u8],
         expires_at_ms: Option<u64>,

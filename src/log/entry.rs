@@ -13,13 +13,14 @@
 //!                8 known      member u16, incarnation u64
 //!                9 watermark  hybrid logical clock u64, incarnations, u64 each
 //!               10 map        ballot u64, map
+//!               11 strong     a part of the log or the image of the strong databases
 //!                8 protocol   32768 + member u16, version u64
 //!                5 cluster    17 zeros, 1 u8, identity u64
 //!                5 peer log   17 zeros, 2 u8, member u16, incarnation u64, frame u64
 //!                5 horizon    1 u8, 16 zeros, own, awaited, needed and prepared one, coordinators, u64 each
 //! ```
-//! Integers are little-endian; slots are the bytes of a [`base::slot::SlotSet`]. Format 1 has only
-//! the first three kinds.
+//! Integers are little-endian; slots are a bit each, from the lowest bit of the first byte. Format 1
+//! has only the first three kinds.
 //!
 //! Entries are replayed in the order in which they were written: a record, its tombstone and the
 //! tombstone's removal in another order would bring the record back. Decoding does not check that a
@@ -48,6 +49,7 @@ const FORMED: u8 = 7;
 const KNOWN: u8 = 8;
 const WATERMARK: u8 = 9;
 const MAP: u8 = 10;
+const STRONG: u8 = 11;
 
 /// Releases of protocol 9 skip what is known of so high an id. So they can still open the log after an
 /// upgrade, until something new is used.
@@ -73,7 +75,7 @@ pub enum Entry<'a> {
     },
     /// Whether the records in these slots are copies, which do not count as accepted.
     Copied {
-        /// A [`base::slot::SlotSet`], of at most [`SLOT_SET_SIZE_MAX`] bytes.
+        /// A bit for each slot, in at most [`SLOT_SET_SIZE_MAX`] bytes.
         slots: &'a [u8],
         /// False if the slots are no longer copied.
         set: bool,
@@ -122,7 +124,7 @@ pub enum Entry<'a> {
         /// The first one that counts.
         incarnation: u64,
     },
-    /// A [`Map`] that was accepted under a ballot or, without one, is chosen.
+    /// A committed [`Map`]. A release before Raft also logs one that it has only accepted, with its ballot.
     Map {
         ballot: Ballot,
         map: &'a [u8],
@@ -138,14 +140,15 @@ pub enum Entry<'a> {
         member: NodeId,
         version: u64,
     },
-    /// Nothing below this ballot is accepted in these slots any more.
+    /// Of a release before Raft: it has promised these slots to a ballot. Its versions are below the highest one.
     Promise {
-        /// An earlier promise of a higher ballot still holds.
         ballot: Ballot,
-        /// A [`base::slot::SlotSet`], of at most [`SLOT_SET_SIZE_MAX`] bytes.
+        /// A bit for each slot, in at most [`SLOT_SET_SIZE_MAX`] bytes.
         slots: &'a [u8],
     },
     Record(Record<'a>),
+    /// A part of the log or the image of the strong databases. The crate `node` knows its format.
+    Strong(&'a [u8]),
 }
 
 impl<'a> Entry<'a> {
@@ -178,6 +181,7 @@ impl<'a> Entry<'a> {
                 (KNOWN, body.u16(PROTOCOL_OF | member.0).u64(version))
             }
             Self::Record(_) => (RECORD, body),
+            Self::Strong(part) => (STRONG, body.rest(part)),
             Self::Watermark { hlc, incarnations } => (WATERMARK, body.u64(hlc).rest(incarnations)),
         };
         let size = out.len() - start - ENTRY_HEAD_SIZE;
@@ -195,6 +199,17 @@ impl<'a> Entry<'a> {
         out.extend_from_slice(record);
     }
 
+    /// Appends an [`Entry::Strong`] whose bytes `encode` appends.
+    pub fn encode_strong(out: &mut Vec<u8>, encode: impl FnOnce(&mut Vec<u8>)) {
+        let start = out.len();
+        out.extend_from_slice(&[0; ENTRY_HEAD_SIZE]);
+        encode(out);
+        let size = out.len() - start - ENTRY_HEAD_SIZE;
+        if let Some(place) = out.get_mut(start..).and_then(<[u8]>::first_chunk_mut) {
+            *place = head(size, STRONG);
+        }
+    }
+
     /// Takes the first entry off `bytes`. Returns none if they are empty.
     pub fn split_first(bytes: &mut &'a [u8]) -> Result<Option<Self>, EntryError> {
         if bytes.is_empty() {
@@ -203,7 +218,7 @@ impl<'a> Entry<'a> {
         let ([s0, s1, s2, s3, kind], rest) =
             bytes.split_first_chunk::<ENTRY_HEAD_SIZE>().ok_or(EntryError::Short)?;
         let size = u32::from_le_bytes([*s0, *s1, *s2, *s3]) as usize;
-        if size > RECORD_SIZE_MAX {
+        if size > RECORD_SIZE_MAX && *kind != STRONG {
             return Err(EntryError::Body { kind: *kind });
         }
         let (body, rest) = rest.split_at_checked(size).ok_or(EntryError::Short)?;
@@ -212,8 +227,13 @@ impl<'a> Entry<'a> {
         Ok(Some(entry))
     }
 
-    /// Whether the entry is about this replica or its cluster, and not about data. A backup leaves
-    /// it out.
+    /// Whether a backup may have the entry. Of the strong databases it has only an image.
+    pub const fn may_be_in_backup(&self) -> bool {
+        matches!(self, Self::Strong(_)) || !self.is_of_replica()
+    }
+
+    /// Whether the entry of a log is about this replica or its cluster, so that a backup can't take it
+    /// as it is.
     pub const fn is_of_replica(&self) -> bool {
         !matches!(
             self,
@@ -225,7 +245,7 @@ impl<'a> Entry<'a> {
         if kind == RECORD {
             return Record::decode(body).map(Self::Record).map_err(EntryError::Record);
         }
-        if !(RECORD..=MAP).contains(&kind) {
+        if !(RECORD..=STRONG).contains(&kind) {
             return Err(EntryError::Kind(kind));
         }
         let mut fields = Fields::of(body);
@@ -240,6 +260,7 @@ impl<'a> Entry<'a> {
         Some(match kind {
             FLUSH => Self::Flush { db: fields.db()?, version: fields.version()? },
             BOUND => Self::Bound { hlc: fields.u64()? },
+            STRONG => Self::Strong(fields.rest()?),
             PROMISE => Self::Promise {
                 ballot: fields.ballot()?,
                 slots: fields.rest().filter(up_to(SLOT_SET_SIZE_MAX))?,
@@ -356,6 +377,7 @@ mod tests {
             Entry::Watermark { hlc: 9, incarnations: &[7; 24] },
             Entry::Watermark { hlc: 0, incarnations: &[] },
             Entry::Formed { directory_ids: &[] },
+            Entry::Strong(b"a part"),
             Entry::Horizon { hlc: 1, awaited: 2, needed: 3, prepared: 4, coordinators: 5 },
             Entry::Protocol { member: NodeId(2), version: 10 },
             Entry::Cluster { identity: ClusterIdentity::of(&[7, 8]) },
@@ -422,7 +444,7 @@ mod tests {
         for (kind, first, size) in [(FLUSH, 4, 17), (DROP, 4, 20), (COPIED, 2, 2)] {
             assert_eq!(refused(kind, first, size), EntryError::Body { kind });
         }
-        for kind in [0, MAP + 1] {
+        for kind in [0, STRONG + 1] {
             assert_eq!(refused(kind, 0, 0), EntryError::Kind(kind));
         }
     }

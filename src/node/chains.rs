@@ -28,10 +28,6 @@ impl Chains {
         }
     }
 
-    pub(crate) fn last(&self, key_hash: u64) -> Option<Number> {
-        self.last.find(key_hash, |(hash, _)| *hash == key_hash).map(|(_, number)| *number)
-    }
-
     pub(crate) fn end(&mut self, key_hash: u64, task: Number) {
         if let Ok(last) = self.last.find_entry(key_hash, |last| *last == (key_hash, task)) {
             last.remove();
@@ -58,7 +54,6 @@ mod tests {
         let mut chains = Chains::default();
         assert_eq!(chains.begin(5, 1), None);
         assert_eq!(chains.begin(5, 2), Some(1));
-        assert_eq!((chains.last(5), chains.last(6)), (Some(2), None));
         assert_eq!(chains.begin(6, 3), None);
         chains.end(5, 1);
         assert_eq!(chains.begin(5, 4), Some(2));

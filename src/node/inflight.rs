@@ -3,9 +3,6 @@
 //! A write has a position in the stream to each peer, and the cumulative acknowledgement of that
 //! position is the peer's vote. This node votes once its log has the batch with the write. Votes
 //! arrive in the order of the writes, so a queue per peer is enough.
-//!
-//! An acknowledgement counts only for what was sent on the same link: a refusal may have been lost
-//! with an earlier one. What a peer has applied from there is sent again ([`Inflight::on_resumed`]).
 
 use std::collections::VecDeque;
 
@@ -36,7 +33,6 @@ pub(crate) struct Inflight<T> {
     /// By peer: the position behind each write in its stream, rising.
     streams: Vec<VecDeque<(u64, Number)>>,
     own: VecDeque<(Batch, Number)>,
-    count: usize,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -54,13 +50,7 @@ impl<T: Replicated> Inflight<T> {
             open: VecDeque::new(),
             streams: Vec::new(),
             own: VecDeque::new(),
-            count: 0,
         }
-    }
-
-    /// How many writes need votes.
-    pub(crate) const fn len(&self) -> usize {
-        self.count
     }
 
     /// How many numbers there are from the oldest write that needs votes to the newest.
@@ -68,18 +58,10 @@ impl<T: Replicated> Inflight<T> {
         self.open.len()
     }
 
-    /// Adds a write that this node logs in `batch`.
-    pub(crate) fn add(&mut self, item: T, batch: Batch) -> Number {
-        let number = self.open(item);
-        self.logged(number, batch);
-        number
-    }
-
     /// Adds a write that is not logged yet.
     pub(crate) fn open(&mut self, item: T) -> Number {
         let number = self.first + self.open.len() as Number;
         self.open.push_back(Some(Pending { votes: Votes::default(), item }));
-        self.count += 1;
         number
     }
 
@@ -110,12 +92,6 @@ impl<T: Replicated> Inflight<T> {
             .collect()
     }
 
-    /// Whether a write still needs votes.
-    pub(crate) fn is_open(&self, number: Number) -> bool {
-        let index = number.checked_sub(self.first);
-        index.is_some_and(|index| matches!(self.open.get(index as usize), Some(Some(_))))
-    }
-
     /// A write that still needs votes.
     pub(crate) fn get_mut(&mut self, number: Number) -> Option<&mut T> {
         let index = number.checked_sub(self.first)?;
@@ -138,7 +114,6 @@ impl<T: Replicated> Inflight<T> {
     pub(crate) fn take(&mut self, number: Number) -> Option<T> {
         let index = number.checked_sub(self.first)?;
         let pending = self.open.get_mut(index as usize)?.take()?;
-        self.count -= 1;
         self.trim();
         Some(pending.item)
     }
@@ -176,21 +151,6 @@ impl<T: Replicated> Inflight<T> {
         }
     }
 
-    /// A peer resumes its session at a position, on a new link. Returns the writes to be sent again.
-    pub(crate) fn on_resumed(&mut self, peer: NodeId, pos: u64) -> Vec<Number> {
-        let mut again = Vec::new();
-        while let Some(stream) = self.streams.get_mut(peer.bit())
-            && let Some((end, number)) = stream.front().copied()
-            && end <= pos
-        {
-            stream.pop_front();
-            if self.get_mut(number).is_some() {
-                again.push(number);
-            }
-        }
-        again
-    }
-
     /// A peer's stream starts anew, or the peer begins to vote. Returns the writes to be sent again: all
     /// that it has not voted for.
     pub(crate) fn on_restarted(&mut self, peer: NodeId) -> Vec<Number> {
@@ -207,23 +167,6 @@ impl<T: Replicated> Inflight<T> {
     /// The votes of a peer's earlier incarnation count no more.
     pub(crate) fn retract(&mut self, peer: NodeId) {
         self.open.iter_mut().flatten().for_each(|pending| pending.votes.retract(peer));
-    }
-
-    /// Gives up the writes that `which` selects, and hands them to `done`.
-    pub(crate) fn give_up(
-        &mut self,
-        mut which: impl FnMut(&T) -> bool,
-        mut done: impl FnMut(Number, T),
-    ) {
-        for (number, place) in (self.first..).zip(self.open.iter_mut()) {
-            if place.as_ref().is_some_and(|pending| which(&pending.item))
-                && let Some(pending) = place.take()
-            {
-                self.count -= 1;
-                done(number, pending.item);
-            }
-        }
-        self.trim();
     }
 
     /// The oldest write that needs votes.
@@ -268,6 +211,12 @@ mod tests {
     const ME: NodeId = NodeId(0);
     const PEER: NodeId = NodeId(1);
 
+    fn add(inflight: &mut Inflight<char>, item: char, batch: Batch) -> Number {
+        let number = inflight.open(item);
+        inflight.logged(number, batch);
+        number
+    }
+
     fn acked(inflight: &mut Inflight<char>, peer: NodeId, pos: u64) -> String {
         std::iter::from_fn(|| Some(inflight.next_acked(peer, pos)?.1)).collect()
     }
@@ -275,36 +224,35 @@ mod tests {
     #[test]
     fn a_majority_of_durable_copies_completes_a_write() {
         let mut inflight = Inflight::new(ME, Quorums::any(2, 3));
-        let a = inflight.add('a', Batch(1));
+        let a = add(&mut inflight, 'a', Batch(1));
         inflight.sent(a, PEER, 10);
-        let b = inflight.add('b', Batch(1));
+        let b = add(&mut inflight, 'b', Batch(1));
         inflight.sent(b, PEER, 20);
         inflight.sent(b, NodeId(2), 5);
         assert_eq!(acked(&mut inflight, PEER, 10), "");
         assert_eq!(acked(&mut inflight, NodeId(2), 5), "");
         let done: String =
             std::iter::from_fn(|| Some(inflight.next_durable(Batch(1))?.1)).collect();
-        assert_eq!((done.as_str(), inflight.len()), ("ab", 0));
+        assert_eq!((done.as_str(), inflight.span()), ("ab", 0));
         assert_eq!(acked(&mut inflight, PEER, 20), "", "nobody waits for it");
-        assert_eq!(inflight.add('c', Batch(2)), 3);
+        assert_eq!(add(&mut inflight, 'c', Batch(2)), 3);
     }
 
     #[test]
     fn what_a_lost_link_carried_is_sent_again() {
         let mut inflight = Inflight::new(ME, Quorums::any(3, 3));
         for (item, end) in [('a', 10), ('b', 20), ('c', 30)] {
-            let number = inflight.add(item, Batch(1));
+            let number = add(&mut inflight, item, Batch(1));
             inflight.sent(number, PEER, end);
         }
         acked(&mut inflight, PEER, 10);
-        assert_eq!(inflight.on_resumed(PEER, 20), [2]);
-        assert_eq!(acked(&mut inflight, PEER, 20), "", "applied there, perhaps as a refusal");
         assert_eq!(inflight.on_restarted(PEER), [2, 3]);
         inflight.retract(PEER);
         assert_eq!(inflight.on_restarted(PEER), [1, 2, 3]);
-        let mut lost = String::new();
-        inflight.give_up(|item| *item != 'b', |_, item| lost.push(item));
-        assert_eq!((lost.as_str(), inflight.len()), ("ac", 1));
+        assert_eq!(
+            (inflight.take(1), inflight.take(3), inflight.oldest()),
+            (Some('a'), Some('c'), Some(2))
+        );
         assert_eq!(inflight.get_mut(2).copied(), Some('b'));
     }
 }

@@ -5,13 +5,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::paxos::request::ReplyTo;
-use base::{buffer::ShortBytes, record::NodeId, time::Instant};
-use data::command::op::{Answer, Op};
+use crate::reply_to::ReplyTo;
+use base::{record::NodeId, time::Instant};
+use data::command::op::{Answer, KeptOp, Op};
 use log::Batch;
-
-/// Forwarded requests have lower ids.
-pub(crate) const FIRST_ID: u64 = 3 << 62;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Relays {
@@ -28,15 +25,15 @@ pub(crate) struct Relays {
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Relay {
     pub(crate) origin: ReplyTo,
-    pub(crate) op: ShortBytes,
+    pub(crate) op: KeptOp,
     pub(crate) is_read: bool,
     since: Instant,
 }
 
 impl Relays {
     pub(crate) fn submit(&mut self, since: Instant, origin: ReplyTo, op: &Op<'_>) {
-        let relay = Relay { origin, op: op.encoded(), is_read: op.is_read(), since };
-        self.size += relay.op.len();
+        let relay = Relay { origin, op: op.kept(), is_read: op.is_read(), since };
+        self.size += relay.op.size();
         self.waiting.push_back(relay);
     }
 
@@ -54,20 +51,20 @@ impl Relays {
         self.sent.values().next().or_else(|| self.waiting.front()).map(|relay| relay.since)
     }
 
-    /// The next operation to send, with its id. Ids begin by `chance`, above those of forwarded requests, for
+    /// The next operation to send, with its id. Ids begin by `chance`, for
     /// a member may still answer an earlier incarnation.
     pub(crate) fn send(&mut self, chance: impl FnOnce() -> u64) -> Option<(u64, &Relay)> {
         let relay = self.waiting.pop_front()?;
-        self.last_id = if self.last_id == 0 { FIRST_ID | chance() >> 3 } else { self.last_id + 1 };
+        self.last_id = if self.last_id == 0 { (chance() >> 1) + 1 } else { self.last_id + 1 };
         Some((self.last_id, self.sent.entry(self.last_id).or_insert(relay)))
     }
 
     pub(crate) fn take(&mut self, id: u64) -> Option<Relay> {
-        self.sent.remove(&id).inspect(|relay| self.size -= relay.op.len())
+        self.sent.remove(&id).inspect(|relay| self.size -= relay.op.size())
     }
 
     pub(crate) fn take_oldest(&mut self) -> Option<Relay> {
         let sent = self.sent.pop_first().map(|(_, relay)| relay);
-        sent.or_else(|| self.waiting.pop_front()).inspect(|relay| self.size -= relay.op.len())
+        sent.or_else(|| self.waiting.pop_front()).inspect(|relay| self.size -= relay.op.size())
     }
 }

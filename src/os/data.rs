@@ -30,6 +30,8 @@ pub struct DataOptions {
     pub repair: bool,
     /// Take part in a disaster recovery start: don't vote before one, or before a recovery.
     pub disaster_start: bool,
+    /// The numbers 1 and 2 name strong databases too.
+    pub all_are_strong: bool,
 }
 
 /// What a start found in its directory.
@@ -61,6 +63,8 @@ pub enum NodeError {
     Data { path: PathBuf, error: OpenError },
     /// The disk failed while the node ran.
     Disk(DiskError),
+    /// The data is intact, but not for a node with these settings.
+    Unfit { path: PathBuf, why: &'static str },
     /// Another system call failed.
     System(io::Error),
     /// The files for TLS can't be used.
@@ -76,6 +80,7 @@ impl fmt::Display for NodeError {
             Self::Disk(error) => write!(f, "the disk failed: {error}"),
             Self::System(error) => write!(f, "a system call failed: {error}"),
             Self::Tls(error) => error.fmt(f),
+            Self::Unfit { path, why } => write!(f, "data directory {}: {why}", path.display()),
         }
     }
 }
@@ -120,6 +125,9 @@ pub(super) fn open(
     } else {
         Mode::Normal
     };
+    if options.all_are_strong {
+        node.make_all_databases_strong();
+    }
     let started = Instant::now();
     let mut replay = |entry: Entry<'_>| node.recover(entry);
     let mut progress = |progress| note(Recovering { progress, took: started.elapsed() });
@@ -130,6 +138,9 @@ pub(super) fn open(
     let opened =
         log::open_with(&mut directory, who, now.wall_ms, &mode, &mut replay, &mut progress);
     let opened = opened.map_err(failed)?;
+    if let Some(why) = node.objection_to_data() {
+        return Err(NodeError::Unfit { path: options.path.clone(), why });
+    }
     let found = Found::of(&opened, disaster);
     let Opened { appender, report, .. } = opened;
     log_report(&report);

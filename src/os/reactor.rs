@@ -109,8 +109,7 @@ impl Reactor {
         say: &mut dyn FnMut(Recovering),
     ) -> Result<Self, NodeError> {
         let (mut poll, clock) = (Poll::new()?, Clock::start());
-        let now = clock.now();
-        let stopper = Stopper::new(poll.registry(), WAKER)?;
+        let (now, stopper) = (clock.now(), Stopper::new(poll.registry(), WAKER)?);
         listeners.register(poll.registry(), LISTENERS)?;
         let tls = Encryption::of(access.tls.as_ref(), &members)?;
         let mut sockets = Sockets::new(poll.registry().try_clone()?, &members, &stopper, tls);
@@ -138,6 +137,7 @@ impl Reactor {
             // Nothing releases held replies before the node runs.
             limits: Limits { held_max: 0, ..limits },
             links_max,
+            all_are_strong: options.all_are_strong,
             links: EarlyLinks::default(),
         };
         let recover = || {
@@ -317,7 +317,8 @@ impl Reactor {
     fn hear_seeds(&mut self, now: Now) {
         let Some(seeds) = &self.seeds else { return };
         seeds.set_wanted(self.node.misses_members());
-        while let Some((member, address)) = seeds.poll() {
+        while let Some(((member, address), map)) = seeds.poll() {
+            self.node.handle_map(now, map);
             self.node.handle_address(now, member, &address);
         }
     }
@@ -453,8 +454,13 @@ mod tests {
         let port = listeners.port();
         let data = tempfile::tempdir().expect("a place for tests");
         let path = data.path().to_owned();
-        let options =
-            DataOptions { path, fsync: Fsync::Always, repair: false, disaster_start: false };
+        let options = DataOptions {
+            path,
+            fsync: Fsync::Always,
+            repair: false,
+            disaster_start: false,
+            all_are_strong: false,
+        };
         let members = Members::single(port);
         let (timing, access) = (Timing::DEFAULT, AccessOptions::default());
         let reactor = Reactor::new(listeners, members, 100, timing, access, &options, &mut |_| {});

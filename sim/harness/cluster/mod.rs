@@ -10,8 +10,10 @@ use std::{
     net::{Ipv4Addr, SocketAddr},
 };
 
+mod image;
 mod wires;
 
+use image::image;
 use wires::Wires;
 
 use crate::MemoryLog;
@@ -134,6 +136,12 @@ impl Cluster {
         self.hosts[node].node.as_ref()
     }
 
+    /// The node that leads in the highest term.
+    pub fn leader(&self) -> Option<usize> {
+        let terms = (0..self.len()).filter_map(|at| Some((self.node(at)?.raft().leads()?, at)));
+        terms.max().map(|(_, at)| at)
+    }
+
     /// How many nodes there are, also those that are down.
     pub const fn len(&self) -> usize {
         self.hosts.len()
@@ -232,7 +240,7 @@ impl Cluster {
     /// A node that is down gets a backup of another one instead of its own data.
     pub fn restore(&mut self, node: usize, from: usize) {
         assert!(self.hosts[node].node.is_none(), "node {node} is up");
-        let backup = self.hosts[from].disk.backup();
+        let backup = self.hosts[from].disk.backup(self.setup.slots);
         self.hosts[node].disk.restore(backup);
     }
 
@@ -573,22 +581,4 @@ impl Cluster {
 fn addresses(client: usize, node: usize) -> Addresses {
     let local = |port: usize| SocketAddr::from((Ipv4Addr::LOCALHOST, port as u16));
     Addresses { from: local(40_000 + client % 20_000), to: local(9000 + node) }
-}
-
-/// Everything that replicas must agree on, in order.
-fn image(node: &Node) -> Vec<Vec<u8>> {
-    let store = node.store();
-    store.check();
-    let mut all = Vec::new();
-    for db in base::record::Db::ALL {
-        all.push(store.flushed(db).to_bits().to_be_bytes().to_vec());
-        let records = store.records(db).map(|record| {
-            let mut bytes = Vec::new();
-            record.encode(&mut bytes);
-            bytes
-        });
-        all.extend(records);
-    }
-    all.sort();
-    all
 }

@@ -12,6 +12,7 @@ use crate::{
     case::Op,
     history::{Entry, Outcome},
 };
+use base::record::Record;
 
 /// The evidence of a run.
 #[derive(Clone, Debug, Default)]
@@ -155,20 +156,39 @@ impl Observed {
     }
 }
 
+/// What a node has of a database as clients see it: of database 0 the table of the log, not an old one.
+pub fn records(store: &Store, db: Db) -> impl Iterator<Item = Record<'_>> {
+    let strong = (db == Db::STRONG).then(|| store.strong.records().map(|(_, record)| record));
+    strong
+        .into_iter()
+        .flatten()
+        .chain((db != Db::STRONG).then(|| store.records(db)).into_iter().flatten())
+}
+
+/// It changes with these records.
+pub fn digest(store: &Store, db: Db) -> u128 {
+    if db == Db::STRONG {
+        store.strong.version().to_bits()
+    } else {
+        store.digest(db, 0, store.slots())
+    }
+}
+
 impl Replica {
     pub fn of(store: &Store) -> Self {
-        let mut records = BTreeMap::new();
-        for db in Db::ALL {
-            for record in store.records(db) {
-                let state = State {
-                    version: record.version.to_bits(),
-                    value: record.value.map(<[u8]>::to_vec),
-                    expires_at_ms: record.expires_at_ms,
-                };
-                records.insert((db.number(), record.key.to_vec()), state);
-            }
-        }
-        Self { records, flushed: Db::ALL.map(|db| store.flushed(db).to_bits()) }
+        let flushed = Db::ALL.map(|db| store.flushed(db).to_bits());
+        let mut replica = Self { records: BTreeMap::new(), flushed };
+        Db::ALL.into_iter().flat_map(|db| records(store, db)).for_each(|one| replica.insert(one));
+        replica
+    }
+
+    pub fn insert(&mut self, record: Record<'_>) {
+        let state = State {
+            version: record.version.to_bits(),
+            value: record.value.map(<[u8]>::to_vec),
+            expires_at_ms: record.expires_at_ms,
+        };
+        self.records.insert((record.db.number(), record.key.to_vec()), state);
     }
 }
 

@@ -21,13 +21,11 @@ use data::check::{Budget, History, Operation, Verdict, Violation, search::check 
 
 mod terms;
 
-use terms::{by_own_clock, end_of_term, term};
+pub(super) use terms::term;
+use terms::{by_own_clock, end_of_term};
 
 const ORACLE: &str = "linear";
 const ORACLE_HELD: &str = "chosen";
-
-/// How often a flush may remove a key that is written meanwhile, if its slot changes leaders.
-pub(super) const FLUSH_REMOVES_MAX: usize = 3;
 
 /// A longer search counts as undecided.
 const BUDGET: Budget = Budget { visits_max: 30_000 };
@@ -152,31 +150,29 @@ fn verdict(mut operations: Vec<Operation<Strings>>) -> Verdict {
     search(&history, &BUDGET)
 }
 
-/// The requests in a database, by key.
+/// The requests in a database, by key, in the order of the history. A flush concerns every key.
 fn by_key<'h>(db: u8, history: &[&'h Entry]) -> BTreeMap<(u8, &'h str), Vec<&'h Entry>> {
     let mut keys: BTreeMap<(u8, &str), Vec<&Entry>> = BTreeMap::new();
+    let mut flushes = Vec::new();
     for entry in history.iter().copied().filter(|entry| entry.db == db) {
         for key in entry.op.keys() {
-            keys.entry((db, key)).or_default().push(entry);
+            keys.entry((db, key)).or_insert_with(|| flushes.clone()).push(entry);
         }
-    }
-    let flushes = history.iter().copied().filter(|entry| entry.db == db && entry.op == Op::FlushDb);
-    for flush in flushes {
-        keys.values_mut().for_each(|entries| entries.push(flush));
+        if entry.op == Op::FlushDb {
+            flushes.push(entry);
+            keys.values_mut().for_each(|entries| entries.push(entry));
+        }
     }
     keys
 }
 
 fn operations(key: &str, entries: &[&Entry], skew_us: u64) -> Vec<Operation<Strings>> {
-    let times = |entry: &Entry| if entry.op == Op::FlushDb { FLUSH_REMOVES_MAX } else { 1 };
     let terms = entries.iter().enumerate().map(|(index, entry)| term(entry, index, skew_us));
     let terms: Vec<Option<Term>> = terms.collect();
     let ends = terms.iter().any(Option::is_some);
     let mut operations = Vec::new();
     for (entry, term) in entries.iter().zip(&terms) {
-        let operation = operation(key, entry, *term, ends);
-        operations
-            .extend(operation.into_iter().flat_map(|one| std::iter::repeat_n(one, times(entry))));
+        operations.extend(operation(key, entry, *term, ends));
     }
     // In the quorum database a value does not expire for all readers at once.
     let strong = entries.iter().zip(terms).filter(|(entry, _)| entry.db == 0);
@@ -186,7 +182,7 @@ fn operations(key: &str, entries: &[&Entry], skew_us: u64) -> Vec<Operation<Stri
 
 /// What an entry did to a key or may have done. `ends` says whether some value of the key has an
 /// expiry.
-fn operation(
+pub(super) fn operation(
     key: &str,
     entry: &Entry,
     term: Option<Term>,
@@ -230,8 +226,7 @@ fn operation(
         Outcome::Page { .. } => return None,
         Outcome::Value(value) => Some(StringsOutcome::Found(Some(Text::of(value)))),
     };
-    // A flush stands for several removals.
-    let client = (entry.db == 0 && entry.op != Op::FlushDb).then_some(entry.client);
+    let client = (entry.db == 0).then_some(entry.client);
     Some(Operation { start, end, op, outcome, client })
 }
 

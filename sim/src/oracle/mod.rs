@@ -4,14 +4,15 @@
 //! reason.
 
 use crate::{describe, history::Outcome};
-pub use evidence::{Away, DbKey, DisasterLoss, Held, Observed, Replica, State, Stops, Taken};
+pub use evidence::{
+    Away, DbKey, DisasterLoss, Held, Observed, Replica, State, Stops, Taken, digest, records,
+};
 pub use failure::{Failure, Kind};
 
 pub mod acknowledged;
 pub mod atomic_batch;
 pub mod audit;
 pub mod backup;
-pub mod ballots;
 pub mod convergence;
 mod evidence;
 mod failure;
@@ -21,7 +22,9 @@ pub mod majority_evidence;
 pub mod maps;
 pub mod monotonic_reads;
 pub mod orderly_stop;
+pub mod raft_log;
 pub mod scan;
+pub mod serial;
 pub mod strings;
 pub mod thin_air;
 pub mod version_monotonicity;
@@ -35,8 +38,10 @@ pub fn check(observed: &Observed) -> Result<u64, Failure> {
             return Err(Failure::new(Kind::Safety, "replies", &detail));
         }
     }
-    let undecided =
-        linear::check(observed)? + atomic_batch::check(observed)? + backup::check(observed)?;
+    let undecided = linear::check(observed)?
+        + atomic_batch::check(observed)?
+        + serial::check(observed)?
+        + backup::check(observed)?;
     thin_air::check(observed)?;
     orderly_stop::check(observed)?;
     scan::check(observed)?;

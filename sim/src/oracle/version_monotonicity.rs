@@ -60,10 +60,6 @@ struct Seen {
     turns: u32,
     changes: u32,
     looks: u32,
-    /// The node recovers. Its data of the strong database is replaced.
-    recovers: bool,
-    /// It recovered at the last look.
-    recovered: bool,
     /// It had no watermark at some time since the last look.
     bare: bool,
     /// The highest horizon that it knows, and the highest that it was behind since the last look.
@@ -184,17 +180,6 @@ impl VersionMonotonicity {
         self.removing[node].clear();
     }
 
-    /// The only node of a cluster was repaired, so nobody knows which ballots were used. Versions
-    /// of the strong database may be used again.
-    pub fn note_ballots_lost(&mut self) {
-        self.bodies.retain(|((db, _), _), _| *db != Db::STRONG.number());
-    }
-
-    /// Notes whether a node does not vote because it may have lost data.
-    pub fn note_recovery(&mut self, node: usize, recovers: bool) {
-        self.nodes[node].recovers = recovers;
-    }
-
     /// The removed tombstones of databases 1 and 2 that the last look found.
     pub fn take_removed(&mut self) -> Vec<(Db, Vec<u8>, u128)> {
         std::mem::take(&mut self.removed_now)
@@ -247,7 +232,8 @@ impl VersionMonotonicity {
         let quorum = &mut seen.held[Db::QUORUM.index()];
         quorum.retain(|_, held| Version::from_bits(held.version).hlc() > behind);
         let watermark = watermark.map(|watermark| watermark.max(seen.horizon));
-        for (db, before) in Db::ALL.into_iter().zip(&mut seen.held) {
+        // The strong databases have their own oracle.
+        for (db, before) in Db::ALL.into_iter().zip(&mut seen.held).skip(1) {
             let digest = store.digest(db, 0, store.slots());
             if std::mem::replace(&mut seen.looked[db.index()], digest) == digest {
                 continue;
@@ -263,8 +249,8 @@ impl VersionMonotonicity {
                     Some(old) if *old == (Held { look: old.look, ..held }) => old.look = look,
                     Some(old) => {
                         let old = std::mem::replace(old, held);
-                        let replaced = db == Db::STRONG && seen.recovered;
-                        if version < old.version && old.version > flushed && !replaced {
+
+                        if version < old.version && old.version > flushed {
                             let now = Some(version);
                             self.went_back(node, incarnation, (db, record.key), old.version, now);
                         }
@@ -279,16 +265,13 @@ impl VersionMonotonicity {
             }
             before.retain(|key, held| {
                 let gone = held.look != look;
-                // In the strong database a tombstone may have been written and removed between two
-                // looks. Another oracle checks missing values.
-                let dropped = db == Db::STRONG;
-                if gone && !dropped && held.version > flushed {
+                if gone && held.version > flushed {
                     self.went(node, incarnation, (db, key), *held, watermark);
                 }
                 !gone
             });
         }
-        seen.recovered = seen.recovers;
+
         self.nodes[node] = seen;
     }
 
@@ -393,28 +376,6 @@ mod tests {
         oracle.forget(0);
         oracle.look(0, 2, &store(5, b"a"), Some(0));
         assert_eq!(oracle.check(), Ok(()));
-    }
-
-    #[test]
-    fn a_recovering_node_may_go_back_in_the_strong_database() {
-        for (db, recovers, good) in
-            [(Db::STRONG, true, true), (Db::STRONG, false, false), (Db::QUORUM, true, false)]
-        {
-            let held = |hlc| {
-                let (mut store, version) = (Store::new(4, 1, 1), Version::at(hlc, NodeId(0), 1));
-                let value = Some(&b"a"[..]);
-                store.merge(&Record { db, key: b"k", version, expires_at_ms: None, value });
-                store
-            };
-            let mut oracle = VersionMonotonicity::new(1);
-            oracle.note_recovery(0, recovers);
-            oracle.look(0, 1, &held(5), Some(0));
-            oracle.note_recovery(0, false);
-            oracle.look(0, 1, &held(4), Some(0));
-            assert_eq!(oracle.check().is_ok(), good, "{db:?}, {recovers}");
-            oracle.look(0, 1, &held(3), Some(0));
-            assert!(oracle.check().is_err(), "it votes by then");
-        }
     }
 
     #[test]
@@ -543,24 +504,6 @@ mod tests {
         held.flush(Db::QUORUM, Version::at(9, NodeId(1), 1));
         oracle.look(0, 1, &held, Some(0));
         assert_eq!(oracle.check(), Ok(()));
-    }
-
-    #[test]
-    fn ballots_may_be_lost_with_the_only_node() {
-        for (db, forgiven) in [(Db::STRONG, true), (Db::QUORUM, false)] {
-            let held = |value: &'static [u8]| {
-                let (mut store, value) = (Store::new(4, 1, 1), Some(value));
-                let version = Version::at(5, NodeId(0), 1);
-                store.merge(&Record { db, key: b"k", version, expires_at_ms: None, value });
-                store
-            };
-            let mut oracle = VersionMonotonicity::new(1);
-            oracle.look(0, 1, &held(b"a"), Some(0));
-            oracle.forget(0);
-            oracle.note_ballots_lost();
-            oracle.look(0, 2, &held(b"b"), Some(0));
-            assert_eq!(oracle.check().is_ok(), forgiven, "{db:?}");
-        }
     }
 
     #[test]

@@ -1,13 +1,13 @@
 //! Finds the keys that a frame between nodes is about.
 //!
 //! Most frames name them. An answer only has the number of its question, and an acknowledgement a
-//! position of the stream, so these are remembered. A forwarded request is encoded, so known keys
-//! are searched in its bytes.
+//! position of the stream, so these are remembered. Forwarded requests and entries of the log are
+//! encoded, so known keys are searched in their bytes.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use base::record::{Db, Record};
-use node::wire::{Frame, keys, offers, records};
+use node::wire::{Frame, keys, offers};
 
 use crate::oracle::DbKey;
 
@@ -35,11 +35,7 @@ impl FrameKeys {
     /// The keys of a frame, each once.
     pub(super) fn of(&mut self, from: usize, to: usize, frame: &Frame<'_>) -> Vec<DbKey> {
         let mut keys = self.named(from, to, frame);
-        if let Frame::Drop { pos, .. }
-        | Frame::Fill { pos, .. }
-        | Frame::Record { pos, .. }
-        | Frame::AtomicBatch { pos, .. } = frame
-        {
+        if let Frame::Record { pos, .. } = frame {
             self.owed.entry((from, to)).or_default().push_back((*pos, keys.clone()));
         }
         keys.sort();
@@ -56,19 +52,13 @@ impl FrameKeys {
                 self.owed.remove(&(from, to));
                 Vec::new()
             }
-            Frame::Copy { record } | Frame::Fill { record, .. } | Frame::Record { record, .. } => {
+            Frame::Copy { record } | Frame::Record { record, .. } => {
                 of_record(record).into_iter().collect()
             }
-            Frame::Drop { key, .. } => vec![of(Db::STRONG, key)],
-            Frame::Fetch { keys: list, .. } => {
-                keys(list).flatten().map(|key| of(Db::STRONG, key)).collect()
-            }
-            Frame::Forward { id, request } => {
-                let found = self.known_in(request);
-                self.asks((from, to, 'f', id), found)
-            }
+            Frame::Relay { id, key } => self.asks((from, to, 'f', id), vec![of(Db::EVENTUAL, key)]),
+            Frame::Strong { part, .. } => self.known_in(part),
             Frame::FullAnswers { id, .. } => self.answered((to, from, 'u', id)),
-            Frame::Locate { id, db, key } => self.asks((from, to, 'l', id), vec![of(db, key)]),
+            Frame::Locate { id, db, key, .. } => self.asks((from, to, 'l', id), vec![of(db, key)]),
             Frame::Located { id, .. } => self.answered((to, from, 'l', id)),
             Frame::Offer { db, entries } => {
                 offers(entries).flatten().map(|(_, key)| of(db, key)).collect()
@@ -80,12 +70,6 @@ impl FrameKeys {
             Frame::QueryFull { id, db, keys: list } => {
                 let found = keys(list).flatten().map(|key| of(db, key)).collect();
                 self.asks((from, to, 'u', id), found)
-            }
-            Frame::Records { records: list, .. } | Frame::AtomicBatch { records: list, .. } => {
-                records(list).flatten().filter_map(of_record).collect()
-            }
-            Frame::Versions { entries, .. } => {
-                offers(entries).flatten().map(|(_, key)| of(Db::STRONG, key)).collect()
             }
             // The others are about slots, members or the link itself.
             _ => Vec::new(),
@@ -140,16 +124,21 @@ mod tests {
     #[test]
     fn answers_and_acknowledgements_have_the_keys_of_their_question() {
         let mut frame_keys = FrameKeys::new(vec![b"k1".to_vec(), b"k10".to_vec()]);
-        let k10 = vec![of(Db::STRONG, b"k10")];
-        let op = b"\x02\x00k10\x01\x00v";
-        assert_eq!(frame_keys.of(0, 1, &Frame::Forward { id: 4, request: op }), k10);
+        let strong = vec![of(Db::STRONG, b"k10")];
+        let part = b"\x02\x00k10\x01\x00v";
+        assert_eq!(frame_keys.of(0, 1, &Frame::Strong { is_last: true, part }), strong);
+        let (k1, k10) = (vec![of(Db::EVENTUAL, b"k1")], vec![of(Db::EVENTUAL, b"k10")]);
+        assert_eq!(frame_keys.of(0, 1, &Frame::Relay { id: 4, key: b"k10" }), k10);
         assert_eq!(frame_keys.of(1, 0, &Frame::Answer { id: 4, answer: b"" }), k10);
         assert_eq!(frame_keys.of(0, 1, &Frame::Answer { id: 4, answer: b"" }), []);
-        let drop = |pos, key| Frame::Drop { pos, version: base::record::Version::NONE, key };
-        assert_eq!(frame_keys.of(0, 1, &drop(5, b"k1")), [of(Db::STRONG, b"k1")]);
-        assert_eq!(frame_keys.of(0, 1, &drop(9, b"k10")), k10);
+        for (pos, key, keys) in [(5, &b"k1"[..], &k1), (9, b"k10", &k10)] {
+            let (version, record) = (base::record::Version::from_bits(1), &mut Vec::new());
+            Record { db: Db::EVENTUAL, key, version, expires_at_ms: None, value: None }
+                .encode(record);
+            assert_eq!(frame_keys.of(0, 1, &Frame::Record { pos, record }), *keys);
+        }
         let ack = |pos| Frame::Ack { generation: 1, pos };
-        assert_eq!(frame_keys.of(1, 0, &ack(9)), [of(Db::STRONG, b"k1")]);
+        assert_eq!(frame_keys.of(1, 0, &ack(9)), k1);
         assert_eq!(frame_keys.of(1, 0, &ack(12)), k10);
         assert_eq!(frame_keys.of(1, 0, &ack(12)), []);
     }

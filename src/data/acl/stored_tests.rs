@@ -7,12 +7,11 @@ use crate::command::Spec;
 use base::{
     limits::Limits,
     proto::{Dialect, Progress, Step, Workspace, next_request},
-    record::Db,
 };
 
 /// Rules with commas between them.
 const RULES: &str = "on,off,nopass,resetpass,reset,>a,>b c,<a,clearselectors,sanitize-payload,allkeys,\
-    resetkeys,~*,%R~*,%W~*,%RW~*,~tmp:*,%R~tmp:*,%W~tmp:*,~,~a),~(,&*,&a,&),resetchannels,db=1,resetdbs,alldbs,\
+    resetkeys,~*,%R~*,%W~*,%RW~*,~tmp:*,%R~tmp:*,%W~tmp:*,~,~a),~(,&*,&a,&),resetchannels,db=1,db=15,resetdbs,alldbs,\
     +@all,-@all,+@read,-@fast,-@dangerous,+@hash,-@json,+get,-get,+select,-select,+select|0,+select|1,\
     +select|),+select|a b,+config,-config|set,+config|get,+debug|x,-debug,+debug|sleep,-replicaof,+hget,\
     -client|pause,+client,+xinfo|stream,-xinfo,(,),(+get,~a*),(%R~*,%W~*),(~a) +get),(+select|0) ~b),()";
@@ -28,7 +27,7 @@ fn may(user: &User, line: &str) -> bool {
     let step =
         next_request(line.as_bytes(), Dialect::Text, false, &limits, &mut workspace, &mut progress);
     let Step::Complete { args, .. } = step else { panic!("{step:?}") };
-    user.check(Spec::of(args).expect("a command"), args, Db::STRONG).is_ok()
+    user.check(Spec::of(args).expect("a command"), args, 0).is_ok()
 }
 
 proptest! {
@@ -64,14 +63,12 @@ fn rules_without_a_text_are_refused() {
 
 #[test]
 fn commands_of_redis_may_be_named_and_misspelled_ones_not() {
-    let mut named = user("~* +@all -replicaof -CLIENT|PAUSE +xinfo|stream -json.set -@search -get")
+    let named = user("~* +@all -replicaof -CLIENT|PAUSE +xinfo|stream -json.set -@search -get")
         .expect("valid");
     let rules =
         "off ~* resetchannels +@all -replicaof -client|pause +xinfo|stream -json.set -@search -get";
     assert_eq!(String::from_utf8_lossy(&named.rules()), rules);
     assert!(may(&named, "CLIENT LIST") && !may(&named, "GET a"));
-    named.drop_absent_commands();
-    assert_eq!(Ok(named), user("~* +@all -get"));
     for misspelled in ["-flushal", "-replicaoff", "-client|paus", "-json.", "-@jsonn", "-"] {
         assert!(user(misspelled).is_err(), "{misspelled}");
     }

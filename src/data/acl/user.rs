@@ -7,9 +7,10 @@ use super::{
     selector::{Denied, Selector},
 };
 use crate::command::{Spec, spec::Access};
+use crate::{store::strong::StrongDb, tx::Rights};
 use base::{
     proto::{Args, reply::ReplyWriter},
-    record::{Db, VALUE_SIZE_MAX},
+    record::VALUE_SIZE_MAX,
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -123,7 +124,7 @@ impl User {
     pub fn is_administrator(&self, by_certificate: bool) -> bool {
         let set_user = Spec::named(b"acl|setuser").expect("the table has it");
         let can_log_in = self.on && (self.nopass || !self.passwords.is_empty() || by_certificate);
-        can_log_in && self.check(set_user, Args::NONE, Db::STRONG).is_ok()
+        can_log_in && self.check(set_user, Args::NONE, 0).is_ok()
     }
 
     /// Applies all rules, or none of them.
@@ -145,11 +146,6 @@ impl User {
         }
         *self = changed;
         Ok(())
-    }
-
-    /// Drops the rules about commands of Redis that do not exist here. They have no effect.
-    pub fn drop_absent_commands(&mut self) {
-        self.all_selectors_mut().for_each(|selector| selector.commands.drop_absent());
     }
 
     fn apply_all<'a>(
@@ -205,11 +201,11 @@ impl User {
         Ok(())
     }
 
-    /// Whether this user may make a request in `db`.
+    /// Whether this user may make a request in the database with this number.
     ///
     /// # Errors
     /// If no selector allows all of it: what came closest.
-    pub fn check<'a>(&self, called: &Spec, request: Args<'a>, db: Db) -> Result<(), Denied<'a>> {
+    pub fn check<'a>(&self, called: &Spec, request: Args<'a>, db: u8) -> Result<(), Denied<'a>> {
         if self.is_free {
             return Ok(());
         }
@@ -224,27 +220,20 @@ impl User {
         Err(closest)
     }
 
-    /// Whether a command of this user may read and write a key of database 0.
+    /// Whether the names of all keys of a database may be shown to this user.
     #[must_use]
-    pub fn may_update(&self, called: &Spec, key: &[u8]) -> bool {
-        let keys = [(key, Access::Update)];
-        self.all_selectors().any(|one| one.check(called, Args::NONE, Db::STRONG, &keys).is_ok())
-    }
-
-    /// Whether the names of all keys may be shown to this user.
-    #[must_use]
-    pub fn sees_all(&self) -> bool {
-        self.is_free || self.all_selectors().any(Selector::may_access_all)
+    pub fn sees_all(&self, db: u8) -> bool {
+        self.is_free || self.all_selectors().any(|one| one.may_use(db) && one.may_access_all())
     }
 
     /// Whether the name of a key may be shown to this user.
     #[must_use]
-    pub fn sees(&self, key: &[u8]) -> bool {
-        self.all_selectors().any(|selector| selector.may_access(key, Access::Look))
+    pub fn sees(&self, db: u8, key: &[u8]) -> bool {
+        self.all_selectors().any(|one| one.may_use(db) && one.may_access(key, Access::Look))
     }
 
     #[must_use]
-    pub fn may_use(&self, db: Db) -> bool {
+    pub fn may_use(&self, db: u8) -> bool {
         self.all_selectors().any(|selector| selector.may_use(db))
     }
 
@@ -324,5 +313,15 @@ fn show_selector(selector: &Selector, reply: &mut ReplyWriter<'_>) {
     if let Some(databases) = selector.database_rules() {
         reply.bulk(b"databases");
         reply.bulk(databases.as_bytes());
+    }
+}
+
+impl Rights for User {
+    fn sees(&self, db: StrongDb, key: &[u8]) -> bool {
+        self.sees(db.number(), key)
+    }
+
+    fn may_use(&self, db: StrongDb) -> bool {
+        self.may_use(db.number())
     }
 }

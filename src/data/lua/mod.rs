@@ -1,7 +1,7 @@
 //! Runs scripts in Lua 5.1, sandboxed as in Redis (`docs/scripts.md`).
 //!
-//! [`Engine::run`] gets a script with its keys and arguments, and the keys' values as a step of an
-//! atomic batch sees them. Leaders, versions and replication are the caller's business.
+//! [`Engine::run`] gets a script with its keys and arguments, and what carries out its
+//! commands. Leaders, versions and replication are the caller's business.
 //!
 //! The interpreter belongs to the thread, for a node can be copied and sent to another thread, and an
 //! interpreter can't. It is only a cache: all that scripts share is read-only, and they see neither
@@ -12,14 +12,12 @@ use std::hash::{Hash, Hasher};
 
 use crate::{
     acl::{Denial, User},
-    command::{
-        batch::{Call, Keyspace, ScriptResult},
-        script,
-    },
+    command::{op::Answer, script},
 };
-use base::{limits::Limits, rng::Rng, time::Millis};
+use base::{limits::Limits, time::Millis};
 
 mod budget;
+mod call;
 mod commands;
 mod interpreter;
 mod library;
@@ -29,7 +27,9 @@ mod source;
 
 use budget::Budget;
 pub use budget::CpuClock;
+pub use call::Call;
 use commands::Session;
+pub use commands::{Commands, abort, charge};
 
 /// Denials that are kept for ACL LOG in one turn.
 const DENIALS_MAX: usize = 16;
@@ -38,8 +38,6 @@ const DENIALS_MAX: usize = 16;
 #[derive(Clone, Debug)]
 pub struct Engine {
     budget: Budget,
-    /// The last user with restrictions, and its encoding in a [`Call`].
-    user: Option<(Box<[u8]>, User)>,
     denials: Vec<Denial>,
 }
 
@@ -52,7 +50,7 @@ impl Engine {
     /// `time_max` has no effect without [`Engine::set_clock`].
     #[must_use]
     pub const fn new(limits: &Limits, time_max: Millis) -> Self {
-        Self { budget: Budget::new(limits, time_max), user: None, denials: Vec::new() }
+        Self { budget: Budget::new(limits, time_max), denials: Vec::new() }
     }
 
     pub const fn set_clock(&mut self, clock: CpuClock) {
@@ -84,39 +82,37 @@ impl Engine {
         interpreter::with(&mut self.budget, |lua| Ok(lua.compile(text)?.hash))
     }
 
-    /// Runs a script at `wall_ms`.
+    /// The scripts that follow get the large budget of long work, or the usual one again.
+    pub const fn set_long(&mut self, is_long: bool) {
+        self.budget.set_long(is_long);
+    }
+
+    #[must_use]
+    pub const fn is_long(&self) -> bool {
+        self.budget.is_long
+    }
+
+    /// Whether the scripts of this request have used up their steps or their time.
+    #[must_use]
+    pub const fn is_spent(&self) -> bool {
+        self.budget.exceeded().is_some()
+    }
+
+    /// Runs a script as this user, or as one who may do everything.
     ///
     /// # Errors
     /// If it fails. The caller must discard what it has written.
     pub fn run(
         &mut self,
         call: &Call<'_>,
-        keyspace: &mut dyn Keyspace,
-        (wall_ms, rng): (u64, &mut Rng),
-    ) -> ScriptResult {
-        let Self { budget, user, denials } = self;
-        let result = interpreter::with(budget, |lua| {
+        user: Option<&User>,
+        commands: &mut dyn Commands,
+    ) -> Result<Answer<'static>, Answer<'static>> {
+        let result = interpreter::with(&mut self.budget, |lua| {
             let compiled = lua.compile(call.text)?;
             let call = compiled.flags.applied_to(*call)?;
-            let user = user_of(call.user, user)?;
-            let mut session = Session::new(&call, keyspace, (user, denials), (wall_ms, rng));
-            lua.run(&compiled, &call, &mut session)
+            lua.run(&compiled, &call, &mut Session::new(&call, commands, user, &mut self.denials))
         });
         result.map_err(|error| reply::error(error, call.style))
     }
-}
-
-fn user_of<'u>(
-    encoded: &[u8],
-    last: &'u mut Option<(Box<[u8]>, User)>,
-) -> Result<Option<&'u User>, &'static str> {
-    if encoded.is_empty() {
-        return Ok(None);
-    }
-    if last.as_ref().is_none_or(|(known, _)| **known != *encoded) {
-        let user = User::with_permissions(encoded)
-            .ok_or("NOPERM the leader of these keys does not know the rules of this user")?;
-        *last = Some((encoded.into(), user));
-    }
-    Ok(last.as_ref().map(|(_, user)| user))
 }

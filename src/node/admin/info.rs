@@ -2,16 +2,19 @@
 
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
+use crate::strong::Engine;
 use crate::{
     admin::{
+        keyspace::{Numbered, numbered},
+        lag::Behind,
         lines::line,
         observer::Observer,
         stats::Stats,
-        status::{Part, Slots},
+        status::{Part, Slots, leader},
     },
     capacity::{self, Capacity},
-    paxos::Paxos,
     peers::{Peers, formation::Formation},
+    recovery::Recovery,
     replica::{Replica, checkpoint::Checkpoint, hlc_ms, removal::Removal},
 };
 use base::{members::Members, proto::Args, record::Db, time::Now};
@@ -26,7 +29,8 @@ pub(crate) struct Source<'a> {
     pub(crate) members: &'a Members,
     pub(crate) replica: &'a Replica,
     pub(crate) peers: &'a Peers,
-    pub(crate) paxos: &'a Paxos,
+    pub(crate) recovery: &'a Recovery,
+    pub(crate) strong: &'a Engine,
     pub(crate) formation: &'a Formation,
     pub(crate) stats: &'a Stats,
     pub(crate) observer: &'a Observer,
@@ -55,7 +59,7 @@ pub(crate) fn render(source: &Source<'_>) -> String {
         ("Replication", replication),
         ("CPU", |source, text| source.stats.load.write_processor(text)),
         ("Cluster", cluster),
-        ("Strong", paxos),
+        ("Strong", strong),
         ("Errorstats", |source, text| source.observer.write_errors(text)),
         ("Keyspace", keyspace),
     ];
@@ -134,6 +138,8 @@ fn memory(source: &Source<'_>, text: &mut String) {
     line(text, format_args!("maxmemory_policy:{}", settings.policy));
     let counted = capacity::counted(store);
     line(text, format_args!("mem_counted_for_evict:{counted}"));
+    line(text, format_args!("mem_replication_backlog:{}", source.strong.entries_size()));
+    line(text, format_args!("mem_undo:{}", store.strong.overhead()));
     if let Some(resident) = source.stats.load.resident() {
         line(text, format_args!("mem_not_counted_for_evict:{}", resident.saturating_sub(counted)));
     }
@@ -173,8 +179,8 @@ fn persistence(source: &Source<'_>, text: &mut String) {
 }
 
 fn stats(source: &Source<'_>, text: &mut String) {
-    let Source { stats, observer, paxos, removal, .. } = source;
-    let expired = paxos.expired() + removal.removed().expired;
+    let Source { stats, observer, strong, removal, .. } = source;
+    let expired = strong.expired + removal.removed().expired;
     line(text, format_args!("total_connections_received:{}", stats.connections));
     line(text, format_args!("total_commands_processed:{}", observer.calls()));
     stats.traffic.write(text);
@@ -206,12 +212,13 @@ fn replication(source: &Source<'_>, text: &mut String) {
     for peer in source.peers.iter() {
         let name = source.members.name(peer.id);
         let link = if peer.link().is_some() { "up" } else { "down" };
-        let behind = u8::from(peer.outbox.is_behind());
-        let (lag, copied) = (peer.outbox.len(), peer.repair.copied());
+        let Behind { bytes: lag, entries, is_far } = Behind::of(peer, source.strong);
+        let (behind, copied) = (u8::from(is_far), peer.repair.copied());
+        let entries = entries.map(|count| format!(",lag_entries={count}")).unwrap_or_default();
         line(
             text,
             format_args!(
-                "peer{}:name={name},link={link},unacknowledged_bytes={lag},behind={behind},copied={copied}",
+                "peer{}:name={name},link={link},unacknowledged_bytes={lag},behind={behind},copied={copied}{entries}",
                 peer.id.0
             ),
         );
@@ -227,8 +234,9 @@ fn replicas(source: &Source<'_>, text: &mut String) {
     line(text, format_args!("connected_slaves:{}", connected().count()));
     for (index, peer) in connected().enumerate() {
         let (host, port) = host_and_port(source.members.name(peer.id));
-        let state = if peer.outbox.is_behind() { "send_bulk" } else { "online" };
-        let has = offset.saturating_sub(peer.outbox.len() as u64);
+        let behind = Behind::of(peer, source.strong);
+        let state = if behind.is_far { "send_bulk" } else { "online" };
+        let has = offset.saturating_sub(behind.bytes);
         let lag = source.now.mono.since(peer.heard).0 / 1000;
         line(
             text,
@@ -275,15 +283,15 @@ fn removal(source: &Source<'_>, text: &mut String) {
     line(text, format_args!("expired_removed:{}", removed.expired));
 }
 
-fn paxos(source: &Source<'_>, text: &mut String) {
-    let Source { members, peers, paxos, formation, replica, .. } = source;
-    let part = Part::own(paxos, formation);
-    let (voters, _, needed) = peers.tally(paxos.votes());
-    let slots = Slots::count(paxos, members, replica.store.slots());
+fn strong(source: &Source<'_>, text: &mut String) {
+    let Source { members, peers, recovery, formation, replica, .. } = source;
+    let part = Part::own(recovery, formation);
+    let (voters, _, needed) = peers.tally(recovery.votes());
+    let slots = Slots::count(source.strong, members, replica.store.slots());
     let (operations, size) = source.in_progress;
     line(text, format_args!("state:{}", part.name().replace(' ', "_")));
     line(text, format_args!("cold_starts:{}", source.stats.cold_starts));
-    if let Some(obstacle) = paxos.obstacle(peers) {
+    if let Some(obstacle) = recovery.obstacle(peers) {
         line(text, format_args!("obstacle:{obstacle}"));
     }
     line(text, format_args!("majority_reached:{}", u8::from(voters >= needed)));
@@ -291,23 +299,41 @@ fn paxos(source: &Source<'_>, text: &mut String) {
     line(text, format_args!("members_changing:{}", u8::from(members.map().is_changing())));
     line(text, format_args!("voters:{voters}"));
     line(text, format_args!("voters_needed:{needed}"));
+    log(source, text);
     line(text, format_args!("slots:{}", replica.store.slots()));
     line(text, format_args!("slots_led:{}", slots.led_by(members.me())));
     line(text, format_args!("slots_vacant:{}", slots.vacant));
     for (id, led) in &slots.led {
         line(text, format_args!("slots_led_by_{id}:{led}"));
     }
-    line(text, format_args!("highest_ballot:{}", paxos.highest()));
+    line(text, format_args!("highest_ballot:{}", source.strong.ballot()));
     line(text, format_args!("operations:{operations}"));
     line(text, format_args!("operations_bytes:{size}"));
-    line(text, format_args!("operations_parked:{}", paxos.parked()));
+    line(text, format_args!("operations_parked:{}", source.strong.parked()));
+}
+
+/// Who leads, and how far this node is.
+fn log(source: &Source<'_>, text: &mut String) {
+    let Source { strong, members, replica, .. } = source;
+    let which = if strong.all_are_strong { "all" } else { "default" };
+    line(text, format_args!("strong_databases:{which}"));
+    // Keyspace has no number for them then.
+    for db in [Db::QUORUM, Db::EVENTUAL].into_iter().filter(|_| strong.all_are_strong) {
+        line(text, format_args!("keys_{}:{}", db.name(), replica.store.live(db)));
+    }
+    line(
+        text,
+        format_args!("leader:{}", leader(strong, members).map_or("", |id| members.name(id))),
+    );
+    line(text, format_args!("term:{}", strong.raft.term().0));
+    line(text, format_args!("commit_index:{}", strong.raft.leader_commit().0));
+    line(text, format_args!("applied_index:{}", strong.applied().index.0));
 }
 
 fn keyspace(source: &Source<'_>, text: &mut String) {
-    let store = &source.replica.store;
-    for db in Db::ALL.into_iter().filter(|db| store.live(*db) > 0) {
-        let (number, live, ends) = (db.number(), store.live(db), store.expiring(db));
-        let left = store.average_end(db).saturating_sub(source.now.wall_ms);
-        line(text, format_args!("db{number}:keys={live},expires={ends},avg_ttl={left}"));
+    for db in numbered(&source.replica.store, source.strong.all_are_strong) {
+        let Numbered { number, keys, expiring, average_end, .. } = db;
+        let left = average_end.saturating_sub(source.now.wall_ms);
+        line(text, format_args!("db{number}:keys={keys},expires={expiring},avg_ttl={left}"));
     }
 }

@@ -4,7 +4,11 @@ use serde_json::{Map, Value, json};
 
 use crate::{
     LinkId, Node,
-    admin::status::{Part, Slots},
+    admin::{
+        keyspace::numbered,
+        lag::Behind,
+        status::{Part, Slots, leader},
+    },
     capacity,
     client::entrance::NO_USERS,
     conn::Ticket,
@@ -44,17 +48,20 @@ impl Node {
     pub(crate) fn status_json(&self, now: Now) -> String {
         let (store, load, settings) =
             (&self.replica.store, &self.stats.load, &self.observer.settings);
-        let slots = Slots::count(&self.paxos, &self.members, self.slots);
+        let slots = Slots::count(&self.strong, &self.members, self.slots);
         let (voters, _, needed) = self.peers.tally(self.votes());
         let problems = self.problems(now).into_iter().map(|problem| {
             json!({ "name": problem.kind.name(), "critical": problem.kind.is_critical(), "text": problem.text })
         });
         let databases = Db::ALL.map(|db| {
             let named = |(name, figure): (&str, u64)| (name.to_owned(), figure.into());
+            let own = numbered(store, self.strong.all_are_strong).filter(|one| one.level == db);
+            let own = own.map(|one| json!({ "number": one.number, "keys": one.keys }));
             json!({
                 "number": db.number(),
                 "level": db.name(),
                 "keys": store.live(db),
+                "keyspace": own.collect::<Value>(),
                 "requests": load.begun[db.index()],
                 "latency_us": load.recent(now.mono, db).map(|all| Map::from_iter(all.map(named))),
             })
@@ -68,8 +75,12 @@ impl Node {
             "trusts_network": self.access.trusts_network,
             "problems": problems.collect::<Value>(),
             "majority": { "reached": voters >= needed, "voters": voters, "needed": needed },
+            "leader": leader(&self.strong, &self.members).map(|id| self.members.name(id)),
+            "term": self.strong.raft.term().0,
+            "log": { "committed": self.strong.raft.leader_commit().0, "applied": self.strong.applied().index.0 },
+            "strong_databases": if self.strong.all_are_strong { "all" } else { "default" },
             "slots": { "all": self.slots, "without_leader": slots.vacant },
-            "highest_ballot": self.paxos.highest().to_string(),
+            "highest_ballot": self.strong.ballot(),
             "members": self.members_json(now, &slots),
             "databases": databases,
             "clients": self.client_count(),
@@ -77,7 +88,7 @@ impl Node {
                 "per_second": self.stats.traffic.rates()[0].round() as u64,
                 "in_progress": self.under_way().0,
                 "bytes": self.under_way().1,
-                "waiting_for_leader": self.paxos.parked(),
+                "waiting_for_leader": self.strong.parked(),
             },
             "memory": {
                 "data_bytes": capacity::counted(store),
@@ -92,23 +103,28 @@ impl Node {
 
     fn members_json(&self, now: Now, slots: &Slots) -> Vec<Value> {
         let peers = self.peers.iter().enumerate().map(|(at, peer)| {
+            let behind = Behind::of(peer, &self.strong);
             json!({
                 "name": self.members.name(peer.id),
                 "state": self.state(now, peer),
                 "up": peer.live,
+                "leads": self.strong.raft.leader() == Some(peer.id),
                 "slots_led": slots.led_by(peer.id),
-                "catching_up": !peer.is_whole() || !peer.live,
-                "lag_bytes": peer.outbox.len(),
-                "lag_ms": self.stats.lags.get(at).map(|lag| lag.age(now.mono, peer).0),
+                "catching_up": behind.is_catching_up(peer),
+                "lag_entries": behind.entries,
+                "lag_bytes": behind.bytes,
+                "lag_ms": self.stats.lags.get(at).map(|lag| lag.age(now.mono, peer, &self.strong).0),
                 "clock_offset_ms": self.peers.clock.offset_ms(peer.id),
             })
         });
         let (mut members, me) = (peers.collect::<Vec<_>>(), self.members.me());
         let own = json!({
             "name": self.members.name(me),
-            "state": format!("this node, {}", Part::own(&self.paxos, &self.formation).name()),
+            "state": format!("this node, {}", Part::own(&self.recovery, &self.formation).name()),
             "up": true,
+            "leads": self.strong.raft.leads().is_some(),
             "slots_led": slots.led_by(me),
+            "lag_entries": self.strong.unapplied(),
         });
         members.insert(self.members.ids().filter(|id| *id < me).count(), own);
         members

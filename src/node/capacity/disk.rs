@@ -107,7 +107,10 @@ fn records_size(store: &Store) -> u64 {
 
 impl Node {
     pub(crate) fn on_space(&mut self, now: Now, space: Space) {
-        let (gathered, is_log_full) = (self.replica.group_commit.gathered(), self.is_log_full());
+        // Entries of the strong databases wait in Raft's memory until the disk takes more.
+        let entries = self.raft().size_after(self.raft().durable()) as usize;
+        let (gathered, is_log_full) =
+            (self.replica.group_commit.gathered() + entries, self.is_log_full());
         let disk = &mut self.capacity.disk;
         disk.space = space;
         if space.fullness == Fullness::Stalled {
@@ -147,6 +150,7 @@ impl Node {
     pub fn handle_not_saved(&mut self, now: Now) {
         self.capacity.disk.save_at = Some(now.mono + SAVE_PAUSE);
         self.checkpoint.on_failed();
+        self.strong.end_checkpoint(&mut self.replica.store.strong, false);
     }
 
     /// Allows a checkpoint only if it fits, and begins one early if that frees much of a scarce disk.

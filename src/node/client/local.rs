@@ -2,10 +2,9 @@
 
 use crate::{
     Node,
-    ctx::Ctx,
-    paxos::request::ReplyTo,
     peers::{Peers, Service},
     replica::Replica,
+    reply_to::ReplyTo,
 };
 use base::{
     probe::{Mutant, planted},
@@ -31,9 +30,9 @@ pub(crate) fn carry_out(
         return refusal;
     }
     match op.action {
-        Action::Set { value, expiry, .. } => {
+        Action::Set { expiry } => {
             if let Some(expires_at_ms) = expiry.unheld(now.wall_ms) {
-                let record = replica.set_at(now, db, key, value, expires_at_ms);
+                let record = replica.set_at(now, db, key, op.value, expires_at_ms);
                 peers.iter_mut().for_each(|peer| {
                     peer.outbox.push_record(record);
                 });
@@ -43,10 +42,7 @@ pub(crate) fn carry_out(
             Answer::Ok
         }
         Action::Delete => Answer::Integer(i64::from(delete(now, (replica, peers), db, op.key))),
-        _ => {
-            debug_assert!(op.is_read(), "others are for the strong database");
-            op.apply(held(replica, now.wall_ms, db, key), now.wall_ms).1.into_owned()
-        }
+        _ => op.answer(held(replica, now.wall_ms, db, key), now.wall_ms).into_owned(),
     }
 }
 
@@ -81,8 +77,8 @@ pub(crate) fn delete(
 pub(crate) enum Way {
     /// This node, on its copy.
     Copy,
-    /// A leader or a majority; for `fast` see [`crate::paxos::Paxos::submit`].
-    Majority { fast: bool },
+    /// Other members take part.
+    Majority,
 }
 
 impl Node {
@@ -95,7 +91,7 @@ impl Node {
         op: &Op<'_>,
     ) {
         let origin = ReplyTo::Part { fan_out, index };
-        let Self { paxos, replica, peers, rng, fan_outs, .. } = self;
+        let Self { replica, peers, fan_outs, .. } = self;
         let key = replica.store.key(op.key);
         match way {
             Way::Copy => {
@@ -103,13 +99,10 @@ impl Node {
                 let joined = fan_outs.on_part(fan_out, index, answer);
                 debug_assert!(joined.is_none(), "it is complete when the log has all parts");
             }
-            Way::Majority { fast } if db == Db::STRONG => {
-                paxos.submit(&mut Ctx { now, replica, peers, rng }, origin, key, op, fast);
-            }
-            Way::Majority { .. } if db == Db::EVENTUAL && peers.service == Service::Relayed => {
+            Way::Majority if db == Db::EVENTUAL && peers.service == Service::Relayed => {
                 peers.relays.submit(now.mono, origin, op)
             }
-            Way::Majority { .. } => {
+            Way::Majority => {
                 self.execute_here(now, origin, db, op);
             }
         }

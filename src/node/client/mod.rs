@@ -28,11 +28,11 @@ pub(crate) mod local;
 pub(crate) mod locate;
 mod operations;
 pub(crate) mod pause;
-pub(crate) mod rename;
 pub(crate) mod scripts;
 pub(crate) mod sleep;
 pub(crate) mod state;
 pub(crate) mod strangers;
+mod strong;
 pub(crate) mod wait;
 
 /// An event on a client's connection.
@@ -71,7 +71,7 @@ impl Node {
             End::Client { connection, .. } => connection.first_key(bytes),
             End::Peer(_) => None,
         });
-        self.replica.store.prefetch(keys, |key| self.paxos.acceptor().prefetch(key.slot));
+        self.replica.store.prefetch(keys, drop);
     }
 
     /// Whether a busy driver may leave a link unread for some turns. Others have short timers, which would take
@@ -85,7 +85,7 @@ impl Node {
         if !self.lets_in(link, input) {
             return;
         }
-        let (clients, all_run_lua) = (self.client_count(), self.all_run_lua());
+        let clients = self.client_count();
         let Some(End::Client { connection, waits, wrote, asked, client_info, proof, .. }) =
             self.links.end_mut(link)
         else {
@@ -99,12 +99,12 @@ impl Node {
         let mut executor = Executor {
             now,
             link,
-            paxos: &mut self.paxos,
+            recovery: &self.recovery,
+            strong: &mut self.strong,
             quorum: &mut self.quorum,
             fan_outs: &mut self.fan_outs,
-            renames: &mut self.renames,
+
             scripts: &mut self.scripts,
-            all_run_lua,
             rng: &mut self.rng,
             replica: &mut self.replica,
             peers: &mut self.peers,
@@ -125,7 +125,6 @@ impl Node {
             wrote,
             asked,
             timed: None,
-            joined: false,
         };
         input.give(connection, &self.limits, &mut self.workspace, &mut executor);
         client_info.login = executor.client_info.login;

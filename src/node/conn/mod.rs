@@ -21,10 +21,10 @@ pub use direct::Run;
 use dropping::{Dropped, Dropping};
 use gate::Gate;
 pub use gate::Wait;
-pub use host::Host;
+pub use host::{After, Host, Submission};
 use memchr::memchr;
 use multi::Multi;
-pub use multi::{Transaction, Watched};
+pub use multi::Transaction;
 pub use notes::Note;
 use own::ReplyMode;
 use replies::{Held, Replies};
@@ -39,12 +39,15 @@ use base::{
     },
     record::Db,
 };
+use chosen::Chosen;
+use data::store::strong::StrongDb;
 use data::{
     acl::{Login, User},
     command::{Command, CommandError, Spec},
     store::Key,
 };
 
+mod chosen;
 mod direct;
 mod dropping;
 mod gate;
@@ -58,12 +61,15 @@ mod own;
 mod pipeline;
 mod replies;
 mod spliced;
+mod strong;
 mod view;
 
 /// A command that the connection can't answer by itself.
 #[derive(Debug)]
 pub struct Request<'a> {
     pub db: Db,
+    /// Which one, if that is [`Db::STRONG`].
+    pub strong_db: StrongDb,
     pub command: &'a Command<'a>,
     /// What [`Host::prefetch`] made of the likely key.
     pub hashed: Option<&'a Key<'a>>,
@@ -73,8 +79,6 @@ pub struct Request<'a> {
     pub ticket: Ticket,
     /// READONLY: this node's copy may answer reads.
     pub readonly: bool,
-    /// Earlier requests of the connection are not answered yet.
-    pub behind: bool,
     /// Who asks, unless that user may do everything.
     pub user: Option<Arc<User>>,
     /// What EXEC is to carry out. None with other commands.
@@ -106,6 +110,7 @@ pub struct Connection {
     /// It came to the port for HTTP.
     only_pages: bool,
     db: Db,
+    strong: Chosen,
     /// Set by READONLY and READWRITE.
     readonly: bool,
     /// Set by HELLO: replies to clients are in RESP3.
@@ -159,6 +164,7 @@ impl Connection {
             login: Login::Default,
             only_pages: false,
             db: Db::STRONG,
+            strong: Chosen::default(),
             readonly: false,
             resp3: false,
             id,
@@ -241,16 +247,6 @@ impl Connection {
             self.maybe_pause(limits);
         }
         awaited
-    }
-
-    /// The result of a deferred WATCH, none if it failed. This comes before its reply.
-    pub fn on_watched(&mut self, watched: Option<Vec<Watched>>) {
-        self.multi.on_watched(watched);
-    }
-
-    /// Whether this reply is still awaited.
-    pub fn awaits(&self, ticket: Ticket) -> bool {
-        self.replies.is_open(ticket)
     }
 
     /// The next reply bytes that may be sent; empty only if there are none.
@@ -340,7 +336,7 @@ impl Connection {
 
     /// Memory held, in bytes.
     pub fn buffered(&self) -> usize {
-        self.tail.capacity() + self.replies.memory() + self.multi.memory()
+        self.tail.capacity() + self.replies.memory() + self.multi.memory() + self.strong.memory()
     }
 
     /// The style of a reply: RESP is RESP3 after HELLO 3.
@@ -476,6 +472,11 @@ impl Connection {
         limits: &Limits,
         host: &mut impl Host,
     ) -> bool {
+        if let Some(called) = called
+            && let Some(is_taken) = self.take_strong((called, args), style, limits, host)
+        {
+            return is_taken;
+        }
         if self.multi.is_open() && !command.as_ref().is_ok_and(multi::is_immediate) {
             self.queue(args, *command, style, limits, host);
             return true;
@@ -484,7 +485,7 @@ impl Connection {
         if !never_waits && command.as_ref().is_ok_and(|command| self.pause_before(command, host)) {
             return false;
         }
-        self.answer((called, args), hashed, command, style, limits, host);
+        self.answer((called, args), hashed, command, style, host);
         true
     }
 
@@ -504,20 +505,19 @@ impl Connection {
         hashed: Option<&Key<'_>>,
         command: &Result<Command<'_>, CommandError<'_>>,
         style: Style,
-        limits: &Limits,
         host: &mut impl Host,
     ) {
         self.replies.set_silent(self.reply_mode.is_silent());
         self.reply_mode = self.reply_mode.next();
         if let Some(called) = called {
-            if !self.may(called, args, command, style, host) {
+            if !self.may(called, args, style, host) {
                 return host.refuse(Some(called), self.replies.last().failed);
             }
             self.last.0 = Some(called);
             if matches!(command, Ok(Command::Exec)) && host.is_watched() {
                 self.show_queued(host);
             }
-            host.begin(called, args, self.db);
+            host.begin(called, args, self.db_number());
         }
         match command {
             Ok(command) => match host.refusal().filter(|_| !own::is_setup(command)) {
@@ -525,7 +525,7 @@ impl Connection {
                 None if matches!(command, Command::Op { .. }) => {
                     self.hand_on(command, hashed, None, style, host);
                 }
-                None => self.carry_out(*command, style, limits, host),
+                None => self.carry_out(*command, style, host),
             },
             Err(error) => self.say_error(*error, style),
         }
@@ -548,10 +548,7 @@ impl Connection {
     }
 
     fn say_error(&mut self, error: CommandError<'_>, style: Style) {
-        self.replies.say(style, |reply| match style {
-            Style::Plain => reply.error(error.for_people()),
-            Style::Resp | Style::Resp3 => reply.error(error),
-        });
+        self.replies.say(style, |reply| error.write(reply));
     }
 
     const fn pause_until_answered(&mut self) {

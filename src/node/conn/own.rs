@@ -1,7 +1,7 @@
 //! What a connection answers by itself, and what it hands to its host.
 
 use super::{
-    Connection, Done, Host, Request, Transaction,
+    Connection, Host, Request, Transaction,
     login::NO_LOGIN_HELLO,
     multi::{self, NotQueued},
 };
@@ -16,9 +16,12 @@ use data::{
     store::Key,
 };
 
-const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";
+pub(super) const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";
 const OTHER_DB: &str = "ERR SELECT of another database is not supported between MULTI and EXEC: a \
     transaction is in one database";
+
+const OTHER_LEVEL: &str = "ERR a transaction can select only strong databases; use 0 or 3 to 15, or start all nodes \
+    with --strong-databases all";
 
 /// Which requests are answered, as CLIENT REPLY sets it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -77,14 +80,9 @@ impl Connection {
             | Command::Replicas { .. }
             | Command::Scan { .. }
             | Command::Wait { .. } => true,
-            Command::Op { op, .. } => self.readonly && op.is_read(),
+            Command::Info { .. } | Command::Save { .. } => self.db.number() == Db::STRONG.number(),
+            Command::Op { op } => self.readonly && op.is_read(),
             Command::Exists { .. } | Command::Lcs { .. } | Command::MGet { .. } => self.readonly,
-            // Which keys are watched is not known before.
-            Command::Discard
-            | Command::Exec
-            | Command::Reset
-            | Command::Unwatch
-            | Command::Watch { .. } => self.multi.is_asking(),
             _ => false,
         }
     }
@@ -110,13 +108,7 @@ impl Connection {
     }
 
     /// Carries out a command that concerns only this connection, and hands others to the host.
-    pub(super) fn carry_out(
-        &mut self,
-        command: Command<'_>,
-        style: Style,
-        limits: &Limits,
-        host: &mut impl Host,
-    ) {
+    pub(super) fn carry_out(&mut self, command: Command<'_>, style: Style, host: &mut impl Host) {
         match command {
             Command::Auth { user, password } => self.auth(user, password, style, host),
             Command::Client(ask) => self.client(ask, style),
@@ -163,11 +155,7 @@ impl Connection {
                 self.login = host.before_login();
                 self.reset(style);
             }
-            Command::Select { db } => {
-                self.db = db;
-                self.replies.ok(style);
-            }
-            Command::Watch { keys } => self.watch(keys, style, limits, host),
+            Command::Watch { keys } => self.watch(keys, style, host),
             of_host => {
                 let may_change_users =
                     matches!(of_host, Command::Ask(Ask::Acl(_) | Ask::ConfigSet(_)));
@@ -199,12 +187,13 @@ impl Connection {
         self.reply_mode = ReplyMode::On;
         self.replies.set_silent(false);
         self.name = Box::default();
+        self.reset_strong();
         self.multi.clear();
         let style = if style == Style::Plain { style } else { Style::Resp };
         self.replies.say(style, |reply| reply.simple("RESET"));
     }
 
-    /// Lets the host carry out a command. Returns whether it is answered already.
+    /// Lets the host carry out a command.
     #[inline]
     pub(super) fn hand_on(
         &mut self,
@@ -213,19 +202,22 @@ impl Connection {
         transaction: Option<&Transaction>,
         style: Style,
         host: &mut impl Host,
-    ) -> bool {
-        let (db, readonly) = (self.db, self.readonly);
-        let (ticket, behind) = (self.replies.next(), self.replies.has_open());
-        let user = self.limited_user();
-        let mut answered = true;
+    ) {
+        let (db, strong_db, readonly) = (self.db, self.strong.context.db, self.readonly);
+        let (ticket, user) = (self.replies.next(), self.limited_user());
         self.replies.answer(style, |reply| {
-            let request =
-                Request { db, command, hashed, reply, ticket, readonly, behind, user, transaction };
-            let done = host.execute(request);
-            answered = matches!(done, Done::Now(_));
-            done
+            host.execute(Request {
+                db,
+                strong_db,
+                command,
+                hashed,
+                reply,
+                ticket,
+                readonly,
+                user,
+                transaction,
+            })
         });
-        answered
     }
 
     /// A request between MULTI and EXEC.
@@ -242,18 +234,22 @@ impl Connection {
         if let Some(error) = command.err().filter(|error| multi::is_early(error, args.len())) {
             if matches!(error, CommandError::Arity { name: "exec", .. }) {
                 self.multi.clear();
+                self.unwatch_strong();
             }
             self.multi.mark_broken();
             self.say_error(error, style);
             return host.refuse(error.spec(), self.replies.last().failed);
         }
         if let Ok(called) = Spec::of(args)
-            && !self.may(called, args, &command, style, host)
+            && !self.may(called, args, style, host)
         {
             self.multi.mark_broken();
             return host.refuse(Some(called), self.replies.last().failed);
         }
-        let queued = self.multi.queue(args, command.ok().as_ref(), self.db, limits);
+        let allowed = self.may_queue_strong(args).unwrap_or_else(|| {
+            command.map_or(Ok(()), |command| multi::may_queue(&command, self.db))
+        });
+        let queued = self.multi.queue(args, allowed, limits);
         self.replies.say(style, |reply| match queued {
             Ok(()) => reply.simple("QUEUED"),
             Err(NotQueued::Forbidden) => {
@@ -271,6 +267,7 @@ impl Connection {
                 reply.error(format_args!("ERR {name} is not supported between MULTI and EXEC"));
             }
             Err(NotQueued::OtherDb) => reply.error(OTHER_DB),
+            Err(NotQueued::OtherLevel) => reply.error(OTHER_LEVEL),
         });
         if queued.is_err() {
             host.refuse(Spec::of(args).ok(), self.replies.last().failed);
@@ -281,7 +278,7 @@ impl Connection {
     pub(super) fn show_queued(&self, host: &mut impl Host) {
         for args in self.multi.requests().into_iter().flat_map(|requests| requests.iter()) {
             if let Ok(called) = Spec::of(args) {
-                host.begin(called, args, self.db);
+                host.begin(called, args, self.db_number());
             }
         }
     }
@@ -304,32 +301,31 @@ impl Connection {
         }
     }
 
-    fn watch(&mut self, keys: Args<'_>, style: Style, limits: &Limits, host: &mut impl Host) {
+    /// WATCH where it can't be: in a transaction, or in database 1 or 2.
+    fn watch(&mut self, keys: Args<'_>, style: Style, host: &mut impl Host) {
         if self.multi.is_open() {
-            let error = "ERR WATCH inside MULTI is not allowed";
-            return self.replies.say(style, |reply| reply.error(error));
+            return self
+                .replies
+                .say(style, |reply| reply.error("ERR WATCH inside MULTI is not allowed"));
         }
-        if !self.multi.may_watch(keys.len(), limits) {
-            self.multi.on_refused();
-            let error = format!("ERR at most {} keys are watched at a time", limits.watched_max);
-            return self.replies.say(style, |reply| reply.error(error));
-        }
-        if self.hand_on(&Command::Watch { keys }, None, None, style, host) {
-            // The host never answers a WATCH at once, unless it refuses it.
-            self.multi.on_refused();
-        } else {
-            self.multi.on_asked();
-        }
+        self.hand_on(&Command::Watch { keys }, None, None, style, host);
+        self.multi.on_refused();
     }
 
     /// MULTI, DISCARD and UNWATCH.
     fn begin_or_end(&mut self, command: &Command<'_>) -> Result<(), &'static str> {
         match (command, self.multi.is_open()) {
-            (Command::Discard, true) => self.multi.clear(),
+            (Command::Discard, true) => {
+                self.multi.clear();
+                self.unwatch_strong();
+            }
             (Command::Discard, false) => return Err("ERR DISCARD without MULTI"),
             (Command::Multi, true) => return Err("ERR MULTI calls can not be nested"),
             (Command::Multi, false) => self.multi.open(),
-            _ => self.multi.unwatch(),
+            _ => {
+                self.multi.unwatch();
+                self.unwatch_strong();
+            }
         }
         Ok(())
     }

@@ -31,6 +31,9 @@ impl Connection {
             return 0;
         }
         let requests = resp::pipeline(bytes, PREFETCH_MAX, limits, workspace);
+        if self.is_in_engine() {
+            return self.take_strong_pipeline(requests, limits, host);
+        }
         let mut hashed = SmallVec::<[_; PREFETCH_MAX]>::new();
         if requests.len() > 1 {
             let keys = requests.clone().map(|(args, _)| likely_key(args));
@@ -41,8 +44,8 @@ impl Connection {
         for (args, size) in requests {
             let (hashed, (called, command)) = (hashed.next(), Command::called(args));
             if is_direct
-                && let (Some(called), Ok(Command::Op { op, .. })) = (called, &command)
-                && self.may_direct((called, args), op, host)
+                && let (Some(called), Ok(Command::Op { op })) = (called, &command)
+                && self.may_direct((called, args), host)
             {
                 self.answer_direct((called, args), hashed, op, &mut run, host);
             } else {
@@ -55,7 +58,7 @@ impl Connection {
             }
             (self.last.1, taken) = (size, taken + size);
             self.maybe_pause(limits);
-            if !self.takes_pipelines() {
+            if !self.takes_pipelines() || self.is_in_engine() {
                 break;
             }
         }
@@ -65,7 +68,10 @@ impl Connection {
 
     /// The likely key of the first request in `bytes`, and its database.
     pub fn first_key<'b>(&self, bytes: &'b [u8]) -> Option<(Db, &'b [u8])> {
-        Some((self.db, resp::first_argument(bytes).filter(|_| self.speaks_resp())?))
+        Some((
+            self.db,
+            resp::first_argument(bytes).filter(|_| self.speaks_resp() && !self.is_in_engine())?,
+        ))
     }
 
     /// Whether the client has sent RESP, and need not log in any more.
@@ -74,7 +80,7 @@ impl Connection {
     }
 
     /// Any request may change this, and with it how the next one is parsed.
-    fn takes_pipelines(&self) -> bool {
+    pub(super) fn takes_pipelines(&self) -> bool {
         self.parses() && self.speaks_resp()
     }
 }

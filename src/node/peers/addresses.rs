@@ -6,15 +6,26 @@
 use crate::{
     Action, Node,
     peers::{Dialing, inbound::Hangup},
-    wire::{Frame, PROTOCOL_WITH_IDENTITY},
+    wire::Frame,
 };
-use base::{members::MemberAddress, record::NodeId, time::Now};
+use base::{
+    members::{Map, MemberAddress},
+    record::NodeId,
+    time::Now,
+};
 
 impl Node {
     /// Whether a member is out of reach, so that the driver may look for its address.
     #[must_use]
     pub fn misses_members(&self) -> bool {
         !self.is_apart() && self.peers.iter().any(|peer| !peer.live)
+    }
+
+    /// A member that the driver has found has this map.
+    pub fn handle_map(&mut self, now: Now, map: Map) {
+        if self.misses_members() && !self.is_foreign(&map) {
+            self.adopt(now, map);
+        }
     }
 
     /// A member is said to be at this address. That counts only if there is no link with it.
@@ -52,14 +63,8 @@ impl Node {
         let moved = reached.filter(|member| *members.address(member.id) != member.address);
         let moved: Vec<_> =
             moved.map(|member| (member.id, members.address(member.id).to_string())).collect();
-        let current: Vec<NodeId> =
-            members.peers().filter(|id| self.speaks(*id, PROTOCOL_WITH_IDENTITY)).collect();
         for (member, address) in &moved {
-            for peer in self
-                .peers
-                .iter_mut()
-                .filter(|peer| peer.id != *member && current.contains(&peer.id))
-            {
+            for peer in self.peers.iter_mut().filter(|peer| peer.id != *member) {
                 peer.ask(&Frame::Address { member: *member, address: address.as_bytes() });
             }
         }

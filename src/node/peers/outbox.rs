@@ -114,13 +114,6 @@ impl Outbox {
         self.acked
     }
 
-    /// Whether there is room for a frame that could also be sent later. Half of the space is kept for
-    /// frames that can't wait, but into an empty outbox a larger frame fits, too.
-    pub(crate) const fn has_room(&self, size: usize) -> bool {
-        let most = if self.frames.is_empty() { self.size_max } else { self.size_max / 2 };
-        !self.behind && self.frames.len() + size <= most
-    }
-
     /// Bytes that are not acknowledged.
     pub(crate) const fn len(&self) -> usize {
         self.frames.len()
@@ -189,17 +182,6 @@ mod tests {
         }
         assert!(bytes.is_empty(), "only whole frames are taken");
         positions
-    }
-
-    #[test]
-    fn what_can_wait_has_half_of_the_space_or_all_of_it_for_one_frame() {
-        let mut outbox = session(100);
-        assert!(outbox.has_room(100) && !outbox.has_room(101));
-        outbox.push_record(b"1234567");
-        let left = 50 - outbox.len();
-        assert!(outbox.has_room(left) && !outbox.has_room(left + 1));
-        outbox.give_up();
-        assert!(!outbox.has_room(1), "nothing goes to who is Behind");
     }
 
     #[test]

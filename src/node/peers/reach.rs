@@ -38,7 +38,7 @@ impl Reach {
 impl Node {
     /// A node that does not vote logs something else.
     pub(crate) fn log_reach(&mut self, now: Now) {
-        if !self.paxos.votes() || self.draining.is_some() || self.capacity.disk.is_cut_off {
+        if !self.recovery.votes() || self.draining.is_some() || self.capacity.disk.is_cut_off {
             return;
         }
         self.log_members(now);
@@ -50,7 +50,7 @@ impl Node {
                 let gone = self.peers.iter().filter(|peer| !peer.votes_in_reach());
                 let gone: Vec<&str> = gone.map(|peer| self.members.name(peer.id)).collect();
                 tracing::warn!(
-                    "majority lost: {reached} of {} nodes reached, {needed} needed; databases 0 and 1 \
+                    "majority lost: {reached} of {} nodes reached, {needed} needed; all databases but 2 \
                      refuse requests until {} can be reached again",
                     count,
                     gone.join(" or ")

@@ -20,21 +20,17 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use xxhash_rust::xxh3::xxh3_64;
-
 use crate::{
     chains::Chains,
     ctx::Ctx,
     inflight::{Inflight, Number},
-    paxos::{
-        refusal::Refusal,
-        request::{IN_DOUBT, ReplyTo},
-    },
     quorum::{
         questions::Questions,
         tally::Report,
         task::{Stage, Task},
     },
+    recovery::refusal::Refusal,
+    reply_to::{IN_DOUBT, ReplyTo},
     wire::{self, Frame},
 };
 use base::{
@@ -46,6 +42,7 @@ use base::{
 };
 use data::command::op::{Answer, Op};
 use log::Batch;
+use xxhash_rust::xxh3::xxh3_64;
 
 mod decide;
 mod questions;
@@ -139,7 +136,6 @@ impl Quorum {
     /// An operation that does not depend on a condition: nothing here can read and write a key in
     /// one step.
     pub(crate) fn submit(&mut self, ctx: &mut Ctx<'_>, origin: ReplyTo, op: &Op<'_>) {
-        debug_assert!(!op.is_conditional());
         let number = self.open(Task::new(origin, Some(op), ctx.now.mono + self.timing.request));
         if let Some(before) = self.chains.begin(xxh3_64(op.key), number) {
             self.link(before, number);

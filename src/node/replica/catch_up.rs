@@ -130,7 +130,7 @@ impl Node {
 
     /// Ends all operations of database 1, for peers may refuse their records and still acknowledge them.
     pub(super) fn pause_quorum(&mut self, now: Now) {
-        let refusal = self.paxos.refusal(&self.peers, "this node catches up with the others");
+        let refusal = self.recovery.refusal(&self.peers, "this node catches up with the others");
         let overdue = Now { mono: now.mono + self.timing.request, ..now };
         let (quorum, mut ctx) = self.quorum(overdue);
         if quorum.votes() {
@@ -247,8 +247,10 @@ impl Node {
             if !is_heeded && replica.watermarks.is_sound() {
                 continue;
             }
-            let is_common =
-                replica.horizon.is_common(*version) || replica.watermarks.known().covers(*version);
+            // Once it has caught up, the watermark passes records that a peer has acknowledged and refused.
+            let is_common = replica.horizon.is_behind()
+                && (replica.horizon.is_common(*version)
+                    || replica.watermarks.known().covers(*version));
             let is_unique = |held: &Record<'_>| {
                 held.version == *version && held.visible(now.wall_ms).is_some() && !is_common
             };

@@ -91,9 +91,8 @@ impl Config {
         let span_ms = chance.between(1, 7) * 1000;
         let span_ms = start_ms + if brief { brief::span_ms(seed) } else { span_ms };
         let skew = timing.skew_max.0.min(4000) / 3;
-        let offset = |chance: &mut Chance| chance.between(0, skew) as i64 - (skew / 2) as i64;
-        let skewed = chance.percent(60);
-        let offset = |chance: &mut Chance| if skewed { offset(chance) } else { 0 };
+        let (skewed, half) = (chance.percent(60), (skew / 2) as i64);
+        let offset = |by: &mut Chance| if skewed { by.between(0, skew) as i64 - half } else { 0 };
         // Through a narrow window an operation takes many round trips. At the end every database
         // has to serve, whichever the clients used.
         let quick = slowest_ms <= 50;
@@ -119,6 +118,7 @@ impl Config {
             window_bytes: if tight { 200 } else { chance.pick(windows) },
             core,
             restored: Vec::new(),
+            upgraded: false,
             disks,
             limits: if tight { tight_limits(limits) } else { limits },
             timing,
@@ -260,6 +260,8 @@ fn draw_limits(seed: u64, latency_max_ms: u64) -> Limits {
         log_gathered_max: chance.pick(&[1, 1000, 64 << 20, 64 << 20]),
         checkpoint_log_min: chance.pick(&[1000, 10_000, 64 << 10, 64 << 20]),
         checkpoint_slice: chance.pick(&[1, 300, 32 << 10]),
+        entries_window: chance.pick(&[2000, 64 << 10, Limits::DEFAULT.entries_window]),
+        entries_kept: chance.pick(&[0, 2000, 20_000, Limits::DEFAULT.entries_kept]),
         requests_max,
         requests_size_max,
         ..Limits::DEFAULT

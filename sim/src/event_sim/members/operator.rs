@@ -86,7 +86,8 @@ impl World<'_> {
                 continue;
             };
             helped_ms = now_ms;
-            if is_quorum(&map, |id| self.votes(id)) {
+            self.answer_seeds();
+            if self.has_quorum(&map) {
                 quorate_ms = now_ms;
                 self.remove_dead(&map);
             } else if now_ms > quorate_ms + settle_ms / 4 {
@@ -96,9 +97,32 @@ impl World<'_> {
         }
     }
 
+    /// Whether a quorum votes under a map, and under a later one in a log: Raft counts by that before it is committed.
+    fn has_quorum(&self, map: &Map) -> bool {
+        let logged = self.members().map(|(_, node)| node.raft().map());
+        let mut maps = logged.filter(|logged| logged.epoch > map.epoch).chain([map]);
+        maps.all(|map| is_quorum(map, |id| self.votes(id)))
+    }
+
+    /// A node that has moved was given `--join` with the members. It asks them while it reaches nobody.
+    fn answer_seeds(&mut self) {
+        let maps = self.members().map(|(_, node)| node.map());
+        let Some(map) = maps.max_by_key(|map| map.epoch).cloned() else { return };
+        for id in hosts(map.those(|_| true)) {
+            let is_behind = self.node(id).is_some_and(|node| node.map().epoch < map.epoch);
+            if is_behind && self.roster.machines[id].has_moved && !self.hosts[id].paused {
+                let now = self.now(id);
+                self.hosts[id].node.iter_mut().for_each(|node| node.handle_map(now, map.clone()));
+                self.turn(id);
+            }
+        }
+    }
+
     fn is_complete(&self) -> bool {
         let map = self.roster.maps.newest();
-        let rests = |node: &Node| node.map() == map && node.votes() && !node.works_on_members();
+        // A map in a log may still be committed, though its command has given up.
+        let has_it = |node: &Node| node.map() == map && node.raft().map() == map;
+        let rests = |node: &Node| has_it(node) && node.votes() && !node.works_on_members();
         let mut members = map.members.iter().map(|member| (member.id.index(), &member.address));
         (map.stage == Stage::Steady && !map.is_changing() && self.untold().is_none())
             && members.all(|(id, address)| {
@@ -154,7 +178,7 @@ impl World<'_> {
                 || "is down".to_owned(),
                 |node| {
                     let votes = if node.votes() { "votes" } else { "does not vote" };
-                    format!("{votes} in {}, leads {}", node.map().epoch, node.slots_led())
+                    format!("{votes} in {}, follows {:?}", node.map().epoch, node.raft().leader())
                 },
             );
             detail += &format!(" {} {} {state};", member.id, member.state());

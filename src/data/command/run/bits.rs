@@ -1,0 +1,44 @@
+//! Commands on the bits of a string. Bit 0 is the highest bit of the first byte.
+
+use super::words::{Done, count, key};
+use crate::{
+    command::{
+        op::{bit, count_bits, mask},
+        parse::strings::{bit_count_options, bit_offset, set_bit_options},
+    },
+    tx::Tx,
+};
+use base::proto::{Args, reply::ReplyWriter};
+
+pub(crate) fn getbit<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
+    let offset = bit_offset(args)?;
+    count(tx.read_part(key(tx, args, 1)?).is_some_and(|held| bit(held.value, offset.into())), reply)
+}
+
+pub(crate) fn setbit<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
+    let ((offset, on), key) = (set_bit_options(args)?, key(tx, args, 1)?);
+    let (at, mask) = (offset as usize / 8, mask(offset.into()));
+    let value = tx.get_part(key).map_or(&[][..], |held| held.value);
+    let (held, size) = (value.get(at).copied(), value.len());
+    let byte = held.unwrap_or(0);
+    let new = if on { byte | mask } else { byte & !mask };
+    // As in Redis, a bit that stays as it is disturbs no WATCH.
+    if held != Some(new) {
+        tx.splice((key, size), at, &[new]);
+    }
+    count(byte & mask != 0, reply)
+}
+
+pub(crate) fn bitcount<'a>(
+    tx: &mut Tx<'_>,
+    args: Args<'a>,
+    reply: &mut ReplyWriter<'_>,
+) -> Done<'a> {
+    let (range, unit) = bit_count_options(args)?;
+    reply.integer(count_bits(
+        tx.read(key(tx, args, 1)?).map_or(&[], |held| held.value),
+        range,
+        unit,
+    ));
+    Ok(())
+}

@@ -1,0 +1,574 @@
+//! The replies of a connection, in the order of their requests.
+//!
+//! While no reply is deferred, replies are written straight to the output. A deferred reply opens a
+//! place and has a [`Ticket`]. Replies behind it get places too, already filled. When the first
+//! place is filled its reply goes to the output, and so do those behind it, up to the next open
+//! place. Neighbouring filled places become one, so a place takes memory only next to an open one.
+//!
+//! The first place is always open. Tickets are the numbers of places, which rise and are never used
+//! again.
+
+use std::{collections::VecDeque, mem};
+
+use super::{
+    Done, Gate, Note, Ticket, Wait,
+    hold::{Hold, Reader, begin_frame, drop_frame, end_frame},
+    notes::Notes,
+    spliced::Spliced,
+};
+use base::{
+    buffer::{OutBuf, Shared},
+    limits::REPLY_SIZE_MAX,
+    probe::{Mutant, planted},
+    proto::{
+        Style, append_header,
+        reply::{ReplyWriter, error_code},
+    },
+};
+
+mod runs;
+
+/// Places for which memory is kept while none is open: enough for a short pipeline, and little
+/// enough for 10,000 connections.
+const PLACES_KEPT: usize = 16;
+
+/// All replies of a connection that were not sent yet.
+#[derive(Clone, Debug, Default, Hash)]
+pub(super) struct Replies {
+    output: OutBuf,
+    spliced: Spliced,
+    /// Bytes that have left `output`.
+    written: u64,
+    /// Bytes that were sent.
+    taken: u64,
+    /// What has left `output` while its reader is not known. Then every reply has a frame.
+    pub(super) hold: Option<Box<Hold>>,
+    /// What of `output` must wait.
+    gate: Gate,
+    /// The number of the first place.
+    first: u64,
+    places: VecDeque<Place>,
+    /// A reply behind an open place, until it has a place of its own.
+    fresh: OutBuf,
+    /// Bytes in filled places.
+    behind: usize,
+    /// Memory of filled places.
+    held: usize,
+    /// How many places have a wait.
+    waits: usize,
+    /// Bytes that open places expect.
+    expected: usize,
+    /// Replies are left out, as the client wants none.
+    silent: bool,
+    /// Open places that are no runs.
+    others: usize,
+    /// Requests may join the last run.
+    is_run_open: bool,
+    /// What became of the last reply.
+    last: Answered,
+    notes: Notes,
+}
+
+/// What became of a reply.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Answered {
+    /// Its error code, if it is an error.
+    pub(super) failed: Option<&'static str>,
+    pub(super) held: Held,
+    /// No other request may begin before it is given.
+    pub(super) alone: bool,
+}
+
+/// What a reply waits for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) enum Held {
+    /// For nothing of its own.
+    #[default]
+    No,
+    /// It is written, but must not leave before this.
+    Gate(Wait),
+    /// It is deferred, and its place is the last one.
+    Open,
+}
+
+/// A reply, or several in a row.
+#[derive(Clone, Debug, Hash)]
+struct Place {
+    style: Style,
+    /// None while it is open.
+    reply: Option<OutBuf>,
+    /// The expected size of its reply, 0 once that is known.
+    expected: usize,
+    /// What its first byte must wait for once it is in the output.
+    wait: Option<Wait>,
+    /// The client does not want it.
+    silent: bool,
+    /// The note of its request, while it is open.
+    note: Option<Note>,
+    /// It is for requests in a row to the Raft engine, whose replies come in parts.
+    is_run: bool,
+}
+
+impl Replies {
+    pub(super) fn new(first: Ticket) -> Self {
+        Self { first: first.0, ..Self::default() }
+    }
+
+    /// Writes a reply that waits for nothing.
+    pub(super) fn say(&mut self, style: Style, write: impl FnOnce(&mut ReplyWriter<'_>)) {
+        self.answer(style, |mut reply| {
+            write(&mut reply);
+            Done::Now(None)
+        });
+    }
+
+    pub(super) fn ok(&mut self, style: Style) {
+        self.say(style, |reply| reply.ok());
+    }
+
+    /// Writes the next reply, or leaves a place open for it, which has the number of
+    /// [`Replies::next`].
+    #[inline]
+    pub(super) fn answer(&mut self, style: Style, write: impl FnOnce(ReplyWriter<'_>) -> Done) {
+        let first = self.places.is_empty() || planted(Mutant::RepliesSwapped);
+        let (direct, start) = (first && !self.silent, self.end());
+        let framed = self.hold.is_some();
+        let out = if direct { &mut self.output } else { &mut self.fresh };
+        if framed {
+            begin_frame(out);
+        }
+        let before = out.len();
+        let done = write(ReplyWriter::new(out, style));
+        if out.is_large() {
+            limit_reply(out, before, style);
+        }
+        let reply = out.pending().get(before..).unwrap_or_default();
+        let failed = error_code(reply, style);
+        debug_assert!(
+            reply.is_empty() || matches!(done, Done::Now(_)),
+            "a deferred reply is written later"
+        );
+        match done {
+            Done::Now(_) if framed => {
+                let size = out.len() - before;
+                end_frame(out, size, style);
+            }
+            Done::Alone(_) | Done::Later(_) if framed => drop_frame(out),
+            _ => {}
+        }
+        let held = match done {
+            Done::Now(Some(wait)) => Held::Gate(wait),
+            Done::Now(None) => Held::No,
+            Done::Alone(expected) | Done::Later(expected) => {
+                self.open(style, expected);
+                Held::Open
+            }
+        };
+        if self.silent {
+            self.fresh.clear();
+        } else if let Held::Gate(wait) = held
+            && direct
+        {
+            self.gate.hold(start, wait);
+        } else if !direct && held != Held::Open {
+            self.place_fresh(style, if let Held::Gate(wait) = held { Some(wait) } else { None });
+        }
+        self.last = Answered { failed, held, alone: matches!(done, Done::Alone(_)) };
+        self.pass_to_hold();
+    }
+
+    /// Whether the next reply goes straight to the output, without a frame.
+    pub(super) fn is_direct(&self) -> bool {
+        self.places.is_empty() && self.hold.is_none()
+    }
+
+    /// Writes it there. Returns where it begins, what it must wait for, and its error code. Unless the reply
+    /// before it has the same wait and code, [`Replies::begin_run`] must follow.
+    #[inline(always)]
+    pub(super) fn write_direct(
+        &mut self,
+        style: Style,
+        write: impl FnOnce(&mut ReplyWriter<'_>) -> Option<Wait>,
+    ) -> (u64, Option<Wait>, Option<&'static str>) {
+        let before = self.output.len();
+        let wait = write(&mut ReplyWriter::new(&mut self.output, style));
+        let reply = self.output.pending().get(before..).unwrap_or_default();
+        (self.written + before as u64, wait, error_code(reply, style))
+    }
+
+    /// Writes a value as the reply that [`Replies::write_direct`] has left empty.
+    #[cold]
+    pub(super) fn splice(&mut self, value: Shared) {
+        append_header(b'$', value.bytes().len() as u64, self.output.tail());
+        self.spliced.push(self.end(), value);
+        self.output.extend(b"\r\n");
+    }
+
+    #[inline]
+    pub(super) fn begin_run(
+        &mut self,
+        start: u64,
+        wait: Option<Wait>,
+        failed: Option<&'static str>,
+    ) {
+        if let Some(wait) = wait {
+            self.gate.hold(start, wait);
+        }
+        self.last = Answered { failed, held: wait.map_or(Held::No, Held::Gate), alone: false };
+        self.silent = false;
+    }
+
+    pub(super) const fn last(&self) -> Answered {
+        self.last
+    }
+
+    /// Whether replies are left out from now on.
+    pub(super) const fn set_silent(&mut self, silent: bool) {
+        self.silent = silent;
+    }
+
+    /// Keeps a note of the last request until its reply need not wait any more.
+    #[inline]
+    pub(super) fn remember(
+        &mut self,
+        make: impl FnOnce(Option<&mut Note>, &mut Vec<u8>) -> Option<Note>,
+    ) {
+        let wait = match self.last {
+            Answered { held: Held::Gate(wait), failed: None, .. } => Some(wait),
+            Answered { .. } => None,
+        };
+        let Some(mut note) = self.notes.write(wait, make) else { return };
+        note.failed = self.last.failed;
+        match self.last.held {
+            Held::No => self.notes.ended.push(note),
+            Held::Gate(wait) => self.notes.held.push_back((wait, note)),
+            Held::Open => {
+                if let Some(place) = self.places.back_mut() {
+                    place.note = Some(note);
+                }
+            }
+        }
+    }
+
+    /// Notes of requests whose replies need not wait any more.
+    pub(super) fn take_ended(&mut self, show: impl FnMut(&Note, &[u8])) {
+        self.notes.take_ended(self.places.iter().find_map(|place| place.note.as_ref()), show);
+    }
+
+    /// Writes bytes that are no reply.
+    pub(super) fn push_message(&mut self, bytes: &[u8]) {
+        if self.hold.is_some() {
+            begin_frame(&mut self.output);
+            self.output.extend(bytes);
+            end_frame(&mut self.output, bytes.len(), Style::Resp);
+            return self.pass_to_hold();
+        }
+        self.output.extend(bytes);
+    }
+
+    /// The ticket of the next reply, if it is deferred.
+    pub(super) fn next(&self) -> Ticket {
+        Ticket(self.first + self.places.len() as u64)
+    }
+
+    /// Fills an open place. Returns false if there is none with this ticket.
+    #[inline]
+    pub(super) fn fill(
+        &mut self,
+        ticket: Ticket,
+        write: impl FnOnce(&mut ReplyWriter<'_>),
+    ) -> bool {
+        let Some(index) = ticket.0.checked_sub(self.first) else { return false };
+        let Some(place) = self.places.get_mut(index as usize) else { return false };
+        if place.reply.is_some() {
+            return false;
+        }
+        self.expected -= mem::take(&mut place.expected);
+        self.others -= usize::from(!place.is_run);
+        let (style, silent) = (place.style, place.silent);
+        let mut reply = OutBuf::new();
+        let direct = index == 0 && !silent;
+        let framed = self.hold.is_some();
+        let out = if direct { &mut self.output } else { &mut reply };
+        if framed {
+            begin_frame(out);
+        }
+        let before = out.len();
+        write(&mut ReplyWriter::new(out, style));
+        if out.is_large() {
+            limit_reply(out, before, style);
+        }
+        if let Some(note) = &place.note {
+            self.notes
+                .on_given(note, error_code(out.pending().get(before..).unwrap_or_default(), style));
+        }
+        if framed {
+            let size = out.len() - before;
+            end_frame(out, size, style);
+        }
+        if index == 0 {
+            self.pop();
+            if self.places.front().is_none_or(|next| next.reply.is_some()) {
+                self.follow();
+            }
+            self.pass_to_hold();
+            return true;
+        }
+        if silent {
+            reply = OutBuf::new();
+        }
+        self.behind += reply.len();
+        self.held += reply.capacity();
+        (place.reply, place.note) = (Some(reply), None);
+        true
+    }
+
+    /// See [`super::Connection::output_parts`].
+    #[inline]
+    pub(super) fn output(&self) -> [&[u8]; 3] {
+        match &self.hold {
+            Some(hold) => [hold.pending(), &[], &[]],
+            None => self.spliced.parts(self.free(), self.written),
+        }
+    }
+
+    /// The part of `output` that waits for nothing.
+    pub(super) fn free(&self) -> &[u8] {
+        let pending = self.output.pending();
+        match self.gate.held_from() {
+            Some(pos) => pending.get(..(pos - self.written) as usize).unwrap_or_default(),
+            None => pending,
+        }
+    }
+
+    /// Removes bytes from `output` that were sent, or passed to `hold`.
+    pub(super) fn pass_on(&mut self, count: usize) {
+        self.output.consume(count);
+        self.written += count as u64;
+    }
+
+    /// Removes `count` bytes that were sent.
+    pub(super) fn consume(&mut self, count: usize) {
+        self.taken += count as u64;
+        match &mut self.hold {
+            Some(hold) => {
+                hold.output().consume(count);
+                self.pass_to_hold();
+            }
+            None => {
+                let count = self.spliced.consume(count, self.written);
+                self.pass_on(count);
+            }
+        }
+    }
+
+    pub(super) const fn taken(&self) -> u64 {
+        self.taken
+    }
+
+    /// Whether anything waits for something else than the client.
+    pub(super) fn is_held(&self) -> bool {
+        self.gate.held_from().is_some() || self.has_open() || !self.notes.held.is_empty()
+    }
+
+    pub(super) fn has_open(&self) -> bool {
+        !self.places.is_empty()
+    }
+
+    /// Open places, and filled ones behind them.
+    pub(super) fn places(&self) -> usize {
+        self.places.len()
+    }
+
+    /// Releases replies whose wait is over. Returns whether any of them was in the output.
+    pub(super) fn release(&mut self, is_over: impl Fn(Wait) -> bool) -> bool {
+        while let Some((_, note)) = self.notes.held.pop_front_if(|(wait, _)| is_over(*wait)) {
+            self.notes.ended.push(note);
+        }
+        if self.waits > 0 {
+            // This is not reported again once they are in the output.
+            for place in &mut self.places {
+                if place.wait.take_if(|wait| is_over(*wait)).is_some() {
+                    self.waits -= 1;
+                }
+            }
+        }
+        let released = self.gate.release(is_over);
+        self.pass_to_hold();
+        released
+    }
+
+    /// Whether there has been no reply yet.
+    pub(super) fn is_new(&self) -> bool {
+        self.taken == 0 && self.written == 0 && self.hold.is_none() && self.is_empty()
+    }
+
+    /// Whether nothing is left to send, now or later.
+    pub(super) fn is_empty(&self) -> bool {
+        let held = self.hold.as_ref().is_some_and(|hold| !hold.is_empty());
+        self.output.is_empty() && self.places.is_empty() && !held
+    }
+
+    /// Bytes that were not sent yet, and those that are expected.
+    pub(super) const fn size(&self) -> usize {
+        let held = match &self.hold {
+            Some(hold) => hold.size(),
+            None => 0,
+        };
+        self.output.len() + self.spliced.memory() + self.behind + self.expected + held
+    }
+
+    /// Memory held, in bytes.
+    pub(super) fn memory(&self) -> usize {
+        let places = self.places.capacity() * size_of::<Place>();
+        let more = self.notes.memory() + self.spliced.memory();
+        let held = self.hold.as_ref().map_or(0, |hold| hold.memory());
+        self.output.capacity() + self.fresh.capacity() + self.held + places + more + held
+    }
+
+    /// Checks the invariants of this module, and the counts.
+    #[cfg(test)]
+    pub(super) fn check(&self) {
+        let replies = || self.places.iter().filter_map(|place| place.reply.as_ref());
+        assert!(self.places.front().is_none_or(|first| first.reply.is_none()));
+        assert_eq!(self.behind, replies().map(OutBuf::len).sum::<usize>());
+        assert_eq!(self.held, replies().map(OutBuf::capacity).sum::<usize>());
+        assert_eq!(self.expected, self.places.iter().map(|place| place.expected).sum::<usize>());
+        assert_eq!(self.waits, self.places.iter().filter(|place| place.wait.is_some()).count());
+        assert!(self.fresh.is_empty());
+    }
+
+    /// Where the output ends, counted from the first byte ever.
+    const fn end(&self) -> u64 {
+        self.written + self.output.len() as u64
+    }
+
+    fn open(&mut self, style: Style, expected: usize) {
+        self.expected += expected;
+        let silent = self.silent;
+        self.places.push_back(Place {
+            style,
+            reply: None,
+            expected,
+            wait: None,
+            silent,
+            note: None,
+            is_run: false,
+        });
+        self.others += 1;
+    }
+
+    /// Gives `fresh` a place behind all others, or adds it to the last one.
+    fn place_fresh(&mut self, style: Style, wait: Option<Wait>) {
+        self.behind += self.fresh.len();
+        if let Some(Place { reply: Some(last), wait: held, .. }) = self.places.back_mut()
+            // What is behind a wait waits too.
+            && (wait.is_none() || *held == wait)
+        {
+            self.held -= last.capacity();
+            last.extend(self.fresh.pending());
+            last.trim();
+            self.held += last.capacity();
+            self.fresh.clear();
+        } else {
+            let reply = mem::take(&mut self.fresh);
+            self.held += reply.capacity();
+            self.waits += usize::from(wait.is_some());
+            let (reply, silent, note) = (Some(reply), false, None);
+            self.places.push_back(Place {
+                style,
+                reply,
+                expected: 0,
+                wait,
+                silent,
+                note,
+                is_run: false,
+            });
+        }
+    }
+
+    /// Moves filled places into the output, up to the first open one.
+    fn follow(&mut self) {
+        while let Some(Place { reply: Some(reply), wait, .. }) = self.places.front() {
+            if let Some(wait) = *wait {
+                self.waits -= 1;
+                self.gate.hold(self.written + self.output.len() as u64, wait);
+            }
+            self.output.extend(reply.pending());
+            self.output.trim();
+            self.behind -= reply.len();
+            self.held -= reply.capacity();
+            self.pop();
+        }
+        if self.places.is_empty() {
+            debug_assert_eq!((self.behind, self.held, self.waits), (0, 0, 0), "nothing is left");
+            debug_assert_eq!(self.expected, 0, "nothing is expected");
+            self.fresh = OutBuf::new();
+            self.places.shrink_to(PLACES_KEPT);
+        }
+    }
+
+    fn pop(&mut self) {
+        self.places.pop_front();
+        self.first += 1;
+    }
+
+    /// Holds replies back from now on.
+    pub(super) fn hold(&mut self, max: usize) {
+        debug_assert!(self.is_new(), "what was written has no frame");
+        self.hold = Some(Box::new(Hold::new(max)));
+    }
+
+    /// Whether replies are held back because their reader is not known.
+    pub(super) fn is_undecided(&self) -> bool {
+        self.hold.as_ref().is_some_and(|hold| hold.reader.is_none())
+    }
+
+    /// The reader of held replies is known.
+    pub(super) fn decide(&mut self, reader: Reader) {
+        if let Some(hold) = &mut self.hold {
+            hold.reader.get_or_insert(reader);
+            self.pass_to_hold();
+        }
+    }
+
+    /// Moves what waits for nothing else to `hold`, if there is one, and lets it go on if the
+    /// reader is known.
+    #[inline]
+    fn pass_to_hold(&mut self) {
+        if self.hold.is_some() {
+            self.move_to_hold();
+        }
+    }
+
+    #[cold]
+    fn move_to_hold(&mut self) {
+        let Some(mut hold) = self.hold.take() else { return };
+        let free = self.free();
+        let count = free.len();
+        hold.frames.extend(free);
+        self.pass_on(count);
+        hold.write_out();
+        hold.frames.trim();
+        hold.output().trim();
+        let done = hold.reader.is_some() && hold.is_empty();
+        if !(done && self.is_empty()) {
+            self.hold = Some(hold);
+        }
+    }
+}
+
+/// Replaces the reply behind the first `before` bytes by an error if it is too large, and frees unused memory.
+#[cold]
+fn limit_reply(out: &mut OutBuf, before: usize, style: Style) {
+    let size = out.len() - before;
+    if size > REPLY_SIZE_MAX {
+        let bytes = out.tail();
+        bytes.truncate(bytes.len() - size);
+        ReplyWriter::new(out, style).error(format_args!(
+            "ERR the request was carried out, but its reply has more than {} MiB; ask for fewer values at a time",
+            REPLY_SIZE_MAX >> 20
+        ));
+    }
+    out.trim();
+}

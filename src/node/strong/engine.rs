@@ -1,0 +1,495 @@
+//! The parts of the strong databases together: their start, the end of a turn, and their disk.
+
+use std::collections::VecDeque;
+
+use super::{
+    applied::{Applied, Unreadable},
+    copies::{Content, Copies},
+    founding::{BASES, Founding, Place},
+    inbox::{Forwarded, Inbox},
+    message::Message,
+    notes::Note,
+    post::Post,
+    session::{Batch, Outcome, Session},
+    sessions::Sessions,
+    stored::{Head, ImageWriter},
+};
+use crate::{LinkId, admin::count::Count, conn::Submission};
+use base::{
+    limits::{Limits, Timing},
+    members::{Members, Votes},
+    probe::{Hook, reached},
+    record::{NodeId, Version},
+    rng::Rng,
+    time::{Earliest, Instant, Millis, Now},
+};
+use data::{
+    lua,
+    store::{Store, strong::Tables},
+    tx::Replies,
+};
+use raft::{Body, Campaign, Config, Fitness, Mark, Raft, Record, Term, Vote};
+
+/// Each member waits so much longer than the one before it until it stands.
+const STAGGER: Millis = Millis(20);
+/// How long a leader may be silent for one long request. Its budget ends before that.
+pub(crate) const LONG_WORK: Millis = Millis(2000);
+/// A long script may take ten times as long, and must end well within [`LONG_WORK`] however rare heartbeats are.
+const SHORT_WORK_MAX: Millis = Millis(LONG_WORK.0 / 20);
+
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Engine {
+    pub(crate) raft: Raft,
+    pub(crate) lua: lua::Engine,
+    /// The numbers 1 and 2 name strong databases too.
+    pub(crate) all_are_strong: bool,
+    /// Keys that this node has deleted because they were over.
+    pub(crate) expired: u64,
+    /// Elections that this node has begun, without pre-votes, and the term of the last one.
+    pub(crate) elections: (Count, Term),
+    /// As far as this node knows, the cluster has not formed, and has no data.
+    pub(crate) is_new: bool,
+    /// The tables are a backup of this version, which the cluster has not adopted.
+    pub(super) backup: Option<Version>,
+    /// It has, and the log does not say so yet.
+    pub(super) adopts: bool,
+    /// An entry could not be read, and Raft has no mark for that yet.
+    is_unreadable: bool,
+    pub(super) me: NodeId,
+    pub(super) incarnation: u64,
+    pub(super) limits: Limits,
+    pub(super) timing: Timing,
+    pub(super) applied: Applied,
+    pub(super) content: Content,
+    pub(super) sessions: Sessions,
+    pub(super) inbox: Inbox,
+    pub(super) copies: Copies,
+    pub(super) post: Post,
+    pub(super) work: Work,
+    /// The members to which this node's own link is live.
+    pub(crate) connected: Votes,
+    /// The term that the inbox is for.
+    led: Option<Term>,
+    pub(super) checkpoint: Option<Checkpoint>,
+    /// The disk has records of Raft that are not durable yet.
+    pub(super) is_writing: bool,
+    /// What the log last said of `all_are_strong`.
+    pub(super) were_all_strong: bool,
+    /// The time of the last turn.
+    now: Instant,
+    /// The disk gets what is due by this time: that of the last turn, or the end of time if this node stops.
+    pub(super) writes_due: Instant,
+}
+
+/// What a checkpoint has yet to get.
+#[derive(Clone, Debug, Hash)]
+pub(super) struct Checkpoint {
+    pub(super) image: ImageWriter,
+    pub(super) records: VecDeque<Record>,
+}
+
+/// What the engine works on in a turn.
+#[derive(Debug)]
+pub(crate) struct Turn<'a> {
+    pub(crate) now: Now,
+    pub(crate) tables: &'a mut Tables,
+    pub(crate) rng: &'a mut Rng,
+    /// This node should not lead: it stops, or its clock or its disk is not in order.
+    pub(crate) is_reluctant: bool,
+}
+
+/// What is under way between turns.
+#[derive(Clone, Debug, Default, Hash)]
+pub(super) struct Work {
+    /// The changes of the next entry. Empty between turns.
+    pub(super) changes: Vec<u8>,
+    /// The followers whose requests are in that entry.
+    pub(super) awaiting: Votes,
+    /// Long work that the followers were told of, and when it begins.
+    pub(super) long: Option<(Job, Instant)>,
+    /// The last turn has left something that can go on at once.
+    pub(super) is_left: bool,
+    /// No request is overdue before this time.
+    pub(super) deadline: Option<Instant>,
+    /// When a leader looks for keys that are over.
+    pub(super) sweep_at: Option<Instant>,
+    /// The version of the tables when it last asked whether any key expires.
+    pub(super) swept: Option<Version>,
+    pub(super) last_number: u64,
+    /// Where a leader goes on with the founding.
+    founding: Option<Place>,
+    /// Bytes of the next entry that the last one suggests.
+    pub(super) size_hint: usize,
+}
+
+#[derive(Clone, Debug, Hash)]
+pub(super) enum Job {
+    Forwarded(Box<Forwarded>),
+    Own(LinkId),
+}
+
+/// Starting.
+impl Engine {
+    pub(crate) fn new(members: &Members, limits: Limits, timing: Timing) -> Self {
+        let config = Config {
+            heartbeat: timing.heartbeat,
+            silence: timing.silence,
+            stagger: STAGGER,
+            window: limits.entries_window,
+            kept: limits.entries_kept,
+            kept_for_snapshot: limits.entries_kept_for_snapshot,
+        };
+        Self {
+            raft: Raft::new(members.me(), members.map(), config),
+            lua: lua::Engine::new(&limits, timing.heartbeat.min(SHORT_WORK_MAX)),
+            all_are_strong: false,
+            expired: 0,
+            elections: Default::default(),
+            is_new: false,
+            backup: None,
+            adopts: false,
+            is_unreadable: false,
+            me: members.me(),
+            incarnation: 0,
+            limits,
+            timing,
+            applied: Applied::default(),
+            content: Content::Whole,
+            sessions: Sessions::default(),
+            inbox: Inbox::default(),
+            copies: Copies::default(),
+            post: Post::default(),
+            work: Work::default(),
+            connected: Votes::default(),
+            led: None,
+            checkpoint: None,
+            is_writing: false,
+            were_all_strong: false,
+            now: Instant::ZERO,
+            writes_due: Instant::ZERO,
+        }
+    }
+
+    /// Takes part from now on, or goes on under a higher incarnation.
+    pub(crate) fn start(&mut self, turn: &mut Turn<'_>, incarnation: u64) {
+        self.drop_backup(turn.tables);
+        if self.incarnation == 0 && !self.content.is_whole() {
+            tracing::error!(
+                "the checkpoint of the strong databases is damaged; this node needs a leader's copy"
+            );
+            self.content = Content::Missing;
+        }
+        if incarnation > self.incarnation {
+            self.hide_attempts();
+            self.incarnation = incarnation;
+            self.raft.set_fitness(self.fitness(turn));
+            self.raft.start(turn.now.mono, incarnation, turn.rng);
+        }
+    }
+
+    pub(crate) const fn is_started(&self) -> bool {
+        self.incarnation > 0
+    }
+
+    /// Whether the tables are those of the log.
+    pub(crate) const fn is_whole(&self) -> bool {
+        self.content.is_whole()
+    }
+
+    /// The last committed entry that the tables have.
+    pub(crate) const fn applied(&self) -> raft::Position {
+        self.applied.committed()
+    }
+
+    /// Whether the numbers 1 and 2 are about to name other databases than when this directory was last used.
+    pub(crate) const fn hides_levels(&self) -> bool {
+        self.all_are_strong && !self.were_all_strong
+    }
+
+    /// Whether this node leads, and another one could.
+    pub(crate) fn can_hand_over(&self) -> bool {
+        self.raft.successor(self.now).is_some()
+    }
+
+    /// Whether this node has all that the cluster began with, and counts for a quorum.
+    pub(crate) fn has_recovered(&self) -> bool {
+        self.is_started() && self.raft.promise().mark == Mark::None && self.has_copy()
+    }
+
+    /// Whether the tables have what a leader had committed when it was last heard.
+    pub(crate) fn has_caught_up(&self) -> bool {
+        let is_current = self.applied().term == self.raft.term()
+            && self.applied().index >= self.raft.leader_commit();
+        self.has_recovered() && self.is_serving() && is_current
+    }
+
+    /// How many clients wait for a leader.
+    pub(crate) fn parked(&self) -> usize {
+        if self.is_serving() { 0 } else { self.sessions.queued().len() }
+    }
+
+    /// Term and leader, in the form of the ballots of earlier releases.
+    pub(crate) fn ballot(&self) -> String {
+        format!(
+            "{}@{}",
+            self.raft.term().0,
+            self.raft.leader().or_else(|| self.raft.promise().vote).unwrap_or(NodeId(0))
+        )
+    }
+
+    /// This node may lack what it has acknowledged (L10), or takes part in a disaster recovery start (L12).
+    pub(crate) fn mark(&mut self, turn: &mut Turn<'_>, mark: Mark) {
+        self.drop_backup(turn.tables);
+        self.raft.set_mark(turn.now.mono, mark, turn.rng);
+    }
+}
+
+/// The founding.
+impl Engine {
+    /// As far as it is committed.
+    pub(crate) const fn founding(&self) -> Founding {
+        self.applied.founding
+    }
+
+    /// Whether this node leads, and has entries of the founding to append.
+    pub(crate) fn founds(&self) -> bool {
+        let is_left = self.work.founding.is_none_or(|place| place.slot < u32::MAX);
+        !self.applied.founding.is_done()
+            && self.raft.leads().is_some()
+            && self.raft.is_serving()
+            && self.is_whole()
+            && is_left
+    }
+
+    /// The followers that have answered this leader. They can't go back to a release before Raft.
+    pub(crate) fn followers_heard(&self) -> Votes {
+        self.raft
+            .followers()
+            .filter(|(_, matched, _)| matched.0 > 0)
+            .map(|(member, ..)| member)
+            .collect()
+    }
+
+    /// Appends the next of them, if there is room. `highest` is a version above all that this node has promised.
+    pub(crate) fn found(&mut self, store: &Store, highest: Version, rng: &mut Rng) {
+        if self.raft.size_after(self.raft.commit().min(self.raft.durable()))
+            > self.limits.entries_window
+        {
+            return;
+        }
+        let (next_slot, highest) =
+            (self.applied.founding.next_slot, highest.max(store.strong.version()));
+        let (place, mut changes) =
+            (self.work.founding.get_or_insert_with(|| Place::new(next_slot, highest)), Vec::new());
+        place.take(store, &mut changes);
+        let mut founding = Founding { next_slot: place.slot, version_base: 0 };
+        if place.slot >= store.slots() {
+            (founding.version_base, place.slot) =
+                (place.version_base(self.raft.term().0, rng.below(BASES)), u32::MAX);
+        }
+        Note::Founding(founding).encode(&mut changes);
+        self.raft.propose(changes);
+    }
+}
+
+/// Clients.
+impl Engine {
+    #[inline(always)]
+    pub(crate) fn submit(&mut self, now: Instant, link: LinkId, request: &Submission<'_>) {
+        self.sessions.submit(now, link, request);
+        self.work.deadline.get_or_insert(now + self.timing.request);
+    }
+
+    /// A connection is gone.
+    pub(crate) fn forget(&mut self, link: LinkId, tables: &mut Tables) {
+        self.sessions.remove(link, tables);
+        self.work.long.take_if(|(job, _)| matches!(job, Job::Own(own) if *own == link));
+    }
+
+    /// The next requests whose attempt is over. [`Engine::on_delivered`] must follow.
+    pub(crate) fn poll_over(&mut self) -> Option<(LinkId, &Batch, &Replies, Outcome)> {
+        self.sessions.poll_over()
+    }
+
+    /// `is_blocked` says that the client must read before it gets more.
+    pub(crate) fn on_delivered(&mut self, now: Instant, link: LinkId, is_blocked: bool) {
+        self.sessions.on_delivered(now, link, is_blocked);
+        if let Some(since) = self.sessions.get(link).and_then(Session::waits_since) {
+            self.work.is_left = true;
+            self.work.deadline =
+                Earliest::of(self.work.deadline, Some(since + self.timing.request));
+        }
+    }
+
+    /// A client has read enough of its replies.
+    pub(crate) fn unblock(&mut self, link: LinkId) {
+        if self.sessions.get(link).is_some_and(|session| session.is_blocked) {
+            self.sessions.set_blocked(link, false);
+            (self.work.is_left, self.work.deadline) = (true, Some(Instant::ZERO));
+        }
+    }
+
+    /// Bytes that are counted wrongly.
+    pub(crate) fn left_over(&self) -> usize {
+        self.sessions.left_over()
+    }
+
+    /// How many clients wait, and the bytes of their requests.
+    pub(crate) fn load(&self) -> (usize, usize) {
+        (self.sessions.busy(), self.sessions.size())
+    }
+}
+
+/// The end of a turn.
+impl Engine {
+    pub(crate) fn end_turn(&mut self, turn: &mut Turn<'_>) {
+        (self.now, self.work.is_left) = (turn.now.mono, false);
+        self.writes_due = self.writes_due.max(turn.now.mono);
+        self.raft.set_fitness(self.fitness(turn));
+        let was_founding = self.founds();
+        self.raft.advance();
+        self.follow_log(turn);
+        self.serve(turn);
+        let was_serving = self.is_serving();
+        self.raft.end_turn(turn.now.mono, turn.rng);
+        self.follow_log(turn);
+        // Nothing else may happen that would bring the turn for this work.
+        self.work.is_left |=
+            (self.founds() && !was_founding) || (self.is_serving() && !was_serving);
+        self.end_attempts(turn);
+        while let Some((to, message)) = self.raft.poll_message() {
+            self.note_sent(&message);
+            self.post.send_encoded(to, message.body.is_answer(), |out| {
+                Message::Raft(&[]).encode(out);
+                message.encode(out);
+            });
+        }
+        while let Some((to, message)) = self.inbox.poll_reply(self.raft.commit()) {
+            self.post.send_encoded(to, false, |out| *out = message);
+        }
+        self.send_snapshots(turn);
+        self.raft.compact(self.applied.committed().index);
+    }
+
+    /// Whether the next turn does long work.
+    pub(crate) const fn will_be_busy(&self) -> bool {
+        self.work.long.is_some()
+    }
+
+    /// Shows the frames for each member, and whether they are answers.
+    pub(crate) fn take_frames(&mut self, show: impl FnMut(NodeId, bool, &mut Vec<u8>)) {
+        self.post.take(show);
+    }
+
+    pub(crate) fn next_timer(&self) -> Option<Instant> {
+        let mut due = Earliest::NONE;
+        due.now_if(self.work.is_left);
+        due.maybe(self.work.long.as_ref().map(|(_, at)| *at));
+        due.maybe(self.work.deadline.filter(|_| self.sessions.busy() > 0));
+        due.maybe(self.work.sweep_at);
+        due.maybe(self.copies.next_timer());
+        due.maybe(self.raft.next_timer());
+        due.maybe(self.raft.next_write().filter(|due| *due > self.writes_due));
+        due.get()
+    }
+
+    fn note_sent(&mut self, message: &raft::Message) {
+        match message.body {
+            Body::Campaign(Campaign { is_pre_vote: true, .. }) => reached(Hook::PreVoteSent),
+            Body::Campaign(_)
+                if std::mem::replace(&mut self.elections.1, message.term) < message.term =>
+            {
+                reached(Hook::Stood);
+                self.elections.0.add();
+            }
+            Body::Stand => reached(Hook::TransferSent),
+            Body::Vote(Vote { is_pre_vote: true, is_granted: false, .. }) => {
+                reached(Hook::PreVoteRefused)
+            }
+            Body::Vote(Vote { is_pre_vote: false, is_granted: true, .. }) => {
+                reached(Hook::VoteSent)
+            }
+            _ => {}
+        }
+    }
+
+    const fn fitness(&self, turn: &Turn<'_>) -> Fitness {
+        match (self.content.is_whole(), turn.is_reluctant) {
+            (false, _) => Fitness::Void,
+            (true, true) => Fitness::Reluctant,
+            (true, false) => Fitness::Fit,
+        }
+    }
+
+    /// Makes the tables and the inbox what the role and the commit index ask for.
+    pub(super) fn follow_log(&mut self, turn: &mut Turn<'_>) {
+        self.follow_role();
+        if self.content.is_whole() {
+            let outcome = self.apply_with_notes(turn);
+            self.on_applied(outcome);
+        }
+        if std::mem::take(&mut self.is_unreadable) {
+            // A snapshot will replace entries that it has acknowledged.
+            self.raft.set_mark(turn.now.mono, Mark::Lost, turn.rng);
+        }
+    }
+
+    pub(super) fn follow_role(&mut self) {
+        if self.led == self.raft.leads() {
+            return;
+        }
+        self.led = self.raft.leads();
+        tracing::info!(
+            term = self.raft.term().0,
+            "this node {}",
+            if self.led.is_some() { "leads" } else { "no longer leads" }
+        );
+        reached(if self.led.is_some() { Hook::Elected } else { Hook::SteppedDown });
+        self.inbox = Inbox::default();
+        if let Some((Job::Own(link), _)) = self.work.long.take() {
+            self.sessions.update(link);
+        }
+        (self.work.sweep_at, self.work.swept) = (None, None);
+        (self.work.founding, self.work.is_left) = (None, true);
+    }
+
+    pub(super) fn on_applied(&mut self, outcome: Result<(), Unreadable>) {
+        if let Err(Unreadable(at)) = outcome {
+            tracing::error!(
+                entry = %at,
+                "an entry of the strong databases can't be read; this node needs a leader's copy"
+            );
+            (self.content, self.is_unreadable) = (Content::Missing, true);
+            self.raft.set_fitness(Fitness::Void);
+        }
+    }
+
+    fn send_snapshots(&mut self, turn: &mut Turn<'_>) {
+        while self.content.is_whole()
+            && let Some((to, snapshot)) = self.raft.poll_snapshot()
+        {
+            tracing::info!(member = %to, entry = %snapshot.last, "a member is far behind, and gets a snapshot");
+            let (index, writer) = (snapshot.last.index, self.begin_image(turn.tables));
+            self.copies.begin(to, index, writer, turn.tables);
+        }
+        self.copies.run(
+            turn.now.mono,
+            &mut self.raft,
+            turn.tables,
+            (&mut self.post, self.limits.checkpoint_slice),
+        );
+    }
+
+    pub(super) fn begin_image(&mut self, tables: &mut Tables) -> ImageWriter {
+        let snapshot = self
+            .raft
+            .snapshot(self.applied.committed().index)
+            .expect("an entry stays until it is applied");
+        let head = Head {
+            version: self.applied.committed_version(),
+            founding: self.applied.founding,
+            snapshot,
+        };
+        ImageWriter::new(head, self.applied.begin_image(&self.raft, tables))
+    }
+}

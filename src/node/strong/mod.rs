@@ -1,0 +1,50 @@
+//! The strong databases on one Raft log (`docs/protocol.md`).
+//!
+//! The leader carries out requests, the log carries their changes, and replies wait for the commit. A follower
+//! forwards writes, and answers reads itself once it has a read index.
+//!
+//! This part knows no connection, link or file. The node hands it requests, messages and the tables, and takes
+//! replies, messages and records from it at the end of each turn.
+//!
+//! | module | what it owns |
+//! |---|---|
+//! | `session`, `sessions` | the requests of each client until they are answered |
+//! | `applied` | how far the tables are, and the undo of a leader |
+//! | `notes` | the replies in an entry, by which a follower learns what became of its requests |
+//! | `inbox` | the requests that followers have forwarded to a leader |
+//! | `copies` | snapshots for followers that are far behind |
+//! | `founding` | the first entries, which bring the keys of a release before Raft |
+//! | `stored` | what is in the log and in checkpoints |
+//! | `saved`, `replay` | the image in a backup, and the keys of a directory without its node |
+//! | `report` | what operators are told of the log |
+//! | `message`, `post` | what members say, and its way in frames |
+//! | `engine` | all of these together |
+//! | `serve`, `settle` | the engine's methods that begin attempts, and that end them |
+//! | `talk`, `disk`, `export` | those that take messages, replay and write the log, and serve backups |
+
+mod applied;
+mod copies;
+mod disk;
+mod engine;
+mod export;
+mod founding;
+mod inbox;
+mod message;
+mod notes;
+mod post;
+mod replay;
+mod report;
+mod saved;
+mod serve;
+mod session;
+mod sessions;
+mod settle;
+mod stored;
+mod talk;
+
+pub(crate) use engine::{Engine, LONG_WORK, Turn};
+pub use message::name_of_message;
+pub use replay::{ChangeCounts, Replay};
+pub use saved::{BackupReader, BackupWriter, Keys, MalformedPart, Piece};
+pub(crate) use session::{Batch, Outcome};
+pub(crate) use talk::Heard;

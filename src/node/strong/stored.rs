@@ -1,0 +1,180 @@
+//! What the strong databases keep in the log and in checkpoints: parts, each one entry of the crate `log`.
+//!
+//! ```text
+//!   kind u8, then  1 raft   a record of Raft
+//!                  2 begin  the version of the tables u128, the founding, a snapshot record of Raft
+//!                  3 keys   puts, as changes are encoded
+//!                  4 end    the number of parts with keys, u64
+//!                  5 numbers  whether all databases are strong, u8
+//!                  6 backup   a version u128, at least that of each key
+//!                  7 adopted  nothing
+//! ```
+//! The log has records of Raft, and `numbers`. A checkpoint has an image, from `begin` to `end`, and then the promise
+//! and the entries after the image. A follower that is far behind is sent an image in the same parts.
+//!
+//! A backup has an image that begins with `backup` instead. In a restored directory that image counts only if `adopted`
+//! follows before any record of Raft: the node may as well replace a lost disk in a cluster that runs.
+
+use super::founding::Founding;
+use base::record::{
+    Version,
+    fields::{Body, Fields},
+};
+use data::store::strong::{Change, ImageId, Tables};
+use raft::{Record, Snapshot};
+
+const RAFT: u8 = 1;
+const BEGIN: u8 = 2;
+pub(super) const KEYS: u8 = 3;
+pub(super) const END: u8 = 4;
+const NUMBERS: u8 = 5;
+const BACKUP: u8 = 6;
+const ADOPTED: u8 = 7;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Part<'a> {
+    /// The cluster begins with the backup of this directory.
+    Adopted,
+    Backup(Version),
+    Begin(Head),
+    End {
+        parts: u64,
+    },
+    Keys(&'a [u8]),
+    /// Whether the numbers 1 and 2 name strong databases from here on.
+    Numbers {
+        all_are_strong: bool,
+    },
+    Raft(Record),
+}
+
+/// What an image is of.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Head {
+    pub(super) version: Version,
+    pub(super) founding: Founding,
+    pub(super) snapshot: Snapshot,
+}
+
+impl<'a> Part<'a> {
+    pub(super) fn encode_record(record: &Record, out: &mut Vec<u8>) {
+        out.push(RAFT);
+        record.encode(out);
+    }
+
+    pub(super) fn encode_adopted(out: &mut Vec<u8>) {
+        out.push(ADOPTED);
+    }
+
+    pub(super) fn encode_backup(version: Version, out: &mut Vec<u8>) {
+        Body::of(out).u8(BACKUP).version(version);
+    }
+
+    pub(super) fn encode_begin(Head { version, founding, snapshot }: Head, out: &mut Vec<u8>) {
+        founding.encode(Body::of(out).u8(BEGIN).version(version));
+        Record::Snapshot(snapshot).encode(out);
+    }
+
+    pub(super) fn encode_numbers(all_are_strong: bool, out: &mut Vec<u8>) {
+        Body::of(out).u8(NUMBERS).flag(all_are_strong);
+    }
+
+    pub(super) fn decode(bytes: &'a [u8]) -> Option<Self> {
+        let mut fields = Fields::of(bytes);
+        let part = match fields.u8()? {
+            RAFT => Self::Raft(Record::decode(fields.rest()?)?),
+            BEGIN => {
+                let (version, founding) = (fields.version()?, Founding::decode(&mut fields)?);
+                let Record::Snapshot(snapshot) = Record::decode(fields.rest()?)? else {
+                    return None;
+                };
+                Self::Begin(Head { version, founding, snapshot })
+            }
+            ADOPTED => Self::Adopted,
+            BACKUP => Self::Backup(fields.version()?),
+            KEYS => Self::Keys(fields.rest()?),
+            END => Self::End { parts: fields.u64()? },
+            NUMBERS => Self::Numbers { all_are_strong: fields.flag()? },
+            _ => return None,
+        };
+        fields.is_empty().then_some(part)
+    }
+}
+
+/// Makes the parts of an image.
+#[derive(Clone, Debug, Hash)]
+pub(super) struct ImageWriter {
+    /// The first part, until it is written.
+    first: Vec<u8>,
+    /// Until all its keys are.
+    image: Option<ImageId>,
+    parts: u64,
+    is_done: bool,
+}
+
+impl ImageWriter {
+    pub(super) fn new(head: Head, image: ImageId) -> Self {
+        let mut first = Vec::new();
+        Part::encode_begin(head, &mut first);
+        Self { first, image: Some(image), parts: 0, is_done: false }
+    }
+
+    pub(super) fn for_backup(version: Version, image: ImageId) -> Self {
+        let mut first = Vec::new();
+        Part::encode_backup(version, &mut first);
+        Self { first, image: Some(image), parts: 0, is_done: false }
+    }
+
+    pub(super) const fn is_done(&self) -> bool {
+        self.is_done
+    }
+
+    /// Appends the next part, of about `size` bytes.
+    pub(super) fn write(&mut self, tables: &mut Tables, size: usize, out: &mut Vec<u8>) {
+        if !self.first.is_empty() {
+            out.append(&mut self.first);
+        } else if let Some(image) = self.image {
+            out.push(KEYS);
+            self.parts += 1;
+            if tables.read_image(image, size, |db, record| Change::Put { db, record }.encode(out)) {
+                self.abandon(tables);
+            }
+        } else {
+            Body::of(out).u8(END).u64(self.parts);
+            self.is_done = true;
+        }
+    }
+
+    /// Frees what the image holds.
+    pub(super) fn abandon(&mut self, tables: &mut Tables) {
+        self.image.take().into_iter().for_each(|image| tables.end_image(image));
+    }
+}
+
+/// Loads the parts of an image into the tables.
+#[derive(Clone, Debug, Hash)]
+pub(super) struct ImageReader {
+    pub(super) head: Head,
+    parts: u64,
+}
+
+impl ImageReader {
+    /// Drops all keys.
+    pub(super) fn begin(head: Head, tables: &mut Tables) -> Self {
+        tables.keep_undo(false);
+        tables.reset(head.version);
+        Self { head, parts: 0 }
+    }
+
+    /// Returns false if they can't be read.
+    pub(super) fn on_keys(&mut self, puts: &[u8], tables: &mut Tables) -> bool {
+        let is_read = tables.apply_all(puts, |_, _| {});
+        self.parts += u64::from(is_read);
+        is_read
+    }
+
+    /// Whether no part is missing.
+    pub(super) const fn is_whole(&self, parts: u64) -> bool {
+        self.parts == parts
+    }
+}
