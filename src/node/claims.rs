@@ -67,17 +67,17 @@ impl Node {
     /// Whether this node knows that acknowledgements of earlier incarnations of a member don't count.
     #[must_use]
     pub fn knows_to_be_outlived(&self, member: NodeId, incarnation: u64) -> bool {
-        incarnation > 0 && self.recovery.has_known_loss(member, incarnation - 1)
+        incarnation > 0 && self.voting.recovery.has_known_loss(member, incarnation - 1)
     }
 
     /// The id of this node's data directory, if the cluster may still be formed with it.
     #[must_use]
     pub fn new_directory_id(&self) -> Option<u64> {
-        Some(self.formation.directory_id_told()).filter(|directory_id| *directory_id != 0)
+        Some(self.voting.formation.directory_id_told()).filter(|directory_id| *directory_id != 0)
     }
 
     #[must_use]
     pub const fn directory_id(&self) -> u64 {
-        self.formation.directory_id()
+        self.voting.formation.directory_id()
     }
 }

@@ -1,77 +1,51 @@
-//! Closing links, and what follows from a link that is gone.
+//! Opening and closing links between members, and what follows from a link that is gone.
 
 use crate::{
     Action, LinkId, Node,
-    links::{End, Side},
+    links::{PeerLink, Side},
 };
 use base::{
-    probe::{Mutant, planted},
+    buffer::move_bytes,
+    probe::{Hook, reached},
     record::NodeId,
     time::Now,
 };
 
 impl Node {
-    /// Closes a link with all that follows from its loss.
+    /// Closes a member's link with all that follows from its loss.
     pub(crate) fn close(&mut self, now: Now, link: LinkId) {
         self.forget(now, link);
         self.actions.push_back(Action::Close(link));
     }
 
-    /// Closes a link that is finished, or that another one replaces. A peer does not count as lost.
+    /// Closes a member's link that is finished, or that another one replaces. The peer does not count as lost.
     pub(crate) fn drop_link(&mut self, link: LinkId) {
-        self.forget_inquiries(link);
-        let mut action = Action::Close(link);
-        if let Some(End::Client { connection, .. }) = self.links.remove(link) {
-            self.buffered -= connection.buffered();
-            if !connection.has_ended() {
-                action = Action::HangUp(link);
-            }
-        }
-        self.accepted.retain(|accepted| *accepted != link);
-        self.slow_readers.retain(|watched| watched.link != link);
-        self.actions.push_back(action);
+        self.links.table.remove(link);
+        self.links.accepted.retain(|accepted| *accepted != link);
+        self.actions.push_back(Action::Close(link));
     }
 
-    /// While the buffers of all clients together are over their limit, closes the client with the
-    /// largest ones.
-    pub(crate) fn free_buffers(&mut self, now: Now) {
-        while self.buffered > self.limits.buffers_total {
-            let clients = self.links.iter().filter_map(|(link, end)| match end {
-                End::Client { connection, .. } => Some((connection.buffered(), link)),
-                End::Peer(_) => None,
-            });
-            let Some((bytes, link)) = clients.max() else { return };
-            tracing::warn!(
-                link = link.0,
-                bytes,
-                "client closed: the buffers of all clients are full, and it holds most of them"
-            );
-            self.close(now, link);
-        }
+    /// An accepted link has begun like a member's. `bytes` follow its first byte.
+    pub(crate) fn accept_peer(&mut self, now: Now, link: LinkId, bytes: &[u8]) {
+        self.links
+            .table
+            .insert(link, PeerLink::new(Side::Accepted { from: None, begun: false }, now));
+        self.links.accepted.push(link);
+        self.read_frames(now, link, bytes);
     }
 
-    /// Removes a link that is gone, and updates the state of the peer that it led to.
+    /// Removes a member's link that is gone, and updates the state of the peer that it led to.
     pub(crate) fn forget(&mut self, now: Now, link: LinkId) {
-        self.forget_inquiries(link);
-        match self.links.remove(link) {
-            Some(End::Client { connection, .. }) => {
-                self.buffered -=
-                    if planted(Mutant::BuffersKept) { 0 } else { connection.buffered() };
-                self.slow_readers.retain(|watched| watched.link != link);
-            }
-            Some(End::Peer(gone)) => {
-                self.accepted.retain(|accepted| *accepted != link);
-                self.on_peer_link_gone(now, link, gone.side);
-            }
-            None => {}
-        }
+        let Some(gone) = self.links.table.remove(link) else { return };
+        self.links.accepted.retain(|accepted| *accepted != link);
+        self.on_peer_link_gone(now, link, gone.side);
     }
 
     /// A peer could not be connected: what its clock showed is out of date.
     pub(crate) fn on_unreachable(&mut self, now: Now, id: NodeId) {
         self.peers.clock.forget(now.mono, id);
         if let Some(peer) = self.peers.get_mut(id) {
-            peer.on_link_lost(now, &self.timing, &mut self.rng);
+            peer.on_link_lost(now, &self.setup.timing, &mut self.rng);
         }
     }
 
@@ -93,17 +67,54 @@ impl Node {
                     return;
                 };
                 if live {
-                    peer.on_link_lost(now, &self.timing, &mut self.rng);
+                    peer.on_link_lost(now, &self.setup.timing, &mut self.rng);
                     tracing::info!(peer = %self.members.name(to), "peer disconnected");
                     self.on_link_changed(now, to);
                 } else {
                     self.on_unreachable(now, to);
                 }
-                self.recovery.on_lost(to);
+                self.voting.recovery.on_lost(to);
                 let (quorum, mut ctx) = self.quorum(now);
                 quorum.on_lost(&mut ctx, to);
                 self.on_relay_lost(now, to);
             }
+        }
+    }
+
+    /// Moves questions and answers for other members into their links, and notes links whose stream has
+    /// grown. If the outbox of a peer has overflowed, its link is closed and the session ends.
+    pub(crate) fn send_frames(&mut self, now: Now) {
+        let (mut behind, position) = (Vec::new(), self.position());
+        for peer in self.peers.iter_mut() {
+            let grown = !peer.asks.is_empty() || peer.outbox.has_unsent();
+            if (grown || peer.outbox.is_behind())
+                && let Some(link) = peer.link().filter(|_| peer.live)
+                && let Some(open) = self.links.peer_mut(link)
+            {
+                peer.logs.tell_asked(position, open.out.tail());
+                move_bytes(&mut peer.asks, open.out.tail());
+                if peer.outbox.is_behind() {
+                    behind.push((peer.id, link));
+                } else {
+                    self.links.mark_dirty(link);
+                }
+            }
+            if !peer.says.is_empty()
+                && let Some(link) = peer.inbound
+                && let Some(open) = self.links.peer_mut(link)
+            {
+                peer.logs.tell_said(position, open.out.tail());
+                open.out.extend(&peer.says);
+                self.links.mark_dirty(link);
+            }
+            peer.asks.clear();
+            peer.says.clear();
+        }
+        for (id, link) in behind {
+            tracing::warn!(peer = %self.members.name(id), "peer too far behind: a repair pass sends what it lacks");
+            reached(Hook::Behind);
+            self.admin.stats.behind += 1;
+            self.close(now, link);
         }
     }
 }

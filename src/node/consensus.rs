@@ -104,7 +104,7 @@ impl Node {
             // Peers may have made it take a higher incarnation.
             self.start_strong(now);
         } else {
-            self.strong.is_new = !self.formation.has_formed() && !self.replica.has_chosen();
+            self.strong.is_new = !self.voting.formation.has_formed() && !self.replica.has_chosen();
         }
         self.note_links();
         if self.strong.founds() && self.votes() {
@@ -149,7 +149,7 @@ impl Node {
     /// count only in a disaster recovery start.
     pub(crate) fn takes_old_table(&self, of: &Peer) -> bool {
         !self.strong.founding().is_done()
-            && (!self.formation.is_part() || (self.strong.founds() && of.votes))
+            && (!self.voting.formation.is_part() || (self.strong.founds() && of.votes))
     }
 
     /// A leader appends its old table once it has merged one of each majority: that has every acknowledged write.
@@ -162,8 +162,8 @@ impl Node {
             .map(|peer| peer.id);
         let sources =
             shown.collect::<Votes>().among(heard).with(Votes::from_iter([self.members.me()]));
-        let needs_none =
-            self.formation.has_formed_empty() || self.strong.founding().next_slot >= self.slots;
+        let needs_none = self.voting.formation.has_formed_empty()
+            || self.strong.founding().next_slot >= self.setup.slots;
         if needs_none || self.peers.quorums.is_covered(sources) || planted(Mutant::OldTableOfOne) {
             return self.strong.found(
                 &self.replica.store,
@@ -195,8 +195,9 @@ impl Node {
         now: Now,
         work: impl FnOnce(&mut Engine, &mut Turn<'_>) -> T,
     ) -> T {
-        let is_reluctant = (self.draining.is_some() && !planted(Mutant::StopsWithoutTransfer))
-            || !self.recovery.votes()
+        let is_reluctant = (self.stopping.draining.is_some()
+            && !planted(Mutant::StopsWithoutTransfer))
+            || !self.voting.recovery.votes()
             || self.peers.clock.is_wrong()
             || self.capacity.disk.space.fullness >= Fullness::Full
             || (self.strong.raft.leads().is_some() && !self.is_dialed_by_quorum());

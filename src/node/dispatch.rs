@@ -10,6 +10,7 @@ use crate::{
     links::Side,
     peers::{Report, inbound::Hangup},
     quorum::Quorum,
+    voting::Voting,
     wire::{Frame, answers, horizon, identities, membership, notices, opening, questions, stream},
 };
 use base::{
@@ -125,7 +126,7 @@ impl Node {
         from: NodeId,
         frame: Frame<'_>,
     ) -> Result<(), Hangup> {
-        let Self { recovery, quorum, replica, peers, rng, .. } = self;
+        let Self { voting: Voting { recovery, .. }, quorum, replica, peers, rng, .. } = self;
         let ctx = &mut Ctx { now, replica, peers, rng };
         match frame {
             Frame::Ping { asked_ms } => self.on_ping(now, (link, from), asked_ms),
@@ -180,7 +181,7 @@ impl Node {
         from: NodeId,
         frame: Frame<'_>,
     ) -> Result<(), Hangup> {
-        let Self { recovery, quorum, replica, peers, rng, .. } = self;
+        let Self { voting: Voting { recovery, .. }, quorum, replica, peers, rng, .. } = self;
         let ctx = &mut Ctx { now, replica, peers, rng };
         match frame {
             Frame::Ack { generation, pos } => self.on_ack(from, generation, pos)?,
@@ -231,7 +232,7 @@ impl Node {
 
     /// Members have lost what they acknowledged, so database 1 must not count it.
     fn discard_outlived(&mut self, now: Now) {
-        for member in self.recovery.take_new_losses().iter(self.peers.ids) {
+        for member in self.voting.recovery.take_new_losses().iter(self.peers.ids) {
             let (quorum, mut ctx) = self.quorum(now);
             quorum.discard(&mut ctx, member);
             self.distrust_donor(member);

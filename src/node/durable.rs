@@ -1,24 +1,15 @@
 //! The node and its disk: what a start reads back, what goes to the log and its checkpoints, and what
 //! may be said once it is durable.
 
-use crate::Action;
-use crate::peers::OldTableShown;
 use crate::{
-    LinkId, Node,
-    conn::Wait,
-    links::{End, Side},
+    Action, LinkId, Node,
     loss::{LostData, NotVoting},
-    peers::{Cursor, log_end::Hearing},
+    peers::log_end::Hearing,
     replica::checkpoint::ImagePart,
-    wire::Frame,
+    voting::Voting,
 };
 use base::{
-    probe::{
-        Hook,
-        claims::{Word, say},
-        reached,
-    },
-    record::NodeId,
+    probe::{Hook, reached},
     time::Now,
 };
 use log::{Batch, Disk, Entry, History, Loss, Opened, Seq};
@@ -85,8 +76,10 @@ impl Node {
         self.membership.recover(&entry);
         match entry {
             Entry::Cluster { identity } => self.peers.standing.recover(identity),
-            Entry::Formed { directory_ids } => self.formation.recover(directory_ids),
-            Entry::Known { member, incarnation } => self.recovery.recover(member, incarnation),
+            Entry::Formed { directory_ids } => self.voting.formation.recover(directory_ids),
+            Entry::Known { member, incarnation } => {
+                self.voting.recovery.recover(member, incarnation)
+            }
             Entry::Strong(part) => self.recover_strong(part),
             Entry::PeerLog { member, incarnation, last } => {
                 self.peers.logs.recover(member, incarnation, last);
@@ -103,40 +96,41 @@ impl Node {
         self.resume_map(now);
         let lost = found.loss != Loss::None;
         self.resume_strong(now, lost);
-        self.formation.set_directory_id(found.directory_id, found.loss);
+        self.voting.formation.set_directory_id(found.directory_id, found.loss);
         self.resume_protocols();
         let restored = found.restored || self.replica.has_chosen();
         if restored {
-            self.formation.set_restored();
+            self.voting.formation.set_restored();
         }
         if found.restored {
             self.guard_backup();
         }
         if lost {
             self.replica.lose(found.loss == Loss::Tail);
-            self.lost_data = LostData::RepairPasses;
+            self.voting.lost_data = LostData::RepairPasses;
             self.maybe_refilled();
         } else {
             self.sweep_leftovers();
         }
         self.on_links_changed(now);
         self.checkpoint.recover(found.checkpoint_size, found.log_size);
-        self.accounts.on_recovered(&found, self.formation.kept().is_some());
-        self.observer.is_catching_up = self.formation.has_formed() && self.members.len() > 1;
+        self.clients.accounts.on_recovered(&found, self.voting.formation.kept().is_some());
+        self.admin.observer.is_catching_up =
+            self.voting.formation.has_formed() && self.members.len() > 1;
         self.maybe_form();
         self.read_changed_users(now);
-        self.hearing = Hearing::new(found.history, lost, found.disaster);
-        if self.formation.is_formed() {
+        self.voting.hearing = Hearing::new(found.history, lost, found.disaster);
+        if self.voting.formation.is_formed() {
             self.hear_or_vote(now);
-        } else if self.formation.is_lost() {
-            self.recovery.set_not_voting(match found.loss {
+        } else if self.voting.formation.is_lost() {
+            self.voting.recovery.set_not_voting(match found.loss {
                 _ if found.disaster => NotVoting::Requested,
                 Loss::None | Loss::Tail => NotVoting::UnsyncedTail,
                 Loss::More => NotVoting::Damaged,
             });
             self.begin_recovery(now);
         } else {
-            self.recovery.set_not_voting(match found.loss {
+            self.voting.recovery.set_not_voting(match found.loss {
                 Loss::More if found.disaster => NotVoting::Requested,
                 Loss::More => NotVoting::Damaged,
                 Loss::None | Loss::Tail if restored => NotVoting::Restored,
@@ -152,10 +146,10 @@ impl Node {
         self.replica.group_commit.on_durable(batch);
         self.checkpoint.on_durable(batch);
         self.strong.on_written(now.mono, &mut self.rng);
-        self.observer.on_durable(now);
+        self.admin.observer.on_durable(now);
         if held && !self.replica.group_commit.holds_peers() {
             let dialed = self.peers.iter().filter_map(|peer| peer.link());
-            let links: Vec<LinkId> = dialed.chain(self.accepted.iter().copied()).collect();
+            let links: Vec<LinkId> = dialed.chain(self.links.accepted.iter().copied()).collect();
             links.into_iter().for_each(|link| self.links.mark_dirty(link));
         }
         self.on_log_durable(now, batch);
@@ -172,45 +166,10 @@ impl Node {
         self.release(now);
     }
 
-    /// A repair pass of a peer is over: it has shown this node all that it held.
-    pub(crate) fn on_full_pass(&mut self, from: NodeId) {
-        self.replica.watermarks.on_shown(from);
-        self.capacity.eviction.current.add(from);
-        say(Word::RepairPassEnded(from.0));
-        if let Some(peer) = self.peers.get_mut(from) {
-            peer.has_full_pass = true;
-            if peer.old_table == OldTableShown::Partly {
-                peer.old_table = OldTableShown::Whole;
-            }
-        }
-        self.maybe_refilled();
-    }
-
-    pub(crate) fn maybe_refilled(&mut self) {
-        if self.lost_data == LostData::RepairPasses
-            && self.peers.iter().all(|peer| peer.has_full_pass)
-        {
-            self.lost_data = LostData::Durable(self.replica.group_commit.wait_for_all());
-        }
-    }
-
-    /// Returns true once, when a node that had lost data has it again, as far as any peer has it.
-    pub fn poll_recovered(&mut self) -> bool {
-        let LostData::Durable(batch) = self.lost_data else { return false };
-        if !self.recovery.votes()
-            || batch.is_some_and(|batch| !self.replica.group_commit.is_durable(batch))
-        {
-            return false;
-        }
-        tracing::info!("lost data recovered, as far as any peer had it");
-        self.lost_data = LostData::Done;
-        true
-    }
-
     /// The next batch for the log. To be asked only while the disk has none.
     pub fn poll_append(&mut self) -> Option<Append<'_>> {
         let logged = self.replica.group_commit.logged();
-        if self.checkpoint.is_due(logged, self.limits.checkpoint_log_min) {
+        if self.checkpoint.is_due(logged, self.setup.limits.checkpoint_log_min) {
             self.checkpoint.want();
         }
         let may_rotate = self.strong.may_begin_checkpoint()
@@ -232,7 +191,7 @@ impl Node {
             reached(Hook::CheckpointBegun);
             tracing::info!("checkpoint started");
         }
-        self.observer.on_handed();
+        self.admin.observer.on_handed();
         let (batch, entries, sync) = self.replica.group_commit.take();
         Some(Append { batch, entries, sync, rotate })
     }
@@ -254,7 +213,7 @@ impl Node {
         if self.checkpoint.takes_entries()
             && self.strong.write_checkpoint(
                 &mut self.replica.store.strong,
-                self.limits.checkpoint_slice,
+                self.setup.limits.checkpoint_slice,
                 &mut self.slice,
             )
         {
@@ -263,9 +222,10 @@ impl Node {
         }
         let bound = self.replica.group_commit.latest_bound();
         let unlogged = self.replica.group_commit.wait_for_all();
-        let size = self.limits.checkpoint_slice;
+        let size = self.setup.limits.checkpoint_slice;
         let (hlc, incarnations) = self.replica.watermark_kept();
-        let Self { recovery, formation, peers, membership, members, .. } = self;
+        let Self { voting: Voting { recovery, formation, .. }, peers, membership, members, .. } =
+            self;
         let others = |out: &mut Vec<u8>| {
             if let Some(directory_ids) = formation.kept() {
                 Entry::Formed { directory_ids }.encode(out);
@@ -288,71 +248,12 @@ impl Node {
         self.image_room && self.checkpoint.has_part()
     }
 
-    /// Acknowledges what was applied of a peer's stream, once it is durable.
-    pub(crate) fn owe_ack(&mut self, link: LinkId) {
-        let Some(Side::Accepted { from: Some(from), .. }) = self.links.peer(link).map(|l| l.side)
-        else {
-            return;
-        };
-        let wait = self.replica.group_commit.wait_for_all();
-        if let Some(peer) = self.peers.get_mut(from) {
-            peer.owe_ack(wait);
-        }
-        if wait.is_none() {
-            self.send_acks();
-        }
-    }
-
-    /// Sends the acknowledgements that are due.
-    fn send_acks(&mut self) {
-        for peer in self.peers.iter_mut() {
-            let group_commit = &self.replica.group_commit;
-            if let Some(ack) = peer.take_ack(|batch| group_commit.is_durable(batch)) {
-                reached(Hook::AckSent);
-                let Cursor { generation, pos, .. } = ack;
-                peer.say(&Frame::Ack { generation, pos });
-            }
-        }
-    }
-
-    /// Releases replies that waited for the disk.
-    fn release(&mut self, now: Now) {
-        let mut waiting = std::mem::take(&mut self.held_clients);
-        let (group_commit, completed) = (&self.replica.group_commit, self.checkpoint.completed());
-        let is_over = |wait: Wait| match wait {
-            Wait::Durable(batch) => group_commit.is_durable(batch),
-            Wait::Saved(count) => count <= completed,
-        };
-        let (links, watched, answered) =
-            (&mut self.links, &mut self.slow_readers, &mut self.answered);
-        let buffered = &mut self.buffered;
-        waiting.retain(|link| {
-            let Some(End::Client { connection, waits, .. }) = links.end_mut(*link) else {
-                return false;
-            };
-            // Released replies move to another buffer.
-            let before = connection.buffered();
-            let released = connection.release(is_over);
-            *buffered = *buffered + connection.buffered() - before;
-            answered.push(*link);
-            *waits = connection.is_held();
-            let still = *waits;
-            if released {
-                links.mark_dirty(*link);
-                // The client could not read them before, so it gets its full time from now on.
-                watched.iter_mut().filter(|w| w.link == *link).for_each(|w| w.since = now.mono);
-            }
-            still
-        });
-        self.held_clients = waiting;
-    }
-
     /// The log has everything up to a batch.
     pub(crate) fn on_log_durable(&mut self, now: Now, batch: Batch) {
-        if self.formation.on_durable(batch) {
+        if self.voting.formation.on_durable(batch) {
             reached(Hook::Formed);
             tracing::info!("the cluster has formed");
-            self.hearing.on_formed(batch);
+            self.voting.hearing.on_formed(batch);
             self.hear_or_vote(now);
         }
         self.replica.watermarks.on_durable(batch);
@@ -366,7 +267,7 @@ impl Node {
             .for_each(|peer| peer.release_answers(|batch| group_commit.is_durable(batch)));
         self.pay_parts(now);
         self.release_relayed(now);
-        let directory_id = self.formation.directory_id();
+        let directory_id = self.voting.formation.directory_id();
         let (recovery, mut ctx) = self.recovery(now);
         recovery.on_disaster_durable(&mut ctx, batch, directory_id);
         let (quorum, mut ctx) = self.quorum(now);

@@ -1,62 +1,12 @@
-//! The table of open links: who is at the other end of each, and which have output.
+//! Tables of open links, and the links between members.
 
-use crate::{
-    LinkId, Proof,
-    admin::load::Asked,
-    client::state::{ClientInfo, Wrote},
-    conn::Connection,
-    peers::clock,
-};
+use crate::{LinkId, peers::clock};
 use base::{
     buffer::OutBuf,
     record::NodeId,
     time::{Instant, Now},
 };
 use std::collections::VecDeque;
-
-/// When to check an undecided client.
-#[derive(Clone, Copy, Debug, Hash)]
-pub(crate) struct Look {
-    pub(crate) link: LinkId,
-    pub(crate) at: Instant,
-    /// Silence counts only from here on: the client was not read before.
-    pub(crate) read_since: Instant,
-}
-
-#[derive(Clone, Debug, Hash)]
-pub(crate) struct Link {
-    pub(crate) end: End,
-    /// It is in the list of links with output.
-    dirty: bool,
-}
-
-/// Who is at the other end of a link.
-#[derive(Clone, Debug, Hash)]
-pub(crate) enum End {
-    /// A client. While it is `fresh`, before its first byte, it may still turn out to be a peer.
-    Client {
-        connection: Box<Connection>,
-        fresh: bool,
-        /// What it has proved before its first byte.
-        proof: Option<Proof>,
-        /// It is in the list of clients whose replies wait for the disk.
-        waits: bool,
-        /// For WAIT.
-        wrote: Wrote,
-        client_info: Box<ClientInfo>,
-        /// Operations that are not answered yet.
-        asked: Asked,
-    },
-    /// A member, or a link that begins like one of a member.
-    Peer(Box<PeerLink>),
-}
-
-impl End {
-    /// Whether a client has all its replies.
-    pub(crate) fn has_nothing_to_send(&self) -> bool {
-        matches!(self, Self::Client { connection, .. } if connection.is_finished())
-    }
-}
 
 /// A link between nodes.
 #[derive(Clone, Debug, Hash)]
@@ -132,82 +82,109 @@ impl PeerLink {
         matches!(self.side, Side::Dialed { live: true, .. })
     }
 }
+
+/// The links between members.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Links {
-    table: Vec<Option<Link>>,
-    dirty: VecDeque<LinkId>,
-    open: usize,
-    /// Clients that may be a person or a program, in the order in which to look at them.
-    pub(crate) undecided: VecDeque<Look>,
+    pub(crate) table: Table<PeerLink>,
+    /// Those that the other side dialed.
+    pub(crate) accepted: Vec<LinkId>,
+    /// Those with more to send than one turn allows.
+    pub(crate) runnable: VecDeque<LinkId>,
 }
 
 impl Links {
-    pub(crate) fn insert(&mut self, id: LinkId, end: End) {
-        let index = id.index();
-        if self.table.len() <= index {
-            self.table.resize_with(index + 1, || None);
-        }
-        let place = self.table.get_mut(index).expect("the table was just grown");
-        assert!(place.is_none(), "link {} opened twice", id.0);
-        *place = Some(Link { end, dirty: false });
-        self.open += 1;
-    }
-
-    pub(crate) fn remove(&mut self, id: LinkId) -> Option<End> {
-        let link = self.table.get_mut(id.index())?.take()?;
-        self.open -= 1;
-        Some(link.end)
-    }
-
-    pub(crate) fn end(&self, id: LinkId) -> Option<&End> {
-        self.table.get(id.index())?.as_ref().map(|link| &link.end)
-    }
-
-    pub(crate) fn end_mut(&mut self, id: LinkId) -> Option<&mut End> {
-        self.table.get_mut(id.index())?.as_mut().map(|link| &mut link.end)
-    }
-
     pub(crate) fn peer(&self, id: LinkId) -> Option<&PeerLink> {
-        match self.end(id)? {
-            End::Client { .. } => None,
-            End::Peer(link) => Some(link),
-        }
+        self.table.get(id)
     }
 
     pub(crate) fn peer_mut(&mut self, id: LinkId) -> Option<&mut PeerLink> {
-        match self.end_mut(id)? {
-            End::Client { .. } => None,
-            End::Peer(link) => Some(link),
-        }
+        self.table.get_mut(id)
     }
+
+    pub(crate) fn mark_dirty(&mut self, id: LinkId) {
+        self.table.mark_dirty(id);
+    }
+}
+
+/// Open links of one kind by their ids, and which of them have output.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Table<T> {
+    rows: Vec<Option<Row<T>>>,
+    dirty: VecDeque<LinkId>,
+    open: usize,
+}
+
+#[derive(Clone, Debug, Hash)]
+struct Row<T> {
+    link: Box<T>,
+    /// It is in the list of links with output.
+    is_dirty: bool,
+}
+
+impl<T> Default for Table<T> {
+    fn default() -> Self {
+        Self { rows: Vec::new(), dirty: VecDeque::new(), open: 0 }
+    }
+}
+
+impl<T> Table<T> {
+    pub(crate) fn insert(&mut self, id: LinkId, link: T) {
+        if self.rows.len() <= id.index() {
+            self.rows.resize_with(id.index() + 1, || None);
+        }
+        let row = self.rows.get_mut(id.index()).expect("the table was just grown");
+        assert!(row.is_none(), "link {} opened twice", id.0);
+        *row = Some(Row { link: Box::new(link), is_dirty: false });
+        self.open += 1;
+    }
+
+    pub(crate) fn remove(&mut self, id: LinkId) -> Option<Box<T>> {
+        let row = self.rows.get_mut(id.index())?.take()?;
+        self.open -= 1;
+        Some(row.link)
+    }
+
+    #[inline]
+    pub(crate) fn get(&self, id: LinkId) -> Option<&T> {
+        self.rows.get(id.index())?.as_ref().map(|row| &*row.link)
+    }
+
+    #[inline]
+    pub(crate) fn get_mut(&mut self, id: LinkId) -> Option<&mut T> {
+        self.rows.get_mut(id.index())?.as_mut().map(|row| &mut *row.link)
+    }
+
     pub(crate) const fn len(&self) -> usize {
         self.open
     }
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (LinkId, &End)> {
-        let numbered = self.table.iter().enumerate();
-        numbered.filter_map(|(index, link)| Some((LinkId(index as u32), &link.as_ref()?.end)))
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (LinkId, &T)> {
+        let numbered = self.rows.iter().enumerate();
+        numbered.filter_map(|(index, row)| Some((LinkId(index as u32), &*row.as_ref()?.link)))
     }
 
-    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (LinkId, &mut End)> {
-        let numbered = self.table.iter_mut().enumerate();
-        numbered.filter_map(|(index, link)| Some((LinkId(index as u32), &mut link.as_mut()?.end)))
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (LinkId, &mut T)> {
+        let numbered = self.rows.iter_mut().enumerate();
+        numbered.filter_map(|(index, row)| Some((LinkId(index as u32), &mut *row.as_mut()?.link)))
     }
 
     /// Notes that a link has output.
+    #[inline]
     pub(crate) fn mark_dirty(&mut self, id: LinkId) {
-        if let Some(Some(link)) = self.table.get_mut(id.index())
-            && !link.dirty
+        if let Some(Some(row)) = self.rows.get_mut(id.index())
+            && !std::mem::replace(&mut row.is_dirty, true)
         {
-            link.dirty = true;
             self.dirty.push_back(id);
         }
     }
 
     /// The next link with output.
+    #[inline]
     pub(crate) fn pop_dirty(&mut self) -> Option<LinkId> {
         let id = self.dirty.pop_front()?;
-        if let Some(Some(link)) = self.table.get_mut(id.index()) {
-            link.dirty = false;
+        if let Some(Some(row)) = self.rows.get_mut(id.index()) {
+            row.is_dirty = false;
         }
         Some(id)
     }

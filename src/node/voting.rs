@@ -15,13 +15,22 @@ use base::{
 };
 use raft::Mark;
 
+/// Whether this node votes, and how far it is on the way there.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Voting {
+    pub(crate) formation: crate::peers::formation::Formation,
+    pub(crate) hearing: crate::peers::log_end::Hearing,
+    pub(crate) recovery: crate::recovery::Recovery,
+    pub(crate) lost_data: crate::loss::LostData,
+}
+
 impl Node {
     /// A member says whether it votes.
     pub(crate) fn on_formed(&mut self, now: Now, from: NodeId, directory_id: u64, votes: bool) {
         let Some(peer) = self.peers.get_mut(from) else { return };
         peer.on_formed(directory_id, votes);
         peer.waits = peer.waits.filter(|_| !votes);
-        let votes = votes && !self.recovery.has_known_loss(from, peer.peer_incarnation);
+        let votes = votes && !self.voting.recovery.has_known_loss(from, peer.peer_incarnation);
         let begins = votes && !std::mem::replace(&mut peer.votes, votes);
         if begins {
             let (recovery, mut ctx) = self.recovery(now);
@@ -35,17 +44,17 @@ impl Node {
     /// A member says with which data directories the cluster has formed.
     pub(crate) fn on_formation(&mut self, now: Now, directory_ids: &[u8]) {
         let batch = self.replica.group_commit.gathering();
-        if self.recovery.is_ready() && self.formation.may_start_disaster() {
-            let directory_ids = self.recovery.disaster_directory_ids();
+        if self.voting.recovery.is_ready() && self.voting.formation.may_start_disaster() {
+            let directory_ids = self.voting.recovery.disaster_directory_ids();
             self.replica
                 .group_commit
-                .log_formed(self.formation.start_disaster(directory_ids, batch));
+                .log_formed(self.voting.formation.start_disaster(directory_ids, batch));
             return;
         }
-        let known = self.formation.is_lost();
-        if let Some(directory_ids) = self.formation.learn(directory_ids, batch) {
+        let known = self.voting.formation.is_lost();
+        if let Some(directory_ids) = self.voting.formation.learn(directory_ids, batch) {
             self.replica.group_commit.log_formed(directory_ids);
-        } else if self.formation.is_lost() && !known {
+        } else if self.voting.formation.is_lost() && !known {
             if self.members.own().is_voter {
                 tracing::warn!("this node has lost the data that it had when the cluster formed");
             }
@@ -68,7 +77,7 @@ impl Node {
     /// During a recovery, closes the links of members that have begun to vote since their hello. What
     /// they have shown may be less than what they have acknowledged, so they begin again.
     pub(crate) fn restart_repair_of_new_voters(&mut self, now: Now) {
-        if !self.formation.is_lost() || self.recovery.is_ready() {
+        if !self.voting.formation.is_lost() || self.voting.recovery.is_ready() {
             return;
         }
         let same_incarnation = |peer: &&Peer| peer.peer_incarnation == peer.cursor.incarnation;
@@ -79,13 +88,13 @@ impl Node {
 
     /// Ends a recovery once all databases are complete.
     pub(crate) fn maybe_rejoin(&mut self) {
-        if !self.recovery.is_answered() || !self.strong.has_recovered() {
+        if !self.voting.recovery.is_answered() || !self.strong.has_recovered() {
             return;
         }
 
         // The sources must include one of each majority that has acknowledged a write of database 1.
         // Each must have voted, and known that this node's earlier acknowledgements count no more.
-        let counts = |id| self.recovery.has_recorded_loss(id);
+        let counts = |id| self.voting.recovery.has_recorded_loss(id);
         let sources = self.peers.iter().filter(|p| p.has_full_pass && p.voted && counts(p.id));
         let sources: Votes = sources.map(|peer| peer.id).collect();
         // Records whose deletion all others have forgotten must be gone from this node.
@@ -93,11 +102,11 @@ impl Node {
         if !self.peers.quorums.is_covered(sources) || !clean {
             return;
         }
-        self.recovery.end();
+        self.voting.recovery.end();
         sources.iter(self.peers.ids).for_each(|peer| say(Word::RecoveredFrom(peer.0)));
         tracing::info!("this node has recovered from the other members, and votes");
         let batch = self.replica.group_commit.gathering();
-        let directory_ids = self.formation.rejoin(batch);
+        let directory_ids = self.voting.formation.rejoin(batch);
         self.replica.group_commit.log_formed(directory_ids);
     }
 
@@ -109,8 +118,8 @@ impl Node {
         nonce: u64,
         directory_ids: &[u8],
     ) {
-        if self.formation.may_start_disaster() {
-            let directory_id = self.formation.directory_id();
+        if self.voting.formation.may_start_disaster() {
+            let directory_id = self.voting.formation.directory_id();
             let (recovery, mut ctx) = self.recovery(now);
             recovery.on_disaster_start(&mut ctx, from, (nonce, directory_ids), directory_id);
         }
@@ -118,24 +127,24 @@ impl Node {
 
     /// Continues a disaster recovery start. The first member also begins one if it is needed.
     pub(crate) fn maybe_start_disaster(&mut self, now: Now) {
-        if !self.formation.may_start_disaster() {
+        if !self.voting.formation.may_start_disaster() {
             return;
         }
-        let directory_id = self.formation.directory_id();
+        let directory_id = self.voting.formation.directory_id();
         let (recovery, mut ctx) = self.recovery(now);
         if let Some(directory_ids) = recovery.lead_disaster_start(&mut ctx, directory_id) {
             let batch = self.replica.group_commit.gathering();
             self.replica
                 .group_commit
-                .log_formed(self.formation.start_disaster(&directory_ids, batch));
+                .log_formed(self.voting.formation.start_disaster(&directory_ids, batch));
         }
-        let first = self.recovery.merges_restored(&self.peers);
+        let first = self.voting.recovery.merges_restored(&self.peers);
         if first {
-            self.formation.set_restored();
+            self.voting.formation.set_restored();
         }
         // Databases 1 and 2 are merged once all others have shown what they have, and do not vote.
         let sources = self.peers.iter().filter(|peer| peer.has_full_pass && peer.waits.is_some());
-        if self.recovery.is_merging() && sources.count() + 1 >= self.members.len() {
+        if self.voting.recovery.is_merging() && sources.count() + 1 >= self.members.len() {
             if first {
                 self.strong.adopt_backup(&self.replica.store.strong);
             }
@@ -147,16 +156,17 @@ impl Node {
             if first {
                 self.replica.group_commit.force_sync();
             } else {
-                let directory_ids = self.formation.renounce(self.recovery.disaster_directory_ids());
+                let directory_ids =
+                    self.voting.formation.renounce(self.voting.recovery.disaster_directory_ids());
                 self.replica.group_commit.log_formed(directory_ids);
             }
-            self.recovery.on_merged(batch, first);
+            self.voting.recovery.on_merged(batch, first);
         }
     }
 
     /// Logs why the cluster can't start, whenever the reason changes.
     pub(crate) fn log_obstacle(&mut self, now: Now) {
-        if let Some(obstacle) = self.recovery.new_obstacle(&self.peers, now.mono) {
+        if let Some(obstacle) = self.voting.recovery.new_obstacle(&self.peers, now.mono) {
             tracing::warn!("all databases but 2 are stuck: {obstacle}");
         }
     }
@@ -167,7 +177,7 @@ impl Node {
         let batch = self.replica.group_commit.gathering();
         let new =
             self.peers.iter().map(|peer| peer.directory_id.filter(|_| peer.live && !peer.formed));
-        if let Some(directory_ids) = self.formation.decide(new, batch) {
+        if let Some(directory_ids) = self.voting.formation.decide(new, batch) {
             self.replica.group_commit.log_formed(directory_ids);
         }
         self.maybe_choose_identity();
@@ -177,7 +187,7 @@ impl Node {
     fn log_missing(&mut self) {
         let missing = self.peers.iter().filter(|peer| !peer.live).map(|peer| peer.id);
         let missing: Vec<NodeId> = missing.collect();
-        if self.formation.waits_for(&missing) {
+        if self.voting.formation.waits_for(&missing) {
             let names: Vec<&str> = missing.iter().map(|id| self.members.name(*id)).collect();
             tracing::info!("the cluster has not formed yet: waiting for {}", names.join(", "));
         }
@@ -190,11 +200,11 @@ impl Node {
         }
         self.maybe_choose_identity();
         self.peers.backup_guard.lift();
-        let is_after_disaster = self.recovery.start_voting();
+        let is_after_disaster = self.voting.recovery.start_voting();
         self.start_strong(now);
         if is_after_disaster {
             reached(Hook::DisasterStartEnded);
-            self.stats.cold_starts += 1;
+            self.admin.stats.cold_starts += 1;
             tracing::warn!(
                 "disaster recovery start complete: acknowledged writes that were on no disk are lost, \
                  and deletes that were on no disk may be undone"
@@ -202,9 +212,9 @@ impl Node {
         }
         let (quorum, mut ctx) = self.quorum(now);
         quorum.start_voting(&mut ctx);
-        let directory_ids = self.formation.directory_ids().unwrap_or_default();
+        let directory_ids = self.voting.formation.directory_ids().unwrap_or_default();
         let voting =
-            Frame::Formed { directory_id: self.formation.directory_id_told(), formed: true };
+            Frame::Formed { directory_id: self.voting.formation.directory_id_told(), formed: true };
         for peer in self.peers.iter_mut() {
             peer.ask(&Frame::Formation { directory_ids });
             peer.say(&voting);

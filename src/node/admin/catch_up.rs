@@ -9,14 +9,14 @@ use base::time::Now;
 impl Node {
     /// At the end of a turn. Once the copy is complete, the streams of the peers keep it so.
     pub(crate) fn run_catch_up(&mut self, now: Now) {
-        let since = &mut self.stats.leaderless_since;
+        let since = &mut self.admin.stats.leaderless_since;
         *since = (!self.strong.is_serving()).then(|| since.unwrap_or(now.mono));
-        if self.formation.is_lost() {
-            self.observer.is_catching_up = true;
-        } else if self.observer.is_catching_up {
+        if self.voting.formation.is_lost() {
+            self.admin.observer.is_catching_up = true;
+        } else if self.admin.observer.is_catching_up {
             let is_shown =
                 self.peers.iter().all(|peer| peer.has_full_pass || !peer.votes_in_reach());
-            self.observer.is_catching_up = !(self.votes()
+            self.admin.observer.is_catching_up = !(self.votes()
                 && self.peers.have_quorum()
                 && is_shown
                 && self.strong.has_caught_up());
@@ -26,8 +26,9 @@ impl Node {
     /// Requests wait for an election, so one that ends before their deadline is no problem. A node that has never had a
     /// leader is not ready from its start. One without a majority has another problem.
     pub(super) fn leader_problem(&self, now: Now) -> Option<String> {
-        let (since, is_founded) = (self.stats.leaderless_since?, self.strong.founding().is_done());
-        let is_late = since + self.timing.request <= now.mono || !is_founded;
+        let (since, is_founded) =
+            (self.admin.stats.leaderless_since?, self.strong.founding().is_done());
+        let is_late = since + self.setup.timing.request <= now.mono || !is_founded;
         if !is_late || !self.votes() || !self.peers.have_quorum() {
             return None;
         }
@@ -46,13 +47,13 @@ impl Node {
 
     /// A node without a majority has another problem.
     pub(super) fn catch_up_problem(&self) -> Option<&'static str> {
-        let admission = &self.accounts.admission;
+        let admission = &self.clients.accounts.admission;
         if admission.holds() || admission.refuses() {
             return Some(
                 "this node fetches the users from the other members, and serves no client before; wait",
             );
         }
-        (self.observer.is_catching_up && self.votes() && self.peers.have_quorum()).then_some(
+        (self.admin.observer.is_catching_up && self.votes() && self.peers.have_quorum()).then_some(
             "this node fetches what was written while it was away; KEYS, SCAN, DBSIZE and database 2 may miss \
              keys here; wait",
         )

@@ -184,10 +184,11 @@ impl Load {
 impl Node {
     pub fn handle_measured(&mut self, now: Now, measured: Measured) {
         let now = self.peers.clock.read(now);
-        self.stats.load.measured = Some(measured);
-        self.stats.traffic.look(now.mono, self.observer.calls());
-        self.stats.lags.resize_with(self.members.len() - 1, Lag::default);
-        self.stats
+        self.admin.stats.load.measured = Some(measured);
+        self.admin.stats.traffic.look(now.mono, self.admin.observer.calls());
+        self.admin.stats.lags.resize_with(self.members.len() - 1, Lag::default);
+        self.admin
+            .stats
             .lags
             .iter_mut()
             .zip(self.peers.iter())

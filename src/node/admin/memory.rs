@@ -1,7 +1,7 @@
 //! What uses memory: MEMORY STATS, and MEMORY DOCTOR, which judges the same figures. Fields have Redis' names where
 //! they mean the same. Figures that are not measured, such as the allocator's overhead, are left out.
 
-use crate::{LinkId, Node, admin::lag::Behind, conn::Ticket, links::End};
+use crate::{LinkId, Node, admin::lag::Behind, conn::Ticket};
 use base::{proto::reply::ReplyWriter, record::Db};
 use data::store::{RECORD_COST, strong::StrongDb};
 
@@ -42,12 +42,9 @@ impl Node {
     /// none is in progress. It must be 0, since room that is counted twice is lost forever.
     #[must_use]
     pub fn miscounted(&self) -> usize {
-        let buffers = self.links.iter().map(|(_, end)| match end {
-            End::Client { connection, .. } => connection.buffered(),
-            End::Peer(_) => 0,
-        });
-        let buffers: usize = buffers.sum();
-        self.strong.left_over() + self.quorum.left_over() + self.buffered.abs_diff(buffers)
+        let buffers: usize =
+            self.clients.table.iter().map(|(_, client)| client.connection.buffered()).sum();
+        self.strong.left_over() + self.quorum.left_over() + self.clients.buffered.abs_diff(buffers)
     }
 
     pub(crate) fn tell_memory(&mut self, (link, ticket): (LinkId, Ticket)) {
@@ -94,10 +91,10 @@ impl Node {
             Db::ALL.into_iter().map(|db| count(store, db)).sum::<u64>()
         };
         Account {
-            resident: self.stats.load.resident(),
+            resident: self.admin.stats.load.resident(),
             peers: streams + self.strong.entries_size(),
             peer_most: owed.max().unwrap_or(0),
-            buffers: self.buffered as u64,
+            buffers: self.clients.buffered as u64,
             clients: self.client_count() as u64,
             log: self.replica.group_commit.gathered() as u64,
             undo: store.strong.overhead() as u64,

@@ -82,7 +82,8 @@ impl Node {
             ("node", self.members.name(self.members.me())),
         ];
         out.begin("info", "The release and the name of this node.").sample("", &labels, 1);
-        out.begin("start_time_seconds", "When this node started.").is(self.stats.started_ms / 1000);
+        out.begin("start_time_seconds", "When this node started.")
+            .is(self.admin.stats.started_ms / 1000);
         out.begin("ready", "Whether /readyz says so.").is(u8::from(self.unready(now).is_none()));
         let problems = self.problems(now);
         let has =
@@ -97,13 +98,13 @@ impl Node {
     }
 
     fn request_metrics(&self, out: &mut Metrics) {
-        let (stats, traffic) = (&self.stats, &self.stats.traffic);
+        let (stats, traffic) = (&self.admin.stats, &self.admin.stats.traffic);
         out.begin("commands_total", "Commands of clients. Rejected ones were not begun.");
-        for (command, outcome, count) in self.observer.outcomes() {
+        for (command, outcome, count) in self.admin.observer.outcomes() {
             out.sample("", &[("command", command), ("outcome", outcome)], count);
         }
         let mut errors = std::collections::BTreeMap::from(ALERTING_ERRORS.map(|code| (code, 0)));
-        errors.extend(&self.observer.errors);
+        errors.extend(&self.admin.observer.errors);
         out.begin("errors_total", "Error replies by their first word.").by("code", errors);
         out.begin(
             "request_duration_seconds",
@@ -119,16 +120,16 @@ impl Node {
         out.begin("client_bytes_total", "Traffic of clients.")
             .by("direction", [("in", traffic.received), ("out", traffic.sent)]);
         out.begin("connections", "Open connections of clients.").is(self.client_count());
-        out.begin("connections_limit", "max-clients.").is(self.observer.settings.clients_max);
+        out.begin("connections_limit", "max-clients.").is(self.admin.observer.settings.clients_max);
         out.begin("connections_accepted_total", "Connections so far.").is(stats.connections);
         out.begin("connections_refused_total", "Connections that were refused.")
             .is(stats.turned_away);
         out.begin("access_denied_total", "Failed logins and denied requests.")
-            .by("reason", self.observer.acl_log.counts());
+            .by("reason", self.admin.observer.acl_log.counts());
     }
 
     fn cluster_metrics(&self, out: &mut Metrics) {
-        let slots = Slots::count(&self.strong, &self.members, self.slots);
+        let slots = Slots::count(&self.strong, &self.members, self.setup.slots);
         out.begin("members", "Nodes of the cluster.").is(self.members.len());
         out.begin("voters", "Voting nodes in reach.").is(self.peers.tally(self.votes()).0);
         let raft = &self.strong.raft;
@@ -175,7 +176,7 @@ impl Node {
         );
         out.begin("peer_lag_bytes", "Bytes that it has not acknowledged.")
             .by("peer", each(|_, behind| behind.bytes));
-        let ages = peers().zip(&self.stats.lags);
+        let ages = peers().zip(&self.admin.stats.lags);
         let ages = ages.map(|((name, peer), lag)| {
             (name, lag.age(now.mono, peer, &self.strong).0 as f64 / 1e3)
         });
@@ -190,8 +191,10 @@ impl Node {
 
     fn storage_metrics(&self, out: &mut Metrics) {
         let (store, checkpoint) = (&self.replica.store, &self.checkpoint);
-        let (measured, limit) =
-            (self.stats.load.measured.unwrap_or_default(), self.observer.settings.memory_max);
+        let (measured, limit) = (
+            self.admin.stats.load.measured.unwrap_or_default(),
+            self.admin.observer.settings.memory_max,
+        );
         let (logged, (free, total)) =
             (self.replica.group_commit.logged(), measured.space.bytes.unzip());
         out.begin("keys", "Keys with a value.")

@@ -21,3 +21,10 @@ pub(crate) mod slow_log;
 pub(crate) mod stats;
 pub(crate) mod status;
 pub(crate) mod traffic;
+
+/// What the node counts and notes about itself.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Admin {
+    pub(crate) observer: observer::Observer,
+    pub(crate) stats: stats::Stats,
+}

@@ -1,7 +1,7 @@
 //! MONITOR: shows every request before it is carried out. A monitor that does not read fast enough is closed, so that
 //! its output can't grow without limit.
 
-use crate::{LinkId, Node, links::End};
+use crate::{LinkId, Node, client::state::Client};
 use base::{
     proto::{Args, Style},
     time::Now,
@@ -95,14 +95,16 @@ fn quote(word: &[u8], out: &mut Vec<u8>) {
 
 impl Node {
     /// Sends the lines of this turn to all monitors.
-    pub(crate) fn feed_monitors(&mut self, now: Now) {
-        if self.observer.feed.lines.is_empty() {
+    pub(crate) fn feed_monitors(&mut self) {
+        if self.admin.observer.feed.lines.is_empty() {
             return;
         }
-        let lines = std::mem::take(&mut self.observer.feed.lines);
+        let lines = std::mem::take(&mut self.admin.observer.feed.lines);
         let mut slow = Vec::new();
-        for (link, style) in &self.observer.feed.monitors {
-            let Some(End::Client { connection, .. }) = self.links.end_mut(*link) else { continue };
+        for (link, style) in &self.admin.observer.feed.monitors {
+            let Some(Client { connection, .. }) = self.clients.table.get_mut(*link) else {
+                continue;
+            };
             let before = connection.buffered();
             if *style == Style::Plain {
                 let plain = lines.split_inclusive(|byte| *byte == b'\n');
@@ -111,17 +113,17 @@ impl Node {
             } else {
                 connection.push_message(&lines);
             }
-            self.buffered = self.buffered + connection.buffered() - before;
-            self.links.mark_dirty(*link);
-            let Some(End::Client { connection, .. }) = self.links.end(*link) else { continue };
+            self.clients.buffered = self.clients.buffered + connection.buffered() - before;
+            self.clients.table.mark_dirty(*link);
+            let Some(Client { connection, .. }) = self.clients.table.get(*link) else { continue };
             if connection.unwritten() > UNREAD_MAX {
                 slow.push(*link);
             }
         }
         for link in slow {
             tracing::warn!(link = link.0, "MONITOR client closed: it reads too slowly");
-            self.stats.stalled += 1;
-            self.close(now, link);
+            self.admin.stats.stalled += 1;
+            self.close_client(link);
         }
     }
 }

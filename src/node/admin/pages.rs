@@ -12,7 +12,6 @@ use crate::{
     capacity,
     client::entrance::NO_USERS,
     conn::Ticket,
-    links::End,
 };
 use base::{
     proto::http::{Get, Page, Refusal},
@@ -25,11 +24,12 @@ const SLOW_SHOWN: usize = 10;
 impl Node {
     pub(crate) fn serve_page(&mut self, now: Now, (link, ticket): (LinkId, Ticket), get: Get) {
         // Without users nobody has logged in.
-        let is_open = match self.links.end(link) {
-            Some(End::Client { connection, .. }) => connection.serves_only_pages(),
-            Some(End::Peer(_)) | None => false,
-        };
-        let is_refused = self.accounts.admission.refuses() && !is_open;
+        let is_open = self
+            .clients
+            .table
+            .get(link)
+            .is_some_and(|client| client.connection.serves_only_pages());
+        let is_refused = self.clients.accounts.admission.refuses() && !is_open;
         let page = match get.page {
             Page::Health => Ok("ok\n".to_owned()),
             _ if is_refused => Err(NO_USERS.to_owned()),
@@ -47,8 +47,8 @@ impl Node {
 
     pub(crate) fn status_json(&self, now: Now) -> String {
         let (store, load, settings) =
-            (&self.replica.store, &self.stats.load, &self.observer.settings);
-        let slots = Slots::count(&self.strong, &self.members, self.slots);
+            (&self.replica.store, &self.admin.stats.load, &self.admin.observer.settings);
+        let slots = Slots::count(&self.strong, &self.members, self.setup.slots);
         let (voters, _, needed) = self.peers.tally(self.votes());
         let problems = self.problems(now).into_iter().map(|problem| {
             json!({ "name": problem.kind.name(), "critical": problem.kind.is_critical(), "text": problem.text })
@@ -70,22 +70,22 @@ impl Node {
         let status = json!({
             "node": self.members.name(self.members.me()),
             "version": env!("CARGO_PKG_VERSION"),
-            "uptime_ms": now.mono.since(self.stats.started).0,
+            "uptime_ms": now.mono.since(self.admin.stats.started).0,
             "ready": self.unready(now).is_none(),
-            "trusts_network": self.access.trusts_network,
+            "trusts_network": self.setup.access.trusts_network,
             "problems": problems.collect::<Value>(),
             "majority": { "reached": voters >= needed, "voters": voters, "needed": needed },
             "leader": leader(&self.strong, &self.members).map(|id| self.members.name(id)),
             "term": self.strong.raft.term().0,
             "log": { "committed": self.strong.raft.leader_commit().0, "applied": self.strong.applied().index.0 },
             "strong_databases": if self.strong.all_are_strong { "all" } else { "default" },
-            "slots": { "all": self.slots, "without_leader": slots.vacant },
+            "slots": { "all": self.setup.slots, "without_leader": slots.vacant },
             "highest_ballot": self.strong.ballot(),
             "members": self.members_json(now, &slots),
             "databases": databases,
             "clients": self.client_count(),
             "requests": {
-                "per_second": self.stats.traffic.rates()[0].round() as u64,
+                "per_second": self.admin.stats.traffic.rates()[0].round() as u64,
                 "in_progress": self.under_way().0,
                 "bytes": self.under_way().1,
                 "waiting_for_leader": self.strong.parked(),
@@ -96,7 +96,7 @@ impl Node {
                 "resident_bytes": load.resident(),
             },
             "disk": { "free_bytes": free, "total_bytes": total },
-            "slow": self.observer.slow_log.latest().take(SLOW_SHOWN).collect::<Value>(),
+            "slow": self.admin.observer.slow_log.latest().take(SLOW_SHOWN).collect::<Value>(),
         });
         format!("{status}\n")
     }
@@ -113,14 +113,14 @@ impl Node {
                 "catching_up": behind.is_catching_up(peer),
                 "lag_entries": behind.entries,
                 "lag_bytes": behind.bytes,
-                "lag_ms": self.stats.lags.get(at).map(|lag| lag.age(now.mono, peer, &self.strong).0),
+                "lag_ms": self.admin.stats.lags.get(at).map(|lag| lag.age(now.mono, peer, &self.strong).0),
                 "clock_offset_ms": self.peers.clock.offset_ms(peer.id),
             })
         });
         let (mut members, me) = (peers.collect::<Vec<_>>(), self.members.me());
         let own = json!({
             "name": self.members.name(me),
-            "state": format!("this node, {}", Part::own(&self.recovery, &self.formation).name()),
+            "state": format!("this node, {}", Part::own(&self.voting.recovery, &self.voting.formation).name()),
             "up": true,
             "leads": self.strong.raft.leads().is_some(),
             "slots_led": slots.led_by(me),

@@ -101,12 +101,13 @@ pub(super) struct ProblemLog(Vec<(Kind, Instant)>);
 impl Node {
     pub(super) fn problems(&self, now: Now) -> Vec<Problem> {
         let displaced = self.displacement().map(|text| (Kind::Displaced, text.to_owned()));
-        let stuck = displaced.or_else(|| Some((Kind::Stuck, self.recovery.obstacle(&self.peers)?)));
+        let stuck =
+            displaced.or_else(|| Some((Kind::Stuck, self.voting.recovery.obstacle(&self.peers)?)));
         let clock = self.peers.clock.is_wrong().then(|| {
             let until = "until it is set right, this node avoids leading and refuses writes to databases 1 and 2";
             (Kind::ClockWrong, format!("{}; {until}", self.peers.clock.error()))
         });
-        let disaster = (self.stats.cold_starts > 0).then(|| {
+        let disaster = (self.admin.stats.cold_starts > 0).then(|| {
             let text = "disaster recovery start since this node started: the last acknowledged writes may be lost";
             (Kind::DisasterStart, text.to_owned())
         });
@@ -139,7 +140,7 @@ impl Node {
         let leader =
             self.leader_problem(now).filter(|_| is_missed).map(|text| (Kind::NoLeader, text));
         let shortages = self.shortages(now).chain(leader);
-        let ProblemLog(logged) = &mut self.stats.problem_log;
+        let ProblemLog(logged) = &mut self.admin.stats.problem_log;
         for (kind, text) in shortages {
             if let Some((_, seen)) = logged.iter_mut().find(|(known, _)| *known == kind) {
                 *seen = now.mono;
@@ -181,8 +182,8 @@ impl Node {
         } else if self.peers.service == Service::Relayed && down.is_empty() {
             let text = "this node is joining the cluster, and passes requests to the others; wait";
             Some((Kind::NoMajority, text.to_owned()))
-        } else if !self.recovery.votes() || !self.peers.have_quorum() {
-            let why = self.recovery.refusal(&self.peers, "this node does not vote");
+        } else if !self.voting.recovery.votes() || !self.peers.have_quorum() {
+            let why = self.voting.recovery.refusal(&self.peers, "this node does not vote");
             let advice = if down.is_empty() {
                 "wait".to_owned()
             } else {
@@ -227,7 +228,7 @@ impl Node {
     }
 
     fn memory_problems(&self) -> [Option<(Kind, String)>; 2] {
-        let (store, settings) = (&self.replica.store, &self.observer.settings);
+        let (store, settings) = (&self.replica.store, &self.admin.observer.settings);
         let (counted, limit) = (capacity::counted(store), settings.memory_max);
         let is_near = |used: u64, limit: u64| limit > 0 && used > limit / 10 * 9;
         let full = self.capacity.is_out_of_memory(store, settings).then(|| {
@@ -243,7 +244,7 @@ impl Node {
             );
             (Kind::MemoryFull, text)
         });
-        let measured = self.stats.load.measured.unwrap_or_default();
+        let measured = self.admin.stats.load.measured.unwrap_or_default();
         let low = match measured.resident_bytes.zip(measured.allowed_bytes) {
             Some((resident, allowed)) if is_near(resident, allowed) => Some(format!(
                 "the process uses {} of the {} that the system allows; add memory, or lower max-memory",
@@ -261,8 +262,13 @@ impl Node {
     }
 
     fn certificate_problems(&self, now: Now) -> [Option<(Kind, String)>; 2] {
-        let ends =
-            self.stats.load.measured.map(|measured| measured.certificate_ends).unwrap_or_default();
+        let ends = self
+            .admin
+            .stats
+            .load
+            .measured
+            .map(|measured| measured.certificate_ends)
+            .unwrap_or_default();
         let when = |end_s: Option<u64>| expiry_warning(end_s?, now.wall_ms / 1000);
         let own = when(ends.own_s).map(|when| {
             let advice = "replace the files of tls-cert and tls-key, and send SIGHUP";

@@ -91,7 +91,7 @@ impl Node {
     pub(crate) fn status(&self, now: Now) -> String {
         let (members, me) = (&self.members, self.members.me());
         let (reached, count, needed) = self.peers.tally(self.votes());
-        let own = Part::own(&self.recovery, &self.formation);
+        let own = Part::own(&self.voting.recovery, &self.voting.formation);
         let reach = if reached >= needed { "reached" } else { "not reached" };
         let (leader, term) = (leader(&self.strong, members), self.strong.raft.term().0);
         let (requests, size) = self.under_way();
@@ -110,7 +110,7 @@ impl Node {
         if let Some(progress) = self.progress(now) {
             line(format_args!("change     {}", progress.text));
         }
-        if self.access.trusts_network {
+        if self.setup.access.trusts_network {
             line(format_args!(
                 "network    trusted (--trust-network): whoever reaches this node can read and change all data"
             ));
@@ -145,9 +145,9 @@ impl Node {
     pub(super) fn state(&self, now: Now, peer: &Peer) -> String {
         let link = peer.link().filter(|_| peer.live).and_then(|link| self.links.peer(link));
         let Some(link) = link else { return "unreachable".to_owned() };
-        let silence = Millis(self.timing.heartbeat.0 * MISSED);
+        let silence = Millis(self.setup.timing.heartbeat.0 * MISSED);
         let up = if link.heard + silence <= now.mono { "suspect" } else { "up" };
-        format!("{up}, {}", Part::of(peer, &self.formation).name())
+        format!("{up}, {}", Part::of(peer, &self.voting.formation).name())
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use crate::{LinkId, Node, admin::lines::line, links::End};
+use crate::admin::lines::line;
 use base::time::{Instant, Millis};
 use data::command::op::{Absence, Answer};
 use data::tx::Lookups;
@@ -36,6 +36,14 @@ struct Look {
 }
 
 impl Traffic {
+    pub(crate) const fn on_sent(&mut self, bytes: usize) {
+        self.sent += bytes as u64;
+    }
+
+    pub(crate) const fn on_sent_to_peer(&mut self, bytes: usize) {
+        self.peers_sent += bytes as u64;
+    }
+
     pub(crate) const fn on_received(&mut self, bytes: usize) {
         self.received += bytes as u64;
     }
@@ -104,17 +112,6 @@ impl Traffic {
         let rate =
             |of: fn(&Look) -> u64| of(last).saturating_sub(of(first)) as f64 * 1e6 / micros as f64;
         [rate(|look| look.requests), rate(|look| look.received), rate(|look| look.sent)]
-    }
-}
-
-impl Node {
-    pub(crate) fn count_sent(&mut self, link: LinkId, bytes: usize) {
-        let Some(end) = self.links.end(link) else { return };
-        let traffic = &mut self.stats.traffic;
-        match end {
-            End::Client { .. } => traffic.sent += bytes as u64,
-            End::Peer(_) => traffic.peers_sent += bytes as u64,
-        }
     }
 }
 

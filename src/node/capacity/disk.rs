@@ -124,7 +124,7 @@ impl Node {
         }
         if disk.is_cut_off {
             let dialed = self.peers.iter().filter_map(|peer| peer.link());
-            let links: Vec<LinkId> = dialed.chain(self.accepted.iter().copied()).collect();
+            let links: Vec<LinkId> = dialed.chain(self.links.accepted.iter().copied()).collect();
             links.into_iter().for_each(|link| self.close(now, link));
         }
         let disk = &mut self.capacity.disk;

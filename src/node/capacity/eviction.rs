@@ -119,7 +119,7 @@ fn worth(record: &Record<'_>, settings: &Settings, usage: &Usage) -> Option<u64>
 impl Node {
     /// Evicts keys until the data are within the limit, or this turn has done its share.
     pub(crate) fn evict(&mut self, now: Now) {
-        let (settings, store) = (self.observer.settings, &self.replica.store);
+        let (settings, store) = (self.admin.observer.settings, &self.replica.store);
         let eviction = &mut self.capacity.eviction;
         if std::mem::take(&mut eviction.is_asked) {
             eviction.active_until = now.mono + PAUSE;
@@ -169,7 +169,8 @@ impl Node {
             *looks = looks.saturating_sub(1);
             // Elsewhere an expired value can't be deleted; a sweep frees it.
             if (db == Db::STRONG || record.visible(now.wall_ms).is_some())
-                && let Some(worth) = worth(&record, &self.observer.settings, &self.capacity.usage)
+                && let Some(worth) =
+                    worth(&record, &self.admin.observer.settings, &self.capacity.usage)
             {
                 sample.push(Candidate {
                     worth,
@@ -187,7 +188,7 @@ impl Node {
             Db::STRONG => store.strong.page(*strong_db, slot, *page, look),
             _ => store.page(db, Slot(slot), *page, look),
         };
-        let round = self.slots as usize * Db::COUNT;
+        let round = self.setup.slots as usize * Db::COUNT;
         *page = rest.unwrap_or_default();
         if rest.is_none() {
             let has_keys = |next: &StrongDb| {
@@ -213,7 +214,7 @@ impl Node {
     }
 
     fn may_evict(&self, db: Db) -> bool {
-        let Settings { policy, caches, .. } = self.observer.settings;
+        let Settings { policy, caches, .. } = self.admin.observer.settings;
         let (current, quorum) = (self.capacity.eviction.current, self.members.quorum());
         match db {
             _ if !caches.has(db) => false,
@@ -234,7 +235,8 @@ impl Node {
     ) {
         let held =
             self.replica.store.held((*db, *strong_db), key).filter(|held| held.version == *version);
-        let is = held.and_then(|held| worth(&held, &self.observer.settings, &self.capacity.usage));
+        let is =
+            held.and_then(|held| worth(&held, &self.admin.observer.settings, &self.capacity.usage));
         let size = held.map_or(0, |held| held.encoded_size() + RECORD_COST) as u32;
 
         if is.is_none_or(|is| is > *was) || !self.may_evict(*db) {
@@ -244,8 +246,10 @@ impl Node {
             Db::STRONG => self.with_strong(now, |strong, turn| strong.evict(turn, *strong_db, key)),
             Db::QUORUM => {
                 self.capacity.eviction.pending += u64::from(size);
-                let origin =
-                    ReplyTo::Eviction { size, volatile: self.observer.settings.policy.volatile };
+                let origin = ReplyTo::Eviction {
+                    size,
+                    volatile: self.admin.observer.settings.policy.volatile,
+                };
                 let (quorum, mut ctx) = self.quorum(now);
                 return quorum.submit(&mut ctx, origin, &Op::new(key, Action::Delete));
             }
@@ -257,7 +261,7 @@ impl Node {
     /// Notes which keys the clients of a peer use, as far as a frame shows it.
     #[inline]
     pub(crate) fn note_usage(&mut self, frame: &Frame<'_>) {
-        if !tracks_usage(&self.observer.settings) {
+        if !tracks_usage(&self.admin.observer.settings) {
             return;
         }
         let touch = |key| self.capacity.usage.touch(&self.replica.store, key);

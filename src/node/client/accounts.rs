@@ -9,12 +9,12 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::{
     Found, LinkId, Node, Proof,
+    client::state::Client,
     client::{
         admission::{Admission, Stage},
         state::LoginFacts,
     },
     hlc_ms,
-    links::End,
 };
 use base::{
     record::{Db, Record, Version},
@@ -136,14 +136,14 @@ impl Node {
     /// Sets the password that the default user has until the cluster gives it another one, and the seed
     /// of passwords for ACL GENPASS. This comes before the log is replayed.
     pub fn set_credentials(&mut self, password: Option<&[u8]>, seed: [u8; 32]) {
-        self.accounts.passwords = Passwords::new(seed);
+        self.clients.accounts.passwords = Passwords::new(seed);
         password.into_iter().for_each(|password| self.set_password(password));
     }
 
     /// Reads the rules of users that have changed, and applies them to open connections.
     pub(crate) fn read_changed_users(&mut self, now: Now) {
         let mut changed = std::mem::take(&mut self.replica.changed_users);
-        changed.retain(|key| !self.scripts.on_changed(&self.replica.store, key));
+        changed.retain(|key| !self.clients.scripts.on_changed(&self.replica.store, key));
         if changed.is_empty() {
             return;
         }
@@ -151,16 +151,15 @@ impl Node {
         for name in changed {
             let record = self.replica.store.get(Db::USERS, &name);
             // What a client of this node has changed is in the list of users already.
-            if self.accounts.read(&name, record) {
+            if self.clients.accounts.read(&name, record) {
                 times.insert(name, record.map_or(0, |record| self.time_of(record.version)));
             }
         }
-        self.observer.settings.has_password = self.accounts.has_password();
+        self.admin.observer.settings.has_password = self.clients.accounts.has_password();
         self.check_late_logins(now, &times);
         let mut gone = Vec::new();
-        for (link, end) in self.links.iter_mut() {
-            let End::Client { connection, .. } = end else { continue };
-            match self.accounts.users.renewed(connection.login()) {
+        for (link, Client { connection, .. }) in self.clients.table.iter_mut() {
+            match self.clients.accounts.users.renewed(connection.login()) {
                 Some(login) => connection.set_login(login),
                 None => gone.push(link),
             }
@@ -168,8 +167,8 @@ impl Node {
         for link in gone {
             // Whoever has deleted itself gets its reply first.
             self.shut_client(link);
-            if self.links.end(link).is_some_and(End::has_nothing_to_send) {
-                self.close(now, link);
+            if self.clients.table.get(link).is_some_and(|client| client.connection.is_finished()) {
+                self.close_client(link);
             }
         }
     }
@@ -184,8 +183,7 @@ impl Node {
     /// and were let in because this node had not heard of it. `times` tell when each user was changed.
     fn check_late_logins(&mut self, now: Now, times: &BTreeMap<Box<[u8]>, u64>) {
         let (mut outdated, mut logged_out) = (Vec::new(), Vec::new());
-        for (link, end) in self.links.iter_mut() {
-            let End::Client { connection, client_info, proof, .. } = end else { continue };
+        for (link, Client { connection, client_info, proof, .. }) in self.clients.table.iter_mut() {
             let (login, facts) = (connection.login(), client_info.login);
             let name = match (login, &*proof) {
                 (Login::Nobody, Some(Proof::User(name))) => name.as_bytes(),
@@ -199,10 +197,10 @@ impl Node {
             if connection.last().is_none() && facts.password.is_none() {
                 // It has done nothing yet, so it begins anew.
                 let was_in = *login != Login::Nobody;
-                connection.set_login(self.accounts.first_login(proof.as_ref()));
+                connection.set_login(self.clients.accounts.first_login(proof.as_ref()));
                 client_info.is_let_in = false;
                 logged_out.extend(was_in.then_some(link));
-            } else if !self.accounts.still_admits(login, &facts, proof.as_ref()) {
+            } else if !self.clients.accounts.still_admits(login, &facts, proof.as_ref()) {
                 outdated.push(link);
             }
         }
@@ -211,32 +209,32 @@ impl Node {
             let clients = outdated.len();
             tracing::warn!(clients, "clients closed: they logged in by rules that were outdated");
         }
-        outdated.into_iter().for_each(|link| self.close(now, link));
+        outdated.into_iter().for_each(|link| self.close_client(link));
     }
 
     /// The rules of all users, as ACL LIST shows them.
     pub fn users(&self) -> Vec<Vec<u8>> {
-        self.accounts.users.lines().collect()
+        self.clients.accounts.users.lines().collect()
     }
 
     /// Whether a link speaks as a member's.
     pub fn takes_for_member(&self, link: LinkId) -> bool {
-        matches!(self.links.end(link), Some(End::Peer(_)))
+        self.links.peer(link).is_some()
     }
 
     /// The other side of an accepted link has proved who it is. This comes before its first byte.
     pub fn handle_proved(&mut self, link: LinkId, proof: &Proof) {
-        let Some(End::Client { connection, proof: known, client_info, .. }) =
-            self.links.end_mut(link)
+        let Some(Client { connection, proof: known, client_info, .. }) =
+            self.clients.table.get_mut(link)
         else {
             return;
         };
         if let Proof::User(name) = proof {
-            connection.set_login(self.accounts.first_login(Some(proof)));
+            connection.set_login(self.clients.accounts.first_login(Some(proof)));
             if *connection.login() == Login::Nobody
-                && client_info.since >= self.accounts.quiet_until
+                && client_info.since >= self.clients.accounts.quiet_until
             {
-                self.accounts.quiet_until = client_info.since + WARNING_PAUSE;
+                self.clients.accounts.quiet_until = client_info.since + WARNING_PAUSE;
                 tracing::warn!(user = ?name, "certificate of an unknown or disabled user: the client needs AUTH");
             }
         }
@@ -245,11 +243,11 @@ impl Node {
 
     /// Whether a client is refused because it comes from another host, and anybody could do everything.
     pub(crate) fn is_unprotected(&self, from: IpAddr, proof: Option<&Proof>) -> bool {
-        let is_user = |name: &str| self.accounts.users.proved(name.as_bytes()).is_some();
-        !self.access.trusts_network
+        let is_user = |name: &str| self.clients.accounts.users.proved(name.as_bytes()).is_some();
+        !self.setup.access.trusts_network
             && !is_local(from)
             && !matches!(proof, Some(Proof::User(name)) if is_user(name))
-            && self.accounts.users.default_user().is_open()
+            && self.clients.accounts.users.default_user().is_open()
     }
 }
 

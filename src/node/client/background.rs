@@ -193,7 +193,7 @@ impl Background {
 impl Node {
     pub(crate) fn can_run_background(&self) -> bool {
         let group_commit = &self.replica.group_commit;
-        let ready = self.background.is_ready(|batch| group_commit.is_durable(batch));
+        let ready = self.clients.background.is_ready(|batch| group_commit.is_durable(batch));
         ready && !self.is_log_full() && !self.is_crowded()
     }
 
@@ -202,9 +202,9 @@ impl Node {
         if self.is_log_full() || self.is_crowded() {
             return;
         }
-        let mut searched = self.background.holds_keys();
-        for _ in 0..self.background.queue.len() {
-            let Some(mut running) = self.background.queue.pop_front() else { return };
+        let mut searched = self.clients.background.holds_keys();
+        for _ in 0..self.clients.background.queue.len() {
+            let Some(mut running) = self.clients.background.queue.pop_front() else { return };
             let group_commit = &self.replica.group_commit;
             let waits = running.unsynced.is_some_and(|batch| !group_commit.is_durable(batch));
             let slice = match &mut running.job {
@@ -221,10 +221,10 @@ impl Node {
                 Slice::Done => return,
                 // This KEYS holds names already, so it stays first.
                 Slice::More if matches!(running.job, Job::Keys(_)) => {
-                    return self.background.queue.push_front(running);
+                    return self.clients.background.queue.push_front(running);
                 }
-                Slice::More => return self.background.queue.push_back(running),
-                Slice::Waits => self.background.queue.push_back(running),
+                Slice::More => return self.clients.background.queue.push_back(running),
+                Slice::Waits => self.clients.background.queue.push_back(running),
             }
         }
     }
@@ -260,7 +260,7 @@ impl Node {
         let fan_out = *many.fan_out.get_or_insert_with(|| {
             // On this node's copy one more part stands for the log, which must have all of them.
             let count = many.count as usize + usize::from(many.way == Way::Copy);
-            self.fan_outs.begin(link, ticket, many.kind.join(), count)
+            self.clients.fan_outs.begin(link, ticket, many.kind.join(), count)
         });
         if running.unsynced.is_some() {
             let kind = many.kind;
@@ -289,8 +289,8 @@ impl Node {
 
     /// All parts were carried out on this node's copy, and the log has them.
     fn end_many(&mut self, fan_out: u64, kind: Kind) -> Slice {
-        if let Some(joined) = self.fan_outs.end(fan_out) {
-            self.stats.traffic.on_answers(kind.absence(), joined.answers());
+        if let Some(joined) = self.clients.fan_outs.end(fan_out) {
+            self.admin.stats.traffic.on_answers(kind.absence(), joined.answers());
             self.reply(joined.link, joined.ticket, |writer| joined.write(writer));
         }
         Slice::Done

@@ -11,32 +11,32 @@ impl Node {
     /// Sets the password that the default user has until the cluster gives it rules of its own. If these
     /// don't have the password, the log warns.
     pub fn set_password(&mut self, password: &[u8]) {
-        self.accounts.users.set_initial(Some(password));
-        self.accounts.pending.password = Some(PasswordHash::of(password));
+        self.clients.accounts.users.set_initial(Some(password));
+        self.clients.accounts.pending.password = Some(PasswordHash::of(password));
         if !self.has_stored_default_user() {
-            self.accounts.users.remove(DEFAULT_USER);
-            self.observer.settings.has_password = true;
+            self.clients.accounts.users.remove(DEFAULT_USER);
+            self.admin.observer.settings.has_password = true;
         }
     }
 
     /// Makes the default user of the whole cluster as it was at first: it may do everything, with the
     /// password of each node's file.
     pub const fn reset_default_user(&mut self) {
-        self.accounts.pending.reset = true;
-        self.accounts.admission.trust_disk();
+        self.clients.accounts.pending.reset = true;
+        self.clients.accounts.admission.trust_disk();
     }
 
     /// It waits for the users, or the deletion could be older than the record that it is meant for.
     pub(super) fn maybe_reset_default_user(&mut self, now: Now) {
-        let admission = &self.accounts.admission;
-        if !self.accounts.pending.reset
+        let admission = &self.clients.accounts.admission;
+        if !self.clients.accounts.pending.reset
             || admission.holds()
             || admission.refuses()
             || self.peers.refusal().is_some()
         {
             return;
         }
-        self.accounts.pending.reset = false;
+        self.clients.accounts.pending.reset = false;
         if !local::delete(now, (&mut self.replica, &mut self.peers), Db::USERS, DEFAULT_USER) {
             return tracing::warn!(
                 "--reset-default-user has no effect: no command has changed that user, as far as this node knows"
@@ -51,10 +51,13 @@ impl Node {
     }
 
     pub(super) fn maybe_check_password_file(&mut self) {
-        let admission = &self.accounts.admission;
-        let is_due = !admission.holds() && !admission.refuses() && !self.accounts.pending.reset;
-        let Some(password) = self.accounts.pending.password.take_if(|_| is_due) else { return };
-        let user = self.accounts.users.default_user();
+        let admission = &self.clients.accounts.admission;
+        let is_due =
+            !admission.holds() && !admission.refuses() && !self.clients.accounts.pending.reset;
+        let Some(password) = self.clients.accounts.pending.password.take_if(|_| is_due) else {
+            return;
+        };
+        let user = self.clients.accounts.users.default_user();
         // A user that is off was not meant to have a password.
         if user.is_on() && (user.takes_any_password() || !user.accepts_hash(&password)) {
             tracing::warn!(

@@ -8,11 +8,11 @@ use smallvec::SmallVec;
 
 use crate::{
     LinkId, Node,
+    client::state::Client,
     client::{
         Input, accounts,
         admission::{Data, PeerUsers, Stage, Trust},
     },
-    links::End,
     peers::{Peer, inbound::Hangup},
     wire::Frame,
 };
@@ -30,12 +30,12 @@ impl Node {
 
     /// At the end of a turn, after changed users were read.
     pub(crate) fn run_admission(&mut self, now: Now) {
-        let before = self.accounts.admission.stage();
+        let before = self.clients.accounts.admission.stage();
         let peers: SmallVec<[_; 8]> = self.peers.iter().map(|peer| self.users_of(peer)).collect();
         let data = self.own_data();
-        self.accounts.admission.look(now.mono, data, &peers);
-        self.peers.refuses_writes = self.accounts.admission.refuses_writes();
-        if self.accounts.admission.stage() != before {
+        self.clients.accounts.admission.look(now.mono, data, &peers);
+        self.peers.refuses_writes = self.clients.accounts.admission.refuses_writes();
+        if self.clients.accounts.admission.stage() != before {
             self.on_stage_changed(now, before);
         }
         self.maybe_reset_default_user(now);
@@ -46,9 +46,9 @@ impl Node {
     /// Whether an input of a client is to be given to its connection.
     #[inline]
     pub(super) fn lets_in(&mut self, link: LinkId, input: Input<'_>) -> bool {
-        let holds = self.accounts.admission.holds();
-        let Some(End::Client { connection, client_info, proof, fresh, .. }) =
-            self.links.end_mut(link)
+        let holds = self.clients.accounts.admission.holds();
+        let Some(Client { connection, client_info, proof, fresh, .. }) =
+            self.clients.table.get_mut(link)
         else {
             return false;
         };
@@ -69,10 +69,11 @@ impl Node {
     }
 
     fn own_data(&self) -> Data {
-        let formation = &self.formation;
+        let formation = &self.voting.formation;
         if self.votes() || (formation.has_formed() && !formation.is_lost()) {
             Data::Whole
-        } else if formation.is_lost() || self.accounts.is_damaged || !self.map().is_first() {
+        } else if formation.is_lost() || self.clients.accounts.is_damaged || !self.map().is_first()
+        {
             Data::Lost
         } else {
             Data::New
@@ -82,12 +83,14 @@ impl Node {
     fn users_of(&self, peer: &Peer) -> PeerUsers {
         // Older releases tell nothing, and users that change all the time may never be the same.
         let has_shown_all = || {
-            let is_needed = !self.accounts.admission.has_users();
+            let is_needed = !self.clients.accounts.admission.has_users();
             is_needed && peer.has_full_pass && peer.voted && self.replica.watermarks.is_clean()
         };
         match peer.users.heard {
             _ if !peer.live && peer.logs.heard => PeerUsers::Unreachable,
-            Some((trust, digest)) if digest == self.accounts.digest() => PeerUsers::Same(trust),
+            Some((trust, digest)) if digest == self.clients.accounts.digest() => {
+                PeerUsers::Same(trust)
+            }
             None => PeerUsers::Awaited,
             _ if has_shown_all() => PeerUsers::Same(Trust::Current),
             Some((trust, _)) => PeerUsers::Other(trust),
@@ -95,7 +98,7 @@ impl Node {
     }
 
     fn on_stage_changed(&mut self, now: Now, before: Stage) {
-        let stage = self.accounts.admission.stage();
+        let stage = self.clients.accounts.admission.stage();
         if stage == Stage::Refusing {
             tracing::warn!(
                 "clients are refused: this node has not got the users of its cluster from a member"
@@ -103,24 +106,24 @@ impl Node {
         } else if before == Stage::Refusing {
             tracing::info!("this node has the users of its cluster, and serves clients");
         }
-        let releases = matches!(before, Stage::Waiting { .. }) && !self.accounts.admission.holds();
+        let releases =
+            matches!(before, Stage::Waiting { .. }) && !self.clients.accounts.admission.holds();
         let mut released = Vec::new();
-        for (link, end) in self.links.iter_mut() {
-            let End::Client { connection, client_info, .. } = end else { continue };
+        for (link, Client { connection, client_info, .. }) in self.clients.table.iter_mut() {
             if stage == Stage::Current {
                 client_info.login.at_ms.get_or_insert(now.wall_ms);
             }
             if releases {
                 released.push(link);
-                self.resumable.extend(connection.can_resume().then_some(link));
+                self.clients.resumable.extend(connection.can_resume().then_some(link));
             }
         }
-        released.into_iter().for_each(|link| self.links.mark_dirty(link));
+        released.into_iter().for_each(|link| self.clients.table.mark_dirty(link));
     }
 
     fn tell_users(&mut self) {
-        let digest = self.accounts.digest();
-        let own = (self.accounts.admission.trust(digest != 0), digest);
+        let digest = self.clients.accounts.digest();
+        let own = (self.clients.accounts.admission.trust(digest != 0), digest);
 
         let is_due = |peer: &&Peer| peer.inbound.is_some() && peer.users.said != Some(own);
         let due = self.peers.iter().filter(is_due);

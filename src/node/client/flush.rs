@@ -8,7 +8,7 @@ impl Node {
     /// The strong databases are flushed for a FLUSHALL: flushes the others.
     pub(crate) fn flush_others(&mut self, now: Now, (link, ticket): (LinkId, Ticket)) {
         // Database 0 counts as a part, so that a failure of another part makes the reply INDOUBT.
-        let fan_out = self.fan_outs.begin(link, ticket, Join::AllOk, Db::COUNT);
+        let fan_out = self.clients.fan_outs.begin(link, ticket, Join::AllOk, Db::COUNT);
         let part = |db: Db| ReplyTo::Part { fan_out, index: db.index() as u32 };
         self.deliver_answer(now, part(Db::STRONG), Answer::Ok);
         let (quorum, mut ctx) = self.quorum(now);
@@ -18,9 +18,11 @@ impl Node {
             peer.outbox.push_flush(Db::EVENTUAL, version);
         }
         match self.replica.group_commit.wait_for_all() {
-            Some(batch) => {
-                self.fan_outs.answer_when_durable(batch, fan_out, Db::EVENTUAL.index() as u32)
-            }
+            Some(batch) => self.clients.fan_outs.answer_when_durable(
+                batch,
+                fan_out,
+                Db::EVENTUAL.index() as u32,
+            ),
             None => self.deliver_answer(now, part(Db::EVENTUAL), Answer::Ok),
         }
     }
@@ -29,7 +31,7 @@ impl Node {
     pub(crate) fn pay_parts(&mut self, now: Now) {
         let group_commit = &self.replica.group_commit;
         for (fan_out, index) in
-            self.fan_outs.release_answers(|batch| group_commit.is_durable(batch))
+            self.clients.fan_outs.release_answers(|batch| group_commit.is_durable(batch))
         {
             self.deliver_answer(now, ReplyTo::Part { fan_out, index }, Answer::Ok);
         }

@@ -70,7 +70,7 @@ pub(crate) enum About {
 impl Node {
     /// Answers all noted requests, or begins to.
     pub(crate) fn inquire(&mut self, now: Now) {
-        for Inquiry { link, ticket, about } in std::mem::take(&mut self.inquiries) {
+        for Inquiry { link, ticket, about } in std::mem::take(&mut self.clients.inquiries) {
             let place = (link, ticket);
             match about {
                 About::ClientInfo => self.tell_clients(now, place, |at, _| at == link),
@@ -79,7 +79,7 @@ impl Node {
                 About::ClientList(Some(ids)) => {
                     self.tell_clients(now, place, |_, client| ids.contains(&client.id()));
                 }
-                About::Job(job) => self.background.begin(place, job),
+                About::Job(job) => self.clients.background.begin(place, job),
                 About::Members { json } => {
                     let text =
                         if json { self.list_members_json(now) } else { self.list_members(now) };
@@ -89,7 +89,7 @@ impl Node {
                 About::MemoryDoctor => self.judge_memory(place),
                 About::MemoryStats => self.tell_memory(place),
                 About::Monitor(style) => {
-                    if self.observer.feed.add(link, style) {
+                    if self.admin.observer.feed.add(link, style) {
                         self.reply(link, ticket, |writer| writer.ok());
                     } else {
                         self.reply(link, ticket, |writer| {
@@ -103,11 +103,17 @@ impl Node {
                     // As in Redis, the connection is closed without a reply.
                     self.reply(link, ticket, |_| {});
                     self.shut_client(link);
-                    self.stops = true;
+                    self.stopping.stops = true;
                 }
-                About::Sleep(span) => self.sleeps.begin(now.mono + span, place, Delayed::Ok),
+                About::Sleep(span) => {
+                    self.clients.sleeps.begin(now.mono + span, place, Delayed::Ok)
+                }
                 About::WrongPassword(get) => {
-                    self.sleeps.begin(now.mono + GUESS_PAUSE, place, Delayed::WrongPassword(get));
+                    self.clients.sleeps.begin(
+                        now.mono + GUESS_PAUSE,
+                        place,
+                        Delayed::WrongPassword(get),
+                    );
                 }
                 About::Replicas { db, key } => self.begin_locate(now, (link, ticket), db, &key),
                 About::Replicated(answer) => self.answer_when_replicated(now, place, answer),
@@ -120,7 +126,7 @@ impl Node {
                     self.reply(link, ticket, |writer| writer.lines(&text));
                 }
                 About::Page(get) => self.serve_page(now, place, get),
-                About::ConfigRewrite => self.observer.rewrites.push(place),
+                About::ConfigRewrite => self.admin.observer.rewrites.push(place),
                 About::Wait { wrote, replicas, timeout } => {
                     let wanted = Wanted { local: None, replicas };
                     self.begin_wait(now, place, wrote, (wanted, timeout));
@@ -134,13 +140,13 @@ impl Node {
 
     /// A connection is closed.
     pub(crate) fn forget_inquiries(&mut self, link: LinkId) {
-        self.strangers.for_pages.retain(|open| *open != link);
-        self.waits.forget(link);
+        self.clients.strangers.for_pages.retain(|open| *open != link);
+        self.clients.waits.forget(link);
         self.strong.forget(link, &mut self.replica.store.strong);
-        self.scripts.forget(link);
-        self.locates.forget(link);
-        self.background.forget(link);
-        self.sleeps.forget(link);
-        self.observer.feed.forget(link);
+        self.clients.scripts.forget(link);
+        self.clients.locates.forget(link);
+        self.clients.background.forget(link);
+        self.clients.sleeps.forget(link);
+        self.admin.observer.feed.forget(link);
     }
 }

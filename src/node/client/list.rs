@@ -4,9 +4,9 @@ use std::{fmt::Write as _, net::SocketAddr};
 
 use crate::{
     LinkId, Node,
+    client::state::Client,
     client::state::{Addresses, ClientInfo},
     conn::{Connection, Ticket},
-    links::End,
 };
 use base::time::{Instant, Now};
 use data::command::Kill;
@@ -23,22 +23,22 @@ pub struct Connected {
 impl Node {
     /// Takes over the clients that connected while the node recovered.
     pub fn handle_connected(&mut self, now: Now, connected: Connected) {
-        self.stats.connections = connected.count;
+        self.admin.stats.connections = connected.count;
         for (link, addresses, connection) in connected.links {
             self.open_client(now, link, addresses);
             let Some(mut met) = connection else { continue };
-            let Some(End::Client { connection, fresh, .. }) = self.links.end_mut(link) else {
+            let Some(Client { connection, fresh, .. }) = self.clients.table.get_mut(link) else {
                 continue;
             };
             if connection.may_stall() {
                 // It was refused because there are too many.
                 continue;
             }
-            self.buffered = self.buffered + met.buffered() - connection.buffered();
+            self.clients.buffered = self.clients.buffered + met.buffered() - connection.buffered();
             met.set_login(connection.login().clone());
             met.set_all_strong(self.strong.all_are_strong);
-            (*connection, *fresh) = (met, false);
-            self.links.mark_dirty(link);
+            (*connection, *fresh) = (*met, false);
+            self.clients.table.mark_dirty(link);
             self.watch(now, link);
         }
     }
@@ -51,13 +51,12 @@ impl Node {
         wanted: impl Fn(LinkId, &Connection) -> bool,
     ) {
         let mut text = String::new();
-        for (at, end) in self.links.iter() {
-            let End::Client { connection, client_info, fresh, .. } = end else { continue };
+        for (at, Client { connection, client_info, fresh, .. }) in self.clients.table.iter() {
             // A connection that has sent nothing yet may be that of a member.
             if *fresh || !wanted(at, connection) {
                 continue;
             }
-            let monitor = self.observer.feed.is_monitor(at);
+            let monitor = self.admin.observer.feed.is_monitor(at);
             line(&mut text, now, (at, at == link, monitor), connection, client_info);
         }
         self.reply(link, ticket, |writer| writer.lines(&text));
@@ -71,7 +70,7 @@ impl Node {
         kill: &Kill<Box<[u8]>>,
     ) {
         if let Some(user) =
-            kill.user.as_ref().filter(|user| self.accounts.users.get(user).is_none())
+            kill.user.as_ref().filter(|user| self.clients.accounts.users.get(user).is_none())
         {
             let user = String::from_utf8_lossy(user).into_owned();
             return self.reply(link, ticket, |writer| {
@@ -82,8 +81,9 @@ impl Node {
             wanted.as_ref().is_none_or(|wanted| **wanted == *address.to_string().as_bytes())
         };
         let mut found = Vec::new();
-        for (at, end) in self.links.iter() {
-            let End::Client { connection, client_info, fresh: false, .. } = end else { continue };
+        for (at, Client { connection, client_info, .. }) in
+            self.clients.table.iter().filter(|(_, client)| !client.fresh)
+        {
             let old = kill.age.is_none_or(|age| client_info.since + age <= now.mono);
             let named = kill.user.as_ref().is_none_or(|user| **user == *connection.login().name());
             let numbered = kill.id.is_none_or(|id| id == connection.id());
@@ -106,18 +106,18 @@ impl Node {
                 // It gets its reply first.
                 self.shut_client(at);
             } else {
-                self.close(now, at);
+                self.close_client(at);
             }
         }
     }
 
     /// Accepts no more requests of a client, and closes it when it has all replies.
     pub(crate) fn shut_client(&mut self, link: LinkId) {
-        if let Some(End::Client { connection, .. }) = self.links.end_mut(link) {
+        if let Some(Client { connection, .. }) = self.clients.table.get_mut(link) {
             let before = connection.buffered();
             connection.shut();
-            self.buffered = self.buffered + connection.buffered() - before;
-            self.links.mark_dirty(link);
+            self.clients.buffered = self.clients.buffered + connection.buffered() - before;
+            self.clients.table.mark_dirty(link);
         }
     }
 }

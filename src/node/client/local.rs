@@ -91,7 +91,7 @@ impl Node {
         op: &Op<'_>,
     ) {
         let origin = ReplyTo::Part { fan_out, index };
-        let Self { replica, peers, fan_outs, .. } = self;
+        let Self { replica, peers, clients: super::Clients { fan_outs, .. }, .. } = self;
         let key = replica.store.key(op.key);
         match way {
             Way::Copy => {

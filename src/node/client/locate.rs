@@ -63,8 +63,9 @@ impl Node {
         both @ (db, strong_db): (Db, StrongDb),
         key: &[u8],
     ) {
-        self.locates.last_id += 1;
-        let (id, me, own) = (self.locates.last_id, self.members.me(), self.holding(both, key));
+        self.clients.locates.last_id += 1;
+        let (id, me, own) =
+            (self.clients.locates.last_id, self.members.me(), self.holding(both, key));
         let mut missing = 0;
         for peer in self.peers.iter_mut().filter(|peer| peer.live) {
             peer.ask(&Frame::Locate { id, db, number: strong_db.number(), key });
@@ -73,7 +74,7 @@ impl Node {
         let wait = self.replica.group_commit.wait_for_key(db, key);
         let (until, held) = (now.mono + PATIENCE, BTreeMap::from([(me, own)]));
         let locate = Locate { link, ticket, db, until, wait, missing, held };
-        self.locates.open.insert(id, locate);
+        self.clients.locates.open.insert(id, locate);
         self.run_locates(now);
     }
 
@@ -94,7 +95,7 @@ impl Node {
 
     /// A member answers which version it holds.
     pub(crate) fn on_located(&mut self, from: NodeId, id: u64, version: Version, flags: u8) {
-        let Some(locate) = self.locates.open.get_mut(&id) else { return };
+        let Some(locate) = self.clients.locates.open.get_mut(&id) else { return };
         if locate.held.insert(from, Holding { version, flags }).is_none() {
             locate.missing = locate.missing.saturating_sub(1);
         }
@@ -102,12 +103,12 @@ impl Node {
 
     /// Replies to requests that are complete or late.
     pub(crate) fn run_locates(&mut self, now: Now) {
-        if self.locates.open.is_empty() {
+        if self.clients.locates.open.is_empty() {
             return;
         }
         let group_commit = &self.replica.group_commit;
-        let stops = self.draining.is_some();
-        let over = self.locates.open.extract_if(.., |_, locate| {
+        let stops = self.stopping.draining.is_some();
+        let over = self.clients.locates.open.extract_if(.., |_, locate| {
             let durable = locate.wait.is_none_or(|batch| group_commit.is_durable(batch));
             durable && (locate.missing == 0 || locate.until <= now.mono || stops)
         });
@@ -125,7 +126,7 @@ impl Node {
         if record.is_some_and(|record| record.value.is_none()) {
             flags |= TOMBSTONE;
         }
-        if db == Db::STRONG && !self.recovery.votes() {
+        if db == Db::STRONG && !self.voting.recovery.votes() {
             flags |= SILENT;
         }
         Holding { version, flags }

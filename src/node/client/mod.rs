@@ -1,13 +1,21 @@
 //! Requests of clients. The connection parses and orders them; here they are carried out.
 
+use std::collections::VecDeque;
+
 use crate::{
     LinkId, Node,
     admin::slow_log::{self, Asker},
     client::executor::Executor,
+    client::state::Client,
     conn::{Connection, Host, Note, Request},
-    links::End,
+    links::Table,
 };
-use base::{limits::Limits, proto::Workspace, time::Now};
+use base::{
+    limits::{Limits, Timing},
+    members::Members,
+    proto::Workspace,
+    time::Now,
+};
 use data::command::{Command, Spec};
 
 pub(crate) mod about_node;
@@ -26,7 +34,9 @@ pub(crate) mod inquiry;
 pub(crate) mod list;
 pub(crate) mod local;
 pub(crate) mod locate;
+mod opening;
 mod operations;
+pub(crate) mod output;
 pub(crate) mod pause;
 pub(crate) mod scripts;
 pub(crate) mod sleep;
@@ -34,6 +44,64 @@ pub(crate) mod state;
 pub(crate) mod strangers;
 mod strong;
 pub(crate) mod wait;
+
+/// The connections of clients, and their requests that are under way outside the databases.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Clients {
+    pub(crate) table: Table<Client>,
+    pub(crate) accounts: accounts::Accounts,
+    pub(crate) strangers: strangers::Strangers,
+    pub(crate) scripts: scripts::Scripts,
+    pub(crate) fan_outs: fan_out::FanOuts,
+    /// What clients asked about the node in this turn.
+    pub(crate) inquiries: Vec<inquiry::Inquiry>,
+    pub(crate) waits: wait::Waits,
+    pub(crate) locates: locate::Locates,
+    pub(crate) background: background::Background,
+    pub(crate) sleeps: sleep::Sleeps,
+    /// Clients that may be a person or a program, in the order in which to look at them.
+    pub(crate) undecided: VecDeque<pause::Look>,
+    /// Clients that were answered since their finished requests were last counted.
+    pub(crate) answered: Vec<LinkId>,
+    /// Clients that don't read their replies.
+    pub(crate) slow_readers: Vec<output::Watch>,
+    /// Clients whose replies wait for the disk.
+    pub(crate) held: Vec<LinkId>,
+    /// Clients that have read enough of their replies for their next requests.
+    pub(crate) resumable: VecDeque<LinkId>,
+    /// Bytes in the buffers of all clients.
+    pub(crate) buffered: usize,
+    pub(crate) overfull: Vec<output::Overfull>,
+    pub(crate) workspace: Workspace,
+}
+
+impl Clients {
+    pub(crate) fn new(members: &Members, limits: &Limits, timing: &Timing) -> Self {
+        Self {
+            table: Table::default(),
+            accounts: accounts::Accounts::new(admission::Admission::new(
+                members.len() > 1,
+                timing.request,
+            )),
+            strangers: Default::default(),
+            scripts: scripts::Scripts::new(limits.scripts_max),
+            fan_outs: Default::default(),
+            inquiries: Vec::new(),
+            waits: Default::default(),
+            locates: Default::default(),
+            background: Default::default(),
+            sleeps: Default::default(),
+            undecided: VecDeque::new(),
+            answered: Vec::new(),
+            slow_readers: Vec::new(),
+            held: Vec::new(),
+            resumable: VecDeque::new(),
+            buffered: 0,
+            overfull: Vec::new(),
+            workspace: Workspace::default(),
+        }
+    }
+}
 
 /// An event on a client's connection.
 #[derive(Clone, Copy, Debug, Hash)]
@@ -67,10 +135,8 @@ impl Input<'_> {
 impl Node {
     /// These bytes are about to come. Has the processor load what the first request of each will need.
     pub fn prefetch_inputs<'b>(&self, inputs: impl Iterator<Item = (LinkId, &'b [u8])>) {
-        let keys = inputs.filter_map(|(link, bytes)| match self.links.end(link)? {
-            End::Client { connection, .. } => connection.first_key(bytes),
-            End::Peer(_) => None,
-        });
+        let keys = inputs
+            .filter_map(|(link, bytes)| self.clients.table.get(link)?.connection.first_key(bytes));
         self.replica.store.prefetch(keys, drop);
     }
 
@@ -78,7 +144,7 @@ impl Node {
     /// that for silence.
     #[must_use]
     pub fn can_wait(&self, link: LinkId) -> bool {
-        matches!(self.links.end(link), Some(End::Client { connection, .. }) if connection.speaks_resp())
+        self.clients.table.get(link).is_some_and(|client| client.connection.speaks_resp())
     }
 
     pub(crate) fn run_client(&mut self, now: Now, link: LinkId, input: Input<'_>) {
@@ -86,60 +152,60 @@ impl Node {
             return;
         }
         let clients = self.client_count();
-        let Some(End::Client { connection, waits, wrote, asked, client_info, proof, .. }) =
-            self.links.end_mut(link)
+        let Some(Client { connection, waits, wrote, asked, client_info, proof, .. }) =
+            self.clients.table.get_mut(link)
         else {
             return;
         };
         if let Input::Bytes(bytes) = input {
             client_info.heard = now.mono;
-            self.stats.traffic.on_received(bytes.len());
+            self.admin.stats.traffic.on_received(bytes.len());
         }
         let (before, undecided) = (connection.buffered(), connection.is_undecided());
         let mut executor = Executor {
             now,
             link,
-            recovery: &self.recovery,
+            recovery: &self.voting.recovery,
             strong: &mut self.strong,
             quorum: &mut self.quorum,
-            fan_outs: &mut self.fan_outs,
+            fan_outs: &mut self.clients.fan_outs,
 
-            scripts: &mut self.scripts,
+            scripts: &mut self.clients.scripts,
             rng: &mut self.rng,
             replica: &mut self.replica,
             peers: &mut self.peers,
             members: &self.members,
-            stats: &mut self.stats,
-            observer: &mut self.observer,
+            stats: &mut self.admin.stats,
+            observer: &mut self.admin.observer,
             capacity: &mut self.capacity,
-            accounts: &mut self.accounts,
+            accounts: &mut self.clients.accounts,
             proof: proof.as_ref(),
-            asks_certificates: self.access.asks_certificates,
-            client_info: **client_info,
+            asks_certificates: self.setup.access.asks_certificates,
+            client_info: *client_info,
             clients,
-            blocked: self.waits.len(),
+            blocked: self.clients.waits.len(),
             checkpoint: &mut self.checkpoint,
             removal: &self.removal,
-            formation: &self.formation,
-            inquiries: &mut self.inquiries,
+            formation: &self.voting.formation,
+            inquiries: &mut self.clients.inquiries,
             wrote,
             asked,
             timed: None,
         };
-        input.give(connection, &self.limits, &mut self.workspace, &mut executor);
+        input.give(connection, &self.setup.limits, &mut self.clients.workspace, &mut executor);
         client_info.login = executor.client_info.login;
         if connection.is_held() && !std::mem::replace(waits, true) {
-            self.held_clients.push(link);
+            self.clients.held.push(link);
         }
         let (after, stalls) = (connection.buffered(), connection.may_stall());
-        self.buffered = self.buffered + after - before;
+        self.clients.buffered = self.clients.buffered + after - before;
         if connection.is_finished() {
-            self.close(now, link);
+            self.close_client(link);
         } else if !connection.output().is_empty() {
-            self.links.mark_dirty(link);
+            self.clients.table.mark_dirty(link);
         }
-        if self.buffered > self.limits.buffers_total && after > before {
-            self.free_buffers(now);
+        if self.clients.buffered > self.setup.limits.buffers_total && after > before {
+            self.free_buffers();
         }
         if stalls {
             self.watch(now, link);
@@ -148,23 +214,23 @@ impl Node {
             self.expect_pause(now, link);
         }
         self.inquire(now);
-        self.feed_monitors(now);
+        self.feed_monitors();
     }
 
     /// Counts the requests of a client whose replies may leave now.
     pub(crate) fn note_ended(&mut self, now: Now, link: LinkId) {
-        let Some(End::Client { connection, client_info, .. }) = self.links.end_mut(link) else {
+        let Some(Client { connection, client_info, .. }) = self.clients.table.get_mut(link) else {
             return;
         };
         let before = connection.buffered();
         connection.take_ended(|note, words, name| {
             let asker = || Asker { address: client_info.addresses.from, name: name.into() };
             if let Some(db) = note.timed {
-                self.stats.load.on_ended(now.mono, (note.since, db), note.times);
+                self.admin.stats.load.on_ended(now.mono, (note.since, db), note.times);
             }
-            self.observer.end(now, note, words, asker);
+            self.admin.observer.end(now, note, words, asker);
         });
-        self.buffered = self.buffered + connection.buffered() - before;
+        self.clients.buffered = self.clients.buffered + connection.buffered() - before;
     }
 
     /// Refuses a client because the node has too many, or is stopping.
@@ -174,21 +240,20 @@ impl Node {
 
     /// Refuses a client with an error.
     pub(crate) fn reject(&mut self, link: LinkId, error: &str) {
-        let Some(End::Client { connection, fresh, client_info, .. }) = self.links.end_mut(link)
+        let Some(Client { connection, fresh, client_info, .. }) = self.clients.table.get_mut(link)
         else {
             return;
         };
         (*fresh, client_info.is_let_in) = (false, true);
         let before = connection.buffered();
         connection.reject(error);
-        self.buffered = self.buffered + connection.buffered() - before;
-        self.stats.turned_away += 1;
-        self.links.mark_dirty(link);
+        self.clients.buffered = self.clients.buffered + connection.buffered() - before;
+        self.admin.stats.turned_away += 1;
+        self.clients.table.mark_dirty(link);
     }
 
-    /// Open links, without those that are known to lead to members, or to pages.
+    /// Open connections, without those to the port for HTTP.
     pub(crate) fn client_count(&self) -> usize {
-        let dialed = self.peers.iter().filter(|peer| peer.link().is_some()).count();
-        self.links.len() - self.accepted.len() - dialed - self.strangers.for_pages.len()
+        self.clients.table.len() - self.clients.strangers.for_pages.len()
     }
 }

@@ -137,21 +137,21 @@ impl Node {
     }
 
     pub(crate) fn resume_scripts(&mut self, now: Now) {
-        self.scripts.is_resuming = true;
+        self.clients.scripts.is_resuming = true;
         while !self.strong.lua.is_busy()
             && !self.holds_clients()
-            && let Some(link) = self.scripts.waiting.pop_front()
+            && let Some(link) = self.clients.scripts.waiting.pop_front()
         {
             self.run_client(now, link, Input::Resume);
         }
-        self.scripts.is_resuming = false;
+        self.clients.scripts.is_resuming = false;
     }
 
     pub(crate) fn end_turn_of_scripts(&mut self, now: Now) {
         for denial in self.strong.lua.end_turn() {
             // The client may be one of another node.
-            let most = self.observer.settings.acl_log_len;
-            self.observer.acl_log.note(now.wall_ms, denial, String::new(), most);
+            let most = self.admin.observer.settings.acl_log_len;
+            self.admin.observer.acl_log.note(now.wall_ms, denial, String::new(), most);
         }
     }
 }

@@ -46,9 +46,9 @@ impl Sleeps {
 impl Node {
     /// Sends the replies that are due; all if the node is stopping.
     pub(crate) fn run_sleeps(&mut self, now: Now) {
-        let stops = self.draining.is_some();
+        let stops = self.stopping.draining.is_some();
         let over = |(until, ..): &Sleep| stops || *until <= now.mono;
-        let over: Vec<_> = self.sleeps.open.extract_if(.., |sleep| over(sleep)).collect();
+        let over: Vec<_> = self.clients.sleeps.open.extract_if(.., |sleep| over(sleep)).collect();
         for (_, link, ticket, reply) in over {
             self.reply(link, ticket, |writer| match reply {
                 Delayed::Ok => writer.ok(),

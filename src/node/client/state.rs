@@ -1,15 +1,33 @@
-//! What a node knows of a client besides its connection.
+//! What a node knows of one client.
 
 use std::{
     hash::{Hash, Hasher},
     net::{IpAddr, Ipv4Addr, SocketAddr},
 };
 
+use crate::{Proof, admin::load::Asked, conn::Connection};
 use base::{
     record::Db,
     time::{Instant, Now},
 };
 use data::acl::PasswordHash;
+
+/// The other end of an accepted link.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Client {
+    pub(crate) connection: Connection,
+    /// It has sent nothing yet, and may still turn out to be a peer.
+    pub(crate) fresh: bool,
+    /// What it has proved before its first byte.
+    pub(crate) proof: Option<Proof>,
+    /// It is in the list of clients whose replies wait for the disk.
+    pub(crate) waits: bool,
+    /// For WAIT.
+    pub(crate) wrote: Wrote,
+    pub(crate) client_info: ClientInfo,
+    /// Operations that are not answered yet.
+    pub(crate) asked: Asked,
+}
 
 /// The addresses of an accepted connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -4,10 +4,7 @@
 
 use std::collections::VecDeque;
 
-use crate::{
-    LinkId, Node,
-    links::{End, Links},
-};
+use crate::{LinkId, Node, client::state::Client, links::Table};
 use base::time::{Instant, Millis, Now};
 use data::acl::Login;
 
@@ -36,13 +33,10 @@ struct Stranger {
 
 impl Stranger {
     /// Whether it still has not logged in.
-    fn is_one(&self, links: &Links) -> bool {
-        match links.end(self.link) {
-            Some(End::Client { connection, .. }) => {
-                connection.id() == self.connection && *connection.login() == Login::Nobody
-            }
-            Some(End::Peer(_)) | None => false,
-        }
+    fn is_one(&self, table: &Table<Client>) -> bool {
+        table.get(self.link).is_some_and(|Client { connection, .. }| {
+            connection.id() == self.connection && *connection.login() == Login::Nobody
+        })
     }
 }
 
@@ -55,12 +49,12 @@ impl Strangers {
 impl Node {
     /// A connection was opened. If it must log in, it has a limited time for that.
     pub(crate) fn expect_login(&mut self, now: Now, link: LinkId) {
-        let Some(End::Client { connection, .. }) = self.links.end(link) else { return };
+        let Some(Client { connection, .. }) = self.clients.table.get(link) else { return };
         if *connection.login() != Login::Nobody {
             return;
         }
         let (until, connection) = (now.mono + LOGIN_WITHIN, connection.id());
-        let Self { strangers, links, .. } = self;
+        let (strangers, links) = (&mut self.clients.strangers, &self.clients.table);
         strangers.queue.push_back(Stranger { until, link, connection });
         if strangers.queue.len() > STRANGERS_MAX {
             strangers.queue.retain(|stranger| stranger.is_one(links));
@@ -68,25 +62,25 @@ impl Node {
         if strangers.queue.len() > STRANGERS_MAX
             && let Some(oldest) = strangers.queue.pop_front()
         {
-            self.close(now, oldest.link);
+            self.close_client(oldest.link);
         }
     }
 
-    pub(crate) fn expect_http(&mut self, now: Now, link: LinkId) {
-        self.strangers.for_pages.push_back(link);
-        if self.strangers.for_pages.len() > FOR_PAGES_MAX {
-            self.close(now, self.strangers.for_pages[0]);
+    pub(crate) fn expect_http(&mut self, link: LinkId) {
+        self.clients.strangers.for_pages.push_back(link);
+        if self.clients.strangers.for_pages.len() > FOR_PAGES_MAX {
+            self.close_client(self.clients.strangers.for_pages[0]);
         }
     }
 
     /// Closes clients that had time enough to log in.
     pub(crate) fn close_strangers(&mut self, now: Now) {
-        while let Some(first) = self.strangers.queue.front().copied()
+        while let Some(first) = self.clients.strangers.queue.front().copied()
             && first.until <= now.mono
         {
-            self.strangers.queue.pop_front();
-            if first.is_one(&self.links) {
-                self.close(now, first.link);
+            self.clients.strangers.queue.pop_front();
+            if first.is_one(&self.clients.table) {
+                self.close_client(first.link);
             }
         }
     }

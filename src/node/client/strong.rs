@@ -10,9 +10,9 @@ use crate::{
         slow_log::{self, Asker},
         stats::Stats,
     },
+    client::state::Client,
     client::state::ClientInfo,
     conn::{After, Connection, Note, Submission},
-    links::End,
     recovery::refusal::Refusal,
     reply_to::IN_DOUBT,
     strong::{Batch, Outcome},
@@ -96,7 +96,7 @@ impl Node {
             let failures = match outcome {
                 Outcome::Answered => None,
                 Outcome::Failed { end, is_in_doubt } => Some(failures(
-                    &self.recovery.refusal(&self.peers, "no majority answered in time"),
+                    &self.voting.recovery.refusal(&self.peers, "no majority answered in time"),
                     batch,
                     end,
                     is_in_doubt,
@@ -108,9 +108,9 @@ impl Node {
                 .front()
                 .filter(|_| batch.after == After::FlushAll && !is_error(batch, replies, 0));
             let (flushes, mut is_backed_up) = (flushes.map(|place| place.ticket), false);
-            if let Some(End::Client { connection, client_info, .. }) = self.links.end_mut(link) {
+            if let Some(Client { connection, client_info, .. }) = self.clients.table.get_mut(link) {
                 count(
-                    (&mut self.observer, &mut self.stats),
+                    (&mut self.admin.observer, &mut self.admin.stats),
                     now,
                     (connection, client_info),
                     batch,
@@ -118,8 +118,8 @@ impl Node {
                 );
                 if flushes.is_none() {
                     let before = connection.buffered();
-                    give(connection, &self.limits, batch, replies);
-                    is_backed_up = connection.is_backed_up(&self.limits);
+                    give(connection, &self.setup.limits, batch, replies);
+                    is_backed_up = connection.is_backed_up(&self.setup.limits);
                     self.on_replies_given(link, before);
                 }
             }

@@ -12,7 +12,7 @@
 //! what was committed at the request, which a follower learns as for a read.
 
 use crate::{
-    LinkId, Node, client::state::Wrote, conn::Ticket, links::End, peers::Peers,
+    LinkId, Node, client::state::Client, client::state::Wrote, conn::Ticket, peers::Peers,
     replica::group_commit::GroupCommit, strong::Engine,
 };
 use base::{
@@ -174,13 +174,13 @@ impl Node {
 
     /// This node is behind a horizon, so peers may acknowledge its older records without taking them.
     pub(crate) fn doubt_unreplicated_writes(&mut self) {
-        let links: Vec<LinkId> = self.links.iter().map(|(link, _)| link).collect();
+        let links: Vec<LinkId> = self.clients.table.iter().map(|(link, _)| link).collect();
         for link in links {
-            if let Some(End::Client { wrote, .. }) = self.links.end_mut(link) {
+            if let Some(Client { wrote, .. }) = self.clients.table.get_mut(link) {
                 wrote.is_doubted = wrote.alone;
             }
         }
-        for Waiting { wrote, .. } in &mut self.waits.open {
+        for Waiting { wrote, .. } in &mut self.clients.waits.open {
             wrote.is_doubted = wrote.alone;
         }
     }
@@ -193,8 +193,8 @@ impl Node {
         answer: Answer<'static>,
     ) {
         let (batch, marks) = (self.replica.group_commit.wait_for_all(), self.marks());
-        let until = Some(now.mono + self.timing.heartbeat);
-        self.waits.replicating.push(Replicating { place, answer, batch, until, marks });
+        let until = Some(now.mono + self.setup.timing.heartbeat);
+        self.clients.waits.replicating.push(Replicating { place, answer, batch, until, marks });
     }
 
     fn answer_replicated(&mut self, now: Now) {
@@ -202,12 +202,14 @@ impl Node {
             let mut live = self.peers.iter().filter(|peer| peer.live && peer.id == mark.peer);
             live.any(|peer| peer.generation == mark.generation && peer.outbox.acked() < mark.end)
         };
-        let over =
-            self.waits.replicating.extract_if(.., |Replicating { batch, until, marks, .. }| {
+        let over = self.clients.waits.replicating.extract_if(
+            ..,
+            |Replicating { batch, until, marks, .. }| {
                 until.take_if(|until| *until <= now.mono || !marks.iter().any(lacks));
                 until.is_none()
                     && batch.is_none_or(|batch| self.replica.group_commit.is_durable(batch))
-            });
+            },
+        );
         for Replicating { place: (link, ticket), answer, .. } in over.collect::<Vec<_>>() {
             self.reply(link, ticket, |writer| answer.write(writer));
         }
@@ -220,13 +222,13 @@ impl Node {
         wrote: Wrote,
         (wanted, timeout): (Wanted, Option<Millis>),
     ) {
-        if let Some(End::Client { wrote, .. }) = self.links.end_mut(link) {
+        if let Some(Client { wrote, .. }) = self.clients.table.get_mut(link) {
             wrote.is_doubted = false;
         }
         let marks = self.marks();
         let until = timeout.map(|timeout| now.mono + timeout);
         let entry = self.strong.acknowledged();
-        self.waits.open.push(Waiting { link, ticket, wanted, until, wrote, entry, marks });
+        self.clients.waits.open.push(Waiting { link, ticket, wanted, until, wrote, entry, marks });
         self.run_waits(now);
     }
 
@@ -239,7 +241,7 @@ impl Node {
         wrote: Wrote,
         (needed, replicas, timeout): (bool, u64, Option<Millis>),
     ) {
-        let synced = self.observer.settings.synced;
+        let synced = self.admin.observer.settings.synced;
         if replicas > 0 && !synced {
             return self.reply(link, ticket, |writer| writer.error(NOT_SYNCED));
         }
@@ -259,17 +261,18 @@ impl Node {
 
     /// Replies to requests that are complete or late.
     pub(crate) fn run_waits(&mut self, now: Now) {
-        if !self.waits.replicating.is_empty() {
+        if !self.clients.waits.replicating.is_empty() {
             self.answer_replicated(now);
         }
-        if self.waits.open.is_empty() {
+        if self.clients.waits.open.is_empty() {
             return;
         }
-        let (peers, quorum, stops) = (&self.peers, self.members.quorum(), self.draining.is_some());
+        let (peers, quorum, stops) =
+            (&self.peers, self.members.quorum(), self.stopping.draining.is_some());
         let mut over = Vec::new();
         let (group_commit, synced) =
-            (&mut self.replica.group_commit, self.observer.settings.synced);
-        self.waits.open.retain_mut(|waiting| {
+            (&mut self.replica.group_commit, self.admin.observer.settings.synced);
+        self.clients.waits.open.retain_mut(|waiting| {
             waiting
                 .wanted
                 .local

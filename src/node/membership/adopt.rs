@@ -3,7 +3,7 @@
 use crate::{
     LinkId, Node,
     driver::Action,
-    links::{End, Side},
+    links::Side,
     loss::NotVoting,
     peers::{Service, inbound::Hangup},
     wire::Frame,
@@ -27,7 +27,7 @@ impl Node {
                 self.set_members(now, members);
             }
         }
-        self.stops = self.is_removed();
+        self.stopping.stops = self.is_removed();
         self.update_service();
         if self.membership.accepted.is_some() || self.has_moved() {
             self.membership.due_at = Some(now.mono);
@@ -38,7 +38,8 @@ impl Node {
     pub(super) fn name_formation(&self, map: &mut Map) {
         if map.formed == 0 {
             let identity = self.cluster_identity().map(ClusterIdentity::to_bits);
-            map.formed = identity.or_else(|| self.formation.known_ids().max()).unwrap_or_default();
+            map.formed =
+                identity.or_else(|| self.voting.formation.known_ids().max()).unwrap_or_default();
         }
     }
 
@@ -55,7 +56,12 @@ impl Node {
                     .accepted
                     .as_ref()
                     .is_none_or(|(_, accepted)| accepted.formed != map.formed)
-                    && self.formation.known_ids().min().is_some_and(|oldest| oldest > formed_ms)
+                    && self
+                        .voting
+                        .formation
+                        .known_ids()
+                        .min()
+                        .is_some_and(|oldest| oldest > formed_ms)
             }
         };
         map.cluster != own.cluster || is_other
@@ -105,14 +111,14 @@ impl Node {
             members.set_address(peer.id, self.members.address(peer.id));
         }
         let gone: Vec<NodeId> = self.members.peers().filter(|id| map.get(*id).is_none()).collect();
-        if self.formation.may_start_disaster()
-            && !self.recovery.is_ready()
+        if self.voting.formation.may_start_disaster()
+            && !self.voting.recovery.is_ready()
             && map.stage != Stage::Rescued
         {
             self.distrust(&gone);
         }
         gone.into_iter().for_each(|id| self.part_from(now, id));
-        let merges = map.stage == Stage::Rescued && self.formation.has_formed();
+        let merges = map.stage == Stage::Rescued && self.voting.formation.has_formed();
         if merges {
             self.stop_voting();
         }
@@ -133,11 +139,11 @@ impl Node {
         membership.accepted.take_if(|(_, accepted)| accepted.epoch <= map.epoch);
         membership.protocols.retain(|id, _| map.get(*id).is_some());
         (membership.since, membership.due_at) = (now.mono, Some(now.mono));
-        self.peers.set_members(&members, &self.limits, now);
+        self.peers.set_members(&members, &self.setup.limits, now);
         self.replica.watermarks.set_members(members.ids().collect(), map.next_id);
-        self.formation.on_members_changed();
+        self.voting.formation.on_members_changed();
         self.on_links_changed(now);
-        self.stats.forget_lags();
+        self.admin.stats.forget_lags();
         let (recovery, mut ctx) = self.recovery(now);
         recovery.set_members(&mut ctx, &members);
         let (quorum, mut ctx) = self.quorum(now);
@@ -168,7 +174,7 @@ impl Node {
         self.replica.watermarks.forget_donor_among(gone);
         // The log knows whom it has met, also before a restart.
         let has_met = gone.iter().any(|id| self.membership.protocols.contains_key(id));
-        if has_met && self.formation.has_never_voted() {
+        if has_met && self.voting.formation.has_never_voted() {
             // Under a watermark they would count as deleted.
             self.replica.lose(false);
             self.replica.remove_versions_of(gone);
@@ -177,7 +183,7 @@ impl Node {
 
     /// A member may have lost its data, and with it the only map that lists this learner (M8).
     pub(crate) fn distrust_donor(&mut self, member: NodeId) {
-        if !self.members.own().is_voter && self.formation.is_lost() {
+        if !self.members.own().is_voter && self.voting.formation.is_lost() {
             self.replica.watermarks.forget_donor_among(&[member]);
         }
     }
@@ -187,7 +193,7 @@ impl Node {
         let Some(peer) = self.peers.get_mut(id) else { return };
         let (inbound, dialed): (Option<LinkId>, _) = (peer.inbound, peer.link());
         if let Some(link) = inbound
-            && let Some(End::Peer(open)) = self.links.end_mut(link)
+            && let Some(open) = self.links.peer_mut(link)
         {
             open.closing = true;
             let side = open.side;
@@ -197,9 +203,9 @@ impl Node {
     }
 
     pub(crate) fn stop_voting(&mut self) {
-        self.recovery.stop_voting();
+        self.voting.recovery.stop_voting();
         self.quorum.stop_voting();
-        self.hearing.until = None;
+        self.voting.hearing.until = None;
     }
 
     fn leave(&mut self, now: Now, map: Map) {
@@ -222,6 +228,6 @@ impl Node {
         peers.into_iter().for_each(|id| self.part_from(now, id));
         (self.membership.newer, self.membership.due_at) = (Some(map), Some(now.mono));
         self.update_service();
-        self.stops = true;
+        self.stopping.stops = true;
     }
 }

@@ -125,7 +125,7 @@ impl Node {
     /// A log that knows no member's version is of the release before, which all of them ran then.
     pub(crate) fn resume_protocols(&mut self) {
         if self.membership.protocols.is_empty()
-            && self.formation.is_formed()
+            && self.voting.formation.is_formed()
             && self.map().is_first()
         {
             let peers: Vec<NodeId> = self.members.peers().collect();
@@ -149,7 +149,7 @@ impl Node {
     pub(crate) fn run_membership(&mut self, now: Now) {
         let Some(due_at) = self.membership.due_at else { return };
         if due_at <= now.mono {
-            self.membership.due_at = Some(now.mono + self.timing.heartbeat);
+            self.membership.due_at = Some(now.mono + self.setup.timing.heartbeat);
 
             self.run_requests(now);
             let is_unfinished = !self.is_removed() && self.push_on(now);

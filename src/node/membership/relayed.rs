@@ -13,7 +13,7 @@ impl Node {
             .peers
             .relays
             .oldest()
-            .is_some_and(|since| since + self.timing.request <= now.mono)
+            .is_some_and(|since| since + self.setup.timing.request <= now.mono)
         {
             self.give_up_relay(now);
         }
@@ -45,7 +45,7 @@ impl Node {
 
     fn give_up_relay(&mut self, now: Now) {
         let Some(Relay { origin, is_read, .. }) = self.peers.relays.take_oldest() else { return };
-        let refusal = self.recovery.refusal(&self.peers, "no member answered in time");
+        let refusal = self.voting.recovery.refusal(&self.peers, "no member answered in time");
         self.deliver_answer(now, origin, refusal.reply(is_read));
     }
 
@@ -64,7 +64,7 @@ impl Node {
 
     fn on_fetched(&mut self, now: Now, from: NodeId, relay: &Relay, record: &[u8]) {
         if !record.is_empty() && self.replica.merge_fetched(now, from, record).is_err() {
-            let refusal = self.recovery.refusal(&self.peers, "a member sent a bad record");
+            let refusal = self.voting.recovery.refusal(&self.peers, "a member sent a bad record");
             return self.deliver_answer(now, relay.origin, refusal.reply(relay.is_read));
         }
         self.execute_here(now, relay.origin, Db::EVENTUAL, &relay.op.op());

@@ -52,7 +52,7 @@ impl Node {
         let is_whole = self.votes() || !(own.is_voter || own.stays());
         // The others refuse some of its records, which it has yet to save.
         let is_whole = is_whole && !self.replica.horizon.is_behind();
-        let is_idle = || self.under_way().0 + self.background.load().0 == 0;
+        let is_idle = || self.under_way().0 + self.clients.background.load().0 == 0;
         Report {
             shown: is_spread && is_whole && (!leaves || is_idle()),
             bytes: capacity::counted(&self.replica.store),

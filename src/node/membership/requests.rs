@@ -28,7 +28,7 @@ pub(super) enum Objection {
 
 impl Node {
     pub(crate) fn begin_change(&mut self, now: Now, place: (LinkId, Ticket), change: Change) {
-        let until = now.mono + self.timing.request;
+        let until = now.mono + self.setup.timing.request;
         self.membership.requests.push(Request { place, change, until, is_suggested: false });
         self.membership.due_at = Some(now.mono);
     }
@@ -79,8 +79,10 @@ impl Node {
         if self.is_removed() && change.apply(self.map(), |_| false) == Ok(None) {
             return Ok(None);
         }
-        if !self.formation.has_formed() || self.is_removed() {
-            return Err(Objection::Unavailable(self.recovery.refusal(&self.peers, "").to_string()));
+        if !self.voting.formation.has_formed() || self.is_removed() {
+            return Err(Objection::Unavailable(
+                self.voting.recovery.refusal(&self.peers, "").to_string(),
+            ));
         }
         if reached < needed && !matches!(change, Change::Rescue { .. }) {
             return Err(Objection::Unavailable(format!(

@@ -4,7 +4,7 @@
 use crate::{
     LinkId, Node,
     driver::Action,
-    links::{End, PeerLink, Side},
+    links::{PeerLink, Side},
     peers::{clock, inbound::Hangup},
     wire::{Frame, Greeting, Hello, PROTOCOL, Welcome},
 };
@@ -91,7 +91,7 @@ impl Node {
             ));
         }
         let theirs = greeting.provenance.describe(now.wall_ms);
-        if hello.cluster != self.members.cluster_id() || hello.slots != self.slots {
+        if hello.cluster != self.members.cluster_id() || hello.slots != self.setup.slots {
             // Nodes that have yet to form a cluster may only have got different lists.
             if hello.formed && greeting.names.contains(&own) {
                 self.on_claimed(now, None, caller, &theirs);
@@ -104,7 +104,7 @@ impl Node {
                 hello.slots,
                 self.members.cluster_id(),
                 self.members.names().join(", "),
-                self.slots,
+                self.setup.slots,
             ));
         }
         let (ours, caller_of) = (self.provenance(), (hello.from, &greeting.provenance));
@@ -199,7 +199,7 @@ impl Node {
         self.capacity.eviction.current.retract(hello.from);
         // For a node that recovers, only what a voting peer shows counts. So it has to show all again if
         // it votes since this link opened.
-        let anew = hello.formed && !peer.voted && !self.recovery.votes();
+        let anew = hello.formed && !peer.voted && !self.voting.recovery.votes();
         peer.on_formed(hello.directory_id, hello.formed);
         (peer.voted, peer.waits) = (hello.formed, None);
         let restarted = hello.incarnation > peer.cursor.incarnation;
@@ -226,11 +226,12 @@ impl Node {
                 peer.on_sign_of_life(now);
             }
         }
-        if let Some(End::Peer(open)) = self.links.end_mut(link) {
+        if let Some(open) = self.links.peer_mut(link) {
             open.side = Side::Accepted { from: Some(hello.from), begun: false };
         }
         let incarnation = self.replica.incarnation();
-        let (directory_id, formed) = (self.formation.directory_id_told(), self.recovery.votes());
+        let (directory_id, formed) =
+            (self.voting.formation.directory_id_told(), self.voting.recovery.votes());
         let (wall_ms, logged) =
             (self.peers.clock.shown_ms(now.mono), self.peers.logs.of(hello.from));
         let welcome =

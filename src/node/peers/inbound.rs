@@ -94,7 +94,7 @@ impl Node {
     pub(crate) fn read_frames(&mut self, now: Now, link: LinkId, bytes: &[u8]) {
         let Some(open) = self.links.peer_mut(link).filter(|open| !open.closing) else { return };
         open.heard = open.heard.max(now.mono);
-        self.stats.traffic.on_peer_received(bytes.len());
+        self.admin.stats.traffic.on_peer_received(bytes.len());
         let mut held = std::mem::take(&mut open.tail);
         let input = if held.is_empty() {
             bytes
@@ -255,7 +255,7 @@ impl Node {
             (Refused::Contests, Some(Peer { cursor, .. })) => {
                 (cursor.generation, cursor.pos) = (cursor.generation.saturating_add(1), 0);
             }
-            _ => self.stats.ahead += 1,
+            _ => self.admin.stats.ahead += 1,
         }
     }
 
@@ -323,7 +323,7 @@ impl Node {
         }
         reached(Hook::FlushTaken);
         let taken = self.replica.merge_flush(now, db, version);
-        Ok(taken.inspect_err(|_| self.stats.ahead += 1)?)
+        Ok(taken.inspect_err(|_| self.admin.stats.ahead += 1)?)
     }
 
     /// Repair: the last flush that a peer knows of.

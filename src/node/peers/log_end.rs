@@ -165,7 +165,8 @@ impl Node {
     /// The last durable frame, as peers may be told it; 0 while they may not.
     pub(crate) fn position(&self) -> Seq {
         let group_commit = &self.replica.group_commit;
-        let tells = self.hearing.until.is_none() && group_commit.is_durable(self.hearing.lost_in);
+        let tells = self.voting.hearing.until.is_none()
+            && group_commit.is_durable(self.voting.hearing.lost_in);
         if tells { group_commit.position() } else { Seq(0) }
     }
 
@@ -189,18 +190,18 @@ impl Node {
     /// The cluster has formed with this node's data. Begins to vote, at once or after the peers were
     /// heard.
     pub(crate) fn hear_or_vote(&mut self, now: Now) {
-        if !self.hearing.must_wait(&self.peers) {
+        if !self.voting.hearing.must_wait(&self.peers) {
             return self.begin_voting(now);
         }
-        self.hearing.until = Some(now.mono + self.timing.silence);
-        self.recovery.set_asking_peers();
+        self.voting.hearing.until = Some(now.mono + self.setup.timing.silence);
+        self.voting.recovery.set_asking_peers();
     }
 
     /// Begins to vote if this node has waited only for its peers, and has heard them all.
     pub(crate) fn maybe_heard(&mut self, now: Now) {
-        let Some(until) = self.hearing.until else { return };
-        if until <= now.mono || !self.hearing.must_wait(&self.peers) {
-            self.hearing.until = None;
+        let Some(until) = self.voting.hearing.until else { return };
+        if until <= now.mono || !self.voting.hearing.must_wait(&self.peers) {
+            self.voting.hearing.until = None;
             self.begin_voting(now);
         }
     }
@@ -216,10 +217,10 @@ impl Node {
         if let Some(peer) = self.peers.get_mut(from) {
             (peer.logs.welcomed, peer.logs.heard) = (true, true);
         }
-        let shortfall = self.hearing.history.shortfall(incarnation, Seq(last));
+        let shortfall = self.voting.hearing.history.shortfall(incarnation, Seq(last));
         let shortfall = shortfall.filter(|_| !planted(Mutant::PeersNotHeard));
         let Some(shortfall) = shortfall else { return false };
-        let has_lost = self.hearing.has_lost || self.formation.is_lost();
+        let has_lost = self.voting.hearing.has_lost || self.voting.formation.is_lost();
         let from = self.members.name(from);
         let evidence = match shortfall {
             Shortfall::Frames(_) if has_lost => return false,
@@ -230,7 +231,8 @@ impl Node {
                 format!("{from} knows of a start of this member that its directory has no trace of")
             }
         };
-        let may_be_copy = !self.formation.has_never_voted() && !self.hearing.is_vouched_for;
+        let may_be_copy =
+            !self.voting.formation.has_never_voted() && !self.voting.hearing.is_vouched_for;
         if self.has_moved() && may_be_copy {
             self.stand_aside(now, &evidence);
             return true;
@@ -260,18 +262,18 @@ impl Node {
     /// begin again and show all that they have.
     pub(crate) fn lose_data(&mut self, now: Now, why: NotVoting) {
         // Where even the forming is gone the log has nothing that would tell of a loss.
-        (self.hearing.has_lost, self.hearing.lost_in) = (true, Batch(u64::MAX));
-        if let Some(directory_ids) = self.formation.lose() {
+        (self.voting.hearing.has_lost, self.voting.hearing.lost_in) = (true, Batch(u64::MAX));
+        if let Some(directory_ids) = self.voting.formation.lose() {
             self.replica.group_commit.log_formed(directory_ids);
-            self.hearing.lost_in = self.replica.group_commit.gathering();
+            self.voting.hearing.lost_in = self.replica.group_commit.gathering();
         }
         self.close_peer_links(now);
         self.replica.lose(why == NotVoting::Requested);
-        self.lost_data = LostData::RepairPasses;
+        self.voting.lost_data = LostData::RepairPasses;
         self.maybe_refilled();
-        self.recovery.set_not_voting(why);
+        self.voting.recovery.set_not_voting(why);
 
-        if self.formation.is_lost() {
+        if self.voting.formation.is_lost() {
             self.begin_recovery(now);
         }
     }

@@ -39,6 +39,7 @@ use log::{Batch, Seq};
 mod addresses;
 pub(crate) mod clock;
 mod duplicates;
+mod durable;
 pub(crate) mod formation;
 mod hello;
 pub(crate) mod horizon;
@@ -51,6 +52,7 @@ pub(crate) mod repair;
 mod restored;
 mod service;
 pub(crate) mod standing;
+mod timers;
 
 pub(crate) use service::{NO_PEER_MET, Service};
 

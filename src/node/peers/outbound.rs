@@ -5,7 +5,7 @@ use crate::wire::PROTOCOL;
 use crate::{
     LinkId, Node,
     driver::Action,
-    links::{End, PeerLink, Side},
+    links::{PeerLink, Side},
     node::REFILLS_PER_TURN,
     peers::{Dialing, Peer, inbound::Hangup, repair::RepairPass},
     wire::{Frame, Greeting, Hello, PEER_BYTE, Welcome},
@@ -36,16 +36,16 @@ impl Node {
         let hello = Hello {
             protocol: PROTOCOL,
             cluster: self.members.cluster_id(),
-            slots: self.slots,
+            slots: self.setup.slots,
             from: self.members.me(),
             to,
             incarnation: self.replica.incarnation(),
-            directory_id: self.formation.directory_id_told(),
-            formed: self.recovery.votes(),
+            directory_id: self.voting.formation.directory_id_told(),
+            formed: self.voting.recovery.votes(),
             members: &greeting,
         };
         Frame::Hello(hello).encode(opened.out.tail());
-        self.links.insert(link, End::Peer(Box::new(opened)));
+        self.links.table.insert(link, opened);
         self.links.mark_dirty(link);
         if let Some(stale) = stale.filter(|stale| *stale != link) {
             self.drop_link(stale);
@@ -142,7 +142,7 @@ impl Node {
             None
         };
         let pos = resumed.unwrap_or(0);
-        let votes = peer.formed && !self.recovery.has_known_loss(to, incarnation);
+        let votes = peer.formed && !self.voting.recovery.has_known_loss(to, incarnation);
         (peer.live, peer.votes) = (true, votes);
         peer.horizon.on_welcome();
         let (generation, repair_pass_needed) = (peer.generation, peer.repair.is_needed());
@@ -162,7 +162,7 @@ impl Node {
         self.on_confirmed(to);
         self.tell_addresses();
         if let (Some(directory_ids), Some(peer)) =
-            (self.formation.directory_ids(), self.peers.get_mut(to))
+            (self.voting.formation.directory_ids(), self.peers.get_mut(to))
         {
             peer.ask(&Frame::Formation { directory_ids });
         }
@@ -190,7 +190,7 @@ impl Node {
             // This node's clock went back between two incarnations. Streams of this one must not be
             // taken for those of the earlier one.
             self.replica.outlive(incarnation);
-            self.hearing.history.renumber(self.replica.incarnation());
+            self.voting.hearing.history.renumber(self.replica.incarnation());
             self.actions.push_back(Action::SaveIncarnation);
             let links = self.peers.iter().flat_map(|peer| [peer.link(), peer.inbound]);
             let links: Vec<LinkId> = links.flatten().collect();
@@ -201,7 +201,7 @@ impl Node {
 
     /// Moves frames of stream and repair into a link's output once that is empty.
     pub(crate) fn refill(&mut self, link: LinkId) {
-        let room = self.limits.link_output;
+        let room = self.setup.limits.link_output;
         let Some(open) = self.links.peer_mut(link) else { return };
         let Side::Dialed { to, live: true } = open.side else { return };
         if !open.out.is_empty() {
@@ -210,13 +210,13 @@ impl Node {
         let Some(peer) = self.peers.get_mut(to) else { return };
         if open.refills == REFILLS_PER_TURN {
             if peer.outbox.has_unsent() || peer.repair.is_copying() {
-                self.runnable.push_back(link);
+                self.links.runnable.push_back(link);
             }
             return;
         }
         open.refills += 1;
         open.out.extend(peer.outbox.take_unsent(room));
-        let (span, offer_size) = (self.limits.repair_span, self.limits.offer_size);
+        let (span, offer_size) = (self.setup.limits.repair_span, self.setup.limits.offer_size);
         let out = open.out.tail();
         peer.repair
             .fill(RepairPass { store: &self.replica.store, span, offer_size, out }, 2 * room);
@@ -224,7 +224,7 @@ impl Node {
 
     /// A peer, and what its repair pass works with.
     fn repair_pass(&mut self, to: NodeId, link: LinkId) -> Option<(&mut Peer, RepairPass<'_>)> {
-        let (span, offer_size) = (self.limits.repair_span, self.limits.offer_size);
+        let (span, offer_size) = (self.setup.limits.repair_span, self.setup.limits.offer_size);
         let out = self.links.peer_mut(link)?.out.tail();
         let peer = self.peers.get_mut(to)?;
         Some((peer, RepairPass { store: &self.replica.store, span, offer_size, out }))

@@ -38,13 +38,19 @@ impl Reach {
 impl Node {
     /// A node that does not vote logs something else.
     pub(crate) fn log_reach(&mut self, now: Now) {
-        if !self.recovery.votes() || self.draining.is_some() || self.capacity.disk.is_cut_off {
+        if !self.voting.recovery.votes()
+            || self.stopping.draining.is_some()
+            || self.capacity.disk.is_cut_off
+        {
             return;
         }
         self.log_members(now);
         let (reached, count, needed) = self.peers.tally(true);
-        match self.observer.reach.majority.on_look(now.mono, reached >= needed, self.timing.silence)
-        {
+        match self.admin.observer.reach.majority.on_look(
+            now.mono,
+            reached >= needed,
+            self.setup.timing.silence,
+        ) {
             Some(true) => tracing::info!("majority reached again"),
             Some(false) => {
                 let gone = self.peers.iter().filter(|peer| !peer.votes_in_reach());
@@ -61,11 +67,11 @@ impl Node {
     }
 
     fn log_members(&mut self, now: Now) {
-        let members = &mut self.observer.reach.members;
+        let members = &mut self.admin.observer.reach.members;
         members.retain(|id, _| self.members.map().get(*id).is_some());
         for peer in self.peers.iter() {
             let (name, reach) = (self.members.name(peer.id), members.entry(peer.id).or_default());
-            match reach.on_look(now.mono, peer.live, self.timing.silence) {
+            match reach.on_look(now.mono, peer.live, self.setup.timing.silence) {
                 Some(true) => tracing::info!(peer = %name, "member reached again"),
                 Some(false) => tracing::warn!(
                     peer = %name,

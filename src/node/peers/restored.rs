@@ -59,18 +59,20 @@ impl BackupGuard {
 impl Node {
     /// A start has found a restored directory.
     pub(crate) fn guard_backup(&mut self) {
-        self.peers.backup_guard.is_on = !self.formation.has_formed()
+        self.peers.backup_guard.is_on = !self.voting.formation.has_formed()
             && self.cluster_identity().is_none()
             && self.members.map().is_first();
     }
 
     /// Once all members have merged, this node waits for the news that the cluster has formed.
     fn guards_backup(&self) -> bool {
-        self.peers.backup_guard.is_on && !self.recovery.is_ready() && !self.formation.has_formed()
+        self.peers.backup_guard.is_on
+            && !self.voting.recovery.is_ready()
+            && !self.voting.formation.has_formed()
     }
 
     fn is_among(&self, mut directory_ids: impl Iterator<Item = u64>) -> bool {
-        directory_ids.nth(self.members.me().index()) == Some(self.formation.directory_id())
+        directory_ids.nth(self.members.me().index()) == Some(self.voting.formation.directory_id())
     }
 
     /// Why a restored node refuses a member's hello, if it does.

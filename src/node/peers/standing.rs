@@ -64,14 +64,15 @@ impl Node {
         let is_confirmed = || {
             let with_own = confirmed.with([self.members.me()].into_iter().collect());
             let has_peers = self.peers.iter().any(|peer| confirmed.contains(peer.id));
-            has_peers && self.formation.has_formed() && self.peers.quorums.is_met(with_own)
+            has_peers && self.voting.formation.has_formed() && self.peers.quorums.is_met(with_own)
         };
         copy.as_deref().or_else(|| claim.as_deref().filter(|_| !is_confirmed()))
     }
 
     #[must_use]
     pub fn provenance(&self) -> Provenance {
-        let directory_ids = wire::directory_ids(self.formation.last_known()).flatten().collect();
+        let directory_ids =
+            wire::directory_ids(self.voting.formation.last_known()).flatten().collect();
         Provenance { identity: self.cluster_identity(), directory_ids }
     }
 
@@ -79,7 +80,7 @@ impl Node {
     /// member has then said hello without one, so none was chosen before.
     pub(crate) fn maybe_choose_identity(&mut self) {
         let has_none = self.peers.standing.identity.is_none() && self.members.map().is_first();
-        if !has_none || self.members.me() != NodeId(0) || !self.formation.is_part() {
+        if !has_none || self.members.me() != NodeId(0) || !self.voting.formation.is_part() {
             return;
         }
 
@@ -130,7 +131,7 @@ impl Node {
     ) {
         reached(Hook::ForeignMet);
         peer.into_iter().for_each(|peer| self.peers.standing.confirmed.retract(peer));
-        let own = if self.formation.has_formed() {
+        let own = if self.voting.formation.has_formed() {
             format!("its data directory is of {}", self.provenance().describe(now.wall_ms))
         } else {
             "it was started to form a new cluster".to_owned()

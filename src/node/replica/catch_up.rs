@@ -130,8 +130,9 @@ impl Node {
 
     /// Ends all operations of database 1, for peers may refuse their records and still acknowledge them.
     pub(super) fn pause_quorum(&mut self, now: Now) {
-        let refusal = self.recovery.refusal(&self.peers, "this node catches up with the others");
-        let overdue = Now { mono: now.mono + self.timing.request, ..now };
+        let refusal =
+            self.voting.recovery.refusal(&self.peers, "this node catches up with the others");
+        let overdue = Now { mono: now.mono + self.setup.timing.request, ..now };
         let (quorum, mut ctx) = self.quorum(overdue);
         if quorum.votes() {
             quorum.stop_voting();

@@ -282,19 +282,20 @@ impl Node {
             must(
                 || {
                     incarnations().all(|(member, incarnation)| {
-                        !self.recovery.has_known_loss(member, incarnation)
+                        !self.voting.recovery.has_known_loss(member, incarnation)
                     })
                 },
                 "no watermark depends on what an incarnation that is over had applied",
             );
             self.replica.log_watermark();
             self.removal.begin();
-            self.removal.next = now.mono + Millis(HEARTBEATS * self.timing.heartbeat.0);
+            self.removal.next = now.mono + Millis(HEARTBEATS * self.setup.timing.heartbeat.0);
         }
     }
 
     fn watermark_reach(&self) -> Watermark {
-        let is_over = |member, incarnation| self.recovery.has_known_loss(member, incarnation);
+        let is_over =
+            |member, incarnation| self.voting.recovery.has_known_loss(member, incarnation);
         self.replica.watermarks.reach(is_over)
     }
 
@@ -351,7 +352,7 @@ impl Node {
             return;
         }
         let (watermark, over_ms) = (self.replica.watermarks.watermark().clone(), self.over_ms(now));
-        let kept_ms = if planted(Mutant::ExpiredAtOnce) { 0 } else { self.timing.skew_max.0 };
+        let kept_ms = if planted(Mutant::ExpiredAtOnce) { 0 } else { self.setup.timing.skew_max.0 };
         let (mut budget, mut found) = (LOOKED_AT_PER_SLICE, Vec::new());
         while budget > 0
             && let Some(Place { db: position, slot, cursor }) = self.removal.at

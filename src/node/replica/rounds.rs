@@ -80,14 +80,14 @@ impl Node {
         let (horizon, rounds) = (&self.replica.horizon, &mut self.removal.rounds);
         let goes_on =
             rounds.attempt.is_some() || horizon.prepared().is_some() || horizon.needed().is_some();
-        rounds.due_at = goes_on.then_some(now.mono + self.timing.heartbeat);
+        rounds.due_at = goes_on.then_some(now.mono + self.setup.timing.heartbeat);
     }
 
     /// A link to a member has opened or closed, or there is a new map.
     pub(crate) fn on_links_changed(&mut self, now: Now) {
         let rounds = &mut self.removal.rounds;
         (rounds.attempt, rounds.has_shown) = (None, false);
-        rounds.next = now.mono + self.timing.silence;
+        rounds.next = now.mono + self.setup.timing.silence;
     }
 
     /// The coordinator asks this node to take part. `ready` says that it has handed everything over.
@@ -181,10 +181,10 @@ impl Node {
         let (store, rounds) = (&self.replica.store, &self.removal.rounds);
         let size: u64 = COVERED.into_iter().map(|db| store.tombstone_memory(db)).sum();
         let is_contested = self.replica.horizon.is_contested();
-        if (size <= self.limits.tombstones_size_max && !is_contested)
+        if (size <= self.setup.limits.tombstones_size_max && !is_contested)
             || rounds.attempt.is_some()
             || now.mono < rounds.next
-            || self.draining.is_some()
+            || self.stopping.draining.is_some()
             || self.peers.iter().all(|peer| peer.live)
         {
             return false;
@@ -226,8 +226,8 @@ impl Node {
         else {
             return;
         };
-        let is_given_up =
-            round.coordinator != self.members.me() && now.mono > asked_at + self.timing.silence;
+        let is_given_up = round.coordinator != self.members.me()
+            && now.mono > asked_at + self.setup.timing.silence;
         if is_given_up || self.participants() != Some(round.members) {
             return self.on_links_changed(now);
         }
@@ -257,8 +257,8 @@ impl Node {
 
     fn commit_round(&mut self, now: Now, round: Round) {
         reached(Hook::HorizonRaised);
-        let (rounds, limit) = (&mut self.removal.rounds, self.limits.tombstones_size_max);
-        (rounds.attempt, rounds.next) = (None, now.mono + self.timing.heartbeat);
+        let (rounds, limit) = (&mut self.removal.rounds, self.setup.limits.tombstones_size_max);
+        (rounds.attempt, rounds.next) = (None, now.mono + self.setup.timing.heartbeat);
         for peer in self.peers.iter_mut().filter(|peer| !peer.live) {
             if peer.horizon.leave_out() {
                 tracing::warn!(

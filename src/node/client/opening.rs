@@ -5,10 +5,9 @@ use crate::{
     admin::load::Asked,
     client::{
         Input, accounts,
-        state::{ClientInfo, Wrote},
+        state::{Client, ClientInfo, Wrote},
     },
     conn::{Connection, Ticket},
-    links::{End, PeerLink, Side},
     wire::PEER_BYTE,
 };
 use base::{
@@ -19,34 +18,35 @@ use base::{
 impl Node {
     pub(crate) fn open_client(&mut self, now: Now, link: LinkId, addresses: Addresses) {
         // Link ids are used again. A late answer must not reach another connection with the same id.
-        let first = Ticket(self.stats.connections << 32);
-        let mut connection = Box::new(Connection::numbered(self.stats.connections + 1, first));
-        connection.set_login(self.accounts.users.before_login());
+        let first = Ticket(self.admin.stats.connections << 32);
+        let mut connection = Connection::numbered(self.admin.stats.connections + 1, first);
+        connection.set_login(self.clients.accounts.users.before_login());
         connection.set_all_strong(self.strong.all_are_strong);
-        let only_pages = self.access.http_port == Some(addresses.to.port());
+        let only_pages = self.setup.access.http_port == Some(addresses.to.port());
         if only_pages {
             connection.serve_only_pages();
         }
-        let login = self.accounts.login_facts(now, None);
+        let login = self.clients.accounts.login_facts(now, None);
         let (wrote, client_info) = (Wrote::default(), ClientInfo::new(addresses, now, login));
         let asked = Asked::default();
-        let end = End::Client {
+        let client = Client {
             connection,
             fresh: !only_pages,
             proof: None,
             waits: false,
             wrote,
-            client_info: Box::new(client_info),
+            client_info,
             asked,
         };
-        self.links.insert(link, end);
-        self.stats.connections += 1;
+        self.clients.table.insert(link, client);
+        self.admin.stats.connections += 1;
         if only_pages {
-            self.expect_http(now, link);
+            self.expect_http(link);
         }
         // Only its first bytes tell a peer from a client, so there is a reserve for peers.
-        let links_max = self.observer.settings.clients_max + self.members.links_reserved();
-        if self.draining.is_some() || self.links.len() - self.strangers.for_pages.len() > links_max
+        let links_max = self.admin.observer.settings.clients_max + self.members.links_reserved();
+        if self.stopping.draining.is_some()
+            || self.client_count() + self.links.table.len() > links_max
         {
             return self.turn_away(link);
         }
@@ -55,9 +55,9 @@ impl Node {
 
     /// Whether this link may not speak as a member.
     fn refuses_member(&self, link: LinkId) -> bool {
-        let end = self.links.end(link);
-        let proved = matches!(end, Some(End::Client { proof: Some(Proof::Member), .. }));
-        self.access.members_prove && !proved && !planted(Mutant::UnprovedAccepted)
+        let proved =
+            matches!(self.clients.table.get(link), Some(Client { proof: Some(Proof::Member), .. }));
+        self.setup.access.members_prove && !proved && !planted(Mutant::UnprovedAccepted)
     }
 
     /// The first bytes of a link tell whether it is from a client or a peer.
@@ -67,28 +67,26 @@ impl Node {
                 reached(Hook::MemberRefused);
                 // The driver warns, who knows where it comes from.
                 tracing::debug!("node connection refused: it has not proved to be a member's");
-                return self.close(now, link);
+                return self.close_client(link);
             }
             if self.capacity.disk.is_cut_off || self.peers.standing.is_copy() {
-                return self.close(now, link);
+                return self.close_client(link);
             }
-            if self.accepted.len() >= self.members.links_reserved() {
+            if self.links.accepted.len() >= self.members.links_reserved() {
                 tracing::warn!("node connection refused: too many are open");
-                return self.close(now, link);
+                return self.close_client(link);
             }
-            let peer = PeerLink::new(Side::Accepted { from: None, begun: false }, now);
-            self.links.remove(link);
-            self.links.insert(link, End::Peer(Box::new(peer)));
-            self.accepted.push(link);
-            return self.read_frames(now, link, rest);
+            self.clients.table.remove(link);
+            return self.accept_peer(now, link, rest);
         }
-        let Some(End::Client { fresh, client_info, .. }) = self.links.end_mut(link) else {
+        let Some(Client { fresh, client_info, .. }) = self.clients.table.get_mut(link) else {
             return;
         };
         *fresh = false;
         let from = client_info.addresses.from.ip();
-        let reserved = if accounts::is_local(from) { 0 } else { self.limits.clients_reserved() };
-        if self.client_count() + reserved > self.observer.settings.clients_max {
+        let reserved =
+            if accounts::is_local(from) { 0 } else { self.setup.limits.clients_reserved() };
+        if self.client_count() + reserved > self.admin.observer.settings.clients_max {
             return self.turn_away(link);
         }
         self.run_client(now, link, Input::Bytes(bytes));
