@@ -148,7 +148,7 @@ impl Host for Store {
             None if matches!(request.called.name, "records" | "snapshot") => {
                 return Err("ERR no copy here".to_owned());
             }
-            None => requests.push(request.called, request.args),
+            None => requests.push_run((request.called, request.args), request.more),
         }
         let run = self.runs.pop_back_if(|(ticket, ..)| *ticket == request.ticket);
         let mut replies = run.map(|(.., replies)| replies).unwrap_or_default();

@@ -63,20 +63,28 @@ impl Stored {
         Args { buf: &self.bytes, spans: spans.expect("a stored request") }
     }
 
-    /// Like [`Stored::push`] with one copy, which takes along what is between the arguments.
+    /// Like [`Stored::push`] for requests that follow each other in one buffer. It makes one copy, which takes along
+    /// what is between the arguments.
     #[inline]
-    pub fn push_as_read(&mut self, args: Args<'_>) {
-        let (start, end) = (
-            args.spans.first().map_or(0, |span| span.start),
-            args.spans.last().map_or(0, |span| span.end),
-        );
-        debug_assert!(args.spans.is_sorted_by_key(|span| span.start));
-        let moved = |at: usize| at - start + self.bytes.len();
-        self.spans.extend(
-            args.spans.iter().map(|span| Span { start: moved(span.start), end: moved(span.end) }),
-        );
-        self.bytes.extend_from_slice(args.buf.get(start..end).unwrap_or_default());
-        self.end_request();
+    pub fn push_as_read<'a>(&mut self, first: Args<'a>, more: impl Iterator<Item = Args<'a>>) {
+        let start = first.spans.first().map_or(0, |span| span.start);
+        let (shift, mut last) = (self.bytes.len().wrapping_sub(start), first);
+        let mut push = |args: Args<'a>| {
+            debug_assert!(
+                std::ptr::eq(args.buf, first.buf) && args.spans.is_sorted_by_key(|span| span.start)
+            );
+            // For so few, a plain loop is faster than `extend`.
+            for Span { start, end } in args.spans {
+                self.spans
+                    .push(Span { start: start.wrapping_add(shift), end: end.wrapping_add(shift) });
+            }
+            self.ends.push(self.spans.len());
+            last = args;
+        };
+        push(first);
+        more.for_each(push);
+        let end = last.spans.last().map_or(0, |span| span.end);
+        self.bytes.extend_from_slice(first.buf.get(start..end).unwrap_or_default());
     }
 
     /// Adds an argument to the request that [`Stored::end_request`] completes.

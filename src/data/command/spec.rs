@@ -49,6 +49,8 @@ pub struct Spec {
     pub run: Run,
     /// It can change a key.
     pub may_write: bool,
+    /// It is a function that names a key first, and the node has nothing to do with its reply.
+    pub is_plain: bool,
     /// The first word of the usage.
     title: &'static str,
     /// Among all commands and subcommands, from 0.
@@ -192,6 +194,7 @@ impl Spec {
             parse,
             run: Run::Never,
             may_write: matches!(flags.as_bytes(), [b'w', b'r', ..]),
+            is_plain: false,
             title,
             number,
             subcommands,
@@ -201,7 +204,9 @@ impl Spec {
     pub(super) const fn running(self, run: Run) -> Self {
         let is_script = matches!(run, Run::Script)
             && !matches!(self.flags.as_bytes(), [b'r', b'e', b'a', b'd', ..]);
-        Self { run, may_write: self.may_write || is_script, ..self }
+        let is_plain = matches!((run, self.keys), (Run::Function(_), [Keys { step: 1.., .. }, ..]))
+            && !matches!(self.name.as_bytes(), b"watch");
+        Self { run, may_write: self.may_write || is_script, is_plain, ..self }
     }
 
     /// Whether it can be a part of a transaction in the strong databases.

@@ -3,13 +3,11 @@
 //! A [`Tx`] applies each change at once, and appends its encoding to the entry that is being made. It notes the
 //! newest change that it has seen, because the reply may leave only when that is committed (L3).
 
-use smallvec::SmallVec;
-
 use crate::{
     command::op::Held,
     store::{
-        Key, PREFETCH_MAX,
-        strong::{Change, Found, Savepoint, StrongDb, Tables},
+        Key,
+        strong::{Change, Found, Prefetched, Savepoint, StrongDb, Tables},
     },
 };
 use base::{
@@ -184,16 +182,34 @@ impl<'a> Tx<'a> {
         (found.and_then(|found| self.whole(found)), place)
     }
 
-    /// The same for a value that is the whole reply. `Err` says that it is large and was taken as that, without a copy.
+    /// Shows what [`Tx::read`] finds, for a value that is the whole reply. A large one is taken as that instead, without
+    /// a copy.
     #[inline(always)]
-    pub(crate) fn read_as_reply(&mut self, key: Key<'_>) -> Result<Option<&[u8]>, ()> {
-        let Some(found) = self.look_up(key) else { return Ok(None) };
+    pub(crate) fn read_as_reply(&mut self, key: Key<'_>, show: impl FnOnce(Option<&[u8]>)) {
+        let usual = self.tables.record_of(self.db, key).filter(|record| {
+            record.expires_at_ms.is_none_or(|end| end > self.wall_ms)
+                && record.encoded_size() < SHARED_SIZE_MIN
+        });
+        let Some(Record { version, value: Some(value), .. }) = usual else {
+            return self.read_rare_reply(key, show);
+        };
+        self.saw = self.saw.max(self.tables.last_change(self.db, key, Some(version)));
+        self.needs_leader |= self.mode == Mode::Keyless;
+        (self.work, self.lookups.hits) =
+            ((self.work.0 + 1, self.work.1 + value.len()), self.lookups.hits + 1);
+        show(Some(value));
+    }
+
+    fn read_rare_reply(&mut self, key: Key<'_>, show: impl FnOnce(Option<&[u8]>)) {
+        let Some(found) = self.look_up(key) else { return show(None) };
         let value = self.tables.record(self.db, found).value;
         self.work.1 += value.map_or(0, <[u8]>::len);
         if self.may_share && value.is_some_and(|value| value.len() >= SHARED_SIZE_MIN) {
             self.shared = self.tables.share(self.db, found);
         }
-        if self.shared.is_some() { Err(()) } else { Ok(value) }
+        if self.shared.is_none() {
+            show(value);
+        }
     }
 
     /// All keys at once.
@@ -337,11 +353,15 @@ impl<'a> Tx<'a> {
         self.db = own;
     }
 
+    /// Has the processor load the records of the first of these keys, and puts them into `hashed`.
+    #[inline]
     pub(crate) fn prefetch<'k>(
         &self,
         keys: impl Iterator<Item = &'k [u8]>,
-    ) -> SmallVec<[Key<'k>; PREFETCH_MAX]> {
-        self.tables.prefetch(keys.map(|key| (self.db, key)))
+        hashed: &mut Prefetched<'k>,
+    ) {
+        hashed.clear();
+        self.tables.prefetch_in(self.db, keys, hashed);
     }
 
     #[inline(always)]

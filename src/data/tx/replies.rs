@@ -39,6 +39,14 @@ impl Replies {
         &self.bytes.pending()[at(first)..at(end)]
     }
 
+    /// How many replies in RESP come before the first error, from `first` up to `end`. `first` is not 0.
+    #[inline]
+    #[must_use]
+    pub fn before_resp_error(&self, first: usize, end: usize) -> usize {
+        let (bytes, starts) = (self.bytes.pending(), &self.ends[first - 1..end - 1]);
+        starts.iter().take_while(|start| bytes.get(**start) != Some(&b'-')).count()
+    }
+
     /// The large values, each with the number of its reply.
     #[must_use]
     pub fn shared(&self) -> &[(usize, Shared)] {

@@ -138,14 +138,25 @@ impl Requests {
         self.words.memory() + self.list.capacity() * size_of::<Request>()
     }
 
-    #[inline]
     pub fn push(&mut self, called: &'static Spec, args: Args<'_>) {
-        self.list.push(Request {
-            called,
-            first: self.words.len() as u32,
-            may_write: called.may_write,
-        });
-        self.words.push_as_read(args);
+        self.push_run((called, args), &[]);
+    }
+
+    /// Adds requests that follow each other in one buffer.
+    #[inline]
+    pub fn push_run(
+        &mut self,
+        first: (&'static Spec, Args<'_>),
+        more: &[(&'static Spec, Args<'_>)],
+    ) {
+        let request =
+            |called: &'static Spec, first| Request { called, first, may_write: called.may_write };
+        let place = self.words.len() as u32;
+        self.list.push(request(first.0, place));
+        self.list.extend(
+            more.iter().zip(place + 1..).map(|((called, _), place)| request(called, place)),
+        );
+        self.words.push_as_read(first.1, more.iter().map(|(_, args)| *args));
     }
 
     /// Adds a transaction. Each of its requests calls a command that can be part of one.
@@ -166,7 +177,7 @@ impl Requests {
                 .for_each(|word| self.words.push_word(word));
         }
         self.words.end_request();
-        commands.iter().for_each(|args| self.words.push_as_read(args));
+        commands.iter().for_each(|args| self.words.push_as_read(args, std::iter::empty()));
     }
 
     pub fn add_script(&mut self, hash: script::Hash, text: &Arc<[u8]>) {
@@ -187,8 +198,16 @@ impl Requests {
         self.list[at].called
     }
 
-    /// The words of a request. Of a transaction only the first one is a client's.
+    /// How many requests in a row, of these, call the same command as the first one.
     #[inline]
+    #[must_use]
+    pub fn alike(&self, some: std::ops::Range<usize>) -> usize {
+        let called = self.called(some.start);
+        self.list[some].iter().take_while(|request| std::ptr::eq(request.called, called)).count()
+    }
+
+    /// The words of a request. Of a transaction only the first one is a client's.
+    #[inline(always)]
     #[must_use]
     pub fn args(&self, at: usize) -> Args<'_> {
         self.words.get(self.list[at].first as usize)

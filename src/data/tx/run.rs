@@ -9,7 +9,7 @@ use super::{
 use crate::{
     command::{Spec, spec::Run},
     lua::Engine,
-    store::PREFETCH_MAX,
+    store::strong::Prefetched,
 };
 use base::{
     probe::{Flaw, flawed},
@@ -63,25 +63,27 @@ impl Requests {
         tx.rights = context.user.as_deref().map(|user| user as &dyn Rights);
         (tx.db, tx.all_are_strong) = (context.db, context.all_are_strong);
         let may_share = may_share && context.style != Style::Plain;
-        for start in (first..self.len()).step_by(PREFETCH_MAX) {
-            let some = start..self.len().min(start + PREFETCH_MAX);
-            let keys = tx.prefetch(some.clone().map(|at| self.likely_key(at)));
-            for (at, key) in some.zip(keys) {
-                (tx.hint, tx.may_share) = (Some(key), may_share);
+        let (keys, mut at) = (&mut Prefetched::new(), first);
+        while at < self.len() {
+            tx.prefetch((at..self.len()).map(|at| self.likely_key(at)), keys);
+            for key in keys.iter() {
+                (tx.hint, tx.may_share) = (Some(*key), may_share);
                 if let Err(stop) = self.run_one(at, tx, lua, replies) {
                     return stop;
                 }
-                let is_enough = tx.work.0 > ENOUGH.0 || tx.work.1 > ENOUGH.1 || lua.is_busy();
-                if !goes_on(tx, replies, at) || is_enough {
+                let is_enough = tx.work.0 > ENOUGH.0 || tx.work.1 > ENOUGH.1;
+                let has_run_scripts = || !self.called(at).is_plain && lua.is_busy();
+                if !goes_on(tx, replies, at) || is_enough || has_run_scripts() {
                     return Stop::Done;
                 }
+                at += 1;
             }
         }
         Stop::Done
     }
 
     /// A wrong guess costs only time.
-    #[inline]
+    #[inline(always)]
     #[must_use]
     pub fn likely_key(&self, at: usize) -> &[u8] {
         let place = if matches!(self.called(at).run, Run::Script) { 3 } else { 1 };

@@ -41,7 +41,7 @@ impl Executor<'_> {
         if self.accounts.admission.refuses() {
             return Err(NO_USERS.to_owned());
         }
-        if request.called.may_write || request.transaction.is_some() {
+        if request.may_write || request.transaction.is_some() {
             self.wrote.note(Db::STRONG);
         }
         if request.transaction.is_some()
@@ -163,16 +163,14 @@ fn count(
         while at < place.end.min(end) {
             let (called, failed) =
                 (requests.called(at), error_of(batch, replies, at - batch.first));
-            let is_alike = |next: &usize| {
-                std::ptr::eq(requests.called(*next), called)
-                    && !is_error(batch, replies, next - batch.first)
-            };
             let is_single = failed.is_some() || observer.settings.slower_than_us == 0;
-            let times = if is_single {
+            let alike = if is_single || requests.context.style == Style::Plain {
                 1
             } else {
-                1 + (at + 1..place.end.min(end)).take_while(is_alike).count()
+                requests.alike(at..place.end.min(end))
             };
+            let times =
+                1 + replies.before_resp_error(at - batch.first + 1, at - batch.first + alike);
             let mut words = Vec::new();
             if is_slow {
                 let args = requests.args(at);

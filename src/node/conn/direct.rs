@@ -7,7 +7,6 @@
 use super::{Connection, Host, Wait, own::ReplyMode};
 use base::proto::{Args, Style};
 use data::{
-    acl::Login,
     command::{Spec, op::Op},
     store::Key,
 };
@@ -41,12 +40,7 @@ impl Connection {
         (called, args): (&'static Spec, Args<'_>),
         host: &mut impl Host,
     ) -> bool {
-        let is_allowed = || match &self.login {
-            Login::Default => true,
-            Login::Nobody => false,
-            Login::User(user) => user.check(called, args, self.db_number()).is_ok(),
-        };
-        host.is_direct(self.db) && is_allowed() && host.admit(called, args).is_ok()
+        host.is_direct(self.db) && self.is_allowed((called, args), host)
     }
 
     #[inline(always)]

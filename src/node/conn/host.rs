@@ -28,6 +28,10 @@ use std::sync::Arc;
 pub struct Submission<'a> {
     pub called: &'static Spec,
     pub args: Args<'a>,
+    /// Short requests behind it that arrived with it. Like the first one, each names its keys and is no script.
+    pub more: &'a [(&'static Spec, Args<'a>)],
+    /// One of all these can change a key.
+    pub may_write: bool,
     /// With EXEC.
     pub transaction: Option<(&'a Stored, &'a [tx::Watched])>,
     pub scripts: &'a [(script::Hash, Arc<[u8]>)],

@@ -61,6 +61,21 @@ impl Connection {
         false
     }
 
+    /// The same without an answer, for a request that is no SELECT.
+    #[inline(always)]
+    pub(super) fn is_allowed(
+        &self,
+        (called, args): (&'static Spec, Args<'_>),
+        host: &mut impl Host,
+    ) -> bool {
+        let is_allowed = match &self.login {
+            Login::Default => true,
+            Login::Nobody => false,
+            Login::User(user) => user.check(called, args, self.db_number()).is_ok(),
+        };
+        is_allowed && host.admit(called, args).is_ok()
+    }
+
     #[inline(never)]
     fn may_by_rules(
         &mut self,

@@ -1,9 +1,13 @@
 //! Requests for the strong databases. The connection checks them and hands them over as they came.
 
+use std::iter::Peekable;
+
+use smallvec::SmallVec;
+
 use super::{
     After, Connection, Host, Submission, Ticket,
     multi::{NotQueued, Transaction},
-    own::ABORTED,
+    own::{ABORTED, ReplyMode},
 };
 use base::{
     buffer::Shared,
@@ -12,13 +16,15 @@ use base::{
     record::Db,
 };
 use data::{
-    command::{Command, Selected, Spec, spec::Run},
-    store::strong::StrongDb,
+    command::{Command, Selected, Spec, spec::Run, table::lookup},
+    store::{PREFETCH_MAX, strong::StrongDb},
     tx::Watched,
 };
 
 /// What a request counts for in the limit of its connection, besides its bytes.
 const REQUEST_COST: usize = 64;
+/// Bytes of the requests that are handed over together. Limits are checked only between such runs.
+const RUN_SIZE_MAX: usize = 64 * 1024;
 
 impl Connection {
     /// Whether the numbers 1 and 2 name strong databases too.
@@ -89,30 +95,80 @@ impl Connection {
         limits: &Limits,
         host: &mut impl Host,
     ) -> usize {
-        let mut taken = 0;
-        for (args, size) in requests {
-            let style = self.spoken(Style::Resp);
-            let is_taken = match Spec::of(args) {
-                // The most common requests name a key first, and need no parser here.
-                Ok(called @ Spec { run: Run::Function(_), keys: [_, ..], .. })
-                    if !self.multi.is_open() && called.is_nestable() =>
-                {
-                    self.submit((called, args), None, (style, After::Nothing), host)
-                }
-                _ => {
-                    let (called, command) = Command::called(args);
-                    self.request((called, args), None, &command, style, limits, host)
-                }
+        let (mut taken, mut requests) = (0, requests.peekable());
+        loop {
+            taken += self.take_run(&mut requests, limits, host);
+            let Some((args, size)) = requests.next().filter(|_| self.parses()) else {
+                return taken;
             };
-            if !is_taken {
-                break;
+            let (called, command) = Command::called(args);
+            if !self.request((called, args), None, &command, self.spoken(Style::Resp), limits, host)
+            {
+                return taken;
             }
             (self.last.1, taken) = (size, taken + size);
             self.maybe_pause(limits);
             if !self.takes_pipelines() || !self.is_in_engine() {
-                break;
+                return taken;
             }
         }
+    }
+
+    /// Hands over together the next requests that need no attention of their own, and returns their size. Most of a
+    /// pipeline goes this way.
+    #[inline(always)]
+    fn take_run<'a>(
+        &mut self,
+        requests: &mut Peekable<impl Iterator<Item = (Args<'a>, usize)>>,
+        limits: &Limits,
+        host: &mut impl Host,
+    ) -> usize {
+        let is_usual = self.reply_mode == ReplyMode::On && !self.readonly && !self.multi.is_open();
+        if !is_usual || !self.replies.takes_runs() || host.is_watched() || host.refusal().is_some()
+        {
+            return 0;
+        }
+        let (mut run, mut taken, mut may_write) = (SmallVec::<[_; PREFETCH_MAX]>::new(), 0, false);
+        let size_max = RUN_SIZE_MAX.min(limits.output_pause);
+        while let Some(&(args, size)) = requests.peek()
+            && taken + size <= size_max
+            && let Some(called) = args.get(0).and_then(lookup)
+            && called.is_plain
+            && called.takes(args.len())
+            && self.is_allowed((called, args), host)
+        {
+            run.push((called, args));
+            (self.last.1, taken, may_write) = (size, taken + size, may_write | called.may_write);
+            requests.next();
+        }
+        let Some((&(called, args), more)) = run.split_first() else { return 0 };
+        self.begin_reply();
+        self.last.0 = run.last().map(|(called, _)| *called);
+        let (style, user) = (self.spoken(Style::Resp), self.limited_user());
+        (self.strong.context.style, self.strong.context.user) = (style, user);
+        let ticket = self.replies.run_for(style, false);
+        let (context, after) = (&self.strong.context, After::Nothing);
+        let submission = Submission {
+            called,
+            args,
+            more,
+            may_write,
+            transaction: None,
+            scripts: &[],
+            context,
+            readonly: false,
+            ticket,
+            after,
+        };
+        match host.submit(submission) {
+            Ok(()) => {
+                self.replies.add_to_run((ticket, style), taken + run.len() * REQUEST_COST, false)
+            }
+            Err(error) => {
+                run.iter().for_each(|request| self.refuse_strong(*request, &error, style, host))
+            }
+        }
+        self.maybe_pause(limits);
         taken
     }
 
@@ -252,13 +308,23 @@ impl Connection {
         };
         self.begin_reply();
         host.begin(called, args, self.db_number());
-        self.replies.say(style, |reply| reply.error(refusal));
-        host.end(called, args, self.replies.last().failed);
+        self.refuse_strong((called, args), &refusal, style, host);
         true
     }
 
+    #[cold]
+    fn refuse_strong(
+        &mut self,
+        (called, args): (&'static Spec, Args<'_>),
+        error: &str,
+        style: Style,
+        host: &mut impl Host,
+    ) {
+        self.replies.say(style, |reply| reply.error(error));
+        host.end(called, args, self.replies.last().failed);
+    }
+
     /// Returns false if the request must wait.
-    #[inline(always)]
     fn submit(
         &mut self,
         (called, args): (&'static Spec, Args<'_>),
@@ -287,9 +353,13 @@ impl Connection {
             transaction.map(|(transaction, watched)| (&transaction.requests, watched));
         let size =
             transaction.map_or(0, |(requests, _)| requests.size()) + args.size() + REQUEST_COST;
+        let writes = |args| Spec::of(args).is_ok_and(|called| called.may_write);
         match host.submit(Submission {
             called,
             args,
+            more: &[],
+            may_write: transaction
+                .map_or(called.may_write, |(commands, _)| commands.iter().any(writes)),
             transaction,
             scripts: &[],
             context,
@@ -299,8 +369,7 @@ impl Connection {
         }) {
             Ok(()) => self.replies.add_to_run((ticket, style), size, is_alone),
             Err(error) => {
-                self.replies.say(style, |reply| reply.error(error));
-                host.end(called, args, self.replies.last().failed);
+                self.refuse_strong((called, args), &error, style, host);
                 return true;
             }
         }

@@ -15,7 +15,7 @@ use base::{
     time::Instant,
 };
 use data::{
-    command::{Spec, spec::Scope},
+    command::spec::Scope,
     tx::{Listing, Replies, Requests},
 };
 use raft::{Position, Question, Round, Term};
@@ -131,12 +131,7 @@ pub(super) struct Session {
 impl Submission<'_> {
     #[inline(always)]
     fn class(&self) -> Class {
-        let may_write = match self.transaction {
-            None => self.called.may_write,
-            Some((commands, _)) => {
-                commands.iter().any(|args| Spec::of(args).is_ok_and(|called| called.may_write))
-            }
-        };
+        let may_write = self.may_write;
         let class = if may_write { Class::Write } else { Class::Read };
         // The most common requests name a key first.
         if self.called.keys.first().is_some_and(|keys| keys.step > 0) {
@@ -201,7 +196,7 @@ impl Session {
         let batch = self.batches.back_mut().expect("just begun");
         let before = batch.requests.size();
         match request.transaction {
-            None => batch.requests.push(request.called, request.args),
+            None => batch.requests.push_run((request.called, request.args), request.more),
             Some((commands, watched)) => {
                 let watched =
                     watched.get(..1).filter(|_| planted(Mutant::WatchesOneKey)).unwrap_or(watched);

@@ -17,6 +17,7 @@ use crate::{
         },
         parse::{checked_key, checked_value, expiry, keys, number, several, strings, value, word},
     },
+    store::strong::Prefetched,
     tx::Tx,
 };
 use base::{
@@ -32,9 +33,7 @@ const REPLY_TOO_LARGE: &str =
 const _: () = assert!(REPLY_SIZE_MAX == 500 << 20);
 
 pub(crate) fn get<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    if let Ok(value) = tx.read_as_reply(key(tx, args, 1)?) {
-        value_or_null(value, reply);
-    }
+    tx.read_as_reply(key(tx, args, 1)?, |value| value_or_null(value, reply));
     Ok(())
 }
 
@@ -137,8 +136,9 @@ pub(crate) fn mget<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
         return Err(Fixed(REPLY_TOO_LARGE));
     }
     reply.array(keys.len());
+    let some = &mut Prefetched::new();
     while !keys.is_empty() {
-        let some = tx.prefetch(keys.iter());
+        tx.prefetch(keys.iter(), some);
         some.iter().for_each(|key| value_or_null(tx.read(*key).map(|held| held.value), reply));
         keys = keys.from(some.len());
     }
@@ -171,8 +171,9 @@ fn pairs(args: Args<'_>) -> Result<Args<'_>, CommandError<'_>> {
 }
 
 fn put_all(tx: &mut Tx<'_>, mut pairs: Args<'_>) {
+    let keys = &mut Prefetched::new();
     while !pairs.is_empty() {
-        let keys = tx.prefetch(pairs.pairs().map(|(key, _)| key));
+        tx.prefetch(pairs.pairs().map(|(key, _)| key), keys);
         keys.iter().zip(pairs.pairs()).for_each(|(key, (_, value))| tx.put(*key, value, None));
         pairs = pairs.from(2 * keys.len());
     }

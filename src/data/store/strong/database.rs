@@ -63,10 +63,18 @@ impl Database {
 
     #[inline(always)]
     pub(super) fn find(&self, key: Key<'_>) -> Option<Found> {
-        let mut candidates = self.slots.get(key.slot.index())?.candidates(key.hash);
-        let (bucket, handle) =
-            candidates.find(|(_, handle)| self.arena.get(*handle).key() == key.bytes)?;
-        Some(Found { bucket, handle })
+        self.find_encoded(key).map(|(found, _)| found)
+    }
+
+    #[inline(always)]
+    pub(super) fn find_encoded(&self, key: Key<'_>) -> Option<(Found, Encoded<'_>)> {
+        for (bucket, handle) in self.slots.get(key.slot.index())?.candidates(key.hash) {
+            let held = self.arena.get(handle);
+            if held.key() == key.bytes {
+                return Some((Found { bucket, handle }, held));
+            }
+        }
+        None
     }
 
     #[inline(always)]
@@ -82,16 +90,25 @@ impl Database {
         self.arena.large(found.handle)
     }
 
-    /// One of the three loads from memory that a lookup waits for: slot, bucket and record.
+    /// The first of the three loads from memory that a lookup waits for: slot, bucket and record.
     #[inline]
-    pub(super) fn prefetch(&self, key: Key<'_>, step: u8) {
-        match (step, self.slots.get(key.slot.index())) {
-            (0, _) | (_, None) => prefetch_index(&self.slots, key.slot.index()),
-            (1, Some(table)) => table.prefetch(key.hash),
-            (_, Some(table)) => table
-                .candidates(key.hash)
-                .take(1)
-                .for_each(|(_, handle)| self.arena.prefetch(handle)),
+    pub(super) fn prefetch_slot(&self, key: Key<'_>) {
+        prefetch_index(&self.slots, key.slot.index());
+    }
+
+    #[inline]
+    pub(super) fn prefetch_bucket(&self, key: Key<'_>) {
+        if let Some(table) = self.slots.get(key.slot.index()) {
+            table.prefetch(key.hash);
+        }
+    }
+
+    #[inline(always)]
+    pub(super) fn prefetch_record(&self, key: Key<'_>) {
+        if let Some((_, handle)) =
+            self.slots.get(key.slot.index()).and_then(|table| table.candidates(key.hash).next())
+        {
+            self.arena.prefetch(handle);
         }
     }
 

@@ -25,7 +25,7 @@ mod undo;
 pub use change::{Change, StrongDb};
 pub use database::{Counts, Found};
 pub use image::ImageId;
-pub use tables::{Savepoint, Tables, Watch};
+pub use tables::{Prefetched, Savepoint, Tables, Watch};
 
 #[cfg(test)]
 mod tests;

@@ -55,7 +55,7 @@ impl Host for Store {
 
     fn submit(&mut self, request: Submission<'_>) -> Result<(), String> {
         let mut requests = Requests::new(request.context.clone());
-        requests.push(request.called, request.args);
+        requests.push_run((request.called, request.args), request.more);
         if self.runs.back().is_none_or(|(ticket, _)| *ticket != request.ticket) {
             self.runs.push_back((request.ticket, tx::Replies::default()));
         }

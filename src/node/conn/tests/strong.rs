@@ -30,6 +30,12 @@ impl Host for Notes {
             );
         }
         self.seen.push(if request.readonly { line + " readonly" } else { line });
+        self.seen.extend(
+            request
+                .more
+                .iter()
+                .map(|(_, args)| format!("{} in {}: {args:?}", ticket.0, context.db.number())),
+        );
         self.afters.push(request.after);
         Ok(())
     }

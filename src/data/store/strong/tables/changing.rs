@@ -1,257 +1,26 @@
-//! The strong databases together: lookups, changes, undo and images.
-
-use std::hash::{Hash, Hasher};
+//! How the tables change, how changes are taken back, and images.
 
 use slab::Slab;
 use smallvec::SmallVec;
-use xxhash_rust::xxh3::xxh3_128_with_seed;
 
-use super::{
-    change::{Change, StrongDb},
-    database::{Counts, Database, Found},
-    deletions::Deletions,
-    image::{Image, ImageId},
-    patch::Patch,
-    undo::{Arrangement, Binding, Step, Undo},
-};
+use super::{Savepoint, Tables};
 use crate::store::{
     arena::CELL_SIZE_MAX,
-    cursor::PageCursor,
     garbage::Garbage,
     key::{Key, PREFETCH_MAX},
-    table::Table,
+    strong::{
+        change::{Change, StrongDb},
+        database::{Database, Found},
+        deletions::Deletions,
+        image::{Image, ImageId},
+        patch::Patch,
+        undo::{Arrangement, Binding, Step},
+    },
 };
 use base::{
-    buffer::Shared,
     probe::{Flaw, flawed},
-    record::{Db, Encoded, Record, VALUE_SIZE_MAX, Version},
+    record::{Db, Encoded, Record, Version},
 };
-
-#[derive(Clone, Debug)]
-pub struct Tables {
-    databases: Slab<Database>,
-    bindings: [Binding; StrongDb::COUNT],
-    /// That of the last change.
-    version: Version,
-    /// The sum of those of the sixteen databases.
-    keys_and_bytes: (u64, u64),
-    deletions: Deletions,
-    undo: Undo,
-    /// Changes can be taken back, as a leader needs it.
-    keeps_undo: bool,
-    images: Slab<Image>,
-    garbage: Garbage,
-    slots: u32,
-    /// Each node chooses its own, so that no client can fill one bucket.
-    seed: u64,
-}
-
-/// A state to which the tables can go back.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Savepoint {
-    undo: u64,
-    pub version: Version,
-}
-
-/// What WATCH remembers of a key. It is valid at every member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Watch {
-    /// That of the tables then.
-    pub since: Version,
-    pub existed: bool,
-}
-
-/// Reading.
-impl Tables {
-    #[must_use]
-    pub fn new(slots: u32, seed: u64) -> Self {
-        let mut databases = Slab::with_capacity(StrongDb::COUNT);
-        let bindings = std::array::from_fn(|_| Binding {
-            place: databases.insert(Database::new()),
-            ..Binding::default()
-        });
-        let (deletions, undo, images, garbage) = Default::default();
-        let (version, keys_and_bytes) = (Version::NONE, (0, 0));
-        Self {
-            databases,
-            bindings,
-            version,
-            keys_and_bytes,
-            deletions,
-            undo,
-            keeps_undo: false,
-            images,
-            garbage,
-            slots,
-            seed,
-        }
-    }
-
-    #[must_use]
-    pub const fn slots(&self) -> u32 {
-        self.slots
-    }
-
-    #[must_use]
-    pub const fn version(&self) -> Version {
-        self.version
-    }
-
-    #[inline]
-    #[must_use]
-    pub fn key<'k>(&self, bytes: &'k [u8]) -> Key<'k> {
-        Key::new(bytes, self.slots, self.seed)
-    }
-
-    #[inline(always)]
-    #[must_use]
-    pub fn find(&self, db: StrongDb, key: Key<'_>) -> Option<Found> {
-        self.database(db).find(key)
-    }
-
-    #[inline(always)]
-    #[must_use]
-    pub fn record(&self, db: StrongDb, found: Found) -> Record<'_> {
-        self.database(db).encoded(found).record()
-    }
-
-    /// The record of a key, expired or not.
-    #[must_use]
-    pub fn get(&self, db: StrongDb, key: &[u8]) -> Option<Record<'_>> {
-        self.find(db, self.key(key)).map(|found| self.record(db, found))
-    }
-
-    /// A value without a copy, if it is large. Later changes don't affect it.
-    #[must_use]
-    pub fn share(&self, db: StrongDb, found: Found) -> Option<Shared> {
-        Some(Shared::end_of(self.database(db).large(found)?, self.record(db, found).value?.len()))
-    }
-
-    /// The last change that can have affected a key whose record has this version, or that is absent.
-    #[inline]
-    #[must_use]
-    pub fn last_change(&self, db: StrongDb, key: Key<'_>, held: Option<Version>) -> Version {
-        let deleted = || {
-            if flawed(Flaw::AbsenceUncommitted) { Version::NONE } else { self.deletions.bound(key) }
-        };
-        held.unwrap_or_else(deleted).max(self.bindings[db.index()].replaced).min(self.version)
-    }
-
-    /// Whether a key has changed, or may have, since it was watched.
-    #[must_use]
-    pub fn has_changed(&self, db: StrongDb, key: Key<'_>, Watch { since, existed }: Watch) -> bool {
-        let Binding { replaced, lost, .. } = self.bindings[db.index()];
-        match self.find(db, key) {
-            Some(found) => !existed || self.record(db, found).version.max(replaced) > since,
-            None => existed || lost > since || self.deletions.is_since((db.number(), key), since),
-        }
-    }
-
-    /// Has the processor load the records of some keys. A lookup waits for memory three times, and here all keys take
-    /// each step together.
-    pub fn prefetch<'k>(
-        &self,
-        keys: impl Iterator<Item = (StrongDb, &'k [u8])>,
-    ) -> SmallVec<[Key<'k>; PREFETCH_MAX]> {
-        let (mut hashed, mut databases) = (SmallVec::new(), SmallVec::<[_; PREFETCH_MAX]>::new());
-        for (db, key) in keys.take(PREFETCH_MAX) {
-            let (database, key) = (self.database(db), self.key(key));
-            database.prefetch(key, 0);
-            hashed.push(key);
-            databases.push(database);
-        }
-        // A single key would wait at each step, as its lookup does anyway.
-        for step in (1..=2).filter(|_| hashed.len() > 1) {
-            databases.iter().zip(&hashed).for_each(|(database, key)| database.prefetch(*key, step));
-        }
-        hashed
-    }
-
-    #[must_use]
-    pub fn counts(&self, db: StrongDb) -> Counts {
-        self.database(db).counts
-    }
-
-    /// Of all databases.
-    #[must_use]
-    pub const fn keys_and_bytes(&self) -> (u64, u64) {
-        self.keys_and_bytes
-    }
-
-    /// No value of a database is longer.
-    pub(crate) fn value_size_max(&self, db: StrongDb) -> usize {
-        if self.database(db).has_large() { VALUE_SIZE_MAX } else { CELL_SIZE_MAX }
-    }
-
-    /// Whether any key expires.
-    #[must_use]
-    pub fn has_expiring(&self) -> bool {
-        self.bindings.iter().any(|binding| self.databases[binding.place].counts.expiring > 0)
-    }
-
-    /// Bytes that undo and images hold.
-    #[must_use]
-    pub fn overhead(&self) -> usize {
-        self.undo.size() + self.images.iter().map(|(_, image)| image.memory()).sum::<usize>()
-    }
-
-    /// The number of keys in a slot, and the layout of its table.
-    #[must_use]
-    pub fn slot(&self, db: StrongDb, slot: u32) -> (usize, u64) {
-        self.database(db).table(slot).map_or((0, 0), |table: &Table| (table.len(), table.layout()))
-    }
-
-    /// Shows `visit` the records of a slot from `cursor` on, while it returns true. Returns where to go on.
-    pub fn page(
-        &self,
-        db: StrongDb,
-        slot: u32,
-        cursor: PageCursor,
-        mut visit: impl FnMut(Record<'_>) -> bool,
-    ) -> Option<PageCursor> {
-        self.database(db).page(slot, cursor, |held| visit(held.record()))
-    }
-
-    /// All records, in no particular order.
-    pub fn records(&self) -> impl Iterator<Item = (StrongDb, Record<'_>)> {
-        StrongDb::all().flat_map(|db| self.records_of(db).map(move |record| (db, record)))
-    }
-
-    pub(crate) fn records_of(&self, db: StrongDb) -> impl Iterator<Item = Record<'_>> {
-        self.database(db).records().map(Encoded::record)
-    }
-
-    /// Equal for equal contents. It reads all of them.
-    #[must_use]
-    pub fn digest(&self) -> u128 {
-        let of = |db: StrongDb| {
-            self.database(db)
-                .records()
-                .map(move |held| xxh3_128_with_seed(held.bytes(), db.number().into()))
-        };
-        StrongDb::all().flat_map(of).fold(self.version.to_bits(), u128::wrapping_add)
-    }
-
-    /// # Panics
-    /// If counts are wrong, or memory leaks.
-    pub fn check(&self) {
-        self.databases.iter().for_each(|(_, database)| database.check());
-        assert_eq!(self.keys_and_bytes, self.count_all());
-        let is_idle = self.images.is_empty() && self.undo.size() == 0;
-        assert!(!is_idle || self.databases.len() == StrongDb::COUNT, "a flushed database is kept");
-    }
-
-    #[inline(always)]
-    fn database(&self, db: StrongDb) -> &Database {
-        &self.databases[self.bindings[db.index()].place]
-    }
-
-    fn count_all(&self) -> (u64, u64) {
-        StrongDb::all()
-            .map(|db| self.counts(db))
-            .fold((0, 0), |(keys, bytes), one| (keys + one.keys, bytes + one.bytes))
-    }
-}
 
 /// Changing.
 impl Tables {
@@ -565,12 +334,5 @@ fn release(databases: &mut Slab<Database>, garbage: &mut Garbage, place: usize) 
     databases[place].holders -= 1;
     if databases[place].holders == 0 {
         databases.remove(place).discard(garbage);
-    }
-}
-
-/// Hashes what is held, not where in the tables it is.
-impl Hash for Tables {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        (self.digest(), self.undo.size(), self.images.len()).hash(state);
     }
 }
