@@ -32,15 +32,17 @@ impl Clock {
 }
 
 /// The processor time of this thread, which stands still while the machine runs others. Reading it is a
-/// system call, so that is done at most once in a millisecond.
-pub(super) fn cpu_micros() -> u64 {
+/// system call, so that is done at most once in a millisecond. With `is_real` it is the monotonic clock instead.
+pub(super) fn cpu_micros(is_real: bool) -> u64 {
     thread_local!(static LAST: Cell<(u64, u64)> = const { Cell::new((0, 0)) });
     let micros = |clock| {
         let time = clock_gettime(clock);
         time.tv_sec as u64 * 1_000_000 + time.tv_nsec as u64 / 1000
     };
     let now = micros(ClockId::Monotonic);
-    if now >= LAST.get().0 {
+    if is_real {
+        return now;
+    } else if now >= LAST.get().0 {
         LAST.set((now + 1000, micros(ClockId::ThreadCPUTime)));
     }
     LAST.get().1

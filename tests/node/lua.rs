@@ -185,7 +185,7 @@ fn the_clock_is_read_more_often_when_strings_are_large() {
     thread_local!(static MICROS: Cell<u64> = const { Cell::new(0) });
     let compare = |size: &str| {
         let mut engine = Engine::new(&Limits::DEFAULT, Millis(5));
-        engine.set_clock(|| MICROS.replace(MICROS.get() + 1000));
+        engine.set_clock(|_| MICROS.replace(MICROS.get() + 1000));
         eval(&mut engine, &format!("local s = ('a'):rep({size}) for i = 1, 99 do end return 1"))
     };
     assert_eq!(compare("100"), ":1\r\n");
@@ -219,7 +219,7 @@ fn the_clock_is_read_more_often_once_a_script_may_have_a_long_string() {
     thread_local!(static READINGS: Cell<u32> = const { Cell::new(0) });
     let readings = |string: &str| {
         let mut engine = Engine::new(&SMALL, Millis(90));
-        engine.set_clock(|| {
+        engine.set_clock(|_| {
             READINGS.set(READINGS.get() + 1);
             0
         });

@@ -6,6 +6,7 @@ mod dialogues;
 mod direct;
 mod eviction;
 mod full_log;
+mod leading;
 mod load;
 mod lua;
 mod pipelines;

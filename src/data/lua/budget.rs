@@ -14,8 +14,9 @@ use mlua::{Error, HookTriggers, Lua, Result, VmState};
 
 use base::{limits::Limits, time::Millis};
 
-/// The processor time of this thread, in microseconds. It is read very often.
-pub type CpuClock = fn() -> u64;
+/// Microseconds of this thread's processor time, or with `is_long` of real time: that is what the followers measure while
+/// they wait for long work. It is read very often.
+pub type CpuClock = fn(is_long: bool) -> u64;
 
 /// Instructions between two checks, while all strings are known to be short.
 const INTERVAL_MAX: usize = 1024;
@@ -167,7 +168,7 @@ impl Meter {
     fn read_clock(&mut self) {
         self.untimed = 0;
         if let Some(clock) = self.budget.clock {
-            let before = std::mem::replace(&mut self.clock_read, clock());
+            let before = std::mem::replace(&mut self.clock_read, clock(self.budget.is_long));
             self.budget.used.micros += self.clock_read.saturating_sub(before);
         }
     }
@@ -182,7 +183,7 @@ impl Meter {
 
 /// Does work at the expense of a budget.
 pub(super) fn spend<T>(budget: &mut Budget, work: impl FnOnce() -> T) -> T {
-    let clock_read = budget.clock.map_or(0, |clock| clock());
+    let clock_read = budget.clock.map_or(0, |clock| clock(budget.is_long));
     METER.set(Meter { clock_read, ..Meter::new(*budget) });
     let result = work();
     METER.with_borrow_mut(|meter| {

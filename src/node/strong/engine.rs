@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use super::{
     applied::{Applied, Unreadable},
     copies::{Content, Copies},
+    digests::Digests,
     founding::{BASES, Founding, Place},
     inbox::{Forwarded, Inbox},
     message::Message,
@@ -28,7 +29,7 @@ use data::{
     store::{Store, strong::Tables},
     tx::Replies,
 };
-use raft::{Body, Campaign, Config, Fitness, Mark, Raft, Record, Term, Vote};
+use raft::{Body, Campaign, Config, Fitness, Index, Mark, Raft, Record, Term, Vote};
 
 /// Each member waits so much longer than the one before it until it stands.
 const STAGGER: Millis = Millis(20);
@@ -36,6 +37,9 @@ const STAGGER: Millis = Millis(20);
 pub(crate) const LONG_WORK: Millis = Millis(2000);
 /// A long script may take ten times as long, and must end well within [`LONG_WORK`] however rare heartbeats are.
 const SHORT_WORK_MAX: Millis = Millis(LONG_WORK.0 / 20);
+/// A member whose disk has taken no entry for so long should not lead: its entries pile up in memory, and then writes
+/// have to wait although a majority could take them.
+const SLOW_DISK: Millis = Millis(2000);
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Engine {
@@ -47,6 +51,7 @@ pub(crate) struct Engine {
     pub(crate) expired: u64,
     /// Elections that this node has begun, without pre-votes, and the term of the last one.
     pub(crate) elections: (Count, Term),
+    pub(crate) digests: Digests,
     /// As far as this node knows, the cluster has not formed, and has no data.
     pub(crate) is_new: bool,
     /// The tables are a backup of this version, which the cluster has not adopted.
@@ -76,7 +81,9 @@ pub(crate) struct Engine {
     /// What the log last said of `all_are_strong`.
     pub(super) were_all_strong: bool,
     /// The time of the last turn.
-    now: Instant,
+    pub(super) now: Instant,
+    /// The durable index, and since when later entries wait for the disk.
+    unwritten_since: Option<(Index, Instant)>,
     /// The disk gets what is due by this time: that of the last turn, or the end of time if this node stops.
     pub(super) writes_due: Instant,
 }
@@ -145,6 +152,7 @@ impl Engine {
             all_are_strong: false,
             expired: 0,
             elections: Default::default(),
+            digests: Digests::default(),
             is_new: false,
             backup: None,
             adopts: false,
@@ -166,6 +174,7 @@ impl Engine {
             is_writing: false,
             were_all_strong: false,
             now: Instant::ZERO,
+            unwritten_since: None,
             writes_due: Instant::ZERO,
         }
     }
@@ -180,7 +189,7 @@ impl Engine {
             self.content = Content::Missing;
         }
         if incarnation > self.incarnation {
-            self.hide_attempts();
+            self.disown_attempts();
             self.incarnation = incarnation;
             self.raft.set_fitness(self.fitness(turn));
             self.raft.start(turn.now.mono, incarnation, turn.rng);
@@ -345,6 +354,7 @@ impl Engine {
     pub(crate) fn end_turn(&mut self, turn: &mut Turn<'_>) {
         (self.now, self.work.is_left) = (turn.now.mono, false);
         self.writes_due = self.writes_due.max(turn.now.mono);
+        self.watch_disk();
         self.raft.set_fitness(self.fitness(turn));
         let was_founding = self.founds();
         self.raft.advance();
@@ -413,8 +423,16 @@ impl Engine {
         }
     }
 
-    const fn fitness(&self, turn: &Turn<'_>) -> Fitness {
-        match (self.content.is_whole(), turn.is_reluctant) {
+    fn watch_disk(&mut self) {
+        let durable = self.raft.durable();
+        let earlier = self.unwritten_since.filter(|(before, _)| *before == durable);
+        self.unwritten_since =
+            (durable < self.raft.last().index).then(|| earlier.unwrap_or((durable, self.now)));
+    }
+
+    fn fitness(&self, turn: &Turn<'_>) -> Fitness {
+        let is_slow = self.unwritten_since.is_some_and(|(_, since)| since + SLOW_DISK <= self.now);
+        match (self.content.is_whole(), turn.is_reluctant || is_slow) {
             (false, _) => Fitness::Void,
             (true, true) => Fitness::Reluctant,
             (true, false) => Fitness::Fit,

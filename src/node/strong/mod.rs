@@ -13,6 +13,7 @@
 //! | `notes` | the replies in an entry, by which a follower learns what became of its requests |
 //! | `inbox` | the requests that followers have forwarded to a leader |
 //! | `copies` | snapshots for followers that are far behind |
+//! | `digests` | the check that all members have the same keys |
 //! | `founding` | the first entries, which bring the keys of a release before Raft |
 //! | `stored` | what is in the log and in checkpoints |
 //! | `saved`, `replay` | the image in a backup, and the keys of a directory without its node |
@@ -24,6 +25,7 @@
 
 mod applied;
 mod copies;
+mod digests;
 mod disk;
 mod engine;
 mod export;

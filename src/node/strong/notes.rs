@@ -6,10 +6,11 @@
 //!   read    nothing: the follower runs the next request itself, at this place among the changes (L8)
 //!   end     hits u32, misses u32
 //!   founding  the next slot u32, the base of versions u64: see [`super::founding`]
+//!   digest  database u8, first slot u32, end u32, digest u128: see [`super::digests`]
 //! ```
 //! Each has its kind before it, u8. The leader may carry out only the first of the requests.
 
-use super::founding::Founding;
+use super::{digests::Digest, founding::Founding};
 use base::record::{
     NodeId,
     fields::{Body, Fields},
@@ -17,6 +18,7 @@ use base::record::{
 use data::{store::strong::Change, tx::Lookups};
 
 const FOUNDING: u8 = 5;
+const DIGEST: u8 = 6;
 /// A longer reply to a read is not worth its place in the log of every member.
 pub(super) const READ_REPLY_SIZE_MAX: usize = 32;
 
@@ -31,6 +33,7 @@ pub(super) struct Tag {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Note<'a> {
     Begin { tag: Tag, wall_ms: u64 },
+    Digest(Digest),
     End(Lookups),
     Founding(Founding),
     Read,
@@ -49,6 +52,10 @@ impl<'a> Note<'a> {
                     .u64(tag.number)
                     .u64(wall_ms);
                 Change::encode_note(1, &bytes, changes);
+            }
+            Self::Digest(digest) => {
+                digest.encode(Body::of(&mut bytes));
+                Change::encode_note(DIGEST, &bytes, changes);
             }
             Self::Founding(founding) => {
                 founding.encode(Body::of(&mut bytes));
@@ -77,6 +84,7 @@ impl<'a> Note<'a> {
             }
             2 => Self::Reply(fields.rest()?),
             3 => Self::Read,
+            DIGEST => Self::Digest(Digest::decode(&mut fields)?),
             FOUNDING => Self::Founding(Founding::decode(&mut fields)?),
             4 => Self::End(Lookups { hits: fields.u32()?, misses: fields.u32()? }),
             _ => return None,

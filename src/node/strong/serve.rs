@@ -312,6 +312,11 @@ impl Engine {
             return;
         }
         let mut changes = std::mem::take(&mut self.work.changes);
+        if self.raft.followers().next().is_some()
+            && let Some(digest) = self.digests.poll(self.now, tables)
+        {
+            Note::Digest(digest).encode(&mut changes);
+        }
         self.work.size_hint = changes.len().min(ENTRY_SIZE_MAX);
         // It may stay in memory for a while, and counts by its length.
         changes.shrink_to(changes.len() + changes.len() / 4);

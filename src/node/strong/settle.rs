@@ -44,10 +44,12 @@ impl Spent {
 impl Engine {
     /// Applies entries, and takes the replies to this node's requests out of them.
     pub(super) fn apply_with_notes(&mut self, turn: &mut Turn<'_>) -> Result<(), Unreadable> {
-        let Self { applied, raft, sessions, lua, me, incarnation, .. } = self;
+        let Self { applied, raft, sessions, lua, me, incarnation, digests, .. } = self;
         let mut found: Option<(LinkId, u64)> = None;
         applied.follow(raft, turn.tables, |tables, at, note| {
-            if let Note::Begin { tag, wall_ms } = note {
+            if let Note::Digest(digest) = note {
+                return digests.check(at, digest, tables);
+            } else if let Note::Begin { tag, wall_ms } = note {
                 let is_own = tag.member == *me
                     && (tag.incarnation == *incarnation || planted(Mutant::TakesEarlierReplies));
                 found = is_own
@@ -160,6 +162,18 @@ impl Engine {
                 session.restart();
             }
         });
+    }
+
+    /// This node takes a higher incarnation, because a copy of it has run. What it has forwarded must not be sent again:
+    /// under the new incarnation the leader would take it a second time (L6).
+    pub(super) fn disown_attempts(&mut self) {
+        self.hide_attempts();
+        self.sessions.look_at_attempts(|_, session| {
+            if matches!(session.attempt, Attempt::Sent { .. }) {
+                on_term_over(session);
+            }
+        });
+        self.work.is_left = true;
     }
 
     /// A node that is its own majority waits for its disk without a deadline.

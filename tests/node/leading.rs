@@ -1,0 +1,35 @@
+//! Who leads three nodes in memory, and whether they have the same keys.
+
+use base::time::Millis;
+use harness::cluster::{Cluster, Setup};
+
+/// With the node that leads.
+fn three() -> (Cluster, usize) {
+    let mut cluster = Cluster::new(Setup::default());
+    cluster.advance(Millis(3000));
+    let leader = cluster.leader().expect("one was elected");
+    (cluster, leader)
+}
+
+#[test]
+fn a_leader_whose_disk_stalls_commits_without_it_and_then_hands_over() {
+    let (mut cluster, leader) = three();
+    let (own, other) = (cluster.connect(leader), cluster.connect((leader + 1) % 3));
+    cluster.stall_disk(leader, true);
+    assert_eq!(cluster.ask(own, b"INCR n\n"), b"1\n");
+    cluster.advance(Millis(1500));
+    assert_eq!(cluster.leader(), Some(leader), "a disk may pause for a moment");
+    cluster.advance(Millis(1000));
+    assert!(cluster.leader().is_some_and(|next| next != leader));
+    assert_eq!(cluster.ask(other, b"INCR n\n"), b"2\n");
+}
+
+#[test]
+fn a_leader_stays_if_all_disks_stall() {
+    let (mut cluster, leader) = three();
+    let (client, term) = (cluster.connect(leader), cluster.node(leader).map(|at| at.raft().term()));
+    (0..3).for_each(|node| cluster.stall_disk(node, true));
+    cluster.ask(client, b"INCR n\n");
+    cluster.advance(Millis(10_000));
+    assert_eq!(cluster.node(leader).and_then(|at| at.raft().leads()), term);
+}
