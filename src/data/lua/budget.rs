@@ -317,7 +317,7 @@ pub(super) fn error() -> Option<String> {
         let limit = match (*exceeded)? {
             Exceeded::Memory => format!("{} bytes of memory", budget.memory_max),
             Exceeded::Steps => format!("{} instructions", budget.most.steps),
-            Exceeded::Time => format!("{} ms of processor time", budget.most.micros / 1000),
+            Exceeded::Time => format!("{} ms", budget.most.micros / 1000),
         };
         Some(format!("ERR the script exceeded the limit of {limit}; nothing written"))
     })
