@@ -7,7 +7,7 @@
 //! Memory, streams, repair, log and checkpoints have the same encoding:
 //!
 //! ```text
-//!  0       flags       u8   bit 0 tombstone, bit 1 expires, bits 4-5 database, the others zero
+//!  0       flags       u8   bit 0 tombstone, bit 1 expires, bit 2 collection, bits 4-5 database, the others zero
 //!  1       key size    u16  bytes
 //!  3       value size  u32  bytes, 0 for a tombstone
 //!  7       expires at  u64  Unix milliseconds, only if bit 1 is set
@@ -37,6 +37,7 @@ const HEAD_SIZE: usize = 23;
 const EXPIRY_SIZE: usize = 8;
 const TOMBSTONE: u8 = 1;
 const EXPIRES: u8 = 1 << 1;
+const COLLECTION: u8 = 1 << 2;
 const DB_SHIFT: u8 = 4;
 const DB_MASK: u8 = 0b11 << DB_SHIFT;
 
@@ -96,6 +97,8 @@ pub struct Record<'a> {
     pub expires_at_ms: Option<u64>,
     /// `None` is a tombstone. At most [`VALUE_SIZE_MAX`] bytes.
     pub value: Option<&'a [u8]>,
+    /// The value is no string. Only the strong databases have such records.
+    pub is_collection: bool,
 }
 
 impl<'a> Record<'a> {
@@ -138,6 +141,7 @@ impl<'a> Record<'a> {
     pub fn is_shaped_like(&self, other: &Record<'_>) -> bool {
         self.value.zip(other.value).is_some_and(|(own, other)| own.len() == other.len())
             && self.expires_at_ms.is_some() == other.expires_at_ms.is_some()
+            && self.is_collection == other.is_collection
     }
 
     /// Writes it over exactly the bytes of such a record, as far as they may differ.
@@ -167,7 +171,7 @@ impl<'a> Record<'a> {
         debug_assert!(self.key.len() <= KEY_SIZE_MAX);
         let value = self.value.unwrap_or_default();
         debug_assert!(value.len() <= VALUE_SIZE_MAX);
-        let mut flags = self.db.0 << DB_SHIFT;
+        let mut flags = self.db.0 << DB_SHIFT | if self.is_collection { COLLECTION } else { 0 };
         if self.value.is_none() {
             flags |= TOMBSTONE;
         }
@@ -197,7 +201,8 @@ impl<'a> Record<'a> {
     pub fn decode(bytes: &'a [u8]) -> Result<Self, RecordError> {
         let encoded = Encoded::by_head(bytes).ok_or(RecordError::Short)?;
         let (flags, value_size) = (encoded.flags, encoded.value_size);
-        if flags & !(TOMBSTONE | EXPIRES | DB_MASK) != 0 {
+        let known = if flags & COLLECTION == 0 { TOMBSTONE | EXPIRES | DB_MASK } else { COLLECTION | EXPIRES };
+        if flags & !known != 0 {
             return Err(RecordError::Flags(flags));
         }
         if value_size > VALUE_SIZE_MAX {
@@ -296,6 +301,7 @@ impl<'a> Encoded<'a> {
             version: Version::from_bits(u128::from_le_bytes(*version)),
             expires_at_ms: expiry.copied().map(u64::from_le_bytes),
             value: (self.flags & TOMBSTONE == 0).then(|| &self.bytes()[self.value_at..]),
+            is_collection: self.flags & COLLECTION != 0,
         }
     }
 }
@@ -339,7 +345,7 @@ mod tests {
             Record::decode(&bad).map(|_| ()).unwrap_err()
         };
         assert_eq!(change(0, 0x80), RecordError::Flags(0x80));
-        assert_eq!(change(0, 0x04), RecordError::Flags(0x04));
+        assert_eq!(change(0, 0x14), RecordError::Flags(0x14));
         assert_eq!(change(0, TOMBSTONE), RecordError::Size);
         assert_eq!(change(1, 9), RecordError::Size);
         assert_eq!(change(6, 0xff), RecordError::ValueSize(0xff00_0001));

@@ -2,7 +2,7 @@
 
 use std::hash::{Hash, Hasher};
 
-use super::{arena::Arena, table::Table};
+use super::{arena::Arena, sequence::{Pruned, Tree}, table::Table};
 
 /// Allocations freed at a time, at least: a fraction of a millisecond of work.
 const FREED_MIN: usize = 32;
@@ -15,6 +15,8 @@ const FREED_PART: usize = 256;
 pub(super) struct Garbage {
     tables: Vec<Table>,
     records: Vec<Vec<u8>>,
+    pub(super) trees: Vec<Tree>,
+    pub(super) pruned: Pruned,
 }
 
 /// It is no part of the state.
@@ -29,17 +31,19 @@ impl Garbage {
     }
 
     pub(super) const fn is_empty(&self) -> bool {
-        self.tables.is_empty() && self.records.is_empty()
+        self.tables.is_empty() && self.records.is_empty() && self.trees.is_empty() && self.pruned.is_empty()
     }
 
     pub(super) fn free_some(&mut self) {
-        free_some(&mut self.tables);
-        free_some(&mut self.records);
+        free_some(&mut self.tables, drop);
+        free_some(&mut self.records, drop);
+        free_some(&mut self.trees, |tree| self.pruned.add(tree));
+        self.pruned.free_some();
     }
 }
 
-fn free_some<T>(dead: &mut Vec<T>) {
-    dead.truncate(dead.len().saturating_sub(FREED_MIN.max(dead.len() / FREED_PART)));
+fn free_some<T>(dead: &mut Vec<T>, free: impl FnMut(T)) {
+    dead.drain(dead.len().saturating_sub(FREED_MIN.max(dead.len() / FREED_PART))..).for_each(free);
     if dead.is_empty() {
         *dead = Vec::new();
     }

@@ -28,6 +28,7 @@ mod flush;
 mod garbage;
 mod key;
 mod page;
+pub mod sequence;
 pub mod strong;
 mod sweep;
 mod table;

@@ -43,7 +43,7 @@ impl Listing {
         replies: &mut Replies,
     ) -> bool {
         let (context, pattern) = (&requests.context, requests.args(0).get(1).unwrap_or_default());
-        let is_done = tables.read_image(self.image, SLICE_SIZE, |db, record| {
+        let is_done = tables.list_image(self.image, SLICE_SIZE, |db, record| {
             let is_shown = db == context.db
                 && record.visible(self.wall_ms).is_some()
                 && glob::matches(pattern, record.key)

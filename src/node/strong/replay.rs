@@ -217,12 +217,7 @@ impl Replay {
                     continue;
                 }
                 Change::Put { record, .. } if record.db != Db::STRONG => return Err(unreadable),
-                Change::Put { record, .. } => record.version,
-                Change::Delete { version, .. }
-                | Change::Expire { version, .. }
-                | Change::Flush { version, .. }
-                | Change::Splice { version, .. }
-                | Change::Swap { version, .. } => version,
+                _ => change.version().ok_or(unreadable)?,
             };
             self.version = self.version.max(version);
             self.counts.add(&change, version);

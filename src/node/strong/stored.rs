@@ -3,7 +3,7 @@
 //! ```text
 //!   kind u8, then  1 raft   a record of Raft
 //!                  2 begin  the version of the tables u128, the founding, a snapshot record of Raft
-//!                  3 keys   puts, as changes are encoded
+//!                  3 keys   puts and edits, as changes are encoded
 //!                  4 end    the number of parts with keys, u64
 //!                  5 numbers  whether all databases are strong, u8
 //!                  6 backup   a version u128, at least that of each key
@@ -20,7 +20,7 @@ use base::record::{
     Version,
     fields::{Body, Fields},
 };
-use data::store::strong::{Change, ImageId, Tables};
+use data::store::strong::{ImageId, Tables};
 use raft::{Record, Snapshot};
 
 const RAFT: u8 = 1;
@@ -136,7 +136,7 @@ impl ImageWriter {
         } else if let Some(image) = self.image {
             out.push(KEYS);
             self.parts += 1;
-            if tables.read_image(image, size, |db, record| Change::Put { db, record }.encode(out)) {
+            if tables.read_image(image, size, |change| change.encode(out)) {
                 self.abandon(tables);
             }
         } else {

@@ -8,9 +8,13 @@
 //!                  4 splice  database u8, version u128, key, offset u32, size u32, bytes
 //!                  5 flush   database u8, version u128
 //!                  6 swap    database u8, version u128, database u8
+//!                  7 edit    database u8, version u128, key, base u64, expiry u64 or 0, size u32, steps
+//!                  8 copy    database u8, version u128, key, base u64, database u8, key
 //! ```
 //! Integers are little-endian. A key has its size before it, in 16 bits.
 
+use super::collection::is_portable;
+use crate::store::sequence::Steps;
 use base::record::{
     Record, VALUE_SIZE_MAX, Version,
     fields::{Body, Fields},
@@ -23,6 +27,8 @@ const EXPIRE: u8 = 3;
 const SPLICE: u8 = 4;
 const FLUSH: u8 = 5;
 const SWAP: u8 = 6;
+const EDIT: u8 = 7;
+const COPY: u8 = 8;
 
 /// The number of a strong database.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -53,15 +59,31 @@ impl StrongDb {
     }
 }
 
-/// Each but a note has a version above all before it.
+/// Names the version of a collection for which a change was made.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Base(u64);
+
+impl Base {
+    #[inline]
+    #[must_use]
+    pub const fn of(version: Version) -> Self {
+        Self(version.to_bits() as u64 ^ ((version.to_bits() >> 64) as u64).rotate_left(40))
+    }
+}
+
+/// In the log each but a note has a version above all before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change<'a> {
+    /// Gives a key the elements and the expiry of another one that is a collection.
+    Copy { db: StrongDb, version: Version, key: &'a [u8], from: (StrongDb, &'a [u8], Base) },
     Delete {
         db: StrongDb,
         version: Version,
         key: &'a [u8],
     },
-    /// Gives a key that exists another expiry.
+    /// Changes the elements of a collection, and gives it this expiry.
+    Edit { db: StrongDb, version: Version, key: &'a [u8], base: Base, expires_at_ms: Option<u64>, steps: Steps<'a> },
+    /// Gives a string that exists another expiry.
     Expire {
         db: StrongDb,
         version: Version,
@@ -74,7 +96,7 @@ pub enum Change<'a> {
     },
     /// Bytes of the node, between the changes. They change no key.
     Note(&'a [u8]),
-    /// The record has a value.
+    /// The record is a string, or a collection that holds its elements.
     Put {
         db: StrongDb,
         record: Record<'a>,
@@ -99,6 +121,8 @@ impl<'a> Change<'a> {
         let head =
             |out, kind, db: StrongDb, version| Body::of(out).u8(kind).u8(db.0).version(version);
         match *self {
+            Self::Copy { db, version, key, from: (other, source, base) } => head(out, COPY, db, version).sized(key).u64(base.0).u8(other.0).sized(source),
+            Self::Edit { db, version, key, base, expires_at_ms, steps } => head(out, EDIT, db, version).sized(key).u64(base.0).u64(expires_at_ms.unwrap_or(0)).long(steps.0),
             Self::Delete { db, version, key } => head(out, DELETE, db, version).sized(key),
             Self::Expire { db, version, key, at_ms } => {
                 head(out, EXPIRE, db, version).sized(key).u64(at_ms.unwrap_or(0))
@@ -151,7 +175,7 @@ impl<'a> Change<'a> {
         let db = StrongDb::new(fields.u8()?)?;
         if kind == PUT {
             let (record, rest) = Record::split_first(fields.rest()?)?;
-            return record.value.map(|_| (Self::Put { db, record }, rest));
+            return is_portable(&record).then_some((Self::Put { db, record }, rest));
         }
         let version = fields.version()?;
         let change = match kind {
@@ -167,6 +191,15 @@ impl<'a> Change<'a> {
                 (offset as usize + bytes.len() <= VALUE_SIZE_MAX).then_some(())?;
                 Self::Splice { db, version, key, offset, bytes }
             }
+            EDIT => {
+                let (key, base, end) = (fields.sized()?, Base(fields.u64()?), fields.u64()?);
+                let steps = Some(Steps(fields.long()?)).filter(|steps| steps.are_readable())?;
+                Self::Edit { db, version, key, base, expires_at_ms: (end > 0).then_some(end), steps }
+            }
+            COPY => {
+                let (key, base) = (fields.sized()?, Base(fields.u64()?));
+                Self::Copy { db, version, key, from: (StrongDb::new(fields.u8()?)?, fields.sized()?, base) }
+            }
             FLUSH => Self::Flush { db, version },
             SWAP => Self::Swap { db, version, other: StrongDb::new(fields.u8()?)? },
             _ => return None,
@@ -174,12 +207,30 @@ impl<'a> Change<'a> {
         Some((change, fields.rest()?))
     }
 
+    /// A note has none.
+    #[must_use]
+    pub const fn version(&self) -> Option<Version> {
+        match *self {
+            Self::Note(_) => None,
+            Self::Put { record: Record { version, .. }, .. }
+            | Self::Copy { version, .. }
+            | Self::Delete { version, .. }
+            | Self::Edit { version, .. }
+            | Self::Expire { version, .. }
+            | Self::Flush { version, .. }
+            | Self::Splice { version, .. }
+            | Self::Swap { version, .. } => Some(version),
+        }
+    }
+
     /// The key that it is about, if there is one.
     #[inline]
     #[must_use]
     pub const fn key(&self) -> Option<(StrongDb, &'a [u8])> {
         match *self {
-            Self::Delete { db, key, .. }
+            Self::Copy { db, key, .. }
+            | Self::Delete { db, key, .. }
+            | Self::Edit { db, key, .. }
             | Self::Expire { db, key, .. }
             | Self::Splice { db, key, .. } => Some((db, key)),
             Self::Put { db, record } => Some((db, record.key)),

@@ -1,11 +1,15 @@
 //! The records of one strong database: a hash table for each slot, over one arena.
 
-use super::patch::Patch;
+use slab::Slab;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
+
+use super::{collection::{Collection, Form, Head, stored_size, tree_of}, patch::Patch};
 use crate::store::{
     arena::{Arena, Handle},
     cursor::PageCursor,
     garbage::Garbage,
     key::Key,
+    sequence::{Pack, Sequence, Tree},
     table::Table,
 };
 use base::record::{Encoded, Record, Version};
@@ -16,6 +20,8 @@ pub(super) struct Database {
     /// Empty until the first key comes, for most databases are never used.
     slots: Vec<Table>,
     arena: Arena,
+    /// Each belongs to one record.
+    pub(super) trees: Slab<Tree>,
     pub(super) counts: Counts,
     /// No record that it has or had is newer.
     pub(super) newest: Version,
@@ -30,7 +36,7 @@ pub(super) struct Database {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     pub keys: u64,
-    /// Of the records, without tables and allocator.
+    /// Of the records and their elements, without tables and allocator.
     pub bytes: u64,
     pub expiring: u64,
     /// The sum of the times at which these expire, in Unix milliseconds.
@@ -48,7 +54,7 @@ impl Counts {
     #[inline]
     fn change(&mut self, record: &Record<'_>, by: i64) {
         self.keys = self.keys.wrapping_add_signed(by);
-        self.bytes = self.bytes.wrapping_add_signed(by * record.encoded_size() as i64);
+        self.bytes = self.bytes.wrapping_add_signed(by * stored_size(record) as i64);
         if let Some(end) = record.expires_at_ms {
             self.expiring = self.expiring.wrapping_add_signed(by);
             self.ends = self.ends.wrapping_add_signed(i128::from(by) * i128::from(end));
@@ -80,6 +86,30 @@ impl Database {
     #[inline(always)]
     pub(super) fn encoded(&self, found: Found) -> Encoded<'_> {
         self.arena.get(found.handle)
+    }
+
+    /// None for a string.
+    #[inline(always)]
+    pub(super) fn collection<'a>(&'a self, record: &Record<'a>) -> Option<Collection<'a>> {
+        let (head, form) = Head::of(record)?;
+        let elements = match form {
+            Form::Packed(pack) => Sequence::Packed(Pack::of(pack)),
+            Form::Tree { number, .. } => Sequence::Tree(&self.trees[number]),
+        };
+        Some(Collection { head, elements })
+    }
+
+    /// The digest of a record, whatever form a collection has, and the bytes that this has cost. Of a collection it takes
+    /// the size, and at most `elements_max` elements.
+    pub(super) fn digest(&self, held: Encoded<'_>, seed: u64, elements_max: usize) -> (u128, usize) {
+        let record = held.record();
+        let Some(Collection { head, elements }) = self.collection(&record) else {
+            return (xxh3_128_with_seed(held.bytes(), seed), held.bytes().len());
+        };
+        let numbers = [seed, head.kind as u64, head.seed.unwrap_or(0), record.expires_at_ms.unwrap_or(0), elements.size() as u64];
+        let first = xxh3_64(numbers.map(u64::to_le_bytes).as_flattened());
+        let add = |(sum, size), element: &[u8]| (xxh3_128_with_seed(element, sum as u64), size + element.len());
+        elements.range(0..elements_max).fold((xxh3_128_with_seed(held.version_and_key(), first), 0), add)
     }
 
     pub(super) fn has_large(&self) -> bool {
@@ -261,6 +291,7 @@ impl Database {
     }
 
     pub(super) fn discard(self, garbage: &mut Garbage) {
+        garbage.trees.extend(self.trees.into_iter().map(|(_, tree)| tree));
         garbage.add(self.slots.into_iter().filter(|table| table.len() > 0), self.arena);
     }
 
@@ -274,5 +305,7 @@ impl Database {
         let mut counts = Counts::default();
         self.records().for_each(|held| counts.change(&held.record(), 1));
         assert_eq!((self.counts, self.arena.len() as u64), (counts, counts.keys));
+        let trees = self.records().filter_map(|held| tree_of(&held.record()));
+        assert_eq!(trees.inspect(|number| self.trees[*number].check()).count(), self.trees.len());
     }
 }

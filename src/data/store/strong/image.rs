@@ -2,19 +2,26 @@
 //!
 //! Its reader goes through the tables in slices, and passes over records that are newer than the image. The first
 //! change of a key that the reader has not reached hands the old record to the image. A key may be shown twice, with
-//! the same record.
+//! the same record. A large collection is copied when the reader or a change comes to it, and shown over several slices.
+
+use std::collections::VecDeque;
 
 use slab::Slab;
 
 use super::{
     change::{Change, StrongDb},
+    collection::tree_of,
     database::Database,
+    unfold::Unfolding,
 };
-use crate::store::cursor::PageCursor;
+use crate::store::{cursor::PageCursor, sequence::Pruned};
 use base::{
     buffer::OutBuf,
-    record::{Encoded, Record, Version},
+    record::{Encoded, Version},
 };
+
+/// The reader goes on in the tables only while fewer trees wait to be shown.
+const TREES_MAX: usize = 16;
 
 /// Names an image that is being read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -30,11 +37,13 @@ pub(super) struct Image {
     cursor: PageCursor,
     /// Puts of the records that were handed over.
     handed: OutBuf,
+    /// Trees that were met or handed over.
+    pub(super) trees: VecDeque<Unfolding>,
 }
 
 impl Image {
     pub(super) fn new(version: Version, places: [usize; StrongDb::COUNT]) -> Self {
-        Self { version, places, at: (0, 0), cursor: PageCursor::default(), handed: OutBuf::new() }
+        Self { version, places, at: (0, 0), cursor: PageCursor::default(), handed: OutBuf::new(), trees: VecDeque::new() }
     }
 
     pub(super) const fn memory(&self) -> usize {
@@ -42,44 +51,55 @@ impl Image {
     }
 
     /// A record is about to change.
-    pub(super) fn on_change(&mut self, (place, slot): (usize, u32), held: Encoded<'_>) {
+    pub(super) fn on_change(&mut self, (place, slot): (usize, u32), database: &Database, held: Encoded<'_>) {
         let db = StrongDb::all().find(|db| self.places[db.index()] == place);
         if let Some(db) =
             db.filter(|db| (db.index(), slot) >= self.at && held.record().version <= self.version)
         {
-            Change::encode_put(db, held.bytes(), self.handed.tail());
+            match tree_of(&held.record()) {
+                Some(number) => self.trees.push_back(Unfolding::new(db, &held.record(), database.trees[number].clone())),
+                None => Change::encode_put(db, held.bytes(), self.handed.tail()),
+            }
         }
     }
 
     /// Shows records until `budget` is used up. Each costs its size, and so does a little of each slot. Returns
-    /// whether all were shown.
+    /// whether all were shown. Without `has_edits` a large collection is shown as an empty one.
     pub(super) fn read(
         &mut self,
-        databases: &Slab<Database>,
-        mut budget: usize,
-        mut show: impl FnMut(StrongDb, Record<'_>),
+        (databases, pruned): (&Slab<Database>, &mut Pruned),
+        (mut budget, has_edits): (usize, bool),
+        mut show: impl FnMut(Change<'_>),
     ) -> bool {
         const SLOT_COST: usize = 16;
         let mut taken = 0;
         for change in Change::all(self.handed.pending()) {
             let Some(Change::Put { db, record }) = change.filter(|_| taken < budget) else { break };
             taken += 2 + record.encoded_size();
-            show(db, record);
+            show(Change::Put { db, record });
         }
         self.handed.consume(taken);
+        while taken < budget && let Some(first) = self.trees.front_mut() {
+            taken += first.step(budget - taken, &mut show);
+            if let Some(done) = self.trees.pop_front_if(|first| first.is_done() || !has_edits) {
+                pruned.add(done.tree);
+            }
+        }
         // The tables get their share too, or writers could keep the reader from ever ending.
         budget = budget.saturating_sub(taken).max(budget.div_ceil(2));
         while budget > 0
+            && self.trees.len() < TREES_MAX
             && let Some(db) = StrongDb::new(self.at.0 as u8)
         {
             let (database, slot) = (&databases[self.places[db.index()]], self.at.1);
             budget = budget.saturating_sub(SLOT_COST);
             let rest = database.page(slot, self.cursor, |held| {
                 budget = budget.saturating_sub(held.bytes().len());
-                Some(held.record())
-                    .filter(|record| record.version <= self.version)
-                    .into_iter()
-                    .for_each(|record| show(db, record));
+                match (held.record(), tree_of(&held.record())) {
+                    (record, _) if record.version > self.version => {}
+                    (record, Some(number)) => self.trees.push_back(Unfolding::new(db, &record, database.trees[number].clone())),
+                    (record, None) => show(Change::Put { db, record }),
+                }
                 budget > 0
             });
             self.cursor = rest.unwrap_or_default();
@@ -91,6 +111,6 @@ impl Image {
                 };
             }
         }
-        self.at.0 == StrongDb::COUNT && self.handed.is_empty()
+        self.at.0 == StrongDb::COUNT && self.handed.is_empty() && self.trees.is_empty()
     }
 }

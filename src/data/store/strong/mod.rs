@@ -7,22 +7,27 @@
 //! | module | what it owns |
 //! |---|---|
 //! | `change` | the changes, and their encoding |
+//! | `collection` | the record of a key that is no string |
 //! | `database` | the records of one database |
 //! | `deletions` | the latest deletions, for WATCH and for reads of absent keys |
 //! | `patch` | a change of a part of a record, in its place |
 //! | `undo` | how to take back the changes that are not committed |
 //! | `image` | a copy of all keys at one moment, which is read in slices while they change |
+//! | `unfold` | a large collection as changes of bounded size |
 //! | `tables` | all of these together |
 
 mod change;
+mod collection;
 mod database;
 mod deletions;
 mod image;
 mod patch;
 mod tables;
 mod undo;
+mod unfold;
 
-pub use change::{Change, StrongDb};
+pub use change::{Base, Change, StrongDb};
+pub use collection::{Collection, Head, Kind, stored_size};
 pub use database::{Counts, Found};
 pub use image::ImageId;
 pub use tables::{Prefetched, Savepoint, Tables, Watch};

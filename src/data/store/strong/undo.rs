@@ -4,6 +4,7 @@
 use std::{collections::VecDeque, sync::Arc};
 
 use super::{change::StrongDb, patch::Patch};
+use crate::store::sequence::{Steps, Tree};
 use base::{
     buffer::OutBuf,
     record::{
@@ -19,6 +20,8 @@ const REARRANGE: u8 = 2;
 const RESTORE_KEPT: u8 = 3;
 const PATCH: u8 = 4;
 const MOVE_BACK: u8 = 5;
+const EDIT: u8 = 6;
+const RESTORE_TREE: u8 = 7;
 const TRAILER_SIZE: usize = 6;
 
 #[derive(Clone, Debug, Default)]
@@ -31,6 +34,8 @@ pub(super) struct Undo {
     /// The same for large records, and the sum of their sizes.
     kept: VecDeque<(u64, Arc<Vec<u8>>)>,
     kept_size: usize,
+    /// The same for trees.
+    trees: VecDeque<(u64, Tree)>,
 }
 
 /// Which records each database has, and when that last changed.
@@ -53,6 +58,8 @@ pub(super) enum Arrangement {
 }
 
 pub(super) enum Step {
+    /// A key, the version and the expiry that it had, and the steps of an edit, which are to be applied in reverse order.
+    Edit(StrongDb, Vec<u8>, (Version, Option<u64>), Vec<u8>),
     /// A key that is restored already, with the layout of its table and its bucket before it was deleted.
     MoveBack(StrongDb, Vec<u8>, (u64, usize)),
     /// An encoded patch.
@@ -62,6 +69,8 @@ pub(super) enum Step {
     Remove(StrongDb, Vec<u8>),
     /// An encoded record.
     Restore(StrongDb, Arc<Vec<u8>>),
+    /// The same, and the tree that it stood for.
+    RestoreTree(StrongDb, Vec<u8>, Tree),
 }
 
 impl Undo {
@@ -85,6 +94,19 @@ impl Undo {
         self.kept.push_back((self.end(), Arc::clone(held)));
         self.kept_size += held.len();
         self.push(&[], db, RESTORE_KEPT);
+    }
+
+    /// The same for a record that stands for a tree.
+    pub(super) fn keep_tree(&mut self, db: StrongDb, held: &[u8], tree: Tree) {
+        self.trees.push_back((self.end(), tree));
+        self.push(held, db, RESTORE_TREE);
+    }
+
+    #[inline]
+    pub(super) fn note_edit(&mut self, db: StrongDb, (key, (version, end)): (&[u8], (Version, Option<u64>)), inverse: Steps<'_>) {
+        let before = self.steps.len();
+        Body::of(self.steps.tail()).sized(key).version(version).u64(end.unwrap_or(0)).rest(inverse.0);
+        self.end_step(self.steps.len() - before, db, EDIT);
     }
 
     pub(super) fn note_patch(&mut self, db: StrongDb, inverse: &Patch<'_>) {
@@ -130,6 +152,12 @@ impl Undo {
                 self.kept_size -= held.len();
                 Step::Restore(db, held)
             }
+            RESTORE_TREE => Step::RestoreTree(db, bytes, self.trees.pop_back()?.1),
+            EDIT => {
+                let mut fields = Fields::of(&bytes);
+                let (key, version, end) = (fields.sized()?.to_vec(), fields.version()?, fields.u64()?);
+                Step::Edit(db, key, (version, (end > 0).then_some(end)), fields.rest()?.to_vec())
+            }
             PATCH => Step::Patch(db, bytes),
             MOVE_BACK => {
                 let mut fields = Fields::of(&bytes);
@@ -139,6 +167,12 @@ impl Undo {
             REMOVE => Step::Remove(db, bytes),
             _ => Step::Rearrange(self.arrangements.pop_back()?.1),
         })
+    }
+
+    /// The next tree of a step before a position.
+    #[inline]
+    pub(super) fn forget_tree(&mut self, until: u64) -> Option<Tree> {
+        self.trees.pop_front_if(|(at, _)| *at < until).map(|(_, tree)| tree)
     }
 
     /// Drops the steps before a position. `release` gets the places of flushed databases among them.

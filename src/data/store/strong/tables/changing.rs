@@ -8,8 +8,10 @@ use crate::store::{
     arena::CELL_SIZE_MAX,
     garbage::Garbage,
     key::{Key, PREFETCH_MAX},
+    sequence::Steps,
     strong::{
         change::{Change, StrongDb},
+        collection::{Head, stored_size, tree_of},
         database::{Database, Found},
         deletions::Deletions,
         image::{Image, ImageId},
@@ -58,6 +60,8 @@ impl Tables {
                 self.deletions.note((db.number(), key), version, self.slots);
                 self.version = version;
             }
+            (Change::Edit { db, version, base, expires_at_ms, steps, .. }, Some(key)) => self.apply_edit((db, key), (base, (version, expires_at_ms)), steps),
+            (Change::Copy { db, version, from, .. }, Some(key)) => self.apply_copy((db, key), version, from),
             (Change::Expire { db, version, at_ms, .. }, Some(key)) => {
                 self.splice(db, key, version, (0, &[]), |_| at_ms);
             }
@@ -86,7 +90,7 @@ impl Tables {
         record: &Record<'_>,
     ) -> &[u8] {
         self.save(db, key, found, record.encoded_size());
-        self.count_in(record.version, record.encoded_size());
+        self.count_in(record.version, stored_size(record));
         self.databases[self.bindings[db.index()].place].put(
             key,
             found,
@@ -135,6 +139,10 @@ impl Tables {
     #[inline(always)]
     fn save(&mut self, db: StrongDb, key: Key<'_>, found: Option<Found>, size: usize) {
         let database = &self.databases[self.bindings[db.index()].place];
+        if let Some(found) = found.filter(|found| tree_of(&database.encoded(*found).record()).is_some()) {
+            self.count_out(db, key, found);
+            return self.retire_tree(db, found);
+        }
         if self.keeps_undo {
             match found.and_then(|found| database.large(found)).filter(|held| held.len() != size) {
                 Some(held) => self.undo.keep(db, held),
@@ -152,23 +160,23 @@ impl Tables {
 
     /// Takes a record that is about to change out of the sums, and shows it to the images.
     #[inline(always)]
-    fn count_out(&mut self, db: StrongDb, key: Key<'_>, found: Found) {
+    pub(super) fn count_out(&mut self, db: StrongDb, key: Key<'_>, found: Found) {
         let place = self.bindings[db.index()].place;
         let (held, (keys, bytes)) =
             (self.databases[place].encoded(found), &mut self.keys_and_bytes);
-        (*keys, *bytes) = (*keys - 1, *bytes - held.bytes().len() as u64);
+        (*keys, *bytes) = (*keys - 1, *bytes - stored_size(&held.record()));
         if !self.images.is_empty() && !flawed(Flaw::FuzzyImage) {
             self.images
                 .iter_mut()
-                .for_each(|(_, image)| image.on_change((place, key.slot.0), held));
+                .for_each(|(_, image)| image.on_change((place, key.slot.0), &self.databases[place], held));
         }
     }
 
     #[inline(always)]
-    fn count_in(&mut self, version: Version, size: usize) {
+    pub(super) fn count_in(&mut self, version: Version, size: u64) {
         let (keys, bytes) = self.keys_and_bytes;
         (self.version, self.keys_and_bytes) =
-            (self.version.max(version), (keys + 1, bytes + size as u64));
+            (self.version.max(version), (keys + 1, bytes + size));
     }
 
     fn remove(&mut self, db: StrongDb, key: Key<'_>) {
@@ -192,6 +200,9 @@ impl Tables {
     ) {
         let found = self.find(db, key);
         let held = found.map(|found| self.record(db, found));
+        if held.is_some_and(|held| held.is_collection) {
+            return self.skip(version);
+        }
         let expires_at_ms = end(held.and_then(|held| held.expires_at_ms));
         let size =
             held.and_then(|held| held.value).map_or(0, <[u8]>::len).max(offset + bytes.len());
@@ -211,7 +222,7 @@ impl Tables {
                     self.undo.note_patch(db, &patch.inverse(held));
                 }
                 self.count_out(db, key, found);
-                self.count_in(patch.part.version, patch.encoded_size());
+                self.count_in(patch.part.version, patch.encoded_size() as u64);
                 self.databases[place].patch(key, found, patch);
             }
             Some(_) | None => {
@@ -285,6 +296,16 @@ impl Tables {
                     let key = self.key(patch.part.key);
                     self.patch(db, key, self.find(db, key), &patch);
                 }
+                Step::Edit(db, key, stamp, inverse) => {
+                    let (key, steps) = (self.key(&key), Vec::from_iter(Steps(&inverse).iter()));
+                    let found = self.find(db, key).expect("it was edited");
+                    self.edit((db, key), found, stamp, (steps.into_iter().rev(), 0));
+                }
+                Step::RestoreTree(db, bytes, tree) => {
+                    let record = Encoded::at_start_of(&bytes).record();
+                    let (head, _) = Head::of(&record).expect("it stood for the tree");
+                    self.put_tree((db, self.key(record.key)), head, (record.version, record.expires_at_ms), tree);
+                }
                 Step::Remove(db, key) => self.remove(db, self.key(&key)),
                 Step::Restore(db, bytes) => {
                     let record = Encoded::at_start_of(&bytes).record();
@@ -298,6 +319,9 @@ impl Tables {
 
     /// The changes until then will never be taken back.
     pub fn forget_undo(&mut self, until: Savepoint) {
+        while let Some(tree) = self.undo.forget_tree(until.undo) {
+            self.garbage.pruned.add(tree);
+        }
         self.undo
             .forget(until.undo, |place| release(&mut self.databases, &mut self.garbage, place));
     }
@@ -313,18 +337,25 @@ impl Tables {
         ImageId(self.images.insert(Image::new(self.version, places)))
     }
 
-    /// Shows about `size` more bytes of records. Returns whether all were shown.
-    pub fn read_image(
-        &mut self,
-        image: ImageId,
-        size: usize,
-        show: impl FnMut(StrongDb, Record<'_>),
-    ) -> bool {
-        self.images[image.0].read(&self.databases, size, show)
+    /// Shows about `size` more bytes of the changes that make its keys: puts, and edits of large collections. Returns
+    /// whether all were shown.
+    pub fn read_image(&mut self, image: ImageId, size: usize, show: impl FnMut(Change<'_>)) -> bool {
+        self.images[image.0].read((&self.databases, &mut self.garbage.pruned), (size, true), show)
+    }
+
+    /// The same with records alone. That of a large collection has no elements.
+    pub fn list_image(&mut self, image: ImageId, size: usize, mut show: impl FnMut(StrongDb, Record<'_>)) -> bool {
+        self.images[image.0].read((&self.databases, &mut self.garbage.pruned), (size, false), |change| {
+            if let Change::Put { db, record } = change {
+                show(db, record);
+            }
+        })
     }
 
     pub fn end_image(&mut self, image: ImageId) {
-        for place in self.images.remove(image.0).places {
+        let Image { places, trees, .. } = self.images.remove(image.0);
+        self.garbage.trees.extend(trees.into_iter().map(|left| left.tree));
+        for place in places {
             release(&mut self.databases, &mut self.garbage, place);
         }
     }

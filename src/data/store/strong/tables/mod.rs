@@ -4,10 +4,11 @@ use std::hash::{Hash, Hasher};
 
 use slab::Slab;
 use smallvec::SmallVec;
-use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use super::{
-    change::StrongDb,
+    change::{Change, StrongDb},
+    collection::{Collection, tree_of},
+    unfold::Unfolding,
     database::{Counts, Database, Found},
     deletions::Deletions,
     image::Image,
@@ -18,6 +19,7 @@ use crate::store::{
     cursor::PageCursor,
     garbage::Garbage,
     key::{Key, PREFETCH_MAX},
+    sequence::Tree,
     table::Table,
 };
 use base::{
@@ -27,6 +29,7 @@ use base::{
 };
 
 mod changing;
+mod collections;
 
 #[derive(Clone, Debug)]
 pub struct Tables {
@@ -42,6 +45,10 @@ pub struct Tables {
     keeps_undo: bool,
     images: Slab<Image>,
     garbage: Garbage,
+    /// Where a small collection is edited.
+    scratch: Tree,
+    /// Changes of collections that did not fit.
+    skipped: u64,
     slots: u32,
     /// Each node chooses its own, so that no client can fill one bucket.
     seed: u64,
@@ -85,6 +92,8 @@ impl Tables {
             keeps_undo: false,
             images,
             garbage,
+            scratch: Tree::default(),
+            skipped: 0,
             slots,
             seed,
         }
@@ -116,6 +125,29 @@ impl Tables {
     #[must_use]
     pub fn record(&self, db: StrongDb, found: Found) -> Record<'_> {
         self.database(db).encoded(found).record()
+    }
+
+    /// None for a string.
+    #[inline(always)]
+    #[must_use]
+    pub fn collection(&self, db: StrongDb, found: Found) -> Option<Collection<'_>> {
+        let database = self.database(db);
+        database.collection(&database.encoded(found).record())
+    }
+
+    /// Shows changes of bounded size that make a key what it is. `record` is its record in these tables.
+    pub fn unfold(&self, db: StrongDb, record: Record<'_>, mut show: impl FnMut(Change<'_>)) {
+        let Some(number) = tree_of(&record) else { return show(Change::Put { db, record }) };
+        let mut unfolding = Unfolding::new(db, &record, self.database(db).trees[number].clone());
+        while !unfolding.is_done() {
+            unfolding.step(usize::MAX, &mut show);
+        }
+    }
+
+    /// How many changes of collections had no effect, because an earlier change of their key is missing.
+    #[must_use]
+    pub const fn skipped(&self) -> u64 {
+        self.skipped
     }
 
     /// The record of a key, expired or not.
@@ -252,7 +284,7 @@ impl Tables {
         let of = |db: StrongDb| {
             self.database(db)
                 .records()
-                .map(move |held| xxh3_128_with_seed(held.bytes(), db.number().into()))
+                .map(move |held| self.database(db).digest(held, db.number().into(), usize::MAX).0)
         };
         StrongDb::all().flat_map(of).fold(self.version.to_bits(), u128::wrapping_add)
     }
@@ -262,10 +294,12 @@ impl Tables {
     pub fn digest_of(&self, db: StrongDb, slot: u32, size_max: usize) -> Option<(u128, usize)> {
         /// What a cache miss costs, in bytes that could be hashed meanwhile.
         const RECORD_COST: usize = 256;
+        /// Of one collection. Its size tells of most differences in the rest.
+        const ELEMENTS_MAX: usize = 128;
         let (mut sum, mut size) = (0_u128, 0);
         self.database(db).page(slot, PageCursor::default(), |held| {
-            sum = sum.wrapping_add(xxh3_128_with_seed(held.bytes(), 0));
-            size += RECORD_COST + held.bytes().len();
+            let (own, bytes) = self.database(db).digest(held, 0, ELEMENTS_MAX);
+            (sum, size) = (sum.wrapping_add(own), size + RECORD_COST + bytes);
             size <= size_max
         });
         (size <= size_max).then_some((sum, size))

@@ -1,0 +1,24 @@
+//! The elements of a collection: a sequence of byte strings.
+//!
+//! Every type is such a sequence, and changes only by [`Edit`]s that name ranks. So the log, undo, images and followers
+//! know no type. A type that keeps its elements in the order of their bytes finds them by [`Sequence::rank_of`].
+//!
+//! | module | what it owns |
+//! |---|---|
+//! | `pack` | a few elements in one run of bytes: a small collection in its key's record, or a leaf of a tree |
+//! | `tree` | any number of elements, in packs that are copied on write |
+//! | `edit` | changes of a sequence, and their encoding |
+//! | `view` | reading either form |
+
+mod edit;
+mod pack;
+mod tree;
+mod view;
+
+pub use edit::{Edit, Effect, Step, Steps, push_varint, split_varint};
+pub use pack::Pack;
+pub use tree::{Pruned, Tree};
+pub use view::{Elements, Sequence};
+
+#[cfg(test)]
+mod tests;

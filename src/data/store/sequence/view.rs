@@ -1,0 +1,148 @@
+//! Reads a sequence, be it a pack or a tree.
+
+use std::ops::Range;
+
+use super::{pack::Pack, tree::Tree};
+
+#[derive(Clone, Copy, Debug)]
+pub enum Sequence<'a> {
+    Packed(Pack<'a>),
+    Tree(&'a Tree),
+}
+
+/// Some elements in a row, from either end.
+#[derive(Clone, Debug)]
+pub struct Elements<'a> {
+    all: Sequence<'a>,
+    left: Range<usize>,
+    /// The leaf of the last element that was taken, and the rank at which it begins.
+    leaf: (Pack<'a>, usize),
+}
+
+impl Default for Sequence<'_> {
+    fn default() -> Self {
+        Self::Packed(Pack::default())
+    }
+}
+
+impl<'a> Sequence<'a> {
+    #[inline]
+    #[must_use]
+    pub fn len(self) -> usize {
+        match self {
+            Self::Packed(pack) => pack.len(),
+            Self::Tree(tree) => tree.len(),
+        }
+    }
+
+    #[must_use]
+    pub fn is_empty(self) -> bool {
+        self.len() == 0
+    }
+
+    /// Bytes of the elements, and two more for each.
+    #[must_use]
+    pub const fn size(self) -> usize {
+        match self {
+            Self::Packed(pack) => pack.size(),
+            Self::Tree(tree) => tree.size(),
+        }
+    }
+
+    #[inline]
+    #[must_use]
+    pub fn get(self, rank: usize) -> Option<&'a [u8]> {
+        let (leaf, first) = (rank < self.len()).then(|| self.leaf(rank))?;
+        Some(leaf.get(rank - first))
+    }
+
+    /// How many elements are less than `probe`. All must be in the order of their bytes.
+    #[inline]
+    #[must_use]
+    pub fn rank_of(self, probe: &[u8]) -> usize {
+        self.seek(probe).rank()
+    }
+
+    /// The elements that are not less than `probe`. All must be in the order of their bytes.
+    #[inline]
+    #[must_use]
+    pub fn seek(self, probe: &[u8]) -> Elements<'a> {
+        let leaf = match self {
+            Self::Packed(pack) => (pack, 0),
+            Self::Tree(tree) => tree.leaf_before(probe),
+        };
+        Elements { all: self, left: leaf.1 + leaf.0.rank_of(probe)..self.len(), leaf }
+    }
+
+    /// The first element that begins with `start`, and its rank; or else the rank at which it would be. All must be in
+    /// the order of their bytes.
+    #[inline]
+    #[must_use]
+    pub fn find(self, start: &[u8]) -> (usize, Option<&'a [u8]>) {
+        let mut rest = self.seek(start);
+        (rest.rank(), rest.next().filter(|element| element.starts_with(start)))
+    }
+
+    /// The elements with these ranks, as far as they exist.
+    #[inline]
+    #[must_use]
+    pub fn range(self, some: Range<usize>) -> Elements<'a> {
+        Elements { all: self, left: some.start..some.end.min(self.len()), leaf: Default::default() }
+    }
+
+    #[inline]
+    #[must_use]
+    pub fn iter(self) -> Elements<'a> {
+        self.range(0..usize::MAX)
+    }
+
+    #[inline]
+    fn leaf(self, rank: usize) -> (Pack<'a>, usize) {
+        match self {
+            Self::Packed(pack) => (pack, 0),
+            Self::Tree(tree) => tree.leaf(rank),
+        }
+    }
+}
+
+impl<'a> Elements<'a> {
+    /// That of the next element.
+    #[must_use]
+    pub const fn rank(&self) -> usize {
+        self.left.start
+    }
+
+    #[inline(always)]
+    fn at(&mut self, rank: usize) -> &'a [u8] {
+        if rank.wrapping_sub(self.leaf.1) >= self.leaf.0.len() {
+            self.leaf = self.all.leaf(rank);
+        }
+        self.leaf.0.get(rank - self.leaf.1)
+    }
+}
+
+impl<'a> Iterator for Elements<'a> {
+    type Item = &'a [u8];
+
+    #[inline(always)]
+    fn next(&mut self) -> Option<&'a [u8]> {
+        self.left.next().map(|rank| self.at(rank))
+    }
+
+    fn nth(&mut self, skipped: usize) -> Option<&'a [u8]> {
+        self.left.nth(skipped).map(|rank| self.at(rank))
+    }
+
+    fn size_hint(&self) -> (usize, Option<usize>) {
+        self.left.size_hint()
+    }
+}
+
+impl DoubleEndedIterator for Elements<'_> {
+    #[inline(always)]
+    fn next_back(&mut self) -> Option<Self::Item> {
+        self.left.next_back().map(|rank| self.at(rank))
+    }
+}
+
+impl ExactSizeIterator for Elements<'_> {}

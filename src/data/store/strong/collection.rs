@@ -1,0 +1,137 @@
+//! The value of a record that is a collection.
+//!
+//! ```text
+//!   kind u8       bits 0-2 the type, bit 6 seeded, bit 7 tree
+//!   seed u64      only if seeded
+//!   a pack of the elements; or for a tree its number in its database u32, and its size u64
+//! ```
+//! Trees are local to a node. A change or an image never has one: it has a pack, and edits that make it grow.
+
+use smallvec::SmallVec;
+
+use crate::store::sequence::{Pack, Sequence};
+use base::record::{
+    Record,
+    fields::Fields,
+};
+
+/// Bytes of the elements that a record holds itself. Each change copies them, for the record and for its undo.
+pub(super) const PACKED_SIZE_MAX: usize = 1536;
+const SEEDED: u8 = 1 << 6;
+const TREE: u8 = 1 << 7;
+
+/// The type of a collection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Kind {
+    List = 1,
+    Hash = 2,
+    Set = 3,
+    SortedSet = 4,
+    Stream = 5,
+}
+
+/// What no edit changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Head {
+    pub kind: Kind,
+    /// For a collection that is ordered by hashes. The leader draws it, so it is secret and equal at all members.
+    pub seed: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Collection<'a> {
+    pub head: Head,
+    pub elements: Sequence<'a>,
+}
+
+/// Where the elements are.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Form<'a> {
+    Packed(&'a [u8]),
+    Tree { number: usize, size: u64 },
+}
+
+impl Kind {
+    const ALL: [Self; 5] = [Self::List, Self::Hash, Self::Set, Self::SortedSet, Self::Stream];
+
+    /// That of a record; none for a string.
+    #[inline]
+    #[must_use]
+    pub fn of(record: &Record<'_>) -> Option<Self> {
+        Head::of(record).map(|(head, _)| head.kind)
+    }
+
+    /// As TYPE answers it.
+    #[must_use]
+    pub const fn name(kind: Option<Self>) -> &'static str {
+        match kind {
+            None => "string",
+            Some(Self::Hash) => "hash",
+            Some(Self::List) => "list",
+            Some(Self::Set) => "set",
+            Some(Self::SortedSet) => "zset",
+            Some(Self::Stream) => "stream",
+        }
+    }
+}
+
+impl Head {
+    /// Without a seed.
+    #[must_use]
+    pub const fn plain(kind: Kind) -> Self {
+        Self { kind, seed: None }
+    }
+
+    /// None for a string.
+    #[inline(always)]
+    pub(super) fn of<'a>(record: &Record<'a>) -> Option<(Self, Form<'a>)> {
+        let mut fields = Fields::of(record.value.filter(|_| record.is_collection)?);
+        let first = fields.u8()?;
+        let kind = *Kind::ALL.get(usize::from(first & !(SEEDED | TREE)).checked_sub(1)?)?;
+        let seed = if first & SEEDED == 0 { None } else { Some(fields.u64()?) };
+        let form = match first & TREE {
+            0 => Form::Packed(fields.rest()?),
+            _ => Form::Tree { number: fields.u32()? as usize, size: fields.u64()? },
+        };
+        Some((Self { kind, seed }, form))
+    }
+
+    /// The value of a record. `N` is enough for it.
+    #[inline]
+    pub(super) fn value<const N: usize>(self, form: Form<'_>, out: &mut SmallVec<[u8; N]>)
+    where
+        [u8; N]: smallvec::Array<Item = u8>,
+    {
+        let is_tree = matches!(form, Form::Tree { .. });
+        out.push(self.kind as u8 | self.seed.map_or(0, |_| SEEDED) | if is_tree { TREE } else { 0 });
+        self.seed.iter().for_each(|seed| out.extend_from_slice(&seed.to_le_bytes()));
+        match form {
+            Form::Packed(pack) => out.extend_from_slice(pack),
+            Form::Tree { number, size } => {
+                out.extend_from_slice(&(number as u32).to_le_bytes());
+                out.extend_from_slice(&size.to_le_bytes());
+            }
+        }
+    }
+}
+
+/// Whether a record from outside is a string or a packed collection.
+#[inline]
+pub(super) fn is_portable(record: &Record<'_>) -> bool {
+    let is_packed = |form| matches!(form, Form::Packed(pack) if pack.len() <= PACKED_SIZE_MAX && Pack::is_valid(pack));
+    record.value.is_some() && (!record.is_collection || Head::of(record).is_some_and(|(_, form)| is_packed(form)))
+}
+
+/// The number of the tree that a record stands for.
+#[inline(always)]
+pub(super) fn tree_of(record: &Record<'_>) -> Option<usize> {
+    if let Some((_, Form::Tree { number, .. })) = Head::of(record) { Some(number) } else { None }
+}
+
+/// Bytes of a record and of its tree.
+#[inline(always)]
+#[must_use]
+pub fn stored_size(record: &Record<'_>) -> u64 {
+    let tree = if let Some((_, Form::Tree { size, .. })) = Head::of(record) { size } else { 0 };
+    record.encoded_size() as u64 + tree
+}

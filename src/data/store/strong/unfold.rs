@@ -1,0 +1,58 @@
+//! A large collection as changes of bounded size: a put of an empty one, and edits that push its elements.
+
+use smallvec::SmallVec;
+
+use super::{
+    change::{Base, Change, StrongDb},
+    collection::{Form, Head},
+};
+use crate::store::sequence::{Edit, Sequence, Tree};
+use base::record::{Encoded, Record};
+
+/// Bytes of one edit, unless an element is larger.
+const EDIT_SIZE: usize = 16 * 1024;
+
+#[derive(Clone, Debug)]
+pub(super) struct Unfolding {
+    db: StrongDb,
+    /// The encoded record, without elements.
+    empty: Vec<u8>,
+    pub(super) tree: Tree,
+    /// The rank of the next element; none before the put.
+    next: Option<usize>,
+}
+
+impl Unfolding {
+    /// `record` is the one that stands for the tree.
+    pub(super) fn new(db: StrongDb, record: &Record<'_>, tree: Tree) -> Self {
+        let (mut value, mut empty) = (SmallVec::<[u8; 32]>::new(), Vec::new());
+        Head::of(record).into_iter().for_each(|(head, _)| head.value(Form::Packed(&[]), &mut value));
+        Record { value: Some(&value), ..*record }.encode(&mut empty);
+        Self { db, empty, tree, next: None }
+    }
+
+    pub(super) fn is_done(&self) -> bool {
+        self.next == Some(self.tree.len())
+    }
+
+    /// Shows the next change, of about `size` bytes at most. Returns its size.
+    pub(super) fn step(&mut self, size: usize, show: impl FnOnce(Change<'_>)) -> usize {
+        let (db, record) = (self.db, Encoded::at_start_of(&self.empty).record());
+        let Some(next) = &mut self.next else {
+            show(Change::Put { db, record });
+            self.next = Some(0);
+            return self.empty.len();
+        };
+        let (mut edit, mut left) = (Edit::new(), Sequence::Tree(&self.tree).range(*next..usize::MAX));
+        // The key is repeated in each edit.
+        while edit.steps().0.len() < size.min(EDIT_SIZE).max(self.empty.len())
+            && let Some(element) = left.next()
+        {
+            edit.push(&[element]);
+        }
+        let (Record { key, version, expires_at_ms, .. }, steps) = (record, edit.steps());
+        show(Change::Edit { db, version, key, expires_at_ms, base: Base::of(version), steps });
+        *next = left.rank();
+        self.empty.len() + steps.0.len()
+    }
+}
