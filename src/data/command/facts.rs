@@ -11,7 +11,6 @@ pub fn answer(fact: Fact<'_>, reply: &mut ReplyWriter<'_>) {
     match fact {
         Fact::AclCat(None) => names(&CATEGORIES, reply),
         Fact::AclCat(Some(category)) => commands_of(category, reply),
-        Fact::Bulk(text) => reply.bulk(text.as_bytes()),
         Fact::Error(text) => reply.error(text),
         Fact::FunctionStats => function_stats(reply),
         Fact::Names(list) => names(list, reply),

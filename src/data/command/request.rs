@@ -241,8 +241,6 @@ pub enum CommandAsk {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fact<'a> {
     AclCat(Option<&'a [u8]>),
-    /// A text as a bulk string.
-    Bulk(&'static str),
     Error(&'static str),
     FunctionStats,
     /// A list of bulk strings.

@@ -9,9 +9,9 @@ use super::{
         key, of_subcommand, word,
     },
     request::{AclAsk, Ask, ClientAsk, Command, CommandAsk, Fact, ScriptAsk},
-    spec::{Access, COMMANDS, Group, Keys, Parsed, Spec, specs},
+    run::{self, keys::read},
+    spec::{Access, COMMANDS, Group, Keys, Parsed, Run::Function, Spec, specs},
 };
-use super::{run, spec::Run::Function};
 use base::proto::Args;
 
 pub(super) const NO_FUNCTIONS: CommandError<'static> =
@@ -281,19 +281,21 @@ pub(super) static SUBCOMMANDS: [Spec; 100] = numbered(specs! {
         |_, _| Ok(Command::Fact(Fact::Names(&[])));
     "object|encoding" 3 Data [2 0 1 Look] "readonly" "keyspace"
         "OBJECT ENCODING key" "Show how Redis would store the value"
-        |s, a| key(s, a, Action::Encoding) => Function(run::keys::encoding);
+        |s, a| key(s, a, Action::Encoding) => Function(|t, a, r| read(t, a.from(1), Action::Encoding, r));
     "object|freq" 3 Data [2 0 1 Look] "readonly" "keyspace"
         "OBJECT FREQ key" "Return an error: access frequencies are not recorded"
-        |s, a| key(s, a, Action::Refused(Refusal::Frequency)) => Function(run::keys::freq);
+        |s, a| key(s, a, Action::Refused(Refusal::Frequency))
+        => Function(|t, a, r| read(t, a.from(1), Action::Refused(Refusal::Frequency), r));
     "object|help" 2 Data [] "loading stale" "keyspace"
         "OBJECT HELP" "Print this help"
         help;
     "object|idletime" 3 Data [2 0 1 Look] "readonly" "keyspace"
         "OBJECT IDLETIME key" "Return an error: access times are not recorded"
-        |s, a| key(s, a, Action::Refused(Refusal::IdleTime)) => Function(run::keys::idletime);
+        |s, a| key(s, a, Action::Refused(Refusal::IdleTime))
+        => Function(|t, a, r| read(t, a.from(1), Action::Refused(Refusal::IdleTime), r));
     "object|refcount" 3 Data [2 0 1 Look] "readonly" "keyspace"
         "OBJECT REFCOUNT key" "Return how many references Redis would hold to the value"
-        |s, a| key(s, a, Action::RefCount) => Function(run::keys::refcount);
+        |s, a| key(s, a, Action::RefCount) => Function(|t, a, r| read(t, a.from(1), Action::RefCount, r));
     "script|debug" 3 Data [] "noscript" "scripting"
         "SCRIPT DEBUG YES|SYNC|NO" "Accept NO only: there is no debugger"
         |_, a| admin::script_debug(a);

@@ -9,7 +9,7 @@ use super::{
         strings, strong, value, word,
     },
     request::{Ask, Command, CommandAsk, Fact, Script},
-    run,
+    run::{self, keys::read},
     spec::{
         Access, COMMANDS, Group, Keys, Parsed,
         Run::{self, Function, Inside},
@@ -55,16 +55,16 @@ pub static TABLE: [Spec; COMMANDS] = numbered(specs! {
         strings::del_ex => Function(run::strings::delex);
     "digest" 2 Data [1 0 1 Read] "readonly fast" "string"
         "DIGEST key" "Return the XXH3 hash of the value, as IFDEQ and IFDNE take it"
-        |s, a| key(s, a, Action::Digest) => Function(run::strings::digest);
+        |s, a| key(s, a, Action::Digest) => Function(|t, a, r| read(t, a, Action::Digest, r));
     "mget" -2 Data [1 -1 1 Read] "readonly fast" "string"
         "MGET key [key ...]" "Get the values of several keys"
         |_, a| Ok(Command::MGet { keys: keys(a)? }) => Function(run::strings::mget);
     "mset" -3 Data [1 -1 2 Overwrite] "write denyoom" "string"
         "MSET key value [key value ...]" "Set several keys; atomically in a strong database"
-        |s, a| Ok(Command::MSet { pairs: strings::pairs(s, a)? }) => Function(run::strings::mset);
+        |_, a| Ok(Command::MSet { pairs: strings::pairs(a)? }) => Function(run::strings::mset);
     "msetnx" -3 Data [1 -1 2 Insert] "write denyoom" "string"
         "MSETNX key value [key value ...]" "Set several keys atomically if none of them exists; 1 if set, else 0"
-        |s, a| strong(s, a, strings::pairs(s, a)?) => Function(run::strings::msetnx);
+        |s, a| strong(s, a, strings::pairs(a)?) => Function(run::strings::msetnx);
     "incr" 2 Data [1 0 1 Update] "write denyoom fast" "string"
         "INCR key" "Add 1 to a number and return the sum"
         |s, a| strong(s, a, ()) => Function(run::strings::incr);
@@ -85,27 +85,28 @@ pub static TABLE: [Spec; COMMANDS] = numbered(specs! {
         |s, a| strong(s, a, value(a, 2)?) => Function(run::strings::append);
     "strlen" 2 Data [1 0 1 Look] "readonly fast" "string"
         "STRLEN key" "Return the length of the value in bytes"
-        |s, a| key(s, a, Action::Strlen) => Function(run::strings::strlen);
+        |s, a| key(s, a, Action::Strlen) => Function(|t, a, r| read(t, a, Action::Strlen, r));
     "getrange" 4 Data [1 0 1 Read] "readonly" "string"
         "GETRANGE key start end" "Return part of the value, both ends included; -1 is the last byte"
-        |s, a| key(s, a, Action::GetRange { start: number(a, 2)?, end: number(a, 3)? })
-        => Function(run::strings::getrange);
+        |s, a| key(s, a, strings::range(a)?)
+        => Function(|t, a, r| read(t, a, strings::range(a)?, r));
     "substr" 4 Data [1 0 1 Read] "readonly" "string"
         "SUBSTR key start end" "Same as GETRANGE"
-        |s, a| key(s, a, Action::GetRange { start: number(a, 2)?, end: number(a, 3)? })
-        => Function(run::strings::getrange);
+        |s, a| key(s, a, strings::range(a)?)
+        => Function(|t, a, r| read(t, a, strings::range(a)?, r));
     "setrange" 4 Data [1 0 1 Change] "write denyoom" "string"
         "SETRANGE key offset value" "Overwrite part of the value and return its new length"
         strings::set_range => Function(run::strings::setrange);
     "getbit" 3 Data [1 0 1 Read] "readonly fast" "bitmap"
         "GETBIT key offset" "Return one bit of the value"
-        |s, a| key(s, a, Action::GetBit { offset: strings::bit_offset(a)? }) => Function(run::bits::getbit);
+        |s, a| key(s, a, strings::get_bit(a)?)
+        => Function(|t, a, r| read(t, a, strings::get_bit(a)?, r));
     "setbit" 4 Data [1 0 1 Update] "write denyoom" "bitmap"
         "SETBIT key offset 0|1" "Set or clear one bit and return its old value"
         |s, a| strong(s, a, strings::set_bit_options(a)?) => Function(run::bits::setbit);
     "bitcount" -2 Data [1 0 1 Read] "readonly" "bitmap"
         "BITCOUNT key [start end [BYTE|BIT]]" "Count the bits that are set"
-        |s, a| key(s, a, strings::bit_count(a)?) => Function(run::bits::bitcount);
+        |s, a| key(s, a, strings::bit_count(a)?) => Function(|t, a, r| read(t, a, strings::bit_count(a)?, r));
     "lcs" -3 Data [1 1 1 Read] "readonly" "string"
         "LCS key key [LEN|IDX] [MINMATCHLEN n] ..." "Find the longest common subsequence of two values"
         |_, a| several::lcs(a) => Function(run::strings::lcs);
@@ -138,7 +139,7 @@ pub static TABLE: [Spec; COMMANDS] = numbered(specs! {
         |_, a| Ok(Command::Exists { keys: keys(a)? }) => Function(run::keys::exists);
     "type" 2 Data [1 0 1 Look] "readonly fast" "keyspace"
         "TYPE key" "Return string, or none if the key does not exist"
-        |s, a| key(s, a, Action::Type) => Function(run::keys::type_of);
+        |s, a| key(s, a, Action::Type) => Function(|t, a, r| read(t, a, Action::Type, r));
     "object" -2 Data [] "" ""
         "OBJECT ENCODING key" "Show how Redis would store the value"
         |s, _| Err(arity(s));
@@ -156,22 +157,22 @@ pub static TABLE: [Spec; COMMANDS] = numbered(specs! {
         |s, a| expiry::expire(s, a, 1, true) => Function(run::expiry::expire::<1, true>);
     "ttl" 2 Data [1 0 1 Read] "readonly fast" "keyspace"
         "TTL key" "Return the seconds until a key expires; -1 never, -2 no such key"
-        |s, a| key(s, a, expiry::ttl(false, false)) => Function(run::expiry::ttl::<false, false>);
+        |s, a| key(s, a, expiry::ttl(false, false)) => Function(|t, a, r| read(t, a, expiry::ttl(false, false), r));
     "pttl" 2 Data [1 0 1 Read] "readonly fast" "keyspace"
         "PTTL key" "Return the milliseconds until a key expires; -1 never, -2 no such key"
-        |s, a| key(s, a, expiry::ttl(true, false)) => Function(run::expiry::ttl::<true, false>);
+        |s, a| key(s, a, expiry::ttl(true, false)) => Function(|t, a, r| read(t, a, expiry::ttl(true, false), r));
     "expiretime" 2 Data [1 0 1 Read] "readonly fast" "keyspace"
         "EXPIRETIME key" "Return the Unix time in seconds at which a key expires; -1 never, -2 no such key"
-        |s, a| key(s, a, expiry::ttl(false, true)) => Function(run::expiry::ttl::<false, true>);
+        |s, a| key(s, a, expiry::ttl(false, true)) => Function(|t, a, r| read(t, a, expiry::ttl(false, true), r));
     "pexpiretime" 2 Data [1 0 1 Read] "readonly fast" "keyspace"
         "PEXPIRETIME key" "Return the same time in milliseconds"
-        |s, a| key(s, a, expiry::ttl(true, true)) => Function(run::expiry::ttl::<true, true>);
+        |s, a| key(s, a, expiry::ttl(true, true)) => Function(|t, a, r| read(t, a, expiry::ttl(true, true), r));
     "persist" 2 Data [1 0 1 Change] "write fast" "keyspace"
         "PERSIST key" "Make a key never expire; 1 if it had an expiry, else 0"
         |s, a| strong(s, a, ()) => Function(run::expiry::persist);
     "version" 2 Data [1 0 1 Look] "readonly fast" "keyspace"
         "VERSION key" "Return the version of a key, which rises with every write"
-        |s, a| key(s, a, Action::Version) => Function(run::keys::version);
+        |s, a| key(s, a, Action::Version) => Function(|t, a, r| read(t, a, Action::Version, r));
     "replicas" 2 Data [1 0 1 Look] "readonly" "keyspace"
         "REPLICAS key" "Show which node holds which version of a key"
         |_, a| Ok(Command::Replicas { key: checked_key(word(a, 1))? });

@@ -1,4 +1,4 @@
-//! What a client wants of a key in database 1 or 2.
+//! What a client wants of a key in database 1 or 2. The strong databases share the reads.
 
 use super::options::{Expiry, Refusal, TimeForm, Unit};
 use base::buffer::ShortBytes;
@@ -64,6 +64,13 @@ pub struct KeptOp {
     bytes: ShortBytes,
     key_size: usize,
     action: Action,
+}
+
+impl Action {
+    /// Whether it goes through the whole value, whatever it answers.
+    pub(in crate::command) const fn scans_value(self) -> bool {
+        matches!(self, Self::BitCount { .. } | Self::Digest)
+    }
 }
 
 impl<'a> Op<'a> {

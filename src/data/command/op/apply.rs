@@ -76,11 +76,11 @@ fn bulk<'h>(text: Option<String>) -> Answer<'h> {
 }
 
 /// Redis reports the largest number for the objects that it shares.
-pub(in crate::command) fn references_to(value: &[u8]) -> i64 {
+pub(super) fn references_to(value: &[u8]) -> i64 {
     if matches!(integer(value), Some(0..SHARED_NUMBERS)) { i64::from(i32::MAX) } else { 1 }
 }
 
-pub(in crate::command) fn encoding_of(value: &[u8]) -> &'static str {
+fn encoding_of(value: &[u8]) -> &'static str {
     match value {
         _ if integer(value).is_some() => "int",
         _ if value.len() <= EMBEDDED_SIZE_MAX => "embstr",

@@ -3,13 +3,13 @@
 use super::options::Unit;
 
 /// The bytes from `start` up to and including `end`. Negative positions count from the end.
-pub(in crate::command) fn part(value: &[u8], start: i64, end: i64) -> &[u8] {
+pub(super) fn part(value: &[u8], start: i64, end: i64) -> &[u8] {
     span(start, end, value.len())
         .and_then(|(first, last)| value.get(first..=last))
         .unwrap_or_default()
 }
 
-pub(in crate::command) fn count_bits(value: &[u8], range: Option<(i64, i64)>, unit: Unit) -> i64 {
+pub(super) fn count_bits(value: &[u8], range: Option<(i64, i64)>, unit: Unit) -> i64 {
     let places = value.len() * if unit == Unit::Bit { 8 } else { 1 };
     let span = match range {
         Some((start, end)) => span(start, end, places),
@@ -36,7 +36,7 @@ pub(in crate::command) fn count_bits(value: &[u8], range: Option<(i64, i64)>, un
     }
 }
 
-pub(in crate::command) fn bit(value: &[u8], offset: u64) -> bool {
+pub(super) fn bit(value: &[u8], offset: u64) -> bool {
     value.get((offset / 8) as usize).is_some_and(|byte| byte & mask(offset) != 0)
 }
 

@@ -59,11 +59,7 @@ impl When {
     }
 }
 
-pub(in crate::command) fn time_to_live(
-    held: Option<Held<'_>>,
-    form: TimeForm,
-    wall_ms: u64,
-) -> i64 {
+pub(super) fn time_to_live(held: Option<Held<'_>>, form: TimeForm, wall_ms: u64) -> i64 {
     let Some(held) = held else { return -2 };
     let Some(end) = held.expires_at_ms else { return -1 };
     let time = if form.absolute { end } else { end.saturating_sub(wall_ms) };

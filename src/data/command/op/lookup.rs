@@ -6,36 +6,15 @@ use super::{
     answer::Answer,
 };
 
-/// How an answer says that the key does not exist. Some actions answer the same for an empty value.
+/// A read, which is known by its answer for a key that does not exist. Some answer the same for an empty value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Absence {
-    Empty,
-    Nil,
-    /// -2.
-    NoTime,
-    NoType,
-    Zero,
-}
+pub struct Absence(Action);
 
 impl Op<'_> {
     /// How its answer says that the key does not exist. `None` for a write: Redis counts only reads as lookups.
     #[must_use]
     pub const fn absence(&self) -> Option<Absence> {
-        match self.action {
-            Action::Digest
-            | Action::Encoding
-            | Action::Get
-            | Action::RefCount
-            | Action::Refused(_)
-            | Action::Version => Some(Absence::Nil),
-            Action::BitCount { .. } | Action::Exists | Action::GetBit { .. } | Action::Strlen => {
-                Some(Absence::Zero)
-            }
-            Action::GetRange { .. } => Some(Absence::Empty),
-            Action::Ttl { .. } => Some(Absence::NoTime),
-            Action::Type => Some(Absence::NoType),
-            Action::Delete | Action::Set { .. } => None,
-        }
+        if self.is_read() { Some(Absence(self.action)) } else { None }
     }
 }
 
@@ -43,16 +22,8 @@ impl Absence {
     /// Whether an answer says that the key exists; `None` if it is an error.
     #[must_use]
     pub fn is_refuted(self, answer: &Answer<'_>) -> Option<bool> {
-        let absent = match (self, answer) {
-            (_, Answer::Error(_)) => return None,
-            (Self::Empty, Answer::Bulk(value)) => value.is_empty(),
-            (Self::Nil, answer) => *answer == Answer::Nil,
-            (Self::NoTime, answer) => *answer == Answer::Integer(-2),
-            (Self::NoType, Answer::Status(name)) => name == "none",
-            (Self::Zero, answer) => *answer == Answer::Integer(0),
-            (Self::Empty | Self::NoType, _) => false,
-        };
-        Some(!absent)
+        let absent = Op::new(&[], self.0).answer(None, 0);
+        (!matches!(answer, Answer::Error(_))).then(|| *answer != absent)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Operations on one key of database 1 or 2: what a client wants ([`Op`]), and what it is told ([`Answer`]).
 //! They read, set or delete. Versions, databases and waiting are the caller's business.
 //!
-//! The commands of the strong databases share the options, and the arithmetic on times, numbers and bits.
+//! The commands of the strong databases share the reads, the options, and the arithmetic on times, numbers and bits.
 
 #![deny(clippy::indexing_slicing)]
 
@@ -24,9 +24,8 @@ pub use held::Held;
 pub use lookup::Absence;
 pub use options::{Condition, Expiry, Refusal, SetReply, TimeForm, Unit};
 pub(super) use {
-    apply::{encoding_of, references_to},
-    bits::{bit, count_bits, mask, part},
-    expiry::{End, time_to_live},
+    bits::mask,
+    expiry::End,
     number::{float_sum, is_float},
     options::{BIT_OFFSET_MAX, When},
 };

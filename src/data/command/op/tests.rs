@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use proptest::prelude::{any, prop};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{errors::NOT_A_FLOAT, *};
+use super::{apply::references_to, errors::NOT_A_FLOAT, *};
 use base::{
     buffer::OutBuf,
     proto::{Style, reply::ReplyWriter},

@@ -74,6 +74,12 @@ pub(super) const fn arity<'a>(spec: &'static Spec) -> CommandError<'a> {
     CommandError::Arity { name: spec.name, usage: spec.usage }
 }
 
+/// The error for a number of arguments that the table can't rule out.
+#[cold]
+pub(super) fn wrong_count(args: Args<'_>) -> CommandError<'_> {
+    Spec::of(args).map_or_else(|error| error, arity)
+}
+
 /// The only argument, if there is one. Redis checks the most that PING takes like this.
 pub(super) fn at_most_one<'a>(
     spec: &'static Spec,

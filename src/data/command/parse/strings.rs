@@ -1,9 +1,9 @@
 //! Commands on one string: SET with its options, DELEX, and those on parts of a value.
 
 use super::{
-    Checked, arity, checked_key, checked_value,
+    Checked, checked_key, checked_value,
     expiry::{self, Timed},
-    key, number, strong, value, word,
+    key, number, strong, value, word, wrong_count,
 };
 use crate::command::{
     error::CommandError,
@@ -81,7 +81,7 @@ pub(in crate::command) fn set<'a>(spec: &'static Spec, args: Args<'a>) -> Parsed
 }
 
 /// A condition on the held value, if the option is one.
-pub(in crate::command) fn compared<'a>(
+fn compared<'a>(
     option: &[u8],
     mut operand: impl FnMut() -> Checked<'a, &'a [u8]>,
 ) -> Checked<'a, Option<Condition<'a>>> {
@@ -109,24 +109,36 @@ fn digest<'a>(text: &[u8]) -> Checked<'a, u64> {
 }
 
 pub(in crate::command) fn del_ex<'a>(spec: &'static Spec, args: Args<'a>) -> Parsed<'a> {
-    let Some(option) = args.get(2) else { return key(spec, args, Action::Delete) };
-    if args.len() != 4 {
-        return Err(arity(spec));
+    match del_ex_condition(args)? {
+        Condition::Always => key(spec, args, Action::Delete),
+        condition => strong(spec, args, condition),
     }
-    strong(spec, args, compared(option, || Ok(word(args, 3)))?.ok_or(CommandError::Syntax)?)
+}
+
+pub(in crate::command) fn del_ex_condition(args: Args<'_>) -> Checked<'_, Condition<'_>> {
+    match args.len() {
+        2 => Ok(Condition::Always),
+        4 => compared(word(args, 2), || Ok(word(args, 3)))?.ok_or(CommandError::Syntax),
+        _ => Err(wrong_count(args)),
+    }
 }
 
 /// The keys and values of MSET and MSETNX.
-pub(in crate::command) fn pairs<'a>(spec: &'static Spec, args: Args<'a>) -> Checked<'a, Args<'a>> {
+pub(in crate::command) fn pairs(args: Args<'_>) -> Checked<'_, Args<'_>> {
     let pairs = args.from(1);
     if !pairs.len().is_multiple_of(2) {
-        return Err(arity(spec));
+        return Err(wrong_count(args));
     }
     for (key, value) in pairs.pairs() {
         checked_key(key)?;
         checked_value(value)?;
     }
     Ok(pairs)
+}
+
+/// GETRANGE, SUBSTR.
+pub(in crate::command) fn range(args: Args<'_>) -> Checked<'_, Action> {
+    Ok(Action::GetRange { start: number(args, 2)?, end: number(args, 3)? })
 }
 
 /// What DECRBY adds.
@@ -158,9 +170,13 @@ pub(in crate::command) fn set_range<'a>(spec: &'static Spec, args: Args<'a>) -> 
 }
 
 /// A bit that a value can have in Redis, where values may be longer than here.
-pub(in crate::command) fn bit_offset<'a>(args: Args<'_>) -> Checked<'a, u32> {
+fn bit_offset<'a>(args: Args<'_>) -> Checked<'a, u32> {
     let offset = integer(word(args, 2)).and_then(|offset| u32::try_from(offset).ok());
     offset.ok_or(CommandError::Fixed("ERR bit offset is not an integer or out of range"))
+}
+
+pub(in crate::command) fn get_bit(args: Args<'_>) -> Checked<'_, Action> {
+    Ok(Action::GetBit { offset: bit_offset(args)? })
 }
 
 pub(in crate::command) fn set_bit_options(args: Args<'_>) -> Checked<'_, (u32, bool)> {
@@ -173,12 +189,6 @@ pub(in crate::command) fn set_bit_options(args: Args<'_>) -> Checked<'_, (u32, b
 }
 
 pub(in crate::command) fn bit_count(args: Args<'_>) -> Checked<'_, Action> {
-    bit_count_options(args).map(|(range, unit)| Action::BitCount { range, unit })
-}
-
-pub(in crate::command) fn bit_count_options(
-    args: Args<'_>,
-) -> Checked<'_, (Option<(i64, i64)>, Unit)> {
     let range = match args.len() {
         2 => None,
         4 | 5 => Some((number(args, 2)?, number(args, 3)?)),
@@ -190,5 +200,5 @@ pub(in crate::command) fn bit_count_options(
         Some(unit) if unit.eq_ignore_ascii_case(b"bit") => Unit::Bit,
         Some(_) => return Err(CommandError::Syntax),
     };
-    Ok((range, unit))
+    Ok(Action::BitCount { range, unit })
 }

@@ -2,18 +2,10 @@
 
 use super::words::{Done, count, key};
 use crate::{
-    command::{
-        op::{bit, count_bits, mask},
-        parse::strings::{bit_count_options, bit_offset, set_bit_options},
-    },
+    command::{op::mask, parse::strings::set_bit_options},
     tx::Tx,
 };
 use base::proto::{Args, reply::ReplyWriter};
-
-pub(crate) fn getbit<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
-    let offset = bit_offset(args)?;
-    count(tx.read_part(key(tx, args, 1)?).is_some_and(|held| bit(held.value, offset.into())), reply)
-}
 
 pub(crate) fn setbit<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
     let ((offset, on), key) = (set_bit_options(args)?, key(tx, args, 1)?);
@@ -27,18 +19,4 @@ pub(crate) fn setbit<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWrite
         tx.splice((key, size), at, &[new]);
     }
     count(byte & mask != 0, reply)
-}
-
-pub(crate) fn bitcount<'a>(
-    tx: &mut Tx<'_>,
-    args: Args<'a>,
-    reply: &mut ReplyWriter<'_>,
-) -> Done<'a> {
-    let (range, unit) = bit_count_options(args)?;
-    reply.integer(count_bits(
-        tx.read(key(tx, args, 1)?).map_or(&[], |held| held.value),
-        range,
-        unit,
-    ));
-    Ok(())
 }

@@ -1,11 +1,8 @@
-//! EXPIRE, TTL and their relatives. A time to live counts from when the leader carries the command out.
+//! EXPIRE and its relatives. A time to live counts from when the leader carries the command out.
 
 use super::words::{Done, count, key};
 use crate::{
-    command::{
-        op::{End, TimeForm, time_to_live},
-        parse::expiry::expire_options,
-    },
+    command::{op::End, parse::expiry::expire_options},
     store::Key,
     tx::Tx,
 };
@@ -25,21 +22,6 @@ pub(crate) fn expire<'a, const SCALE: i64, const ABSOLUTE: bool>(
         apply_end(tx, key, end);
     }
     count(is_met, reply)
-}
-
-/// TTL, PTTL, EXPIRETIME and PEXPIRETIME.
-pub(crate) fn ttl<'a, const MILLIS: bool, const ABSOLUTE: bool>(
-    tx: &mut Tx<'_>,
-    args: Args<'a>,
-    reply: &mut ReplyWriter<'_>,
-) -> Done<'a> {
-    let wall_ms = tx.wall_ms;
-    reply.integer(time_to_live(
-        tx.read_part(key(tx, args, 1)?),
-        TimeForm { millis: MILLIS, absolute: ABSOLUTE },
-        wall_ms,
-    ));
-    Ok(())
 }
 
 pub(crate) fn persist<'a>(

@@ -2,13 +2,13 @@
 
 use super::{
     databases::numbered,
-    words::{Done, count, key, value_or_null},
+    words::{Done, count, key},
 };
 use crate::{
     command::{
         error::CommandError::{self, Fixed},
         glob,
-        op::{Refusal, encoding_of, references_to},
+        op::{Action, Op},
         parse::{self, admin, number, server, word},
     },
     store::{
@@ -44,15 +44,23 @@ pub(crate) fn exists<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
     )
 }
 
-pub(crate) fn type_of<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    reply.simple(if tx.read_part(key(tx, args, 1)?).is_some() { "string" } else { "none" });
-    Ok(())
-}
-
-pub(crate) fn version<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let digits =
-        tx.read_part(key(tx, args, 1)?).map(|held| format!("{:032x}", held.version.to_bits()));
-    value_or_null(digits.as_ref().map(String::as_bytes), reply);
+/// Answers a read of the key in the word at 1. Databases 1 and 2 answer it by the same [`Action`].
+#[inline]
+pub(crate) fn read<'a>(
+    tx: &mut Tx<'_>,
+    args: Args<'a>,
+    action: Action,
+    reply: Reply<'_, '_>,
+) -> Done<'a> {
+    let (key, wall_ms) = (key(tx, args, 1)?, tx.wall_ms);
+    let held = if action.scans_value() { tx.read(key) } else { tx.read_part(key) };
+    if let (Action::Refused(why), Some(_)) = (action, held) {
+        return Err(Fixed(why.text()));
+    }
+    let answer = Op::new(key.bytes, action).answer(held, wall_ms);
+    answer.write(reply);
+    let size = answer.size();
+    tx.charge(0, size);
     Ok(())
 }
 
@@ -117,35 +125,12 @@ fn copy_to(tx: &mut Tx<'_>, from: Key<'_>, (db, to): (StrongDb, Key<'_>), replac
     is_free
 }
 
-pub(crate) fn encoding<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    value_or_null(tx.read(key(tx, args, 2)?).map(|held| encoding_of(held.value).as_bytes()), reply);
-    Ok(())
-}
-
-pub(crate) fn refcount<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    integer_or_null(tx.read(key(tx, args, 2)?).map(|held| references_to(held.value)), reply)
-}
-
-pub(crate) fn freq<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    tx.read(key(tx, args, 2)?)
-        .map_or_else(|| integer_or_null(None, reply), |_| Err(Fixed(Refusal::Frequency.text())))
-}
-
-pub(crate) fn idletime<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    tx.read(key(tx, args, 2)?)
-        .map_or_else(|| integer_or_null(None, reply), |_| Err(Fixed(Refusal::IdleTime.text())))
-}
-
 pub(crate) fn memory_usage<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     admin::memory_usage(args)?;
     let (key, db) = (key(tx, args, 2)?, tx.db);
     let record = tx.get_part(key).is_some().then(|| tx.tables().get(db, key.bytes)).flatten();
-    integer_or_null(record.map(|record| (record.encoded_size() + RECORD_COST) as i64), reply)
-}
-
-fn integer_or_null<'a>(number: Option<i64>, reply: Reply<'_, '_>) -> Done<'a> {
-    match number {
-        Some(number) => reply.integer(number),
+    match record {
+        Some(record) => reply.integer((record.encoded_size() + RECORD_COST) as i64),
         None => reply.null(),
     }
     Ok(())

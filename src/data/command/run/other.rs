@@ -1,8 +1,11 @@
 //! Commands that need no key, as a transaction or a script runs them. Alone they are answered by the client's node.
 
-use super::words::{Done, wrong_count};
+use super::words::Done;
 use crate::{
-    command::{op::Answer, parse::word},
+    command::{
+        op::Answer,
+        parse::{word, wrong_count},
+    },
     tx::Tx,
 };
 use base::proto::{Args, reply::ReplyWriter};

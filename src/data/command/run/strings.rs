@@ -1,21 +1,19 @@
 //! Commands on strings.
 
-use xxhash_rust::xxh3::xxh3_64;
-
 use super::{
     expiry::apply_end,
-    words::{Done, count, key, value_or_null, wrong_count},
+    words::{Done, count, key, value_or_null},
 };
 use crate::{
     command::{
-        error::CommandError::{self, Fixed},
+        error::CommandError::Fixed,
         lcs,
         op::{
             Condition, End, Expiry, SetReply,
             errors::{NOT_AN_INTEGER, OVERFLOW, TOO_LONG},
-            float_sum, part,
+            float_sum,
         },
-        parse::{checked_key, checked_value, expiry, keys, number, several, strings, value, word},
+        parse::{expiry, keys, number, several, strings, value, word},
     },
     tx::Tx,
 };
@@ -114,19 +112,8 @@ pub(crate) fn getex<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
 }
 
 pub(crate) fn delex<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let condition = match args.len() {
-        2 => Condition::Always,
-        4 => strings::compared(word(args, 2), || Ok(word(args, 3)))?.ok_or(CommandError::Syntax)?,
-        _ => return Err(wrong_count(args)),
-    };
-    let key = key(tx, args, 1)?;
+    let (condition, key) = (strings::del_ex_condition(args)?, key(tx, args, 1)?);
     count(condition.is_met(tx.get(key)) && tx.delete(key), reply)
-}
-
-pub(crate) fn digest<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let digits = tx.read(key(tx, args, 1)?).map(|held| format!("{:016x}", xxh3_64(held.value)));
-    value_or_null(digits.as_ref().map(String::as_bytes), reply);
-    Ok(())
 }
 
 pub(crate) fn mget<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
@@ -146,28 +133,18 @@ pub(crate) fn mget<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
 }
 
 pub(crate) fn mset<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    put_all(tx, pairs(args)?);
+    put_all(tx, strings::pairs(args)?);
     reply.ok();
     Ok(())
 }
 
 pub(crate) fn msetnx<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let pairs = pairs(args)?;
+    let pairs = strings::pairs(args)?;
     let is_free = pairs.pairs().all(|(key, _)| tx.get_part(tx.key(key)).is_none());
     if is_free {
         put_all(tx, pairs);
     }
     count(is_free, reply)
-}
-
-fn pairs(args: Args<'_>) -> Result<Args<'_>, CommandError<'_>> {
-    if args.len().is_multiple_of(2) {
-        return Err(wrong_count(args));
-    }
-    args.from(1).pairs().try_for_each(|(key, value)| {
-        checked_key(key).and_then(|_| checked_value(value)).map(drop)
-    })?;
-    Ok(args.from(1))
 }
 
 fn put_all(tx: &mut Tx<'_>, mut pairs: Args<'_>) {
@@ -224,20 +201,6 @@ pub(crate) fn append<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
     }
     tx.splice((key, size), size, more);
     count(size + more.len(), reply)
-}
-
-pub(crate) fn strlen<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    count(tx.read_part(key(tx, args, 1)?).map_or(0, |held| held.value.len()), reply)
-}
-
-pub(crate) fn getrange<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let (start, end) = (number(args, 2)?, number(args, 3)?);
-    let value = tx.read_part(key(tx, args, 1)?).map_or(&[][..], |held| held.value);
-    let part = part(value, start, end);
-    reply.bulk(part);
-    let size = part.len();
-    tx.charge(0, size);
-    Ok(())
 }
 
 pub(crate) fn setrange<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {

@@ -3,8 +3,7 @@
 use crate::{
     command::{
         error::CommandError,
-        parse::{arity, checked_key, word},
-        spec::Spec,
+        parse::{checked_key, word},
     },
     store::Key,
     tx::Tx,
@@ -21,12 +20,6 @@ pub(super) fn key<'a>(
     index: usize,
 ) -> Result<Key<'a>, CommandError<'a>> {
     checked_key(word(args, index)).map(|key| tx.key(key))
-}
-
-/// The error for a number of arguments that the table can't rule out.
-#[cold]
-pub(super) fn wrong_count(args: Args<'_>) -> CommandError<'_> {
-    Spec::of(args).map_or_else(|error| error, arity)
 }
 
 #[inline(always)]
