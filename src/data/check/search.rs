@@ -20,12 +20,13 @@
 //! instead of recursing, because histories may be long.
 
 use std::{
-    collections::{BTreeMap, HashSet},
+    collections::BTreeMap,
     fmt,
-    hash::{BuildHasherDefault, Hash, Hasher},
+    hash::{Hash, Hasher},
 };
 
-use xxhash_rust::xxh3::Xxh3Default;
+use hashbrown::HashTable;
+use xxhash_rust::xxh3::{Xxh3Default, xxh3_128};
 
 use super::{
     history::{History, Operation},
@@ -154,7 +155,7 @@ struct Search<'a, M: Model> {
     /// The last operation taken is pending; the state without it.
     without_last: Option<M::State>,
     /// A hash of every pair that was visited. With 128 bits no two are the same.
-    visited: HashSet<u128, BuildHasherDefault<Plain>>,
+    visited: HashTable<u128>,
     /// Where the search has come furthest.
     furthest: Option<Stuck<M>>,
 }
@@ -182,7 +183,7 @@ impl<'a, M: Model> Search<'a, M> {
             taken: Taken::new(history),
             choices: Vec::new(),
             without_last: None,
-            visited: HashSet::default(),
+            visited: HashTable::new(),
             furthest: None,
         }
     }
@@ -210,10 +211,12 @@ impl<'a, M: Model> Search<'a, M> {
         }
         self.taken.flip(index);
         let without_last = pending.then(|| self.state.clone());
-        if !self.visited.insert(self.fingerprint(&state, without_last.as_ref())) {
+        let pair = self.fingerprint(&state, without_last.as_ref());
+        if self.visited.find(pair as u64, |seen| *seen == pair).is_some() {
             self.taken.flip(index);
             return false;
         }
+        self.visited.insert_unique(pair as u64, pair, |seen| *seen as u64);
         self.timeline.unlink(index);
         self.choices.push(Choice {
             index,
@@ -387,39 +390,10 @@ impl Taken {
 
     fn flip(&mut self, operation: usize) {
         self.taken[operation] = !self.taken[operation];
-        // Two rounds of SplitMix64 (Steele, Lea, Flood 2014).
-        let high = mix(operation as u64);
-        self.hash ^= u128::from(high) << 64 | u128::from(mix(high));
+        self.hash ^= xxh3_128(&operation.to_le_bytes());
     }
 
     fn contains(&self, operation: usize) -> bool {
         self.taken[operation]
-    }
-}
-
-const fn mix(number: u64) -> u64 {
-    let mut bits = number.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    bits = (bits ^ bits >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    bits = (bits ^ bits >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-    bits ^ bits >> 31
-}
-
-/// The values are hashes already.
-#[derive(Default)]
-struct Plain(u64);
-
-impl Hasher for Plain {
-    fn finish(&self) -> u64 {
-        self.0
-    }
-
-    fn write(&mut self, bytes: &[u8]) {
-        for byte in bytes {
-            self.0 = self.0 << 8 | u64::from(*byte);
-        }
-    }
-
-    fn write_u128(&mut self, number: u128) {
-        self.0 = number as u64;
     }
 }
