@@ -80,16 +80,13 @@ impl<T: Replicated> Inflight<T> {
 
     /// Counts by other quorums, and voids the votes of all peers (M3). Takes out the writes for which this
     /// node's own is enough.
-    pub(crate) fn set_quorums(&mut self, quorums: Quorums) -> Vec<(Number, T)> {
+    pub(crate) fn set_quorums(&mut self, quorums: Quorums) -> Vec<T> {
         (self.quorums, self.streams) = (quorums, Vec::new());
         let own = Votes::from_iter([self.me]);
         self.open.iter_mut().flatten().for_each(|pending| pending.votes = pending.votes.among(own));
         let logged: Vec<Number> =
             self.numbers().filter(|number| self.votes(*number) == Some(own)).collect();
-        logged
-            .into_iter()
-            .filter_map(|number| Some((number, self.on_vote(self.me, number)?)))
-            .collect()
+        logged.into_iter().filter_map(|number| self.on_vote(self.me, number)).collect()
     }
 
     /// A write that still needs votes.
@@ -131,37 +128,31 @@ impl<T: Replicated> Inflight<T> {
     }
 
     /// A peer has its stream durably up to a position. Takes out the next write that a majority now has.
-    pub(crate) fn next_acked(&mut self, peer: NodeId, pos: u64) -> Option<(Number, T)> {
+    pub(crate) fn next_acked(&mut self, peer: NodeId, pos: u64) -> Option<T> {
         loop {
             let (_, number) =
                 self.streams.get_mut(peer.bit())?.pop_front_if(|(end, _)| *end <= pos)?;
             if let Some(item) = self.on_vote(peer, number) {
-                return Some((number, item));
+                return Some(item);
             }
         }
     }
 
     /// The log has everything up to a batch. Takes out the next write that a majority now has.
-    pub(crate) fn next_durable(&mut self, batch: Batch) -> Option<(Number, T)> {
+    pub(crate) fn next_durable(&mut self, batch: Batch) -> Option<T> {
         loop {
             let (_, number) = self.own.pop_front_if(|(last, _)| *last <= batch)?;
             if let Some(item) = self.on_vote(self.me, number) {
-                return Some((number, item));
+                return Some(item);
             }
         }
     }
 
-    /// A peer's stream starts anew, or the peer begins to vote. Returns the writes to be sent again: all
-    /// that it has not voted for.
-    pub(crate) fn on_restarted(&mut self, peer: NodeId) -> Vec<Number> {
+    /// A peer's stream starts anew, or the peer begins to vote: its earlier positions mean nothing.
+    pub(crate) fn on_restarted(&mut self, peer: NodeId) {
         if let Some(stream) = self.streams.get_mut(peer.bit()) {
             stream.clear();
         }
-        let numbered = self.open.iter().enumerate();
-        let lacking = numbered.filter(|(_, pending)| {
-            pending.as_ref().is_some_and(|pending| !pending.votes.contains(peer))
-        });
-        lacking.map(|(index, _)| self.first + index as Number).collect()
     }
 
     /// The votes of a peer's earlier incarnation count no more.
@@ -218,7 +209,7 @@ mod tests {
     }
 
     fn acked(inflight: &mut Inflight<char>, peer: NodeId, pos: u64) -> String {
-        std::iter::from_fn(|| Some(inflight.next_acked(peer, pos)?.1)).collect()
+        std::iter::from_fn(|| inflight.next_acked(peer, pos)).collect()
     }
 
     #[test]
@@ -231,24 +222,28 @@ mod tests {
         inflight.sent(b, NodeId(2), 5);
         assert_eq!(acked(&mut inflight, PEER, 10), "");
         assert_eq!(acked(&mut inflight, NodeId(2), 5), "");
-        let done: String =
-            std::iter::from_fn(|| Some(inflight.next_durable(Batch(1))?.1)).collect();
+        let done: String = std::iter::from_fn(|| inflight.next_durable(Batch(1))).collect();
         assert_eq!((done.as_str(), inflight.span()), ("ab", 0));
         assert_eq!(acked(&mut inflight, PEER, 20), "", "nobody waits for it");
         assert_eq!(add(&mut inflight, 'c', Batch(2)), 3);
     }
 
     #[test]
-    fn what_a_lost_link_carried_is_sent_again() {
+    fn what_a_lost_link_carried_gets_no_vote() {
         let mut inflight = Inflight::new(ME, Quorums::any(3, 3));
         for (item, end) in [('a', 10), ('b', 20), ('c', 30)] {
             let number = add(&mut inflight, item, Batch(1));
             inflight.sent(number, PEER, end);
         }
         acked(&mut inflight, PEER, 10);
-        assert_eq!(inflight.on_restarted(PEER), [2, 3]);
+        inflight.on_restarted(PEER);
+        acked(&mut inflight, PEER, 30);
+        let voted = |inflight: &Inflight<char>| {
+            [1, 2, 3].map(|number| inflight.votes(number).is_some_and(|votes| votes.contains(PEER)))
+        };
+        assert_eq!(voted(&inflight), [true, false, false]);
         inflight.retract(PEER);
-        assert_eq!(inflight.on_restarted(PEER), [1, 2, 3]);
+        assert_eq!(voted(&inflight), [false; 3]);
         assert_eq!(
             (inflight.take(1), inflight.take(3), inflight.oldest()),
             (Some('a'), Some('c'), Some(2))

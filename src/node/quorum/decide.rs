@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 
-use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
@@ -249,17 +248,8 @@ impl Quorum {
         let Some(task) = self.tasks.get(number) else { return Decided::Queued };
         let batch = ctx.replica.group_commit.gathering();
         let (db, now) = (Db::QUORUM, ctx.now);
-        let mut sent = SmallVec::<[_; 4]>::new();
-        let (version, answer) = match task.op() {
-            None => {
-                let version = ctx.replica.flush(now, db);
-                sent.extend(
-                    ctx.peers
-                        .iter_mut()
-                        .filter_map(|peer| Some((peer.id, peer.outbox.push_flush(db, version)?))),
-                );
-                (version, Answer::Ok)
-            }
+        let (version, record, answer) = match task.op() {
+            None => (ctx.replica.flush(now, db), None, Answer::Ok),
             Some(op) => {
                 let (record, answer) = match op.action {
                     Action::Set { expiry } => {
@@ -271,17 +261,18 @@ impl Quorum {
                     _ => (ctx.replica.delete(now, db, op.key), Answer::Integer(1)),
                 };
                 let record = record.unwrap_or_default();
-                sent.extend(
-                    ctx.peers
-                        .iter_mut()
-                        .filter_map(|peer| Some((peer.id, peer.outbox.push_record(record)?))),
-                );
-                (Record::decode(record).map_or(best, |record| record.version), answer)
+                (Record::decode(record).map_or(best, |record| record.version), Some(record), answer)
             }
         };
         reached(Hook::QuorumAssigned);
         self.tasks.logged(number, batch);
-        sent.into_iter().for_each(|(peer, end)| self.tasks.sent(number, peer, end));
+        for peer in ctx.peers.iter_mut() {
+            let end = match record {
+                Some(record) => peer.outbox.push_record(record),
+                None => peer.outbox.push_flush(db, version),
+            };
+            end.into_iter().for_each(|end| self.tasks.sent(number, peer.id, end));
+        }
         Decided::Assigned(Replicating { version, answer, assigned: true })
     }
 

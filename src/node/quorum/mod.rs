@@ -176,7 +176,7 @@ impl Quorum {
         for querying in self.tasks.iter_mut().filter_map(Task::querying) {
             (querying.tally, querying.fetching) = Default::default();
         }
-        for (_, task) in self.tasks.set_quorums(self.quorums) {
+        for task in self.tasks.set_quorums(self.quorums) {
             self.on_replicated(task);
         }
         members.peers().for_each(|peer| self.on_live(ctx, peer, false));
@@ -243,13 +243,13 @@ impl Quorum {
 
     /// A peer that votes has durably applied this node's stream up to `pos`.
     pub(crate) fn on_ack(&mut self, peer: NodeId, pos: u64) {
-        while let Some((_, task)) = self.tasks.next_acked(peer, pos) {
+        while let Some(task) = self.tasks.next_acked(peer, pos) {
             self.on_replicated(task);
         }
     }
 
     pub(crate) fn on_durable(&mut self, ctx: &mut Ctx<'_>, batch: Batch) {
-        while let Some((_, task)) = self.tasks.next_durable(batch) {
+        while let Some(task) = self.tasks.next_durable(batch) {
             self.on_replicated(task);
         }
         while let Some(first) = self.own.first_entry()

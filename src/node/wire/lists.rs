@@ -7,9 +7,6 @@
 use super::fields::{Body, Fields};
 use base::record::Version;
 
-/// The flag of a [`states`] entry that counts as accepted.
-const ACCEPTED: u8 = 1;
-
 /// Appends one entry of [`directory_ids`].
 pub fn push_directory_id(directory_ids: &mut Vec<u8>, directory_id: u64) {
     Body::of(directory_ids).u64(directory_id);
@@ -62,28 +59,22 @@ pub fn offers(entries: &[u8]) -> impl Iterator<Item = Option<(Version, &[u8])>> 
 
 /// Appends one entry of [`records`].
 pub fn push_record(records: &mut Vec<u8>, record: &[u8]) {
-    Body::of(records).u32(record.len() as u32).rest(record);
+    Body::of(records).long(record);
 }
 
 /// Encoded records, each after its size in 32 bits. An entry is empty if there is no record.
 pub fn records(records: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
-    list(records, |fields| {
-        let size = fields.u32()?;
-        fields.bytes(size as usize)
-    })
+    list(records, Fields::long)
 }
 
 /// Appends one entry of [`states`].
-pub fn push_state(entries: &mut Vec<u8>, version: Version, accepted: bool) {
-    Body::of(entries).version(version).u8(if accepted { ACCEPTED } else { 0 });
+pub fn push_state(entries: &mut Vec<u8>, version: Version, is_record: bool) {
+    Body::of(entries).version(version).flag(is_record);
 }
 
-/// Versions, and whether each counts as accepted.
+/// Versions, and whether each is that of a record.
 pub fn states(entries: &[u8]) -> impl Iterator<Item = Option<(Version, bool)>> {
-    list(entries, |fields| {
-        let (version, flags) = (fields.version()?, fields.u8()?);
-        (flags & !ACCEPTED == 0).then_some((version, flags & ACCEPTED != 0))
-    })
+    list(entries, |fields| Some((fields.version()?, fields.flag()?)))
 }
 
 pub fn bit(bits: &[u8], index: usize) -> bool {
