@@ -175,9 +175,7 @@ fn sessions_print_what_the_readme_shows() {
 
 fn commands() -> String {
     let mut text = String::new();
-    for (group, title) in
-        [(Group::Data, "Data"), (Group::Connection, "Connections"), (Group::Server, "The server")]
-    {
+    for (group, _, title) in Group::ALL {
         let _ = write!(text, "\n## {title}\n\n| command | what it does |\n|---|---|\n");
         for spec in TABLE.iter().filter(|spec| spec.group == group) {
             let line = |usage: &str| usage.replace('|', "\\|");

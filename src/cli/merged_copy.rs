@@ -240,7 +240,14 @@ mod tests {
                     Entry::Drop { db, key, version }
                 } else {
                     let value = (step % 5 > 0).then_some(&b"v"[..]);
-                    let record = Record { db, key, version, expires_at_ms: None, value };
+                    let record = Record {
+                        db,
+                        key,
+                        version,
+                        expires_at_ms: None,
+                        value,
+                        is_collection: false,
+                    };
                     store.merge(&record);
                     Entry::Record(record)
                 };
@@ -261,7 +268,14 @@ mod tests {
 
     fn put(key: &[u8], version: u64) -> Record<'_> {
         let version = Version::from_bits(version.into());
-        Record { db: Db::STRONG, key, version, expires_at_ms: None, value: Some(b"value") }
+        Record {
+            db: Db::STRONG,
+            key,
+            version,
+            expires_at_ms: None,
+            value: Some(b"value"),
+            is_collection: false,
+        }
     }
 
     #[test]

@@ -186,7 +186,7 @@ impl Restore {
         )?;
         let (wall_ms, mut deleted, mut expired) = (now_ms(), 0_u64, 0_u64);
         let mut set = |to: Destination, record: Record<'_>| {
-            let Record { db, key, version, expires_at_ms, value } = record;
+            let Record { db, key, version, expires_at_ms, value, .. } = record;
             if !wanted.contains(&db) {
                 return Ok(());
             }

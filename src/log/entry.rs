@@ -359,8 +359,14 @@ mod tests {
         let ballot = Ballot::new(7, NodeId(2));
         let version = Version::at(9, NodeId(1), 2);
         let value = Some(&b"john"[..]);
-        let record =
-            Record { db: Db::EVENTUAL, key: b"name", version, expires_at_ms: Some(7), value };
+        let record = Record {
+            db: Db::EVENTUAL,
+            key: b"name",
+            version,
+            expires_at_ms: Some(7),
+            value,
+            is_collection: false,
+        };
         let entries = [
             Entry::Bound { hlc: u64::MAX },
             Entry::Record(record),

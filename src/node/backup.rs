@@ -338,7 +338,14 @@ mod tests {
         for (key, hlc) in held {
             let version = Version::at(*hlc, NodeId(0), 1);
             let (key, value) = (key.as_bytes(), Some(&b"v"[..]));
-            let record = Record { db: Db::QUORUM, key, version, expires_at_ms: None, value };
+            let record = Record {
+                db: Db::QUORUM,
+                key,
+                version,
+                expires_at_ms: None,
+                value,
+                is_collection: false,
+            };
             Entry::Record(record).encode(&mut entries);
         }
         entries
@@ -412,7 +419,14 @@ mod tests {
             let held = if number % 10 == 0 { [2, 2, 1] } else { [0, 2, 2] };
             for (store, hlc) in stores.iter_mut().zip(held).filter(|(_, hlc)| *hlc > 0) {
                 let (key, version) = (&number.to_le_bytes(), Version::at(hlc, NodeId(0), 1));
-                store.merge(&Record { db, key, version, expires_at_ms: None, value: Some(&value) });
+                store.merge(&Record {
+                    db,
+                    key,
+                    version,
+                    expires_at_ms: None,
+                    value: Some(&value),
+                    is_collection: false,
+                });
             }
         }
         let mut copy = ClusterCopy::new(Store::new(slots, 0, 1), 2, (3, 2), vec![0, 1, 2], &[db]);

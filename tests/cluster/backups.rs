@@ -296,8 +296,14 @@ fn a_release_without_snapshot_is_copied_by_records() {
     let (folder, mut entries) = (tempfile::tempdir().unwrap(), Vec::new());
     let (file, version) =
         (folder.path().join("backup").display().to_string(), Version::from_bits(1));
-    let record =
-        Record { db: Db::STRONG, key: b"k", version, expires_at_ms: None, value: Some(b"v") };
+    let record = Record {
+        db: Db::STRONG,
+        key: b"k",
+        version,
+        expires_at_ms: None,
+        value: Some(b"v"),
+        is_collection: false,
+    };
     Entry::Record(record).encode(&mut entries);
     let page = [b"*4\r\n".to_vec(), bulk(b"1"), bulk(b"0"), bulk(b"0"), bulk(&entries)].concat();
     let replies = vec![b"-ERR unknown command 'SNAPSHOT'\r\n".to_vec(), page];

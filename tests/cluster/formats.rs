@@ -137,8 +137,14 @@ pub(super) fn image<'a>(keys: impl IntoIterator<Item = (u8, &'a [u8], &'a [u8])>
     };
     let mut writer = BackupWriter::begin(version, &mut write).expect("memory");
     for (db, key, value) in keys {
-        let record =
-            Record { db: Db::STRONG, key, version, expires_at_ms: None, value: Some(value) };
+        let record = Record {
+            db: Db::STRONG,
+            key,
+            version,
+            expires_at_ms: None,
+            value: Some(value),
+            is_collection: false,
+        };
         writer.push((StrongDb::new(db).expect("a database"), record), &mut write).expect("memory");
     }
     writer.finish(write).expect("memory");
@@ -157,7 +163,14 @@ pub(super) fn write_backup<'a>(entries: impl IntoIterator<Item = Entry<'a>>) -> 
 
 pub(super) fn record<'a>(key: &'a [u8], value: &'a [u8], hlc: u64) -> Entry<'a> {
     let (db, version) = (Db::QUORUM, Version::at(hlc, NodeId(0), 1));
-    Entry::Record(Record { db, key, version, expires_at_ms: None, value: Some(value) })
+    Entry::Record(Record {
+        db,
+        key,
+        version,
+        expires_at_ms: None,
+        value: Some(value),
+        is_collection: false,
+    })
 }
 
 /// The file cut off, or with a byte changed, added or removed.
@@ -252,7 +265,14 @@ fn malformed_images_are_refused() {
     let parts = image([(3, &b"k"[..], &b"v"[..])]);
     let [begin, keys, end] = [0, 1, 2].map(|part| Entry::Strong(&parts[part]));
     let version = Version::from_bits(1);
-    let old = Record { db: Db::STRONG, key: b"k", version, expires_at_ms: None, value: Some(b"v") };
+    let old = Record {
+        db: Db::STRONG,
+        key: b"k",
+        version,
+        expires_at_ms: None,
+        value: Some(b"v"),
+        is_collection: false,
+    };
     for (entries, why) in [
         (vec![begin, keys], "a part is missing"),
         (vec![begin, end], "a part is missing"),

@@ -91,7 +91,8 @@ fn entries(number: u64) -> Vec<u8> {
     let version = Version::at(number + 1, NodeId(0), 1);
     let value = (!number.is_multiple_of(3)).then_some(&b"value"[..]);
     let key = &number.to_le_bytes();
-    let record = Record { db: Db::QUORUM, key, version, expires_at_ms: None, value };
+    let record =
+        Record { db: Db::QUORUM, key, version, expires_at_ms: None, value, is_collection: false };
     Entry::Record(record).encode(&mut bytes);
     Entry::Bound { hlc: number }.encode(&mut bytes);
     if number % 4 == 1 {

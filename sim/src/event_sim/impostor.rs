@@ -339,8 +339,14 @@ fn foreign_disk(home: &Home, unnamed: bool) -> MemoryDisk {
             Db::STRONG => Version::accepted(Ballot::new(1 << 20, home.node), 1),
             _ => Version::at(EPOCH_MS << 16, home.node, u64::from(u32::MAX)),
         };
-        let record =
-            Record { db, key: FOREIGN_KEY, version, expires_at_ms: None, value: Some(b"v") };
+        let record = Record {
+            db,
+            key: FOREIGN_KEY,
+            version,
+            expires_at_ms: None,
+            value: Some(b"v"),
+            is_collection: false,
+        };
         Entry::Record(record).encode(&mut entries);
     }
     appender.append(&mut medium, &entries, false).expect("a healthy disk");

@@ -70,5 +70,5 @@ fn record(saved: &BackupRecord) -> Record<'_> {
         Version::at(at_ms << 16 | number & 0xffff, author, INCARNATION)
     };
     let value = value.as_deref().map(str::as_bytes);
-    Record { db, key: key.as_bytes(), version, expires_at_ms: None, value }
+    Record { db, key: key.as_bytes(), version, expires_at_ms: None, value, is_collection: false }
 }

@@ -160,7 +160,14 @@ mod tests {
     fn store(version: u128, value: Option<&[u8]>) -> Store {
         let mut store = Store::new(1, 0, 0);
         let version = Version::from_bits(version);
-        let record = Record { db: Db::QUORUM, key: b"k", version, expires_at_ms: None, value };
+        let record = Record {
+            db: Db::QUORUM,
+            key: b"k",
+            version,
+            expires_at_ms: None,
+            value,
+            is_collection: false,
+        };
         if version != Version::NONE {
             assert!(store.merge(&record));
         }

@@ -363,7 +363,14 @@ mod tests {
         let mut store = Store::new(4, 1, 1);
         let version = Version::at(hlc, NodeId(0), 1);
         let (db, value) = (Db::QUORUM, Some(value));
-        store.merge(&Record { db, key: b"k", version, expires_at_ms: None, value });
+        store.merge(&Record {
+            db,
+            key: b"k",
+            version,
+            expires_at_ms: None,
+            value,
+            is_collection: false,
+        });
         store
     }
 
@@ -409,7 +416,14 @@ mod tests {
     fn removed(watermark: Option<u64>, last: Option<&Store>) -> Option<String> {
         let (db, mut dead) = (Db::QUORUM, store(5, b"a"));
         let version = Version::at(7, NodeId(0), 1);
-        dead.merge(&Record { db, key: b"k", version, expires_at_ms: None, value: None });
+        dead.merge(&Record {
+            db,
+            key: b"k",
+            version,
+            expires_at_ms: None,
+            value: None,
+            is_collection: false,
+        });
         let mut oracle = VersionMonotonicity::new(2);
         oracle.look(0, 1, &store(5, b"a"), watermark);
         oracle.look(0, 1, &dead, watermark);
@@ -452,7 +466,14 @@ mod tests {
             let mut oracle = VersionMonotonicity::new(2);
             let (mut dead, version) = (Store::new(4, 1, 1), Version::at(5, NodeId(0), 1));
             let db = Db::QUORUM;
-            dead.merge(&Record { db, key: b"k", version, expires_at_ms: None, value: None });
+            dead.merge(&Record {
+                db,
+                key: b"k",
+                version,
+                expires_at_ms: None,
+                value: None,
+                is_collection: false,
+            });
             oracle.look(0, 1, &dead, (!bare).then_some(3));
             oracle.note_watermark(1, Some(of_other), true);
             oracle.note_watermark(0, (!bare).then_some(3), true);

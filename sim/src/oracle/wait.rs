@@ -59,7 +59,14 @@ mod tests {
     fn store(value: Option<&[u8]>, version: u128) -> Store {
         let mut store = Store::new(1, 0, 0);
         let version = Version::from_bits(version);
-        let record = Record { db: Db::EVENTUAL, key: b"k", version, expires_at_ms: None, value };
+        let record = Record {
+            db: Db::EVENTUAL,
+            key: b"k",
+            version,
+            expires_at_ms: None,
+            value,
+            is_collection: false,
+        };
         if version != Version::NONE {
             store.merge(&record);
         }

@@ -133,8 +133,15 @@ mod tests {
         assert_eq!(frame_keys.of(0, 1, &Frame::Answer { id: 4, answer: b"" }), []);
         for (pos, key, keys) in [(5, &b"k1"[..], &k1), (9, b"k10", &k10)] {
             let (version, record) = (base::record::Version::from_bits(1), &mut Vec::new());
-            Record { db: Db::EVENTUAL, key, version, expires_at_ms: None, value: None }
-                .encode(record);
+            Record {
+                db: Db::EVENTUAL,
+                key,
+                version,
+                expires_at_ms: None,
+                value: None,
+                is_collection: false,
+            }
+            .encode(record);
             assert_eq!(frame_keys.of(0, 1, &Frame::Record { pos, record }), *keys);
         }
         let ack = |pos| Frame::Ack { generation: 1, pos };

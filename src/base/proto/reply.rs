@@ -27,9 +27,10 @@ use crate::buffer::OutBuf;
 const REPLY_WORDS: [&[u8]; 6] = [b"END", b"Not Found", b"Not Set", b"OK", b"PONG", b"QUEUED"];
 /// The first word of every error. [`ReplyWriter::error`] writes no other.
 #[rustfmt::skip]
-const ERROR_CODES: [&str; 18] = [
-    "CROSSSLOT", "DENIED", "ERR", "EXECABORT", "INDOUBT", "LOADING", "MISCONF", "NOAUTH", "NOPERM", "NOPROTO",
-    "NOREPLICAS", "NOSCRIPT", "NOTBUSY", "OOM", "READONLY", "TRYAGAIN", "WRONGPASS", "WRONGTYPE",
+const ERROR_CODES: [&str; 23] = [
+    "BUSYGROUP", "BUSYKEY", "CROSSSLOT", "DENIED", "ERR", "EXECABORT", "INDOUBT", "INVALIDOBJ", "LOADING", "MISCONF",
+    "NOAUTH", "NOGROUP", "NOPERM", "NOPROTO", "NOREPLICAS", "NOSCRIPT", "NOTBUSY", "OOM", "READONLY", "TRYAGAIN",
+    "UNBLOCKED", "WRONGPASS", "WRONGTYPE",
 ];
 /// How deep lists can nest. COMMAND needs the most.
 const DEPTH_MAX: usize = 8;
@@ -109,6 +110,14 @@ impl<'a> ReplyWriter<'a> {
                 self.out.extend(b"\r\n");
             }
         }
+    }
+
+    /// A number that need not be whole, as text. Only RESP3 has a type for it.
+    pub fn double(&mut self, text: &[u8]) {
+        if self.style != Style::Resp3 {
+            return self.bulk(text);
+        }
+        [b",", text, b"\r\n"].into_iter().for_each(|part| self.out.extend(part));
     }
 
     pub fn null(&mut self) {

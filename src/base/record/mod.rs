@@ -201,7 +201,11 @@ impl<'a> Record<'a> {
     pub fn decode(bytes: &'a [u8]) -> Result<Self, RecordError> {
         let encoded = Encoded::by_head(bytes).ok_or(RecordError::Short)?;
         let (flags, value_size) = (encoded.flags, encoded.value_size);
-        let known = if flags & COLLECTION == 0 { TOMBSTONE | EXPIRES | DB_MASK } else { COLLECTION | EXPIRES };
+        let known = if flags & COLLECTION == 0 {
+            TOMBSTONE | EXPIRES | DB_MASK
+        } else {
+            COLLECTION | EXPIRES
+        };
         if flags & !known != 0 {
             return Err(RecordError::Flags(flags));
         }
@@ -312,7 +316,7 @@ mod tests {
 
     fn record<'a>(key: &'a [u8], value: Option<&'a [u8]>) -> Record<'a> {
         let version = Version::at(77 << 16, NodeId(3), 0x1234);
-        Record { db: Db::QUORUM, key, version, expires_at_ms: None, value }
+        Record { db: Db::QUORUM, key, version, expires_at_ms: None, value, is_collection: false }
     }
 
     #[test]

@@ -138,12 +138,22 @@ fn key_specification(keys: &Keys, reply: &mut ReplyWriter<'_>) {
     reply.bulk(b"flags");
     words(keys.access.flags(), reply);
     reply.bulk(b"begin_search");
-    typed("index", &[("index", keys.first as i64)], reply);
+    if keys.keyword.is_empty() {
+        typed("index", &[("index", keys.first as i64)], reply);
+    } else {
+        reply.map(2);
+        ["type", "keyword", "spec"].iter().for_each(|word| reply.bulk(word.as_bytes()));
+        reply.map(2);
+        ["keyword", keys.keyword, "startfrom"].iter().for_each(|word| reply.bulk(word.as_bytes()));
+        reply.integer(keys.first as i64);
+    }
     reply.bulk(b"find_keys");
     if keys.step == 0 {
         typed("keynum", &[("keynumidx", 0), ("firstkey", 1), ("keystep", 1)], reply);
     } else {
-        let numbers = [("lastkey", keys.last), ("keystep", keys.step as i64), ("limit", 0)];
+        // Behind STREAMS the keys are the first half, and their ids the second.
+        let limit = if !keys.keyword.is_empty() && keys.last < 0 { 2 } else { 0 };
+        let numbers = [("lastkey", keys.last), ("keystep", keys.step as i64), ("limit", limit)];
         typed("range", &numbers, reply);
     }
 }
@@ -164,11 +174,10 @@ fn docs(spec: &'static Spec, reply: &mut ReplyWriter<'_>) {
         reply.bulk(text.as_bytes());
     }
     reply.bulk(b"group");
-    reply.bulk(match spec.group {
-        Group::Connection => b"connection",
-        Group::Data => b"generic",
-        Group::Server => b"server",
-    });
+    Group::ALL
+        .iter()
+        .filter(|(group, ..)| *group == spec.group)
+        .for_each(|(_, name, _)| reply.bulk(name.as_bytes()));
     if !arguments.is_empty() {
         reply.bulk(b"arguments");
         reply.array(arguments.len());

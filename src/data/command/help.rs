@@ -8,17 +8,28 @@ use super::{
 /// Columns for the usage, in front of the summary.
 const USAGE_WIDTH: usize = 42;
 
-/// The text about one command, or about all. `None` if there is no such command.
+/// The text about one command or one type, or the overview. `None` if there is no such topic.
 #[must_use]
 pub fn text(topic: Option<&[u8]>) -> Option<String> {
+    let lines = |group| TABLE.iter().filter(move |spec| spec.group == group).map(line);
     if let Some(topic) = topic {
-        return lookup(topic).map(line);
+        let is_topic = |(_, name, _): &(_, &str, _)| {
+            topic.strip_prefix(b"@").unwrap_or(topic).eq_ignore_ascii_case(name.as_bytes())
+        };
+        return lookup(topic)
+            .map(line)
+            .or_else(|| Some(lines(Group::ALL.into_iter().find(is_topic)?.0).collect()));
     }
-    let mut text = String::new();
-    for group in [Group::Data, Group::Connection, Group::Server] {
-        text.extend(TABLE.iter().filter(|spec| spec.group == group).map(line));
-        text.push('\n');
+    let (mut text, mut types) = (String::new(), Vec::new());
+    for (group, name, _) in Group::ALL {
+        if matches!(group, Group::Connection | Group::Data | Group::Server) {
+            text.extend(lines(group));
+            text.push('\n');
+        } else {
+            types.push(format!("@{name}"));
+        }
     }
+    text += &format!("The commands of other types: HELP {}\n", types.join(", "));
     text.push_str(
         "Put a value with spaces in quotes: SET greeting \"hello world\"\n\
          Escapes in double quotes: \\n \\r \\t \\\" \\\\, and \\xHH for any byte. Replies use the same escapes.\n",
@@ -49,7 +60,16 @@ mod tests {
     fn shows_every_command() {
         let overview = text(None).unwrap_or_default();
         for spec in &TABLE {
-            assert!(overview.contains(spec.usage) && spec.usage.len() <= USAGE_WIDTH);
+            let name = Group::ALL
+                .iter()
+                .find(|(group, ..)| *group == spec.group)
+                .map(|(_, name, _)| format!("@{name}"))
+                .unwrap();
+            assert!(overview.contains(spec.usage) || overview.contains(&name));
+            assert!(
+                text(Some(name.as_bytes())).unwrap().contains(spec.usage)
+                    && spec.usage.len() <= USAGE_WIDTH
+            );
             let own = text(Some(spec.name.as_bytes())).unwrap_or_default();
             assert!(own.contains(spec.summary) && own.lines().count() == 1);
         }

@@ -23,6 +23,7 @@ mod parse;
 mod request;
 pub(crate) mod run;
 mod subcommands;
+pub(crate) mod types;
 
 pub use self::{
     error::{CommandError, ForPeople},

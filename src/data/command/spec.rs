@@ -5,9 +5,6 @@ use crate::tx::Tx;
 use base::proto::reply::ReplyWriter;
 use base::proto::{Args, integer};
 
-/// How many commands the table has, without subcommands.
-pub(super) const COMMANDS: usize = 105;
-
 pub(super) type Parsed<'a> = Result<Command<'a>, CommandError<'a>>;
 /// Parses the arguments of a request, whose number the table has checked.
 pub(super) type Parse = for<'a> fn(&'static Spec, Args<'a>) -> Parsed<'a>;
@@ -15,6 +12,9 @@ pub(super) type Parse = for<'a> fn(&'static Spec, Args<'a>) -> Parsed<'a>;
 /// Carries out a command in the strong databases. After an error it has changed and written nothing.
 pub type Function =
     for<'a> fn(&mut Tx<'_>, Args<'a>, &mut ReplyWriter<'_>) -> Result<(), CommandError<'a>>;
+
+/// The places of the keys in a request, and what it does with each, for a command whose options decide that.
+pub(super) type FindKeys = fn(Args<'_>) -> Vec<(usize, Access)>;
 
 /// How a command runs in the strong databases.
 #[derive(Clone, Copy, Debug)]
@@ -28,7 +28,7 @@ pub enum Run {
 }
 
 /// A command, or a subcommand such as CLIENT ID.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub struct Spec {
     /// As Redis writes it: `get`, `client|id`.
     pub name: &'static str,
@@ -38,6 +38,8 @@ pub struct Spec {
     pub group: Group,
     /// Where its keys are.
     pub keys: &'static [Keys],
+    /// It takes the place of `keys` where the keys of a request are needed.
+    find_keys: Option<FindKeys>,
     /// Flags of Redis, with spaces between them.
     flags: &'static str,
     /// Categories of Redis, without those that follow from the flags.
@@ -49,6 +51,8 @@ pub struct Spec {
     pub run: Run,
     /// It can change a key.
     pub may_write: bool,
+    /// It may wait for a key.
+    pub blocks: bool,
     /// It is a function that names a key first, and the node has nothing to do with its reply.
     pub is_plain: bool,
     /// The first word of the usage.
@@ -75,9 +79,34 @@ pub enum Scope {
 /// Commands that HELP shows together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Group {
+    Bits,
     Connection,
     Data,
+    Geo,
+    Hash,
+    HyperLogLog,
+    List,
     Server,
+    Set,
+    SortedSet,
+    Stream,
+}
+
+impl Group {
+    /// In the order of HELP, each with its name in Redis and its title.
+    pub const ALL: [(Self, &str, &str); 11] = [
+        (Self::Data, "generic", "Strings and keys"),
+        (Self::Hash, "hash", "Hashes"),
+        (Self::List, "list", "Lists"),
+        (Self::Set, "set", "Sets"),
+        (Self::SortedSet, "sorted-set", "Sorted sets"),
+        (Self::Stream, "stream", "Streams"),
+        (Self::Geo, "geo", "Places"),
+        (Self::Bits, "bitmap", "Bits"),
+        (Self::HyperLogLog, "hyperloglog", "HyperLogLog"),
+        (Self::Connection, "connection", "Connections"),
+        (Self::Server, "server", "The server"),
+    ];
 }
 
 /// Keys of a request that follow each other.
@@ -90,6 +119,8 @@ pub struct Keys {
     /// From one key to the next. 0 if the word at `first` is the number of keys that follow it.
     pub step: usize,
     pub access: Access,
+    /// If it is not empty, the keys follow this word, which is searched from `first` on.
+    pub keyword: &'static str,
 }
 
 /// What a command does with a key, by Redis' distinctions.
@@ -111,6 +142,8 @@ pub enum Access {
     Update,
     /// Returns and deletes the value.
     Take,
+    /// Removes parts of the value and returns none of them.
+    Remove,
     Delete,
 }
 
@@ -138,31 +171,55 @@ impl Access {
             Self::Look => &["RO"],
             Self::Overwrite => &["OW", "update"],
             Self::Read => &["RO", "access"],
+            Self::Remove => &["RW", "delete"],
             Self::Take => &["RW", "access", "delete"],
             Self::Update => &["RW", "access", "update"],
         }
     }
 }
 
-/// Categories in Redis' order, without those of types that do not exist here.
-pub const CATEGORIES: [&str; 12] = [
-    "keyspace",
-    "read",
-    "write",
-    "string",
-    "bitmap",
-    "admin",
-    "fast",
-    "slow",
-    "dangerous",
-    "connection",
-    "transaction",
-    "scripting",
+/// Categories in Redis' order.
+#[rustfmt::skip]
+pub const CATEGORIES: [&str; 20] = [
+    "keyspace", "read", "write", "set", "sortedset", "list", "hash", "string", "bitmap", "hyperloglog", "geo", "stream",
+    "admin", "fast", "slow", "blocking", "dangerous", "connection", "transaction", "scripting",
 ];
 
 /// Categories of Redis that have no commands here. Rules of users may name them all the same.
-pub const EMPTY_CATEGORIES: [&str; 9] =
-    ["blocking", "geo", "hash", "hyperloglog", "list", "pubsub", "set", "sortedset", "stream"];
+pub const EMPTY_CATEGORIES: [&str; 1] = ["pubsub"];
+
+const fn contains(text: &str, word: &str) -> bool {
+    let (text, word, mut start, mut same) = (text.as_bytes(), word.as_bytes(), 0, 0);
+    while same < word.len() && start + word.len() <= text.len() {
+        (start, same) =
+            if text[start + same] == word[same] { (start, same + 1) } else { (start + 1, 0) };
+    }
+    same == word.len()
+}
+
+/// What databases 1 and 2 make of a command of another type.
+pub(super) const fn strings_only<'a>(_: &'static Spec, _: Args<'a>) -> Parsed<'a> {
+    Err(CommandError::Fixed(
+        "ERR this command needs a strong database: databases 1 and 2 keep strings only, and write without reading; use 0 or 3 to 15, \
+         or start all nodes with --strong-databases all",
+    ))
+}
+
+/// The rows of several tables in one.
+pub(super) const fn joined<const N: usize>(first: &[Spec], more: &[&[Spec]]) -> [Spec; N] {
+    let (mut all, mut at, mut table) = ([first[0]; N], 0, 0);
+    while table <= more.len() {
+        let rows = if table == 0 { first } else { more[table - 1] };
+        all.split_at_mut(at).1.split_at_mut(rows.len()).0.copy_from_slice(rows);
+        (at, table) = (at + rows.len(), table + 1);
+    }
+    all
+}
+
+/// How many rows they have.
+pub(super) const fn count(tables: &[&[Spec]]) -> usize {
+    if let [first, rest @ ..] = tables { first.len() + count(rest) } else { 0 }
+}
 
 impl Spec {
     #[expect(clippy::too_many_arguments, reason = "the columns of the table")]
@@ -187,6 +244,7 @@ impl Spec {
             arity,
             group,
             keys,
+            find_keys: None,
             flags,
             categories,
             usage,
@@ -194,6 +252,7 @@ impl Spec {
             parse,
             run: Run::Never,
             may_write: matches!(flags.as_bytes(), [b'w', b'r', ..]),
+            blocks: contains(flags, "blocking"),
             is_plain: false,
             title,
             number,
@@ -205,8 +264,13 @@ impl Spec {
         let is_script = matches!(run, Run::Script)
             && !matches!(self.flags.as_bytes(), [b'r', b'e', b'a', b'd', ..]);
         let is_plain = matches!((run, self.keys), (Run::Function(_), [Keys { step: 1.., .. }, ..]))
-            && !matches!(self.name.as_bytes(), b"watch");
+            && !matches!(self.name.as_bytes(), b"watch")
+            && !self.blocks;
         Self { run, may_write: self.may_write || is_script, is_plain, ..self }
+    }
+
+    pub(super) const fn finding_keys(self, find_keys: FindKeys) -> Self {
+        Self { find_keys: Some(find_keys), ..self }
     }
 
     /// Whether it can be a part of a transaction in the strong databases.
@@ -268,6 +332,7 @@ impl Spec {
             || is("read") && self.is("readonly") && !self.runs_script()
             || is("write") && self.is("write")
             || (is("admin") || is("dangerous")) && self.is("admin")
+            || is("blocking") && self.blocks
             || is(if self.is("fast") { "fast" } else { "slow" })
     }
 
@@ -275,8 +340,10 @@ impl Spec {
     /// and the step; all zero if it has none, or their number varies.
     #[must_use]
     pub fn key_range(&self) -> [i64; 3] {
-        match (self.keys.first(), self.keys.last()) {
-            (Some(first), Some(last)) if last.step > 0 => {
+        let mut fixed =
+            self.keys.iter().take_while(|keys| keys.step > 0 && keys.keyword.is_empty());
+        match (fixed.clone().next(), fixed.by_ref().last()) {
+            (Some(first), Some(last)) => {
                 let end = if last.last < 0 { last.last } else { last.first as i64 + last.last };
                 [first.first as i64, end, last.step as i64]
             }
@@ -287,8 +354,14 @@ impl Spec {
     /// The keys of a request, and what it does with each; none if their number is wrong.
     #[must_use]
     pub fn keys_of<'a>(&self, request: Args<'a>) -> Vec<(&'a [u8], Access)> {
+        if let Some(find) = self.find_keys {
+            return find(request)
+                .into_iter()
+                .filter_map(|(at, access)| Some((request.get(at)?, access)))
+                .collect();
+        }
         let mut found = Vec::new();
-        for Keys { first, last, step, access } in self.keys.iter().copied() {
+        for Keys { first, last, step, access, .. } in self.keys.iter().copied() {
             let access = self.access_of(request, access);
             if step == 0 {
                 let (count, behind) = (request.get(first), request.from(first + 1));
@@ -367,7 +440,7 @@ macro_rules! specs {
             $name,
             $arity,
             Group::$group,
-            &[$(Keys { first: $first, last: $last, step: $step, access: Access::$access }),*],
+            &[$(Keys { first: $first, last: $last, step: $step, access: Access::$access, keyword: "" }),*],
             ($flags, $categories),
             $usage,
             $summary,
@@ -376,3 +449,26 @@ macro_rules! specs {
     };
 }
 pub(super) use specs;
+
+/// The same for commands that only the strong databases have, all of one group. Keys may have a keyword behind their
+/// access. The last line is the function, and perhaps a [`FindKeys`]; a command with subcommands has none.
+macro_rules! rows {
+    ($group:ident $(
+        $name:literal $arity:literal
+        [$($first:literal $last:literal $step:literal $access:ident $($keyword:literal)?),*] $flags:literal $categories:literal
+        $usage:literal $summary:literal $($function:expr $(, $find:expr)?)?;
+    )*) => {{
+        use $crate::command::spec::{Access, Group, Keys, Run, Spec, strings_only};
+        &[$(Spec::new(
+            $name,
+            $arity,
+            Group::$group,
+            &[$(Keys { first: $first, last: $last, step: $step, access: Access::$access, keyword: concat!($($keyword)?) }),*],
+            ($flags, $categories),
+            $usage,
+            $summary,
+            strings_only,
+        )$(.running(Run::Function($function))$(.finding_keys($find))?)?),*]
+    }};
+}
+pub(super) use rows;

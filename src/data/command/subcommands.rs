@@ -10,7 +10,7 @@ use super::{
     },
     request::{AclAsk, Ask, ClientAsk, Command, CommandAsk, Fact, ScriptAsk},
     run::{self, keys::read},
-    spec::{Access, COMMANDS, Group, Keys, Parsed, Run::Function, Spec, specs},
+    spec::{Access, Group, Keys, Parsed, Run::Function, Spec, specs},
 };
 use base::proto::Args;
 
@@ -21,7 +21,7 @@ const NOT_TRACKING: &str = "ERR CLIENT CACHING can be called only when the clien
     mode with OPTIN or OPTOUT mode enabled";
 
 /// Sorted by command.
-pub(super) static SUBCOMMANDS: [Spec; 100] = numbered(specs! {
+pub(super) const ROWS: &[Spec] = &specs! {
     "acl|cat" -2 Server [] "noscript loading stale" ""
         "ACL CAT [category]" "List the categories of commands, or the commands in one"
         |s, a| Ok(Command::Fact(Fact::AclCat(of_subcommand(s, a)?)));
@@ -326,7 +326,7 @@ pub(super) static SUBCOMMANDS: [Spec; 100] = numbered(specs! {
     "slowlog|reset" 2 Server [] "admin loading stale" ""
         "SLOWLOG RESET" "Forget the slow requests"
         |_, _| Ok(Command::Ask(Ask::SlowLogReset));
-});
+};
 
 const fn help<'a>(spec: &'static Spec, _: Args<'a>) -> Parsed<'a> {
     Ok(Command::Fact(Fact::SubHelp(spec.title())))
@@ -334,14 +334,4 @@ const fn help<'a>(spec: &'static Spec, _: Args<'a>) -> Parsed<'a> {
 
 const fn cluster_off<'a>(_: &'static Spec, _: Args<'a>) -> Parsed<'a> {
     Ok(Command::Fact(Fact::Error("ERR This instance has cluster support disabled")))
-}
-
-/// Numbers the subcommands after the commands.
-const fn numbered(mut specs: [Spec; 100]) -> [Spec; 100] {
-    let mut at = 0;
-    while at < specs.len() {
-        specs[at].number = COMMANDS + at;
-        at += 1;
-    }
-    specs
 }

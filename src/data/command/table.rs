@@ -11,11 +11,12 @@ use super::{
     request::{Ask, Command, CommandAsk, Fact, Script},
     run::{self, keys::read},
     spec::{
-        Access, COMMANDS, Group, Keys, Parsed,
+        Access, Group, Keys, Parsed,
         Run::{self, Function, Inside},
-        Spec, specs,
+        Spec, count, joined, specs,
     },
-    subcommands::{NO_FUNCTIONS, SUBCOMMANDS},
+    subcommands::{self, NO_FUNCTIONS},
+    types,
 };
 use base::proto::Args;
 
@@ -23,8 +24,15 @@ const BETWEEN_LEVELS: CommandError<'static> = CommandError::Fixed(
     "ERR this needs two strong databases; use 0 or 3 to 15, or start all nodes with --strong-databases all",
 );
 
+const COMMANDS: usize = ROWS.len() + count(types::ROWS);
 /// All commands, without subcommands.
-pub static TABLE: [Spec; COMMANDS] = numbered(specs! {
+pub static TABLE: [Spec; COMMANDS] = with_subcommands(numbered(joined(ROWS, types::ROWS), 0));
+/// Those of one command are in a row.
+static SUBCOMMANDS: [Spec; subcommands::ROWS.len() + types::streams::SUBCOMMANDS.len()] =
+    numbered(joined(subcommands::ROWS, &[types::streams::SUBCOMMANDS]), COMMANDS);
+
+/// The commands that all databases know, or refuse by their own words.
+const ROWS: &[Spec] = &specs! {
     "get" 2 Data [1 0 1 Read] "readonly fast" "string"
         "GET key" "Get the value of a key"
         |s, a| key(s, a, Action::Get) => Function(run::strings::get);
@@ -345,19 +353,19 @@ pub static TABLE: [Spec; COMMANDS] = numbered(specs! {
     "waitaof" 4 Connection [] "noscript" "connection"
         "WAITAOF local replicas milliseconds" "Wait until what this connection wrote is on disk"
         |_, a| connection::wait_aof(a);
-});
+};
 
 /// Places of [`INDEX`]; most are empty, so that the first one tried is nearly always right.
-const PLACES: usize = 512;
+const PLACES: usize = 2048;
 
 /// A hash table of names, with their positions in [`TABLE`].
-static INDEX: [u8; PLACES] = index();
+static INDEX: [u16; PLACES] = index();
 
 /// The names of [`TABLE`] as numbers.
-static NAMES: [u128; COMMANDS] = {
+static NAMES: [u64; COMMANDS] = {
     let (mut names, mut at) = ([0; COMMANDS], 0);
     while at < COMMANDS {
-        names[at] = packed(TABLE[at].name.as_bytes()).expect("names are short");
+        names[at] = packed(TABLE[at].name.as_bytes());
         at += 1;
     }
     names
@@ -367,33 +375,31 @@ static NAMES: [u128; COMMANDS] = {
 #[inline]
 #[must_use]
 pub fn lookup(name: &[u8]) -> Option<&'static Spec> {
-    let name = packed(name)?;
-    let mut place = place(name);
+    let number = packed(name);
+    let mut place = place(number);
     loop {
         let at = usize::from(INDEX[place]);
-        if *NAMES.get(at)? == name {
-            return Some(&TABLE[at]);
+        if *NAMES.get(at)? == number {
+            return Some(&TABLE[at])
+                .filter(|spec| name.len() < 8 || name.eq_ignore_ascii_case(spec.name.as_bytes()));
         }
         place = (place + 1) % PLACES;
     }
 }
 
-/// A byte of 1 and then the name in lower case, if that fits.
+/// A byte of 1 and then the name in lower case. Of a name of 8 bytes or more it is a hash, whose highest byte is not 0 or 1.
 #[inline]
-const fn packed(mut name: &[u8]) -> Option<u128> {
-    let mut packed = 1;
-    while let [byte, rest @ ..] = name {
-        if packed >> 120 != 0 {
-            return None;
-        }
-        (packed, name) = (packed << 8 | byte.to_ascii_lowercase() as u128, rest);
+const fn packed(name: &[u8]) -> u64 {
+    let (mut packed, mut rest) = (1_u64, name);
+    while let [byte, later @ ..] = rest {
+        (packed, rest) = (packed.rotate_left(8) ^ byte.to_ascii_lowercase() as u64, later);
     }
-    Some(packed)
+    if name.len() < 8 { packed } else { packed | 1 << 63 }
 }
 
 /// The place of a command in the table.
 const fn number_of(name: &str) -> usize {
-    let (name, mut at) = (packed(name.as_bytes()).expect("names are short"), 0);
+    let (name, mut at) = (packed(name.as_bytes()), 0);
     while NAMES[at] != name {
         at += 1;
     }
@@ -401,12 +407,12 @@ const fn number_of(name: &str) -> usize {
 }
 
 /// Where the search for a name begins.
-const fn place(name: u128) -> usize {
-    ((name as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (u64::BITS - PLACES.ilog2())) as usize
+const fn place(name: u64) -> usize {
+    (name.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (u64::BITS - PLACES.ilog2())) as usize
 }
 
-const fn index() -> [u8; PLACES] {
-    const NONE: u8 = u8::MAX;
+const fn index() -> [u16; PLACES] {
+    const NONE: u16 = u16::MAX;
     assert!(COMMANDS < NONE as usize);
     let (mut index, mut at) = ([NONE; PLACES], 0);
     while at < COMMANDS {
@@ -415,17 +421,26 @@ const fn index() -> [u8; PLACES] {
             assert!(NAMES[at] != NAMES[index[place] as usize], "two commands of one name");
             place = (place + 1) % PLACES;
         }
-        index[place] = at as u8;
+        index[place] = at as u16;
         at += 1;
     }
     index
 }
 
-/// Sets the position of each command, and finds its subcommands.
-const fn numbered(mut specs: [Spec; COMMANDS]) -> [Spec; COMMANDS] {
+/// Numbers rows from `first` on.
+const fn numbered<const N: usize>(mut specs: [Spec; N], first: usize) -> [Spec; N] {
+    let mut at = 0;
+    while at < N {
+        specs[at].number = first + at;
+        at += 1;
+    }
+    specs
+}
+
+/// Finds the subcommands of each command.
+const fn with_subcommands(mut specs: [Spec; COMMANDS]) -> [Spec; COMMANDS] {
     let mut at = 0;
     while at < specs.len() {
-        specs[at].number = at;
         let mut sub = 0;
         while sub < SUBCOMMANDS.len() {
             if SUBCOMMANDS[sub].is_below(&specs[at]) {

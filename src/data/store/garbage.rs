@@ -2,7 +2,11 @@
 
 use std::hash::{Hash, Hasher};
 
-use super::{arena::Arena, sequence::{Pruned, Tree}, table::Table};
+use super::{
+    arena::Arena,
+    sequence::{Pruned, Tree},
+    table::Table,
+};
 
 /// Allocations freed at a time, at least: a fraction of a millisecond of work.
 const FREED_MIN: usize = 32;
@@ -31,7 +35,10 @@ impl Garbage {
     }
 
     pub(super) const fn is_empty(&self) -> bool {
-        self.tables.is_empty() && self.records.is_empty() && self.trees.is_empty() && self.pruned.is_empty()
+        self.tables.is_empty()
+            && self.records.is_empty()
+            && self.trees.is_empty()
+            && self.pruned.is_empty()
     }
 
     pub(super) fn free_some(&mut self) {
@@ -62,7 +69,14 @@ mod tests {
         let put = |store: &mut Store, key: u64, hlc| {
             let key = format!("k{key}");
             let (version, value) = (version(hlc), Some(&b"v"[..]));
-            store.merge(&Record { db, key: key.as_bytes(), version, expires_at_ms: None, value })
+            store.merge(&Record {
+                db,
+                key: key.as_bytes(),
+                version,
+                expires_at_ms: None,
+                value,
+                is_collection: false,
+            })
         };
         assert!((0..10_000).all(|key| put(&mut store, key, 10 + key)));
         assert!((0..5).all(|key| put(&mut store, key, 50_000)));

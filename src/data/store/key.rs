@@ -22,6 +22,13 @@ impl<'a> Key<'a> {
         Self { bytes, slot: Slot::of(bytes, slots), hash: xxh3_64_with_seed(bytes, seed) }
     }
 
+    /// By the seed of its store.
+    #[inline]
+    #[must_use]
+    pub const fn hash(self) -> u64 {
+        self.hash
+    }
+
     /// The same key, if these are the very bytes that were hashed.
     #[inline]
     #[must_use]

@@ -438,7 +438,7 @@ impl Store {
         let end = self.database(db).ends[hashed.slot.index()];
         self.update(db, hashed, |held| {
             let expires_at_ms = held.filter(|held| held.version == version)?.expires_at_ms;
-            Some(Record { db, key, version, expires_at_ms, value: None })
+            Some(Record { db, key, version, expires_at_ms, value: None, is_collection: false })
         });
         self.database_mut(db).ends[hashed.slot.index()] = end;
     }

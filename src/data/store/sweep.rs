@@ -164,7 +164,14 @@ mod tests {
     fn put(store: &mut Store, key: u64, hlc: u64, value: Option<&[u8]>, end: Option<u64>) {
         let key = format!("k{key}");
         let (db, version) = (Db::EVENTUAL, Version::at(hlc, NodeId(0), 1));
-        store.merge(&Record { db, key: key.as_bytes(), version, expires_at_ms: end, value });
+        store.merge(&Record {
+            db,
+            key: key.as_bytes(),
+            version,
+            expires_at_ms: end,
+            value,
+            is_collection: false,
+        });
     }
 
     #[test]

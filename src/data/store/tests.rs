@@ -26,7 +26,14 @@ struct Owned {
 impl Owned {
     fn record(&self) -> Record<'_> {
         let value = self.value.as_deref();
-        Record { db: self.db, key: &self.key, version: self.version, expires_at_ms: None, value }
+        Record {
+            db: self.db,
+            key: &self.key,
+            version: self.version,
+            expires_at_ms: None,
+            value,
+            is_collection: false,
+        }
     }
 }
 
@@ -189,7 +196,7 @@ proptest! {
         for key in &keys {
             let version = Version::at(u64::from(*key) + 1, NodeId(0), 1);
             let key = key.to_le_bytes();
-            store.merge(&Record { db: Db::STRONG, key: &key, version, expires_at_ms: None, value: None });
+            store.merge(&Record { db: Db::STRONG, key: &key, version, expires_at_ms: None, value: None, is_collection: false });
         }
         let mut seen = Vec::new();
         for slot in 0..2 {
@@ -220,7 +227,14 @@ fn counts_and_digests_follow_a_record_from_any_shape_to_any_other() {
     {
         hlc += 1;
         let version = Version::at(hlc, NodeId(0), 1);
-        let record = Record { db: Db::QUORUM, key: b"k", version, expires_at_ms, value };
+        let record = Record {
+            db: Db::QUORUM,
+            key: b"k",
+            version,
+            expires_at_ms,
+            value,
+            is_collection: false,
+        };
         assert!(store.merge(&record));
         assert_eq!(store.get(Db::QUORUM, b"k"), Some(record));
         store.check();
@@ -236,6 +250,7 @@ fn digests_tell_tombstones_and_versions_apart() {
         version: version(hlc),
         expires_at_ms: None,
         value,
+        is_collection: false,
     };
     let mut a = store();
     assert_eq!(a.digest(Db::STRONG, 0, SLOTS), 0);
@@ -271,7 +286,14 @@ fn pages_miss_nothing_that_a_table_moves_without_growing() {
         let put = |store: &mut Store, key: u32, hlc| {
             let key = &key.to_le_bytes();
             let (db, version) = (Db::STRONG, version(hlc));
-            store.merge(&Record { db, key, version, expires_at_ms: None, value: None })
+            store.merge(&Record {
+                db,
+                key,
+                version,
+                expires_at_ms: None,
+                value: None,
+                is_collection: false,
+            })
         };
         (0..FULL).for_each(|key| assert!(put(&mut store, key, 1)));
         let before = buckets(&store);
@@ -325,7 +347,14 @@ fn records_survive_moves_and_memory_follows_their_number() {
     for hlc in 1..=4 * KEYS {
         let (key, version) = (rng.below(KEYS).to_le_bytes(), Version::at(hlc, NodeId(0), 1));
         let value = vec![hlc as u8; [0, 1, 2, 1000, 2017, 2018][rng.below(6) as usize]];
-        store.merge(&Record { db, key: &key, version, expires_at_ms: None, value: Some(&value) });
+        store.merge(&Record {
+            db,
+            key: &key,
+            version,
+            expires_at_ms: None,
+            value: Some(&value),
+            is_collection: false,
+        });
         map.insert(key, (version, value));
         if hlc == 2 * KEYS {
             let flushed = Version::at(KEYS, NodeId(0), 1);
@@ -355,6 +384,7 @@ fn removal_takes_exactly_one_version_and_remembers_nothing() {
         version: version(hlc),
         expires_at_ms: None,
         value: None,
+        is_collection: false,
     };
     let mut store = store();
     store.merge(&tombstone(5));
@@ -379,7 +409,14 @@ fn removal_takes_exactly_one_version_and_remembers_nothing() {
 fn cursors_from_elsewhere_begin_anew_or_are_at_the_end() {
     let mut store = Store::new(1, 5, 6);
     let version = Version::at(1, NodeId(0), 1);
-    let record = Record { db: Db::STRONG, key: b"k", version, expires_at_ms: None, value: None };
+    let record = Record {
+        db: Db::STRONG,
+        key: b"k",
+        version,
+        expires_at_ms: None,
+        value: None,
+        is_collection: false,
+    };
     store.merge(&record);
     let seen = |pair| {
         let mut seen = 0;

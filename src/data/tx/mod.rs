@@ -10,6 +10,7 @@
 //! | `replies` | their replies |
 //! | `run` | carrying them out: each whole or not at all |
 //! | `script` | the commands of a script |
+//! | `waiters` | who waits for which key |
 //! | `listing` | KEYS in slices |
 
 mod access;
@@ -18,6 +19,7 @@ mod replies;
 mod requests;
 mod run;
 mod script;
+mod waiters;
 
 pub(crate) use access::SLOTS_PER_KEY;
 pub use access::{CHANGES_SIZE_MAX, Lookups, Mode, Rights, Tx};
@@ -26,6 +28,7 @@ pub use replies::Replies;
 pub use requests::{Context, Requests, Watched};
 pub use run::{REPLY_SIZE_MAX, Stop};
 pub use script::parse_reply;
+pub use waiters::{Wait, Waiters};
 
 #[cfg(test)]
 mod tests;

@@ -1,7 +1,7 @@
 //! Carries out requests. Each takes effect whole or not at all: one that passes a limit is undone.
 
 use super::{
-    access::{CHANGES_SIZE_MAX, Rights, Tx},
+    access::{CHANGES_SIZE_MAX, LONG_KEYS_MAX, Rights, SHORT_KEYS_MAX, Tx},
     replies::Replies,
     requests::Requests,
     script,
@@ -20,10 +20,6 @@ use base::{
 pub const REPLY_SIZE_MAX: usize = 24 * 1024 * 1024;
 /// Bytes of values that a transaction may go through: some dozen milliseconds of work.
 const WORK_SIZE_MAX: usize = 256 * 1024 * 1024;
-/// A transaction that goes through more keys takes longer than a heartbeat, and is long work.
-const SHORT_KEYS_MAX: usize = 300_000;
-/// The most for long work, which has ten times as long.
-const LONG_KEYS_MAX: usize = 10 * SHORT_KEYS_MAX;
 /// No more requests begin once those before have gone through so many keys, or bytes. A few bytes of a request can ask
 /// for megabytes of work, so neither replies nor changes show it.
 const ENOUGH: (usize, usize) = (SHORT_KEYS_MAX / 4, WORK_SIZE_MAX / 8);
@@ -40,6 +36,10 @@ pub enum Stop {
     Long,
     /// It can't be carried out in this mode.
     NeedsLeader,
+    /// The one before it has changed a key that somebody waits for, who must be served first.
+    Ready,
+    /// It waits, as [`Tx::wait`] says. It has no reply, but may have made changes.
+    Waits,
 }
 
 /// Why a request is undone.
@@ -61,7 +61,8 @@ impl Requests {
     ) -> Stop {
         let context = &self.context;
         tx.rights = context.user.as_deref().map(|user| user as &dyn Rights);
-        (tx.db, tx.all_are_strong) = (context.db, context.all_are_strong);
+        (tx.db, tx.all_are_strong, tx.is_long) =
+            (context.db, context.all_are_strong, lua.is_long());
         let may_share = may_share && context.style != Style::Plain;
         let (keys, mut at) = (&mut Prefetched::new(), first);
         while at < self.len() {
@@ -75,6 +76,8 @@ impl Requests {
                 let has_run_scripts = || !self.called(at).is_plain && lua.is_busy();
                 if !goes_on(tx, replies, at) || is_enough || has_run_scripts() {
                     return Stop::Done;
+                } else if tx.has_ready() {
+                    return Stop::Ready;
                 }
                 at += 1;
             }
@@ -102,8 +105,18 @@ impl Requests {
         let reply = &mut ReplyWriter::new(&mut replies.bytes, style);
         let outcome = match self.called(at).run {
             Run::Function(function) => {
+                let size = reply.size();
                 function(tx, self.args(at), reply).unwrap_or_else(|error| error.write(reply));
-                check(tx, before.changes)
+                if tx.wait.is_some() && !tx.needs_leader {
+                    tx.lookups = lookups;
+                    return Err(Stop::Waits);
+                } else if reply.size() - size > REPLY_SIZE_MAX
+                    && reply.size() - size > self.reply_size_max(at)
+                {
+                    Err(Failure::Limit("return", self.reply_size_max(at), "bytes"))
+                } else {
+                    check(tx, before.changes)
+                }
             }
             _ => self.run_several(at, tx, lua, reply),
         };
@@ -125,10 +138,15 @@ impl Requests {
                 Ok(())
             }
             Failure::Stop(stop) => {
-                (tx.lookups, tx.needs_leader, tx.shared) = (lookups, false, None);
+                (tx.lookups, tx.needs_leader, tx.needs_time, tx.shared, tx.wait) =
+                    (lookups, false, false, None, None);
                 Err(if tx.leads() { stop } else { Stop::NeedsLeader })
             }
         }
+    }
+
+    fn reply_size_max(&self, at: usize) -> usize {
+        if self.may_write(at) { REPLY_SIZE_MAX } else { base::limits::REPLY_SIZE_MAX }
     }
 
     /// A script or a transaction.
@@ -142,6 +160,7 @@ impl Requests {
     ) -> Result<(), Failure> {
         let (keys, bytes) = std::mem::take(&mut tx.work);
         tx.keys_max = if lua.is_long() { LONG_KEYS_MAX } else { SHORT_KEYS_MAX };
+        let may_wait = std::mem::take(&mut tx.may_wait);
         tx.may_share = false;
         lua.begin_request();
         let outcome = match self.called(at) {
@@ -150,7 +169,7 @@ impl Requests {
             }
             _ => self.run_transaction(at, tx, lua, reply),
         };
-        (tx.db, tx.keys_max) = (self.context.db, usize::MAX);
+        (tx.db, tx.keys_max, tx.may_wait) = (self.context.db, usize::MAX, may_wait);
         tx.charge(keys, bytes);
         outcome
     }
@@ -167,7 +186,7 @@ impl Requests {
             let key = tx.key(key);
             tx.select(db);
             // This deletes a value that is over.
-            tx.get_part(key).is_some() != watch.existed || tx.tables().has_changed(db, key, watch)
+            tx.meet(key).is_some() != watch.existed || tx.tables().has_changed(db, key, watch)
         });
         tx.select(self.context.db);
         if tx.needs_leader {
@@ -178,8 +197,7 @@ impl Requests {
             return Ok(());
         }
         let (changes, size) = (tx.changes.len(), reply.size());
-        let size_max =
-            if self.may_write(at) { REPLY_SIZE_MAX } else { base::limits::REPLY_SIZE_MAX };
+        let size_max = self.reply_size_max(at);
         reply.array(self.commands(at).len());
         for args in self.commands(at) {
             match Spec::of(args) {
@@ -231,6 +249,8 @@ impl Requests {
 const fn check(tx: &Tx<'_>, changes: usize) -> Result<(), Failure> {
     if tx.needs_leader {
         Err(Failure::Stop(Stop::NeedsLeader))
+    } else if tx.needs_time {
+        Err(Failure::Stop(Stop::Long))
     } else if tx.changes.len() - changes > CHANGES_SIZE_MAX {
         Err(TOO_MANY_CHANGES)
     } else {

@@ -83,7 +83,11 @@ impl Commands for Caller<'_, '_> {
         let (work, tx) = (self.tx.work, &mut *self.tx);
         self.out.clear();
         let outcome = function(tx, request, &mut ReplyWriter::new(&mut self.out, Style::Resp));
-        if tx.needs_leader || tx.is_spent() || tx.changes.len() - self.changes > CHANGES_SIZE_MAX {
+        if tx.needs_leader
+            || tx.needs_time
+            || tx.is_spent()
+            || tx.changes.len() - self.changes > CHANGES_SIZE_MAX
+        {
             // The whole request is undone, so the script must not catch this.
             return Err(lua::abort());
         }

@@ -147,7 +147,14 @@ mod tests {
         let mut store = Store::new(4, 1, 2);
         let mut put = |key: &[u8], value| {
             let version = Version::at(1, NodeId(0), 1);
-            store.merge(&Record { db: Db::EVENTUAL, key, version, expires_at_ms: None, value });
+            store.merge(&Record {
+                db: Db::EVENTUAL,
+                key,
+                version,
+                expires_at_ms: None,
+                value,
+                is_collection: false,
+            });
         };
         put(b"live", Some(&[0; 400_000][..]));
         (0..1200).for_each(|n| put(format!("{n:060000}").as_bytes(), None));

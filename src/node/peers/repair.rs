@@ -366,7 +366,14 @@ mod tests {
         for key in 0..4 {
             let version = Version::at(u64::from(key) + 1, NodeId(0), 1);
             let (db, value) = (Db::QUORUM, Some(&b"value"[..]));
-            let record = Record { db, key: &[key], version, expires_at_ms: None, value };
+            let record = Record {
+                db,
+                key: &[key],
+                version,
+                expires_at_ms: None,
+                value,
+                is_collection: false,
+            };
             assert!(store.merge(&record));
         }
         let mut repair = Repair::default();

@@ -165,7 +165,8 @@ fn shown(hlc: u64) -> Report {
 fn record(hlc: u64, value: Option<&str>) -> Vec<u8> {
     let (db, version, value) = (Db::QUORUM, version(hlc), value.map(str::as_bytes));
     let mut bytes = Vec::new();
-    Record { db, key: b"k", version, expires_at_ms: None, value }.encode(&mut bytes);
+    Record { db, key: b"k", version, expires_at_ms: None, value, is_collection: false }
+        .encode(&mut bytes);
     bytes
 }
 

@@ -277,7 +277,14 @@ mod tests {
         let key = format!("k{key}");
         let held = store.get(DB, key.as_bytes()).map_or(0, |held| held.version.hlc());
         let version = Version::at(held + 1, NodeId(0), 1);
-        store.merge(&Record { db: DB, key: key.as_bytes(), version, expires_at_ms: None, value });
+        store.merge(&Record {
+            db: DB,
+            key: key.as_bytes(),
+            version,
+            expires_at_ms: None,
+            value,
+            is_collection: false,
+        });
     }
 
     #[test]

@@ -194,7 +194,14 @@ impl Replica {
         let key = hashed.bytes;
         let decide = |held: Option<Record<'_>>| {
             let version = self.clock.assign(now, held.map(|held| held.version));
-            Some(Record { db, key, version, expires_at_ms, value: Some(value) })
+            Some(Record {
+                db,
+                key,
+                version,
+                expires_at_ms,
+                value: Some(value),
+                is_collection: false,
+            })
         };
         let encoded = self.store.update(db, hashed, decide);
         let encoded = encoded.expect("a new version is above that of the last flush");
@@ -213,7 +220,14 @@ impl Replica {
             held.visible(now.wall_ms)?;
             reached(Hook::TombstoneAssigned);
             let version = self.clock.assign(now, Some(held.version));
-            Some(Record { db, key, version, expires_at_ms: None, value: None })
+            Some(Record {
+                db,
+                key,
+                version,
+                expires_at_ms: None,
+                value: None,
+                is_collection: false,
+            })
         };
         let encoded = self.store.update(db, self.store.key(key), decide)?;
         if db == Db::USERS {

@@ -56,7 +56,14 @@ fn a_version_that_no_clock_can_have_is_refused_without_a_trace() {
     let mut a = replica(1);
     let version = Version::at(u64::MAX, NodeId(0), 1);
     let value = Some(&b"v"[..]);
-    let record = Record { db: Db::EVENTUAL, key: b"k", version, expires_at_ms: None, value };
+    let record = Record {
+        db: Db::EVENTUAL,
+        key: b"k",
+        version,
+        expires_at_ms: None,
+        value,
+        is_collection: false,
+    };
     let mut bytes = Vec::new();
     record.encode(&mut bytes);
     assert_eq!(a.merge(at(1000), NodeId(0), &bytes), Err(Refused::Ahead));
@@ -68,7 +75,14 @@ fn a_version_that_no_clock_can_have_is_refused_without_a_trace() {
 fn what_has_expired_stays_so_after_a_restart() {
     let version = Version::at(50 << COUNTER_BITS, NodeId(1), 3);
     let value = Some(&b"v"[..]);
-    let record = Record { db: Db::EVENTUAL, key: b"k", version, expires_at_ms: Some(100), value };
+    let record = Record {
+        db: Db::EVENTUAL,
+        key: b"k",
+        version,
+        expires_at_ms: Some(100),
+        value,
+        is_collection: false,
+    };
     let mut a = replica(0);
     a.recover(Entry::Record(record));
     let held = a.store.get(Db::EVENTUAL, b"k").expect("the log has it");
@@ -95,7 +109,7 @@ fn what_was_dropped_stays_away_after_a_restart() {
     let version = |hlc: u64| Version::at(hlc << COUNTER_BITS, NodeId(1), 3);
     let record = |hlc, value| {
         let version = version(hlc);
-        Entry::Record(Record { db, key, version, expires_at_ms: None, value })
+        Entry::Record(Record { db, key, version, expires_at_ms: None, value, is_collection: false })
     };
     let mut a = replica(0);
     a.recover(record(50, Some(b"v")));

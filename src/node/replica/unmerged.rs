@@ -69,7 +69,14 @@ mod tests {
         let mut batch = |writes: &[(Db, Option<u64>)]| {
             for &(db, expires_at_ms) in writes {
                 let (version, value) = (Version::NONE, Some(&b"v"[..]));
-                unmerged.push(&Record { db, key: b"k", version, expires_at_ms, value });
+                unmerged.push(&Record {
+                    db,
+                    key: b"k",
+                    version,
+                    expires_at_ms,
+                    value,
+                    is_collection: false,
+                });
             }
             let text = String::from_utf8(unmerged.take()?).expect("text");
             Some(

@@ -255,7 +255,14 @@ mod tests {
 
     fn record(key: &str, version: u128) -> base::record::Record<'_> {
         let (key, version, value) = (key.as_bytes(), Version::from_bits(version), Some(&b"v"[..]));
-        base::record::Record { db: Db::STRONG, key, version, expires_at_ms: None, value }
+        base::record::Record {
+            db: Db::STRONG,
+            key,
+            version,
+            expires_at_ms: None,
+            value,
+            is_collection: false,
+        }
     }
 
     fn put(key: &str, version: u128) -> Vec<u8> {

@@ -187,7 +187,14 @@ mod tests {
 
     fn record(key: &[u8]) -> Record<'_> {
         let value = Some(&[7; 10_000][..]);
-        Record { db: Db::STRONG, key, version: VERSION, expires_at_ms: None, value }
+        Record {
+            db: Db::STRONG,
+            key,
+            version: VERSION,
+            expires_at_ms: None,
+            value,
+            is_collection: false,
+        }
     }
 
     /// An image with one key in each database.

@@ -294,7 +294,7 @@ impl Engine {
                 &mut Tx::new(turn.tables, &mut self.work.changes, turn.rng, mode, turn.now.wall_ms);
             for (db, key) in &found {
                 tx.select(*db);
-                tx.get(tx.key(key));
+                tx.meet(tx.key(key));
             }
             found.iter().for_each(|_| reached(Hook::ExpiredByLeader));
             self.expired += tx.expired;

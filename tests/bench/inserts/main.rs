@@ -33,7 +33,8 @@ fn main() {
             key: &key,
             version,
             expires_at_ms: None,
-            value
+            value,
+            is_collection: false
         }));
         number < INSERTS
     });

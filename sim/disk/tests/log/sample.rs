@@ -17,7 +17,14 @@ pub(super) fn entry(number: u64, incarnation: u64) -> Vec<u8> {
     let value = value.repeat(1 + (number % 7) as usize * 20);
     let version = Version::at(number, NodeId(1), incarnation);
     let value = Some(&value[..]);
-    let record = Record { db: Db::QUORUM, key: &key, version, expires_at_ms: None, value };
+    let record = Record {
+        db: Db::QUORUM,
+        key: &key,
+        version,
+        expires_at_ms: None,
+        value,
+        is_collection: false,
+    };
     Entry::Record(record).encode(&mut bytes);
     bytes
 }

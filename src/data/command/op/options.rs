@@ -92,6 +92,11 @@ pub enum Unit {
 }
 
 impl Condition<'_> {
+    /// Whether it looks at the value.
+    pub(in crate::command) const fn compares(self) -> bool {
+        !matches!(self, Self::Absent | Self::Always | Self::Present)
+    }
+
     #[inline]
     #[must_use]
     pub fn is_met(self, held: Option<Held<'_>>) -> bool {

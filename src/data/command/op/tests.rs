@@ -97,7 +97,14 @@ fn versions_as_text_have_the_order_of_versions() {
 fn expired_values_are_not_held() {
     let version = Version::from_bits(3);
     let value = Some(&b"v"[..]);
-    let record = Record { db: Db::STRONG, key: b"k", version, expires_at_ms: Some(100), value };
+    let record = Record {
+        db: Db::STRONG,
+        key: b"k",
+        version,
+        expires_at_ms: Some(100),
+        value,
+        is_collection: false,
+    };
     let seen = Held { value: b"v", expires_at_ms: Some(100), version };
     assert_eq!(Held::of(&record, 99), Some(seen));
     assert_eq!(Held::of(&record, 100), None);

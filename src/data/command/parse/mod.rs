@@ -20,7 +20,7 @@ pub(super) mod server;
 pub(super) mod several;
 pub(super) mod strings;
 
-pub(super) type Checked<'a, T> = Result<T, CommandError<'a>>;
+pub(in crate::command) type Checked<'a, T> = Result<T, CommandError<'a>>;
 
 /// The word at `index`. The table's arity has checked that it is there if the command needs it.
 #[inline]

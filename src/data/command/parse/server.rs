@@ -18,21 +18,21 @@ pub(in crate::command) struct ScanOptions<'a> {
     pub(in crate::command) cursor: u64,
     pub(in crate::command) pattern: Option<&'a [u8]>,
     pub(in crate::command) count: u64,
-    pub(in crate::command) nothing: bool,
+    /// The name of the only type that is wanted.
+    pub(in crate::command) kind: Option<&'a [u8]>,
 }
 
 pub(in crate::command) fn scan(args: Args<'_>) -> Parsed<'_> {
-    let ScanOptions { cursor, pattern, count, nothing } = scan_options(args)?;
+    let ScanOptions { cursor, pattern, count, kind } = scan_options(args)?;
+    let nothing = kind.is_some_and(|kind| !kind.eq_ignore_ascii_case(b"string"));
     Ok(Command::Scan { cursor, pattern, count, nothing })
 }
 
 pub(in crate::command) fn scan_options(
     args: Args<'_>,
 ) -> Result<ScanOptions<'_>, CommandError<'_>> {
-    // Redis reads an empty cursor as 0, and scripts begin with it.
-    let cursor = if word(args, 1).is_empty() { Some(0) } else { unsigned(word(args, 1)) };
-    let cursor = cursor.ok_or(INVALID_CURSOR)?;
-    let (mut pattern, mut count, mut nothing) = (None, SCAN_COUNT, false);
+    let cursor = cursor(word(args, 1))?;
+    let (mut pattern, mut count, mut kind) = (None, SCAN_COUNT, None);
     let mut options = args.from(2).iter();
     while let Some(option) = options.next() {
         let operand = options.next().ok_or(CommandError::Syntax)?;
@@ -42,12 +42,17 @@ pub(in crate::command) fn scan_options(
             let number = integer(operand).ok_or(CommandError::Fixed(NOT_AN_INTEGER))?;
             count = u64::try_from(number).ok().filter(|n| *n > 0).ok_or(CommandError::Syntax)?;
         } else if option.eq_ignore_ascii_case(b"type") {
-            nothing = !operand.eq_ignore_ascii_case(b"string");
+            kind = Some(operand);
         } else {
             return Err(CommandError::Syntax);
         }
     }
-    Ok(ScanOptions { cursor, pattern, count, nothing })
+    Ok(ScanOptions { cursor, pattern, count, kind })
+}
+
+/// Redis reads an empty cursor as 0, and scripts begin with it.
+pub(in crate::command) fn cursor<'a>(text: &[u8]) -> Result<u64, CommandError<'a>> {
+    if text.is_empty() { Ok(0) } else { unsigned(text).ok_or(INVALID_CURSOR) }
 }
 
 pub(in crate::command) fn records(args: Args<'_>) -> Parsed<'_> {

@@ -10,7 +10,7 @@ use base::proto::{Args, reply::ReplyWriter};
 pub(crate) fn setbit<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
     let ((offset, on), key) = (set_bit_options(args)?, key(tx, args, 1)?);
     let (at, mask) = (offset as usize / 8, mask(offset.into()));
-    let value = tx.get_part(key).map_or(&[][..], |held| held.value);
+    let value = tx.get_part(key)?.map_or(&[][..], |held| held.value);
     let (held, size) = (value.get(at).copied(), value.len());
     let byte = held.unwrap_or(0);
     let new = if on { byte | mask } else { byte & !mask };

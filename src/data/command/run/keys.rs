@@ -10,10 +10,11 @@ use crate::{
         glob,
         op::{Action, Op},
         parse::{self, admin, number, server, word},
+        types,
     },
     store::{
         Key, PageCursor, RECORD_COST, ScanCursor,
-        strong::{StrongDb, Watch},
+        strong::{Kind, StrongDb, Watch, stored_size},
     },
     tx::{SLOTS_PER_KEY, Tx},
 };
@@ -38,10 +39,7 @@ pub(crate) fn del<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> 
 }
 
 pub(crate) fn exists<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    count(
-        parse::keys(args)?.iter().filter(|key| tx.read_part(tx.key(key)).is_some()).count(),
-        reply,
-    )
+    count(parse::keys(args)?.iter().filter(|key| tx.read_any(tx.key(key)).is_some()).count(), reply)
 }
 
 /// Answers a read of the key in the word at 1. Databases 1 and 2 answer it by the same [`Action`].
@@ -53,7 +51,20 @@ pub(crate) fn read<'a>(
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
     let (key, wall_ms) = (key(tx, args, 1)?, tx.wall_ms);
-    let held = if action.scans_value() { tx.read(key) } else { tx.read_part(key) };
+    let (kind, held) = match action {
+        _ if action.scans_value() => (None, tx.read(key)?),
+        Action::GetBit { .. } | Action::GetRange { .. } | Action::Strlen => {
+            (None, tx.read_part(key)?)
+        }
+        _ => tx.read_any(key).map_or((None, None), |(kind, held)| (kind, Some(held))),
+    };
+    if kind.is_some() && matches!(action, Action::Encoding | Action::Type) {
+        match tx.peek(key).filter(|_| action == Action::Encoding) {
+            Some(collection) => reply.bulk(types::encoding(collection).as_bytes()),
+            None => reply.simple(Kind::name(kind)),
+        }
+        return Ok(());
+    }
     if let (Action::Refused(why), Some(_)) = (action, held) {
         return Err(Fixed(why.text()));
     }
@@ -80,7 +91,7 @@ fn rename_if<'a>(
     replaces: bool,
 ) -> Result<bool, CommandError<'a>> {
     let (from, to) = (key(tx, args, 1)?, key(tx, args, 2)?);
-    tx.get_part(from).ok_or(Fixed("ERR no such key"))?;
+    tx.meet(from).ok_or(Fixed("ERR no such key"))?;
     Ok(from.bytes != to.bytes && copy_to(tx, from, (tx.db, to), replaces) && tx.delete(from))
 }
 
@@ -112,25 +123,24 @@ pub(crate) fn move_key<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>
 
 /// Returns whether it has copied.
 fn copy_to(tx: &mut Tx<'_>, from: Key<'_>, (db, to): (StrongDb, Key<'_>), replaces: bool) -> bool {
-    let Some((value, end)) = tx.get(from).map(|held| (held.value.to_vec(), held.expires_at_ms))
-    else {
+    if tx.meet(from).is_none() {
         return false;
-    };
-    let own = std::mem::replace(&mut tx.db, db);
-    let is_free = replaces || tx.get_part(to).is_none();
-    if is_free {
-        tx.put(to, &value, end);
     }
+    let own = std::mem::replace(&mut tx.db, db);
+    let is_free = replaces || tx.meet(to).is_none();
     tx.select(own);
+    if is_free {
+        tx.copy(from, (db, to));
+    }
     is_free
 }
 
 pub(crate) fn memory_usage<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     admin::memory_usage(args)?;
     let (key, db) = (key(tx, args, 2)?, tx.db);
-    let record = tx.get_part(key).is_some().then(|| tx.tables().get(db, key.bytes)).flatten();
+    let record = tx.meet(key).is_some().then(|| tx.tables().get(db, key.bytes)).flatten();
     match record {
-        Some(record) => reply.integer((record.encoded_size() + RECORD_COST) as i64),
+        Some(record) => reply.integer(stored_size(&record) as i64 + RECORD_COST as i64),
         None => reply.null(),
     }
     Ok(())
@@ -141,7 +151,7 @@ pub(crate) fn watch<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
     let keys = parse::keys(args)?;
     reply.array(keys.len());
     for key in keys.iter() {
-        let existed = tx.get_part(tx.key(key)).is_some();
+        let existed = tx.meet(tx.key(key)).is_some();
         reply.bulk(&Watch { since: tx.tables().version(), existed }.to_bytes());
     }
     Ok(())
@@ -194,7 +204,7 @@ pub(crate) fn write_keys(
 }
 
 pub(crate) fn scan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let server::ScanOptions { cursor, pattern, count, nothing } = server::scan_options(args)?;
+    let server::ScanOptions { cursor, pattern, count, kind } = server::scan_options(args)?;
     let (is_shown, db, most) = (viewer(tx), tx.db, count.min(SCANNED_MAX));
     let (tables, mut found, mut seen, mut slots) = (tx.tables(), Vec::new(), 0, 0);
     let next = ScanCursor(cursor).advance(
@@ -204,8 +214,9 @@ pub(crate) fn scan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
             slots += 1;
             let rest = tables.page(db, slot, page, |record| {
                 seen += 1;
-                if !nothing
-                    && is_shown(&record)
+                if kind.is_none_or(|kind| {
+                    kind.eq_ignore_ascii_case(Kind::name(Kind::of(&record)).as_bytes())
+                }) && is_shown(&record)
                     && pattern.is_none_or(|pattern| glob::matches(pattern, record.key))
                 {
                     found.push(record.key.to_vec());

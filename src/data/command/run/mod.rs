@@ -9,4 +9,4 @@ pub(crate) mod keys;
 pub(super) mod other;
 pub(super) mod strings;
 
-mod words;
+pub(super) mod words;

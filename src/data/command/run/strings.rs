@@ -31,8 +31,7 @@ const REPLY_TOO_LARGE: &str =
 const _: () = assert!(REPLY_SIZE_MAX == 500 << 20);
 
 pub(crate) fn get<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    tx.read_as_reply(key(tx, args, 1)?, |value| value_or_null(value, reply));
-    Ok(())
+    tx.read_as_reply(key(tx, args, 1)?, |value| value_or_null(value, reply))
 }
 
 pub(crate) fn set<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
@@ -72,6 +71,12 @@ fn set_if<'a>(
 ) -> Done<'a> {
     let (value, key, wall_ms) = (value(args, at)?, key(tx, args, 1)?, tx.wall_ms);
     let (held, place) = tx.get_to_put(key, answer == SetReply::Held);
+    let held = match held {
+        Err(_) if answer != SetReply::Held && !condition.compares() => {
+            tx.meet(key).map(|(_, held)| held)
+        }
+        held => held?,
+    };
     let (is_met, end) = (condition.is_met(held), expiry.end(held, wall_ms));
     match answer {
         SetReply::Flag => reply.integer(is_met.into()),
@@ -89,14 +94,14 @@ fn set_if<'a>(
 
 pub(crate) fn getdel<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let key = key(tx, args, 1)?;
-    value_or_null(tx.read(key).map(|held| held.value), reply);
+    value_or_null(tx.read(key)?.map(|held| held.value), reply);
     tx.delete(key);
     Ok(())
 }
 
 pub(crate) fn getex<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (timed, key, wall_ms) = (expiry::get_ex_option(args)?, key(tx, args, 1)?, tx.wall_ms);
-    let Some(held) = tx.read(key) else {
+    let Some(held) = tx.read(key)? else {
         reply.null();
         return Ok(());
     };
@@ -112,13 +117,13 @@ pub(crate) fn getex<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
 
 pub(crate) fn delex<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (condition, key) = (strings::del_ex_condition(args)?, key(tx, args, 1)?);
-    count(condition.is_met(tx.get(key)) && tx.delete(key), reply)
+    count((!condition.compares() || condition.is_met(tx.get(key)?)) && tx.delete(key), reply)
 }
 
 pub(crate) fn mget<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let mut keys = keys(args)?;
     let may_be_large = keys.len() > REPLY_SIZE_MAX / tx.value_size_max();
-    let mut size = |key| tx.get_part(tx.key(key)).map_or(0, |held| held.value.len());
+    let mut size = |key| tx.meet(tx.key(key)).map_or(0, |(_, held)| held.value.len());
     if may_be_large && keys.iter().map(&mut size).sum::<usize>() > REPLY_SIZE_MAX {
         return Err(Fixed(REPLY_TOO_LARGE));
     }
@@ -126,7 +131,9 @@ pub(crate) fn mget<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
     let some = &mut Prefetched::new();
     while !keys.is_empty() {
         tx.prefetch(keys.iter(), some);
-        some.iter().for_each(|key| value_or_null(tx.read(*key).map(|held| held.value), reply));
+        some.iter().for_each(|key| {
+            value_or_null(tx.read(*key).ok().flatten().map(|held| held.value), reply)
+        });
         keys = keys.from(some.len());
     }
     Ok(())
@@ -140,7 +147,7 @@ pub(crate) fn mset<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
 
 pub(crate) fn msetnx<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let pairs = strings::pairs(args)?;
-    let is_free = pairs.pairs().all(|(key, _)| tx.get_part(tx.key(key)).is_none());
+    let is_free = pairs.pairs().all(|(key, _)| tx.meet(tx.key(key)).is_none());
     if is_free {
         put_all(tx, pairs);
     }
@@ -176,7 +183,7 @@ fn add<'a>(tx: &mut Tx<'_>, args: Args<'a>, by: i64, reply: Reply<'_, '_>) -> Do
     let key = key(tx, args, 1)?;
     let (held, place) = tx.get_to_put(key, false);
     let (before, end) =
-        held.map_or((Some(0), None), |held| (integer(held.value), held.expires_at_ms));
+        held?.map_or((Some(0), None), |held| (integer(held.value), held.expires_at_ms));
     let sum = before.ok_or(Fixed(NOT_AN_INTEGER))?.checked_add(by).ok_or(Fixed(OVERFLOW))?;
     tx.put_at((key, place), itoa::Buffer::new().format(sum).as_bytes(), end);
     reply.integer(sum);
@@ -187,7 +194,7 @@ pub(crate) fn incrbyfloat<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, 
     let by = strings::float(args)?;
     let key = key(tx, args, 1)?;
     let (before, end) =
-        tx.get(key).map_or((&b"0"[..], None), |held| (held.value, held.expires_at_ms));
+        tx.get(key)?.map_or((&b"0"[..], None), |held| (held.value, held.expires_at_ms));
     let sum = float_sum(before, by).map_err(Fixed)?;
     tx.put(key, sum.as_bytes(), end);
     reply.bulk(sum.as_bytes());
@@ -196,7 +203,7 @@ pub(crate) fn incrbyfloat<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, 
 
 pub(crate) fn append<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (more, key) = (value(args, 2)?, key(tx, args, 1)?);
-    let size = tx.get_part(key).map_or(0, |held| held.value.len());
+    let size = tx.get_part(key)?.map_or(0, |held| held.value.len());
     if size + more.len() > VALUE_SIZE_MAX {
         return Err(Fixed(TOO_LONG));
     }
@@ -206,7 +213,7 @@ pub(crate) fn append<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
 
 pub(crate) fn setrange<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let ((offset, part), key) = (strings::overwritten(args)?, key(tx, args, 1)?);
-    let size = tx.get_part(key).map_or(0, |held| held.value.len());
+    let size = tx.get_part(key)?.map_or(0, |held| held.value.len());
     if part.is_empty() {
         return count(size, reply);
     }
@@ -216,8 +223,13 @@ pub(crate) fn setrange<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>
 
 pub(crate) fn lcs<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let ask = several::lcs_options(args)?;
-    let first = tx.read(key(tx, args, 1)?).map_or_else(Vec::new, |held| held.value.to_vec());
-    let second = tx.read(key(tx, args, 2)?).map_or(&[][..], |held| held.value);
+    let not_strings = |_| Fixed("ERR The specified keys must contain string values");
+    let first = tx
+        .read(key(tx, args, 1)?)
+        .map_err(not_strings)?
+        .map_or_else(Vec::new, |held| held.value.to_vec());
+    let second =
+        tx.read(key(tx, args, 2)?).map_err(not_strings)?.map_or(&[][..], |held| held.value);
     lcs::write(ask, &first, second, reply);
     // About the time of a lookup for each thousand cells.
     let cells = first.len().saturating_mul(second.len()).min(lcs::CELLS_MAX);

@@ -10,11 +10,11 @@ use crate::{
 };
 use base::proto::{Args, reply::ReplyWriter};
 
-pub(super) type Done<'a> = Result<(), CommandError<'a>>;
+pub(in crate::command) type Done<'a> = Result<(), CommandError<'a>>;
 
 /// The word at `index`, as a key.
 #[inline(always)]
-pub(super) fn key<'a>(
+pub(in crate::command) fn key<'a>(
     tx: &Tx<'_>,
     args: Args<'a>,
     index: usize,
@@ -23,7 +23,7 @@ pub(super) fn key<'a>(
 }
 
 #[inline(always)]
-pub(super) fn value_or_null(value: Option<&[u8]>, reply: &mut ReplyWriter<'_>) {
+pub(in crate::command) fn value_or_null(value: Option<&[u8]>, reply: &mut ReplyWriter<'_>) {
     match value {
         Some(value) => reply.bulk(value),
         None => reply.null(),
@@ -32,7 +32,10 @@ pub(super) fn value_or_null(value: Option<&[u8]>, reply: &mut ReplyWriter<'_>) {
 
 /// A count, a size, or 1 for yes.
 #[inline]
-pub(super) fn count<'a>(number: impl Into<usize>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
+pub(in crate::command) fn count<'a>(
+    number: impl Into<usize>,
+    reply: &mut ReplyWriter<'_>,
+) -> Done<'a> {
     reply.integer(number.into() as i64);
     Ok(())
 }

@@ -138,7 +138,9 @@ impl<'a> Steps<'a> {
 
     #[inline(always)]
     fn pop(&mut self) -> Option<Step<'a>> {
-        let number = |bytes| split_varint(bytes).and_then(|(n, rest)| Some((usize::try_from(n).ok()?, rest)));
+        let number = |bytes| {
+            split_varint(bytes).and_then(|(n, rest)| Some((usize::try_from(n).ok()?, rest)))
+        };
         let (kind, rest) = self.0.split_first()?;
         let (at, rest) = if *kind == PUSH { (0, rest) } else { number(rest)? };
         let (size, rest) = number(rest)?;
@@ -173,7 +175,9 @@ impl Step<'_> {
         match self {
             Self::Insert(at, _) => inverse.remove(*at..at + 1),
             Self::Push(_) => inverse.remove(before.len()..before.len() + 1),
-            Self::Remove(some) => before.range(some.clone()).for_each(|old| inverse.insert(some.start, &[old])),
+            Self::Remove(some) => {
+                before.range(some.clone()).for_each(|old| inverse.insert(some.start, &[old]))
+            }
             Self::Replace(at, _) => inverse.replace(*at, &[before.get(*at).unwrap_or_default()]),
         }
     }

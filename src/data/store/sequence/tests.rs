@@ -60,7 +60,13 @@ fn edits_and_their_inverses_do_what_a_vector_does_and_leave_copies_alone() {
             let (copy, before, mut inverse) = (tree.clone(), model.clone(), Edit::new());
             for _ in 0..20 {
                 let edit = drawn(&mut rng, &mut model, sizes);
-                assert!(edit.steps().are_readable() && edit.steps().effect_on(tree.len()).is_some_and(|effect| effect.len == model.len()));
+                assert!(
+                    edit.steps().are_readable()
+                        && edit
+                            .steps()
+                            .effect_on(tree.len())
+                            .is_some_and(|effect| effect.len == model.len())
+                );
                 for step in edit.steps().iter() {
                     step.invert(Sequence::Tree(&tree), &mut inverse);
                     step.apply(&mut tree, &mut pruned);
@@ -83,7 +89,8 @@ fn elements_in_order_are_found_also_if_they_begin_alike() {
         let mut probe = element(&mut rng, 200);
         probe.iter_mut().take(7).for_each(|byte| *byte = 0);
         let rank = model.partition_point(|element| *element < probe);
-        let found = model.get(rank).map(|element| &element[..]).filter(|next| next.starts_with(&probe));
+        let found =
+            model.get(rank).map(|element| &element[..]).filter(|next| next.starts_with(&probe));
         assert_eq!(Sequence::Tree(&tree).find(&probe), (rank, found));
         Step::Insert(rank, &probe).apply(&mut tree, &mut Pruned::default());
         model.insert(rank, probe);
@@ -97,7 +104,8 @@ fn a_large_tree_is_freed_in_several_steps() {
     (0..2000).for_each(|_| Step::Push(&[0; 4000]).apply(&mut tree, &mut pruned));
     Step::Remove(1..1999).apply(&mut tree, &mut pruned);
     assert_same(&tree, &vec![vec![0; 4000]; 2]);
-    let steps = (0..100).take_while(|_| (!pruned.is_empty()).then(|| pruned.free_some()).is_some()).count();
+    let steps =
+        (0..100).take_while(|_| (!pruned.is_empty()).then(|| pruned.free_some()).is_some()).count();
     assert!((3..10).contains(&steps), "{steps}");
 }
 
@@ -106,7 +114,10 @@ fn what_does_not_fit_or_cannot_be_read_is_told() {
     let mut edit = Edit::new();
     edit.insert(2, &[b"x"]);
     edit.remove(0..3);
-    assert_eq!([1, 2].map(|len| edit.steps().effect_on(len)), [None, Some(Effect { len: 0, removed: 3 })]);
+    assert_eq!(
+        [1, 2].map(|len| edit.steps().effect_on(len)),
+        [None, Some(Effect { len: 0, removed: 3 })]
+    );
     assert!(!Steps(&edit.steps().0[..3]).are_readable() && !Steps(&[9, 0, 0]).are_readable());
     assert!(!Steps(&[0xff; 12]).are_readable() && !Steps(&[3, 0, 0]).are_readable());
     for wrong in [&[0][..], &[0, 0], &[2, 0], b"ab\x03\0\x02\0", b"ab\x02\0\x01\0\x03\0"] {

@@ -152,7 +152,8 @@ impl Tree {
         while let Node::Branch(children) = &mut self.root
             && children.len() <= 1
         {
-            self.root = children.pop().map(|only| Arc::unwrap_or_clone(only.node)).unwrap_or_default();
+            self.root =
+                children.pop().map(|only| Arc::unwrap_or_clone(only.node)).unwrap_or_default();
         }
     }
 }
@@ -236,7 +237,13 @@ impl Node {
         if children.len() <= CHILDREN_MAX {
             return Vec::new();
         }
-        let kept = if !is_at_an_end { children.len() / 2 } else if at == 0 { 2 } else { CHILDREN_MAX - 1 };
+        let kept = if !is_at_an_end {
+            children.len() / 2
+        } else if at == 0 {
+            2
+        } else {
+            CHILDREN_MAX - 1
+        };
         let mut rest = children.split_off(kept);
         recount(&mut rest);
         vec![Self::Branch(rest)]
@@ -256,7 +263,9 @@ impl Node {
             }
             Self::Leaf(bytes) => {
                 let span = Pack::of(bytes).span(at..at + 1);
-                (span.len() == element.len()).then(|| bytes[span].copy_from_slice(element)).is_some()
+                (span.len() == element.len())
+                    .then(|| bytes[span].copy_from_slice(element))
+                    .is_some()
             }
         }
     }
@@ -278,7 +287,10 @@ impl Node {
         let (mut place, mut begins, mut removed) = (first, start(children, first), 0);
         while removed < some.len() {
             let child = &mut children[place];
-            let (own, len) = (some.start.max(begins) - begins..some.end.min(child.end) - begins, child.end - begins);
+            let (own, len) = (
+                some.start.max(begins) - begins..some.end.min(child.end) - begins,
+                child.end - begins,
+            );
             (begins, removed) = (child.end, removed + own.len());
             if own.len() == len {
                 size += child.node.size();
@@ -298,7 +310,12 @@ impl Node {
     }
 }
 
-fn insert_into_leaf(bytes: &mut Vec<u8>, at: usize, element: &[u8], is_at_an_end: bool) -> Vec<Node> {
+fn insert_into_leaf(
+    bytes: &mut Vec<u8>,
+    at: usize,
+    element: &[u8],
+    is_at_an_end: bool,
+) -> Vec<Node> {
     let (pack, cost) = (Pack::of(bytes), element.len() + ELEMENT_COST);
     if bytes.is_empty() || bytes.len() + cost <= LEAF_SIZE {
         if bytes.len() + cost > bytes.capacity() {
@@ -321,7 +338,8 @@ fn insert_into_leaf(bytes: &mut Vec<u8>, at: usize, element: &[u8], is_at_an_end
         }
     } else {
         let mut halves = vec![part(0..half), part(half..len)];
-        let (leaf, own) = if at <= half { (&mut halves[0], at) } else { (&mut halves[1], at - half) };
+        let (leaf, own) =
+            if at <= half { (&mut halves[0], at) } else { (&mut halves[1], at - half) };
         leaf.reserve_exact(cost);
         pack::insert(leaf, own, element);
         halves
@@ -365,8 +383,14 @@ fn merge_if_sparse(children: &mut Vec<Child>, at: usize) {
     let fill = |at: usize| children.get(at).map_or(LEAF_SIZE, |child| child.node.fill());
     if fill(at) < LEAF_SIZE / SPARSE_PART {
         // Not quite full, or the next insertion would split it again.
-        let fits = |left: &usize| fill(*left) + fill(left + 1) <= LEAF_SIZE - LEAF_SIZE / SPARE_PART;
-        at.checked_sub(1).into_iter().chain([at]).find(fits).into_iter().for_each(|left| merge(children, left));
+        let fits =
+            |left: &usize| fill(*left) + fill(left + 1) <= LEAF_SIZE - LEAF_SIZE / SPARE_PART;
+        at.checked_sub(1)
+            .into_iter()
+            .chain([at])
+            .find(fits)
+            .into_iter()
+            .for_each(|left| merge(children, left));
     }
 }
 

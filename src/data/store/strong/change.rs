@@ -75,14 +75,26 @@ impl Base {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change<'a> {
     /// Gives a key the elements and the expiry of another one that is a collection.
-    Copy { db: StrongDb, version: Version, key: &'a [u8], from: (StrongDb, &'a [u8], Base) },
+    Copy {
+        db: StrongDb,
+        version: Version,
+        key: &'a [u8],
+        from: (StrongDb, &'a [u8], Base),
+    },
     Delete {
         db: StrongDb,
         version: Version,
         key: &'a [u8],
     },
     /// Changes the elements of a collection, and gives it this expiry.
-    Edit { db: StrongDb, version: Version, key: &'a [u8], base: Base, expires_at_ms: Option<u64>, steps: Steps<'a> },
+    Edit {
+        db: StrongDb,
+        version: Version,
+        key: &'a [u8],
+        base: Base,
+        expires_at_ms: Option<u64>,
+        steps: Steps<'a>,
+    },
     /// Gives a string that exists another expiry.
     Expire {
         db: StrongDb,
@@ -121,8 +133,16 @@ impl<'a> Change<'a> {
         let head =
             |out, kind, db: StrongDb, version| Body::of(out).u8(kind).u8(db.0).version(version);
         match *self {
-            Self::Copy { db, version, key, from: (other, source, base) } => head(out, COPY, db, version).sized(key).u64(base.0).u8(other.0).sized(source),
-            Self::Edit { db, version, key, base, expires_at_ms, steps } => head(out, EDIT, db, version).sized(key).u64(base.0).u64(expires_at_ms.unwrap_or(0)).long(steps.0),
+            Self::Copy { db, version, key, from: (other, source, base) } => {
+                head(out, COPY, db, version).sized(key).u64(base.0).u8(other.0).sized(source)
+            }
+            Self::Edit { db, version, key, base, expires_at_ms, steps } => {
+                head(out, EDIT, db, version)
+                    .sized(key)
+                    .u64(base.0)
+                    .u64(expires_at_ms.unwrap_or(0))
+                    .long(steps.0)
+            }
             Self::Delete { db, version, key } => head(out, DELETE, db, version).sized(key),
             Self::Expire { db, version, key, at_ms } => {
                 head(out, EXPIRE, db, version).sized(key).u64(at_ms.unwrap_or(0))
@@ -194,11 +214,23 @@ impl<'a> Change<'a> {
             EDIT => {
                 let (key, base, end) = (fields.sized()?, Base(fields.u64()?), fields.u64()?);
                 let steps = Some(Steps(fields.long()?)).filter(|steps| steps.are_readable())?;
-                Self::Edit { db, version, key, base, expires_at_ms: (end > 0).then_some(end), steps }
+                Self::Edit {
+                    db,
+                    version,
+                    key,
+                    base,
+                    expires_at_ms: (end > 0).then_some(end),
+                    steps,
+                }
             }
             COPY => {
                 let (key, base) = (fields.sized()?, Base(fields.u64()?));
-                Self::Copy { db, version, key, from: (StrongDb::new(fields.u8()?)?, fields.sized()?, base) }
+                Self::Copy {
+                    db,
+                    version,
+                    key,
+                    from: (StrongDb::new(fields.u8()?)?, fields.sized()?, base),
+                }
             }
             FLUSH => Self::Flush { db, version },
             SWAP => Self::Swap { db, version, other: StrongDb::new(fields.u8()?)? },

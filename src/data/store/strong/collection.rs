@@ -10,10 +10,7 @@
 use smallvec::SmallVec;
 
 use crate::store::sequence::{Pack, Sequence};
-use base::record::{
-    Record,
-    fields::Fields,
-};
+use base::record::{Record, fields::Fields};
 
 /// Bytes of the elements that a record holds itself. Each change copies them, for the record and for its undo.
 pub(super) const PACKED_SIZE_MAX: usize = 1536;
@@ -103,7 +100,9 @@ impl Head {
         [u8; N]: smallvec::Array<Item = u8>,
     {
         let is_tree = matches!(form, Form::Tree { .. });
-        out.push(self.kind as u8 | self.seed.map_or(0, |_| SEEDED) | if is_tree { TREE } else { 0 });
+        out.push(
+            self.kind as u8 | self.seed.map_or(0, |_| SEEDED) | if is_tree { TREE } else { 0 },
+        );
         self.seed.iter().for_each(|seed| out.extend_from_slice(&seed.to_le_bytes()));
         match form {
             Form::Packed(pack) => out.extend_from_slice(pack),
@@ -119,7 +118,8 @@ impl Head {
 #[inline]
 pub(super) fn is_portable(record: &Record<'_>) -> bool {
     let is_packed = |form| matches!(form, Form::Packed(pack) if pack.len() <= PACKED_SIZE_MAX && Pack::is_valid(pack));
-    record.value.is_some() && (!record.is_collection || Head::of(record).is_some_and(|(_, form)| is_packed(form)))
+    record.value.is_some()
+        && (!record.is_collection || Head::of(record).is_some_and(|(_, form)| is_packed(form)))
 }
 
 /// The number of the tree that a record stands for.

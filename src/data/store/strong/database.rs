@@ -3,7 +3,10 @@
 use slab::Slab;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
 
-use super::{collection::{Collection, Form, Head, stored_size, tree_of}, patch::Patch};
+use super::{
+    collection::{Collection, Form, Head, stored_size, tree_of},
+    patch::Patch,
+};
 use crate::store::{
     arena::{Arena, Handle},
     cursor::PageCursor,
@@ -101,15 +104,30 @@ impl Database {
 
     /// The digest of a record, whatever form a collection has, and the bytes that this has cost. Of a collection it takes
     /// the size, and at most `elements_max` elements.
-    pub(super) fn digest(&self, held: Encoded<'_>, seed: u64, elements_max: usize) -> (u128, usize) {
+    pub(super) fn digest(
+        &self,
+        held: Encoded<'_>,
+        seed: u64,
+        elements_max: usize,
+    ) -> (u128, usize) {
         let record = held.record();
         let Some(Collection { head, elements }) = self.collection(&record) else {
             return (xxh3_128_with_seed(held.bytes(), seed), held.bytes().len());
         };
-        let numbers = [seed, head.kind as u64, head.seed.unwrap_or(0), record.expires_at_ms.unwrap_or(0), elements.size() as u64];
+        let numbers = [
+            seed,
+            head.kind as u64,
+            head.seed.unwrap_or(0),
+            record.expires_at_ms.unwrap_or(0),
+            elements.size() as u64,
+        ];
         let first = xxh3_64(numbers.map(u64::to_le_bytes).as_flattened());
-        let add = |(sum, size), element: &[u8]| (xxh3_128_with_seed(element, sum as u64), size + element.len());
-        elements.range(0..elements_max).fold((xxh3_128_with_seed(held.version_and_key(), first), 0), add)
+        let add = |(sum, size), element: &[u8]| {
+            (xxh3_128_with_seed(element, sum as u64), size + element.len())
+        };
+        elements
+            .range(0..elements_max)
+            .fold((xxh3_128_with_seed(held.version_and_key(), first), 0), add)
     }
 
     pub(super) fn has_large(&self) -> bool {

@@ -43,7 +43,14 @@ pub(super) struct Image {
 
 impl Image {
     pub(super) fn new(version: Version, places: [usize; StrongDb::COUNT]) -> Self {
-        Self { version, places, at: (0, 0), cursor: PageCursor::default(), handed: OutBuf::new(), trees: VecDeque::new() }
+        Self {
+            version,
+            places,
+            at: (0, 0),
+            cursor: PageCursor::default(),
+            handed: OutBuf::new(),
+            trees: VecDeque::new(),
+        }
     }
 
     pub(super) const fn memory(&self) -> usize {
@@ -51,13 +58,22 @@ impl Image {
     }
 
     /// A record is about to change.
-    pub(super) fn on_change(&mut self, (place, slot): (usize, u32), database: &Database, held: Encoded<'_>) {
+    pub(super) fn on_change(
+        &mut self,
+        (place, slot): (usize, u32),
+        database: &Database,
+        held: Encoded<'_>,
+    ) {
         let db = StrongDb::all().find(|db| self.places[db.index()] == place);
         if let Some(db) =
             db.filter(|db| (db.index(), slot) >= self.at && held.record().version <= self.version)
         {
             match tree_of(&held.record()) {
-                Some(number) => self.trees.push_back(Unfolding::new(db, &held.record(), database.trees[number].clone())),
+                Some(number) => self.trees.push_back(Unfolding::new(
+                    db,
+                    &held.record(),
+                    database.trees[number].clone(),
+                )),
                 None => Change::encode_put(db, held.bytes(), self.handed.tail()),
             }
         }
@@ -79,7 +95,9 @@ impl Image {
             show(Change::Put { db, record });
         }
         self.handed.consume(taken);
-        while taken < budget && let Some(first) = self.trees.front_mut() {
+        while taken < budget
+            && let Some(first) = self.trees.front_mut()
+        {
             taken += first.step(budget - taken, &mut show);
             if let Some(done) = self.trees.pop_front_if(|first| first.is_done() || !has_edits) {
                 pruned.add(done.tree);
@@ -97,7 +115,11 @@ impl Image {
                 budget = budget.saturating_sub(held.bytes().len());
                 match (held.record(), tree_of(&held.record())) {
                     (record, _) if record.version > self.version => {}
-                    (record, Some(number)) => self.trees.push_back(Unfolding::new(db, &record, database.trees[number].clone())),
+                    (record, Some(number)) => self.trees.push_back(Unfolding::new(
+                        db,
+                        &record,
+                        database.trees[number].clone(),
+                    )),
                     (record, None) => show(Change::Put { db, record }),
                 }
                 budget > 0

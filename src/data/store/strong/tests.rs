@@ -86,6 +86,7 @@ fn any_change(rng: &mut Rng, model: &mut Model, last: Version) -> Vec<u8> {
                     version,
                     expires_at_ms: at_ms,
                     value: Some(bytes),
+                    is_collection: false,
                 },
             }
         }
@@ -139,7 +140,7 @@ fn images_are_exact() -> bool {
         change_some(rng, 200, &mut tables, &mut model);
         tables.keep_undo(true);
         let (image, expected, mut shown) = (tables.begin_image(), model.clone(), Model::new());
-        while !tables.read_image(image, 200, |db, record| shown.extend([entry(db, record)])) {
+        while !tables.list_image(image, 200, |db, record| shown.extend([entry(db, record)])) {
             let before = (tables.savepoint(), model.clone());
             change_some(rng, 6, &mut tables, &mut model);
             if rng.below(3) == 0 {

@@ -103,9 +103,18 @@ impl Undo {
     }
 
     #[inline]
-    pub(super) fn note_edit(&mut self, db: StrongDb, (key, (version, end)): (&[u8], (Version, Option<u64>)), inverse: Steps<'_>) {
+    pub(super) fn note_edit(
+        &mut self,
+        db: StrongDb,
+        (key, (version, end)): (&[u8], (Version, Option<u64>)),
+        inverse: Steps<'_>,
+    ) {
         let before = self.steps.len();
-        Body::of(self.steps.tail()).sized(key).version(version).u64(end.unwrap_or(0)).rest(inverse.0);
+        Body::of(self.steps.tail())
+            .sized(key)
+            .version(version)
+            .u64(end.unwrap_or(0))
+            .rest(inverse.0);
         self.end_step(self.steps.len() - before, db, EDIT);
     }
 
@@ -155,7 +164,8 @@ impl Undo {
             RESTORE_TREE => Step::RestoreTree(db, bytes, self.trees.pop_back()?.1),
             EDIT => {
                 let mut fields = Fields::of(&bytes);
-                let (key, version, end) = (fields.sized()?.to_vec(), fields.version()?, fields.u64()?);
+                let (key, version, end) =
+                    (fields.sized()?.to_vec(), fields.version()?, fields.u64()?);
                 Step::Edit(db, key, (version, (end > 0).then_some(end)), fields.rest()?.to_vec())
             }
             PATCH => Step::Patch(db, bytes),

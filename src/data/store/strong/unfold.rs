@@ -26,7 +26,9 @@ impl Unfolding {
     /// `record` is the one that stands for the tree.
     pub(super) fn new(db: StrongDb, record: &Record<'_>, tree: Tree) -> Self {
         let (mut value, mut empty) = (SmallVec::<[u8; 32]>::new(), Vec::new());
-        Head::of(record).into_iter().for_each(|(head, _)| head.value(Form::Packed(&[]), &mut value));
+        Head::of(record)
+            .into_iter()
+            .for_each(|(head, _)| head.value(Form::Packed(&[]), &mut value));
         Record { value: Some(&value), ..*record }.encode(&mut empty);
         Self { db, empty, tree, next: None }
     }
@@ -43,7 +45,8 @@ impl Unfolding {
             self.next = Some(0);
             return self.empty.len();
         };
-        let (mut edit, mut left) = (Edit::new(), Sequence::Tree(&self.tree).range(*next..usize::MAX));
+        let (mut edit, mut left) =
+            (Edit::new(), Sequence::Tree(&self.tree).range(*next..usize::MAX));
         // The key is repeated in each edit.
         while edit.steps().0.len() < size.min(EDIT_SIZE).max(self.empty.len())
             && let Some(element) = left.next()

@@ -15,6 +15,7 @@ mod drawing;
 #[path = "../../tx/tests/host.rs"]
 mod host;
 mod server;
+mod types;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

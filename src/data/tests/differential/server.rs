@@ -74,8 +74,24 @@ pub(crate) struct Server {
 impl Server {
     /// None if Redis is not installed.
     pub(crate) fn start(name: &str) -> Option<Self> {
+        Self::start_as("redis-server", name)
+    }
+
+    /// The same for Redis 7.2 or later.
+    pub(crate) fn start_recent(name: &str) -> Option<Self> {
+        let program =
+            std::env::var("QUORATE_REDIS_SERVER").unwrap_or_else(|_| "redis-server".into());
+        let mut server = Self::start_as(&program, name)?;
+        let is_recent = !server.ask(&[crate::words("CLIENT NO-TOUCH off")]).starts_with("-");
+        if !is_recent {
+            eprintln!("SKIPPED: the comparison of replies, for {program} is older than 7.2");
+        }
+        is_recent.then_some(server)
+    }
+
+    fn start_as(program: &str, name: &str) -> Option<Self> {
         let folder = std::env::temp_dir().join(format!("quorate-{}-{name}", std::process::id()));
-        let (socket, mut command) = (folder.join("socket"), Command::new("redis-server"));
+        let (socket, mut command) = (folder.join("socket"), Command::new(program));
         fs::create_dir(&folder).expect("a new folder");
         command.args(["--port", "0", "--save", "", "--unixsocket"]).arg(&socket);
         let process = match command.current_dir(&folder).stdout(Stdio::null()).spawn() {

@@ -168,7 +168,7 @@ pub(crate) fn script(text: &str, commands: &[Words]) -> Words {
         .collect()
 }
 
-fn called(words: &Words) -> Option<&'static Spec> {
+pub(crate) fn called(words: &Words) -> Option<&'static Spec> {
     let mut stored = Stored::default();
     store(words, &mut stored);
     Spec::of(stored.get(0)).ok()

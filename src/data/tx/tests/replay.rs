@@ -142,7 +142,7 @@ fn an_image_beside_requests_is_the_tables_at_its_beginning() {
         run_some(100, &mut host, &mut drawing);
         let (expected, image) = (contents(&host.tables), host.tables.begin_image());
         let mut shown = BTreeSet::new();
-        while !host.tables.read_image(image, 100, |db, record| shown.extend([row(db, record)])) {
+        while !host.tables.list_image(image, 100, |db, record| shown.extend([row(db, record)])) {
             let before = host.tables.savepoint();
             run_some(4, &mut host, &mut drawing);
             if drawing.chance(30) {

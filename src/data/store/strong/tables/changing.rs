@@ -60,8 +60,12 @@ impl Tables {
                 self.deletions.note((db.number(), key), version, self.slots);
                 self.version = version;
             }
-            (Change::Edit { db, version, base, expires_at_ms, steps, .. }, Some(key)) => self.apply_edit((db, key), (base, (version, expires_at_ms)), steps),
-            (Change::Copy { db, version, from, .. }, Some(key)) => self.apply_copy((db, key), version, from),
+            (Change::Edit { db, version, base, expires_at_ms, steps, .. }, Some(key)) => {
+                self.apply_edit((db, key), (base, (version, expires_at_ms)), steps)
+            }
+            (Change::Copy { db, version, from, .. }, Some(key)) => {
+                self.apply_copy((db, key), version, from)
+            }
             (Change::Expire { db, version, at_ms, .. }, Some(key)) => {
                 self.splice(db, key, version, (0, &[]), |_| at_ms);
             }
@@ -139,7 +143,9 @@ impl Tables {
     #[inline(always)]
     fn save(&mut self, db: StrongDb, key: Key<'_>, found: Option<Found>, size: usize) {
         let database = &self.databases[self.bindings[db.index()].place];
-        if let Some(found) = found.filter(|found| tree_of(&database.encoded(*found).record()).is_some()) {
+        if let Some(found) =
+            found.filter(|found| tree_of(&database.encoded(*found).record()).is_some())
+        {
             self.count_out(db, key, found);
             return self.retire_tree(db, found);
         }
@@ -166,17 +172,16 @@ impl Tables {
             (self.databases[place].encoded(found), &mut self.keys_and_bytes);
         (*keys, *bytes) = (*keys - 1, *bytes - stored_size(&held.record()));
         if !self.images.is_empty() && !flawed(Flaw::FuzzyImage) {
-            self.images
-                .iter_mut()
-                .for_each(|(_, image)| image.on_change((place, key.slot.0), &self.databases[place], held));
+            self.images.iter_mut().for_each(|(_, image)| {
+                image.on_change((place, key.slot.0), &self.databases[place], held)
+            });
         }
     }
 
     #[inline(always)]
     pub(super) fn count_in(&mut self, version: Version, size: u64) {
         let (keys, bytes) = self.keys_and_bytes;
-        (self.version, self.keys_and_bytes) =
-            (self.version.max(version), (keys + 1, bytes + size));
+        (self.version, self.keys_and_bytes) = (self.version.max(version), (keys + 1, bytes + size));
     }
 
     fn remove(&mut self, db: StrongDb, key: Key<'_>) {
@@ -206,8 +211,14 @@ impl Tables {
         let expires_at_ms = end(held.and_then(|held| held.expires_at_ms));
         let size =
             held.and_then(|held| held.value).map_or(0, <[u8]>::len).max(offset + bytes.len());
-        let part =
-            Record { db: Db::STRONG, key: key.bytes, version, expires_at_ms, value: Some(bytes) };
+        let part = Record {
+            db: Db::STRONG,
+            key: key.bytes,
+            version,
+            expires_at_ms,
+            value: Some(bytes),
+            is_collection: false,
+        };
         self.patch(db, key, found, &Patch { part, offset, size });
     }
 
@@ -304,7 +315,12 @@ impl Tables {
                 Step::RestoreTree(db, bytes, tree) => {
                     let record = Encoded::at_start_of(&bytes).record();
                     let (head, _) = Head::of(&record).expect("it stood for the tree");
-                    self.put_tree((db, self.key(record.key)), head, (record.version, record.expires_at_ms), tree);
+                    self.put_tree(
+                        (db, self.key(record.key)),
+                        head,
+                        (record.version, record.expires_at_ms),
+                        tree,
+                    );
                 }
                 Step::Remove(db, key) => self.remove(db, self.key(&key)),
                 Step::Restore(db, bytes) => {
@@ -339,17 +355,31 @@ impl Tables {
 
     /// Shows about `size` more bytes of the changes that make its keys: puts, and edits of large collections. Returns
     /// whether all were shown.
-    pub fn read_image(&mut self, image: ImageId, size: usize, show: impl FnMut(Change<'_>)) -> bool {
+    pub fn read_image(
+        &mut self,
+        image: ImageId,
+        size: usize,
+        show: impl FnMut(Change<'_>),
+    ) -> bool {
         self.images[image.0].read((&self.databases, &mut self.garbage.pruned), (size, true), show)
     }
 
     /// The same with records alone. That of a large collection has no elements.
-    pub fn list_image(&mut self, image: ImageId, size: usize, mut show: impl FnMut(StrongDb, Record<'_>)) -> bool {
-        self.images[image.0].read((&self.databases, &mut self.garbage.pruned), (size, false), |change| {
-            if let Change::Put { db, record } = change {
-                show(db, record);
-            }
-        })
+    pub fn list_image(
+        &mut self,
+        image: ImageId,
+        size: usize,
+        mut show: impl FnMut(StrongDb, Record<'_>),
+    ) -> bool {
+        self.images[image.0].read(
+            (&self.databases, &mut self.garbage.pruned),
+            (size, false),
+            |change| {
+                if let Change::Put { db, record } = change {
+                    show(db, record);
+                }
+            },
+        )
     }
 
     pub fn end_image(&mut self, image: ImageId) {

@@ -24,37 +24,66 @@ type Packed = SmallVec<[u8; 2048]>;
 pub(crate) type Stamp = (Version, Option<u64>);
 
 const fn record<'a>(key: Key<'a>, (version, expires_at_ms): Stamp, value: &'a [u8]) -> Record<'a> {
-    Record { db: Db::STRONG, key: key.bytes, version, expires_at_ms, value: Some(value), is_collection: true }
+    Record {
+        db: Db::STRONG,
+        key: key.bytes,
+        version,
+        expires_at_ms,
+        value: Some(value),
+        is_collection: true,
+    }
 }
 
 impl Tables {
     /// Puts a new collection, and returns the bytes of its record. That has the elements that `steps` make if they are
     /// few, and else none: the flag tells which.
-    pub(crate) fn create(&mut self, (db, key): (StrongDb, Key<'_>), head: Head, stamp: Stamp, steps: Steps<'_>) -> (&[u8], bool) {
+    pub(crate) fn create(
+        &mut self,
+        (db, key): (StrongDb, Key<'_>),
+        head: Head,
+        stamp: Stamp,
+        steps: Steps<'_>,
+    ) -> (&[u8], bool) {
         let value = &mut Packed::new();
         self.scratch.load(&[]);
         if steps.0.len() <= PACKED_SIZE_MAX {
             steps.iter().for_each(|step| step.apply(&mut self.scratch, &mut self.garbage.pruned));
         }
-        let pack = self.scratch.as_pack().filter(|pack| pack.len() <= PACKED_SIZE_MAX).unwrap_or_default();
+        let pack =
+            self.scratch.as_pack().filter(|pack| pack.len() <= PACKED_SIZE_MAX).unwrap_or_default();
         let is_whole = !pack.is_empty();
         head.value(Form::Packed(pack), value);
         (self.put(db, key, &record(key, stamp, value)), is_whole)
     }
 
     /// Applies an edit from the log. One that was made for another state of its key is counted, and has no effect.
-    pub(super) fn apply_edit(&mut self, (db, key): (StrongDb, Key<'_>), (base, stamp): (Base, Stamp), steps: Steps<'_>) {
-        let found = self.find(db, key).filter(|found| Base::of(self.record(db, *found).version) == base);
-        let fit = found.and_then(|found| steps.effect_on(self.collection(db, found)?.elements.len()));
+    pub(super) fn apply_edit(
+        &mut self,
+        (db, key): (StrongDb, Key<'_>),
+        (base, stamp): (Base, Stamp),
+        steps: Steps<'_>,
+    ) {
+        let found =
+            self.find(db, key).filter(|found| Base::of(self.record(db, *found).version) == base);
+        let fit =
+            found.and_then(|found| steps.effect_on(self.collection(db, found)?.elements.len()));
         match found.zip(fit) {
-            Some((found, effect)) => self.edit((db, key), found, stamp, (steps.iter(), effect.removed)),
+            Some((found, effect)) => {
+                self.edit((db, key), found, stamp, (steps.iter(), effect.removed))
+            }
             None => self.skip(stamp.0),
         }
     }
 
     /// Applies steps that fit a collection, and remove or replace so many of its elements.
     #[inline]
-    pub(crate) fn edit<'s>(&mut self, (db, key): (StrongDb, Key<'_>), found: Found, stamp: Stamp, (steps, removed): (impl Iterator<Item = Step<'s>>, usize)) {
+    pub(crate) fn edit<'s>(
+        &mut self,
+        (db, key): (StrongDb, Key<'_>),
+        found: Found,
+        stamp: Stamp,
+        (steps, removed): (impl Iterator<Item = Step<'s>>, usize),
+    ) {
         let place = self.bindings[db.index()].place;
         let (database, pruned) = (&self.databases[place], &mut self.garbage.pruned);
         let held = database.encoded(found).record();
@@ -63,10 +92,13 @@ impl Tables {
             Form::Packed(pack) => {
                 self.scratch.load(pack);
                 steps.for_each(|step| step.apply(&mut self.scratch, pruned));
-                if let Some(pack) = self.scratch.as_pack().filter(|pack| pack.len() <= PACKED_SIZE_MAX) {
+                if let Some(pack) =
+                    self.scratch.as_pack().filter(|pack| pack.len() <= PACKED_SIZE_MAX)
+                {
                     let value = &mut Packed::new();
                     head.value(Form::Packed(pack), value);
-                    return drop(self.put_at(db, key, Some(found), &record(key, stamp, value)));
+                    self.put_at(db, key, Some(found), &record(key, stamp, value));
+                    return;
                 }
                 std::mem::take(&mut self.scratch)
             }
@@ -84,7 +116,13 @@ impl Tables {
     }
 
     #[inline]
-    fn edit_tree<'s>(&mut self, (db, key): (StrongDb, Key<'_>), (found, head, number): (Found, Head, usize), (before, stamp): (Stamp, Stamp), steps: impl Iterator<Item = Step<'s>>) {
+    fn edit_tree<'s>(
+        &mut self,
+        (db, key): (StrongDb, Key<'_>),
+        (found, head, number): (Found, Head, usize),
+        (before, stamp): (Stamp, Stamp),
+        steps: impl Iterator<Item = Step<'s>>,
+    ) {
         self.count_out(db, key, found);
         let (place, inverse) = (self.bindings[db.index()].place, &mut Edit::new());
         let tree = &mut self.databases[place].trees[number];
@@ -105,14 +143,22 @@ impl Tables {
     }
 
     /// Gives a key the tree of another one. The two share its nodes until one of them changes.
-    pub(super) fn apply_copy(&mut self, to: (StrongDb, Key<'_>), version: Version, (db, key, base): (StrongDb, &[u8], Base)) {
+    pub(super) fn apply_copy(
+        &mut self,
+        to: (StrongDb, Key<'_>),
+        version: Version,
+        (db, key, base): (StrongDb, &[u8], Base),
+    ) {
         let held = self.get(db, key).filter(|held| Base::of(held.version) == base);
-        let Some((held, (head, form))) = held.and_then(|held| Some((held, Head::of(&held)?))) else {
+        let Some((held, (head, form))) = held.and_then(|held| Some((held, Head::of(&held)?)))
+        else {
             return self.skip(version);
         };
         let stamp = (version, held.expires_at_ms);
         match form {
-            Form::Tree { number, .. } => self.put_tree(to, head, stamp, self.database(db).trees[number].clone()),
+            Form::Tree { number, .. } => {
+                self.put_tree(to, head, stamp, self.database(db).trees[number].clone())
+            }
             // It was loaded from an image after it had shrunk.
             Form::Packed(_) => {
                 let value = held.value.unwrap_or_default().to_vec();
@@ -121,7 +167,13 @@ impl Tables {
         }
     }
 
-    pub(super) fn put_tree(&mut self, (db, key): (StrongDb, Key<'_>), head: Head, stamp: Stamp, tree: Tree) {
+    pub(super) fn put_tree(
+        &mut self,
+        (db, key): (StrongDb, Key<'_>),
+        head: Head,
+        stamp: Stamp,
+        tree: Tree,
+    ) {
         let (value, size) = (&mut SmallVec::<[u8; 32]>::new(), tree.size() as u64);
         let number = self.databases[self.bindings[db.index()].place].trees.insert(tree);
         head.value(Form::Tree { number, size }, value);

@@ -8,11 +8,11 @@ use smallvec::SmallVec;
 use super::{
     change::{Change, StrongDb},
     collection::{Collection, tree_of},
-    unfold::Unfolding,
     database::{Counts, Database, Found},
     deletions::Deletions,
     image::Image,
     undo::{Binding, Undo},
+    unfold::Unfolding,
 };
 use crate::store::{
     arena::CELL_SIZE_MAX,
@@ -133,6 +133,11 @@ impl Tables {
     pub fn collection(&self, db: StrongDb, found: Found) -> Option<Collection<'_>> {
         let database = self.database(db);
         database.collection(&database.encoded(found).record())
+    }
+
+    /// The value of a record, unless it stands for a tree.
+    pub(crate) fn portable_value<'r>(record: &Record<'r>) -> Option<&'r [u8]> {
+        record.value.filter(|_| tree_of(record).is_none())
     }
 
     /// Shows changes of bounded size that make a key what it is. `record` is its record in these tables.

@@ -3,11 +3,13 @@
 //! A [`Tx`] applies each change at once, and appends its encoding to the entry that is being made. It notes the
 //! newest change that it has seen, because the reply may leave only when that is committed (L3).
 
+use super::waiters::{Wait, Waiters};
 use crate::{
-    command::op::Held,
+    command::{CommandError, op::Held},
     store::{
         Key,
-        strong::{Change, Found, Prefetched, Savepoint, StrongDb, Tables},
+        sequence::Steps,
+        strong::{Change, Found, Kind, Prefetched, Savepoint, StrongDb, Tables},
     },
 };
 use base::{
@@ -16,6 +18,8 @@ use base::{
     record::{Db, Record, Version},
     rng::Rng,
 };
+
+mod collections;
 
 /// Bytes of the changes of one request. The largest request that can be sent fits.
 pub const CHANGES_SIZE_MAX: usize = 34 * 1024 * 1024;
@@ -27,6 +31,15 @@ pub(crate) const SLOTS_PER_KEY: usize = 32;
 /// A flush deletes key by key if the database has no more bytes than so many for each slot. The undo of a flush keeps
 /// the tables of all slots, which take ten times as much.
 const DELETED_PER_SLOT: u64 = 4;
+/// A transaction that goes through more keys takes longer than a heartbeat, and is long work.
+pub(super) const SHORT_KEYS_MAX: usize = 300_000;
+/// The most for long work, which has ten times as long.
+pub(super) const LONG_KEYS_MAX: usize = 10 * SHORT_KEYS_MAX;
+const WRONG_TYPE: CommandError<'static> =
+    CommandError::Fixed("WRONGTYPE Operation against a key holding the wrong kind of value");
+
+/// A string, or nothing. The error is for a collection.
+type Looked<'t> = Result<Option<Held<'t>>, CommandError<'static>>;
 
 /// Where a request runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,6 +106,15 @@ pub struct Tx<'a> {
     pub(super) keys_max: usize,
     /// The request can't be carried out in this mode. Its reply means nothing.
     pub(super) needs_leader: bool,
+    /// The request is long work, and must be run again as that. Its reply means nothing.
+    pub(super) needs_time: bool,
+    pub(super) is_long: bool,
+    /// Whether a blocking command may wait, what it waits for, and what it noted when it began to.
+    pub may_wait: bool,
+    pub wait: Option<Wait>,
+    pub memo: Option<&'a [u8]>,
+    /// Those who wait for keys, if there are any.
+    pub waiters: Option<&'a mut Waiters>,
     /// Whether a large value may stand for the whole reply, and that value.
     pub(super) may_share: bool,
     pub(super) shared: Option<Shared>,
@@ -122,6 +144,12 @@ impl<'a> Tx<'a> {
             work: (0, 0),
             keys_max: usize::MAX,
             needs_leader: false,
+            needs_time: false,
+            is_long: false,
+            may_wait: true,
+            wait: None,
+            memo: None,
+            waiters: None,
             may_share: false,
             shared: None,
         }
@@ -143,54 +171,72 @@ impl<'a> Tx<'a> {
         self.hint.and_then(|hint| hint.of(bytes)).unwrap_or_else(|| self.tables.key(bytes))
     }
 
-    /// The value of a key.
+    /// The type of a key, where none is a string, and the rest of its record. The value of a collection is empty.
     #[inline(always)]
-    pub fn get(&mut self, key: Key<'_>) -> Option<Held<'_>> {
+    pub fn meet(&mut self, key: Key<'_>) -> Option<(Option<Kind>, Held<'_>)> {
         let found = self.find(key)?;
-        self.whole(found)
+        self.any(found)
     }
 
     /// The same where Redis counts a hit or a miss.
     #[inline(always)]
-    pub fn read(&mut self, key: Key<'_>) -> Option<Held<'_>> {
+    pub(crate) fn read_any(&mut self, key: Key<'_>) -> Option<(Option<Kind>, Held<'_>)> {
         let found = self.look_up(key)?;
-        self.whole(found)
+        self.any(found)
+    }
+
+    /// The string of a key.
+    #[inline(always)]
+    pub(crate) fn get(&mut self, key: Key<'_>) -> Looked<'_> {
+        let found = self.find(key);
+        self.string(found, true)
+    }
+
+    /// The same where Redis counts a hit or a miss.
+    #[inline(always)]
+    pub(crate) fn read(&mut self, key: Key<'_>) -> Looked<'_> {
+        let found = self.look_up(key);
+        self.string(found, true)
     }
 
     /// [`Tx::get`] for a command whose work does not grow with the value.
     #[inline(always)]
-    pub(crate) fn get_part(&mut self, key: Key<'_>) -> Option<Held<'_>> {
-        let found = self.find(key)?;
-        Held::of(&self.tables.record(self.db, found), 0)
+    pub(crate) fn get_part(&mut self, key: Key<'_>) -> Looked<'_> {
+        let found = self.find(key);
+        self.string(found, false)
     }
 
     /// The same for [`Tx::read`].
     #[inline(always)]
-    pub(crate) fn read_part(&mut self, key: Key<'_>) -> Option<Held<'_>> {
-        let found = self.look_up(key)?;
-        Held::of(&self.tables.record(self.db, found), 0)
+    pub(crate) fn read_part(&mut self, key: Key<'_>) -> Looked<'_> {
+        let found = self.look_up(key);
+        self.string(found, false)
     }
 
     /// [`Tx::get`] or [`Tx::read`] before [`Tx::put_at`].
     #[inline(always)]
-    pub(crate) fn get_to_put(&mut self, key: Key<'_>, is_read: bool) -> (Option<Held<'_>>, Place) {
+    pub(crate) fn get_to_put(&mut self, key: Key<'_>, is_read: bool) -> (Looked<'_>, Place) {
         let place = self.place(key);
         let found = place.found.filter(|_| !place.is_over);
         if is_read {
             self.count_lookup(found);
         }
-        (found.and_then(|found| self.whole(found)), place)
+        (self.string(found, true), place)
     }
 
     /// Shows what [`Tx::read`] finds, for a value that is the whole reply. A large one is taken as that instead, without
     /// a copy.
     #[inline(always)]
-    pub(crate) fn read_as_reply(&mut self, key: Key<'_>, show: impl FnOnce(Option<&[u8]>)) {
+    pub(crate) fn read_as_reply(
+        &mut self,
+        key: Key<'_>,
+        show: impl FnOnce(Option<&[u8]>),
+    ) -> Result<(), CommandError<'static>> {
         let usual = self.tables.record_of(self.db, key).filter(|record| {
             record.expires_at_ms.is_none_or(|end| end > self.wall_ms)
                 && record.encoded_size() < SHARED_SIZE_MIN
         });
-        let Some(Record { version, value: Some(value), .. }) = usual else {
+        let Some(Record { version, value: Some(value), is_collection: false, .. }) = usual else {
             return self.read_rare_reply(key, show);
         };
         self.saw = self.saw.max(self.tables.last_change(self.db, key, Some(version)));
@@ -198,18 +244,24 @@ impl<'a> Tx<'a> {
         (self.work, self.lookups.hits) =
             ((self.work.0 + 1, self.work.1 + value.len()), self.lookups.hits + 1);
         show(Some(value));
+        Ok(())
     }
 
-    fn read_rare_reply(&mut self, key: Key<'_>, show: impl FnOnce(Option<&[u8]>)) {
-        let Some(found) = self.look_up(key) else { return show(None) };
-        let value = self.tables.record(self.db, found).value;
-        self.work.1 += value.map_or(0, <[u8]>::len);
-        if self.may_share && value.is_some_and(|value| value.len() >= SHARED_SIZE_MIN) {
-            self.shared = self.tables.share(self.db, found);
-        }
+    fn read_rare_reply(
+        &mut self,
+        key: Key<'_>,
+        show: impl FnOnce(Option<&[u8]>),
+    ) -> Result<(), CommandError<'static>> {
+        let found = self.look_up(key);
+        let is_large =
+            self.string(found, true)?.is_some_and(|held| held.value.len() >= SHARED_SIZE_MIN);
+        self.shared = found
+            .filter(|_| is_large && self.may_share)
+            .and_then(|found| self.tables.share(self.db, found));
         if self.shared.is_none() {
-            show(value);
+            show(self.string(found, false)?.map(|held| held.value));
         }
+        Ok(())
     }
 
     /// All keys at once.
@@ -248,15 +300,28 @@ impl<'a> Tx<'a> {
         value: &[u8],
         expires_at_ms: Option<u64>,
     ) {
+        self.put_record((key, place.found), (value, false), expires_at_ms);
+    }
+
+    #[inline(always)]
+    fn put_record(
+        &mut self,
+        (key, found): (Key<'_>, Option<Found>),
+        (value, is_collection): (&[u8], bool),
+        expires_at_ms: Option<u64>,
+    ) {
         let Some(version) = self.next_version() else { return };
         self.work.1 += value.len();
-        let record =
-            Record { db: Db::STRONG, key: key.bytes, version, expires_at_ms, value: Some(value) };
-        Change::encode_put(
-            self.db,
-            self.tables.put_at(self.db, key, place.found, &record),
-            self.changes,
-        );
+        let record = Record {
+            db: Db::STRONG,
+            key: key.bytes,
+            version,
+            expires_at_ms,
+            value: Some(value),
+            is_collection,
+        };
+        Change::encode_put(self.db, self.tables.put_at(self.db, key, found, &record), self.changes);
+        self.on_change(key);
     }
 
     /// Returns whether the key existed.
@@ -270,7 +335,19 @@ impl<'a> Tx<'a> {
 
     /// The key must exist.
     pub(crate) fn set_expiry(&mut self, key: Key<'_>, at_ms: Option<u64>) {
-        self.change(Some(key), |db, version| Change::Expire { db, version, key: key.bytes, at_ms });
+        match self
+            .tables
+            .find(self.db, key)
+            .filter(|found| self.tables.record(self.db, *found).is_collection)
+        {
+            Some(found) => self.edit_at((key, found), at_ms, Steps::default()),
+            None => self.change(Some(key), |db, version| Change::Expire {
+                db,
+                version,
+                key: key.bytes,
+                at_ms,
+            }),
+        }
     }
 
     /// Overwrites a part of a value that was just looked up, and has `size` bytes. The part must end within the limit
@@ -293,6 +370,7 @@ impl<'a> Tx<'a> {
         }
         self.charge(slots as usize / SLOTS_PER_KEY, 0);
         if counts.bytes > u64::from(slots) * DELETED_PER_SLOT {
+            self.on_change_of_all(db);
             return self.change(None, |_, version| Change::Flush { db, version });
         }
         let keys: Vec<_> = self.tables.records_of(db).map(|record| record.key.to_vec()).collect();
@@ -303,6 +381,7 @@ impl<'a> Tx<'a> {
 
     pub(crate) fn swap(&mut self, db: StrongDb, other: StrongDb) {
         self.change(None, |_, version| Change::Swap { db, version, other });
+        [db, other].into_iter().for_each(|db| self.on_change_of_all(db));
     }
 
     pub(crate) fn may_use(&self, db: StrongDb) -> bool {
@@ -364,11 +443,38 @@ impl<'a> Tx<'a> {
         self.tables.prefetch_in(self.db, keys, hashed);
     }
 
+    /// Whether a key has changed that somebody waits for.
     #[inline(always)]
-    fn whole(&mut self, found: Found) -> Option<Held<'_>> {
-        let held = Held::of(&self.tables.record(self.db, found), 0)?;
-        self.work.1 += held.value.len();
-        Some(held)
+    pub(super) fn has_ready(&self) -> bool {
+        self.waiters.as_ref().is_some_and(|waiters| waiters.has_ready())
+    }
+
+    #[inline(always)]
+    fn on_change(&mut self, key: Key<'_>) {
+        if let Some(waiters) = &mut self.waiters {
+            waiters.on_change(self.db, key);
+        }
+    }
+
+    fn on_change_of_all(&mut self, db: StrongDb) {
+        self.waiters.iter_mut().for_each(|waiters| waiters.on_change_of_all(db));
+    }
+
+    #[inline(always)]
+    fn any(&self, found: Found) -> Option<(Option<Kind>, Held<'_>)> {
+        let record = self.tables.record(self.db, found);
+        let value = if record.is_collection { Some(&[][..]) } else { record.value };
+        Some((Kind::of(&record), Held::of(&Record { value, ..record }, 0)?))
+    }
+
+    /// With `is_whole` the command goes through all of it.
+    #[inline(always)]
+    fn string(&mut self, found: Option<Found>, is_whole: bool) -> Looked<'_> {
+        let Some(record) = found.map(|found| self.tables.record(self.db, found)) else {
+            return Ok(None);
+        };
+        self.work.1 += record.value.filter(|_| is_whole).map_or(0, <[u8]>::len);
+        if record.is_collection { Err(WRONG_TYPE) } else { Ok(Held::of(&record, 0)) }
     }
 
     #[inline(always)]
@@ -426,6 +532,7 @@ impl<'a> Tx<'a> {
             let change = make(self.db, version);
             self.tables.apply_at(change, key);
             change.encode(self.changes);
+            key.into_iter().for_each(|key| self.on_change(key));
         }
     }
 

@@ -1,0 +1,103 @@
+//! Members in the order of their hashes, as large hashes, sets and sorted sets have them.
+//!
+//! Such an element begins with the [`hash`] of its member. So a member is found by a search, no table is ever rebuilt,
+//! and a cursor is a hash: it stays valid while the collection grows or shrinks, and at another leader.
+
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::words::{Checked, is, number, word};
+use crate::{
+    command::{error::CommandError, glob, parse::server::cursor},
+    store::sequence::Elements,
+};
+use base::{proto::Args, rng::Rng};
+
+pub(super) const HASH_SIZE: usize = 4;
+/// Elements that one call looks at, whatever COUNT says. They take about a millisecond.
+const SCANNED_MAX: usize = 16 * 1024;
+
+#[inline]
+pub(super) fn hash(seed: u64, member: &[u8]) -> [u8; HASH_SIZE] {
+    (xxh3_64_with_seed(member, seed) as u32).to_be_bytes()
+}
+
+/// The arguments of HSCAN, SSCAN and ZSCAN behind the key.
+pub(super) struct Scan<'a> {
+    cursor: u64,
+    pattern: Option<&'a [u8]>,
+    count: usize,
+}
+
+impl<'a> Scan<'a> {
+    /// Redis checks the cursor before it looks at the key.
+    pub(super) fn new(args: Args<'a>) -> Checked<'a, Self> {
+        Ok(Self { cursor: cursor(word(args, 2))?, pattern: None, count: 10 })
+    }
+
+    /// And the options only if the key exists.
+    pub(super) fn with_options(mut self, args: Args<'a>) -> Checked<'a, Self> {
+        for at in (3..args.len()).step_by(2) {
+            match (word(args, at), args.get(at + 1)) {
+                (option, Some(pattern)) if is(option, "match") => self.pattern = Some(pattern),
+                (option, Some(_)) if is(option, "count") => {
+                    let count =
+                        usize::try_from(number(args, at + 1)?).ok().filter(|count| *count > 0);
+                    self.count = count.ok_or(CommandError::Syntax)?.min(SCANNED_MAX);
+                }
+                _ => return Err(CommandError::Syntax),
+            }
+        }
+        Ok(self)
+    }
+
+    pub(super) fn matches(&self, member: &[u8]) -> bool {
+        self.pattern.is_none_or(|pattern| glob::matches(pattern, member))
+    }
+
+    /// The hash at which it goes on.
+    pub(super) const fn start(&self) -> [u8; HASH_SIZE] {
+        (self.cursor as u32).to_be_bytes()
+    }
+
+    /// The next page of the elements from [`Scan::start`] on, and the cursor after it. Each has its hash at byte `at`.
+    /// Elements of one hash stay together.
+    pub(super) fn page<'e>(&self, elements: Elements<'e>, at: usize) -> (Vec<&'e [u8]>, u64) {
+        let hash_of = |element: &[u8]| {
+            element
+                .get(at..)
+                .and_then(<[u8]>::first_chunk)
+                .map_or(0, |hash| u32::from_be_bytes(*hash))
+        };
+        let mut page: Vec<&[u8]> = Vec::new();
+        for element in elements {
+            if page.len() >= self.count
+                && page.last().is_some_and(|last| hash_of(last) != hash_of(element))
+            {
+                return (page, hash_of(element).into());
+            }
+            page.push(element);
+        }
+        (page, 0)
+    }
+}
+
+/// So many different ranks below `len`, or all, in rising order. Each choice is as likely as any other.
+pub(super) fn distinct_ranks(rng: &mut Rng, len: usize, count: usize) -> Vec<usize> {
+    let mut below = |bound: usize| rng.below(bound as u64) as usize;
+    if count >= len / 4 {
+        let mut wanted = count.min(len);
+        let takes = |rank: &usize| {
+            let is_taken = below(len - rank) < wanted;
+            wanted -= usize::from(is_taken);
+            is_taken
+        };
+        return (0..len).filter(takes).collect();
+    }
+    let mut ranks = Vec::with_capacity(count);
+    while ranks.len() < count {
+        ranks.extend((ranks.len()..count).map(|_| below(len)));
+        ranks.sort_unstable();
+        ranks.dedup();
+    }
+    ranks
+}

@@ -1,0 +1,194 @@
+//! The commands that push and pop, and those that wait for a list.
+
+use smallvec::SmallVec;
+
+use crate::{
+    command::{
+        error::CommandError,
+        parse::{checked_value, wrong_count},
+        types::words::{
+            Checked, Done, NOT_POSITIVE, Reply, at_least, checked_key, count, is, key,
+            several_to_pop, share_of, timeout, word,
+        },
+    },
+    store::{
+        Key,
+        sequence::Edit,
+        strong::{Head, Kind},
+    },
+    tx::Tx,
+};
+use base::proto::Args;
+
+pub(super) const LEFT: bool = true;
+pub(super) const RIGHT: bool = false;
+pub(super) const LIST: Head = Head::plain(Kind::List);
+
+pub(super) fn push<'a, const IS_LEFT: bool, const CREATES: bool>(
+    tx: &mut Tx<'_>,
+    args: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Done<'a> {
+    let (key, edit) = (key(tx, args, 1)?, &mut Edit::new());
+    let len = tx.collection(key, Kind::List)?.map_or(0, |list| list.elements.len());
+    if len == 0 && !CREATES {
+        return count(len, reply);
+    }
+    for element in args.from(2).iter() {
+        add(IS_LEFT, checked_value(element)?, edit);
+    }
+    tx.edit(key, LIST, edit);
+    count(len + args.len() - 2, reply)
+}
+
+#[inline(always)]
+fn add(is_left: bool, element: &[u8], edit: &mut Edit) {
+    if is_left { edit.insert(0, &[element]) } else { edit.push(&[element]) }
+}
+
+pub(super) fn pop<'a, const IS_LEFT: bool>(
+    tx: &mut Tx<'_>,
+    args: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Done<'a> {
+    let most = match args.len() {
+        2 => None,
+        3 => Some(at_least(args, 2, 0, NOT_POSITIVE)?),
+        _ => return Err(wrong_count(args)),
+    };
+    if !take(tx, (key(tx, args, 1)?, false), IS_LEFT, most, reply)? {
+        if most.is_some() { reply.null_list() } else { reply.null() }
+    }
+    Ok(())
+}
+
+/// Removes one element and answers it, or a list of at most so many; after the key if `is_named`. Returns false if the
+/// list does not exist.
+#[inline(always)]
+fn take<'a>(
+    tx: &mut Tx<'_>,
+    (key, is_named): (Key<'_>, bool),
+    is_left: bool,
+    most: Option<usize>,
+    reply: Reply<'_, '_>,
+) -> Checked<'a, bool> {
+    if let Some(most @ 2..) = most {
+        let all = tx.collection(key, Kind::List)?.map(|list| list.elements).unwrap_or_default();
+        let (taken, size) = (most.min(all.len()), share_of(all, most.min(all.len())));
+        tx.take_on(taken, size)?;
+    }
+    let Some(all) = tx.collection(key, Kind::List)?.map(|list| list.elements) else {
+        return Ok(false);
+    };
+    let (taken, edit) = (most.unwrap_or(1).min(all.len()), &mut Edit::new());
+    if is_named {
+        reply.array(2);
+        reply.bulk(key.bytes);
+    }
+    most.iter().for_each(|_| reply.array(taken));
+    let some = if is_left { 0..taken } else { all.len() - taken..all.len() };
+    if is_left {
+        all.range(some.clone()).for_each(|element| reply.bulk(element));
+    } else {
+        all.range(some.clone()).rev().for_each(|element| reply.bulk(element));
+    }
+    edit.remove(some);
+    tx.edit(key, LIST, edit);
+    Ok(true)
+}
+
+/// Takes from the first of the lists that exists. If none does and there is a `wait`, it waits so long.
+fn take_first<'a>(
+    tx: &mut Tx<'_>,
+    keys: Args<'a>,
+    (is_left, most): (bool, Option<usize>),
+    wait: Option<Option<u64>>,
+    reply: Reply<'_, '_>,
+) -> Done<'a> {
+    for key in keys.iter() {
+        if take(tx, (tx.key(checked_key(key)?), true), is_left, most, reply)? {
+            return Ok(());
+        }
+    }
+    if !wait.is_some_and(|timeout| tx.wait(keys.iter(), Some(Kind::List), timeout, Vec::new())) {
+        reply.null_list();
+    }
+    Ok(())
+}
+
+pub(super) fn blocking_pop<'a, const IS_LEFT: bool>(
+    tx: &mut Tx<'_>,
+    args: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Done<'a> {
+    let wait = timeout(tx, word(args, args.len() - 1))?;
+    take_first(tx, args.from(1).first(args.len() - 2), (IS_LEFT, None), Some(wait), reply)
+}
+
+/// LMPOP and BLMPOP.
+pub(super) fn pop_several<'a, const BLOCKS: bool>(
+    tx: &mut Tx<'_>,
+    args: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Done<'a> {
+    let (keys, is_left, most) =
+        several_to_pop(args.from(1 + usize::from(BLOCKS)), ["left", "right"])?;
+    let wait = BLOCKS.then(|| timeout(tx, word(args, 1))).transpose()?;
+    take_first(tx, keys, (is_left, Some(most)), wait, reply)
+}
+
+pub(super) fn lmove<'a, const BLOCKS: bool>(
+    tx: &mut Tx<'_>,
+    args: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Done<'a> {
+    let is_left = |end| {
+        Some(is(end, "left"))
+            .filter(|is_left| *is_left || is(end, "right"))
+            .ok_or(CommandError::Syntax)
+    };
+    move_one(tx, args, (is_left(word(args, 3))?, is_left(word(args, 4))?), BLOCKS, reply)
+}
+
+pub(super) fn rpoplpush<'a, const BLOCKS: bool>(
+    tx: &mut Tx<'_>,
+    args: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Done<'a> {
+    move_one(tx, args, (RIGHT, LEFT), BLOCKS, reply)
+}
+
+fn move_one<'a>(
+    tx: &mut Tx<'_>,
+    args: Args<'a>,
+    (from_left, to_left): (bool, bool),
+    blocks: bool,
+    reply: Reply<'_, '_>,
+) -> Done<'a> {
+    let wait = blocks.then(|| timeout(tx, word(args, args.len() - 1))).transpose()?;
+    let (source, target) = (key(tx, args, 1)?, key(tx, args, 2)?);
+    let Some(all) = tx.collection(source, Kind::List)?.map(|list| list.elements) else {
+        match wait {
+            Some(timeout)
+                if tx.wait([source.bytes].into_iter(), Some(Kind::List), timeout, Vec::new()) => {}
+            // Redis has the two kinds of nil for these two reasons.
+            Some(_) if tx.memo().is_some() => reply.null_list(),
+            Some(_) | None => reply.null(),
+        }
+        return Ok(());
+    };
+    let at = if from_left { 0 } else { all.len() - 1 };
+    let (element, edit) =
+        (SmallVec::<[u8; 128]>::from_slice(all.get(at).unwrap_or_default()), &mut Edit::new());
+    tx.collection(target, Kind::List)?;
+    edit.remove(at..at + 1);
+    // A list that gets its only element back keeps its expiry.
+    if source.bytes != target.bytes {
+        tx.edit(source, LIST, edit);
+        edit.clear();
+    }
+    add(to_left, &element, edit);
+    tx.edit(target, LIST, edit);
+    reply.bulk(&element);
+    Ok(())
+}

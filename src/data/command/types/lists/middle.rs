@@ -1,0 +1,171 @@
+//! The commands that go by index or by value.
+
+use super::ends::LIST;
+use crate::{
+    command::{
+        error::CommandError::{self, Fixed},
+        types::words::{
+            Checked, Done, Reply, at_least, count, is, key, number, ranks, share_of, value,
+            value_or_null, word,
+        },
+    },
+    store::{
+        Key,
+        sequence::{Edit, Sequence},
+        strong::Kind,
+    },
+    tx::Tx,
+};
+use base::proto::Args;
+
+const RANK_IS_ZERO: &str = "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use \
+    negative to start from the end of the list";
+const RANK_OUT_OF_RANGE: &str =
+    "ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807";
+/// So many elements are compared in the time in which one is answered.
+const COMPARED_PER_ELEMENT: usize = 8;
+
+/// An absent list has no elements.
+fn read<'a, 't>(tx: &'t mut Tx<'_>, key: Key<'_>) -> Checked<'a, Sequence<'t>> {
+    Ok(tx.read_collection(key, Kind::List)?.map(|list| list.elements).unwrap_or_default())
+}
+
+fn to_change<'a, 't>(tx: &'t mut Tx<'_>, key: Key<'_>) -> Checked<'a, Sequence<'t>> {
+    Ok(tx.collection(key, Kind::List)?.map(|list| list.elements).unwrap_or_default())
+}
+
+fn again<'t>(tx: &'t Tx<'_>, key: Key<'_>) -> Sequence<'t> {
+    tx.peek(key).map(|list| list.elements).unwrap_or_default()
+}
+
+/// The rank of an index, if a list of `len` has it.
+fn rank(index: i64, len: usize) -> Option<usize> {
+    usize::try_from(if index < 0 { index + len as i64 } else { index })
+        .ok()
+        .filter(|rank| *rank < len)
+}
+
+/// The ranks of the elements that equal `wanted`, among the first `most` from one end. It takes at most `count`, after
+/// `skipped`.
+fn search<'a>(
+    tx: &mut Tx<'_>,
+    (key, wanted): (Key<'_>, &[u8]),
+    (is_backwards, most): (bool, usize),
+    (skipped, count): (usize, usize),
+) -> Checked<'a, Vec<usize>> {
+    let (mut all, mut compared) = (again(tx, key).iter().enumerate(), 0);
+    let each = std::iter::from_fn(|| if is_backwards { all.next_back() } else { all.next() });
+    let equal =
+        each.take(most).inspect(|_| compared += 1).filter(|(_, element)| *element == wanted);
+    let found: Vec<_> = equal.map(|(rank, _)| rank).skip(skipped).take(count).collect();
+    tx.take_on(found.len() + compared / COMPARED_PER_ELEMENT, 0)?;
+    Ok(found)
+}
+
+pub(super) fn llen<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    count(read(tx, key(tx, args, 1)?)?.len(), reply)
+}
+
+pub(super) fn lrange<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let (start, stop, key) = (number(args, 2)?, number(args, 3)?, key(tx, args, 1)?);
+    let all = read(tx, key)?;
+    let some = ranks(start, stop, all.len());
+    let size = share_of(all, some.len());
+    tx.take_on(some.len(), size)?;
+    reply.array(some.len());
+    again(tx, key).range(some).for_each(|element| reply.bulk(element));
+    Ok(())
+}
+
+pub(super) fn lindex<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let all = read(tx, key(tx, args, 1)?)?;
+    let rank = if all.is_empty() { None } else { rank(number(args, 2)?, all.len()) };
+    value_or_null(rank.and_then(|rank| all.get(rank)), reply);
+    Ok(())
+}
+
+pub(super) fn lpos<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let (mut nth, mut wanted, mut most) = (1, None, 0);
+    for at in (3..args.len()).step_by(2) {
+        match word(args, at) {
+            _ if at + 1 == args.len() => return Err(CommandError::Syntax),
+            option if is(option, "count") => {
+                wanted = Some(at_least(args, at + 1, 0, "ERR COUNT can't be negative")?)
+            }
+            option if is(option, "maxlen") => {
+                most = at_least(args, at + 1, 0, "ERR MAXLEN can't be negative")?
+            }
+            option if is(option, "rank") => {
+                nth = match number(args, at + 1)? {
+                    0 => return Err(Fixed(RANK_IS_ZERO)),
+                    i64::MIN => return Err(Fixed(RANK_OUT_OF_RANGE)),
+                    nth => nth,
+                }
+            }
+            _ => return Err(CommandError::Syntax),
+        }
+    }
+    let (key, all_if_zero) =
+        (key(tx, args, 1)?, |most: usize| if most == 0 { usize::MAX } else { most });
+    read(tx, key)?;
+    let taken = (nth.unsigned_abs() as usize - 1, wanted.map_or(1, all_if_zero));
+    let found = search(tx, (key, word(args, 2)), (nth < 0, all_if_zero(most)), taken)?;
+    match wanted {
+        Some(_) => reply.array(found.len()),
+        None if found.is_empty() => reply.null(),
+        None => {}
+    }
+    found.into_iter().try_for_each(|rank| count(rank, reply))
+}
+
+pub(super) fn lset<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let (key, element, edit) = (key(tx, args, 1)?, value(args, 3)?, &mut Edit::new());
+    let len =
+        Some(to_change(tx, key)?.len()).filter(|len| *len > 0).ok_or(Fixed("ERR no such key"))?;
+    edit.replace(rank(number(args, 2)?, len).ok_or(Fixed("ERR index out of range"))?, &[element]);
+    tx.edit(key, LIST, edit);
+    reply.ok();
+    Ok(())
+}
+
+pub(super) fn linsert<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let side = ["before", "after"]
+        .iter()
+        .position(|side| is(word(args, 2), side))
+        .ok_or(CommandError::Syntax)?;
+    let (key, element, edit) = (key(tx, args, 1)?, value(args, 4)?, &mut Edit::new());
+    let len = to_change(tx, key)?.len();
+    let Some(pivot) = search(tx, (key, word(args, 3)), (false, len), (0, 1))?.pop() else {
+        reply.integer(if len == 0 { 0 } else { -1 });
+        return Ok(());
+    };
+    edit.insert(pivot + side, &[element]);
+    tx.edit(key, LIST, edit);
+    count(len + 1, reply)
+}
+
+pub(super) fn lrem<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let (most, key, edit) = (number(args, 2)?, key(tx, args, 1)?, &mut Edit::new());
+    let len = to_change(tx, key)?.len();
+    let taken = (0, if most == 0 { len } else { most.unsigned_abs() as usize });
+    let mut found = search(tx, (key, word(args, 3)), (most < 0, len), taken)?;
+    found.sort_unstable();
+    // From the right, so that the other ranks stay.
+    for run in found.chunk_by(|a, b| a + 1 == *b).rev() {
+        edit.remove(run[0]..run[0] + run.len());
+    }
+    tx.edit(key, LIST, edit);
+    count(found.len(), reply)
+}
+
+pub(super) fn ltrim<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let (start, stop, key, edit) =
+        (number(args, 2)?, number(args, 3)?, key(tx, args, 1)?, &mut Edit::new());
+    let len = to_change(tx, key)?.len();
+    let kept = ranks(start, stop, len);
+    edit.remove(kept.end..len);
+    edit.remove(0..kept.start);
+    tx.edit(key, LIST, edit);
+    reply.ok();
+    Ok(())
+}

@@ -1,0 +1,88 @@
+//! Arguments and replies that several types share. The errors are in Redis' words.
+
+use std::ops::Range;
+
+pub(super) use crate::command::{
+    parse::{Checked, checked_key, number, value, word},
+    run::words::{Done, count, key, value_or_null},
+};
+use crate::{
+    command::error::CommandError::{self, Fixed},
+    tx::Tx,
+};
+use base::proto::{Args, integer, reply::ReplyWriter};
+
+pub(super) type Reply<'r, 'o> = &'r mut ReplyWriter<'o>;
+
+pub(super) const NOT_POSITIVE: &str = "ERR value is out of range, must be positive";
+
+/// Whether a word is this option, in any case.
+#[inline]
+pub(super) const fn is(word: &[u8], option: &str) -> bool {
+    word.eq_ignore_ascii_case(option.as_bytes())
+}
+
+/// The word at `index` as a number that is not below `least`. `error` is for anything else.
+pub(super) fn at_least<'a>(
+    args: Args<'_>,
+    index: usize,
+    least: usize,
+    error: &'static str,
+) -> Checked<'a, usize> {
+    let number = integer(word(args, index)).and_then(|number| usize::try_from(number).ok());
+    number.filter(|number| *number >= least).ok_or(Fixed(error))
+}
+
+/// A number as C's `strtod` reads it, but neither NaN nor one that is too large or too small for a double.
+pub(super) fn float(text: &[u8]) -> Option<f64> {
+    let number: f64 = str::from_utf8(text).ok()?.parse().ok()?;
+    let mantissa = text.iter().take_while(|byte| !matches!(byte, b'e' | b'E'));
+    let has_digits = mantissa.clone().any(|byte| matches!(byte, b'1'..=b'9'));
+    (!number.is_nan() && !(has_digits && (number.is_infinite() || number == 0.0))).then_some(number)
+}
+
+/// The ranks from `start` to `stop` in a collection of `len`. Both are included, and count from the end if negative.
+#[inline]
+pub(super) fn ranks(start: i64, stop: i64, len: usize) -> Range<usize> {
+    let from_start = |at: i64| if at < 0 { at + len as i64 } else { at };
+    let (start, end) =
+        (from_start(start).max(0), from_start(stop).saturating_add(1).min(len as i64));
+    if start < end { start as usize..end as usize } else { 0..0 }
+}
+
+/// The timeout of a blocking command, which is in seconds, as milliseconds. None is no limit.
+pub(super) fn timeout<'a>(tx: &Tx<'_>, text: &[u8]) -> Checked<'a, Option<u64>> {
+    let seconds = float(text).ok_or(Fixed("ERR timeout is not a float or out of range"))?;
+    let ms = (seconds * 1000.0).ceil();
+    if ms < 0.0 {
+        Err(Fixed("ERR timeout is negative"))
+    } else if ms + tx.wall_ms as f64 >= i64::MAX as f64 {
+        Err(Fixed("ERR timeout is out of range"))
+    } else {
+        Ok((ms > 0.0).then_some(ms as u64))
+    }
+}
+
+/// `numkeys key [key ...] A|B [COUNT count]`, as LMPOP and ZMPOP have it. `names` are A and B. Returns the keys, whether it
+/// is A, and the count.
+pub(super) fn several_to_pop<'a>(
+    args: Args<'a>,
+    names: [&str; 2],
+) -> Checked<'a, (Args<'a>, bool, usize)> {
+    let keys = at_least(args, 0, 1, "ERR numkeys should be greater than 0")?;
+    let (keys, rest) = (args.from(1).first(keys), args.from(keys + 1));
+    let end = names.iter().position(|name| is(word(rest, 0), name)).ok_or(CommandError::Syntax)?;
+    let has_count = rest.len() > 2 && is(word(rest, 1), "count");
+    let count =
+        if has_count { at_least(rest, 2, 1, "ERR count should be greater than 0")? } else { 1 };
+    if rest.len() > if has_count { 3 } else { 1 } {
+        return Err(CommandError::Syntax);
+    }
+    Ok((keys, end == 0, count))
+}
+
+/// About how many bytes so many elements of a collection have.
+#[inline]
+pub(super) fn share_of(elements: crate::store::sequence::Sequence<'_>, count: usize) -> usize {
+    if count <= 1 { 0 } else { (elements.size() / elements.len().max(1)).saturating_mul(count) }
+}

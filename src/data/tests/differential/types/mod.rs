@@ -1,0 +1,212 @@
+//! Random commands of each type. Their replies must be those of Redis, and their changes must do the same at a follower,
+//! be undone whole, and leave an image as it was.
+//!
+//! `QUORATE_REDIS_SERVER` names a `redis-server` of 7.2 or later, if the one on the path is older. Without one, all but the
+//! replies is checked.
+
+mod bits;
+mod dump;
+mod geo;
+mod hashes;
+mod hyperloglog;
+mod lists;
+mod sets;
+mod sort;
+mod sorted_sets;
+mod streams;
+
+use base::{proto::Style, rng::Rng};
+
+use crate::{
+    host::{Ask, Host, Words},
+    server::{Reply, Server},
+    store::strong::{ImageId, Savepoint, Tables},
+    wall_ms, words,
+};
+
+const REQUESTS: usize = 4000;
+/// Requests between two checks of follower, undo and image.
+const ROUND: usize = 40;
+/// Commands on keys of any type. `<k>` is one of few keys.
+const GENERIC: &str = "TYPE <k>;TYPE <k>;EXISTS <k>;GET <k>;STRLEN <k>;APPEND string x;MGET <k> string;\
+    EXPIREAT <k> 4102444800;EXPIRETIME <k>;PERSIST <k>;RENAME <k> <k>;COPY <k> <k> REPLACE;DEL <k>;SETNX <k> x";
+
+/// How the commands of one type are drawn and judged.
+pub(crate) struct Forms {
+    pub(crate) name: &'static str,
+    /// Separated by `;`. A word in angle brackets is drawn by `word`, but for `<k>`. One in square brackets is repeated any
+    /// number of times, and one that ends with `*` sometimes some hundred times.
+    pub(crate) commands: &'static str,
+    /// The words, separated by spaces, for a name without its brackets. They are drawn in turn.
+    pub(crate) word: fn(&str, &mut Rng) -> String,
+    /// Makes two replies to a command equal if they differ in a way that is allowed, as in the order of members.
+    pub(crate) level: fn(&Words, &mut Reply),
+    /// Commands that show all of the key `<k>`.
+    pub(crate) whole: &'static str,
+}
+
+/// One of some choices, which are separated by `|`.
+pub(crate) fn of(choices: &str, rng: &mut Rng) -> String {
+    let all = Vec::from_iter(choices.split('|'));
+    all[rng.below(all.len() as u64) as usize].to_owned()
+}
+
+impl Forms {
+    fn expand(&self, form: &str, rng: &mut Rng, out: &mut Words) {
+        for word in form.split(' ') {
+            let name = word.get(1..word.len().saturating_sub(1)).unwrap_or_default();
+            let times = match word.as_bytes() {
+                b"<k>" => {
+                    out.push(of("a|a|a|a|a|b|b|b|c|c|string", rng).into());
+                    continue;
+                }
+                [b'<', .., b'>'] => 1,
+                [b'[', .., b'*', b']'] if rng.below(8) == 0 => rng.below(400),
+                [b'[', .., b']'] => u64::from(rng.bits().trailing_zeros()),
+                _ => {
+                    out.push(word.into());
+                    continue;
+                }
+            };
+            (0..times)
+                .for_each(|_| self.expand(&(self.word)(name.trim_end_matches('*'), rng), rng, out));
+        }
+    }
+
+    /// Sometimes it has one argument too many or too few.
+    fn draw(&self, rng: &mut Rng) -> Words {
+        let (all, mut words) =
+            (if rng.below(25) == 0 { GENERIC } else { self.commands }, Vec::new());
+        let all = Vec::from_iter(all.split(';').map(str::trim));
+        self.expand(all[rng.below(all.len() as u64) as usize], rng, &mut words);
+        match rng.below(50) {
+            0 => words.push(b"more".to_vec()),
+            1 if words.len() > 1 => drop(words.pop()),
+            _ => {}
+        }
+        words
+    }
+}
+
+struct Trial<'f> {
+    forms: &'f Forms,
+    host: Host,
+    redis: Option<Server>,
+    follower: Tables,
+    /// At the start of the round: the state, its digest, and an image, with the tables that it fills.
+    start: (Savepoint, u128, ImageId, Tables),
+}
+
+impl Trial<'_> {
+    /// In a transaction, where nothing blocks.
+    fn run(&mut self, command: &Words) {
+        self.host.wall_ms = wall_ms();
+        let is_known = crate::drawing::called(command).is_some();
+        let ask = if is_known {
+            Ask::Multi(Vec::new(), vec![command.clone()])
+        } else {
+            Ask::One(command.clone())
+        };
+        let ran = self.host.lead(&ask);
+        assert!(self.follower.apply_all(&ran.changes, |_, _| {}), "{}", shown(command));
+        let mut rest = &ran.reply[..];
+        let ours = Reply::read(&mut rest);
+        assert!(rest.is_empty(), "more than one reply to {}", shown(command));
+        let is_error = ours.items.first().unwrap_or(&ours).starts_with("-");
+        assert!(!is_error || ran.changes.is_empty(), "{} fails and writes", shown(command));
+        let Some(redis) = &mut self.redis else { return };
+        let requests = [words("MULTI"), command.clone(), words("EXEC")];
+        let theirs = redis.ask(if is_known { &requests } else { &requests[1..2] });
+        let [ours, theirs] = [ours, theirs].map(|mut reply| {
+            let mut reply = reply.items.pop().unwrap_or(reply);
+            (self.forms.level)(command, &mut reply);
+            reply
+        });
+        assert!(
+            ours == theirs,
+            "{}\n  ours  {:.900}\n  Redis {:.900}",
+            shown(command),
+            format!("{ours:?}"),
+            format!("{theirs:?}")
+        );
+    }
+
+    /// Returns whether the image is whole.
+    fn read_image(&mut self) -> bool {
+        let (mut changes, (.., image, copy)) = (Vec::new(), &mut self.start);
+        let is_done =
+            self.host.tables.read_image(*image, 1000, |change| change.encode(&mut changes));
+        assert!(copy.apply_all(&changes, |_, _| {}));
+        is_done
+    }
+
+    fn end_round(&mut self) {
+        for key in ["a", "b", "c"] {
+            self.forms
+                .whole
+                .split(';')
+                .for_each(|form| self.run(&words(&form.replace("<k>", key))));
+        }
+        while !self.read_image() {}
+        let (tables, (savepoint, digest, image, copy)) = (&mut self.host.tables, &self.start);
+        tables.end_image(*image);
+        assert_eq!((copy.digest(), copy.skipped()), (*digest, 0), "the image");
+        assert_eq!(
+            (self.follower.digest(), self.follower.skipped()),
+            (tables.digest(), 0),
+            "the follower"
+        );
+        let mut undone = tables.clone();
+        undone.undo_to(*savepoint);
+        assert_eq!(undone.digest(), *digest, "undo");
+        tables.forget_undo(tables.savepoint());
+        [&undone, copy, &self.follower, tables].into_iter().for_each(Tables::check);
+        [&mut self.follower, tables].into_iter().for_each(Tables::free_garbage);
+        self.start = start(tables);
+    }
+}
+
+fn start(tables: &mut Tables) -> (Savepoint, u128, ImageId, Tables) {
+    let mut copy = Tables::new(tables.slots(), 7);
+    copy.reset(tables.version());
+    (tables.savepoint(), tables.digest(), tables.begin_image(), copy)
+}
+
+fn shown(command: &Words) -> String {
+    format!(
+        "{:.600}",
+        Vec::from_iter(
+            command.iter().map(|word| format!("{:.40}", word.escape_ascii().to_string()))
+        )
+        .join(" ")
+    )
+}
+
+/// Runs the commands of one type, in RESP2 and in RESP3.
+pub(crate) fn check(forms: &Forms) {
+    let count = std::env::var("QUORATE_DIFFERENTIAL")
+        .map_or(REQUESTS, |text| text.parse().expect("a number of requests"));
+    for (version, style) in [(2, Style::Resp), (3, Style::Resp3)] {
+        let (mut host, rng) = (Host::new(4, version), &mut Rng::new(version));
+        let mut redis = Server::start_recent(&format!("{}{version}", forms.name));
+        redis.iter_mut().for_each(|redis| drop(redis.ask(&[words(&format!("HELLO {version}"))])));
+        host.context.style = style;
+        let mut trial = Trial {
+            forms,
+            start: start(&mut host.tables),
+            host,
+            redis,
+            follower: Tables::new(4, 5),
+        };
+        for _ in 0..count / ROUND {
+            trial.run(&words("SET string x"));
+            for _ in 0..ROUND {
+                trial.run(&forms.draw(rng));
+                if rng.below(8) == 0 {
+                    trial.read_image();
+                }
+            }
+            trial.end_round();
+        }
+    }
+}

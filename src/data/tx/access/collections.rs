@@ -1,0 +1,202 @@
+//! Collections as a command sees them: it reads their elements, and changes them by edits.
+
+use super::{LONG_KEYS_MAX, SHORT_KEYS_MAX, Tx, WRONG_TYPE};
+use crate::{
+    command::CommandError::{self, Fixed},
+    store::{
+        Key,
+        sequence::{Edit, Steps},
+        strong::{Base, Change, Collection, Found, Head, Kind, StrongDb, Tables},
+    },
+    tx::waiters::Wait,
+};
+use base::limits::REPLY_SIZE_MAX;
+
+/// So many elements, or bytes, are gone through in the time of one lookup.
+const ELEMENTS_PER_KEY: usize = 4;
+const BYTES_PER_KEY: usize = 256;
+const TOO_MUCH_WORK: &str = "ERR this would keep the node busy for more than a second; one command goes through at most \
+    12,000,000 elements or 500 MiB, and sorts fewer; nothing written";
+const _: () =
+    assert!(LONG_KEYS_MAX * ELEMENTS_PER_KEY == 12_000_000 && REPLY_SIZE_MAX == 500 << 20);
+
+type Checked<T> = Result<T, CommandError<'static>>;
+
+/// Reading.
+impl<'a> Tx<'a> {
+    /// The collection of a key, for a command that may change it.
+    ///
+    /// # Errors
+    /// If the key has another type.
+    #[inline(always)]
+    pub(crate) fn collection(
+        &mut self,
+        key: Key<'_>,
+        kind: Kind,
+    ) -> Checked<Option<Collection<'_>>> {
+        let found = self.find(key);
+        self.of_kind(found, kind)
+    }
+
+    /// The same where Redis counts a hit or a miss.
+    #[inline(always)]
+    pub(crate) fn read_collection(
+        &mut self,
+        key: Key<'_>,
+        kind: Kind,
+    ) -> Checked<Option<Collection<'_>>> {
+        let found = self.look_up(key);
+        self.of_kind(found, kind)
+    }
+
+    /// The collection of a key that this command has looked up already. Several can be held at once.
+    pub(crate) fn peek(&self, key: Key<'_>) -> Option<Collection<'_>> {
+        let is_open =
+            |found: &Found| self.tables.record(self.db, *found).visible(self.wall_ms).is_some();
+        self.tables.collection(self.db, self.tables.find(self.db, key).filter(is_open)?)
+    }
+
+    /// A command is about to go through so many elements and bytes. One that it sorts, hashes or writes counts several
+    /// times. It must not have changed anything yet.
+    ///
+    /// # Errors
+    /// If that is too much, or so much that the leader must first tell the others. The command passes the error on, and is
+    /// run again then.
+    #[inline]
+    pub(crate) fn take_on(&mut self, elements: usize, bytes: usize) -> Checked<()> {
+        let keys = (elements / ELEMENTS_PER_KEY).max(bytes / BYTES_PER_KEY);
+        if keys > LONG_KEYS_MAX || bytes > REPLY_SIZE_MAX {
+            return Err(Fixed(TOO_MUCH_WORK));
+        }
+        self.charge(keys, 0);
+        self.needs_time = keys > SHORT_KEYS_MAX && self.leads() && !self.is_long;
+        if self.needs_time { Err(Fixed(TOO_MUCH_WORK)) } else { Ok(()) }
+    }
+
+    /// A blocking command has found nothing in these keys. Returns true if its request waits now: the command writes no
+    /// reply then, and is run again when one of the keys has changed and is of this kind, or with none after any change.
+    /// Returns false in a transaction, in a script, and when the time is over.
+    pub(crate) fn wait<'k>(
+        &mut self,
+        keys: impl Iterator<Item = &'k [u8]>,
+        kind: Option<Kind>,
+        timeout_ms: Option<u64>,
+        memo: Vec<u8>,
+    ) -> bool {
+        if self.may_wait {
+            self.needs_leader |= !self.leads();
+            self.wait = Some(Wait {
+                db: self.db,
+                keys: keys.map(Box::from).collect(),
+                kind,
+                timeout_ms,
+                memo,
+            });
+        }
+        self.may_wait
+    }
+
+    /// What the command gave to [`Tx::wait`], if it is run again.
+    pub(crate) const fn memo(&self) -> Option<&'a [u8]> {
+        self.memo
+    }
+
+    #[inline(always)]
+    fn of_kind(&self, found: Option<Found>, kind: Kind) -> Checked<Option<Collection<'_>>> {
+        let Some(found) = found else { return Ok(None) };
+        self.tables
+            .collection(self.db, found)
+            .filter(|held| held.head.kind == kind)
+            .map(Some)
+            .ok_or(WRONG_TYPE)
+    }
+}
+
+/// Changing. A collection without elements is deleted.
+impl Tx<'_> {
+    /// Edits the collection that this command has looked up, or creates one with this head if there was none.
+    ///
+    /// # Panics
+    /// If the key is a string, or a rank is not in it.
+    #[inline]
+    pub(crate) fn edit(&mut self, key: Key<'_>, head: Head, edit: &Edit) {
+        match self.tables.find(self.db, key) {
+            _ if edit.is_empty() => {}
+            // Elsewhere the command may have taken a key for absent that is only over.
+            _ if !self.leads() => self.needs_leader = true,
+            Some(found) => {
+                let end = self.tables.record(self.db, found).expires_at_ms;
+                self.edit_at((key, found), end, edit.steps());
+            }
+            None => self.put_collection(key, (head, None), edit),
+        }
+    }
+
+    /// Replaces whatever a key holds by a collection with this expiry, and with the elements that `edit` makes of none.
+    pub(crate) fn put_collection(
+        &mut self,
+        key: Key<'_>,
+        (head, end): (Head, Option<u64>),
+        edit: &Edit,
+    ) {
+        if edit.steps().effect_on(0).expect("its ranks are in the collection").len == 0 {
+            self.delete(key);
+            return;
+        }
+        let Some(version) = self.next_version() else { return };
+        let (record, is_whole) =
+            self.tables.create((self.db, key), head, (version, end), edit.steps());
+        Change::encode_put(self.db, record, self.changes);
+        self.on_change(key);
+        if let Some(found) = self.tables.find(self.db, key).filter(|_| !is_whole) {
+            self.edit_at((key, found), end, edit.steps());
+        }
+    }
+
+    /// Gives a key, which may be in another database, what an existing one holds, and its expiry.
+    pub(crate) fn copy(&mut self, from: Key<'_>, (db, to): (StrongDb, Key<'_>)) {
+        let Some(held) = self.tables.record_of(self.db, from) else { return };
+        let (source, end, is_collection) =
+            ((self.db, from.bytes, Base::of(held.version)), held.expires_at_ms, held.is_collection);
+        let value = Tables::portable_value(&held).map(<[u8]>::to_vec);
+        let own = std::mem::replace(&mut self.db, db);
+        match value {
+            Some(value) => {
+                self.put_record((to, self.tables.find(db, to)), (&value, is_collection), end)
+            }
+            None => self.change(Some(to), |db, version| Change::Copy {
+                db,
+                version,
+                key: to.bytes,
+                from: source,
+            }),
+        }
+        self.db = own;
+    }
+
+    #[inline]
+    pub(super) fn edit_at(
+        &mut self,
+        (key, found): (Key<'_>, Found),
+        expires_at_ms: Option<u64>,
+        steps: Steps<'_>,
+    ) {
+        let (db, held) = (self.db, self.tables.collection(self.db, found).expect("a collection"));
+        let effect = steps.effect_on(held.elements.len()).expect("its ranks are in the collection");
+        if effect.len == 0 {
+            return self.remove(key);
+        }
+        let base = Base::of(self.tables.record(db, found).version);
+        let Some(version) = self.next_version() else { return };
+        self.work.1 += steps.0.len();
+        self.tables.edit(
+            (db, key),
+            found,
+            (version, expires_at_ms),
+            (steps.iter(), effect.removed),
+        );
+        Change::Edit { db, version, key: key.bytes, base, expires_at_ms, steps }
+            .encode(self.changes);
+        self.on_change(key);
+    }
+}
