@@ -3,7 +3,7 @@
 use crate::{
     Node,
     capacity::disk::Fullness,
-    peers::{OldTableShown, Peer, inbound::Hangup},
+    peers::{OldTableShown, Peer, hangup::Hangup},
     strong::{Engine, Heard, LONG_WORK, Turn},
     wire::Frame,
 };
@@ -75,11 +75,6 @@ impl Node {
     pub(crate) fn start_strong(&mut self, now: Now) {
         let incarnation = self.incarnation();
         self.with_strong(now, |strong, turn| strong.start(turn, incarnation));
-    }
-
-    /// The link that a member has dialed is gone, or replaced.
-    pub(crate) fn on_inbound_gone(&mut self, now: Now, member: NodeId) {
-        self.strong.on_silenced(now.mono, member, &mut self.rng);
     }
 
     /// See [`Engine::on_frame`].
@@ -179,15 +174,6 @@ impl Node {
             peer.old_table = OldTableShown::Asked;
             peer.ask(&Frame::ShowAll);
         }
-    }
-
-    /// In a leader: the members that have yet to catch up with its log.
-    pub(crate) fn marked(&self) -> Votes {
-        let followers = self.strong.raft.followers();
-        followers
-            .filter(|(_, matched, mark)| *mark != Mark::None || matched.0 == 0)
-            .map(|(member, ..)| member)
-            .collect()
     }
 
     pub(crate) fn with_strong<T>(

@@ -1,7 +1,11 @@
-//! What database 1 and recovery act on: time, chance, this replica and the other members.
+//! The lowest parts of a node, as they are lent to the higher ones.
+//!
+//! Database 1 and recovery get a [`Ctx`], and leave their frames with the peers. Parts that write to links
+//! themselves, or need the members, get an [`Exchange`]. Neither can close a link or reach a higher part:
+//! a handler that needs that says so in its result.
 
-use crate::{peers::Peers, replica::Replica, wire::Frame};
-use base::{record::NodeId, rng::Rng, time::Now};
+use crate::{links::Links, peers::Peers, replica::Replica, setup::Setup, wire::Frame};
+use base::{members::Members, record::NodeId, rng::Rng, time::Now};
 use log::Batch;
 
 /// What a handler may change besides the database that it belongs to.
@@ -38,3 +42,50 @@ impl Ctx<'_> {
         self.peers.get_mut(to).into_iter().for_each(|peer| peer.answer_when_durable(wait, answer));
     }
 }
+
+/// This node's replica, and the links and sessions over which it exchanges records with its peers.
+#[derive(Debug)]
+pub(crate) struct Exchange<'a> {
+    pub(crate) now: Now,
+    pub(crate) setup: &'a Setup,
+    pub(crate) members: &'a Members,
+    pub(crate) links: &'a mut Links,
+    pub(crate) peers: &'a mut Peers,
+    pub(crate) replica: &'a mut Replica,
+    pub(crate) rng: &'a mut Rng,
+}
+
+impl Exchange<'_> {
+    pub(crate) const fn narrow(&mut self) -> Ctx<'_> {
+        Ctx { now: self.now, replica: self.replica, peers: self.peers, rng: self.rng }
+    }
+}
+
+/// Borrows a [`Ctx`] from a node. Unlike a method, this leaves the node's other fields free.
+macro_rules! ctx {
+    ($node:ident, $now:expr) => {
+        $crate::ctx::Ctx {
+            now: $now,
+            replica: &mut $node.replica,
+            peers: &mut $node.peers,
+            rng: &mut $node.rng,
+        }
+    };
+}
+
+/// The same for an [`Exchange`].
+macro_rules! exchange {
+    ($node:ident, $now:expr) => {
+        $crate::ctx::Exchange {
+            now: $now,
+            setup: &$node.setup,
+            members: &$node.members,
+            links: &mut $node.links,
+            peers: &mut $node.peers,
+            replica: &mut $node.replica,
+            rng: &mut $node.rng,
+        }
+    };
+}
+
+pub(crate) use {ctx, exchange};

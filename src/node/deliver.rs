@@ -1,6 +1,6 @@
 //! The end of a turn: answers go to clients, and frames to the other members.
 
-use crate::{Node, peers::Service};
+use crate::{Node, ctx::ctx, peers::Service};
 use base::{
     probe::{Mutant, planted},
     time::Now,
@@ -14,7 +14,9 @@ impl Node {
         self.admin.observer.on_turn(now);
         self.checkpoint.keep_fresh(now, self.setup.limits.checkpoint_rest);
         self.watch_disk(now);
-        self.maybe_heard(now);
+        if self.voting.poll_heard(now.mono, &self.peers) {
+            self.begin_voting(now);
+        }
         if self.membership.due_at.is_some() {
             self.run_membership(now);
         }
@@ -26,12 +28,9 @@ impl Node {
         }
         self.end_turn_of_strong(now);
 
-        let (quorum, mut ctx) = self.quorum(now);
-        quorum.end_turn(&mut ctx);
-        self.maybe_whole(now);
-        self.restart_repair_of_new_voters(now);
-        self.maybe_rejoin();
-        self.maybe_start_disaster(now);
+        self.quorum.end_turn(&mut ctx!(self, now));
+        self.removal.maybe_whole(&mut ctx!(self, now));
+        self.run_recovery(now);
         self.run_waits(now);
         self.run_locates(now);
         self.run_sleeps(now);
@@ -40,10 +39,10 @@ impl Node {
         }
         self.run_admission(now);
         self.run_catch_up(now);
-        self.expect_expiry(now);
+        self.removal.expect_expiry(now.mono, &self.replica.store);
         self.deliver(now);
         self.end_turn_of_scripts(now);
-        self.note_peer_logs(now, false);
+        self.peers.logs.note(now, &mut self.replica.group_commit, false);
     }
 
     /// Answers finished requests, and moves frames for other members into their links.

@@ -5,38 +5,105 @@
 //! The matches name every kind, so a new one does not compile before it has its place here.
 
 use crate::{
-    LinkId, Node,
-    ctx::Ctx,
+    Action, LinkId, Node,
+    ctx::{ctx, exchange},
     links::Side,
-    peers::{Report, inbound::Hangup},
+    loss::NotVoting,
+    membership::requests::answer_join,
+    peers::{Report, hangup::Hangup, hello::Caller, inbound::prefetch},
     quorum::Quorum,
-    voting::Voting,
-    wire::{Frame, answers, horizon, identities, membership, notices, opening, questions, stream},
+    replica::{Refused, horizon::Round, is_possible, rounds::Rounds, watermark::Watermark},
+    voting::Recalled,
+    wire::{
+        self, FRAME_SIZE_MAX, Frame, FrameStep, HELLO_SIZE_MAX, Hello, Welcome, answers, horizon,
+        identities, membership, notices, opening, questions, stream,
+    },
 };
 use base::{
+    members::{Map, MemberAddress, Votes},
+    probe::{Hook, reached},
     record::{Db, NodeId},
     time::Now,
 };
 use data::store::strong::StrongDb;
 
 impl Node {
+    /// Bytes on a link to a peer, whichever side dialed it.
+    pub(crate) fn read_frames(&mut self, now: Now, link: LinkId, bytes: &[u8]) {
+        let Some(open) = self.links.peer_mut(link).filter(|open| !open.closing) else { return };
+        open.heard = open.heard.max(now.mono);
+        self.admin.stats.traffic.on_peer_received(bytes.len());
+        let mut held = std::mem::take(&mut open.tail);
+        let input = if held.is_empty() {
+            bytes
+        } else {
+            held.extend_from_slice(bytes);
+            &held
+        };
+        let before = self.peers.applied(open.side);
+        let (mut at, mut prefetched) = (0, 0);
+        loop {
+            let Some(open) = self.links.peer(link).filter(|open| !open.closing) else { return };
+            let limit = if open.has_said_hello() { FRAME_SIZE_MAX } else { HELLO_SIZE_MAX };
+            let rest = input.get(at..).unwrap_or_default();
+            if at >= prefetched {
+                prefetched = at + prefetch(&self.replica.store, rest, limit);
+            }
+            let outcome = match Frame::next(rest, limit) {
+                FrameStep::Complete { frame, consumed } => {
+                    at += consumed;
+                    self.on_frame(now, (link, open.side), frame, consumed)
+                }
+                FrameStep::Incomplete { .. } => break,
+                FrameStep::Broken(error) => Err(Hangup::Malformed(error)),
+            };
+            if let Err(reason) = outcome {
+                return self.hang_up(now, link, reason);
+            }
+        }
+        // Keeps the beginning of an incomplete frame, without copying it again with each read.
+        if held.is_empty() {
+            held = bytes.get(at..).unwrap_or_default().to_vec();
+        } else {
+            held.drain(..at);
+        }
+        if !held.is_empty() {
+            reached(Hook::FrameHeld);
+        }
+        let Some(open) = self.links.peer_mut(link) else { return };
+        open.tail = held;
+        if let Some((from, _)) = self.peers.applied(open.side).filter(|at| Some(*at) != before) {
+            self.peers.owe_ack(from, &self.replica.group_commit);
+        }
+    }
+
+    fn hang_up(&mut self, now: Now, link: LinkId, reason: Hangup) {
+        let member = self.links.peer(link).map(|open| open.side.member());
+        let who = member.flatten().map_or("a stranger", |id| self.members.name(id));
+        tracing::warn!(from = who, "node connection closed: {reason}");
+        if member == Some(None) { self.links.turn_away(link) } else { self.close(now, link) }
+    }
+
     /// Handles a frame of `size` bytes. An error closes the link.
-    pub(crate) fn on_frame(
+    fn on_frame(
         &mut self,
         now: Now,
         (link, side): (LinkId, Side),
         frame: Frame<'_>,
         size: usize,
     ) -> Result<(), Hangup> {
-        if self.peers.backup_guard.is_on() {
-            self.admit_beside_backup(side, &frame)?;
+        if self.voting.guards_backup(&self.peers) {
+            self.peers.backup_guard.admit(self.members.me(), side, &frame)?;
         }
         match (side, frame) {
             (Side::Accepted { from: None, .. }, Frame::Hello(hello)) => {
                 self.on_hello(now, link, &hello)?;
             }
             (Side::Accepted { from: None, .. }, Frame::Join { add, address }) => {
-                self.on_join(link, add, address)?
+                let address = MemberAddress::decode(address).ok_or(Hangup::Unexpected)?;
+                let planned = self.survey().plan_join(add, address);
+                planned.iter().flatten().for_each(|next| self.strong.suggest(next));
+                answer_join(&mut exchange!(self, now), link, planned.err());
             }
             (_, membership!()) => self.on_membership(now, side, frame)?,
             (_, identities!()) => self.on_identities(now, side, frame)?,
@@ -44,13 +111,13 @@ impl Node {
             (
                 Side::Accepted { from: Some(from), begun: false },
                 Frame::Begin { generation, pos },
-            ) => self.on_begin(link, from, generation, pos)?,
+            ) => exchange!(self, now).on_begin(link, from, generation, pos)?,
             (Side::Accepted { from: Some(from), begun: true }, frame) => {
                 self.note_usage(&frame);
                 if let Some(pos) = frame.stream_pos() {
-                    self.in_order(from, pos)?;
+                    self.peers.in_order(from, pos)?;
                     self.on_stream(now, from, frame)?;
-                    self.advance(from, size);
+                    self.peers.advance(from, size);
                 } else {
                     self.on_question(now, link, from, frame)?;
                 }
@@ -59,7 +126,11 @@ impl Node {
                 self.on_welcome(now, link, to, &welcome)?;
             }
             (Side::Dialed { to, live: false }, Frame::Refuse { incarnation, reason }) => {
-                self.on_refuse(now, link, to, incarnation, reason);
+                let reason = String::from_utf8_lossy(reason);
+                let reason = reason.escape_debug();
+                tracing::warn!(peer = %self.members.name(to), "a peer refused this node: {reason}");
+                self.close(now, link);
+                self.maybe_outlive(now, incarnation);
             }
             (Side::Dialed { to, live: true }, frame) => self.on_answer(now, link, to, frame)?,
             (Side::Accepted { .. } | Side::Dialed { .. }, _) => return Err(Hangup::Unexpected),
@@ -69,13 +140,26 @@ impl Node {
 
     fn on_membership(&mut self, now: Now, side: Side, frame: Frame<'_>) -> Result<(), Hangup> {
         match (side, frame) {
-            (_, Frame::Map { map }) => self.on_map(now, side, map),
-            (Side::Dialed { to, live: true }, Frame::Report { epoch, shown, bytes }) => {
-                self.on_report(to, epoch, Report { shown, bytes });
-                Ok(())
+            (_, Frame::Map { map }) => {
+                let map = Map::decode(map).ok_or(Hangup::Unexpected)?;
+                if self.is_foreign(&map) {
+                    return Err(Hangup::Foreign);
+                }
+                if let Side::Accepted { from, .. } = side {
+                    let peer = from.and_then(|from| self.peers.get_mut(from));
+                    peer.ok_or(Hangup::Unexpected)?.epoch = map.epoch;
+                }
+                self.adopt(now, map);
             }
-            _ => Err(Hangup::Unexpected),
+            (Side::Dialed { to, live: true }, Frame::Report { epoch, shown, bytes }) => {
+                let is_current = epoch == self.members.map().epoch;
+                if let Some(peer) = self.peers.get_mut(to).filter(|_| is_current) {
+                    peer.report = Some(Report { shown, bytes });
+                }
+            }
+            _ => return Err(Hangup::Unexpected),
         }
+        Ok(())
     }
 
     fn on_identities(&mut self, now: Now, side: Side, frame: Frame<'_>) -> Result<(), Hangup> {
@@ -83,27 +167,79 @@ impl Node {
             (
                 Side::Accepted { from: Some(_), .. } | Side::Dialed { .. },
                 Frame::Cluster { identity },
-            ) => self.on_cluster(identity),
+            ) => exchange!(self, now).on_cluster(identity)?,
+            // A peer has seen the member answer at its address while this incarnation ran.
             (Side::Dialed { to, live: false }, Frame::Duplicate { incarnation, address }) => {
-                self.on_duplicate(now, to, incarnation, address);
-                Ok(())
+                if incarnation == self.replica.incarnation() {
+                    let (peer, address) = (self.members.name(to), address.escape_ascii());
+                    let evidence =
+                        format!("{peer} reaches another process as this member, at {address}");
+                    self.stand_aside(now, &evidence);
+                }
             }
             (Side::Dialed { to, live: false }, Frame::AllStrong) => {
                 self.peers.get_mut(to).ok_or(Hangup::Unexpected)?.all_are_strong = true;
-                Ok(())
             }
             (Side::Accepted { begun: true, .. }, Frame::Address { member, address }) => {
-                self.on_address(now, member, address)
+                let address = MemberAddress::decode(address).ok_or(Hangup::Unexpected)?;
+                self.handle_address(now, member, &address);
             }
-            _ => Err(Hangup::Unexpected),
+            _ => return Err(Hangup::Unexpected),
         }
+        Ok(())
+    }
+
+    /// A frame about the horizon from a peer.
+    fn on_horizon_frame(&mut self, now: Now, side: Side, frame: Frame<'_>) -> Result<(), Hangup> {
+        let (from, is_answer) = match side {
+            Side::Accepted { from: Some(from), begun: true } => (from, false),
+            Side::Dialed { to, .. } => (to, true),
+            Side::Accepted { .. } => return Err(Hangup::Unexpected),
+        };
+        let (rounds, ctx, parts) = &mut self.rounds(now);
+        match (frame, is_answer) {
+            (
+                Frame::Horizon { hlc, .. } | Frame::Round { hlc, .. } | Frame::Prepared { hlc },
+                _,
+            ) if !is_possible(hlc) => {
+                return Err(Hangup::Refused(Refused::Ahead));
+            }
+            (Frame::Horizon { behind, hlc, watermark, incarnations }, _) => {
+                let incarnations: Option<_> = wire::incarnations(incarnations).collect();
+                let incarnations = incarnations.ok_or(Hangup::Unexpected)?;
+                ctx.replica.horizon.on_common(Watermark { hlc: watermark, incarnations });
+                if let Some(peer) = ctx.peers.get_mut(from).filter(|_| is_answer) {
+                    peer.horizon.on_told(hlc, behind);
+                }
+                if parts.on_horizon(ctx, from, hlc) {
+                    self.on_fallen_behind(now);
+                }
+                let (_, ctx, parts) = &mut self.rounds(now);
+                parts.maybe_resume_quorum(ctx);
+            }
+            (Frame::Round { hlc, members, ready }, false) => {
+                let round = Round { hlc, coordinator: from, members: Votes::of_bits(members) };
+                rounds.on_round(ctx, parts, round, ready);
+            }
+            (Frame::Prepared { hlc }, false) => rounds.on_prepared(ctx, from, hlc),
+            (Frame::RoundOver { hlc }, true) => Rounds::on_round_over(ctx, parts, from, hlc),
+            (Frame::ShowAll, false) => {
+                ctx.peers.get_mut(from).into_iter().for_each(|peer| peer.show_anew(now));
+            }
+            _ => return Err(Hangup::Unexpected),
+        }
+        Ok(())
     }
 
     /// The next frame of a peer's stream.
     fn on_stream(&mut self, now: Now, from: NodeId, frame: Frame<'_>) -> Result<(), Hangup> {
-        match frame {
-            Frame::Record { record, .. } => self.on_record(now, from, record)?,
-            Frame::Flush { db, version, .. } => self.on_flush(now, db, version)?,
+        let taken = match frame {
+            Frame::Record { record, .. } => self.replica.merge(now, from, record),
+            Frame::Flush { db: Db::STRONG, .. } => return Err(Refused::Strong.into()),
+            Frame::Flush { db, version, .. } => {
+                reached(Hook::FlushTaken);
+                self.replica.merge_flush(now, db, version)
+            }
             opening!()
             | questions!()
             | answers!()
@@ -113,8 +249,13 @@ impl Node {
             | notices!() => {
                 return Err(Hangup::Unexpected);
             }
+        };
+        match taken {
+            Ok(()) => {}
+            Err(Refused::Contests) => self.peers.end_inbound_session(from),
+            Err(_) => self.admin.stats.ahead += 1,
         }
-        Ok(())
+        Ok(taken?)
     }
 
     /// A question of a peer, or anything else that is not part of its stream, on the link that it
@@ -126,39 +267,47 @@ impl Node {
         from: NodeId,
         frame: Frame<'_>,
     ) -> Result<(), Hangup> {
-        let Self { voting: Voting { recovery, .. }, quorum, replica, peers, rng, .. } = self;
-        let ctx = &mut Ctx { now, replica, peers, rng };
+        let (quorum, voting, ctx) = (&mut self.quorum, &mut self.voting, &mut ctx!(self, now));
         match frame {
-            Frame::Ping { asked_ms } => self.on_ping(now, (link, from), asked_ms),
-            Frame::Watermark(watermark) => self.on_watermark(now, from, &watermark)?,
+            Frame::Ping { asked_ms } => self.on_ping(now, link, from, asked_ms),
+            Frame::Watermark(watermark) => {
+                let takes = self.peers.get(from).is_some_and(|peer| self.takes_old_table(peer));
+                self.removal.on_watermark(&mut exchange!(self, now), from, &watermark, takes)?;
+            }
             Frame::Compare { db, flushed, first, span, digests } => {
-                self.on_flushed_at(now, db, flushed)?;
+                exchange!(self, now).on_flushed_at(db, flushed)?;
                 self.on_compare(now, (link, from), db, (first, span), digests)?;
             }
-            Frame::Offer { db, entries } => self.on_offer(link, from, db, entries)?,
+            Frame::Offer { db, entries } => {
+                exchange!(self, now).on_offer(link, from, db, entries)?
+            }
             Frame::Copy { record } => self.on_copy(now, from, record)?,
-            Frame::Locate { id, db, number, key } => self.on_locate(
-                from,
-                id,
-                (db, StrongDb::new(number).ok_or(Hangup::Unexpected)?),
-                key,
-            ),
-            Frame::Formation { directory_ids } => self.on_formation(now, directory_ids),
-            Frame::Waiting { why } => self.on_waiting(from, why)?,
+            Frame::Locate { id, db, number, key } => {
+                let strong = StrongDb::new(number).ok_or(Hangup::Unexpected)?;
+                self.on_locate(from, id, (db, strong), key);
+            }
+            Frame::Formation { directory_ids } => {
+                if voting.on_formation(&mut exchange!(self, now), directory_ids) {
+                    self.on_formed_without(now);
+                }
+            }
+            Frame::Waiting { why } => ctx.peers.on_waiting(from, why)?,
             Frame::DisasterStart { nonce, directory_ids } => {
-                self.on_disaster_start(now, from, nonce, directory_ids);
+                voting.on_disaster_start(ctx, from, nonce, directory_ids);
             }
             Frame::Recover { nonce } => {
-                recovery.on_recover(ctx, from, nonce);
-                self.discard_outlived(now);
+                voting.recovery.on_recover(ctx, from, nonce);
+                voting.discard_outlived(&mut exchange!(self, now), quorum);
             }
-            Frame::Relay { id, key } => self.on_relay(from, id, key),
+            Frame::Relay { id, key } => exchange!(self, now).on_relay(from, id, key),
             Frame::Query { id, db: Db::QUORUM, keys } => quorum.on_query(ctx, from, id, keys)?,
             Frame::QueryFull { id, db: Db::QUORUM, keys } => {
                 quorum.on_query_full(ctx, from, id, keys)?;
             }
             Frame::Flushed { db: Db::QUORUM, version } => Quorum::on_flushed(ctx, version),
-            Frame::Logged { last } => self.on_logged(from, last, |peer| peer.cursor.incarnation),
+            Frame::Logged { last } => {
+                ctx.peers.on_logged(from, last, |peer| peer.cursor.incarnation)
+            }
             Frame::Strong { is_last, part } => {
                 self.on_strong(now, (from, false), (is_last, part))?
             }
@@ -181,35 +330,50 @@ impl Node {
         from: NodeId,
         frame: Frame<'_>,
     ) -> Result<(), Hangup> {
-        let Self { voting: Voting { recovery, .. }, quorum, replica, peers, rng, .. } = self;
-        let ctx = &mut Ctx { now, replica, peers, rng };
+        let (quorum, voting, ctx) = (&mut self.quorum, &mut self.voting, &mut ctx!(self, now));
         match frame {
-            Frame::Ack { generation, pos } => self.on_ack(from, generation, pos)?,
+            Frame::Ack { generation, pos } => {
+                if ctx.peers.on_ack(from, generation, pos)? {
+                    quorum.on_ack(from, pos);
+                }
+            }
             Frame::Pong { asked_ms, wall_ms } => self.on_pong(now, from, asked_ms, wall_ms),
             Frame::Differ { db, flushed, bits } => {
-                self.on_flushed_at(now, db, flushed)?;
-                self.on_differ(now, (link, from), db, bits)?;
+                let mut ctx = exchange!(self, now);
+                ctx.on_flushed_at(db, flushed)?;
+                if ctx.on_differ(link, from, db, bits)? {
+                    let (_, ctx, parts) = &mut self.rounds(now);
+                    parts.on_cleaned_by(ctx, from);
+                }
+                self.links.mark_dirty(link);
             }
-            Frame::Want { bits, dead } => self.on_want(now, (link, from), bits, dead)?,
+            Frame::Want { bits, dead } => {
+                let dead = exchange!(self, now).on_want(link, from, bits, dead)?;
+                self.removal.drop_dead(&mut ctx!(self, now), from, &dead);
+            }
             Frame::Located { id, version, flags } => self.on_located(from, id, version, flags),
             Frame::Formed { directory_id, formed } => {
-                self.on_formed(now, from, directory_id, formed);
+                voting.on_formed(ctx, quorum, from, directory_id, formed);
             }
             Frame::DisasterStarting { nonce, directory_id, merged } => {
-                recovery.on_disaster_starting(from, nonce, directory_id, merged);
+                voting.recovery.on_disaster_starting(from, nonce, directory_id, merged);
             }
             Frame::Answer { id, answer } => self.on_answered(now, from, id, answer),
-            Frame::Recorded { nonce } => recovery.on_recorded(from, nonce),
+            Frame::Recorded { nonce } => voting.recovery.on_recorded(from, nonce),
             Frame::Users { trust, digest } => self.on_users(from, trust, digest)?,
-            Frame::Known { member, incarnation } => self.on_known(now, member, incarnation),
+            Frame::Known { member, incarnation } => {
+                voting.recovery.learn_loss(ctx, member, incarnation);
+                voting.discard_outlived(&mut exchange!(self, now), quorum);
+            }
             Frame::Answers { id, db: Db::QUORUM, watermark, entries } => {
-                expected(quorum.on_answers(ctx, from, id, (watermark, entries)))?;
+                let handled = quorum.on_answers(ctx, from, id, (watermark, entries));
+                handled.ok_or(Hangup::Unexpected)?;
             }
             Frame::FullAnswers { id, db: Db::QUORUM, records } => {
                 quorum.on_full_answers(ctx, from, id, records)?;
             }
             Frame::Flushed { db: Db::QUORUM, version } => Quorum::on_flushed(ctx, version),
-            Frame::Logged { last } => self.on_logged(from, last, |peer| peer.peer_incarnation),
+            Frame::Logged { last } => ctx.peers.on_logged(from, last, |peer| peer.peer_incarnation),
             Frame::Strong { is_last, part } => {
                 self.on_strong(now, (from, true), (is_last, part))?
             }
@@ -224,23 +388,146 @@ impl Node {
         Ok(())
     }
 
-    fn on_known(&mut self, now: Now, member: NodeId, incarnation: u64) {
-        let (recovery, ctx) = &mut self.recovery(now);
-        recovery.learn_loss(ctx, member, incarnation);
-        self.discard_outlived(now);
+    fn on_hello(&mut self, now: Now, link: LinkId, hello: &Hello<'_>) -> Result<(), Hangup> {
+        let (caller, from) = (Caller::new(link, hello)?, hello.from);
+        let greeting = &caller.greeting;
+        if caller.refuse_stranger(&mut exchange!(self, now), &self.voting, &mut self.membership) {
+            return Ok(());
+        }
+        if let (Some(identity), None) = (greeting.provenance.identity, &greeting.map) {
+            exchange!(self, now).on_cluster(identity.to_bits())?;
+        }
+        greeting.map.iter().for_each(|map| self.adopt(now, map.clone()));
+        if !self.map().is_first() {
+            self.links.say(link, &Frame::Map { map: &self.map().encode() });
+        }
+        if let Some(address) = caller.misled_at(&exchange!(self, now)) {
+            self.handle_address(now, from, address);
+        }
+        let is_member = !self.is_removed();
+        if caller.refuse_member(&mut exchange!(self, now), is_member) {
+            return Ok(());
+        }
+        self.on_link_changed(now, from);
+        exchange!(self, now).greet_with_horizon(link);
+        self.membership.on_protocol(&mut exchange!(self, now), from, greeting.newest.into());
+        if let Some(identity) = self.cluster_identity() {
+            self.links.say(link, &Frame::Cluster { identity: identity.to_bits() });
+        }
+        if greeting.address.as_ref().is_some_and(|address| self.members.set_address(from, address))
+        {
+            self.actions.push_back(Action::SetMembers);
+            self.peers.tell_addresses(&self.members);
+        }
+        if self.strong.all_are_strong {
+            self.links.say(link, &Frame::AllStrong);
+        }
+        self.capacity.eviction.current.retract(from);
+        let outdated = caller.admit(&mut exchange!(self, now), &self.voting);
+        outdated.inbound.into_iter().for_each(|older| self.drop_inbound(now, from, older));
+        if let Some(dialed) = outdated.dialed {
+            reached(Hook::OutdatedClosed);
+            self.close(now, dialed);
+            self.peers.get_mut(from).into_iter().for_each(|peer| peer.on_sign_of_life(now));
+        }
+        caller.welcome(&mut exchange!(self, now), &self.voting);
+        Ok(())
     }
 
-    /// Members have lost what they acknowledged, so database 1 must not count it.
-    fn discard_outlived(&mut self, now: Now) {
-        for member in self.voting.recovery.take_new_losses().iter(self.peers.ids) {
-            let (quorum, mut ctx) = self.quorum(now);
-            quorum.discard(&mut ctx, member);
-            self.distrust_donor(member);
+    fn on_welcome(
+        &mut self,
+        now: Now,
+        link: LinkId,
+        to: NodeId,
+        welcome: &Welcome,
+    ) -> Result<(), Hangup> {
+        let incarnation = welcome.incarnation;
+        self.on_link_changed(now, to);
+        let asked_ms = self.links.peer(link).map_or(0, |open| open.opened_ms);
+        self.peers.clock.on_told(now.mono, to, asked_ms, welcome.wall_ms);
+        self.peers
+            .get_mut(to)
+            .ok_or(Hangup::Unexpected)?
+            .on_formed(welcome.directory_id, welcome.formed);
+        if let Some(recalled) =
+            self.voting.on_recalled(&mut exchange!(self, now), to, welcome.logged)
+        {
+            match recalled {
+                Recalled::Copy(evidence) => self.stand_aside(now, &evidence),
+                Recalled::Older => {
+                    self.voting.stop(&mut self.quorum);
+                    self.lose_data(now, NotVoting::Damaged);
+                }
+            }
+            return Ok(());
+        }
+        let peer = self.peers.get_mut(to).ok_or(Hangup::Unexpected)?;
+        let duplicate = peer.on_answered_at_address(asked_ms, incarnation);
+        self.close_all(now, duplicate);
+        self.on_welcomed_anew(now, to, incarnation);
+        let is_resumed = self.voting.on_welcome(&mut exchange!(self, now), link, to, welcome)?;
+        if self.peers.standing.on_confirmed(to) {
+            self.membership.on_standing_changed(&mut exchange!(self, now), &self.voting);
+        }
+        self.quorum.on_live(&mut ctx!(self, now), to, is_resumed);
+        Ok(())
+    }
+
+    /// A heartbeat. The answer is one for the dialer, and tells what this node's clock shows.
+    fn on_ping(&mut self, now: Now, link: LinkId, from: NodeId, asked_ms: u64) {
+        if self.members.map().is_changing() {
+            let (Report { shown, bytes }, epoch) =
+                (self.survey().own_report(), self.members.map().epoch);
+            ctx!(self, now).say(from, &Frame::Report { epoch, shown, bytes });
+        }
+        let wall_ms = self.peers.clock.shown_ms(now.mono);
+        self.links.say(link, &Frame::Pong { asked_ms, wall_ms });
+    }
+
+    /// A heartbeat is answered, with what the peer's clock shows.
+    fn on_pong(&mut self, now: Now, from: NodeId, asked_ms: u64, wall_ms: u64) {
+        self.peers.clock.on_told(now.mono, from, asked_ms, wall_ms);
+        let Some(peer) = self.peers.get_mut(from) else { return };
+        peer.reset_attempts();
+        let duplicate = peer.on_answered_at_address(asked_ms, peer.peer_incarnation);
+        self.close_all(now, duplicate);
+    }
+
+    /// Repair: a peer asks which digests differ from those of this node.
+    fn on_compare(
+        &mut self,
+        now: Now,
+        (link, from): (LinkId, NodeId),
+        db: Db,
+        slots: (u32, u32),
+        digests: &[u8],
+    ) -> Result<(), Hangup> {
+        let bits = exchange!(self, now).differing(from, db, slots, digests)?;
+        let answer = Frame::Differ { db, flushed: self.replica.store.flushed(db), bits: &bits };
+        // The last question of a repair pass only asks whether everything before it was read.
+        if digests.is_empty() {
+            let ctx = &mut ctx!(self, now);
+            self.capacity.eviction.current.add(from);
+            self.voting.on_full_pass(ctx, from);
+            self.removal.on_pass_ended(ctx, from);
+            ctx.answer_when_durable(from, ctx.replica.group_commit.wait_for_all(), &answer);
+        } else {
+            self.links.say(link, &answer);
+        }
+        Ok(())
+    }
+
+    /// Repair: a record that this node lacks.
+    fn on_copy(&mut self, now: Now, from: NodeId, record: &[u8]) -> Result<(), Refused> {
+        reached(Hook::CopyTaken);
+        let (rounds, ctx, parts) = &mut self.rounds(now);
+        if ctx.on_old_record(from, record) {
+            return Ok(());
+        }
+        parts.removal.give_way(&mut ctx.narrow(), from, record);
+        match ctx.replica.merge(now, from, record) {
+            Err(Refused::Contests) => rounds.contest(ctx, parts, record),
+            merged => merged,
         }
     }
-}
-
-/// What a handler made of a frame: nothing if the frame is malformed or was not asked for.
-fn expected(handled: Option<()>) -> Result<(), Hangup> {
-    handled.ok_or(Hangup::Unexpected)
 }

@@ -3,8 +3,7 @@
 
 use crate::{
     Action, LinkId, Node,
-    loss::{LostData, NotVoting},
-    peers::log_end::Hearing,
+    ctx::{ctx, exchange},
     replica::checkpoint::ImagePart,
     voting::Voting,
 };
@@ -75,7 +74,7 @@ impl Node {
     pub fn recover(&mut self, entry: Entry<'_>) {
         self.membership.recover(&entry);
         match entry {
-            Entry::Cluster { identity } => self.peers.standing.recover(identity),
+            Entry::Cluster { identity } => self.peers.standing.set_identity(identity),
             Entry::Formed { directory_ids } => self.voting.formation.recover(directory_ids),
             Entry::Known { member, incarnation } => {
                 self.voting.recovery.recover(member, incarnation)
@@ -97,45 +96,31 @@ impl Node {
         let lost = found.loss != Loss::None;
         self.resume_strong(now, lost);
         self.voting.formation.set_directory_id(found.directory_id, found.loss);
-        self.resume_protocols();
-        let restored = found.restored || self.replica.has_chosen();
-        if restored {
+        self.membership
+            .resume_protocols(&mut exchange!(self, now), self.voting.formation.is_formed());
+        if found.restored || self.replica.has_chosen() {
             self.voting.formation.set_restored();
         }
         if found.restored {
-            self.guard_backup();
+            self.voting.guard_backup(&mut exchange!(self, now));
         }
         if lost {
-            self.replica.lose(found.loss == Loss::Tail);
-            self.voting.lost_data = LostData::RepairPasses;
-            self.maybe_refilled();
+            self.voting.begin_refill(&mut ctx!(self, now), found.loss == Loss::Tail);
         } else {
-            self.sweep_leftovers();
+            self.removal.sweep_leftovers(&mut self.replica);
         }
-        self.on_links_changed(now);
+        self.rounds.on_links_changed(now, &self.setup.timing);
         self.checkpoint.recover(found.checkpoint_size, found.log_size);
         self.clients.accounts.on_recovered(&found, self.voting.formation.kept().is_some());
         self.admin.observer.is_catching_up =
             self.voting.formation.has_formed() && self.members.len() > 1;
-        self.maybe_form();
+        self.voting.maybe_form(&mut exchange!(self, now));
         self.read_changed_users(now);
-        self.voting.hearing = Hearing::new(found.history, lost, found.disaster);
+        self.voting.resume(found.history, found.loss, found.disaster);
         if self.voting.formation.is_formed() {
             self.hear_or_vote(now);
         } else if self.voting.formation.is_lost() {
-            self.voting.recovery.set_not_voting(match found.loss {
-                _ if found.disaster => NotVoting::Requested,
-                Loss::None | Loss::Tail => NotVoting::UnsyncedTail,
-                Loss::More => NotVoting::Damaged,
-            });
             self.begin_recovery(now);
-        } else {
-            self.voting.recovery.set_not_voting(match found.loss {
-                Loss::More if found.disaster => NotVoting::Requested,
-                Loss::More => NotVoting::Damaged,
-                Loss::None | Loss::Tail if restored => NotVoting::Restored,
-                Loss::None | Loss::Tail => NotVoting::Empty,
-            });
         }
     }
 
@@ -153,7 +138,7 @@ impl Node {
             links.into_iter().for_each(|link| self.links.mark_dirty(link));
         }
         self.on_log_durable(now, batch);
-        self.send_acks();
+        self.peers.send_acks(&self.replica.group_commit);
         self.release(now);
     }
 
@@ -164,6 +149,17 @@ impl Node {
         self.strong.end_checkpoint(&mut self.replica.store.strong, true);
         tracing::info!(bytes = self.checkpoint.last_size(), "checkpoint complete");
         self.release(now);
+    }
+
+    /// Returns true once, when a node that had lost data has it again, as far as any peer has it.
+    pub fn poll_recovered(&mut self) -> bool {
+        self.voting.poll_recovered(&self.replica.group_commit)
+    }
+
+    /// Commands that would write again what this node has given up. The driver must have
+    /// them on disk before it takes the next batch for the log.
+    pub fn poll_unmerged(&mut self) -> Option<Vec<u8>> {
+        self.removal.unmerged.take()
     }
 
     /// The next batch for the log. To be asked only while the disk has none.
@@ -250,16 +246,13 @@ impl Node {
 
     /// The log has everything up to a batch.
     pub(crate) fn on_log_durable(&mut self, now: Now, batch: Batch) {
-        if self.voting.formation.on_durable(batch) {
-            reached(Hook::Formed);
-            tracing::info!("the cluster has formed");
-            self.voting.hearing.on_formed(batch);
+        if self.voting.on_durable(batch) {
             self.hear_or_vote(now);
         }
         self.replica.watermarks.on_durable(batch);
         if self.members.len() == 1 {
             // Other nodes do this with their heartbeats.
-            self.look_at_watermark(now);
+            self.removal.look_at_watermark(&mut exchange!(self, now), &self.voting.recovery);
         }
         let group_commit = &self.replica.group_commit;
         self.peers
@@ -268,9 +261,7 @@ impl Node {
         self.pay_parts(now);
         self.release_relayed(now);
         let directory_id = self.voting.formation.directory_id();
-        let (recovery, mut ctx) = self.recovery(now);
-        recovery.on_disaster_durable(&mut ctx, batch, directory_id);
-        let (quorum, mut ctx) = self.quorum(now);
-        quorum.on_durable(&mut ctx, batch);
+        self.voting.recovery.on_disaster_durable(&mut ctx!(self, now), batch, directory_id);
+        self.quorum.on_durable(&mut ctx!(self, now), batch);
     }
 }

@@ -10,7 +10,8 @@
 //! `peers`, `strong` (the strong databases) or `quorum` (database 1). All of them read and write the `replica`, this
 //! node's copy of the data. `timers` has the timers, `durable` the disk, `deliver` the end of a turn, `voting`
 //! and `recovery` the way to a vote, `membership` changes of the members, `capacity` the limits of memory and disk,
-//! and `admin` what the node tells about itself. [`backup`] merges what the nodes of a cluster show.
+//! and `admin` what the node tells about itself. `events` tells these parts what concerns several of them.
+//! [`backup`] merges what the nodes of a cluster show.
 
 pub use crate::{
     admin::{
@@ -36,13 +37,14 @@ mod capacity;
 mod chains;
 mod claims;
 mod client;
-mod closing;
+
 mod consensus;
 mod ctx;
 mod deliver;
 mod dispatch;
 mod driver;
 mod durable;
+mod events;
 mod inflight;
 mod links;
 mod loss;

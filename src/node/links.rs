@@ -1,12 +1,16 @@
 //! Tables of open links, and the links between members.
 
-use crate::{LinkId, peers::clock};
+use crate::{LinkId, peers::clock, wire::Frame};
 use base::{
     buffer::OutBuf,
     record::NodeId,
-    time::{Instant, Now},
+    time::{Instant, Millis, Now},
 };
 use std::collections::VecDeque;
+
+/// For a client whose first byte is that of a peer: it may have lost its place.
+const NO_NODE: &[u8] =
+    b"-ERR Protocol error: a link that begins with a zero byte is one between nodes\r\n";
 
 /// A link between nodes.
 #[derive(Clone, Debug, Hash)]
@@ -36,6 +40,16 @@ pub(crate) enum Side {
     Accepted { from: Option<NodeId>, begun: bool },
     /// This node dialed. The link is live after the other side's welcome.
     Dialed { to: NodeId, live: bool },
+}
+
+impl Side {
+    /// The member at the other end, if that is known.
+    pub(crate) const fn member(self) -> Option<NodeId> {
+        match self {
+            Self::Accepted { from, .. } => from,
+            Self::Dialed { to, .. } => Some(to),
+        }
+    }
 }
 
 impl PeerLink {
@@ -104,6 +118,52 @@ impl Links {
 
     pub(crate) fn mark_dirty(&mut self, id: LinkId) {
         self.table.mark_dirty(id);
+    }
+
+    pub(crate) fn accept(&mut self, now: Now, id: LinkId) {
+        self.table.insert(id, PeerLink::new(Side::Accepted { from: None, begun: false }, now));
+        self.accepted.push(id);
+    }
+
+    pub(crate) fn remove(&mut self, id: LinkId) -> Option<Side> {
+        let gone = self.table.remove(id)?;
+        self.accepted.retain(|accepted| *accepted != id);
+        Some(gone.side)
+    }
+
+    pub(crate) fn set_side(&mut self, id: LinkId, side: Side) {
+        self.peer_mut(id).into_iter().for_each(|open| open.side = side);
+    }
+
+    /// Puts a frame into a link's output.
+    pub(crate) fn say(&mut self, id: LinkId, frame: &Frame<'_>) {
+        if let Some(open) = self.peer_mut(id) {
+            frame.encode(open.out.tail());
+            self.mark_dirty(id);
+        }
+    }
+
+    /// The same, and closes the link behind it.
+    pub(crate) fn say_last(&mut self, id: LinkId, frame: &Frame<'_>) {
+        self.say(id, frame);
+        self.peer_mut(id).into_iter().for_each(|open| open.closing = true);
+    }
+
+    /// Ends a link that has not said hello, with an error that a client can read.
+    pub(crate) fn turn_away(&mut self, id: LinkId) {
+        let Some(open) = self.peer_mut(id) else { return };
+        open.out.extend(NO_NODE);
+        (open.tail, open.closing) = (Vec::new(), true);
+        self.mark_dirty(id);
+    }
+
+    /// The accepted links on which nothing was heard for too long. One may be silent because this node
+    /// does not read from it, while answers wait for a slow link. `last_sign` takes that into account.
+    pub(crate) fn silent(&mut self, now: Instant, silence: Millis) -> Vec<LinkId> {
+        let is_silent = |id: &LinkId| {
+            self.table.get_mut(*id).is_some_and(|open| open.last_sign(now) + silence <= now)
+        };
+        self.accepted.iter().copied().filter(is_silent).collect()
     }
 }
 

@@ -1,6 +1,4 @@
-//! What a node that has lost data says about it, and what it waits for.
-
-use log::Batch;
+//! What a node that has lost data says about it.
 
 /// Why a node does not vote. The numbers are those of the peer protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -22,16 +20,4 @@ impl NotVoting {
         let all = [Self::Damaged, Self::Empty, Self::UnsyncedTail, Self::Requested, Self::Restored];
         all.into_iter().find(|why| *why as u8 == number)
     }
-}
-
-/// What a node that lost data waits for before it has it again.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) enum LostData {
-    /// Nothing is missing.
-    #[default]
-    Done,
-    /// A full repair pass from each peer.
-    RepairPasses,
-    /// All repair passes are over; their records must be durable.
-    Durable(Option<Batch>),
 }

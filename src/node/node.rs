@@ -7,29 +7,25 @@ use crate::{
     admin::{Admin, observer::Observer, stats::Stats},
     capacity::Capacity,
     client::{Clients, Input},
-    ctx::Ctx,
+    ctx::{Ctx, Exchange, exchange},
     links::{Links, Side},
-    loss::LostData,
-    membership::Membership,
-    peers::{Dialing, Peers, formation::Formation, log_end::Hearing},
+    membership::{Membership, list::Progress, report::Survey},
+    peers::Peers,
     quorum::Quorum,
-    recovery::Recovery,
-    replica::{Replica, checkpoint::Checkpoint, removal::Removal},
+    replica::{
+        Replica, catch_up::HorizonParts, checkpoint::Checkpoint, removal::Removal, rounds::Rounds,
+    },
     setup::{Setup, Stopping},
     strong::Engine,
     voting::Voting,
 };
 use base::{
-    members::Members,
+    members::{ClusterIdentity, Map, Members, Provenance},
     record::NodeId,
     rng::Rng,
     time::{Instant, Now},
 };
 use data::store::Store;
-
-/// How often frames of stream and repair may be moved into one link's output in a turn, so that a peer
-/// that has much to catch up on does not hold up the others.
-pub(crate) const REFILLS_PER_TURN: u8 = 4;
 
 /// One member of a cluster. The [crate] says how to drive it.
 #[derive(Clone, Debug, Hash)]
@@ -45,6 +41,7 @@ pub struct Node {
     pub(crate) voting: Voting,
     pub(crate) membership: Membership,
     pub(crate) removal: Removal,
+    pub(crate) rounds: Rounds,
     pub(crate) checkpoint: Checkpoint,
     /// The bytes of the last part of a checkpoint.
     pub(crate) slice: Vec<u8>,
@@ -76,12 +73,7 @@ impl Node {
             peers: Peers::new(&members, &limits, &timing, now),
             strong: Engine::new(&members, limits, timing),
             quorum: Quorum::new(&members, limits, timing),
-            voting: Voting {
-                formation: Formation::new(&members, incarnation),
-                hearing: Hearing::default(),
-                recovery: Recovery::new(&members, timing),
-                lost_data: LostData::Done,
-            },
+            voting: Voting::new(&members, incarnation, timing),
             membership: Membership::default(),
             clients: Clients::new(&members, &limits, &timing),
             admin: Admin {
@@ -92,6 +84,7 @@ impl Node {
             links: Links::default(),
             checkpoint: Checkpoint::new(now),
             removal: Removal::default(),
+            rounds: Rounds::default(),
             slice: Vec::new(),
             image_room: true,
             actions: VecDeque::new(),
@@ -114,11 +107,7 @@ impl Node {
     /// A connection that the node asked for has failed.
     pub fn handle_dial_failed(&mut self, now: Now, peer: NodeId) {
         let now = self.peers.clock.read(now);
-        let connecting = |dialing| matches!(dialing, Dialing::Connecting { .. });
-        if let Some(dialed) = self.peers.get_mut(peer).filter(|peer| connecting(peer.dialing)) {
-            dialed.logs.heard = true;
-            self.on_unreachable(now, peer);
-        }
+        exchange!(self, now).on_dial_failed(peer);
     }
 
     /// Bytes have come on a link, from a client or a peer.
@@ -163,8 +152,10 @@ impl Node {
         }
         self.resume_clients(now);
         self.run_timers(now);
-        self.look_for_expired(now);
-        self.sweep(now);
+        self.removal.look_for_expired(&mut exchange!(self, now), &self.voting.recovery);
+        if self.can_sweep() {
+            self.removal.sweep(&mut exchange!(self, now));
+        }
         self.replica.store.free_garbage();
         self.run_background(now);
         self.tick(now);
@@ -176,7 +167,7 @@ impl Node {
     pub fn handle_shutdown(&mut self, now: Now) {
         let now = self.peers.clock.read(now);
         self.stopping.stops = false;
-        self.note_peer_logs(now, true);
+        self.peers.logs.note(now, &mut self.replica.group_commit, true);
         self.stopping.draining = Some(now.mono + self.setup.timing.drain);
         self.strong.write_all();
         self.shut_clients(now);
@@ -207,7 +198,7 @@ impl Node {
         if self.replica.group_commit.holds_peers() {
             return [&[]; 3];
         }
-        self.refill(link);
+        self.peers.refill(&mut self.links, link, &self.replica.store, &self.setup.limits);
         [self.links.peer(link).map_or(&[], |peer| peer.out.pending()), &[], &[]]
     }
 
@@ -312,6 +303,61 @@ impl Node {
         &self.members
     }
 
+    /// The newest map that this node knows.
+    #[must_use]
+    pub fn map(&self) -> &Map {
+        self.membership.map(&self.members)
+    }
+
+    /// Whether this node is no member any more. It then serves nothing, and wants to stop.
+    #[must_use]
+    pub fn is_removed(&self) -> bool {
+        self.membership.is_removed(&self.members)
+    }
+
+    /// Whether a member is out of reach, so that the driver may look for its address.
+    #[must_use]
+    pub fn misses_members(&self) -> bool {
+        !self.is_apart() && self.peers.iter().any(|peer| !peer.live)
+    }
+
+    /// None before the cluster has formed, and while a member runs a release that knows no identity.
+    #[must_use]
+    pub const fn cluster_identity(&self) -> Option<ClusterIdentity> {
+        self.peers.standing.identity(self.members.map())
+    }
+
+    /// Why this node serves no data, and what to do; none if it is not displaced.
+    #[must_use]
+    pub fn displacement(&self) -> Option<&str> {
+        self.voting.displacement(self.members.me(), &self.peers)
+    }
+
+    #[must_use]
+    pub fn provenance(&self) -> Provenance {
+        self.voting.provenance(&self.members, &self.peers)
+    }
+
+    /// In which life of a peer, and how far, its log was when it last said so.
+    #[must_use]
+    pub fn log_of(&self, peer: NodeId) -> Option<(u64, u64)> {
+        self.peers.get(peer).map(|_| self.peers.logs.of(peer))
+    }
+
+    /// The reply to MEMBERS.
+    #[must_use]
+    pub fn list_members(&self, now: Now) -> String {
+        self.survey().list(now)
+    }
+
+    pub(crate) fn list_members_json(&self, now: Now) -> String {
+        self.survey().list_json(now)
+    }
+
+    pub(crate) fn progress(&self, now: Now) -> Option<Progress> {
+        self.survey().progress(now)
+    }
+
     /// The bytes that the slowest peer has not acknowledged.
     #[must_use]
     pub fn outbox_size(&self) -> usize {
@@ -332,10 +378,37 @@ impl Node {
         self.clients.buffered
     }
 
-    /// Whether this node votes, and what that acts on.
-    pub(crate) const fn recovery(&mut self, now: Now) -> (&mut Recovery, Ctx<'_>) {
-        let Self { voting: Voting { recovery, .. }, replica, peers, rng, .. } = self;
-        (recovery, Ctx { now, replica, peers, rng })
+    /// The rounds for the horizon, and what they act on.
+    pub(crate) const fn rounds(
+        &mut self,
+        now: Now,
+    ) -> (&mut Rounds, Exchange<'_>, HorizonParts<'_>) {
+        let Self {
+            setup,
+            members,
+            links,
+            peers,
+            replica,
+            rng,
+            rounds,
+            removal,
+            quorum,
+            voting,
+            ..
+        } = self;
+        let parts = HorizonParts { removal, quorum, recovery: &voting.recovery };
+        (rounds, Exchange { now, setup, members, links, peers, replica, rng }, parts)
+    }
+
+    pub(crate) fn survey(&self) -> Survey<'_> {
+        let Self { membership, members, peers, replica, voting, strong, .. } = self;
+        let is_idle = self.under_way().0 + self.clients.background.load().0 == 0;
+        Survey { membership, members, peers, replica, voting, raft: &strong.raft, is_idle }
+    }
+
+    /// Whether a sweep can continue now.
+    fn can_sweep(&self) -> bool {
+        self.removal.is_under_way() && !self.is_log_full()
     }
 
     /// Database 1, and what it acts on.

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::reply_to::ReplyTo;
+use crate::{replica::group_commit::GroupCommit, reply_to::ReplyTo};
 use base::{record::NodeId, time::Instant};
 use data::command::op::{Answer, KeptOp, Op};
 use log::Batch;
@@ -61,6 +61,12 @@ impl Relays {
 
     pub(crate) fn take(&mut self, id: u64) -> Option<Relay> {
         self.sent.remove(&id).inspect(|relay| self.size -= relay.op.size())
+    }
+
+    /// The next answer whose batch is durable.
+    pub(crate) fn take_owed(&mut self, log: &GroupCommit) -> Option<(ReplyTo, Answer<'static>)> {
+        let (_, origin, answer) = self.owed.pop_front_if(|(batch, ..)| log.is_durable(*batch))?;
+        Some((origin, answer))
     }
 
     pub(crate) fn take_oldest(&mut self) -> Option<Relay> {

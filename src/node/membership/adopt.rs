@@ -1,219 +1,90 @@
-//! What a node does with a chosen map (M2, M3, M10, M11).
+//! What a chosen map changes in the membership itself, and what the node then serves (M2, M3, M10, M11).
+//! The node tells the other parts.
 
 use crate::{
-    LinkId, Node,
-    driver::Action,
-    links::Side,
-    loss::NotVoting,
-    peers::{Service, inbound::Hangup},
-    wire::Frame,
+    ctx::Exchange,
+    membership::Membership,
+    peers::{Peers, Service, addresses::has_moved},
+    replica::group_commit::GroupCommit,
+    voting::Voting,
 };
 use base::{
     members::{ClusterIdentity, Intent, Map, Members, Stage},
     probe::{Hook, reached},
     record::{Ballot, NodeId},
-    time::Now,
+    time::Instant,
 };
+use log::Entry;
 
-impl Node {
-    /// Begins with the newest map that the directory has.
-    pub(crate) fn resume_map(&mut self, now: Now) {
-        let Self { membership, members, .. } = self;
-        membership.newer.take_if(|map| map.epoch <= members.map().epoch);
-        membership.unsaved = membership.newer.as_ref().map(|_| Default::default());
-        if let Some(members) = self.members.under(self.map().clone()) {
-            self.membership.newer = None;
-            if !members.map().is_first() {
-                self.set_members(now, members);
-            }
+impl Membership {
+    /// Begins with the newest map that the directory has. Returns the members under it, if they have ever
+    /// changed and this node is one of them.
+    pub(crate) fn resume(&mut self, now: Instant, members: &Members) -> Option<Members> {
+        self.newer.take_if(|map| map.epoch <= members.map().epoch);
+        self.unsaved = self.newer.as_ref().map(|_| Default::default());
+        if self.accepted.is_some() || has_moved(members) {
+            self.due_at = Some(now);
         }
-        self.stopping.stops = self.is_removed();
-        self.update_service();
-        if self.membership.accepted.is_some() || self.has_moved() {
-            self.membership.due_at = Some(now.mono);
-        }
-    }
-
-    /// The first change says in which formation it is made.
-    pub(super) fn name_formation(&self, map: &mut Map) {
-        if map.formed == 0 {
-            let identity = self.cluster_identity().map(ClusterIdentity::to_bits);
-            map.formed =
-                identity.or_else(|| self.voting.formation.known_ids().max()).unwrap_or_default();
-        }
+        let members = members.under(self.map(members).clone())?;
+        self.newer = None;
+        (!members.map().is_first()).then_some(members)
     }
 
     /// Whether a map is of another cluster, perhaps an earlier one with the same founders.
-    pub(crate) fn is_foreign(&self, map: &Map) -> bool {
-        let own = self.members.map();
-        let is_other = match (self.cluster_identity(), ClusterIdentity::from_bits(map.formed)) {
+    pub(crate) fn is_foreign(
+        &self,
+        map: &Map,
+        members: &Members,
+        peers: &Peers,
+        voting: &Voting,
+    ) -> bool {
+        let own = members.map();
+        let is_other = match (peers.standing.identity(own), ClusterIdentity::from_bits(map.formed))
+        {
             _ if !own.is_first() => map.formed != own.formed,
             (Some(ours), Some(theirs)) => ours != theirs,
             (_, theirs) => {
                 let formed_ms = theirs.map_or(map.formed, ClusterIdentity::formed_ms);
                 // A proposal can outlive all directories that its author knew.
-                self.membership
-                    .accepted
-                    .as_ref()
-                    .is_none_or(|(_, accepted)| accepted.formed != map.formed)
-                    && self
-                        .voting
-                        .formation
-                        .known_ids()
-                        .min()
-                        .is_some_and(|oldest| oldest > formed_ms)
+                self.accepted.as_ref().is_none_or(|(_, accepted)| accepted.formed != map.formed)
+                    && voting.formation.known_ids().min().is_some_and(|oldest| oldest > formed_ms)
             }
         };
         map.cluster != own.cluster || is_other
     }
 
-    pub(crate) fn on_map(&mut self, now: Now, side: Side, map: &[u8]) -> Result<(), Hangup> {
-        let map = Map::decode(map).ok_or(Hangup::Unexpected)?;
-        if self.is_foreign(&map) {
-            return Err(Hangup::Foreign);
-        }
-        if let Side::Accepted { from, .. } = side {
-            from.and_then(|from| self.peers.get_mut(from)).ok_or(Hangup::Unexpected)?.epoch =
-                map.epoch;
-        }
-        self.adopt(now, map);
-        Ok(())
-    }
-
-    pub(crate) fn adopt(&mut self, now: Now, map: Map) {
-        if map.epoch <= self.map().epoch {
-            return;
-        }
+    /// Logs a newer map, and returns its bytes. Peers hear nothing before it is synced (M2).
+    pub(crate) fn log_chosen(&mut self, map: &Map, group_commit: &mut GroupCommit) -> Vec<u8> {
         let all = map
             .members
             .iter()
             .map(|member| format!("{} {} {}", member.id, member.name, member.state()));
         tracing::info!(epoch = map.epoch, stage = ?map.stage, "members: {}", all.collect::<Vec<_>>().join(", "));
         reached(Hook::MapAdopted);
-        self.strong.raft.learn_map(&map);
         match map.stage {
             Stage::Joint => reached(Hook::MapJoint),
             Stage::Rescued => reached(Hook::MapRescued),
             Stage::Steady => {}
         }
         let bytes = map.encode();
-        self.replica.group_commit.log_map(Ballot::NONE, &bytes);
-        self.membership.unsaved = Some(self.replica.group_commit.gathering());
-        self.send_frames(now);
-        let links: Vec<LinkId> =
-            self.peers.iter().flat_map(|peer| [peer.inbound, peer.link()]).flatten().collect();
-        links.into_iter().for_each(|link| self.say(link, Frame::Map { map: &bytes }));
-        let Some(mut members) = self.members.under(map.clone()) else {
-            return self.leave(now, map);
-        };
-        // The map may bring an address that a member has left again, and no hello would correct it.
-        for peer in self.peers.iter().filter(|peer| peer.live || peer.inbound.is_some()) {
-            members.set_address(peer.id, self.members.address(peer.id));
-        }
-        let gone: Vec<NodeId> = self.members.peers().filter(|id| map.get(*id).is_none()).collect();
-        if self.voting.formation.may_start_disaster()
-            && !self.voting.recovery.is_ready()
-            && map.stage != Stage::Rescued
-        {
-            self.distrust(&gone);
-        }
-        gone.into_iter().for_each(|id| self.part_from(now, id));
-        let merges = map.stage == Stage::Rescued && self.voting.formation.has_formed();
-        if merges {
-            self.stop_voting();
-        }
-        self.set_members(now, members);
-        if merges {
-            self.lose_data(now, NotVoting::Requested);
-        } else if !self.votes() {
-            // What they have shown under another map may be too little under this one (M8).
-            for (id, incarnation, link) in self.peers.sessions() {
-                link.into_iter().for_each(|link| self.close(now, link));
-                self.on_restarted(id, incarnation);
-            }
-        }
+        group_commit.log_before_talking(&Entry::Map { ballot: Ballot::NONE, map: &bytes });
+        self.unsaved = Some(group_commit.gathering());
+        bytes
     }
 
-    fn set_members(&mut self, now: Now, members: Members) {
-        let (map, membership) = (members.map(), &mut self.membership);
-        membership.accepted.take_if(|(_, accepted)| accepted.epoch <= map.epoch);
-        membership.protocols.retain(|id, _| map.get(*id).is_some());
-        (membership.since, membership.due_at) = (now.mono, Some(now.mono));
-        self.peers.set_members(&members, &self.setup.limits, now);
-        self.replica.watermarks.set_members(members.ids().collect(), map.next_id);
-        self.voting.formation.on_members_changed();
-        self.on_links_changed(now);
-        self.admin.stats.forget_lags();
-        let (recovery, mut ctx) = self.recovery(now);
-        recovery.set_members(&mut ctx, &members);
-        let (quorum, mut ctx) = self.quorum(now);
-        quorum.set_members(&mut ctx, &members);
-        self.members = members;
-        self.note_outdated();
-        self.update_service();
-        self.maybe_refilled();
-        self.actions.push_back(Action::SetMembers);
+    /// This node is a member under a new map.
+    pub(crate) fn set_map(&mut self, now: Instant, map: &Map) {
+        self.accepted.take_if(|(_, accepted)| accepted.epoch <= map.epoch);
+        self.protocols.retain(|id, _| map.get(*id).is_some());
+        (self.since, self.due_at) = (now, Some(now));
     }
 
-    pub(crate) fn update_service(&mut self) {
-        let own = self.members.own();
-        self.peers.service = if self.displacement().is_some() {
-            Service::Displaced
-        } else if self.is_removed() || (self.map().stage == Stage::Joint && !own.stays()) {
-            Service::None
-        } else if (!own.is_voter && !self.votes()) || self.peers.relays.load().0 > 0 {
-            Service::Relayed
-        } else {
-            Service::Full
-        };
-    }
-
-    /// A node that has lost its map with its disk may have copied from nodes that were removed long ago (M11).
-    /// What the members have of their versions, they show again.
-    fn distrust(&mut self, gone: &[NodeId]) {
-        self.replica.watermarks.forget_donor_among(gone);
-        // The log knows whom it has met, also before a restart.
-        let has_met = gone.iter().any(|id| self.membership.protocols.contains_key(id));
-        if has_met && self.voting.formation.has_never_voted() {
-            // Under a watermark they would count as deleted.
-            self.replica.lose(false);
-            self.replica.remove_versions_of(gone);
-        }
-    }
-
-    /// A member may have lost its data, and with it the only map that lists this learner (M8).
-    pub(crate) fn distrust_donor(&mut self, member: NodeId) {
-        if !self.members.own().is_voter && self.voting.formation.is_lost() {
-            self.replica.watermarks.forget_donor_among(&[member]);
-        }
-    }
-
-    /// Ends the links with a node. Its own one stays until it has the map.
-    fn part_from(&mut self, now: Now, id: NodeId) {
-        let Some(peer) = self.peers.get_mut(id) else { return };
-        let (inbound, dialed): (Option<LinkId>, _) = (peer.inbound, peer.link());
-        if let Some(link) = inbound
-            && let Some(open) = self.links.peer_mut(link)
-        {
-            open.closing = true;
-            let side = open.side;
-            self.on_peer_link_gone(now, link, side);
-        }
-        dialed.into_iter().for_each(|link| self.close(now, link));
-    }
-
-    pub(crate) fn stop_voting(&mut self) {
-        self.voting.recovery.stop_voting();
-        self.quorum.stop_voting();
-        self.voting.hearing.until = None;
-    }
-
-    fn leave(&mut self, now: Now, map: Map) {
+    /// A new map does not list this node.
+    pub(crate) fn leave(&mut self, now: Instant, members: &Members, map: Map) {
         // Only this last step waits until the node has handed over its writes (M7).
-        let own = self.members.map();
+        let own = members.map();
         let is_last_step = own.stage == Stage::Joint && map.epoch == own.epoch + 1;
-        if is_last_step && map.stage == Stage::Steady && self.members.own().intent == Intent::Leaves
-        {
+        if is_last_step && map.stage == Stage::Steady && members.own().intent == Intent::Leaves {
             tracing::info!(
                 "this node is removed from the cluster, and stops; it has handed over its data"
             );
@@ -223,11 +94,59 @@ impl Node {
                  copy of acknowledged writes: save them with `quorate backup DIR FILE`"
             );
         }
-        self.stop_voting();
-        let peers: Vec<NodeId> = self.members.peers().collect();
-        peers.into_iter().for_each(|id| self.part_from(now, id));
-        (self.membership.newer, self.membership.due_at) = (Some(map), Some(now.mono));
-        self.update_service();
-        self.stopping.stops = true;
+        (self.newer, self.due_at) = (Some(map), Some(now));
+    }
+
+    /// A node that has lost its map with its disk may have copied from nodes that were removed long ago (M11).
+    /// What the members have of their versions, they show again.
+    pub(crate) fn distrust(
+        &self,
+        ctx: &mut Exchange<'_>,
+        voting: &Voting,
+        map: &Map,
+        gone: &[NodeId],
+    ) {
+        if !voting.formation.may_start_disaster()
+            || voting.recovery.is_ready()
+            || map.stage == Stage::Rescued
+        {
+            return;
+        }
+        ctx.replica.watermarks.forget_donor_among(gone);
+        // The log knows whom it has met, also before a restart.
+        let has_met = gone.iter().any(|id| self.protocols.contains_key(id));
+        if has_met && voting.formation.has_never_voted() {
+            // Under a watermark they would count as deleted.
+            ctx.replica.lose(false);
+            ctx.replica.remove_versions_of(gone);
+        }
+    }
+
+    pub(crate) fn update_service(&self, ctx: &mut Exchange<'_>, voting: &Voting) {
+        let own = ctx.members.own();
+        ctx.peers.service = if voting.displacement(own.id, ctx.peers).is_some() {
+            Service::Displaced
+        } else if self.is_removed(ctx.members)
+            || (self.map(ctx.members).stage == Stage::Joint && !own.stays())
+        {
+            Service::None
+        } else if (!own.is_voter && !voting.recovery.votes()) || ctx.peers.relays.load().0 > 0 {
+            Service::Relayed
+        } else {
+            Service::Full
+        };
+    }
+
+    /// Updates the service, and logs if this node has become displaced or is not any more.
+    pub(crate) fn on_standing_changed(&self, ctx: &mut Exchange<'_>, voting: &Voting) {
+        let was_displaced = ctx.peers.service == Service::Displaced;
+        self.update_service(ctx, voting);
+        match (was_displaced, voting.displacement(ctx.members.me(), ctx.peers)) {
+            (false, Some(why)) => tracing::error!("{why}"),
+            (true, None) => {
+                tracing::info!("a quorum is of this node's cluster, so it serves again")
+            }
+            (true, Some(_)) | (false, None) => {}
+        }
     }
 }

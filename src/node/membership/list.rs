@@ -2,9 +2,14 @@
 
 use serde_json::{Value, json};
 
-use crate::{Node, admin::problems::size, membership::report::Pending};
+use crate::{
+    admin::problems::size,
+    membership::report::{Pending, Survey},
+    wire::PROTOCOL,
+};
 use base::{
     members::{Member, Stage, Votes},
+    record::NodeId,
     time::Now,
 };
 
@@ -16,10 +21,9 @@ pub(crate) struct Progress {
     seconds_left: Option<u64>,
 }
 
-impl Node {
+impl Survey<'_> {
     /// The reply to MEMBERS.
-    #[must_use]
-    pub fn list_members(&self, now: Now) -> String {
+    pub(crate) fn list(&self, now: Now) -> String {
         let map = self.members.map();
         let width =
             map.members.iter().map(|member| member.name.len()).fold("address".len(), usize::max);
@@ -50,7 +54,7 @@ impl Node {
             .unwrap_or_default()
     }
 
-    pub(crate) fn list_members_json(&self, now: Now) -> String {
+    pub(crate) fn list_json(&self, now: Now) -> String {
         let map = self.members.map();
         let members = map.members.iter().map(|member| {
             json!({
@@ -67,11 +71,19 @@ impl Node {
             json!({ "text": text, "joint": joint, "percent": percent, "seconds_left": seconds_left })
         });
         let (members, coordinator) =
-            (members.collect::<Value>(), self.strong.raft.leader().map(|id| id.0));
+            (members.collect::<Value>(), self.raft.leader().map(|id| id.0));
         format!(
             "{}\n",
             json!({ "epoch": map.epoch, "coordinator": coordinator, "members": members, "change": change })
         )
+    }
+
+    /// The newest version of the protocol that a member speaks, if it was ever met.
+    fn protocol_of(&self, member: NodeId) -> Option<u64> {
+        if member == self.members.me() {
+            return Some(PROTOCOL.into());
+        }
+        self.membership.protocols.get(&member).copied()
     }
 
     fn has_vote(&self, member: &Member) -> bool {

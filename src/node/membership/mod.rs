@@ -2,29 +2,29 @@
 //!
 //! A command passes [`requests`], which suggests a map to the leader. That appends it to the log,
 //! and every node [`adopt`]s it once it is committed. Members then [`report`] how far they are, until the
-//! leader can propose the next step. [`list`] shows all of that. A learner without data has the
-//! operations of its clients [`relayed`].
+//! leader can propose the next step. [`list`] shows all of that. These three only read, from a
+//! [`report::Survey`], and the node carries out what they decide.
 
 use std::collections::BTreeMap;
 
 use crate::{
-    Node,
-    driver::Action,
-    membership::requests::Request,
+    LinkId,
+    conn::Ticket,
+    ctx::Exchange,
+    replica::group_commit::GroupCommit,
     wire::{PROTOCOL, PROTOCOL_OLDEST},
 };
 use base::{
-    members::{Map, Votes},
+    members::{Change, Map, Members},
     record::{Ballot, NodeId},
-    time::{Instant, Now},
+    time::{Instant, Millis},
 };
 use log::{Batch, Entry};
 
 mod adopt;
-mod list;
-mod relayed;
-mod report;
-mod requests;
+pub(crate) mod list;
+pub(crate) mod report;
+pub(crate) mod requests;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Membership {
@@ -42,6 +42,15 @@ pub(crate) struct Membership {
     unsaved: Option<Batch>,
     /// When to look at what is under way; none if nothing is.
     pub(crate) due_at: Option<Instant>,
+}
+
+/// A client's command. Its connection sends no other one meanwhile.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Request {
+    pub(crate) place: (LinkId, Ticket),
+    change: Change,
+    until: Instant,
+    is_suggested: bool,
 }
 
 impl Membership {
@@ -84,84 +93,84 @@ impl Membership {
             Entry::Protocol { member, version }.encode(out);
         }
     }
-}
 
-impl Node {
     /// The newest map that this node knows.
     #[must_use]
-    pub fn map(&self) -> &Map {
-        self.membership.newer.as_ref().unwrap_or_else(|| self.members.map())
+    pub(crate) fn map<'a>(&'a self, members: &'a Members) -> &'a Map {
+        self.newer.as_ref().unwrap_or_else(|| members.map())
     }
 
-    /// Whether this node is no member any more. It then serves nothing, and wants to stop.
-    #[must_use]
-    pub fn is_removed(&self) -> bool {
-        self.map().get(self.members.me()).is_none()
-    }
-
-    /// The newest version of the protocol that a member speaks, if it was ever met.
-    fn protocol_of(&self, member: NodeId) -> Option<u64> {
-        if member == self.members.me() {
-            return Some(PROTOCOL.into());
-        }
-        self.membership.protocols.get(&member).copied()
+    /// Whether this node is no member any more.
+    pub(crate) fn is_removed(&self, members: &Members) -> bool {
+        self.map(members).get(members.me()).is_none()
     }
 
     /// Whether a member spoke this node's version of the protocol in its last hello.
-    pub(crate) fn is_upgraded(&self, member: NodeId) -> bool {
-        self.protocol_of(member).is_none_or(|version| version >= PROTOCOL.into())
+    fn is_upgraded(&self, member: NodeId) -> bool {
+        self.protocols.get(&member).is_none_or(|version| *version >= PROTOCOL.into())
     }
 
     /// A member has said hello.
-    pub(crate) fn on_protocol(&mut self, member: NodeId, version: u64) {
-        if self.membership.protocols.insert(member, version) != Some(version) {
+    pub(crate) fn on_protocol(&mut self, ctx: &mut Exchange<'_>, member: NodeId, version: u64) {
+        if self.protocols.insert(member, version) != Some(version) {
             let mut entry = Vec::new();
             Entry::Protocol { member, version }.encode(&mut entry);
-            self.replica.group_commit.log_entries(&entry);
+            ctx.replica.group_commit.log_entries(&entry);
         }
-        self.note_outdated();
+        self.note_outdated(ctx);
     }
 
     /// A log that knows no member's version is of the release before, which all of them ran then.
-    pub(crate) fn resume_protocols(&mut self) {
-        if self.membership.protocols.is_empty()
-            && self.voting.formation.is_formed()
-            && self.map().is_first()
-        {
-            let peers: Vec<NodeId> = self.members.peers().collect();
-            peers.into_iter().for_each(|peer| self.on_protocol(peer, PROTOCOL_OLDEST.into()));
+    pub(crate) fn resume_protocols(&mut self, ctx: &mut Exchange<'_>, is_formed: bool) {
+        if self.protocols.is_empty() && is_formed && self.map(ctx.members).is_first() {
+            let members = ctx.members;
+            members.peers().for_each(|peer| self.on_protocol(ctx, peer, PROTOCOL_OLDEST.into()));
         }
-        self.note_outdated();
+        self.note_outdated(ctx);
     }
 
-    fn note_outdated(&mut self) {
-        let outdated: Votes = self.members.peers().filter(|id| !self.is_upgraded(*id)).collect();
-        self.peers.iter_mut().for_each(|peer| peer.is_outdated = outdated.contains(peer.id));
+    pub(crate) fn note_outdated(&self, ctx: &mut Exchange<'_>) {
+        ctx.peers.iter_mut().for_each(|peer| peer.is_outdated = !self.is_upgraded(peer.id));
     }
 
-    /// Asks the leader to append a map, which it does unless it is busy.
-    fn suggest(&mut self, mut map: Map) {
-        self.name_formation(&mut map);
-        self.strong.suggest(&map);
+    /// A client asks for a change, and waits for so long.
+    pub(crate) fn request(
+        &mut self,
+        now: Instant,
+        place: (LinkId, Ticket),
+        change: Change,
+        patience: Millis,
+    ) {
+        self.requests.push(Request { place, change, until: now + patience, is_suggested: false });
+        self.due_at = Some(now);
     }
 
-    /// Goes on with what is under way, and repeats with each heartbeat what may have been lost.
-    pub(crate) fn run_membership(&mut self, now: Now) {
-        let Some(due_at) = self.membership.due_at else { return };
-        if due_at <= now.mono {
-            self.membership.due_at = Some(now.mono + self.setup.timing.heartbeat);
+    /// If it is time to go on with what is under way, takes the requests. Those that are not answered must
+    /// be [kept](Self::keep). What may have been lost is repeated with each heartbeat.
+    pub(crate) fn take_due(&mut self, now: Instant, heartbeat: Millis) -> Option<Vec<Request>> {
+        self.due_at.filter(|due_at| *due_at <= now)?;
+        self.due_at = Some(now + heartbeat);
+        Some(std::mem::take(&mut self.requests))
+    }
 
-            self.run_requests(now);
-            let is_unfinished = !self.is_removed() && self.push_on(now);
-            let Membership { requests, unsaved, due_at, .. } = &mut self.membership;
-            if !is_unfinished && requests.is_empty() && unsaved.is_none() {
-                *due_at = None;
-            }
-        }
+    pub(crate) fn keep(&mut self, request: Request) {
+        self.requests.push(request);
+    }
 
-        let group_commit = &self.replica.group_commit;
-        if self.membership.unsaved.take_if(|batch| group_commit.is_durable(*batch)).is_some() {
-            self.actions.push_back(Action::SaveMap);
+    /// The present step lacks a member that it needs.
+    pub(crate) const fn on_held_up(&mut self, now: Instant) {
+        self.since = now;
+    }
+
+    /// The map needs no further step from this node.
+    pub(crate) const fn maybe_rest(&mut self) {
+        if self.requests.is_empty() && self.unsaved.is_none() {
+            self.due_at = None;
         }
+    }
+
+    /// Returns true once, when the log has a new map durably, so that the driver may save it.
+    pub(crate) fn poll_logged(&mut self, group_commit: &GroupCommit) -> bool {
+        self.unsaved.take_if(|batch| group_commit.is_durable(*batch)).is_some()
     }
 }

@@ -1,15 +1,29 @@
 //! How far a change is: what each member reports, and when that is enough for the next step (M5 to M7).
 
 use crate::{
-    Node, capacity,
-    peers::{Peer, Report, Service},
-    wire::Frame,
+    capacity,
+    membership::Membership,
+    peers::{Peer, Peers, Report, Service},
+    replica::Replica,
+    voting::Voting,
 };
 use base::{
-    members::{Change, Intent, Member, Quorums, Stage, Votes},
+    members::{Intent, Member, Members, Quorums, Votes},
     record::NodeId,
-    time::Now,
 };
+use raft::{Mark, Raft};
+
+/// What is read to judge a change of the members.
+pub(crate) struct Survey<'a> {
+    pub(crate) membership: &'a Membership,
+    pub(crate) members: &'a Members,
+    pub(crate) peers: &'a Peers,
+    pub(crate) replica: &'a Replica,
+    pub(crate) voting: &'a Voting,
+    pub(crate) raft: &'a Raft,
+    /// No operation of a client is under way.
+    pub(crate) is_idle: bool,
+}
 
 /// What the next step of a change waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,25 +36,9 @@ pub(super) enum Pending {
     Passes(Votes),
 }
 
-impl Node {
-    /// Answers a heartbeat.
-    pub(crate) fn send_report(&mut self, to: NodeId) {
-        if !self.members.map().is_changing() {
-            return;
-        }
-        let (Report { shown, bytes }, epoch) = (self.own_report(), self.members.map().epoch);
-        if let Some(peer) = self.peers.get_mut(to) {
-            peer.say(&Frame::Report { epoch, shown, bytes });
-        }
-    }
-
-    pub(crate) fn on_report(&mut self, from: NodeId, epoch: u32, report: Report) {
-        if let Some(peer) = self.peers.get_mut(from).filter(|_| epoch == self.members.map().epoch) {
-            peer.report = Some(report);
-        }
-    }
-
-    fn own_report(&self) -> Report {
+impl Survey<'_> {
+    /// What this node says in its answer to a heartbeat.
+    pub(crate) fn own_report(&self) -> Report {
         let (own, leaves) = (self.members.own(), self.peers.service == Service::None);
         let has_all = |peer: &&Peer| {
             peer.votes_in_reach() && peer.is_caught_up() && !(leaves && peer.outbox.len() > 0)
@@ -52,9 +50,9 @@ impl Node {
         let is_whole = self.votes() || !(own.is_voter || own.stays());
         // The others refuse some of its records, which it has yet to save.
         let is_whole = is_whole && !self.replica.horizon.is_behind();
-        let is_idle = || self.under_way().0 + self.clients.background.load().0 == 0;
+
         Report {
-            shown: is_spread && is_whole && (!leaves || is_idle()),
+            shown: is_spread && is_whole && (!leaves || self.is_idle),
             bytes: capacity::counted(&self.replica.store),
         }
     }
@@ -63,10 +61,6 @@ impl Node {
     pub(super) fn reports(&self) -> Vec<(NodeId, Report)> {
         let others = self.peers.iter().filter_map(|peer| Some((peer.id, peer.report.clone()?)));
         others.chain([(self.members.me(), self.own_report())]).collect()
-    }
-
-    fn those(&self, which: impl Fn(&Member) -> bool) -> Votes {
-        self.members.map().those(which).collect()
     }
 
     /// Nothing if the next step may be taken.
@@ -94,33 +88,25 @@ impl Node {
         }
     }
 
-    /// Whether this node is not where the map has it.
-    pub(crate) fn has_moved(&self) -> bool {
-        *self.members.address(self.members.me()) != self.members.own().address
+    /// Whether the next step waits for members that are out of reach.
+    pub(crate) fn is_held_up(&self) -> bool {
+        matches!(self.pending(), Some(Pending::Away(_)))
     }
 
-    /// Does this node's part towards a map that needs no further step. Returns whether there is any.
-    pub(super) fn push_on(&mut self, now: Now) -> bool {
-        if matches!(self.pending(), Some(Pending::Away(_))) {
-            self.membership.since = now.mono;
-        }
-        let (map, me) = (self.members.map(), self.members.me());
-        let next = if let Some((_, accepted)) = &self.membership.accepted {
-            // It may be chosen, and nobody knows.
-            Some(accepted.clone())
-        } else if self.has_moved() {
-            self.plan(&Change::Move(me, self.members.address(me).clone()))
-                .ok()
-                .flatten()
-                .filter(|_| self.votes())
-        } else if map.stage == Stage::Rescued {
-            self.strong.raft.leads().is_some().then(|| map.advanced())
-        } else if map.is_changing() {
-            (self.strong.raft.leads().is_some() && self.pending().is_none()).then(|| map.advanced())
-        } else {
-            return false;
-        };
-        next.into_iter().for_each(|next| self.suggest(next));
-        true
+    pub(super) const fn votes(&self) -> bool {
+        self.voting.recovery.votes()
+    }
+
+    fn those(&self, which: impl Fn(&Member) -> bool) -> Votes {
+        self.members.map().those(which).collect()
+    }
+
+    /// In a leader: the members that have yet to catch up with its log.
+    fn marked(&self) -> Votes {
+        let followers = self.raft.followers();
+        followers
+            .filter(|(_, matched, mark)| *mark != Mark::None || matched.0 == 0)
+            .map(|(member, ..)| member)
+            .collect()
     }
 }

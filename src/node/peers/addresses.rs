@@ -4,69 +4,63 @@
 //! first. So a node passes on the addresses at which it reaches members, if the map has others.
 
 use crate::{
-    Action, Node,
-    peers::{Dialing, inbound::Hangup},
+    peers::{Dialing, Peers},
     wire::Frame,
 };
 use base::{
-    members::{Map, MemberAddress},
+    members::{Map, MemberAddress, Members},
     record::NodeId,
     time::Now,
 };
 
-impl Node {
-    /// Whether a member is out of reach, so that the driver may look for its address.
-    #[must_use]
-    pub fn misses_members(&self) -> bool {
-        !self.is_apart() && self.peers.iter().any(|peer| !peer.live)
-    }
-
-    /// A member that the driver has found has this map.
-    pub fn handle_map(&mut self, now: Now, map: Map) {
-        if self.misses_members() && !self.is_foreign(&map) {
-            self.adopt(now, map);
-        }
-    }
-
-    /// A member is said to be at this address. That counts only if there is no link with it.
-    pub fn handle_address(&mut self, now: Now, member: NodeId, address: &MemberAddress) {
-        let peer = self.peers.get_mut(member).filter(|peer| !peer.live && peer.inbound.is_none());
-        let Some(peer) = peer else { return };
-        if self.members.set_address(member, address) {
-            tracing::info!("looking for member {} at {address}", member.0);
-            if !matches!(peer.dialing, Dialing::Connected { .. }) {
-                peer.dialing = Dialing::Waiting { until: now.mono };
-            }
-            self.actions.push_back(Action::SetMembers);
-        }
-    }
-
+impl Peers {
+    /// A member is said to be at this address. That counts only if there is no link with it. Returns
+    /// whether `members` has changed.
     pub(crate) fn on_address(
         &mut self,
         now: Now,
+        members: &mut Members,
         member: NodeId,
-        address: &[u8],
-    ) -> Result<(), Hangup> {
-        self.handle_address(
-            now,
-            member,
-            &MemberAddress::decode(address).ok_or(Hangup::Unexpected)?,
-        );
-        Ok(())
+        address: &MemberAddress,
+    ) -> bool {
+        let peer = self.get_mut(member).filter(|peer| !peer.live && peer.inbound.is_none());
+        let Some(peer) = peer else { return false };
+        let is_new = members.set_address(member, address);
+        if is_new {
+            tracing::info!("looking for member {} at {address}", member.0);
+            if peer.link().is_none() {
+                peer.dialing = Dialing::Waiting { until: now.mono };
+            }
+        }
+        is_new
     }
 
     /// A peer has come into reach: tells all peers where those in reach are that have moved.
-    pub(crate) fn tell_addresses(&mut self) {
-        let members = &self.members;
+    pub(crate) fn tell_addresses(&mut self, members: &Members) {
         let reached =
-            members.map().members.iter().filter(|member| self.peers.in_reach().contains(member.id));
+            members.map().members.iter().filter(|member| self.in_reach().contains(member.id));
         let moved = reached.filter(|member| *members.address(member.id) != member.address);
         let moved: Vec<_> =
             moved.map(|member| (member.id, members.address(member.id).to_string())).collect();
         for (member, address) in &moved {
-            for peer in self.peers.iter_mut().filter(|peer| peer.id != *member) {
+            for peer in self.iter_mut().filter(|peer| peer.id != *member) {
                 peer.ask(&Frame::Address { member: *member, address: address.as_bytes() });
             }
         }
     }
+
+    /// The members under a new map, if that lists this node. The map may bring an address that a connected
+    /// member has left again, and no hello would correct it.
+    pub(crate) fn members_under(&self, before: &Members, map: &Map) -> Option<Members> {
+        let mut members = before.under(map.clone())?;
+        for peer in self.iter().filter(|peer| peer.live || peer.inbound.is_some()) {
+            members.set_address(peer.id, before.address(peer.id));
+        }
+        Some(members)
+    }
+}
+
+/// Whether this node is not where the map has it.
+pub(crate) fn has_moved(members: &Members) -> bool {
+    *members.address(members.me()) != members.own().address
 }

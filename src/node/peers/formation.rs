@@ -90,6 +90,10 @@ impl Formation {
         self.restored = true;
     }
 
+    pub(crate) const fn is_restored(&self) -> bool {
+        self.restored
+    }
+
     /// What a start has found: the id of the data directory, and what may be lost.
     pub(crate) fn set_directory_id(&mut self, directory_id: u64, loss: Loss) {
         (self.directory_id, self.loss) = (directory_id, loss);

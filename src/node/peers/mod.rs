@@ -36,30 +36,31 @@ use base::{
 use data::command::op::Answer;
 use log::{Batch, Seq};
 
-mod addresses;
+pub(crate) mod addresses;
 pub(crate) mod clock;
 mod duplicates;
-mod durable;
+
 pub(crate) mod formation;
-mod hello;
+pub(crate) mod hangup;
+pub(crate) mod hello;
 pub(crate) mod horizon;
 pub(crate) mod inbound;
 pub(crate) mod log_end;
-pub(crate) mod outbound;
+mod outbound;
 pub(crate) mod outbox;
 pub(crate) mod reach;
 pub(crate) mod repair;
 mod restored;
 mod service;
 pub(crate) mod standing;
-mod timers;
+pub(crate) mod timers;
 
 pub(crate) use service::{NO_PEER_MET, Service};
 
 /// The last watermark frame that a peer was sent. It follows from the rest of the state, so it is not
 /// hashed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct LastTold(pub(crate) Vec<u8>);
+struct LastTold(Vec<u8>);
 
 impl Hash for LastTold {
     fn hash<H: Hasher>(&self, _state: &mut H) {}
@@ -69,7 +70,7 @@ impl Hash for LastTold {
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Peer {
     pub(crate) id: NodeId,
-    pub(crate) dialing: Dialing,
+    dialing: Dialing,
     /// Failed attempts to connect since its last heartbeat.
     attempts: u32,
     pub(crate) outbox: Outbox,
@@ -82,8 +83,8 @@ pub(crate) struct Peer {
     /// The same, with everything that this node has got from others in this incarnation.
     caught_up: u64,
     /// On the present link to it.
-    pub(crate) watermark_told: LastTold,
-    pub(crate) ping_at: Instant,
+    watermark_told: LastTold,
+    ping_at: Instant,
     pub(crate) repair_at: Instant,
     /// The link that it has dialed, after its hello.
     pub(crate) inbound: Option<LinkId>,
@@ -121,7 +122,7 @@ pub(crate) struct Peer {
     pub(crate) users: UsersTold,
     pub(crate) horizon: PeerHorizon,
     /// The map lets it lead.
-    pub(crate) is_candidate: bool,
+    is_candidate: bool,
     /// Of the last map that it has sent on its own link.
     pub(crate) epoch: u32,
     /// Under this node's map, on the present link.
@@ -219,7 +220,7 @@ impl Peer {
 
     /// Begins a session with the peer's new incarnation: an empty stream, and a repair pass for
     /// everything before.
-    pub(crate) fn begin_session(&mut self, peer_incarnation: u64) {
+    fn begin_session(&mut self, peer_incarnation: u64) {
         self.peer_incarnation = peer_incarnation;
         self.generation += 1;
         self.outbox.reset();
@@ -227,7 +228,7 @@ impl Peer {
     }
 
     /// An answer to a comparison of a repair pass. Returns true when the pass is complete.
-    pub(crate) fn on_differ(
+    fn on_differ(
         &mut self,
         repair_pass: RepairPass<'_>,
         db: Db,
@@ -275,7 +276,7 @@ impl Peer {
     }
 
     /// The link dialed by this node is gone, and with it all questions.
-    pub(crate) fn on_link_gone(&mut self) {
+    fn on_link_gone(&mut self) {
         self.repair.on_close();
         (self.live, self.votes, self.report) = (false, false, None);
         self.all_are_strong = false;
@@ -297,7 +298,7 @@ impl Peer {
     }
 
     /// Acknowledges what is applied of its stream so far, once a batch is durable.
-    pub(crate) fn owe_ack(&mut self, wait: Option<Batch>) {
+    fn owe_ack(&mut self, wait: Option<Batch>) {
         match self.acks.back_mut() {
             Some((batch, cursor)) if *batch == wait => *cursor = self.cursor,
             Some(_) | None => self.acks.push_back((wait, self.cursor)),
@@ -305,7 +306,7 @@ impl Peer {
     }
 
     /// The last acknowledgement that may leave.
-    pub(crate) fn take_ack(&mut self, is_durable: impl Fn(Batch) -> bool) -> Option<Cursor> {
+    fn take_ack(&mut self, is_durable: impl Fn(Batch) -> bool) -> Option<Cursor> {
         let mut last = None;
         while let Some((wait, cursor)) = self.acks.front()
             && wait.is_none_or(&is_durable)
@@ -373,6 +374,39 @@ impl Peer {
         (self.directory_id, self.formed) = ((directory_id != 0).then_some(directory_id), formed);
     }
 
+    /// It begins a repair pass, of which this node `takes_old_table` or not.
+    pub(crate) fn on_pass_begun(&mut self, takes_old_table: bool) {
+        if self.old_table != OldTableShown::Whole {
+            self.old_table =
+                if takes_old_table { OldTableShown::Partly } else { OldTableShown::No };
+        }
+    }
+
+    /// Its repair pass is over: it has shown this node all that it held.
+    pub(crate) fn on_full_pass(&mut self) {
+        self.has_full_pass = true;
+        if self.old_table == OldTableShown::Partly {
+            self.old_table = OldTableShown::Whole;
+        }
+    }
+
+    /// Its stream begins anew, and what it has shown counts no more.
+    pub(crate) const fn on_restarted(&mut self, incarnation: u64) {
+        (self.has_full_pass, self.old_table) = (false, OldTableShown::No);
+        self.cursor = Cursor { incarnation, generation: 0, pos: 0 };
+    }
+
+    /// The process at its address has answered. If another one has said hello as this member, returns the
+    /// link of that one. It is to be closed, and its process is told why when it dials again.
+    pub(crate) fn on_answered_at_address(
+        &mut self,
+        asked_ms: u64,
+        incarnation: u64,
+    ) -> Option<LinkId> {
+        let duplicate = self.callers.on_answer(asked_ms, incarnation);
+        self.inbound.filter(|_| duplicate == Some(self.cursor.incarnation))
+    }
+
     /// It answers on the link dialed by this node.
     pub(crate) const fn reset_attempts(&mut self) {
         self.attempts = 0;
@@ -437,6 +471,10 @@ impl Peers {
         }
     }
 
+    pub(crate) fn get(&self, id: NodeId) -> Option<&Peer> {
+        self.all.iter().find(|peer| peer.id == id)
+    }
+
     pub(crate) fn get_mut(&mut self, id: NodeId) -> Option<&mut Peer> {
         self.all.iter_mut().find(|peer| peer.id == id)
     }
@@ -467,6 +505,23 @@ impl Peers {
         self.clock
             .refusal()
             .or_else(|| Some(Answer::Error(self.service.refusal().or(unmet)?.into())))
+    }
+
+    /// Asks a member that votes for the keys of the [relayed](crate::relays) operations.
+    pub(crate) fn send_relays(&mut self, rng: &mut Rng) {
+        let is_fit = |peer: &&Peer| peer.is_candidate && peer.votes_in_reach();
+        let fit = self.iter().filter(is_fit).map(|peer| peer.id);
+        let to = fit.max_by_key(|id| Some(*id) == self.relays.to);
+        if self.relays.has_sent() && to != self.relays.to {
+            return;
+        }
+        self.relays.to = to;
+        let Some(to) = to else { return };
+        let mut frames = Vec::new();
+        while let Some((id, relay)) = self.relays.send(|| rng.bits()) {
+            Frame::Relay { id, key: relay.op.op().key }.encode(&mut frames);
+        }
+        self.get_mut(to).into_iter().for_each(|peer| peer.asks.append(&mut frames));
     }
 
     /// Each peer, with the incarnation and the link from which its stream comes.

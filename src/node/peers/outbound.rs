@@ -1,103 +1,42 @@
 //! The link that this node dials to a peer: hello, what the peer answers, and how the stream and the
 //! records of repair get into the link's output.
 
-use crate::wire::PROTOCOL;
 use crate::{
-    LinkId, Node,
-    driver::Action,
-    links::{PeerLink, Side},
-    node::REFILLS_PER_TURN,
-    peers::{Dialing, Peer, inbound::Hangup, repair::RepairPass},
-    wire::{Frame, Greeting, Hello, PEER_BYTE, Welcome},
+    LinkId,
+    ctx::Exchange,
+    links::{Links, PeerLink, Side},
+    peers::{
+        Dialing, Peer, Peers,
+        hangup::Hangup,
+        repair::{Dead, RepairPass},
+    },
+    wire::{self, Frame, Hello, PEER_BYTE, Welcome},
 };
 use base::{
+    buffer::move_bytes,
+    limits::Limits,
     probe::{
         Hook,
         claims::{acknowledged, must},
         reached,
     },
     record::{Db, NodeId},
-    time::Now,
+    time::Millis,
 };
+use data::store::Store;
+use log::Seq;
 
-impl Node {
-    /// A link that this node dialed is open: it says hello.
-    pub(crate) fn open_dialed(&mut self, now: Now, link: LinkId, to: NodeId) {
-        let is_member = !self.is_removed() && !self.peers.standing.is_copy();
-        let Some(peer) = self.peers.get_mut(to).filter(|_| is_member) else {
-            return self.actions.push_back(Action::Close(link));
-        };
-        let stale = peer.link();
-        peer.on_link_gone();
-        peer.dialing = Dialing::Connected { link };
-        let mut opened = PeerLink::new(Side::Dialed { to, live: false }, now);
-        opened.out.push(PEER_BYTE);
-        let greeting = Greeting::encode(&self.members, &self.provenance());
-        let hello = Hello {
-            protocol: PROTOCOL,
-            cluster: self.members.cluster_id(),
-            slots: self.setup.slots,
-            from: self.members.me(),
-            to,
-            incarnation: self.replica.incarnation(),
-            directory_id: self.voting.formation.directory_id_told(),
-            formed: self.voting.recovery.votes(),
-            members: &greeting,
-        };
-        Frame::Hello(hello).encode(opened.out.tail());
-        self.links.table.insert(link, opened);
-        self.links.mark_dirty(link);
-        if let Some(stale) = stale.filter(|stale| *stale != link) {
-            self.drop_link(stale);
-        }
-    }
+/// How often frames of stream and repair may be moved into one link's output in a turn, so that a peer
+/// that has much to catch up on does not hold up the others.
+const REFILLS_PER_TURN: u8 = 4;
 
-    /// A heartbeat is answered, with what the peer's clock shows.
-    pub(crate) fn on_pong(&mut self, now: Now, from: NodeId, asked_ms: u64, wall_ms: u64) {
-        self.peers.get_mut(from).into_iter().for_each(Peer::reset_attempts);
-        self.peers.clock.on_told(now.mono, from, asked_ms, wall_ms);
-        if let Some(incarnation) = self.peers.get_mut(from).map(|peer| peer.peer_incarnation) {
-            self.on_answered_at_address(now, from, asked_ms, incarnation);
-        }
-    }
-
-    /// Repair: which digests differ at a peer.
-    pub(crate) fn on_differ(
-        &mut self,
-        now: Now,
-        (link, from): (LinkId, NodeId),
-        db: Db,
-        bits: &[u8],
-    ) -> Result<(), Hangup> {
-        let (peer, repair_pass) = self.repair_pass(from, link).ok_or(Hangup::Unexpected)?;
-        if peer.on_differ(repair_pass, db, bits)? {
-            self.on_repair_pass_complete(now, from);
-        }
-        self.links.mark_dirty(link);
-        Ok(())
-    }
-
-    /// Repair: which records a peer wants, and which keys were deleted.
-    pub(crate) fn on_want(
-        &mut self,
-        now: Now,
-        (link, from): (LinkId, NodeId),
-        bits: &[u8],
-        dead: &[u8],
-    ) -> Result<(), Hangup> {
-        let (peer, repair_pass) = self.repair_pass(from, link).ok_or(Hangup::Unexpected)?;
-        let dead = peer.repair.on_want(repair_pass, bits, dead)?;
-        self.links.mark_dirty(link);
-        self.drop_dead(now, from, &dead);
-        Ok(())
-    }
-
-    /// The peer has everything before `pos`, durably.
-    pub(crate) fn on_ack(&mut self, to: NodeId, generation: u64, pos: u64) -> Result<(), Hangup> {
-        let peer = self.peers.get_mut(to).ok_or(Hangup::Unexpected)?;
+impl Peers {
+    /// The peer has everything before `pos`, durably. Returns whether that counts in database 1.
+    pub(crate) fn on_ack(&mut self, to: NodeId, generation: u64, pos: u64) -> Result<bool, Hangup> {
+        let peer = self.get_mut(to).ok_or(Hangup::Unexpected)?;
         if peer.outbox.is_behind() {
             // The outbox has overflowed since the last frame, and the link is about to be closed.
-            return Ok(());
+            return Ok(false);
         }
         let ours = generation == peer.generation;
         if !ours || !peer.outbox.on_ack(pos) {
@@ -106,127 +45,216 @@ impl Node {
         must(|| generation == peer.generation, "an acknowledgement counts for its own session");
         peer.reset_attempts();
         acknowledged(to.0, peer.generation, pos);
-        if peer.votes {
-            self.quorum.on_ack(to, pos);
-        }
-        Ok(())
+        Ok(peer.votes)
     }
 
-    /// Resumes the session that the peer remembers, or begins a new one with a repair pass.
-    pub(crate) fn on_welcome(
+    /// Moves questions and answers into their links, after the `position` of this node's log, and notes links
+    /// whose stream has grown. Returns the peers whose outbox has overflowed, with the link to close.
+    pub(crate) fn send_frames(
         &mut self,
-        now: Now,
-        link: LinkId,
-        to: NodeId,
-        welcome: &Welcome,
-    ) -> Result<(), Hangup> {
-        let Welcome { incarnation, generation, pos, .. } = *welcome;
-        self.on_link_changed(now, to);
-        let asked_ms = self.links.peer(link).map_or(0, |open| open.opened_ms);
-        self.peers.clock.on_told(now.mono, to, asked_ms, welcome.wall_ms);
-        if let Some(peer) = self.peers.get_mut(to) {
-            peer.on_formed(welcome.directory_id, welcome.formed);
+        links: &mut Links,
+        position: Seq,
+    ) -> Vec<(NodeId, LinkId)> {
+        let mut behind = Vec::new();
+        for peer in self.iter_mut() {
+            let grown = !peer.asks.is_empty() || peer.outbox.has_unsent();
+            if (grown || peer.outbox.is_behind())
+                && let Some(link) = peer.link().filter(|_| peer.live)
+                && let Some(open) = links.peer_mut(link)
+            {
+                peer.logs.tell_asked(position, open.out.tail());
+                move_bytes(&mut peer.asks, open.out.tail());
+                if peer.outbox.is_behind() {
+                    behind.push((peer.id, link));
+                } else {
+                    links.mark_dirty(link);
+                }
+            }
+            if !peer.says.is_empty()
+                && let Some(link) = peer.inbound
+                && let Some(open) = links.peer_mut(link)
+            {
+                peer.logs.tell_said(position, open.out.tail());
+                open.out.extend(&peer.says);
+                links.mark_dirty(link);
+            }
+            peer.asks.clear();
+            peer.says.clear();
         }
-        if self.on_recalled(now, to, welcome.logged) {
-            return Ok(());
-        }
-        self.on_answered_at_address(now, to, asked_ms, incarnation);
-        self.on_welcomed_anew(now, to, incarnation);
-        let peer = self.peers.get_mut(to).ok_or(Hangup::Unexpected)?;
-        let same = peer.peer_incarnation == incarnation && peer.generation == generation;
-        let resumed = if same && peer.outbox.resume(pos) {
-            Some(pos)
-        } else {
-            reached(Hook::SessionBegun);
-            peer.begin_session(incarnation);
-            None
-        };
-        let pos = resumed.unwrap_or(0);
-        let votes = peer.formed && !self.voting.recovery.has_known_loss(to, incarnation);
-        (peer.live, peer.votes) = (true, votes);
-        peer.horizon.on_welcome();
-        let (generation, repair_pass_needed) = (peer.generation, peer.repair.is_needed());
-        peer.ping_at = now.mono;
-        if let Some(open) = self.links.peer_mut(link) {
-            open.side = Side::Dialed { to, live: true };
-        }
-        self.say(link, Frame::Begin { generation, pos });
-        self.greet_with_horizon(link);
-        let (recovery, mut ctx) = self.recovery(now);
-        recovery.on_welcome(&mut ctx, to, incarnation);
-        tracing::info!(peer = %self.members.name(to), resumed = pos > 0, "peer connected");
-        if repair_pass_needed {
-            self.start_repair(now, to, link);
-        }
-        self.maybe_form();
-        self.on_confirmed(to);
-        self.tell_addresses();
-        if let (Some(directory_ids), Some(peer)) =
-            (self.voting.formation.directory_ids(), self.peers.get_mut(to))
-        {
-            peer.ask(&Frame::Formation { directory_ids });
-        }
-        let (recovery, mut ctx) = self.recovery(now);
-
-        recovery.on_live(&mut ctx, to);
-        let (quorum, mut ctx) = self.quorum(now);
-        quorum.on_live(&mut ctx, to, resumed.is_some());
-        Ok(())
-    }
-
-    pub(crate) fn on_refuse(
-        &mut self,
-        now: Now,
-        link: LinkId,
-        to: NodeId,
-        incarnation: u64,
-        reason: &[u8],
-    ) {
-        let reason = String::from_utf8_lossy(reason);
-        let reason = reason.escape_debug();
-        tracing::warn!(peer = %self.members.name(to), "a peer refused this node: {reason}");
-        self.close(now, link);
-        if incarnation > self.replica.incarnation() {
-            // This node's clock went back between two incarnations. Streams of this one must not be
-            // taken for those of the earlier one.
-            self.replica.outlive(incarnation);
-            self.voting.hearing.history.renumber(self.replica.incarnation());
-            self.actions.push_back(Action::SaveIncarnation);
-            let links = self.peers.iter().flat_map(|peer| [peer.link(), peer.inbound]);
-            let links: Vec<LinkId> = links.flatten().collect();
-            links.into_iter().for_each(|link| self.close(now, link));
-            self.peers.iter_mut().for_each(|peer| peer.outbox.give_up());
-        }
+        behind
     }
 
     /// Moves frames of stream and repair into a link's output once that is empty.
-    pub(crate) fn refill(&mut self, link: LinkId) {
-        let room = self.setup.limits.link_output;
-        let Some(open) = self.links.peer_mut(link) else { return };
+    pub(crate) fn refill(
+        &mut self,
+        links: &mut Links,
+        link: LinkId,
+        store: &Store,
+        limits: &Limits,
+    ) {
+        let room = limits.link_output;
+        let Some(open) = links.peer_mut(link) else { return };
         let Side::Dialed { to, live: true } = open.side else { return };
         if !open.out.is_empty() {
             return;
         }
-        let Some(peer) = self.peers.get_mut(to) else { return };
+        let Some(peer) = self.get_mut(to) else { return };
         if open.refills == REFILLS_PER_TURN {
             if peer.outbox.has_unsent() || peer.repair.is_copying() {
-                self.links.runnable.push_back(link);
+                links.runnable.push_back(link);
             }
             return;
         }
         open.refills += 1;
         open.out.extend(peer.outbox.take_unsent(room));
-        let (span, offer_size) = (self.setup.limits.repair_span, self.setup.limits.offer_size);
-        let out = open.out.tail();
-        peer.repair
-            .fill(RepairPass { store: &self.replica.store, span, offer_size, out }, 2 * room);
+        peer.repair.fill(repair_pass(store, limits, open), 2 * room);
+    }
+}
+
+impl Exchange<'_> {
+    /// A link that this node dialed is open: it says hello. Returns an earlier link that this one replaces.
+    pub(crate) fn say_hello(&mut self, link: LinkId, hello: Hello<'_>) -> Option<LinkId> {
+        let peer = self.peers.get_mut(hello.to)?;
+        let stale = peer.link().filter(|stale| *stale != link);
+        peer.on_link_gone();
+        peer.dialing = Dialing::Connected { link };
+        let mut opened = PeerLink::new(Side::Dialed { to: hello.to, live: false }, self.now);
+        opened.out.push(PEER_BYTE);
+        self.links.table.insert(link, opened);
+        self.links.say(link, &Frame::Hello(hello));
+        stale
+    }
+
+    /// Resumes the session that the peer remembers, or begins a new one. Returns where it is resumed.
+    pub(crate) fn begin_stream(
+        &mut self,
+        link: LinkId,
+        to: NodeId,
+        welcome: &Welcome,
+        votes: bool,
+    ) -> Result<Option<u64>, Hangup> {
+        let Welcome { incarnation, generation, pos, .. } = *welcome;
+        let peer = self.peers.get_mut(to).ok_or(Hangup::Unexpected)?;
+        let same = peer.peer_incarnation == incarnation && peer.generation == generation;
+        let resumed = (same && peer.outbox.resume(pos)).then_some(pos);
+        if resumed.is_none() {
+            reached(Hook::SessionBegun);
+            peer.begin_session(incarnation);
+        }
+        (peer.live, peer.votes, peer.ping_at) = (true, votes, self.now.mono);
+        peer.horizon.on_welcome();
+        self.links.set_side(link, Side::Dialed { to, live: true });
+        self.links
+            .say(link, &Frame::Begin { generation: peer.generation, pos: resumed.unwrap_or(0) });
+        self.greet_with_horizon(link);
+        Ok(resumed)
+    }
+
+    /// Begins a repair pass towards a peer, on this node's live link to it.
+    pub(crate) fn start_repair(&mut self, id: NodeId, link: LinkId) {
+        let jitter = Millis(self.rng.below(self.setup.timing.repair.0 / 4 + 1));
+        self.tell_watermark(id, link, true);
+        let repair_at = self.now.mono + self.setup.timing.repair + jitter;
+        let Some((peer, repair_pass)) = self.repair_pass(id, link) else { return };
+        peer.repair_at = repair_at;
+        peer.repair.start(repair_pass);
+        self.links.mark_dirty(link);
+    }
+
+    /// Repair: which digests differ at a peer. Returns whether the pass is complete. The link may have more
+    /// output then, which the caller notes.
+    pub(crate) fn on_differ(
+        &mut self,
+        link: LinkId,
+        from: NodeId,
+        db: Db,
+        bits: &[u8],
+    ) -> Result<bool, Hangup> {
+        let (peer, repair_pass) = self.repair_pass(from, link).ok_or(Hangup::Unexpected)?;
+        let is_complete = peer.on_differ(repair_pass, db, bits)?;
+        if is_complete {
+            tracing::debug!(peer = %self.members.name(from), "repair pass complete");
+            self.replica.watermarks.on_cleaned(from);
+        }
+        Ok(is_complete)
+    }
+
+    /// Repair: which records a peer wants. Returns those whose keys it has deleted.
+    pub(crate) fn on_want(
+        &mut self,
+        link: LinkId,
+        from: NodeId,
+        bits: &[u8],
+        dead: &[u8],
+    ) -> Result<Vec<Dead>, Hangup> {
+        let (peer, repair_pass) = self.repair_pass(from, link).ok_or(Hangup::Unexpected)?;
+        let dead = peer.repair.on_want(repair_pass, bits, dead)?;
+        self.links.mark_dirty(link);
+        Ok(dead)
+    }
+
+    /// Sends a peer watermark and marks if they have changed, or if a repair pass begins.
+    pub(crate) fn tell_watermark(&mut self, id: NodeId, link: LinkId, begins: bool) {
+        let (Some(peer), Some(open)) = (self.peers.get_mut(id), self.links.peer_mut(link)) else {
+            return;
+        };
+        if !open.is_live() {
+            return;
+        }
+        let watermarks = &self.replica.watermarks;
+        let promises = watermarks.is_whole() && peer.is_caught_up() && !peer.outbox.has_unsent();
+        let promised = if promises { self.replica.promise() } else { 0 };
+        let (hlc, incarnations) = self.replica.watermark_told();
+        let mut row = Vec::with_capacity(incarnations.len() * 2);
+        let watermarks = &self.replica.watermarks;
+        // A node that is behind lacks deletions, so nothing may rest on what it has.
+        let is_behind = self.replica.horizon.is_behind();
+        for mark in watermarks.row().iter().filter(|_| !is_behind) {
+            wire::push_mark(&mut row, mark.incarnation, mark.hlc);
+        }
+        let clock = if begins { self.replica.clock() } else { 0 };
+        let (incarnations, row) = (&incarnations[..], &row[..]);
+        let mut bytes = Vec::with_capacity(64 + incarnations.len() + row.len());
+        let sound = watermarks.is_sound() && !is_behind;
+        let told = wire::Watermark { begins, sound, clock, promised, hlc, incarnations, row };
+        Frame::Watermark(told).encode(&mut bytes);
+        if begins || peer.watermark_told.0 != bytes {
+            open.out.extend(&bytes);
+            self.links.mark_dirty(link);
+            peer.watermark_told.0 = bytes;
+        }
+    }
+
+    /// Tells this node's horizon on a link that opens, if it knows of any.
+    pub(crate) fn greet_with_horizon(&mut self, link: LinkId) {
+        if self.replica.horizon.known() > 0 {
+            self.tell_horizon(link);
+        }
+    }
+
+    /// A node that is behind is no source.
+    pub(crate) fn tell_horizon(&mut self, link: LinkId) {
+        let (horizon, (watermark, incarnations)) =
+            (&self.replica.horizon, self.replica.watermark_told());
+        let behind = horizon.is_behind();
+        let hlc = if behind { 0 } else { horizon.hlc() };
+        self.links
+            .say(link, &Frame::Horizon { behind, hlc, watermark, incarnations: &incarnations });
+    }
+
+    /// Puts a frame into the links with all peers, in both directions.
+    pub(crate) fn say_to_all(&mut self, frame: &Frame<'_>) {
+        self.peers.links().for_each(|link| self.links.say(link, frame));
     }
 
     /// A peer, and what its repair pass works with.
     fn repair_pass(&mut self, to: NodeId, link: LinkId) -> Option<(&mut Peer, RepairPass<'_>)> {
-        let (span, offer_size) = (self.setup.limits.repair_span, self.setup.limits.offer_size);
-        let out = self.links.peer_mut(link)?.out.tail();
-        let peer = self.peers.get_mut(to)?;
-        Some((peer, RepairPass { store: &self.replica.store, span, offer_size, out }))
+        let open = self.links.peer_mut(link)?;
+        Some((self.peers.get_mut(to)?, repair_pass(&self.replica.store, &self.setup.limits, open)))
     }
+}
+
+fn repair_pass<'a>(store: &'a Store, limits: &Limits, open: &'a mut PeerLink) -> RepairPass<'a> {
+    let (span, offer_size) = (limits.repair_span, limits.offer_size);
+    RepairPass { store, span, offer_size, out: open.out.tail() }
 }

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use crate::Node;
+use crate::peers::Peers;
 use base::{
+    members::Members,
     record::NodeId,
-    time::{Instant, Millis, Now},
+    time::{Instant, Millis},
 };
 
 #[derive(Clone, Debug, Default)]
@@ -35,26 +36,22 @@ impl Reach {
     }
 }
 
-impl Node {
-    /// A node that does not vote logs something else.
-    pub(crate) fn log_reach(&mut self, now: Now) {
-        if !self.voting.recovery.votes()
-            || self.stopping.draining.is_some()
-            || self.capacity.disk.is_cut_off
-        {
-            return;
-        }
-        self.log_members(now);
-        let (reached, count, needed) = self.peers.tally(true);
-        match self.admin.observer.reach.majority.on_look(
-            now.mono,
-            reached >= needed,
-            self.setup.timing.silence,
-        ) {
+impl ReachLog {
+    /// Only for a node that votes. One that does not logs something else.
+    pub(crate) fn look(
+        &mut self,
+        now: Instant,
+        members: &Members,
+        peers: &Peers,
+        patience: Millis,
+    ) {
+        self.log_members(now, members, peers, patience);
+        let (reached, count, needed) = peers.tally(true);
+        match self.majority.on_look(now, reached >= needed, patience) {
             Some(true) => tracing::info!("majority reached again"),
             Some(false) => {
-                let gone = self.peers.iter().filter(|peer| !peer.votes_in_reach());
-                let gone: Vec<&str> = gone.map(|peer| self.members.name(peer.id)).collect();
+                let gone = peers.iter().filter(|peer| !peer.votes_in_reach());
+                let gone: Vec<&str> = gone.map(|peer| members.name(peer.id)).collect();
                 tracing::warn!(
                     "majority lost: {reached} of {} nodes reached, {needed} needed; all databases but 2 \
                      refuse requests until {} can be reached again",
@@ -66,12 +63,11 @@ impl Node {
         }
     }
 
-    fn log_members(&mut self, now: Now) {
-        let members = &mut self.admin.observer.reach.members;
-        members.retain(|id, _| self.members.map().get(*id).is_some());
-        for peer in self.peers.iter() {
-            let (name, reach) = (self.members.name(peer.id), members.entry(peer.id).or_default());
-            match reach.on_look(now.mono, peer.live, self.setup.timing.silence) {
+    fn log_members(&mut self, now: Instant, members: &Members, peers: &Peers, patience: Millis) {
+        self.members.retain(|id, _| members.map().get(*id).is_some());
+        for peer in peers.iter() {
+            let (name, reach) = (members.name(peer.id), self.members.entry(peer.id).or_default());
+            match reach.on_look(now, peer.live, patience) {
                 Some(true) => tracing::info!(peer = %name, "member reached again"),
                 Some(false) => tracing::warn!(
                     peer = %name,

@@ -9,22 +9,21 @@
 //! node recovers like an empty one.
 
 use crate::{
-    LinkId, Node,
     links::Side,
-    loss::NotVoting,
-    peers::inbound::Hangup,
+    peers::hangup::Hangup,
     wire::{self, Frame, Greeting, Hello},
 };
 use base::{
-    members::{Members, Votes},
+    members::{Members, Quorums, Votes},
     record::NodeId,
-    time::Now,
 };
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct BackupGuard {
     /// This node has a backup, and knows of no cluster that has formed with it.
     is_on: bool,
+    /// The id of the restored directory.
+    directory_id: u64,
     /// The members that had the data of a formed cluster when they were last heard.
     refused: Votes,
     /// Those that voted in it.
@@ -34,6 +33,11 @@ pub(crate) struct BackupGuard {
 impl BackupGuard {
     pub(crate) const fn is_on(&self) -> bool {
         self.is_on
+    }
+
+    /// A start has found a restored directory, and no trace of a formation.
+    pub(crate) const fn begin(&mut self, directory_id: u64) {
+        (self.is_on, self.directory_id) = (true, directory_id);
     }
 
     /// The cluster has formed with this node's directory.
@@ -54,90 +58,66 @@ impl BackupGuard {
             )
         })
     }
-}
-
-impl Node {
-    /// A start has found a restored directory.
-    pub(crate) fn guard_backup(&mut self) {
-        self.peers.backup_guard.is_on = !self.voting.formation.has_formed()
-            && self.cluster_identity().is_none()
-            && self.members.map().is_first();
-    }
-
-    /// Once all members have merged, this node waits for the news that the cluster has formed.
-    fn guards_backup(&self) -> bool {
-        self.peers.backup_guard.is_on
-            && !self.voting.recovery.is_ready()
-            && !self.voting.formation.has_formed()
-    }
-
-    fn is_among(&self, mut directory_ids: impl Iterator<Item = u64>) -> bool {
-        directory_ids.nth(self.members.me().index()) == Some(self.voting.formation.directory_id())
-    }
 
     /// Why a restored node refuses a member's hello, if it does.
-    pub(super) fn backup_objection(
+    pub(crate) fn objection(
         &mut self,
+        members: &Members,
         caller: &str,
         hello: &Hello<'_>,
         greeting: &Greeting,
     ) -> Option<String> {
-        if !self.guards_backup() {
-            return None;
-        }
         // The cluster before may have had other founders, and so other ids.
-        let has_our_ids = hello.cluster == self.members.cluster_id();
+        let has_our_ids = hello.cluster == members.cluster_id();
         let is_caller = |id: &NodeId| {
-            if has_our_ids { *id == hello.from } else { self.members.name(*id) == caller }
+            if has_our_ids { *id == hello.from } else { members.name(*id) == caller }
         };
-        let from = self.members.peers().find(is_caller)?;
-        let (theirs, voting) = (&greeting.provenance, &mut self.peers.backup_guard.voting);
-        voting.retract(from);
+        let from = members.peers().find(is_caller)?;
+        let theirs = &greeting.provenance;
+        self.voting.retract(from);
         if hello.formed && has_our_ids {
-            voting.add(from);
+            self.voting.add(from);
         }
-        if self.peers.quorums.is_met(*voting) {
+        if Quorums::of(members.map()).is_met(self.voting) {
             tracing::warn!(
                 "this node was restored from a backup, but a majority of its cluster runs with data of its \
                  own: this node takes those. To go back to the backup, stop all nodes and restore it again, \
                  with empty directories on the others"
             );
-            self.peers.backup_guard.lift();
-        } else if self.is_among(theirs.directory_ids.iter().copied()) {
+            self.lift();
+        } else if self.is_among(members.me(), theirs.directory_ids.iter().copied()) {
             // This node has restarted in the last moment of the formation.
-            self.peers.backup_guard.lift();
+            self.lift();
         } else if theirs.identity.is_some()
             || !theirs.directory_ids.is_empty()
             || greeting.map.is_some()
         {
-            self.peers.backup_guard.refused.add(from);
+            self.refused.add(from);
         } else if !hello.formed {
-            self.peers.backup_guard.refused.retract(from);
+            self.refused.retract(from);
             return None;
         } else {
             // An earlier release tells its formation only after the hello.
             return None;
         }
-        self.peers.backup_guard.advice(&self.members)
+        self.advice(members)
     }
 
     /// Ends a link on which a restored node would learn of another formation. The next hello of that
     /// peer gets the reason.
-    pub(crate) fn admit_beside_backup(
+    pub(crate) fn admit(
         &mut self,
+        me: NodeId,
         side: Side,
         frame: &Frame<'_>,
     ) -> Result<(), Hangup> {
-        if !self.guards_backup() {
-            return Ok(());
-        }
         match (side, frame) {
             (Side::Accepted { from: Some(from), .. }, Frame::Formation { directory_ids }) => {
-                if self.is_among(wire::directory_ids(directory_ids).flatten()) {
-                    self.peers.backup_guard.lift();
+                if self.is_among(me, wire::directory_ids(directory_ids).flatten()) {
+                    self.lift();
                     return Ok(());
                 }
-                self.peers.backup_guard.refused.add(from);
+                self.refused.add(from);
                 Err(Hangup::NotRestored)
             }
             (_, Frame::Welcome(welcome)) if welcome.formed => Err(Hangup::NotRestored),
@@ -146,11 +126,7 @@ impl Node {
         }
     }
 
-    /// This node has learned of a formation, and will copy that cluster's data. Restored peers must
-    /// judge it by a new hello before it passes any on.
-    pub(crate) fn part_from_restored(&mut self, now: Now) {
-        let restored = self.peers.iter().filter(|peer| peer.waits == Some(NotVoting::Restored));
-        let links: Vec<LinkId> = restored.filter_map(|peer| peer.link()).collect();
-        links.into_iter().for_each(|link| self.close(now, link));
+    fn is_among(&self, me: NodeId, mut directory_ids: impl Iterator<Item = u64>) -> bool {
+        directory_ids.nth(me.index()) == Some(self.directory_id)
     }
 }

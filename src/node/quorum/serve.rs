@@ -3,7 +3,7 @@
 
 use crate::{
     ctx::Ctx,
-    peers::inbound::Hangup,
+    peers::hangup::Hangup,
     quorum::{Quorum, decide::INVALID_RECORD, tally::Report, task::Task},
     replica::{Refused, Replica},
     wire::{self, Frame},

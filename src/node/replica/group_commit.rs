@@ -14,9 +14,8 @@ use std::hash::{Hash, Hasher};
 
 use crate::wire;
 use base::{
-    members::ClusterIdentity,
     probe::{Hook, Mutant, claims, planted, reached},
-    record::{Ballot, Db, NodeId, Version},
+    record::{Db, NodeId, Version},
 };
 use log::{Batch, Entry, PAYLOAD_SIZE_MAX, Seq};
 use xxhash_rust::xxh3::xxh3_64;
@@ -189,21 +188,6 @@ impl GroupCommit {
     pub(crate) fn log_formed(&mut self, directory_ids: &[u8]) {
         self.sync = true;
         Entry::Formed { directory_ids }.encode(&mut self.bytes);
-    }
-
-    /// Peers hear nothing before it is synced.
-    pub(crate) fn log_cluster(&mut self, identity: ClusterIdentity) {
-        (self.sync, self.peers_wait) = (true, self.gathering.batch);
-        Entry::Cluster { identity }.encode(&mut self.bytes);
-    }
-
-    /// A chosen map has no ballot. Peers hear nothing before it is synced (M2).
-    pub(crate) fn log_map(&mut self, ballot: Ballot, map: &[u8]) {
-        self.sync = true;
-        if ballot == Ballot::NONE {
-            self.peers_wait = self.gathering.batch;
-        }
-        Entry::Map { ballot, map }.encode(&mut self.bytes);
     }
 
     /// A version was assigned. Keeps the bound at least half of `reach` above it.

@@ -230,6 +230,13 @@ impl Horizon {
         left != open.coordinators
     }
 
+    /// A peer begins a repair pass.
+    pub(crate) fn on_pass_begun(&mut self, member: NodeId) {
+        if self.source() == Some((member, Step::Asked)) {
+            self.set_source(member, Step::Copying);
+        }
+    }
+
     /// A link to a member has opened or closed. It may have lost data, or met one that was left out.
     pub(crate) fn on_link_changed(&mut self, member: NodeId) {
         self.handing_over.0.retract(member);

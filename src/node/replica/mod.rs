@@ -38,6 +38,8 @@ pub(crate) mod rounds;
 pub(crate) mod unmerged;
 pub(crate) mod watermark;
 
+/// The strong databases have no tombstones.
+const SWEPT: [Db; 3] = [Db::QUORUM, Db::EVENTUAL, Db::USERS];
 /// Bits of a hybrid-logical- clock timestamp below its milliseconds.
 const COUNTER_BITS: u32 = 16;
 #[derive(Clone, Debug, Hash)]
@@ -248,7 +250,7 @@ impl Replica {
     pub(crate) fn remove_versions_of(&mut self, nodes: &[NodeId]) {
         let slots = self.store.slots();
         for (db, slot) in
-            removal::SWEPT.into_iter().flat_map(|db| (0..slots).map(move |slot| (db, Slot(slot))))
+            SWEPT.into_iter().flat_map(|db| (0..slots).map(move |slot| (db, Slot(slot))))
         {
             let mut theirs = Vec::new();
             self.store.page(db, slot, PageCursor::default(), |record| {
@@ -266,7 +268,7 @@ impl Replica {
     }
 
     /// Logs the GC watermark, before anything is removed or refused because of it.
-    pub(crate) fn log_watermark(&mut self) {
+    fn log_watermark(&mut self) {
         let Watermark { hlc, incarnations } = self.watermarks.watermark();
         self.group_commit.log_watermark(*hlc, incarnations);
         let hlc = *hlc;
@@ -274,7 +276,7 @@ impl Replica {
     }
 
     /// Logs the state of the horizon. Peers hear nothing before it is synced.
-    pub(crate) fn log_horizon(&mut self) {
+    fn log_horizon(&mut self) {
         self.group_commit.log_before_talking(&self.horizon.entry());
         self.raise_clock(self.horizon.known());
     }
@@ -322,7 +324,7 @@ impl Replica {
     }
 
     /// New versions will be above `hlc`.
-    pub(crate) fn raise_clock(&mut self, hlc: u64) {
+    fn raise_clock(&mut self, hlc: u64) {
         if hlc > self.clock.hlc {
             (self.clock.hlc, self.clock.moved) = (hlc, None);
         }
@@ -388,7 +390,7 @@ impl Replica {
 
     /// Merges a record that was refused because it [contests](Refused::Contests) a round. This node must
     /// take no part in database 1.
-    pub(crate) fn merge_contesting(&mut self, encoded: &[u8]) -> Result<(), Refused> {
+    fn merge_contesting(&mut self, encoded: &[u8]) -> Result<(), Refused> {
         let record = Record::decode(encoded).map_err(Refused::Malformed)?;
         if self.is_newer(record.db, record.key, record.version) {
             if !self.horizon.is_contested() {

@@ -11,15 +11,18 @@
 //! pauses database 1, and coordinates a higher round, which overrules either outcome.
 
 use crate::{
-    Node,
+    ctx::Exchange,
     peers::Peer,
+    recovery::Recovery,
     replica::{
         Refused,
+        catch_up::HorizonParts,
         horizon::{COVERED, Prepared, Round},
     },
     wire::Frame,
 };
 use base::{
+    limits::Timing,
     members::Votes,
     probe::{Hook, reached},
     record::NodeId,
@@ -37,7 +40,7 @@ pub(crate) struct Rounds {
     /// This node begins no round before then.
     next: Instant,
     /// When to go on with a round, or with catching up.
-    pub(crate) due_at: Option<Instant>,
+    due_at: Option<Instant>,
 }
 
 /// The explorer has no tombstones.
@@ -62,78 +65,94 @@ const fn is_connected(peer: &Peer) -> bool {
     peer.live && peer.inbound.is_some()
 }
 
-impl Node {
+impl Rounds {
+    pub(crate) const fn next_timer(&self) -> Option<Instant> {
+        self.due_at
+    }
+
+    /// There is something to go on with.
+    pub(crate) const fn wake(&mut self, now: Now) {
+        self.due_at = Some(now.mono);
+    }
+
     /// Goes on with a round or with catching up, and begins a round if one is needed.
-    pub(crate) fn run_horizon(&mut self, now: Now) {
-        if self.removal.rounds.due_at.is_some_and(|due| due > now.mono) {
+    pub(crate) fn run(
+        &mut self,
+        ctx: &mut Exchange<'_>,
+        parts: &mut HorizonParts<'_>,
+        is_stopping: bool,
+    ) {
+        if self.due_at.is_some_and(|due| due > ctx.now.mono) {
             return;
         }
-        self.catch_up(now);
-        if self.needs_round(now) {
-            self.coordinate_round(now);
+        parts.find_source(ctx);
+        if !is_stopping && self.needs_round(ctx, parts) {
+            self.coordinate_round(ctx, parts);
         }
-        self.advance_round(now);
-        self.ask_for_outcome(now);
-        if self.replica.horizon.needed().is_some() {
-            self.maybe_resume_quorum(now);
+        self.advance_round(ctx, parts);
+        Self::ask_for_outcome(ctx, parts);
+        if ctx.replica.horizon.needed().is_some() {
+            parts.maybe_resume_quorum(ctx);
         }
-        let (horizon, rounds) = (&self.replica.horizon, &mut self.removal.rounds);
+        let horizon = &ctx.replica.horizon;
         let goes_on =
-            rounds.attempt.is_some() || horizon.prepared().is_some() || horizon.needed().is_some();
-        rounds.due_at = goes_on.then_some(now.mono + self.setup.timing.heartbeat);
+            self.attempt.is_some() || horizon.prepared().is_some() || horizon.needed().is_some();
+        self.due_at = goes_on.then_some(ctx.now.mono + ctx.setup.timing.heartbeat);
     }
 
     /// A link to a member has opened or closed, or there is a new map.
-    pub(crate) fn on_links_changed(&mut self, now: Now) {
-        let rounds = &mut self.removal.rounds;
-        (rounds.attempt, rounds.has_shown) = (None, false);
-        rounds.next = now.mono + self.setup.timing.silence;
+    pub(crate) fn on_links_changed(&mut self, now: Now, timing: &Timing) {
+        (self.attempt, self.has_shown) = (None, false);
+        self.next = now.mono + timing.silence;
     }
 
     /// The coordinator asks this node to take part. `ready` says that it has handed everything over.
-    pub(crate) fn on_round(&mut self, now: Now, round: Round, ready: bool) {
-        if let Some(Prepared { hlc, .. }) = self.replica.horizon.prepared()
+    pub(crate) fn on_round(
+        &mut self,
+        ctx: &mut Exchange<'_>,
+        parts: &mut HorizonParts<'_>,
+        round: Round,
+        ready: bool,
+    ) {
+        if let Some(Prepared { hlc, .. }) = ctx.replica.horizon.prepared()
             && round.hlc <= hlc
         {
             // If that is another round, the coordinator begins a higher one.
-            let coordinator = self.peers.get_mut(round.coordinator);
-            coordinator.into_iter().for_each(|peer| peer.ask(&Frame::Prepared { hlc }));
-            return;
+            return ctx.narrow().ask(round.coordinator, &Frame::Prepared { hlc });
         }
         // Of two coordinators the one with the higher round goes on.
-        let joined = self.removal.rounds.attempt.as_ref().map_or(0, |attempt| attempt.round.hlc);
-        let is_outdated = round.hlc <= self.replica.horizon.hlc() || round.hlc < joined;
-        if is_outdated || self.participants() != Some(round.members) {
+        let joined = self.attempt.as_ref().map_or(0, |attempt| attempt.round.hlc);
+        let is_outdated = round.hlc <= ctx.replica.horizon.hlc() || round.hlc < joined;
+        if is_outdated || participants(ctx, parts.recovery) != Some(round.members) {
             return;
         }
         if round.hlc > joined {
-            self.join_round(now, round);
+            self.join_round(ctx, parts, round);
         }
-        if let Some(attempt) = &mut self.removal.rounds.attempt {
-            attempt.asked_at = now.mono;
+        if let Some(attempt) = &mut self.attempt {
+            attempt.asked_at = ctx.now.mono;
             if ready {
                 attempt.ready.add(round.coordinator);
             }
         }
-        self.removal.rounds.due_at = Some(now.mono);
+        self.due_at = Some(ctx.now.mono);
     }
 
     /// A member has prepared a round of this node, and asks for the outcome.
-    pub(crate) fn on_prepared(&mut self, now: Now, from: NodeId, hlc: u64) {
-        self.replica.raise_clock(hlc);
-        let (rounds, me) = (&mut self.removal.rounds, self.members.me());
-        rounds.attempt.take_if(|attempt| attempt.round.hlc < hlc);
+    pub(crate) fn on_prepared(&mut self, ctx: &mut Exchange<'_>, from: NodeId, hlc: u64) {
+        ctx.replica.raise_clock(hlc);
+        let me = ctx.members.me();
+        self.attempt.take_if(|attempt| attempt.round.hlc < hlc);
         let is_asked_for = |round: Round| round.hlc == hlc && round.coordinator == me;
-        match rounds.attempt.as_mut().filter(|attempt| is_asked_for(attempt.round)) {
+        match self.attempt.as_mut().filter(|attempt| is_asked_for(attempt.round)) {
             Some(attempt) => {
                 attempt.ready.add(from);
-                rounds.due_at = Some(now.mono);
+                self.due_at = Some(ctx.now.mono);
             }
             // If the round has raised the horizon, this link has told that before. A node that is behind
             // has not told its horizon, so it does not answer.
-            None if !self.replica.horizon.is_behind() => {
-                let peer = self.peers.get_mut(from);
-                peer.into_iter().for_each(|peer| peer.say(&Frame::RoundOver { hlc }));
+            None if !ctx.replica.horizon.is_behind() => {
+                ctx.narrow().say(from, &Frame::RoundOver { hlc });
             }
             None => {}
         }
@@ -141,141 +160,149 @@ impl Node {
 
     /// The rounds of a coordinator up to `hlc` have ended without a new horizon, unless this node was
     /// told of that before.
-    pub(crate) fn on_round_over(&mut self, now: Now, coordinator: NodeId, hlc: u64) {
-        if self.replica.horizon.prepared().is_some_and(|open| open.hlc == hlc) {
-            self.abort_rounds(now, [coordinator].into_iter().collect());
+    pub(crate) fn on_round_over(
+        ctx: &mut Exchange<'_>,
+        parts: &mut HorizonParts<'_>,
+        coordinator: NodeId,
+        hlc: u64,
+    ) {
+        if ctx.replica.horizon.prepared().is_some_and(|open| open.hlc == hlc) {
+            Self::abort_rounds(ctx, parts, [coordinator].into_iter().collect());
         }
     }
 
-    fn abort_rounds(&mut self, now: Now, coordinators: Votes) {
-        if self.replica.horizon.abort(coordinators) {
-            self.replica.log_horizon();
-            self.maybe_resume_quorum(now);
+    fn abort_rounds(ctx: &mut Exchange<'_>, parts: &mut HorizonParts<'_>, coordinators: Votes) {
+        if ctx.replica.horizon.abort(coordinators) {
+            ctx.replica.log_horizon();
+            parts.maybe_resume_quorum(ctx);
         }
     }
 
     /// A repair pass brings a record that the coordinator of a prepared round may refuse.
-    pub(crate) fn contest_round(&mut self, now: Now, record: &[u8]) -> Result<(), Refused> {
-        if self.replica.horizon.needed().is_none() {
-            self.pause_quorum(now);
+    pub(crate) fn contest(
+        &mut self,
+        ctx: &mut Exchange<'_>,
+        parts: &mut HorizonParts<'_>,
+        record: &[u8],
+    ) -> Result<(), Refused> {
+        if ctx.replica.horizon.needed().is_none() {
+            parts.pause_quorum(ctx);
         }
-        self.removal.rounds.due_at = Some(now.mono);
-        self.replica.merge_contesting(record)
-    }
-
-    /// This node and its connected peers, if it can take part in a round of these.
-    fn participants(&self) -> Option<Votes> {
-        let is_away = |peer: &Peer| !peer.live && peer.inbound.is_none();
-        let fits = |peer: &Peer| is_connected(peer) || is_away(peer);
-        let members = self.peers.in_reach().with([self.members.me()].into_iter().collect());
-        let can = self.votes()
-            && !self.replica.horizon.is_behind()
-            && self.peers.iter().all(fits)
-            // They include a holder of each acknowledged write of database 1.
-            && self.peers.quorums.is_covered(members);
-        can.then_some(members)
+        self.due_at = Some(ctx.now.mono);
+        ctx.replica.merge_contesting(record)
     }
 
     /// Whether a member is away, and a prepared round is contested or too many tombstones wait.
-    fn needs_round(&mut self, now: Now) -> bool {
-        let (store, rounds) = (&self.replica.store, &self.removal.rounds);
+    fn needs_round(&self, ctx: &mut Exchange<'_>, parts: &HorizonParts<'_>) -> bool {
+        let store = &ctx.replica.store;
         let size: u64 = COVERED.into_iter().map(|db| store.tombstone_memory(db)).sum();
-        let is_contested = self.replica.horizon.is_contested();
-        if (size <= self.setup.limits.tombstones_size_max && !is_contested)
-            || rounds.attempt.is_some()
-            || now.mono < rounds.next
-            || self.stopping.draining.is_some()
-            || self.peers.iter().all(|peer| peer.live)
+        let is_contested = ctx.replica.horizon.is_contested();
+        if (size <= ctx.setup.limits.tombstones_size_max && !is_contested)
+            || self.attempt.is_some()
+            || ctx.now.mono < self.next
+            || ctx.peers.iter().all(|peer| peer.live)
         {
             return false;
         }
-        let (me, clock) = (self.members.me(), self.replica.clock());
+        let (me, clock) = (ctx.members.me(), ctx.replica.clock());
         is_contested
-            || (!self.removal.is_under_way()
-                && self.peers.iter().all(|peer| !peer.live || peer.id > me)
-                && COVERED.into_iter().any(|db| self.replica.store.has_dead_until(db, clock)))
+            || (!parts.removal.is_under_way()
+                && ctx.peers.iter().all(|peer| !peer.live || peer.id > me)
+                && COVERED.into_iter().any(|db| ctx.replica.store.has_dead_until(db, clock)))
     }
 
-    fn coordinate_round(&mut self, now: Now) {
-        let Some(members) = self.participants() else { return };
-        let coordinator = self.members.me();
+    fn coordinate_round(&mut self, ctx: &mut Exchange<'_>, parts: &mut HorizonParts<'_>) {
+        let Some(members) = participants(ctx, parts.recovery) else { return };
+        let coordinator = ctx.members.me();
         // The lowest bits tell the rounds of different coordinators apart.
-        let hlc = (self.replica.clock() | 63) + 1 + coordinator.bit() as u64;
-        self.join_round(now, Round { hlc, coordinator, members });
+        let hlc = (ctx.replica.clock() | 63) + 1 + coordinator.bit() as u64;
+        self.join_round(ctx, parts, Round { hlc, coordinator, members });
     }
 
-    fn join_round(&mut self, now: Now, round: Round) {
+    fn join_round(&mut self, ctx: &mut Exchange<'_>, parts: &mut HorizonParts<'_>, round: Round) {
         reached(Hook::RoundJoined);
-        self.replica.raise_clock(round.hlc);
+        ctx.replica.raise_clock(round.hlc);
         // Those who return then know which of their records the others had.
-        self.raise_watermark();
-        let has_shown = std::mem::replace(&mut self.removal.rounds.has_shown, true);
+        parts.removal.raise_watermark(ctx.replica, parts.recovery);
+        let has_shown = std::mem::replace(&mut self.has_shown, true);
         let mut ends = Vec::new();
-        for peer in self.peers.iter_mut().filter(|peer| peer.live) {
+        for peer in ctx.peers.iter_mut().filter(|peer| peer.live) {
             ends.push((peer.id, peer.outbox.end()));
             if !has_shown {
-                peer.show_anew(now);
+                peer.show_anew(ctx.now);
             }
         }
-        self.removal.rounds.attempt =
-            Some(Attempt { round, ends, ready: Votes::default(), asked_at: now.mono });
+        self.attempt =
+            Some(Attempt { round, ends, ready: Votes::default(), asked_at: ctx.now.mono });
     }
 
-    fn advance_round(&mut self, now: Now) {
-        let Some(Attempt { round, ends, ready, asked_at }) = self.removal.rounds.attempt.clone()
-        else {
+    fn advance_round(&mut self, ctx: &mut Exchange<'_>, parts: &mut HorizonParts<'_>) {
+        let Some(Attempt { round, ends, ready, asked_at }) = self.attempt.clone() else {
             return;
         };
-        let is_given_up = round.coordinator != self.members.me()
-            && now.mono > asked_at + self.setup.timing.silence;
-        if is_given_up || self.participants() != Some(round.members) {
-            return self.on_links_changed(now);
+        let is_given_up = round.coordinator != ctx.members.me()
+            && ctx.now.mono > asked_at + ctx.setup.timing.silence;
+        if is_given_up || participants(ctx, parts.recovery) != Some(round.members) {
+            return self.on_links_changed(ctx.now, &ctx.setup.timing);
         }
         let has = |(id, end): &(NodeId, u64)| {
-            let mut peers = self.peers.iter();
+            let mut peers = ctx.peers.iter();
             peers.any(|peer| peer.id == *id && peer.is_caught_up() && peer.outbox.acked() >= *end)
         };
         let has_handed_over = ends.iter().all(has);
-        let is_promised = self.replica.promise() >= round.hlc;
+        let is_promised = ctx.replica.promise() >= round.hlc;
         let is_ready = has_handed_over && is_promised;
-        if round.coordinator != self.members.me() {
+        if round.coordinator != ctx.members.me() {
             if is_ready && ready.contains(round.coordinator) {
                 reached(Hook::RoundPrepared);
-                self.removal.rounds.attempt = None;
-                self.replica.horizon.prepare(round);
-                self.replica.log_horizon();
+                self.attempt = None;
+                ctx.replica.horizon.prepare(round);
+                ctx.replica.log_horizon();
             }
         } else if is_ready && ends.iter().all(|(id, _)| ready.contains(*id)) {
-            self.commit_round(now, round);
+            self.commit_round(ctx, parts, round);
         } else if is_promised {
             // After a restart no round has this clock reading again.
             let (hlc, members) = (round.hlc, round.members.bits());
-            let missing = self.peers.iter_mut().filter(|peer| !ready.contains(peer.id));
+            let missing = ctx.peers.iter_mut().filter(|peer| !ready.contains(peer.id));
             missing.for_each(|peer| peer.ask(&Frame::Round { hlc, members, ready: is_ready }));
         }
     }
 
-    fn commit_round(&mut self, now: Now, round: Round) {
+    fn commit_round(&mut self, ctx: &mut Exchange<'_>, parts: &mut HorizonParts<'_>, round: Round) {
         reached(Hook::HorizonRaised);
-        let (rounds, limit) = (&mut self.removal.rounds, self.setup.limits.tombstones_size_max);
-        (rounds.attempt, rounds.next) = (None, now.mono + self.setup.timing.heartbeat);
-        for peer in self.peers.iter_mut().filter(|peer| !peer.live) {
+        let limit = ctx.setup.limits.tombstones_size_max;
+        (self.attempt, self.next) = (None, ctx.now.mono + ctx.setup.timing.heartbeat);
+        for peer in ctx.peers.iter_mut().filter(|peer| !peer.live) {
             if peer.horizon.leave_out() {
                 tracing::warn!(
                     "{} is away, and tombstones have passed their limit of {limit} bytes: they are \
                      now removed without it. When it returns it compares databases 1 and 2 anew",
-                    self.members.name(peer.id)
+                    ctx.members.name(peer.id)
                 );
             }
         }
-        self.raise_horizon(round.hlc);
+        parts.raise_horizon(ctx, round.hlc);
     }
 
-    fn ask_for_outcome(&mut self, now: Now) {
-        let Some(Prepared { hlc, coordinators }) = self.replica.horizon.prepared() else { return };
-        let asked = self.peers.iter_mut().filter(|peer| coordinators.contains(peer.id));
+    fn ask_for_outcome(ctx: &mut Exchange<'_>, parts: &mut HorizonParts<'_>) {
+        let Some(Prepared { hlc, coordinators }) = ctx.replica.horizon.prepared() else { return };
+        let asked = ctx.peers.iter_mut().filter(|peer| coordinators.contains(peer.id));
         asked.for_each(|peer| peer.ask(&Frame::Prepared { hlc }));
         // One that is no member any more refuses nothing.
-        self.abort_rounds(now, coordinators.without(self.members.ids().collect()));
+        Self::abort_rounds(ctx, parts, coordinators.without(ctx.members.ids().collect()));
     }
+}
+
+/// This node and its connected peers, if it can take part in a round of these.
+fn participants(ctx: &Exchange<'_>, recovery: &Recovery) -> Option<Votes> {
+    let is_away = |peer: &Peer| !peer.live && peer.inbound.is_none();
+    let fits = |peer: &Peer| is_connected(peer) || is_away(peer);
+    let members = ctx.peers.in_reach().with([ctx.members.me()].into_iter().collect());
+    let can = recovery.votes()
+            && !ctx.replica.horizon.is_behind()
+            && ctx.peers.iter().all(fits)
+            // They include a holder of each acknowledged write of database 1.
+            && ctx.peers.quorums.is_covered(members);
+    can.then_some(members)
 }

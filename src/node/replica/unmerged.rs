@@ -44,7 +44,7 @@ impl Unmerged {
     }
 
     /// The commands since the last call. They begin with a SELECT.
-    pub(super) fn take(&mut self) -> Option<Vec<u8>> {
+    pub(crate) fn take(&mut self) -> Option<Vec<u8>> {
         self.selected.take().map(|_| std::mem::take(&mut self.commands))
     }
 

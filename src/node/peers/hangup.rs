@@ -1,0 +1,66 @@
+//! Why this node closes a link to a peer, in the words of the log.
+
+use std::fmt;
+
+use crate::{peers::repair::Unexpected, replica::Refused, wire::FrameError};
+
+/// An error of a handler of frames.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Hangup {
+    /// The stream did not continue at the next position.
+    Gap { cursor: u64, pos: u64 },
+    /// Its map is of another cluster.
+    Foreign,
+    /// The bytes are no frame.
+    Malformed(FrameError),
+    /// Its cluster has formed without this node's restored directory.
+    NotRestored,
+    /// A record or flush is invalid.
+    Refused(Refused),
+    /// Why a message about the strong databases is refused.
+    Strong(&'static str),
+    /// The frame may not come now, or its content is malformed.
+    Unexpected,
+}
+
+impl fmt::Display for Hangup {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Gap { cursor, pos } => {
+                write!(f, "its stream continues at {pos} instead of {cursor}")
+            }
+            Self::Foreign => {
+                write!(f, "it is of another cluster that was founded at the same addresses")
+            }
+            Self::Malformed(error) => write!(f, "{error}"),
+            Self::NotRestored => {
+                write!(f, "this node has a restored backup, and it has other data")
+            }
+            Self::Refused(Refused::Ahead) => write!(f, "a version is later than any clock shows"),
+            Self::Refused(Refused::Malformed(error)) => write!(f, "{error}"),
+            Self::Refused(Refused::Strong) => {
+                write!(f, "its stream has a record of database 0")
+            }
+            Self::Refused(Refused::Contests) => {
+                write!(
+                    f,
+                    "its stream has an old write of database 1, which only a repair pass may bring"
+                )
+            }
+            Self::Strong(why) => f.write_str(why),
+            Self::Unexpected => write!(f, "a message was malformed or out of place"),
+        }
+    }
+}
+
+impl From<Unexpected> for Hangup {
+    fn from(_: Unexpected) -> Self {
+        Self::Unexpected
+    }
+}
+
+impl From<Refused> for Hangup {
+    fn from(refused: Refused) -> Self {
+        Self::Refused(refused)
+    }
+}
