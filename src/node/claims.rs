@@ -1,9 +1,25 @@
 //! What simulations and their checks read from a node between turns.
 
-use crate::Node;
+use crate::{
+    membership::Membership,
+    peers::{Peers, formation::Formation},
+    recovery::Recovery,
+    replica::{Replica, removal::Removal},
+};
 use base::record::{Db, NodeId};
 
-impl Node {
+/// A read-only view of the parts that the checks know.
+#[derive(Clone, Copy, Debug)]
+pub struct Claims<'a> {
+    pub(crate) replica: &'a Replica,
+    pub(crate) peers: &'a Peers,
+    pub(crate) removal: &'a Removal,
+    pub(crate) membership: &'a Membership,
+    pub(crate) recovery: &'a Recovery,
+    pub(crate) formation: &'a Formation,
+}
+
+impl Claims<'_> {
     /// A contradiction between parts of this node, if there is one.
     #[must_use]
     pub fn audit(&self) -> Option<&'static str> {
@@ -67,17 +83,17 @@ impl Node {
     /// Whether this node knows that acknowledgements of earlier incarnations of a member don't count.
     #[must_use]
     pub fn knows_to_be_outlived(&self, member: NodeId, incarnation: u64) -> bool {
-        incarnation > 0 && self.voting.recovery.has_known_loss(member, incarnation - 1)
+        incarnation > 0 && self.recovery.has_known_loss(member, incarnation - 1)
     }
 
     /// The id of this node's data directory, if the cluster may still be formed with it.
     #[must_use]
     pub fn new_directory_id(&self) -> Option<u64> {
-        Some(self.voting.formation.directory_id_told()).filter(|directory_id| *directory_id != 0)
+        Some(self.formation.directory_id_told()).filter(|directory_id| *directory_id != 0)
     }
 
     #[must_use]
     pub const fn directory_id(&self) -> u64 {
-        self.voting.formation.directory_id()
+        self.formation.directory_id()
     }
 }

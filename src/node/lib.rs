@@ -6,11 +6,12 @@
 //! [`turn::finish_turn`] ends each turn: it takes bytes for links, batches for the log and [`Action`]s. The
 //! same inputs in the same order always give the same outputs.
 //!
-//! Bytes of a client go through [`conn`] to `client`. Frames of a peer ([`wire`]) go through `dispatch` to
-//! `peers`, `strong` (the strong databases) or `quorum` (database 1). All of them read and write the `replica`, this
-//! node's copy of the data. `timers` has the timers, `durable` the disk, `deliver` the end of a turn, `voting`
-//! and `recovery` the way to a vote, `membership` changes of the members, `capacity` the limits of memory and disk,
-//! and `admin` what the node tells about itself. [`backup`] merges what the nodes of a cluster show.
+//! Bytes of a client go through `serving` and [`conn`] to `client`. Frames of a peer ([`wire`]) go through
+//! `dispatch` to `peers`, `strong` (the strong databases) or `quorum` (database 1). All of them read and write the
+//! `replica`, this node's copy of the data. `timers` has the timers, `durable` the disk, `deliver` the end of a
+//! turn, `voting` and `recovery` the way to a vote, `membership` changes of the members, `capacity` the limits of
+//! memory and disk, and `admin` what the node tells about itself. [`backup`] merges what the nodes of a cluster
+//! show.
 
 pub use crate::{
     admin::{
@@ -19,7 +20,8 @@ pub use crate::{
         load::Measured,
     },
     capacity::disk::{Fullness, Space},
-    client::{list::Connected, state::Addresses},
+    claims::Claims,
+    client::state::{Addresses, Connected},
     driver::{Access, Action, LinkId, NodeConfig, Origin, Proof},
     durable::{Append, Found},
     node::Node,
@@ -54,6 +56,7 @@ mod recovery;
 mod relays;
 mod replica;
 mod reply_to;
+mod serving;
 mod setup;
 mod strong;
 mod timers;

@@ -83,11 +83,8 @@ impl Node {
                 lost_data: LostData::Done,
             },
             membership: Membership::default(),
-            clients: Clients::new(&members, &limits, &timing),
-            admin: Admin {
-                observer: Observer::new(&limits, synced, access),
-                stats: Stats::new(now),
-            },
+            clients: Clients::new(&members, &limits, &timing, access),
+            admin: Admin { observer: Observer::new(&limits, synced), stats: Stats::new(now) },
             capacity: Capacity::default(),
             links: Links::default(),
             checkpoint: Checkpoint::new(now),
@@ -329,7 +326,7 @@ impl Node {
     /// Bytes in the buffers of all clients.
     #[must_use]
     pub const fn client_buffers(&self) -> usize {
-        self.clients.buffered
+        self.clients.table.buffered()
     }
 
     /// Whether this node votes, and what that acts on.

@@ -36,7 +36,7 @@ impl World<'_> {
     pub(super) fn note_removals(&mut self, id: usize, claims: &[Claim]) {
         let commands = std::mem::take(&mut self.hosts[id].drive.unmerged);
         self.absences.saved.extend(writes(&commands));
-        let (horizon, is_behind) = self.node(id).map_or((0, false), |node| node.horizon());
+        let (horizon, is_behind) = self.node(id).map_or((0, false), |node| node.claims().horizon());
         self.absences.left_out.extend(is_behind.then_some(id));
         self.absences.has_horizon |= horizon > 0;
         for claim in claims.iter().filter(|claim| claim.says == Says::TakenOut) {

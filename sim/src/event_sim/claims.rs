@@ -71,7 +71,7 @@ impl World<'_> {
         let deaf = begins_to_vote && std::mem::take(&mut self.hosts[id].log_end_unknown);
         let Some(node) = &self.hosts[id].node else { return Ok(()) };
         if begins_to_vote {
-            self.directory_ids.on_voting(id, node.directory_id());
+            self.directory_ids.on_voting(id, node.claims().directory_id());
             audit::check_rules(
                 id,
                 deaf.then_some("it votes though others know that its log was longer"),
@@ -80,16 +80,16 @@ impl World<'_> {
         // A single node may form a new cluster after damage. A node that lost even the record that
         // the cluster had formed learns of it only from the others.
         let knows = self.hosts.len() > 1 && !self.hosts[id].log_end_unknown;
-        if let Some(directory_id) = node.new_directory_id().filter(|_| knows) {
+        if let Some(directory_id) = node.claims().new_directory_id().filter(|_| knows) {
             self.directory_ids.on_new(id, directory_id)?;
         }
-        if fresh && node.begins_with_leftovers() {
+        if fresh && node.claims().begins_with_leftovers() {
             audit::check_rules(
                 id,
                 Some("it does not look for deleted records below its GC watermark"),
             )?;
         }
-        audit::check_rules(id, node.audit())
+        audit::check_rules(id, node.claims().audit())
     }
 
     /// Checks what a node claims against what it and others have.
@@ -137,8 +137,10 @@ impl World<'_> {
         let Some(node) = self.node(id).filter(|_| self.roster.is_member(id)) else { return };
         let (member, incarnation) = (NodeId(id as u16), node.incarnation());
         let knows = |host: &Host| {
-            let knows =
-                host.node.as_ref().map(|node| node.knows_to_be_outlived(member, incarnation));
+            let knows = host
+                .node
+                .as_ref()
+                .map(|node| node.claims().knows_to_be_outlived(member, incarnation));
             host.has_lost || knows != Some(false)
         };
         let sides = [hosts(node.map().voters()), hosts(node.map().candidates())];
@@ -159,7 +161,7 @@ impl World<'_> {
         let node = self.hosts[id].node.as_ref();
         let (Some(node), Some(other)) = (node, other) else { return Ok(()) };
         let sent = Session { incarnation: node.incarnation(), generation, pos };
-        let Some((incarnation, generation, pos)) = other.applied(NodeId(id as u16)) else {
+        let Some((incarnation, generation, pos)) = other.claims().applied(NodeId(id as u16)) else {
             return Ok(());
         };
         // A new map has a node that recovers forget its sessions, so that it is shown all again.
@@ -191,5 +193,5 @@ fn is_under_way(node: &Node, claim: &Claim) -> bool {
     let Some(db) = Db::ALL.get(usize::from(claim.db)).copied() else { return false };
     let held = node.store().get(db, &claim.key);
     let same = held.is_some_and(|held| held.version.to_bits() == claim.version);
-    same && node.is_under_way(db, &claim.key)
+    same && node.claims().is_under_way(db, &claim.key)
 }

@@ -365,7 +365,7 @@ impl World<'_> {
             let hlc = Version::from_bits(version).hlc();
             // A horizon leaves members out, and one that has it takes no such tombstone any more.
             let is_covered = matches!(db, Db::QUORUM | Db::EVENTUAL);
-            let has_horizon = |node: &Node| is_covered && hlc <= node.horizon().0;
+            let has_horizon = |node: &Node| is_covered && hlc <= node.claims().horizon().0;
             if self.node(id).is_some_and(has_horizon) {
                 continue;
             }

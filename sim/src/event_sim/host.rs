@@ -442,7 +442,7 @@ impl World<'_> {
         }
         let watermark = node.watermark();
         self.version_monotonicity.note_watermark(id, watermark, node.is_durable());
-        self.version_monotonicity.note_horizon(id, node.horizon());
+        self.version_monotonicity.note_horizon(id, node.claims().horizon());
         self.version_monotonicity.note_flushes(id, node.store(), node.is_durable());
 
         self.watches.sample(id, node.store());

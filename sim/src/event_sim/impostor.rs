@@ -75,8 +75,9 @@ impl World<'_> {
     /// that is not can't tell a clone from a move.
     pub(super) fn start_clone(&mut self, fault: usize, host: usize, elsewhere: bool) {
         let original = NodeId(host as u16);
-        let sees =
-            |id: usize| self.node(id).is_some_and(|node| id == host || node.reaches(original));
+        let sees = |id: usize| {
+            self.node(id).is_some_and(|node| id == host || node.claims().reaches(original))
+        };
         let is_seen = (0..self.hosts.len()).all(|id| sees(id) && self.votes(id));
         let is_sound = !self.hosts.iter().any(|host| host.drive.may_be_harmed());
         let members = self.node(host).map(|node| node.members().clone());
@@ -104,10 +105,11 @@ impl World<'_> {
         let Some(why) = node.displacement() else { return };
         // A link may lead to a process that has ended.
         let is_reached_by = |peer: NodeId| {
-            self.node(peer.index()).is_some_and(|other| other.reaches(NodeId(id as u16)))
+            self.node(peer.index()).is_some_and(|other| other.claims().reaches(NodeId(id as u16)))
         };
         let peers = node.members().peers();
-        let reached = peers.filter(|peer| node.reaches(*peer) && is_reached_by(*peer)).count();
+        let reached =
+            peers.filter(|peer| node.claims().reaches(*peer) && is_reached_by(*peer)).count();
         if !self.has_foreign_run() || (node.votes() && reached + 1 >= self.quorum()) {
             let detail = format!("n{id} is a member, but says: {why}");
             self.note_claim(Err(Failure::new(Kind::Safety, "impostor", &detail)));

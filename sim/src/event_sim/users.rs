@@ -42,7 +42,7 @@ impl World<'_> {
             });
             let oldest = |user| others.iter().map(|other| version_of(other, user)).min();
             let versions = names.filter_map(|user| Some((user.to_vec(), oldest(user)?))).collect();
-            let is_empty = node.new_directory_id().is_some();
+            let is_empty = node.claims().new_directory_id().is_some();
             let patience_us = self.case.config.timing.request.0 * 500;
             let until_us = if is_empty { u64::MAX } else { self.net.now_us + patience_us };
             UsersAtStart { node: id, since_us: self.net.now_us, versions, until_us }

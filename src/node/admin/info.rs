@@ -2,53 +2,25 @@
 
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
-use crate::strong::Engine;
 use crate::{
     admin::{
         keyspace::{Numbered, numbered},
         lag::Behind,
         lines::line,
-        observer::Observer,
-        stats::Stats,
-        status::{Part, Slots, leader},
+        status::Part,
+        view::View,
     },
-    capacity::{self, Capacity},
-    peers::{Peers, formation::Formation},
-    recovery::Recovery,
-    replica::{Replica, checkpoint::Checkpoint, hlc_ms, removal::Removal},
+    capacity,
+    replica::hlc_ms,
 };
-use base::{members::Members, proto::Args, record::Db, time::Now};
+use base::{proto::Args, record::Db};
 use data::command::about::REDIS_VERSION;
 
 /// Writes the lines of one section.
-type Section = fn(&Source<'_>, &mut String);
+type Section = fn(&View<'_>, &mut String);
 
-/// All that INFO reads.
-pub(crate) struct Source<'a> {
-    pub(crate) now: Now,
-    pub(crate) members: &'a Members,
-    pub(crate) replica: &'a Replica,
-    pub(crate) peers: &'a Peers,
-    pub(crate) recovery: &'a Recovery,
-    pub(crate) strong: &'a Engine,
-    pub(crate) formation: &'a Formation,
-    pub(crate) stats: &'a Stats,
-    pub(crate) observer: &'a Observer,
-    pub(crate) capacity: &'a Capacity,
-    pub(crate) checkpoint: &'a Checkpoint,
-    pub(crate) removal: &'a Removal,
-    pub(crate) clients: usize,
-    /// Clients that wait for a WAIT.
-    pub(crate) blocked: usize,
-    pub(crate) scripts: usize,
-    /// The number of operations in progress, and their bytes.
-    pub(crate) in_progress: (usize, usize),
-    /// The default sections if it is empty.
-    pub(crate) sections: Args<'a>,
-}
-
-/// Sections of `name:value` lines.
-pub(crate) fn render(source: &Source<'_>) -> String {
+/// Sections of `name:value` lines: the default ones if none is named.
+pub(crate) fn render(view: &View<'_>, sections: Args<'_>) -> String {
     let usual: [(&str, Section); 12] = [
         ("Server", server),
         ("Clients", clients),
@@ -57,19 +29,18 @@ pub(crate) fn render(source: &Source<'_>) -> String {
         ("Stats", stats),
         ("Load", load),
         ("Replication", replication),
-        ("CPU", |source, text| source.stats.load.write_processor(text)),
+        ("CPU", |view, text| view.stats.load.write_processor(text)),
         ("Cluster", cluster),
         ("Strong", strong),
-        ("Errorstats", |source, text| source.observer.write_errors(text)),
+        ("Errorstats", |view, text| view.observer.write_errors(text)),
         ("Keyspace", keyspace),
     ];
     let others: [(&str, Section); 1] =
-        [("Commandstats", |source, text| source.observer.write_calls(text))];
-    let asked = |word: &str| {
-        source.sections.iter().any(|section| section.eq_ignore_ascii_case(word.as_bytes()))
-    };
+        [("Commandstats", |view, text| view.observer.write_calls(text))];
+    let asked =
+        |word: &str| sections.iter().any(|section| section.eq_ignore_ascii_case(word.as_bytes()));
     let all = asked("all") || asked("everything");
-    let default = all || asked("default") || source.sections.is_empty();
+    let default = all || asked("default") || sections.is_empty();
     let mut text = String::new();
     let usual = usual.into_iter().map(|section| (section, default));
     for ((name, write), wanted) in usual.chain(others.into_iter().map(|section| (section, all))) {
@@ -78,15 +49,15 @@ pub(crate) fn render(source: &Source<'_>) -> String {
                 text.push_str("\r\n");
             }
             line(&mut text, format_args!("# {name}"));
-            write(source, &mut text);
+            write(view, &mut text);
         }
     }
     text
 }
 
-fn server(source: &Source<'_>, text: &mut String) {
-    let Source { now, members, replica, stats, .. } = source;
-    let clock = &source.peers.clock;
+fn server(view: &View<'_>, text: &mut String) {
+    let View { now, members, replica, stats, .. } = view;
+    let clock = &view.peers.clock;
     let uptime = now.mono.since(stats.started).0 / 1000;
     let (cluster, incarnation) = (members.cluster_id(), replica.incarnation());
     let me = members.name(members.me());
@@ -107,10 +78,10 @@ fn server(source: &Source<'_>, text: &mut String) {
     line(text, format_args!("uptime_in_days:{}", uptime / (24 * 60 * 60)));
     line(text, format_args!("node:{me}"));
     line(text, format_args!("cluster_id:{cluster:016x}"));
-    if let Some(identity) = source.peers.standing.identity(members.map()) {
+    if let Some(identity) = view.peers.standing.identity(members.map()) {
         line(text, format_args!("cluster_identity:{identity}"));
     }
-    line(text, format_args!("trusts_network:{}", u8::from(source.observer.trusts_network)));
+    line(text, format_args!("trusts_network:{}", u8::from(view.setup.access.trusts_network)));
     line(text, format_args!("incarnation:{incarnation}"));
     // Zero while a majority agrees with our clock.
     line(text, format_args!("clock_ahead_ms:{}", clock.ahead_ms()));
@@ -122,41 +93,40 @@ fn host_and_port(name: &str) -> (&str, &str) {
     (host.trim_start_matches('[').trim_end_matches(']'), port)
 }
 
-fn clients(source: &Source<'_>, text: &mut String) {
-    line(text, format_args!("connected_clients:{}", source.clients));
-    line(text, format_args!("blocked_clients:{}", source.blocked));
-    line(text, format_args!("maxclients:{}", source.observer.settings.clients_max));
+fn clients(view: &View<'_>, text: &mut String) {
+    line(text, format_args!("connected_clients:{}", view.clients.open));
+    line(text, format_args!("blocked_clients:{}", view.clients.blocked));
+    line(text, format_args!("maxclients:{}", view.observer.settings.clients_max));
 }
 
-fn memory(source: &Source<'_>, text: &mut String) {
-    let (store, settings) = (&source.replica.store, &source.observer.settings);
-    source.stats.load.write_memory(settings.memory_max, text);
+fn memory(view: &View<'_>, text: &mut String) {
+    let (store, settings) = (&view.replica.store, &view.observer.settings);
+    view.stats.load.write_memory(settings.memory_max, text);
     let bytes: u64 = Db::ALL.into_iter().map(|db| store.bytes(db)).sum();
     // Keys, values and versions, without the overhead of tables and buffers.
     line(text, format_args!("used_memory_dataset:{bytes}"));
-    line(text, format_args!("number_of_cached_scripts:{}", source.scripts));
+    line(text, format_args!("number_of_cached_scripts:{}", view.scripts));
     line(text, format_args!("maxmemory_policy:{}", settings.policy));
     let counted = capacity::counted(store);
     line(text, format_args!("mem_counted_for_evict:{counted}"));
-    line(text, format_args!("mem_replication_backlog:{}", source.strong.entries_size()));
+    line(text, format_args!("mem_replication_backlog:{}", view.strong.entries_size()));
     line(text, format_args!("mem_undo:{}", store.strong.overhead()));
-    if let Some(resident) = source.stats.load.resident() {
+    if let Some(resident) = view.stats.load.resident() {
         line(text, format_args!("mem_not_counted_for_evict:{}", resident.saturating_sub(counted)));
     }
 }
 
-fn cluster(_: &Source<'_>, text: &mut String) {
+fn cluster(_: &View<'_>, text: &mut String) {
     line(text, format_args!("cluster_enabled:0"));
 }
 
-fn persistence(source: &Source<'_>, text: &mut String) {
-    let (checkpoint, group_commit) = (source.checkpoint, &source.replica.group_commit);
+fn persistence(view: &View<'_>, text: &mut String) {
+    let (checkpoint, group_commit) = (view.checkpoint, &view.replica.group_commit);
     let saving = u8::from(!checkpoint.is_idle());
-    let percent = checkpoint.percent(source.replica.store.slots());
-    let space = source.capacity.disk.space;
-    let [saves, writes] =
-        [checkpoint.has_no_room, source.capacity.disk.is_full(&source.replica.store)]
-            .map(|no| if no { "err" } else { "ok" });
+    let percent = checkpoint.percent(view.replica.store.slots());
+    let space = view.capacity.disk.space;
+    let [saves, writes] = [checkpoint.has_no_room, view.capacity.disk.is_full(&view.replica.store)]
+        .map(|no| if no { "err" } else { "ok" });
     // In Redis' fields the log is the append-only file, and a checkpoint is the snapshot.
     line(text, format_args!("loading:0"));
     line(text, format_args!("rdb_bgsave_in_progress:{saving}"));
@@ -178,8 +148,8 @@ fn persistence(source: &Source<'_>, text: &mut String) {
     }
 }
 
-fn stats(source: &Source<'_>, text: &mut String) {
-    let Source { stats, observer, strong, removal, .. } = source;
+fn stats(view: &View<'_>, text: &mut String) {
+    let View { stats, observer, strong, removal, .. } = view;
     let expired = strong.expired + removal.removed().expired;
     line(text, format_args!("total_connections_received:{}", stats.connections));
     line(text, format_args!("total_commands_processed:{}", observer.calls()));
@@ -190,7 +160,7 @@ fn stats(source: &Source<'_>, text: &mut String) {
     for (reason, count) in observer.acl_log.counts() {
         line(text, format_args!("acl_access_denied_{reason}:{count}"));
     }
-    line(text, format_args!("evicted_keys:{}", source.capacity.eviction.evicted));
+    line(text, format_args!("evicted_keys:{}", view.capacity.eviction.evicted));
     // There is no publish and subscribe, and no fork.
     for name in ["pubsub_channels", "pubsub_patterns", "latest_fork_usec"] {
         line(text, format_args!("{name}:0"));
@@ -199,20 +169,20 @@ fn stats(source: &Source<'_>, text: &mut String) {
     line(text, format_args!("total_error_replies:{}", observer.errors()));
 }
 
-fn load(source: &Source<'_>, text: &mut String) {
-    source.stats.load.write(source.now.mono, text);
+fn load(view: &View<'_>, text: &mut String) {
+    view.stats.load.write(view.now.mono, text);
 }
 
-fn replication(source: &Source<'_>, text: &mut String) {
+fn replication(view: &View<'_>, text: &mut String) {
     line(text, format_args!("role:master"));
-    replicas(source, text);
-    line(text, format_args!("members:{}", source.members.len()));
-    line(text, format_args!("peers_went_behind:{}", source.stats.behind));
-    removal(source, text);
-    for peer in source.peers.iter() {
-        let name = source.members.name(peer.id);
+    replicas(view, text);
+    line(text, format_args!("members:{}", view.members.len()));
+    line(text, format_args!("peers_went_behind:{}", view.stats.behind));
+    removal(view, text);
+    for peer in view.peers.iter() {
+        let name = view.members.name(peer.id);
         let link = if peer.link().is_some() { "up" } else { "down" };
-        let Behind { bytes: lag, entries, is_far } = Behind::of(peer, source.strong);
+        let Behind { bytes: lag, entries, is_far } = Behind::of(peer, view.strong);
         let (behind, copied) = (u8::from(is_far), peer.repair.copied());
         let entries = entries.map(|count| format!(",lag_entries={count}")).unwrap_or_default();
         line(
@@ -227,17 +197,17 @@ fn replication(source: &Source<'_>, text: &mut String) {
 
 /// The connected members in the form of a Redis master's replicas. The offset is that of the log, less what the
 /// member has not acknowledged.
-fn replicas(source: &Source<'_>, text: &mut String) {
-    let connected = || source.peers.iter().filter(|peer| peer.link().is_some() && peer.live);
-    let logged = source.replica.group_commit.logged();
-    let offset = if source.members.len() > 1 { logged } else { 0 };
+fn replicas(view: &View<'_>, text: &mut String) {
+    let connected = || view.peers.iter().filter(|peer| peer.link().is_some() && peer.live);
+    let logged = view.replica.group_commit.logged();
+    let offset = if view.members.len() > 1 { logged } else { 0 };
     line(text, format_args!("connected_slaves:{}", connected().count()));
     for (index, peer) in connected().enumerate() {
-        let (host, port) = host_and_port(source.members.name(peer.id));
-        let behind = Behind::of(peer, source.strong);
+        let (host, port) = host_and_port(view.members.name(peer.id));
+        let behind = Behind::of(peer, view.strong);
         let state = if behind.is_far { "send_bulk" } else { "online" };
         let has = offset.saturating_sub(behind.bytes);
-        let lag = source.now.mono.since(peer.heard).0 / 1000;
+        let lag = view.now.mono.since(peer.heard).0 / 1000;
         line(
             text,
             format_args!("slave{index}:ip={host},port={port},state={state},offset={has},lag={lag}"),
@@ -248,8 +218,8 @@ fn replicas(source: &Source<'_>, text: &mut String) {
 
 /// Whether tombstones of databases 1 and 2 can be removed. The GC watermark does not rise while nobody writes.
 /// If it stays older than the oldest tombstone, the member in `tombstone_floor_held_by` holds it back.
-fn removal(source: &Source<'_>, text: &mut String) {
-    let Source { now, members, replica, removal, .. } = source;
+fn removal(view: &View<'_>, text: &mut String) {
+    let View { now, members, replica, removal, .. } = view;
     let (reach, removed) = (removal.reach(), removal.removed());
     let watermarks = &replica.watermarks;
     let state = match (watermarks.is_sound(), watermarks.is_whole()) {
@@ -283,14 +253,13 @@ fn removal(source: &Source<'_>, text: &mut String) {
     line(text, format_args!("expired_removed:{}", removed.expired));
 }
 
-fn strong(source: &Source<'_>, text: &mut String) {
-    let Source { members, peers, recovery, formation, replica, .. } = source;
-    let part = Part::own(recovery, formation);
+fn strong(view: &View<'_>, text: &mut String) {
+    let View { members, peers, recovery, replica, .. } = view;
+    let part = Part::own(view);
     let (voters, _, needed) = peers.tally(recovery.votes());
-    let slots = Slots::count(source.strong, members, replica.store.slots());
-    let (operations, size) = source.in_progress;
+    let (operations, size) = view.in_progress;
     line(text, format_args!("state:{}", part.name().replace(' ', "_")));
-    line(text, format_args!("cold_starts:{}", source.stats.cold_starts));
+    line(text, format_args!("cold_starts:{}", view.stats.cold_starts));
     if let Some(obstacle) = recovery.obstacle(peers) {
         line(text, format_args!("obstacle:{obstacle}"));
     }
@@ -299,41 +268,38 @@ fn strong(source: &Source<'_>, text: &mut String) {
     line(text, format_args!("members_changing:{}", u8::from(members.map().is_changing())));
     line(text, format_args!("voters:{voters}"));
     line(text, format_args!("voters_needed:{needed}"));
-    log(source, text);
+    log(view, text);
     line(text, format_args!("slots:{}", replica.store.slots()));
-    line(text, format_args!("slots_led:{}", slots.led_by(members.me())));
-    line(text, format_args!("slots_vacant:{}", slots.vacant));
-    for (id, led) in &slots.led {
-        line(text, format_args!("slots_led_by_{id}:{led}"));
+    line(text, format_args!("slots_led:{}", view.slots_led(members.me())));
+    line(text, format_args!("slots_vacant:{}", view.slots_vacant()));
+    for id in members.ids() {
+        line(text, format_args!("slots_led_by_{id}:{}", view.slots_led(id)));
     }
-    line(text, format_args!("highest_ballot:{}", source.strong.ballot()));
+    line(text, format_args!("highest_ballot:{}", view.strong.ballot()));
     line(text, format_args!("operations:{operations}"));
     line(text, format_args!("operations_bytes:{size}"));
-    line(text, format_args!("operations_parked:{}", source.strong.parked()));
+    line(text, format_args!("operations_parked:{}", view.strong.parked()));
 }
 
 /// Who leads, and how far this node is.
-fn log(source: &Source<'_>, text: &mut String) {
-    let Source { strong, members, replica, .. } = source;
+fn log(view: &View<'_>, text: &mut String) {
+    let View { strong, members, replica, .. } = view;
     let which = if strong.all_are_strong { "all" } else { "default" };
     line(text, format_args!("strong_databases:{which}"));
     // Keyspace has no number for them then.
     for db in [Db::QUORUM, Db::EVENTUAL].into_iter().filter(|_| strong.all_are_strong) {
         line(text, format_args!("keys_{}:{}", db.name(), replica.store.live(db)));
     }
-    line(
-        text,
-        format_args!("leader:{}", leader(strong, members).map_or("", |id| members.name(id))),
-    );
+    line(text, format_args!("leader:{}", view.leader().map_or("", |id| members.name(id))));
     line(text, format_args!("term:{}", strong.raft.term().0));
     line(text, format_args!("commit_index:{}", strong.raft.leader_commit().0));
     line(text, format_args!("applied_index:{}", strong.applied().index.0));
 }
 
-fn keyspace(source: &Source<'_>, text: &mut String) {
-    for db in numbered(&source.replica.store, source.strong.all_are_strong) {
+fn keyspace(view: &View<'_>, text: &mut String) {
+    for db in numbered(&view.replica.store, view.strong.all_are_strong) {
         let Numbered { number, keys, expiring, average_end, .. } = db;
-        let left = average_end.saturating_sub(source.now.wall_ms);
+        let left = average_end.saturating_sub(view.now.wall_ms);
         line(text, format_args!("db{number}:keys={keys},expires={expiring},avg_ttl={left}"));
     }
 }

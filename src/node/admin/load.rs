@@ -12,11 +12,9 @@ use std::{
 };
 
 use crate::{
-    Node,
     admin::{
         expiry::CertificateEnds,
         histogram::Histogram,
-        lag::Lag,
         lines::{human, line},
     },
     capacity::disk::Space,
@@ -25,7 +23,7 @@ use crate::{
 use base::{
     limits::Limits,
     record::Db,
-    time::{Instant, Millis, Now},
+    time::{Instant, Millis},
 };
 use data::command::op::Absence;
 
@@ -171,31 +169,6 @@ impl Load {
             line(text, format_args!("used_cpu_{name}:{seconds}.{micros:06}"));
         }
     }
-
-    /// Counts `count` more operations, which were answered together with one that was begun at `since`.
-    pub(crate) fn on_more(&mut self, now: Instant, (since, db): (Instant, Db), count: u64) {
-        if let Some(begun) = self.begun.get_mut(db.index()).filter(|_| count > 0) {
-            *begun += count;
-            self.on_ended(now, (since, db), count as u32);
-        }
-    }
-}
-
-impl Node {
-    pub fn handle_measured(&mut self, now: Now, measured: Measured) {
-        let now = self.peers.clock.read(now);
-        self.admin.stats.load.measured = Some(measured);
-        self.admin.stats.traffic.look(now.mono, self.admin.observer.calls());
-        self.admin.stats.lags.resize_with(self.members.len() - 1, Lag::default);
-        self.admin
-            .stats
-            .lags
-            .iter_mut()
-            .zip(self.peers.iter())
-            .for_each(|(lag, peer)| lag.look(now.mono, peer, &self.strong));
-        self.on_space(now, measured.space);
-        self.log_problems(now);
-    }
 }
 
 /// When an operation began, its database, and how its answer says that the key does not exist.
@@ -213,12 +186,8 @@ impl Hash for Asked {
 }
 
 impl Asked {
-    pub(crate) fn on_begun(&mut self, now: Instant, ticket: Ticket, db: Db) {
-        self.on_lookup(now, ticket, db, None);
-    }
-
     /// `absence`: how the answer says that the key does not exist, if it is a lookup.
-    pub(crate) fn on_lookup(
+    pub(crate) fn on_begun(
         &mut self,
         now: Instant,
         ticket: Ticket,
@@ -390,7 +359,7 @@ mod tests {
     #[test]
     fn answers_may_come_in_any_order() {
         let (mut load, mut asked) = (Load::default(), Asked::default());
-        (1..=3).for_each(|n| asked.on_begun(at(n), Ticket(n), Db::STRONG));
+        (1..=3).for_each(|n| asked.on_begun(at(n), Ticket(n), Db::STRONG, None));
         load.on_answered(at(4), &mut asked, Ticket(2));
         load.on_answered(at(4), &mut asked, Ticket(2));
         load.on_answered(at(4), &mut asked, Ticket(9));

@@ -1,7 +1,7 @@
 //! What uses memory: MEMORY STATS, and MEMORY DOCTOR, which judges the same figures. Fields have Redis' names where
 //! they mean the same. Figures that are not measured, such as the allocator's overhead, are left out.
 
-use crate::{LinkId, Node, admin::lag::Behind, conn::Ticket};
+use crate::admin::{lag::Behind, view::View};
 use base::{proto::reply::ReplyWriter, record::Db};
 use data::store::{RECORD_COST, strong::StrongDb};
 
@@ -16,7 +16,7 @@ const TOMBSTONES_MANY: u64 = 100_000;
 const UNACCOUNTED_MIN: u64 = 100 << 20;
 
 #[derive(Clone, Debug, Default)]
-struct Account {
+pub(crate) struct Account {
     /// Memory of the process, if the system reports it.
     resident: Option<u64>,
     /// The streams and entries that are kept for peers, and the most that one of them has not acknowledged.
@@ -37,28 +37,9 @@ struct Account {
     dataset: u64,
 }
 
-impl Node {
-    /// By how many bytes the node's own accounts are wrong: for the buffers of clients, and for operations when
-    /// none is in progress. It must be 0, since room that is counted twice is lost forever.
-    #[must_use]
-    pub fn miscounted(&self) -> usize {
-        let buffers: usize =
-            self.clients.table.iter().map(|(_, client)| client.connection.buffered()).sum();
-        self.strong.left_over() + self.quorum.left_over() + self.clients.buffered.abs_diff(buffers)
-    }
-
-    pub(crate) fn tell_memory(&mut self, (link, ticket): (LinkId, Ticket)) {
-        let account = self.account();
-        self.reply(link, ticket, |reply| account.write(reply));
-    }
-
-    pub(crate) fn judge_memory(&mut self, (link, ticket): (LinkId, Ticket)) {
-        let text = self.account().judge();
-        self.reply(link, ticket, |reply| reply.lines(&text));
-    }
-
+impl View<'_> {
     /// Bytes by purpose. With `other` they add up to the memory of the process.
-    pub(crate) fn memory_by_purpose(&self) -> [(&'static str, u64); 8] {
+    pub(super) fn memory_by_purpose(&self) -> [(&'static str, u64); 8] {
         let Account { resident, peers, buffers, log, undo, .. } = self.account();
         let ((values, dead), usage) = (self.replica.store.memory(), self.capacity.usage.size());
         let known = values + dead + usage + peers + buffers + log + undo;
@@ -74,10 +55,10 @@ impl Node {
         ]
     }
 
-    fn account(&self) -> Account {
+    pub(crate) fn account(&self) -> Account {
         let store = &self.replica.store;
         let streams: u64 = self.peers.iter().map(|peer| peer.outbox.len() as u64).sum();
-        let owed = self.peers.iter().map(|peer| Behind::of(peer, &self.strong).bytes);
+        let owed = self.peers.iter().map(|peer| Behind::of(peer, self.strong).bytes);
         let mut records = [0; StrongDb::COUNT];
         for db in Db::ALL {
             records[db.index()] = store.live(db) + store.tombstones(db);
@@ -91,11 +72,11 @@ impl Node {
             Db::ALL.into_iter().map(|db| count(store, db)).sum::<u64>()
         };
         Account {
-            resident: self.admin.stats.load.resident(),
+            resident: self.stats.load.resident(),
             peers: streams + self.strong.entries_size(),
             peer_most: owed.max().unwrap_or(0),
             buffers: self.clients.buffered as u64,
-            clients: self.client_count() as u64,
+            clients: self.clients.open as u64,
             log: self.replica.group_commit.gathered() as u64,
             undo: store.strong.overhead() as u64,
             records,
@@ -115,7 +96,8 @@ impl Account {
         self.tables() + self.peers + self.buffers + self.log + self.undo
     }
 
-    fn write(&self, reply: &mut ReplyWriter<'_>) {
+    /// MEMORY STATS.
+    pub(crate) fn write(&self, reply: &mut ReplyWriter<'_>) {
         let used = || StrongDb::all().zip(self.records).filter(|(_, records)| *records > 0);
         let each = (self.dataset + self.tables()).checked_div(self.keys).unwrap_or(0);
         let figures = [
@@ -141,7 +123,8 @@ impl Account {
         }
     }
 
-    fn judge(&self) -> String {
+    /// MEMORY DOCTOR.
+    pub(crate) fn judge(&self) -> String {
         let accounted = self.dataset + self.overhead();
         let mut text = String::new();
         if self.buffers / self.clients.max(1) > CLIENT_MAX {

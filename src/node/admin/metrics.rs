@@ -3,12 +3,11 @@
 use std::fmt::Display;
 
 use crate::{
-    Node,
-    admin::{histogram::Histogram, keyspace::numbered, lag::Behind, problems::Kind, status::Slots},
+    admin::{histogram::Histogram, keyspace::numbered, lag::Behind, problems::Kind, view::View},
     capacity,
     peers::Peer,
 };
-use base::{record::Db, time::Now};
+use base::record::Db;
 
 /// Alerts see the first of these errors only if the counter was there before.
 const ALERTING_ERRORS: [&str; 4] = ["INDOUBT", "MISCONF", "NOREPLICAS", "OOM"];
@@ -74,37 +73,37 @@ fn seconds(micros: u64) -> f64 {
     micros as f64 / 1e6
 }
 
-impl Node {
-    pub(super) fn metrics(&self, now: Now) -> String {
+impl View<'_> {
+    pub(super) fn metrics(&self, displacement: Option<&str>) -> String {
+        let problems = self.problems(displacement);
         let mut out = Metrics::default();
         let labels = [
             ("version", env!("CARGO_PKG_VERSION")),
             ("node", self.members.name(self.members.me())),
         ];
         out.begin("info", "The release and the name of this node.").sample("", &labels, 1);
-        out.begin("start_time_seconds", "When this node started.")
-            .is(self.admin.stats.started_ms / 1000);
-        out.begin("ready", "Whether /readyz says so.").is(u8::from(self.unready(now).is_none()));
-        let problems = self.problems(now);
+        out.begin("start_time_seconds", "When this node started.").is(self.stats.started_ms / 1000);
+        out.begin("ready", "Whether /readyz says so.")
+            .is(u8::from(self.unready(&problems).is_none()));
         let has =
             |name| (name, u8::from(problems.iter().any(|problem| problem.kind.name() == name)));
         out.begin("problem", "Whether this node has the problem.")
             .by("problem", Kind::NAMES.map(has));
         self.request_metrics(&mut out);
         self.cluster_metrics(&mut out);
-        self.peer_metrics(now, &mut out);
+        self.peer_metrics(&mut out);
         self.storage_metrics(&mut out);
         out.text
     }
 
     fn request_metrics(&self, out: &mut Metrics) {
-        let (stats, traffic) = (&self.admin.stats, &self.admin.stats.traffic);
+        let (stats, traffic) = (self.stats, &self.stats.traffic);
         out.begin("commands_total", "Commands of clients. Rejected ones were not begun.");
-        for (command, outcome, count) in self.admin.observer.outcomes() {
+        for (command, outcome, count) in self.observer.outcomes() {
             out.sample("", &[("command", command), ("outcome", outcome)], count);
         }
         let mut errors = std::collections::BTreeMap::from(ALERTING_ERRORS.map(|code| (code, 0)));
-        errors.extend(&self.admin.observer.errors);
+        errors.extend(&self.observer.errors);
         out.begin("errors_total", "Error replies by their first word.").by("code", errors);
         out.begin(
             "request_duration_seconds",
@@ -114,51 +113,44 @@ impl Node {
             out.histogram(&[("level", db.name())], stats.load.histogram(db));
         }
         out.begin("requests_in_progress", "Requests that wait for a majority.")
-            .is(self.under_way().0);
+            .is(self.in_progress.0);
         out.begin("lookups_total", "Reads of keys.")
             .by("outcome", [("hit", traffic.hits), ("miss", traffic.misses)]);
         out.begin("client_bytes_total", "Traffic of clients.")
             .by("direction", [("in", traffic.received), ("out", traffic.sent)]);
-        out.begin("connections", "Open connections of clients.").is(self.client_count());
-        out.begin("connections_limit", "max-clients.").is(self.admin.observer.settings.clients_max);
+        out.begin("connections", "Open connections of clients.").is(self.clients.open);
+        out.begin("connections_limit", "max-clients.").is(self.observer.settings.clients_max);
         out.begin("connections_accepted_total", "Connections so far.").is(stats.connections);
         out.begin("connections_refused_total", "Connections that were refused.")
             .is(stats.turned_away);
         out.begin("access_denied_total", "Failed logins and denied requests.")
-            .by("reason", self.admin.observer.acl_log.counts());
+            .by("reason", self.observer.acl_log.counts());
     }
 
     fn cluster_metrics(&self, out: &mut Metrics) {
-        let slots = Slots::count(&self.strong, &self.members, self.setup.slots);
         out.begin("members", "Nodes of the cluster.").is(self.members.len());
-        out.begin("voters", "Voting nodes in reach.").is(self.peers.tally(self.votes()).0);
-        let raft = &self.strong.raft;
+        out.begin("voters", "Voting nodes in reach.").is(self.peers.tally(self.recovery.votes()).0);
+        let (raft, applied) = (&self.strong.raft, self.strong.applied());
+        let elections = self.strong.elections.0.get();
         let leads = |id| (self.members.name(id), u8::from(raft.leader() == Some(id)));
         out.begin("leader", "Whether this node knows the member to lead.")
             .by("member", self.members.ids().map(leads));
         out.begin("term", "The term of Raft.").is(raft.term().0);
         out.begin("commit_index", "The last entry that this node knows to be committed.")
             .is(raft.leader_commit().0);
-        out.begin("applied_index", "The last committed entry that it has applied.").is(self
-            .strong
-            .applied()
-            .index
-            .0);
+        out.begin("applied_index", "The last committed entry that it has applied.")
+            .is(applied.index.0);
         out.begin("slots_led", "All slots if this node leads, else 0.")
-            .is(slots.led_by(self.members.me()));
+            .is(self.slots_led(self.members.me()));
         out.begin("slots_without_leader", "All slots if it knows no leader, else 0.")
-            .is(slots.vacant);
-        out.begin("elections_total", "Elections that it has begun.").is(self
-            .strong
-            .elections
-            .0
-            .get());
+            .is(self.slots_vacant());
+        out.begin("elections_total", "Elections that it has begun.").is(elections);
     }
 
-    fn peer_metrics(&self, now: Now, out: &mut Metrics) {
+    fn peer_metrics(&self, out: &mut Metrics) {
         let peers = || self.peers.iter().map(|peer| (self.members.name(peer.id), peer));
         let each = |of: fn(&Peer, Behind) -> u64| {
-            peers().map(move |(name, peer)| (name, of(peer, Behind::of(peer, &self.strong))))
+            peers().map(move |(name, peer)| (name, of(peer, Behind::of(peer, self.strong))))
         };
         out.begin("peer_up", "Whether the peer is connected.")
             .by("peer", each(|peer, _| peer.live.into()));
@@ -167,7 +159,7 @@ impl Node {
             "Whether it may lack more than its lag in records and bytes.",
         )
         .by("peer", each(|peer, behind| behind.is_catching_up(peer).into()));
-        let entries = |(name, peer)| Some((name, Behind::of(peer, &self.strong).entries?));
+        let entries = |(name, peer)| Some((name, Behind::of(peer, self.strong).entries?));
         out.begin("peer_lag_entries", "Entries of the log that it lacks. Only the leader tells.")
             .by("peer", peers().filter_map(entries));
         out.begin("peer_lag_records", "Records and entries that it has not acknowledged.").by(
@@ -176,9 +168,9 @@ impl Node {
         );
         out.begin("peer_lag_bytes", "Bytes that it has not acknowledged.")
             .by("peer", each(|_, behind| behind.bytes));
-        let ages = peers().zip(&self.admin.stats.lags);
+        let ages = peers().zip(&self.stats.lags);
         let ages = ages.map(|((name, peer), lag)| {
-            (name, lag.age(now.mono, peer, &self.strong).0 as f64 / 1e3)
+            (name, lag.age(self.now.mono, peer, self.strong).0 as f64 / 1e3)
         });
         out.begin("peer_lag_seconds", "For how long it has been lacking something.")
             .by("peer", ages);
@@ -190,11 +182,9 @@ impl Node {
     }
 
     fn storage_metrics(&self, out: &mut Metrics) {
-        let (store, checkpoint) = (&self.replica.store, &self.checkpoint);
-        let (measured, limit) = (
-            self.admin.stats.load.measured.unwrap_or_default(),
-            self.admin.observer.settings.memory_max,
-        );
+        let (store, checkpoint) = (&self.replica.store, self.checkpoint);
+        let (measured, limit) =
+            (self.stats.load.measured.unwrap_or_default(), self.observer.settings.memory_max);
         let (logged, (free, total)) =
             (self.replica.group_commit.logged(), measured.space.bytes.unzip());
         out.begin("keys", "Keys with a value.")

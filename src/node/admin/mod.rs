@@ -1,30 +1,77 @@
 //! What operators ask for: INFO, STATUS, metrics and pages, the slow log, latencies, memory and MONITOR.
 
-mod catch_up;
+use crate::{
+    admin::{lag::Lag, load::Measured},
+    peers::Peers,
+    strong::Engine,
+};
+use base::time::Instant;
+
 pub(crate) mod count;
+mod diagnosis;
 pub(crate) mod expiry;
 pub(crate) mod histogram;
 pub(crate) mod info;
 mod keyspace;
 mod lag;
-pub(crate) mod latency;
-pub(crate) mod lines;
+mod latency;
+mod lines;
 pub(crate) mod load;
-pub(crate) mod memory;
+mod memory;
 mod metrics;
 pub(crate) mod monitor;
 pub(crate) mod observer;
 mod pages;
 pub(crate) mod problems;
-mod settings;
 pub(crate) mod slow_log;
 pub(crate) mod stats;
-pub(crate) mod status;
+mod status;
 pub(crate) mod traffic;
+pub(crate) mod view;
 
 /// What the node counts and notes about itself.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Admin {
     pub(crate) observer: observer::Observer,
     pub(crate) stats: stats::Stats,
+}
+
+impl Admin {
+    pub(crate) fn on_measured(
+        &mut self,
+        now: Instant,
+        measured: Measured,
+        peers: &Peers,
+        strong: &Engine,
+    ) {
+        self.stats.load.measured = Some(measured);
+        self.stats.traffic.look(now, self.observer.calls());
+        self.stats.lags.resize_with(peers.iter().count(), Lag::default);
+        for (lag, peer) in self.stats.lags.iter_mut().zip(peers.iter()) {
+            lag.look(now, peer, strong);
+        }
+    }
+
+    /// Notes whether this node has a leader that could take its requests.
+    pub(crate) fn watch_leader(&mut self, now: Instant, strong: &Engine) {
+        let since = &mut self.stats.leaderless_since;
+        *since = (!strong.is_serving()).then(|| since.unwrap_or(now));
+    }
+
+    /// Notes whether this node has got what was written while it was away. From then on the streams of the peers
+    /// keep its copy complete.
+    ///
+    /// A node that comes back votes at once, and its reads of single keys at the levels strong and quorum are right.
+    /// But KEYS, SCAN, DBSIZE and the level eventual may read its own copy, so it is not ready before that is complete.
+    pub(crate) fn watch_copy(
+        &mut self,
+        is_lost: bool,
+        votes: bool,
+        peers: &Peers,
+        strong: &Engine,
+    ) {
+        let is_shown = || peers.iter().all(|peer| peer.has_full_pass || !peer.votes_in_reach());
+        let is_complete = || votes && peers.have_quorum() && is_shown() && strong.has_caught_up();
+        self.observer.is_catching_up = is_lost || (self.observer.is_catching_up && !is_complete());
+    }
 }

@@ -1,20 +1,17 @@
-//! MONITOR: shows every request before it is carried out. A monitor that does not read fast enough is closed, so that
-//! its output can't grow without limit.
+//! MONITOR: shows every request before it is carried out.
 
-use crate::{LinkId, Node, client::state::Client};
+use crate::LinkId;
 use base::{
-    proto::{Args, Style},
+    proto::{Args, Style, reply::ReplyWriter},
     time::Now,
 };
 use data::command::Spec;
 
-/// Unread bytes at which a monitor is closed: some seconds of a busy node.
-const UNREAD_MAX: usize = 1 << 20;
 /// Words of a request that are shown, and bytes of each.
 const WORDS_MAX: usize = 64;
 const WORD_SIZE_MAX: usize = 1024;
 /// Monitors at a time. Each makes every request slower.
-pub(crate) const MONITORS_MAX: usize = 16;
+const MONITORS_MAX: usize = 16;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Feed {
@@ -28,14 +25,17 @@ impl Feed {
         !self.monitors.is_empty()
     }
 
-    /// Returns whether there is room for another monitor.
-    pub(crate) fn add(&mut self, link: LinkId, style: Style) -> bool {
-        let known = self.is_monitor(link);
-        let room = known || self.monitors.len() < MONITORS_MAX;
-        if room && !known {
-            self.monitors.push((link, style));
+    /// MONITOR.
+    pub(crate) fn add(&mut self, link: LinkId, reply: &mut ReplyWriter<'_>) {
+        if !self.is_monitor(link) {
+            if self.monitors.len() == MONITORS_MAX {
+                return reply.error(format_args!(
+                    "ERR {MONITORS_MAX} connections already run MONITOR, the limit; close one first"
+                ));
+            }
+            self.monitors.push((link, reply.style()));
         }
-        room
+        reply.ok();
     }
 
     pub(crate) fn is_monitor(&self, link: LinkId) -> bool {
@@ -77,6 +77,24 @@ impl Feed {
         }
         self.lines.extend(b"\r\n");
     }
+
+    /// Takes the lines of this turn, and shows them to each monitor in its style.
+    #[inline]
+    pub(crate) fn take_lines(&mut self, mut show: impl FnMut(LinkId, &[u8])) {
+        if self.lines.is_empty() {
+            return;
+        }
+        let lines = std::mem::take(&mut self.lines);
+        for (link, style) in &self.monitors {
+            if *style == Style::Plain {
+                let plain = lines.split_inclusive(|byte| *byte == b'\n');
+                let plain = plain.flat_map(|line| [line.get(1..line.len() - 2), Some(b"\n")]);
+                show(*link, &plain.flatten().collect::<Vec<_>>().concat());
+            } else {
+                show(*link, &lines);
+            }
+        }
+    }
 }
 
 /// Escapes like Redis.
@@ -89,41 +107,6 @@ fn quote(word: &[u8], out: &mut Vec<u8>) {
             b'\t' => out.extend(b"\\t"),
             b' '..=b'~' => out.push(*byte),
             _ => out.extend(format!("\\x{byte:02x}").as_bytes()),
-        }
-    }
-}
-
-impl Node {
-    /// Sends the lines of this turn to all monitors.
-    pub(crate) fn feed_monitors(&mut self) {
-        if self.admin.observer.feed.lines.is_empty() {
-            return;
-        }
-        let lines = std::mem::take(&mut self.admin.observer.feed.lines);
-        let mut slow = Vec::new();
-        for (link, style) in &self.admin.observer.feed.monitors {
-            let Some(Client { connection, .. }) = self.clients.table.get_mut(*link) else {
-                continue;
-            };
-            let before = connection.buffered();
-            if *style == Style::Plain {
-                let plain = lines.split_inclusive(|byte| *byte == b'\n');
-                let plain = plain.flat_map(|line| [line.get(1..line.len() - 2), Some(b"\n")]);
-                connection.push_message(&plain.flatten().collect::<Vec<_>>().concat());
-            } else {
-                connection.push_message(&lines);
-            }
-            self.clients.buffered = self.clients.buffered + connection.buffered() - before;
-            self.clients.table.mark_dirty(*link);
-            let Some(Client { connection, .. }) = self.clients.table.get(*link) else { continue };
-            if connection.unwritten() > UNREAD_MAX {
-                slow.push(*link);
-            }
-        }
-        for link in slow {
-            tracing::warn!(link = link.0, "MONITOR client closed: it reads too slowly");
-            self.admin.stats.stalled += 1;
-            self.close_client(link);
         }
     }
 }

@@ -14,13 +14,12 @@ use std::{
 };
 
 use crate::{
-    Access, LinkId,
     admin::{
         latency::Latency,
         monitor::Feed,
         slow_log::{Asker, SlowLog},
     },
-    conn::{Note, Ticket},
+    conn::Note,
     peers::reach::ReachLog,
 };
 use base::{
@@ -28,13 +27,12 @@ use base::{
     time::{Instant, Now},
 };
 use data::{
-    acl::AclLog,
+    acl::{AclLog, Denial},
     command::{Spec, parameters::Settings, tuning::Tuning},
 };
 
 #[derive(Clone, Debug)]
 pub(crate) struct Observer {
-    pub(crate) trusts_network: bool,
     pub(crate) settings: Settings,
     pub(crate) tuning: Tuning,
     pub(crate) slow_log: SlowLog,
@@ -44,8 +42,6 @@ pub(crate) struct Observer {
     pub(crate) reach: ReachLog,
     /// This node has been away, and its copy may lack what was written meanwhile.
     pub(crate) is_catching_up: bool,
-    /// Who waits for CONFIG REWRITE.
-    pub(crate) rewrites: Vec<(LinkId, Ticket)>,
     /// By [`Spec::number`].
     calls: Vec<Calls>,
     /// By code.
@@ -68,9 +64,8 @@ struct Calls {
 }
 
 impl Observer {
-    pub(crate) fn new(limits: &Limits, synced: bool, access: Access) -> Self {
+    pub(crate) fn new(limits: &Limits, synced: bool) -> Self {
         Self {
-            trusts_network: access.trusts_network,
             settings: Settings::new(limits, synced),
             tuning: Tuning::default(),
             slow_log: SlowLog::default(),
@@ -79,7 +74,6 @@ impl Observer {
             feed: Feed::default(),
             reach: ReachLog::default(),
             is_catching_up: false,
-            rewrites: Vec::new(),
             calls: vec![Calls::default(); Spec::COUNT],
             errors: BTreeMap::new(),
             turn_at: Instant::ZERO,
@@ -95,18 +89,13 @@ impl Observer {
 
     /// A request was answered in the turn that received it.
     #[inline]
-    pub(crate) fn count(&mut self, called: &'static Spec, failed: Option<&'static str>) {
+    pub(crate) fn count(&mut self, called: &Spec, failed: Option<&'static str>) {
         self.count_many(called, failed, 1);
     }
 
     /// The same for so many, of which at most one has failed.
     #[inline]
-    pub(crate) fn count_many(
-        &mut self,
-        called: &'static Spec,
-        failed: Option<&'static str>,
-        times: u32,
-    ) {
+    pub(crate) fn count_many(&mut self, called: &Spec, failed: Option<&'static str>, times: u32) {
         if failed.is_some() {
             self.count_error(failed);
         }
@@ -119,7 +108,8 @@ impl Observer {
     /// A request of a transaction was answered. It counts with the time of the transaction.
     pub(crate) fn count_queued(
         &mut self,
-        (called, failed): (&'static Spec, Option<&'static str>),
+        called: &Spec,
+        failed: Option<&'static str>,
         micros: u64,
     ) {
         self.count(called, failed);
@@ -133,6 +123,11 @@ impl Observer {
         self.count_error(code);
         let calls = called.and_then(|called| self.calls.get_mut(called.number));
         calls.into_iter().for_each(|calls| calls.rejected += 1);
+    }
+
+    /// For ACL LOG. `client` is its line of CLIENT LIST.
+    pub(crate) fn deny(&mut self, now: Now, denial: Denial, client: String) {
+        self.acl_log.note(now.wall_ms, denial, client, self.settings.acl_log_len);
     }
 
     /// The reply to a request may leave.

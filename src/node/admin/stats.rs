@@ -2,13 +2,10 @@
 
 use std::hash::{Hash, Hasher};
 
-use crate::{
-    admin::{lag::Lag, load::Load, observer::Observer, problems::ProblemLog, traffic::Traffic},
-    client::fan_out::Counts,
-};
+use crate::admin::{lag::Lag, load::Load, problems::ProblemLog, traffic::Traffic};
 use base::time::{Instant, Now};
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Stats {
     pub(super) started: Instant,
     pub(super) started_ms: u64,
@@ -31,7 +28,7 @@ pub(crate) struct Stats {
     pub(super) lags: Vec<Lag>,
     /// Since when this node has no leader that could take its requests.
     pub(super) leaderless_since: Option<Instant>,
-    pub(super) problem_log: ProblemLog,
+    pub(crate) problem_log: ProblemLog,
 }
 
 /// Statistics don't distinguish states.
@@ -40,28 +37,13 @@ impl Hash for Stats {
 }
 
 impl Stats {
+    pub(crate) fn new(now: Now) -> Self {
+        Self { started: now.mono, started_ms: now.wall_ms, ..Self::default() }
+    }
+
     /// The peers have changed.
     pub(crate) fn forget_lags(&mut self) {
         self.lags.clear();
-    }
-
-    pub(crate) fn new(now: Now) -> Self {
-        Self {
-            started: now.mono,
-            started_ms: now.wall_ms,
-            connections: 0,
-            turned_away: 0,
-            traffic: Traffic::default(),
-            expired_before: 0,
-            stalled: 0,
-            cold_starts: 0,
-            behind: 0,
-            ahead: 0,
-            load: Load::default(),
-            lags: Vec::new(),
-            leaderless_since: None,
-            problem_log: ProblemLog::default(),
-        }
     }
 
     /// CONFIG RESETSTAT. The number of connections stays: it is the ID of the last one.
@@ -69,15 +51,5 @@ impl Stats {
         (self.turned_away, self.stalled, self.expired_before) = (0, 0, expired);
         self.traffic.reset();
         (self.behind, self.ahead) = (0, 0);
-    }
-
-    /// Counts the requests of a transaction, each as a call like EXEC itself.
-    pub(crate) fn count_each(&mut self, now: Instant, observer: &mut Observer, counts: &Counts) {
-        let Counts { since, db, calls, keyed, found } = counts;
-        let micros = now.as_micros().saturating_sub(since.as_micros());
-        calls.iter().for_each(|call| observer.count_queued(*call, micros));
-        found.iter().for_each(|found| self.traffic.on_looked_up(*found));
-        // EXEC was counted as an operation itself, in place of the first request with keys.
-        self.load.on_more(now, (*since, *db), keyed.saturating_sub(1));
     }
 }

@@ -1,19 +1,12 @@
 //! STATUS: the cluster as this node sees it. INFO has the same figures.
 
-use std::{collections::BTreeMap, fmt::Write as _};
+use std::fmt::Write as _;
 
 use crate::{
-    Node,
-    admin::lag::Behind,
+    admin::{lag::Behind, view::View},
     peers::{Peer, formation::Formation},
-    recovery::Recovery,
-    strong::Engine,
 };
-use base::{
-    members::Members,
-    record::NodeId,
-    time::{Millis, Now},
-};
+use base::time::{Millis, Now};
 
 /// A member is suspected after this many missed heartbeats.
 const MISSED: u64 = 2;
@@ -30,7 +23,7 @@ pub(crate) enum Part {
 
 impl Part {
     /// This node's.
-    pub(crate) fn own(recovery: &Recovery, formation: &Formation) -> Self {
+    pub(crate) fn own(View { recovery, formation, .. }: &View<'_>) -> Self {
         if recovery.votes() {
             Self::Voting
         } else if recovery.is_recovering() || formation.is_lost() || formation.is_formed() {
@@ -60,41 +53,15 @@ impl Part {
     }
 }
 
-/// The leader that this node hears, or is. One that this node's map does not have yet has no name.
-pub(super) fn leader(strong: &Engine, members: &Members) -> Option<NodeId> {
-    strong.raft.leader().filter(|leader| members.ids().any(|id| id == *leader))
-}
-
-/// Who leads, for tools that count slots: the leader leads all of them.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Slots {
-    pub(crate) led: BTreeMap<NodeId, usize>,
-    pub(crate) vacant: usize,
-}
-
-impl Slots {
-    pub(crate) fn count(strong: &Engine, members: &Members, slots: u32) -> Self {
-        let leader = strong.raft.leader();
-        let led: BTreeMap<_, _> = members
-            .ids()
-            .map(|id| (id, if Some(id) == leader { slots as usize } else { 0 }))
-            .collect();
-        Self { vacant: slots as usize - led.values().sum::<usize>(), led }
-    }
-
-    pub(crate) fn led_by(&self, member: NodeId) -> usize {
-        self.led.get(&member).copied().unwrap_or_default()
-    }
-}
-
-impl Node {
-    pub(crate) fn status(&self, now: Now) -> String {
-        let (members, me) = (&self.members, self.members.me());
-        let (reached, count, needed) = self.peers.tally(self.votes());
-        let own = Part::own(&self.voting.recovery, &self.voting.formation);
+impl View<'_> {
+    /// `change` says how far a change of the members is.
+    pub(crate) fn status(&self, displacement: Option<&str>, change: Option<String>) -> String {
+        let (members, me) = (self.members, self.members.me());
+        let (reached, count, needed) = self.peers.tally(self.recovery.votes());
+        let own = Part::own(self);
         let reach = if reached >= needed { "reached" } else { "not reached" };
-        let (leader, term) = (leader(&self.strong, members), self.strong.raft.term().0);
-        let (requests, size) = self.under_way();
+        let (leader, term) = (self.leader(), self.strong.raft.term().0);
+        let (requests, size) = self.in_progress;
         let mut text = String::new();
         // Writing to a string can't fail.
         let mut line = |words: std::fmt::Arguments<'_>| {
@@ -102,13 +69,13 @@ impl Node {
         };
         line(format_args!("node       {me} {}, {}", members.name(me), own.name()));
         line(format_args!("majority   {reach}: {reached} of {count} nodes vote, {needed} needed"));
-        for problem in self.problems(now) {
+        for problem in self.problems(displacement) {
             if let Some(label) = problem.kind.label() {
                 line(format_args!("{label:<10} {}", problem.text));
             }
         }
-        if let Some(progress) = self.progress(now) {
-            line(format_args!("change     {}", progress.text));
+        if let Some(change) = change {
+            line(format_args!("change     {change}"));
         }
         if self.setup.access.trusts_network {
             line(format_args!(
@@ -132,8 +99,8 @@ impl Node {
             let leads = if leader == Some(member) { ", leads" } else { "" };
             let what = match self.peers.iter().find(|peer| peer.id == member) {
                 Some(peer) => {
-                    let lag = lag(now, peer, Behind::of(peer, &self.strong));
-                    format!("{}{leads}, {lag}", self.state(now, peer))
+                    let lag = lag(self.now, peer, Behind::of(peer, self.strong));
+                    format!("{}{leads}, {lag}", self.state(peer))
                 }
                 None => format!("this node, {}{leads}", own.name()),
             };
@@ -142,12 +109,12 @@ impl Node {
         text
     }
 
-    pub(super) fn state(&self, now: Now, peer: &Peer) -> String {
+    pub(super) fn state(&self, peer: &Peer) -> String {
         let link = peer.link().filter(|_| peer.live).and_then(|link| self.links.peer(link));
         let Some(link) = link else { return "unreachable".to_owned() };
         let silence = Millis(self.setup.timing.heartbeat.0 * MISSED);
-        let up = if link.heard + silence <= now.mono { "suspect" } else { "up" };
-        format!("{up}, {}", Part::of(peer, &self.voting.formation).name())
+        let up = if link.heard + silence <= self.now.mono { "suspect" } else { "up" };
+        format!("{up}, {}", Part::of(peer, self.formation).name())
     }
 }
 

@@ -7,7 +7,7 @@
 //! Only a checkpoint gives back the space of deleted keys, and it is written beside the files that it
 //! replaces. So the data may grow only as far as one still fits.
 
-use crate::{LinkId, Node};
+use crate::replica::{Replica, checkpoint::Checkpoint};
 use base::{
     record::Db,
     time::{Instant, Millis, Now},
@@ -78,9 +78,67 @@ impl Disk {
         self.space.fullness >= Fullness::Full || self.free() < room_kept(store)
     }
 
+    /// The driver has looked at the disk, for which so many bytes wait. [`Disk::measure`] must follow.
+    pub(crate) fn on_space(&mut self, now: Now, space: Space, waiting: usize, is_log_full: bool) {
+        self.space = space;
+        if space.fullness == Fullness::Stalled {
+            let (since, before) = self.stalled.get_or_insert((now.mono, waiting));
+            if now.mono < *since + SETTLING {
+                *before = waiting;
+            }
+            self.is_cut_off |= is_log_full || waiting > *before + GROWTH_MAX;
+        } else {
+            (self.stalled, self.is_cut_off) = (None, false);
+        }
+    }
+
+    /// Compares the free space with what the data need.
+    pub(crate) fn measure(&mut self, now: Now, replica: &Replica, checkpoint: &mut Checkpoint) {
+        self.logged = replica.group_commit.logged();
+        if checkpoint.is_idle() {
+            self.seen = self.space.bytes.map(|(free, _)| (free, self.logged));
+        }
+        self.is_tight = self.space.fullness >= Fullness::Full
+            || self.free() < room_kept(&replica.store) + AMPLE;
+        self.plan_checkpoint(now, replica, checkpoint);
+    }
+
+    /// At the end of a turn: counts what the log takes of a tight disk. Overwrites fill it too.
+    #[inline]
+    pub(crate) fn watch(&mut self, now: Now, replica: &Replica, checkpoint: &mut Checkpoint) {
+        if self.is_tight {
+            self.logged = replica.group_commit.logged();
+            self.plan_checkpoint(now, replica, checkpoint);
+        }
+    }
+
+    pub(crate) fn on_not_saved(&mut self, now: Now) {
+        self.save_at = Some(now.mono + SAVE_PAUSE);
+    }
+
     /// Free bytes, as if no checkpoint were under way.
     fn free(&self) -> u64 {
         self.seen.map_or(u64::MAX, |(free, logged)| free.saturating_sub(self.logged - logged))
+    }
+
+    /// Allows a checkpoint only if it fits, and begins one early if that frees much of a scarce disk.
+    fn plan_checkpoint(&mut self, now: Now, replica: &Replica, checkpoint: &mut Checkpoint) {
+        let store = &replica.store;
+        if !checkpoint.is_idle() {
+            return;
+        }
+        let (size, entries) = (checkpoint_estimate(store), entries_size(store));
+        let (free, save_at) = (self.free(), &mut self.save_at);
+        checkpoint.has_no_room = size > free || save_at.is_some_and(|at| now.mono < at);
+        let files = checkpoint.last_size() + checkpoint.log_size(replica.group_commit.logged());
+        // Soon it would not fit any more.
+        let is_last_chance = free < 2 * size && files > size + size / 4;
+        // Writes are refused, and the files have much that is deleted.
+        let is_needed = free < room_kept(store) && files > entries + entries / 32 + CHECKPOINT_MIN;
+        let pays = is_last_chance || is_needed || files > free.max(2 * size);
+        if !checkpoint.has_no_room && (save_at.take().is_some() || pays) {
+            checkpoint.want();
+        }
     }
 }
 
@@ -103,74 +161,4 @@ fn entries_size(store: &Store) -> u64 {
 
 fn records_size(store: &Store) -> u64 {
     Db::STORED.into_iter().map(|db| store.bytes(db)).sum()
-}
-
-impl Node {
-    pub(crate) fn on_space(&mut self, now: Now, space: Space) {
-        // Entries of the strong databases wait in Raft's memory until the disk takes more.
-        let entries = self.raft().size_after(self.raft().durable()) as usize;
-        let (gathered, is_log_full) =
-            (self.replica.group_commit.gathered() + entries, self.is_log_full());
-        let disk = &mut self.capacity.disk;
-        disk.space = space;
-        if space.fullness == Fullness::Stalled {
-            let (since, before) = disk.stalled.get_or_insert((now.mono, gathered));
-            if now.mono < *since + SETTLING {
-                *before = gathered;
-            }
-            disk.is_cut_off |= is_log_full || gathered > *before + GROWTH_MAX;
-        } else {
-            (disk.stalled, disk.is_cut_off) = (None, false);
-        }
-        if disk.is_cut_off {
-            let dialed = self.peers.iter().filter_map(|peer| peer.link());
-            let links: Vec<LinkId> = dialed.chain(self.links.accepted.iter().copied()).collect();
-            links.into_iter().for_each(|link| self.close(now, link));
-        }
-        let disk = &mut self.capacity.disk;
-        disk.logged = self.replica.group_commit.logged();
-        if self.checkpoint.is_idle() {
-            disk.seen = space.bytes.map(|(free, _)| (free, disk.logged));
-        }
-        disk.is_tight = space.fullness >= Fullness::Full
-            || disk.free() < room_kept(&self.replica.store) + AMPLE;
-        self.plan_checkpoint(now);
-    }
-
-    /// At the end of a turn: counts what the log takes of a tight disk. Overwrites fill it too.
-    #[inline]
-    pub(crate) fn watch_disk(&mut self, now: Now) {
-        if self.capacity.disk.is_tight {
-            self.capacity.disk.logged = self.replica.group_commit.logged();
-            self.plan_checkpoint(now);
-        }
-    }
-
-    /// The disk had no room for a checkpoint, and has removed what there was of it.
-    pub fn handle_not_saved(&mut self, now: Now) {
-        self.capacity.disk.save_at = Some(now.mono + SAVE_PAUSE);
-        self.checkpoint.on_failed();
-        self.strong.end_checkpoint(&mut self.replica.store.strong, false);
-    }
-
-    /// Allows a checkpoint only if it fits, and begins one early if that frees much of a scarce disk.
-    fn plan_checkpoint(&mut self, now: Now) {
-        let (store, checkpoint) = (&self.replica.store, &mut self.checkpoint);
-        if !checkpoint.is_idle() {
-            return;
-        }
-        let (size, entries) = (checkpoint_estimate(store), entries_size(store));
-        let (free, save_at) = (self.capacity.disk.free(), &mut self.capacity.disk.save_at);
-        checkpoint.has_no_room = size > free || save_at.is_some_and(|at| now.mono < at);
-        let files =
-            checkpoint.last_size() + checkpoint.log_size(self.replica.group_commit.logged());
-        // Soon it would not fit any more.
-        let is_last_chance = free < 2 * size && files > size + size / 4;
-        // Writes are refused, and the files have much that is deleted.
-        let is_needed = free < room_kept(store) && files > entries + entries / 32 + CHECKPOINT_MIN;
-        let pays = is_last_chance || is_needed || files > free.max(2 * size);
-        if !checkpoint.has_no_room && (save_at.take().is_some() || pays) {
-            checkpoint.want();
-        }
-    }
 }

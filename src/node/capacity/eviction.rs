@@ -7,13 +7,11 @@
 //! A key that has an expiry in an outdated copy may have none by now. So database 1 asks a majority first,
 //! and in database 2 a volatile policy waits until this node has caught up.
 
-use super::{counted, excess, tracks_usage, usage::Usage};
-use crate::{
-    Node,
-    client::local,
-    reply_to::ReplyTo,
-    wire::{self, Frame},
+use super::{
+    memory::{counted, excess},
+    usage::Usage,
 };
+use crate::{peers::Peers, reply_to::ReplyTo};
 use base::{
     buffer::ShortBytes,
     members::Votes,
@@ -23,11 +21,7 @@ use base::{
 };
 use data::store::strong::StrongDb;
 use data::{
-    command::{
-        eviction::Order,
-        op::{Action, Answer, Op},
-        parameters::Settings,
-    },
+    command::{eviction::Order, op::Answer, parameters::Settings},
     store::{PageCursor, RECORD_COST, Store},
 };
 
@@ -57,6 +51,8 @@ pub(crate) struct Eviction {
     pending: u64,
     /// Bytes that counted after the last turn.
     counted: u64,
+    /// Records and slots that this turn may still look at.
+    looks: u64,
     /// Counts through the databases of each slot.
     table: usize,
     /// Which strong database, if it is their turn.
@@ -70,107 +66,98 @@ pub(crate) struct Eviction {
 }
 
 #[derive(Clone, Debug)]
-struct Candidate {
+pub(crate) struct Candidate {
     worth: u64,
-    db: Db,
-    strong_db: StrongDb,
-    key: ShortBytes,
+    pub(crate) db: Db,
+    pub(crate) strong_db: StrongDb,
+    pub(crate) key: ShortBytes,
     version: Version,
 }
 
+/// What victims are chosen by.
+pub(crate) struct Cache<'a> {
+    pub(crate) store: &'a Store,
+    pub(crate) settings: &'a Settings,
+    pub(crate) usage: &'a Usage,
+    pub(crate) peers: &'a Peers,
+    /// How many members are a majority.
+    pub(crate) quorum: usize,
+    /// The log takes nothing now.
+    pub(crate) is_held_up: bool,
+    /// This node can delete keys of the strong databases now.
+    pub(crate) takes_strong: bool,
+    /// It votes, and has room for more operations of database 1.
+    pub(crate) takes_quorum: bool,
+}
+
 impl Eviction {
+    /// Whether this turn is to evict keys. [`Eviction::next_victim`] then names them.
+    pub(crate) fn begin(&mut self, now: Now, store: &Store, settings: &Settings) -> bool {
+        if std::mem::take(&mut self.is_asked) {
+            self.active_until = now.mono + PAUSE;
+        }
+        let (is_idle, due_at) = (now.mono >= self.active_until, self.due_at.take());
+        let leaves_it = is_idle && due_at.is_none() && !settings.caches.has(Db::STRONG);
+        let slack = if leaves_it { settings.memory_max / SLACK_PART } else { 0 };
+        if excess(store, settings) <= slack || !has_candidates(store, settings) {
+            return false;
+        }
+        if leaves_it || due_at.is_some_and(|due| due > now.mono) {
+            self.due_at = Some(due_at.unwrap_or(now.mono + PAUSE));
+            return false;
+        }
+        let grown = counted(store).saturating_sub(self.counted.max(settings.memory_max));
+        self.looks = (LOOKS_PER_TURN + grown).min(LOOKS_MAX);
+        true
+    }
+
+    /// The next key to delete, and its size. None once the data are within the limit, or this turn has done its share.
+    pub(crate) fn next_victim(&mut self, now: Now, cache: &Cache<'_>) -> Option<(Candidate, u32)> {
+        self.due_at = loop {
+            if excess(cache.store, cache.settings) <= self.pending {
+                break None;
+            } else if cache.is_held_up || cache.peers.clock.is_wrong() {
+                break Some(now.mono + PAUSE);
+            } else if let Some(victim) = self.victims.pop() {
+                if let Some(size) = self.confirm(&victim, cache) {
+                    return Some((victim, size));
+                }
+            } else if self.looks == 0 {
+                break Some(now.mono);
+            } else if !self.sample(now, cache) {
+                break Some(now.mono + PAUSE);
+            }
+        };
+        self.counted = counted(cache.store);
+        None
+    }
+
+    /// A victim of database 1 waits for a majority. Returns who gets the answer.
+    pub(crate) fn expect_answer(&mut self, size: u32, settings: &Settings) -> ReplyTo {
+        self.pending += u64::from(size);
+        ReplyTo::Eviction { size, volatile: settings.policy.volatile }
+    }
+
     pub(crate) fn on_answer(&mut self, now: Now, size: u32, answer: &Answer<'_>) {
         self.pending -= u64::from(size);
         self.evicted += u64::from(*answer == Answer::Integer(1));
         let failed = matches!(answer, Answer::Error(_));
         self.due_at = Some(if failed { now.mono + PAUSE } else { now.mono });
     }
-}
-
-/// Whether the policy allows any key to be evicted.
-pub(super) fn has_candidates(store: &Store, Settings { policy, caches, .. }: &Settings) -> bool {
-    let keys = |db| if policy.volatile { store.expiring(db) } else { store.live(db) };
-    policy.order.is_some() && caches.iter().any(|db| keys(db) > 0)
-}
-
-/// Whether the policy would evict keys of a database that is not named as a cache.
-pub(super) fn spares_a_database(store: &Store, Settings { policy, caches, .. }: &Settings) -> bool {
-    let keys = |db| if policy.volatile { store.expiring(db) } else { store.live(db) };
-    policy.order.is_some() && Db::ALL.into_iter().any(|db| !caches.has(db) && keys(db) > 0)
-}
-
-/// How much a record deserves to stay. None if it must.
-fn worth(record: &Record<'_>, settings: &Settings, usage: &Usage) -> Option<u64> {
-    let Settings { policy, caches, .. } = settings;
-    let may_go = caches.has(record.db) && (!policy.volatile || record.expires_at_ms.is_some());
-    record.value.filter(|_| may_go)?;
-    Some(match policy.order? {
-        Order::Lru => u64::from(!usage.of(record.key).idle),
-        Order::Lfu => {
-            let used = usage.of(record.key);
-            u64::from(used.count) << 32 | u64::from(!used.idle)
-        }
-        // Tables are in the order of hashes.
-        Order::Random => 0,
-        Order::Ttl => record.expires_at_ms?,
-    })
-}
-
-impl Node {
-    /// Evicts keys until the data are within the limit, or this turn has done its share.
-    pub(crate) fn evict(&mut self, now: Now) {
-        let (settings, store) = (self.admin.observer.settings, &self.replica.store);
-        let eviction = &mut self.capacity.eviction;
-        if std::mem::take(&mut eviction.is_asked) {
-            eviction.active_until = now.mono + PAUSE;
-        }
-        let (is_idle, due_at) = (now.mono >= eviction.active_until, eviction.due_at.take());
-        let leaves_it = is_idle && due_at.is_none() && !settings.caches.has(Db::STRONG);
-        let slack = if leaves_it { settings.memory_max / SLACK_PART } else { 0 };
-        if excess(store, &settings) <= slack || !has_candidates(store, &settings) {
-            return;
-        }
-        if leaves_it || due_at.is_some_and(|due| due > now.mono) {
-            eviction.due_at = Some(due_at.unwrap_or(now.mono + PAUSE));
-            return;
-        }
-        let grown = counted(store).saturating_sub(eviction.counted.max(settings.memory_max));
-        let mut looks = (LOOKS_PER_TURN + grown).min(LOOKS_MAX);
-        self.capacity.eviction.due_at = loop {
-            if excess(&self.replica.store, &settings) <= self.capacity.eviction.pending {
-                break None;
-            } else if self.is_log_full()
-                || self.capacity.disk.is_stalled()
-                || self.peers.clock.is_wrong()
-            {
-                break Some(now.mono + PAUSE);
-            } else if let Some(victim) = self.capacity.eviction.victims.pop() {
-                self.evict_one(now, &victim);
-            } else if looks == 0 {
-                break Some(now.mono);
-            } else if !self.sample(now, &mut looks) {
-                break Some(now.mono + PAUSE);
-            }
-        };
-        self.strong.propose(&self.replica.store.strong);
-        self.capacity.eviction.counted = counted(&self.replica.store);
-    }
 
     /// Looks at the next table, and chooses victims if the sample is complete. False after a whole round
     /// without a candidate.
-    fn sample(&mut self, now: Now, looks: &mut u64) -> bool {
-        let table = self.capacity.eviction.table;
+    fn sample(&mut self, now: Now, cache: &Cache<'_>) -> bool {
+        let table = self.table;
         let (db, slot) = (Db::ALL[table % Db::COUNT], (table / Db::COUNT) as u32);
-        let is_ours = self.may_evict(db);
-        let Eviction { table, strong_db, page, tables, sample, victims, .. } =
-            &mut self.capacity.eviction;
+        let is_ours = self.may_evict(db, cache);
+        let Self { table, strong_db, page, tables, sample, victims, looks, .. } = self;
         *looks -= 1;
         let look = |record: Record<'_>| {
             *looks = looks.saturating_sub(1);
             // Elsewhere an expired value can't be deleted; a sweep frees it.
             if (db == Db::STRONG || record.visible(now.wall_ms).is_some())
-                && let Some(worth) =
-                    worth(&record, &self.admin.observer.settings, &self.capacity.usage)
+                && let Some(worth) = worth(&record, cache)
             {
                 sample.push(Candidate {
                     worth,
@@ -182,13 +169,13 @@ impl Node {
             }
             sample.len() < SAMPLE && *looks > 0
         };
-        let store = &self.replica.store;
+        let store = cache.store;
         let rest = match db {
             _ if !is_ours => None,
             Db::STRONG => store.strong.page(*strong_db, slot, *page, look),
             _ => store.page(db, Slot(slot), *page, look),
         };
-        let round = self.setup.slots as usize * Db::COUNT;
+        let round = store.slots() as usize * Db::COUNT;
         *page = rest.unwrap_or_default();
         if rest.is_none() {
             let has_keys = |next: &StrongDb| {
@@ -213,65 +200,54 @@ impl Node {
         !victims.is_empty()
     }
 
-    fn may_evict(&self, db: Db) -> bool {
-        let Settings { policy, caches, .. } = self.admin.observer.settings;
-        let (current, quorum) = (self.capacity.eviction.current, self.members.quorum());
+    fn may_evict(&self, db: Db, cache: &Cache<'_>) -> bool {
+        let (Settings { policy, caches, .. }, peers) = (cache.settings, cache.peers);
         match db {
             _ if !caches.has(db) => false,
-            Db::STRONG => self.strong.takes_writes(),
-            Db::QUORUM => self.votes() && self.peers.have_quorum() && !self.is_crowded(),
+            Db::STRONG => cache.takes_strong,
+            Db::QUORUM => cache.takes_quorum && peers.have_quorum(),
             _ if policy.volatile => {
-                current.count() + 1 >= quorum && self.peers.in_reach().without(current).count() == 0
+                self.current.count() + 1 >= cache.quorum
+                    && peers.in_reach().without(self.current).count() == 0
             }
             _ => true,
         }
     }
 
-    /// Deletes a key, unless it was written or used, or the policy has changed, since it was chosen.
-    fn evict_one(
-        &mut self,
-        now: Now,
-        Candidate { worth: was, db, strong_db, key, version }: &Candidate,
-    ) {
-        let held =
-            self.replica.store.held((*db, *strong_db), key).filter(|held| held.version == *version);
-        let is =
-            held.and_then(|held| worth(&held, &self.admin.observer.settings, &self.capacity.usage));
-        let size = held.map_or(0, |held| held.encoded_size() + RECORD_COST) as u32;
-
-        if is.is_none_or(|is| is > *was) || !self.may_evict(*db) {
-            return;
-        }
-        let evicted = match *db {
-            Db::STRONG => self.with_strong(now, |strong, turn| strong.evict(turn, *strong_db, key)),
-            Db::QUORUM => {
-                self.capacity.eviction.pending += u64::from(size);
-                let origin = ReplyTo::Eviction {
-                    size,
-                    volatile: self.admin.observer.settings.policy.volatile,
-                };
-                let (quorum, mut ctx) = self.quorum(now);
-                return quorum.submit(&mut ctx, origin, &Op::new(key, Action::Delete));
-            }
-            db => local::delete(now, (&mut self.replica, &mut self.peers), db, key),
-        };
-        self.capacity.eviction.evicted += u64::from(evicted);
+    /// The bytes that a victim frees. None if it was written or used, or the policy has changed, since it was chosen.
+    fn confirm(&self, victim: &Candidate, cache: &Cache<'_>) -> Option<u32> {
+        let held = cache.store.held((victim.db, victim.strong_db), &victim.key)?;
+        let is_same = held.version == victim.version && worth(&held, cache)? <= victim.worth;
+        (is_same && self.may_evict(victim.db, cache))
+            .then(|| (held.encoded_size() + RECORD_COST) as u32)
     }
+}
 
-    /// Notes which keys the clients of a peer use, as far as a frame shows it.
-    #[inline]
-    pub(crate) fn note_usage(&mut self, frame: &Frame<'_>) {
-        if !tracks_usage(&self.admin.observer.settings) {
-            return;
+/// Whether the policy allows any key to be evicted.
+pub(super) fn has_candidates(store: &Store, Settings { policy, caches, .. }: &Settings) -> bool {
+    let keys = |db| if policy.volatile { store.expiring(db) } else { store.live(db) };
+    policy.order.is_some() && caches.iter().any(|db| keys(db) > 0)
+}
+
+/// Whether the policy would evict keys of a database that is not named as a cache.
+pub(super) fn spares_a_database(store: &Store, Settings { policy, caches, .. }: &Settings) -> bool {
+    let keys = |db| if policy.volatile { store.expiring(db) } else { store.live(db) };
+    policy.order.is_some() && Db::ALL.into_iter().any(|db| !caches.has(db) && keys(db) > 0)
+}
+
+/// How much a record deserves to stay. None if it must.
+fn worth(record: &Record<'_>, Cache { settings, usage, .. }: &Cache<'_>) -> Option<u64> {
+    let Settings { policy, caches, .. } = settings;
+    let may_go = caches.has(record.db) && (!policy.volatile || record.expires_at_ms.is_some());
+    record.value.filter(|_| may_go)?;
+    Some(match policy.order? {
+        Order::Lru => u64::from(!usage.of(record.key).idle),
+        Order::Lfu => {
+            let used = usage.of(record.key);
+            u64::from(used.count) << 32 | u64::from(!used.idle)
         }
-        let touch = |key| self.capacity.usage.touch(&self.replica.store, key);
-        match *frame {
-            Frame::Record { record, .. } => {
-                let written = Record::decode(record).ok().filter(|record| record.value.is_some());
-                written.map(|record| record.key).into_iter().for_each(touch);
-            }
-            Frame::Query { keys, .. } => wire::keys(keys).map_while(|key| key).for_each(touch),
-            _ => {}
-        }
-    }
+        // Tables are in the order of hashes.
+        Order::Random => 0,
+        Order::Ttl => record.expires_at_ms?,
+    })
 }

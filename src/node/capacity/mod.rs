@@ -12,11 +12,16 @@ use data::{
 
 pub(crate) mod disk;
 pub(crate) mod eviction;
+mod memory;
 pub(crate) mod usage;
+
+pub(crate) use eviction::{Cache, Candidate};
+pub(crate) use memory::counted;
 
 use base::record::Db;
 use disk::Disk;
 use eviction::Eviction;
+use memory::{excess, has_too_many_tombstones};
 use usage::Usage;
 
 const NO_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
@@ -27,9 +32,6 @@ const TOO_MANY_TOMBSTONES: &str = "OOM command not allowed when used memory > 'm
 const NO_DISK: &str =
     "MISCONF the disk of this node is full; not written. Free some space, or use another node";
 
-/// So many bytes of tombstones don't count, so that a deletion makes room at once. There are more
-/// only where they must wait for a member that is down, or after very many values have expired.
-const TOMBSTONES_FREE: u64 = 64 << 20;
 /// Eviction may fall behind the writes by an eighth of the limit, or by this.
 const EXCESS_MIN: u64 = 32 << 20;
 
@@ -111,25 +113,6 @@ impl Capacity {
                 || excess > EXCESS_MIN.max(settings.memory_max / 8));
         is_over || has_too_many_tombstones(store, settings)
     }
-}
-
-/// Bytes that count against the memory limit. They are the same on all replicas with the same data.
-pub(crate) fn counted(store: &Store) -> u64 {
-    let (values, tombstones) = store.memory();
-    values + tombstones.saturating_sub(TOMBSTONES_FREE)
-}
-
-/// Bytes that eviction must free. Tombstones displace at most half of a cache: each eviction makes one
-/// more, so going on would only empty it.
-fn excess(store: &Store, settings: &Settings) -> u64 {
-    let (limit, (values, _)) = (settings.memory_max, store.memory());
-    if limit == 0 { 0 } else { counted(store).min(values + limit / 2).saturating_sub(limit) }
-}
-
-/// Whether the limit is passed because tombstones take more than half of it.
-fn has_too_many_tombstones(store: &Store, settings: &Settings) -> bool {
-    let (limit, counted) = (settings.memory_max, counted(store));
-    limit > 0 && counted > limit && counted - store.memory().0 > limit / 2
 }
 
 pub(crate) const fn tracks_usage(settings: &Settings) -> bool {

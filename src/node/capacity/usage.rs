@@ -6,7 +6,8 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use base::record::Db;
+use crate::wire::{self, Frame};
+use base::record::{Db, Record};
 use data::store::Store;
 
 /// Bytes of hashes that a leader is told in one turn. A key beyond that counts as unused there.
@@ -54,6 +55,19 @@ impl Usage {
         self.touch_hashed(store, hash);
         if self.untold.len() < UNTOLD_SIZE_MAX {
             self.untold.extend_from_slice(&hash.to_le_bytes());
+        }
+    }
+
+    /// Notes which keys the clients of a peer use, as far as a frame shows it.
+    pub(crate) fn on_frame(&mut self, store: &Store, frame: &Frame<'_>) {
+        let touch = |key| self.touch(store, key);
+        match *frame {
+            Frame::Record { record, .. } => {
+                let written = Record::decode(record).ok().filter(|record| record.value.is_some());
+                written.map(|record| record.key).into_iter().for_each(touch);
+            }
+            Frame::Query { keys, .. } => wire::keys(keys).map_while(|key| key).for_each(touch),
+            _ => {}
         }
     }
 

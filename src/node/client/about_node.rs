@@ -1,12 +1,13 @@
 //! What clients ask of the node as a whole: CONFIG, SLOWLOG, LATENCY, MEMORY, and requests about other
 //! connections, which are left to the node.
 
-use super::executor::Place;
 use crate::{
     admin::observer::Observer,
     client::{
-        executor::{Executor, NO_ROOM_TO_SAVE},
-        inquiry::About,
+        executor::{Executor, NO_ROOM_TO_SAVE, Place, fail},
+        inquiry::{About, Errand},
+        sleep::Delayed,
+        wait::Wanted,
     },
     conn::{Done, Wait},
 };
@@ -28,34 +29,32 @@ impl Executor<'_> {
                 let number = if db == Db::STRONG { place.strong_db.number() } else { db.number() };
                 return self.acl(number, ask, reply);
             }
-            Ask::ClientInfo => About::ClientInfo,
-            Ask::ClientKill(kill) => About::ClientKill(kill.into_owned()),
-            Ask::ClientList(list) if list.none => About::ClientList(Some(Vec::new())),
+            Ask::ClientInfo => Errand::ClientInfo.into(),
+            Ask::ClientKill(kill) => Errand::ClientKill(kill.into_owned()).into(),
+            Ask::ClientList(list) if list.none => Errand::ClientList(Some(Vec::new())).into(),
             Ask::ClientList(list) => {
                 let ids = list.ids.iter().filter_map(integer).map(|id| id as u64);
-                About::ClientList(Some(ids.collect()).filter(|ids: &Vec<u64>| !ids.is_empty()))
+                Errand::ClientList(Some(ids.collect()).filter(|ids: &Vec<u64>| !ids.is_empty()))
+                    .into()
             }
-            Ask::ConfigRewrite if self.observer.settings.has_file => About::ConfigRewrite,
+            Ask::ConfigRewrite if self.observer.settings.has_file => Errand::ConfigRewrite.into(),
             Ask::Members { json } => About::Members { json },
             Ask::MembersChange(words) => {
                 let words: Vec<String> =
                     words.iter().map(|word| String::from_utf8_lossy(word).into()).collect();
                 match Change::parse(&words) {
                     Ok(change) => About::MembersChange(change),
-                    Err(why) => {
-                        reply.error(format_args!("ERR {why}"));
-                        return Done::Now(None);
-                    }
+                    Err(why) => return fail(format_args!("ERR {why}"), reply),
                 }
             }
             Ask::MemoryDoctor => About::MemoryDoctor,
             Ask::MemoryStats => About::MemoryStats,
-            Ask::Monitor => About::Monitor(reply.style()),
+            Ask::Monitor => Errand::Monitor.into(),
             Ask::Shutdown => About::Shutdown,
-            Ask::Sleep(span) => About::Sleep(span),
+            Ask::Sleep(span) => Errand::Sleep(span, Delayed::Ok).into(),
             Ask::WaitAof { local, replicas, timeout } => {
-                let wrote = *self.wrote;
-                About::WaitAof { wrote, local, replicas, timeout }
+                Errand::Wait(Wanted { wrote: *self.wrote, local: Some(local), replicas, timeout })
+                    .into()
             }
             Ask::ConfigSet(pairs) => return self.set_parameters(pairs, reply),
             Ask::MemoryUsage(key) => {

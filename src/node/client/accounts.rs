@@ -8,19 +8,26 @@ use std::{collections::BTreeMap, net::IpAddr};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::{
-    Found, LinkId, Node, Proof,
-    client::state::Client,
+    Access, Found, LinkId, Proof,
     client::{
         admission::{Admission, Stage},
-        state::LoginFacts,
+        connections::Connections,
+        default_user::{self, Pending},
+        state::{Client, LoginFacts},
+        strangers::Strangers,
     },
     hlc_ms,
+    peers::Peers,
 };
 use base::{
     record::{Db, Record, Version},
     time::{Instant, Millis, Now},
 };
-use data::acl::{DEFAULT_USER, Login, PasswordHash, Passwords, User, Users};
+use data::{
+    acl::{DEFAULT_USER, Login, PasswordHash, Passwords, User, Users},
+    command::parameters::Settings,
+    store::Store,
+};
 use log::Loss;
 
 /// How long the answer to a wrong password takes. A connection has one at a time.
@@ -38,6 +45,8 @@ pub(crate) struct Accounts {
     pub(crate) users: Users,
     pub(crate) passwords: Passwords,
     pub(crate) admission: Admission,
+    pub(crate) strangers: Strangers,
+    pub(super) access: Access,
     pub(super) pending: Pending,
     /// The start has found that any part of the disk may be lost.
     pub(super) is_damaged: bool,
@@ -48,23 +57,16 @@ pub(crate) struct Accounts {
     quiet_until: Instant,
 }
 
-/// What [`super::default_user`] is to do once this node has the users of its cluster.
-#[derive(Clone, Debug, Default, Hash)]
-pub(super) struct Pending {
-    pub(super) reset: bool,
-    /// The password of the file, which was not compared with the stored user yet.
-    pub(super) password: Option<PasswordHash>,
-}
-
 impl Accounts {
-    pub(crate) fn new(admission: Admission) -> Self {
+    pub(crate) fn new(admission: Admission, access: Access) -> Self {
         Self {
             users: Users::default(),
             passwords: Passwords::new([0; 32]),
             admission,
+            access,
             pending: Pending::default(),
+            strangers: Strangers::default(),
             is_damaged: false,
-
             hashes: BTreeMap::new(),
             digest: 0,
             quiet_until: Instant::ZERO,
@@ -104,6 +106,116 @@ impl Accounts {
         !self.users.default_user().takes_any_password()
     }
 
+    /// The password of the file.
+    pub(crate) fn set_password(&mut self, password: &[u8], store: &Store, settings: &mut Settings) {
+        self.users.set_initial(Some(password));
+        self.pending.password = Some(PasswordHash::of(password));
+        if !default_user::is_stored(store) {
+            self.users.remove(DEFAULT_USER);
+            settings.has_password = true;
+        }
+    }
+
+    pub(crate) const fn reset_default_user(&mut self) {
+        self.pending.reset = true;
+        self.admission.trust_disk();
+    }
+
+    /// The other side of a link has proved who it is.
+    pub(crate) fn on_proved(&mut self, link: LinkId, proof: &Proof, table: &mut Connections) {
+        table.change(link, |Client { connection, proof: known, client_info, .. }| {
+            if let Proof::User(name) = proof {
+                connection.set_login(self.first_login(Some(proof)));
+                if *connection.login() == Login::Nobody && client_info.since >= self.quiet_until {
+                    self.quiet_until = client_info.since + WARNING_PAUSE;
+                    tracing::warn!(user = ?name, "certificate of an unknown or disabled user: the client needs AUTH");
+                }
+            }
+            *known = Some(proof.clone());
+        });
+    }
+
+    /// Whether a client comes from another host, and anybody could do everything.
+    pub(super) fn is_unprotected(&self, client: &Client) -> bool {
+        let is_user = |name: &str| self.users.proved(name.as_bytes()).is_some();
+        !self.access.trusts_network
+            && !is_local(client.client_info.addresses.from.ip())
+            && !matches!(&client.proof, Some(Proof::User(name)) if is_user(name))
+            && self.users.default_user().is_open()
+    }
+
+    /// Reads the rules of users that have changed, and applies them to open connections.
+    pub(super) fn read_changed(
+        &mut self,
+        now: Now,
+        names: impl IntoIterator<Item = Box<[u8]>>,
+        store: &Store,
+        peers: &Peers,
+        table: &mut Connections,
+    ) {
+        let mut times = BTreeMap::new();
+        for name in names {
+            let record = store.get(Db::USERS, &name);
+            // What a client of this node has changed is in the list of users already.
+            if self.read(&name, record) {
+                times.insert(name, record.map_or(0, |record| time_of(record.version, peers)));
+            }
+        }
+        self.check_late_logins(now, &times, table);
+        let mut gone = Vec::new();
+        table.change_all(|link, Client { connection, .. }| {
+            match self.users.renewed(connection.login()) {
+                Some(login) => connection.set_login(login),
+                None => gone.push(link),
+            }
+        });
+        for link in gone {
+            // Whoever has deleted itself gets its reply first.
+            table.shut(link);
+            if table.get(link).is_some_and(|client| client.connection.is_finished()) {
+                table.close(link);
+            }
+        }
+    }
+
+    /// Whoever is logged in stays so when a password changes. That is not for those who came after the change,
+    /// and were let in because this node had not heard of it. `times` tell when each user was changed.
+    fn check_late_logins(
+        &mut self,
+        now: Now,
+        times: &BTreeMap<Box<[u8]>, u64>,
+        table: &mut Connections,
+    ) {
+        let (mut outdated, mut logged_out) = (Vec::new(), Vec::new());
+        table.change_all(|link, Client { connection, client_info, proof, .. }| {
+            let (login, facts) = (connection.login(), client_info.login);
+            let name = match (login, &*proof) {
+                (Login::Nobody, Some(Proof::User(name))) => name.as_bytes(),
+                (Login::Nobody, _) => DEFAULT_USER,
+                _ => login.name(),
+            };
+            let is_late = |changed_ms: &u64| facts.at_ms.is_none_or(|at_ms| at_ms > *changed_ms);
+            if !times.get(name).is_some_and(is_late) || connection.serves_only_pages() {
+                return;
+            }
+            if connection.last().is_none() && facts.password.is_none() {
+                // It has done nothing yet, so it begins anew.
+                let was_in = *login != Login::Nobody;
+                connection.set_login(self.first_login(proof.as_ref()));
+                client_info.is_let_in = false;
+                logged_out.extend(was_in.then_some(link));
+            } else if !self.still_admits(login, &facts, proof.as_ref()) {
+                outdated.push(link);
+            }
+        });
+        logged_out.into_iter().for_each(|link| self.strangers.expect_login(now, link, table));
+        if !outdated.is_empty() {
+            let clients = outdated.len();
+            tracing::warn!(clients, "clients closed: they logged in by rules that were outdated");
+        }
+        outdated.into_iter().for_each(|link| table.close(link));
+    }
+
     /// Takes a user's record. Returns whether the user is another one than before.
     fn read(&mut self, name: &[u8], record: Option<Record<'_>>) -> bool {
         let before = self.users.get(name).cloned();
@@ -132,123 +244,10 @@ impl Accounts {
     }
 }
 
-impl Node {
-    /// Sets the password that the default user has until the cluster gives it another one, and the seed
-    /// of passwords for ACL GENPASS. This comes before the log is replayed.
-    pub fn set_credentials(&mut self, password: Option<&[u8]>, seed: [u8; 32]) {
-        self.clients.accounts.passwords = Passwords::new(seed);
-        password.into_iter().for_each(|password| self.set_password(password));
-    }
-
-    /// Reads the rules of users that have changed, and applies them to open connections.
-    pub(crate) fn read_changed_users(&mut self, now: Now) {
-        let mut changed = std::mem::take(&mut self.replica.changed_users);
-        changed.retain(|key| !self.clients.scripts.on_changed(&self.replica.store, key));
-        if changed.is_empty() {
-            return;
-        }
-        let mut times = BTreeMap::new();
-        for name in changed {
-            let record = self.replica.store.get(Db::USERS, &name);
-            // What a client of this node has changed is in the list of users already.
-            if self.clients.accounts.read(&name, record) {
-                times.insert(name, record.map_or(0, |record| self.time_of(record.version)));
-            }
-        }
-        self.admin.observer.settings.has_password = self.clients.accounts.has_password();
-        self.check_late_logins(now, &times);
-        let mut gone = Vec::new();
-        for (link, Client { connection, .. }) in self.clients.table.iter_mut() {
-            match self.clients.accounts.users.renewed(connection.login()) {
-                Some(login) => connection.set_login(login),
-                None => gone.push(link),
-            }
-        }
-        for link in gone {
-            // Whoever has deleted itself gets its reply first.
-            self.shut_client(link);
-            if self.clients.table.get(link).is_some_and(|client| client.connection.is_finished()) {
-                self.close_client(link);
-            }
-        }
-    }
-
-    /// When a version was assigned, by this node's clock.
-    fn time_of(&self, version: Version) -> u64 {
-        let offset_ms = self.peers.clock.offset_ms(version.node()).unwrap_or(0);
-        hlc_ms(version.hlc()).saturating_add_signed(offset_ms.saturating_neg())
-    }
-
-    /// Whoever is logged in stays so when a password changes. That is not for those who came after the change,
-    /// and were let in because this node had not heard of it. `times` tell when each user was changed.
-    fn check_late_logins(&mut self, now: Now, times: &BTreeMap<Box<[u8]>, u64>) {
-        let (mut outdated, mut logged_out) = (Vec::new(), Vec::new());
-        for (link, Client { connection, client_info, proof, .. }) in self.clients.table.iter_mut() {
-            let (login, facts) = (connection.login(), client_info.login);
-            let name = match (login, &*proof) {
-                (Login::Nobody, Some(Proof::User(name))) => name.as_bytes(),
-                (Login::Nobody, _) => DEFAULT_USER,
-                _ => login.name(),
-            };
-            let is_late = |changed_ms: &u64| facts.at_ms.is_none_or(|at_ms| at_ms > *changed_ms);
-            if !times.get(name).is_some_and(is_late) || connection.serves_only_pages() {
-                continue;
-            }
-            if connection.last().is_none() && facts.password.is_none() {
-                // It has done nothing yet, so it begins anew.
-                let was_in = *login != Login::Nobody;
-                connection.set_login(self.clients.accounts.first_login(proof.as_ref()));
-                client_info.is_let_in = false;
-                logged_out.extend(was_in.then_some(link));
-            } else if !self.clients.accounts.still_admits(login, &facts, proof.as_ref()) {
-                outdated.push(link);
-            }
-        }
-        logged_out.into_iter().for_each(|link| self.expect_login(now, link));
-        if !outdated.is_empty() {
-            let clients = outdated.len();
-            tracing::warn!(clients, "clients closed: they logged in by rules that were outdated");
-        }
-        outdated.into_iter().for_each(|link| self.close_client(link));
-    }
-
-    /// The rules of all users, as ACL LIST shows them.
-    pub fn users(&self) -> Vec<Vec<u8>> {
-        self.clients.accounts.users.lines().collect()
-    }
-
-    /// Whether a link speaks as a member's.
-    pub fn takes_for_member(&self, link: LinkId) -> bool {
-        self.links.peer(link).is_some()
-    }
-
-    /// The other side of an accepted link has proved who it is. This comes before its first byte.
-    pub fn handle_proved(&mut self, link: LinkId, proof: &Proof) {
-        let Some(Client { connection, proof: known, client_info, .. }) =
-            self.clients.table.get_mut(link)
-        else {
-            return;
-        };
-        if let Proof::User(name) = proof {
-            connection.set_login(self.clients.accounts.first_login(Some(proof)));
-            if *connection.login() == Login::Nobody
-                && client_info.since >= self.clients.accounts.quiet_until
-            {
-                self.clients.accounts.quiet_until = client_info.since + WARNING_PAUSE;
-                tracing::warn!(user = ?name, "certificate of an unknown or disabled user: the client needs AUTH");
-            }
-        }
-        *known = Some(proof.clone());
-    }
-
-    /// Whether a client is refused because it comes from another host, and anybody could do everything.
-    pub(crate) fn is_unprotected(&self, from: IpAddr, proof: Option<&Proof>) -> bool {
-        let is_user = |name: &str| self.clients.accounts.users.proved(name.as_bytes()).is_some();
-        !self.setup.access.trusts_network
-            && !is_local(from)
-            && !matches!(proof, Some(Proof::User(name)) if is_user(name))
-            && self.clients.accounts.users.default_user().is_open()
-    }
+/// When a version was assigned, by this node's clock.
+fn time_of(version: Version, peers: &Peers) -> u64 {
+    let offset_ms = peers.clock.offset_ms(version.node()).unwrap_or(0);
+    hlc_ms(version.hlc()).saturating_add_signed(offset_ms.saturating_neg())
 }
 
 /// Whether an address is this machine's own. Simulated clients have none.

@@ -1,7 +1,10 @@
 //! ACL, and the password of the default user.
 
 use crate::{
-    client::{executor::Executor, list},
+    client::{
+        executor::{Executor, fail},
+        list,
+    },
     conn::{Connection, Done},
     peers::NO_PEER_MET,
 };
@@ -63,8 +66,7 @@ impl Executor<'_> {
         let held = self.accounts.users.get(name);
         let mut user = held.map_or_else(|| User::new(name), |user| (**user).clone());
         if let Err(wrong) = user.apply(rules) {
-            reply.error(format_args!("ERR {wrong}"));
-            return Done::Now(None);
+            return fail(format_args!("ERR {wrong}"), reply);
         }
 
         if let Some(refusal) = self.users_refusal(|other| other == name, Some(&user)) {
@@ -83,8 +85,7 @@ impl Executor<'_> {
 
     fn delete_users(&mut self, names: Args<'_>, reply: &mut ReplyWriter<'_>) -> Done {
         if names.iter().any(|name| name == DEFAULT_USER) {
-            reply.error("ERR The 'default' user cannot be removed");
-            return Done::Now(None);
+            return fail("ERR The 'default' user cannot be removed", reply);
         }
         if let Some(refusal) =
             self.users_refusal(|name| names.iter().any(|gone| gone == name), None)
@@ -116,7 +117,8 @@ impl Executor<'_> {
         goes: impl Fn(&[u8]) -> bool,
         new: Option<&User>,
     ) -> Option<Answer<'static>> {
-        let (users, by_certificate) = (&self.accounts.users, self.asks_certificates);
+        let (users, by_certificate) =
+            (&self.accounts.users, self.accounts.access.asks_certificates);
         // Who is still connected after a lock-out may do anything that leads back.
         let locks_out = users.would_lock_out(goes, new, by_certificate)
             && !users.would_lock_out(|_| false, None, by_certificate);
@@ -139,8 +141,7 @@ impl Executor<'_> {
     pub(super) fn note_denial(&mut self, client: &Connection, denial: Denial) {
         let mut text = String::new();
         list::line(&mut text, self.now, (self.link, true, false), client, &self.client_info);
-        let most = self.observer.settings.acl_log_len;
-        self.observer.acl_log.note(self.now.wall_ms, denial, text, most);
+        self.observer.deny(self.now, denial, text);
     }
 }
 

@@ -117,6 +117,10 @@ impl Admission {
         matches!(self.stage, Stage::Refusing)
     }
 
+    pub(crate) const fn serves(&self) -> bool {
+        !self.holds() && !self.refuses()
+    }
+
     /// Whether changes of users and flushes are refused. They would take effect in a cluster that may exist
     /// and may not allow them.
     pub(crate) const fn refuses_changes(&self) -> bool {

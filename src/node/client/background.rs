@@ -8,10 +8,20 @@
 use std::collections::VecDeque;
 
 use crate::{
-    LinkId, Node,
-    client::{fan_out::Join, local::Way},
-    conn::Ticket,
-    replica::keyspace::{KeySearch, RandomSearch},
+    LinkId,
+    admin::traffic::Traffic,
+    client::{
+        connections::Connections,
+        fan_out::{FanOuts, Join, Shape},
+        local::{self, Way},
+        state::Caller,
+    },
+    peers::Peers,
+    replica::{
+        Replica,
+        keyspace::{KeySearch, RandomSearch},
+    },
+    reply_to::ReplyTo,
 };
 use base::{proto::Args, record::Db, time::Now};
 use data::command::op::{Absence, Action, Op};
@@ -27,9 +37,8 @@ pub(crate) struct Background {
 }
 
 #[derive(Clone, Debug, Hash)]
-struct Running {
-    link: LinkId,
-    ticket: Ticket,
+pub(crate) struct Running {
+    caller: Caller,
     job: Job,
     /// The work is done. The reply waits until this is durable, since it may show recent writes.
     unsynced: Option<Batch>,
@@ -130,6 +139,14 @@ impl Many {
         }
     }
 
+    /// Hands out the operations of one slice, each with its number.
+    fn take_slice(&mut self, mut take: impl FnMut(u32, &Op<'_>)) {
+        for index in (self.index..).take(OPS_PER_SLICE) {
+            let Some(op) = self.next() else { break };
+            take(index, &op);
+        }
+    }
+
     fn next(&mut self) -> Option<Op<'_>> {
         let Self { words, at, kind, .. } = self;
         let mut word = || {
@@ -146,21 +163,69 @@ impl Many {
 }
 
 enum Slice {
-    /// The job is done, or others answer the rest.
     Done,
     More,
     /// It can make no progress now.
     Waits,
+    /// Its operations need other members.
+    Spreads,
+}
+
+/// What a slice works on.
+pub(crate) struct Bench<'a> {
+    pub(crate) now: Now,
+    pub(crate) replica: &'a mut Replica,
+    pub(crate) peers: &'a mut Peers,
+    pub(crate) fan_outs: &'a mut FanOuts,
+    pub(crate) table: &'a mut Connections,
+    pub(crate) traffic: &'a mut Traffic,
 }
 
 impl Background {
-    pub(crate) fn begin(&mut self, (link, ticket): (LinkId, Ticket), job: Job) {
-        self.queue.push_back(Running { link, ticket, job, unsynced: None });
+    pub(crate) fn begin(&mut self, caller: Caller, job: Job) {
+        self.queue.push_back(Running { caller, job, unsynced: None });
+    }
+
+    /// Does a slice of the first job that can make progress. A job whose operations need other members is returned
+    /// instead: [`Running::spread`] and [`Background::put_back`] must follow.
+    pub(crate) fn run(&mut self, bench: &mut Bench<'_>) -> Option<Running> {
+        let mut searched = self.holds_keys();
+        for _ in 0..self.queue.len() {
+            let mut running = self.queue.pop_front()?;
+            let waits =
+                running.unsynced.is_some_and(|batch| !bench.replica.group_commit.is_durable(batch));
+            let is_keys = matches!(running.job, Job::Keys(_));
+            if waits || (is_keys && searched && running.unsynced.is_none()) {
+                self.queue.push_back(running);
+                continue;
+            }
+            searched |= is_keys;
+            match running.slice(bench) {
+                Slice::Done => {}
+                // This KEYS holds names already, so it stays first.
+                Slice::More if is_keys => self.queue.push_front(running),
+                Slice::More => self.queue.push_back(running),
+                Slice::Spreads => return Some(running),
+                Slice::Waits => {
+                    self.queue.push_back(running);
+                    continue;
+                }
+            }
+            break;
+        }
+        None
+    }
+
+    /// Takes a job back that was spread, unless others answer all the rest.
+    pub(crate) fn put_back(&mut self, running: Running) {
+        if matches!(&running.job, Job::Many(many) if many.index < many.count) {
+            self.queue.push_back(running);
+        }
     }
 
     /// A connection is gone.
     pub(crate) fn forget(&mut self, link: LinkId) {
-        self.queue.retain(|running| running.link != link);
+        self.queue.retain(|running| running.caller.0 != link);
     }
 
     /// Whether a job can make progress.
@@ -190,108 +255,62 @@ impl Background {
     }
 }
 
-impl Node {
-    pub(crate) fn can_run_background(&self) -> bool {
-        let group_commit = &self.replica.group_commit;
-        let ready = self.clients.background.is_ready(|batch| group_commit.is_durable(batch));
-        ready && !self.is_log_full() && !self.is_crowded()
-    }
-
-    /// Does a slice of the first job that can make progress.
-    pub(crate) fn run_background(&mut self, now: Now) {
-        if self.is_log_full() || self.is_crowded() {
-            return;
-        }
-        let mut searched = self.clients.background.holds_keys();
-        for _ in 0..self.clients.background.queue.len() {
-            let Some(mut running) = self.clients.background.queue.pop_front() else { return };
-            let group_commit = &self.replica.group_commit;
-            let waits = running.unsynced.is_some_and(|batch| !group_commit.is_durable(batch));
-            let slice = match &mut running.job {
-                _ if waits => Slice::Waits,
-                Job::Keys(_) if searched && running.unsynced.is_none() => Slice::Waits,
-                Job::Keys(_) => {
-                    searched = true;
-                    self.search(now, &mut running)
-                }
-                Job::Random(_) => self.search(now, &mut running),
-                Job::Many(_) => self.do_many(now, &mut running),
-            };
-            match slice {
-                Slice::Done => return,
-                // This KEYS holds names already, so it stays first.
-                Slice::More if matches!(running.job, Job::Keys(_)) => {
-                    return self.clients.background.queue.push_front(running);
-                }
-                Slice::More => return self.clients.background.queue.push_back(running),
-                Slice::Waits => self.clients.background.queue.push_back(running),
-            }
+impl Running {
+    /// Hands out the operations of one slice, to be submitted to their database.
+    pub(crate) fn spread(&mut self, mut submit: impl FnMut(ReplyTo, Db, &Op<'_>)) {
+        if let Job::Many(many) = &mut self.job
+            && let Many { db, fan_out: Some(fan_out), .. } = *many
+        {
+            many.take_slice(|index, op| submit(ReplyTo::Part { fan_out, index }, db, op));
         }
     }
 
-    fn search(&mut self, now: Now, running: &mut Running) -> Slice {
-        if running.unsynced.is_none() {
-            let store = &self.replica.store;
-            let through = match &mut running.job {
-                Job::Keys(search) => search.step(store, now.wall_ms),
-                Job::Random(search) => search.step(store, now.wall_ms),
-                Job::Many(_) => return Slice::Done,
+    fn slice(&mut self, bench: &mut Bench<'_>) -> Slice {
+        let Bench { now, replica, peers, fan_outs, table, traffic } = bench;
+        let Self { caller, job, unsynced } = self;
+        if unsynced.is_none() {
+            let is_through = match job {
+                Job::Keys(search) => search.step(&replica.store, now.wall_ms),
+                Job::Random(search) => search.step(&replica.store, now.wall_ms),
+                Job::Many(many) => {
+                    // On this node's copy one more part stands for the log, which must have all of them.
+                    let count = many.count as usize + usize::from(many.way == Way::Copy);
+                    let (db, join) = (many.db, many.kind.join());
+                    let fan_out = *many
+                        .fan_out
+                        .get_or_insert_with(|| fan_outs.begin(*caller, Shape::Joined(join), count));
+                    if many.way == Way::Majority {
+                        return Slice::Spreads;
+                    }
+                    many.take_slice(|index, op| {
+                        let key = replica.store.key(op.key);
+                        let answer = local::carry_out(*now, (replica, peers), db, key, op);
+                        let joined = fan_outs.on_part(fan_out, index, answer);
+                        debug_assert!(
+                            joined.is_none(),
+                            "it is complete when the log has all parts"
+                        );
+                    });
+                    many.index >= many.count
+                }
             };
-            if !through {
+            if !is_through {
                 return Slice::More;
             }
-            let unsynced = self.replica.group_commit.wait_for_all();
-            running.unsynced = unsynced;
-            if running.unsynced.is_some() {
-                return Slice::Waits;
+            *unsynced = replica.group_commit.wait_for_all();
+            if unsynced.is_some() {
+                return if matches!(job, Job::Many(_)) { Slice::More } else { Slice::Waits };
             }
         }
-        self.reply(running.link, running.ticket, |writer| match &running.job {
-            Job::Keys(search) => search.write(writer),
-            Job::Random(search) => search.write(writer),
-            Job::Many(_) => {}
-        });
-        Slice::Done
-    }
-
-    fn do_many(&mut self, now: Now, running: &mut Running) -> Slice {
-        let (link, ticket) = (running.link, running.ticket);
-        let Job::Many(many) = &mut running.job else { return Slice::Done };
-        let fan_out = *many.fan_out.get_or_insert_with(|| {
-            // On this node's copy one more part stands for the log, which must have all of them.
-            let count = many.count as usize + usize::from(many.way == Way::Copy);
-            self.clients.fan_outs.begin(link, ticket, many.kind.join(), count)
-        });
-        if running.unsynced.is_some() {
-            let kind = many.kind;
-            return self.end_many(fan_out, kind);
-        }
-        let (db, way, kind) = (many.db, many.way, many.kind);
-        for _ in 0..OPS_PER_SLICE {
-            let index = many.index;
-            let Some(op) = many.next() else { break };
-            self.begin_part(now, (db, way), (fan_out, index), &op);
-        }
-        if many.index < many.count {
-            return Slice::More;
-        }
-        if way != Way::Copy {
-            return Slice::Done;
-        }
-        match self.replica.group_commit.wait_for_all() {
-            Some(batch) => {
-                running.unsynced = Some(batch);
-                Slice::More
+        match job {
+            Job::Keys(search) => table.reply(*caller, |writer| search.write(writer)),
+            Job::Random(search) => table.reply(*caller, |writer| search.write(writer)),
+            Job::Many(many) => {
+                if let Some(joined) = many.fan_out.and_then(|fan_out| fan_outs.end(fan_out)) {
+                    traffic.on_answers(many.kind.absence(), &joined.answers);
+                    table.reply(*caller, |writer| joined.shape.write(&joined.answers, writer));
+                }
             }
-            None => self.end_many(fan_out, kind),
-        }
-    }
-
-    /// All parts were carried out on this node's copy, and the log has them.
-    fn end_many(&mut self, fan_out: u64, kind: Kind) -> Slice {
-        if let Some(joined) = self.clients.fan_outs.end(fan_out) {
-            self.admin.stats.traffic.on_answers(kind.absence(), joined.answers());
-            self.reply(joined.link, joined.ticket, |writer| joined.write(writer));
         }
         Slice::Done
     }
@@ -300,6 +319,7 @@ impl Node {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::conn::Ticket;
     use base::proto::Style;
 
     #[test]

@@ -7,98 +7,112 @@
 use smallvec::SmallVec;
 
 use crate::{
-    LinkId, Node,
-    client::state::Client,
+    LinkId,
+    admin::stats::Stats,
     client::{
-        Input, accounts,
+        accounts::{Accounts, NOT_PROTECTED},
         admission::{Data, PeerUsers, Stage, Trust},
+        connections::Connections,
     },
-    peers::{Peer, inbound::Hangup},
+    peers::{Peer, Peers, formation::Formation},
+    replica::Replica,
     wire::Frame,
 };
-use base::{record::NodeId, time::Now};
+use base::time::Now;
 
 pub(crate) const NO_USERS: &str = "LOADING this node does not have the users of its cluster yet, and needs a member \
     that has them; use another node, or try again soon";
 
-impl Node {
-    pub(crate) fn on_users(&mut self, from: NodeId, trust: u8, digest: u128) -> Result<(), Hangup> {
-        let trust = Trust::of(trust).ok_or(Hangup::Unexpected)?;
-        self.peers.get_mut(from).ok_or(Hangup::Unexpected)?.users.heard = Some((trust, digest));
-        Ok(())
-    }
-
-    /// At the end of a turn, after changed users were read.
-    pub(crate) fn run_admission(&mut self, now: Now) {
-        let before = self.clients.accounts.admission.stage();
-        let peers: SmallVec<[_; 8]> = self.peers.iter().map(|peer| self.users_of(peer)).collect();
-        let data = self.own_data();
-        self.clients.accounts.admission.look(now.mono, data, &peers);
-        self.peers.refuses_writes = self.clients.accounts.admission.refuses_writes();
-        if self.clients.accounts.admission.stage() != before {
-            self.on_stage_changed(now, before);
-        }
-        self.maybe_reset_default_user(now);
-        self.maybe_check_password_file();
-        self.tell_users();
-    }
-
-    /// Whether an input of a client is to be given to its connection.
+impl Accounts {
+    /// Whether an input of a client is to be given to its connection. `resumes` says that it brings nothing new.
     #[inline]
-    pub(super) fn lets_in(&mut self, link: LinkId, input: Input<'_>) -> bool {
-        let holds = self.clients.accounts.admission.holds();
-        let Some(Client { connection, client_info, proof, fresh, .. }) =
-            self.clients.table.get_mut(link)
-        else {
-            return false;
-        };
-        if (client_info.is_let_in && !holds) || *fresh || connection.serves_only_pages() {
+    pub(crate) fn lets_in(
+        &self,
+        link: LinkId,
+        resumes: bool,
+        table: &mut Connections,
+        stats: &mut Stats,
+    ) -> bool {
+        let Some(client) = table.get(link) else { return false };
+        let holds = self.admission.holds();
+        if (client.client_info.is_let_in && !holds)
+            || client.fresh
+            || client.connection.serves_only_pages()
+        {
             return true;
         }
         if holds {
-            connection.defer();
-            return !matches!(input, Input::Resume);
+            table.change(link, |client| client.connection.defer());
+            return !resumes;
         }
-        client_info.is_let_in = true;
-        let (from, proof) = (client_info.addresses.from.ip(), proof.clone());
-        let is_refused = self.is_unprotected(from, proof.as_ref());
-        if is_refused {
-            self.reject(link, accounts::NOT_PROTECTED);
+        if self.is_unprotected(client) {
+            table.reject(link, NOT_PROTECTED, stats);
+            return false;
         }
-        !is_refused
+        table.change(link, |client| client.client_info.is_let_in = true);
+        true
     }
 
-    fn own_data(&self) -> Data {
-        let formation = &self.voting.formation;
-        if self.votes() || (formation.has_formed() && !formation.is_lost()) {
+    /// What this node knows of its own data. `is_first` says that the members have never changed.
+    pub(crate) fn own_data(&self, votes: bool, formation: &Formation, is_first: bool) -> Data {
+        if votes || (formation.has_formed() && !formation.is_lost()) {
             Data::Whole
-        } else if formation.is_lost() || self.clients.accounts.is_damaged || !self.map().is_first()
-        {
+        } else if formation.is_lost() || self.is_damaged || !is_first {
             Data::Lost
         } else {
             Data::New
         }
     }
 
-    fn users_of(&self, peer: &Peer) -> PeerUsers {
+    /// At the end of a turn, after changed users were read. Returns whether they must be read again.
+    pub(crate) fn admit(
+        &mut self,
+        now: Now,
+        data: Data,
+        replica: &mut Replica,
+        peers: &mut Peers,
+        table: &mut Connections,
+    ) -> bool {
+        let before = self.admission.stage();
+        let users: SmallVec<[_; 8]> =
+            peers.iter().map(|peer| self.users_of(peer, replica)).collect();
+        self.admission.look(now.mono, data, &users);
+        peers.refuses_writes = self.admission.refuses_writes();
+        if self.admission.stage() != before {
+            self.on_stage_changed(now, before, table);
+        }
+        self.pending.maybe_reset(now, &self.admission, replica, peers)
+    }
+
+    /// Tells the peers about this node's users, and the operator about a password file without effect.
+    pub(crate) fn tell(&mut self, peers: &mut Peers) {
+        self.pending.maybe_check_password(&self.admission, &self.users);
+        let own @ (trust, digest) = (self.admission.trust(self.digest() != 0), self.digest());
+        for peer in
+            peers.iter_mut().filter(|peer| peer.inbound.is_some() && peer.users.said != Some(own))
+        {
+            peer.users.said = Some(own);
+            peer.say(&Frame::Users { trust: trust as u8, digest });
+        }
+    }
+
+    fn users_of(&self, peer: &Peer, replica: &Replica) -> PeerUsers {
         // Older releases tell nothing, and users that change all the time may never be the same.
         let has_shown_all = || {
-            let is_needed = !self.clients.accounts.admission.has_users();
-            is_needed && peer.has_full_pass && peer.voted && self.replica.watermarks.is_clean()
+            let is_needed = !self.admission.has_users();
+            is_needed && peer.has_full_pass && peer.voted && replica.watermarks.is_clean()
         };
         match peer.users.heard {
             _ if !peer.live && peer.logs.heard => PeerUsers::Unreachable,
-            Some((trust, digest)) if digest == self.clients.accounts.digest() => {
-                PeerUsers::Same(trust)
-            }
+            Some((trust, digest)) if digest == self.digest() => PeerUsers::Same(trust),
             None => PeerUsers::Awaited,
             _ if has_shown_all() => PeerUsers::Same(Trust::Current),
             Some((trust, _)) => PeerUsers::Other(trust),
         }
     }
 
-    fn on_stage_changed(&mut self, now: Now, before: Stage) {
-        let stage = self.clients.accounts.admission.stage();
+    fn on_stage_changed(&self, now: Now, before: Stage, table: &mut Connections) {
+        let stage = self.admission.stage();
         if stage == Stage::Refusing {
             tracing::warn!(
                 "clients are refused: this node has not got the users of its cluster from a member"
@@ -106,31 +120,13 @@ impl Node {
         } else if before == Stage::Refusing {
             tracing::info!("this node has the users of its cluster, and serves clients");
         }
-        let releases =
-            matches!(before, Stage::Waiting { .. }) && !self.clients.accounts.admission.holds();
-        let mut released = Vec::new();
-        for (link, Client { connection, client_info, .. }) in self.clients.table.iter_mut() {
-            if stage == Stage::Current {
-                client_info.login.at_ms.get_or_insert(now.wall_ms);
-            }
-            if releases {
-                released.push(link);
-                self.clients.resumable.extend(connection.can_resume().then_some(link));
-            }
+        if stage == Stage::Current {
+            table.change_all(|_, client| {
+                _ = client.client_info.login.at_ms.get_or_insert(now.wall_ms)
+            });
         }
-        released.into_iter().for_each(|link| self.clients.table.mark_dirty(link));
-    }
-
-    fn tell_users(&mut self) {
-        let digest = self.clients.accounts.digest();
-        let own = (self.clients.accounts.admission.trust(digest != 0), digest);
-
-        let is_due = |peer: &&Peer| peer.inbound.is_some() && peer.users.said != Some(own);
-        let due = self.peers.iter().filter(is_due);
-        for id in due.map(|peer| peer.id).collect::<Vec<_>>() {
-            let Some(peer) = self.peers.get_mut(id) else { continue };
-            peer.users.said = Some(own);
-            peer.say(&Frame::Users { trust: own.0 as u8, digest });
+        if matches!(before, Stage::Waiting { .. }) && !self.admission.holds() {
+            table.wake_all();
         }
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::{
     capacity::disk::Fullness,
-    client::{executor::Executor, inquiry::About, scripts::key_of},
+    client::{executor::Executor, inquiry::Errand, scripts::key_of},
     conn::{Done, Ticket},
 };
 use base::{proto::reply::ReplyWriter, record::Db};
@@ -56,7 +56,7 @@ impl Executor<'_> {
         };
         match changed {
             Ok(answer) if self.stores_scripts() => {
-                return self.inquire(ticket, About::Replicated(answer));
+                return self.inquire(ticket, Errand::Replicated(answer));
             }
             Ok(answer) => answer.write(reply),
             Err(error) => reply.error(error),

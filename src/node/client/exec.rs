@@ -5,16 +5,11 @@ use crate::{
     client::{
         background::Kind,
         executor::{Executor, Place, needs_strong},
-        fan_out::{Counts, Element, Join, Shape, Tally},
+        fan_out::{Element, Join, Shape, Tally},
     },
     conn::{Done, Transaction, Wait},
-    peers::Service,
-    reply_to::ReplyTo,
 };
-use base::{
-    proto::{Args, Style, reply::ReplyWriter},
-    record::Db,
-};
+use base::proto::{Args, Style, reply::ReplyWriter};
 use data::command::{
     Command, Spec,
     lcs::LcsAsk,
@@ -61,25 +56,24 @@ impl Executor<'_> {
         &mut self,
         place: Place,
         transaction: Option<&Transaction>,
-
         reply: &mut ReplyWriter<'_>,
     ) -> Done {
         let Some(transaction) = transaction else { return Done::Now(None) };
         let mut plan = Plan::default();
-        let mut called = Vec::with_capacity(transaction.requests.len());
-        let mut absences = Vec::with_capacity(called.capacity());
+        let mut requests = Vec::with_capacity(transaction.requests.len());
         for args in transaction.requests.iter() {
-            called.extend(Spec::of(args));
             let command = Command::parse(args);
-            absences.push(command.as_ref().ok().and_then(absence));
+            requests.extend(
+                Spec::of(args).map(|called| (called, command.as_ref().ok().and_then(absence))),
+            );
             match command {
                 Ok(command) => self.plan(command, &mut plan),
                 Err(error) if reply.style() == Style::Plain => plan.error(error.for_people()),
                 Err(error) => plan.error(error),
             }
         }
-        debug_assert_eq!(called.len(), plan.elements.len(), "only commands are queued");
-        let tally = Tally { since: self.now.mono, db: place.db, called, absences };
+        debug_assert_eq!(requests.len(), plan.elements.len(), "only commands are queued");
+        let tally = Tally { since: self.now.mono, db: place.db, requests };
         let shape = Shape::Elements(plan.elements, tally);
         self.one_by_one(place, shape, &plan.parts, reply)
     }
@@ -118,7 +112,7 @@ impl Executor<'_> {
     ) -> Done {
         if parts.is_empty() {
             shape.write(&[], reply);
-            self.count(shape.counts(&[]));
+            shape.count(self.now.mono, &[], self.stats, self.observer);
             return Done::Now(None);
         }
         if self.refuses_reply(place.db, parts.len(), parts.iter(), reply) {
@@ -128,31 +122,18 @@ impl Executor<'_> {
             self.wrote.note(place.db);
         }
         self.stats.load.on_begun(place.db, 1);
-        if place.db == Db::EVENTUAL && self.peers.service == Service::Full {
+        if self.needs_nobody(place.db) {
             let (mut answers, mut batch) = (Vec::new(), None);
             for op in parts {
                 answers.push(self.local(place.db, op));
                 batch = batch.max(self.replica.group_commit.wait_for_key(place.db, op.key));
             }
             shape.write(&answers, reply);
-            self.count(shape.counts(&answers));
+            shape.count(self.now.mono, &answers, self.stats, self.observer);
             return Done::Now(batch.map(Wait::Durable));
         }
-        self.asked.on_begun(self.now.mono, place.ticket, place.db);
-        let fan_out = self.fan_outs.begin_shaped((self.link, place.ticket), shape, parts.len());
-        let mut expected = 0;
-        for (index, part) in parts.iter().enumerate() {
-            let origin = ReplyTo::Part { fan_out, index: index as u32 };
-            expected += self.submit_op(place, origin, part);
-        }
-        Done::Later(expected)
-    }
-
-    /// Counts the requests of a transaction that is answered immediately.
-    fn count(&mut self, counts: Option<Counts>) {
-        if let Some(counts) = counts {
-            self.stats.count_each(self.now.mono, self.observer, &counts);
-        }
+        self.asked.on_begun(self.now.mono, place.ticket, place.db, None);
+        self.fan_out(place, shape, parts.iter())
     }
 }
 

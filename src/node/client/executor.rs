@@ -1,25 +1,34 @@
 //! Carries out the requests of one client in one turn. Operations on keys are in
 //! [`super::operations`].
 
-use std::sync::Arc;
+use std::{fmt::Display, sync::Arc};
 
 use crate::{
     LinkId, Proof,
-    admin::{info, load::Asked, observer::Observer, stats::Stats},
+    admin::{
+        info,
+        load::Asked,
+        observer::Observer,
+        slow_log::{self, Asker},
+        stats::Stats,
+        view::{Census, View},
+    },
     capacity::Capacity,
     client::{
-        Asker, Command, Host, Note, Request, Spec,
-        accounts::Accounts,
+        accounts::{Accounts, GUESS_PAUSE},
         background::{Job, Kind},
         entrance::NO_USERS,
         fan_out::FanOuts,
-        inquiry::{About, Inquiry},
+        inquiry::{About, Errand, Inquiry},
+        local,
         scripts::Scripts,
-        slow_log,
+        sleep::Delayed,
         state::{ClientInfo, Wrote},
+        wait::Wanted,
     },
-    conn::{Connection, Done, Run, Submission, Ticket, Transaction, Wait},
+    conn::{Connection, Done, Host, Note, Request, Run, Submission, Ticket, Transaction, Wait},
     ctx::Ctx,
+    links::Links,
     peers::{Peers, Service, formation::Formation},
     quorum::Quorum,
     recovery::Recovery,
@@ -31,6 +40,7 @@ use crate::{
         removal::Removal,
     },
     reply_to::ReplyTo,
+    setup::Setup,
     strong::Engine,
 };
 use base::{
@@ -43,7 +53,10 @@ use base::{
 };
 use data::{
     acl::{Denial, Login, LoginError, User},
-    command::op::{Answer, Op},
+    command::{
+        Command, Spec,
+        op::{Answer, Op},
+    },
     store::{Key, strong::StrongDb},
 };
 
@@ -51,40 +64,37 @@ pub(super) const NO_ROOM_TO_SAVE: &str =
     "ERR the disk has no room for a checkpoint; free some space";
 
 /// The parts of the node that requests need.
-pub(super) struct Executor<'a> {
-    pub(super) now: Now,
-    pub(super) link: LinkId,
-    pub(super) recovery: &'a Recovery,
-    pub(super) strong: &'a mut Engine,
-    pub(super) quorum: &'a mut Quorum,
-    pub(super) fan_outs: &'a mut FanOuts,
-
-    pub(super) scripts: &'a mut Scripts,
-
-    pub(super) rng: &'a mut Rng,
-    pub(super) replica: &'a mut Replica,
-    pub(super) peers: &'a mut Peers,
-    pub(super) members: &'a Members,
-    pub(super) stats: &'a mut Stats,
-    pub(super) observer: &'a mut Observer,
-    pub(super) capacity: &'a mut Capacity,
-    pub(super) accounts: &'a mut Accounts,
-    pub(super) proof: Option<&'a Proof>,
-    /// A user without a password can log in.
-    pub(super) asks_certificates: bool,
-    pub(super) client_info: ClientInfo,
-    pub(super) clients: usize,
-    pub(super) blocked: usize,
-    pub(super) checkpoint: &'a mut Checkpoint,
-    pub(super) removal: &'a Removal,
-    pub(super) formation: &'a Formation,
-    pub(super) inquiries: &'a mut Vec<Inquiry>,
+pub(crate) struct Executor<'a> {
+    pub(crate) now: Now,
+    pub(crate) link: LinkId,
+    pub(crate) recovery: &'a Recovery,
+    pub(crate) strong: &'a mut Engine,
+    pub(crate) quorum: &'a mut Quorum,
+    pub(crate) fan_outs: &'a mut FanOuts,
+    pub(crate) scripts: &'a mut Scripts,
+    pub(crate) rng: &'a mut Rng,
+    pub(crate) replica: &'a mut Replica,
+    pub(crate) peers: &'a mut Peers,
+    pub(crate) members: &'a Members,
+    pub(crate) stats: &'a mut Stats,
+    pub(crate) observer: &'a mut Observer,
+    pub(crate) capacity: &'a mut Capacity,
+    pub(crate) accounts: &'a mut Accounts,
+    pub(crate) proof: Option<&'a Proof>,
+    pub(crate) setup: &'a Setup,
+    pub(crate) links: &'a Links,
+    pub(crate) client_info: ClientInfo,
+    pub(crate) clients: Census,
+    pub(crate) checkpoint: &'a mut Checkpoint,
+    pub(crate) removal: &'a Removal,
+    pub(crate) formation: &'a Formation,
+    pub(crate) inquiries: &'a mut Vec<Inquiry>,
     /// To which databases the connection has ever written.
-    pub(super) wrote: &'a mut Wrote,
+    pub(crate) wrote: &'a mut Wrote,
     /// The connection's operations that have no answer yet.
-    pub(super) asked: &'a mut Asked,
+    pub(crate) asked: &'a mut Asked,
     /// For the note of the last request.
-    pub(super) timed: Option<Db>,
+    pub(crate) timed: Option<Db>,
 }
 
 /// The context of a request.
@@ -186,7 +196,7 @@ impl Host for Executor<'_> {
     }
 
     fn refuse_login(&mut self, get: Option<Get>, ticket: Ticket, _: &mut ReplyWriter<'_>) -> Done {
-        self.inquire_alone(ticket, About::WrongPassword(get))
+        self.inquire_alone(ticket, Errand::Sleep(GUESS_PAUSE, Delayed::WrongPassword(get)))
     }
 
     fn page(&mut self, get: Get, ticket: Ticket, _: &mut ReplyWriter<'_>) -> Done {
@@ -281,7 +291,7 @@ impl Executor<'_> {
                 Done::Now(self.all_durable())
             }
             Command::Del { keys } => self.ops(place, Kind::Delete, keys, reply),
-            Command::Eval(_) => needs_strong_now("EVAL", reply),
+            Command::Eval(_) => fail(needs_strong("EVAL"), reply),
             Command::Exec => self.exec(place, transaction, reply),
             Command::Exists { keys } => self.ops(place, Kind::Exists, keys, reply),
 
@@ -289,7 +299,7 @@ impl Executor<'_> {
             Command::Info { sections } => self.info(sections, reply),
             Command::Keys { pattern } => {
                 let search = KeySearch::new(db, pattern, reply.style()).only_for(viewer);
-                self.inquire_alone(ticket, About::Job(Job::Keys(search)))
+                self.inquire_alone(ticket, Errand::Job(Job::Keys(search)))
             }
             Command::LastSave => {
                 reply.integer((self.checkpoint.completed_at_ms() / 1000) as i64);
@@ -298,15 +308,14 @@ impl Executor<'_> {
             Command::Lcs { keys, ask } => self.lcs(place, keys, ask, reply),
             Command::MGet { keys } => self.ops(place, Kind::Get, keys, reply),
             Command::MSet { pairs } => self.ops(place, Kind::Set, pairs, reply),
-            Command::NeedsStrong { name } => needs_strong_now(name, reply),
+            Command::NeedsStrong { name } => fail(needs_strong(name), reply),
             Command::RandomKey => {
                 let search = RandomSearch::new(&self.replica.store, db, self.rng).only_for(viewer);
-                self.inquire_alone(ticket, About::Job(Job::Random(Box::new(search))))
+                self.inquire_alone(ticket, Errand::Job(Job::Random(Box::new(search))))
             }
             Command::Records { at } => self.records(db, at, reply),
-            Command::Replicas { key } => {
-                self.inquire(ticket, About::Replicas { db: (db, place.strong_db), key: key.into() })
-            }
+            Command::Replicas { key } => self
+                .inquire(ticket, Errand::Replicas { db: (db, place.strong_db), key: key.into() }),
             Command::Save { background } => Done::Now(self.save(background, reply)),
             Command::Scan { cursor, pattern, count, nothing } => {
                 let scan = Scan { cursor, pattern, count, nothing, user: viewer.as_deref() };
@@ -321,10 +330,10 @@ impl Executor<'_> {
                 Done::Now(None)
             }
             Command::Wait { replicas, timeout } => {
-                let wrote = *self.wrote;
-                self.inquire(ticket, About::Wait { wrote, replicas, timeout })
+                let wanted = Wanted { wrote: *self.wrote, local: None, replicas, timeout };
+                self.inquire(ticket, Errand::Wait(wanted))
             }
-            Command::Watch { .. } => needs_strong_now("WATCH", reply),
+            Command::Watch { .. } => fail(needs_strong("WATCH"), reply),
             other => unreachable!("the connection or the engine answers {other:?}"),
         }
     }
@@ -350,8 +359,7 @@ impl Executor<'_> {
     /// RECORDS: a part of this node's copy for a backup.
     fn records(&self, db: Db, at: [u64; 3], reply: &mut ReplyWriter<'_>) -> Done {
         if reply.style() == Style::Plain {
-            reply.error(records::NO_TEXT);
-            return Done::Now(None);
+            return fail(records::NO_TEXT, reply);
         }
         if !self.recovery.votes() {
             // Its copy may lack acknowledged writes.
@@ -369,13 +377,13 @@ impl Executor<'_> {
     }
 
     /// Leaves a request to the whole node, which answers it in the same turn or later.
-    pub(super) fn inquire(&mut self, ticket: Ticket, about: About) -> Done {
-        self.inquiries.push(Inquiry { link: self.link, ticket, about });
+    pub(super) fn inquire(&mut self, ticket: Ticket, about: impl Into<About>) -> Done {
+        self.inquiries.push(Inquiry { link: self.link, ticket, about: about.into() });
         Done::Later(0)
     }
 
     /// The same for a request whose answer the connection must have before it goes on.
-    pub(super) fn inquire_alone(&mut self, ticket: Ticket, about: About) -> Done {
+    pub(super) fn inquire_alone(&mut self, ticket: Ticket, about: impl Into<About>) -> Done {
         self.inquire(ticket, about);
         Done::Alone(0)
     }
@@ -392,17 +400,14 @@ impl Executor<'_> {
             refusal.write(reply);
             return Done::Now(None);
         }
-        let version = self.replica.flush(self.now, db);
-        self.peers.iter_mut().for_each(|peer| {
-            peer.outbox.push_flush(db, version);
-        });
+        local::flush(self.now, (self.replica, self.peers), db);
         reply.ok();
         Done::Now(self.all_durable())
     }
 
     pub(super) fn info(&self, sections: Args<'_>, reply: &mut ReplyWriter<'_>) -> Done {
         let (strong, quorum) = (self.strong.load(), self.quorum.load());
-        let text = info::render(&info::Source {
+        let view = View {
             now: self.now,
             members: self.members,
             replica: self.replica,
@@ -416,12 +421,13 @@ impl Executor<'_> {
             checkpoint: self.checkpoint,
             removal: self.removal,
             clients: self.clients,
-            blocked: self.blocked,
+            setup: self.setup,
+            links: self.links,
+            admission: &self.accounts.admission,
             scripts: self.scripts.len(),
             in_progress: (strong.0 + quorum.0, strong.1 + quorum.1),
-            sections,
-        });
-        reply.lines(&text);
+        };
+        reply.lines(&info::render(&view, sections));
         Done::Now(None)
     }
 
@@ -457,7 +463,8 @@ pub(super) fn needs_strong(name: &str) -> String {
     )
 }
 
-fn needs_strong_now(name: &str, reply: &mut ReplyWriter<'_>) -> Done {
-    reply.error(needs_strong(name));
+/// Replies with an error, which waits for nothing.
+pub(super) fn fail(error: impl Display, reply: &mut ReplyWriter<'_>) -> Done {
+    reply.error(error);
     Done::Now(None)
 }

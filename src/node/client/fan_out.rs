@@ -6,7 +6,12 @@ use std::{
     hash::{Hash, Hasher},
 };
 
-use crate::{LinkId, conn::Ticket, reply_to::IN_DOUBT};
+use crate::{
+    admin::{observer::Observer, stats::Stats},
+    client::state::Caller,
+    replica::group_commit::GroupCommit,
+    reply_to::{IN_DOUBT, ReplyTo},
+};
 use base::{
     proto::{
         Style,
@@ -54,27 +59,13 @@ pub(crate) enum Element {
 pub(crate) struct Tally {
     pub(crate) since: Instant,
     pub(crate) db: Db,
-    /// One per element.
-    pub(crate) called: Vec<&'static Spec>,
-    /// How the answers say that a key does not exist; one per element.
-    pub(crate) absences: Vec<Option<Absence>>,
+    /// One per element: its command, and how its answers say that a key does not exist.
+    pub(crate) requests: Vec<(&'static Spec, Option<Absence>)>,
 }
 
 /// Statistics don't distinguish states.
 impl Hash for Tally {
     fn hash<H: Hasher>(&self, _: &mut H) {}
-}
-
-/// What INFO counts of a transaction.
-pub(crate) struct Counts {
-    pub(crate) since: Instant,
-    pub(crate) db: Db,
-    /// Each request, with the code of its error if it failed.
-    pub(crate) calls: Vec<(&'static Spec, Option<&'static str>)>,
-    /// How many requests have keys.
-    pub(crate) keyed: u64,
-    /// For each lookup, whether the key existed.
-    pub(crate) found: Vec<bool>,
 }
 
 /// Requests in progress.
@@ -83,22 +74,20 @@ pub(crate) struct FanOuts {
     open: BTreeMap<u64, FanOut>,
     last: u64,
     /// Parts that are answered once a batch of the log is durable.
-    owed: VecDeque<(Batch, u64, u32)>,
+    owed: VecDeque<(Batch, ReplyTo)>,
 }
 
 /// A request with all its answers.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Joined {
-    pub(crate) link: LinkId,
-    pub(crate) ticket: Ticket,
-    shape: Shape,
-    answers: Vec<Answer<'static>>,
+    pub(crate) caller: Caller,
+    pub(crate) shape: Shape,
+    pub(crate) answers: Vec<Answer<'static>>,
 }
 
 #[derive(Clone, Debug, Hash)]
 struct FanOut {
-    link: LinkId,
-    ticket: Ticket,
+    caller: Caller,
     shape: Shape,
     answers: Vec<Option<Answer<'static>>>,
     missing: usize,
@@ -106,47 +95,27 @@ struct FanOut {
 
 impl FanOuts {
     /// Begins a request of `count` operations, at least one. Returns its number.
-    pub(crate) fn begin(&mut self, link: LinkId, ticket: Ticket, join: Join, count: usize) -> u64 {
-        self.begin_shaped((link, ticket), Shape::Joined(join), count)
-    }
-
-    pub(crate) fn begin_shaped(
-        &mut self,
-        (link, ticket): (LinkId, Ticket),
-        shape: Shape,
-        count: usize,
-    ) -> u64 {
+    pub(crate) fn begin(&mut self, caller: Caller, shape: Shape, count: usize) -> u64 {
         self.last += 1;
         let answers = vec![None; count];
-        self.open.insert(self.last, FanOut { link, ticket, shape, answers, missing: count });
+        self.open.insert(self.last, FanOut { caller, shape, answers, missing: count });
         self.last
     }
 
     /// One of its operations is answered when a batch of the log is durable.
-    pub(crate) fn answer_when_durable(&mut self, batch: Batch, number: u64, index: u32) {
-        self.owed.push_back((batch, number, index));
+    pub(crate) fn answer_when_durable(&mut self, batch: Batch, part: ReplyTo) {
+        self.owed.push_back((batch, part));
     }
 
-    /// Operations whose batch is durable now.
-    pub(crate) fn release_answers(
-        &mut self,
-        is_durable: impl Fn(Batch) -> bool,
-    ) -> Vec<(u64, u32)> {
-        let mut paid = Vec::new();
-        while let Some((_, number, index)) =
-            self.owed.pop_front_if(|(batch, ..)| is_durable(*batch))
-        {
-            paid.push((number, index));
-        }
-        paid
+    /// The next operation whose batch is durable now.
+    pub(crate) fn poll_durable(&mut self, log: &GroupCommit) -> Option<ReplyTo> {
+        self.owed.pop_front_if(|(batch, _)| log.is_durable(*batch)).map(|(_, part)| part)
     }
 
     /// Ends a request with the answers that it has.
     pub(crate) fn end(&mut self, number: u64) -> Option<Joined> {
-        let fan_out = self.open.remove(&number)?;
-        let FanOut { link, ticket, shape, answers, .. } = fan_out;
-        let answers = answers.into_iter().flatten().collect();
-        Some(Joined { link, ticket, shape, answers })
+        let FanOut { caller, shape, answers, .. } = self.open.remove(&number)?;
+        Some(Joined { caller, shape, answers: answers.into_iter().flatten().collect() })
     }
 
     /// Takes the answer to one operation. Returns the request if it is complete.
@@ -168,22 +137,6 @@ impl FanOuts {
     }
 }
 
-impl Joined {
-    /// Empty if nothing was carried out.
-    pub(crate) fn answers(&self) -> &[Answer<'static>] {
-        &self.answers
-    }
-
-    pub(crate) fn write(&self, reply: &mut ReplyWriter<'_>) {
-        self.shape.write(&self.answers, reply);
-    }
-
-    /// The counters of an EXEC that was carried out.
-    pub(crate) fn counts(&self) -> Option<Counts> {
-        self.shape.counts(&self.answers)
-    }
-}
-
 impl Shape {
     pub(crate) fn write(&self, answers: &[Answer<'_>], reply: &mut ReplyWriter<'_>) {
         match self {
@@ -201,13 +154,18 @@ impl Shape {
         }
     }
 
-    /// The counters of an EXEC with these answers.
-    pub(crate) fn counts(&self, answers: &[Answer<'_>]) -> Option<Counts> {
-        let Self::Elements(elements, tally) = self else { return None };
-        let Tally { since, db, called, absences } = tally;
-        let (mut rest, mut keyed, mut found) = (answers, 0, Vec::new());
-        let all = elements.iter().zip(called).zip(absences);
-        let calls = all.map(|((element, called), absence)| {
+    /// Counts the requests of an EXEC with these answers, each as a call that took as long as EXEC itself.
+    pub(crate) fn count(
+        &self,
+        now: Instant,
+        answers: &[Answer<'_>],
+        stats: &mut Stats,
+        observer: &mut Observer,
+    ) {
+        let Self::Elements(elements, Tally { since, db, requests }) = self else { return };
+        let micros = now.as_micros().saturating_sub(since.as_micros());
+        let (mut rest, mut keyed) = (answers, 0_u32);
+        for (element, (called, absence)) in elements.iter().zip(requests) {
             let own = match element {
                 Element::Joined(_, count) => {
                     keyed += 1;
@@ -215,13 +173,14 @@ impl Shape {
                 }
                 Element::Known(answer) => std::slice::from_ref(answer),
             };
-            if let Some(absence) = absence {
-                found.extend(own.iter().filter_map(|answer| absence.is_refuted(answer)));
-            }
-            (*called, own.iter().find_map(failure))
-        });
-        let calls = calls.collect();
-        Some(Counts { since: *since, db: *db, calls, keyed, found })
+            stats.traffic.on_answers(*absence, own);
+            observer.count_queued(called, own.iter().find_map(failure), micros);
+        }
+        // EXEC was counted as an operation itself, in place of the first request with keys.
+        if keyed > 1 {
+            stats.load.on_begun(*db, keyed - 1);
+            stats.load.on_ended(now, (*since, *db), keyed - 1);
+        }
     }
 }
 

@@ -1,39 +1,34 @@
 //! FLUSHALL: the strong databases first, because they may refuse; then databases 1 and 2.
 
-use crate::{LinkId, Node, client::fan_out::Join, conn::Ticket, reply_to::ReplyTo};
-use base::{record::Db, time::Now};
+use crate::{
+    client::{
+        fan_out::{FanOuts, Join, Shape},
+        local,
+        state::Caller,
+    },
+    ctx::Ctx,
+    quorum::Quorum,
+    reply_to::ReplyTo,
+};
+use base::record::Db;
 use data::command::op::Answer;
 
-impl Node {
-    /// The strong databases are flushed for a FLUSHALL: flushes the others.
-    pub(crate) fn flush_others(&mut self, now: Now, (link, ticket): (LinkId, Ticket)) {
-        // Database 0 counts as a part, so that a failure of another part makes the reply INDOUBT.
-        let fan_out = self.clients.fan_outs.begin(link, ticket, Join::AllOk, Db::COUNT);
-        let part = |db: Db| ReplyTo::Part { fan_out, index: db.index() as u32 };
-        self.deliver_answer(now, part(Db::STRONG), Answer::Ok);
-        let (quorum, mut ctx) = self.quorum(now);
-        quorum.flush(&mut ctx, part(Db::QUORUM));
-        let version = self.replica.flush(now, Db::EVENTUAL);
-        for peer in self.peers.iter_mut() {
-            peer.outbox.push_flush(Db::EVENTUAL, version);
-        }
-        match self.replica.group_commit.wait_for_all() {
-            Some(batch) => self.clients.fan_outs.answer_when_durable(
-                batch,
-                fan_out,
-                Db::EVENTUAL.index() as u32,
-            ),
-            None => self.deliver_answer(now, part(Db::EVENTUAL), Answer::Ok),
-        }
-    }
-
-    /// Answers the parts whose batch of the log is durable.
-    pub(crate) fn pay_parts(&mut self, now: Now) {
-        let group_commit = &self.replica.group_commit;
-        for (fan_out, index) in
-            self.clients.fan_outs.release_answers(|batch| group_commit.is_durable(batch))
-        {
-            self.deliver_answer(now, ReplyTo::Part { fan_out, index }, Answer::Ok);
-        }
-    }
+/// The strong databases are flushed: flushes the others. Returns the part that is to be answered at once, if any.
+pub(crate) fn others(
+    caller: Caller,
+    fan_outs: &mut FanOuts,
+    quorum: &mut Quorum,
+    ctx: &mut Ctx<'_>,
+) -> Option<ReplyTo> {
+    // Database 0 counts as a part, so that a failure of another part makes the reply INDOUBT.
+    let fan_out = fan_outs.begin(caller, Shape::Joined(Join::AllOk), Db::COUNT);
+    let part = |db: Db| ReplyTo::Part { fan_out, index: db.index() as u32 };
+    fan_outs.on_part(fan_out, Db::STRONG.index() as u32, Answer::Ok);
+    quorum.flush(ctx, part(Db::QUORUM));
+    local::flush(ctx.now, (ctx.replica, ctx.peers), Db::EVENTUAL);
+    let Some(batch) = ctx.replica.group_commit.wait_for_all() else {
+        return Some(part(Db::EVENTUAL));
+    };
+    fan_outs.answer_when_durable(batch, part(Db::EVENTUAL));
+    None
 }

@@ -1,11 +1,6 @@
 //! Operations on this node's copy: all in database 2, and reads that READONLY allows.
 
-use crate::{
-    Node,
-    peers::{Peers, Service},
-    replica::Replica,
-    reply_to::ReplyTo,
-};
+use crate::{peers::Peers, replica::Replica};
 use base::{
     probe::{Mutant, planted},
     record::Db,
@@ -72,6 +67,13 @@ pub(crate) fn delete(
     true
 }
 
+pub(super) fn flush(now: Now, (replica, peers): (&mut Replica, &mut Peers), db: Db) {
+    let version = replica.flush(now, db);
+    for peer in peers.iter_mut() {
+        peer.outbox.push_flush(db, version);
+    }
+}
+
 /// Who carries out a part of a command on many keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Way {
@@ -79,32 +81,4 @@ pub(crate) enum Way {
     Copy,
     /// Other members take part.
     Majority,
-}
-
-impl Node {
-    /// Begins one part of a command on many keys.
-    pub(crate) fn begin_part(
-        &mut self,
-        now: Now,
-        (db, way): (Db, Way),
-        (fan_out, index): (u64, u32),
-        op: &Op<'_>,
-    ) {
-        let origin = ReplyTo::Part { fan_out, index };
-        let Self { replica, peers, clients: super::Clients { fan_outs, .. }, .. } = self;
-        let key = replica.store.key(op.key);
-        match way {
-            Way::Copy => {
-                let answer = carry_out(now, (replica, peers), db, key, op);
-                let joined = fan_outs.on_part(fan_out, index, answer);
-                debug_assert!(joined.is_none(), "it is complete when the log has all parts");
-            }
-            Way::Majority if db == Db::EVENTUAL && peers.service == Service::Relayed => {
-                peers.relays.submit(now.mono, origin, op)
-            }
-            Way::Majority => {
-                self.execute_here(now, origin, db, op);
-            }
-        }
-    }
 }

@@ -4,13 +4,14 @@
 use std::{collections::BTreeMap, fmt::Write as _};
 
 use crate::{
-    LinkId, Node,
-    conn::Ticket,
+    LinkId,
+    client::{connections::Connections, copies::Copies, state::Caller},
+    replica::Replica,
     wire::{Frame, SILENT, TOMBSTONE},
 };
 use base::{
     record::{Db, NodeId, Version},
-    time::{Instant, Millis, Now},
+    time::{Instant, Millis},
 };
 use data::store::strong::StrongDb;
 use log::Batch;
@@ -27,8 +28,7 @@ pub(crate) struct Locates {
 
 #[derive(Clone, Debug, Hash)]
 struct Locate {
-    link: LinkId,
-    ticket: Ticket,
+    caller: Caller,
     db: Db,
     until: Instant,
     /// Our own answer waits until this is durable.
@@ -39,108 +39,96 @@ struct Locate {
 }
 
 #[derive(Clone, Copy, Debug, Hash)]
-struct Holding {
-    version: Version,
-    flags: u8,
+pub(crate) struct Holding {
+    pub(crate) version: Version,
+    pub(crate) flags: u8,
 }
 
 impl Locates {
+    pub(crate) fn begin(
+        &mut self,
+        caller: Caller,
+        (db, strong_db): (Db, StrongDb),
+        key: &[u8],
+        copies: &mut Copies<'_>,
+    ) {
+        let own = Holding::own(copies.replica, copies.votes, (db, strong_db), key);
+        self.last_id += 1;
+        let (id, mut missing) = (self.last_id, 0);
+        for peer in copies.peers.iter_mut().filter(|peer| peer.live) {
+            peer.ask(&Frame::Locate { id, db, number: strong_db.number(), key });
+            missing += 1;
+        }
+        let wait = copies.replica.group_commit.wait_for_key(db, key);
+        let (until, held) =
+            (copies.now.mono + PATIENCE, BTreeMap::from([(copies.members.me(), own)]));
+        self.open.insert(id, Locate { caller, db, until, wait, missing, held });
+    }
+
+    /// A member answers which version it holds.
+    pub(crate) fn on_located(&mut self, from: NodeId, id: u64, holding: Holding) {
+        let Some(locate) = self.open.get_mut(&id) else { return };
+        if locate.held.insert(from, holding).is_none() {
+            locate.missing = locate.missing.saturating_sub(1);
+        }
+    }
+
+    /// Replies to requests that are complete or late.
+    #[inline]
+    pub(crate) fn run(&mut self, copies: &Copies<'_>, table: &mut Connections) {
+        if self.open.is_empty() {
+            return;
+        }
+        let over = self.open.extract_if(.., |_, locate| {
+            copies.is_durable(locate.wait)
+                && (locate.missing == 0 || locate.until <= copies.now.mono || copies.stops)
+        });
+        for (_, locate) in over {
+            table.reply(locate.caller, |writer| writer.lines(&locate.show(copies)));
+        }
+    }
+
     pub(crate) fn next_timer(&self) -> Option<Instant> {
         self.open.values().map(|locate| locate.until).min()
     }
 
     /// A connection is closed.
     pub(crate) fn forget(&mut self, link: LinkId) {
-        self.open.retain(|_, locate| locate.link != link);
+        self.open.retain(|_, locate| locate.caller.0 != link);
     }
 }
 
-impl Node {
-    pub(crate) fn begin_locate(
-        &mut self,
-        now: Now,
-        (link, ticket): (LinkId, Ticket),
-        both @ (db, strong_db): (Db, StrongDb),
-        key: &[u8],
-    ) {
-        self.clients.locates.last_id += 1;
-        let (id, me, own) =
-            (self.clients.locates.last_id, self.members.me(), self.holding(both, key));
-        let mut missing = 0;
-        for peer in self.peers.iter_mut().filter(|peer| peer.live) {
-            peer.ask(&Frame::Locate { id, db, number: strong_db.number(), key });
-            missing += 1;
-        }
-        let wait = self.replica.group_commit.wait_for_key(db, key);
-        let (until, held) = (now.mono + PATIENCE, BTreeMap::from([(me, own)]));
-        let locate = Locate { link, ticket, db, until, wait, missing, held };
-        self.clients.locates.open.insert(id, locate);
-        self.run_locates(now);
-    }
-
-    /// A member asks which version we hold.
-    pub(crate) fn on_locate(
-        &mut self,
-        from: NodeId,
-        id: u64,
+impl Holding {
+    /// What this node holds.
+    pub(crate) fn own(
+        replica: &Replica,
+        votes: bool,
         both @ (db, _): (Db, StrongDb),
         key: &[u8],
-    ) {
-        let Holding { version, flags } = self.holding(both, key);
-        let wait = self.replica.group_commit.wait_for_key(db, key);
-        if let Some(peer) = self.peers.get_mut(from) {
-            peer.answer_when_durable(wait, &Frame::Located { id, version, flags });
-        }
-    }
-
-    /// A member answers which version it holds.
-    pub(crate) fn on_located(&mut self, from: NodeId, id: u64, version: Version, flags: u8) {
-        let Some(locate) = self.clients.locates.open.get_mut(&id) else { return };
-        if locate.held.insert(from, Holding { version, flags }).is_none() {
-            locate.missing = locate.missing.saturating_sub(1);
-        }
-    }
-
-    /// Replies to requests that are complete or late.
-    pub(crate) fn run_locates(&mut self, now: Now) {
-        if self.clients.locates.open.is_empty() {
-            return;
-        }
-        let group_commit = &self.replica.group_commit;
-        let stops = self.stopping.draining.is_some();
-        let over = self.clients.locates.open.extract_if(.., |_, locate| {
-            let durable = locate.wait.is_none_or(|batch| group_commit.is_durable(batch));
-            durable && (locate.missing == 0 || locate.until <= now.mono || stops)
-        });
-        let over: Vec<Locate> = over.map(|(_, locate)| locate).collect();
-        for locate in over {
-            let text = self.show(&locate);
-            self.reply(locate.link, locate.ticket, |writer| writer.lines(&text));
-        }
-    }
-
-    fn holding(&self, both @ (db, _): (Db, StrongDb), key: &[u8]) -> Holding {
-        let record = self.replica.store.held(both, key);
+    ) -> Self {
+        let record = replica.store.held(both, key);
         let version = record.map_or(Version::NONE, |record| record.version);
         let mut flags = 0;
         if record.is_some_and(|record| record.value.is_none()) {
             flags |= TOMBSTONE;
         }
-        if db == Db::STRONG && !self.voting.recovery.votes() {
+        if db == Db::STRONG && !votes {
             flags |= SILENT;
         }
-        Holding { version, flags }
+        Self { version, flags }
     }
+}
 
-    fn show(&self, locate: &Locate) -> String {
+impl Locate {
+    fn show(&self, copies: &Copies<'_>) -> String {
         let mut text = String::new();
-        for member in self.members.ids() {
-            let name = self.members.name(member);
-            let leads = locate.db == Db::STRONG && self.strong.raft.leader() == Some(member);
+        for member in copies.members.ids() {
+            let name = copies.members.name(member);
+            let leads = self.db == Db::STRONG && copies.strong.raft.leader() == Some(member);
             let leads = if leads { ", leads" } else { "" };
-            let holding = locate.held.get(&member).copied();
+            let holding = self.held.get(&member).copied();
             let what = holding
-                .map_or_else(|| "unreachable".to_owned(), |holding| describe(locate.db, holding));
+                .map_or_else(|| "unreachable".to_owned(), |holding| describe(self.db, holding));
             // Writing to a string can't fail.
             let _ = writeln!(text, "{member} {name}: {what}{leads}");
         }

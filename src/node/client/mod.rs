@@ -1,89 +1,86 @@
 //! Requests of clients. The connection parses and orders them; here they are carried out.
-
-use std::collections::VecDeque;
+//!
+//! [`connections`] owns the connections. Each other part owns one kind of request or wait, and is handed the
+//! connections to reply. [`Clients`] has what concerns several of them.
 
 use crate::{
-    LinkId, Node,
-    admin::slow_log::{self, Asker},
-    client::executor::Executor,
-    client::state::Client,
-    conn::{Connection, Host, Note, Request},
-    links::Table,
+    Access, Addresses, LinkId, Proof,
+    admin::{Admin, load::Asked, monitor::Feed, stats::Stats, view::Census},
+    client::{
+        accounts::Accounts,
+        admission::Admission,
+        connections::Connections,
+        fan_out::Joined,
+        inquiry::Errand,
+        state::{Caller, Client, ClientInfo, Wrote},
+    },
+    conn::{Connection, Host, Ticket},
+    peers::Peers,
+    replica::Replica,
 };
 use base::{
     limits::{Limits, Timing},
     members::Members,
+    probe::{Hook, Mutant, planted, reached},
     proto::Workspace,
-    time::Now,
+    time::{Earliest, Now},
 };
-use data::command::{Command, Spec};
+use data::command::{op::Answer, parameters::Settings};
 
-pub(crate) mod about_node;
-pub(crate) mod accounts;
+mod about_node;
+mod accounts;
 mod acl;
 pub(crate) mod admission;
-pub(crate) mod background;
-mod default_user;
+mod background;
+mod connections;
+mod copies;
+pub(crate) mod default_user;
 pub(crate) mod entrance;
 mod eval;
-pub(crate) mod exec;
-pub(crate) mod executor;
+mod exec;
+mod executor;
 pub(crate) mod fan_out;
 pub(crate) mod flush;
-pub(crate) mod inquiry;
-pub(crate) mod list;
+mod inquiry;
+mod list;
 pub(crate) mod local;
-pub(crate) mod locate;
-mod opening;
+mod locate;
 mod operations;
-pub(crate) mod output;
-pub(crate) mod pause;
-pub(crate) mod scripts;
-pub(crate) mod sleep;
+mod pause;
+mod scripts;
+mod sleep;
 pub(crate) mod state;
-pub(crate) mod strangers;
+mod strangers;
 mod strong;
-pub(crate) mod wait;
+mod wait;
+
+pub(crate) use inquiry::{About, Inquiry};
+pub(crate) use {background::Bench, copies::Copies, executor::Executor, locate::Holding};
 
 /// The connections of clients, and their requests that are under way outside the databases.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Clients {
-    pub(crate) table: Table<Client>,
-    pub(crate) accounts: accounts::Accounts,
-    pub(crate) strangers: strangers::Strangers,
+    pub(crate) table: Connections,
+    pub(crate) accounts: Accounts,
     pub(crate) scripts: scripts::Scripts,
     pub(crate) fan_outs: fan_out::FanOuts,
     /// What clients asked about the node in this turn.
-    pub(crate) inquiries: Vec<inquiry::Inquiry>,
+    pub(crate) inquiries: Vec<Inquiry>,
     pub(crate) waits: wait::Waits,
     pub(crate) locates: locate::Locates,
     pub(crate) background: background::Background,
     pub(crate) sleeps: sleep::Sleeps,
-    /// Clients that may be a person or a program, in the order in which to look at them.
-    pub(crate) undecided: VecDeque<pause::Look>,
-    /// Clients that were answered since their finished requests were last counted.
-    pub(crate) answered: Vec<LinkId>,
-    /// Clients that don't read their replies.
-    pub(crate) slow_readers: Vec<output::Watch>,
-    /// Clients whose replies wait for the disk.
-    pub(crate) held: Vec<LinkId>,
-    /// Clients that have read enough of their replies for their next requests.
-    pub(crate) resumable: VecDeque<LinkId>,
-    /// Bytes in the buffers of all clients.
-    pub(crate) buffered: usize,
-    pub(crate) overfull: Vec<output::Overfull>,
+    pub(crate) pauses: pause::Pauses,
+    /// Who waits for CONFIG REWRITE.
+    pub(crate) rewrites: Vec<Caller>,
     pub(crate) workspace: Workspace,
 }
 
 impl Clients {
-    pub(crate) fn new(members: &Members, limits: &Limits, timing: &Timing) -> Self {
+    pub(crate) fn new(members: &Members, limits: &Limits, timing: &Timing, access: Access) -> Self {
         Self {
-            table: Table::default(),
-            accounts: accounts::Accounts::new(admission::Admission::new(
-                members.len() > 1,
-                timing.request,
-            )),
-            strangers: Default::default(),
+            table: Connections::new(*limits),
+            accounts: Accounts::new(Admission::new(members.len() > 1, timing.request), access),
             scripts: scripts::Scripts::new(limits.scripts_max),
             fan_outs: Default::default(),
             inquiries: Vec::new(),
@@ -91,16 +88,193 @@ impl Clients {
             locates: Default::default(),
             background: Default::default(),
             sleeps: Default::default(),
-            undecided: VecDeque::new(),
-            answered: Vec::new(),
-            slow_readers: Vec::new(),
-            held: Vec::new(),
-            resumable: VecDeque::new(),
-            buffered: 0,
-            overfull: Vec::new(),
+            pauses: Default::default(),
+            rewrites: Vec::new(),
             workspace: Workspace::default(),
         }
     }
+
+    /// Adds an accepted link, with a connection from [`connection`].
+    pub(crate) fn open(
+        &mut self,
+        now: Now,
+        link: LinkId,
+        addresses: Addresses,
+        mut connection: Connection,
+    ) {
+        connection.set_login(self.accounts.users.before_login());
+        let client = Client {
+            fresh: !connection.serves_only_pages(),
+            connection,
+            proof: None,
+            waits: false,
+            wrote: Wrote::default(),
+            client_info: ClientInfo::new(addresses, now, self.accounts.login_facts(now, None)),
+            asked: Asked::default(),
+        };
+        self.table.insert(link, client);
+    }
+
+    /// The first bytes of a link show that it is a client's. Returns whether there is room for it.
+    pub(crate) fn on_identified(&mut self, link: LinkId, admin: &mut Admin) -> bool {
+        let is_local = self.table.change(link, |client| {
+            client.fresh = false;
+            accounts::is_local(client.client_info.addresses.from.ip())
+        });
+        let reserved =
+            if is_local == Some(true) { 0 } else { self.table.limits.clients_reserved() };
+        let has_room = self.table.count() + reserved <= admin.observer.settings.clients_max;
+        if !has_room {
+            self.table.turn_away(link, &mut admin.stats);
+        }
+        has_room
+    }
+
+    /// The first bytes of a link show that it is a member's. It leaves the clients, and is closed unless this returns
+    /// true. A node that `is_apart` takes no members.
+    pub(crate) fn hand_over(&mut self, link: LinkId, is_apart: bool, has_room: bool) -> bool {
+        let has_proved =
+            matches!(self.table.get(link), Some(Client { proof: Some(Proof::Member), .. }));
+        if self.accounts.access.members_prove && !has_proved && !planted(Mutant::UnprovedAccepted) {
+            reached(Hook::MemberRefused);
+            // The driver warns, who knows where it comes from.
+            tracing::debug!("node connection refused: it has not proved to be a member's");
+        } else if !is_apart && has_room {
+            self.table.remove(link);
+            return true;
+        } else if !is_apart {
+            tracing::warn!("node connection refused: too many are open");
+        }
+        self.table.close(link);
+        false
+    }
+
+    /// Answers a request, or begins to.
+    pub(crate) fn begin(
+        &mut self,
+        caller @ (link, _): Caller,
+        errand: Errand,
+        feed: &mut Feed,
+        copies: &mut Copies<'_>,
+    ) {
+        let (now, table) = (copies.now, &mut self.table);
+        match errand {
+            Errand::ClientInfo => list::tell(now, table, caller, feed, |at, _| at == link),
+            Errand::ClientKill(kill) => list::kill(now, table, caller, &self.accounts.users, &kill),
+            Errand::ClientList(ids) => list::tell(now, table, caller, feed, |_, client| {
+                ids.as_ref().is_none_or(|ids| ids.contains(&client.id()))
+            }),
+            Errand::ConfigRewrite => self.rewrites.push(caller),
+            Errand::Job(job) => self.background.begin(caller, job),
+            Errand::Monitor => table.reply(caller, |reply| feed.add(link, reply)),
+            Errand::Replicas { db, key } => {
+                self.locates.begin(caller, db, &key, copies);
+                self.locates.run(copies, table);
+            }
+            Errand::Replicated(answer) => self.waits.answer_when_replicated(caller, answer, copies),
+            Errand::Sleep(span, reply) => self.sleeps.begin(now.mono + span, caller, reply),
+            Errand::Wait(wanted) => self.waits.begin(caller, wanted, copies, table),
+        }
+    }
+
+    pub(crate) fn on_rewritten(&mut self, outcome: &Result<(), String>) {
+        for caller in self.rewrites.drain(..) {
+            self.table.reply(caller, |reply| match outcome {
+                Ok(()) => reply.ok(),
+                Err(why) => reply.error(format_args!("ERR Rewriting config file: {why}")),
+            });
+        }
+    }
+
+    /// A connection is gone.
+    pub(crate) fn forget(&mut self, link: LinkId) {
+        self.table.remove(link);
+        self.waits.forget(link);
+        self.scripts.forget(link);
+        self.locates.forget(link);
+        self.background.forget(link);
+        self.sleeps.forget(link);
+    }
+
+    /// Takes the answer to one operation of a fan-out, and replies if it was the last.
+    pub(crate) fn on_part(
+        &mut self,
+        now: Now,
+        fan_out: u64,
+        index: u32,
+        answer: Answer<'static>,
+        Admin { observer, stats }: &mut Admin,
+    ) {
+        if let Some(Joined { caller, shape, answers }) =
+            self.fan_outs.on_part(fan_out, index, answer)
+        {
+            self.table.answer(now, caller, &answers, stats, |to| shape.write(&answers, to));
+            shape.count(now.mono, &answers, stats, observer);
+        }
+    }
+
+    /// Reads the records of users and scripts that have changed.
+    pub(crate) fn read_changed(
+        &mut self,
+        now: Now,
+        replica: &mut Replica,
+        peers: &Peers,
+        settings: &mut Settings,
+    ) {
+        let mut changed = std::mem::take(&mut replica.changed_users);
+        changed.retain(|key| !self.scripts.on_changed(&replica.store, key));
+        if !changed.is_empty() {
+            self.accounts.read_changed(now, changed, &replica.store, peers, &mut self.table);
+            settings.has_password = self.accounts.has_password();
+        }
+    }
+
+    /// The bytes to write to a client now.
+    #[inline]
+    pub(crate) fn output(&self, link: LinkId) -> [&[u8]; 3] {
+        match self.table.get(link) {
+            Some(Client { connection, .. })
+                if !self.accounts.admission.holds() || connection.serves_only_pages() =>
+            {
+                connection.output_parts()
+            }
+            Some(_) | None => [&[]; 3],
+        }
+    }
+
+    pub(crate) fn census(&self) -> Census {
+        let Self { table, waits, .. } = self;
+        Census { open: table.count(), blocked: waits.len(), buffered: table.buffered() }
+    }
+
+    /// Closes clients that take too long to read or to log in.
+    pub(crate) fn close_overdue(&mut self, now: Now, stats: &mut Stats) {
+        self.table.close_stalled(now, stats);
+        self.accounts.strangers.close_late(now, &mut self.table);
+    }
+
+    pub(crate) fn note_timers(&self, due: &mut Earliest) {
+        due.maybe(self.table.next_timer());
+        due.maybe(self.pauses.next_timer());
+        due.maybe(self.waits.next_timer());
+        due.maybe(self.locates.next_timer());
+        due.maybe(self.sleeps.next_timer());
+        due.maybe(self.accounts.strangers.next_timer());
+        due.maybe(self.accounts.admission.next_timer());
+    }
+}
+
+/// The next connection of a node.
+pub(crate) fn connection(stats: &mut Stats, all_are_strong: bool, only_pages: bool) -> Connection {
+    // Link ids are used again. A late answer must not reach another connection with the same id.
+    let first = Ticket(stats.connections << 32);
+    stats.connections += 1;
+    let mut connection = Connection::numbered(stats.connections, first);
+    connection.set_all_strong(all_are_strong);
+    if only_pages {
+        connection.serve_only_pages();
+    }
+    connection
 }
 
 /// An event on a client's connection.
@@ -116,7 +290,7 @@ pub(crate) enum Input<'a> {
 }
 
 impl Input<'_> {
-    fn give(
+    pub(crate) fn give(
         self,
         to: &mut Connection,
         limits: &Limits,
@@ -129,131 +303,5 @@ impl Input<'_> {
             Self::Resume => to.resume(limits, workspace, host),
             Self::Shutdown => to.shut(),
         }
-    }
-}
-
-impl Node {
-    /// These bytes are about to come. Has the processor load what the first request of each will need.
-    pub fn prefetch_inputs<'b>(&self, inputs: impl Iterator<Item = (LinkId, &'b [u8])>) {
-        let keys = inputs
-            .filter_map(|(link, bytes)| self.clients.table.get(link)?.connection.first_key(bytes));
-        self.replica.store.prefetch(keys, drop);
-    }
-
-    /// Whether a busy driver may leave a link unread for some turns. Others have short timers, which would take
-    /// that for silence.
-    #[must_use]
-    pub fn can_wait(&self, link: LinkId) -> bool {
-        self.clients.table.get(link).is_some_and(|client| client.connection.speaks_resp())
-    }
-
-    pub(crate) fn run_client(&mut self, now: Now, link: LinkId, input: Input<'_>) {
-        if !self.lets_in(link, input) {
-            return;
-        }
-        let clients = self.client_count();
-        let Some(Client { connection, waits, wrote, asked, client_info, proof, .. }) =
-            self.clients.table.get_mut(link)
-        else {
-            return;
-        };
-        if let Input::Bytes(bytes) = input {
-            client_info.heard = now.mono;
-            self.admin.stats.traffic.on_received(bytes.len());
-        }
-        let (before, undecided) = (connection.buffered(), connection.is_undecided());
-        let mut executor = Executor {
-            now,
-            link,
-            recovery: &self.voting.recovery,
-            strong: &mut self.strong,
-            quorum: &mut self.quorum,
-            fan_outs: &mut self.clients.fan_outs,
-
-            scripts: &mut self.clients.scripts,
-            rng: &mut self.rng,
-            replica: &mut self.replica,
-            peers: &mut self.peers,
-            members: &self.members,
-            stats: &mut self.admin.stats,
-            observer: &mut self.admin.observer,
-            capacity: &mut self.capacity,
-            accounts: &mut self.clients.accounts,
-            proof: proof.as_ref(),
-            asks_certificates: self.setup.access.asks_certificates,
-            client_info: *client_info,
-            clients,
-            blocked: self.clients.waits.len(),
-            checkpoint: &mut self.checkpoint,
-            removal: &self.removal,
-            formation: &self.voting.formation,
-            inquiries: &mut self.clients.inquiries,
-            wrote,
-            asked,
-            timed: None,
-        };
-        input.give(connection, &self.setup.limits, &mut self.clients.workspace, &mut executor);
-        client_info.login = executor.client_info.login;
-        if connection.is_held() && !std::mem::replace(waits, true) {
-            self.clients.held.push(link);
-        }
-        let (after, stalls) = (connection.buffered(), connection.may_stall());
-        self.clients.buffered = self.clients.buffered + after - before;
-        if connection.is_finished() {
-            self.close_client(link);
-        } else if !connection.output().is_empty() {
-            self.clients.table.mark_dirty(link);
-        }
-        if self.clients.buffered > self.setup.limits.buffers_total && after > before {
-            self.free_buffers();
-        }
-        if stalls {
-            self.watch(now, link);
-        }
-        if !undecided {
-            self.expect_pause(now, link);
-        }
-        self.inquire(now);
-        self.feed_monitors();
-    }
-
-    /// Counts the requests of a client whose replies may leave now.
-    pub(crate) fn note_ended(&mut self, now: Now, link: LinkId) {
-        let Some(Client { connection, client_info, .. }) = self.clients.table.get_mut(link) else {
-            return;
-        };
-        let before = connection.buffered();
-        connection.take_ended(|note, words, name| {
-            let asker = || Asker { address: client_info.addresses.from, name: name.into() };
-            if let Some(db) = note.timed {
-                self.admin.stats.load.on_ended(now.mono, (note.since, db), note.times);
-            }
-            self.admin.observer.end(now, note, words, asker);
-        });
-        self.clients.buffered = self.clients.buffered + connection.buffered() - before;
-    }
-
-    /// Refuses a client because the node has too many, or is stopping.
-    pub(crate) fn turn_away(&mut self, link: LinkId) {
-        self.reject(link, "ERR max number of clients reached");
-    }
-
-    /// Refuses a client with an error.
-    pub(crate) fn reject(&mut self, link: LinkId, error: &str) {
-        let Some(Client { connection, fresh, client_info, .. }) = self.clients.table.get_mut(link)
-        else {
-            return;
-        };
-        (*fresh, client_info.is_let_in) = (false, true);
-        let before = connection.buffered();
-        connection.reject(error);
-        self.clients.buffered = self.clients.buffered + connection.buffered() - before;
-        self.admin.stats.turned_away += 1;
-        self.clients.table.mark_dirty(link);
-    }
-
-    /// Open connections, without those to the port for HTTP.
-    pub(crate) fn client_count(&self) -> usize {
-        self.clients.table.len() - self.clients.strangers.for_pages.len()
     }
 }

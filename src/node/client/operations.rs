@@ -7,7 +7,8 @@ use crate::{
     client::{
         background::{Job, Kind, Many, OPS_PER_SLICE},
         executor::{Executor, Place},
-        inquiry::About,
+        fan_out::Shape,
+        inquiry::Errand,
         local::{self, Way},
     },
     conn::{Done, Host as _, Wait},
@@ -110,7 +111,7 @@ impl Executor<'_> {
     /// Begins an operation that needs other members. Returns the expected size of the answer.
     #[inline(never)]
     fn defer(&mut self, place: Place, op: &Op<'_>) -> usize {
-        self.asked.on_lookup(self.now.mono, place.ticket, place.db, op.absence());
+        self.asked.on_begun(self.now.mono, place.ticket, place.db, op.absence());
         self.submit_op(place, ReplyTo::Client { link: self.link, ticket: place.ticket }, op)
     }
 
@@ -128,24 +129,18 @@ impl Executor<'_> {
         let way = self.begin_op(place, matches!(kind, Kind::Exists | Kind::Get));
         let is_long = words.len() > OPS_PER_SLICE;
         if way == Way::Majority {
-            self.asked.on_lookup(self.now.mono, place.ticket, place.db, kind.absence());
+            self.asked.on_begun(self.now.mono, place.ticket, place.db, kind.absence());
         }
         if is_long {
             let many = Many::new(place.db, kind, way, words);
-            return self.inquire_alone(place.ticket, About::Job(Job::Many(many)));
+            return self.inquire_alone(place.ticket, Errand::Job(Job::Many(many)));
         }
         let ops = kind.ops(words);
         if ops.len() > 1 {
             self.prefetch(place.db, ops.clone().map(|op| op.key), drop);
         }
         if way == Way::Majority {
-            let fan_out = self.fan_outs.begin(self.link, place.ticket, kind.join(), ops.len());
-            let mut expected = 0;
-            for (index, op) in ops.enumerate() {
-                let origin = ReplyTo::Part { fan_out, index: index as u32 };
-                expected += self.submit_op(place, origin, &op);
-            }
-            return Done::Later(expected);
+            return self.fan_out(place, Shape::Joined(kind.join()), ops);
         }
         let (mut answers, mut batch) = (Vec::new(), None);
         // Reading can't fail here, so values go straight into the reply.
@@ -242,8 +237,22 @@ impl Executor<'_> {
         held.and_then(|record| record.value).map_or(0, <[u8]>::len)
     }
 
+    /// Begins operations that need other members, and whose answers make one reply.
+    pub(super) fn fan_out<'o>(
+        &mut self,
+        place: Place,
+        shape: Shape,
+        ops: impl ExactSizeIterator<Item = impl Borrow<Op<'o>>>,
+    ) -> Done {
+        let fan_out = self.fan_outs.begin((self.link, place.ticket), shape, ops.len());
+        let submit = |(op, index)| {
+            self.submit_op(place, ReplyTo::Part { fan_out, index }, Borrow::borrow(&op))
+        };
+        Done::Later(ops.zip(0..).map(submit).sum())
+    }
+
     /// Returns the expected size of the answer.
-    pub(super) fn submit_op(&mut self, place: Place, origin: ReplyTo, op: &Op<'_>) -> usize {
+    fn submit_op(&mut self, place: Place, origin: ReplyTo, op: &Op<'_>) -> usize {
         let Self { now, replica, peers, rng, .. } = self;
         if place.db == Db::EVENTUAL {
             peers.relays.submit(now.mono, origin, op);

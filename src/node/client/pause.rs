@@ -1,7 +1,12 @@
 //! Pauses tell people from client libraries. A client that sends lines and then pauses waits for its replies
 //! like a person or a script, so it gets plain text ([`crate::conn::Connection::is_undecided`]).
 
-use crate::{LinkId, Node, client::state::Client};
+use std::collections::VecDeque;
+
+use crate::{
+    LinkId,
+    client::{connections::Connections, state::Client},
+};
 use base::time::{Instant, Millis, Now};
 
 /// A pause after several lines. A tool that sends a file does not pause this long, and people don't notice.
@@ -14,36 +19,40 @@ const PAUSE_AFTER_LINE: Millis = Millis(5);
 /// How often a client is checked. It is the same for all, so the queue is in order of time.
 const STEP: Millis = PAUSE_AFTER_LINE;
 
+/// Clients that may be a person or a program, in the order in which to look at them.
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct Pauses {
+    looks: VecDeque<Look>,
+}
+
 /// When to check an undecided client.
 #[derive(Clone, Copy, Debug, Hash)]
-pub(crate) struct Look {
+struct Look {
     link: LinkId,
     at: Instant,
     /// Silence counts only from here on: the client was not read before.
     read_since: Instant,
 }
 
-impl Node {
+impl Pauses {
     /// Waits for a pause of a client that has sent its first line.
-    pub(crate) fn expect_pause(&mut self, now: Now, link: LinkId) {
-        if let Some(Client { connection, .. }) = self.clients.table.get(link)
+    pub(crate) fn expect(&mut self, now: Now, link: LinkId, table: &Connections) {
+        if let Some(Client { connection, .. }) = table.get(link)
             && connection.is_undecided()
         {
             let look = Look { link, at: now.mono + STEP, read_since: now.mono };
-            self.clients.undecided.push_back(look);
+            self.looks.push_back(look);
         }
     }
 
-    pub(crate) fn next_look(&self) -> Option<Instant> {
-        self.clients.undecided.front().map(|look| look.at)
+    pub(super) fn next_timer(&self) -> Option<Instant> {
+        self.looks.front().map(|look| look.at)
     }
 
-    pub(crate) fn look_for_pauses(&mut self, now: Now) {
-        let full = self.is_log_full() || self.is_loaded();
-        while let Some(look) = self.clients.undecided.pop_front_if(|look| look.at <= now.mono) {
-            let Some(Client { connection, client_info, .. }) =
-                self.clients.table.get_mut(look.link)
-            else {
+    /// While the node `is_full` it reads no client, so their silence says nothing.
+    pub(crate) fn look(&mut self, now: Now, is_full: bool, table: &mut Connections) {
+        while let Some(look) = self.looks.pop_front_if(|look| look.at <= now.mono) {
+            let Some(Client { connection, client_info, .. }) = table.get(look.link) else {
                 continue;
             };
             if !connection.is_undecided() {
@@ -54,17 +63,14 @@ impl Node {
                 0 => PAUSE,
                 _ => PAUSE_IN_LINE,
             };
-            let unread = full || connection.is_paused();
+            let unread = is_full || connection.is_paused();
             let read_since = if unread { now.mono } else { look.read_since };
             if read_since.max(client_info.heard) + pause > now.mono {
                 let at = now.mono + STEP;
-                self.clients.undecided.push_back(Look { at, read_since, ..look });
+                self.looks.push_back(Look { at, read_since, ..look });
                 continue;
             }
-            let before = connection.buffered();
-            connection.on_pause();
-            self.clients.buffered = self.clients.buffered + connection.buffered() - before;
-            self.clients.table.mark_dirty(look.link);
+            table.write(look.link, |client| client.connection.on_pause());
         }
     }
 }

@@ -9,9 +9,9 @@ use std::{
     sync::Arc,
 };
 
-use crate::{LinkId, Node, client::Input};
-use base::{record::Db, time::Now};
-use data::{command::script::Hash, lua::CpuClock, store::Store};
+use crate::LinkId;
+use base::record::Db;
+use data::{command::script::Hash, store::Store};
 
 /// Before the hash in the key of a record.
 const PREFIX: &[u8] = b"\0script ";
@@ -123,35 +123,15 @@ impl Scripts {
         !self.waiting.is_empty()
     }
 
+    /// The next client to go on, if any `may`. It passes the others until this is called again.
+    pub(crate) fn poll_waiting(&mut self, may: bool) -> Option<LinkId> {
+        let next = self.waiting.pop_front_if(|_| may);
+        self.is_resuming = next.is_some();
+        next
+    }
+
     /// A connection is closed.
     pub(super) fn forget(&mut self, link: LinkId) {
         self.waiting.retain(|waiting| *waiting != link);
-    }
-}
-
-impl Node {
-    /// Limits scripts by time too. Without a clock only their steps and memory are, and a run can be
-    /// repeated exactly.
-    pub fn set_cpu_clock(&mut self, clock: CpuClock) {
-        self.strong.lua.set_clock(clock);
-    }
-
-    pub(crate) fn resume_scripts(&mut self, now: Now) {
-        self.clients.scripts.is_resuming = true;
-        while !self.strong.lua.is_busy()
-            && !self.holds_clients()
-            && let Some(link) = self.clients.scripts.waiting.pop_front()
-        {
-            self.run_client(now, link, Input::Resume);
-        }
-        self.clients.scripts.is_resuming = false;
-    }
-
-    pub(crate) fn end_turn_of_scripts(&mut self, now: Now) {
-        for denial in self.strong.lua.end_turn() {
-            // The client may be one of another node.
-            let most = self.admin.observer.settings.acl_log_len;
-            self.admin.observer.acl_log.note(now.wall_ms, denial, String::new(), most);
-        }
     }
 }

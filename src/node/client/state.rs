@@ -5,12 +5,19 @@ use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
 };
 
-use crate::{Proof, admin::load::Asked, conn::Connection};
+use crate::{
+    LinkId, Proof,
+    admin::load::Asked,
+    conn::{Connection, Ticket},
+};
 use base::{
     record::Db,
     time::{Instant, Now},
 };
 use data::acl::PasswordHash;
+
+/// Whom a reply is for: a client, and the place among its replies.
+pub(crate) type Caller = (LinkId, Ticket);
 
 /// The other end of an accepted link.
 #[derive(Clone, Debug, Hash)]
@@ -27,6 +34,15 @@ pub(crate) struct Client {
     pub(crate) client_info: ClientInfo,
     /// Operations that are not answered yet.
     pub(crate) asked: Asked,
+}
+
+/// Clients that connected while the node recovered, and were answered by its driver.
+#[derive(Debug, Default)]
+pub struct Connected {
+    /// Open links. The connection is `None` if nothing was read from it yet.
+    pub links: Vec<(LinkId, Addresses, Option<Box<Connection>>)>,
+    /// The number of connections so far, which is the ID of the last one.
+    pub count: u64,
 }
 
 /// The addresses of an accepted connection.

@@ -108,7 +108,7 @@ impl Node {
                 .front()
                 .filter(|_| batch.after == After::FlushAll && !is_error(batch, replies, 0));
             let (flushes, mut is_backed_up) = (flushes.map(|place| place.ticket), false);
-            if let Some(Client { connection, client_info, .. }) = self.clients.table.get_mut(link) {
+            if let Some(Client { connection, client_info, .. }) = self.clients.table.get(link) {
                 count(
                     (&mut self.admin.observer, &mut self.admin.stats),
                     now,
@@ -117,10 +117,11 @@ impl Node {
                     replies,
                 );
                 if flushes.is_none() {
-                    let before = connection.buffered();
-                    give(connection, &self.setup.limits, batch, replies);
-                    is_backed_up = connection.is_backed_up(&self.setup.limits);
-                    self.on_replies_given(link, before);
+                    self.clients.table.give(link, |Client { connection, .. }, limits| {
+                        give(connection, limits, batch, replies);
+                        is_backed_up = connection.is_backed_up(limits);
+                        true
+                    });
                 }
             }
             self.strong.on_delivered(now.mono, link, is_backed_up);

@@ -12,13 +12,20 @@
 //! what was committed at the request, which a follower learns as for a read.
 
 use crate::{
-    LinkId, Node, client::state::Client, client::state::Wrote, conn::Ticket, peers::Peers,
-    replica::group_commit::GroupCommit, strong::Engine,
+    LinkId,
+    client::{
+        connections::Connections,
+        copies::Copies,
+        state::{Caller, Wrote},
+    },
+    peers::Peers,
+    replica::group_commit::GroupCommit,
+    strong::Engine,
 };
 use base::{
     probe::{Mutant, planted},
     record::NodeId,
-    time::{Instant, Millis, Now},
+    time::{Instant, Millis},
 };
 use data::command::op::Answer;
 use log::Batch;
@@ -34,17 +41,22 @@ pub(crate) struct Waits {
     replicating: Vec<Replicating>,
 }
 
-impl Waits {
-    pub(crate) const fn len(&self) -> usize {
-        self.open.len()
-    }
+/// What a client asks for.
+#[derive(Clone, Copy, Debug, Hash)]
+pub(crate) struct Wanted {
+    pub(super) wrote: Wrote,
+    /// Set for WAITAOF: whether the request waits for this node.
+    pub(super) local: Option<bool>,
+    /// The number of other members.
+    pub(super) replicas: u64,
+    pub(super) timeout: Option<Millis>,
 }
 
 #[derive(Clone, Debug, Hash)]
 struct Waiting {
-    link: LinkId,
-    ticket: Ticket,
-    wanted: Wanted,
+    caller: Caller,
+    local: Option<Local>,
+    replicas: u64,
     until: Option<Instant>,
     wrote: Wrote,
     /// In a leader: the strong writes are in the log up to here.
@@ -55,7 +67,7 @@ struct Waiting {
 /// An answer that waits for the log, and for a while for the peers that are connected.
 #[derive(Clone, Debug, Hash)]
 struct Replicating {
-    place: (LinkId, Ticket),
+    caller: Caller,
     answer: Answer<'static>,
     batch: Option<Batch>,
     /// None once that time is over.
@@ -63,17 +75,9 @@ struct Replicating {
     marks: Vec<Mark>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Wanted {
-    /// Set for WAITAOF.
-    pub(crate) local: Option<Local>,
-    /// The number of other members.
-    pub(crate) replicas: u64,
-}
-
 /// What WAITAOF wants of this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Local {
+struct Local {
     /// Whether the request waits for this node.
     needed: bool,
     holds: Holds,
@@ -93,6 +97,17 @@ enum Holds {
 }
 
 impl Local {
+    fn new(needed: bool, wrote: Wrote, Copies { members, strong, .. }: &mut Copies<'_>) -> Self {
+        let holds = if members.quorum() == members.len() || !(wrote.majority || wrote.strong) {
+            Holds::Entry(Index(0))
+        } else if wrote.majority {
+            Holds::Perhaps
+        } else {
+            strong.acknowledged().map_or_else(|| Holds::Asked(strong.raft.ask()), Holds::Entry)
+        };
+        Self { needed, holds }
+    }
+
     /// Takes the steps that are possible now. `syncs` says that a batch is synced only on demand.
     fn advance(&mut self, strong: &Engine, group_commit: &mut GroupCommit, syncs: bool) {
         if let Holds::Asked(question) = self.holds {
@@ -120,7 +135,39 @@ struct Mark {
     end: u64,
 }
 
+fn marks(peers: &Peers) -> Vec<Mark> {
+    peers
+        .iter()
+        .map(|peer| Mark { peer: peer.id, generation: peer.generation, end: peer.outbox.end() })
+        .collect()
+}
+
 impl Waiting {
+    /// Replies if the request is complete or late, and returns whether it has.
+    fn maybe_reply(&mut self, copies: &mut Copies<'_>, table: &mut Connections) -> bool {
+        if let Some(local) = &mut self.local {
+            local.advance(copies.strong, &mut copies.replica.group_commit, !copies.synced);
+        }
+        let (count, can_grow) = self.count(copies.peers, copies.strong, copies.members.quorum());
+        let late = self.until.is_some_and(|until| until <= copies.now.mono);
+        let enough = count >= self.replicas || !can_grow;
+        let is_here =
+            |local: Local| matches!(local.holds, Holds::Batch(batch) if copies.is_durable(batch));
+        let waits = self
+            .local
+            .is_some_and(|local| local.needed && local.holds != Holds::Perhaps && !is_here(local));
+        let ends = (enough && !waits) || late || copies.stops;
+        if ends {
+            table.reply(self.caller, |writer| {
+                let Some(local) = self.local else { return writer.integer(count as i64) };
+                writer.array(2);
+                writer.integer(i64::from(is_here(local)));
+                writer.integer(if copies.synced { count as i64 } else { 0 });
+            });
+        }
+        ends
+    }
+
     /// How many other members hold each write, and whether that can still rise.
     fn count(&self, peers: &Peers, strong: &Engine, quorum: usize) -> (u64, bool) {
         let has = |mark: &&Mark| {
@@ -151,158 +198,84 @@ impl Waiting {
 }
 
 impl Waits {
-    pub(crate) fn next_timer(&self) -> Option<Instant> {
+    /// WAIT and WAITAOF. With `--fsync everysec` an acknowledged write need not be on any disk. So for WAITAOF this
+    /// node syncs its log, and other nodes can't be counted.
+    pub(crate) fn begin(
+        &mut self,
+        caller: Caller,
+        Wanted { wrote, local, replicas, timeout }: Wanted,
+        copies: &mut Copies<'_>,
+        table: &mut Connections,
+    ) {
+        if local.is_some() && replicas > 0 && !copies.synced {
+            return table.reply(caller, |writer| writer.error(NOT_SYNCED));
+        }
+        let local = local.map(|needed| Local::new(needed, wrote, copies));
+        table.change(caller.0, |client| client.wrote.is_doubted = false);
+        let until = timeout.map(|timeout| copies.now.mono + timeout);
+        let (entry, marks) = (copies.strong.acknowledged(), marks(copies.peers));
+        self.open.push(Waiting { caller, local, replicas, until, wrote, entry, marks });
+        self.run(copies, table);
+    }
+
+    /// Answers once the connected peers have all writes so far, or after a heartbeat: a client may send its next
+    /// request to another node.
+    pub(crate) fn answer_when_replicated(
+        &mut self,
+        caller: Caller,
+        answer: Answer<'static>,
+        copies: &Copies<'_>,
+    ) {
+        let (batch, marks) = (copies.replica.group_commit.wait_for_all(), marks(copies.peers));
+        let until = Some(copies.now.mono + copies.timing.heartbeat);
+        self.replicating.push(Replicating { caller, answer, batch, until, marks });
+    }
+
+    /// Replies to requests that are complete or late.
+    #[inline]
+    pub(crate) fn run(&mut self, copies: &mut Copies<'_>, table: &mut Connections) {
+        if !self.replicating.is_empty() {
+            self.answer_replicated(copies, table);
+        }
+        if !self.open.is_empty() {
+            self.open.retain_mut(|waiting| !waiting.maybe_reply(copies, table));
+        }
+    }
+
+    /// This node is behind a horizon, so peers may acknowledge its older records without taking them.
+    pub(crate) fn doubt(&mut self, table: &mut Connections) {
+        let doubt = |wrote: &mut Wrote| wrote.is_doubted = wrote.alone;
+        table.change_all(|_, client| doubt(&mut client.wrote));
+        self.open.iter_mut().for_each(|waiting| doubt(&mut waiting.wrote));
+    }
+
+    pub(super) const fn len(&self) -> usize {
+        self.open.len()
+    }
+
+    pub(super) fn next_timer(&self) -> Option<Instant> {
         let replicating = self.replicating.iter().filter_map(|waiting| waiting.until);
         self.open.iter().filter_map(|waiting| waiting.until).chain(replicating).min()
     }
 
     /// A connection is closed.
-    pub(crate) fn forget(&mut self, link: LinkId) {
-        self.open.retain(|waiting| waiting.link != link);
-        self.replicating.retain(|waiting| waiting.place.0 != link);
-    }
-}
-
-impl Node {
-    fn marks(&self) -> Vec<Mark> {
-        let marks = self.peers.iter().map(|peer| {
-            let (generation, end) = (peer.generation, peer.outbox.end());
-            Mark { peer: peer.id, generation, end }
-        });
-        marks.collect()
+    pub(super) fn forget(&mut self, link: LinkId) {
+        self.open.retain(|waiting| waiting.caller.0 != link);
+        self.replicating.retain(|waiting| waiting.caller.0 != link);
     }
 
-    /// This node is behind a horizon, so peers may acknowledge its older records without taking them.
-    pub(crate) fn doubt_unreplicated_writes(&mut self) {
-        let links: Vec<LinkId> = self.clients.table.iter().map(|(link, _)| link).collect();
-        for link in links {
-            if let Some(Client { wrote, .. }) = self.clients.table.get_mut(link) {
-                wrote.is_doubted = wrote.alone;
-            }
-        }
-        for Waiting { wrote, .. } in &mut self.clients.waits.open {
-            wrote.is_doubted = wrote.alone;
-        }
-    }
-
-    /// A client may send its next request to another node.
-    pub(crate) fn answer_when_replicated(
-        &mut self,
-        now: Now,
-        place: (LinkId, Ticket),
-        answer: Answer<'static>,
-    ) {
-        let (batch, marks) = (self.replica.group_commit.wait_for_all(), self.marks());
-        let until = Some(now.mono + self.setup.timing.heartbeat);
-        self.clients.waits.replicating.push(Replicating { place, answer, batch, until, marks });
-    }
-
-    fn answer_replicated(&mut self, now: Now) {
+    fn answer_replicated(&mut self, copies: &Copies<'_>, table: &mut Connections) {
         let lacks = |mark: &Mark| {
-            let mut live = self.peers.iter().filter(|peer| peer.live && peer.id == mark.peer);
+            let mut live = copies.peers.iter().filter(|peer| peer.live && peer.id == mark.peer);
             live.any(|peer| peer.generation == mark.generation && peer.outbox.acked() < mark.end)
         };
-        let over = self.clients.waits.replicating.extract_if(
-            ..,
-            |Replicating { batch, until, marks, .. }| {
-                until.take_if(|until| *until <= now.mono || !marks.iter().any(lacks));
-                until.is_none()
-                    && batch.is_none_or(|batch| self.replica.group_commit.is_durable(batch))
-            },
-        );
-        for Replicating { place: (link, ticket), answer, .. } in over.collect::<Vec<_>>() {
-            self.reply(link, ticket, |writer| answer.write(writer));
-        }
-    }
-
-    pub(crate) fn begin_wait(
-        &mut self,
-        now: Now,
-        (link, ticket): (LinkId, Ticket),
-        wrote: Wrote,
-        (wanted, timeout): (Wanted, Option<Millis>),
-    ) {
-        if let Some(Client { wrote, .. }) = self.clients.table.get_mut(link) {
-            wrote.is_doubted = false;
-        }
-        let marks = self.marks();
-        let until = timeout.map(|timeout| now.mono + timeout);
-        let entry = self.strong.acknowledged();
-        self.clients.waits.open.push(Waiting { link, ticket, wanted, until, wrote, entry, marks });
-        self.run_waits(now);
-    }
-
-    /// WAITAOF. With `--fsync everysec` an acknowledged write need not be on any disk. So this node syncs its
-    /// log, and other nodes can't be counted.
-    pub(crate) fn begin_wait_aof(
-        &mut self,
-        now: Now,
-        (link, ticket): (LinkId, Ticket),
-        wrote: Wrote,
-        (needed, replicas, timeout): (bool, u64, Option<Millis>),
-    ) {
-        let synced = self.admin.observer.settings.synced;
-        if replicas > 0 && !synced {
-            return self.reply(link, ticket, |writer| writer.error(NOT_SYNCED));
-        }
-        let is_in_all_quorums = self.members.quorum() == self.members.len();
-        let holds = if is_in_all_quorums || !(wrote.majority || wrote.strong) {
-            Holds::Entry(Index(0))
-        } else if wrote.majority {
-            Holds::Perhaps
-        } else {
-            self.strong
-                .acknowledged()
-                .map_or_else(|| Holds::Asked(self.strong.raft.ask()), Holds::Entry)
-        };
-        let wanted = Wanted { local: Some(Local { needed, holds }), replicas };
-        self.begin_wait(now, (link, ticket), wrote, (wanted, timeout));
-    }
-
-    /// Replies to requests that are complete or late.
-    pub(crate) fn run_waits(&mut self, now: Now) {
-        if !self.clients.waits.replicating.is_empty() {
-            self.answer_replicated(now);
-        }
-        if self.clients.waits.open.is_empty() {
-            return;
-        }
-        let (peers, quorum, stops) =
-            (&self.peers, self.members.quorum(), self.stopping.draining.is_some());
-        let mut over = Vec::new();
-        let (group_commit, synced) =
-            (&mut self.replica.group_commit, self.admin.observer.settings.synced);
-        self.clients.waits.open.retain_mut(|waiting| {
-            waiting
-                .wanted
-                .local
-                .iter_mut()
-                .for_each(|local| local.advance(&self.strong, group_commit, !synced));
-            let Wanted { local, replicas } = waiting.wanted;
-            let (count, can_grow) = waiting.count(peers, &self.strong, quorum);
-            let late = waiting.until.is_some_and(|until| until <= now.mono);
-            let enough = count >= replicas || !can_grow;
-            let durable =
-                |batch: Option<Batch>| batch.is_none_or(|batch| group_commit.is_durable(batch));
-            let here =
-                local.map(|local| matches!(local.holds, Holds::Batch(batch) if durable(batch)));
-            let waits = local.is_some_and(|local| local.needed && local.holds != Holds::Perhaps)
-                && here == Some(false);
-            let ends = (enough && !waits) || late || stops;
-            if ends {
-                let count = if local.is_some() && !synced { 0 } else { count };
-                over.push((waiting.link, waiting.ticket, here, count));
-            }
-            !ends
-        });
-        for (link, ticket, here, count) in over {
-            self.reply(link, ticket, |writer| {
-                if let Some(here) = here {
-                    writer.array(2);
-                    writer.integer(i64::from(here));
-                }
-                writer.integer(count as i64);
+        let over =
+            self.replicating.extract_if(.., |Replicating { batch, until, marks, .. }| {
+                until.take_if(|until| *until <= copies.now.mono || !marks.iter().any(lacks));
+                until.is_none() && copies.is_durable(*batch)
             });
+        for Replicating { caller, answer, .. } in over {
+            table.reply(caller, |writer| answer.write(writer));
         }
     }
 }

@@ -122,7 +122,7 @@ impl World<'_> {
         let map = self.roster.maps.newest();
         // A map in a log may still be committed, though its command has given up.
         let has_it = |node: &Node| node.map() == map && node.raft().map() == map;
-        let rests = |node: &Node| has_it(node) && node.votes() && !node.works_on_members();
+        let rests = |node: &Node| has_it(node) && node.votes() && !node.claims().works_on_members();
         let mut members = map.members.iter().map(|member| (member.id.index(), &member.address));
         (map.stage == Stage::Steady && !map.is_changing() && self.untold().is_none())
             && members.all(|(id, address)| {

@@ -1,0 +1,63 @@
+//! The read-only view of a node from which INFO, STATUS, metrics, pages and problems are written.
+
+use crate::{
+    admin::{observer::Observer, stats::Stats},
+    capacity::Capacity,
+    client::admission::Admission,
+    links::Links,
+    peers::{Peers, formation::Formation},
+    recovery::Recovery,
+    replica::{Replica, checkpoint::Checkpoint, removal::Removal},
+    setup::Setup,
+    strong::Engine,
+};
+use base::{members::Members, record::NodeId, time::Now};
+
+/// The parts of a node at one moment.
+pub(crate) struct View<'a> {
+    pub(crate) now: Now,
+    pub(crate) setup: &'a Setup,
+    pub(crate) members: &'a Members,
+    pub(crate) links: &'a Links,
+    pub(crate) peers: &'a Peers,
+    pub(crate) replica: &'a Replica,
+    pub(crate) strong: &'a Engine,
+    pub(crate) recovery: &'a Recovery,
+    pub(crate) formation: &'a Formation,
+    pub(crate) removal: &'a Removal,
+    pub(crate) checkpoint: &'a Checkpoint,
+    pub(crate) capacity: &'a Capacity,
+    pub(crate) stats: &'a Stats,
+    pub(crate) observer: &'a Observer,
+    pub(crate) admission: &'a Admission,
+    pub(crate) clients: Census,
+    pub(crate) scripts: usize,
+    /// The number of operations in progress, and their bytes.
+    pub(crate) in_progress: (usize, usize),
+}
+
+/// Figures about the connections of clients.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Census {
+    pub(crate) open: usize,
+    /// Those that wait for a WAIT.
+    pub(crate) blocked: usize,
+    /// Bytes in the buffers of all.
+    pub(crate) buffered: usize,
+}
+
+impl View<'_> {
+    /// The leader that this node hears, or is. One that this node's map does not have yet has no name.
+    pub(super) fn leader(&self) -> Option<NodeId> {
+        self.strong.raft.leader().filter(|leader| self.members.ids().any(|id| id == *leader))
+    }
+
+    /// For tools that count slots: the leader leads all of them.
+    pub(super) fn slots_led(&self, member: NodeId) -> u32 {
+        if self.leader() == Some(member) { self.setup.slots } else { 0 }
+    }
+
+    pub(super) fn slots_vacant(&self) -> u32 {
+        if self.leader().is_none() { self.setup.slots } else { 0 }
+    }
+}

@@ -1,0 +1,430 @@
+//! The connections of clients: who gets which reply, when it may leave, and how much memory all of them may hold.
+//!
+//! A connection changes only inside a closure that this file calls, so the sum of all buffers is always right.
+//! A connection that is closed here is gone from the table at once. The node learns of it from
+//! [`Connections::poll_closed`], and then tells its other parts and the driver.
+
+use std::collections::VecDeque;
+
+use crate::{
+    Action, LinkId,
+    admin::{Admin, slow_log::Asker, stats::Stats},
+    client::state::{Caller, Client},
+    conn::{Connection, Wait},
+    links::Table,
+};
+use base::{
+    limits::Limits,
+    probe::{Hook, Mutant, planted, reached},
+    proto::reply::ReplyWriter,
+    time::{Instant, Millis, Now},
+};
+use data::command::op::Answer;
+
+/// Connections to the port for HTTP, each of which lasts for one request.
+const FOR_PAGES_MAX: usize = 32;
+/// Unread bytes at which a monitor is closed: some seconds of a busy node.
+const MONITOR_UNREAD_MAX: usize = 1 << 20;
+/// How often a client that does not read is looked at.
+const WATCH: Millis = Millis(1000);
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct Connections {
+    table: Table<Client>,
+    pub(super) limits: Limits,
+    /// Bytes in the buffers of all clients.
+    buffered: usize,
+    /// Those at the port for HTTP. They don't count as clients, or they could keep clients out.
+    for_pages: VecDeque<LinkId>,
+    /// Clients that were answered since their finished requests were last counted.
+    answered: Vec<LinkId>,
+    /// Clients whose replies wait for the disk.
+    held: Vec<LinkId>,
+    /// Clients that have read enough of their replies for their next requests.
+    resumable: VecDeque<LinkId>,
+    slow_readers: Vec<Watch>,
+    overfull: Vec<Overfull>,
+    closed: VecDeque<LinkId>,
+}
+
+/// A client whose requests wait because it does not read its replies.
+#[derive(Clone, Copy, Debug, Hash)]
+struct Watch {
+    link: LinkId,
+    /// The result of [`passed`] at the last look, and since when it is the same.
+    passed: u64,
+    since: Instant,
+    look_at: Instant,
+}
+
+/// A client whose buffers have grown too large in this turn.
+#[derive(Clone, Copy, Debug, Hash)]
+struct Overfull {
+    link: LinkId,
+    /// The buffers of all clients together are over their limit.
+    all: bool,
+}
+
+impl Connections {
+    pub(super) fn new(limits: Limits) -> Self {
+        Self { limits, ..Self::default() }
+    }
+
+    #[inline]
+    pub(crate) fn get(&self, link: LinkId) -> Option<&Client> {
+        self.table.get(link)
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (LinkId, &Client)> {
+        self.table.iter()
+    }
+
+    /// Open connections, without those to the port for HTTP.
+    pub(crate) fn count(&self) -> usize {
+        self.table.len() - self.for_pages.len()
+    }
+
+    pub(crate) const fn buffered(&self) -> usize {
+        self.buffered
+    }
+
+    /// By how many bytes the sum of the buffers is wrong.
+    pub(crate) fn miscounted(&self) -> usize {
+        self.buffered.abs_diff(self.iter().map(|(_, client)| client.connection.buffered()).sum())
+    }
+
+    /// Whether a client has yet to get a reply.
+    pub(crate) fn owes(&self) -> bool {
+        let mut connections = self.iter().map(|(_, client)| &client.connection);
+        connections.any(|connection| !connection.output().is_empty() || connection.is_held())
+    }
+
+    /// Whether a connection takes more bytes. One that sends without reading its replies gets a share of what is
+    /// free, so that there is room for others however many do that, and for a buffer that has to double.
+    pub(crate) fn takes_more(&self, connection: &Connection) -> bool {
+        connection.wants_read()
+            || connection.reads_ahead(self.limits.buffers_total.saturating_sub(self.buffered) / 8)
+    }
+
+    pub(super) fn insert(&mut self, link: LinkId, client: Client) {
+        self.for_pages.extend(client.connection.serves_only_pages().then_some(link));
+        self.table.insert(link, client);
+        if self.for_pages.len() > FOR_PAGES_MAX {
+            self.close(self.for_pages[0]);
+        }
+    }
+
+    /// Replaces a new connection by the one that the driver has served while the node recovered.
+    pub(crate) fn take_over(&mut self, now: Now, link: LinkId, mut served: Connection) {
+        // One that stalls was refused, because there are too many.
+        if self.get(link).is_some_and(|client| !client.connection.may_stall()) {
+            self.write(link, |client| {
+                served.set_login(client.connection.login().clone());
+                (client.connection, client.fresh) = (served, false);
+            });
+            self.watch(now, link);
+        }
+    }
+
+    /// A link is gone, or has turned out to be a member's.
+    pub(crate) fn remove(&mut self, link: LinkId) {
+        let Some(client) = self.table.remove(link) else { return };
+        self.buffered -=
+            if planted(Mutant::BuffersKept) { 0 } else { client.connection.buffered() };
+        self.for_pages.retain(|open| *open != link);
+        self.slow_readers.retain(|watched| watched.link != link);
+    }
+
+    pub(crate) fn close(&mut self, link: LinkId) {
+        self.remove(link);
+        self.closed.push_back(link);
+    }
+
+    /// Accepts no more requests of a client, and closes it when it has all replies.
+    pub(crate) fn shut(&mut self, link: LinkId) {
+        self.write(link, |client| client.connection.shut());
+    }
+
+    /// Refuses a client because the node has too many, or is stopping.
+    pub(crate) fn turn_away(&mut self, link: LinkId, stats: &mut Stats) {
+        self.reject(link, "ERR max number of clients reached", stats);
+    }
+
+    /// Refuses a client with an error.
+    pub(super) fn reject(&mut self, link: LinkId, error: &str, stats: &mut Stats) {
+        self.write(link, |client| {
+            (client.fresh, client.client_info.is_let_in) = (false, true);
+            client.connection.reject(error);
+            stats.turned_away += 1;
+        });
+    }
+
+    /// Changes a client, if it is still connected.
+    pub(super) fn change<T>(
+        &mut self,
+        link: LinkId,
+        change: impl FnOnce(&mut Client) -> T,
+    ) -> Option<T> {
+        Some(counting(&mut self.buffered, self.table.get_mut(link)?, change))
+    }
+
+    pub(super) fn change_all(&mut self, mut change: impl FnMut(LinkId, &mut Client)) {
+        for (link, client) in self.table.iter_mut() {
+            counting(&mut self.buffered, client, |client| change(link, client));
+        }
+    }
+
+    /// A change that may leave output.
+    pub(super) fn write(&mut self, link: LinkId, change: impl FnOnce(&mut Client)) {
+        self.change(link, change);
+        self.table.mark_dirty(link);
+    }
+
+    /// A change that carries out requests.
+    #[inline]
+    pub(crate) fn run(&mut self, now: Now, link: LinkId, run: impl FnOnce(&mut Client)) {
+        let Some(client) = self.table.get_mut(link) else { return };
+        let before = self.buffered;
+        counting(&mut self.buffered, client, run);
+        if client.connection.is_held() && !std::mem::replace(&mut client.waits, true) {
+            self.held.push(link);
+        }
+        let (has_grown, stalls) = (self.buffered > before, client.connection.may_stall());
+        if client.connection.is_finished() {
+            self.close(link);
+        } else if !client.connection.output().is_empty() {
+            self.table.mark_dirty(link);
+        }
+        if has_grown && self.buffered > self.limits.buffers_total {
+            self.free_buffers();
+        }
+        if stalls {
+            self.watch(now, link);
+        }
+    }
+
+    /// A change that gives replies, and returns whether any was awaited.
+    #[inline]
+    pub(crate) fn give(&mut self, link: LinkId, give: impl FnOnce(&mut Client, &Limits) -> bool) {
+        let Some(client) = self.table.get_mut(link) else { return };
+        let before = self.buffered;
+        if !counting(&mut self.buffered, client, |client| give(client, &self.limits)) {
+            return;
+        }
+        let all = self.buffered > self.limits.buffers_total && self.buffered > before;
+        if all || client.connection.is_paused() {
+            // It is not closed here, for the caller may have more replies for it.
+            self.overfull.push(Overfull { link, all });
+        }
+        if client.connection.can_resume() {
+            self.resumable.push_back(link);
+        }
+        self.table.mark_dirty(link);
+        if self.answered.last() != Some(&link) {
+            self.answered.push(link);
+        }
+    }
+
+    /// Writes a reply, if the client is still connected.
+    pub(crate) fn reply(
+        &mut self,
+        (link, ticket): Caller,
+        write: impl FnOnce(&mut ReplyWriter<'_>),
+    ) {
+        self.give(link, |client, limits| client.connection.reply(ticket, limits, write));
+    }
+
+    /// The same for the answers to operations. INFO counts how long the client waited, and whether keys were found.
+    pub(crate) fn answer(
+        &mut self,
+        now: Now,
+        (link, ticket): Caller,
+        answers: &[Answer<'_>],
+        stats: &mut Stats,
+        write: impl FnOnce(&mut ReplyWriter<'_>),
+    ) {
+        self.give(link, |client, limits| {
+            let absence = stats.load.on_answered(now.mono, &mut client.asked, ticket);
+            stats.traffic.on_answers(absence, answers);
+            client.connection.reply(ticket, limits, write)
+        });
+    }
+
+    /// Sends the lines of MONITOR. A monitor that does not read fast enough is closed, so that its output can't grow
+    /// without limit.
+    #[inline]
+    pub(crate) fn feed_monitors(&mut self, Admin { observer, stats }: &mut Admin) {
+        observer.feed.take_lines(|link, lines| {
+            self.write(link, |client| client.connection.push_message(lines));
+            if self
+                .get(link)
+                .is_some_and(|client| client.connection.unwritten() > MONITOR_UNREAD_MAX)
+            {
+                tracing::warn!(link = link.0, "MONITOR client closed: it reads too slowly");
+                stats.stalled += 1;
+                self.close(link);
+            }
+        });
+    }
+
+    /// Releases replies whose wait for the disk is over.
+    pub(crate) fn release(&mut self, now: Now, is_over: impl Fn(Wait) -> bool) {
+        self.held.retain(|link| {
+            let Some(client) = self.table.get_mut(*link) else { return false };
+            // Released replies move to another buffer.
+            let released =
+                counting(&mut self.buffered, client, |client| client.connection.release(&is_over));
+            let waits = client.connection.is_held();
+            client.waits = waits;
+            self.answered.push(*link);
+            if released {
+                self.table.mark_dirty(*link);
+                // The client could not read them before, so it gets its full time from now on.
+                let watched = self.slow_readers.iter_mut().filter(|watch| watch.link == *link);
+                watched.for_each(|watch| watch.since = now.mono);
+            }
+            waits
+        });
+    }
+
+    /// All clients were kept waiting, and may go on.
+    pub(super) fn wake_all(&mut self) {
+        let all: Vec<_> =
+            self.iter().map(|(link, client)| (link, client.connection.can_resume())).collect();
+        for (link, can_resume) in all {
+            self.resumable.extend(can_resume.then_some(link));
+            self.table.mark_dirty(link);
+        }
+    }
+
+    /// So many bytes of a client's output are written. Returns whether it takes more replies, and how to end its link
+    /// if these were the last.
+    #[inline]
+    pub(crate) fn consume(&mut self, link: LinkId, count: usize) -> Option<(bool, Option<Action>)> {
+        let client = self.table.get_mut(link)?;
+        let waited = !client.connection.can_resume();
+        // Replies that were held back may move into the output.
+        counting(&mut self.buffered, client, |client| client.connection.consume(count));
+        let connection = &client.connection;
+        if waited && connection.can_resume() {
+            self.resumable.push_back(link);
+        }
+        let end =
+            || if connection.has_ended() { Action::Close(link) } else { Action::HangUp(link) };
+        Some((!connection.is_backed_up(&self.limits), connection.is_finished().then(end)))
+    }
+
+    /// Frees memory if all buffers together are too large, watches clients that don't read, and counts the requests
+    /// whose replies may leave now.
+    pub(crate) fn end_turn(&mut self, now: Now, Admin { observer, stats }: &mut Admin) {
+        for Overfull { link, all } in std::mem::take(&mut self.overfull) {
+            if all {
+                self.free_buffers();
+            }
+            self.watch(now, link);
+        }
+        while let Some(link) = self.answered.pop() {
+            self.change(link, |Client { connection, client_info, .. }| {
+                connection.take_ended(|note, words, name| {
+                    let asker = || Asker { address: client_info.addresses.from, name: name.into() };
+                    if let Some(db) = note.timed {
+                        stats.load.on_ended(now.mono, (note.since, db), note.times);
+                    }
+                    observer.end(now, note, words, asker);
+                });
+            });
+        }
+    }
+
+    /// Closes clients that have read nothing for too long.
+    pub(super) fn close_stalled(&mut self, now: Now, stats: &mut Stats) {
+        let (mut stalled, patience) = (Vec::new(), self.limits.output_stall);
+        self.slow_readers.retain_mut(|watch| {
+            let Some(Client { connection, .. }) = self.table.get(watch.link) else { return false };
+            if watch.look_at > now.mono {
+                return true;
+            }
+            watch.look_at = now.mono + WATCH.min(patience);
+            if passed(connection) != watch.passed || connection.output().is_empty() {
+                (watch.passed, watch.since) = (passed(connection), now.mono);
+            } else if watch.since + patience <= now.mono {
+                stalled.push(watch.link);
+            }
+            connection.may_stall()
+        });
+        for link in stalled {
+            tracing::warn!(link = link.0, "client closed: it does not read its replies");
+            stats.stalled += 1;
+            self.close(link);
+        }
+    }
+
+    pub(super) fn next_timer(&self) -> Option<Instant> {
+        self.slow_readers.iter().map(|watched| watched.look_at).min()
+    }
+
+    pub(crate) fn mark_dirty(&mut self, link: LinkId) {
+        self.table.mark_dirty(link);
+    }
+
+    #[inline]
+    pub(crate) fn pop_dirty(&mut self) -> Option<LinkId> {
+        self.table.pop_dirty()
+    }
+
+    /// How many clients can go on with their requests.
+    pub(crate) fn resumable(&self) -> usize {
+        self.resumable.len()
+    }
+
+    pub(crate) fn poll_resumable(&mut self) -> Option<LinkId> {
+        self.resumable.pop_front()
+    }
+
+    #[inline]
+    pub(crate) fn poll_closed(&mut self) -> Option<LinkId> {
+        self.closed.pop_front()
+    }
+
+    /// While the buffers of all clients together are over their limit, closes the client with the
+    /// largest ones.
+    fn free_buffers(&mut self) {
+        while self.buffered > self.limits.buffers_total {
+            let sizes = self.iter().map(|(link, client)| (client.connection.buffered(), link));
+            let Some((bytes, link)) = sizes.max() else { return };
+            tracing::warn!(
+                link = link.0,
+                bytes,
+                "client closed: the buffers of all clients are full, and it holds most of them"
+            );
+            self.close(link);
+        }
+    }
+
+    /// Watches a client whose requests wait until it reads its replies.
+    fn watch(&mut self, now: Now, link: LinkId) {
+        if let Some(Client { connection, .. }) = self.table.get(link)
+            && connection.may_stall()
+            && self.slow_readers.iter().all(|watched| watched.link != link)
+        {
+            reached(Hook::ClientPaused);
+            let (passed, look_at) = (passed(connection), now.mono + WATCH);
+            self.slow_readers.push(Watch { link, passed, since: now.mono, look_at });
+        }
+    }
+}
+
+/// Changes a client, and the sum of all buffers by as much as its own.
+#[inline(always)]
+fn counting<T>(sum: &mut usize, client: &mut Client, change: impl FnOnce(&mut Client) -> T) -> T {
+    let before = client.connection.buffered();
+    let result = change(client);
+    *sum = *sum + client.connection.buffered() - before;
+    result
+}
+
+/// Bytes of replies that a client has read and of requests that it has sent: while the sum grows, the
+/// client is alive.
+fn passed(connection: &Connection) -> u64 {
+    connection.written() + connection.unparsed() as u64
+}

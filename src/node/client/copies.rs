@@ -1,0 +1,26 @@
+//! What WAIT and REPLICAS consult to learn which members hold a write.
+
+use crate::{peers::Peers, replica::Replica, strong::Engine};
+use base::{limits::Timing, members::Members, time::Now};
+use log::Batch;
+
+/// This node's copy, and what it knows of the others.
+pub(crate) struct Copies<'a> {
+    pub(crate) now: Now,
+    pub(crate) members: &'a Members,
+    pub(crate) replica: &'a mut Replica,
+    pub(crate) peers: &'a mut Peers,
+    pub(crate) strong: &'a mut Engine,
+    /// Each batch of the log is synced, and not only on demand.
+    pub(crate) synced: bool,
+    pub(crate) timing: &'a Timing,
+    pub(crate) votes: bool,
+    /// The node stops, so nothing waits for other members.
+    pub(crate) stops: bool,
+}
+
+impl Copies<'_> {
+    pub(super) fn is_durable(&self, batch: Option<Batch>) -> bool {
+        batch.is_none_or(|batch| self.replica.group_commit.is_durable(batch))
+    }
+}

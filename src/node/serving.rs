@@ -1,0 +1,599 @@
+//! Routes between the clients, what operators ask, the limits of memory and disk, and the other parts of a node.
+//!
+//! It owns no state. Whatever may close a client ends with `forget_closed`.
+
+use crate::{
+    Action, Addresses, Claims, Connected, LinkId, Measured, Node, Proof,
+    admin::{monitor::Feed, view::View},
+    capacity::{self, Cache, Candidate},
+    client::{
+        self, About, Bench, Clients, Copies, Executor, Holding, Input, Inquiry, admission::Trust,
+        default_user, flush, local, state::Client,
+    },
+    conn::{Ticket, Wait},
+    ctx::Ctx,
+    peers::{Service, inbound::Hangup},
+    reply_to::ReplyTo,
+    wire::{Frame, PEER_BYTE},
+};
+use base::{
+    probe::{Mutant, planted},
+    proto::reply::ReplyWriter,
+    record::{Db, NodeId, Version},
+    time::{Earliest, Now},
+};
+use data::command::op::{self, Answer, Op};
+use data::{acl::Passwords, command::parameters::Settings, lua::CpuClock, store::strong::StrongDb};
+
+/// What drivers and simulations call.
+impl Node {
+    /// These bytes are about to come. Has the processor load what the first request of each will need.
+    pub fn prefetch_inputs<'b>(&self, inputs: impl Iterator<Item = (LinkId, &'b [u8])>) {
+        let keys = inputs
+            .filter_map(|(link, bytes)| self.clients.table.get(link)?.connection.first_key(bytes));
+        self.replica.store.prefetch(keys, drop);
+    }
+
+    /// Whether a busy driver may leave a link unread for some turns. Others have short timers, which would take
+    /// that for silence.
+    #[must_use]
+    pub fn can_wait(&self, link: LinkId) -> bool {
+        self.clients.table.get(link).is_some_and(|client| client.connection.speaks_resp())
+    }
+
+    /// Takes over the clients that connected while the node recovered.
+    pub fn handle_connected(&mut self, now: Now, connected: Connected) {
+        self.admin.stats.connections = connected.count;
+        for (link, addresses, served) in connected.links {
+            self.open_client(now, link, addresses);
+            let Some(mut served) = served else { continue };
+            served.set_all_strong(self.strong.all_are_strong);
+            self.clients.table.take_over(now, link, *served);
+        }
+    }
+
+    /// The other side of an accepted link has proved who it is. This comes before its first byte.
+    pub fn handle_proved(&mut self, link: LinkId, proof: &Proof) {
+        self.clients.accounts.on_proved(link, proof, &mut self.clients.table);
+    }
+
+    pub fn handle_measured(&mut self, now: Now, measured: Measured) {
+        let now = self.peers.clock.read(now);
+        self.admin.on_measured(now.mono, measured, &self.peers, &self.strong);
+        // Entries of the strong databases wait in Raft's memory until the disk takes more.
+        let entries = self.raft().size_after(self.raft().durable()) as usize;
+        let (waiting, is_full) =
+            (self.replica.group_commit.gathered() + entries, self.is_log_full());
+        self.capacity.disk.on_space(now, measured.space, waiting, is_full);
+        if self.capacity.disk.is_cut_off {
+            let dialed = self.peers.iter().filter_map(|peer| peer.link());
+            let links: Vec<LinkId> = dialed.chain(self.links.accepted.iter().copied()).collect();
+            links.into_iter().for_each(|link| self.close(now, link));
+        }
+        self.capacity.disk.measure(now, &self.replica, &mut self.checkpoint);
+        let found = self.view(now).problems_to_log();
+        self.admin.stats.problem_log.note(now.mono, found);
+    }
+
+    /// The disk had no room for a checkpoint, and has removed what there was of it.
+    pub fn handle_not_saved(&mut self, now: Now) {
+        self.capacity.disk.on_not_saved(now);
+        self.checkpoint.on_failed();
+        self.strong.end_checkpoint(&mut self.replica.store.strong, false);
+    }
+
+    /// Whether a client waits for CONFIG REWRITE. The driver then calls [`Node::handle_rewritten`].
+    pub const fn wants_rewrite(&self) -> bool {
+        !self.clients.rewrites.is_empty()
+    }
+
+    pub fn handle_rewritten(&mut self, outcome: &Result<(), String>) {
+        self.clients.on_rewritten(outcome);
+    }
+
+    pub const fn settings(&self) -> &Settings {
+        &self.admin.observer.settings
+    }
+
+    pub fn set_settings(&mut self, settings: Settings) {
+        self.admin.observer.settings = settings;
+        self.admin.observer.slow_log.trim(&settings);
+        self.capacity.eviction.is_asked = true;
+    }
+
+    /// Limits scripts by time too. Without a clock only their steps and memory are, and a run can be
+    /// repeated exactly.
+    pub fn set_cpu_clock(&mut self, clock: CpuClock) {
+        self.strong.lua.set_clock(clock);
+    }
+
+    /// [`Node::set_password`], and the seed of passwords for ACL GENPASS. This comes before the log is replayed.
+    pub fn set_credentials(&mut self, password: Option<&[u8]>, seed: [u8; 32]) {
+        self.clients.accounts.passwords = Passwords::new(seed);
+        password.into_iter().for_each(|password| self.set_password(password));
+    }
+
+    /// Sets the password that the default user has until the cluster gives it rules of its own. If these
+    /// don't have the password, the log warns.
+    pub fn set_password(&mut self, password: &[u8]) {
+        let settings = &mut self.admin.observer.settings;
+        self.clients.accounts.set_password(password, &self.replica.store, settings);
+    }
+
+    /// Makes the default user of the whole cluster as it was at first: it may do everything, with the
+    /// password of each node's file.
+    pub const fn reset_default_user(&mut self) {
+        self.clients.accounts.reset_default_user();
+    }
+
+    /// Whether a command has changed the default user, so that the password file does not count.
+    pub fn has_stored_default_user(&self) -> bool {
+        default_user::is_stored(&self.replica.store)
+    }
+
+    /// The rules of all users, as ACL LIST shows them.
+    pub fn users(&self) -> Vec<Vec<u8>> {
+        self.clients.accounts.users.lines().collect()
+    }
+
+    /// Whether a link speaks as a member's.
+    pub fn takes_for_member(&self, link: LinkId) -> bool {
+        self.links.peer(link).is_some()
+    }
+
+    /// By how many bytes the node's own accounts are wrong: for the buffers of clients, and for operations when
+    /// none is in progress. It must be 0, since room that is counted twice is lost forever.
+    #[must_use]
+    pub fn miscounted(&self) -> usize {
+        self.strong.left_over() + self.quorum.left_over() + self.clients.table.miscounted()
+    }
+
+    /// What the checks of simulations read between turns.
+    #[must_use]
+    pub const fn claims(&self) -> Claims<'_> {
+        let Self { replica, peers, removal, membership, voting, .. } = self;
+        let (recovery, formation) = (&voting.recovery, &voting.formation);
+        Claims { replica, peers, removal, membership, recovery, formation }
+    }
+}
+
+/// The links of clients, and what peers tell and ask for theirs.
+impl Node {
+    pub(crate) fn open_client(&mut self, now: Now, link: LinkId, addresses: Addresses) {
+        let (clients, stats) = (&mut self.clients, &mut self.admin.stats);
+        let only_pages = self.setup.access.http_port == Some(addresses.to.port());
+        let connection = client::connection(stats, self.strong.all_are_strong, only_pages);
+        clients.open(now, link, addresses, connection);
+        // Only its first bytes tell a peer from a client, so there is a reserve for peers.
+        let links_max = self.admin.observer.settings.clients_max + self.members.links_reserved();
+        let is_full = clients.table.count() + self.links.table.len() > links_max;
+        if is_full || self.stopping.draining.is_some() {
+            clients.table.turn_away(link, stats);
+        } else {
+            clients.accounts.strangers.expect_login(now, link, &mut clients.table);
+        }
+        self.forget_closed();
+    }
+
+    /// Bytes have come from a client, or from a link that shows by them whose it is.
+    pub(crate) fn read_client(&mut self, now: Now, link: LinkId, bytes: &[u8]) {
+        let is_fresh = self.clients.table.get(link).is_some_and(|client| client.fresh);
+        match bytes.split_first().filter(|_| is_fresh) {
+            Some((&PEER_BYTE, rest)) => {
+                let is_apart = self.capacity.disk.is_cut_off || self.peers.standing.is_copy();
+                let has_room = self.links.accepted.len() < self.members.links_reserved();
+                if self.clients.hand_over(link, is_apart, has_room) {
+                    self.accept_peer(now, link, rest);
+                }
+                self.forget_closed();
+            }
+            Some(_) if !self.clients.on_identified(link, &mut self.admin) => {}
+            Some(_) | None => self.run_client(now, link, Input::Bytes(bytes)),
+        }
+    }
+
+    pub(crate) fn run_client(&mut self, now: Now, link: LinkId, input: Input<'_>) {
+        let (clients, resumes) = (self.clients.census(), matches!(input, Input::Resume));
+        let (table, accounts) = (&mut self.clients.table, &mut self.clients.accounts);
+        if !accounts.lets_in(link, resumes, table, &mut self.admin.stats) {
+            return;
+        }
+        let mut sent_first_line = false;
+        table.run(now, link, |Client { connection, wrote, asked, client_info, proof, .. }| {
+            if let Input::Bytes(bytes) = input {
+                client_info.heard = now.mono;
+                self.admin.stats.traffic.on_received(bytes.len());
+            }
+            let mut executor = Executor {
+                now,
+                link,
+                setup: &self.setup,
+                links: &self.links,
+                recovery: &self.voting.recovery,
+                strong: &mut self.strong,
+                quorum: &mut self.quorum,
+                fan_outs: &mut self.clients.fan_outs,
+                scripts: &mut self.clients.scripts,
+                rng: &mut self.rng,
+                replica: &mut self.replica,
+                peers: &mut self.peers,
+                members: &self.members,
+                stats: &mut self.admin.stats,
+                observer: &mut self.admin.observer,
+                capacity: &mut self.capacity,
+                accounts,
+                proof: proof.as_ref(),
+                client_info: *client_info,
+                clients,
+                checkpoint: &mut self.checkpoint,
+                removal: &self.removal,
+                formation: &self.voting.formation,
+                inquiries: &mut self.clients.inquiries,
+                wrote,
+                asked,
+                timed: None,
+            };
+            let was_undecided = connection.is_undecided();
+            input.give(connection, &self.setup.limits, &mut self.clients.workspace, &mut executor);
+            client_info.login = executor.client_info.login;
+            sent_first_line = !was_undecided && connection.is_undecided();
+        });
+        if sent_first_line {
+            self.clients.pauses.expect(now, link, table);
+        }
+        for inquiry in std::mem::take(&mut self.clients.inquiries) {
+            self.inquire(now, inquiry);
+        }
+        self.clients.table.feed_monitors(&mut self.admin);
+        self.forget_closed();
+    }
+
+    /// Answers a request about the node, or begins to.
+    #[inline(never)]
+    fn inquire(&mut self, now: Now, Inquiry { link, ticket, about }: Inquiry) {
+        let place = (link, ticket);
+        let text = match about {
+            About::Clients(errand) => {
+                let (clients, feed, mut copies) = self.copies(now);
+                return clients.begin(place, errand, feed, &mut copies);
+            }
+            About::Members { json: false } => self.list_members(now),
+            About::Members { json: true } => self.list_members_json(now),
+            About::MembersChange(change) => return self.begin_change(now, place, change),
+            About::MemoryDoctor => self.view(now).account().judge(),
+            About::MemoryStats => {
+                let account = self.view(now).account();
+                return self.reply(link, ticket, |reply| account.write(reply));
+            }
+            About::Page(get) => {
+                let client = self.clients.table.get(link);
+                let is_open = client.is_some_and(|client| client.connection.serves_only_pages());
+                let page = self.view(now).page(get, self.displacement(), is_open);
+                return self.reply(link, ticket, page);
+            }
+            About::Shutdown => {
+                self.stopping.stops = true;
+                // As in Redis, the connection is closed without a reply.
+                self.reply(link, ticket, |_| {});
+                return self.clients.table.shut(link);
+            }
+            About::Status => {
+                let change = self.progress(now).map(|progress| progress.text);
+                self.view(now).status(self.displacement(), change)
+            }
+            About::StatusJson => self.view(now).status_json(self.displacement()),
+        };
+        self.reply(link, ticket, |reply| reply.lines(&text));
+    }
+
+    /// Writes a reply, if the client is still connected.
+    pub(crate) fn reply(
+        &mut self,
+        link: LinkId,
+        ticket: Ticket,
+        write: impl FnOnce(&mut ReplyWriter<'_>),
+    ) {
+        self.clients.table.reply((link, ticket), write);
+    }
+
+    /// Hands the answer to an operation to whoever it is for.
+    pub(crate) fn deliver_answer(&mut self, now: Now, origin: ReplyTo, answer: Answer<'static>) {
+        match origin {
+            ReplyTo::Eviction { size, .. } => self.capacity.eviction.on_answer(now, size, &answer),
+            ReplyTo::Client { link, ticket } => {
+                let (answers, stats) = (std::slice::from_ref(&answer), &mut self.admin.stats);
+                let table = &mut self.clients.table;
+                table.answer(now, (link, ticket), answers, stats, |to| answer.write(to));
+            }
+            ReplyTo::Part { fan_out, index } => {
+                self.clients.on_part(now, fan_out, index, answer, &mut self.admin)
+            }
+        }
+    }
+
+    /// The strong databases are flushed for a FLUSHALL.
+    pub(crate) fn flush_others(&mut self, now: Now, place: (LinkId, Ticket)) {
+        let Self { clients, quorum, replica, peers, rng, .. } = self;
+        let ctx = &mut Ctx { now, replica, peers, rng };
+        if let Some(part) = flush::others(place, &mut clients.fan_outs, quorum, ctx) {
+            self.deliver_answer(now, part, Answer::Ok);
+        }
+    }
+
+    /// Answers the parts of fan-outs whose batch of the log is durable.
+    pub(crate) fn pay_parts(&mut self, now: Now) {
+        while let Some(part) = self.clients.fan_outs.poll_durable(&self.replica.group_commit) {
+            self.deliver_answer(now, part, Answer::Ok);
+        }
+    }
+
+    /// Releases replies that waited for the disk.
+    pub(crate) fn release(&mut self, now: Now) {
+        self.clients.table.release(now, |wait| match wait {
+            Wait::Durable(batch) => self.replica.group_commit.is_durable(batch),
+            Wait::Saved(count) => count <= self.checkpoint.completed(),
+        });
+    }
+
+    #[inline]
+    pub(crate) fn client_output(&self, link: LinkId) -> [&[u8]; 3] {
+        self.clients.output(link)
+    }
+
+    pub(crate) fn consume_of_client(&mut self, link: LinkId, count: usize) {
+        let Some((takes_more, end)) = self.clients.table.consume(link, count) else { return };
+        self.admin.stats.traffic.on_sent(count);
+        if takes_more {
+            self.strong.unblock(link);
+        }
+        if let Some(action) = end {
+            self.forget_client(link);
+            self.actions.push_back(action);
+        }
+    }
+
+    pub(crate) fn reads_client(&self, link: LinkId) -> bool {
+        self.clients.table.get(link).is_some_and(|client| {
+            // A fresh link may be from the very peer that operations in progress wait for.
+            (client.fresh && !planted(Mutant::HelloNotRead))
+                || (self.clients.table.takes_more(&client.connection) && !self.holds_clients())
+        })
+    }
+
+    /// The node stops: clients get the replies to what they have sent.
+    pub(crate) fn shut_clients(&mut self, now: Now) {
+        let links: Vec<LinkId> = self.clients.table.iter().map(|(link, _)| link).collect();
+        links.into_iter().for_each(|link| self.run_client(now, link, Input::Shutdown));
+    }
+
+    pub(crate) fn owes_clients(&self) -> bool {
+        self.clients.table.owes()
+    }
+
+    /// A client's link is gone.
+    pub(crate) fn forget_client(&mut self, link: LinkId) {
+        self.clients.forget(link);
+        self.strong.forget(link, &mut self.replica.store.strong);
+        self.admin.observer.feed.forget(link);
+    }
+
+    #[inline]
+    fn forget_closed(&mut self) {
+        while let Some(link) = self.clients.table.poll_closed() {
+            self.forget_client(link);
+            self.actions.push_back(Action::Close(link));
+        }
+    }
+
+    pub(crate) fn on_users(&mut self, from: NodeId, trust: u8, digest: u128) -> Result<(), Hangup> {
+        let trust = Trust::of(trust).ok_or(Hangup::Unexpected)?;
+        self.peers.get_mut(from).ok_or(Hangup::Unexpected)?.users.heard = Some((trust, digest));
+        Ok(())
+    }
+
+    pub(crate) fn on_locate(&mut self, from: NodeId, id: u64, db: (Db, StrongDb), key: &[u8]) {
+        let Holding { version, flags } = Holding::own(&self.replica, self.votes(), db, key);
+        let wait = self.replica.group_commit.wait_for_key(db.0, key);
+        if let Some(peer) = self.peers.get_mut(from) {
+            peer.answer_when_durable(wait, &Frame::Located { id, version, flags });
+        }
+    }
+
+    pub(crate) fn on_located(&mut self, from: NodeId, id: u64, version: Version, flags: u8) {
+        self.clients.locates.on_located(from, id, Holding { version, flags });
+    }
+
+    #[inline]
+    pub(crate) fn note_usage(&mut self, frame: &Frame<'_>) {
+        if capacity::tracks_usage(self.settings()) {
+            self.capacity.usage.on_frame(&self.replica.store, frame);
+        }
+    }
+
+    pub(crate) fn doubt_unreplicated_writes(&mut self) {
+        self.clients.waits.doubt(&mut self.clients.table);
+    }
+}
+
+/// Timers, and the steps of a turn.
+impl Node {
+    /// Whether a client or a background job can go on at once.
+    pub(crate) fn can_resume_clients(&self) -> bool {
+        let can_resume = self.clients.table.resumable() > 0 || self.clients.scripts.has_waiting();
+        (can_resume && !self.holds_clients()) || self.can_run_background()
+    }
+
+    /// Goes on with clients that have read enough of their replies.
+    pub(crate) fn resume_clients(&mut self, now: Now) {
+        for _ in 0..self.clients.table.resumable() {
+            // The requests of all of them could make a batch that is too large for the log.
+            if self.holds_clients() {
+                break;
+            }
+            let Some(link) = self.clients.table.poll_resumable() else { break };
+            self.run_client(now, link, Input::Resume);
+        }
+    }
+
+    pub(crate) fn resume_scripts(&mut self, now: Now) {
+        loop {
+            let may = !self.strong.lua.is_busy() && !self.holds_clients();
+            let Some(link) = self.clients.scripts.poll_waiting(may) else { break };
+            self.run_client(now, link, Input::Resume);
+        }
+    }
+
+    fn can_run_background(&self) -> bool {
+        let is_durable = |batch| self.replica.group_commit.is_durable(batch);
+        self.clients.background.is_ready(is_durable) && !self.is_log_full() && !self.is_crowded()
+    }
+
+    pub(crate) fn run_background(&mut self, now: Now) {
+        if !self.can_run_background() {
+            return;
+        }
+        let Clients { background, fan_outs, table, .. } = &mut self.clients;
+        let (replica, peers) = (&mut self.replica, &mut self.peers);
+        let traffic = &mut self.admin.stats.traffic;
+        let bench = &mut Bench { now, replica, peers, fan_outs, table, traffic };
+        let Some(mut job) = background.run(bench) else { return };
+        job.spread(|origin, db, op| match (db, self.peers.service) {
+            (Db::EVENTUAL, Service::Relayed) => self.peers.relays.submit(now.mono, origin, op),
+            _ => self.execute_here(now, origin, db, op),
+        });
+        self.clients.background.put_back(job);
+    }
+
+    pub(crate) fn run_client_timers(&mut self, now: Now) {
+        self.clients.close_overdue(now, &mut self.admin.stats);
+        self.forget_closed();
+        let is_full = self.is_log_full() || self.is_loaded();
+        self.clients.pauses.look(now, is_full, &mut self.clients.table);
+    }
+
+    pub(crate) fn note_client_timers(&self, due: &mut Earliest) {
+        self.clients.note_timers(due);
+    }
+
+    #[inline]
+    pub(crate) fn watch_disk(&mut self, now: Now) {
+        self.capacity.disk.watch(now, &self.replica, &mut self.checkpoint);
+    }
+
+    /// Evicts keys until the data are within the limit, or this turn has done its share.
+    pub(crate) fn evict(&mut self, now: Now) {
+        if !self.capacity.eviction.begin(now, &self.replica.store, &self.admin.observer.settings) {
+            return;
+        }
+        while let Some((Candidate { db, strong_db, key, .. }, size)) = self.next_victim(now) {
+            if db == Db::QUORUM {
+                let origin =
+                    self.capacity.eviction.expect_answer(size, &self.admin.observer.settings);
+                self.execute_here(now, origin, db, &Op::new(&key, op::Action::Delete));
+            } else {
+                self.capacity.eviction.evicted += u64::from(match db {
+                    Db::STRONG => self.with_strong(now, |it, turn| it.evict(turn, strong_db, &key)),
+                    _ => local::delete(now, (&mut self.replica, &mut self.peers), db, &key),
+                });
+            }
+        }
+        self.strong.propose(&self.replica.store.strong);
+    }
+
+    fn next_victim(&mut self, now: Now) -> Option<(Candidate, u32)> {
+        let cache = Cache {
+            store: &self.replica.store,
+            settings: &self.admin.observer.settings,
+            usage: &self.capacity.usage,
+            peers: &self.peers,
+            quorum: self.members.quorum(),
+            is_held_up: self.is_log_full() || self.capacity.disk.is_stalled(),
+            takes_strong: self.strong.takes_writes(),
+            takes_quorum: self.votes() && !self.is_crowded(),
+        };
+        self.capacity.eviction.next_victim(now, &cache)
+    }
+
+    pub(crate) fn run_waits(&mut self, now: Now) {
+        let (clients, _, mut copies) = self.copies(now);
+        clients.waits.run(&mut copies, &mut clients.table);
+    }
+
+    pub(crate) fn run_locates(&mut self, now: Now) {
+        let (clients, _, copies) = self.copies(now);
+        clients.locates.run(&copies, &mut clients.table);
+    }
+
+    pub(crate) fn run_sleeps(&mut self, now: Now) {
+        self.clients.sleeps.run(now, self.stopping.draining.is_some(), &mut self.clients.table);
+    }
+
+    pub(crate) fn read_changed_users(&mut self, now: Now) {
+        if !self.replica.changed_users.is_empty() {
+            let settings = &mut self.admin.observer.settings;
+            self.clients.read_changed(now, &mut self.replica, &self.peers, settings);
+            self.forget_closed();
+        }
+    }
+
+    pub(crate) fn run_admission(&mut self, now: Now) {
+        let (votes, is_first) = (self.votes(), self.map().is_first());
+        let Clients { accounts, table, .. } = &mut self.clients;
+        let data = accounts.own_data(votes, &self.voting.formation, is_first);
+        if accounts.admit(now, data, &mut self.replica, &mut self.peers, table) {
+            self.read_changed_users(now);
+        }
+        self.clients.accounts.tell(&mut self.peers);
+    }
+
+    pub(crate) fn run_catch_up(&mut self, now: Now) {
+        let (is_lost, votes) = (self.voting.formation.is_lost(), self.votes());
+        self.admin.watch_leader(now.mono, &self.strong);
+        self.admin.watch_copy(is_lost, votes, &self.peers, &self.strong);
+    }
+
+    pub(crate) fn end_turn_of_clients(&mut self, now: Now) {
+        self.clients.table.end_turn(now, &mut self.admin);
+        self.forget_closed();
+    }
+
+    pub(crate) fn end_turn_of_scripts(&mut self, now: Now) {
+        for denial in self.strong.lua.end_turn() {
+            // The client may be one of another node.
+            self.admin.observer.deny(now, denial, String::new());
+        }
+    }
+
+    /// The clients, and what their requests consult when they wait for other members.
+    #[inline]
+    const fn copies(&mut self, now: Now) -> (&mut Clients, &mut Feed, Copies<'_>) {
+        let (votes, synced) = (self.votes(), self.settings().synced);
+        let (timing, stops) = (&self.setup.timing, self.stopping.draining.is_some());
+        let Self { clients, admin, members, replica, peers, strong, .. } = self;
+        let copies = Copies { now, members, replica, peers, strong, timing, votes, synced, stops };
+        (clients, &mut admin.observer.feed, copies)
+    }
+
+    fn view(&self, now: Now) -> View<'_> {
+        View {
+            now,
+            setup: &self.setup,
+            members: &self.members,
+            links: &self.links,
+            peers: &self.peers,
+            replica: &self.replica,
+            strong: &self.strong,
+            recovery: &self.voting.recovery,
+            formation: &self.voting.formation,
+            removal: &self.removal,
+            checkpoint: &self.checkpoint,
+            capacity: &self.capacity,
+            stats: &self.admin.stats,
+            observer: &self.admin.observer,
+            admission: &self.clients.accounts.admission,
+            clients: self.clients.census(),
+            scripts: self.clients.scripts.len(),
+            in_progress: self.under_way(),
+        }
+    }
+}
