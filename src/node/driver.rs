@@ -1,6 +1,7 @@
 //! What the node and its driver exchange besides bytes.
 
-use crate::Addresses;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
 use base::{
     limits::{Limits, Timing},
     members::Members,
@@ -87,3 +88,19 @@ pub struct NodeConfig {
     /// simulations it follows from the seed of the case.
     pub seed: u64,
 }
+
+/// The addresses of an accepted connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Addresses {
+    /// The client's.
+    pub from: SocketAddr,
+    /// The node's.
+    pub to: SocketAddr,
+}
+
+impl Addresses {
+    /// For simulated connections.
+    pub const UNKNOWN: Self = Self { from: NOWHERE, to: NOWHERE };
+}
+
+const NOWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);

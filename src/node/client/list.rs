@@ -3,11 +3,11 @@
 use std::{fmt::Write as _, net::SocketAddr};
 
 use crate::{
-    LinkId,
+    Addresses, LinkId,
     admin::monitor::Feed,
     client::{
         connections::Connections,
-        state::{Addresses, Caller, Client, ClientInfo},
+        state::{Caller, Client, ClientInfo},
     },
     conn::Connection,
 };

@@ -1,12 +1,9 @@
 //! What a node knows of one client.
 
-use std::{
-    hash::{Hash, Hasher},
-    net::{IpAddr, Ipv4Addr, SocketAddr},
-};
+use std::hash::{Hash, Hasher};
 
 use crate::{
-    LinkId, Proof,
+    Addresses, LinkId, Proof,
     admin::load::Asked,
     conn::{Connection, Ticket},
 };
@@ -44,22 +41,6 @@ pub struct Connected {
     /// The number of connections so far, which is the ID of the last one.
     pub count: u64,
 }
-
-/// The addresses of an accepted connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Addresses {
-    /// The client's.
-    pub from: SocketAddr,
-    /// The node's.
-    pub to: SocketAddr,
-}
-
-impl Addresses {
-    /// For simulated connections.
-    pub const UNKNOWN: Self = Self { from: NOWHERE, to: NOWHERE };
-}
-
-const NOWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ClientInfo {
