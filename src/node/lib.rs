@@ -20,8 +20,9 @@ pub use crate::{
         load::Measured,
     },
     capacity::disk::{Fullness, Space},
-    client::{list::Connected, state::Addresses},
-    driver::{Access, Action, LinkId, NodeConfig, Origin, Proof},
+    claims::Claims,
+    client::state::Connected,
+    driver::{Access, Action, Addresses, LinkId, NodeConfig, Origin, Proof},
     durable::{Append, Found},
     node::Node,
     replica::{checkpoint::ImagePart, hlc_ms},
@@ -56,6 +57,7 @@ mod recovery;
 mod relays;
 mod replica;
 mod reply_to;
+mod serving;
 mod setup;
 mod strong;
 mod timers;

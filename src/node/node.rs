@@ -75,11 +75,8 @@ impl Node {
             quorum: Quorum::new(&members, limits, timing),
             voting: Voting::new(&members, incarnation, timing),
             membership: Membership::default(),
-            clients: Clients::new(&members, &limits, &timing),
-            admin: Admin {
-                observer: Observer::new(&limits, synced, access),
-                stats: Stats::new(now),
-            },
+            clients: Clients::new(&members, &limits, &timing, access),
+            admin: Admin { observer: Observer::new(&limits, synced), stats: Stats::new(now) },
             capacity: Capacity::default(),
             links: Links::default(),
             checkpoint: Checkpoint::new(now),
@@ -375,7 +372,7 @@ impl Node {
     /// Bytes in the buffers of all clients.
     #[must_use]
     pub const fn client_buffers(&self) -> usize {
-        self.clients.buffered
+        self.clients.table.buffered()
     }
 
     /// The rounds for the horizon, and what they act on.
