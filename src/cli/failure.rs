@@ -28,6 +28,10 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
+    pub(super) fn refused(why: impl fmt::Display) -> Self {
+        Self::Refused(why.to_string())
+    }
+
     /// A file that is open can't be read or written.
     pub(super) fn disk(action: &'static str, file: impl fmt::Display, error: &io::Error) -> Self {
         let full = error.kind() == io::ErrorKind::StorageFull;

@@ -82,7 +82,7 @@ impl Login {
 }
 
 pub(super) fn read(file: &Path) -> Result<String, Failure> {
-    let password = Password::read(file).map_err(|error| Failure::Refused(error.to_string()))?;
+    let password = Password::read(file).map_err(Failure::refused)?;
     Ok(String::from_utf8_lossy(password.as_bytes()).into_owned())
 }
 

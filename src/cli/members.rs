@@ -138,7 +138,7 @@ impl Members {
         // The node would refuse it too, but keep a password in it in its slow log.
         if let Some(Change::Add { address } | Change::Replace { with: address, .. }) = &self.change
         {
-            MemberAddress::parse(address).map_err(|error| Failure::Refused(error.to_string()))?;
+            MemberAddress::parse(address).map_err(Failure::refused)?;
         }
         let access = self.login.access()?.to_all(&nodes)?;
         let (mut node, _) = nodes.enter(&access, TIMEOUT)?;

@@ -86,7 +86,7 @@ impl Network {
 
     pub(super) fn password(&self) -> Result<Option<Password>, Failure> {
         let password = self.password_file.as_deref().map(Password::read).transpose();
-        password.map_err(|error| Failure::Refused(error.to_string()))
+        password.map_err(Failure::refused)
     }
 
     pub(super) fn http(&self, config: &Config) -> Result<Option<SocketAddr>, Failure> {

@@ -45,7 +45,7 @@ pub(crate) struct Ca {
 impl Ca {
     pub(crate) fn run(&self) -> Result<(), Failure> {
         let text = Secret::read(&self.secret_file).and_then(|secrets| authorities(&secrets));
-        say(format_args!("{}", text.map_err(refused)?));
+        say(format_args!("{}", text.map_err(Failure::refused)?));
         Ok(())
     }
 }
@@ -76,19 +76,15 @@ impl Certificate {
                 "the name of a user in a certificate has 1 to {USER_LEN_MAX} characters"
             )));
         }
-        let secrets = Secret::read(&self.secret_file).map_err(refused)?;
+        let secrets = Secret::read(&self.secret_file).map_err(Failure::refused)?;
         // The first one is the one that stays.
         let secret = secrets.first().ok_or_else(|| io::Error::other("there is no secret"))?;
         let (certificate, key) =
-            client_certificate(secret, &self.user, self.days).map_err(refused)?;
+            client_certificate(secret, &self.user, self.days).map_err(Failure::refused)?;
         print_private(&format!("{certificate}{key}"))?;
         tracing::info!("the certificate expires in {} days; make a new one before then", self.days);
         Ok(())
     }
-}
-
-fn refused(error: impl ToString) -> Failure {
-    Failure::Refused(error.to_string())
 }
 
 /// Prints a secret. A file to which stdout leads is readable for its owner only from then on.

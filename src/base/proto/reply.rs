@@ -327,7 +327,7 @@ pub fn starts_with_code(line: &[u8]) -> bool {
 }
 
 /// Appends `value` in quotes, readable where it is text.
-fn quote(value: &[u8], out: &mut Vec<u8>) {
+pub fn quote(value: &[u8], out: &mut Vec<u8>) {
     out.push(b'"');
     for chunk in value.utf8_chunks() {
         for char in chunk.valid().chars() {

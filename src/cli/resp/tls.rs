@@ -10,10 +10,9 @@ use os::tls::{
     flaw, provider,
 };
 use rustls::{
-    AlertDescription, CertificateError, ClientConfig, ClientConnection, DigitallySignedStruct,
-    Error, RootCertStore, SignatureScheme,
-    client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-    crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature},
+    AlertDescription, CertificateError, ClientConfig, ClientConnection, Error, RootCertStore,
+    client::danger::{ServerCertVerified, ServerCertVerifier},
+    crypto::CryptoProvider,
     pki_types::{CertificateDer, ServerName, UnixTime},
     sign::SingleCertAndKey,
 };
@@ -71,23 +70,24 @@ impl Tls {
     pub(in crate::cli) fn new(flags: &TlsFlags) -> Result<Self, Failure> {
         let provider = provider();
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
-        let builder = builder.with_safe_default_protocol_versions().map_err(refuse)?;
+        let builder = builder.with_safe_default_protocol_versions().map_err(Failure::refused)?;
         let mut authorities = Authorities::default();
         let builder = match &flags.cacert {
             _ if flags.insecure => {
-                let trusting = Arc::new(TrustsAll(Arc::clone(&provider)));
+                let trusting = Arc::new(TrustsAll { provider: Arc::clone(&provider) });
                 builder.dangerous().with_custom_certificate_verifier(trusting)
             }
             Some(file) => {
                 let roots;
-                (authorities, roots) = Authorities::read(file).map_err(refuse)?;
+                (authorities, roots) = Authorities::read(file).map_err(Failure::refused)?;
                 builder.with_root_certificates(roots)
             }
             None => builder.with_root_certificates(of_system()?),
         };
         let config = match (&flags.cert, &flags.key) {
             (Some(cert), Some(key)) => {
-                let own = certified_key([cert, key], &authorities, &provider).map_err(refuse)?;
+                let own = certified_key([cert, key], &authorities, &provider)
+                    .map_err(Failure::refused)?;
                 let now_s = UnixTime::now().as_secs();
                 if let Some(warning) =
                     Holder::of(&own.cert, now_s).and_then(|own| own.warning(now_s))
@@ -112,10 +112,6 @@ impl Tls {
     }
 }
 
-fn refuse(error: impl std::fmt::Display) -> Failure {
-    Failure::Refused(error.to_string())
-}
-
 /// The authorities that this system trusts.
 fn of_system() -> Result<RootCertStore, Failure> {
     let mut store = RootCertStore::empty();
@@ -124,7 +120,7 @@ fn of_system() -> Result<RootCertStore, Failure> {
     store.add_parsable_certificates(found.certs);
     if store.is_empty() {
         let why = found.errors.first().map_or_else(String::new, |error| format!(" ({error})"));
-        return Err(refuse(format_args!(
+        return Err(Failure::Refused(format!(
             "this system has no list of trusted certificate authorities{why}; give one with --cacert FILE"
         )));
     }
@@ -212,7 +208,9 @@ fn bare(presented: &str) -> &str {
 
 /// Believes every certificate, but still wants proof that the server has its key.
 #[derive(Debug)]
-struct TrustsAll(Arc<CryptoProvider>);
+struct TrustsAll {
+    provider: Arc<CryptoProvider>,
+}
 
 impl ServerCertVerifier for TrustsAll {
     fn verify_server_cert(
@@ -226,29 +224,7 @@ impl ServerCertVerifier for TrustsAll {
         Ok(ServerCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.0.signature_verification_algorithms;
-        verify_tls12_signature(message, certificate, signature, algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.0.signature_verification_algorithms;
-        verify_tls13_signature(message, certificate, signature, algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
-    }
+    os::verify_signatures!();
 }
 
 #[cfg(test)]

@@ -23,7 +23,7 @@ use crate::cli::failure::Failure;
 const MAY_BE_EMPTY: [&str; 4] = ["join", "listen", "log-file", "peers"];
 
 pub(super) fn read<'a>(path: &Path, flags: &[&'a Arg]) -> Result<Vec<(&'a Arg, Setting)>, Failure> {
-    let text = text_file::read(path).map_err(|error| Failure::Refused(error.to_string()))?;
+    let text = text_file::read(path).map_err(Failure::refused)?;
     let origin = |span: Option<std::ops::Range<usize>>| {
         let before = text.bytes().take(span.unwrap_or_default().start);
         Origin::File {

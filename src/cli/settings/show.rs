@@ -43,8 +43,7 @@ impl Show {
         let (config, access) = loaded.network.settle(&loaded.node)?;
         loaded.network.http(&config)?;
         if let Some(tls) = &access.tls {
-            Tls::read(tls, &config.into_members(port))
-                .map_err(|error| Failure::Refused(error.to_string()))?;
+            Tls::read(tls, &config.into_members(port)).map_err(Failure::refused)?;
         }
         for Setting { name, value, origin } in &mut loaded.all {
             match name.as_str() {

@@ -1,5 +1,7 @@
 //! Renders replies: with their types as redis-cli does, bare, or as JSON.
 
+use base::proto::reply::quote;
+
 use crate::cli::resp::{Value, to_json};
 
 const DIM: &str = "\x1b[2m";
@@ -157,30 +159,6 @@ fn lines(value: &Value) -> usize {
         Value::Map(pairs) => pairs.len(),
         _ => 1,
     }
-}
-
-/// Appends bytes in quotes, with escapes that can be typed again.
-fn quote(bytes: &[u8], out: &mut Vec<u8>) {
-    out.push(b'"');
-    for chunk in bytes.utf8_chunks() {
-        for c in chunk.valid().chars() {
-            match c {
-                '"' => out.extend_from_slice(b"\\\""),
-                '\\' => out.extend_from_slice(b"\\\\"),
-                '\n' => out.extend_from_slice(b"\\n"),
-                '\r' => out.extend_from_slice(b"\\r"),
-                '\t' => out.extend_from_slice(b"\\t"),
-                c if c.is_control() => escape(c.encode_utf8(&mut [0; 4]).as_bytes(), out),
-                c => out.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes()),
-            }
-        }
-        escape(chunk.invalid(), out);
-    }
-    out.push(b'"');
-}
-
-fn escape(bytes: &[u8], out: &mut Vec<u8>) {
-    bytes.iter().for_each(|byte| out.extend_from_slice(format!("\\x{byte:02x}").as_bytes()));
 }
 
 /// Replaces control characters except line feeds and tabs: stored data must not control the terminal.
