@@ -20,6 +20,10 @@ use std::{
 
 use log::{Disk, DiskError};
 
+mod shortcuts;
+
+pub use shortcuts::{backup, open, verify};
+
 /// A disk writes these many bytes as one, or tears them.
 pub const SECTOR_SIZE: usize = 512;
 

@@ -199,7 +199,7 @@ impl Checkpoint<'_> {
                 visited = visit(entry);
             }
         };
-        let verified = log::verify_with(&mut self, &mut pass, &mut |read| progress(read.bytes))?;
+        let verified = log::verify(&mut self, &mut pass, &mut |read| progress(read.bytes))?;
         let name = &self.0.name;
         // The checkpoint of a node is not a backup: the newest data is in the node's log.
         if verified.owner != Some(Owner::NOBODY) {

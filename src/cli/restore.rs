@@ -146,12 +146,8 @@ impl Restore {
             )));
         }
         let mut checkpoint = CheckpointWriter::begin(&mut directory, Owner::NOBODY, Seq(1))?;
-        let (mut progress, mut encoded) = (Progress::new("writing"), Vec::new());
-        let mut write = |entry: Entry<'_>| {
-            encoded.clear();
-            entry.encode(&mut encoded);
-            Ok(checkpoint.write(&mut directory, &encoded)?)
-        };
+        let mut progress = Progress::new("writing");
+        let mut write = |entry: Entry<'_>| Ok(checkpoint.push(&mut directory, entry)?);
         backup.walk(&mut write, &mut |offset| progress.bytes(offset, backup.input.size))?;
         let saved = checkpoint.finish(&mut directory)?;
         drop(progress);

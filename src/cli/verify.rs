@@ -117,8 +117,7 @@ pub(super) fn read_directory(
     path: &Path,
     visit: &mut dyn FnMut(Item<'_>),
 ) -> Result<DirectoryRead, Failure> {
-    let mut directory =
-        Directory::look(path).map_err(|error| Failure::Refused(error.to_string()))?;
+    let mut directory = Directory::look(path).map_err(Failure::refused)?;
     let (mut strong, mut malformed) =
         (Replay::new(is_alone(Home::read(&mut directory).as_ref())), None);
     let mut take = |entry: Entry<'_>| match entry {
@@ -130,7 +129,7 @@ pub(super) fn read_directory(
     };
     let mut progress = Progress::new("reading");
     let mut show = |read: log::Progress| progress.bytes(read.bytes, read.bytes_total);
-    let verified = log::verify_with(&mut directory, &mut take, &mut show)?;
+    let verified = log::verify(&mut directory, &mut take, &mut show)?;
     let is_there =
         verified.checkpoint.is_some() || verified.segments > 0 || verified.home.is_some();
     let read = DirectoryRead { verified, strong, malformed };

@@ -167,11 +167,6 @@ impl<D: Disk> Appender<D> {
         self.last
     }
 
-    /// The last synced frame.
-    pub const fn synced(&self) -> Seq {
-        self.synced
-    }
-
     pub const fn extent(&self) -> Extent {
         Extent {
             directory_id: self.directory_id,

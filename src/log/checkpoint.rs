@@ -85,6 +85,13 @@ impl<D: Disk> CheckpointWriter<D> {
         if self.gathered.len() >= FRAME_SIZE { self.write_gathered(disk) } else { Ok(()) }
     }
 
+    /// Adds one entry.
+    pub fn push(&mut self, disk: &mut D, entry: Entry<'_>) -> Result<(), DiskError> {
+        self.entries += 1;
+        entry.encode(&mut self.gathered);
+        if self.gathered.len() >= FRAME_SIZE { self.write_gathered(disk) } else { Ok(()) }
+    }
+
     /// Completes the checkpoint durably, and removes what it replaces.
     pub fn finish(self, disk: &mut D) -> Result<Saved, DiskError> {
         let start = self.start;

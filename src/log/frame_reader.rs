@@ -125,16 +125,11 @@ impl<F> FrameReader<F> {
             self.window.clear();
         }
         self.base = at;
-        let mut filled = self.window.len();
+        let kept = self.window.len();
         self.window.resize(len.max(CHUNK).min(left), 0);
-        while let Some(space) = self.window.get_mut(filled..).filter(|space| !space.is_empty()) {
-            let read = disk.read(&self.file, at.saturating_add(filled as u64), space)?;
-            if read == 0 {
-                break;
-            }
-            filled += read;
-        }
-        self.window.truncate(filled);
+        let space = self.window.get_mut(kept..).unwrap_or_default();
+        let read = disk.read(&self.file, at.saturating_add(kept as u64), space)?;
+        self.window.truncate(kept + read);
         Ok(self.window.get(..len).unwrap_or(&self.window))
     }
 

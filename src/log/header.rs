@@ -15,7 +15,10 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::frame::Seq;
+use super::{
+    disk::{Disk, DiskError},
+    frame::Seq,
+};
 use base::record::{
     NodeId,
     fields::{Body, Fields},
@@ -103,6 +106,17 @@ impl Header {
         debug_assert_eq!(out.len(), CHECKED);
         out.extend_from_slice(&xxh3_64(&out).to_le_bytes());
         out
+    }
+
+    /// The header of a file. None if it is damaged.
+    pub(super) fn read<D: Disk>(
+        disk: &mut D,
+        kind: Kind,
+        first: Seq,
+    ) -> Result<Option<Self>, DiskError> {
+        let (file, mut bytes) = (disk.open(&kind.name(first))?, [0; HEADER_SIZE]);
+        let size = disk.read(&file, 0, &mut bytes)?;
+        Ok(Self::decode(kind, bytes.get(..size).unwrap_or_default()))
     }
 
     /// None if the header is damaged.

@@ -236,14 +236,7 @@ impl Identity {
             return Ok(Err(Fault::Identity));
         }
         let mut bytes = vec![0; size as usize];
-        let mut filled = 0;
-        while let Some(space) = bytes.get_mut(filled..).filter(|space| !space.is_empty()) {
-            let read = disk.read(&file, filled as u64, space)?;
-            if read == 0 {
-                break;
-            }
-            filled += read;
-        }
+        let filled = disk.read(&file, 0, &mut bytes)?;
         bytes.truncate(filled);
         let text = std::str::from_utf8(&bytes).ok();
         Ok(text.and_then(checked).map_or(Err(Fault::Identity), Self::parse))

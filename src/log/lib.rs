@@ -59,6 +59,6 @@ pub use header::Owner;
 pub use history::{History, Shortfall};
 pub use identity::{Home, Loss, RunInfo, recovered, renumbered, save_map, upgraded};
 pub use loss::ended;
-pub use recover::{Mode, OpenError, Opened, Report, Salvaged, open, open_with};
+pub use recover::{Mode, OpenError, Opened, Report, Salvaged, open};
 pub use scan::{Cut, Fault, Finding, Progress};
-pub use verify::{Verified, backup, verify, verify_with};
+pub use verify::{Verified, verify};

@@ -23,9 +23,6 @@ use super::{
     scan::{Cut, Fault, Files, Finding, Progress, Scan},
 };
 
-/// Intact entries are written in parts of this size.
-const SALVAGE_SIZE: usize = 64 * 1024;
-
 /// What to do on damage.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Mode {
@@ -156,20 +153,10 @@ impl From<DiskError> for OpenError {
 
 /// Opens a directory, and calls `replay` with each entry in order. If this fails, what was replayed
 /// means nothing.
-pub fn open<D: Disk>(
-    disk: &mut D,
-    home: &Home,
-    wall_ms: u64,
-    mode: &Mode,
-    replay: &mut dyn FnMut(Entry<'_>),
-    progress: &mut dyn FnMut(Progress),
-) -> Result<Opened<D>, OpenError> {
-    open_with(disk, (home, &RunInfo::default()), wall_ms, mode, replay, progress)
-}
-
-/// The same, with what this incarnation is to record about itself. The directory has lost data if
+///
+/// `run_info` is what this incarnation is to record about itself. The directory has lost data if
 /// the last incarnation may have acknowledged more than there is.
-pub fn open_with<D: Disk>(
+pub fn open<D: Disk>(
     disk: &mut D,
     (home, run_info): (&Home, &RunInfo),
     wall_ms: u64,
@@ -320,10 +307,7 @@ fn identify<D: Disk>(disk: &mut D, home: &Home, names: &[String]) -> Result<Foun
     }
     let mut restored = files.segments.is_empty();
     for source in &files.checkpoints {
-        let file = disk.open(&Kind::Checkpoint.name(source.first))?;
-        let size = disk.size(&file)?;
-        let mut reader = FrameReader::new(Kind::Checkpoint, file, size, 0, Seq(1));
-        let header = Header::decode(Kind::Checkpoint, reader.bytes(disk, 0, HEADER_SIZE)?);
+        let header = Header::read(disk, Kind::Checkpoint, source.first)?;
         restored &= header.is_some_and(|header| header.owner == Owner::NOBODY);
     }
     if restored { Ok(Found::Restored) } else { refuse(Fault::NoIdentity) }
@@ -446,18 +430,7 @@ fn salvage<D: Disk>(
     let newest = files.checkpoints.last().map_or(Seq(0), |checkpoint| checkpoint.first);
     let next = next.max(newest.next());
     let mut writer = CheckpointWriter::begin(disk, owner, next)?;
-    let mut gathered = Vec::new();
-    let visit = &mut |disk: &mut D, entry: Entry<'_>| {
-        entry.encode(&mut gathered);
-        if gathered.len() < SALVAGE_SIZE {
-            return Ok(());
-        }
-        writer.write(disk, &gathered)?;
-        gathered.clear();
-        Ok(())
-    };
-    Scan::run(disk, owner, files, visit, &mut |_| {})?;
-    writer.write(disk, &gathered)?;
+    Scan::run(disk, owner, files, &mut |disk, entry| writer.push(disk, entry), &mut |_| {})?;
     let saved = writer.complete(disk)?;
     Ok((saved.records, saved.bytes, next))
 }

@@ -5,12 +5,10 @@
 //! listed again. What is appended meanwhile is not read.
 
 use super::{
-    checkpoint::{CheckpointWriter, Saved},
     disk::{Disk, DiskError},
     entry::Entry,
     frame::Seq,
-    frame_reader::FrameReader,
-    header::{HEADER_SIZE, Header, Kind, Owner},
+    header::{Header, Kind, Owner},
     identity::{Home, IDENTITY, Identity, Loss},
     scan::{Cut, Fault, Files, Finding, Progress, Scan},
 };
@@ -22,8 +20,6 @@ use base::{
 /// How often files may be gone before they are opened. Checkpoints take seconds, opening takes
 /// microseconds.
 const TRIES: usize = 8;
-/// Entries of a backup are written in parts of this size.
-const PART_SIZE: usize = 64 * 1024;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Verified {
@@ -53,7 +49,6 @@ pub struct Verified {
     pub records: u64,
     pub tombstones: u64,
     pub flushes: u64,
-    pub bounds: u64,
     /// Removals of tombstones.
     pub drops: u64,
     pub promises: u64,
@@ -76,7 +71,6 @@ pub struct Verified {
 impl Verified {
     fn count(&mut self, entry: &Entry<'_>) {
         match entry {
-            Entry::Bound { .. } => self.bounds += 1,
             Entry::Copied { .. } => self.copied += 1,
             Entry::Drop { .. } => self.drops += 1,
             Entry::Flush { .. } => self.flushes += 1,
@@ -95,7 +89,7 @@ impl Verified {
             Entry::Watermark { hlc, incarnations } => {
                 self.watermark = (!incarnations.is_empty()).then_some(*hlc)
             }
-            Entry::Horizon { .. } | Entry::Strong(_) => {}
+            Entry::Bound { .. } | Entry::Horizon { .. } | Entry::Strong(_) => {}
             Entry::Promise { .. } => self.promises += 1,
             Entry::Record(record) => {
                 self.records += 1;
@@ -109,16 +103,8 @@ impl Verified {
 }
 
 /// Reads a directory without changing it, passes on each entry that counts, and reports all that is
-/// wrong.
+/// wrong. `progress` is told how much has been read.
 pub fn verify<D: Disk>(
-    disk: &mut D,
-    visit: &mut dyn FnMut(Entry<'_>),
-) -> Result<Verified, DiskError> {
-    verify_with(disk, visit, &mut |_| {})
-}
-
-/// The same, and tells how much has been read.
-pub fn verify_with<D: Disk>(
     disk: &mut D,
     visit: &mut dyn FnMut(Entry<'_>),
     progress: &mut dyn FnMut(Progress),
@@ -176,33 +162,6 @@ pub fn verify_with<D: Disk>(
     Ok(verified)
 }
 
-/// Writes a restored backup: one checkpoint without an owner, for a node without data. Entries about
-/// one replica are left out. Fails if there is data already.
-pub fn backup<'a, D: Disk>(
-    disk: &mut D,
-    entries: impl Iterator<Item = Entry<'a>>,
-) -> Result<Saved, DiskError> {
-    if let Some(name) = disk.names()?.into_iter().find(|name| is_data(name)) {
-        let (action, reason) = ("write a backup beside", "there is data already".to_owned());
-        return Err(DiskError { action, file: name, reason, full: false });
-    }
-    let mut writer = CheckpointWriter::begin(disk, Owner::NOBODY, Seq(1))?;
-    let mut gathered = Vec::new();
-    for entry in entries.filter(Entry::may_be_in_backup) {
-        entry.encode(&mut gathered);
-        if gathered.len() >= PART_SIZE {
-            writer.write(disk, &gathered)?;
-            gathered.clear();
-        }
-    }
-    writer.write(disk, &gathered)?;
-    writer.finish(disk)
-}
-
-fn is_data(name: &str) -> bool {
-    name == IDENTITY || Kind::of(name).is_some()
-}
-
 fn open_all<D: Disk>(disk: &mut D) -> Result<Files<D::File>, DiskError> {
     let mut tries = 1;
     loop {
@@ -243,10 +202,7 @@ fn any_owner<D: Disk>(disk: &mut D, files: &Files<D::File>) -> Result<Owner, Dis
     let segments = files.segments.iter().map(|source| (Kind::Segment, source));
     let checkpoints = files.checkpoints.iter().map(|source| (Kind::Checkpoint, source));
     for (kind, source) in segments.chain(checkpoints) {
-        let file = disk.open(&kind.name(source.first))?;
-        let size = disk.size(&file)?;
-        let mut reader = FrameReader::new(kind, file, size, 0, source.first);
-        if let Some(header) = Header::decode(kind, reader.bytes(disk, 0, HEADER_SIZE)?) {
+        if let Some(header) = Header::read(disk, kind, source.first)? {
             return Ok(header.owner);
         }
     }

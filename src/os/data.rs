@@ -13,7 +13,7 @@ use crate::{config::Fsync, tls::TlsError};
 use base::{members::Members, time::Now};
 use log::{
     Appender, Cut, Disk as _, DiskError, Entry, Home, Loss, Mode, OpenError, Opened, Progress,
-    Report, RunInfo,
+    Report, RunInfo, header::Kind,
 };
 use node::{Found, Node};
 
@@ -135,8 +135,7 @@ pub(super) fn open(
     let run_info =
         RunInfo { everysec, boot: boot_id(), disaster, seen: LogEnd::recall(directory.path()) };
     let who = (&home, &run_info);
-    let opened =
-        log::open_with(&mut directory, who, now.wall_ms, &mode, &mut replay, &mut progress);
+    let opened = log::open(&mut directory, who, now.wall_ms, &mode, &mut replay, &mut progress);
     let opened = opened.map_err(failed)?;
     if let Some(why) = node.objection_to_data() {
         return Err(NodeError::Unfit { path: options.path.clone(), why });
@@ -144,7 +143,7 @@ pub(super) fn open(
     let found = Found::of(&opened, disaster);
     let Opened { appender, report, .. } = opened;
     log_report(&report);
-    let checkpoint_size = checkpoint_size(&mut directory).map_err(|e| failed(e.into()))?;
+    let checkpoint_size = checkpoint_size(&mut directory, &report).map_err(|e| failed(e.into()))?;
     let log_size = report.bytes.saturating_sub(checkpoint_size);
     node.recovered(now, Found { checkpoint_size, log_size, ..found });
     Ok(Data { directory, appender, recovered: Recovered { report, took: started.elapsed() } })
@@ -158,14 +157,9 @@ fn boot_id() -> String {
 
 /// The size of the newest checkpoint; 0 if there is none. The next one is due when the log has grown by as
 /// much.
-fn checkpoint_size(directory: &mut Directory) -> Result<u64, DiskError> {
-    let names = directory.names()?;
-    let name = names.iter().rfind(|name| {
-        let digits = name.strip_prefix("checkpoint-").unwrap_or_default();
-        !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_hexdigit())
-    });
-    let Some(name) = name else { return Ok(0) };
-    let file = directory.open(name)?;
+fn checkpoint_size(directory: &mut Directory, report: &Report) -> Result<u64, DiskError> {
+    let Some(start) = report.checkpoint else { return Ok(0) };
+    let file = directory.open(&Kind::Checkpoint.name(start))?;
     directory.size(&file)
 }
 

@@ -170,17 +170,9 @@ impl DiskThreads {
                 self.segment = segment.or(self.segment);
                 Done::Durable(batch)
             }
-            Report::Saved => {
+            Report::Image(done) => {
                 self.parts -= 1;
-                Done::Saved
-            }
-            Report::NotSaved => {
-                self.parts -= 1;
-                Done::NotSaved
-            }
-            Report::Written => {
-                self.parts -= 1;
-                Done::Written
+                done
             }
         }))
     }
@@ -304,8 +296,7 @@ fn run_image(
     let (mut writer, disk) = (None, &mut disk);
     while let Ok(job) = jobs.recv() {
         let started = Instant::now();
-        let mut report =
-            if matches!(job, ImageJob::End) { Report::NotSaved } else { Report::Written };
+        let mut done = if matches!(job, ImageJob::End) { Done::NotSaved } else { Done::Written };
         let outcome = match job {
             ImageJob::Begin(start) => {
                 CheckpointWriter::begin(disk, owner, start).map(|begun| writer = Some(begun))
@@ -316,7 +307,7 @@ fn run_image(
             ImageJob::End => writer.take().map_or(Ok(()), |writer| {
                 let saved = writer.finish(disk)?;
                 debug!(bytes = saved.bytes, entries = saved.records, "checkpoint synced");
-                report = Report::Saved;
+                done = Done::Saved;
                 Ok(())
             }),
             ImageJob::Incarnation(number) => Ok(log::renumbered(&mut waiting_disk, number)?),
@@ -332,11 +323,11 @@ fn run_image(
             }
             outcome => outcome?,
         }
-        if matches!(report, Report::Written) {
+        if matches!(done, Done::Written) {
             // The log needs the same disk, and the same processor if there is only one.
             thread::sleep(started.elapsed() * IMAGE_PACE);
         }
-        reporter.send(Ok(report));
+        reporter.send(Ok(Report::Image(done)));
     }
     Ok(())
 }
@@ -358,7 +349,14 @@ mod tests {
         let mut found = 0;
         let mut replay =
             |entry: Entry<'_>| found += u64::from(matches!(entry, Entry::Known { .. }));
-        let opened = log::open(&mut directory, &home, 0, &Mode::Normal, &mut replay, &mut |_| {});
+        let opened = log::open(
+            &mut directory,
+            (&home, &log::RunInfo::default()),
+            0,
+            &Mode::Normal,
+            &mut replay,
+            &mut |_| {},
+        );
         (directory, opened.expect("it opens"), found)
     }
 

@@ -2,16 +2,19 @@
 
 use std::{sync::mpsc::Sender, thread};
 
-use super::stop::Stopper;
+use super::{disk::Done, stop::Stopper};
 use log::{Batch, DiskError, Seq};
 
 /// What a thread reports to the loop.
 #[derive(Debug)]
 pub(super) enum Report {
-    Durable { batch: Batch, spare: Vec<u8>, segment: Option<Seq> },
-    Saved,
-    NotSaved,
-    Written,
+    Durable {
+        batch: Batch,
+        spare: Vec<u8>,
+        segment: Option<Seq>,
+    },
+    /// A job of the image thread is over.
+    Image(Done),
 }
 
 /// Sends a thread's reports to the loop.

@@ -267,7 +267,12 @@ fn malformed_images_are_refused() {
         expect_refusal(&restored, 2, &[why, "nothing was restored"]);
     }
     let mut directory = os::Directory::own(Path::new(&data)).unwrap();
-    log::backup(&mut directory, [begin, Entry::Strong(&parts[1][..9]), end].into_iter()).unwrap();
+    let mut writer =
+        log::CheckpointWriter::begin(&mut directory, log::Owner::NOBODY, log::Seq(1)).unwrap();
+    for entry in [begin, Entry::Strong(&parts[1][..9]), end] {
+        writer.push(&mut directory, entry).unwrap();
+    }
+    writer.finish(&mut directory).unwrap();
     let verified = quorate(&["verify", &data]);
     expect_refusal(&verified, 2, &["is not intact: 1 found"]);
     assert!(verified.stdout.contains("a change can't be read"), "{}", verified.stdout);

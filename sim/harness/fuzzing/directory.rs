@@ -9,8 +9,8 @@
 //! ```
 
 use base::record::{Ballot, Db, NodeId, Record, Version};
-use log::{CheckpointWriter, Disk, Entry, Home, Mode, OpenError, Seq, open, verify};
-use memory_disk::{MemoryDisk, Trouble};
+use log::{CheckpointWriter, Disk, Entry, Home, Mode, OpenError, Seq};
+use memory_disk::{MemoryDisk, Trouble, open, verify};
 
 /// More entries than any input can hold.
 const ENTRIES_MAX: usize = 100_000;

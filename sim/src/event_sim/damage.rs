@@ -84,8 +84,10 @@ impl Drive {
             self.medium.lose_power(&mut || chance.pick(fates), &mut |count| count);
         }
         // What other damage hides is not missing: the next start reports that damage, or it is undone.
-        let left =
-            log::verify(&mut self.sound().unwrap_or_else(|| self.medium.clone()), &mut |_| {});
+        let left = memory_disk::verify(
+            &mut self.sound().unwrap_or_else(|| self.medium.clone()),
+            &mut |_| {},
+        );
         let last = left.map(|verified| verified.last).unwrap_or_default();
         let lost = last < if self.everysec { seen.last } else { seen.synced };
         self.note_shorter(lost);
@@ -95,7 +97,7 @@ impl Drive {
     /// The machine forgets the length of the log, if other nodes know that it was longer. They name
     /// the incarnation and its last frame.
     pub(super) fn forget_extent(&mut self, (incarnation, last): (u64, u64)) -> bool {
-        let left = log::verify(&mut self.medium.clone(), &mut |_| {});
+        let left = memory_disk::verify(&mut self.medium.clone(), &mut |_| {});
         let left = left.map_or(u64::MAX, |verified| verified.last.0);
         let is_same = self.seen.is_some_and(|seen| seen.incarnation == incarnation);
         // With `everysec` a start always notices the loss by itself.
@@ -133,7 +135,7 @@ impl Drive {
     pub(super) fn healthy(&self, home: &Home, wall_ms: u64) -> Option<u64> {
         let mut medium = self.sound()?;
         let mode = Mode::Normal;
-        let opened = log::open(&mut medium, home, wall_ms, &mode, &mut |_| {}, &mut |_| {});
+        let opened = memory_disk::open(&mut medium, home, wall_ms, &mode, &mut |_| {}, &mut |_| {});
         Some(opened.ok()?.report.records)
     }
 

@@ -131,7 +131,7 @@ impl Drive {
             seen: self.seen,
         };
         let (medium, who) = (&mut self.medium, (home, &run_info));
-        let opened = log::open_with(medium, who, wall_ms, mode, replay, &mut |_| {})?;
+        let opened = log::open(medium, who, wall_ms, mode, replay, &mut |_| {})?;
         let less = healthy.is_some_and(|records| records > opened.report.records);
         if *mode == Mode::Normal && (less || tells) {
             self.wrong = Some("did not say that its data is damaged");
@@ -275,7 +275,7 @@ impl Drive {
             let last = appender.last();
             let closed = appender.close(&mut self.medium);
             // All entries may be synced though the mark of the clean stop is not.
-            self.unsynced &= appender.synced() < last;
+            self.unsynced &= appender.extent().synced < last;
             closed?;
             // Without space left, the mark in the log is enough.
             let _ = log::ended(&mut self.medium, appender);

@@ -325,7 +325,8 @@ fn knows_its_cluster(node: &Node) -> bool {
 /// A directory of a cluster with the same founders. Its records would win against all of the members'.
 fn foreign_disk(home: &Home, unnamed: bool) -> MemoryDisk {
     let mut medium = MemoryDisk::default();
-    let opened = log::open(&mut medium, home, FOREIGN_MS, &Mode::Normal, &mut |_| {}, &mut |_| {});
+    let opened =
+        memory_disk::open(&mut medium, home, FOREIGN_MS, &Mode::Normal, &mut |_| {}, &mut |_| {});
     let mut appender = opened.expect("an empty disk opens").appender;
     let (ids, mut entries) = (vec![FOREIGN_MS; home.members.len()], Vec::new());
     let directory_ids: Vec<u8> = ids.iter().flat_map(|id| id.to_le_bytes()).collect();

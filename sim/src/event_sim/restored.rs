@@ -25,7 +25,8 @@ impl World<'_> {
                     .expect("a healthy disk takes a log");
                 continue;
             }
-            log::backup(medium, entries).expect("a healthy disk without data takes a backup");
+            memory_disk::backup(medium, entries)
+                .expect("a healthy disk without data takes a backup");
         }
         if !self.case.config.restored.is_empty() {
             self.hosts.iter_mut().for_each(|host| host.drive.forgotten = INCARNATION);
@@ -51,7 +52,8 @@ fn write_old_directory<'e>(
     records.for_each(|record| record.encode(&mut entries));
     let home = Home::of(&node_config(case, node, 0).members, case.config.slots);
     let mut appender =
-        log::open(medium, &home, id_of(node), &Mode::Normal, &mut |_| {}, &mut |_| {})?.appender;
+        memory_disk::open(medium, &home, id_of(node), &Mode::Normal, &mut |_| {}, &mut |_| {})?
+            .appender;
     appender.append(medium, &entries, false)?;
     appender.close(medium)?;
     Ok(log::ended(medium, &appender)?)

@@ -37,7 +37,7 @@ impl World<'_> {
     }
 
     fn is_known_to_be_older(&self, node: usize, mut snapshot: MemoryDisk) -> bool {
-        let Ok(verified) = log::verify(&mut snapshot, &mut |_| {}) else { return false };
+        let Ok(verified) = memory_disk::verify(&mut snapshot, &mut |_| {}) else { return false };
         let mut known = self.members().filter_map(|(_, other)| other.log_of(NodeId(node as u16)));
         known.any(|known| known > (verified.incarnation, verified.last.0))
     }

@@ -3,11 +3,10 @@
 use super::{MemoryDisk, entry, home, number, put, reopen, replay};
 use base::record::NodeId;
 use log::{
-    CheckpointWriter, Disk, DiskError, Entry, Fault, Home, Mode, OpenError, Owner, Seq, backup,
+    CheckpointWriter, Disk, DiskError, Entry, Fault, Home, Mode, OpenError, Owner, Seq,
     header::{FORMAT, Header, Kind},
-    open, verify,
 };
-use quorate_disk::MemoryFile;
+use quorate_disk::{MemoryFile, backup, open, verify};
 
 #[test]
 fn entries_come_back_across_incarnations_segments_and_checkpoints() {
@@ -18,7 +17,7 @@ fn entries_come_back_across_incarnations_segments_and_checkpoints() {
         put(&mut opened.appender, &mut disk, number, number == 3);
     }
     opened.appender.sync(&mut disk).expect("a healthy disk");
-    assert_eq!(opened.appender.synced(), Seq(5));
+    assert_eq!(opened.appender.extent().synced, Seq(5));
 
     let (mut opened, shown) = reopen(&mut disk);
     assert_eq!(shown, (1..=5).map(|number| (number, 1)).collect::<Vec<_>>());

@@ -2,8 +2,8 @@
 
 use super::{entry, home};
 use log::{
-    Disk as _, Extent, History, Loss, Mode, OpenError, RunInfo, Seq, Shortfall, ended, open_with,
-    recovered, renumbered,
+    Disk as _, Extent, History, Loss, Mode, OpenError, RunInfo, Seq, Shortfall, ended, recovered,
+    renumbered,
 };
 use quorate_disk::MemoryDisk;
 use xxhash_rust::xxh3::xxh3_64;
@@ -12,7 +12,7 @@ use xxhash_rust::xxh3::xxh3_64;
 fn live(disk: &mut MemoryDisk, everysec: bool, boot: &str, clean: bool) -> bool {
     let run_info = RunInfo { everysec, boot: boot.to_owned(), ..RunInfo::default() };
     let who = (&home(), &run_info);
-    let opened = open_with(disk, who, 5, &Mode::Normal, &mut |_| {}, &mut |_| {});
+    let opened = log::open(disk, who, 5, &Mode::Normal, &mut |_| {}, &mut |_| {});
     let mut opened = opened.expect("a healthy disk");
     opened.appender.append(disk, &entry(1, 1), false).expect("a healthy disk");
     if clean {
@@ -49,7 +49,7 @@ fn a_disaster_recovery_start_is_remembered_until_the_node_has_recovered() {
     let mut disk = MemoryDisk::default();
     let run_info = RunInfo { disaster: true, ..RunInfo::default() };
     let open = |disk: &mut MemoryDisk, run_info: &RunInfo| {
-        open_with(disk, (&home(), run_info), 5, &Mode::Normal, &mut |_| {}, &mut |_| {})
+        log::open(disk, (&home(), run_info), 5, &Mode::Normal, &mut |_| {}, &mut |_| {})
             .map(|opened| opened.report.loss)
     };
     assert_eq!(open(&mut disk, &run_info), Err(OpenError::Empty), "there is nothing to start from");
@@ -90,7 +90,7 @@ impl Incarnations {
             seen: self.seen,
         };
         let (disk, who) = (&mut self.disk, (&home(), &run_info));
-        let opened = open_with(disk, who, 5, &Mode::Normal, &mut |_| {}, &mut |_| {});
+        let opened = log::open(disk, who, 5, &Mode::Normal, &mut |_| {}, &mut |_| {});
         let mut opened = opened.expect("no damage that it could find");
         for frame in 1..=frames {
             opened.appender.append(disk, &entry(1, frame), false).expect("a healthy disk");
@@ -166,7 +166,7 @@ fn an_incarnation_that_nobody_remembers_may_have_lost_what_it_had_not_synced() {
 /// began with.
 fn die(disk: &mut MemoryDisk) -> (u64, History) {
     let who = (&home(), &RunInfo::default());
-    let opened = open_with(disk, who, 5, &Mode::Normal, &mut |_| {}, &mut |_| {});
+    let opened = log::open(disk, who, 5, &Mode::Normal, &mut |_| {}, &mut |_| {});
     let mut opened = opened.expect("a healthy disk");
     opened.appender.append(disk, &entry(1, 1), false).expect("a healthy disk");
     (opened.incarnation, opened.report.history)

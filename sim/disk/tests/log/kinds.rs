@@ -3,7 +3,8 @@
 
 use super::{MemoryDisk, entry, home, number};
 use base::record::{Ballot, Db, NodeId, Version};
-use log::{CheckpointWriter, Entry, Mode, OpenError, Opened, Seq, Verified, backup, open, verify};
+use log::{CheckpointWriter, Entry, Mode, OpenError, Opened, Seq, Verified};
+use quorate_disk::{backup, open, verify};
 
 /// Entries as bytes, one each.
 type Encoded = Vec<Vec<u8>>;

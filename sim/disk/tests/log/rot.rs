@@ -1,8 +1,8 @@
 //! Bits rot in files that were synced long ago: never a wrong entry, never a shorter log below a
 //! mark; and what a repair can save.
 
-use log::{Fault, Mode, OpenError, Seq, recovered, verify};
-use quorate_disk::{Fate, MemoryDisk, Trouble};
+use log::{Fault, Mode, OpenError, Seq, recovered};
+use quorate_disk::{Fate, MemoryDisk, Trouble, verify};
 
 use super::{
     Replayed, number, reopen, replay,

@@ -1,8 +1,8 @@
 //! Numbered entries, and a start that returns their numbers. `sim/disk/tests` uses them too.
 
 use base::record::{Db, NodeId, Record, Version};
-use log::{Entry, Home, Mode, OpenError, Opened, open};
-use quorate_disk::MemoryDisk;
+use log::{Entry, Home, Mode, OpenError, Opened};
+use quorate_disk::{MemoryDisk, open};
 
 /// Whose directory it is, in all tests.
 pub(super) fn home() -> Home {

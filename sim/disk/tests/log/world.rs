@@ -161,7 +161,8 @@ impl World {
     }
 
     fn learn(&mut self) {
-        let synced = self.appender.as_ref().map(Appender::synced).unwrap_or_default();
+        let synced =
+            self.appender.as_ref().map(|appender| appender.extent().synced).unwrap_or_default();
         self.synced = self.synced.max(self.count_up_to(synced));
     }
 
