@@ -101,7 +101,7 @@ impl World<'_> {
         let Some(node) = &self.hosts[id].node else { return Ok(()) };
         heard.claims.iter().try_for_each(|claim| match claim.says {
             Says::Told => audit::check_shown_to_client(id, claim, is_under_way(node, claim)),
-            _ => audit::check_shown_to_peer(id, claim),
+            _ => Ok(()),
         })
     }
 

@@ -5,14 +5,14 @@
 //! - After a member has recovered, so many others know that its earlier incarnations are over that
 //!   every majority includes one. It recovers databases 1 and 2 from sync passes that began when
 //!   the sender voted.
-//! - KEYS lists only what is in the log. A reply about a key shows the version that the node has.
+//! - KEYS lists only what is in the log.
 //! - A node always reads the first bytes of a connection.
 //! - Rules that the node itself states with [`base::probe::claims::must`] hold.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Failure, Kind};
-use base::probe::claims::{Claim, Says};
+use base::probe::claims::Claim;
 
 const ORACLE: &str = "audit";
 
@@ -99,13 +99,6 @@ pub fn check_shown_to_client(
     Err(Failure::of_key(ORACLE, claim.db, &claim.key, detail))
 }
 
-/// Checks that a node has the version that it shows to another one.
-pub fn check_shown_to_peer(node: usize, claim: &Claim) -> Result<(), Failure> {
-    let Says::Unlike(said) = claim.says else { return Ok(()) };
-    let detail = format!("n{node} says that it holds {said:x}, and holds {:x}", claim.version);
-    Err(Failure::of_key(ORACLE, claim.db, &claim.key, detail))
-}
-
 /// Checks a recovery: `know` of the others know that the earlier incarnations of the member are
 /// over, or can't be asked because they are down or have lost data.
 pub fn check_recovery(node: usize, know: usize, needed: usize) -> Result<(), Failure> {
@@ -137,6 +130,7 @@ fn violation(node: usize, detail: &str) -> Result<(), Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use base::probe::claims::Says;
 
     #[test]
     fn a_directory_that_was_voted_with_is_not_new() {
@@ -196,9 +190,6 @@ mod tests {
             check_shown_to_client(1, &claim, true)
                 .is_err_and(|failure| failure.detail.contains("showed 1a"))
         );
-        assert_eq!(check_shown_to_peer(1, &claim), Ok(()));
-        let unlike = check_shown_to_peer(1, &Claim { says: Says::Unlike(27), ..claim });
-        assert!(unlike.is_err_and(|failure| failure.detail.contains("1b, and holds 1a")));
         assert_eq!(check_rules(1, None), Ok(()));
         assert!(
             check_rules(1, Some("x")).is_err_and(|failure| failure.detail.ends_with("rule: x"))

@@ -61,7 +61,7 @@ impl MajorityEvidence {
     ) -> Result<(), Failure> {
         let Claim { db, key, version, says } = claim;
         let name = (db, key);
-        if matches!(says, Says::Told | Says::Unlike(_)) {
+        if says == Says::Told {
             return Ok(());
         }
         if says == Says::TakenOut {

@@ -24,8 +24,6 @@ pub enum Says {
     TakenOut,
     /// A client is told that the key exists.
     Told,
-    /// The node has it, but says that it has this one.
-    Unlike(u128),
 }
 
 /// A member has acknowledged a position of a stream.
@@ -96,14 +94,6 @@ pub fn say(word: Word) {
 pub fn must(holds: impl FnOnce() -> bool, rule: &'static str) {
     if HEARD && !holds() {
         say(Word::Broken(rule));
-    }
-}
-
-/// A node says that it has version `said` of a key, and has `held`.
-#[inline]
-pub fn shows(db: u8, key: &[u8], said: u128, held: u128) {
-    if said != held {
-        claim(Says::Unlike(said), db, key, held);
     }
 }
 

@@ -200,11 +200,6 @@ impl<'a> Fields<'a> {
     }
 
     #[inline]
-    pub fn maybe_pair(&mut self) -> Option<Option<(u64, u64)>> {
-        if self.flag()? { self.pair().map(Some) } else { Some(None) }
-    }
-
-    #[inline]
     pub fn ballot(&mut self) -> Option<Ballot> {
         self.u64().map(Ballot::from_bits)
     }

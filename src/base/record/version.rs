@@ -36,19 +36,10 @@ impl Ballot {
     pub const COUNTER_MAX: u64 = (1 << 48) - 1;
 
     /// # Panics
-    /// If the counter is above [`Ballot::COUNTER_MAX`]: a shortened one might have been used
-    /// before. A counter that a peer has sent must be compared before it is counted up.
+    /// If the counter is above [`Ballot::COUNTER_MAX`]: a shortened one would be out of order.
     pub const fn new(counter: u64, node: NodeId) -> Self {
         assert!(counter <= Self::COUNTER_MAX, "the ballot's counter has 48 bits");
         Self(counter << 16 | node.0 as u64)
-    }
-
-    pub const fn counter(self) -> u64 {
-        self.0 >> 16
-    }
-
-    pub const fn node(self) -> NodeId {
-        NodeId(self.0 as u16)
     }
 
     /// An integer with the same order.
@@ -58,12 +49,6 @@ impl Ballot {
 
     pub const fn from_bits(bits: u64) -> Self {
         Self(bits)
-    }
-}
-
-impl fmt::Display for Ballot {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}@{}", self.counter(), self.node())
     }
 }
 
@@ -151,10 +136,8 @@ mod tests {
         assert!(ballot(1, 0) > Ballot::NONE);
         assert_eq!(Ballot::default(), Ballot::NONE);
         for held in [ballot(7, 1), ballot(Ballot::COUNTER_MAX, u16::MAX)] {
-            assert_eq!(Ballot::new(held.counter(), held.node()), held);
             assert_eq!(Ballot::from_bits(held.to_bits()), held);
         }
-        assert_eq!(ballot(7, 1).to_string(), "7@n1");
     }
 
     #[test]
