@@ -30,14 +30,14 @@ use tracing::{debug, info};
 use super::{
     directory::Directory,
     log_thread::{self, AtOnce, LogJob, LogWriter, SyncTimes},
-    reports::{Report, Reporter, ReportsPanic},
+    reports::{Done, Report, Reporter, ReportsPanic},
     room::Room,
     stop::Stopper,
     unmerged::UnmergedFile,
 };
 use crate::config::Fsync;
 use base::members::Map;
-use log::{Appender, Batch, CheckpointWriter, DiskError, Seq};
+use log::{Appender, CheckpointWriter, DiskError, Seq};
 use node::{
     Append, ImagePart, Measured,
     turn::{Appended, Storage},
@@ -48,19 +48,6 @@ const IMAGE_PARTS_MAX: usize = 8;
 /// After each part the image thread sleeps this many times as long as the part took, to leave the disk to the
 /// log.
 const IMAGE_PACE: u32 = 2;
-
-/// What the disk has done.
-#[derive(Debug)]
-pub(super) enum Done {
-    /// This batch and all before it are durable.
-    Durable(Batch),
-    /// A checkpoint is complete.
-    Saved,
-    /// There was no room for a checkpoint.
-    NotSaved,
-    /// A part of a checkpoint is written; there is room for another.
-    Written,
-}
 
 /// Both threads, as the loop uses them.
 pub(super) struct DiskThreads {
@@ -387,7 +374,7 @@ mod tests {
         let mut append = |disk: &mut DiskThreads, times: usize, sync: bool, rotate: bool| {
             batch += 1;
             let mut entries = entry.repeat(times);
-            let append = Append { batch: Batch(batch), entries: &mut entries, sync, rotate };
+            let append = Append { batch: log::Batch(batch), entries: &mut entries, sync, rotate };
             let appended = disk.append(append);
             assert!(entries.is_empty(), "the disk has them");
             appended

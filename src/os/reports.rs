@@ -2,8 +2,21 @@
 
 use std::{sync::mpsc::Sender, thread};
 
-use super::{disk::Done, stop::Stopper};
+use super::stop::Stopper;
 use log::{Batch, DiskError, Seq};
+
+/// What the disk has done.
+#[derive(Debug)]
+pub(super) enum Done {
+    /// This batch and all before it are durable.
+    Durable(Batch),
+    /// A checkpoint is complete.
+    Saved,
+    /// There was no room for a checkpoint.
+    NotSaved,
+    /// A part of a checkpoint is written; there is room for another.
+    Written,
+}
 
 /// What a thread reports to the loop.
 #[derive(Debug)]
