@@ -55,6 +55,13 @@ groups:
           summary: "{{ $labels.instance }} and a peer disagree about strong-databases"
           runbook: docs/configuration.md#strong-databases
 
+      - alert: QuorateKeysDiffer
+        expr: quorate_problem{problem="keys_differ"} == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has other keys than the leader"
+          runbook: docs/operations.md#keys-differ
+
       - alert: QuorateDisplaced
         expr: quorate_problem{problem="displaced"} == 1
         for: 30s

@@ -5,6 +5,7 @@ use crate::{
     peers::{Peers, formation::Formation},
     recovery::Recovery,
     replica::{Replica, removal::Removal},
+    strong::Engine,
 };
 use base::record::{Db, NodeId};
 
@@ -17,6 +18,7 @@ pub struct Claims<'a> {
     pub(crate) membership: &'a Membership,
     pub(crate) recovery: &'a Recovery,
     pub(crate) formation: &'a Formation,
+    pub(crate) strong: &'a Engine,
 }
 
 impl Claims<'_> {
@@ -34,7 +36,8 @@ impl Claims<'_> {
         if watermarks.awaited().is_some_and(|donor| !linked(donor)) {
             return Some("it waits for the GC watermark of a member that is not connected");
         }
-        None
+        (self.strong.digests.differed > 0)
+            .then_some("it has found that its keys differ from the leader's")
     }
 
     /// Whether this node holds something that may be dead and is below its GC watermark, without a

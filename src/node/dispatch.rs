@@ -10,9 +10,10 @@ use crate::{
     links::Side,
     loss::NotVoting,
     membership::requests::answer_join,
-    peers::{Report, hangup::Hangup, hello::Caller, inbound::prefetch},
+    peers::{Peer, Report, hangup::Hangup, hello::Caller, inbound::prefetch},
     quorum::Quorum,
     replica::{Refused, horizon::Round, is_possible, rounds::Rounds, watermark::Watermark},
+    strong::Heard,
     voting::Recalled,
     wire::{
         self, FRAME_SIZE_MAX, Frame, FrameStep, HELLO_SIZE_MAX, Hello, Welcome, answers, horizon,
@@ -229,6 +230,30 @@ impl Node {
             _ => return Err(Hangup::Unexpected),
         }
         Ok(())
+    }
+
+    /// See [`crate::strong::Engine::on_frame`].
+    fn on_strong(
+        &mut self,
+        now: Now,
+        from: (NodeId, bool),
+        part: (bool, &[u8]),
+    ) -> Result<(), Hangup> {
+        self.note_links();
+        let heard = self.with_strong(now, |strong, turn| strong.on_frame(turn, from, part));
+        match heard.map_err(Hangup::Strong)? {
+            Heard::Busy => self.be_patient(now, Votes::from_iter([from.0])),
+            Heard::Nothing => {}
+            Heard::Used(keys) => self.capacity.usage.on_told(&self.replica.store, &keys),
+        }
+        Ok(())
+    }
+
+    /// Whether this node merges the old table that a peer begins to show. The tables of members that may have lost data
+    /// count only in a disaster recovery start.
+    fn takes_old_table(&self, of: &Peer) -> bool {
+        !self.strong.founding().is_done()
+            && (!self.voting.formation.is_part() || (self.strong.founds() && of.votes))
     }
 
     /// The next frame of a peer's stream.

@@ -9,9 +9,11 @@ use crate::{
 };
 use base::{
     probe::{Hook, reached},
+    record::Db,
     time::Now,
 };
 use log::{Batch, Disk, Entry, History, Loss, Opened, Seq};
+use raft::Mark;
 
 /// A batch of entries for the log.
 #[derive(Debug)]
@@ -69,7 +71,44 @@ impl Found {
     }
 }
 
+const HAS_OTHER_LEVELS: &str = "--strong-databases all would give the numbers 1 and 2 to empty databases, but \
+    these have keys; start without it, move the keys or delete them with SELECT 1 or 2 and FLUSHDB, and then \
+    start all nodes with it";
+
 impl Node {
+    /// Makes the numbers 1 and 2 name strong databases too. This comes before the log is replayed.
+    pub const fn make_all_databases_strong(&mut self) {
+        self.strong.all_are_strong = true;
+    }
+
+    /// Why this node must not go on with what it has replayed, if so.
+    pub fn objection_to_data(&self) -> Option<&'static str> {
+        let has_keys =
+            self.replica.store.live(Db::QUORUM) + self.replica.store.live(Db::EVENTUAL) > 0;
+        (self.strong.hides_levels() && has_keys).then_some(HAS_OTHER_LEVELS)
+    }
+
+    fn recover_strong(&mut self, part: &[u8]) {
+        self.strong.recover(part, &mut self.replica.store.strong);
+        self.replica.old.drop_before(
+            &mut self.replica.store,
+            self.strong.founding().next_slot,
+            u32::MAX,
+        );
+    }
+
+    /// The log is replayed. A node alone asks nobody whether it may go on.
+    fn resume_strong(&mut self, now: Now, has_lost: bool) {
+        self.strong.raft.learn_map(&self.map().clone());
+        self.replica.old.look_again();
+        if self.members.len() == 1 {
+            self.strong.adopt_backup(&self.replica.store.strong);
+            if has_lost {
+                self.mark_strong(now, Mark::Accepted);
+            }
+        }
+    }
+
     /// Replays an entry of the log. All entries are replayed in order, before anything else happens.
     pub fn recover(&mut self, entry: Entry<'_>) {
         self.membership.recover(&entry);

@@ -6,11 +6,29 @@
 //! [`turn::finish_turn`] ends each turn: it takes bytes for links, batches for the log and [`Action`]s. The
 //! same inputs in the same order always give the same outputs.
 //!
-//! Bytes of a client go through [`conn`] to `client`. Frames of a peer ([`wire`]) go through `dispatch` to
-//! `peers`, `strong` (the strong databases) or `quorum` (database 1). All of them read and write the `replica`, this
-//! node's copy of the data. `timers` has the timers, `durable` the disk, `deliver` the end of a turn, `voting`
-//! and `recovery` the way to a vote, `membership` changes of the members, `capacity` the limits of memory and disk,
-//! and `admin` what the node tells about itself. `events` tells these parts what concerns several of them.
+//! A [`Node`] holds parts that own their state. It only routes between them, in six files:
+//!
+//! | file | routes |
+//! |---|---|
+//! | `node` | the inputs and outputs of a driver |
+//! | `serving` | the bytes of clients |
+//! | `dispatch` | the frames of peers ([`wire`]) |
+//! | `events` | what concerns several parts: a lost link, a new map, the loss of the vote |
+//! | `steps` | timers, and the end of a turn |
+//! | `durable` | a start, the log and checkpoints |
+//!
+//! | part | owns |
+//! |---|---|
+//! | `client` | the connections of clients ([`conn`]), their users, and their requests outside the databases |
+//! | `links`, `peers` | the links between members, and what this node knows of each member |
+//! | `replica` | this node's copy of the data, and its way to the log |
+//! | `strong` | the strong databases, on Raft |
+//! | `quorum` | the operations of database 1 |
+//! | `voting`, `recovery` | whether this node votes, and the way there |
+//! | `membership` | changes of the members |
+//! | `capacity` | the limits of memory and disk |
+//! | `admin` | what the node counts and tells about itself |
+//!
 //! [`backup`] merges what the nodes of a cluster show.
 
 pub use crate::{
@@ -39,9 +57,7 @@ mod chains;
 mod claims;
 mod client;
 
-mod consensus;
 mod ctx;
-mod deliver;
 mod dispatch;
 mod driver;
 mod durable;
@@ -59,6 +75,6 @@ mod replica;
 mod reply_to;
 mod serving;
 mod setup;
+mod steps;
 mod strong;
-mod timers;
 mod voting;

@@ -26,6 +26,7 @@ use base::{
     time::{Instant, Now},
 };
 use data::store::Store;
+use raft::Raft;
 
 /// One member of a cluster. The [crate] says how to drive it.
 #[derive(Clone, Debug, Hash)]
@@ -190,7 +191,7 @@ impl Node {
     #[inline]
     pub fn output(&mut self, link: LinkId) -> [&[u8]; 3] {
         if self.links.peer(link).is_none() {
-            return self.client_output(link);
+            return self.clients.output(link);
         }
         if self.replica.group_commit.holds_peers() {
             return [&[]; 3];
@@ -243,7 +244,7 @@ impl Node {
         if self.stopping.draining.is_none() || self.stopping.overdue {
             return self.stopping.draining.is_some();
         }
-        let clients_owed = self.owes_clients();
+        let clients_owed = self.clients.table.owes();
         let peers_owed = self.peers.iter().filter(|peer| peer.link().is_some());
         let mut peers_owed =
             peers_owed.map(|peer| peer.outbox.len() > 0 || peer.repair.is_needed());
@@ -353,6 +354,16 @@ impl Node {
 
     pub(crate) fn progress(&self, now: Now) -> Option<Progress> {
         self.survey().progress(now)
+    }
+
+    /// The consensus of the strong databases.
+    pub const fn raft(&self) -> &Raft {
+        &self.strong.raft
+    }
+
+    /// The last committed entry that the tables have, if they are those of the log, and it is founded.
+    pub fn raft_applied(&self) -> Option<raft::Position> {
+        self.strong.has_copy().then(|| self.strong.applied())
     }
 
     /// The bytes that the slowest peer has not acknowledged.

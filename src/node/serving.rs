@@ -5,14 +5,14 @@
 use crate::{
     Action, Addresses, Claims, Connected, LinkId, Measured, Node, Proof,
     admin::{monitor::Feed, view::View},
-    capacity::{self, Cache, Candidate},
+    capacity,
     client::{
-        self, About, Bench, Clients, Copies, Executor, Holding, Input, Inquiry, admission::Trust,
-        default_user, flush, local, state::Client,
+        self, About, Clients, Copies, Executor, Holding, Input, Inquiry, admission::Trust,
+        default_user, flush, state::Client,
     },
     conn::{Ticket, Wait},
     ctx::Ctx,
-    peers::{Service, inbound::Hangup},
+    peers::hangup::Hangup,
     reply_to::ReplyTo,
     wire::{Frame, PEER_BYTE},
 };
@@ -20,9 +20,9 @@ use base::{
     probe::{Mutant, planted},
     proto::reply::ReplyWriter,
     record::{Db, NodeId, Version},
-    time::{Earliest, Now},
+    time::Now,
 };
-use data::command::op::{self, Answer, Op};
+use data::command::op::Answer;
 use data::{acl::Passwords, command::parameters::Settings, lua::CpuClock, store::strong::StrongDb};
 
 /// What drivers and simulations call.
@@ -151,9 +151,9 @@ impl Node {
     /// What the checks of simulations read between turns.
     #[must_use]
     pub const fn claims(&self) -> Claims<'_> {
-        let Self { replica, peers, removal, membership, voting, .. } = self;
+        let Self { replica, peers, removal, membership, voting, strong, .. } = self;
         let (recovery, formation) = (&voting.recovery, &voting.formation);
-        Claims { replica, peers, removal, membership, recovery, formation }
+        Claims { replica, peers, removal, membership, recovery, formation, strong }
     }
 }
 
@@ -335,11 +335,6 @@ impl Node {
         });
     }
 
-    #[inline]
-    pub(crate) fn client_output(&self, link: LinkId) -> [&[u8]; 3] {
-        self.clients.output(link)
-    }
-
     pub(crate) fn consume_of_client(&mut self, link: LinkId, count: usize) {
         let Some((takes_more, end)) = self.clients.table.consume(link, count) else { return };
         self.admin.stats.traffic.on_sent(count);
@@ -366,10 +361,6 @@ impl Node {
         links.into_iter().for_each(|link| self.run_client(now, link, Input::Shutdown));
     }
 
-    pub(crate) fn owes_clients(&self) -> bool {
-        self.clients.table.owes()
-    }
-
     /// A client's link is gone.
     pub(crate) fn forget_client(&mut self, link: LinkId) {
         self.clients.forget(link);
@@ -378,7 +369,7 @@ impl Node {
     }
 
     #[inline]
-    fn forget_closed(&mut self) {
+    pub(crate) fn forget_closed(&mut self) {
         while let Some(link) = self.clients.table.poll_closed() {
             self.forget_client(link);
             self.actions.push_back(Action::Close(link));
@@ -413,160 +404,10 @@ impl Node {
     pub(crate) fn doubt_unreplicated_writes(&mut self) {
         self.clients.waits.doubt(&mut self.clients.table);
     }
-}
-
-/// Timers, and the steps of a turn.
-impl Node {
-    /// Whether a client or a background job can go on at once.
-    pub(crate) fn can_resume_clients(&self) -> bool {
-        let can_resume = self.clients.table.resumable() > 0 || self.clients.scripts.has_waiting();
-        (can_resume && !self.holds_clients()) || self.can_run_background()
-    }
-
-    /// Goes on with clients that have read enough of their replies.
-    pub(crate) fn resume_clients(&mut self, now: Now) {
-        for _ in 0..self.clients.table.resumable() {
-            // The requests of all of them could make a batch that is too large for the log.
-            if self.holds_clients() {
-                break;
-            }
-            let Some(link) = self.clients.table.poll_resumable() else { break };
-            self.run_client(now, link, Input::Resume);
-        }
-    }
-
-    pub(crate) fn resume_scripts(&mut self, now: Now) {
-        loop {
-            let may = !self.strong.lua.is_busy() && !self.holds_clients();
-            let Some(link) = self.clients.scripts.poll_waiting(may) else { break };
-            self.run_client(now, link, Input::Resume);
-        }
-    }
-
-    fn can_run_background(&self) -> bool {
-        let is_durable = |batch| self.replica.group_commit.is_durable(batch);
-        self.clients.background.is_ready(is_durable) && !self.is_log_full() && !self.is_crowded()
-    }
-
-    pub(crate) fn run_background(&mut self, now: Now) {
-        if !self.can_run_background() {
-            return;
-        }
-        let Clients { background, fan_outs, table, .. } = &mut self.clients;
-        let (replica, peers) = (&mut self.replica, &mut self.peers);
-        let traffic = &mut self.admin.stats.traffic;
-        let bench = &mut Bench { now, replica, peers, fan_outs, table, traffic };
-        let Some(mut job) = background.run(bench) else { return };
-        job.spread(|origin, db, op| match (db, self.peers.service) {
-            (Db::EVENTUAL, Service::Relayed) => self.peers.relays.submit(now.mono, origin, op),
-            _ => self.execute_here(now, origin, db, op),
-        });
-        self.clients.background.put_back(job);
-    }
-
-    pub(crate) fn run_client_timers(&mut self, now: Now) {
-        self.clients.close_overdue(now, &mut self.admin.stats);
-        self.forget_closed();
-        let is_full = self.is_log_full() || self.is_loaded();
-        self.clients.pauses.look(now, is_full, &mut self.clients.table);
-    }
-
-    pub(crate) fn note_client_timers(&self, due: &mut Earliest) {
-        self.clients.note_timers(due);
-    }
-
-    #[inline]
-    pub(crate) fn watch_disk(&mut self, now: Now) {
-        self.capacity.disk.watch(now, &self.replica, &mut self.checkpoint);
-    }
-
-    /// Evicts keys until the data are within the limit, or this turn has done its share.
-    pub(crate) fn evict(&mut self, now: Now) {
-        if !self.capacity.eviction.begin(now, &self.replica.store, &self.admin.observer.settings) {
-            return;
-        }
-        while let Some((Candidate { db, strong_db, key, .. }, size)) = self.next_victim(now) {
-            if db == Db::QUORUM {
-                let origin =
-                    self.capacity.eviction.expect_answer(size, &self.admin.observer.settings);
-                self.execute_here(now, origin, db, &Op::new(&key, op::Action::Delete));
-            } else {
-                self.capacity.eviction.evicted += u64::from(match db {
-                    Db::STRONG => self.with_strong(now, |it, turn| it.evict(turn, strong_db, &key)),
-                    _ => local::delete(now, (&mut self.replica, &mut self.peers), db, &key),
-                });
-            }
-        }
-        self.strong.propose(&self.replica.store.strong);
-    }
-
-    fn next_victim(&mut self, now: Now) -> Option<(Candidate, u32)> {
-        let cache = Cache {
-            store: &self.replica.store,
-            settings: &self.admin.observer.settings,
-            usage: &self.capacity.usage,
-            peers: &self.peers,
-            quorum: self.members.quorum(),
-            is_held_up: self.is_log_full() || self.capacity.disk.is_stalled(),
-            takes_strong: self.strong.takes_writes(),
-            takes_quorum: self.votes() && !self.is_crowded(),
-        };
-        self.capacity.eviction.next_victim(now, &cache)
-    }
-
-    pub(crate) fn run_waits(&mut self, now: Now) {
-        let (clients, _, mut copies) = self.copies(now);
-        clients.waits.run(&mut copies, &mut clients.table);
-    }
-
-    pub(crate) fn run_locates(&mut self, now: Now) {
-        let (clients, _, copies) = self.copies(now);
-        clients.locates.run(&copies, &mut clients.table);
-    }
-
-    pub(crate) fn run_sleeps(&mut self, now: Now) {
-        self.clients.sleeps.run(now, self.stopping.draining.is_some(), &mut self.clients.table);
-    }
-
-    pub(crate) fn read_changed_users(&mut self, now: Now) {
-        if !self.replica.changed_users.is_empty() {
-            let settings = &mut self.admin.observer.settings;
-            self.clients.read_changed(now, &mut self.replica, &self.peers, settings);
-            self.forget_closed();
-        }
-    }
-
-    pub(crate) fn run_admission(&mut self, now: Now) {
-        let (votes, is_first) = (self.votes(), self.map().is_first());
-        let Clients { accounts, table, .. } = &mut self.clients;
-        let data = accounts.own_data(votes, &self.voting.formation, is_first);
-        if accounts.admit(now, data, &mut self.replica, &mut self.peers, table) {
-            self.read_changed_users(now);
-        }
-        self.clients.accounts.tell(&mut self.peers);
-    }
-
-    pub(crate) fn run_catch_up(&mut self, now: Now) {
-        let (is_lost, votes) = (self.voting.formation.is_lost(), self.votes());
-        self.admin.watch_leader(now.mono, &self.strong);
-        self.admin.watch_copy(is_lost, votes, &self.peers, &self.strong);
-    }
-
-    pub(crate) fn end_turn_of_clients(&mut self, now: Now) {
-        self.clients.table.end_turn(now, &mut self.admin);
-        self.forget_closed();
-    }
-
-    pub(crate) fn end_turn_of_scripts(&mut self, now: Now) {
-        for denial in self.strong.lua.end_turn() {
-            // The client may be one of another node.
-            self.admin.observer.deny(now, denial, String::new());
-        }
-    }
 
     /// The clients, and what their requests consult when they wait for other members.
     #[inline]
-    const fn copies(&mut self, now: Now) -> (&mut Clients, &mut Feed, Copies<'_>) {
+    pub(crate) const fn copies(&mut self, now: Now) -> (&mut Clients, &mut Feed, Copies<'_>) {
         let (votes, synced) = (self.votes(), self.settings().synced);
         let (timing, stops) = (&self.setup.timing, self.stopping.draining.is_some());
         let Self { clients, admin, members, replica, peers, strong, .. } = self;

@@ -1,6 +1,9 @@
 //! Who leads three nodes in memory, and whether they have the same keys.
 
-use base::time::Millis;
+use base::{
+    probe::{Mutant, plant},
+    time::Millis,
+};
 use harness::cluster::{Cluster, Setup};
 
 /// With the node that leads.
@@ -32,4 +35,26 @@ fn a_leader_stays_if_all_disks_stall() {
     cluster.ask(client, b"INCR n\n");
     cluster.advance(Millis(10_000));
     assert_eq!(cluster.node(leader).and_then(|at| at.raft().leads()), term);
+}
+
+/// A deposed leader that keeps a lost write is the fault here.
+#[test]
+fn a_member_whose_keys_differ_says_so() {
+    for bug in [None, Some(Mutant::NoUndo)] {
+        let (mut cluster, first) = three();
+        let (own, other) = (cluster.connect(first), cluster.connect((first + 1) % 3));
+        plant(bug);
+        (1..3).for_each(|next| cluster.stall(first, (first + next) % 3));
+        cluster.ask(own, b"SET lost write\n");
+        cluster.advance(Millis(5000));
+        cluster.heal();
+        // A pass over all databases.
+        for _ in 0..40 {
+            cluster.advance(Millis(100));
+            cluster.ask(other, b"INCR n\n");
+        }
+        plant(None);
+        let status = String::from_utf8(cluster.ask(own, b"STATUS\n")).expect("text");
+        assert_eq!(status.contains("differ from the leader's"), bug.is_some(), "{status}");
+    }
 }

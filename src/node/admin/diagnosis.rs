@@ -26,7 +26,14 @@ impl View<'_> {
         let behind = self.catch_up_problem().map(|text| (Kind::CatchingUp, text.to_owned()));
         let leader =
             self.leader_problem().filter(|_| stuck.is_none()).map(|text| (Kind::NoLeader, text));
-        let all = [stuck.or_else(|| self.member_problem()), leader, clock, disaster, behind];
+        let all = [
+            stuck.or_else(|| self.member_problem()),
+            leader,
+            clock,
+            disaster,
+            behind,
+            self.digest_problem(),
+        ];
         let all = all.into_iter().flatten();
         all.chain(self.shortages()).map(|(kind, text)| Problem { kind, text }).collect()
     }
@@ -70,6 +77,17 @@ impl View<'_> {
              databases there; restart nodes until all have the same setting"
         );
         (!others.is_empty()).then_some((Kind::DatabasesDiffer, text))
+    }
+
+    fn digest_problem(&self) -> Option<(Kind, String)> {
+        let (differed, checked) = (self.strong.digests.differed, self.strong.digests.checked);
+        let text = || {
+            format!(
+                "keys of this node differ from the leader's, in {differed} of {checked} comparisons since its start; keep \
+             a copy of each node's directory, and replace that of the node which differs from the others"
+            )
+        };
+        (differed > 0).then(|| (Kind::KeysDiffer, text()))
     }
 
     fn member_problem(&self) -> Option<(Kind, String)> {

@@ -22,11 +22,12 @@ pub(crate) enum Kind {
     CatchingUp,
     NoLeader,
     DatabasesDiffer,
+    KeysDiffer,
 }
 
 impl Kind {
     /// In the order of their declaration.
-    pub(super) const NAMES: [&str; 15] = [
+    pub(super) const NAMES: [&str; 16] = [
         "stuck",
         "no_majority",
         "member_down",
@@ -42,6 +43,7 @@ impl Kind {
         "catching_up",
         "no_leader",
         "databases_differ",
+        "keys_differ",
     ];
 
     pub(super) const fn name(self) -> &'static str {
@@ -54,7 +56,7 @@ impl Kind {
             Self::NoMajority | Self::MemberDown => None,
             Self::Stuck => Some("stuck"),
             Self::Displaced => Some("displaced"),
-            Self::CatchingUp => Some("copy"),
+            Self::CatchingUp | Self::KeysDiffer => Some("copy"),
             Self::NoLeader => Some("outage"),
             Self::DatabasesDiffer => Some("databases"),
             Self::ClockWrong => Some("clock"),

@@ -51,7 +51,7 @@ mod scripts;
 mod sleep;
 pub(crate) mod state;
 mod strangers;
-mod strong;
+pub(crate) mod strong;
 mod wait;
 
 pub(crate) use inquiry::{About, Inquiry};

@@ -4,18 +4,21 @@ use std::borrow::Cow;
 
 use super::{entrance::NO_USERS, executor::Executor};
 use crate::{
-    Node,
+    LinkId,
     admin::{
+        Admin,
         observer::Observer,
         slow_log::{self, Asker},
         stats::Stats,
     },
-    client::state::Client,
-    client::state::ClientInfo,
-    conn::{After, Connection, Note, Submission},
+    client::{
+        connections::Connections,
+        state::{Client, ClientInfo},
+    },
+    conn::{After, Connection, Note, Submission, Ticket},
     recovery::refusal::Refusal,
     reply_to::IN_DOUBT,
-    strong::{Batch, Outcome},
+    strong::{Batch, Engine, Outcome},
 };
 use base::{
     buffer::OutBuf,
@@ -89,45 +92,40 @@ impl Executor<'_> {
     }
 }
 
-impl Node {
-    /// Gives connections the replies that may leave.
-    pub(crate) fn deliver_strong(&mut self, now: Now) {
-        while let Some((link, batch, replies, outcome)) = self.strong.poll_over() {
-            let failures = match outcome {
-                Outcome::Answered => None,
-                Outcome::Failed { end, is_in_doubt } => Some(failures(
-                    &self.voting.recovery.refusal(&self.peers, "no majority answered in time"),
-                    batch,
-                    end,
-                    is_in_doubt,
-                )),
-            };
-            let replies = failures.as_ref().unwrap_or(replies);
-            let flushes = batch
-                .places
-                .front()
-                .filter(|_| batch.after == After::FlushAll && !is_error(batch, replies, 0));
-            let (flushes, mut is_backed_up) = (flushes.map(|place| place.ticket), false);
-            if let Some(Client { connection, client_info, .. }) = self.clients.table.get(link) {
-                count(
-                    (&mut self.admin.observer, &mut self.admin.stats),
-                    now,
-                    (connection, client_info),
-                    batch,
-                    replies,
-                );
-                if flushes.is_none() {
-                    self.clients.table.give(link, |Client { connection, .. }, limits| {
-                        give(connection, limits, batch, replies);
-                        is_backed_up = connection.is_backed_up(limits);
-                        true
-                    });
-                }
-            }
-            self.strong.on_delivered(now.mono, link, is_backed_up);
-            flushes.into_iter().for_each(|ticket| self.flush_others(now, (link, ticket)));
-        }
+/// Gives a connection the replies of the next attempt that is over. Returns false if there is none. The reply to a
+/// FLUSHALL is not due yet: `flush` gets its place.
+#[inline]
+pub(crate) fn deliver(
+    now: Now,
+    (strong, table, admin): (&mut Engine, &mut Connections, &mut Admin),
+    refusal: impl FnOnce() -> Refusal,
+    flush: &mut Option<(LinkId, Ticket)>,
+) -> bool {
+    let Some((link, batch, replies, outcome)) = strong.poll_over() else { return false };
+    let failures = match outcome {
+        Outcome::Answered => None,
+        Outcome::Failed { end, is_in_doubt } => Some(failures(&refusal(), batch, end, is_in_doubt)),
+    };
+    let (replies, mut is_backed_up) = (failures.as_ref().unwrap_or(replies), false);
+    if batch.after == After::FlushAll && !is_error(batch, replies, 0) {
+        *flush = batch.places.front().map(|place| (link, place.ticket));
     }
+    table.give(link, |Client { connection, client_info, .. }, limits| {
+        count(
+            (&mut admin.observer, &mut admin.stats),
+            now,
+            (connection, client_info),
+            batch,
+            replies,
+        );
+        if flush.is_none() {
+            give(connection, limits, batch, replies);
+            is_backed_up = connection.is_backed_up(limits);
+        }
+        flush.is_none()
+    });
+    strong.on_delivered(now.mono, link, is_backed_up);
+    true
 }
 
 /// The errors for the requests of a batch up to `end`.

@@ -4,7 +4,6 @@
 //! strictly in order: a frame at another position than the next closes the link. One acknowledgement
 //! covers all frames that arrived together.
 
-pub(crate) use crate::peers::hangup::Hangup;
 use crate::{
     LinkId,
     ctx::Exchange,

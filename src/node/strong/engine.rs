@@ -196,6 +196,10 @@ impl Engine {
         }
     }
 
+    pub(crate) const fn incarnation(&self) -> u64 {
+        self.incarnation
+    }
+
     pub(crate) const fn is_started(&self) -> bool {
         self.incarnation > 0
     }

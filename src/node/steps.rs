@@ -1,0 +1,410 @@
+//! What a node does in a turn besides taking its inputs: what timers make due, and the steps that end the turn.
+//!
+//! It owns no state. It calls the parts in their order, and hands each what it needs of the others.
+
+use crate::{
+    Action, Node,
+    capacity::{Cache, Candidate, disk::Fullness},
+    client::{self, Bench, Clients, Input, local},
+    ctx::{ctx, exchange},
+    peers::{OldTableShown, Service, timers::Due},
+    strong::{Engine, LONG_WORK, Turn},
+    wire::Frame,
+};
+use base::{
+    buffer::move_bytes,
+    members::Votes,
+    probe::{Hook, Mutant, planted, reached},
+    record::Db,
+    time::{Earliest, Instant, Now},
+};
+use data::command::op::{self, Op};
+use raft::Mark;
+
+/// Slots of the old table that one turn drops.
+const SLOTS_PER_TURN: u32 = 32;
+const NO_MAJORITY: &str = "no majority answered in time";
+
+/// The end of a turn, and timers.
+impl Node {
+    /// The inputs of a turn are over: sends the questions that its requests need, all at once. Part of
+    /// [`crate::turn::finish_turn`].
+    pub fn end_inputs(&mut self, now: Now) {
+        let now = self.peers.clock.read(now);
+        self.admin.observer.on_turn(now);
+        self.checkpoint.keep_fresh(now, self.setup.limits.checkpoint_rest);
+        self.capacity.disk.watch(now, &self.replica, &mut self.checkpoint);
+        if self.voting.poll_heard(now.mono, &self.peers) {
+            self.begin_voting(now);
+        }
+        if self.membership.due_at.is_some() {
+            self.run_membership(now);
+        }
+        if self.peers.service != Service::Full {
+            self.run_relays(now);
+        }
+        if self.admin.observer.settings.memory_max > 0 || self.capacity.eviction.due_at.is_some() {
+            self.evict(now);
+        }
+        self.end_turn_of_strong(now);
+        self.quorum.end_turn(&mut ctx!(self, now));
+        self.removal.maybe_whole(&mut ctx!(self, now));
+        self.run_recovery(now);
+        let (clients, _, mut copies) = self.copies(now);
+        clients.waits.run(&mut copies, &mut clients.table);
+        clients.locates.run(&copies, &mut clients.table);
+        clients.sleeps.run(now, copies.stops, &mut clients.table);
+        if !planted(Mutant::UsersNotReread) {
+            self.read_changed_users(now);
+        }
+        self.run_admission(now);
+        self.admin.watch_leader(now.mono, &self.strong);
+        self.admin.watch_copy(
+            self.voting.formation.is_lost(),
+            self.voting.recovery.votes(),
+            &self.peers,
+            &self.strong,
+        );
+        self.removal.expect_expiry(now.mono, &self.replica.store);
+        for (origin, answer) in self.quorum.take_outcomes() {
+            self.deliver_answer(now, origin, answer);
+        }
+        self.clients.table.end_turn(now, &mut self.admin);
+        self.forget_closed();
+        self.send_frames(now);
+        for denial in self.strong.lua.end_turn() {
+            // The client may be one of another node.
+            self.admin.observer.deny(now, denial, String::new());
+        }
+        self.peers.logs.note(now, &mut self.replica.group_commit, false);
+    }
+
+    pub(crate) fn run_timers(&mut self, now: Now) {
+        self.run_link_timers(now);
+        self.peers.check_clock(now);
+        self.clients.close_overdue(now, &mut self.admin.stats);
+        self.forget_closed();
+        let is_full = self.is_log_full() || self.is_loaded();
+        self.clients.pauses.look(now, is_full, &mut self.clients.table);
+        if self.stopping.draining.is_some_and(|until| until <= now.mono) {
+            self.stopping.overdue = true;
+        }
+    }
+
+    fn run_link_timers(&mut self, now: Now) {
+        let pings = self.peers.pings_until(now.mono, &self.setup.timing);
+        for id in self.members.peers().collect::<Votes>().iter(self.peers.ids) {
+            let (position, is_apart) =
+                (self.voting.position(&self.replica.group_commit), self.is_apart());
+            let ctx = &mut exchange!(self, now);
+            match ctx.run_timers(id, pings, position, is_apart) {
+                Due::Nothing => {}
+                Due::Dial => self.actions.push_back(Action::Dial(id)),
+                Due::GaveUp => self.clients.accounts.admission.on_silence(),
+                Due::Silent(link) => {
+                    self.clients.accounts.admission.on_silence();
+                    self.close(now, link);
+                }
+                Due::Talk { link, is_pinged, repairs } => {
+                    if is_pinged {
+                        self.removal.look_at_watermark(ctx, &self.voting.recovery);
+                        ctx.tell_watermark(id, link, false);
+                    }
+                    if repairs {
+                        ctx.start_repair(id, link);
+                    }
+                }
+            }
+        }
+        for link in self.links.silent(now.mono, self.setup.timing.silence) {
+            tracing::debug!(link = link.0, "node connection closed: nothing was heard on it");
+            self.close(now, link);
+        }
+    }
+
+    /// The next time that [`Node::run_timers`] has something to do. Asked after each turn.
+    pub(crate) fn next_timer(&self) -> Option<Instant> {
+        let mut due = Earliest::NONE;
+        self.peers.note_timers(&self.links, &self.setup.timing, &mut due);
+        due.maybe(self.voting.next_timer());
+        due.maybe(self.membership.due_at);
+        due.maybe(self.removal.next_timer());
+        due.maybe(self.rounds.next_timer());
+        self.clients.note_timers(&mut due);
+        due.maybe(self.stopping.draining.filter(|_| !self.stopping.overdue));
+        due.maybe(self.strong.next_timer());
+        due.maybe(self.quorum.next_deadline());
+        due.maybe(self.capacity.eviction.due_at);
+        due.get()
+    }
+
+    pub(crate) fn tick(&mut self, now: Now) {
+        if let Some(obstacle) = self.voting.recovery.new_obstacle(&self.peers, now.mono) {
+            tracing::warn!("all databases but 2 are stuck: {obstacle}");
+        }
+        let is_stopping = self.stopping.draining.is_some();
+        if self.votes() && !is_stopping && !self.capacity.disk.is_cut_off {
+            let patience = self.setup.timing.silence;
+            self.admin.observer.reach.look(now.mono, &self.members, &self.peers, patience);
+        }
+        let (rounds, ctx, parts) = &mut self.rounds(now);
+        rounds.run(ctx, parts, is_stopping);
+
+        if self.quorum.next_deadline().is_some_and(|deadline| deadline <= now.mono) {
+            let refusal = self.voting.recovery.refusal(&self.peers, NO_MAJORITY);
+            let (quorum, mut ctx) = self.quorum(now);
+            quorum.expire(&mut ctx, &refusal);
+        }
+    }
+}
+
+/// Clients, and eviction.
+impl Node {
+    /// Whether a client or a background job can go on at once.
+    pub(crate) fn can_resume_clients(&self) -> bool {
+        let can_resume = self.clients.table.resumable() > 0 || self.clients.scripts.has_waiting();
+        (can_resume && !self.holds_clients()) || self.can_run_background()
+    }
+
+    /// Goes on with clients that have read enough of their replies.
+    pub(crate) fn resume_clients(&mut self, now: Now) {
+        for _ in 0..self.clients.table.resumable() {
+            // The requests of all of them could make a batch that is too large for the log.
+            if self.holds_clients() {
+                break;
+            }
+            let Some(link) = self.clients.table.poll_resumable() else { break };
+            self.run_client(now, link, Input::Resume);
+        }
+    }
+
+    pub(crate) fn resume_scripts(&mut self, now: Now) {
+        loop {
+            let may = !self.strong.lua.is_busy() && !self.holds_clients();
+            let Some(link) = self.clients.scripts.poll_waiting(may) else { break };
+            self.run_client(now, link, Input::Resume);
+        }
+    }
+
+    fn can_run_background(&self) -> bool {
+        let is_durable = |batch| self.replica.group_commit.is_durable(batch);
+        self.clients.background.is_ready(is_durable) && !self.is_log_full() && !self.is_crowded()
+    }
+
+    pub(crate) fn run_background(&mut self, now: Now) {
+        if !self.can_run_background() {
+            return;
+        }
+        let Clients { background, fan_outs, table, .. } = &mut self.clients;
+        let (replica, peers) = (&mut self.replica, &mut self.peers);
+        let traffic = &mut self.admin.stats.traffic;
+        let bench = &mut Bench { now, replica, peers, fan_outs, table, traffic };
+        let Some(mut job) = background.run(bench) else { return };
+        job.spread(|origin, db, op| match (db, self.peers.service) {
+            (Db::EVENTUAL, Service::Relayed) => self.peers.relays.submit(now.mono, origin, op),
+            _ => self.execute_here(now, origin, db, op),
+        });
+        self.clients.background.put_back(job);
+    }
+
+    /// Evicts keys until the data are within the limit, or this turn has done its share.
+    pub(crate) fn evict(&mut self, now: Now) {
+        if !self.capacity.eviction.begin(now, &self.replica.store, &self.admin.observer.settings) {
+            return;
+        }
+        while let Some((Candidate { db, strong_db, key, .. }, size)) = self.next_victim(now) {
+            if db == Db::QUORUM {
+                let origin =
+                    self.capacity.eviction.expect_answer(size, &self.admin.observer.settings);
+                self.execute_here(now, origin, db, &Op::new(&key, op::Action::Delete));
+            } else {
+                self.capacity.eviction.evicted += u64::from(match db {
+                    Db::STRONG => self.with_strong(now, |it, turn| it.evict(turn, strong_db, &key)),
+                    _ => local::delete(now, (&mut self.replica, &mut self.peers), db, &key),
+                });
+            }
+        }
+        self.strong.propose(&self.replica.store.strong);
+    }
+
+    fn next_victim(&mut self, now: Now) -> Option<(Candidate, u32)> {
+        let cache = Cache {
+            store: &self.replica.store,
+            settings: &self.admin.observer.settings,
+            usage: &self.capacity.usage,
+            peers: &self.peers,
+            quorum: self.members.quorum(),
+            is_held_up: self.is_log_full() || self.capacity.disk.is_stalled(),
+            takes_strong: self.strong.takes_writes(),
+            takes_quorum: self.votes() && !self.is_crowded(),
+        };
+        self.capacity.eviction.next_victim(now, &cache)
+    }
+
+    pub(crate) fn read_changed_users(&mut self, now: Now) {
+        if !self.replica.changed_users.is_empty() {
+            let settings = &mut self.admin.observer.settings;
+            self.clients.read_changed(now, &mut self.replica, &self.peers, settings);
+            self.forget_closed();
+        }
+    }
+
+    pub(crate) fn run_admission(&mut self, now: Now) {
+        let (votes, is_first) = (self.votes(), self.map().is_first());
+        let Clients { accounts, table, .. } = &mut self.clients;
+        let data = accounts.own_data(votes, &self.voting.formation, is_first);
+        if accounts.admit(now, data, &mut self.replica, &mut self.peers, table) {
+            self.read_changed_users(now);
+        }
+        self.clients.accounts.tell(&mut self.peers);
+    }
+}
+
+/// The strong databases.
+impl Node {
+    /// See [`Engine::mark`].
+    pub(crate) fn mark_strong(&mut self, now: Now, mark: Mark) {
+        self.with_strong(now, |strong, turn| strong.mark(turn, mark));
+    }
+
+    /// The cluster has formed, and this node knows whether it has lost data.
+    pub(crate) fn start_strong(&mut self, now: Now) {
+        let incarnation = self.incarnation();
+        self.with_strong(now, |strong, turn| strong.start(turn, incarnation));
+    }
+
+    fn end_turn_of_strong(&mut self, now: Now) {
+        if !self.strong.is_started() {
+            self.strong.is_new = !self.voting.formation.has_formed() && !self.replica.has_chosen();
+        } else if self.strong.incarnation() < self.incarnation() {
+            // Peers have made it take a higher incarnation.
+            self.start_strong(now);
+        }
+        self.note_links();
+        if self.strong.founds() && self.votes() {
+            self.run_founding();
+        }
+        self.capacity.usage.take_untold(|keys| self.strong.tell_used(keys));
+        self.with_strong(now, Engine::end_turn);
+        let mut flush = None;
+        while client::strong::deliver(
+            now,
+            (&mut self.strong, &mut self.clients.table, &mut self.admin),
+            || self.voting.recovery.refusal(&self.peers, NO_MAJORITY),
+            &mut flush,
+        ) {
+            flush.take().into_iter().for_each(|place| self.flush_others(now, place));
+        }
+        self.strong.take_frames(|to, is_answer, frames| {
+            let Some(peer) = self.peers.get_mut(to) else { return };
+            move_bytes(frames, if is_answer { &mut peer.says } else { &mut peer.asks });
+        });
+        if self.strong.needs_checkpoint() {
+            self.checkpoint.want();
+        }
+        if self.strong.will_be_busy() {
+            self.be_patient(now, self.members.peers().collect());
+        }
+        if self.can_drop_old_records()
+            && self.replica.old.drop_before(
+                &mut self.replica.store,
+                self.strong.founding().next_slot,
+                SLOTS_PER_TURN,
+            )
+        {
+            self.checkpoint.want();
+        }
+        if self.strong.raft.committed_map().epoch > self.map().epoch {
+            reached(Hook::MapChosen);
+            self.adopt(now, self.strong.raft.committed_map().clone());
+        }
+    }
+
+    /// Whether the old table has records that this node's log has too, committed and durably.
+    pub(crate) fn can_drop_old_records(&self) -> bool {
+        self.replica.old.dropped() < self.strong.founding().next_slot
+            && self.strong.is_whole()
+            && self.strong.applied().index <= self.strong.raft.durable()
+    }
+
+    /// A leader appends its old table once it has merged one of each majority: that has every acknowledged write.
+    fn run_founding(&mut self) {
+        let heard = self.strong.followers_heard().among(self.peers.voting());
+        let shown = self
+            .peers
+            .iter()
+            .filter(|peer| peer.old_table == OldTableShown::Whole)
+            .map(|peer| peer.id);
+        let sources =
+            shown.collect::<Votes>().among(heard).with(Votes::from_iter([self.members.me()]));
+        let needs_none = self.voting.formation.has_formed_empty()
+            || self.strong.founding().next_slot >= self.setup.slots;
+        if needs_none || self.peers.quorums.is_covered(sources) || planted(Mutant::OldTableOfOne) {
+            return self.strong.found(
+                &self.replica.store,
+                self.replica.old.highest(),
+                &mut self.rng,
+            );
+        }
+        for peer in self
+            .peers
+            .iter_mut()
+            .filter(|peer| heard.contains(peer.id) && peer.old_table == OldTableShown::No)
+        {
+            peer.old_table = OldTableShown::Asked;
+            peer.ask(&Frame::ShowAll);
+        }
+    }
+
+    pub(crate) fn with_strong<T>(
+        &mut self,
+        now: Now,
+        work: impl FnOnce(&mut Engine, &mut Turn<'_>) -> T,
+    ) -> T {
+        let is_reluctant = (self.stopping.draining.is_some()
+            && !planted(Mutant::StopsWithoutTransfer))
+            || !self.voting.recovery.votes()
+            || self.peers.clock.is_wrong()
+            || self.capacity.disk.space.fullness >= Fullness::Full
+            || (self.strong.raft.leads().is_some() && !self.is_dialed_by_quorum());
+        let turn = &mut Turn {
+            now,
+            tables: &mut self.replica.store.strong,
+            rng: &mut self.rng,
+            is_reluctant,
+        };
+        work(&mut self.strong, turn)
+    }
+
+    /// Followers send their requests on links that they dial. A leader that they can't dial serves only itself.
+    fn is_dialed_by_quorum(&self) -> bool {
+        let dialers = self.peers.iter().filter(|peer| peer.inbound.is_some()).map(|peer| peer.id);
+        self.peers.quorums.is_met(dialers.chain([self.members.me()]).collect())
+    }
+
+    /// Tells the engine which of this node's own links have come and gone. One that is lost stays so for a round trip.
+    pub(crate) fn note_links(&mut self) {
+        let (strong, live) = (&mut self.strong, self.peers.in_reach());
+        if strong.connected != live {
+            strong
+                .connected
+                .without(live)
+                .iter(self.peers.ids)
+                .for_each(|member| strong.on_disconnected(member));
+            live.without(strong.connected)
+                .iter(self.peers.ids)
+                .for_each(|member| strong.on_connected(member));
+        }
+    }
+
+    /// The links with these members stay open through long work.
+    pub(crate) fn be_patient(&mut self, now: Now, members: Votes) {
+        let peers = self.peers.iter().filter(|peer| members.contains(peer.id));
+        for link in peers.flat_map(|peer| [peer.inbound, peer.link()]).flatten() {
+            self.links
+                .peer_mut(link)
+                .into_iter()
+                .for_each(|open| open.heard = now.mono + LONG_WORK);
+        }
+    }
+}
