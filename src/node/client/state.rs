@@ -1,16 +1,20 @@
 //! What a node knows of one client.
 
-use std::{
-    hash::{Hash, Hasher},
-    net::{IpAddr, Ipv4Addr, SocketAddr},
-};
+use std::hash::{Hash, Hasher};
 
-use crate::{Proof, admin::load::Asked, conn::Connection};
+use crate::{
+    Addresses, LinkId, Proof,
+    admin::load::Asked,
+    conn::{Connection, Ticket},
+};
 use base::{
     record::Db,
     time::{Instant, Now},
 };
 use data::acl::PasswordHash;
+
+/// Whom a reply is for: a client, and the place among its replies.
+pub(crate) type Caller = (LinkId, Ticket);
 
 /// The other end of an accepted link.
 #[derive(Clone, Debug, Hash)]
@@ -29,21 +33,14 @@ pub(crate) struct Client {
     pub(crate) asked: Asked,
 }
 
-/// The addresses of an accepted connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Addresses {
-    /// The client's.
-    pub from: SocketAddr,
-    /// The node's.
-    pub to: SocketAddr,
+/// Clients that connected while the node recovered, and were answered by its driver.
+#[derive(Debug, Default)]
+pub struct Connected {
+    /// Open links. The connection is `None` if nothing was read from it yet.
+    pub links: Vec<(LinkId, Addresses, Option<Box<Connection>>)>,
+    /// The number of connections so far, which is the ID of the last one.
+    pub count: u64,
 }
-
-impl Addresses {
-    /// For simulated connections.
-    pub const UNKNOWN: Self = Self { from: NOWHERE, to: NOWHERE };
-}
-
-const NOWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ClientInfo {
