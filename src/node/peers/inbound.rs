@@ -9,6 +9,7 @@ use crate::{
     ctx::Exchange,
     links::Side,
     loss::NotVoting,
+    peers::hangup::Hangup,
     peers::{
         Cursor, OldTableShown, Peer, Peers,
         repair::{self, Wanted},
