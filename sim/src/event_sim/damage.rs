@@ -78,7 +78,12 @@ impl Drive {
             let frames = frames(&bytes);
             let left = frames.len().saturating_sub(chance.between(1, 8) as usize);
             let end = left.checked_sub(1).map_or(HEADER_SIZE, |last| frames[last].end);
-            self.medium.put(newest, &bytes[..end.min(bytes.len())]);
+            let (kept, gone) = bytes.split_at(end.min(bytes.len()));
+            self.medium.put(newest, kept);
+            if !self.everysec && !self.is_closed() {
+                let cut = self.cut.get_or_insert_with(|| (newest.clone(), Vec::new()));
+                cut.1.splice(..0, gone.iter().copied());
+            }
         } else {
             let fates: &[Fate] = chance.pick(&[&[Fate::Lost][..], &[Fate::Kept, Fate::Lost]]);
             self.medium.lose_power(&mut || chance.pick(fates), &mut |count| count);
@@ -90,6 +95,17 @@ impl Drive {
         let lost = last < if self.everysec { seen.last } else { seen.synced };
         self.note_shorter(lost);
         lost
+    }
+
+    /// Undoes a cut that no start has seen when the power fails. Only the machine's memory was sure to know of it, so
+    /// nothing could tell this log from a whole one.
+    pub(super) fn undo_cut(&mut self) {
+        let Some((name, gone)) = self.cut.take() else { return };
+        if newest_segment(&data(&self.medium)) == Some(&name) {
+            let whole = [self.medium.bytes(&name).unwrap_or_default(), &gone].concat();
+            self.medium.put(&name, &whole);
+            self.forgets = false;
+        }
     }
 
     /// The machine forgets the length of the log, if other nodes know that it was longer. They name

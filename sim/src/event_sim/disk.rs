@@ -81,6 +81,8 @@ pub(super) struct Drive {
     pub(super) seen: Option<Extent>,
     /// The file and bit that were flipped, if no incarnation has started since.
     pub(super) rotten: Option<(String, usize)>,
+    /// The same for the segment that was cut, and its lost end.
+    pub(super) cut: Option<(String, Vec<u8>)>,
 }
 
 #[derive(Debug)]
@@ -145,7 +147,7 @@ impl Drive {
         if std::mem::take(&mut self.forgets) && loss == Loss::None {
             self.wrong = Some("does not say that it may have lost what was not synced");
         }
-        (self.loss, self.unsynced) = (loss, false);
+        (self.loss, self.unsynced, self.cut) = (loss, false, None);
         let found = Found::of(&opened, disaster);
         let mut appender = opened.appender;
         appender.set_segment_size(segment_size);
@@ -301,6 +303,7 @@ impl Drive {
     /// The power fails, after the process has ended.
     pub(super) fn lose_power(&mut self, chance: &mut Chance) {
         (self.outages, self.dirty_us, self.seen) = (self.outages + 1, None, None);
+        self.undo_cut();
         self.forgets |= std::mem::take(&mut self.unsynced);
         let fates: &[Fate] = match chance.below(4) {
             0 => &[Fate::Lost],
@@ -337,7 +340,7 @@ impl Drive {
     /// The machine gets another disk, and forgets the log.
     pub(super) fn replace(&mut self, medium: MemoryDisk) {
         (self.medium, self.rotten, self.shortened) = (medium, None, true);
-        self.seen = None;
+        (self.seen, self.cut) = (None, None);
         (self.closed, self.unsynced, self.forgets) = (false, false, false);
         self.plan_trouble();
     }
