@@ -19,6 +19,8 @@ const READ_MAX: usize = 40;
 /// links, and each must be answered within the timeout of one operation.
 const READ_AT_ONCE: usize = 8;
 const READ_AT_ONCE_SLOWLY: usize = 2;
+/// With so little room for replies a node takes a pipeline request by request, each with its own round of messages.
+const ONE_BY_ONE_SIZE: usize = 64;
 /// Messages are slow from this time on.
 const SLOW_MS: u64 = 50;
 const AGAIN_MS: u64 = 200;
@@ -140,6 +142,9 @@ impl World<'_> {
 
     fn read_at_once(&self) -> usize {
         let (far, busy) = self.slows();
+        if (far || busy) && self.case.config.limits.output_pause <= ONE_BY_ONE_SIZE {
+            return 1;
+        }
         if far || (busy && self.takes_few()) { READ_AT_ONCE_SLOWLY } else { READ_AT_ONCE }
     }
 
