@@ -22,6 +22,17 @@ pub(super) struct UsersAtStart {
     versions: BTreeMap<Vec<u8>, Version>,
     /// With users on its own disk it waits for those of the others only for some time.
     until_us: u64,
+    /// It had them all after its last turn.
+    has_all: bool,
+    /// When it last gave one up, as it does with what a removed node has written (M11).
+    dropped_us: Option<u64>,
+}
+
+impl UsersAtStart {
+    fn missing(&self, node: &Node) -> Option<&[u8]> {
+        let mut versions = self.versions.iter();
+        versions.find(|(user, had)| version_of(node, user) < **had).map(|(user, _)| &user[..])
+    }
 }
 
 fn version_of(node: &Node, user: &[u8]) -> Version {
@@ -45,8 +56,19 @@ impl World<'_> {
             let is_empty = node.new_directory_id().is_some();
             let patience_us = self.case.config.timing.request.0 * 500;
             let until_us = if is_empty { u64::MAX } else { self.net.now_us + patience_us };
-            UsersAtStart { node: id, since_us: self.net.now_us, versions, until_us }
+            let (since_us, has_all, dropped_us) = (self.net.now_us, false, None);
+            UsersAtStart { node: id, since_us, versions, until_us, has_all, dropped_us }
         });
+    }
+
+    /// After a turn.
+    pub(super) fn follow_users(&mut self, id: usize) {
+        let start = self.users_at_start.as_mut().filter(|start| start.node == id);
+        let (Some(start), Some(node)) = (start, &self.hosts[id].node) else { return };
+        let has_all = start.missing(node).is_none();
+        if std::mem::replace(&mut start.has_all, has_all) && !has_all {
+            start.dropped_us = Some(self.net.now_us);
+        }
     }
 
     /// A client has got the reply to this entry of the history.
@@ -59,9 +81,11 @@ impl World<'_> {
         if !is_served || !is_strong || !is_due || self.net.now_us > start.until_us {
             return;
         }
-        let Some(node) = self.node(start.node) else { return };
-        let mut versions = start.versions.iter();
-        if let Some((user, _)) = versions.find(|(user, had)| version_of(node, user) < **had) {
+        // The request may have been let in, and its reply sent, while the node still had them.
+        if start.dropped_us.is_some_and(|dropped_us| entry.start_us <= dropped_us) {
+            return;
+        }
+        if let Some(user) = self.node(start.node).and_then(|node| start.missing(node)) {
             let (id, user) = (start.node, String::from_utf8_lossy(user));
             let detail = format!(
                 "n{id} serves without the change of {user} that all others had when it started"
