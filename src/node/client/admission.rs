@@ -95,6 +95,11 @@ impl Admission {
         self.has_users = true;
     }
 
+    /// This node has dropped users that it had copied, so clients wait until it has compared them again.
+    pub(crate) const fn begin_again(&mut self) {
+        (self.stage, self.has_users) = (Stage::Waiting { until: None }, false);
+    }
+
     pub(crate) const fn on_silence(&mut self) {
         self.has_met_silence = true;
     }

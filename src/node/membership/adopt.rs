@@ -11,7 +11,7 @@ use crate::{
 use base::{
     members::{ClusterIdentity, Intent, Map, Members, Stage},
     probe::{Hook, reached},
-    record::{Ballot, NodeId},
+    record::{Ballot, Db, NodeId, Record},
     time::Now,
 };
 
@@ -175,6 +175,10 @@ impl Node {
         // The log knows whom it has met, also before a restart.
         let has_met = gone.iter().any(|id| self.membership.protocols.contains_key(id));
         if has_met && self.voting.formation.has_never_voted() {
+            let is_theirs = |user: Record<'_>| gone.contains(&user.version.node());
+            if self.replica.store.records(Db::USERS).any(is_theirs) {
+                self.clients.accounts.admission.begin_again();
+            }
             // Under a watermark they would count as deleted.
             self.replica.lose(false);
             self.replica.remove_versions_of(gone);
