@@ -168,7 +168,9 @@ impl Quorum {
 
     /// Does what a task needs next. Returns the next task of its key, if that can continue.
     fn decide(&mut self, ctx: &mut Ctx<'_>, number: Number) -> Option<Number> {
-        let barred = self.waits_for_flush(number);
+        // A learner that is behind the horizon refuses old records, and would take their keys for deleted.
+        let is_behind = !self.votes && ctx.replica.horizon.needed().is_some();
+        let barred = is_behind || self.waits_for_flush(number);
         let task = self.tasks.get(number).filter(|_| self.serves() && !barred)?;
         let own = || Report::of(ctx.replica, task.key());
         let quorums = self.quorums.off_by(-1, planted(Mutant::QuorumReadOne));
