@@ -5,7 +5,7 @@
 
 use crate::{
     candidate::{Candidate, Win},
-    entry::{Mark, Promise, Term},
+    entry::{Mark, Position, Promise, Term},
     follower::Follower,
     leader::Leader,
     local::{Config, Local, Timer},
@@ -118,7 +118,7 @@ impl Raft {
     ) {
         let Campaign { is_pre_vote, is_disaster, last } = campaign;
         let (own, Config { silence, stagger, .. }) = (self.local.log.last(), self.local.config);
-        let is_up_to_date = last >= own || flawed(Flaw::VotesForAnyLog);
+        let is_up_to_date = last >= own || self.gives_way_to(last) || flawed(Flaw::VotesForAnyLog);
         let is_free = match &self.role {
             _ if !is_pre_vote => self.local.promise.vote.is_none_or(|vote| vote == from),
             Role::Candidate { .. } => true,
@@ -141,6 +141,12 @@ impl Raft {
         }
         let mark = self.local.promise.mark;
         self.local.send(from, Body::Vote(Vote { is_pre_vote, is_granted, is_up_to_date, mark }));
+    }
+
+    /// A disaster recovery start can't go on from a damaged log, so it takes the next best one (L12). An empty one is
+    /// not worth the rest of the damaged one.
+    fn gives_way_to(&self, last: Position) -> bool {
+        self.is_damaged && self.local.promise.mark == Mark::Accepted && last.index.0 > 0
     }
 
     pub(crate) fn on_vote(&mut self, now: Instant, from: NodeId, vote: Vote, rng: &mut Rng) {

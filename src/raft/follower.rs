@@ -1,7 +1,7 @@
 //! A follower: it takes the entries of one leader, and acknowledges what its disk has.
 
 use crate::{
-    entry::{Index, Mark, Payload},
+    entry::{Index, Mark, Payload, Position},
     local::{Local, Timer},
     message::{Ack, Append, Body, Fitness, Round},
 };
@@ -69,6 +69,9 @@ impl Follower {
         if local.fitness == Fitness::Void {
             return true;
         }
+        if local.log.is_contradicted_by(previous) {
+            return false;
+        }
         if !local.log.matches(previous) {
             // The leader's entries before `previous` have no higher term than that one.
             let hint = local.log.last_within(previous.index.previous(), previous.term);
@@ -83,6 +86,9 @@ impl Follower {
                 && (incarnation == local.incarnation || flawed(Flaw::AnyNameUnmarks))
             {
                 self.name.get_or_insert(index);
+            }
+            if local.log.is_contradicted_by(Position { term: entry.term, index }) {
+                return false;
             }
             if index > local.log.base().index
                 && local.log.entry(index).is_none_or(|own| own.term != entry.term)

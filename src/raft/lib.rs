@@ -51,7 +51,7 @@ pub use crate::{
     entry::{Entry, Index, Mark, Payload, Position, Promise, Record, Snapshot, Term},
     leader::Refused,
     local::Config,
-    message::{Ack, Append, Body, Campaign, Fitness, Message, Round, Vote},
+    message::{Ack, Append, Body, Campaign, Fitness, Message, Round, Unfit, Vote},
     questions::Question,
-    raft::{Raft, Unfit},
+    raft::Raft,
 };

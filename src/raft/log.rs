@@ -78,6 +78,11 @@ impl Log {
         position.index < self.base.last.index || self.position(position.index) == Some(position)
     }
 
+    /// Whether a dropped entry can't have been this one: terms never go down along a log.
+    pub(crate) fn is_contradicted_by(&self, position: Position) -> bool {
+        position.index <= self.base.last.index && position.term > self.base.last.term
+    }
+
     /// The highest index up to `index` whose term is at most `term`; not below `base`.
     pub(crate) fn last_within(&self, index: Index, term: Term) -> Index {
         let within = self.entries.partition_point(|(entry, _)| entry.term <= term);

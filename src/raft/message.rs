@@ -1,6 +1,6 @@
 //! What members say to each other.
 
-use std::mem::discriminant;
+use std::{fmt, mem::discriminant};
 
 use crate::entry::{Entry, Index, Mark, Position, Term};
 
@@ -114,4 +114,19 @@ pub struct Vote {
     /// The candidate's log is at least as up to date as the voter's. A marked voter grants also without that (L11).
     pub is_up_to_date: bool,
     pub mark: Mark,
+}
+
+/// A record or message that no correct member writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Unfit(pub &'static str);
+
+impl Unfit {
+    /// A disaster recovery start can cause this one at a learner, whose log its election has not seen (L12).
+    pub const CONTRADICTION: Self = Self("the leader's log contradicts entries that must stay");
+}
+
+impl fmt::Display for Unfit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.0)
+    }
 }

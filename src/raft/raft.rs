@@ -1,6 +1,6 @@
 //! One member: all that its owner can tell it and ask of it.
 
-use std::{fmt, sync::Arc};
+use std::sync::Arc;
 
 use crate::{
     candidate::Candidate,
@@ -9,7 +9,7 @@ use crate::{
     leader::{Leader, Refused},
     local::{Config, Local, Timer},
     log::Log,
-    message::{Append, Body, Fitness, Message, Round},
+    message::{Append, Body, Fitness, Message, Round, Unfit},
     questions::{Question, Questions},
     voters::Tally,
 };
@@ -32,6 +32,8 @@ pub struct Raft {
     pub(crate) stands_at: Option<Timer>,
     /// It has no vote by its own map, but a candidate with an older log has asked for one.
     pub(crate) is_needed: bool,
+    /// See [`Raft::set_damaged`].
+    pub(crate) is_damaged: bool,
     questions: Questions,
     /// Before that it takes no part.
     pub(crate) is_started: bool,
@@ -42,16 +44,6 @@ pub(crate) enum Role {
     Candidate { votes: Candidate, is_disaster: bool },
     Follower(Follower),
     Leader(Box<Leader>),
-}
-
-/// A record or message that no correct member writes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Unfit(pub &'static str);
-
-impl fmt::Display for Unfit {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.0)
-    }
 }
 
 /// Starting.
@@ -65,6 +57,7 @@ impl Raft {
             pre_vote: None,
             stands_at: None,
             is_needed: false,
+            is_damaged: false,
             questions: Questions::default(),
             is_started: false,
         }
@@ -116,6 +109,11 @@ impl Raft {
     /// The owner knows that a map is in force: it is committed, or an operator has rescued the cluster with it.
     pub fn learn_map(&mut self, map: &Map) {
         self.local.learn(map);
+    }
+
+    /// The disk lacks a part of the state that the log begins with, so this member can never lead with that log.
+    pub const fn set_damaged(&mut self) {
+        self.is_damaged = true;
     }
 
     pub const fn set_fitness(&mut self, fitness: Fitness) {
@@ -424,7 +422,7 @@ impl Raft {
         if let Role::Follower(follower) = &mut self.role {
             follower.on_installed(snapshot.last.index);
         }
-        self.local.log = Log::new(snapshot);
+        (self.local.log, self.is_damaged) = (Log::new(snapshot), false);
         self.local.on_log_restored();
     }
 }
@@ -582,10 +580,6 @@ impl Raft {
         let fits = follower.on_append(&mut self.local, append);
         (self.pre_vote, self.is_needed) = (None, false);
         self.wait(heard, self.local.config.silence, rng);
-        if fits {
-            Ok(())
-        } else {
-            Err(Unfit("the leader's log contradicts entries that must stay"))
-        }
+        if fits { Ok(()) } else { Err(Unfit::CONTRADICTION) }
     }
 }

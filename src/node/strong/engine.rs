@@ -18,7 +18,7 @@ use super::{
 use crate::{LinkId, admin::count::Count, conn::Submission};
 use base::{
     limits::{Limits, Timing},
-    members::{Members, Votes},
+    members::{Members, Quorums, Votes},
     probe::{Hook, reached},
     record::{NodeId, Version},
     rng::Rng,
@@ -40,6 +40,8 @@ const SHORT_WORK_MAX: Millis = Millis(LONG_WORK.0 / 20);
 /// A member whose disk has taken no entry for so long should not lead: its entries pile up in memory, and then writes
 /// have to wait although a majority could take them.
 const SLOW_DISK: Millis = Millis(2000);
+/// Elections that have gone on for so many times the silence are not about to succeed.
+const SILENCES_UNTIL_STUCK: u64 = 4;
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Engine {
@@ -84,6 +86,8 @@ pub(crate) struct Engine {
     pub(super) now: Instant,
     /// The durable index, and since when later entries wait for the disk.
     unwritten_since: Option<(Index, Instant)>,
+    /// Since when this node knows no leader, although it reaches a quorum of the committed map.
+    leaderless_since: Option<Instant>,
     /// The disk gets what is due by this time: that of the last turn, or the end of time if this node stops.
     pub(super) writes_due: Instant,
 }
@@ -175,6 +179,7 @@ impl Engine {
             were_all_strong: false,
             now: Instant::ZERO,
             unwritten_since: None,
+            leaderless_since: None,
             writes_due: Instant::ZERO,
         }
     }
@@ -187,6 +192,7 @@ impl Engine {
                 "the checkpoint of the strong databases is damaged; this node needs a leader's copy"
             );
             self.content = Content::Missing;
+            self.raft.set_damaged();
         }
         if incarnation > self.incarnation {
             self.disown_attempts();
@@ -230,6 +236,13 @@ impl Engine {
         let is_current = self.applied().term == self.raft.term()
             && self.applied().index >= self.raft.leader_commit();
         self.has_recovered() && self.is_serving() && is_current
+    }
+
+    /// Whether elections have failed for long. They may although a majority of the adopted map votes: Raft counts by a
+    /// joint map as soon as a log has it.
+    pub(crate) fn finds_no_leader(&self) -> bool {
+        let patience = Millis(SILENCES_UNTIL_STUCK * self.timing.silence.0);
+        self.leaderless_since.is_some_and(|since| since + patience <= self.now)
     }
 
     /// How many clients wait for a leader.
@@ -363,6 +376,7 @@ impl Engine {
         let was_serving = self.is_serving();
         self.raft.end_turn(turn.now.mono, turn.rng);
         self.follow_log(turn);
+        self.watch_elections();
         // Nothing else may happen that would bring the turn for this work.
         self.work.is_left |=
             (self.founds() && !was_founding) || (self.is_serving() && !was_serving);
@@ -428,6 +442,14 @@ impl Engine {
         let earlier = self.unwritten_since.filter(|(before, _)| *before == durable);
         self.unwritten_since =
             (durable < self.raft.last().index).then(|| earlier.unwrap_or((durable, self.now)));
+    }
+
+    fn watch_elections(&mut self) {
+        let in_reach = self.connected.with(Votes::from_iter([self.me]));
+        let could_elect = self.is_started()
+            && self.raft.leader().is_none()
+            && Quorums::of(self.raft.committed_map()).is_met(in_reach);
+        self.leaderless_since = could_elect.then(|| self.leaderless_since.unwrap_or(self.now));
     }
 
     fn fitness(&self, turn: &Turn<'_>) -> Fitness {

@@ -10,7 +10,7 @@ use super::{
 };
 use base::probe::{Hook, reached};
 use base::{members::Map, record::NodeId, rng::Rng, time::Instant};
-use raft::{Fitness, Term};
+use raft::{Fitness, Mark, Term, Unfit};
 
 const MALFORMED: &str = "a message about the strong databases can't be read";
 
@@ -106,7 +106,12 @@ impl Engine {
             Message::Raft(bytes) => {
                 let (message, leader) =
                     (raft::Message::decode(bytes).ok_or(MALFORMED)?, self.raft.leader());
-                self.raft.handle(now, from, message, turn.rng).map_err(|unfit| unfit.0)?;
+                match self.raft.handle(now, from, message, turn.rng) {
+                    Err(Unfit::CONTRADICTION) if self.raft.promise().mark != Mark::None => {
+                        self.give_up_log()
+                    }
+                    outcome => outcome.map_err(|unfit| unfit.0)?,
+                }
                 if leader.is_none() && self.raft.leader() == Some(from) {
                     // This node may have had a new link while it knew of no leader.
                     self.forward_again(from);
@@ -140,6 +145,16 @@ impl Engine {
             Message::Busy { .. } | Message::Replies { .. } => {}
         }
         Ok(Heard::Nothing)
+    }
+
+    /// A disaster recovery start has gone on without entries that are committed here. This node is marked, so nobody
+    /// counts on them, and it takes a snapshot.
+    fn give_up_log(&mut self) {
+        tracing::warn!(
+            "the cluster has gone on from a log that lacks writes which this node has; it takes the leader's copy"
+        );
+        self.content = Content::Missing;
+        self.raft.set_fitness(Fitness::Void);
     }
 
     fn on_replies(&mut self, number: u64, bytes: &[u8]) -> Option<()> {
