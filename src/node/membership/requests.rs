@@ -9,6 +9,8 @@ use base::{
 
 const IN_DOUBT: &str =
     "INDOUBT no majority has confirmed the change in time; it may still be made. Ask again";
+const NO_LEADER: &str = "no leader is elected; during a change that may also take a majority of the members that \
+    stay. Start what is down. If that is gone for good: members rescue";
 
 /// A client's command. Its connection sends no other one meanwhile.
 #[derive(Clone, Debug, Hash)]
@@ -90,6 +92,9 @@ impl Node {
                  for good: members rescue"
             )));
         }
+        if self.strong.finds_no_leader() && !matches!(change, Change::Rescue { .. }) {
+            return Err(Objection::Unavailable(NO_LEADER.to_owned()));
+        }
         let answers = |id| id == self.members.me() || self.peers.in_reach().contains(id);
         let Some(next) = change.apply(self.members.map(), answers).map_err(Objection::Refused)?
         else {
@@ -104,7 +109,7 @@ impl Node {
                     self.members.name(id)
                 )
             }
-            (_, Change::Rescue { .. }) if reached >= needed => {
+            (_, Change::Rescue { .. }) if reached >= needed && !self.strong.finds_no_leader() => {
                 "a majority votes, so no rescue is needed; use: members remove ID --dead. That loses only the \
                  writes to database 2 that no other member has"
                     .to_owned()
