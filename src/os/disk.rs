@@ -30,14 +30,14 @@ use tracing::{debug, info};
 use super::{
     directory::Directory,
     log_thread::{self, AtOnce, LogJob, LogWriter, SyncTimes},
-    reports::{Report, Reporter, ReportsPanic},
+    reports::{Done, Report, Reporter, ReportsPanic},
     room::Room,
     stop::Stopper,
     unmerged::UnmergedFile,
 };
 use crate::config::Fsync;
 use base::members::Map;
-use log::{Appender, Batch, CheckpointWriter, DiskError, Seq};
+use log::{Appender, CheckpointWriter, DiskError, Seq};
 use node::{
     Append, ImagePart, Measured,
     turn::{Appended, Storage},
@@ -48,19 +48,6 @@ const IMAGE_PARTS_MAX: usize = 8;
 /// After each part the image thread sleeps this many times as long as the part took, to leave the disk to the
 /// log.
 const IMAGE_PACE: u32 = 2;
-
-/// What the disk has done.
-#[derive(Debug)]
-pub(super) enum Done {
-    /// This batch and all before it are durable.
-    Durable(Batch),
-    /// A checkpoint is complete.
-    Saved,
-    /// There was no room for a checkpoint.
-    NotSaved,
-    /// A part of a checkpoint is written; there is room for another.
-    Written,
-}
 
 /// Both threads, as the loop uses them.
 pub(super) struct DiskThreads {
@@ -170,17 +157,9 @@ impl DiskThreads {
                 self.segment = segment.or(self.segment);
                 Done::Durable(batch)
             }
-            Report::Saved => {
+            Report::Image(done) => {
                 self.parts -= 1;
-                Done::Saved
-            }
-            Report::NotSaved => {
-                self.parts -= 1;
-                Done::NotSaved
-            }
-            Report::Written => {
-                self.parts -= 1;
-                Done::Written
+                done
             }
         }))
     }
@@ -304,8 +283,7 @@ fn run_image(
     let (mut writer, disk) = (None, &mut disk);
     while let Ok(job) = jobs.recv() {
         let started = Instant::now();
-        let mut report =
-            if matches!(job, ImageJob::End) { Report::NotSaved } else { Report::Written };
+        let mut done = if matches!(job, ImageJob::End) { Done::NotSaved } else { Done::Written };
         let outcome = match job {
             ImageJob::Begin(start) => {
                 CheckpointWriter::begin(disk, owner, start).map(|begun| writer = Some(begun))
@@ -316,7 +294,7 @@ fn run_image(
             ImageJob::End => writer.take().map_or(Ok(()), |writer| {
                 let saved = writer.finish(disk)?;
                 debug!(bytes = saved.bytes, entries = saved.records, "checkpoint synced");
-                report = Report::Saved;
+                done = Done::Saved;
                 Ok(())
             }),
             ImageJob::Incarnation(number) => Ok(log::renumbered(&mut waiting_disk, number)?),
@@ -332,11 +310,11 @@ fn run_image(
             }
             outcome => outcome?,
         }
-        if matches!(report, Report::Written) {
+        if matches!(done, Done::Written) {
             // The log needs the same disk, and the same processor if there is only one.
             thread::sleep(started.elapsed() * IMAGE_PACE);
         }
-        reporter.send(Ok(report));
+        reporter.send(Ok(Report::Image(done)));
     }
     Ok(())
 }
@@ -358,7 +336,14 @@ mod tests {
         let mut found = 0;
         let mut replay =
             |entry: Entry<'_>| found += u64::from(matches!(entry, Entry::Known { .. }));
-        let opened = log::open(&mut directory, &home, 0, &Mode::Normal, &mut replay, &mut |_| {});
+        let opened = log::open(
+            &mut directory,
+            (&home, &log::RunInfo::default()),
+            0,
+            &Mode::Normal,
+            &mut replay,
+            &mut |_| {},
+        );
         (directory, opened.expect("it opens"), found)
     }
 
@@ -389,7 +374,7 @@ mod tests {
         let mut append = |disk: &mut DiskThreads, times: usize, sync: bool, rotate: bool| {
             batch += 1;
             let mut entries = entry.repeat(times);
-            let append = Append { batch: Batch(batch), entries: &mut entries, sync, rotate };
+            let append = Append { batch: log::Batch(batch), entries: &mut entries, sync, rotate };
             let appended = disk.append(append);
             assert!(entries.is_empty(), "the disk has them");
             appended
