@@ -337,7 +337,9 @@ impl Node {
             return self.leave(now, map);
         };
         let gone: Vec<NodeId> = self.members.peers().filter(|id| map.get(*id).is_none()).collect();
-        self.membership.distrust(&mut exchange!(self, now), &self.voting, &map, &gone);
+        if self.membership.distrust(&mut exchange!(self, now), &self.voting, &map, &gone) {
+            self.clients.accounts.admission.begin_again();
+        }
         gone.into_iter().for_each(|id| self.part_from(now, id));
         let merges = map.stage == Stage::Rescued && self.voting.formation.has_formed();
         if merges {

@@ -11,7 +11,7 @@ use crate::{
 use base::{
     members::{ClusterIdentity, Intent, Map, Members, Stage},
     probe::{Hook, reached},
-    record::{Ballot, NodeId},
+    record::{Ballot, Db, NodeId, Record},
     time::Instant,
 };
 use log::Entry;
@@ -98,28 +98,32 @@ impl Membership {
     }
 
     /// A node that has lost its map with its disk may have copied from nodes that were removed long ago (M11).
-    /// What the members have of their versions, they show again.
+    /// What the members have of their versions, they show again. Returns whether a user is among what it drops.
     pub(crate) fn distrust(
         &self,
         ctx: &mut Exchange<'_>,
         voting: &Voting,
         map: &Map,
         gone: &[NodeId],
-    ) {
+    ) -> bool {
         if !voting.formation.may_start_disaster()
             || voting.recovery.is_ready()
             || map.stage == Stage::Rescued
         {
-            return;
+            return false;
         }
         ctx.replica.watermarks.forget_donor_among(gone);
         // The log knows whom it has met, also before a restart.
         let has_met = gone.iter().any(|id| self.protocols.contains_key(id));
-        if has_met && voting.formation.has_never_voted() {
-            // Under a watermark they would count as deleted.
-            ctx.replica.lose(false);
-            ctx.replica.remove_versions_of(gone);
+        if !has_met || !voting.formation.has_never_voted() {
+            return false;
         }
+        let is_theirs = |user: Record<'_>| gone.contains(&user.version.node());
+        let drops_user = ctx.replica.store.records(Db::USERS).any(is_theirs);
+        // Under a watermark they would count as deleted.
+        ctx.replica.lose(false);
+        ctx.replica.remove_versions_of(gone);
+        drops_user
     }
 
     pub(crate) fn update_service(&self, ctx: &mut Exchange<'_>, voting: &Voting) {
