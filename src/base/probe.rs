@@ -87,6 +87,10 @@ named! {
         WatermarkRaised => "floor_raised",
         /// A node without a GC watermark has one again.
         WatermarkTaken => "floor_taken",
+        /// A blocking command begins to wait at the leader.
+        WaitBegun => "wait_begun",
+        /// The leader ends such a wait.
+        WaitEnded => "wait_ended",
         /// A flush came from a peer.
         FlushTaken => "flush_taken",
         /// The cluster has formed.
@@ -187,6 +191,14 @@ named! {
 named! {
     /// A planted bug.
     Mutant {
+        /// A follower does not tell the leader that a waiting client is gone.
+        ServesTheGone => "serves_the_gone",
+        /// A leader serves the waits of a member whose link is down.
+        ServesTheSilent => "serves_the_silent",
+        /// A wait that goes to a new leader gets its whole time again.
+        WaitsAnew => "waits_anew",
+        /// Waits are served only after the rest of the pipeline that has pushed.
+        WakesLate => "wakes_late",
         // The strong databases. The rules L1 to L12 are those of `docs/protocol.md`.
         /// L2: a deposed leader keeps the changes that were not committed.
         NoUndo => "no_undo",

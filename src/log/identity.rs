@@ -31,7 +31,7 @@
 //!   Earlier releases pass over it, and may have `unheard` with one such incarnation instead.
 //! - `members` are the founders. Once the members have changed, the format is 3, and a line `map` follows
 //!   with the map in Base64. The log may have a later one.
-//! - The format is 4, with or without a map, once the log has records of Raft.
+//! - The format is 4, with or without a map, once the log has records of Raft, and 5 once it has had a collection.
 //! - `checksum` is the xxh3 of the lines before it.
 //!
 //! The file is replaced as a whole: written under another name, synced and renamed.
@@ -59,8 +59,14 @@ const SIZE_MAX: u64 = 64 * 1024;
 const WITH_DIRECTORY_ID: u16 = 2;
 /// The format of a directory that releases of protocol 9 can't read.
 const WITH_MAP: u16 = 3;
-/// The format of one that no release before Raft can read.
-const WITH_RAFT: u16 = 4;
+
+/// What a directory has that earlier releases can't read, by the format of its identity.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Format {
+    Raft = 4,
+    /// Keys of other types than strings.
+    Collections = 5,
+}
 
 const TITLE: &str = "quorate identity";
 const EVERYSEC: &str = "everysec";
@@ -181,12 +187,12 @@ pub fn recovered<D: Disk>(disk: &mut D) -> Result<(), DiskError> {
     })
 }
 
-/// Records that the log has records of Raft, so that earlier releases refuse the directory by its format.
-pub fn upgraded<D: Disk>(disk: &mut D) -> Result<(), DiskError> {
-    if Identity::load(disk)?.is_ok_and(|identity| identity.has_raft) {
+/// Records what the log has, so that earlier releases refuse the directory by its format.
+pub fn upgraded<D: Disk>(disk: &mut D, format: Format) -> Result<(), DiskError> {
+    if Identity::load(disk)?.is_ok_and(|identity| identity.format >= Some(format)) {
         return Ok(());
     }
-    Identity::change(disk, |identity| Identity { has_raft: true, ..identity })
+    Identity::change(disk, |identity| Identity { format: Some(format), ..identity })
 }
 
 /// Records that the node goes on under a higher number: see [`History::renumber`].
@@ -208,7 +214,7 @@ pub(super) struct Identity {
     /// After a clean shutdown: the last frame before its mark.
     pub(super) ended: Option<Seq>,
     pub(super) history: History,
-    pub(super) has_raft: bool,
+    pub(super) format: Option<Format>,
 }
 
 impl Identity {
@@ -273,10 +279,10 @@ impl Identity {
 
     fn text(&self) -> String {
         let Home { cluster, node, slots, members, map } = &self.home;
-        let format = match (self.has_raft, map) {
-            (true, _) => WITH_RAFT,
-            (false, Some(_)) => WITH_MAP,
-            (false, None) => FORMAT,
+        let format = match (self.format, map) {
+            (Some(format), _) => format as u16,
+            (None, Some(_)) => WITH_MAP,
+            (None, None) => FORMAT,
         };
         let map = map.as_ref().map(|map| format!("map {}\n", BASE64_STANDARD.encode(map.encode())));
         let map = map.unwrap_or_default();
@@ -304,8 +310,8 @@ impl Identity {
         };
         let title = value(TITLE).and_then(|format| format.parse::<u16>().ok());
         let format = match title {
-            Some(format) if (FORMAT_OLDEST..=WITH_RAFT).contains(&format) => format,
-            Some(found) => return Err(Fault::Format { found, known: WITH_RAFT }),
+            Some(format) if (FORMAT_OLDEST..=Format::Collections as u16).contains(&format) => format,
+            Some(found) => return Err(Fault::Format { found, known: Format::Collections as u16 }),
             None => return Err(Fault::Identity),
         };
         let mut read = || {
@@ -347,7 +353,7 @@ impl Identity {
                 run_info,
                 ended,
                 history,
-                has_raft: format == WITH_RAFT,
+                format: [Format::Raft, Format::Collections].into_iter().find(|known| *known as u16 == format),
             })
         };
         read().ok_or(Fault::Identity)

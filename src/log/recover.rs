@@ -268,7 +268,7 @@ fn next_incarnation(found: &Found, home: &Home, run_info: &RunInfo, wall_ms: u64
         home.map = home.map.or_else(|| last.home.map.clone());
         history.clone_from(&last.history);
     }
-    let has_raft = matches!(found, Found::Mine(last) if last.has_raft);
+    let format = if let Found::Mine(last) = &found { last.format } else { None };
     Identity {
         home,
         incarnation,
@@ -278,7 +278,7 @@ fn next_incarnation(found: &Found, home: &Home, run_info: &RunInfo, wall_ms: u64
         run_info,
         ended: None,
         history,
-        has_raft,
+        format,
     }
 }
 

@@ -64,7 +64,7 @@ pub enum Action {
     /// The members or their addresses have changed.
     SetMembers,
     /// The directory is of the newest format from now on.
-    SaveFormat,
+    SaveFormat(log::Format),
     /// The node goes on under a higher incarnation, which the next start must know as its own.
     SaveIncarnation,
     /// The log has a new map, which the next start needs before it reads the log.

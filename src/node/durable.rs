@@ -12,7 +12,7 @@ use base::{
     record::Db,
     time::Now,
 };
-use log::{Batch, Disk, Entry, History, Loss, Opened, Seq};
+use log::{Batch, Disk, Entry, Format, History, Loss, Opened, Seq};
 use raft::Mark;
 
 /// A batch of entries for the log.
@@ -231,10 +231,13 @@ impl Node {
         Some(Append { batch, entries, sync, rotate })
     }
 
-    /// The directory is about to get what no release before Raft can read.
+    /// The directory is about to get what earlier releases can't read.
     fn supersede(&mut self) {
-        if !std::mem::replace(&mut self.replica.old.is_superseded, true) {
-            self.actions.push_back(Action::SaveFormat);
+        let has_collections = self.replica.store.strong.has_had_collections();
+        let format = Some(if has_collections { Format::Collections } else { Format::Raft });
+        self.replica.old.is_superseded = true;
+        if std::mem::replace(&mut self.replica.format, format) != format {
+            self.actions.extend(format.map(Action::SaveFormat));
         }
     }
 

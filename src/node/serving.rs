@@ -14,6 +14,7 @@ use crate::{
     ctx::Ctx,
     peers::hangup::Hangup,
     reply_to::ReplyTo,
+    strong::Ending,
     wire::{Frame, PEER_BYTE},
 };
 use base::{
@@ -193,7 +194,7 @@ impl Node {
     }
 
     pub(crate) fn run_client(&mut self, now: Now, link: LinkId, input: Input<'_>) {
-        let (clients, resumes) = (self.clients.census(), matches!(input, Input::Resume));
+        let (clients, resumes) = (self.clients.census(&self.strong), matches!(input, Input::Resume));
         let (table, accounts) = (&mut self.clients.table, &mut self.clients.accounts);
         if !accounts.lets_in(link, resumes, table, &mut self.admin.stats) {
             return;
@@ -238,6 +239,9 @@ impl Node {
             client_info.login = executor.client_info.login;
             sent_first_line = !was_undecided && connection.is_undecided();
         });
+        if matches!(input, Input::Eof | Input::Shutdown) && table.get(link).is_some() {
+            self.strong.end_wait(link, Ending::Left, &self.replica.store.strong);
+        }
         if sent_first_line {
             self.clients.pauses.expect(now, link, table);
         }
@@ -276,6 +280,12 @@ impl Node {
                 // As in Redis, the connection is closed without a reply.
                 self.reply(link, ticket, |_| {});
                 return self.clients.table.shut(link);
+            }
+            About::Unblock(id, ending) => {
+                let named = self.clients.table.iter().find(|(_, client)| client.connection.id() == id);
+                let waiting = named.map(|(link, _)| link).filter(|link| self.strong.is_waiting(*link));
+                waiting.into_iter().for_each(|link| self.strong.end_wait(link, ending, &self.replica.store.strong));
+                return self.reply(link, ticket, |reply| reply.integer(waiting.is_some().into()));
             }
             About::Status => {
                 let change = self.progress(now).map(|progress| progress.text);
@@ -432,7 +442,7 @@ impl Node {
             stats: &self.admin.stats,
             observer: &self.admin.observer,
             admission: &self.clients.accounts.admission,
-            clients: self.clients.census(),
+            clients: self.clients.census(&self.strong),
             scripts: self.clients.scripts.len(),
             in_progress: self.under_way(),
         }

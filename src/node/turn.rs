@@ -63,7 +63,7 @@ pub trait Storage {
     fn set_recovered(&mut self);
 
     /// See [`Action::SaveFormat`].
-    fn save_format(&mut self) {}
+    fn save_format(&mut self, _: log::Format) {}
 
     /// See [`Action::SaveIncarnation`].
     fn save_incarnation(&mut self, _: u64) {}
@@ -126,7 +126,7 @@ where
             Action::Dial(peer) => transport.dial(peer),
             Action::HangUp(link) => transport.hang_up(link),
             Action::SetMembers => transport.set_members(node.members()),
-            Action::SaveFormat => storage.save_format(),
+            Action::SaveFormat(format) => storage.save_format(format),
             Action::SaveIncarnation => storage.save_incarnation(node.incarnation()),
             Action::SaveMap => storage.save_map(node.map()),
         }

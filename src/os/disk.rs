@@ -80,7 +80,7 @@ enum ImageJob {
     /// Not about a checkpoint, but nothing waits for it either.
     Recovered,
     /// The same.
-    Format,
+    Format(log::Format),
     /// The same.
     Map(Map),
     /// The same.
@@ -249,8 +249,8 @@ impl Storage for DiskThreads {
         }
     }
 
-    fn save_format(&mut self) {
-        self.send_image(ImageJob::Format);
+    fn save_format(&mut self, format: log::Format) {
+        self.send_image(ImageJob::Format(format));
     }
 
     fn save_incarnation(&mut self, incarnation: u64) {
@@ -299,7 +299,7 @@ fn run_image(
             }),
             ImageJob::Incarnation(number) => Ok(log::renumbered(&mut waiting_disk, number)?),
             ImageJob::Map(map) => Ok(log::save_map(&mut waiting_disk, map)?),
-            ImageJob::Format => Ok(log::upgraded(&mut waiting_disk)?),
+            ImageJob::Format(format) => Ok(log::upgraded(&mut waiting_disk, *format)?),
             ImageJob::Recovered => Ok(log::recovered(&mut waiting_disk)?),
         };
         match outcome {

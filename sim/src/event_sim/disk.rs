@@ -98,7 +98,7 @@ enum Part {
     Begin,
     Entries(Vec<u8>),
     End,
-    Format,
+    Format(log::Format),
     Recovered,
     Map(Map),
     Incarnation(u64),
@@ -232,7 +232,7 @@ impl Drive {
                 writer.finish(&mut self.medium)?;
                 return Ok(true);
             }
-            Some(Part::Format) => log::upgraded(&mut self.medium)?,
+            Some(Part::Format(format)) => log::upgraded(&mut self.medium, format)?,
             Some(Part::Recovered) => log::recovered(&mut self.medium)?,
             Some(Part::Incarnation(number)) => log::renumbered(&mut self.medium, number)?,
             Some(Part::Map(map)) => log::save_map(&mut self.medium, map)?,

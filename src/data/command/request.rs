@@ -264,6 +264,7 @@ pub enum Ask<'a> {
     ClientInfo,
     ClientKill(Kill<&'a [u8]>),
     ClientList(List<'a>),
+    ClientUnblock { id: i64, with_error: bool },
     ConfigGet(Args<'a>),
     ConfigResetStat,
     ConfigRewrite,

@@ -51,6 +51,8 @@ pub struct Spec {
     pub run: Run,
     /// It can change a key.
     pub may_write: bool,
+    /// Releases that have only strings don't know it.
+    pub needs_types: bool,
     /// It may wait for a key.
     pub blocks: bool,
     /// It is a function that names a key first, and the node has nothing to do with its reply.
@@ -253,6 +255,7 @@ impl Spec {
             run: Run::Never,
             may_write: matches!(flags.as_bytes(), [b'w', b'r', ..]),
             blocks: contains(flags, "blocking"),
+            needs_types: false,
             is_plain: false,
             title,
             number,
@@ -267,6 +270,10 @@ impl Spec {
             && !matches!(self.name.as_bytes(), b"watch")
             && !self.blocks;
         Self { run, may_write: self.may_write || is_script, is_plain, ..self }
+    }
+
+    pub(super) const fn needing_types(self) -> Self {
+        Self { needs_types: true, ..self }
     }
 
     pub(super) const fn finding_keys(self, find_keys: FindKeys) -> Self {
@@ -468,7 +475,7 @@ macro_rules! rows {
             $usage,
             $summary,
             strings_only,
-        )$(.running(Run::Function($function))$(.finding_keys($find))?)?),*]
+        ).needing_types()$(.running(Run::Function($function))$(.finding_keys($find))?)?),*]
     }};
 }
 pub(super) use rows;

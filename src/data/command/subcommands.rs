@@ -108,7 +108,7 @@ pub(super) const ROWS: &[Spec] = &specs! {
         "CLIENT TRACKINGINFO" "Show that client-side caching is off"
         |_, _| Ok(Command::Fact(Fact::TrackingInfo));
     "client|unblock" -3 Connection [] "admin noscript loading stale" "connection"
-        "CLIENT UNBLOCK id [TIMEOUT|ERROR]" "Return 0: no client waits for data"
+        "CLIENT UNBLOCK id [TIMEOUT|ERROR]" "End the wait of a blocking command of another client of this node"
         client::unblock;
     "client|unpause" 2 Connection [] "admin noscript loading stale" "connection"
         "CLIENT UNPAUSE" "Do nothing: clients are never paused"

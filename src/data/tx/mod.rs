@@ -27,7 +27,7 @@ pub use listing::Listing;
 pub use replies::Replies;
 pub use requests::{Context, Requests, Watched};
 pub use run::{REPLY_SIZE_MAX, Stop};
-pub use script::parse_reply;
+pub use script::{NEEDS_UPGRADE, parse_reply};
 pub use waiters::{Wait, Waiters};
 
 #[cfg(test)]

@@ -76,10 +76,11 @@ impl Requests {
                 let has_run_scripts = || !self.called(at).is_plain && lua.is_busy();
                 if !goes_on(tx, replies, at) || is_enough || has_run_scripts() {
                     return Stop::Done;
-                } else if tx.has_ready() {
-                    return Stop::Ready;
                 }
                 at += 1;
+                if tx.has_ready() && at < self.len() {
+                    return Stop::Ready;
+                }
             }
         }
         Stop::Done

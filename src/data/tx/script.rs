@@ -14,6 +14,8 @@ use base::{
     rng::Rng,
 };
 
+pub const NEEDS_UPGRADE: &str = "ERR this command needs all members to be upgraded; MEMBERS shows their versions";
+
 /// Runs EVAL or one of its kind. A script that fails is undone. `changes` is where the changes of its request begin.
 /// Returns whether they became too many.
 pub(super) fn run(
@@ -68,6 +70,7 @@ impl Commands for Caller<'_, '_> {
         request: Args<'_>,
     ) -> Result<Answer<'static>, String> {
         let function = match called.run {
+            _ if called.needs_types && !self.tx.has_types => return Err(NEEDS_UPGRADE.to_owned()),
             Run::Function(function) | Run::Inside(function)
                 if called.is_nestable() && !called.is("noscript") =>
             {

@@ -37,6 +37,8 @@ struct Queue {
     /// The numbers of the waits, which rise.
     waits: BTreeSet<u64>,
     is_ready: bool,
+    /// One of its waits is, or was, for any change of the key.
+    wants_all_changes: bool,
 }
 
 impl std::hash::Hash for Waiters {
@@ -50,12 +52,6 @@ impl Wait {
     #[must_use]
     pub fn is_woken_by(&self, held: Option<Kind>) -> bool {
         self.kind.is_none() || self.kind == held
-    }
-
-    /// Bytes that it holds.
-    #[must_use]
-    pub fn size(&self) -> usize {
-        self.memo.len() + self.keys.iter().map(|key| key.len()).sum::<usize>()
     }
 }
 
@@ -71,7 +67,7 @@ impl Waiters {
         self.queues.is_empty()
     }
 
-    pub fn add(&mut self, number: u64, Wait { db, keys, .. }: &Wait, tables: &Tables) {
+    pub fn add(&mut self, number: u64, Wait { db, keys, kind, .. }: &Wait, tables: &Tables) {
         for key in keys.iter().map(|key| tables.key(key)) {
             let (hash, db) = (key.hash(), *db);
             let new = || Queue {
@@ -79,10 +75,12 @@ impl Waiters {
                 db,
                 key: key.bytes.into(),
                 waits: BTreeSet::new(),
-                is_ready: false,
+                is_ready: false, wants_all_changes: false,
             };
             let queue = self.queues.entry(hash, |queue| queue.is(db, key), |queue| queue.hash);
-            queue.or_insert_with(new).get_mut().waits.insert(number);
+            let queue = queue.or_insert_with(new).into_mut();
+queue.waits.insert(number);
+queue.wants_all_changes |= kind.is_none();
         }
     }
 
@@ -99,15 +97,12 @@ impl Waiters {
         }
     }
 
-    /// The first wait for a key that has a higher number than `after`.
+    /// The first wait for a key that has a higher number than `after`. None if none of them can be woken by what the key
+    /// holds, as after the last element was taken.
     #[must_use]
-    pub fn next(&self, (db, key): (StrongDb, Key<'_>), after: u64) -> Option<u64> {
-        self.queues
-            .find(key.hash(), |queue| queue.is(db, key))?
-            .waits
-            .range(after + 1..)
-            .next()
-            .copied()
+    pub fn next(&self, (db, key): (StrongDb, Key<'_>), after: u64, held: Option<Kind>) -> Option<u64> {
+        let queue = self.queues.find(key.hash(), |queue| queue.is(db, key))?;
+        queue.waits.range(after + 1..).next().copied().filter(|_| held.is_some() || queue.wants_all_changes)
     }
 
     #[inline]

@@ -172,6 +172,11 @@ impl Host for Executor<'_> {
         self.submit_strong(request)
     }
 
+    #[inline]
+    fn has_types(&self) -> bool {
+        self.peers.all_know_types
+    }
+
     fn refusal(&self) -> Option<String> {
         self.accounts.admission.refuses().then(|| NO_USERS.to_owned())
     }

@@ -28,6 +28,8 @@ pub(crate) enum About {
     Shutdown,
     Status,
     StatusJson,
+    /// CLIENT UNBLOCK of the connection with this ID.
+    Unblock(u64, crate::strong::Ending),
 }
 
 /// What one of the parts of [`super::Clients`] answers.

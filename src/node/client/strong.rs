@@ -44,6 +44,9 @@ impl Executor<'_> {
         if self.accounts.admission.refuses() {
             return Err(NO_USERS.to_owned());
         }
+        if !self.peers.all_know_types && self.needs_upgrade(&request) {
+            return Err(tx::NEEDS_UPGRADE.to_owned());
+        }
         if request.may_write || request.transaction.is_some() {
             self.wrote.note(Db::STRONG);
         }
@@ -55,6 +58,14 @@ impl Executor<'_> {
         }
         self.strong.submit(self.now.mono, self.link, &request);
         Ok(())
+    }
+
+    /// Whether the leader, or a follower, might not know a command of a request.
+    #[cold]
+    fn needs_upgrade(&self, request: &Submission<'_>) -> bool {
+        let queued = request.transaction.into_iter().flat_map(|(commands, _)| commands.iter());
+        let mut all = queued.filter_map(|args| Spec::of(args).ok()).chain([request.called]);
+        !self.replica.store.strong.has_had_collections() && all.any(|called| called.needs_types)
     }
 
     /// The leader may not know a script yet, and does not know whether this node has room.

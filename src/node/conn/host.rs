@@ -86,6 +86,11 @@ pub trait Host {
         Err(self.refusal().unwrap_or_else(|| "ERR there are no strong databases here".to_owned()))
     }
 
+    /// Whether all members know other types than strings. If not, each request for them is handed over alone.
+    fn has_types(&self) -> bool {
+        true
+    }
+
     /// Such operations were answered. If they wait, [`Host::note`] follows.
     fn end_run(&mut self, _db: Db, _run: &Run<'_>) {}
 

@@ -134,6 +134,7 @@ impl Connection {
             && taken + size <= size_max
             && let Some(called) = args.get(0).and_then(lookup)
             && called.is_plain
+            && (!called.needs_types || host.has_types())
             && called.takes(args.len())
             && self.is_allowed((called, args), host)
         {

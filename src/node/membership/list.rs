@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use crate::{
     admin::problems::size,
     membership::report::{Pending, Survey},
-    wire::PROTOCOL,
+    wire::PROTOCOL_NEWEST,
 };
 use base::{
     members::{Member, Stage, Votes},
@@ -81,7 +81,7 @@ impl Survey<'_> {
     /// The newest version of the protocol that a member speaks, if it was ever met.
     fn protocol_of(&self, member: NodeId) -> Option<u64> {
         if member == self.members.me() {
-            return Some(PROTOCOL.into());
+            return Some(PROTOCOL_NEWEST.into());
         }
         self.membership.protocols.get(&member).copied()
     }

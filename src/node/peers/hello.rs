@@ -8,7 +8,7 @@ use crate::{
     membership::Membership,
     peers::{clock, hangup::Hangup},
     voting::Voting,
-    wire::{Frame, Greeting, Hello, PROTOCOL, Welcome},
+    wire::{Frame, Greeting, Hello, PROTOCOL, PROTOCOL_NEWEST, Welcome},
 };
 use base::{members::MemberAddress, record::NodeId};
 
@@ -144,6 +144,9 @@ impl<'a> Caller<'a> {
                  upgrade the older one",
                 greeting.newest
             ));
+        }
+        if greeting.newest < PROTOCOL_NEWEST && ctx.replica.store.strong.has_had_collections() {
+            return Some(format!("{caller} runs a release that knows only strings, and the cluster has other types; upgrade it"));
         }
         let theirs = greeting.provenance.describe(ctx.now.wall_ms);
         if hello.cluster != ctx.members.cluster_id() || hello.slots != ctx.setup.slots {

@@ -416,6 +416,8 @@ impl Peer {
 /// All other members, in the order of their ids.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Peers {
+    /// No member is known to run a release that has only strings.
+    pub(crate) all_know_types: bool,
     all: Vec<Peer>,
     me: NodeId,
     pub(crate) clock: Clock,
@@ -444,6 +446,7 @@ impl Peers {
             ids,
             quorums,
             service: Service::Full,
+            all_know_types: true,
             refuses_writes: false,
             relays: Relays::default(),
             logs: PeerLogs::default(),

@@ -44,6 +44,8 @@ const SWEPT: [Db; 3] = [Db::QUORUM, Db::EVENTUAL, Db::USERS];
 const COUNTER_BITS: u32 = 16;
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Replica {
+    /// What the directory was last told to be.
+    pub(crate) format: Option<log::Format>,
     pub(crate) store: Store,
     pub(crate) group_commit: GroupCommit,
     pub(crate) watermarks: Watermarks,
@@ -91,6 +93,7 @@ impl Replica {
         let clock = HybridClock { me, incarnation, hlc: 0, moved: None };
         let (horizon, changed_users) = (Horizon::default(), Vec::new());
         Self {
+            format: None,
             store,
             group_commit,
             watermarks,

@@ -7,13 +7,14 @@ use super::{
     copies::{Content, Copies},
     digests::Digests,
     founding::{BASES, Founding, Place},
-    inbox::{Forwarded, Inbox},
+    inbox::{Inbox, Job, Owner},
     message::Message,
     notes::Note,
     post::Post,
     session::{Batch, Outcome, Session},
     sessions::Sessions,
     stored::{Head, ImageWriter},
+    waits::Waits,
 };
 use crate::{LinkId, admin::count::Count, conn::Submission};
 use base::{
@@ -70,6 +71,7 @@ pub(crate) struct Engine {
     pub(super) content: Content,
     pub(super) sessions: Sessions,
     pub(super) inbox: Inbox,
+    pub(super) waits: Waits,
     pub(super) copies: Copies,
     pub(super) post: Post,
     pub(super) work: Work,
@@ -107,6 +109,8 @@ pub(crate) struct Turn<'a> {
     pub(crate) rng: &'a mut Rng,
     /// This node should not lead: it stops, or its clock or its disk is not in order.
     pub(crate) is_reluctant: bool,
+    /// No member runs a release that knows only strings.
+    pub(crate) has_types: bool,
 }
 
 /// What is under way between turns.
@@ -127,16 +131,12 @@ pub(super) struct Work {
     /// The version of the tables when it last asked whether any key expires.
     pub(super) swept: Option<Version>,
     pub(super) last_number: u64,
+    /// The term in which the waits of this node's clients began.
+    pub(super) parked_in: Term,
     /// Where a leader goes on with the founding.
     founding: Option<Place>,
     /// Bytes of the next entry that the last one suggests.
     pub(super) size_hint: usize,
-}
-
-#[derive(Clone, Debug, Hash)]
-pub(super) enum Job {
-    Forwarded(Box<Forwarded>),
-    Own(LinkId),
 }
 
 /// Starting.
@@ -169,6 +169,7 @@ impl Engine {
             content: Content::Whole,
             sessions: Sessions::default(),
             inbox: Inbox::default(),
+            waits: Waits::default(),
             copies: Copies::default(),
             post: Post::default(),
             work: Work::default(),
@@ -328,6 +329,8 @@ impl Engine {
 
     /// A connection is gone.
     pub(crate) fn forget(&mut self, link: LinkId, tables: &mut Tables) {
+        self.work.is_left |= self.is_waiting(link);
+        self.waits.remove(Owner::Own(link), tables);
         self.sessions.remove(link, tables);
         self.work.long.take_if(|(job, _)| matches!(job, Job::Own(own) if *own == link));
     }
@@ -376,6 +379,7 @@ impl Engine {
         let was_founding = self.founds();
         self.raft.advance();
         self.follow_log(turn);
+        self.watch_parked();
         self.serve(turn);
         let was_serving = self.is_serving();
         self.raft.end_turn(turn.now.mono, turn.rng);
@@ -385,6 +389,7 @@ impl Engine {
         self.work.is_left |=
             (self.founds() && !was_founding) || (self.is_serving() && !was_serving);
         self.end_attempts(turn);
+        self.watch_parked();
         while let Some((to, message)) = self.raft.poll_message() {
             self.note_sent(&message);
             self.post.send_encoded(to, message.body.is_answer(), |out| {
@@ -415,6 +420,7 @@ impl Engine {
         due.maybe(self.work.long.as_ref().map(|(_, at)| *at));
         due.maybe(self.work.deadline.filter(|_| self.sessions.busy() > 0));
         due.maybe(self.work.sweep_at);
+        due.maybe(self.waits.next_timer().filter(|_| self.work.long.is_none() && self.takes_writes()));
         due.maybe(self.copies.next_timer());
         due.maybe(self.raft.next_timer());
         due.maybe(self.raft.next_write().filter(|due| *due > self.writes_due));
@@ -489,7 +495,8 @@ impl Engine {
             if self.led.is_some() { "leads" } else { "no longer leads" }
         );
         reached(if self.led.is_some() { Hook::Elected } else { Hook::SteppedDown });
-        self.inbox = Inbox::default();
+        (self.inbox, self.waits) = Default::default();
+        self.unpark_all();
         if let Some((Job::Own(link), _)) = self.work.long.take() {
             self.sessions.update(link);
         }

@@ -6,7 +6,8 @@ use std::{
     sync::Arc,
 };
 
-use super::notes::Tag;
+use super::{notes::Tag, session::Patience};
+use crate::LinkId;
 use base::{
     probe::{Mutant, planted},
     record::NodeId,
@@ -37,24 +38,69 @@ pub(super) struct Forwarded {
     /// Its member can't wait for its own log, and gets the replies in a message.
     pub(super) is_behind: bool,
     pub(super) requests: Requests,
+    /// If it is a blocking command.
+    pub(super) patience: Option<Patience>,
+}
+
+/// Requests that a leader carries out together.
+#[derive(Clone, Debug, Hash)]
+pub(super) enum Job {
+    Forwarded(Box<Forwarded>),
+    Own(LinkId),
+}
+
+/// Names a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) enum Owner {
+    Member(Tag),
+    Own(LinkId),
+}
+
+impl Job {
+    pub(super) fn owner(&self) -> Owner {
+        match self {
+            Self::Forwarded(forwarded) => Owner::Member(forwarded.tag),
+            Self::Own(link) => Owner::Own(*link),
+        }
+    }
 }
 
 impl Inbox {
-    /// Takes each number once (L6). A member sends its numbers in order, on each new link from the lowest open one.
-    /// Returns false if the bytes are no requests.
-    pub(super) fn take(&mut self, tag: Tag, is_behind: bool, bytes: &[u8]) -> bool {
-        let last = self.taken.entry(tag.member).or_default();
-        let is_new = (tag.incarnation, tag.number) > *last || planted(Mutant::ForwardedTwice);
-        if !is_new || self.size > SIZE_MAX {
+    /// It takes each number once (L6). A member sends its numbers in order, on each new link from the lowest open one.
+    pub(super) fn is_new(&self, tag: Tag) -> bool {
+        let last = self.taken.get(&tag.member).copied().unwrap_or_default();
+        (tag.incarnation, tag.number) > last || planted(Mutant::ForwardedTwice)
+    }
+
+    /// Takes a new number. Returns false if the bytes are no requests.
+    pub(super) fn take(&mut self, tag: Tag, (is_behind, patience): (bool, Option<Patience>), bytes: &[u8]) -> bool {
+        if self.size > SIZE_MAX {
             return true;
         }
-        *last = (tag.incarnation, tag.number);
-        let Some(requests) = Requests::decode(bytes, |permissions| self.user(permissions)) else {
+        self.taken.insert(tag.member, (tag.incarnation, tag.number));
+        let requests = Requests::decode(bytes, |permissions| self.user(permissions));
+        let Some(requests) = requests.filter(|requests| patience.is_none() || requests.len() == 1) else {
             return false;
         };
         self.size += requests.size();
-        self.waiting.push_back(Forwarded { tag, is_behind, requests });
+        self.waiting.push_back(Forwarded { tag, is_behind, requests, patience });
         true
+    }
+
+    /// It is the next one.
+    pub(super) fn put_back(&mut self, forwarded: Forwarded) {
+        self.size += forwarded.requests.size();
+        self.waiting.push_front(forwarded);
+    }
+
+    pub(super) fn find(&mut self, tag: Tag) -> Option<&mut Forwarded> {
+        self.waiting.iter_mut().find(|forwarded| forwarded.tag == tag)
+    }
+
+    /// Its client is gone.
+    pub(super) fn remove(&mut self, tag: Tag) {
+        let at = self.waiting.iter().position(|forwarded| forwarded.tag == tag);
+        self.size -= at.and_then(|at| self.waiting.remove(at)).map_or(0, |gone| gone.requests.size());
     }
 
     pub(super) fn is_empty(&self) -> bool {

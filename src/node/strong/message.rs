@@ -10,7 +10,11 @@ pub(super) enum Message<'a> {
     /// An encoded [`raft::Message`].
     Raft(&'a [u8]),
     /// Encoded requests for the leader of this term, and no other (L6).
-    Forward { term: Term, incarnation: u64, number: u64, is_behind: bool, requests: &'a [u8] },
+    Forward { term: Term, incarnation: u64, number: u64, is_behind: bool, wait: Option<Waited<'a>>, requests: &'a [u8] },
+    /// A forwarded blocking command waits at the leader, and has noted this.
+    Waits { incarnation: u64, number: u64, memo: &'a [u8] },
+    /// Nobody wants its reply any more.
+    Gone { incarnation: u64, number: u64 },
     /// What became of them, for a member that is behind: see [`encode_replies`].
     Replies { incarnation: u64, number: u64, replies: &'a [u8] },
     /// The leader will be silent for a while, because of long work.
@@ -27,19 +31,32 @@ pub(super) enum Message<'a> {
     Used(&'a [u8]),
 }
 
+/// How far the wait of a blocking command is. A message with this has a kind of its own, which came with version 14 of the
+/// protocol.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Waited<'a> {
+    pub(super) ms: u64,
+    pub(super) is_over: bool,
+    pub(super) memo: Option<&'a [u8]>,
+}
+
 impl<'a> Message<'a> {
     /// Whether it goes back on the link that the receiver has dialed. Such messages are short.
     pub(super) const fn is_answer(&self) -> bool {
         matches!(self, Self::Copied { .. } | Self::Declined { .. })
     }
 
-    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+    pub(super) fn encode<'o>(&self, out: &'o mut Vec<u8>) {
         let out = Body::of(out);
         match *self {
             Self::Raft(bytes) => out.u8(1).rest(bytes),
-            Self::Forward { term, incarnation, number, is_behind, requests } => {
-                out.u8(2).u64(term.0).u64(incarnation).u64(number).flag(is_behind).rest(requests)
+            Self::Forward { term, incarnation, number, is_behind, wait, requests } => {
+                let out = out.u8(if wait.is_some() { 10 } else { 2 }).u64(term.0).u64(incarnation).u64(number).flag(is_behind);
+                let add = |out: Body<'o>, Waited { ms, is_over, memo }| out.u64(ms).flag(is_over).flag(memo.is_some()).long(memo.unwrap_or_default());
+                wait.into_iter().fold(out, add).rest(requests)
             }
+            Self::Waits { incarnation, number, memo } => out.u8(11).u64(incarnation).u64(number).rest(memo),
+            Self::Gone { incarnation, number } => out.u8(12).u64(incarnation).u64(number),
             Self::Replies { incarnation, number, replies } => {
                 out.u8(3).u64(incarnation).u64(number).rest(replies)
             }
@@ -56,11 +73,15 @@ impl<'a> Message<'a> {
         let mut fields = Fields::of(bytes);
         let message = match fields.u8()? {
             1 => Self::Raft(fields.rest()?),
-            2 => Self::Forward {
+            kind @ (2 | 10) => Self::Forward {
                 term: Term(fields.u64()?),
                 incarnation: fields.u64()?,
                 number: fields.u64()?,
                 is_behind: fields.flag()?,
+                wait: if kind == 2 { None } else {
+                    let (ms, is_over, has_memo, memo) = (fields.u64()?, fields.flag()?, fields.flag()?, fields.long()?);
+                    Some(Waited { ms, is_over, memo: has_memo.then_some(memo) })
+                },
                 requests: fields.rest()?,
             },
             3 => Self::Replies {
@@ -78,6 +99,8 @@ impl<'a> Message<'a> {
             7 => Self::Copied { number: fields.u64()?, size: fields.u64()? },
             8 => Self::Declined { number: fields.u64()? },
             9 => Self::Used(fields.rest()?),
+            11 => Self::Waits { incarnation: fields.u64()?, number: fields.u64()?, memo: fields.rest()? },
+            12 => Self::Gone { incarnation: fields.u64()?, number: fields.u64()? },
             _ => return None,
         };
         fields.is_empty().then_some(message)
@@ -104,6 +127,8 @@ pub fn name_of_message(bytes: &[u8]) -> Option<&'static str> {
         },
         Message::Forward { .. } => "Forward",
         Message::Replies { .. } => "Replies",
+        Message::Waits { .. } => "Waits",
+        Message::Gone { .. } => "Gone",
         Message::Busy { .. } => "Busy",
         Message::Suggest(_) => "Suggest",
         Message::Copy { .. } => "Snapshot",

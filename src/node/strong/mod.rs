@@ -12,6 +12,7 @@
 //! | `applied` | how far the tables are, and the undo of a leader |
 //! | `notes` | the replies in an entry, by which a follower learns what became of its requests |
 //! | `inbox` | the requests that followers have forwarded to a leader |
+//! | `waits` | the blocking commands that wait at a leader |
 //! | `copies` | snapshots for followers that are far behind |
 //! | `digests` | the check that all members have the same keys |
 //! | `founding` | the first entries, which bring the keys of a release before Raft |
@@ -21,6 +22,7 @@
 //! | `message`, `post` | what members say, and its way in frames |
 //! | `engine` | all of these together |
 //! | `serve`, `settle` | the engine's methods that begin attempts, and that end them |
+//! | `lead`, `waking` | those that carry out requests at a leader, and that begin and end waits |
 //! | `talk`, `disk`, `export` | those that take messages, replay and write the log, and serve backups |
 
 mod applied;
@@ -31,6 +33,7 @@ mod engine;
 mod export;
 mod founding;
 mod inbox;
+mod lead;
 mod message;
 mod notes;
 mod post;
@@ -43,10 +46,12 @@ mod sessions;
 mod settle;
 mod stored;
 mod talk;
+mod waits;
+mod waking;
 
 pub(crate) use engine::{Engine, LONG_WORK, Turn};
 pub use message::name_of_message;
 pub use replay::{ChangeCounts, Replay};
 pub use saved::{BackupReader, BackupWriter, Keys, MalformedPart, Piece};
-pub(crate) use session::{Batch, Outcome};
+pub(crate) use session::{Batch, Ending, Outcome};
 pub(crate) use talk::Heard;

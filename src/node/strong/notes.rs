@@ -8,7 +8,8 @@
 //!   founding  the next slot u32, the base of versions u64: see [`super::founding`]
 //!   digest  database u8, first slot u32, end u32, digest u128: see [`super::digests`]
 //! ```
-//! Each has its kind before it, u8. The leader may carry out only the first of the requests.
+//! Each has its kind before it, u8. The leader may carry out only the first of the requests. Between two
+//! of them may come the notes of a wait that the earlier one has ended, from `begin` to `end`.
 
 use super::{digests::Digest, founding::Founding};
 use base::record::{
@@ -23,7 +24,7 @@ const DIGEST: u8 = 6;
 pub(super) const READ_REPLY_SIZE_MAX: usize = 32;
 
 /// Names some forwarded requests.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Tag {
     pub(super) member: NodeId,
     pub(super) incarnation: u64,

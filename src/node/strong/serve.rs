@@ -1,17 +1,17 @@
 //! How the attempt of some requests begins: at a leader, at a follower, or on this node's copy.
 
 use super::{
-    engine::{Engine, Job, LONG_WORK, Turn},
-    inbox::Forwarded,
-    message::{Message, encode_replies},
-    notes::{Note, READ_REPLY_SIZE_MAX},
-    session::{Attempt, Class, Confirmation, Session},
+    engine::{Engine, Turn},
+    inbox::Job,
+    lead::ENTRY_SIZE_MAX,
+    message::Message,
+    notes::Note,
+    session::{Attempt, Class, Confirmation, Patience, Session},
     settle::{Spent, read},
 };
 use crate::LinkId;
-use base::probe::{Hook, reached};
 use base::{
-    probe::{Mutant, planted},
+    probe::{Hook, reached},
     record::{NodeId, Version},
     time::Millis,
 };
@@ -20,12 +20,10 @@ use data::{
         PREFETCH_MAX,
         strong::{StrongDb, Tables},
     },
-    tx::{Listing, Mode, Replies, Stop, Tx},
+    tx::{Listing, Mode, Tx},
 };
-use raft::{Position, Round};
+use raft::Round;
 
-/// An entry takes no more requests once it has so many bytes.
-const ENTRY_SIZE_MAX: usize = 1024 * 1024;
 /// How often a leader looks for keys that are over, and at how many records in a turn.
 const SWEEP: Millis = Millis(100);
 const SWEPT_PER_TURN: usize = 2048;
@@ -42,6 +40,12 @@ impl Engine {
         let queued = self.sessions.queued().len();
         let mut own = queued;
         while self.work.long.is_none() {
+            // Waits come first. Until those of a changed key are served, nothing else may see that key.
+            if self.waits.next_timer().is_some_and(|due| due <= turn.now.mono) && self.takes_writes() && !self.wake(turn, turn.now.mono, &mut spent) {
+                self.propose(turn.tables);
+                self.work.is_left = true;
+                break;
+            }
             let forwarded = !self.inbox.is_empty() && self.takes_writes();
             if own == 0 && !forwarded {
                 break;
@@ -74,6 +78,7 @@ impl Engine {
         let Some(mode) = self.leader_mode().filter(|_| self.takes_writes()) else { return false };
         let tx =
             &mut Tx::new(turn.tables, &mut self.work.changes, turn.rng, mode, turn.now.wall_ms);
+        tx.waiters = Some(&mut self.waits.queues);
         tx.select(db);
         tx.delete(tx.key(key))
     }
@@ -98,7 +103,7 @@ impl Engine {
         self.content.is_whole() && self.applied.founding.is_done()
     }
 
-    fn leader_mode(&self) -> Option<Mode> {
+    pub(super) fn leader_mode(&self) -> Option<Mode> {
         let term = self.raft.leads().filter(|_| self.has_copy())?;
         Some(Mode::Leader { floor: self.applied.floor(term) })
     }
@@ -121,7 +126,10 @@ impl Engine {
         let has_majority = self.raft.leader().is_some() || self.raft.reaches_quorum();
         let Some(session) = self.sessions.get_mut(link) else { return };
         session.progress_at = session.progress_at.min(turn.now.mono);
-        let Some(class) = session.batches.front().map(|batch| batch.class) else { return };
+        let Some((class, blocks)) = session.batches.front().map(|batch| (batch.class, batch.blocks)) else { return };
+        if blocks {
+            session.patience.get_or_insert_with(|| Patience::new(turn.now.mono)).is_over |= session.has_left;
+        }
         let is_local = class == Class::Copy
             || (matches!(class, Class::Keys | Class::Scan)
                 && (!has_majority || session.has_waited));
@@ -169,119 +177,6 @@ impl Engine {
         session.attempt = Attempt::Listing(Box::new(listing), wait);
     }
 
-    /// Carries out requests as the leader.
-    fn run_job(&mut self, turn: &mut Turn<'_>, job: Job, spent: &mut Spent) {
-        let Some(mode) = self.leader_mode() else { return };
-        if self.work.changes.is_empty() {
-            self.work.changes.reserve(self.work.size_hint);
-        }
-        let at = Position { term: self.raft.term(), index: self.raft.last().index.next() };
-        let is_long = match &job {
-            Job::Forwarded(forwarded) => self.run_forwarded(turn, forwarded, (mode, at), spent),
-            Job::Own(link) => self.run_own(turn, *link, (mode, at), spent),
-        };
-        if is_long {
-            // The notice must leave first, at the end of this turn.
-            let until = turn.now.mono + LONG_WORK;
-            for (member, ..) in self.raft.followers().collect::<Vec<_>>() {
-                self.post.send(member, &Message::Busy { term: at.term });
-                self.raft.on_sign_of_life(until, member, turn.rng);
-            }
-            self.work.long = Some((job, turn.now.mono + Millis(1)));
-        }
-        if self.work.changes.len() >= ENTRY_SIZE_MAX {
-            self.propose(turn.tables);
-        }
-    }
-
-    /// Returns whether the first request is long work. `at` is the entry that is being made.
-    fn run_own(
-        &mut self,
-        turn: &mut Turn<'_>,
-        link: LinkId,
-        (mode, at): (Mode, Position),
-        spent: &mut Spent,
-    ) -> bool {
-        let Some(session @ Session { attempt: Attempt::Waiting, .. }) = self.sessions.get_mut(link)
-        else {
-            return false;
-        };
-        let Some(batch) = session.batches.front() else { return false };
-        let mut confirm = |saw| {
-            let round =
-                if planted(Mutant::LeaderUnconfirmed) { Round(0) } else { self.raft.confirm() };
-            Confirmation { term: at.term, round, saw }
-        };
-        let (before, size_max, is_long) =
-            (self.work.changes.len(), self.limits.output_pause, self.lua.is_long());
-        let tx =
-            &mut Tx::new(turn.tables, &mut self.work.changes, turn.rng, mode, turn.now.wall_ms);
-        let goes_on = |tx: &mut Tx<'_>, replies: &Replies, _| {
-            replies.size() < size_max && tx.changes.len() < ENTRY_SIZE_MAX && !is_long
-        };
-        let stop = batch.requests.run(
-            (batch.first, true),
-            (tx, &mut self.lua),
-            &mut session.replies,
-            goes_on,
-        );
-        spent.add(&session.replies, tx.changes.len() - before);
-        (session.replies.lookups, session.is_fenced) = (tx.lookups, false);
-        self.expired += tx.expired;
-        if session.replies.is_empty() {
-            return stop == Stop::Long;
-        }
-        session.attempt = if tx.changes.len() > before {
-            Attempt::Logged(at)
-        } else {
-            Attempt::Confirming(confirm(tx.saw()))
-        };
-        self.sessions.update(link);
-        false
-    }
-
-    /// The same for the requests of a follower. They are logged even if they change nothing (L6).
-    fn run_forwarded(
-        &mut self,
-        turn: &mut Turn<'_>,
-        forwarded: &Forwarded,
-        (mode, at): (Mode, Position),
-        spent: &mut Spent,
-    ) -> bool {
-        let (Forwarded { tag, is_behind, requests }, wall_ms) = (forwarded, turn.now.wall_ms);
-        let (before, size_max, is_long) =
-            (self.work.changes.len(), self.limits.output_pause, self.lua.is_long());
-        Note::Begin { tag: *tag, wall_ms }.encode(&mut self.work.changes);
-        let (tx, replies) = (
-            &mut Tx::new(turn.tables, &mut self.work.changes, turn.rng, mode, wall_ms),
-            &mut Replies::default(),
-        );
-        requests.run((0, false), (tx, &mut self.lua), replies, |tx, replies, at| {
-            let reply = replies.bytes(at, at + 1);
-            let is_left_out =
-                reply.len() > READ_REPLY_SIZE_MAX && !requests.may_write(at) && !is_long;
-            if is_left_out { Note::Read } else { Note::Reply(reply) }.encode(tx.changes);
-            replies.size() < size_max && tx.changes.len() < ENTRY_SIZE_MAX && !is_long
-        });
-        spent.add(replies, tx.changes.len() - before);
-        replies.lookups = tx.lookups;
-        self.expired += tx.expired;
-        if replies.is_empty() {
-            self.work.changes.truncate(before);
-            return true;
-        }
-        Note::End(replies.lookups).encode(&mut self.work.changes);
-        self.work.awaiting.add(tag.member);
-        if *is_behind {
-            let mut message = Vec::new();
-            Message::Replies { incarnation: tag.incarnation, number: tag.number, replies: &[] }
-                .encode(&mut message);
-            encode_replies(replies, &mut message);
-            self.inbox.reply_after(at.index, tag.member, message);
-        }
-        false
-    }
-
     /// Deletes keys that are over and that no request has met (L9).
     fn sweep(&mut self, turn: &mut Turn<'_>) {
         let Some(mode) = self.leader_mode() else { return };
@@ -292,6 +187,7 @@ impl Engine {
             self.work.sweep_at = (!is_done).then_some(turn.now.mono + Millis(1));
             let tx =
                 &mut Tx::new(turn.tables, &mut self.work.changes, turn.rng, mode, turn.now.wall_ms);
+            tx.waiters = Some(&mut self.waits.queues);
             for (db, key) in &found {
                 tx.select(*db);
                 tx.meet(tx.key(key));
@@ -354,19 +250,12 @@ impl Engine {
         }
     }
 
-    fn send_attempt(&mut self, leader: NodeId, link: LinkId, is_behind: bool) {
-        if let Some(Session { attempt: Attempt::Sent { term, number }, batches, .. }) =
-            self.sessions.get(link)
-            && let Some(batch) = batches.front().filter(|_| *term == self.raft.term())
-        {
-            let message = Message::Forward {
-                term: *term,
-                incarnation: self.incarnation,
-                number: *number,
-                is_behind,
-                requests: &[],
-            };
-            self.post.send_with(leader, &message, |out| batch.requests.encode(batch.first, out));
-        }
+    pub(super) fn send_attempt(&mut self, leader: NodeId, link: LinkId, is_behind: bool) {
+        let Some(Session { attempt: Attempt::Sent { term, number }, batches, patience, .. }) = self.sessions.get(link) else { return };
+        let Some(batch) = batches.front().filter(|_| *term == self.raft.term()) else { return };
+        let (term, incarnation, number, requests) = (*term, self.incarnation, *number, &[]);
+        let wait = patience.as_ref().map(|patience| patience.told(self.now));
+        let message = Message::Forward { term, incarnation, number, is_behind, wait, requests };
+        self.post.send_with(leader, &message, |out| batch.requests.encode(batch.first, out));
     }
 }

@@ -7,12 +7,14 @@
 
 use std::collections::VecDeque;
 
-use super::stored::ImageWriter;
+use super::{message::Waited, stored::ImageWriter};
 use crate::conn::{After, Submission, Ticket};
 use base::{
     probe::{Flaw, Mutant, flawed, planted},
     record::Version,
-    time::Instant,
+    proto::{Style, reply::ReplyWriter},
+    buffer::OutBuf,
+    time::{Instant, Millis},
 };
 use data::{
     command::spec::Scope,
@@ -25,6 +27,8 @@ const BATCH_SIZE_MAX: usize = 1024 * 1024;
 /// An idle session keeps a batch of at most so much memory: enough for a short pipeline, and little enough for 10,000
 /// connections.
 const KEPT_SIZE_MAX: usize = 32 * 1024;
+/// A longer timeout of a wait counts as this one, a hundred years.
+const TIMEOUT_MAX: Millis = Millis(100 * 365 * 24 * 3_600_000);
 
 /// Where the requests of a batch can run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -53,6 +57,50 @@ pub(crate) struct Batch {
     pub(crate) places: VecDeque<Place>,
     pub(crate) after: After,
     pub(super) class: Class,
+    /// It is one blocking command.
+    pub(super) blocks: bool,
+}
+
+/// The wait of a blocking command, as its node keeps it for any leader.
+#[derive(Clone, Debug, Hash)]
+pub(super) struct Patience {
+    /// At that time it had waited so long.
+    waited: (Instant, Millis),
+    /// It must not wait any longer.
+    pub(super) is_over: bool,
+    /// What the command noted when it began to wait.
+    pub(super) memo: Option<Vec<u8>>,
+}
+
+/// Why a wait ends before its time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Ending {
+    /// CLIENT UNBLOCK with ERROR.
+    Error,
+    /// The client has closed its side, or the node stops. Later requests don't wait either.
+    Left,
+    /// CLIENT UNBLOCK.
+    Timeout,
+}
+
+impl Patience {
+    pub(super) const fn new(now: Instant) -> Self {
+        Self { waited: (now, Millis(0)), is_over: false, memo: None }
+    }
+
+    pub(super) fn heard(now: Instant, Waited { ms, is_over, memo }: Waited<'_>) -> Self {
+        Self { waited: (now, Millis(ms)), is_over, memo: memo.map(<[u8]>::to_vec) }
+    }
+
+    pub(super) fn told(&self, now: Instant) -> Waited<'_> {
+        let ms = if planted(Mutant::WaitsAnew) { 0 } else { now.since(self.waited.0).0 };
+        Waited { ms, is_over: self.is_over, memo: self.memo.as_deref() }
+    }
+
+    /// When it will have waited so long.
+    pub(super) fn end(&self, timeout: Millis) -> Instant {
+        self.waited.0 + Millis(timeout.0.saturating_sub(self.waited.1.0).min(TIMEOUT_MAX.0))
+    }
 }
 
 /// Requests in a row that have one place among the replies of their connection.
@@ -79,6 +127,8 @@ pub(super) enum Attempt {
     Listing(Box<Listing>, Option<Confirmation>),
     /// Its changes are in this entry, which may never be committed.
     Logged(Position),
+    /// It waits for a key at this node, which leads.
+    Parked,
     /// It is forwarded to the leader of this term (L6).
     Sent { term: Term, number: u64 },
     /// The node is to deliver this.
@@ -118,6 +168,13 @@ pub(super) struct Session {
     pub(super) export: Option<ImageWriter>,
     /// Its client has yet to read earlier replies.
     pub(super) is_blocked: bool,
+    /// If the first batch is a blocking command that has begun.
+    pub(super) patience: Option<Patience>,
+    /// The leader has that wait, so it has no deadline.
+    pub(super) is_parked: bool,
+    /// See [`Ending`].
+    pub(super) is_unblocked: bool,
+    pub(super) has_left: bool,
     /// It is in the list of sessions that can begin an attempt, and in that of those that have one.
     pub(super) is_queued: bool,
     pub(super) is_flying: bool,
@@ -159,6 +216,8 @@ impl Batch {
         let is_full = self.requests.size() >= BATCH_SIZE_MAX
             || (!request.scripts.is_empty() && self.requests.scripts_size() >= BATCH_SIZE_MAX);
         if is_full
+            || self.blocks
+            || request.called.blocks
             || (self.after, request.after) != (After::Nothing, After::Nothing)
             || !self.requests.context.is(request.context)
         {
@@ -220,10 +279,10 @@ impl Session {
     }
 
     fn begin_batch(&mut self, request: &Submission<'_>) {
-        let (context, after) = (request.context.clone(), request.after);
+        let (context, after, blocks) = (request.context.clone(), request.after, request.called.blocks);
         self.batches.push_back(match self.spare.take() {
             Some(mut spare) => {
-                (spare.requests.context, spare.after) = (context, after);
+                (spare.requests.context, spare.after, spare.blocks) = (context, after, blocks);
                 spare
             }
             None => Batch {
@@ -232,6 +291,7 @@ impl Session {
                 places: VecDeque::new(),
                 after,
                 class: Class::Read,
+                blocks,
             },
         });
     }
@@ -245,15 +305,36 @@ impl Session {
             | Attempt::Confirming(_)
             | Attempt::Logged(_)
             | Attempt::Sent { .. } => true,
-            Attempt::Listing(..) | Attempt::Over(_) => false,
+            Attempt::Listing(..) | Attempt::Over(_) | Attempt::Parked => false,
         };
-        waits.then_some(oldest.max(self.progress_at))
+        (waits && !self.is_parked).then_some(oldest.max(self.progress_at))
     }
 
     /// The first batch goes back to the start: nothing of its attempt took effect, or ever will.
     pub(super) fn restart(&mut self) {
         self.replies.clear();
         (self.attempt, self.is_hidden) = (Attempt::Waiting, false);
+    }
+
+    /// Whether its requests count among those in progress. It may be long before others go on.
+    pub(super) const fn counts(&self) -> bool {
+        !self.is_blocked && !self.is_parked
+    }
+
+    /// CLIENT UNBLOCK has asked for an error in place of the reply that the time is over.
+    #[cold]
+    pub(super) fn turn_timeout_into_error(&mut self) {
+        let style = self.batches.front().map_or(Style::Resp, |batch| batch.requests.context.style);
+        let written = |write: fn(&mut ReplyWriter<'_>)| {
+            let mut out = OutBuf::new();
+            write(&mut ReplyWriter::new(&mut out, style));
+            out
+        };
+        let reply = self.replies.bytes(0, self.replies.len());
+        if [written(|to| to.null()), written(|to| to.null_list())].iter().any(|nil| nil.pending() == reply) {
+            self.replies.clear();
+            self.replies.push(written(|to| to.error("UNBLOCKED client unblocked via CLIENT UNBLOCK")).pending());
+        }
     }
 
     pub(super) fn on_confirmed(&mut self) {
@@ -263,7 +344,7 @@ impl Session {
     /// The requests of the first batch before `end` are answered. Returns the bytes that it has freed.
     pub(super) fn on_delivered(&mut self, end: usize) -> usize {
         self.restart();
-        (self.has_waited, self.is_confirmed) = (false, false);
+        (self.has_waited, self.is_confirmed, self.is_unblocked, self.patience) = (false, false, false, None);
         let batch = self.batches.front_mut().expect("it was under way");
         batch.first = end;
         while batch.places.pop_front_if(|place| place.end <= end).is_some() {}

@@ -1,10 +1,11 @@
 //! The sessions of all clients, and the lists by which each is found when it is its turn.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::session::{Attempt, Batch, Outcome, Session};
 use crate::{LinkId, conn::Submission};
 use base::time::Instant;
+use raft::Term;
 use data::{store::strong::Tables, tx::Replies};
 
 #[derive(Clone, Debug, Default, Hash)]
@@ -19,7 +20,11 @@ pub(super) struct Sessions {
     over: VecDeque<LinkId>,
     /// The forwarded attempts by their numbers, which rise.
     pub(super) sent: BTreeMap<u64, LinkId>,
-    /// Bytes of the requests of all sessions that are not blocked.
+    /// Those whose wait the leader has. They are in none of the lists above.
+    parked: BTreeSet<LinkId>,
+    /// Forwarded blocking commands whose reply nobody wants any more, by term and number.
+    pub(super) abandoned: Vec<(Term, u64)>,
+    /// Bytes of the requests of all sessions that [count](Session::counts).
     size: usize,
 }
 
@@ -31,7 +36,7 @@ impl Sessions {
         }
         let session = self.all[link.index()].get_or_insert_default();
         let added = session.push(now, request);
-        self.size += if session.is_blocked { 0 } else { added };
+        self.size += if session.counts() { added } else { 0 };
         if !session.is_queued {
             self.update(link);
         }
@@ -43,13 +48,17 @@ impl Sessions {
             return;
         };
         session.export.iter_mut().for_each(|export| export.abandon(tables));
-        self.size -= if session.is_blocked { 0 } else { session.size };
+        self.size -= if session.counts() { session.size } else { 0 };
+        self.parked.remove(&link);
         match session.attempt {
             Attempt::Listing(listing, _) => tables.end_image(listing.image),
-            Attempt::Sent { number, .. } => drop(self.sent.remove(&number)),
+            Attempt::Sent { term, number } => {
+                self.sent.remove(&number);
+                self.abandoned.extend(session.patience.map(|_| (term, number)));
+            }
             _ => {}
         }
-        if !session.batches.is_empty() {
+        if session.is_flying || (!session.batches.is_empty() && !session.is_parked) {
             self.queued.retain(|other| *other != link);
             self.flying.retain(|other| *other != link);
             self.over.retain(|other| *other != link);
@@ -71,6 +80,7 @@ impl Sessions {
     pub(super) fn update(&mut self, link: LinkId) {
         let Some(Some(session)) = self.all.get_mut(link.index()) else { return };
         match session.attempt {
+            _ if session.is_parked => {}
             Attempt::Waiting
                 if session.is_blocked || session.batches.is_empty() || session.is_queued => {}
             Attempt::Waiting => {
@@ -84,6 +94,41 @@ impl Sessions {
         }
     }
 
+    /// That of a link, which has one from now on.
+    pub(super) fn open(&mut self, link: LinkId) -> Option<&mut Session> {
+        self.all.resize_with(self.all.len().max(link.index() + 1), || None);
+        Some(self.all.get_mut(link.index())?.get_or_insert_default())
+    }
+
+    pub(super) fn parked(&self) -> usize {
+        self.parked.len()
+    }
+
+    /// The leader has its wait.
+    pub(super) fn park(&mut self, link: LinkId) {
+        let Some(Some(session)) = self.all.get_mut(link.index()) else { return };
+        self.size -= if session.counts() { session.size } else { 0 };
+        session.is_parked = true;
+        self.parked.insert(link);
+    }
+
+    /// Its wait is over, or its leader is gone. The time until now counts neither for its deadline nor as latency.
+    pub(super) fn unpark(&mut self, link: LinkId, now: Instant) {
+        if let Some(Some(session)) = self.all.get_mut(link.index()) && std::mem::take(&mut session.is_parked) {
+            self.parked.remove(&link);
+            self.size += if session.counts() { session.size } else { 0 };
+            session.batches.iter_mut().flat_map(|batch| &mut batch.places).for_each(|place| place.since = now);
+            if matches!(session.attempt, Attempt::Parked) {
+                session.restart();
+            }
+        }
+        self.update(link);
+    }
+
+    pub(super) fn unpark_all(&mut self, now: Instant) {
+        std::mem::take(&mut self.parked).into_iter().for_each(|link| self.unpark(link, now));
+    }
+
     /// How many go through an image for SNAPSHOT.
     pub(super) fn exports(&self) -> usize {
         self.all.iter().flatten().filter(|session| session.export.is_some()).count()
@@ -94,7 +139,7 @@ impl Sessions {
             self.all
                 .iter()
                 .flatten()
-                .filter(|session| !session.is_blocked)
+                .filter(|session| session.counts())
                 .map(|session| session.size)
                 .sum(),
         )
@@ -125,8 +170,12 @@ impl Sessions {
         let mut flying = std::mem::take(&mut self.flying);
         flying.retain(|link| {
             let Some(Some(session)) = self.all.get_mut(link.index()) else { return false };
-            let number = if let Attempt::Sent { number, .. } = session.attempt {
-                Some(number)
+            if session.is_parked {
+                session.is_flying = false;
+                return false;
+            }
+            let number = if let Attempt::Sent { term, number } = session.attempt {
+                Some((term, number))
             } else {
                 None
             };
@@ -134,10 +183,11 @@ impl Sessions {
             if was_flying {
                 look(*link, session);
             }
-            if let Some(number) =
+            if let Some((term, number)) =
                 number.filter(|_| !matches!(session.attempt, Attempt::Sent { .. }))
             {
                 self.sent.remove(&number);
+                self.abandoned.extend(session.patience.as_ref().map(|_| (term, number)));
             }
             session.is_flying = !matches!(session.attempt, Attempt::Over(_) | Attempt::Waiting);
             let stays = session.is_flying;
@@ -174,7 +224,10 @@ impl Sessions {
         };
         let skipped = self.over.iter().take_while(|link| !is_over(link)).count();
         let link = self.over.drain(..self.over.len().min(skipped + 1)).nth(skipped)?;
-        let session = self.get(link)?;
+        let session = self.get_mut(link)?;
+        if session.is_unblocked {
+            session.turn_timeout_into_error();
+        }
         let Attempt::Over(outcome) = session.attempt else { return None };
         Some((link, session.batches.front()?, &session.replies, outcome))
     }
@@ -210,7 +263,7 @@ impl Sessions {
         session.is_blocked = is_blocked;
         // Its time begins anew in the next turn.
         session.progress_at = if is_blocked { session.progress_at } else { Instant::FAR };
-        let size = session.size;
+        let size = if session.is_parked { 0 } else { session.size };
         self.size = if is_blocked { self.size - size } else { self.size + size };
         self.update(link);
     }

@@ -1,5 +1,7 @@
 //! When the attempt of some requests is over, and when it begins again (L3 to L8).
 
+use smallvec::SmallVec;
+
 use super::{
     applied::Unreadable,
     engine::{Engine, Turn},
@@ -36,6 +38,10 @@ impl Spent {
             (self.requests + replies.len(), self.size + replies.size() + changes);
     }
 
+    pub(super) const fn add_request(&mut self) {
+        self.requests += 1;
+    }
+
     pub(super) const fn is_enough(self, lua: &lua::Engine) -> bool {
         self.requests >= REQUESTS_PER_TURN || self.size >= SIZE_PER_TURN || lua.is_busy()
     }
@@ -45,20 +51,21 @@ impl Engine {
     /// Applies entries, and takes the replies to this node's requests out of them.
     pub(super) fn apply_with_notes(&mut self, turn: &mut Turn<'_>) -> Result<(), Unreadable> {
         let Self { applied, raft, sessions, lua, me, incarnation, digests, .. } = self;
-        let mut found: Option<(LinkId, u64)> = None;
+        // The requests whose notes have begun, if they are this node's. Those of a wait may be among those of others.
+        let (mut begun, now) = (SmallVec::<[Option<(LinkId, u64)>; 2]>::new(), turn.now.mono);
         applied.follow(raft, turn.tables, |tables, at, note| {
             if let Note::Digest(digest) = note {
                 return digests.check(at, digest, tables);
             } else if let Note::Begin { tag, wall_ms } = note {
                 let is_own = tag.member == *me
                     && (tag.incarnation == *incarnation || planted(Mutant::TakesEarlierReplies));
-                found = is_own
-                    .then(|| sessions.sent.remove(&tag.number))
-                    .flatten()
-                    .map(|link| (link, wall_ms));
+                let link = is_own.then(|| sessions.sent.remove(&tag.number)).flatten();
+                link.into_iter().for_each(|link| sessions.unpark(link, now));
+                begun.push(link.map(|link| (link, wall_ms)));
             }
-            let Some((link, wall_ms)) = found else { return };
-            let Some(Session { batches, replies, attempt, is_fenced, .. }) = sessions.get_mut(link)
+            let found = if matches!(note, Note::End(_)) { begun.pop() } else { begun.last().copied() };
+            let Some((link, wall_ms)) = found.flatten() else { return };
+            let Some(Session { batches, replies, attempt, is_fenced, patience, .. }) = sessions.get_mut(link)
             else {
                 return;
             };
@@ -70,14 +77,14 @@ impl Engine {
                 (Note::Read, Some(next)) => {
                     let changes = &mut Vec::new();
                     let tx = &mut Tx::new(tables, changes, turn.rng, Mode::Copy, wall_ms);
+                    (tx.may_wait, tx.memo) = (false, patience.as_ref().and_then(|patience| patience.memo.as_deref()));
                     // The leader has found it short, but by another processor.
                     lua.set_long(true);
                     batch.requests.run((next, true), (tx, lua), replies, |_, _, _| false);
                     lua.set_long(false);
                 }
                 (Note::End(lookups), _) if !replies.is_empty() => {
-                    (replies.lookups, *attempt, *is_fenced, found) =
-                        (lookups, Attempt::Logged(at), false, None);
+                    (replies.lookups, *attempt, *is_fenced) = (lookups, Attempt::Logged(at), false);
                 }
                 _ => {}
             }
@@ -144,7 +151,7 @@ impl Engine {
                         on_term_over(session);
                     }
                 }
-                Attempt::Over(_) | Attempt::Waiting => {}
+                Attempt::Over(_) | Attempt::Parked | Attempt::Waiting => {}
             }
             work.is_left |= matches!(session.attempt, Attempt::Listing(..) | Attempt::Waiting);
         });
@@ -155,6 +162,7 @@ impl Engine {
 
     /// The entries that have the attempts so far may never be seen here.
     pub(super) fn hide_attempts(&mut self) {
+        self.unpark_all();
         self.sessions.look_at_attempts(|_, session| {
             session.is_hidden |=
                 matches!(session.attempt, Attempt::Logged(_) | Attempt::Sent { .. });
@@ -214,6 +222,8 @@ pub(super) fn read<'s>(
     }
     let (changes, requests): (_, &Requests) = (&mut Vec::new(), &batch.requests);
     let tx = &mut Tx::new(turn.tables, changes, turn.rng, mode, turn.now.wall_ms);
+    tx.has_types = turn.has_types;
+    tx.memo = session.patience.as_ref().and_then(|patience| patience.memo.as_deref());
     let stop =
         requests.run((batch.first, true), (tx, lua), &mut session.replies, |_, replies, _| {
             replies.size() < size_max

@@ -3,12 +3,14 @@
 use super::{
     copies::Content,
     engine::{Engine, LONG_WORK, Turn},
+    inbox::Owner,
     message::{Message, decode_replies},
     notes::Tag,
-    session::{Attempt, Outcome},
+    session::{Attempt, Outcome, Patience},
     stored::{ImageReader, Part},
 };
-use base::probe::{Hook, reached};
+use base::probe::{Hook, Mutant, planted, reached};
+use data::store::strong::Tables;
 use base::{members::Map, record::NodeId, rng::Rng, time::Instant};
 use raft::{Fitness, Mark, Term, Unfit};
 
@@ -43,6 +45,9 @@ impl Engine {
     /// The link that a member has dialed is gone, or replaced.
     pub(crate) fn on_silenced(&mut self, now: Instant, member: NodeId, rng: &mut Rng) {
         self.post.take_begun(member);
+        if self.raft.leads().is_some() && !planted(Mutant::ServesTheSilent) {
+            self.waits.on_silenced(member);
+        }
         self.raft.on_silenced(now, member, rng);
         if matches!(self.content, Content::Loading { from: (leader, _), .. } if leader == member) {
             self.content = Content::Missing;
@@ -117,14 +122,15 @@ impl Engine {
                     self.forward_again(from);
                 }
             }
-            Message::Forward { term, incarnation, number, is_behind, requests } => {
-                self.follow_role();
-                // Requests for an earlier term go to the new leader when their node knows that they were not logged.
-                if self.raft.leads() == Some(term) {
-                    let tag = Tag { member: from, incarnation, number };
-                    reached(Hook::ForwardTaken);
-                    self.inbox.take(tag, is_behind, requests).then_some(()).ok_or(MALFORMED)?;
-                }
+            Message::Forward { term, incarnation, number, is_behind, wait, requests } => {
+                let (tag, patience) = (Tag { member: from, incarnation, number }, wait.map(|wait| Patience::heard(now, wait)));
+                self.on_forward((term, tag), (is_behind, patience), requests, turn.tables)?;
+            }
+            Message::Waits { incarnation, number, memo } if incarnation == self.incarnation => self.on_waits(number, memo),
+            Message::Gone { incarnation, number } => {
+                let tag = Tag { member: from, incarnation, number };
+                self.inbox.remove(tag);
+                self.waits.remove(Owner::Member(tag), turn.tables);
             }
             Message::Replies { incarnation, number, replies }
                 if incarnation == self.incarnation =>
@@ -142,7 +148,7 @@ impl Engine {
             }
             Message::Copied { number, size } => self.copies.on_copied(from, number, size),
             Message::Declined { number } => self.copies.on_declined(now, from, number),
-            Message::Busy { .. } | Message::Replies { .. } => {}
+            Message::Busy { .. } | Message::Replies { .. } | Message::Waits { .. } => {}
         }
         Ok(Heard::Nothing)
     }
@@ -157,6 +163,21 @@ impl Engine {
         self.raft.set_fitness(Fitness::Void);
     }
 
+    fn on_forward(&mut self, (term, tag): (Term, Tag), (is_behind, patience): (bool, Option<Patience>), requests: &[u8], tables: &Tables) -> Result<(), &'static str> {
+        self.follow_role();
+        // Requests for an earlier term go to the new leader when their node knows that they were not logged.
+        if self.raft.leads() != Some(term) {
+            return Ok(());
+        }
+        reached(Hook::ForwardTaken);
+        if self.inbox.is_new(tag) {
+            self.waits.on_new_request(tag.member, tables);
+            return self.inbox.take(tag, (is_behind, patience), requests).then_some(()).ok_or(MALFORMED);
+        }
+        patience.iter().for_each(|again| self.on_repeated(tag, is_behind, again, tables));
+        Ok(())
+    }
+
     fn on_replies(&mut self, number: u64, bytes: &[u8]) -> Option<()> {
         let replies = decode_replies(bytes)?;
         let Some(link) = self.sessions.sent.get(&number).copied() else { return Some(()) };
@@ -166,7 +187,7 @@ impl Engine {
         (session.replies, session.attempt, session.is_fenced) =
             (replies, Attempt::Over(Outcome::Answered), false);
         self.sessions.sent.remove(&number);
-        self.sessions.update(link);
+        self.sessions.unpark(link, self.now);
         Some(())
     }
 

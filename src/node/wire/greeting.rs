@@ -16,6 +16,8 @@ use base::{
 
 /// The version that all members must speak.
 pub const PROTOCOL: u16 = 13;
+/// This one adds collections and waits. They are used only once all members speak it.
+pub const PROTOCOL_NEWEST: u16 = 14;
 /// The version of the first release.
 pub const PROTOCOL_OLDEST: u16 = 9;
 const PROTOCOL_WITH_MAPS: u16 = 10;
@@ -44,9 +46,9 @@ impl Greeting {
         let (names, numbers, address) =
             (members.names().join("\n"), numbers.join(" "), members.address(members.me()));
         if members.map().is_first() {
-            return format!("{names}\n#{numbers}\n\n{PROTOCOL} {address}").into();
+            return format!("{names}\n#{numbers}\n\n{PROTOCOL_NEWEST} {address}").into();
         }
-        [format!("\n\n{PROTOCOL} {address}\0").into(), members.map().encode()].concat()
+        [format!("\n\n{PROTOCOL_NEWEST} {address}\0").into(), members.map().encode()].concat()
     }
 
     pub fn decode(version: u16, bytes: &[u8]) -> Option<Self> {

@@ -44,9 +44,9 @@ impl Storage for Drive {
         });
     }
 
-    fn save_format(&mut self) {
+    fn save_format(&mut self, format: log::Format) {
         self.asked.1 |= self.parts.is_empty();
-        self.parts.push_back(Part::Format);
+        self.parts.push_back(Part::Format(format));
     }
 
     fn save_incarnation(&mut self, incarnation: u64) {

@@ -78,7 +78,8 @@ pub(in crate::command) fn unblock<'a>(spec: &'static Spec, args: Args<'a>) -> Pa
         return Err(CommandError::Fixed(error));
     }
     let id = integer(word(args, 2));
-    id.map(|_| Command::Fact(Fact::Number(0))).ok_or(CommandError::Fixed(NOT_AN_INTEGER))
+    let with_error = reason.eq_ignore_ascii_case(b"error");
+    id.map(|id| Command::Ask(Ask::ClientUnblock { id, with_error })).ok_or(CommandError::Fixed(NOT_AN_INTEGER))
 }
 
 /// Whether TYPE names a kind of clients that does not exist here.

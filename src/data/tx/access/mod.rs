@@ -113,6 +113,8 @@ pub struct Tx<'a> {
     pub may_wait: bool,
     pub wait: Option<Wait>,
     pub memo: Option<&'a [u8]>,
+    /// No member runs a release that knows only strings.
+    pub has_types: bool,
     /// Those who wait for keys, if there are any.
     pub waiters: Option<&'a mut Waiters>,
     /// Whether a large value may stand for the whole reply, and that value.
@@ -149,6 +151,7 @@ impl<'a> Tx<'a> {
             may_wait: true,
             wait: None,
             memo: None,
+            has_types: true,
             waiters: None,
             may_share: false,
             shared: None,

@@ -93,6 +93,7 @@ impl Tables {
         found: Option<Found>,
         record: &Record<'_>,
     ) -> &[u8] {
+        self.has_had_collections |= record.is_collection;
         self.save(db, key, found, record.encoded_size());
         self.count_in(record.version, stored_size(record));
         self.databases[self.bindings[db.index()].place].put(

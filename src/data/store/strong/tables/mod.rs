@@ -49,6 +49,7 @@ pub struct Tables {
     scratch: Tree,
     /// Changes of collections that did not fit.
     skipped: u64,
+    has_had_collections: bool,
     slots: u32,
     /// Each node chooses its own, so that no client can fill one bucket.
     seed: u64,
@@ -94,6 +95,7 @@ impl Tables {
             garbage,
             scratch: Tree::default(),
             skipped: 0,
+            has_had_collections: false,
             slots,
             seed,
         }
@@ -147,6 +149,12 @@ impl Tables {
         while !unfolding.is_done() {
             unfolding.step(usize::MAX, &mut show);
         }
+    }
+
+    /// Whether a key has been a collection since these tables were made.
+    #[must_use]
+    pub const fn has_had_collections(&self) -> bool {
+        self.has_had_collections
     }
 
     /// How many changes of collections had no effect, because an earlier change of their key is missing.

@@ -1,0 +1,154 @@
+//! How a leader carries out requests: those of its own clients, and those that followers have forwarded.
+
+use super::{
+    engine::{Engine, LONG_WORK, Turn},
+    inbox::{Forwarded, Job},
+    message::{Message, encode_replies},
+    notes::{Note, READ_REPLY_SIZE_MAX},
+    session::{Attempt, Confirmation, Patience, Session},
+    settle::Spent,
+};
+use crate::LinkId;
+use base::{
+    probe::{Mutant, planted},
+    record::Version,
+    time::{Instant, Millis},
+};
+use data::tx::{Mode, REPLY_SIZE_MAX, Replies, Stop, Tx, Wait, Waiters};
+use raft::{Position, Round};
+
+/// An entry takes no more requests once it has so many bytes.
+pub(super) const ENTRY_SIZE_MAX: usize = 1024 * 1024;
+
+/// What became of the first request of a job.
+#[derive(Debug)]
+pub(super) enum Ran {
+    /// It has its reply, and perhaps later ones have theirs.
+    Done,
+    Long,
+    Waits(Wait),
+}
+
+impl Ran {
+    /// For a request without a reply.
+    fn without_reply(stop: Stop, tx: &mut Tx<'_>) -> Self {
+        tx.wait.take().map_or(if stop == Stop::Long { Self::Long } else { Self::Done }, Self::Waits)
+    }
+}
+
+#[inline]
+fn begin<'a>(turn: &'a mut Turn<'_>, (changes, mode): (&'a mut Vec<u8>, Mode), waiters: &'a mut Waiters, patience: Option<&'a Patience>) -> Tx<'a> {
+    let mut tx = Tx::new(turn.tables, changes, turn.rng, mode, turn.now.wall_ms);
+    (tx.waiters, tx.has_types) = (Some(waiters).filter(|waiters| !waiters.is_empty()), turn.has_types);
+    // Without patience it was forwarded by a member that knows no waits.
+    tx.may_wait = patience.is_some_and(|patience| !patience.is_over);
+    tx.memo = patience.and_then(|patience| patience.memo.as_deref());
+    tx
+}
+
+impl Engine {
+    pub(super) fn run_job(&mut self, turn: &mut Turn<'_>, job: Job, spent: &mut Spent) {
+        match self.run_requests(turn, &job, spent) {
+            Ran::Done => {}
+            Ran::Long => {
+                // The notice must leave first, at the end of this turn.
+                let (until, term) = (turn.now.mono + LONG_WORK, self.raft.term());
+                for (member, ..) in self.raft.followers().collect::<Vec<_>>() {
+                    self.post.send(member, &Message::Busy { term });
+                    self.raft.on_sign_of_life(until, member, turn.rng);
+                }
+                self.work.long = Some((job, turn.now.mono + Millis(1)));
+            }
+            Ran::Waits(wait) => self.park(job, wait, turn.tables),
+        }
+        if self.work.changes.len() >= ENTRY_SIZE_MAX {
+            self.propose(turn.tables);
+        }
+    }
+
+    /// Their changes all go into the entry that is being made.
+    pub(super) fn run_requests(&mut self, turn: &mut Turn<'_>, job: &Job, spent: &mut Spent) -> Ran {
+        let Some(mode) = self.leader_mode() else { return Ran::Done };
+        let at = Position { term: self.raft.term(), index: self.raft.last().index.next() };
+        match job {
+            Job::Forwarded(forwarded) => self.run_forwarded(turn, forwarded, (mode, at), spent),
+            Job::Own(link) => self.run_own(turn, *link, (mode, at), spent),
+        }
+    }
+
+    /// Whether the requests behind one that has made a key ready can go on: all who waited for it are served.
+    fn serves_waits(&mut self, turn: &mut Turn<'_>, spent: &mut Spent) -> bool {
+        planted(Mutant::WakesLate) || self.wake(turn, Instant::ZERO, spent)
+    }
+
+    fn run_own(&mut self, turn: &mut Turn<'_>, link: LinkId, (mode, at): (Mode, Position), spent: &mut Spent) -> Ran {
+        let (before, size_max, is_long) = (self.work.changes.len(), self.limits.output_pause, self.lua.is_long());
+        let mut saw = Version::NONE;
+        self.work.changes.reserve(self.work.size_hint.saturating_sub(before));
+        loop {
+            let Some(Session { attempt: Attempt::Parked | Attempt::Waiting, batches, replies, patience, .. }) = self.sessions.get_mut(link) else {
+                return Ran::Done;
+            };
+            let Some(batch) = batches.front() else { return Ran::Done };
+            let tx = &mut begin(turn, (&mut self.work.changes, mode), &mut self.waits.queues, patience.as_ref());
+            let goes_on = |tx: &mut Tx<'_>, replies: &Replies, _| replies.size() < size_max && tx.changes.len() < ENTRY_SIZE_MAX && !is_long;
+            tx.lookups = replies.lookups;
+            let stop = batch.requests.run((batch.first + replies.len(), true), (tx, &mut self.lua), replies, goes_on);
+            (replies.lookups, saw, self.expired) = (tx.lookups, saw.max(tx.saw()), self.expired + tx.expired);
+            if replies.is_empty() {
+                return Ran::without_reply(stop, tx);
+            } else if stop != Stop::Ready || !self.serves_waits(turn, spent) {
+                break;
+            }
+        }
+        let Some(session) = self.sessions.get_mut(link) else { return Ran::Done };
+        spent.add(&session.replies, self.work.changes.len() - before);
+        session.is_fenced = false;
+        session.attempt = if self.work.changes.len() > before {
+            Attempt::Logged(at)
+        } else {
+            let round = if planted(Mutant::LeaderUnconfirmed) { Round(0) } else { self.raft.confirm() };
+            Attempt::Confirming(Confirmation { term: at.term, round, saw })
+        };
+        self.sessions.update(link);
+        Ran::Done
+    }
+
+    /// The requests of a follower are logged even if they change nothing (L6).
+    fn run_forwarded(&mut self, turn: &mut Turn<'_>, forwarded: &Forwarded, (mode, at): (Mode, Position), spent: &mut Spent) -> Ran {
+        let (Forwarded { tag, is_behind, requests, patience }, replies) = (forwarded, &mut Replies::default());
+        let (before, size_max, is_long) = (self.work.changes.len(), self.limits.output_pause, self.lua.is_long());
+        self.work.changes.reserve(self.work.size_hint.saturating_sub(before));
+        Note::Begin { tag: *tag, wall_ms: turn.now.wall_ms }.encode(&mut self.work.changes);
+        let note = before..self.work.changes.len();
+        // What the follower would not find, or not as fast, is worth its place in the log unless it is huge.
+        let logged_max = if is_long || patience.is_some() { REPLY_SIZE_MAX } else { READ_REPLY_SIZE_MAX };
+        loop {
+            let tx = &mut begin(turn, (&mut self.work.changes, mode), &mut self.waits.queues, patience.as_ref());
+            tx.lookups = replies.lookups;
+            let stop = requests.run((replies.len(), false), (tx, &mut self.lua), replies, |tx, replies, at| {
+                let reply = replies.bytes(at, at + 1);
+                let is_left_out = reply.len() > logged_max && !requests.may_write(at);
+                if is_left_out { Note::Read } else { Note::Reply(reply) }.encode(tx.changes);
+                replies.size() < size_max && tx.changes.len() < ENTRY_SIZE_MAX && !is_long
+            });
+            (replies.lookups, self.expired) = (tx.lookups, self.expired + tx.expired);
+            if replies.is_empty() {
+                tx.changes.drain(note);
+                return Ran::without_reply(stop, tx);
+            } else if stop != Stop::Ready || !self.serves_waits(turn, spent) {
+                break;
+            }
+        }
+        spent.add(replies, self.work.changes.len() - before);
+        Note::End(replies.lookups).encode(&mut self.work.changes);
+        self.work.awaiting.add(tag.member);
+        if *is_behind {
+            let mut message = Vec::new();
+            Message::Replies { incarnation: tag.incarnation, number: tag.number, replies: &[] }.encode(&mut message);
+            encode_replies(replies, &mut message);
+            self.inbox.reply_after(at.index, tag.member, message);
+        }
+        Ran::Done
+    }
+}

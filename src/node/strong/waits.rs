@@ -1,0 +1,143 @@
+//! The requests that wait for a key, at the leader: those of its own clients, and those that followers have forwarded.
+//!
+//! Only the leader ends a wait, by running its request again. So a client is never told that its time is over while
+//! the leader gives it an element. The waits are for one term. After it, their nodes send them to the next leader.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{
+    inbox::{Job, Owner},
+    notes::Tag,
+};
+use base::{members::Votes, record::NodeId, time::Instant};
+use data::{
+    store::strong::{Kind, StrongDb, Tables},
+    tx::{Wait, Waiters},
+};
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(super) struct Waits {
+    /// Their numbers by key.
+    pub(super) queues: Waiters,
+    /// By number, which is the order in which they began.
+    all: BTreeMap<u64, Waiter>,
+    last: u64,
+    numbers: BTreeMap<Owner, u64>,
+    timeouts: BTreeSet<(Instant, u64)>,
+    /// The key whose waits are being run, and the number of the last one that was.
+    serving: Option<(StrongDb, Box<[u8]>, u64)>,
+    /// The members whose link is gone.
+    silenced: Votes,
+}
+
+#[derive(Clone, Debug, Hash)]
+struct Waiter {
+    /// None while it is run.
+    job: Option<Job>,
+    owner: Owner,
+    wait: Wait,
+    until: Option<Instant>,
+    /// Its client may be gone with the link of its node, so it is not served until that node names it again.
+    is_suspended: bool,
+}
+
+impl Waits {
+    /// Whether a key has changed whose waits were not all run since.
+    #[inline]
+    pub(super) fn has_ready(&self) -> bool {
+        self.queues.has_ready() || self.serving.is_some()
+    }
+
+    pub(super) fn next_timer(&self) -> Option<Instant> {
+        if self.has_ready() { Some(Instant::ZERO) } else { self.timeouts.first().map(|(until, _)| *until) }
+    }
+
+    pub(super) fn add(&mut self, job: Job, wait: Wait, until: Option<Instant>, tables: &Tables) {
+        let (number, owner) = (self.last + 1, job.owner());
+        let is_suspended = matches!(owner, Owner::Member(tag) if self.silenced.contains(tag.member));
+        self.queues.add(number, &wait, tables);
+        self.timeouts.extend(until.map(|until| (until, number)));
+        self.numbers.insert(owner, number);
+        self.all.insert(number, Waiter { job: Some(job), owner, wait, until, is_suspended });
+        self.last = number;
+    }
+
+    /// The next wait that is to be run, and whether its time is over. [`Waits::put_back`] or [`Waits::remove`] must follow.
+    pub(super) fn poll(&mut self, now: Instant, tables: &Tables) -> Option<(Job, bool)> {
+        loop {
+            let (number, is_over) = match self.next_ready(tables) {
+                Some(number) => (number, false),
+                None if self.timeouts.first()?.0 <= now => (self.timeouts.pop_first()?.1, true),
+                None => return None,
+            };
+            if let Some(waiter) = self.all.get_mut(&number).filter(|waiter| !waiter.is_suspended) {
+                return Some((waiter.job.take()?, is_over));
+            }
+        }
+    }
+
+    /// It goes on waiting, in its old place.
+    pub(super) fn put_back(&mut self, job: Job) {
+        if let Some(waiter) = self.numbers.get(&job.owner()).and_then(|number| self.all.get_mut(number)) {
+            waiter.job = Some(job);
+        }
+    }
+
+    pub(super) fn remove(&mut self, owner: Owner, tables: &Tables) {
+        let Some((number, waiter)) = self.numbers.remove(&owner).and_then(|number| self.all.remove_entry(&number)) else {
+            return;
+        };
+        self.queues.remove(number, &waiter.wait, tables);
+        waiter.until.iter().for_each(|until| _ = self.timeouts.remove(&(*until, number)));
+    }
+
+    /// The node of a wait names it again: its link is back, or the wait is to end now. Returns its job.
+    pub(super) fn renew(&mut self, owner: Owner, ends: bool, tables: &Tables) -> Option<&mut Job> {
+        let number = *self.numbers.get(&owner)?;
+        let waiter = self.all.get_mut(&number)?;
+        if std::mem::take(&mut waiter.is_suspended) {
+            self.queues.touch(&waiter.wait, tables);
+        }
+        waiter.until.iter().for_each(|until| _ = self.timeouts.remove(&(*until, number)));
+        waiter.until = if ends { Some(Instant::ZERO) } else { waiter.until };
+        self.timeouts.extend(waiter.until.map(|until| (until, number)));
+        waiter.job.as_mut()
+    }
+
+    pub(super) fn on_silenced(&mut self, member: NodeId) {
+        self.silenced.add(member);
+        for number in self.numbers.range(Self::owners(member)).map(|(_, number)| number) {
+            self.all.get_mut(number).into_iter().for_each(|waiter| waiter.is_suspended = true);
+        }
+    }
+
+    /// A member forwards something new. On a new link it has first named all waits that it still has.
+    #[inline]
+    pub(super) fn on_new_request(&mut self, member: NodeId, tables: &Tables) {
+        if self.silenced.contains(member) {
+            self.silenced.retract(member);
+            let own = self.numbers.range(Self::owners(member));
+            let gone = own.filter(|(_, number)| self.all.get(number).is_some_and(|waiter| waiter.is_suspended));
+            Vec::from_iter(gone.map(|(owner, _)| *owner)).into_iter().for_each(|owner| self.remove(owner, tables));
+        }
+    }
+
+    const fn owners(member: NodeId) -> std::ops::RangeInclusive<Owner> {
+        let first = Tag { member, incarnation: 0, number: 0 };
+        Owner::Member(first)..=Owner::Member(Tag { member, incarnation: u64::MAX, number: u64::MAX })
+    }
+
+    fn next_ready(&mut self, tables: &Tables) -> Option<u64> {
+        loop {
+            let (db, key, mut after) = self.serving.take().or_else(|| self.queues.pop_ready(tables).map(|(db, key)| (db, key, 0)))?;
+            let held = tables.get(db, &key).and_then(|record| Kind::of(&record));
+            while let Some(number) = self.queues.next((db, tables.key(&key)), after, held) {
+                if self.all.get(&number).is_some_and(|waiter| waiter.wait.is_woken_by(held)) {
+                    self.serving = Some((db, key, number));
+                    return Some(number);
+                }
+                after = number;
+            }
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! How the waits of blocking commands begin and end, at the leader and at the node of their client.
+
+use super::{
+    engine::{Engine, Turn},
+    inbox::{Job, Owner},
+    lead::{ENTRY_SIZE_MAX, Ran},
+    message::Message,
+    notes::Tag,
+    session::{Attempt, Ending, Patience},
+    settle::Spent,
+};
+use crate::LinkId;
+use base::{
+    probe::{Hook, Mutant, planted, reached},
+    time::{Instant, Millis},
+};
+use data::{store::strong::Tables, tx::Wait};
+
+/// At the client's node.
+impl Engine {
+    /// How many of this node's clients wait for a key.
+    pub(crate) fn waiting(&self) -> usize {
+        self.sessions.parked()
+    }
+
+    pub(crate) fn is_waiting(&self, link: LinkId) -> bool {
+        self.sessions.get(link).is_some_and(|session| session.is_parked)
+    }
+
+    /// Has the leader end the wait of a client, unless it has served it already.
+    pub(crate) fn end_wait(&mut self, link: LinkId, ending: Ending, tables: &Tables) {
+        let Some(session) = self.sessions.open(link) else { return };
+        session.has_left |= ending == Ending::Left;
+        session.is_unblocked |= ending == Ending::Error;
+        let Some(patience) = &mut session.patience else { return };
+        (patience.is_over, self.work.is_left) = (true, true);
+        if self.waits.renew(Owner::Own(link), true, tables).is_none() && let Some(leader) = self.raft.leader() {
+            self.send_attempt(leader, link, !self.content.is_whole());
+        }
+    }
+
+    /// The leader says that forwarded requests wait.
+    pub(super) fn on_waits(&mut self, number: u64, memo: &[u8]) {
+        let Some(link) = self.sessions.sent.get(&number).copied() else { return };
+        if let Some(patience) = self.sessions.get_mut(link).and_then(|session| session.patience.as_mut()) {
+            patience.memo = Some(memo.to_vec());
+            self.sessions.park(link);
+        }
+    }
+
+    /// Waits have no deadline only while the leader that has them is there.
+    pub(super) fn watch_parked(&mut self) {
+        let term = self.raft.term();
+        let is_lost = self.raft.leads().is_none() && !self.is_serving();
+        if std::mem::replace(&mut self.work.parked_in, term) != term || is_lost {
+            self.unpark_all();
+        }
+        while let Some((term, number)) = self.sessions.abandoned.pop() {
+            if let Some(leader) = self.raft.leader().filter(|_| term == self.raft.term()) && !planted(Mutant::ServesTheGone) {
+                self.post.send(leader, &Message::Gone { incarnation: self.incarnation, number });
+            }
+        }
+    }
+
+    pub(super) fn unpark_all(&mut self) {
+        if self.sessions.parked() > 0 {
+            self.sessions.unpark_all(self.now);
+            self.work.deadline.get_or_insert(self.now + self.timing.request);
+            self.work.is_left = true;
+        }
+    }
+}
+
+/// At the leader.
+impl Engine {
+    /// A request begins to wait.
+    pub(super) fn park(&mut self, mut job: Job, wait: Wait, tables: &Tables) {
+        let patience = match &mut job {
+            Job::Forwarded(forwarded) => forwarded.patience.as_mut(),
+            Job::Own(link) => self.sessions.get_mut(*link).and_then(|session| session.patience.as_mut()),
+        };
+        let Some(patience) = patience else { return };
+        let until = wait.timeout_ms.map(|ms| patience.end(Millis(ms)));
+        patience.memo = Some(wait.memo.clone());
+        match &job {
+            Job::Forwarded(forwarded) => self.tell_waits(forwarded.tag, &wait.memo),
+            Job::Own(link) => {
+                self.sessions.get_mut(*link).into_iter().for_each(|session| session.attempt = Attempt::Parked);
+                self.sessions.park(*link);
+            }
+        }
+        reached(Hook::WaitBegun);
+        self.waits.add(job, wait, until, tables);
+    }
+
+    /// Runs the waits of keys that have changed, and those whose time is over at `now`. Returns false if some are left,
+    /// because the entry is full or the turn has done enough.
+    pub(super) fn wake(&mut self, turn: &mut Turn<'_>, now: Instant, spent: &mut Spent) -> bool {
+        while self.work.changes.len() < ENTRY_SIZE_MAX && !spent.is_enough(&self.lua) {
+            let Some((mut job, is_over)) = self.waits.poll(now, turn.tables) else { return true };
+            let patience = match &mut job {
+                Job::Forwarded(forwarded) => forwarded.patience.as_mut(),
+                Job::Own(link) => self.sessions.get_mut(*link).and_then(|session| session.patience.as_mut()),
+            };
+            patience.into_iter().for_each(|patience| patience.is_over |= is_over);
+            spent.add_request();
+            let ran = self.run_requests(turn, &job, spent);
+            if matches!(ran, Ran::Waits(_)) {
+                self.waits.put_back(job);
+                continue;
+            }
+            reached(Hook::WaitEnded);
+            self.waits.remove(job.owner(), turn.tables);
+            match job {
+                Job::Own(link) => self.sessions.unpark(link, turn.now.mono),
+                // It is taken again as long work.
+                Job::Forwarded(forwarded) if matches!(ran, Ran::Long) => self.inbox.put_back(*forwarded),
+                Job::Forwarded(_) => {}
+            }
+            self.work.deadline.get_or_insert(turn.now.mono + self.timing.request);
+            self.work.is_left |= matches!(ran, Ran::Long);
+        }
+        false
+    }
+
+    /// A member sends again what this leader has taken already.
+    pub(super) fn on_repeated(&mut self, tag: Tag, is_behind: bool, again: &Patience, tables: &Tables) {
+        let parked = self.waits.renew(Owner::Member(tag), again.is_over, tables);
+        let is_parked = parked.is_some();
+        let forwarded = match parked.or(self.work.long.as_mut().map(|(job, _)| job).filter(|job| job.owner() == Owner::Member(tag))) {
+            Some(Job::Forwarded(forwarded)) => Some(&mut **forwarded),
+            Some(Job::Own(_)) | None => self.inbox.find(tag),
+        };
+        let Some(forwarded) = forwarded else { return };
+        forwarded.is_behind |= is_behind;
+        forwarded.patience.iter_mut().for_each(|patience| patience.is_over |= again.is_over);
+        if let Some(memo) = forwarded.patience.as_ref().and_then(|patience| patience.memo.clone()).filter(|_| is_parked) {
+            self.tell_waits(tag, &memo);
+        }
+    }
+
+    fn tell_waits(&mut self, Tag { member, incarnation, number }: Tag, memo: &[u8]) {
+        self.post.send(member, &Message::Waits { incarnation, number, memo });
+    }
+}
