@@ -310,7 +310,9 @@ impl Identity {
         };
         let title = value(TITLE).and_then(|format| format.parse::<u16>().ok());
         let format = match title {
-            Some(format) if (FORMAT_OLDEST..=Format::Collections as u16).contains(&format) => format,
+            Some(format) if (FORMAT_OLDEST..=Format::Collections as u16).contains(&format) => {
+                format
+            }
             Some(found) => return Err(Fault::Format { found, known: Format::Collections as u16 }),
             None => return Err(Fault::Identity),
         };
@@ -353,7 +355,9 @@ impl Identity {
                 run_info,
                 ended,
                 history,
-                format: [Format::Raft, Format::Collections].into_iter().find(|known| *known as u16 == format),
+                format: [Format::Raft, Format::Collections]
+                    .into_iter()
+                    .find(|known| *known as u16 == format),
             })
         };
         read().ok_or(Fault::Identity)

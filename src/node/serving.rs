@@ -194,7 +194,8 @@ impl Node {
     }
 
     pub(crate) fn run_client(&mut self, now: Now, link: LinkId, input: Input<'_>) {
-        let (clients, resumes) = (self.clients.census(&self.strong), matches!(input, Input::Resume));
+        let (clients, resumes) =
+            (self.clients.census(&self.strong), matches!(input, Input::Resume));
         let (table, accounts) = (&mut self.clients.table, &mut self.clients.accounts);
         if !accounts.lets_in(link, resumes, table, &mut self.admin.stats) {
             return;
@@ -282,9 +283,13 @@ impl Node {
                 return self.clients.table.shut(link);
             }
             About::Unblock(id, ending) => {
-                let named = self.clients.table.iter().find(|(_, client)| client.connection.id() == id);
-                let waiting = named.map(|(link, _)| link).filter(|link| self.strong.is_waiting(*link));
-                waiting.into_iter().for_each(|link| self.strong.end_wait(link, ending, &self.replica.store.strong));
+                let named =
+                    self.clients.table.iter().find(|(_, client)| client.connection.id() == id);
+                let waiting =
+                    named.map(|(link, _)| link).filter(|link| self.strong.is_waiting(*link));
+                waiting.into_iter().for_each(|link| {
+                    self.strong.end_wait(link, ending, &self.replica.store.strong)
+                });
                 return self.reply(link, ticket, |reply| reply.integer(waiting.is_some().into()));
             }
             About::Status => {

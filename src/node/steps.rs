@@ -367,7 +367,8 @@ impl Node {
             || self.peers.clock.is_wrong()
             || self.capacity.disk.space.fullness >= Fullness::Full
             || (self.strong.raft.leads().is_some() && !self.is_dialed_by_quorum());
-        let has_types = self.peers.all_know_types || self.replica.store.strong.has_had_collections();
+        let has_types =
+            self.peers.all_know_types || self.replica.store.strong.has_had_collections();
         let turn = &mut Turn {
             now,
             tables: &mut self.replica.store.strong,

@@ -13,3 +13,4 @@ mod pipelines;
 mod quorum;
 mod scripts;
 mod seeds;
+mod waiting;

@@ -264,7 +264,10 @@ pub enum Ask<'a> {
     ClientInfo,
     ClientKill(Kill<&'a [u8]>),
     ClientList(List<'a>),
-    ClientUnblock { id: i64, with_error: bool },
+    ClientUnblock {
+        id: i64,
+        with_error: bool,
+    },
     ConfigGet(Args<'a>),
     ConfigResetStat,
     ConfigRewrite,

@@ -14,7 +14,8 @@ use base::{
     rng::Rng,
 };
 
-pub const NEEDS_UPGRADE: &str = "ERR this command needs all members to be upgraded; MEMBERS shows their versions";
+pub const NEEDS_UPGRADE: &str =
+    "ERR this command needs all members to be upgraded; MEMBERS shows their versions";
 
 /// Runs EVAL or one of its kind. A script that fails is undone. `changes` is where the changes of its request begin.
 /// Returns whether they became too many.

@@ -75,12 +75,13 @@ impl Waiters {
                 db,
                 key: key.bytes.into(),
                 waits: BTreeSet::new(),
-                is_ready: false, wants_all_changes: false,
+                is_ready: false,
+                wants_all_changes: false,
             };
             let queue = self.queues.entry(hash, |queue| queue.is(db, key), |queue| queue.hash);
             let queue = queue.or_insert_with(new).into_mut();
-queue.waits.insert(number);
-queue.wants_all_changes |= kind.is_none();
+            queue.waits.insert(number);
+            queue.wants_all_changes |= kind.is_none();
         }
     }
 
@@ -100,9 +101,19 @@ queue.wants_all_changes |= kind.is_none();
     /// The first wait for a key that has a higher number than `after`. None if none of them can be woken by what the key
     /// holds, as after the last element was taken.
     #[must_use]
-    pub fn next(&self, (db, key): (StrongDb, Key<'_>), after: u64, held: Option<Kind>) -> Option<u64> {
+    pub fn next(
+        &self,
+        (db, key): (StrongDb, Key<'_>),
+        after: u64,
+        held: Option<Kind>,
+    ) -> Option<u64> {
         let queue = self.queues.find(key.hash(), |queue| queue.is(db, key))?;
-        queue.waits.range(after + 1..).next().copied().filter(|_| held.is_some() || queue.wants_all_changes)
+        queue
+            .waits
+            .range(after + 1..)
+            .next()
+            .copied()
+            .filter(|_| held.is_some() || queue.wants_all_changes)
     }
 
     #[inline]

@@ -1,7 +1,7 @@
 //! What clients ask of the node as a whole: CONFIG, SLOWLOG, LATENCY, MEMORY, and requests about other
 //! connections, which are left to the node.
 
-use crate::{strong::Ending, 
+use crate::{
     admin::observer::Observer,
     client::{
         executor::{Executor, NO_ROOM_TO_SAVE, Place, fail},
@@ -10,6 +10,7 @@ use crate::{strong::Ending,
         wait::Wanted,
     },
     conn::{Done, Wait},
+    strong::Ending,
 };
 use base::{
     members::Change,
@@ -31,7 +32,9 @@ impl Executor<'_> {
             }
             Ask::ClientInfo => Errand::ClientInfo.into(),
             Ask::ClientKill(kill) => Errand::ClientKill(kill.into_owned()).into(),
-            Ask::ClientUnblock { id, with_error } => About::Unblock(id as u64, if with_error { Ending::Error } else { Ending::Timeout }),
+            Ask::ClientUnblock { id, with_error } => {
+                About::Unblock(id as u64, if with_error { Ending::Error } else { Ending::Timeout })
+            }
             Ask::ClientList(list) if list.none => Errand::ClientList(Some(Vec::new())).into(),
             Ask::ClientList(list) => {
                 let ids = list.ids.iter().filter_map(integer).map(|id| id as u64);

@@ -20,7 +20,9 @@ pub(crate) struct Inquiry {
 #[derive(Clone, Debug, Hash)]
 pub(crate) enum About {
     Clients(Errand),
-    Members { json: bool },
+    Members {
+        json: bool,
+    },
     MembersChange(Change),
     MemoryDoctor,
     MemoryStats,

@@ -244,7 +244,11 @@ impl Clients {
 
     pub(crate) fn census(&self, strong: &crate::strong::Engine) -> Census {
         let Self { table, waits, .. } = self;
-        Census { open: table.count(), blocked: waits.len() + strong.waiting(), buffered: table.buffered() }
+        Census {
+            open: table.count(),
+            blocked: waits.len() + strong.waiting(),
+            buffered: table.buffered(),
+        }
     }
 
     /// Closes clients that take too long to read or to log in.

@@ -131,7 +131,8 @@ impl Membership {
 
     pub(crate) fn note_outdated(&self, ctx: &mut Exchange<'_>) {
         ctx.peers.iter_mut().for_each(|peer| peer.is_outdated = !self.is_upgraded(peer.id));
-        let knows_types = |id| self.protocols.get(&id).is_none_or(|version| *version >= PROTOCOL_NEWEST.into());
+        let knows_types =
+            |id| self.protocols.get(&id).is_none_or(|version| *version >= PROTOCOL_NEWEST.into());
         ctx.peers.all_know_types = ctx.members.peers().all(knows_types);
     }
 

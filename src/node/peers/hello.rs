@@ -146,7 +146,9 @@ impl<'a> Caller<'a> {
             ));
         }
         if greeting.newest < PROTOCOL_NEWEST && ctx.replica.store.strong.has_had_collections() {
-            return Some(format!("{caller} runs a release that knows only strings, and the cluster has other types; upgrade it"));
+            return Some(format!(
+                "{caller} runs a release that knows only strings, and the cluster has other types; upgrade it"
+            ));
         }
         let theirs = greeting.provenance.describe(ctx.now.wall_ms);
         if hello.cluster != ctx.members.cluster_id() || hello.slots != ctx.setup.slots {

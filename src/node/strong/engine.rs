@@ -420,7 +420,9 @@ impl Engine {
         due.maybe(self.work.long.as_ref().map(|(_, at)| *at));
         due.maybe(self.work.deadline.filter(|_| self.sessions.busy() > 0));
         due.maybe(self.work.sweep_at);
-        due.maybe(self.waits.next_timer().filter(|_| self.work.long.is_none() && self.takes_writes()));
+        due.maybe(
+            self.waits.next_timer().filter(|_| self.work.long.is_none() && self.takes_writes()),
+        );
         due.maybe(self.copies.next_timer());
         due.maybe(self.raft.next_timer());
         due.maybe(self.raft.next_write().filter(|due| *due > self.writes_due));

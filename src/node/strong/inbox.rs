@@ -73,13 +73,19 @@ impl Inbox {
     }
 
     /// Takes a new number. Returns false if the bytes are no requests.
-    pub(super) fn take(&mut self, tag: Tag, (is_behind, patience): (bool, Option<Patience>), bytes: &[u8]) -> bool {
+    pub(super) fn take(
+        &mut self,
+        tag: Tag,
+        (is_behind, patience): (bool, Option<Patience>),
+        bytes: &[u8],
+    ) -> bool {
         if self.size > SIZE_MAX {
             return true;
         }
         self.taken.insert(tag.member, (tag.incarnation, tag.number));
         let requests = Requests::decode(bytes, |permissions| self.user(permissions));
-        let Some(requests) = requests.filter(|requests| patience.is_none() || requests.len() == 1) else {
+        let Some(requests) = requests.filter(|requests| patience.is_none() || requests.len() == 1)
+        else {
             return false;
         };
         self.size += requests.size();
@@ -100,7 +106,8 @@ impl Inbox {
     /// Its client is gone.
     pub(super) fn remove(&mut self, tag: Tag) {
         let at = self.waiting.iter().position(|forwarded| forwarded.tag == tag);
-        self.size -= at.and_then(|at| self.waiting.remove(at)).map_or(0, |gone| gone.requests.size());
+        self.size -=
+            at.and_then(|at| self.waiting.remove(at)).map_or(0, |gone| gone.requests.size());
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::LinkId;
 use base::{
-    probe::{Mutant, planted},
+    probe::{Flaw, Mutant, flawed, planted},
     record::Version,
     time::{Instant, Millis},
 };
@@ -37,9 +37,15 @@ impl Ran {
 }
 
 #[inline]
-fn begin<'a>(turn: &'a mut Turn<'_>, (changes, mode): (&'a mut Vec<u8>, Mode), waiters: &'a mut Waiters, patience: Option<&'a Patience>) -> Tx<'a> {
+fn begin<'a>(
+    turn: &'a mut Turn<'_>,
+    (changes, mode): (&'a mut Vec<u8>, Mode),
+    waiters: &'a mut Waiters,
+    patience: Option<&'a Patience>,
+) -> Tx<'a> {
     let mut tx = Tx::new(turn.tables, changes, turn.rng, mode, turn.now.wall_ms);
-    (tx.waiters, tx.has_types) = (Some(waiters).filter(|waiters| !waiters.is_empty()), turn.has_types);
+    (tx.waiters, tx.has_types) =
+        (Some(waiters).filter(|waiters| !waiters.is_empty()), turn.has_types);
     // Without patience it was forwarded by a member that knows no waits.
     tx.may_wait = patience.is_some_and(|patience| !patience.is_over);
     tx.memo = patience.and_then(|patience| patience.memo.as_deref());
@@ -67,7 +73,12 @@ impl Engine {
     }
 
     /// Their changes all go into the entry that is being made.
-    pub(super) fn run_requests(&mut self, turn: &mut Turn<'_>, job: &Job, spent: &mut Spent) -> Ran {
+    pub(super) fn run_requests(
+        &mut self,
+        turn: &mut Turn<'_>,
+        job: &Job,
+        spent: &mut Spent,
+    ) -> Ran {
         let Some(mode) = self.leader_mode() else { return Ran::Done };
         let at = Position { term: self.raft.term(), index: self.raft.last().index.next() };
         match job {
@@ -78,23 +89,50 @@ impl Engine {
 
     /// Whether the requests behind one that has made a key ready can go on: all who waited for it are served.
     fn serves_waits(&mut self, turn: &mut Turn<'_>, spent: &mut Spent) -> bool {
-        planted(Mutant::WakesLate) || self.wake(turn, Instant::ZERO, spent)
+        flawed(Flaw::WakesLate) || self.wake(turn, Instant::ZERO, spent)
     }
 
-    fn run_own(&mut self, turn: &mut Turn<'_>, link: LinkId, (mode, at): (Mode, Position), spent: &mut Spent) -> Ran {
-        let (before, size_max, is_long) = (self.work.changes.len(), self.limits.output_pause, self.lua.is_long());
+    fn run_own(
+        &mut self,
+        turn: &mut Turn<'_>,
+        link: LinkId,
+        (mode, at): (Mode, Position),
+        spent: &mut Spent,
+    ) -> Ran {
+        let (before, size_max, is_long) =
+            (self.work.changes.len(), self.limits.output_pause, self.lua.is_long());
         let mut saw = Version::NONE;
         self.work.changes.reserve(self.work.size_hint.saturating_sub(before));
         loop {
-            let Some(Session { attempt: Attempt::Parked | Attempt::Waiting, batches, replies, patience, .. }) = self.sessions.get_mut(link) else {
+            let Some(Session {
+                attempt: Attempt::Parked | Attempt::Waiting,
+                batches,
+                replies,
+                patience,
+                ..
+            }) = self.sessions.get_mut(link)
+            else {
                 return Ran::Done;
             };
             let Some(batch) = batches.front() else { return Ran::Done };
-            let tx = &mut begin(turn, (&mut self.work.changes, mode), &mut self.waits.queues, patience.as_ref());
-            let goes_on = |tx: &mut Tx<'_>, replies: &Replies, _| replies.size() < size_max && tx.changes.len() < ENTRY_SIZE_MAX && !is_long;
+            let tx = &mut begin(
+                turn,
+                (&mut self.work.changes, mode),
+                &mut self.waits.queues,
+                patience.as_ref(),
+            );
+            let goes_on = |tx: &mut Tx<'_>, replies: &Replies, _| {
+                replies.size() < size_max && tx.changes.len() < ENTRY_SIZE_MAX && !is_long
+            };
             tx.lookups = replies.lookups;
-            let stop = batch.requests.run((batch.first + replies.len(), true), (tx, &mut self.lua), replies, goes_on);
-            (replies.lookups, saw, self.expired) = (tx.lookups, saw.max(tx.saw()), self.expired + tx.expired);
+            let stop = batch.requests.run(
+                (batch.first + replies.len(), true),
+                (tx, &mut self.lua),
+                replies,
+                goes_on,
+            );
+            (replies.lookups, saw, self.expired) =
+                (tx.lookups, saw.max(tx.saw()), self.expired + tx.expired);
             if replies.is_empty() {
                 return Ran::without_reply(stop, tx);
             } else if stop != Stop::Ready || !self.serves_waits(turn, spent) {
@@ -107,7 +145,8 @@ impl Engine {
         session.attempt = if self.work.changes.len() > before {
             Attempt::Logged(at)
         } else {
-            let round = if planted(Mutant::LeaderUnconfirmed) { Round(0) } else { self.raft.confirm() };
+            let round =
+                if planted(Mutant::LeaderUnconfirmed) { Round(0) } else { self.raft.confirm() };
             Attempt::Confirming(Confirmation { term: at.term, round, saw })
         };
         self.sessions.update(link);
@@ -115,23 +154,42 @@ impl Engine {
     }
 
     /// The requests of a follower are logged even if they change nothing (L6).
-    fn run_forwarded(&mut self, turn: &mut Turn<'_>, forwarded: &Forwarded, (mode, at): (Mode, Position), spent: &mut Spent) -> Ran {
-        let (Forwarded { tag, is_behind, requests, patience }, replies) = (forwarded, &mut Replies::default());
-        let (before, size_max, is_long) = (self.work.changes.len(), self.limits.output_pause, self.lua.is_long());
+    fn run_forwarded(
+        &mut self,
+        turn: &mut Turn<'_>,
+        forwarded: &Forwarded,
+        (mode, at): (Mode, Position),
+        spent: &mut Spent,
+    ) -> Ran {
+        let (Forwarded { tag, is_behind, requests, patience }, replies) =
+            (forwarded, &mut Replies::default());
+        let (before, size_max, is_long) =
+            (self.work.changes.len(), self.limits.output_pause, self.lua.is_long());
         self.work.changes.reserve(self.work.size_hint.saturating_sub(before));
         Note::Begin { tag: *tag, wall_ms: turn.now.wall_ms }.encode(&mut self.work.changes);
         let note = before..self.work.changes.len();
         // What the follower would not find, or not as fast, is worth its place in the log unless it is huge.
-        let logged_max = if is_long || patience.is_some() { REPLY_SIZE_MAX } else { READ_REPLY_SIZE_MAX };
+        let logged_max =
+            if is_long || patience.is_some() { REPLY_SIZE_MAX } else { READ_REPLY_SIZE_MAX };
         loop {
-            let tx = &mut begin(turn, (&mut self.work.changes, mode), &mut self.waits.queues, patience.as_ref());
+            let tx = &mut begin(
+                turn,
+                (&mut self.work.changes, mode),
+                &mut self.waits.queues,
+                patience.as_ref(),
+            );
             tx.lookups = replies.lookups;
-            let stop = requests.run((replies.len(), false), (tx, &mut self.lua), replies, |tx, replies, at| {
-                let reply = replies.bytes(at, at + 1);
-                let is_left_out = reply.len() > logged_max && !requests.may_write(at);
-                if is_left_out { Note::Read } else { Note::Reply(reply) }.encode(tx.changes);
-                replies.size() < size_max && tx.changes.len() < ENTRY_SIZE_MAX && !is_long
-            });
+            let stop = requests.run(
+                (replies.len(), false),
+                (tx, &mut self.lua),
+                replies,
+                |tx, replies, at| {
+                    let reply = replies.bytes(at, at + 1);
+                    let is_left_out = reply.len() > logged_max && !requests.may_write(at);
+                    if is_left_out { Note::Read } else { Note::Reply(reply) }.encode(tx.changes);
+                    replies.size() < size_max && tx.changes.len() < ENTRY_SIZE_MAX && !is_long
+                },
+            );
             (replies.lookups, self.expired) = (tx.lookups, self.expired + tx.expired);
             if replies.is_empty() {
                 tx.changes.drain(note);
@@ -145,7 +203,8 @@ impl Engine {
         self.work.awaiting.add(tag.member);
         if *is_behind {
             let mut message = Vec::new();
-            Message::Replies { incarnation: tag.incarnation, number: tag.number, replies: &[] }.encode(&mut message);
+            Message::Replies { incarnation: tag.incarnation, number: tag.number, replies: &[] }
+                .encode(&mut message);
             encode_replies(replies, &mut message);
             self.inbox.reply_after(at.index, tag.member, message);
         }

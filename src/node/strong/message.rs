@@ -10,7 +10,14 @@ pub(super) enum Message<'a> {
     /// An encoded [`raft::Message`].
     Raft(&'a [u8]),
     /// Encoded requests for the leader of this term, and no other (L6).
-    Forward { term: Term, incarnation: u64, number: u64, is_behind: bool, wait: Option<Waited<'a>>, requests: &'a [u8] },
+    Forward {
+        term: Term,
+        incarnation: u64,
+        number: u64,
+        is_behind: bool,
+        wait: Option<Waited<'a>>,
+        requests: &'a [u8],
+    },
     /// A forwarded blocking command waits at the leader, and has noted this.
     Waits { incarnation: u64, number: u64, memo: &'a [u8] },
     /// Nobody wants its reply any more.
@@ -51,11 +58,20 @@ impl<'a> Message<'a> {
         match *self {
             Self::Raft(bytes) => out.u8(1).rest(bytes),
             Self::Forward { term, incarnation, number, is_behind, wait, requests } => {
-                let out = out.u8(if wait.is_some() { 10 } else { 2 }).u64(term.0).u64(incarnation).u64(number).flag(is_behind);
-                let add = |out: Body<'o>, Waited { ms, is_over, memo }| out.u64(ms).flag(is_over).flag(memo.is_some()).long(memo.unwrap_or_default());
+                let out = out
+                    .u8(if wait.is_some() { 10 } else { 2 })
+                    .u64(term.0)
+                    .u64(incarnation)
+                    .u64(number)
+                    .flag(is_behind);
+                let add = |out: Body<'o>, Waited { ms, is_over, memo }| {
+                    out.u64(ms).flag(is_over).flag(memo.is_some()).long(memo.unwrap_or_default())
+                };
                 wait.into_iter().fold(out, add).rest(requests)
             }
-            Self::Waits { incarnation, number, memo } => out.u8(11).u64(incarnation).u64(number).rest(memo),
+            Self::Waits { incarnation, number, memo } => {
+                out.u8(11).u64(incarnation).u64(number).rest(memo)
+            }
             Self::Gone { incarnation, number } => out.u8(12).u64(incarnation).u64(number),
             Self::Replies { incarnation, number, replies } => {
                 out.u8(3).u64(incarnation).u64(number).rest(replies)
@@ -78,8 +94,11 @@ impl<'a> Message<'a> {
                 incarnation: fields.u64()?,
                 number: fields.u64()?,
                 is_behind: fields.flag()?,
-                wait: if kind == 2 { None } else {
-                    let (ms, is_over, has_memo, memo) = (fields.u64()?, fields.flag()?, fields.flag()?, fields.long()?);
+                wait: if kind == 2 {
+                    None
+                } else {
+                    let (ms, is_over, has_memo, memo) =
+                        (fields.u64()?, fields.flag()?, fields.flag()?, fields.long()?);
                     Some(Waited { ms, is_over, memo: has_memo.then_some(memo) })
                 },
                 requests: fields.rest()?,
@@ -99,7 +118,11 @@ impl<'a> Message<'a> {
             7 => Self::Copied { number: fields.u64()?, size: fields.u64()? },
             8 => Self::Declined { number: fields.u64()? },
             9 => Self::Used(fields.rest()?),
-            11 => Self::Waits { incarnation: fields.u64()?, number: fields.u64()?, memo: fields.rest()? },
+            11 => Self::Waits {
+                incarnation: fields.u64()?,
+                number: fields.u64()?,
+                memo: fields.rest()?,
+            },
             12 => Self::Gone { incarnation: fields.u64()?, number: fields.u64()? },
             _ => return None,
         };

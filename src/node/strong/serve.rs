@@ -41,7 +41,10 @@ impl Engine {
         let mut own = queued;
         while self.work.long.is_none() {
             // Waits come first. Until those of a changed key are served, nothing else may see that key.
-            if self.waits.next_timer().is_some_and(|due| due <= turn.now.mono) && self.takes_writes() && !self.wake(turn, turn.now.mono, &mut spent) {
+            if self.waits.next_timer().is_some_and(|due| due <= turn.now.mono)
+                && self.takes_writes()
+                && !self.wake(turn, turn.now.mono, &mut spent)
+            {
                 self.propose(turn.tables);
                 self.work.is_left = true;
                 break;
@@ -126,9 +129,14 @@ impl Engine {
         let has_majority = self.raft.leader().is_some() || self.raft.reaches_quorum();
         let Some(session) = self.sessions.get_mut(link) else { return };
         session.progress_at = session.progress_at.min(turn.now.mono);
-        let Some((class, blocks)) = session.batches.front().map(|batch| (batch.class, batch.blocks)) else { return };
+        let Some((class, blocks)) =
+            session.batches.front().map(|batch| (batch.class, batch.blocks))
+        else {
+            return;
+        };
         if blocks {
-            session.patience.get_or_insert_with(|| Patience::new(turn.now.mono)).is_over |= session.has_left;
+            session.patience.get_or_insert_with(|| Patience::new(turn.now.mono)).is_over |=
+                session.has_left;
         }
         let is_local = class == Class::Copy
             || (matches!(class, Class::Keys | Class::Scan)
@@ -251,7 +259,11 @@ impl Engine {
     }
 
     pub(super) fn send_attempt(&mut self, leader: NodeId, link: LinkId, is_behind: bool) {
-        let Some(Session { attempt: Attempt::Sent { term, number }, batches, patience, .. }) = self.sessions.get(link) else { return };
+        let Some(Session { attempt: Attempt::Sent { term, number }, batches, patience, .. }) =
+            self.sessions.get(link)
+        else {
+            return;
+        };
         let Some(batch) = batches.front().filter(|_| *term == self.raft.term()) else { return };
         let (term, incarnation, number, requests) = (*term, self.incarnation, *number, &[]);
         let wait = patience.as_ref().map(|patience| patience.told(self.now));

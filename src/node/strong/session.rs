@@ -10,10 +10,10 @@ use std::collections::VecDeque;
 use super::{message::Waited, stored::ImageWriter};
 use crate::conn::{After, Submission, Ticket};
 use base::{
-    probe::{Flaw, Mutant, flawed, planted},
-    record::Version,
-    proto::{Style, reply::ReplyWriter},
     buffer::OutBuf,
+    probe::{Flaw, Mutant, flawed, planted},
+    proto::{Style, reply::ReplyWriter},
+    record::Version,
     time::{Instant, Millis},
 };
 use data::{
@@ -93,7 +93,7 @@ impl Patience {
     }
 
     pub(super) fn told(&self, now: Instant) -> Waited<'_> {
-        let ms = if planted(Mutant::WaitsAnew) { 0 } else { now.since(self.waited.0).0 };
+        let ms = if flawed(Flaw::WaitsAnew) { 0 } else { now.since(self.waited.0).0 };
         Waited { ms, is_over: self.is_over, memo: self.memo.as_deref() }
     }
 
@@ -279,7 +279,8 @@ impl Session {
     }
 
     fn begin_batch(&mut self, request: &Submission<'_>) {
-        let (context, after, blocks) = (request.context.clone(), request.after, request.called.blocks);
+        let (context, after, blocks) =
+            (request.context.clone(), request.after, request.called.blocks);
         self.batches.push_back(match self.spare.take() {
             Some(mut spare) => {
                 (spare.requests.context, spare.after, spare.blocks) = (context, after, blocks);
@@ -331,9 +332,14 @@ impl Session {
             out
         };
         let reply = self.replies.bytes(0, self.replies.len());
-        if [written(|to| to.null()), written(|to| to.null_list())].iter().any(|nil| nil.pending() == reply) {
+        if [written(|to| to.null()), written(|to| to.null_list())]
+            .iter()
+            .any(|nil| nil.pending() == reply)
+        {
             self.replies.clear();
-            self.replies.push(written(|to| to.error("UNBLOCKED client unblocked via CLIENT UNBLOCK")).pending());
+            self.replies.push(
+                written(|to| to.error("UNBLOCKED client unblocked via CLIENT UNBLOCK")).pending(),
+            );
         }
     }
 
@@ -344,7 +350,8 @@ impl Session {
     /// The requests of the first batch before `end` are answered. Returns the bytes that it has freed.
     pub(super) fn on_delivered(&mut self, end: usize) -> usize {
         self.restart();
-        (self.has_waited, self.is_confirmed, self.is_unblocked, self.patience) = (false, false, false, None);
+        (self.has_waited, self.is_confirmed, self.is_unblocked, self.patience) =
+            (false, false, false, None);
         let batch = self.batches.front_mut().expect("it was under way");
         batch.first = end;
         while batch.places.pop_front_if(|place| place.end <= end).is_some() {}

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use super::session::{Attempt, Batch, Outcome, Session};
 use crate::{LinkId, conn::Submission};
 use base::time::Instant;
-use raft::Term;
 use data::{store::strong::Tables, tx::Replies};
+use raft::Term;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Sessions {
@@ -114,10 +114,16 @@ impl Sessions {
 
     /// Its wait is over, or its leader is gone. The time until now counts neither for its deadline nor as latency.
     pub(super) fn unpark(&mut self, link: LinkId, now: Instant) {
-        if let Some(Some(session)) = self.all.get_mut(link.index()) && std::mem::take(&mut session.is_parked) {
+        if let Some(Some(session)) = self.all.get_mut(link.index())
+            && std::mem::take(&mut session.is_parked)
+        {
             self.parked.remove(&link);
             self.size += if session.counts() { session.size } else { 0 };
-            session.batches.iter_mut().flat_map(|batch| &mut batch.places).for_each(|place| place.since = now);
+            session
+                .batches
+                .iter_mut()
+                .flat_map(|batch| &mut batch.places)
+                .for_each(|place| place.since = now);
             if matches!(session.attempt, Attempt::Parked) {
                 session.restart();
             }

@@ -63,9 +63,11 @@ impl Engine {
                 link.into_iter().for_each(|link| sessions.unpark(link, now));
                 begun.push(link.map(|link| (link, wall_ms)));
             }
-            let found = if matches!(note, Note::End(_)) { begun.pop() } else { begun.last().copied() };
+            let found =
+                if matches!(note, Note::End(_)) { begun.pop() } else { begun.last().copied() };
             let Some((link, wall_ms)) = found.flatten() else { return };
-            let Some(Session { batches, replies, attempt, is_fenced, patience, .. }) = sessions.get_mut(link)
+            let Some(Session { batches, replies, attempt, is_fenced, patience, .. }) =
+                sessions.get_mut(link)
             else {
                 return;
             };
@@ -77,7 +79,8 @@ impl Engine {
                 (Note::Read, Some(next)) => {
                     let changes = &mut Vec::new();
                     let tx = &mut Tx::new(tables, changes, turn.rng, Mode::Copy, wall_ms);
-                    (tx.may_wait, tx.memo) = (false, patience.as_ref().and_then(|patience| patience.memo.as_deref()));
+                    (tx.may_wait, tx.memo) =
+                        (false, patience.as_ref().and_then(|patience| patience.memo.as_deref()));
                     // The leader has found it short, but by another processor.
                     lua.set_long(true);
                     batch.requests.run((next, true), (tx, lua), replies, |_, _, _| false);

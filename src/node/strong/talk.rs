@@ -9,9 +9,9 @@ use super::{
     session::{Attempt, Outcome, Patience},
     stored::{ImageReader, Part},
 };
-use base::probe::{Hook, Mutant, planted, reached};
-use data::store::strong::Tables;
+use base::probe::{Flaw, Hook, flawed, reached};
 use base::{members::Map, record::NodeId, rng::Rng, time::Instant};
+use data::store::strong::Tables;
 use raft::{Fitness, Mark, Term, Unfit};
 
 const MALFORMED: &str = "a message about the strong databases can't be read";
@@ -45,7 +45,7 @@ impl Engine {
     /// The link that a member has dialed is gone, or replaced.
     pub(crate) fn on_silenced(&mut self, now: Instant, member: NodeId, rng: &mut Rng) {
         self.post.take_begun(member);
-        if self.raft.leads().is_some() && !planted(Mutant::ServesTheSilent) {
+        if self.raft.leads().is_some() && !flawed(Flaw::ServesTheSilent) {
             self.waits.on_silenced(member);
         }
         self.raft.on_silenced(now, member, rng);
@@ -123,10 +123,15 @@ impl Engine {
                 }
             }
             Message::Forward { term, incarnation, number, is_behind, wait, requests } => {
-                let (tag, patience) = (Tag { member: from, incarnation, number }, wait.map(|wait| Patience::heard(now, wait)));
+                let (tag, patience) = (
+                    Tag { member: from, incarnation, number },
+                    wait.map(|wait| Patience::heard(now, wait)),
+                );
                 self.on_forward((term, tag), (is_behind, patience), requests, turn.tables)?;
             }
-            Message::Waits { incarnation, number, memo } if incarnation == self.incarnation => self.on_waits(number, memo),
+            Message::Waits { incarnation, number, memo } if incarnation == self.incarnation => {
+                self.on_waits(number, memo)
+            }
             Message::Gone { incarnation, number } => {
                 let tag = Tag { member: from, incarnation, number };
                 self.inbox.remove(tag);
@@ -163,7 +168,13 @@ impl Engine {
         self.raft.set_fitness(Fitness::Void);
     }
 
-    fn on_forward(&mut self, (term, tag): (Term, Tag), (is_behind, patience): (bool, Option<Patience>), requests: &[u8], tables: &Tables) -> Result<(), &'static str> {
+    fn on_forward(
+        &mut self,
+        (term, tag): (Term, Tag),
+        (is_behind, patience): (bool, Option<Patience>),
+        requests: &[u8],
+        tables: &Tables,
+    ) -> Result<(), &'static str> {
         self.follow_role();
         // Requests for an earlier term go to the new leader when their node knows that they were not logged.
         if self.raft.leads() != Some(term) {
@@ -172,7 +183,11 @@ impl Engine {
         reached(Hook::ForwardTaken);
         if self.inbox.is_new(tag) {
             self.waits.on_new_request(tag.member, tables);
-            return self.inbox.take(tag, (is_behind, patience), requests).then_some(()).ok_or(MALFORMED);
+            return self
+                .inbox
+                .take(tag, (is_behind, patience), requests)
+                .then_some(())
+                .ok_or(MALFORMED);
         }
         patience.iter().for_each(|again| self.on_repeated(tag, is_behind, again, tables));
         Ok(())

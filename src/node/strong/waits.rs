@@ -49,12 +49,17 @@ impl Waits {
     }
 
     pub(super) fn next_timer(&self) -> Option<Instant> {
-        if self.has_ready() { Some(Instant::ZERO) } else { self.timeouts.first().map(|(until, _)| *until) }
+        if self.has_ready() {
+            Some(Instant::ZERO)
+        } else {
+            self.timeouts.first().map(|(until, _)| *until)
+        }
     }
 
     pub(super) fn add(&mut self, job: Job, wait: Wait, until: Option<Instant>, tables: &Tables) {
         let (number, owner) = (self.last + 1, job.owner());
-        let is_suspended = matches!(owner, Owner::Member(tag) if self.silenced.contains(tag.member));
+        let is_suspended =
+            matches!(owner, Owner::Member(tag) if self.silenced.contains(tag.member));
         self.queues.add(number, &wait, tables);
         self.timeouts.extend(until.map(|until| (until, number)));
         self.numbers.insert(owner, number);
@@ -78,13 +83,17 @@ impl Waits {
 
     /// It goes on waiting, in its old place.
     pub(super) fn put_back(&mut self, job: Job) {
-        if let Some(waiter) = self.numbers.get(&job.owner()).and_then(|number| self.all.get_mut(number)) {
+        if let Some(waiter) =
+            self.numbers.get(&job.owner()).and_then(|number| self.all.get_mut(number))
+        {
             waiter.job = Some(job);
         }
     }
 
     pub(super) fn remove(&mut self, owner: Owner, tables: &Tables) {
-        let Some((number, waiter)) = self.numbers.remove(&owner).and_then(|number| self.all.remove_entry(&number)) else {
+        let Some((number, waiter)) =
+            self.numbers.remove(&owner).and_then(|number| self.all.remove_entry(&number))
+        else {
             return;
         };
         self.queues.remove(number, &waiter.wait, tables);
@@ -117,19 +126,30 @@ impl Waits {
         if self.silenced.contains(member) {
             self.silenced.retract(member);
             let own = self.numbers.range(Self::owners(member));
-            let gone = own.filter(|(_, number)| self.all.get(number).is_some_and(|waiter| waiter.is_suspended));
-            Vec::from_iter(gone.map(|(owner, _)| *owner)).into_iter().for_each(|owner| self.remove(owner, tables));
+            let gone = own.filter(|(_, number)| {
+                self.all.get(number).is_some_and(|waiter| waiter.is_suspended)
+            });
+            Vec::from_iter(gone.map(|(owner, _)| *owner))
+                .into_iter()
+                .for_each(|owner| self.remove(owner, tables));
         }
     }
 
     const fn owners(member: NodeId) -> std::ops::RangeInclusive<Owner> {
         let first = Tag { member, incarnation: 0, number: 0 };
-        Owner::Member(first)..=Owner::Member(Tag { member, incarnation: u64::MAX, number: u64::MAX })
+        Owner::Member(first)..=Owner::Member(Tag {
+            member,
+            incarnation: u64::MAX,
+            number: u64::MAX,
+        })
     }
 
     fn next_ready(&mut self, tables: &Tables) -> Option<u64> {
         loop {
-            let (db, key, mut after) = self.serving.take().or_else(|| self.queues.pop_ready(tables).map(|(db, key)| (db, key, 0)))?;
+            let (db, key, mut after) = self
+                .serving
+                .take()
+                .or_else(|| self.queues.pop_ready(tables).map(|(db, key)| (db, key, 0)))?;
             let held = tables.get(db, &key).and_then(|record| Kind::of(&record));
             while let Some(number) = self.queues.next((db, tables.key(&key)), after, held) {
                 if self.all.get(&number).is_some_and(|waiter| waiter.wait.is_woken_by(held)) {

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::LinkId;
 use base::{
-    probe::{Hook, Mutant, planted, reached},
+    probe::{Flaw, Hook, flawed, reached},
     time::{Instant, Millis},
 };
 use data::{store::strong::Tables, tx::Wait};
@@ -34,7 +34,9 @@ impl Engine {
         session.is_unblocked |= ending == Ending::Error;
         let Some(patience) = &mut session.patience else { return };
         (patience.is_over, self.work.is_left) = (true, true);
-        if self.waits.renew(Owner::Own(link), true, tables).is_none() && let Some(leader) = self.raft.leader() {
+        if self.waits.renew(Owner::Own(link), true, tables).is_none()
+            && let Some(leader) = self.raft.leader()
+        {
             self.send_attempt(leader, link, !self.content.is_whole());
         }
     }
@@ -42,7 +44,9 @@ impl Engine {
     /// The leader says that forwarded requests wait.
     pub(super) fn on_waits(&mut self, number: u64, memo: &[u8]) {
         let Some(link) = self.sessions.sent.get(&number).copied() else { return };
-        if let Some(patience) = self.sessions.get_mut(link).and_then(|session| session.patience.as_mut()) {
+        if let Some(patience) =
+            self.sessions.get_mut(link).and_then(|session| session.patience.as_mut())
+        {
             patience.memo = Some(memo.to_vec());
             self.sessions.park(link);
         }
@@ -56,7 +60,9 @@ impl Engine {
             self.unpark_all();
         }
         while let Some((term, number)) = self.sessions.abandoned.pop() {
-            if let Some(leader) = self.raft.leader().filter(|_| term == self.raft.term()) && !planted(Mutant::ServesTheGone) {
+            if let Some(leader) = self.raft.leader().filter(|_| term == self.raft.term())
+                && !flawed(Flaw::ServesTheGone)
+            {
                 self.post.send(leader, &Message::Gone { incarnation: self.incarnation, number });
             }
         }
@@ -77,7 +83,9 @@ impl Engine {
     pub(super) fn park(&mut self, mut job: Job, wait: Wait, tables: &Tables) {
         let patience = match &mut job {
             Job::Forwarded(forwarded) => forwarded.patience.as_mut(),
-            Job::Own(link) => self.sessions.get_mut(*link).and_then(|session| session.patience.as_mut()),
+            Job::Own(link) => {
+                self.sessions.get_mut(*link).and_then(|session| session.patience.as_mut())
+            }
         };
         let Some(patience) = patience else { return };
         let until = wait.timeout_ms.map(|ms| patience.end(Millis(ms)));
@@ -85,7 +93,10 @@ impl Engine {
         match &job {
             Job::Forwarded(forwarded) => self.tell_waits(forwarded.tag, &wait.memo),
             Job::Own(link) => {
-                self.sessions.get_mut(*link).into_iter().for_each(|session| session.attempt = Attempt::Parked);
+                self.sessions
+                    .get_mut(*link)
+                    .into_iter()
+                    .for_each(|session| session.attempt = Attempt::Parked);
                 self.sessions.park(*link);
             }
         }
@@ -100,7 +111,9 @@ impl Engine {
             let Some((mut job, is_over)) = self.waits.poll(now, turn.tables) else { return true };
             let patience = match &mut job {
                 Job::Forwarded(forwarded) => forwarded.patience.as_mut(),
-                Job::Own(link) => self.sessions.get_mut(*link).and_then(|session| session.patience.as_mut()),
+                Job::Own(link) => {
+                    self.sessions.get_mut(*link).and_then(|session| session.patience.as_mut())
+                }
             };
             patience.into_iter().for_each(|patience| patience.is_over |= is_over);
             spent.add_request();
@@ -114,7 +127,9 @@ impl Engine {
             match job {
                 Job::Own(link) => self.sessions.unpark(link, turn.now.mono),
                 // It is taken again as long work.
-                Job::Forwarded(forwarded) if matches!(ran, Ran::Long) => self.inbox.put_back(*forwarded),
+                Job::Forwarded(forwarded) if matches!(ran, Ran::Long) => {
+                    self.inbox.put_back(*forwarded)
+                }
                 Job::Forwarded(_) => {}
             }
             self.work.deadline.get_or_insert(turn.now.mono + self.timing.request);
@@ -124,17 +139,34 @@ impl Engine {
     }
 
     /// A member sends again what this leader has taken already.
-    pub(super) fn on_repeated(&mut self, tag: Tag, is_behind: bool, again: &Patience, tables: &Tables) {
+    pub(super) fn on_repeated(
+        &mut self,
+        tag: Tag,
+        is_behind: bool,
+        again: &Patience,
+        tables: &Tables,
+    ) {
         let parked = self.waits.renew(Owner::Member(tag), again.is_over, tables);
         let is_parked = parked.is_some();
-        let forwarded = match parked.or(self.work.long.as_mut().map(|(job, _)| job).filter(|job| job.owner() == Owner::Member(tag))) {
+        let forwarded = match parked.or(self
+            .work
+            .long
+            .as_mut()
+            .map(|(job, _)| job)
+            .filter(|job| job.owner() == Owner::Member(tag)))
+        {
             Some(Job::Forwarded(forwarded)) => Some(&mut **forwarded),
             Some(Job::Own(_)) | None => self.inbox.find(tag),
         };
         let Some(forwarded) = forwarded else { return };
         forwarded.is_behind |= is_behind;
         forwarded.patience.iter_mut().for_each(|patience| patience.is_over |= again.is_over);
-        if let Some(memo) = forwarded.patience.as_ref().and_then(|patience| patience.memo.clone()).filter(|_| is_parked) {
+        if let Some(memo) = forwarded
+            .patience
+            .as_ref()
+            .and_then(|patience| patience.memo.clone())
+            .filter(|_| is_parked)
+        {
             self.tell_waits(tag, &memo);
         }
     }

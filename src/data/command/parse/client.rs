@@ -79,7 +79,8 @@ pub(in crate::command) fn unblock<'a>(spec: &'static Spec, args: Args<'a>) -> Pa
     }
     let id = integer(word(args, 2));
     let with_error = reason.eq_ignore_ascii_case(b"error");
-    id.map(|id| Command::Ask(Ask::ClientUnblock { id, with_error })).ok_or(CommandError::Fixed(NOT_AN_INTEGER))
+    id.map(|id| Command::Ask(Ask::ClientUnblock { id, with_error }))
+        .ok_or(CommandError::Fixed(NOT_AN_INTEGER))
 }
 
 /// Whether TYPE names a kind of clients that does not exist here.
