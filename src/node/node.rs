@@ -411,7 +411,8 @@ impl Node {
     pub(crate) fn survey(&self) -> Survey<'_> {
         let Self { membership, members, peers, replica, voting, strong, .. } = self;
         let is_idle = self.under_way().0 + self.clients.background.load().0 == 0;
-        Survey { membership, members, peers, replica, voting, raft: &strong.raft, is_idle }
+        let (raft, finds_no_leader) = (&strong.raft, strong.finds_no_leader());
+        Survey { membership, members, peers, replica, voting, raft, is_idle, finds_no_leader }
     }
 
     /// Whether a sweep can continue now.

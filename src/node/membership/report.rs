@@ -23,6 +23,8 @@ pub(crate) struct Survey<'a> {
     pub(crate) raft: &'a Raft,
     /// No operation of a client is under way.
     pub(crate) is_idle: bool,
+    /// Elections have failed for long, although a quorum is in reach.
+    pub(crate) finds_no_leader: bool,
 }
 
 /// What the next step of a change waits for.

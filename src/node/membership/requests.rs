@@ -15,8 +15,8 @@ use base::{
 
 const IN_DOUBT: &str =
     "INDOUBT no majority has confirmed the change in time; it may still be made. Ask again";
-const NO_LEADER: &str = "no leader is elected; during a change that may also take a majority of the members that \
-    stay. Start what is down. If that is gone for good: members rescue";
+const NO_LEADER: &str = "no leader is elected: during a change or a disaster recovery start that takes more than a \
+    majority. Start what is down. If that is gone for good: members rescue";
 
 /// What the node is to do for a request.
 pub(crate) enum Step {
@@ -121,7 +121,7 @@ impl Survey<'_> {
                  for good: members rescue"
             )));
         }
-        if self.strong.finds_no_leader() && !matches!(change, Change::Rescue { .. }) {
+        if self.finds_no_leader && !matches!(change, Change::Rescue { .. }) {
             return Err(Objection::Unavailable(NO_LEADER.to_owned()));
         }
         let answers = |id| id == self.members.me() || self.peers.in_reach().contains(id);
@@ -139,7 +139,7 @@ impl Survey<'_> {
                     self.members.name(id)
                 )
             }
-            (_, Change::Rescue { .. }) if reached >= needed && !self.strong.finds_no_leader() => {
+            (_, Change::Rescue { .. }) if reached >= needed && !self.finds_no_leader => {
                 "a majority votes, so no rescue is needed; use: members remove ID --dead. That loses only the \
                  writes to database 2 that no other member has".to_owned()
             }
