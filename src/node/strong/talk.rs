@@ -45,6 +45,9 @@ impl Engine {
         self.post.take_begun(member);
         self.raft.on_silenced(now, member, rng);
         if matches!(self.content, Content::Loading { from: (leader, _), .. } if leader == member) {
+            tracing::warn!(
+                "the leader's snapshot has broken off; this node can't lead until it gets another one, or is restarted"
+            );
             self.content = Content::Missing;
         }
     }
