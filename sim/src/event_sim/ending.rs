@@ -395,7 +395,7 @@ impl World<'_> {
 
 /// In the strong database a disaster recovery start takes all members a little longer than in the others: until its
 /// leader has cleared their marks (L12).
-fn votes_everywhere(node: &Node) -> bool {
+pub(super) fn votes_everywhere(node: &Node) -> bool {
     node.votes() && node.raft().promise().mark != Mark::Accepted
 }
 

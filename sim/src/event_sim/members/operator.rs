@@ -9,7 +9,7 @@ use crate::{
     case::{Command, FaultClass},
     event_sim::{
         World,
-        ending::COMPARE_MS,
+        ending::{COMPARE_MS, votes_everywhere},
         net::{EndId, Event, Segment},
         stop::Phase,
     },
@@ -98,10 +98,14 @@ impl World<'_> {
     }
 
     /// Whether a quorum votes under a map, and under a later one in a log: Raft counts by that before it is committed.
+    ///
+    /// The election of a disaster recovery start needs all voters. If one is gone before it, the others are no quorum.
     fn has_quorum(&self, map: &Map) -> bool {
+        let is_whole = map.voters().all(|id| self.roster.exists(id.index()));
+        let counts = if is_whole { Node::votes } else { votes_everywhere };
         let logged = self.members().map(|(_, node)| node.raft().map());
         let mut maps = logged.filter(|logged| logged.epoch > map.epoch).chain([map]);
-        maps.all(|map| is_quorum(map, |id| self.votes(id)))
+        maps.all(|map| is_quorum(map, |id| self.node(id).is_some_and(counts)))
     }
 
     /// A node that has moved was given `--join` with the members. It asks them while it reaches nobody.
