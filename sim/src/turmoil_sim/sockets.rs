@@ -51,6 +51,8 @@ struct Socket {
     cuts: Chance,
     /// Nothing is read before this time.
     reads_at_us: u64,
+    /// When the last bytes came.
+    heard_us: u64,
     writes: Writes,
     /// The other side has closed.
     eof: bool,
@@ -116,6 +118,7 @@ impl Sockets {
             stream,
             cuts: Chance::new(self.shared.case.seed, "cuts", self.next_number),
             reads_at_us: 0,
+            heard_us: now_us(),
             writes: Writes::Open,
             eof: false,
             unwanted: false,
@@ -256,6 +259,7 @@ impl Socket {
             Poll::Ready(Ok(())) => {
                 let count = buffer.filled().len();
                 bytes.truncate(count);
+                self.heard_us = now_us;
                 if let Some(Chop { stall_percent, .. }) = chop
                     && count == limit
                 {
@@ -275,7 +279,11 @@ impl Socket {
         }
         let mut offered = bytes.len();
         let mut rests = false;
-        if let Some(Chop { write_max, stall_percent, .. }) = shared.case.config.chop {
+        // A real socket takes the rest of a write when the other side has acknowledged bytes, so a node counts that as
+        // a sign of life. Turmoil never repeats what a partition has dropped, and such a link must not seem alive.
+        let config = &shared.case.config;
+        let is_alive = now_us() < self.heard_us + config.timing.silence.0 * 1000;
+        if let Some(Chop { write_max, stall_percent, .. }) = config.chop.filter(|_| is_alive) {
             offered = offered.min(self.cuts.between(1, write_max as u64) as usize);
             rests = offered < bytes.len() && self.cuts.percent(stall_percent);
         }
