@@ -409,6 +409,10 @@ impl World<'_> {
                         self.disk_failure.get_or_insert_with(|| format!("n{id} {wrong}"));
                     }
                     let loss = found.loss;
+                    if loss != Loss::None && config.members.len() == 1 {
+                        // The only member goes on from its own disk, and asks nobody.
+                        self.raft_log.on_disaster_start();
+                    }
                     node.recovered(now, found);
                     // The bound on versions may be lost. The number of the incarnation still keeps
                     // its versions apart.
