@@ -270,7 +270,11 @@ impl<'h> Known<'h> {
         if observed.no_data_lost {
             let there = self.there_us.get(&(db, node)).into_iter().flatten();
             let there = there.filter(|(_, us)| **us < first.start_us).map(|(key, _)| *key);
-            owed.extend(there.filter(|key| !self.may_go(db, key, until_us)));
+            // After a long absence a node saves and removes what nobody else has.
+            let is_saved = |key: &[u8]| {
+                observed.unmerged.iter().any(|((of, saved), _)| (*of, &saved[..]) == (db, key))
+            };
+            owed.extend(there.filter(|key| !self.may_go(db, key, until_us) && !is_saved(key)));
         }
         owed
     }
