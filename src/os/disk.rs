@@ -299,7 +299,7 @@ fn run_image(
             }),
             ImageJob::Incarnation(number) => Ok(log::renumbered(&mut waiting_disk, number)?),
             ImageJob::Map(map) => Ok(log::save_map(&mut waiting_disk, map)?),
-            ImageJob::Format(format) => Ok(log::upgraded(&mut waiting_disk, *format)?),
+            ImageJob::Format(format) => Ok(log::upgraded(&mut waiting_disk, format)?),
             ImageJob::Recovered => Ok(log::recovered(&mut waiting_disk)?),
         };
         match outcome {
