@@ -31,21 +31,21 @@ impl Clock {
     }
 }
 
-/// The processor time of this thread, which stands still while the machine runs others. Reading it is a
-/// system call, so that is done at most once in a millisecond. With `is_real` it is the monotonic clock instead.
-pub(super) fn cpu_micros(is_real: bool) -> u64 {
-    thread_local!(static LAST: Cell<(u64, u64)> = const { Cell::new((0, 0)) });
+/// The processor time of this thread, which stands still while the machine runs others. For long work it goes at least
+/// half as fast as real time. Reading it is a system call, so that is done at most once in a millisecond.
+pub(super) fn cpu_micros(is_long: bool) -> u64 {
+    // Real time and processor time at the last reading, and what was answered for long work.
+    thread_local!(static LAST: Cell<[u64; 3]> = const { Cell::new([0; 3]) });
     let micros = |clock| {
         let time = clock_gettime(clock);
         time.tv_sec as u64 * 1_000_000 + time.tv_nsec as u64 / 1000
     };
-    let now = micros(ClockId::Monotonic);
-    if is_real {
-        return now;
-    } else if now >= LAST.get().0 {
-        LAST.set((now + 1000, micros(ClockId::ThreadCPUTime)));
+    let (now, [before, used_before, long]) = (micros(ClockId::Monotonic), LAST.get());
+    if now >= before + 1000 {
+        let used = micros(ClockId::ThreadCPUTime);
+        LAST.set([now, used, long + (used - used_before).max((now - before) / 2)]);
     }
-    LAST.get().1
+    LAST.get()[1 + usize::from(is_long)]
 }
 
 /// A seed that clients can't guess.

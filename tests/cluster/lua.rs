@@ -46,7 +46,7 @@ fn a_script_of_slow_instructions_ends_by_the_clock() {
         "redis.call('del', 'k') local s = ('1'):rep(1e6) for i = 1, 1e5 do local n = s + 1 end";
     assert_eq!(
         client.ask(&format!("EVAL \"{script}\" 1 k")),
-        "ERR the script exceeded the limit of 900 ms; nothing written"
+        "ERR the script exceeded the limit of 900 ms of processor time; nothing written"
     );
     assert_eq!(client.ask("GET k"), "before");
 }

@@ -189,7 +189,7 @@ fn the_clock_is_read_more_often_when_strings_are_large() {
         eval(&mut engine, &format!("local s = ('a'):rep({size}) for i = 1, 99 do end return 1"))
     };
     assert_eq!(compare("100"), ":1\r\n");
-    assert!(compare("9e6").contains("50 ms; nothing written"));
+    assert!(compare("9e6").contains("50 ms of processor time; nothing written"));
 }
 
 #[test]

@@ -14,8 +14,8 @@ use mlua::{Error, HookTriggers, Lua, Result, VmState};
 
 use base::{limits::Limits, time::Millis};
 
-/// Microseconds of this thread's processor time, or with `is_long` of real time: that is what the followers measure while
-/// they wait for long work. It is read very often.
+/// The processor time of this thread, in microseconds. It is read very often. For long work it must go at least half as
+/// fast as real time, by which the followers wait.
 pub type CpuClock = fn(is_long: bool) -> u64;
 
 /// Instructions between two checks, while all strings are known to be short.
@@ -317,7 +317,7 @@ pub(super) fn error() -> Option<String> {
         let limit = match (*exceeded)? {
             Exceeded::Memory => format!("{} bytes of memory", budget.memory_max),
             Exceeded::Steps => format!("{} instructions", budget.most.steps),
-            Exceeded::Time => format!("{} ms", budget.most.micros / 1000),
+            Exceeded::Time => format!("{} ms of processor time", budget.most.micros / 1000),
         };
         Some(format!("ERR the script exceeded the limit of {limit}; nothing written"))
     })
