@@ -2,7 +2,7 @@
 //! may be said once it is durable.
 
 use crate::{
-    Action, LinkId, Node,
+    Action, Append, Found, LinkId, Node,
     ctx::{ctx, exchange},
     replica::checkpoint::ImagePart,
     voting::Voting,
@@ -12,64 +12,8 @@ use base::{
     record::Db,
     time::Now,
 };
-use log::{Batch, Disk, Entry, History, Loss, Opened, Seq};
+use log::{Batch, Entry, Loss};
 use raft::Mark;
-
-/// A batch of entries for the log.
-#[derive(Debug)]
-pub struct Append<'a> {
-    /// The driver names it when it is durable.
-    pub batch: Batch,
-    /// The driver must leave this empty, and may swap the memory. If it is empty, only a new segment
-    /// is wanted.
-    pub entries: &'a mut Vec<u8>,
-    /// Report it as durable only once it is synced, even with `--fsync everysec`.
-    pub sync: bool,
-    /// It must begin a new segment.
-    pub rotate: bool,
-}
-
-/// What a start found on its disk.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Found {
-    /// The number of the incarnation that begins, above all earlier ones.
-    pub incarnation: u64,
-    /// The number of the first incarnation of this data directory.
-    pub directory_id: u64,
-    /// In bytes.
-    pub checkpoint_size: u64,
-    /// In bytes, without the checkpoint.
-    pub log_size: u64,
-    /// What was durable and may be gone.
-    pub loss: Loss,
-    /// The directory was created from a backup.
-    pub restored: bool,
-    /// The operator asks for a disaster recovery start.
-    pub disaster: bool,
-    /// The frame of the log that this incarnation begins with; 0 if its driver keeps no log.
-    pub next: Seq,
-    /// Empty if its driver keeps no log.
-    pub history: History,
-}
-
-impl Found {
-    /// What was found in a directory.
-    #[must_use]
-    pub fn of<D: Disk>(opened: &Opened<D>, disaster: bool) -> Self {
-        let Opened { incarnation, directory_id, next, report, .. } = opened;
-        Self {
-            incarnation: *incarnation,
-            directory_id: *directory_id,
-            checkpoint_size: 0,
-            log_size: report.bytes,
-            loss: report.loss,
-            restored: report.restored,
-            disaster,
-            next: *next,
-            history: report.history.clone(),
-        }
-    }
-}
 
 const HAS_OTHER_LEVELS: &str = "--strong-databases all would give the numbers 1 and 2 to empty databases, but \
     these have keys; start without it, move the keys or delete them with SELECT 1 or 2 and FLUSHDB, and then \

@@ -40,8 +40,7 @@ pub use crate::{
     capacity::disk::{Fullness, Space},
     claims::Claims,
     client::state::Connected,
-    driver::{Access, Action, Addresses, LinkId, NodeConfig, Origin, Proof},
-    durable::{Append, Found},
+    driver::{Access, Action, Addresses, Append, Found, LinkId, NodeConfig, Origin, Proof},
     node::Node,
     replica::{checkpoint::ImagePart, hlc_ms},
 };

@@ -20,8 +20,8 @@ const CYCLES: &[(&str, usize)] = &[
     ("sim/src/page", 3),
     ("src/cli/settings", 2),
     ("src/data/lua", 10),
-    ("src/node/admin/info", 49),
     ("src/node/conn", 9),
+    ("src/node/recovery", 3),
 ];
 
 /// The path of a module from the root of its crate.

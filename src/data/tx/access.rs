@@ -182,8 +182,8 @@ impl<'a> Tx<'a> {
         (found.and_then(|found| self.whole(found)), place)
     }
 
-    /// Shows what [`Tx::read`] finds, for a value that is the whole reply. A large one is taken as that instead, without
-    /// a copy.
+    /// Shows what [`Tx::read`] finds, for a value that is the whole reply. A large one is taken as that instead,
+    /// without a copy.
     #[inline(always)]
     pub(crate) fn read_as_reply(&mut self, key: Key<'_>, show: impl FnOnce(Option<&[u8]>)) {
         let usual = self.tables.record_of(self.db, key).filter(|record| {

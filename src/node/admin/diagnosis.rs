@@ -83,8 +83,8 @@ impl View<'_> {
         let (differed, checked) = (self.strong.digests.differed, self.strong.digests.checked);
         let text = || {
             format!(
-                "keys of this node differ from the leader's, in {differed} of {checked} comparisons since its start; keep \
-             a copy of each node's directory, and replace that of the node which differs from the others"
+                "keys of this node differ from the leader's, in {differed} of {checked} comparisons since its \
+                 start; keep a copy of each directory, and replace that of the node which differs from the others"
             )
         };
         (differed > 0).then(|| (Kind::KeysDiffer, text()))

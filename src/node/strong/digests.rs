@@ -80,7 +80,8 @@ impl Digests {
             self.differed += 1;
             // The same slots differ again in each pass.
             if self.differed.is_power_of_two() {
-                tracing::error!(entry = %at, database = db.number(), slots = ?first..end, "keys of this node differ from the leader's");
+                let (database, slots) = (db.number(), first..end);
+                tracing::error!(entry = %at, database, ?slots, "keys of this node differ from the leader's");
             }
         }
     }

@@ -164,8 +164,8 @@ impl Engine {
         });
     }
 
-    /// This node takes a higher incarnation, because a copy of it has run. What it has forwarded must not be sent again:
-    /// under the new incarnation the leader would take it a second time (L6).
+    /// This node takes a higher incarnation, because a copy of it has run. What it has forwarded must not be sent
+    /// again: under the new incarnation the leader would take it a second time (L6).
     pub(super) fn disown_attempts(&mut self) {
         self.hide_attempts();
         self.sessions.look_at_attempts(|_, session| {
