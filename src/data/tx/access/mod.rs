@@ -227,8 +227,8 @@ impl<'a> Tx<'a> {
         (self.string(found, true), place)
     }
 
-    /// Shows what [`Tx::read`] finds, for a value that is the whole reply. A large one is taken as that instead, without
-    /// a copy.
+    /// Shows what [`Tx::read`] finds, for a value that is the whole reply. A large one is taken as that instead,
+    /// without a copy.
     #[inline(always)]
     pub(crate) fn read_as_reply(
         &mut self,
