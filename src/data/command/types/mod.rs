@@ -17,6 +17,7 @@ pub(crate) mod sorted_sets;
 pub(crate) mod streams;
 
 mod hashed;
+mod members;
 mod words;
 
 use super::spec::Spec;

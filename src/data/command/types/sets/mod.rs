@@ -1,6 +1,95 @@
-//! To be written.
+//! Sets. Each element of the sequence is a member, in one of the two layouts of [`members`](mod@super::members).
+//!
+//! ```text
+//!   small   member                         integers by value, then the others as they were added
+//!   large   hash u32 big-endian, member    in the order of these bytes
+//! ```
 
-pub(in crate::command) const ROWS: &[crate::command::spec::Spec] = &[];
-pub(super) fn encoding(_: crate::store::strong::Collection<'_>) -> &'static str {
-    "listpack"
+mod algebra;
+mod single;
+
+use super::members::{self, Members};
+use crate::{
+    command::spec::{Spec, rows},
+    store::{
+        sequence::Edit,
+        strong::{Collection, Head, Kind},
+    },
+};
+use algebra::{DIFFERENCE, INTERSECTION, UNION};
+use base::rng::Rng;
+
+pub(in crate::command) const ROWS: &[Spec] = rows! { Set
+    "sadd" -3 [1 0 1 Append] "write denyoom fast" "set"
+        "SADD key member [member ...]" "Add members to a set and count the new ones"
+        single::sadd;
+    "srem" -3 [1 0 1 Remove] "write fast" "set"
+        "SREM key member [member ...]" "Remove members and count those that existed"
+        single::srem;
+    "smove" 4 [1 0 1 Take, 2 0 1 Append] "write fast" "set"
+        "SMOVE source destination member" "Move a member to another set"
+        single::smove;
+    "spop" -2 [1 0 1 Take] "write fast" "set"
+        "SPOP key [count]" "Remove and return random members"
+        single::spop;
+    "scard" 2 [1 0 1 Look] "readonly fast" "set"
+        "SCARD key" "Count the members of a set"
+        single::scard;
+    "sismember" 3 [1 0 1 Look] "readonly fast" "set"
+        "SISMEMBER key member" "Return 1 if a set has this member"
+        single::sismember;
+    "smismember" -3 [1 0 1 Read] "readonly fast" "set"
+        "SMISMEMBER key member [member ...]" "Return 1 or 0 for each of these members"
+        single::smismember;
+    "smembers" 2 [1 0 1 Read] "readonly" "set"
+        "SMEMBERS key" "Return all members of a set"
+        single::smembers;
+    "srandmember" -2 [1 0 1 Read] "readonly" "set"
+        "SRANDMEMBER key [count]" "Return random members; with a negative count they may repeat"
+        single::srandmember;
+    "sscan" -3 [1 0 1 Read] "readonly" "set"
+        "SSCAN key cursor [MATCH glob] [COUNT n]" "Return some members and the next cursor; start and end with 0"
+        single::sscan;
+    "sinter" -2 [1 -1 1 Read] "readonly" "set"
+        "SINTER key [key ...]" "Return the members that all these sets have"
+        algebra::show::<INTERSECTION>;
+    "sintercard" -3 [1 0 0 Read] "readonly movablekeys" "set"
+        "SINTERCARD numkeys key ... [LIMIT n]" "Count the members that all these sets have"
+        algebra::sintercard;
+    "sinterstore" -3 [1 0 1 Change, 2 -1 1 Read] "write denyoom" "set"
+        "SINTERSTORE destination key [key ...]" "Store the result of SINTER and return its size"
+        algebra::store::<INTERSECTION>;
+    "sunion" -2 [1 -1 1 Read] "readonly" "set"
+        "SUNION key [key ...]" "Return the members that any of these sets has"
+        algebra::show::<UNION>;
+    "sunionstore" -3 [1 0 1 Overwrite, 2 -1 1 Read] "write denyoom" "set"
+        "SUNIONSTORE destination key [key ...]" "Store the result of SUNION and return its size"
+        algebra::store::<UNION>;
+    "sdiff" -2 [1 -1 1 Read] "readonly" "set"
+        "SDIFF key [key ...]" "Return the members that only the first of these sets has"
+        algebra::show::<DIFFERENCE>;
+    "sdiffstore" -3 [1 0 1 Overwrite, 2 -1 1 Read] "write denyoom" "set"
+        "SDIFFSTORE destination key [key ...]" "Store the result of SDIFF and return its size"
+        algebra::store::<DIFFERENCE>;
+};
+
+pub(crate) fn members(set: Collection<'_>) -> impl ExactSizeIterator<Item = &[u8]> + Clone {
+    Members::from(set).pairs().map(|(member, _)| member)
+}
+
+pub(crate) fn contains(set: Collection<'_>, member: &[u8]) -> bool {
+    Members::from(set).value(member).is_some()
+}
+
+/// A new set. Members may repeat.
+pub(crate) fn build(rng: &mut Rng, all: Vec<&[u8]>) -> (Head, Edit) {
+    members::build(rng.bits(), Kind::Set, all.into_iter().map(|member| (member, &[][..])))
+}
+
+pub(super) fn encoding(set: Collection<'_>) -> &'static str {
+    match set.head.seed {
+        Some(_) => "hashtable",
+        None if Members::from(set).is_of_integers() => "intset",
+        None => "listpack",
+    }
 }

@@ -1,0 +1,178 @@
+//! The commands that read and write fields.
+
+use std::iter::once;
+
+use smallvec::SmallVec;
+
+use crate::{
+    command::{
+        error::CommandError::{self, Fixed},
+        op::{
+            errors::{NOT_A_FLOAT, OVERFLOW},
+            float_sum, is_float,
+        },
+        parse::wrong_count,
+        types::{
+            members::{self, Members},
+            words::{Checked, Done, Reply, count, is, key, number, value_or_null, word},
+        },
+    },
+    store::{Key, strong::Kind::Hash},
+    tx::Tx,
+};
+use base::proto::{Args, integer};
+
+/// To find a field takes as long as to go through so many.
+const FIND_COST: usize = 4;
+/// HMGET copies so many bytes without announcing them first.
+const SHORT_REPLY_SIZE_MAX: usize = 1024 * 1024;
+
+pub(super) fn hset<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    count(set_all(tx, args)?, reply)
+}
+
+pub(super) fn hmset<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    set_all(tx, args).map(|_| reply.ok())
+}
+
+fn set_all<'a>(tx: &mut Tx<'_>, args: Args<'a>) -> Checked<'a, usize> {
+    if args.len() % 2 == 1 {
+        return Err(wrong_count(args));
+    }
+    let key = key(tx, args, 1)?;
+    members::put(tx, (key, Hash), args.from(2).pairs())
+}
+
+pub(super) fn hsetnx<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let key = key(tx, args, 1)?;
+    let exists = value_to_change(tx, key, word(args, 2))?.is_some();
+    count(if exists { 0 } else { set_all(tx, args)? }, reply)
+}
+
+pub(super) fn hincrby<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let (by, key, field) = (number(args, 3)?, key(tx, args, 1)?, word(args, 2));
+    let before = value_to_change(tx, key, field)?.map_or(Some(0), integer);
+    let before = before.ok_or(Fixed("ERR hash value is not an integer"))?;
+    let sum = before.checked_add(by).ok_or(Fixed(OVERFLOW))?;
+    members::put(tx, (key, Hash), once((field, itoa::Buffer::new().format(sum).as_bytes())))?;
+    reply.integer(sum);
+    Ok(())
+}
+
+pub(super) fn hincrbyfloat<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let (key, field, by) = (key(tx, args, 1)?, word(args, 2), word(args, 3));
+    if !is_float(by) {
+        return Err(Fixed(NOT_A_FLOAT));
+    }
+    let alone = float_sum(b"0", by).map_err(|_| Fixed("ERR value is NaN or Infinity"))?;
+    let sum = match value_to_change(tx, key, field)? {
+        None => alone,
+        Some(before) if is_float(before) => float_sum(before, by).map_err(Fixed)?,
+        Some(_) => return Err(Fixed("ERR hash value is not a float")),
+    };
+    members::put(tx, (key, Hash), once((field, sum.as_bytes())))?;
+    reply.bulk(sum.as_bytes());
+    Ok(())
+}
+
+pub(super) fn hdel<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let key = key(tx, args, 1)?;
+    count(members::remove(tx, (key, Hash), args.from(2))?, reply)
+}
+
+pub(super) fn hget<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let value = value_to_read(tx, args)?;
+    let size = value.map_or(0, <[u8]>::len);
+    value_or_null(value, reply);
+    tx.charge(0, size);
+    Ok(())
+}
+
+pub(super) fn hmget<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let (key, fields) = (key(tx, args, 1)?, args.from(2));
+    tx.take_on(fields.len() * FIND_COST, 0)?;
+    let held = Members::of(tx.read_collection(key, Hash)?, Hash);
+    let mut values: SmallVec<[_; 16]> = fields.iter().map(|field| held.value(field)).collect();
+    let size = values.iter().flatten().map(|value| value.len()).sum();
+    // A short request can name one large value many times.
+    let is_short = size <= SHORT_REPLY_SIZE_MAX;
+    if !is_short {
+        drop(values);
+        tx.take_on(0, size)?;
+        let held = Members::of(tx.peek(key), Hash);
+        values = fields.iter().map(|field| held.value(field)).collect();
+    }
+    reply.array(values.len());
+    values.into_iter().for_each(|value| value_or_null(value, reply));
+    tx.charge(0, if is_short { size } else { 0 });
+    Ok(())
+}
+
+pub(super) fn hexists<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    count(value_to_read(tx, args)?.is_some(), reply)
+}
+
+pub(super) fn hstrlen<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    count(value_to_read(tx, args)?.map_or(0, <[u8]>::len), reply)
+}
+
+pub(super) fn hlen<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    members::card(tx, (args, Hash), reply)
+}
+
+/// HGETALL, HKEYS and HVALS.
+pub(super) fn all<'a, const FIELDS: bool, const VALUES: bool>(
+    tx: &mut Tx<'_>,
+    args: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Done<'a> {
+    let key = key(tx, args, 1)?;
+    let held = members::take_on_all(tx, (key, Hash))?;
+    if FIELDS && VALUES {
+        reply.map(held.len())
+    } else {
+        reply.array(held.len())
+    }
+    for (field, value) in held.pairs() {
+        if FIELDS {
+            reply.bulk(field);
+        }
+        if VALUES {
+            reply.bulk(value);
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn hrandfield<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let key = key(tx, args, 1)?;
+    if args.len() == 2 {
+        return members::random_one(tx, (key, Hash), reply);
+    }
+    let (count, with_values) = (members::repeated_count(args)?, args.len() > 3);
+    if args.len() > 4 || (with_values && !is(word(args, 3), "withvalues")) {
+        return Err(CommandError::Syntax);
+    } else if with_values && count.abs() > i64::MAX / 2 {
+        return Err(Fixed("ERR value is out of range"));
+    }
+    members::random(tx, (key, Hash), (count, with_values), reply)
+}
+
+pub(super) fn hscan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    members::scan(tx, (args, Hash), reply)
+}
+
+/// The value of the field that follows the key.
+#[inline(always)]
+fn value_to_read<'a, 't>(tx: &'t mut Tx<'_>, args: Args<'a>) -> Checked<'a, Option<&'t [u8]>> {
+    let key = key(tx, args, 1)?;
+    Ok(tx.read_collection(key, Hash)?.and_then(|held| Members::from(held).value(word(args, 2))))
+}
+
+fn value_to_change<'a, 't>(
+    tx: &'t mut Tx<'_>,
+    key: Key<'_>,
+    field: &[u8],
+) -> Checked<'a, Option<&'t [u8]>> {
+    Ok(tx.collection(key, Hash)?.and_then(|held| Members::from(held).value(field)))
+}

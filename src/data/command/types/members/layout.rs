@@ -1,0 +1,169 @@
+//! Reads and makes the elements of a set or hash, and finds a member among them.
+
+use std::cmp::Ordering;
+
+use smallvec::SmallVec;
+
+use crate::{
+    command::types::hashed::{HASH_SIZE, hash},
+    store::{
+        sequence::{Sequence, push_varint, split_varint},
+        strong::{Collection, Head, Kind},
+    },
+};
+use base::proto::integer;
+
+/// A member and its value, which is empty in a set.
+pub(in crate::command::types) type Pair<'a> = (&'a [u8], &'a [u8]);
+
+/// A set or a hash. One that does not exist is small and empty.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::command::types) struct Members<'a> {
+    pub(in crate::command::types) head: Head,
+    pub(in crate::command::types) elements: Sequence<'a>,
+}
+
+/// Where a member is, or where it belongs.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Spot<'a> {
+    pub(super) rank: usize,
+    /// None if the member is absent.
+    pub(super) value: Option<&'a [u8]>,
+}
+
+impl<'a> From<Collection<'a>> for Members<'a> {
+    #[inline(always)]
+    fn from(Collection { head, elements }: Collection<'a>) -> Self {
+        Self { head, elements }
+    }
+}
+
+impl<'a> Members<'a> {
+    #[inline(always)]
+    pub(in crate::command::types) fn of(held: Option<Collection<'a>>, kind: Kind) -> Self {
+        held.map_or_else(
+            || Self { head: Head::plain(kind), elements: Sequence::default() },
+            Self::from,
+        )
+    }
+
+    #[inline(always)]
+    pub(in crate::command::types) fn len(self) -> usize {
+        self.elements.len()
+    }
+
+    pub(in crate::command::types) fn pairs(
+        self,
+    ) -> impl ExactSizeIterator<Item = Pair<'a>> + Clone {
+        self.elements.iter().map(move |element| split(self.head, element))
+    }
+
+    pub(in crate::command::types) fn at(self, rank: usize) -> Pair<'a> {
+        split(self.head, self.elements.get(rank).unwrap_or_default())
+    }
+
+    /// The rank that 64 random bits choose.
+    pub(in crate::command::types) fn rank_by(self, bits: u64) -> usize {
+        ((u128::from(bits) * self.len() as u128) >> 64) as usize
+    }
+
+    /// None if the member is absent.
+    #[inline]
+    pub(in crate::command::types) fn value(self, member: &[u8]) -> Option<&'a [u8]> {
+        self.find(hash_in(self.head, member), member).value
+    }
+
+    /// Whether it is a small set of nothing but integers.
+    #[inline]
+    pub(in crate::command::types) fn is_of_integers(self) -> bool {
+        self.head == Head::plain(Kind::Set)
+            && self.elements.iter().next_back().is_none_or(|last| integer(last).is_some())
+    }
+
+    /// `hash` is what [`hash_in`] returns.
+    #[inline]
+    pub(super) fn find(self, hash: u32, member: &[u8]) -> Spot<'a> {
+        if self.head.seed.is_some() {
+            return self.find_hashed(hash.to_be_bytes(), member);
+        }
+        if self.head.kind == Kind::Set
+            && let Some(number) = integer(member)
+        {
+            return self.find_integer(number);
+        }
+        // Members often differ only at their ends, and one byte is compared without a call.
+        let is_it = |own: &[u8]| own.last() == member.last() && own == member;
+        match self.pairs().enumerate().find(|(_, (own, _))| is_it(own)) {
+            Some((rank, (_, value))) => Spot { rank, value: Some(value) },
+            None => Spot { rank: self.len(), value: None },
+        }
+    }
+
+    #[inline]
+    fn find_hashed(self, hash: [u8; HASH_SIZE], member: &[u8]) -> Spot<'a> {
+        let rest = self.elements.seek(&hash);
+        let mut rank = rest.rank();
+        for element in rest.take_while(|element| element.first_chunk() == Some(&hash)) {
+            let (own, value) = split(self.head, element);
+            match order(self.head.kind, own, member) {
+                Ordering::Less => rank += 1,
+                Ordering::Equal => return Spot { rank, value: Some(value) },
+                Ordering::Greater => break,
+            }
+        }
+        Spot { rank, value: None }
+    }
+
+    fn find_integer(self, number: i64) -> Spot<'a> {
+        let (mut low, mut high) = (0, self.len());
+        while low < high {
+            let middle = low.midpoint(high);
+            match self.elements.get(middle).and_then(integer).map(|own| own.cmp(&number)) {
+                Some(Ordering::Less) => low = middle + 1,
+                Some(Ordering::Equal) => return Spot { rank: middle, value: Some(&[]) },
+                Some(Ordering::Greater) | None => high = middle,
+            }
+        }
+        Spot { rank: low, value: None }
+    }
+}
+
+/// The hash of a member, or 0 in the small layout.
+#[inline(always)]
+pub(super) fn hash_in(head: Head, member: &[u8]) -> u32 {
+    head.seed.map_or(0, |seed| u32::from_be_bytes(hash(seed, member)))
+}
+
+/// The bytes of an element before its member.
+#[inline(always)]
+pub(super) fn prefix(head: Head, hash: u32, member: &[u8]) -> SmallVec<[u8; 16]> {
+    let mut prefix = SmallVec::new();
+    if head.seed.is_some() {
+        prefix.extend_from_slice(&hash.to_be_bytes());
+    }
+    if head.kind == Kind::Hash {
+        push_varint(member.len() as u64, &mut prefix);
+    }
+    prefix
+}
+
+#[inline(always)]
+pub(super) fn split(head: Head, element: &[u8]) -> Pair<'_> {
+    let rest = element.get(head.seed.map_or(0, |_| HASH_SIZE)..).unwrap_or_default();
+    if head.kind != Kind::Hash {
+        return (rest, &[]);
+    }
+    split_varint(rest)
+        .and_then(|(size, rest)| rest.split_at_checked(size as usize))
+        .unwrap_or_default()
+}
+
+/// How the elements of two members compare if they have the same hash.
+#[inline]
+pub(super) fn order(kind: Kind, member: &[u8], other: &[u8]) -> Ordering {
+    if kind == Kind::Hash && member.len() != other.len() {
+        prefix(Head::plain(kind), 0, member).cmp(&prefix(Head::plain(kind), 0, other))
+    } else {
+        member.cmp(other)
+    }
+}

@@ -1,0 +1,127 @@
+//! The reads that sets and hashes have in common: their size, random members, and cursors.
+
+use super::layout::{Members, Pair, split};
+use crate::{
+    command::{
+        error::CommandError::Fixed,
+        types::{
+            hashed::{Scan, distinct_ranks},
+            words::{Checked, Done, Reply, count, key, number, share_of},
+        },
+    },
+    store::{Key, strong::Kind},
+    tx::Tx,
+};
+use base::proto::{Args, Style};
+
+/// To find an element by its rank takes as long as to go through so many.
+const PICK_COST: usize = 4;
+
+/// SCARD and HLEN.
+pub(in crate::command::types) fn card<'a>(
+    tx: &mut Tx<'_>,
+    (args, kind): (Args<'a>, Kind),
+    reply: Reply<'_, '_>,
+) -> Done<'a> {
+    let key = key(tx, args, 1)?;
+    count(Members::of(tx.read_collection(key, kind)?, kind).len(), reply)
+}
+
+/// Looks a collection up for a command that goes through all of it.
+pub(in crate::command::types) fn take_on_all<'a, 't>(
+    tx: &'t mut Tx<'_>,
+    (key, kind): (Key<'_>, Kind),
+) -> Checked<'a, Members<'t>> {
+    let all = Members::of(tx.read_collection(key, kind)?, kind).elements;
+    let (len, size) = (all.len(), all.size());
+    tx.take_on(len, size)?;
+    Ok(Members::of(tx.peek(key), kind))
+}
+
+/// SRANDMEMBER and HRANDFIELD without a count.
+pub(in crate::command::types) fn random_one<'a>(
+    tx: &mut Tx<'_>,
+    (key, kind): (Key<'_>, Kind),
+    reply: Reply<'_, '_>,
+) -> Done<'a> {
+    let bits = tx.rng.bits();
+    let Some(held) = tx.read_collection(key, kind)?.map(Members::from) else {
+        reply.null();
+        return Ok(());
+    };
+    let (member, _) = held.at(held.rank_by(bits));
+    let size = member.len();
+    reply.bulk(member);
+    tx.charge(0, size);
+    Ok(())
+}
+
+/// The count of SRANDMEMBER and HRANDFIELD. A negative one lets members repeat.
+pub(in crate::command::types) fn repeated_count<'a>(args: Args<'_>) -> Checked<'a, i64> {
+    let error = "ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807";
+    Some(number(args, 2)?).filter(|count| *count != i64::MIN).ok_or(Fixed(error))
+}
+
+/// SRANDMEMBER and HRANDFIELD with such a count.
+pub(in crate::command::types) fn random<'a>(
+    tx: &mut Tx<'_>,
+    (key, kind): (Key<'_>, Kind),
+    (count, with_values): (i64, bool),
+    reply: Reply<'_, '_>,
+) -> Done<'a> {
+    let all = Members::of(tx.read_collection(key, kind)?, kind).elements;
+    let (len, wanted) = (all.len(), count.unsigned_abs() as usize);
+    let wanted = if count < 0 && len > 0 { wanted } else { wanted.min(len) };
+    let size = share_of(all, wanted);
+    tx.take_on(wanted.saturating_mul(PICK_COST), size)?;
+    let ranks = match count {
+        0.. => distinct_ranks(tx.rng, len, wanted),
+        _ => (0..wanted).map(|_| tx.rng.below(len as u64) as usize).collect(),
+    };
+    let (held, is_nested) = (Members::of(tx.peek(key), kind), reply.style() == Style::Resp3);
+    reply.array(if with_values && !is_nested { 2 * wanted } else { wanted });
+    for rank in ranks {
+        if with_values && is_nested {
+            reply.array(2);
+        }
+        write(held.at(rank), with_values, reply);
+    }
+    Ok(())
+}
+
+/// SSCAN and HSCAN. A small collection is one page, whatever the cursor is.
+pub(in crate::command::types) fn scan<'a>(
+    tx: &mut Tx<'_>,
+    (args, kind): (Args<'a>, Kind),
+    reply: Reply<'_, '_>,
+) -> Done<'a> {
+    let (mut scan, key) = (Scan::new(args)?, key(tx, args, 1)?);
+    let held = Members::of(tx.read_collection(key, kind)?, kind);
+    if held.len() > 0 {
+        scan = scan.with_options(args)?;
+    }
+    let (first, (page, cursor)) = match held.head.seed {
+        Some(_) => {
+            let rest = held.elements.seek(&scan.start());
+            (rest.rank(), scan.page(rest, 0))
+        }
+        None => (0, (held.elements.iter().collect(), 0)),
+    };
+    let (len, size) = (page.len(), page.iter().map(|element| element.len()).sum());
+    tx.take_on(len, size)?;
+    let (held, with_values) = (Members::of(tx.peek(key), kind), kind == Kind::Hash);
+    let page = held.elements.range(first..first + len).map(|element| split(held.head, element));
+    let page = Vec::from_iter(page.filter(|(member, _)| scan.matches(member)));
+    reply.array(2);
+    reply.bulk(itoa::Buffer::new().format(cursor).as_bytes());
+    reply.array(page.len() * (1 + usize::from(with_values)));
+    page.into_iter().for_each(|pair| write(pair, with_values, reply));
+    Ok(())
+}
+
+fn write((member, value): Pair<'_>, with_value: bool, reply: Reply<'_, '_>) {
+    reply.bulk(member);
+    if with_value {
+        reply.bulk(value);
+    }
+}

@@ -1,0 +1,240 @@
+//! Adds and removes members, each command by one edit.
+//!
+//! All ranks are looked up in the collection as it was. So the members of a command are first put into the order in
+//! which they will lie, and each rank is moved by the number of those that were inserted before it.
+
+use smallvec::SmallVec;
+
+use super::layout::{Members, Pair, Spot, hash_in, order, prefix};
+use crate::{
+    command::{error::CommandError, types::words::Checked},
+    store::{
+        Key,
+        sequence::Edit,
+        strong::{Head, Kind},
+    },
+    tx::Tx,
+};
+use base::{
+    proto::{Args, integer},
+    record::VALUE_SIZE_MAX,
+};
+
+/// The limits of the small layout: members, bytes of a member or value, and members of a set of integers.
+const SMALL_LEN_MAX: usize = 128;
+const SMALL_SIZE_MAX: usize = 64;
+const INTEGERS_MAX: usize = 512;
+/// To hash, sort, find and write a member takes as long as to go through so many.
+const WRITE_COST: usize = 8;
+
+/// A member that is to be written.
+#[derive(Clone, Copy, Debug)]
+struct Entry<'a> {
+    hash: u32,
+    /// Its first place among those of the command.
+    place: u32,
+    member: &'a [u8],
+    value: &'a [u8],
+}
+
+/// Usual commands need no allocation.
+type Entries<'a> = SmallVec<[Entry<'a>; 16]>;
+
+/// Adds members or replaces their values, and returns how many are new. Of equal members the last one counts. With a
+/// single member it can fail only for the type of the key or for a size.
+#[inline]
+pub(in crate::command::types) fn put<'a, 'p>(
+    tx: &mut Tx<'_>,
+    (key, kind): (Key<'_>, Kind),
+    pairs: impl ExactSizeIterator<Item = Pair<'p>> + Clone,
+) -> Checked<'a, usize> {
+    let longest = pairs.clone().flat_map(<[&[u8]; 2]>::from).map(<[u8]>::len).max().unwrap_or(0);
+    if longest > VALUE_SIZE_MAX {
+        return Err(CommandError::ValueSize { size: longest });
+    } else if pairs.len() > 1 {
+        tx.take_on(pairs.len() * WRITE_COST, 0)?;
+    }
+    let held = Members::of(tx.collection(key, kind)?, kind);
+    let (head, len, edit) = (held.head, held.len(), &mut Edit::new());
+    if head.seed.is_none() && (longest > SMALL_SIZE_MAX || pairs.len() > INTEGERS_MAX) {
+        return Ok(rewrite(tx, (key, kind), pairs));
+    }
+    let mut added = 0;
+    let mut write = |entry: Entry<'_>| {
+        let spot = held.find(entry.hash, entry.member);
+        added += usize::from(step(head, entry, (spot, added), edit));
+    };
+    if pairs.len() == 1 {
+        entries(head, pairs.clone()).for_each(write);
+    } else {
+        let all = &mut Entries::from_iter(entries(head, pairs.clone()));
+        arrange(head, all);
+        all.iter().copied().for_each(&mut write);
+    }
+    let are_integers = || held.is_of_integers() && are_integers(pairs.clone().map(|pair| pair.0));
+    if head.seed.is_none() && added > 0 && !is_few(len + added, are_integers) {
+        return Ok(rewrite(tx, (key, kind), pairs));
+    }
+    tx.edit(key, head, edit);
+    Ok(added)
+}
+
+/// Adds the step for one member, after so many have been inserted. Returns whether it is new.
+#[inline(always)]
+fn step(head: Head, entry: Entry<'_>, (spot, added): (Spot<'_>, usize), edit: &mut Edit) -> bool {
+    let parts = [&prefix(head, entry.hash, entry.member), entry.member, entry.value];
+    match spot.value {
+        None => edit.insert(spot.rank + added, &parts),
+        Some(_) if head.kind == Kind::Set => {}
+        // A small hash gets its new fields at the end, so the others stay where they are.
+        Some(_) => edit.replace(spot.rank + head.seed.map_or(0, |_| added), &parts),
+    }
+    spot.value.is_none()
+}
+
+/// [`put`] for a small collection that may have to become a large one.
+#[cold]
+fn rewrite<'p>(
+    tx: &mut Tx<'_>,
+    (key, kind): (Key<'_>, Kind),
+    pairs: impl Iterator<Item = Pair<'p>>,
+) -> usize {
+    let (seed, end) = (tx.rng.bits(), tx.meet(key).and_then(|(_, held)| held.expires_at_ms));
+    let (held, mut all) = (Members::of(tx.peek(key), kind), Vec::new());
+    all.extend(held.pairs());
+    pairs.for_each(|pair| all.push(pair));
+    let (head, all) = laid_out(kind, seed, all.into_iter());
+    let (len, added, edit) = (held.len(), all.len() - held.len(), pushes(head, &all));
+    drop(all);
+    tx.charge(len, 0);
+    // A set that has all these members already is not changed, as WATCH sees it.
+    if added > 0 || kind == Kind::Hash {
+        tx.put_collection(key, (head, end), &edit);
+    }
+    added
+}
+
+/// A new collection, with this random seed if it is a large one. Of equal members the last one counts.
+pub(in crate::command::types) fn build<'p>(
+    seed: u64,
+    kind: Kind,
+    pairs: impl Iterator<Item = Pair<'p>>,
+) -> (Head, Edit) {
+    let (head, all) = laid_out(kind, seed, pairs);
+    (head, pushes(head, &all))
+}
+
+/// Each of these members once, in the order that a new set of them would have.
+pub(in crate::command::types) fn distinct<'p>(
+    seed: u64,
+    members: impl Iterator<Item = &'p [u8]>,
+) -> Vec<&'p [u8]> {
+    let (_, all) = laid_out(Kind::Set, seed, members.map(|member| (member, &[][..])));
+    all.iter().map(|entry| entry.member).collect()
+}
+
+/// Removes members, and returns how many there were.
+pub(in crate::command::types) fn remove<'a>(
+    tx: &mut Tx<'_>,
+    (key, kind): (Key<'_>, Kind),
+    members: Args<'_>,
+) -> Checked<'a, usize> {
+    if members.len() > 1 {
+        tx.take_on(members.len() * WRITE_COST, 0)?;
+    }
+    let held = Members::of(tx.collection(key, kind)?, kind);
+    let spots = members.iter().map(|member| held.find(hash_in(held.head, member), member));
+    let mut ranks: SmallVec<[usize; 16]> =
+        spots.filter_map(|spot| spot.value.map(|_| spot.rank)).collect();
+    ranks.sort_unstable();
+    ranks.dedup();
+    remove_ranks(tx, (key, kind), &ranks);
+    Ok(ranks.len())
+}
+
+/// Removes elements of a collection that was just looked up. The ranks rise.
+pub(in crate::command::types) fn remove_ranks(
+    tx: &mut Tx<'_>,
+    (key, kind): (Key<'_>, Kind),
+    ranks: &[usize],
+) {
+    let edit = &mut Edit::new();
+    for run in ranks.chunk_by(|rank, next| rank + 1 == *next).rev() {
+        edit.remove(run[0]..run[0] + run.len());
+    }
+    tx.edit(key, Head::plain(kind), edit);
+}
+
+#[inline(always)]
+fn entries<'p>(
+    head: Head,
+    pairs: impl Iterator<Item = Pair<'p>>,
+) -> impl Iterator<Item = Entry<'p>> {
+    pairs.zip(0..).map(move |((member, value), place)| Entry {
+        hash: hash_in(head, member),
+        place,
+        member,
+        value,
+    })
+}
+
+/// The head and the entries of a new collection. `seed` is used if it is a large one.
+fn laid_out<'p>(
+    kind: Kind,
+    seed: u64,
+    pairs: impl Iterator<Item = Pair<'p>>,
+) -> (Head, Entries<'p>) {
+    let large = Head { kind, seed: Some(seed) };
+    let mut all = Entries::from_iter(entries(large, pairs));
+    arrange(large, &mut all);
+    let is_short = |entry: &Entry<'_>| entry.member.len().max(entry.value.len()) <= SMALL_SIZE_MAX;
+    let are_integers = || kind == Kind::Set && are_integers(all.iter().map(|entry| entry.member));
+    if !is_few(all.len(), are_integers) || !all.iter().all(is_short) {
+        return (large, all);
+    }
+    sort_small(kind, &mut all);
+    (Head::plain(kind), all)
+}
+
+/// Leaves one entry for each member, with its first place and its last value, in the order of the layout.
+fn arrange(head: Head, all: &mut Entries<'_>) {
+    all.sort_unstable_by(|a, b| {
+        let by_member = || order(head.kind, a.member, b.member).then(a.place.cmp(&b.place));
+        a.hash.cmp(&b.hash).then_with(by_member)
+    });
+    all.dedup_by(|later, kept| {
+        let is_same = later.hash == kept.hash && later.member == kept.member;
+        if is_same {
+            kept.value = later.value;
+        }
+        is_same
+    });
+    if head.seed.is_none() {
+        sort_small(head.kind, all);
+    }
+}
+
+fn sort_small(kind: Kind, all: &mut [Entry<'_>]) {
+    // Every `Ok` is less than every `Err`.
+    all.sort_unstable_by_key(|entry| {
+        (kind == Kind::Set).then(|| integer(entry.member)).flatten().ok_or(entry.place)
+    });
+}
+
+fn pushes(head: Head, all: &[Entry<'_>]) -> Edit {
+    let mut edit = Edit::new();
+    for entry in all {
+        edit.push(&[&prefix(head, entry.hash, entry.member), entry.member, entry.value]);
+    }
+    edit
+}
+
+/// Whether the small layout holds so many members.
+#[inline(always)]
+fn is_few(len: usize, are_integers: impl FnOnce() -> bool) -> bool {
+    len <= SMALL_LEN_MAX || (len <= INTEGERS_MAX && are_integers())
+}
+
+fn are_integers<'p>(mut members: impl Iterator<Item = &'p [u8]>) -> bool {
+    members.all(|member| integer(member).is_some())
+}

@@ -1,0 +1,113 @@
+//! The commands on the members of one set, and SMOVE.
+
+use std::iter::once;
+
+use crate::{
+    command::{
+        error::CommandError,
+        types::{
+            hashed::distinct_ranks,
+            members::{self, Members},
+            words::{Done, NOT_POSITIVE, Reply, at_least, count, key, share_of, word},
+        },
+    },
+    store::{Key, strong::Kind::Set},
+    tx::Tx,
+};
+use base::proto::Args;
+
+/// To find a member takes as long as to go through so many, and to remove it as long again.
+const FIND_COST: usize = 4;
+
+pub(super) fn sadd<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let (key, pairs) = (key(tx, args, 1)?, args.from(2).iter().map(|member| (member, &[][..])));
+    count(members::put(tx, (key, Set), pairs)?, reply)
+}
+
+pub(super) fn srem<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let key = key(tx, args, 1)?;
+    count(members::remove(tx, (key, Set), args.from(2))?, reply)
+}
+
+pub(super) fn smove<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let (source, target, member) = (key(tx, args, 1)?, key(tx, args, 2)?, word(args, 3));
+    let Some(held) = tx.collection(source, Set)?.map(Members::from) else {
+        return count(false, reply);
+    };
+    let is_member = held.value(member).is_some();
+    tx.collection(target, Set)?;
+    if is_member && source.bytes != target.bytes {
+        members::put(tx, (target, Set), once((member, &[][..])))?;
+        members::remove(tx, (source, Set), args.from(3))?;
+    }
+    count(is_member, reply)
+}
+
+pub(super) fn spop<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let most = match args.len() {
+        2 => return pop_one(tx, key(tx, args, 1)?, reply),
+        3 => at_least(args, 2, 0, NOT_POSITIVE)?,
+        _ => return Err(CommandError::Syntax),
+    };
+    let key = key(tx, args, 1)?;
+    let all = Members::of(tx.collection(key, Set)?, Set).elements;
+    let (len, size) = (all.len(), share_of(all, most.min(all.len())));
+    tx.take_on(most.min(len) * 2 * FIND_COST, size)?;
+    let ranks = distinct_ranks(tx.rng, len, most);
+    let held = Members::of(tx.peek(key), Set);
+    reply.set(ranks.len());
+    ranks.iter().for_each(|rank| reply.bulk(held.at(*rank).0));
+    members::remove_ranks(tx, (key, Set), &ranks);
+    Ok(())
+}
+
+fn pop_one<'a>(tx: &mut Tx<'_>, key: Key<'_>, reply: Reply<'_, '_>) -> Done<'a> {
+    let bits = tx.rng.bits();
+    let Some(held) = tx.collection(key, Set)?.map(Members::from) else {
+        reply.null();
+        return Ok(());
+    };
+    let rank = held.rank_by(bits);
+    reply.bulk(held.at(rank).0);
+    members::remove_ranks(tx, (key, Set), &[rank]);
+    Ok(())
+}
+
+pub(super) fn scard<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    members::card(tx, (args, Set), reply)
+}
+
+pub(super) fn sismember<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let key = key(tx, args, 1)?;
+    count(Members::of(tx.read_collection(key, Set)?, Set).value(word(args, 2)).is_some(), reply)
+}
+
+pub(super) fn smismember<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let (key, wanted) = (key(tx, args, 1)?, args.from(2));
+    tx.take_on(wanted.len() * FIND_COST, 0)?;
+    let held = Members::of(tx.read_collection(key, Set)?, Set);
+    reply.array(wanted.len());
+    wanted.iter().for_each(|member| reply.integer(held.value(member).is_some().into()));
+    Ok(())
+}
+
+pub(super) fn smembers<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let key = key(tx, args, 1)?;
+    let held = members::take_on_all(tx, (key, Set))?;
+    reply.set(held.len());
+    held.pairs().for_each(|(member, _)| reply.bulk(member));
+    Ok(())
+}
+
+pub(super) fn srandmember<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let key = key(tx, args, 1)?;
+    match args.len() {
+        2 => members::random_one(tx, (key, Set), reply),
+        3 => members::random(tx, (key, Set), (members::repeated_count(args)?, false), reply),
+        _ => Err(CommandError::Syntax),
+    }
+}
+
+pub(super) fn sscan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    members::scan(tx, (args, Set), reply)
+}
