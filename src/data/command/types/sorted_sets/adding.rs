@@ -1,0 +1,158 @@
+//! The commands that add members, change their scores, and remove them by name.
+
+use smallvec::SmallVec;
+
+use super::{
+    edits::{Batch, WRITE_COST},
+    score,
+    view::SortedSet,
+};
+use crate::{
+    command::{
+        error::CommandError::{self, Fixed},
+        parse::checked_value,
+        types::words::{Checked, Done, Reply, count, float, is, key},
+    },
+    store::{Key, sequence::Edit},
+    tx::Tx,
+};
+use base::proto::{Args, integer};
+
+pub(crate) const NOT_A_FLOAT: CommandError<'static> = Fixed("ERR value is not a valid float");
+
+/// The options of ZADD.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Options {
+    pub(crate) only_new: bool,
+    pub(crate) only_existing: bool,
+    pub(crate) only_greater: bool,
+    pub(crate) only_less: bool,
+    pub(crate) counts_changes: bool,
+    pub(crate) increments: bool,
+}
+
+impl Options {
+    /// Returns false if the word is no option.
+    #[inline]
+    fn take(&mut self, word: &[u8]) -> bool {
+        *match word {
+            _ if is(word, "nx") => &mut self.only_new,
+            _ if is(word, "xx") => &mut self.only_existing,
+            _ if is(word, "gt") => &mut self.only_greater,
+            _ if is(word, "lt") => &mut self.only_less,
+            _ if is(word, "ch") => &mut self.counts_changes,
+            _ if is(word, "incr") => &mut self.increments,
+            _ => return false,
+        } = true;
+        true
+    }
+
+    #[inline]
+    fn check(self, words: usize) -> Checked<'static, ()> {
+        let conditions = [self.only_new, self.only_greater, self.only_less];
+        if words == 0 || words % 2 == 1 {
+            Err(CommandError::Syntax)
+        } else if self.only_new && self.only_existing {
+            Err(Fixed("ERR XX and NX options at the same time are not compatible"))
+        } else if conditions.into_iter().filter(|is_given| *is_given).count() > 1 {
+            Err(Fixed("ERR GT, LT, and/or NX options at the same time are not compatible"))
+        } else if self.increments && words > 2 {
+            Err(Fixed("ERR INCR option supports a single increment-element pair"))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// The new score of a member, or none if a condition fails.
+    #[inline]
+    fn decide(self, old: Option<f64>, given: f64) -> Checked<'static, Option<f64>> {
+        let Some(old) = old else { return Ok((!self.only_existing).then_some(given)) };
+        match if self.increments { old + given } else { given } {
+            _ if self.only_new => Ok(None),
+            new if new.is_nan() => Err(Fixed("ERR resulting score is not a number (NaN)")),
+            new if (self.only_greater && new <= old) || (self.only_less && new >= old) => Ok(None),
+            new => Ok(Some(new)),
+        }
+    }
+}
+
+/// ZADD and ZINCRBY.
+pub(super) fn zadd<'a, const INCREMENTS: bool>(
+    tx: &mut Tx<'_>,
+    args: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Done<'a> {
+    let mut options = Options { increments: INCREMENTS, ..Options::default() };
+    let rest = args.from(2 + args.from(2).iter().take_while(|word| options.take(word)).count());
+    options.check(rest.len())?;
+    let mut members = SmallVec::<[_; 4]>::new();
+    for (text, member) in rest.pairs() {
+        let score = integer(text).map(|whole| whole as f64).or_else(|| float(text));
+        members.push((checked_value(member)?, score.ok_or(NOT_A_FLOAT)?));
+    }
+    add(tx, key(tx, args, 1)?, options, &mut members, reply)
+}
+
+/// Does what ZADD does once it has read its arguments. A member that is given again meets the score that it got before.
+pub(crate) fn add<'a>(
+    tx: &mut Tx<'_>,
+    key: Key<'_>,
+    options: Options,
+    members: &mut [(&[u8], f64)],
+    reply: Reply<'_, '_>,
+) -> Done<'a> {
+    tx.take_on(members.len() * WRITE_COST, 0)?;
+    members.sort_by_key(|(member, _)| *member);
+    let (set, batch) = (SortedSet::to_change(tx, key)?, &mut Batch::default());
+    let (mut counted, mut last) = (0_usize, None);
+    for same in members.chunk_by(|a, b| a.0 == b.0) {
+        let (member, located) = (same[0].0, set.locate(same[0].0));
+        let old = located.map(|located| score::decode(located.score));
+        let mut now = old;
+        for (_, given) in same {
+            last = options.decide(now, *given)?;
+            let is_change = last.is_some() && last != now;
+            counted += usize::from(is_change && (now.is_none() || options.counts_changes));
+            now = last.or(now);
+        }
+        if let Some(new) = now.filter(|_| now != old) {
+            located.into_iter().for_each(|located| batch.remove(set, member, located));
+            batch.add(member, new);
+        }
+    }
+    if batch.outgrows(set) {
+        let (seed, end) = (tx.rng.bits(), tx.meet(key).and_then(|(_, held)| held.expires_at_ms));
+        let (head, edit) = batch.rebuild(SortedSet::again(tx, key), seed);
+        tx.put_collection(key, (head, end), &edit);
+    } else {
+        let (head, edit) = (set.head(), &mut Edit::new());
+        batch.write(set, edit);
+        tx.edit(key, head, edit);
+    }
+    match last {
+        _ if !options.increments => return count(counted, reply),
+        Some(score) => score::write(score, reply),
+        None => reply.not_set(),
+    }
+    Ok(())
+}
+
+pub(super) fn zrem<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let (key, mut members) =
+        (key(tx, args, 1)?, SmallVec::<[_; 4]>::from_iter(args.from(2).iter()));
+    tx.take_on(members.len() * WRITE_COST, 0)?;
+    members.sort_unstable();
+    members.dedup();
+    let (set, batch, mut removed) =
+        (SortedSet::to_change(tx, key)?, &mut Batch::default(), 0_usize);
+    for member in members {
+        if let Some(located) = set.locate(member) {
+            batch.remove(set, member, located);
+            removed += 1;
+        }
+    }
+    let (head, edit) = (set.head(), &mut Edit::new());
+    batch.write(set, edit);
+    tx.edit(key, head, edit);
+    count(removed, reply)
+}

@@ -1,0 +1,111 @@
+//! The two ends of a range, as requests give them: by rank, by score or by member.
+
+use std::ops::Range;
+
+use super::view::SortedSet;
+use crate::command::{
+    error::CommandError::Fixed,
+    types::words::{Checked, number, ranks, word},
+};
+use base::proto::Args;
+
+/// What the ends are.
+pub(super) type By = u8;
+pub(super) const RANK: By = 0;
+pub(super) const SCORE: By = 1;
+pub(super) const LEX: By = 2;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Bounds<'a> {
+    Lex(Cut<&'a [u8]>, Cut<&'a [u8]>),
+    /// With the flag they count from the highest score.
+    Rank(i64, i64, bool),
+    Score(Cut<f64>, Cut<f64>),
+}
+
+/// A place between two members.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Cut<T> {
+    After(T),
+    Before(T),
+    End,
+    Start,
+}
+
+impl<'a> Bounds<'a> {
+    /// The first two of `ends`. In reverse the higher end comes first.
+    #[inline]
+    pub(super) fn parse(by: By, ends: Args<'a>, is_reverse: bool) -> Checked<'a, Self> {
+        let (min, max) = (word(ends, is_reverse.into()), word(ends, (!is_reverse).into()));
+        match by {
+            SCORE => {
+                let cuts = Option::zip(score_cut(min, false), score_cut(max, true));
+                cuts.map(|(min, max)| Self::Score(min, max))
+                    .ok_or(Fixed("ERR min or max is not a float"))
+            }
+            LEX => {
+                let cuts = Option::zip(lex_cut(min, false), lex_cut(max, true));
+                let error = Fixed("ERR min or max not valid string range item");
+                cuts.map(|(min, max)| Self::Lex(min, max)).ok_or(error)
+            }
+            _ => Ok(Self::Rank(number(ends, 0)?, number(ends, 1)?, is_reverse)),
+        }
+    }
+
+    /// The ranks between them.
+    #[inline]
+    pub(super) fn within(self, set: SortedSet<'_>) -> Range<usize> {
+        let len = set.len();
+        let [start, end] = match self {
+            Self::Lex(min, max) => [min, max].map(|cut| match cut {
+                Cut::After(bound) => leading(set, |member| member <= bound),
+                Cut::Before(bound) => leading(set, |member| member < bound),
+                Cut::End => len,
+                Cut::Start => 0,
+            }),
+            Self::Rank(start, stop, is_reverse) => {
+                let some = ranks(start, stop, len);
+                if is_reverse { [len - some.end, len - some.start] } else { [some.start, some.end] }
+            }
+            Self::Score(min, max) => [min, max].map(|cut| match cut {
+                Cut::After(score) => set.up_to(score),
+                Cut::Before(score) => set.below(score),
+                Cut::End => len,
+                Cut::Start => 0,
+            }),
+        };
+        start..end.max(start)
+    }
+}
+
+/// Unlike a score, a bound may be empty, which is 0, or beyond what a double can hold.
+fn score_cut(text: &[u8], is_max: bool) -> Option<Cut<f64>> {
+    let (is_open, text) = text.strip_prefix(b"(").map_or((false, text), |rest| (true, rest));
+    let score = match text {
+        [] => 0.0,
+        _ => str::from_utf8(text.trim_ascii_start()).ok()?.parse().ok()?,
+    };
+    let cut = if is_open == is_max { Cut::Before(score) } else { Cut::After(score) };
+    (!f64::is_nan(score)).then_some(cut)
+}
+
+fn lex_cut(text: &[u8], is_max: bool) -> Option<Cut<&[u8]>> {
+    match (text, is_max) {
+        (b"-", _) => Some(Cut::Start),
+        (b"+", _) => Some(Cut::End),
+        ([b'[', bound @ ..], false) | ([b'(', bound @ ..], true) => Some(Cut::Before(bound)),
+        ([b'(', bound @ ..], false) | ([b'[', bound @ ..], true) => Some(Cut::After(bound)),
+        _ => None,
+    }
+}
+
+/// How many members at the start pass a test. It ignores the scores, so it is right whenever they put the members in the
+/// order of their bytes.
+fn leading(set: SortedSet<'_>, passes: impl Fn(&[u8]) -> bool) -> usize {
+    let (mut low, mut high) = (0, set.len());
+    while low < high {
+        let middle = low.midpoint(high);
+        if passes(set.at(middle).0) { low = middle + 1 } else { high = middle }
+    }
+    low
+}

@@ -1,0 +1,208 @@
+//! Makes the edits that change a sorted set. Only these functions keep the index of a large one in step with its members.
+
+use std::ops::Range;
+
+use smallvec::SmallVec;
+
+use super::{
+    score::{self, Score},
+    view::{ENTRY_SIZE, Located, SortedSet, entry_start},
+};
+use crate::{
+    command::types::words::{Done, Reply, count},
+    store::{Key, sequence::Edit, strong::Head},
+    tx::Tx,
+};
+use base::rng::Rng;
+
+/// What a small set can hold. These are the defaults of Redis.
+const SMALL_LEN_MAX: usize = 128;
+const SMALL_MEMBER_SIZE_MAX: usize = 64;
+/// For [`Tx::take_on`]: so many elements are answered in the time in which a member is looked up, and in which one is
+/// sorted and written.
+pub(crate) const LOOKUP_COST: usize = 4;
+pub(crate) const WRITE_COST: usize = 8;
+
+/// Members to remove from one set and to add to it. A member whose score changes is in both.
+#[derive(Debug, Default)]
+pub(super) struct Batch<'m> {
+    /// Ranks in the sequence as it is.
+    removed: SmallVec<[usize; 8]>,
+    /// None of them is in the set once the others are removed, and none is here twice.
+    added: SmallVec<[(Score, &'m [u8]); 4]>,
+}
+
+/// Entries of the index, each in two parts.
+type Entries<'m> = SmallVec<[([u8; ENTRY_SIZE], &'m [u8]); 4]>;
+
+impl<'m> Batch<'m> {
+    #[inline]
+    pub(super) fn add(&mut self, member: &'m [u8], score: f64) {
+        self.added.push((score::encode(score), member));
+    }
+
+    #[inline]
+    pub(super) fn remove(&mut self, set: SortedSet<'_>, member: &[u8], located: Located) {
+        self.removed.push(set.rank(member, located));
+        self.removed.extend(located.entry);
+    }
+
+    /// Whether a small set has to become a large one.
+    #[inline]
+    pub(super) fn outgrows(&self, set: SortedSet<'_>) -> bool {
+        set.seed.is_none()
+            && !is_small(set.len() + self.added.len() - self.removed.len(), &self.added)
+    }
+
+    /// All of the large set that takes the place of a small one.
+    pub(super) fn rebuild(&self, set: SortedSet<'_>, seed: u64) -> (Head, Edit) {
+        let kept =
+            set.range(0..set.len()).enumerate().filter(|(rank, _)| !self.removed.contains(rank));
+        let added = self.added.iter().map(|(score, member)| (*member, score::decode(*score)));
+        build_distinct(seed, kept.map(|(_, scored)| scored).chain(added))
+    }
+
+    /// The steps go from the lowest rank to the highest.
+    #[inline]
+    pub(super) fn write(&mut self, set: SortedSet<'_>, edit: &mut Edit) {
+        self.removed.sort_unstable();
+        self.added.sort_unstable();
+        let (mut ranks, mut entries) = (SmallVec::<[usize; 4]>::new(), Entries::new());
+        let mut replaced = SmallVec::<[usize; 4]>::new();
+        for equals in self.added.chunk_by(|a, b| a.0 == b.0) {
+            let (score, least) = equals[0];
+            let (rank, first) = set.first_with(score);
+            let precedes = |member| first.is_none_or(|first| member < first);
+            for (at, (_, member)) in equals.iter().copied().enumerate() {
+                ranks.push(if precedes(member) { rank } else { set.rank_for(score, member) });
+                let shown = if at == 0 && precedes(member) { &[] } else { member };
+                entries.extend(set.seed.map(|seed| (entry_start(seed, member, score), shown)));
+            }
+            // The member that was the first with this score is that no longer, so its entry must name it.
+            if let Some((seed, first)) = set.seed.zip(first)
+                && precedes(least)
+                && self.removed.binary_search(&rank).is_err()
+                && let (entry, true) = set.entry_of(seed, score, first)
+            {
+                replaced.push(entry);
+                entries.push((entry_start(seed, first, score), first));
+            }
+        }
+        if !replaced.is_empty() {
+            self.removed.extend(replaced);
+            self.removed.sort_unstable();
+        }
+        entries.sort_unstable();
+        let mut merge = Merge { edit, removed: &self.removed, shift: 0, passed: 0 };
+        for (rank, (score, member)) in ranks.iter().zip(&self.added) {
+            merge.insert(*rank, &[set.tag(), score, member]);
+        }
+        for (start, member) in &entries {
+            merge.insert(set.rank_of_parts([start, member]), &[start, member]);
+        }
+        merge.remove_below(usize::MAX);
+    }
+}
+
+/// Turns rising ranks of the old sequence into steps.
+struct Merge<'a> {
+    edit: &'a mut Edit,
+    /// Those that are yet to be removed, in rising order.
+    removed: &'a [usize],
+    /// How far the steps so far have moved the elements behind them.
+    shift: isize,
+    /// The rank behind the last one that was replaced.
+    passed: usize,
+}
+
+impl Merge<'_> {
+    /// An element takes the place of a neighbour that is to be removed, for then nothing has to move.
+    #[inline]
+    fn insert(&mut self, rank: usize, parts: &[&[u8]]) {
+        let rank = rank.max(self.passed);
+        self.remove_below(rank.saturating_sub(1));
+        match self.removed {
+            [old, rest @ ..] if *old <= rank => {
+                self.edit.replace(old.wrapping_add_signed(self.shift), parts);
+                (self.removed, self.passed) = (rest, old + 1);
+            }
+            _ => {
+                self.edit.insert(rank.wrapping_add_signed(self.shift), parts);
+                self.shift += 1;
+            }
+        }
+    }
+
+    #[inline]
+    fn remove_below(&mut self, end: usize) {
+        let (now, later) = self.removed.split_at(self.removed.partition_point(|rank| *rank < end));
+        for run in now.chunk_by(|a, b| a + 1 == *b) {
+            let start = run[0].wrapping_add_signed(self.shift);
+            self.edit.remove(start..start + run.len());
+            self.shift -= run.len() as isize;
+        }
+        self.removed = later;
+    }
+}
+
+/// Removes the members with these ranks, which must be in the set.
+#[inline]
+pub(super) fn remove_range(set: SortedSet<'_>, some: Range<usize>, edit: &mut Edit) {
+    if some.len() == set.len() {
+        return edit.remove(0..set.all.len());
+    }
+    if let Some(seed) = set.seed {
+        let entry = |(member, score)| set.entry_of(seed, score::encode(score), member).0;
+        let mut entries: SmallVec<[usize; 16]> = set.range(some.clone()).map(entry).collect();
+        entries.sort_unstable();
+        Merge { edit, removed: &entries, shift: 0, passed: 0 }.remove_below(usize::MAX);
+    }
+    edit.remove(some);
+}
+
+/// A new set. Of a member that is given several times, the last score counts. No score may be NaN.
+pub(crate) fn build(rng: &mut Rng, mut members: Vec<(&[u8], f64)>) -> (Head, Edit) {
+    members.reverse();
+    members.sort_by_key(|(member, _)| *member);
+    members.dedup_by_key(|(member, _)| *member);
+    build_distinct(rng.bits(), members.into_iter())
+}
+
+/// The same for members that all differ. The seed is used if the set is large.
+pub(crate) fn build_distinct<'m>(
+    seed: u64,
+    members: impl Iterator<Item = (&'m [u8], f64)>,
+) -> (Head, Edit) {
+    let mut all = Vec::from_iter(members.map(|(member, score)| (score::encode(score), member)));
+    all.sort_unstable();
+    let seed = (!is_small(all.len(), &all)).then_some(seed);
+    let (set, mut edit) = (SortedSet { seed, ..SortedSet::default() }, Edit::new());
+    all.iter().for_each(|(score, member)| edit.push(&[set.tag(), score, member]));
+    if let Some(seed) = seed {
+        let mut entries = Vec::with_capacity(all.len());
+        for equals in all.chunk_by(|a, b| a.0 == b.0) {
+            entries.extend(equals.iter().enumerate().map(|(at, (score, member))| {
+                (entry_start(seed, member, *score), if at == 0 { &[] } else { *member })
+            }));
+        }
+        entries.sort_unstable();
+        entries.iter().for_each(|(start, member)| edit.push(&[start, member]));
+    }
+    (set.head(), edit)
+}
+
+/// Replaces what a key holds by a set that was built of `len` members, and answers that number.
+pub(crate) fn store<'a>(
+    tx: &mut Tx<'_>,
+    key: Key<'_>,
+    (len, (head, edit)): (usize, (Head, Edit)),
+    reply: Reply<'_, '_>,
+) -> Done<'a> {
+    tx.put_collection(key, (head, None), &edit);
+    count(len, reply)
+}
+
+#[inline]
+fn is_small(len: usize, members: &[(Score, &[u8])]) -> bool {
+    len <= SMALL_LEN_MAX && members.iter().all(|(_, member)| member.len() <= SMALL_MEMBER_SIZE_MAX)
+}

@@ -1,0 +1,144 @@
+//! The commands that take the members with the lowest or highest scores, and those that wait for some.
+
+use super::{
+    edits::{WRITE_COST, remove_range},
+    score,
+    view::SortedSet,
+};
+use crate::{
+    command::{
+        error::CommandError,
+        types::words::{
+            Checked, Done, NOT_POSITIVE, Reply, at_least, checked_key, key, several_to_pop,
+            timeout, word,
+        },
+    },
+    store::{Key, sequence::Edit, strong::Kind},
+    tx::Tx,
+};
+use base::proto::{Args, Style};
+
+pub(super) const MIN: bool = true;
+pub(super) const MAX: bool = false;
+
+/// How the members that were taken are answered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Form {
+    /// Each member and its score.
+    Flat,
+    /// The key, the one member, and its score.
+    NamedOne,
+    /// The key, and a list of pairs.
+    NamedPairs,
+    Pairs,
+}
+
+pub(super) fn pop<'a, const IS_MIN: bool>(
+    tx: &mut Tx<'_>,
+    args: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Done<'a> {
+    let (most, form) = match args.len() {
+        2 => (1, Form::Flat),
+        3 if reply.style() == Style::Resp3 => (at_least(args, 2, 0, NOT_POSITIVE)?, Form::Pairs),
+        3 => (at_least(args, 2, 0, NOT_POSITIVE)?, Form::Flat),
+        _ => return Err(CommandError::Syntax),
+    };
+    if !take(tx, key(tx, args, 1)?, (IS_MIN, most, form), reply)? {
+        reply.array(0);
+    }
+    Ok(())
+}
+
+pub(super) fn blocking_pop<'a, const IS_MIN: bool>(
+    tx: &mut Tx<'_>,
+    args: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Done<'a> {
+    let wait = timeout(tx, word(args, args.len() - 1))?;
+    take_first(
+        tx,
+        args.from(1).first(args.len() - 2),
+        (IS_MIN, 1, Form::NamedOne),
+        Some(wait),
+        reply,
+    )
+}
+
+/// ZMPOP and BZMPOP.
+pub(super) fn pop_several<'a, const BLOCKS: bool>(
+    tx: &mut Tx<'_>,
+    args: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Done<'a> {
+    let (keys, is_min, most) = several_to_pop(args.from(1 + usize::from(BLOCKS)), ["min", "max"])?;
+    let wait = BLOCKS.then(|| timeout(tx, word(args, 1))).transpose()?;
+    take_first(tx, keys, (is_min, most, Form::NamedPairs), wait, reply)
+}
+
+/// Takes from the first of the sets that exists. If none does and there is a `wait`, it waits so long.
+fn take_first<'a>(
+    tx: &mut Tx<'_>,
+    keys: Args<'a>,
+    how: (bool, usize, Form),
+    wait: Option<Option<u64>>,
+    reply: Reply<'_, '_>,
+) -> Done<'a> {
+    for key in keys.iter() {
+        if take(tx, tx.key(checked_key(key)?), how, reply)? {
+            return Ok(());
+        }
+    }
+    if !wait.is_some_and(|timeout| tx.wait(keys.iter(), Some(Kind::SortedSet), timeout, Vec::new()))
+    {
+        reply.null_list();
+    }
+    Ok(())
+}
+
+/// Removes at most so many members and answers them. Returns false if the set does not exist.
+#[inline]
+fn take<'a>(
+    tx: &mut Tx<'_>,
+    key: Key<'_>,
+    (is_min, most, form): (bool, usize, Form),
+    reply: Reply<'_, '_>,
+) -> Checked<'a, bool> {
+    let mut set = SortedSet::to_change(tx, key)?;
+    let (len, taken) = (set.len(), most.min(set.len()));
+    if len == 0 {
+        return Ok(false);
+    }
+    if taken > 1 {
+        let size = set.size_of(taken);
+        tx.take_on(taken * WRITE_COST, size)?;
+        set = SortedSet::again(tx, key);
+    }
+    if matches!(form, Form::NamedOne | Form::NamedPairs) {
+        reply.array(if form == Form::NamedOne { 3 } else { 2 });
+        reply.bulk(key.bytes);
+    }
+    match form {
+        Form::Flat => reply.array(2 * taken),
+        Form::NamedOne => {}
+        Form::NamedPairs | Form::Pairs => reply.array(taken),
+    }
+    let write = |(member, score)| {
+        if matches!(form, Form::NamedPairs | Form::Pairs) {
+            reply.array(2);
+        }
+        reply.bulk(member);
+        score::write(score, reply);
+    };
+    let some = if is_min { 0..taken } else { len - taken..len };
+    let members = set.range(some.clone());
+    if is_min {
+        members.for_each(write)
+    } else {
+        members.rev().for_each(write)
+    }
+    let (head, edit) = (set.head(), &mut Edit::new());
+    remove_range(set, some, edit);
+    tx.edit(key, head, edit);
+    Ok(true)
+}

@@ -1,0 +1,148 @@
+//! The commands that return, store, count or remove a range of members.
+
+use std::ops::Range;
+
+use super::{
+    bounds::{Bounds, By, LEX, RANK, SCORE},
+    edits::{WRITE_COST, build_distinct, remove_range, store},
+    score::write_members,
+    view::SortedSet,
+};
+use crate::{
+    command::{
+        error::CommandError::{self, Fixed},
+        types::words::{Checked, Done, Reply, count, is, key, number},
+    },
+    store::sequence::Edit,
+    tx::Tx,
+};
+use base::proto::Args;
+
+const LIMIT_BY_RANK: &str =
+    "ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX";
+const SCORES_BY_LEX: &str = "ERR syntax error, WITHSCORES not supported in combination with BYLEX";
+/// So many members are answered without asking whether there is time for it.
+const FEW: usize = 16;
+
+/// What ZRANGE and its kin ask for.
+#[derive(Clone, Copy, Debug)]
+struct Query<'a> {
+    bounds: Bounds<'a>,
+    is_reverse: bool,
+    with_scores: bool,
+    /// How many members are passed over, and how many are taken at most.
+    limit: (usize, usize),
+}
+
+impl<'a> Query<'a> {
+    /// `words` begin with the two ends. What the name of the command has `fixed` can't be an option.
+    #[inline]
+    fn parse(words: Args<'a>, fixed: Option<(By, bool)>, stores: bool) -> Checked<'a, Self> {
+        let (mut by, mut is_reverse) = fixed.unzip();
+        let (mut with_scores, mut limit, mut at) = (false, (0, -1), 2);
+        while let Some(option) = words.get(at) {
+            match option {
+                _ if !stores && is(option, "withscores") => with_scores = true,
+                _ if is(option, "limit") && at + 2 < words.len() => {
+                    limit = (number(words, at + 1)?, number(words, at + 2)?);
+                    at += 2;
+                }
+                _ if is_reverse.is_none() && is(option, "rev") => is_reverse = Some(true),
+                _ if by.is_none() && is(option, "bylex") => by = Some(LEX),
+                _ if by.is_none() && is(option, "byscore") => by = Some(SCORE),
+                _ => return Err(CommandError::Syntax),
+            }
+            at += 1;
+        }
+        let (by, is_reverse) = (by.unwrap_or(RANK), is_reverse.unwrap_or(false));
+        if by == RANK && limit.1 != -1 {
+            return Err(Fixed(LIMIT_BY_RANK));
+        }
+        if by == LEX && with_scores {
+            return Err(Fixed(SCORES_BY_LEX));
+        }
+        let all_if_negative = |number| usize::try_from(number).unwrap_or(usize::MAX);
+        let limit =
+            (if by == RANK { 0 } else { all_if_negative(limit.0) }, all_if_negative(limit.1));
+        Ok(Self { bounds: Bounds::parse(by, words, is_reverse)?, is_reverse, with_scores, limit })
+    }
+
+    #[inline]
+    fn ranks(self, set: SortedSet<'_>) -> Range<usize> {
+        let all = self.bounds.within(set);
+        let skipped = self.limit.0.min(all.len());
+        let taken = self.limit.1.min(all.len() - skipped);
+        let start = if self.is_reverse { all.end - skipped - taken } else { all.start + skipped };
+        start..start + taken
+    }
+
+    #[inline]
+    fn answer(self, tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+        let key = key(tx, args, 1)?;
+        let mut set = SortedSet::read(tx, key)?;
+        let some = self.ranks(set);
+        let (len, size) = (some.len(), set.size_of(some.len()));
+        if len > FEW || size > FEW * 1024 {
+            tx.take_on(len * (1 + usize::from(self.with_scores)), size)?;
+            set = SortedSet::again(tx, key);
+        }
+        if self.is_reverse {
+            write_members((len, self.with_scores), set.range(some).rev(), reply);
+        } else {
+            write_members((len, self.with_scores), set.range(some), reply);
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn zrange<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    Query::parse(args.from(2), None, false)?.answer(tx, args, reply)
+}
+
+/// The older commands, whose names say what ZRANGE has options for.
+pub(super) fn zrange_by<'a, const BY: By, const IS_REVERSE: bool>(
+    tx: &mut Tx<'_>,
+    args: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Done<'a> {
+    Query::parse(args.from(2), Some((BY, IS_REVERSE)), false)?.answer(tx, args, reply)
+}
+
+pub(super) fn zrangestore<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let query = Query::parse(args.from(3), None, true)?;
+    let (target, source) = (key(tx, args, 1)?, key(tx, args, 2)?);
+    let set = SortedSet::read(tx, source)?;
+    let some = query.ranks(set);
+    let (len, size) = (some.len(), set.size_of(some.len()));
+    tx.take_on(len * WRITE_COST, size)?;
+    let built = build_distinct(tx.rng.bits(), SortedSet::again(tx, source).range(some));
+    store(tx, target, (len, built), reply)
+}
+
+/// ZCOUNT and ZLEXCOUNT.
+pub(super) fn zcount<'a, const BY: By>(
+    tx: &mut Tx<'_>,
+    args: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Done<'a> {
+    let bounds = Bounds::parse(BY, args.from(2), false)?;
+    count(bounds.within(SortedSet::read(tx, key(tx, args, 1)?)?).len(), reply)
+}
+
+pub(super) fn zremrange<'a, const BY: By>(
+    tx: &mut Tx<'_>,
+    args: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Done<'a> {
+    let (bounds, key) = (Bounds::parse(BY, args.from(2), false)?, key(tx, args, 1)?);
+    let set = SortedSet::to_change(tx, key)?;
+    let (some, head, edit) = (bounds.within(set), set.head(), &mut Edit::new());
+    // To remove all members is to delete the key, which goes through none of them.
+    if some.len() < set.len() {
+        let size = set.size_of(some.len());
+        tx.take_on(some.len() * WRITE_COST, size)?;
+    }
+    remove_range(SortedSet::again(tx, key), some.clone(), edit);
+    tx.edit(key, head, edit);
+    count(some.len(), reply)
+}

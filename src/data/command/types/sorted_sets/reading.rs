@@ -1,0 +1,145 @@
+//! The commands that read members by name, by chance, or with a cursor.
+
+use super::{
+    edits::LOOKUP_COST,
+    score,
+    view::{INDEX, SortedSet},
+};
+use crate::{
+    command::{
+        error::CommandError::{self, Fixed},
+        parse::wrong_count,
+        types::{
+            hashed::{Scan, distinct_ranks},
+            words::{Checked, Done, Reply, count, is, key, number, value_or_null, word},
+        },
+    },
+    tx::Tx,
+};
+use base::proto::Args;
+
+const COUNT_OUT_OF_RANGE: &str =
+    "ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807";
+
+pub(super) fn zcard<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    count(SortedSet::read(tx, key(tx, args, 1)?)?.len(), reply)
+}
+
+/// ZSCORE and ZMSCORE.
+pub(super) fn zscore<'a, const IS_LIST: bool>(
+    tx: &mut Tx<'_>,
+    args: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Done<'a> {
+    let members = args.from(2);
+    tx.take_on(members.len() * LOOKUP_COST, 0)?;
+    let set = SortedSet::read(tx, key(tx, args, 1)?)?;
+    if IS_LIST {
+        reply.array(members.len());
+    }
+    for member in members.iter() {
+        match set.score(member) {
+            Some(score) => score::write(score, reply),
+            None => reply.null(),
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn zrank<'a, const IS_REVERSE: bool>(
+    tx: &mut Tx<'_>,
+    args: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Done<'a> {
+    if args.len() > 4 {
+        return Err(wrong_count(args));
+    }
+    let (with_score, member) = (ends_with(args, "withscore")?, word(args, 2));
+    let set = SortedSet::read(tx, key(tx, args, 1)?)?;
+    let Some(located) = set.locate(member) else {
+        if with_score {
+            reply.null_list()
+        } else {
+            reply.null()
+        }
+        return Ok(());
+    };
+    let rank = set.rank(member, located);
+    if with_score {
+        reply.array(2);
+    }
+    count(if IS_REVERSE { set.len() - 1 - rank } else { rank }, reply)?;
+    if with_score {
+        score::write(score::decode(located.score), reply);
+    }
+    Ok(())
+}
+
+pub(super) fn zrandmember<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let key = key(tx, args, 1)?;
+    if args.len() == 2 {
+        let len = SortedSet::read(tx, key)?.len();
+        let rank = (len > 0).then(|| tx.rng.below(len as u64) as usize);
+        value_or_null(rank.map(|rank| SortedSet::again(tx, key).at(rank).0), reply);
+        return Ok(());
+    }
+    let wanted = number(args, 2)?;
+    let most = wanted.checked_abs().ok_or(Fixed(COUNT_OUT_OF_RANGE))?;
+    let with_scores = ends_with(args, "withscores")?;
+    if with_scores && most > i64::MAX / 2 {
+        return Err(Fixed("ERR value is out of range"));
+    }
+    let (set, may_repeat) = (SortedSet::read(tx, key)?, wanted < 0);
+    let len = set.len();
+    let taken = if may_repeat && len > 0 { most as usize } else { len.min(most as usize) };
+    let size = set.size_of(taken);
+    tx.take_on(taken.saturating_mul(LOOKUP_COST), size)?;
+    let ranks = if may_repeat {
+        (0..taken).map(|_| tx.rng.below(len as u64) as usize).collect()
+    } else {
+        distinct_ranks(tx.rng, len, taken)
+    };
+    let set = SortedSet::again(tx, key);
+    score::write_members((taken, with_scores), ranks.into_iter().map(|rank| set.at(rank)), reply);
+    Ok(())
+}
+
+/// A small set is one page.
+pub(super) fn zscan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let (scan, key) = (Scan::new(args)?, key(tx, args, 1)?);
+    let set = SortedSet::read(tx, key)?;
+    let scan = if set.is_empty() { scan } else { scan.with_options(args)? };
+    let (ranks, cursor) = if set.seed.is_some() {
+        let (entries, cursor) =
+            scan.page(set.all.range(set.rank_of_parts([&[INDEX], &scan.start()])..usize::MAX), 1);
+        let rank = |entry| {
+            let (rank, score, member) = set.resolve(entry);
+            rank.unwrap_or_else(|| set.rank_for(score, member))
+        };
+        (Vec::from_iter(entries.into_iter().map(rank)), cursor)
+    } else {
+        (Vec::from_iter(0..set.len()), 0)
+    };
+    let size = set.size_of(ranks.len());
+    tx.take_on(ranks.len() * LOOKUP_COST, size)?;
+    let set = SortedSet::again(tx, key);
+    let page = ranks.into_iter().map(|rank| set.at(rank));
+    let page = Vec::from_iter(page.filter(|(member, _)| scan.matches(member)));
+    reply.array(2);
+    reply.bulk(itoa::Buffer::new().format(cursor).as_bytes());
+    reply.array(2 * page.len());
+    for (member, score) in page {
+        reply.bulk(member);
+        score::with_text(score, |text| reply.bulk(text));
+    }
+    Ok(())
+}
+
+/// Whether the request has this option as its fourth word. Nothing else may follow the third.
+fn ends_with(args: Args<'_>, option: &str) -> Checked<'static, bool> {
+    match args.len() {
+        3 => Ok(false),
+        4 if is(word(args, 3), option) => Ok(true),
+        _ => Err(CommandError::Syntax),
+    }
+}

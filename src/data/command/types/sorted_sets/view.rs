@@ -1,0 +1,214 @@
+//! Reads a sorted set of either layout. The layouts are drawn in the head of the parent module.
+
+use std::ops::Range;
+
+use smallvec::SmallVec;
+
+use super::score::{self, SCORE_SIZE, Score};
+use crate::{
+    command::types::{
+        hashed::{HASH_SIZE, hash},
+        words::{Checked, share_of},
+    },
+    store::{
+        Key,
+        sequence::Sequence,
+        strong::{Collection, Head, Kind},
+    },
+    tx::Tx,
+};
+
+/// The first bytes of the two halves of a large set.
+pub(super) const ORDERED: u8 = 0;
+pub(super) const INDEX: u8 = 1;
+/// Bytes of an entry of the index before its score, and before its member.
+const SCORE_AT: usize = 1 + HASH_SIZE;
+pub(super) const ENTRY_SIZE: usize = SCORE_AT + SCORE_SIZE;
+
+/// An absent set is a small one without members.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct SortedSet<'a> {
+    pub(super) all: Sequence<'a>,
+    pub(super) seed: Option<u64>,
+}
+
+/// A member that was looked up.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Located {
+    pub(super) score: Score,
+    /// None if the lookup did not have to find it out.
+    rank: Option<usize>,
+    /// The rank in the sequence of its entry in the index.
+    pub(super) entry: Option<usize>,
+}
+
+impl<'a> SortedSet<'a> {
+    #[inline]
+    pub(crate) fn of(collection: Option<Collection<'a>>) -> Self {
+        collection.map_or_else(Self::default, |set| Self { all: set.elements, seed: set.head.seed })
+    }
+
+    #[inline]
+    pub(crate) fn read(tx: &'a mut Tx<'_>, key: Key<'_>) -> Checked<'static, Self> {
+        tx.read_collection(key, Kind::SortedSet).map(Self::of)
+    }
+
+    #[inline]
+    pub(super) fn to_change(tx: &'a mut Tx<'_>, key: Key<'_>) -> Checked<'static, Self> {
+        tx.collection(key, Kind::SortedSet).map(Self::of)
+    }
+
+    /// That of a key that this command has looked up already.
+    #[inline]
+    pub(crate) fn again(tx: &'a Tx<'_>, key: Key<'_>) -> Self {
+        Self::of(tx.peek(key))
+    }
+
+    pub(super) const fn head(self) -> Head {
+        Head { kind: Kind::SortedSet, seed: self.seed }
+    }
+
+    #[inline]
+    pub(crate) fn len(self) -> usize {
+        self.all.len() >> self.tag().len()
+    }
+
+    pub(crate) fn is_empty(self) -> bool {
+        self.all.is_empty()
+    }
+
+    /// About how many bytes so many members have.
+    #[inline]
+    pub(crate) fn size_of(self, count: usize) -> usize {
+        if count <= 1 { 0 } else { share_of(self.all, count.saturating_mul(1 + self.tag().len())) }
+    }
+
+    /// The members with these ranks, as far as they exist, and their scores.
+    #[inline]
+    pub(crate) fn range(
+        self,
+        some: Range<usize>,
+    ) -> impl DoubleEndedIterator<Item = (&'a [u8], f64)> + ExactSizeIterator + Clone {
+        let elements = self.all.range(some.start..some.end.min(self.len()));
+        elements
+            .map(move |element| self.split(element))
+            .map(|(at, member)| (member, score::decode(at)))
+    }
+
+    /// The rank must be in the set.
+    #[inline]
+    pub(crate) fn at(self, rank: usize) -> (&'a [u8], f64) {
+        self.range(rank..rank + 1).next().unwrap_or_default()
+    }
+
+    #[inline]
+    pub(crate) fn score(self, member: &[u8]) -> Option<f64> {
+        self.locate(member).map(|located| score::decode(located.score))
+    }
+
+    /// How many members have a lower score.
+    #[inline]
+    pub(crate) fn below(self, score: f64) -> usize {
+        self.rank_for(score::encode(score), b"")
+    }
+
+    /// How many members have this score or a lower one.
+    pub(super) fn up_to(self, score: f64) -> usize {
+        self.rank_for((u64::from_be_bytes(score::encode(score)) + 1).to_be_bytes(), b"")
+    }
+
+    #[inline]
+    pub(super) fn locate(self, member: &[u8]) -> Option<Located> {
+        let Some(seed) = self.seed else {
+            let is_it = |(_, element): &(usize, &[u8])| element.get(SCORE_SIZE..) == Some(member);
+            let (rank, element) = self.all.iter().enumerate().find(is_it)?;
+            return Some(Located { score: self.split(element).0, rank: Some(rank), entry: None });
+        };
+        let start = entry_start(seed, member, Score::default());
+        let entries = self.all.seek(&start[..SCORE_AT]);
+        let entries = (entries.rank()..).zip(entries);
+        entries.take_while(|(_, entry)| entry.starts_with(&start[..SCORE_AT])).find_map(
+            |(at, entry)| {
+                let (rank, score, own) = self.resolve(entry);
+                (own == member).then_some(Located { score, rank, entry: Some(at) })
+            },
+        )
+    }
+
+    #[inline]
+    pub(super) fn rank(self, member: &[u8], located: Located) -> usize {
+        located.rank.unwrap_or_else(|| self.rank_for(located.score, member))
+    }
+
+    /// What an entry of the index stands for: the rank if it had to be found, the score and the member.
+    #[inline]
+    pub(super) fn resolve(self, entry: &'a [u8]) -> (Option<usize>, Score, &'a [u8]) {
+        match split_score(entry, SCORE_AT) {
+            (score, []) => {
+                let (rank, first) = self.first_with(score);
+                (Some(rank), score, first.unwrap_or_default())
+            }
+            (score, member) => (None, score, member),
+        }
+    }
+
+    /// The rank in the sequence of the entry of a member that exists, and whether the entry leaves the member out.
+    #[inline]
+    pub(super) fn entry_of(self, seed: u64, score: Score, member: &[u8]) -> (usize, bool) {
+        let start = entry_start(seed, member, score);
+        let entries = self.all.seek(&start);
+        let first = entries.rank();
+        let mut members = entries.map_while(|entry| entry.strip_prefix(&start));
+        members.position(|own| own == member).map_or((first, true), |at| (first + at, false))
+    }
+
+    /// The first member with a score and its rank, or else the rank that it would have.
+    #[inline]
+    pub(super) fn first_with(self, score: Score) -> (usize, Option<&'a [u8]>) {
+        let mut start = [ORDERED; 1 + SCORE_SIZE];
+        start[1..].copy_from_slice(&score);
+        let (rank, element) = self.all.find(&start[1 - self.tag().len()..]);
+        (rank, element.map(|element| self.split(element).1))
+    }
+
+    /// How many members come before this one, which need not exist.
+    #[inline]
+    pub(super) fn rank_for(self, score: Score, member: &[u8]) -> usize {
+        self.rank_of_parts([self.tag(), &score, member])
+    }
+
+    /// How many elements of the sequence are less than the one that has these parts.
+    #[inline]
+    pub(super) fn rank_of_parts<const N: usize>(self, parts: [&[u8]; N]) -> usize {
+        let mut probe = SmallVec::<[u8; 256]>::new();
+        parts.iter().for_each(|part| probe.extend_from_slice(part));
+        self.all.rank_of(&probe)
+    }
+
+    /// What an element has before its score.
+    #[inline(always)]
+    pub(super) const fn tag(self) -> &'static [u8] {
+        if self.seed.is_some() { &[ORDERED] } else { &[] }
+    }
+
+    #[inline(always)]
+    fn split(self, element: &[u8]) -> (Score, &[u8]) {
+        split_score(element, self.tag().len())
+    }
+}
+
+/// An entry of the index without its member.
+#[inline]
+pub(super) fn entry_start(seed: u64, member: &[u8], score: Score) -> [u8; ENTRY_SIZE] {
+    let mut start = [INDEX; ENTRY_SIZE];
+    start[1..SCORE_AT].copy_from_slice(&hash(seed, member));
+    start[SCORE_AT..].copy_from_slice(&score);
+    start
+}
+
+/// The score at byte `at`, and what follows it.
+#[inline(always)]
+fn split_score(element: &[u8], at: usize) -> (Score, &[u8]) {
+    let parts = element.get(at..).and_then(<[u8]>::split_first_chunk);
+    parts.map(|(score, rest)| (*score, rest)).unwrap_or_default()
+}
