@@ -32,6 +32,8 @@ pub enum CommandError<'a> {
     KeySize {
         size: usize,
     },
+    /// A longitude and a latitude, of which one is out of range.
+    OffTheMap(f64, f64),
     /// An unknown option of SET, or options that exclude each other.
     SetSyntax,
     /// Too many arguments for a subcommand. Redis finds that out when it carries the request out.
@@ -87,6 +89,9 @@ impl fmt::Display for CommandError<'_> {
             Self::ExpireTime { name } => write!(f, "ERR invalid expire time in '{name}' command"),
             Self::KeySize { size } => {
                 write!(f, "ERR the key has {size} bytes; the limit is {KEY_SIZE_MAX}")
+            }
+            Self::OffTheMap(longitude, latitude) => {
+                write!(f, "ERR invalid longitude,latitude pair {longitude:.6},{latitude:.6}")
             }
             Self::SetSyntax | Self::Syntax => f.write_str("ERR syntax error"),
             Self::SubcommandForm { command, subcommand } => {

@@ -1,3 +1,56 @@
-//! To be written.
+//! Places. They are the members of a [sorted set](super::sorted_sets), with the scores that Redis gives them.
+//!
+//! ```text
+//!   score   a whole number of 52 bits: in turn one of the column and one of the row, the highest first
+//!   column  the longitude, from -180 to 180, in 2^26 steps
+//!   row     the latitude, from -85.05112878 to 85.05112878, in 2^26 steps
+//! ```
+//! So the places in a cell of any coarser grid are one range of scores.
 
-pub(in crate::command) const ROWS: &[crate::command::spec::Spec] = &[];
+mod grid;
+
+mod area;
+mod places;
+mod query;
+mod search;
+
+use crate::command::spec::{Spec, rows};
+use query::Form;
+use search::search;
+
+const RADIUS: Form = Form::Radius { may_store: true };
+const MEMBER: Form = Form::Member { may_store: true };
+
+pub(in crate::command) const ROWS: &[Spec] = rows! { Geo
+    "geoadd" -5 [1 0 1 Change] "write denyoom" "geo"
+        "GEOADD key [options] lon lat member ..." "Add places to a sorted set; options: NX, XX, CH"
+        places::geoadd;
+    "geopos" -2 [1 0 1 Read] "readonly" "geo"
+        "GEOPOS key [member ...]" "Return the longitude and latitude of places"
+        places::geopos;
+    "geohash" -2 [1 0 1 Read] "readonly" "geo"
+        "GEOHASH key [member ...]" "Return the geohashes of places"
+        places::geohash;
+    "geodist" -4 [1 0 1 Read] "readonly" "geo"
+        "GEODIST key member member [M|KM|FT|MI]" "Return the distance between two places"
+        places::geodist;
+    "geosearch" -7 [1 0 1 Read] "readonly" "geo"
+        "GEOSEARCH key centre shape [options]" "Find places around FROMMEMBER or FROMLONLAT, BYRADIUS or BYBOX"
+        |tx, args, reply| search(tx, args, Form::Search, reply);
+    "geosearchstore" -8 [1 0 1 Overwrite, 2 0 1 Read] "write denyoom" "geo"
+        "GEOSEARCHSTORE to from centre shape ..." "Like GEOSEARCH, but store the places, or with STOREDIST their distances"
+        |tx, args, reply| search(tx, args, Form::SearchStore, reply);
+    "georadius" -6 [1 0 1 Read, 6 0 1 Overwrite "STORE", 6 0 1 Overwrite "STOREDIST"] "write denyoom movablekeys" "geo"
+        "GEORADIUS key lon lat radius unit ..." "Find the places around a point, and perhaps STORE them"
+        |tx, args, reply| search(tx, args, RADIUS, reply), |args| RADIUS.keys(args);
+    "georadius_ro" -6 [1 0 1 Read] "readonly" "geo"
+        "GEORADIUS_RO key lon lat radius unit ..." "Like GEORADIUS, but without STORE"
+        |tx, args, reply| search(tx, args, Form::Radius { may_store: false }, reply);
+    "georadiusbymember" -5 [1 0 1 Read, 5 0 1 Overwrite "STORE", 5 0 1 Overwrite "STOREDIST"]
+        "write denyoom movablekeys" "geo"
+        "GEORADIUSBYMEMBER key member radius unit" "Like GEORADIUS, but around a member"
+        |tx, args, reply| search(tx, args, MEMBER, reply), |args| MEMBER.keys(args);
+    "georadiusbymember_ro" -5 [1 0 1 Read] "readonly" "geo"
+        "GEORADIUSBYMEMBER_RO key member r unit" "Like GEORADIUSBYMEMBER, but without STORE"
+        |tx, args, reply| search(tx, args, Form::Member { may_store: false }, reply);
+};

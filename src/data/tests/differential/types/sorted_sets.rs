@@ -10,7 +10,7 @@ use base::rng::Rng;
 use super::{Forms, check, of};
 use crate::{
     host::{Ask, Host, Words},
-    server::Reply,
+    server::{Reply, Server},
     words,
 };
 
@@ -86,8 +86,11 @@ pub(super) fn text(reply: &Reply) -> &str {
 }
 
 /// Redis sometimes writes a double with more digits than it needs, so only whole numbers are compared as text.
-fn level(_: &Words, reply: &mut Reply) {
-    reply.items.iter_mut().for_each(|item| level(&Words::new(), item));
+fn level(command: &Words, reply: &mut Reply) {
+    reply.items.iter_mut().for_each(|item| level(command, item));
+    if command[0] == b"ZRANDMEMBER" && !text(reply).is_empty() {
+        reply.bytes.truncate(1);
+    }
     if let Ok(number) = text(reply).parse::<f64>()
         && (number == 0.0 || number.fract() != 0.0 || number.abs() > 5e18)
     {
@@ -104,6 +107,26 @@ fn sorted_sets_are_those_of_redis() {
 #[test]
 fn ranges_by_name_are_those_of_redis() {
     check(&Forms { name: "lex", commands: BY_NAME, word, level, whole: "ZRANGE <k> 0 -1" });
+}
+
+#[test]
+fn scores_have_the_text_that_redis_gives_them_unless_that_has_needless_digits() {
+    let Some(mut redis) = Server::start_recent("scores") else { return };
+    let (host, rng) = (&mut Host::new(1, 1), &mut Rng::new(1));
+    let digits = |text: &str| {
+        text.split('e').next().map_or(0, |all| all.replace(['-', '.'], "").trim_matches('0').len())
+    };
+    for _ in 0..3000 {
+        let (sign, bound) = (of("|-", rng), 10_u64.pow(1 + rng.below(14) as u32));
+        let line =
+            format!("ZINCRBY k {sign}{}e{} m", 1 + rng.below(bound), rng.below(50) as i64 - 25);
+        let (ours, theirs) = (ask(host, &line), redis.ask(&[words("DEL k"), words(&line)]));
+        assert!(
+            ours == theirs || digits(text(&ours)) < digits(text(&theirs)),
+            "{ours:?} {theirs:?}"
+        );
+        ask(host, "DEL k");
+    }
 }
 
 pub(super) fn ask(host: &mut Host, line: &str) -> Reply {

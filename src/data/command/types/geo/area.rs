@@ -1,0 +1,106 @@
+//! The area of a search, and the cells that cover it: that of its centre and at most eight around that one.
+//!
+//! The cells and their order are those of Redis, because a search that is not sorted, or has ANY, shows them.
+
+use smallvec::SmallVec;
+
+use super::grid::{Cell, EARTH_RADIUS_M, LEVEL_MAX, Point, RADIANS_PER_DEGREE};
+
+/// Half the width of the Mercator projection.
+const HALF_MAP_M: f64 = 20_037_726.37;
+/// Cells are so narrow beyond each of these latitudes that a search takes larger ones.
+const POLAR_LATITUDES: [f64; 2] = [66.0, 80.0];
+/// Steps to the east and to the north.
+const AROUND: [(i32, i32); 9] =
+    [(0, 0), (0, 1), (0, -1), (1, 0), (-1, 0), (1, 1), (-1, 1), (1, -1), (-1, -1)];
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Area {
+    pub(super) centre: Point,
+    pub(super) shape: Shape,
+}
+
+/// No size is negative or NaN.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Shape {
+    Box { width_m: f64, height_m: f64 },
+    Circle { radius_m: f64 },
+}
+
+impl Area {
+    /// The distance from the centre of a point that is in it.
+    pub(super) fn distance_m(self, point: Point) -> Option<f64> {
+        match self.shape {
+            Shape::Box { width_m, height_m } => {
+                let abreast = Point { longitude: self.centre.longitude, ..point };
+                let is_in = point.north_south_m(self.centre) <= height_m / 2.0
+                    && point.distance_m(abreast) <= width_m / 2.0;
+                is_in.then(|| self.centre.distance_m(point))
+            }
+            Shape::Circle { radius_m } => {
+                Some(self.centre.distance_m(point)).filter(|distance| *distance <= radius_m)
+            }
+        }
+    }
+
+    pub(super) fn cells(self) -> SmallVec<[Cell; 9]> {
+        let (south_west, north_east) = self.corners();
+        // Whether the area goes on beyond a cell, in one of the four directions.
+        let exceeds = |cell: Cell, direction| match direction {
+            (1, _) => cell.longitudes().end < north_east.longitude,
+            (-1, _) => cell.longitudes().start > south_west.longitude,
+            (_, 1) => cell.latitudes().end < north_east.latitude,
+            _ => cell.latitudes().start > south_west.latitude,
+        };
+        let mut level = self.level();
+        let middle = self.centre.cell(level);
+        if level > 1 && AROUND[1..5].iter().any(|to| exceeds(middle.moved(to.0, to.1), *to)) {
+            level -= 1;
+        }
+        let middle = self.centre.cell(level);
+        let (longitudes, latitudes) = (middle.longitudes(), middle.latitudes());
+        let mut cells = SmallVec::new();
+        for (east, north) in AROUND {
+            let is_needless = (east > 0 && longitudes.end > north_east.longitude)
+                || (east < 0 && longitudes.start < south_west.longitude)
+                || (north > 0 && latitudes.end > north_east.latitude)
+                || (north < 0 && latitudes.start < south_west.latitude);
+            let cell = middle.moved(east, north);
+            if (level == 1 || !is_needless) && !cells.contains(&cell) {
+                cells.push(cell);
+            }
+        }
+        cells
+    }
+
+    /// Those in the south-west and the north-east of a box around it. They may be off the map.
+    fn corners(self) -> (Point, Point) {
+        let (east_m, north_m) = match self.shape {
+            Shape::Box { width_m, height_m } => (width_m / 2.0, height_m / 2.0),
+            Shape::Circle { radius_m } => (radius_m, radius_m),
+        };
+        let Point { longitude, latitude } = self.centre;
+        let north = north_m / EARTH_RADIUS_M / RADIANS_PER_DEGREE;
+        // It spans the most degrees at the edge that is nearer to a pole.
+        let polar = if latitude < 0.0 { latitude - north } else { latitude + north };
+        let east =
+            east_m / EARTH_RADIUS_M / (polar * RADIANS_PER_DEGREE).cos() / RADIANS_PER_DEGREE;
+        (
+            Point { longitude: longitude - east, latitude: latitude - north },
+            Point { longitude: longitude + east, latitude: latitude + north },
+        )
+    }
+
+    /// A guess at the finest grid in which nine cells cover it.
+    fn level(self) -> u32 {
+        let reach_m = match self.shape {
+            Shape::Box { width_m, height_m } => (width_m / 2.0).hypot(height_m / 2.0),
+            Shape::Circle { radius_m } => radius_m,
+        };
+        let doublings =
+            (0..32).take_while(|times| reach_m * f64::from(1_u32 << times) < HALF_MAP_M).count();
+        let polar =
+            POLAR_LATITUDES.iter().filter(|edge| self.centre.latitude.abs() > **edge).count();
+        (doublings.saturating_sub(1 + polar) as u32).clamp(1, LEVEL_MAX)
+    }
+}

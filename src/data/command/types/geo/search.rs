@@ -1,0 +1,121 @@
+//! Finds the places in an area. Each cell that covers it is one range of scores, and only those ranges are read.
+
+use std::ops::Range;
+
+use smallvec::SmallVec;
+
+use super::{
+    area::Area,
+    grid::Point,
+    places::{write_distance, write_point},
+    query::{Form, Order, Query},
+};
+use crate::{
+    command::types::{
+        sorted_sets::{SortedSet, WRITE_COST, build_distinct, store},
+        words::{Checked, Done, Reply, key},
+    },
+    store::Key,
+    tx::Tx,
+};
+use base::proto::Args;
+
+/// For [`Tx::take_on`]: so many elements are answered in the time in which the distance of a place is found.
+const MEASURE_COST: usize = 2;
+/// Places that a search with ANY tries in the hope of finding enough, before it asks for the time to try all.
+const HOPEFUL_PLACES: usize = 16 * 1024;
+
+/// A place in the area.
+#[derive(Clone, Copy, Debug)]
+struct Hit {
+    rank: usize,
+    distance_m: f64,
+}
+
+pub(super) fn search<'a>(
+    tx: &mut Tx<'_>,
+    args: Args<'a>,
+    form: Form,
+    reply: Reply<'_, '_>,
+) -> Done<'a> {
+    let source = key(tx, args, form.source())?;
+    let (query, area) = Query::parse(form, args, SortedSet::read(tx, source)?)?;
+    let target = query.target.map(|at| key(tx, args, at)).transpose()?;
+    let mut hits = find(tx, source, area, query.count.filter(|_| query.takes_any))?;
+    let len = hits.len().min(query.count.unwrap_or(usize::MAX));
+    let size = SortedSet::again(tx, source).size_of(len);
+    tx.take_on(hits.len() + len * WRITE_COST, size)?;
+    if let Some(order) = query.order {
+        keep_first(&mut hits, len, order);
+    }
+    if let Some(target) = target {
+        let (seed, set) = (tx.rng.bits(), SortedSet::again(tx, source));
+        let members = hits.iter().map(|hit| {
+            let (member, score) = set.at(hit.rank);
+            (member, if query.stores_distance { hit.distance_m / query.unit_m } else { score })
+        });
+        let built = build_distinct(seed, members);
+        return store(tx, target, (len, built), reply);
+    }
+    let set = SortedSet::again(tx, source);
+    reply.array(len);
+    for hit in hits {
+        let (member, score) = set.at(hit.rank);
+        if query.details() > 0 {
+            reply.array(1 + query.details());
+        }
+        reply.bulk(member);
+        if query.with_distance {
+            write_distance(hit.distance_m / query.unit_m, reply);
+        }
+        if query.with_score {
+            reply.integer(score as i64);
+        }
+        if query.with_point {
+            write_point(Point::of(score), reply);
+        }
+    }
+    Ok(())
+}
+
+/// The places in the area, cell by cell. It stops once it has `enough`.
+fn find(
+    tx: &mut Tx<'_>,
+    key: Key<'_>,
+    area: Area,
+    enough: Option<usize>,
+) -> Checked<'static, Vec<Hit>> {
+    let (set, enough) = (SortedSet::again(tx, key), enough.unwrap_or(usize::MAX));
+    let ranks = |scores: Range<f64>| set.below(scores.start)..set.below(scores.end);
+    let ranges: SmallVec<[_; 9]> = area.cells().iter().map(|cell| ranks(cell.scores())).collect();
+    let among = |tx: &mut Tx<'_>, tried: usize| {
+        tx.take_on(tried * MEASURE_COST, 0)?;
+        let set = SortedSet::again(tx, key);
+        let places = ranges.iter().flat_map(|some| some.clone().zip(set.range(some.clone())));
+        let hits = places.take(tried).filter_map(|(rank, (_, score))| {
+            Some(Hit { rank, distance_m: area.distance_m(Point::of(score))? })
+        });
+        Ok(Vec::from_iter(hits.take(enough)))
+    };
+    let all = ranges.iter().map(Range::len).sum();
+    if enough <= HOPEFUL_PLACES && HOPEFUL_PLACES < all {
+        let hits = among(tx, HOPEFUL_PLACES)?;
+        if hits.len() == enough {
+            return Ok(hits);
+        }
+    }
+    among(tx, all)
+}
+
+/// Sorts only those that are kept. Places that are equally far stay in the order of the set.
+fn keep_first(hits: &mut Vec<Hit>, len: usize, order: Order) {
+    let compare = |a: &Hit, b: &Hit| {
+        let nearest = a.distance_m.total_cmp(&b.distance_m);
+        if order == Order::Nearest { nearest } else { nearest.reverse() }.then(a.rank.cmp(&b.rank))
+    };
+    if len < hits.len() {
+        hits.select_nth_unstable_by(len, compare);
+        hits.truncate(len);
+    }
+    hits.sort_unstable_by(compare);
+}
