@@ -20,8 +20,8 @@ pub(super) struct Point {
     pub(super) latitude: f64,
 }
 
-/// A cell of the grid that has 2^`level` columns and as many rows. As in Redis, a point on the eastern or northern edge of
-/// the map is in a cell beyond the grid.
+/// A cell of the grid that has 2^`level` columns and as many rows. As in Redis, a point on the eastern or northern
+/// edge of the map is in a cell beyond the grid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Cell {
     column: u32,

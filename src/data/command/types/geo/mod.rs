@@ -38,7 +38,7 @@ pub(in crate::command) const ROWS: &[Spec] = rows! { Geo
         "GEOSEARCH key centre shape [options]" "Find places around FROMMEMBER or FROMLONLAT, BYRADIUS or BYBOX"
         |tx, args, reply| search(tx, args, Form::Search, reply);
     "geosearchstore" -8 [1 0 1 Overwrite, 2 0 1 Read] "write denyoom" "geo"
-        "GEOSEARCHSTORE to from centre shape ..." "Like GEOSEARCH, but store the places, or with STOREDIST their distances"
+        "GEOSEARCHSTORE to from centre shape ..." "Like GEOSEARCH, but store the places or, with STOREDIST, distances"
         |tx, args, reply| search(tx, args, Form::SearchStore, reply);
     "georadius" -6 [1 0 1 Read, 6 0 1 Overwrite "STORE", 6 0 1 Overwrite "STOREDIST"] "write denyoom movablekeys" "geo"
         "GEORADIUS key lon lat radius unit ..." "Find the places around a point, and perhaps STORE them"

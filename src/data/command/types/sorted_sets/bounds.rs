@@ -99,8 +99,8 @@ fn lex_cut(text: &[u8], is_max: bool) -> Option<Cut<&[u8]>> {
     }
 }
 
-/// How many members at the start pass a test. It ignores the scores, so it is right whenever they put the members in the
-/// order of their bytes.
+/// How many members at the start pass a test. It ignores the scores, so it is right whenever they put the members
+/// in the order of their bytes.
 fn leading(set: SortedSet<'_>, passes: impl Fn(&[u8]) -> bool) -> usize {
     let (mut low, mut high) = (0, set.len());
     while low < high {

@@ -1,4 +1,4 @@
-//! Makes the edits that change a sorted set. Only these functions keep the index of a large one in step with its members.
+//! Makes the edits that change a sorted set. They keep the index of a large one in step with its members.
 
 use std::ops::Range;
 
@@ -205,4 +205,41 @@ pub(crate) fn store<'a>(
 #[inline]
 fn is_small(len: usize, members: &[(Score, &[u8])]) -> bool {
     len <= SMALL_LEN_MAX && members.iter().all(|(_, member)| member.len() <= SMALL_MEMBER_SIZE_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{build, entry_start, score::encode};
+    use crate::store::sequence::Step;
+    use base::rng::Rng;
+
+    fn elements(members: &[(&[u8], f64)]) -> (Option<u64>, Vec<Vec<u8>>) {
+        let (head, edit) = build(&mut Rng::new(1), members.to_vec());
+        let pushed = |step| {
+            if let Step::Push(element) = step { Vec::from(element) } else { panic!("{step:?}") }
+        };
+        (head.seed, edit.steps().iter().map(pushed).collect())
+    }
+
+    #[test]
+    fn a_small_set_has_the_last_score_of_each_member() {
+        let (seed, all) = elements(&[(b"a", 7.0), (b"b", -1.0), (b"a", 1.0)]);
+        assert_eq!(seed, None);
+        assert_eq!(all, [b"\x40\x0f\xff\xff\xff\xff\xff\xffb", b"\xbf\xf0\0\0\0\0\0\0a"]);
+    }
+
+    #[test]
+    fn the_index_names_only_members_that_are_not_the_first_with_their_score() {
+        let (long, score) = ([b'x'; 65], encode(1.0));
+        let (seed, all) = elements(&[(b"y", 1.0), (&long, 1.0)]);
+        let start = |member| entry_start(seed.expect("a large set"), member, score);
+        let mut expected = [
+            [&[0][..], &score, &long].concat(),
+            [&[0][..], &score, b"y"].concat(),
+            start(&long).to_vec(),
+            [&start(b"y")[..], b"y"].concat(),
+        ];
+        expected.sort();
+        assert_eq!(all, expected);
+    }
 }

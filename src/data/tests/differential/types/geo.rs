@@ -39,7 +39,8 @@ fn word(name: &str, rng: &mut Rng) -> String {
         "flag" => "NX|xx|CH|ch|GT",
         "from" => "FROMMEMBER <m>|fromlonlat <centre>",
         "option" => {
-            "WITHDIST|withhash|WITHCOORD|ASC|desc|COUNT 3|count 40|COUNT 5 ANY|ANY|COUNT 0|COUNT x|COUNT 9223372036854775807"
+            "WITHDIST|withhash|WITHCOORD|ASC|desc|COUNT 3|count 40|COUNT 5 ANY|ANY|COUNT 0|COUNT x|\
+            COUNT 9223372036854775807"
         }
         "part" => "<from>|<by>|<option>",
         "place" => "<point> <m>",

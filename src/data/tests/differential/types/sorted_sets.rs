@@ -1,7 +1,7 @@
 //! Sorted sets of both layouts.
 //!
-//! Ranges by name are drawn only where all scores are equal, for otherwise Redis promises nothing. Where Redis can show -0,
-//! it is taken for 0.
+//! Ranges by name are drawn only where all scores are equal, for otherwise Redis promises nothing. Where Redis can
+//! show -0, it is taken for 0.
 
 use std::collections::{BTreeMap, BTreeSet};
 
