@@ -4,14 +4,14 @@
 //! name is refused, so that a misspelled `-flushal` does not pass for a ban.
 
 const COMMANDS: &str = "\
-    asking bitfield bitfield_ro bitop bitpos blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin \
+    asking bitfield bitfield_ro bitop bitpos blmove blmpop blpop brpop brpoplpush \
     client|capa client|import-source client|pause cluster|addslots cluster|addslotsrange cluster|bumpepoch \
     cluster|count-failure-reports cluster|delslots cluster|delslotsrange cluster|failover cluster|flushslots \
     cluster|forget cluster|meet cluster|migration cluster|myshardid cluster|replicas cluster|replicate \
     cluster|reset cluster|saveconfig cluster|set-config-epoch cluster|setslot cluster|slaves \
     cluster|slot-stats cluster|syncslots commandlog commandlog|get commandlog|help commandlog|len \
-    commandlog|reset delifeq dump failover function|dump function|restore geoadd geodist geohash geopos \
-    georadius georadius_ro georadiusbymember georadiusbymember_ro geosearch geosearchstore hdel hexists \
+    commandlog|reset delifeq dump failover function|dump function|restore \
+    hdel hexists \
     hexpire hexpireat hexpiretime hget hgetall hgetdel hgetex hincrby hincrbyfloat hkeys hlen hmget hmset \
     hpersist hpexpire hpexpireat hpexpiretime hpttl hrandfield hscan hset hsetex hsetnx hstrlen httl hvals \
     latency|graph lindex linsert llen lmove lmpop lolwut lpop lpos lpush lpushx lrange lrem lset ltrim \
@@ -24,10 +24,7 @@ const COMMANDS: &str = "\
     unsubscribe vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim \
     xack xackdel xadd xautoclaim xcfgset xclaim xdel xdelex xgroup xgroup|create xgroup|createconsumer \
     xgroup|delconsumer xgroup|destroy xgroup|help xgroup|setid xinfo xinfo|consumers xinfo|groups xinfo|help \
-    xinfo|stream xlen xpending xrange xread xreadgroup xrevrange xsetid xtrim zadd zcard zcount zdiff \
-    zdiffstore zincrby zinter zintercard zinterstore zlexcount zmpop zmscore zpopmax zpopmin zrandmember \
-    zrange zrangebylex zrangebyscore zrangestore zrank zrem zremrangebylex zremrangebyrank zremrangebyscore \
-    zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan zscore zunion zunionstore";
+    xinfo|stream xlen xpending xrange xread xreadgroup xrevrange xsetid xtrim";
 
 /// The modules that come with Redis 8: their categories, and how the names of their commands begin.
 const MODULES: [(&str, &str); 8] = [
