@@ -55,6 +55,8 @@ pub enum CommandError<'a> {
     },
     /// An error that repeats a word of the request between two texts.
     Word(&'static str, &'a [u8], &'static str),
+    /// The same for two words between three texts.
+    Words(&'static [&'static str; 3], &'a [u8], &'a [u8]),
 }
 
 impl<'a> CommandError<'a> {
@@ -101,6 +103,9 @@ impl fmt::Display for CommandError<'_> {
                 write!(f, "{TOO_LONG}: it has {size} bytes, the limit is {VALUE_SIZE_MAX}")
             }
             Self::Word(before, word, after) => write!(f, "{before}{}{after}", quoted(word)),
+            Self::Words([before, between, after], first, second) => {
+                write!(f, "{before}{}{between}{}{after}", quoted(first), quoted(second))
+            }
         }
     }
 }

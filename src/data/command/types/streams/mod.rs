@@ -1,4 +1,144 @@
-//! To be written.
+//! Streams. The elements are in the order of their bytes; `fields` says how numbers, ids, names and words are written.
+//!
+//! ```text
+//!   key                              value
+//!   0                                last id, greatest deleted id, entries removed, number of the next group
+//!   1 shape u8                       how many names, each as a word
+//!   2 name                           group number, last delivered id, maybe entries read
+//!   3 group number 0 name            consumer number, seen ms, maybe active ms
+//!   3 group number 1 consumer number its name as a word
+//!   3 group number 2 id              consumer number, delivered ms, deliveries
+//!   3 group number 3 consumer number id
+//!   id                               shape u8, each value as a word
+//!   id                               0, how many fields, each name and value as a word
+//! ```
+//! The first element is always there, so a stream without entries exists. Shape n has rank n. An id begins with a byte
+//! above 127, so the entries come last, and XADD is one push: the stream's last id and its count of added entries follow
+//! from the first element and the entries.
 
-pub(in crate::command) const ROWS: &[crate::command::spec::Spec] = &[];
-pub(in crate::command) const SUBCOMMANDS: &[crate::command::spec::Spec] = &[];
+mod changes;
+mod entries;
+mod fields;
+mod id;
+mod layout;
+mod progress;
+mod stream;
+mod whole;
+mod words;
+mod work;
+
+mod claiming;
+mod delivering;
+mod groups;
+mod info;
+mod pending;
+mod reading;
+mod request;
+mod writing;
+
+pub(crate) use id::Id;
+pub(crate) use whole::{Whole, WholeConsumer, WholeEntry, WholeGroup, WholePending, build, whole};
+
+use crate::command::{
+    request::{Command, Fact},
+    spec::{Group, Parsed, Spec, count, joined, rows, specs},
+};
+use base::proto::Args;
+
+pub(in crate::command) const ROWS: &[Spec] = rows! { Stream
+    "xadd" -5 [1 0 1 Change] "write denyoom fast" "stream"
+        "XADD key [options] *|id field value ..."
+        "Add an entry and return its ID; options: NOMKSTREAM and those of XTRIM"
+        writing::xadd;
+    "xlen" 2 [1 0 1 Look] "readonly fast" "stream"
+        "XLEN key" "Count the entries of a stream"
+        reading::xlen;
+    "xrange" -4 [1 0 1 Read] "readonly" "stream"
+        "XRANGE key start end [COUNT n]" "Return entries by ID; - and + are the ends, and ( leaves an ID out"
+        reading::xrange::<false>;
+    "xrevrange" -4 [1 0 1 Read] "readonly" "stream"
+        "XREVRANGE key end start [COUNT n]" "Like XRANGE, but the newest entry first"
+        reading::xrange::<true>;
+    "xread" -4 [1 -1 1 Read "STREAMS"] "readonly blocking movablekeys" "stream"
+        "XREAD [options] STREAMS key ... id ..."
+        "Return the entries behind IDs, or behind $ for now; options: COUNT n, BLOCK ms"
+        reading::xread, request::find_keys;
+    "xdel" -3 [1 0 1 Remove] "write fast" "stream"
+        "XDEL key id [id ...]" "Delete entries and return how many existed"
+        writing::xdel;
+    "xtrim" -4 [1 0 1 Remove] "write" "stream"
+        "XTRIM key MAXLEN|MINID [~] n [LIMIT n]" "Delete the oldest entries and return how many; ~ may leave some"
+        writing::xtrim;
+    "xsetid" -3 [1 0 1 Change] "write denyoom fast" "stream"
+        "XSETID key id [options]" "Set the last ID of a stream; options: ENTRIESADDED n, MAXDELETEDID id"
+        writing::xsetid;
+    "xgroup" -2 [] "" ""
+        "XGROUP subcommand [argument ...]" "Create and delete groups and consumers; see XGROUP HELP";
+    "xreadgroup" -7 [4 -1 1 Read "STREAMS"] "write blocking movablekeys" "stream"
+        "XREADGROUP GROUP group consumer ..."
+        "Go on as in XREAD: deliver new entries for the ID >, else pending ones; one more option: NOACK"
+        delivering::xreadgroup, request::find_keys;
+    "xack" -4 [1 0 1 Change] "write fast" "stream"
+        "XACK key group id [id ...]" "Acknowledge entries and return how many were pending"
+        pending::xack;
+    "xpending" -3 [1 0 1 Read] "readonly" "stream"
+        "XPENDING key group [filter]" "Sum up the pending entries, or list them by: [IDLE ms] start end count [consumer]"
+        pending::xpending;
+    "xclaim" -6 [1 0 1 Change] "write fast" "stream"
+        "XCLAIM key group consumer ms id ..."
+        "Take over entries that are idle so long; options: IDLE, TIME, RETRYCOUNT, FORCE, JUSTID, LASTID"
+        claiming::xclaim;
+    "xautoclaim" -6 [1 0 1 Remove] "write fast" "stream"
+        "XAUTOCLAIM key group consumer ms start" "Like XCLAIM for the pending entries from an ID on; options: COUNT, JUSTID"
+        claiming::xautoclaim;
+    "xinfo" -2 [] "" ""
+        "XINFO subcommand [argument ...]" "Describe a stream, its groups or their consumers; see XINFO HELP";
+};
+
+pub(in crate::command) const SUBCOMMANDS: &[Spec] =
+    &joined::<{ XGROUP.len() + count(BEHIND_XGROUP) }>(XGROUP, BEHIND_XGROUP);
+const BEHIND_XGROUP: &[&[Spec]] = &[HELP, XINFO];
+
+const XGROUP: &[Spec] = rows! { Stream
+    "xgroup|create" -5 [2 0 1 Append] "write denyoom" "stream"
+        "XGROUP CREATE key group id|$ [MKSTREAM] [ENTRIESREAD n]" "Create a group that delivers the entries behind an ID"
+        groups::create;
+    "xgroup|createconsumer" 5 [2 0 1 Append] "write denyoom" "stream"
+        "XGROUP CREATECONSUMER key group consumer" "Create a consumer and return whether it is new"
+        groups::create_consumer;
+    "xgroup|delconsumer" 5 [2 0 1 Remove] "write" "stream"
+        "XGROUP DELCONSUMER key group consumer" "Delete a consumer and return how many pending entries went with it"
+        groups::delete_consumer;
+    "xgroup|destroy" 4 [2 0 1 Remove] "write" "stream"
+        "XGROUP DESTROY key group" "Delete a group and return whether it existed"
+        groups::destroy;
+    "xgroup|setid" -5 [2 0 1 Change] "write" "stream"
+        "XGROUP SETID key group id|$ [ENTRIESREAD n]" "Set the ID behind which a group delivers"
+        groups::set_id;
+};
+
+/// They work in all databases. Each stands beside the other subcommands of its command.
+const HELP: &[Spec] = &specs! {
+    "xgroup|help" 2 Stream [] "loading stale" "stream"
+        "XGROUP HELP" "Print this help"
+        help;
+    "xinfo|help" 2 Stream [] "loading stale" "stream"
+        "XINFO HELP" "Print this help"
+        help;
+};
+
+const XINFO: &[Spec] = rows! { Stream
+    "xinfo|consumers" 4 [2 0 1 Read] "readonly" "stream"
+        "XINFO CONSUMERS key group" "Describe the consumers of a group"
+        info::consumers;
+    "xinfo|groups" 3 [2 0 1 Read] "readonly" "stream"
+        "XINFO GROUPS key" "Describe the groups of a stream"
+        info::groups;
+    "xinfo|stream" -3 [2 0 1 Read] "readonly" "stream"
+        "XINFO STREAM key [FULL [COUNT n]]" "Describe a stream; FULL adds entries, groups and consumers"
+        info::stream;
+};
+
+const fn help<'a>(spec: &'static Spec, _: Args<'a>) -> Parsed<'a> {
+    Ok(Command::Fact(Fact::SubHelp(spec.title())))
+}

@@ -1,1 +1,308 @@
-//! To be written.
+//! Streams against Redis, and what Redis 8 can't judge: times, waits, rough trimming, and the lag after deletions.
+
+use std::cell::Cell;
+
+use base::{
+    proto::{Stored, Style, reply::ReplyWriter},
+    rng::Rng,
+};
+
+use super::{Forms, check, of};
+use crate::{
+    command::{Spec, spec::Run},
+    host::{Ask, Host, LEADER, Words, store},
+    server::Reply,
+    tx::Tx,
+    words,
+};
+
+/// These remove no entry, and set no count.
+macro_rules! growing {
+    () => {
+        "XADD <k> <new> <fields>;XADD <k> <new> <fields>;XADD <k> <new> <fields>;XADD <k> <new> <fields>;\
+        XADD <k> <new> <fields>;XADD <k> <new> <fields>;XADD <k> NOMKSTREAM <new> <fields>;XADD <k> <id> f v [pair*];\
+        XLEN <k>;XRANGE <k> <bound> <bound> [count];XREVRANGE <k> <bound> <bound> [count];XRANGE <k> - + [count];\
+        XREAD [read] STREAMS <k> <from>;XREAD [read] STREAMS <k> <k> <from> <from>;\
+        XGROUP CREATE <k> <group> <from> [create];XGROUP CREATE <k> <group> 0 MKSTREAM;XGROUP SETID <k> <group> <id>;\
+        XGROUP <rare>;XGROUP CREATECONSUMER <k> <group> <consumer>;\
+        XREADGROUP GROUP <group> <consumer> [read] STREAMS <k> >;XREADGROUP GROUP <group> <consumer> COUNT 2 STREAMS <k> >;\
+        XREADGROUP GROUP <group> <consumer> [read] STREAMS <k> <next>;\
+        XREADGROUP [read] GROUP <group> <consumer> STREAMS <k> <k> <next> <next>;\
+        XACK <k> <group> <id> [known*];XPENDING <k> <group>;XPENDING <k> <group> <bound> <bound> <n> [consumer];\
+        XPENDING <k> <group> IDLE <idle> - + <n> [consumer];\
+        XCLAIM <k> <group> <consumer> <idle> <id> [known*] [claim];\
+        XCLAIM <k> <group> <consumer> <idle> <known> <known> <known> FORCE [claim];\
+        XAUTOCLAIM <k> <group> <consumer> <idle> <bound> [auto];\
+        XINFO STREAM <k> [full];XINFO GROUPS <k>;XINFO CONSUMERS <k> <group>"
+    };
+}
+const ALL: &str = concat!(
+    growing!(),
+    ";XADD <k> <trim> <new> <fields>;XTRIM <k> <trim>;XDEL <k> <id> [known];XSETID <k> <id> [setid];\
+    XGROUP SETID <k> <group> <from> ENTRIESREAD <n>;XGROUP CREATE <k> <group> <id> ENTRIESREAD <n>"
+);
+const WHOLE: &str = "XINFO STREAM <k> FULL COUNT 0";
+
+thread_local! {
+    /// The milliseconds of the newest ids.
+    static CLOCK: Cell<u64> = const { Cell::new(0) };
+}
+
+fn word(name: &str, rng: &mut Rng) -> String {
+    match name {
+        "auto" => of("COUNT <n>|count 1|JUSTID|justid|COUNT 576460752303423488|other", rng),
+        "bound" if rng.below(4) == 0 => "(".to_owned() + &word("known", rng),
+        "bound" => of("-|-|-|+|+|+|<id>|<id>|<id>|(0-0|(-|(", rng),
+        "claim" => of(
+            "FORCE|justid|JUSTID|IDLE 2000000000|IDLE -5|TIME 1000|TIME <n>|RETRYCOUNT <n>|LASTID <known>|other",
+            rng,
+        ),
+        "consumer" => of("ann|ann|bob|bob|bo|a\u{1}|", rng),
+        "count" => of("COUNT <n>|count 3|count 3|other 1", rng),
+        "create" => of("MKSTREAM|mkstream|ENTRIESREAD -1|ENTRIESREAD -2|other", rng),
+        "fields" => of("f <v>|f <v>|f <v> g <v>|<v> <v>|<pair> [pair]", rng),
+        "from" => of("$|0|0|<id>|<id>|<id>", rng).replace("<id>", "<known>"),
+        "full" => of("FULL|full COUNT <n>|other", rng),
+        "group" => of("g|g|g|g|g|streams", rng),
+        "id" if rng.below(8) > 0 => word("known", rng),
+        "id" => {
+            of("0|0-0|007|+7|x|1-|-1|1-2-3||1-2-*|18446744073709551616|1-18446744073709551615", rng)
+        }
+        // Only an entry whose time was set is idle that long.
+        "idle" => of("0|0|0|-1|1000000000|1000000000|x", rng),
+        "known" => {
+            let back = if rng.below(4) == 0 { 200 } else { 10 };
+            CLOCK.get().saturating_sub(rng.below(back)).to_string() + &of("|-0|-0|-1|-300", rng)
+        }
+        "n" => of("0|1|2|5|100|100|-1|x", rng),
+        "new" => {
+            CLOCK.set(CLOCK.get() + u64::from(rng.below(3) == 0));
+            CLOCK.get().to_string() + &of("-*|-*|-*|-*|-*||-300", rng)
+        }
+        "next" => of(">|>|>|0|0|<known>|18446744073709551615-18446744073709551615", rng),
+        "pair" => format!("name{} <v>", rng.below(30)),
+        "rare" => {
+            of("DESTROY <k> <group>|DELCONSUMER <k> <group> <consumer>|SETID <k> g -|other", rng)
+        }
+        "read" => of("COUNT <n>|count 2|count 2|BLOCK <n>|NOACK|GROUP g ann|other", rng),
+        "setid" => of("ENTRIESADDED <n>|ENTRIESADDED 5000|MAXDELETEDID <id>|other 1", rng),
+        "trim" => of(
+            "MAXLEN <n>|maxlen = 30|MINID <id>|MINID = <known>|MAXLEN ~ 9999|MAXLEN ~ 9999 LIMIT <n>|\
+            MAXLEN 5 LIMIT <n>|LIMIT <n>|MAXLEN 1 MINID 1",
+            rng,
+        ),
+        "v" if rng.below(50) == 0 => "long".repeat(rng.below(2000) as usize),
+        "v" => "value".repeat(rng.below(12) as usize),
+        _ => unreachable!("{name}"),
+    }
+}
+
+/// Drops the fields that are named, and those that only Redis 8 has, and makes all times alike.
+fn level_fields(reply: &mut Reply, dropped: &[&str]) {
+    const OTHER: &str = "radix-tree-keys radix-tree-nodes idmp-duration idmp-maxsize pids-tracked iids-tracked \
+        iids-added iids-duplicates nacked-count";
+    let mut kept = Vec::new();
+    let mut items = std::mem::take(&mut reply.items).into_iter();
+    while let Some(mut item) = items.next() {
+        let is = |name: &str| item.bytes.ends_with(format!("\n{name}\r\n").as_bytes());
+        if OTHER.split(' ').chain(dropped.iter().copied()).any(is) {
+            items.next();
+            reply.bytes.truncate(1);
+        } else if is("idle") || is("inactive") {
+            kept.extend(items.next().filter(|time| time.number() < Some(0)));
+        } else {
+            if item.starts_with(":") && item.number() > Some(1 << 40) {
+                item.bytes.truncate(1);
+            }
+            level_fields(&mut item, dropped);
+            kept.push(item);
+        }
+    }
+    if !kept.is_empty() {
+        reply.bytes.truncate(1);
+    }
+    reply.items = kept;
+}
+
+fn level(command: &Words, reply: &mut Reply, dropped: &[&str]) {
+    match &command[0][..] {
+        b"XINFO" => level_fields(reply, dropped),
+        b"XPENDING" if command.len() > 3 => {
+            reply.items.iter_mut().for_each(|pending| drop(pending.items.remove(2)));
+        }
+        // Redis 8 has more ids and options to name.
+        b"XREAD" | b"XREADGROUP" if reply.starts_with("-ERR Unbalanced") => {
+            reply.bytes.truncate(26)
+        }
+        _ => {}
+    }
+}
+
+#[test]
+fn streams_are_those_of_redis() {
+    // Redis 8 counts differently once entries are gone.
+    let level = |command: &_, reply: &mut _| level(command, reply, &["entries-read", "lag"]);
+    check(&Forms { name: "streams", commands: ALL, word, level, whole: WHOLE });
+}
+
+#[test]
+fn streams_that_only_grow_are_those_of_redis_with_their_lag() {
+    let level = |command: &_, reply: &mut _| level(command, reply, &[]);
+    check(&Forms { name: "growing", commands: growing!(), word, level, whole: WHOLE });
+}
+
+/// The values in a reply, with spaces between them.
+fn flat(mut reply: &[u8]) -> String {
+    fn add(reply: &Reply, out: &mut Vec<String>) {
+        let text = String::from_utf8_lossy(&reply.bytes);
+        match text.lines().last().unwrap_or_default() {
+            "*-1" | "$-1" => out.push("nil".into()),
+            _ if reply.starts_with("*") => reply.items.iter().for_each(|item| add(item, out)),
+            last => out.push(last.trim_start_matches([':', '+']).into()),
+        }
+    }
+    let mut out = Vec::new();
+    add(&Reply::read(&mut reply), &mut out);
+    out.join(" ")
+}
+
+/// Runs commands that are separated by `;`, and returns the last reply.
+fn run(host: &mut Host, lines: &str) -> String {
+    let replies = lines.split(';').map(|line| flat(&host.lead(&Ask::One(words(line))).reply));
+    replies.fold(String::new(), |_, last| last)
+}
+
+/// Runs a blocking command as the engine does. Returns its reply, or its memo if it waits; and whether it wrote.
+fn wait(host: &mut Host, line: &str, memo: Option<&[u8]>) -> (Result<String, Vec<u8>>, bool) {
+    let (mut stored, mut changes, mut out) = (Stored::default(), Vec::new(), Default::default());
+    store(&words(line), &mut stored);
+    let Ok(Spec { run: Run::Function(function), .. }) = Spec::of(stored.get(0)) else {
+        panic!("{line}")
+    };
+    let mut tx = Tx::new(&mut host.tables, &mut changes, &mut host.rng, LEADER, host.wall_ms);
+    tx.memo = memo;
+    let reply = &mut ReplyWriter::new(&mut out, Style::Resp);
+    function(&mut tx, stored.get(0), reply).unwrap_or_else(|error| error.write(reply));
+    let outcome = tx.wait.take().map_or_else(|| Ok(flat(out.pending())), |wait| Err(wait.memo));
+    (outcome, !changes.is_empty())
+}
+
+#[test]
+fn streams_keep_the_meaning_of_a_dollar_during_a_wait() {
+    let (host, read) = (&mut Host::new(4, 1), "XREAD BLOCK 0 STREAMS a b c $ 7 $");
+    run(host, "XADD a 5 f old");
+    let (Err(memo), false) = wait(host, read, None) else { panic!("it waits") };
+    run(host, "DEL a;XADD a 4 f low;SET b text");
+    assert_eq!(wait(host, read, Some(&memo)), (Err(memo.clone()), false));
+    run(host, "XADD a 6 f new;XADD c 1 f first");
+    let reply = "a 6-0 f new c 1-0 f first".to_owned();
+    assert_eq!(wait(host, read, Some(&memo)), (Ok(reply), false));
+}
+
+#[test]
+fn streams_do_not_change_while_a_consumer_waits() {
+    let (host, read) = (&mut Host::new(4, 1), "XREADGROUP GROUP g ann BLOCK 0 STREAMS a >");
+    run(host, "XGROUP CREATE a g $ MKSTREAM");
+    assert_eq!(wait(host, read, None), (Err(Vec::new()), true));
+    host.wall_ms += 10;
+    assert_eq!(wait(host, read, Some(&[])), (Err(Vec::new()), false));
+    run(host, "XADD a 1 f v");
+    assert_eq!(wait(host, read, Some(&[])), (Ok("a 1-0 f v".into()), true));
+    run(host, "XGROUP DESTROY a g");
+    assert!(wait(host, read, Some(&[])).0.is_ok_and(|error| error.starts_with("-NOGROUP")));
+}
+
+#[test]
+fn streams_go_by_the_clock() {
+    let host = &mut Host::new(4, 1);
+    host.wall_ms = 1000;
+    assert_eq!(run(host, "XADD a * f v;XADD a * f v"), "1000-1");
+    run(host, "XGROUP CREATE a g 0;XREADGROUP GROUP g ann COUNT 1 STREAMS a >");
+    host.wall_ms = 1050;
+    assert_eq!(run(host, "XCLAIM a g bob 51 1000-0;XPENDING a g IDLE 50 - + 9"), "1000-0 ann 50 1");
+    let consumers = "name ann pending 1 idle 50 inactive 50 name bob pending 0 idle 0 inactive -1";
+    assert_eq!(run(host, "XINFO CONSUMERS a g"), consumers);
+    assert_eq!(run(host, "XCLAIM a g bob 50 1000-0 IDLE 7;XPENDING a g - + 9"), "1000-0 bob 7 2");
+    // The clock of a new leader may be behind.
+    host.wall_ms = 900;
+    assert_eq!(run(host, "XPENDING a g - + 9"), "1000-0 bob 0 2");
+    assert_eq!(run(host, "XADD a * f v"), "1000-2");
+    run(host, "XSETID a 18446744073709551615-18446744073709551614;XADD a * f v");
+    assert!(run(host, "XADD a * f v").contains("exhausted"));
+}
+
+#[test]
+fn streams_are_trimmed_roughly_in_steps() {
+    let host = &mut Host::new(4, 1);
+    (1..=650).for_each(|ms| drop(run(host, &format!("XADD a {ms} f v"))));
+    for (rule, removed) in [
+        ("MAXLEN ~ 551", "0"),
+        ("MAXLEN ~ 0 LIMIT 99", "0"),
+        ("MAXLEN ~ 0 LIMIT 250", "200"),
+        ("MINID ~ 400", "100"),
+        ("MAXLEN ~ 0 LIMIT 0", "350"),
+    ] {
+        assert_eq!(run(host, &format!("XTRIM a {rule}")), removed, "{rule}");
+    }
+    // Large entries go one by one, so that a capped stream stays small.
+    (0..9).for_each(|_| drop(run(host, &format!("XADD a MAXLEN ~ 3 * f {}", "v".repeat(5000)))));
+    assert_eq!(run(host, "XLEN a"), "3");
+}
+
+#[test]
+fn streams_know_the_lag_unless_an_entry_ahead_is_deleted() {
+    let host = &mut Host::new(4, 1);
+    (1..=6).for_each(|ms| drop(run(host, &format!("XADD a {ms} f v"))));
+    let read = "XREADGROUP GROUP g ann COUNT 2 STREAMS a >";
+    for (commands, read, lag) in [
+        ("XGROUP CREATE a g 0;XTRIM a MAXLEN 5", "nil", "5"),
+        (read, "3", "3"),
+        ("XDEL a 5", "3", "nil"),
+        (read, "6", "0"),
+        ("XADD a 7 f v", "6", "1"),
+        ("XGROUP SETID a g 0;XTRIM a MINID 6", "nil", "2"),
+        ("XTRIM a MAXLEN 0", "nil", "0"),
+    ] {
+        let info = run(host, &format!("{commands};XINFO GROUPS a"));
+        assert!(info.ends_with(&format!("entries-read {read} lag {lag}")), "{commands}: {info}");
+    }
+}
+
+#[test]
+fn streams_name_the_keys_that_they_read() {
+    for (line, keys) in [
+        ("XREAD COUNT 1 STREAMS a streams 0 0", "a streams"),
+        ("XREADGROUP GROUP streams streams NOACK STREAMS a >", "a"),
+        ("XREADGROUP COUNT 1 GROUP g c GROUP streams b STREAMS a >", "a"),
+        ("XREAD STREAMS a b 0", ""),
+    ] {
+        let mut stored = Stored::default();
+        store(&words(line), &mut stored);
+        let found = Spec::of(stored.get(0)).expect("a command").keys_of(stored.get(0));
+        assert_eq!(Vec::from_iter(found.iter().map(|(key, _)| *key)).join(&b' '), keys.as_bytes());
+    }
+}
+
+#[test]
+fn streams_refuse_a_reply_that_repeats_a_large_entry_too_often() {
+    let host = &mut Host::new(4, 1);
+    run(host, &format!("XADD a 1 f {};XGROUP CREATE a g 0", "v".repeat(1 << 20)));
+    let [keys, zeros, ones] = [" a", " 0", " 1"].map(|word| word.repeat(600));
+    for line in [
+        format!("XREAD STREAMS{keys}{zeros}"),
+        format!("XREADGROUP GROUP g c STREAMS a{keys} >{zeros}"),
+        format!("XCLAIM a g c 0{ones} FORCE"),
+    ] {
+        assert!(run(host, &line).starts_with("-ERR this would keep"), "{line:.20}");
+    }
+    assert_eq!(run(host, "XINFO CONSUMERS a g"), "");
+}
+
+#[test]
+fn streams_are_described_in_plain_style_inside_a_transaction() {
+    let host = &mut Host::new(4, 1);
+    run(host, "XADD a 1 f v;XGROUP CREATE a g 0;XREADGROUP GROUP g ann STREAMS a >");
+    host.context.style = Style::Plain;
+    let ran = host.lead(&Ask::Multi(Vec::new(), vec![words("XINFO STREAM a FULL")]));
+    assert!(ran.reply.ends_with("END\n".repeat(8).as_bytes()));
+}

@@ -1,0 +1,127 @@
+//! Collects changes of a stream by the keys of its elements, in any order, and turns them into one edit by ranks.
+//!
+//! The last change of a key counts. The two elements of a consumer, and those of a pending entry, change together here.
+
+use std::collections::BTreeMap;
+
+use smallvec::SmallVec;
+
+use super::{
+    fields::Writer,
+    id::Id,
+    layout::{Consumer, FACTS, Facts, Group, Part, Pending},
+    stream::{ALL_IDS, Stream},
+};
+use crate::store::sequence::Edit;
+
+type Bytes = SmallVec<[u8; 24]>;
+
+#[derive(Debug, Default)]
+pub(super) struct Changes(BTreeMap<Bytes, Change>);
+
+#[derive(Debug)]
+enum Change {
+    /// What follows the key.
+    Put(Bytes),
+    Remove,
+    /// All elements that begin with the key. No other change may name one of them.
+    RemoveAll,
+}
+
+impl Changes {
+    pub(super) fn put_facts(&mut self, facts: Facts) {
+        self.put(&[FACTS], &facts.element()[1..]);
+    }
+
+    /// Returns false if it was removed before.
+    pub(super) fn remove_entry(&mut self, id: Id) -> bool {
+        self.set(&Writer::new().id(id), Change::Remove)
+    }
+
+    /// Returns false if it was put before.
+    pub(super) fn put_group(&mut self, name: &[u8], group: Group) -> bool {
+        self.put(&Group::key(name), &group.value())
+    }
+
+    pub(super) fn remove_group(&mut self, name: &[u8], group: Group) {
+        self.set(&Group::key(name), Change::Remove);
+        self.set(&group.start(), Change::RemoveAll);
+    }
+
+    /// Returns false if it was put before.
+    pub(super) fn put_consumer(&mut self, group: Group, name: &[u8], consumer: Consumer) -> bool {
+        self.put(&group.part(Part::Names).number(consumer.number), &Writer::new().words([name]));
+        self.put(&group.part(Part::Consumers).name(name), &consumer.value())
+    }
+
+    /// With its pending entries.
+    pub(super) fn remove_consumer(
+        &mut self,
+        (stream, group): (Stream<'_>, Group),
+        name: &[u8],
+        consumer: Consumer,
+    ) {
+        self.set(&group.part(Part::Consumers).name(name), Change::Remove);
+        self.set(&group.part(Part::Names).number(consumer.number), Change::Remove);
+        self.set(&group.owned_by(consumer.number), Change::RemoveAll);
+        for pending in stream.pending_in(group, Some(consumer), ALL_IDS) {
+            self.set(&group.part(Part::Pending).id(pending.id), Change::Remove);
+        }
+    }
+
+    /// `old` is what was pending for this id. Returns false if the id was changed before.
+    pub(super) fn put_pending(&mut self, group: Group, old: Option<Pending>, new: Pending) -> bool {
+        if old.is_none_or(|old| old.owner != new.owner) {
+            if let Some(old) = old {
+                self.set(&group.owned_by(old.owner).id(old.id), Change::Remove);
+            }
+            self.put(&group.owned_by(new.owner).id(new.id), &[]);
+        }
+        self.put(&group.part(Part::Pending).id(new.id), &new.value())
+    }
+
+    /// Returns false if it was changed before.
+    pub(super) fn remove_pending(&mut self, group: Group, pending: Pending) -> bool {
+        self.set(&group.owned_by(pending.owner).id(pending.id), Change::Remove);
+        self.set(&group.part(Part::Pending).id(pending.id), Change::Remove)
+    }
+
+    /// The steps that make these changes. An element that stays as it is gets none.
+    pub(super) fn edit(self, stream: Stream<'_>) -> Edit {
+        // `shift` is how far the steps so far have moved the elements behind them. Neighbours go in one step.
+        let (mut edit, mut shift, mut removed) = (Edit::new(), 0, 0..0);
+        for (key, change) in self.0 {
+            let (rank, old) = stream.all.find(&key);
+            let at = rank.wrapping_add_signed(shift);
+            if at != removed.start || matches!(change, Change::Put(_)) {
+                edit.remove(std::mem::replace(&mut removed, at..at));
+            }
+            let count = match (change, old) {
+                (Change::Put(value), Some(old)) if old[key.len()..] == *value => 0,
+                (Change::Put(value), Some(_)) => {
+                    edit.replace(at, &[&key, &value]);
+                    0
+                }
+                (Change::Put(value), None) => {
+                    edit.insert(at, &[&key, &value]);
+                    shift += 1;
+                    0
+                }
+                (Change::Remove, old) => usize::from(old.is_some()),
+                (Change::RemoveAll, _) => stream.ranks(&key).len(),
+            };
+            removed.end += count;
+            shift -= count as isize;
+        }
+        edit.remove(removed);
+        edit
+    }
+
+    fn put(&mut self, key: &[u8], value: &[u8]) -> bool {
+        self.set(key, Change::Put(Bytes::from_slice(value)))
+    }
+
+    fn set(&mut self, key: &[u8], change: Change) -> bool {
+        self.0.insert(Bytes::from_slice(key), change).is_none()
+    }
+}

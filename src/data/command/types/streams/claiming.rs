@@ -1,0 +1,215 @@
+//! XCLAIM and XAUTOCLAIM, which give pending entries to another consumer.
+//!
+//! Both drop a pending entry whose entry has been deleted, however short a time it has been idle.
+
+use std::collections::BTreeMap;
+
+use super::{
+    changes::Changes,
+    id::Id,
+    layout::{Consumer, Group, Pending, STREAM},
+    stream::Stream,
+    words::{name, no_key_or_group},
+    work::{CHANGED, FOUND, Work},
+};
+use crate::{
+    command::{
+        error::CommandError::{self, Fixed},
+        types::words::{Checked, Done, Reply, at_least, is, key, word},
+    },
+    store::Key,
+    tx::Tx,
+};
+use base::proto::{Args, integer};
+
+const DEFAULT_COUNT: usize = 100;
+/// XAUTOCLAIM looks at so many pending entries for each one that it may claim.
+const TRIES_PER_CLAIM: usize = 10;
+/// Redis refuses a greater COUNT.
+const COUNT_MAX: usize = i64::MAX as usize / 16;
+const BAD_COUNT: &str = "ERR COUNT must be > 0";
+
+/// What a request asks for each entry.
+#[derive(Clone, Copy, Debug, Default)]
+struct Terms {
+    wall_ms: u64,
+    idle_min_ms: u64,
+    delivered_ms: u64,
+    /// If none, it counts one more delivery, unless only ids are asked for.
+    deliveries: Option<u64>,
+    wants_ids: bool,
+    /// An entry that is not pending becomes so.
+    is_forced: bool,
+    /// The group has delivered at least up to here.
+    last_id: Id,
+}
+
+/// What comes of a request. Nothing has been changed until it is [applied](Claims::apply).
+#[derive(Debug)]
+struct Claims {
+    terms: Terms,
+    group: Group,
+    consumer: Consumer,
+    /// What was pending for an id, and what is to be.
+    changed: BTreeMap<Id, (Option<Pending>, Option<Pending>)>,
+    claimed: Vec<Id>,
+    dropped: Vec<Id>,
+    work: Work,
+}
+
+pub(super) fn xclaim<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let (key, wall_ms) = (key(tx, args, 1)?, tx.wall_ms);
+    let stream = Stream::read(tx, key)?;
+    let group = stream.group(name(args, 2)?).ok_or_else(|| no_key_or_group(args))?;
+    let terms = Terms::new(args, wall_ms, "ERR Invalid min-idle-time argument for XCLAIM")?;
+    let ids: Vec<_> = args.from(5).iter().map_while(|id| Id::parse(id).ok()).collect();
+    let terms = terms.with_options(args.from(5 + ids.len()))?;
+    let mut claims = Claims::new(terms, group, stream.visitor(group, name(args, 3)?, wall_ms));
+    ids.into_iter().for_each(|id| claims.consider(stream, id, stream.pending(group, id)));
+    claims.apply(tx, key, args)?;
+    claims.write(Stream::again(tx, key), reply);
+    Ok(())
+}
+
+pub(super) fn xautoclaim<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let mut terms =
+        Terms::new(args, tx.wall_ms, "ERR Invalid min-idle-time argument for XAUTOCLAIM")?;
+    let (start, mut most, mut at) = (Id::parse_start(word(args, 5))?, DEFAULT_COUNT, 6);
+    while let Some(option) = args.get(at) {
+        if is(option, "count") && at + 1 < args.len() {
+            let count = Some(at_least(args, at + 1, 1, BAD_COUNT)?).filter(|n| *n <= COUNT_MAX);
+            (most, at) = (count.ok_or(Fixed(BAD_COUNT))?, at + 2);
+        } else if is(option, "justid") {
+            (terms.wants_ids, at) = (true, at + 1);
+        } else {
+            return Err(CommandError::Syntax);
+        }
+    }
+    let key = key(tx, args, 1)?;
+    let stream = Stream::read(tx, key)?;
+    let group = stream.group(name(args, 2)?).ok_or_else(|| no_key_or_group(args))?;
+    let consumer = stream.visitor(group, name(args, 3)?, terms.wall_ms);
+    let mut claims = Claims::new(terms, group, consumer);
+    let mut rest = stream.pending_in(group, None, start..=Id::MAX);
+    for pending in rest.by_ref().take(most * TRIES_PER_CLAIM) {
+        claims.consider(stream, pending.id, Some(pending));
+        if claims.claimed.len() + claims.dropped.len() == most || claims.work.is_too_much() {
+            break;
+        }
+    }
+    let cursor = rest.next().map_or(Id::MIN, |pending| pending.id);
+    drop(rest);
+    claims.apply(tx, key, args)?;
+    reply.array(3);
+    cursor.write(reply);
+    claims.write(Stream::again(tx, key), reply);
+    write_ids(&claims.dropped, reply);
+    Ok(())
+}
+
+impl Terms {
+    /// `error` is for an idle time that is no number.
+    fn new<'a>(args: Args<'_>, wall_ms: u64, error: &'static str) -> Checked<'a, Self> {
+        let idle_min_ms = integer(word(args, 4)).ok_or(Fixed(error))?.max(0) as u64;
+        Ok(Self { wall_ms, idle_min_ms, delivered_ms: wall_ms, ..Self::default() })
+    }
+
+    /// Those of XCLAIM.
+    fn with_options(mut self, options: Args<'_>) -> Checked<'_, Self> {
+        let (mut words, wall_ms) = (options.iter(), self.wall_ms);
+        // A time that is not in the past is now, since the client's clock may differ.
+        let past = |ms: i64| u64::try_from(ms).map_or(wall_ms, |ms| ms.min(wall_ms));
+        while let Some(option) = words.next() {
+            let unknown = CommandError::Word("ERR Unrecognized XCLAIM option '", option, "'");
+            let mut number = |error| integer(words.next().ok_or(unknown)?).ok_or(Fixed(error));
+            if is(option, "force") {
+                self.is_forced = true;
+            } else if is(option, "justid") {
+                self.wants_ids = true;
+            } else if is(option, "idle") {
+                let idle_ms = number("ERR Invalid IDLE option argument for XCLAIM")?;
+                self.delivered_ms = past((wall_ms as i64).saturating_sub(idle_ms));
+            } else if is(option, "time") {
+                self.delivered_ms = past(number("ERR Invalid TIME option argument for XCLAIM")?);
+            } else if is(option, "retrycount") {
+                let count = number("ERR Invalid RETRYCOUNT option argument for XCLAIM")?;
+                self.deliveries = u64::try_from(count).ok();
+            } else if is(option, "lastid") {
+                self.last_id = Id::parse(words.next().ok_or(unknown)?)?;
+            } else {
+                return Err(unknown);
+            }
+        }
+        Ok(self)
+    }
+}
+
+impl Claims {
+    fn new(terms: Terms, group: Group, consumer: Consumer) -> Self {
+        let (changed, claimed, dropped, work) = Default::default();
+        Self { terms, group, consumer, changed, claimed, dropped, work }
+    }
+
+    /// `stored` is what the stream has pending for this id.
+    fn consider(&mut self, stream: Stream<'_>, id: Id, stored: Option<Pending>) {
+        let Terms { wall_ms, idle_min_ms, delivered_ms, .. } = self.terms;
+        // XCLAIM may name an id twice.
+        let current = self.changed.get(&id).map_or(stored, |(_, new)| *new);
+        self.work.add(2 * FOUND, 0);
+        let new = match (stream.entry(id), current) {
+            (None, Some(_)) => {
+                self.dropped.push(id);
+                None
+            }
+            (Some(entry), _)
+                if current
+                    .map_or(self.terms.is_forced, |old| old.idle_ms(wall_ms) >= idle_min_ms) =>
+            {
+                let before = current.map_or(1, |old| old.deliveries);
+                let counted = before.saturating_add(u64::from(!self.terms.wants_ids));
+                let deliveries = self.terms.deliveries.unwrap_or(counted);
+                if !self.terms.wants_ids {
+                    stream.shapes().weigh([entry].into_iter(), &mut self.work);
+                }
+                self.consumer.active_ms = Some(wall_ms);
+                self.claimed.push(id);
+                Some(Pending { id, owner: self.consumer.number, delivered_ms, deliveries })
+            }
+            _ => return,
+        };
+        self.work.add(CHANGED, 0);
+        self.changed.insert(id, (stored, new));
+    }
+
+    /// The names of the group and the consumer are in `args`.
+    fn apply<'a>(&self, tx: &mut Tx<'_>, key: Key<'_>, args: Args<'a>) -> Done<'a> {
+        self.work.take_on(tx)?;
+        let (group, mut changes) = (self.group, Changes::default());
+        let last_id = group.last_id.max(self.terms.last_id);
+        changes.put_group(word(args, 2), Group { last_id, ..group });
+        changes.put_consumer(group, word(args, 3), self.consumer);
+        for (old, new) in self.changed.values().copied() {
+            if let Some(new) = new {
+                changes.put_pending(group, old, new);
+            } else if let Some(old) = old {
+                changes.remove_pending(group, old);
+            }
+        }
+        let edit = changes.edit(Stream::again(tx, key));
+        tx.edit(key, STREAM, &edit);
+        Ok(())
+    }
+
+    fn write(&self, stream: Stream<'_>, reply: Reply<'_, '_>) {
+        if self.terms.wants_ids {
+            return write_ids(&self.claimed, reply);
+        }
+        let entries = self.claimed.iter().map(|id| stream.entry(*id).unwrap_or_default());
+        stream.shapes().write(entries, reply);
+    }
+}
+
+fn write_ids(ids: &[Id], reply: Reply<'_, '_>) {
+    reply.array(ids.len());
+    ids.iter().for_each(|id| id.write(reply));
+}

@@ -1,0 +1,206 @@
+//! XREADGROUP. It checks and weighs all streams, then changes one after the other, and then answers.
+//!
+//! Its first run notes that the consumer was seen. A later run, during a wait, changes nothing unless it delivers: each
+//! change of a key runs those who wait for it again.
+
+use std::{collections::BTreeSet, ops::Range};
+
+use smallvec::SmallVec;
+
+use super::{
+    changes::Changes,
+    fields::Reader,
+    id::Id,
+    layout::{Consumer, Group, Pending, STREAM},
+    request::{Request, begin_reply, begin_stream},
+    stream::Stream,
+    work::{CHANGED, Work},
+};
+use crate::{
+    command::{
+        error::CommandError::{self, Fixed},
+        types::words::{Checked, Done, Reply, key},
+    },
+    store::{Key, sequence::Edit},
+    tx::Tx,
+};
+use base::proto::Args;
+
+const NO_GROUP: [&str; 3] =
+    ["NOGROUP No such key '", "' or consumer group '", "' in XREADGROUP with GROUP option"];
+const NO_DOLLAR: &str = "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of \
+    this consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID would just return an empty \
+    result set.";
+
+/// What is asked of each stream.
+#[derive(Clone, Copy, Debug)]
+struct Delivery<'a> {
+    group: &'a [u8],
+    consumer: &'a [u8],
+    most: usize,
+    needs_ack: bool,
+    wall_ms: u64,
+}
+
+/// What one stream answers.
+#[derive(Debug)]
+enum Delivered {
+    /// Entries that were pending for the consumer. They may have been deleted.
+    Again(Vec<Id>),
+    /// Counted from the first entry, since ranks move when a group changes.
+    New(Range<usize>),
+}
+
+pub(super) fn xreadgroup<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let request = Request::parse(tx, args, true)?;
+    let (group, consumer) =
+        request.reader.ok_or(Fixed("ERR Missing GROUP option for XREADGROUP"))?;
+    let Request { most, needs_ack, .. } = request;
+    let delivery = Delivery { group, consumer, most, needs_ack, wall_ms: tx.wall_ms };
+    let mut found = SmallVec::<[_; 2]>::new();
+    for (key, behind) in delivery.check(tx, request)? {
+        let (edit, delivered) = delivery.deliver(Stream::again(tx, key), behind);
+        if delivered.is_some() || tx.memo().is_none() {
+            tx.edit(key, STREAM, &edit);
+        }
+        found.extend(delivered.map(|delivered| (key, delivered)));
+    }
+    if found.is_empty() {
+        let waits = |timeout| tx.wait(request.keys.iter(), None, timeout, Vec::new());
+        if !request.wait.is_some_and(waits) {
+            reply.null_list();
+        }
+        return Ok(());
+    }
+    begin_reply(found.len(), reply);
+    for (key, delivered) in found {
+        begin_stream(key.bytes, reply);
+        delivered.write(Stream::again(tx, key), reply);
+    }
+    Ok(())
+}
+
+impl<'a> Delivery<'a> {
+    /// Returns each key, and the id behind which pending entries are asked for; none for new entries.
+    fn check(
+        self,
+        tx: &mut Tx<'_>,
+        request: Request<'a>,
+    ) -> Checked<'a, SmallVec<[(Key<'a>, Option<Id>); 2]>> {
+        let (mut asked, mut work, mut met) = (SmallVec::new(), Work::default(), BTreeSet::new());
+        for (at, id) in request.ids.iter().enumerate() {
+            let key = key(tx, request.keys, at)?;
+            let stream = Stream::read(tx, key)?;
+            let no_group = CommandError::Words(&NO_GROUP, key.bytes, self.group);
+            let group = stream.group(self.group).ok_or(no_group)?;
+            let behind = match id {
+                b"$" => return Err(Fixed(NO_DOLLAR)),
+                b">" => None,
+                // Redis takes the greatest id for `>`.
+                id => Some(Id::parse(id)?).filter(|id| *id != Id::MAX),
+            };
+            if request.keys.len() > 1 && !met.insert(key.bytes) {
+                // What a stream answers the second time depends on the first, so any entry may be in it.
+                work.add(stream.all.len().min(self.most).saturating_mul(CHANGED), 0);
+                stream.shapes().weigh(stream.all.range(stream.entries()), &mut work);
+            } else {
+                self.weigh((stream, group), behind, &mut work);
+            }
+            work.add(CHANGED, self.group.len() + 2 * self.consumer.len());
+            asked.push((key, behind));
+            if work.is_too_much() {
+                break;
+            }
+        }
+        work.take_on(tx)?;
+        Ok(asked)
+    }
+
+    fn weigh(self, (stream, group): (Stream<'_>, Group), behind: Option<Id>, work: &mut Work) {
+        let shapes = stream.shapes();
+        if let Some(behind) = behind {
+            let consumer = stream.visitor(group, self.consumer, self.wall_ms);
+            let pending = self.history((stream, group), consumer, behind);
+            work.add(pending.len() * CHANGED, 0);
+            shapes.weigh(pending.filter_map(|pending| stream.entry(pending.id)), work);
+        } else {
+            let some = stream.entries_behind(group.last_id, self.most);
+            work.add(if self.needs_ack { some.len() * CHANGED } else { 0 }, 0);
+            shapes.weigh(stream.all.range(some), work);
+        }
+    }
+
+    /// The pending entries of the consumer that it asks for.
+    fn history<'s>(
+        self,
+        (stream, group): (Stream<'s>, Group),
+        consumer: Consumer,
+        behind: Id,
+    ) -> impl ExactSizeIterator<Item = Pending> + use<'s> {
+        let ids = behind.next().unwrap_or(Id::MAX)..=Id::MAX;
+        stream.pending_in(group, Some(consumer), ids).take(self.most)
+    }
+
+    /// A stream without new entries answers nothing, but one without pending entries answers an empty list.
+    fn deliver(self, stream: Stream<'_>, behind: Option<Id>) -> (Edit, Option<Delivered>) {
+        let (mut changes, delivered_ms) = (Changes::default(), self.wall_ms);
+        let mut group = stream.group(self.group).expect("the request was checked");
+        let mut consumer = stream.visitor(group, self.consumer, self.wall_ms);
+        let delivered = if let Some(behind) = behind {
+            let ids = self.history((stream, group), consumer, behind).map(|old| {
+                if stream.entry(old.id).is_some() {
+                    let deliveries = old.deliveries.saturating_add(1);
+                    changes.put_pending(
+                        group,
+                        Some(old),
+                        Pending { delivered_ms, deliveries, ..old },
+                    );
+                }
+                old.id
+            });
+            Some(Delivered::Again(ids.collect()))
+        } else {
+            let some = stream.entries_behind(group.last_id, self.most);
+            (!some.is_empty()).then(|| {
+                let (summary, first) = (stream.summary(), stream.entries().start);
+                for id in stream.all.range(some.clone()).map(|entry| Reader(entry).id()) {
+                    group = summary.advance(group, id);
+                    if self.needs_ack {
+                        let new =
+                            Pending { id, owner: consumer.number, delivered_ms, deliveries: 1 };
+                        changes.put_pending(group, stream.pending(group, id), new);
+                        consumer.active_ms = Some(delivered_ms);
+                    }
+                }
+                changes.put_group(self.group, group);
+                Delivered::New(some.start - first..some.end - first)
+            })
+        };
+        changes.put_consumer(group, self.consumer, consumer);
+        (changes.edit(stream), delivered)
+    }
+}
+
+impl Delivered {
+    fn write(self, stream: Stream<'_>, reply: Reply<'_, '_>) {
+        let shapes = stream.shapes();
+        match self {
+            Self::Again(ids) => {
+                reply.array(ids.len());
+                for id in ids {
+                    if let Some(element) = stream.entry(id) {
+                        shapes.entry(element).write(reply);
+                    } else {
+                        reply.array(2);
+                        id.write(reply);
+                        reply.null_list();
+                    }
+                }
+            }
+            Self::New(some) => {
+                let first = stream.entries().start;
+                shapes.write(stream.all.range(first + some.start..first + some.end), reply);
+            }
+        }
+    }
+}

@@ -1,0 +1,204 @@
+//! The subcommands of XINFO.
+//!
+//! There is no radix tree. Its two figures are about what Redis would show for so many small entries.
+
+use super::{
+    id::Id,
+    layout::{Consumer, Group},
+    progress::Summary,
+    stream::{ALL_IDS, Stream},
+    words::{NO_KEY, name, no_group},
+    work::{FOUND, Work},
+    writing::STEP_LEN_MAX,
+};
+use crate::{
+    command::{
+        error::CommandError,
+        types::words::{Checked, Done, Reply, is, key, number, word},
+    },
+    store::Key,
+    tx::Tx,
+};
+use base::proto::Args;
+
+/// The length of each list in XINFO STREAM FULL.
+const DEFAULT_COUNT: usize = 10;
+/// The work of describing one group or consumer.
+const DESCRIBED: usize = 8 * FOUND;
+
+pub(super) fn stream<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let (key, mut work) = (key(tx, args, 2)?, Work::default());
+    let stream = existing(tx, key)?;
+    let (full, entries) = (full_count(args)?, stream.entries());
+    if let Some(most) = full {
+        stream.shapes().weigh(stream.all.range(entries.clone()).take(most), &mut work);
+        weigh_groups(stream, most, &mut work);
+    }
+    work.take_on(tx)?;
+    let stream = Stream::again(tx, key);
+    let (summary, shapes, entries) = (stream.summary(), stream.shapes(), stream.all.range(entries));
+    let nodes = entries.len().div_ceil(STEP_LEN_MAX);
+    reply.map(if full.is_some() { 9 } else { 10 });
+    put_count("length", entries.len(), reply);
+    put_count("radix-tree-keys", nodes, reply);
+    put_count("radix-tree-nodes", nodes + 1, reply);
+    put_id("last-generated-id", summary.last_id, reply);
+    put_id("max-deleted-entry-id", summary.max_deleted_id, reply);
+    put_number("entries-added", Some(summary.added as i64), reply);
+    put_id("recorded-first-entry-id", summary.first_id, reply);
+    if let Some(most) = full {
+        reply.bulk(b"entries");
+        shapes.write(entries.take(most), reply);
+        put_list("groups", stream.groups().len(), reply);
+        for (name, group) in stream.groups() {
+            reply.map(7);
+            put_name(&name, reply);
+            put_progress(summary, group, reply);
+            put_pending((stream, group), None, most, reply);
+            put_consumers((stream, group), most, reply);
+        }
+        return Ok(());
+    }
+    put_count("groups", stream.groups().len(), reply);
+    let ends =
+        [("first-entry", entries.clone().next()), ("last-entry", entries.clone().next_back())];
+    for (field, element) in ends {
+        reply.bulk(field.as_bytes());
+        match element {
+            Some(element) => shapes.entry(element).write(reply),
+            None => reply.null(),
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn groups<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let (key, mut work) = (key(tx, args, 2)?, Work::default());
+    work.add_each(existing(tx, key)?.groups(), |work, (name, _)| work.add(DESCRIBED, name.len()));
+    work.take_on(tx)?;
+    let stream = Stream::again(tx, key);
+    let summary = stream.summary();
+    reply.array(stream.groups().len());
+    for (name, group) in stream.groups() {
+        reply.map(6);
+        put_name(&name, reply);
+        put_count("consumers", stream.consumers(group).len(), reply);
+        put_count("pending", stream.pending_count(group, None), reply);
+        put_progress(summary, group, reply);
+    }
+    Ok(())
+}
+
+pub(super) fn consumers<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let (key, mut work) = (key(tx, args, 2)?, Work::default());
+    let stream = existing(tx, key)?;
+    let group = stream.group(name(args, 3)?).ok_or_else(|| no_group(args))?;
+    work.add_each(stream.consumers(group), |work, (name, _)| work.add(DESCRIBED, name.len()));
+    work.take_on(tx)?;
+    let (stream, since) = (Stream::again(tx, key), |ms| tx.wall_ms.saturating_sub(ms) as i64);
+    reply.array(stream.consumers(group).len());
+    for (name, consumer) in stream.consumers(group) {
+        reply.map(4);
+        put_name(&name, reply);
+        put_count("pending", stream.pending_count(group, Some(consumer)), reply);
+        put_number("idle", Some(since(consumer.seen_ms)), reply);
+        put_number("inactive", Some(consumer.active_ms.map_or(-1, since)), reply);
+    }
+    Ok(())
+}
+
+fn existing<'a, 't>(tx: &'t mut Tx<'_>, key: Key<'_>) -> Checked<'a, Stream<'t>> {
+    Some(Stream::read(tx, key)?).filter(|stream| stream.exists()).ok_or(NO_KEY)
+}
+
+/// With FULL, how long each list may be.
+fn full_count(args: Args<'_>) -> Checked<'_, Option<usize>> {
+    match args.len() {
+        3 => Ok(None),
+        4 if is(word(args, 3), "full") => Ok(Some(DEFAULT_COUNT)),
+        6 if is(word(args, 3), "full") && is(word(args, 4), "count") => {
+            let most = usize::try_from(number(args, 5)?).unwrap_or(DEFAULT_COUNT);
+            Ok(Some(if most == 0 { usize::MAX } else { most }))
+        }
+        _ => Err(CommandError::SubcommandForm { command: "XINFO", subcommand: word(args, 1) }),
+    }
+}
+
+fn weigh_groups(stream: Stream<'_>, most: usize, work: &mut Work) {
+    work.add_each(stream.groups(), |work, (name, group)| {
+        work.add(DESCRIBED, name.len());
+        work.add_each(stream.pending_in(group, None, ALL_IDS).take(most), |work, pending| {
+            work.add(2 * FOUND, stream.owner_name(group, pending).len());
+        });
+        work.add_each(stream.consumers(group), |work, (name, consumer)| {
+            let listed = stream.pending_count(group, Some(consumer)).min(most);
+            work.add(DESCRIBED + listed * 2 * FOUND, name.len());
+        });
+    });
+}
+
+fn put_consumers((stream, group): (Stream<'_>, Group), most: usize, reply: Reply<'_, '_>) {
+    put_list("consumers", stream.consumers(group).len(), reply);
+    for (name, consumer) in stream.consumers(group) {
+        reply.map(5);
+        put_name(&name, reply);
+        put_number("seen-time", Some(consumer.seen_ms as i64), reply);
+        put_number("active-time", Some(consumer.active_ms.map_or(-1, |ms| ms as i64)), reply);
+        put_pending((stream, group), Some(consumer), most, reply);
+    }
+}
+
+/// Two fields. The list of a group names the consumers.
+fn put_pending(
+    (stream, group): (Stream<'_>, Group),
+    owner: Option<Consumer>,
+    most: usize,
+    reply: Reply<'_, '_>,
+) {
+    let all = stream.pending_in(group, owner, ALL_IDS);
+    put_count("pel-count", all.len(), reply);
+    put_list("pending", all.len().min(most), reply);
+    for pending in all.take(most) {
+        reply.array(3 + usize::from(owner.is_none()));
+        pending.id.write(reply);
+        if owner.is_none() {
+            reply.bulk(stream.owner_name(group, pending));
+        }
+        reply.integer(pending.delivered_ms as i64);
+        reply.integer(pending.deliveries as i64);
+    }
+}
+
+/// Three fields.
+fn put_progress(summary: Summary, group: Group, reply: Reply<'_, '_>) {
+    put_id("last-delivered-id", group.last_id, reply);
+    put_number("entries-read", group.entries_read.map(|read| read as i64), reply);
+    put_number("lag", summary.lag(group), reply);
+}
+
+fn put_name(name: &[u8], reply: Reply<'_, '_>) {
+    reply.bulk(b"name");
+    reply.bulk(name);
+}
+
+fn put_id(field: &str, id: Id, reply: Reply<'_, '_>) {
+    reply.bulk(field.as_bytes());
+    id.write(reply);
+}
+
+fn put_list(field: &str, len: usize, reply: Reply<'_, '_>) {
+    reply.bulk(field.as_bytes());
+    reply.array(len);
+}
+
+fn put_count(field: &str, count: usize, reply: Reply<'_, '_>) {
+    put_number(field, Some(count as i64), reply);
+}
+
+fn put_number(field: &str, number: Option<i64>, reply: Reply<'_, '_>) {
+    reply.bulk(field.as_bytes());
+    match number {
+        Some(number) => reply.integer(number),
+        None => reply.null(),
+    }
+}

@@ -1,0 +1,131 @@
+//! The elements of a stream other than its entries, and the keys by which they are found. The module head draws them.
+
+use super::{
+    fields::{Reader, Writer},
+    id::Id,
+};
+use crate::store::strong::{Head, Kind};
+
+pub(super) const STREAM: Head = Head::plain(Kind::Stream);
+
+pub(super) const FACTS: u8 = 0;
+pub(super) const SHAPE: u8 = 1;
+pub(super) const GROUP: u8 = 2;
+const OF_GROUP: u8 = 3;
+
+/// What the entries don't tell. Adding an entry changes none of it.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Facts {
+    /// The stream's last id is this one, or that of its last entry if that is greater.
+    pub(super) last_id: Id,
+    pub(super) max_deleted_id: Id,
+    /// Entries that were added and are gone.
+    pub(super) removed: u64,
+    /// The number of the next group.
+    pub(super) next_group: u64,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Group {
+    pub(super) number: u64,
+    /// The last entry that it has delivered.
+    pub(super) last_id: Id,
+    /// How many entries were added up to that one, if that is known.
+    pub(super) entries_read: Option<u64>,
+}
+
+/// The kinds of elements that belong to a group.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Part {
+    Consumers = 0,
+    Names = 1,
+    Pending = 2,
+    Owned = 3,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Consumer {
+    pub(super) number: u64,
+    /// When it last asked for entries.
+    pub(super) seen_ms: u64,
+    /// When it last got one.
+    pub(super) active_ms: Option<u64>,
+}
+
+/// An entry that was delivered and is not acknowledged.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Pending {
+    pub(super) id: Id,
+    /// The number of its consumer.
+    pub(super) owner: u64,
+    pub(super) delivered_ms: u64,
+    pub(super) deliveries: u64,
+}
+
+impl Facts {
+    pub(super) fn element(self) -> Writer {
+        let ids = Writer::new().byte(FACTS).id(self.last_id).id(self.max_deleted_id);
+        ids.number(self.removed).number(self.next_group)
+    }
+
+    #[inline]
+    pub(super) fn read(element: &[u8]) -> Self {
+        let mut fields = Reader::behind(element, 1);
+        let (last_id, max_deleted_id) = (fields.id(), fields.id());
+        Self { last_id, max_deleted_id, removed: fields.number(), next_group: fields.number() }
+    }
+}
+
+impl Group {
+    pub(super) fn key(name: &[u8]) -> Writer {
+        Writer::new().byte(GROUP).name(name)
+    }
+
+    pub(super) fn value(self) -> Writer {
+        Writer::new().number(self.number).id(self.last_id).maybe(self.entries_read)
+    }
+
+    pub(super) fn read(mut value: Reader<'_>) -> Self {
+        Self { number: value.number(), last_id: value.id(), entries_read: value.maybe() }
+    }
+
+    /// How all elements begin that belong to it.
+    pub(super) fn start(self) -> Writer {
+        Writer::new().byte(OF_GROUP).number(self.number)
+    }
+
+    /// How those of one kind begin.
+    pub(super) fn part(self, part: Part) -> Writer {
+        self.start().byte(part as u8)
+    }
+
+    /// How the ids begin that are pending for one consumer.
+    pub(super) fn owned_by(self, consumer: u64) -> Writer {
+        self.part(Part::Owned).number(consumer)
+    }
+}
+
+impl Consumer {
+    pub(super) fn value(self) -> Writer {
+        Writer::new().number(self.number).number(self.seen_ms).maybe(self.active_ms)
+    }
+
+    pub(super) fn read(mut value: Reader<'_>) -> Self {
+        Self { number: value.number(), seen_ms: value.number(), active_ms: value.maybe() }
+    }
+}
+
+impl Pending {
+    pub(super) fn value(self) -> Writer {
+        Writer::new().number(self.owner).number(self.delivered_ms).number(self.deliveries)
+    }
+
+    pub(super) fn read(id: Id, mut value: Reader<'_>) -> Self {
+        Self { id, owner: value.number(), delivered_ms: value.number(), deliveries: value.number() }
+    }
+
+    /// A new leader's clock may be behind the time of the delivery.
+    pub(super) const fn idle_ms(self, wall_ms: u64) -> u64 {
+        wall_ms.saturating_sub(self.delivered_ms)
+    }
+}

@@ -1,0 +1,134 @@
+//! XACK and XPENDING.
+
+use std::ops::RangeInclusive;
+
+use super::{
+    changes::Changes,
+    id::Id,
+    layout::{Group, STREAM},
+    stream::{ALL_IDS, Stream},
+    words::{name, no_key_or_group, not_negative},
+    work::{FOUND, Work},
+};
+use crate::{
+    command::{
+        error::CommandError,
+        types::words::{Checked, Done, Reply, count, is, key, word},
+    },
+    store::Key,
+    tx::Tx,
+};
+use base::proto::Args;
+
+/// Which pending entries XPENDING lists.
+#[derive(Clone, Debug)]
+struct Filter<'a> {
+    idle_min_ms: u64,
+    ids: RangeInclusive<Id>,
+    most: usize,
+    consumer: Option<&'a [u8]>,
+}
+
+pub(super) fn xack<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let (key, mut changes, mut acknowledged) = (key(tx, args, 1)?, Changes::default(), 0_usize);
+    let stream = Stream::read(tx, key)?;
+    let Some(group) = stream.group(name(args, 2)?) else { return count(acknowledged, reply) };
+    for id in args.from(3).iter().map(Id::parse) {
+        if let Some(pending) = stream.pending(group, id?) {
+            acknowledged += usize::from(changes.remove_pending(group, pending));
+        }
+    }
+    let edit = changes.edit(stream);
+    tx.charge(args.len() + 2 * acknowledged, 0);
+    tx.edit(key, STREAM, &edit);
+    count(acknowledged, reply)
+}
+
+pub(super) fn xpending<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let filter = (args.len() > 3).then(|| Filter::parse(args)).transpose()?;
+    let key = key(tx, args, 1)?;
+    let group =
+        Stream::read(tx, key)?.group(name(args, 2)?).ok_or_else(|| no_key_or_group(args))?;
+    match filter {
+        Some(filter) => list(tx, (key, group), filter, reply),
+        None => sum_up(tx, (key, group), reply),
+    }
+}
+
+fn sum_up<'a>(tx: &mut Tx<'_>, (key, group): (Key<'_>, Group), reply: Reply<'_, '_>) -> Done<'a> {
+    let (stream, mut work) = (Stream::again(tx, key), Work::default());
+    work.add_each(stream.consumers(group), |work, (name, _)| work.add(4 * FOUND, name.len()));
+    work.take_on(tx)?;
+    let stream = Stream::again(tx, key);
+    let mut all = stream.pending_in(group, None, ALL_IDS);
+    reply.array(4);
+    count(all.len(), reply)?;
+    let Some(first) = all.next() else {
+        reply.null();
+        reply.null();
+        reply.null_list();
+        return Ok(());
+    };
+    first.id.write(reply);
+    all.next_back().unwrap_or(first).id.write(reply);
+    let counted =
+        stream.consumers(group).map(|(name, each)| (name, stream.pending_count(group, Some(each))));
+    let owners: Vec<_> = counted.filter(|(_, pending)| *pending > 0).collect();
+    reply.array(owners.len());
+    for (name, pending) in owners {
+        reply.array(2);
+        reply.bulk(&name);
+        reply.bulk(itoa::Buffer::new().format(pending).as_bytes());
+    }
+    Ok(())
+}
+
+fn list<'a>(
+    tx: &mut Tx<'_>,
+    (key, group): (Key<'_>, Group),
+    filter: Filter<'_>,
+    reply: Reply<'_, '_>,
+) -> Done<'a> {
+    let (stream, mut work, mut found) = (Stream::again(tx, key), Work::default(), Vec::new());
+    let owner = filter.consumer.and_then(|name| stream.consumer(group, name));
+    let most = if filter.consumer.is_some() && owner.is_none() { 0 } else { filter.most };
+    for pending in stream.pending_in(group, owner, filter.ids) {
+        if found.len() == most || work.is_too_much() {
+            break;
+        }
+        work.add(if owner.is_some() { FOUND } else { 1 }, 0);
+        if pending.idle_ms(tx.wall_ms) >= filter.idle_min_ms {
+            work.add(2 * FOUND, stream.owner_name(group, pending).len());
+            found.push(pending);
+        }
+    }
+    work.take_on(tx)?;
+    let stream = Stream::again(tx, key);
+    reply.array(found.len());
+    for pending in found {
+        reply.array(4);
+        pending.id.write(reply);
+        reply.bulk(stream.owner_name(group, pending));
+        reply.integer(pending.idle_ms(tx.wall_ms) as i64);
+        reply.integer(pending.deliveries as i64);
+    }
+    Ok(())
+}
+
+impl<'a> Filter<'a> {
+    fn parse(args: Args<'a>) -> Checked<'a, Self> {
+        if !(6..=9).contains(&args.len()) {
+            return Err(CommandError::Syntax);
+        }
+        let has_idle = is(word(args, 3), "idle");
+        let idle_min_ms = if has_idle { not_negative(args, 4)? as u64 } else { 0 };
+        let rest = args.from(if has_idle { 5 } else { 3 });
+        if rest.len() < 3 {
+            return Err(CommandError::Syntax);
+        }
+        let most = not_negative(rest, 2)?;
+        let ids = Id::parse_start(word(rest, 0))?..=Id::parse_end(word(rest, 1))?;
+        let consumer = (rest.len() > 3).then(|| name(rest, 3)).transpose()?;
+        Ok(Self { idle_min_ms, ids, most, consumer })
+    }
+}

@@ -1,0 +1,107 @@
+//! The commands that only read entries: XLEN, XRANGE, XREVRANGE and XREAD.
+
+use smallvec::SmallVec;
+
+use super::{
+    fields::{Reader, Writer},
+    id::Id,
+    request::{Request, begin_reply, begin_stream},
+    stream::Stream,
+    words::not_negative,
+    work::Work,
+};
+use crate::{
+    command::{
+        error::CommandError::{self, Fixed},
+        types::words::{Done, Reply, count, is, key, word},
+    },
+    store::strong::Kind,
+    tx::Tx,
+};
+use base::proto::Args;
+
+const NEEDS_GROUP: &str = "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> \
+    <consumer> option.";
+
+pub(super) fn xlen<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    count(Stream::read(tx, key(tx, args, 1)?)?.entries().len(), reply)
+}
+
+pub(super) fn xrange<'a, const IS_REVERSED: bool>(
+    tx: &mut Tx<'_>,
+    args: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Done<'a> {
+    let (start, end) = if IS_REVERSED { (3, 2) } else { (2, 3) };
+    let ids = Id::parse_start(word(args, start))?..=Id::parse_end(word(args, end))?;
+    let mut most = usize::MAX;
+    for at in (4..args.len()).step_by(2) {
+        if at + 1 == args.len() || !is(word(args, at), "count") {
+            return Err(CommandError::Syntax);
+        }
+        most = not_negative(args, at + 1)?;
+    }
+    let (key, mut work) = (key(tx, args, 1)?, Work::default());
+    let stream = Stream::read(tx, key)?;
+    if most == 0 && stream.exists() {
+        reply.null_list();
+        return Ok(());
+    }
+    let all = stream.entries_in(ids);
+    let len = all.len().min(most);
+    let some = if IS_REVERSED { all.end - len..all.end } else { all.start..all.start + len };
+    stream.shapes().weigh(stream.all.range(some.clone()), &mut work);
+    work.take_on(tx)?;
+    let stream = Stream::again(tx, key);
+    if IS_REVERSED {
+        stream.shapes().write(stream.all.range(some).rev(), reply);
+    } else {
+        stream.shapes().write(stream.all.range(some), reply);
+    }
+    Ok(())
+}
+
+/// While it waits, its memo has the id that each `$` stood for.
+pub(super) fn xread<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let (request, mut work) = (Request::parse(tx, args, false)?, Work::default());
+    let (mut resolved, mut memo) = (tx.memo().map(Reader), Writer::new());
+    let mut found = SmallVec::<[_; 2]>::new();
+    for (at, id) in request.ids.iter().enumerate() {
+        let key = key(tx, request.keys, at)?;
+        let stream = match Stream::read(tx, key) {
+            // A key that gets another type during the wait does not end it.
+            Err(_) if resolved.is_some() => Stream::default(),
+            stream => stream?,
+        };
+        let last = match id {
+            b"$" => {
+                let last = resolved.as_mut().map_or_else(|| stream.facts().last_id, Reader::id);
+                memo = memo.id(last);
+                last
+            }
+            b">" => return Err(Fixed(NEEDS_GROUP)),
+            id => Id::parse(id)?,
+        };
+        let some = stream.entries_behind(last, request.most);
+        if !some.is_empty() {
+            stream.shapes().weigh(stream.all.range(some.clone()), &mut work);
+            found.push((key, some));
+        }
+    }
+    if found.is_empty() {
+        let waits =
+            |timeout| tx.wait(request.keys.iter(), Some(Kind::Stream), timeout, memo.to_vec());
+        if !request.wait.is_some_and(waits) {
+            reply.null_list();
+        }
+        return Ok(());
+    }
+    work.take_on(tx)?;
+    begin_reply(found.len(), reply);
+    for (key, some) in found {
+        let stream = Stream::again(tx, key);
+        begin_stream(key.bytes, reply);
+        stream.shapes().write(stream.all.range(some), reply);
+    }
+    Ok(())
+}

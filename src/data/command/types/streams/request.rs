@@ -1,0 +1,120 @@
+//! The arguments that XREAD and XREADGROUP share, and the frame of their replies.
+//!
+//! The parser and the search for keys, on which access rules rely, step through the options by one function. So a group
+//! that is called `streams` misleads neither.
+
+use super::words::{name, not_negative};
+use crate::{
+    command::{
+        error::CommandError::{self, Fixed},
+        spec::Access,
+        types::words::{Checked, Reply, is, word},
+    },
+    tx::Tx,
+};
+use base::proto::{Args, Style, integer};
+
+const NO_GROUP_HERE: &str =
+    "ERR The GROUP option is only supported by XREADGROUP. You called XREAD instead.";
+const NO_NOACK_HERE: &str =
+    "ERR The NOACK option is only supported by XREADGROUP. You called XREAD instead.";
+const UNBALANCED: &str =
+    "ERR Unbalanced 'xread' list of streams: for each stream key an ID or '$' must be specified.";
+const UNBALANCED_GROUP: &str = "ERR Unbalanced 'xreadgroup' list of streams: for each stream key an ID or '>' must be \
+    specified.";
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Request<'a> {
+    pub(super) keys: Args<'a>,
+    pub(super) ids: Args<'a>,
+    /// Entries of each stream.
+    pub(super) most: usize,
+    /// The timeout, if it may wait.
+    pub(super) wait: Option<Option<u64>>,
+    /// The names of a group and of a consumer.
+    pub(super) reader: Option<(&'a [u8], &'a [u8])>,
+    pub(super) needs_ack: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Keyword {
+    Block,
+    Count,
+    Group,
+    NoAck,
+    Streams,
+}
+
+impl<'a> Request<'a> {
+    pub(super) fn parse(tx: &Tx<'_>, args: Args<'a>, has_group: bool) -> Checked<'a, Self> {
+        let (keys, most) = (args.first(0), usize::MAX);
+        let mut request = Self { keys, ids: keys, most, wait: None, reader: None, needs_ack: true };
+        for (keyword, at) in options(args) {
+            match keyword {
+                Keyword::Block => request.wait = Some(timeout(tx, word(args, at))?),
+                Keyword::Count => {
+                    request.most = Some(not_negative(args, at)?).filter(|n| *n > 0).unwrap_or(most);
+                }
+                Keyword::Group if !has_group => return Err(Fixed(NO_GROUP_HERE)),
+                Keyword::Group => request.reader = Some((name(args, at)?, name(args, at + 1)?)),
+                Keyword::NoAck if !has_group => return Err(Fixed(NO_NOACK_HERE)),
+                Keyword::NoAck => request.needs_ack = false,
+                Keyword::Streams if (args.len() - at) % 2 == 1 => {
+                    return Err(Fixed(if has_group { UNBALANCED_GROUP } else { UNBALANCED }));
+                }
+                Keyword::Streams => {
+                    let (rest, half) = (args.from(at), (args.len() - at) / 2);
+                    return Ok(Self { keys: rest.first(half), ids: rest.from(half), ..request });
+                }
+            }
+        }
+        Err(CommandError::Syntax)
+    }
+}
+
+pub(super) fn find_keys(args: Args<'_>) -> Vec<(usize, Access)> {
+    let first = options(args).find(|(keyword, _)| *keyword == Keyword::Streams);
+    let first = first.map(|(_, at)| at).filter(|at| (args.len() - at).is_multiple_of(2));
+    let places = first.map_or(0..0, |at| at..at + (args.len() - at) / 2);
+    places.map(|at| (at, Access::Read)).collect()
+}
+
+/// Begins the reply for so many streams.
+pub(super) fn begin_reply(streams: usize, reply: Reply<'_, '_>) {
+    if reply.style() == Style::Resp3 { reply.map(streams) } else { reply.array(streams) }
+}
+
+/// Begins the part for one stream. A list of entries follows.
+pub(super) fn begin_stream(key: &[u8], reply: Reply<'_, '_>) {
+    if reply.style() != Style::Resp3 {
+        reply.array(2);
+    }
+    reply.bulk(key);
+}
+
+/// Each option, and where its values begin. It ends at a word that is none, or lacks values.
+fn options(args: Args<'_>) -> impl Iterator<Item = (Keyword, usize)> {
+    const ALL: [(&str, Keyword, usize); 5] = [
+        ("block", Keyword::Block, 1),
+        ("count", Keyword::Count, 1),
+        ("group", Keyword::Group, 2),
+        ("noack", Keyword::NoAck, 0),
+        ("streams", Keyword::Streams, 1),
+    ];
+    let mut at = 1;
+    std::iter::from_fn(move || {
+        let (_, keyword, values) = ALL.into_iter().find(|(text, ..)| is(word(args, at), text))?;
+        let first = at + 1;
+        at = first + values;
+        (at <= args.len()).then_some((keyword, first))
+    })
+}
+
+/// In milliseconds. None is no limit.
+fn timeout<'a>(tx: &Tx<'_>, text: &[u8]) -> Checked<'a, Option<u64>> {
+    let ms = integer(text).ok_or(Fixed("ERR timeout is not an integer or out of range"))?;
+    let ms = u64::try_from(ms).map_err(|_| Fixed("ERR timeout is negative"))?;
+    i64::try_from(ms.saturating_add(tx.wall_ms))
+        .map_err(|_| Fixed("ERR timeout is out of range"))?;
+    Ok((ms > 0).then_some(ms))
+}

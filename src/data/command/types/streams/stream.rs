@@ -1,0 +1,187 @@
+//! Reads a stream. Whatever it counts is the difference of two ranks, so nothing here goes through more than it returns.
+
+use std::ops::{Range, RangeInclusive};
+
+use super::{
+    entries::Shapes,
+    fields::{ID_START, Reader, Writer},
+    id::Id,
+    layout::{Consumer, Facts, GROUP, Group, Part, Pending},
+    progress::Summary,
+};
+use crate::{
+    command::types::words::Checked,
+    store::{Key, sequence::Sequence, strong::Kind},
+    tx::Tx,
+};
+
+pub(super) const ALL_IDS: RangeInclusive<Id> = Id::MIN..=Id::MAX;
+
+/// One that does not exist has no elements, and reads like a new one.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Stream<'a> {
+    pub(super) all: Sequence<'a>,
+}
+
+/// The stream and its entries.
+impl<'a> Stream<'a> {
+    /// Looks it up where Redis counts a hit or a miss.
+    #[inline]
+    pub(super) fn read<'e>(tx: &'a mut Tx<'_>, key: Key<'_>) -> Checked<'e, Self> {
+        let held = tx.read_collection(key, Kind::Stream)?;
+        Ok(Self { all: held.map(|held| held.elements).unwrap_or_default() })
+    }
+
+    #[inline]
+    pub(super) fn to_change<'e>(tx: &'a mut Tx<'_>, key: Key<'_>) -> Checked<'e, Self> {
+        let held = tx.collection(key, Kind::Stream)?;
+        Ok(Self { all: held.map(|held| held.elements).unwrap_or_default() })
+    }
+
+    /// One that the command has looked up before.
+    #[inline]
+    pub(super) fn again(tx: &'a Tx<'_>, key: Key<'_>) -> Self {
+        Self { all: tx.peek(key).map(|held| held.elements).unwrap_or_default() }
+    }
+
+    pub(super) fn exists(self) -> bool {
+        !self.all.is_empty()
+    }
+
+    /// Its facts, in which the last id is up to date.
+    #[inline]
+    pub(super) fn facts(self) -> Facts {
+        let facts = Facts::read(self.all.get(0).unwrap_or_default());
+        Facts { last_id: facts.last_id.max(self.top_id()), ..facts }
+    }
+
+    /// That of the last entry; 0-0 without one.
+    #[inline]
+    pub(super) fn top_id(self) -> Id {
+        let last = self.all.iter().next_back().filter(|last| last.first() >= Some(&ID_START));
+        last.map_or(Id::MIN, |entry| Reader(entry).id())
+    }
+
+    pub(super) fn summary(self) -> Summary {
+        let (Facts { last_id, max_deleted_id, removed, .. }, entries) =
+            (self.facts(), self.entries());
+        let first_id = Reader(self.all.get(entries.start).unwrap_or_default()).id();
+        let len = entries.len() as u64;
+        Summary { len, added: removed.saturating_add(len), first_id, last_id, max_deleted_id }
+    }
+
+    #[inline]
+    pub(super) fn shapes(self) -> Shapes<'a> {
+        Shapes::of(self.all)
+    }
+
+    /// The ranks of all entries.
+    #[inline]
+    pub(super) fn entries(self) -> Range<usize> {
+        self.all.rank_of(&[ID_START])..self.all.len()
+    }
+
+    /// The ranks of the entries with these ids.
+    #[inline]
+    pub(super) fn entries_in(self, ids: RangeInclusive<Id>) -> Range<usize> {
+        let rank = |id| self.all.rank_of(&Writer::new().id(id));
+        let start = rank(*ids.start());
+        start..ids.end().next().map_or(self.all.len(), rank).max(start)
+    }
+
+    /// The ranks of at most `most` entries behind an id.
+    pub(super) fn entries_behind(self, id: Id, most: usize) -> Range<usize> {
+        let all = id.next().map_or(0..0, |first| self.entries_in(first..=Id::MAX));
+        all.start..all.start + all.len().min(most)
+    }
+
+    pub(super) fn entry(self, id: Id) -> Option<&'a [u8]> {
+        self.all.find(&Writer::new().id(id)).1
+    }
+
+    /// The ranks of the elements that begin with some whole fields.
+    pub(super) fn ranks(self, start: &[u8]) -> Range<usize> {
+        let mut end = start.to_vec();
+        while end.pop_if(|last| *last == u8::MAX).is_some() {}
+        end.last_mut().into_iter().for_each(|last| *last += 1);
+        self.all.rank_of(start)..self.all.rank_of(&end)
+    }
+
+    /// What follows the key in its element.
+    fn value(self, key: &[u8]) -> Option<Reader<'a>> {
+        self.all.find(key).1.map(|element| Reader::behind(element, key.len()))
+    }
+
+    /// What follows `start` in each element that begins with it.
+    fn values(
+        self,
+        start: &[u8],
+    ) -> impl ExactSizeIterator<Item = Reader<'a>> + DoubleEndedIterator + use<'a> {
+        let size = start.len();
+        self.all.range(self.ranks(start)).map(move |element| Reader::behind(element, size))
+    }
+}
+
+/// Groups.
+impl<'a> Stream<'a> {
+    pub(super) fn group(self, name: &[u8]) -> Option<Group> {
+        self.value(&Group::key(name)).map(Group::read)
+    }
+
+    /// In the order of their names.
+    pub(super) fn groups(self) -> impl ExactSizeIterator<Item = (Vec<u8>, Group)> + use<'a> {
+        self.values(&[GROUP]).map(|mut fields| (fields.name(), Group::read(fields)))
+    }
+
+    pub(super) fn consumer(self, group: Group, name: &[u8]) -> Option<Consumer> {
+        self.value(&group.part(Part::Consumers).name(name)).map(Consumer::read)
+    }
+
+    /// A consumer that asks now. It is a new one if the group has none of that name.
+    pub(super) fn visitor(self, group: Group, name: &[u8], seen_ms: u64) -> Consumer {
+        if let Some(consumer) = self.consumer(group, name) {
+            return Consumer { seen_ms, ..consumer };
+        }
+        let last = self.values(&group.part(Part::Names)).next_back();
+        Consumer { number: last.map_or(0, |mut last| last.number() + 1), seen_ms, active_ms: None }
+    }
+
+    /// In the order of their names.
+    pub(super) fn consumers(
+        self,
+        group: Group,
+    ) -> impl ExactSizeIterator<Item = (Vec<u8>, Consumer)> + use<'a> {
+        let all = self.values(&group.part(Part::Consumers));
+        all.map(|mut fields| (fields.name(), Consumer::read(fields)))
+    }
+
+    pub(super) fn owner_name(self, group: Group, pending: Pending) -> &'a [u8] {
+        self.value(&group.part(Part::Names).number(pending.owner)).unwrap_or_default().word()
+    }
+
+    pub(super) fn pending(self, group: Group, id: Id) -> Option<Pending> {
+        self.value(&group.part(Part::Pending).id(id)).map(|value| Pending::read(id, value))
+    }
+
+    /// The pending entries with these ids, of a group or of one of its consumers.
+    pub(super) fn pending_in(
+        self,
+        group: Group,
+        owner: Option<Consumer>,
+        ids: RangeInclusive<Id>,
+    ) -> impl ExactSizeIterator<Item = Pending> + DoubleEndedIterator + use<'a> {
+        let start =
+            owner.map_or_else(|| group.part(Part::Pending), |owner| group.owned_by(owner.number));
+        let (size, first) = (start.len(), self.all.rank_of(&start.clone().id(*ids.start())));
+        let end = self.ranks(&start.id(*ids.end())).end;
+        self.all.range(first..end.max(first)).map(move |element| {
+            let mut fields = Reader::behind(element, size);
+            let id = fields.id();
+            owner.and_then(|_| self.pending(group, id)).unwrap_or_else(|| Pending::read(id, fields))
+        })
+    }
+
+    pub(super) fn pending_count(self, group: Group, owner: Option<Consumer>) -> usize {
+        self.pending_in(group, owner, ALL_IDS).len()
+    }
+}

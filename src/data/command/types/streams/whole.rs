@@ -1,0 +1,196 @@
+//! A stream as plain values, for those who read and write Redis' own formats.
+
+use super::{
+    changes::Changes,
+    entries::Shapes,
+    fields::Writer,
+    id::Id,
+    layout::{Consumer, Facts, Group, Pending, STREAM},
+    stream::{ALL_IDS, Stream},
+};
+use crate::store::{
+    sequence::Edit,
+    strong::{Collection, Head},
+};
+use base::record::KEY_SIZE_MAX;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Whole {
+    /// In the order of their ids.
+    pub(crate) entries: Vec<WholeEntry>,
+    pub(crate) last_id: Id,
+    pub(crate) max_deleted_id: Id,
+    pub(crate) entries_added: u64,
+    pub(crate) groups: Vec<WholeGroup>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct WholeEntry {
+    pub(crate) id: Id,
+    /// Names and values; at least one.
+    pub(crate) fields: Vec<(Vec<u8>, Vec<u8>)>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct WholeGroup {
+    pub(crate) name: Vec<u8>,
+    pub(crate) last_id: Id,
+    /// None where Redis has -1.
+    pub(crate) entries_read: Option<u64>,
+    pub(crate) consumers: Vec<WholeConsumer>,
+}
+
+/// Times are Unix milliseconds.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct WholeConsumer {
+    pub(crate) name: Vec<u8>,
+    pub(crate) seen_ms: u64,
+    /// None where Redis has -1.
+    pub(crate) active_ms: Option<u64>,
+    /// The pending entries of a group are those of its consumers.
+    pub(crate) pending: Vec<WholePending>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct WholePending {
+    pub(crate) id: Id,
+    pub(crate) delivered_ms: u64,
+    pub(crate) deliveries: u64,
+}
+
+/// Groups and consumers come in the order of their names, pending entries in that of their ids.
+#[must_use]
+pub(crate) fn whole(collection: Collection<'_>) -> Whole {
+    let stream = Stream { all: collection.elements };
+    let (summary, shapes) = (stream.summary(), stream.shapes());
+    let entries = stream.all.range(stream.entries()).map(|element| {
+        let entry = shapes.entry(element);
+        let fields = entry.fields().map(|(name, value)| (name.to_vec(), value.to_vec()));
+        WholeEntry { id: entry.id, fields: fields.collect() }
+    });
+    let groups = stream.groups().map(|(name, group)| {
+        let consumers = stream.consumers(group).map(|(name, consumer)| {
+            let pending = stream.pending_in(group, Some(consumer), ALL_IDS).map(|pending| {
+                let Pending { id, delivered_ms, deliveries, .. } = pending;
+                WholePending { id, delivered_ms, deliveries }
+            });
+            let Consumer { seen_ms, active_ms, .. } = consumer;
+            WholeConsumer { name, seen_ms, active_ms, pending: pending.collect() }
+        });
+        let Group { last_id, entries_read, .. } = group;
+        WholeGroup { name, last_id, entries_read, consumers: consumers.collect() }
+    });
+    Whole {
+        entries: entries.collect(),
+        last_id: summary.last_id,
+        max_deleted_id: summary.max_deleted_id,
+        entries_added: summary.added,
+        groups: groups.collect(),
+    }
+}
+
+/// The edit that makes this stream of no elements. Only its entries must be in order.
+///
+/// None if no commands could have made it: entries are out of order, without fields, beyond the last id or more than
+/// were added; a group has a name or a pending id twice; a name is too long.
+#[must_use]
+pub(crate) fn build(whole: &Whole) -> Option<(Head, Edit)> {
+    let Whole { last_id, max_deleted_id, .. } = *whole;
+    let removed = whole.entries_added.checked_sub(whole.entries.len() as u64)?;
+    let mut changes = Changes::default();
+    let next_group = whole.groups.len() as u64;
+    changes.put_facts(Facts { last_id, max_deleted_id, removed, next_group });
+    for (number, group) in (0..).zip(&whole.groups) {
+        put_group(number, group, &mut changes)?;
+    }
+    let (mut edit, mut before) = (changes.edit(Stream::default()), Id::MIN);
+    let mut shapes: Vec<Writer> = Vec::new();
+    for WholeEntry { id, fields } in &whole.entries {
+        require(before < *id && *id <= last_id && !fields.is_empty())?;
+        let fields = fields.iter().map(|(name, value)| (&name[..], &value[..]));
+        let shape =
+            Shapes::read(shapes.iter().map(|shape| &shape[..])).push(*id, fields, &mut edit);
+        shapes.extend(shape);
+        before = *id;
+    }
+    Some((STREAM, edit))
+}
+
+fn put_group(number: u64, whole: &WholeGroup, changes: &mut Changes) -> Option<()> {
+    let group = Group { number, last_id: whole.last_id, entries_read: whole.entries_read };
+    require(whole.name.len() <= KEY_SIZE_MAX && changes.put_group(&whole.name, group))?;
+    for (owner, WholeConsumer { name, seen_ms, active_ms, pending }) in (0..).zip(&whole.consumers)
+    {
+        let consumer = Consumer { number: owner, seen_ms: *seen_ms, active_ms: *active_ms };
+        require(name.len() <= KEY_SIZE_MAX && changes.put_consumer(group, name, consumer))?;
+        for WholePending { id, delivered_ms, deliveries } in pending.iter().copied() {
+            let pending = Pending { id, owner, delivered_ms, deliveries };
+            require(changes.put_pending(group, None, pending))?;
+        }
+    }
+    Some(())
+}
+
+fn require(holds: bool) -> Option<()> {
+    holds.then_some(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::sequence::{Sequence, Tree};
+
+    fn sample() -> Whole {
+        let id = |ms| Id { ms, seq: ms % 3 };
+        let field = |ms| (format!("name{}", ms % 40).into_bytes(), vec![0; ms as usize]);
+        let entries = (1..400).map(|ms| WholeEntry { id: id(ms), fields: vec![field(ms)] });
+        let consumer = |n: u64| WholeConsumer {
+            name: n.to_be_bytes().into(),
+            seen_ms: n,
+            active_ms: n.checked_sub(1),
+            pending: vec![WholePending { id: id(n), delivered_ms: n, deliveries: 2 }],
+        };
+        let group = |n: u64| WholeGroup {
+            name: n.to_be_bytes().into(),
+            last_id: id(n),
+            entries_read: n.checked_sub(1),
+            consumers: (0..if n == 255 { 300 } else { 2 }).map(consumer).collect(),
+        };
+        Whole {
+            entries: entries.collect(),
+            last_id: id(500),
+            max_deleted_id: id(450),
+            entries_added: 420,
+            groups: (0..300).map(group).collect(),
+        }
+    }
+
+    #[test]
+    fn a_stream_that_was_built_reads_the_same() {
+        for stream in [Whole::default(), sample()] {
+            let ((head, edit), mut tree) = (build(&stream).unwrap(), Tree::default());
+            edit.steps().iter().for_each(|step| step.apply(&mut tree, &mut Default::default()));
+            assert!(Sequence::Tree(&tree).iter().is_sorted());
+            assert!(whole(Collection { head, elements: Sequence::Tree(&tree) }) == stream);
+        }
+    }
+
+    #[test]
+    fn a_stream_that_contradicts_itself_is_not_built() {
+        let flaws: [fn(&mut Whole); 8] = [
+            |stream| stream.entries.swap(3, 4),
+            |stream| stream.entries[0].id = Id::MIN,
+            |stream| stream.entries[0].fields.clear(),
+            |stream| stream.last_id = Id::MIN,
+            |stream| stream.entries_added = 1,
+            |stream| stream.groups[1].name = vec![0; 8],
+            |stream| stream.groups[0].consumers[1].name = vec![0; 8],
+            |stream| stream.groups[0].consumers[1].pending[0].id = Id::MIN,
+        ];
+        for flaw in flaws {
+            let mut stream = sample();
+            flaw(&mut stream);
+            assert!(build(&stream).is_none());
+        }
+    }
+}

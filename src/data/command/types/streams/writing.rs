@@ -1,0 +1,267 @@
+//! The commands that add and remove entries: XADD, XTRIM, XDEL and XSETID.
+
+use super::{
+    changes::Changes,
+    id::Id,
+    layout::{Facts, STREAM},
+    stream::Stream,
+    words::NO_KEY,
+};
+use crate::{
+    command::{
+        error::CommandError::{self, Fixed},
+        parse::{checked_value, wrong_count},
+        types::words::{Checked, Done, Reply, count, is, key, number, word},
+    },
+    store::sequence::Edit,
+    tx::Tx,
+};
+use base::proto::Args;
+
+/// With `~` Redis removes whole nodes, which by default have at most so many entries and bytes.
+pub(super) const STEP_LEN_MAX: usize = 100;
+const STEP_SIZE_MAX: usize = 4096;
+const DEFAULT_LIMIT: usize = 100 * STEP_LEN_MAX;
+
+const TWO_RULES: &str =
+    "ERR syntax error, MAXLEN and MINID options at the same time are not compatible";
+const LIMIT_ALONE: &str =
+    "ERR syntax error, LIMIT cannot be used without specifying a trimming strategy";
+const LIMIT_EXACT: &str = "ERR syntax error, LIMIT cannot be used without the special ~ option";
+const NO_RULE: &str = "ERR syntax error, XTRIM must be called with a trimming strategy";
+const EXHAUSTED: &str =
+    "ERR The stream has exhausted the last possible ID, unable to add more items";
+const NOT_ABOVE: &str =
+    "ERR The ID specified in XADD is equal or smaller than the target stream top item";
+const BELOW_GIVEN: &str =
+    "ERR The ID specified in XSETID is smaller than the provided max_deleted_entry_id";
+const BELOW_DELETED: &str =
+    "ERR The ID specified in XSETID is smaller than current max_deleted_entry_id";
+const BELOW_TOP: &str = "ERR The ID specified in XSETID is smaller than the target stream top item";
+const BELOW_LEN: &str =
+    "ERR The entries_added specified in XSETID is smaller than the target stream length";
+
+/// Those of XADD and XTRIM.
+#[derive(Clone, Copy, Debug, Default)]
+struct Options {
+    keep: Option<Keep>,
+    is_rough: bool,
+    limit: Option<usize>,
+    must_exist: bool,
+    id: NewId,
+    /// Where the fields begin.
+    end: usize,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Keep {
+    From(Id),
+    Last(usize),
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+enum NewId {
+    #[default]
+    Any,
+    Exactly(Id),
+    InMs(u64),
+}
+
+pub(super) fn xadd<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let options = Options::parse(args, true)?;
+    let fields = args.from(options.end);
+    if fields.is_empty() || fields.len() % 2 == 1 {
+        return Err(wrong_count(args));
+    } else if matches!(options.id, NewId::Exactly(Id::MIN)) {
+        return Err(Fixed("ERR The ID specified in XADD must be greater than 0-0"));
+    }
+    fields.iter().try_for_each(|word| checked_value(word).map(drop))?;
+    let (key, wall_ms, edit) = (key(tx, args, 1)?, tx.wall_ms, &mut Edit::new());
+    let stream = Stream::to_change(tx, key)?;
+    if !stream.exists() {
+        if options.must_exist {
+            reply.null();
+            return Ok(());
+        }
+        edit.push(&[&Facts::default().element()]);
+    }
+    let facts = stream.facts();
+    let id = options.id.behind(facts.last_id, wall_ms)?;
+    let has_new_shape = stream.shapes().push(id, fields.pairs(), edit).is_some();
+    if let Some((first, removed @ 1..)) = options.trimmed(stream, Some(id)) {
+        // The facts of a new stream, and a new shape, have moved the entries.
+        let first = first.max(1) + usize::from(has_new_shape);
+        trim((first, removed), Facts { last_id: id, ..facts }, edit);
+    }
+    tx.edit(key, STREAM, edit);
+    id.write(reply);
+    Ok(())
+}
+
+pub(super) fn xtrim<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let (options, key, edit) = (Options::parse(args, false)?, key(tx, args, 1)?, &mut Edit::new());
+    let stream = Stream::to_change(tx, key)?;
+    let (first, removed) = options.trimmed(stream, None).unwrap_or_default();
+    if removed > 0 {
+        trim((first, removed), stream.facts(), edit);
+    }
+    tx.edit(key, STREAM, edit);
+    count(removed, reply)
+}
+
+fn trim((first, count): (usize, usize), facts: Facts, edit: &mut Edit) {
+    edit.remove(first..first + count);
+    let removed = facts.removed.saturating_add(count as u64);
+    edit.replace(0, &[&Facts { removed, ..facts }.element()]);
+}
+
+pub(super) fn xdel<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let (key, mut changes, mut deleted) = (key(tx, args, 1)?, Changes::default(), 0_usize);
+    let stream = Stream::to_change(tx, key)?;
+    if !stream.exists() {
+        return count(deleted, reply);
+    }
+    let mut facts = stream.facts();
+    for id in args.from(2).iter().map(Id::parse) {
+        let id = id?;
+        if stream.entry(id).is_some() && changes.remove_entry(id) {
+            facts.max_deleted_id = facts.max_deleted_id.max(id);
+            facts.removed = facts.removed.saturating_add(1);
+            deleted += 1;
+        }
+    }
+    if deleted > 0 {
+        changes.put_facts(facts);
+    }
+    let edit = changes.edit(stream);
+    tx.charge(args.len(), 0);
+    tx.edit(key, STREAM, &edit);
+    count(deleted, reply)
+}
+
+pub(super) fn xsetid<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let (last_id, mut added, mut deleted) = (Id::parse(word(args, 2))?, None, Id::MIN);
+    for at in (3..args.len()).step_by(2) {
+        match word(args, at) {
+            _ if at + 1 == args.len() => return Err(CommandError::Syntax),
+            option if is(option, "entriesadded") => {
+                added = Some(unsigned(args, at + 1, "ERR entries_added must be positive")? as u64);
+            }
+            option if is(option, "maxdeletedid") => {
+                deleted = Id::parse(word(args, at + 1))?;
+                if last_id < deleted {
+                    return Err(Fixed(BELOW_GIVEN));
+                }
+            }
+            _ => return Err(CommandError::Syntax),
+        }
+    }
+    let (key, edit) = (key(tx, args, 1)?, &mut Edit::new());
+    let stream =
+        Some(Stream::to_change(tx, key)?).filter(|stream| stream.exists()).ok_or(NO_KEY)?;
+    let (facts, len) = (stream.facts(), stream.entries().len() as u64);
+    if last_id < facts.max_deleted_id {
+        return Err(Fixed(BELOW_DELETED));
+    } else if last_id < stream.top_id() {
+        return Err(Fixed(BELOW_TOP));
+    }
+    let removed = added.map_or(Some(facts.removed), |added| added.checked_sub(len));
+    let removed = removed.ok_or(Fixed(BELOW_LEN))?;
+    let max_deleted_id = if deleted == Id::MIN { facts.max_deleted_id } else { deleted };
+    edit.replace(0, &[&Facts { last_id, max_deleted_id, removed, ..facts }.element()]);
+    tx.edit(key, STREAM, edit);
+    reply.ok();
+    Ok(())
+}
+
+/// The word at `index` as a number. `error` is for a negative one.
+fn unsigned<'a>(args: Args<'_>, index: usize, error: &'static str) -> Checked<'a, usize> {
+    usize::try_from(number(args, index)?).map_err(|_| Fixed(error))
+}
+
+impl Options {
+    /// With `adds` they end with an id.
+    #[inline]
+    fn parse<'a>(args: Args<'_>, adds: bool) -> Checked<'a, Self> {
+        let (mut options, mut at) = (Self::default(), 2);
+        while let Some(option) = args.get(at) {
+            at += 1;
+            let has_value = at < args.len();
+            if has_value && (is(option, "maxlen") || is(option, "minid")) {
+                if options.keep.is_some() {
+                    return Err(Fixed(TWO_RULES));
+                } else if at + 1 < args.len() && matches!(word(args, at), b"~" | b"=") {
+                    (options.is_rough, at) = (word(args, at) == b"~", at + 1);
+                }
+                options.keep = Some(if is(option, "minid") {
+                    Keep::From(Id::parse(word(args, at))?)
+                } else {
+                    Keep::Last(unsigned(args, at, "ERR The MAXLEN argument must be >= 0.")?)
+                });
+                at += 1;
+            } else if has_value && is(option, "limit") {
+                options.limit = Some(unsigned(args, at, "ERR The LIMIT argument must be >= 0.")?);
+                at += 1;
+            } else if !adds {
+                return Err(CommandError::Syntax);
+            } else if is(option, "nomkstream") {
+                options.must_exist = true;
+            } else {
+                options.id = NewId::parse(option)?;
+                break;
+            }
+        }
+        match (options.keep, options.limit) {
+            (None, Some(1..)) => Err(Fixed(LIMIT_ALONE)),
+            (None, _) if !adds => Err(Fixed(NO_RULE)),
+            (_, Some(_)) if !options.is_rough => Err(Fixed(LIMIT_EXACT)),
+            _ => Ok(Self { end: at, ..options }),
+        }
+    }
+
+    /// The rank of the first entry, and how many are to be removed from there once `added` has been added.
+    #[inline]
+    fn trimmed(self, stream: Stream<'_>, added: Option<Id>) -> Option<(usize, usize)> {
+        let (keep, entries) = (self.keep?, stream.entries());
+        let len = entries.len() + usize::from(added.is_some());
+        let excess = match keep {
+            Keep::From(least) => {
+                let kept = stream.entries_in(least..=Id::MAX).len();
+                len - kept - usize::from(added >= Some(least))
+            }
+            Keep::Last(most) => len.saturating_sub(most),
+        };
+        let allowed = match self.limit.unwrap_or(DEFAULT_LIMIT) {
+            limit @ 1.. if self.is_rough => excess.min(limit),
+            _ => excess,
+        };
+        if !self.is_rough || allowed == len {
+            return Some((entries.start, allowed));
+        }
+        let size = stream.all.get(entries.start).map_or(1, <[u8]>::len);
+        let step = (STEP_SIZE_MAX / size.max(1)).clamp(1, STEP_LEN_MAX);
+        Some((entries.start, allowed - allowed % step))
+    }
+}
+
+impl NewId {
+    #[inline]
+    fn parse<'a>(text: &[u8]) -> Checked<'a, Self> {
+        match text {
+            b"*" => Ok(Self::Any),
+            [ms @ .., b'-', b'*'] if !ms.contains(&b'-') => Ok(Self::InMs(Id::parse(ms)?.ms)),
+            _ => Id::parse(text).map(Self::Exactly),
+        }
+    }
+
+    #[inline]
+    fn behind<'a>(self, last: Id, wall_ms: u64) -> Checked<'a, Id> {
+        let next = last.next().ok_or(Fixed(EXHAUSTED))?;
+        let id = match self {
+            Self::Any => next.max(Id { ms: wall_ms, seq: 0 }),
+            Self::Exactly(id) => id,
+            Self::InMs(ms) => Id { ms, seq: if ms == next.ms { next.seq } else { 0 } },
+        };
+        if id < next { Err(Fixed(NOT_ABOVE)) } else { Ok(id) }
+    }
+}
