@@ -1,0 +1,144 @@
+//! The commands that go through whole strings: BITOP and BITPOS.
+
+use std::ops::Range;
+
+use crate::{
+    command::{
+        error::CommandError::{self, Fixed},
+        types::words::{Checked, Done, Reply, count, is, key, number, word},
+    },
+    store::Key,
+    tx::Tx,
+};
+use base::proto::Args;
+
+/// So many bytes are compared at once.
+const BLOCK_SIZE: usize = 64;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Operator {
+    And,
+    Not,
+    Or,
+    Xor,
+}
+
+pub(super) fn bitop<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let operator = Operator::parse(word(args, 1))?;
+    if operator == Operator::Not && args.len() > 4 {
+        return Err(Fixed("ERR BITOP NOT must be called with a single source key."));
+    }
+    let (target, mut size, mut total) = (key(tx, args, 2)?, 0, 0_usize);
+    for at in 3..args.len() {
+        let own = tx.read_part(key(tx, args, at)?)?.map_or(0, |held| held.value.len());
+        (size, total) = (size.max(own), total.saturating_add(own));
+    }
+    tx.take_on(0, total)?;
+    let mut result = Vec::with_capacity(size);
+    for at in 3..args.len() {
+        let source = tx.get(key(tx, args, at)?)?.map_or(&[][..], |held| held.value);
+        operator.combine(&mut result, source, at == 3);
+    }
+    result.resize(size, 0);
+    store(tx, target, &result);
+    count(size, reply)
+}
+
+/// Logs only what differs if the key holds a string without expiry that is not longer.
+fn store(tx: &mut Tx<'_>, key: Key<'_>, new: &[u8]) {
+    if new.is_empty() {
+        tx.delete(key);
+        return;
+    }
+    let held = tx.get(key).ok().flatten().filter(|held| held.expires_at_ms.is_none());
+    let changed = held.and_then(|held| Some((held.value.len(), difference(held.value, new)?)));
+    match changed.filter(|(_, part)| part.len() <= new.len() / 2) {
+        Some((size, part)) => tx.splice((key, size), part.start, &new[part]),
+        None => tx.put(key, new, None),
+    }
+}
+
+/// A part of `new` that makes it of `old`. It is never empty, so that WATCH notices. None if `old` is longer.
+fn difference(old: &[u8], new: &[u8]) -> Option<Range<usize>> {
+    let blocks = || old.chunks(BLOCK_SIZE).zip(new.chunks(BLOCK_SIZE));
+    let is_same = |(old, new): &(&[u8], &[u8])| old == new;
+    let start = (blocks().take_while(is_same).count() * BLOCK_SIZE).min(new.len() - 1);
+    let end = match new.len().checked_sub(old.len())? {
+        0 => (blocks().len() - blocks().rev().take_while(is_same).count()) * BLOCK_SIZE,
+        _ => new.len(),
+    };
+    Some(start..end.clamp(start + 1, new.len()))
+}
+
+impl Operator {
+    fn parse<'a>(text: &[u8]) -> Checked<'a, Self> {
+        let all = [("and", Self::And), ("not", Self::Not), ("or", Self::Or), ("xor", Self::Xor)];
+        let found = all.into_iter().find(|(name, _)| is(text, name));
+        found.map(|(_, operator)| operator).ok_or(CommandError::Syntax)
+    }
+
+    /// Both are taken to go on with zeros, so the work is no more than the size of `source`.
+    fn combine(self, result: &mut Vec<u8>, source: &[u8], is_first: bool) {
+        let (common, more) = source.split_at(source.len().min(result.len()));
+        let pairs = result.iter_mut().zip(common);
+        match self {
+            Self::And => pairs.for_each(|(byte, other)| *byte &= other),
+            Self::Not => return result.extend(source.iter().map(|byte| !byte)),
+            Self::Or => pairs.for_each(|(byte, other)| *byte |= other),
+            Self::Xor => pairs.for_each(|(byte, other)| *byte ^= other),
+        }
+        if self == Self::And && !is_first {
+            result.truncate(source.len());
+        } else {
+            result.extend_from_slice(more);
+        }
+    }
+}
+
+pub(super) fn bitpos<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let wants_one = match number(args, 2)? {
+        bit @ (0 | 1) => bit == 1,
+        _ => return Err(Fixed("ERR The bit argument must be 1 or 0.")),
+    };
+    let start = match args.len() {
+        3 => 0,
+        4..=6 => number(args, 3)?,
+        _ => return Err(CommandError::Syntax),
+    };
+    let unit = match args.get(5) {
+        Some(unit) if is(unit, "bit") => 1,
+        Some(unit) if !is(unit, "byte") => return Err(CommandError::Syntax),
+        _ => 8,
+    };
+    let end = (args.len() > 4).then(|| number(args, 4)).transpose()?;
+    let Some(value) = tx.read_part(key(tx, args, 1)?)?.map(|held| held.value) else {
+        reply.integer(if wants_one { -1 } else { 0 });
+        return Ok(());
+    };
+    let places = value.len() * 8 / unit;
+    let place = |at: i64| if at < 0 { (at + places as i64).max(0) } else { at } as usize;
+    let bits = place(start).min(places) * unit..(place(end.unwrap_or(-1)) + 1).min(places) * unit;
+    // Without an end, the zeros behind the string count.
+    let behind = (!wants_one && end.is_none() && !bits.is_empty()).then_some(bits.end);
+    let found = find(value, bits.clone(), wants_one).or(behind);
+    tx.charge(0, found.unwrap_or(bits.end).saturating_sub(bits.start) / 8);
+    reply.integer(found.map_or(-1, |at| at as i64));
+    Ok(())
+}
+
+/// The first such bit among some, all of which are in the string.
+fn find(value: &[u8], bits: Range<usize>, wants_one: bool) -> Option<usize> {
+    let (first, other) = (bits.start / 8, if wants_one { 0 } else { u8::MAX });
+    let (head, rest) = value.get(first..bits.end.div_ceil(8))?.split_first()?;
+    let (at, wanted) = match (head ^ other) & (u8::MAX >> (bits.start % 8)) {
+        0 => {
+            let blocks = rest.as_chunks().0.iter();
+            let skipped = blocks.take_while(|block| **block == [other; BLOCK_SIZE]).count();
+            let mut bytes = rest.iter().enumerate().skip(skipped * BLOCK_SIZE);
+            let (at, byte) = bytes.find(|(_, byte)| **byte != other)?;
+            (first + 1 + at, byte ^ other)
+        }
+        wanted => (first, wanted),
+    };
+    Some(at * 8 + wanted.leading_zeros() as usize).filter(|found| *found < bits.end)
+}
