@@ -42,6 +42,9 @@ struct Delivery<'a> {
     wall_ms: u64,
 }
 
+/// Each key, and the id behind which pending entries are asked for; none for new entries.
+type Asked<'a> = SmallVec<[(Key<'a>, Option<Id>); 2]>;
+
 /// What one stream answers.
 #[derive(Debug)]
 enum Delivered {
@@ -81,12 +84,7 @@ pub(super) fn xreadgroup<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
 }
 
 impl<'a> Delivery<'a> {
-    /// Returns each key, and the id behind which pending entries are asked for; none for new entries.
-    fn check(
-        self,
-        tx: &mut Tx<'_>,
-        request: Request<'a>,
-    ) -> Checked<'a, SmallVec<[(Key<'a>, Option<Id>); 2]>> {
+    fn check(self, tx: &mut Tx<'_>, request: Request<'a>) -> Checked<'a, Asked<'a>> {
         let (mut asked, mut work, mut met) = (SmallVec::new(), Work::default(), BTreeSet::new());
         for (at, id) in request.ids.iter().enumerate() {
             let key = key(tx, request.keys, at)?;

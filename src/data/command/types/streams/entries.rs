@@ -1,7 +1,7 @@
 //! Entries, and the shapes that spare them the names of their fields.
 //!
-//! The entries of a stream mostly have the same fields. The first few lists of names that a stream meets become its shapes,
-//! and stay for as long as the stream. An entry that fits none holds its own names.
+//! The entries of a stream mostly have the same fields. The first few lists of names that a stream meets become its
+//! shapes, and stay for as long as the stream. An entry that fits none holds its own names.
 
 use smallvec::SmallVec;
 

@@ -13,8 +13,8 @@
 //!   id                               0, how many fields, each name and value as a word
 //! ```
 //! The first element is always there, so a stream without entries exists. Shape n has rank n. An id begins with a byte
-//! above 127, so the entries come last, and XADD is one push: the stream's last id and its count of added entries follow
-//! from the first element and the entries.
+//! above 127, so the entries come last, and XADD is one push: the stream's last id and its count of added entries
+//! follow from the first element and the entries.
 
 mod changes;
 mod entries;
@@ -82,14 +82,16 @@ pub(in crate::command) const ROWS: &[Spec] = rows! { Stream
         "XACK key group id [id ...]" "Acknowledge entries and return how many were pending"
         pending::xack;
     "xpending" -3 [1 0 1 Read] "readonly" "stream"
-        "XPENDING key group [filter]" "Sum up the pending entries, or list them by: [IDLE ms] start end count [consumer]"
+        "XPENDING key group [filter]"
+        "Sum up the pending entries, or list them by: [IDLE ms] start end count [consumer]"
         pending::xpending;
     "xclaim" -6 [1 0 1 Change] "write fast" "stream"
         "XCLAIM key group consumer ms id ..."
         "Take over entries that are idle so long; options: IDLE, TIME, RETRYCOUNT, FORCE, JUSTID, LASTID"
         claiming::xclaim;
     "xautoclaim" -6 [1 0 1 Remove] "write fast" "stream"
-        "XAUTOCLAIM key group consumer ms start" "Like XCLAIM for the pending entries from an ID on; options: COUNT, JUSTID"
+        "XAUTOCLAIM key group consumer ms start"
+        "Like XCLAIM for the pending entries from an ID on; options: COUNT, JUSTID"
         claiming::xautoclaim;
     "xinfo" -2 [] "" ""
         "XINFO subcommand [argument ...]" "Describe a stream, its groups or their consumers; see XINFO HELP";
@@ -101,7 +103,8 @@ const BEHIND_XGROUP: &[&[Spec]] = &[HELP, XINFO];
 
 const XGROUP: &[Spec] = rows! { Stream
     "xgroup|create" -5 [2 0 1 Append] "write denyoom" "stream"
-        "XGROUP CREATE key group id|$ [MKSTREAM] [ENTRIESREAD n]" "Create a group that delivers the entries behind an ID"
+        "XGROUP CREATE key group id|$ [MKSTREAM] [ENTRIESREAD n]"
+        "Create a group that delivers the entries behind an ID"
         groups::create;
     "xgroup|createconsumer" 5 [2 0 1 Append] "write denyoom" "stream"
         "XGROUP CREATECONSUMER key group consumer" "Create a consumer and return whether it is new"

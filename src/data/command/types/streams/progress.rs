@@ -1,7 +1,7 @@
 //! How far a group has come, in entries: `entries-read` and `lag`, by the rules of Redis 7.2.
 //!
-//! A stream counts the entries that were ever added, but does not number them. So the count up to an id is known only at
-//! the two ends of the stream, or by counting along from there while no entry ahead has been deleted.
+//! A stream counts the entries that were ever added, but does not number them. So the count up to an id is known only
+//! at the two ends of the stream, or by counting along from there while no entry ahead has been deleted.
 
 use super::{id::Id, layout::Group};
 

@@ -1,4 +1,4 @@
-//! Reads a stream. Whatever it counts is the difference of two ranks, so nothing here goes through more than it returns.
+//! Reads a stream. A count is the difference of two ranks, so nothing here goes through more than it returns.
 
 use std::ops::{Range, RangeInclusive};
 

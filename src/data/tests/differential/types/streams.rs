@@ -25,7 +25,8 @@ macro_rules! growing {
         XREAD [read] STREAMS <k> <from>;XREAD [read] STREAMS <k> <k> <from> <from>;\
         XGROUP CREATE <k> <group> <from> [create];XGROUP CREATE <k> <group> 0 MKSTREAM;XGROUP SETID <k> <group> <id>;\
         XGROUP <rare>;XGROUP CREATECONSUMER <k> <group> <consumer>;\
-        XREADGROUP GROUP <group> <consumer> [read] STREAMS <k> >;XREADGROUP GROUP <group> <consumer> COUNT 2 STREAMS <k> >;\
+        XREADGROUP GROUP <group> <consumer> [read] STREAMS <k> >;\
+        XREADGROUP GROUP <group> <consumer> COUNT 2 STREAMS <k> >;\
         XREADGROUP GROUP <group> <consumer> [read] STREAMS <k> <next>;\
         XREADGROUP [read] GROUP <group> <consumer> STREAMS <k> <k> <next> <next>;\
         XACK <k> <group> <id> [known*];XPENDING <k> <group>;XPENDING <k> <group> <bound> <bound> <n> [consumer];\
