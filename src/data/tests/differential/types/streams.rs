@@ -40,6 +40,7 @@ macro_rules! growing {
 const ALL: &str = concat!(
     growing!(),
     ";XADD <k> <trim> <new> <fields>;XTRIM <k> <trim>;XDEL <k> <id> [known];XSETID <k> <id> [setid];\
+    XSETID <k> <ahead> [setid];\
     XGROUP SETID <k> <group> <from> ENTRIESREAD <n>;XGROUP CREATE <k> <group> <id> ENTRIESREAD <n>"
 );
 const WHOLE: &str = "XINFO STREAM <k> FULL COUNT 0";
@@ -51,6 +52,7 @@ thread_local! {
 
 fn word(name: &str, rng: &mut Rng) -> String {
     match name {
+        "ahead" => CLOCK.replace(CLOCK.get() + 1).to_string() + "-999",
         "auto" => of("COUNT <n>|count 1|JUSTID|justid|COUNT 576460752303423488|other", rng),
         "bound" if rng.below(4) == 0 => "(".to_owned() + &word("known", rng),
         "bound" => of("-|-|-|+|+|+|<id>|<id>|<id>|(0-0|(-|(", rng),
