@@ -4,7 +4,7 @@
 //! name is refused, so that a misspelled `-flushal` does not pass for a ban.
 
 const COMMANDS: &str = "\
-    asking bitfield bitfield_ro bitop bitpos blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin \
+    asking blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin \
     client|capa client|import-source client|pause cluster|addslots cluster|addslotsrange cluster|bumpepoch \
     cluster|count-failure-reports cluster|delslots cluster|delslotsrange cluster|failover cluster|flushslots \
     cluster|forget cluster|meet cluster|migration cluster|myshardid cluster|replicas cluster|replicate \
@@ -22,9 +22,8 @@ const COMMANDS: &str = "\
     sintercard sinterstore sismember slaveof smembers smismember smove sort sort_ro spop spublish \
     srandmember srem sscan ssubscribe subscribe sunion sunionstore sunsubscribe sync trimslots \
     unsubscribe vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim \
-    xack xackdel xadd xautoclaim xcfgset xclaim xdel xdelex xgroup xgroup|create xgroup|createconsumer \
-    xgroup|delconsumer xgroup|destroy xgroup|help xgroup|setid xinfo xinfo|consumers xinfo|groups xinfo|help \
-    xinfo|stream xlen xpending xrange xread xreadgroup xrevrange xsetid xtrim zadd zcard zcount zdiff \
+    xackdel xcfgset xdelex \
+    zadd zcard zcount zdiff \
     zdiffstore zincrby zinter zintercard zinterstore zlexcount zmpop zmscore zpopmax zpopmin zrandmember \
     zrange zrangebylex zrangebyscore zrangestore zrank zrem zremrangebylex zremrangebyrank zremrangebyscore \
     zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan zscore zunion zunionstore";
