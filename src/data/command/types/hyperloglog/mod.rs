@@ -1,3 +1,32 @@
-//! To be written.
+//! HyperLogLog: an estimate of the number of different elements, in a string that has Redis' format.
+//!
+//! ```text
+//!   "HYLL", encoding u8 (0 dense, 1 sparse), three unused bytes
+//!   cached count u64 little-endian; it is stale if its highest bit is set
+//!   dense    16,384 registers of 6 bits, from the lowest bit of the first byte on
+//!   sparse   runs of registers    00nnnnnn             n + 1 zeros
+//!                                 01nnnnnn nnnnnnnn    n + 1 zeros
+//!                                 1vvvvvnn             n + 1 times the value v + 1
+//! ```
+//! PFCOUNT uses a cached count but never writes one, so that it is a read and a follower can answer it.
 
-pub(in crate::command) const ROWS: &[crate::command::spec::Spec] = &[];
+mod commands;
+mod estimate;
+mod sketch;
+
+use crate::command::spec::{Spec, rows};
+
+pub(in crate::command) const ROWS: &[Spec] = rows! { HyperLogLog
+    "pfadd" -2 [1 0 1 Append] "write denyoom fast" "hyperloglog"
+        "PFADD key [element ...]" "Add elements to a HyperLogLog and return 1 if it has changed"
+        commands::pfadd;
+    "pfcount" -2 [1 -1 1 Read] "readonly" "hyperloglog"
+        "PFCOUNT key [key ...]" "Estimate how many different elements were added to these keys"
+        commands::pfcount;
+    "pfmerge" -2 [1 0 1 Update, 2 -1 1 Read] "write denyoom" "hyperloglog"
+        "PFMERGE destination [source ...]" "Add all that the sources have counted to the destination"
+        commands::pfmerge;
+    "pfdebug" 3 [2 0 1 Update] "write denyoom admin" "hyperloglog"
+        "PFDEBUG subcommand key" "Inspect a HyperLogLog: ENCODING, DECODE, GETREG or TODENSE"
+        commands::pfdebug;
+};

@@ -1,0 +1,149 @@
+//! PFADD, PFCOUNT, PFMERGE and PFDEBUG.
+
+use smallvec::SmallVec;
+
+use super::{
+    estimate::{self, REGISTERS},
+    sketch::{DENSE_SIZE, Registers, Run, STALE, STALE_AT, Sketch},
+};
+use crate::{
+    command::{
+        error::CommandError::{self, Fixed},
+        types::words::{Checked, Done, Reply, checked_key, count, is, key, word},
+    },
+    store::Key,
+    tx::Tx,
+};
+use base::proto::Args;
+
+/// If more registers of a dense string change, all of it is logged.
+const PATCHES_MAX: usize = 64;
+/// To hash an element and sort it in takes as long as to go through so many.
+const ELEMENT_COST: usize = 4;
+/// To merge or count the registers of a key takes as long as to go through so many elements.
+const KEY_COST: usize = 256;
+
+pub(super) fn pfadd<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let key = key(tx, args, 1)?;
+    tx.take_on(args.len() * ELEMENT_COST, args.size())?;
+    let held = tx.get_part(key)?;
+    let sketch = held.map_or(Ok(Sketch::EMPTY), |held| Sketch::of(held.value))?;
+    let (is_new, end) = (held.is_none(), held.and_then(|held| held.expires_at_ms));
+    let seen = args.from(2).iter().map(estimate::observe);
+    let mut wanted: SmallVec<[_; 16]> =
+        seen.filter(|seen| !sketch.is_dense() || sketch.patch(*seen).is_some()).collect();
+    wanted.sort_unstable();
+    let bytes = if wanted.is_empty() {
+        is_new.then(|| sketch.bytes().to_vec())
+    } else if !sketch.is_dense() {
+        let (bytes, size) = (sketch.raised(&wanted)?, sketch.bytes().len());
+        tx.charge(size / KEY_COST, size);
+        bytes
+    } else if wanted.len() > PATCHES_MAX {
+        let registers = &mut [0; REGISTERS];
+        wanted.iter().for_each(|(index, value)| registers[*index] = *value);
+        sketch.merge_into(registers)?;
+        Some(sketch.dense_with(registers))
+    } else {
+        patch(tx, key, &wanted)?;
+        return count(true, reply);
+    };
+    bytes.iter().for_each(|bytes| tx.put(key, bytes, end));
+    count(bytes.is_some(), reply)
+}
+
+/// Raises registers of a dense string, and logs only their bytes.
+fn patch<'a>(tx: &mut Tx<'_>, key: Key<'_>, wanted: &[(usize, u8)]) -> Done<'a> {
+    for seen in wanted {
+        let Some(held) = tx.get_part(key)? else { break };
+        let sketch = Sketch::of(held.value)?;
+        let (mark, patch) = (sketch.bytes()[STALE_AT], sketch.patch(*seen));
+        if mark & STALE == 0 {
+            tx.splice((key, DENSE_SIZE), STALE_AT, &[mark | STALE]);
+        }
+        patch.iter().for_each(|(at, bytes)| tx.splice((key, DENSE_SIZE), *at, bytes));
+    }
+    Ok(())
+}
+
+pub(super) fn pfcount<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    tx.take_on((args.len() - 1) * KEY_COST, 0)?;
+    let estimate = if args.len() == 2 {
+        let key = key(tx, args, 1)?;
+        tx.read_part(key)?.map_or(Ok(0), |held| Sketch::of(held.value)?.count())?
+    } else {
+        let (registers, mut histogram) = (&mut [0; REGISTERS], [0; 64]);
+        merge(tx, args.from(1), registers)?;
+        registers.iter().for_each(|value| histogram[usize::from(*value)] += 1);
+        estimate::count(&histogram)
+    };
+    reply.integer(estimate);
+    Ok(())
+}
+
+pub(super) fn pfmerge<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let (target, registers) = (key(tx, args, 1)?, &mut [0; REGISTERS]);
+    tx.take_on(args.len() * KEY_COST, 0)?;
+    let is_dense = merge(tx, args.from(1), registers)?;
+    let held = tx.get_part(target)?;
+    let sketch = held.map_or(Ok(Sketch::EMPTY), |held| Sketch::of(held.value))?;
+    let bytes = if is_dense {
+        sketch.dense_with(registers)
+    } else {
+        let runs = registers.chunk_by(u8::eq).map(|same| Run { value: same[0], len: same.len() });
+        sketch.with_runs(&Vec::from_iter(runs))
+    };
+    let end = held.and_then(|held| held.expires_at_ms);
+    tx.put(target, &bytes, end);
+    reply.ok();
+    Ok(())
+}
+
+/// Raises the registers to those of each key. Returns whether one of them is dense.
+fn merge<'a>(tx: &mut Tx<'_>, keys: Args<'a>, registers: &mut Registers) -> Checked<'a, bool> {
+    let mut is_dense = false;
+    for key in keys.iter() {
+        if let Some(held) = tx.read_part(tx.key(checked_key(key)?))? {
+            let sketch = Sketch::of(held.value)?;
+            sketch.merge_into(registers)?;
+            is_dense |= sketch.is_dense();
+        }
+    }
+    Ok(is_dense)
+}
+
+pub(super) fn pfdebug<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let (what, key) = (word(args, 1), key(tx, args, 2)?);
+    tx.take_on(if is(what, "encoding") { 0 } else { REGISTERS }, 0)?;
+    let held = tx.get_part(key)?.ok_or(Fixed("ERR The specified key does not exist"))?;
+    let (sketch, end) = (Sketch::of(held.value)?, held.expires_at_ms);
+    let is_dense = sketch.is_dense();
+    if is(what, "encoding") {
+        reply.simple(if is_dense { "dense" } else { "sparse" });
+    } else if is(what, "decode") {
+        if is_dense {
+            return Err(Fixed("ERR HLL encoding is not sparse"));
+        }
+        let shown = sketch.runs()?.map(|Run { value, len }| match (value, len) {
+            (0, ..=64) => format!("z:{len}"),
+            (0, _) => format!("Z:{len}"),
+            _ => format!("v:{value},{len}"),
+        });
+        reply.bulk(Vec::from_iter(shown).join(" ").as_bytes());
+    } else if is(what, "getreg") || is(what, "todense") {
+        let registers = &mut [0; REGISTERS];
+        sketch.merge_into(registers)?;
+        if !is_dense {
+            let bytes = sketch.dense_with(registers);
+            tx.put(key, &bytes, end);
+        }
+        if is(what, "todense") {
+            return count(!is_dense, reply);
+        }
+        reply.array(REGISTERS);
+        registers.iter().for_each(|value| reply.integer((*value).into()));
+    } else {
+        return Err(CommandError::Word("ERR Unknown PFDEBUG subcommand '", what, "'"));
+    }
+    Ok(())
+}

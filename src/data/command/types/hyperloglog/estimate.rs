@@ -1,0 +1,75 @@
+//! From elements to registers, and from registers to a count.
+//!
+//! The hash is MurmurHash64A with Redis' seed. The estimator is the improved one of Otmar Ertl, "New cardinality
+//! estimation algorithms for HyperLogLog sketches". Both must give what Redis gives, bit for bit.
+
+const INDEX_BITS: u32 = 14;
+pub(super) const REGISTERS: usize = 1 << INDEX_BITS;
+/// The bits of a hash that don't choose the register.
+const OTHER_BITS: usize = 64 - INDEX_BITS as usize;
+const SEED: u64 = 0xadc8_3b19;
+
+/// How many registers have each value.
+pub(super) type Histogram = [u32; 64];
+
+/// The register of an element, and the value that it must have at least.
+pub(super) fn observe(element: &[u8]) -> (usize, u8) {
+    let hash = murmur(element);
+    let zeros = (hash >> INDEX_BITS | 1 << OTHER_BITS).trailing_zeros();
+    (hash as usize % REGISTERS, zeros as u8 + 1)
+}
+
+pub(super) fn count(histogram: &Histogram) -> i64 {
+    let all = REGISTERS as f64;
+    let full = all * tau((all - f64::from(histogram[OTHER_BITS + 1])) / all);
+    let between = histogram[1..=OTHER_BITS].iter().rev();
+    let sum = between.fold(full, |sum, registers| (sum + f64::from(*registers)) * 0.5);
+    let sum = sum + all * sigma(f64::from(histogram[0]) / all);
+    (0.5 * std::f64::consts::LOG2_E * all * all / sum).round() as i64
+}
+
+/// The correction for the share of registers that are zero.
+fn sigma(share: f64) -> f64 {
+    if share >= 1.0 {
+        return f64::INFINITY;
+    }
+    let (mut sum, mut power, mut weight) = (share, share, 1.0);
+    loop {
+        power *= power;
+        let next = sum + power * weight;
+        if next <= sum {
+            return sum;
+        }
+        (sum, weight) = (next, 2.0 * weight);
+    }
+}
+
+/// The correction for registers that are full. `share` is that of the others.
+fn tau(share: f64) -> f64 {
+    if share <= 0.0 || share >= 1.0 {
+        return 0.0;
+    }
+    let (mut sum, mut root, mut weight) = (1.0 - share, share, 1.0);
+    loop {
+        (root, weight) = (root.sqrt(), 0.5 * weight);
+        let next = sum - (1.0 - root) * (1.0 - root) * weight;
+        if next >= sum {
+            return sum / 3.0;
+        }
+        sum = next;
+    }
+}
+
+fn murmur(bytes: &[u8]) -> u64 {
+    let times = |number: u64| number.wrapping_mul(0xc6a4_a793_5bd1_e995);
+    let fold = |number: u64| number ^ number >> 47;
+    let (words, rest) = bytes.as_chunks();
+    let mut hash = SEED ^ times(bytes.len() as u64);
+    for word in words {
+        hash = times(hash ^ times(fold(times(u64::from_le_bytes(*word)))));
+    }
+    if !rest.is_empty() {
+        hash = times(hash ^ rest.iter().rev().fold(0, |word, byte| word << 8 | u64::from(*byte)));
+    }
+    fold(times(fold(hash)))
+}
