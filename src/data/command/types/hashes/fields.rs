@@ -127,7 +127,7 @@ pub(super) fn all<'a, const FIELDS: bool, const VALUES: bool>(
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
     let key = key(tx, args, 1)?;
-    let held = members::take_on_all(tx, (key, Hash))?;
+    let held = members::take_on_all(tx, (key, Hash), VALUES)?;
     if FIELDS && VALUES {
         reply.map(held.len())
     } else {

@@ -6,7 +6,7 @@ use crate::{
         error::CommandError::Fixed,
         types::{
             hashed::{Scan, distinct_ranks},
-            words::{Checked, Done, Reply, count, key, number, share_of},
+            words::{Checked, Done, Reply, count, key, number},
         },
     },
     store::{Key, strong::Kind},
@@ -14,8 +14,8 @@ use crate::{
 };
 use base::proto::{Args, Style};
 
-/// To find an element by its rank takes as long as to go through so many.
-const PICK_COST: usize = 4;
+/// To find an element by its rank, for its size and for the reply, takes as long as to go through so many.
+const PICK_COST: usize = 8;
 
 /// SCARD and HLEN.
 pub(in crate::command::types) fn card<'a>(
@@ -27,14 +27,22 @@ pub(in crate::command::types) fn card<'a>(
     count(Members::of(tx.read_collection(key, kind)?, kind).len(), reply)
 }
 
-/// Looks a collection up for a command that goes through all of it.
+/// Looks a collection up for a command that returns all of its members, and perhaps their values.
 pub(in crate::command::types) fn take_on_all<'a, 't>(
     tx: &'t mut Tx<'_>,
     (key, kind): (Key<'_>, Kind),
+    with_values: bool,
 ) -> Checked<'a, Members<'t>> {
     let all = Members::of(tx.read_collection(key, kind)?, kind).elements;
     let (len, size) = (all.len(), all.size());
-    tx.take_on(len, size)?;
+    if kind == Kind::Hash && !with_values {
+        tx.take_on(len, 0)?;
+        let size =
+            Members::of(tx.peek(key), kind).pairs().map(|pair| reply_size(pair, false)).sum();
+        tx.take_on(0, size)?;
+    } else {
+        tx.take_on(len, size)?;
+    }
     Ok(Members::of(tx.peek(key), kind))
 }
 
@@ -69,15 +77,17 @@ pub(in crate::command::types) fn random<'a>(
     (count, with_values): (i64, bool),
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
-    let all = Members::of(tx.read_collection(key, kind)?, kind).elements;
-    let (len, wanted) = (all.len(), count.unsigned_abs() as usize);
+    let len = Members::of(tx.read_collection(key, kind)?, kind).len();
+    let wanted = count.unsigned_abs() as usize;
     let wanted = if count < 0 && len > 0 { wanted } else { wanted.min(len) };
-    let size = share_of(all, wanted);
-    tx.take_on(wanted.saturating_mul(PICK_COST), size)?;
+    tx.take_on(wanted.saturating_mul(PICK_COST), 0)?;
     let ranks = match count {
         0.. => distinct_ranks(tx.rng, len, wanted),
         _ => (0..wanted).map(|_| tx.rng.below(len as u64) as usize).collect(),
     };
+    let held = Members::of(tx.peek(key), kind);
+    let size = ranks.iter().map(|rank| reply_size(held.at(*rank), with_values)).sum();
+    tx.take_on(0, size)?;
     let (held, is_nested) = (Members::of(tx.peek(key), kind), reply.style() == Style::Resp3);
     reply.array(if with_values && !is_nested { 2 * wanted } else { wanted });
     for rank in ranks {
@@ -117,6 +127,10 @@ pub(in crate::command::types) fn scan<'a>(
     reply.array(page.len() * (1 + usize::from(with_values)));
     page.into_iter().for_each(|pair| write(pair, with_values, reply));
     Ok(())
+}
+
+const fn reply_size((member, value): Pair<'_>, with_value: bool) -> usize {
+    member.len() + if with_value { value.len() } else { 0 }
 }
 
 fn write((member, value): Pair<'_>, with_value: bool, reply: Reply<'_, '_>) {

@@ -1,7 +1,7 @@
 //! Intersection, union and difference. A key that does not exist is an empty set.
 //!
-//! An intersection goes through the smallest set and a difference through the first one, and each looks those members up
-//! in the others. A union sorts all members.
+//! An intersection goes through the smallest set and a difference through the first one, and each looks those members
+//! up in the others. A union sorts all members.
 
 use std::collections::HashSet;
 

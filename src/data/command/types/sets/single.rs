@@ -93,7 +93,7 @@ pub(super) fn smismember<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
 
 pub(super) fn smembers<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let key = key(tx, args, 1)?;
-    let held = members::take_on_all(tx, (key, Set))?;
+    let held = members::take_on_all(tx, (key, Set), false)?;
     reply.set(held.len());
     held.pairs().for_each(|(member, _)| reply.bulk(member));
     Ok(())

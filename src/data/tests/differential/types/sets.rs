@@ -11,9 +11,10 @@ use crate::{
     words,
 };
 
+/// SPOP gets a set of one member, which stays so if the request is given an argument too many.
 const COMMANDS: &str = "SADD <k> <m> [m*];SADD <k> <n> [n*];SADD <k> <n> [n*];SADD <k> <m>;SADD <k> <n>;\
     SREM <k> <m> [m*];SREM <k> <n> [n*];SMOVE <k> <k> <m>;SCARD <k>;SISMEMBER <k> <m>;SMISMEMBER <k> <m> [m*];\
-    SMEMBERS <k>;SADD one x;SPOP one [few];SRANDMEMBER <k> <all>;SSCAN <k> <cursor> COUNT 9999 [scan];DEL <k>;\
+    SMEMBERS <k>;SADD one more;SPOP one [few];SRANDMEMBER <k> <all>;SSCAN <k> <cursor> COUNT 9999 [scan];DEL <k>;\
     SINTER <k> [key];SUNION <k> [key];SDIFF <k> [key];SINTERCARD <keys> [limit];\
     SINTERSTORE <k> <k> [key];SUNIONSTORE <k> <k> <k> [key];SDIFFSTORE <k> <k> [key]";
 
@@ -181,5 +182,6 @@ fn replies_without_bounds_are_refused() {
         assert!(ask(host, line).starts_with("-ERR this would keep"), "{line:.50}");
     }
     assert!(ask(host, "SRANDMEMBER none -9223372036854775807").starts_with("*0"));
+    assert_eq!(ask(host, "HRANDFIELD h -1000").items.len(), 1000);
     assert_eq!(ask(host, "HMGET h f none f").items.len(), 3);
 }
