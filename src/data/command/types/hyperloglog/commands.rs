@@ -1,4 +1,4 @@
-//! PFADD, PFCOUNT, PFMERGE and PFDEBUG.
+//! PFADD, PFCOUNT, PFMERGE, and the two commands for tests.
 
 use smallvec::SmallVec;
 
@@ -145,5 +145,23 @@ pub(super) fn pfdebug<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>)
     } else {
         return Err(CommandError::Word("ERR Unknown PFDEBUG subcommand '", what, "'"));
     }
+    Ok(())
+}
+
+pub(super) fn pfselftest<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    const LEN: i64 = 1000;
+    tx.take_on(REGISTERS, 0)?;
+    let mut wanted =
+        Vec::from_iter((0..LEN).map(|number| estimate::observe(&number.to_le_bytes())));
+    wanted.sort_unstable();
+    let (sparse, registers) =
+        (Sketch::EMPTY.raised(&wanted)?.unwrap_or_default(), &mut [0; REGISTERS]);
+    let sparse = Sketch::of(&sparse)?;
+    sparse.merge_into(registers)?;
+    let estimate = Sketch::of(&sparse.dense_with(registers))?.count()?;
+    if estimate != sparse.count()? || (estimate - LEN).abs() > LEN / 20 {
+        return Err(Fixed("TESTFAILED the estimate of a known count is wrong"));
+    }
+    reply.ok();
     Ok(())
 }

@@ -29,4 +29,7 @@ pub(in crate::command) const ROWS: &[Spec] = rows! { HyperLogLog
     "pfdebug" 3 [2 0 1 Update] "write denyoom admin" "hyperloglog"
         "PFDEBUG subcommand key" "Inspect a HyperLogLog: ENCODING, DECODE, GETREG or TODENSE"
         commands::pfdebug;
+    "pfselftest" 1 [] "admin" "hyperloglog"
+        "PFSELFTEST" "Check that both encodings estimate a known count"
+        commands::pfselftest;
 };

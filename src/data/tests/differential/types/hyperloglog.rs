@@ -95,6 +95,7 @@ fn corrupt_values_are_refused_or_counted() {
             }
         }
     }
+    assert!(ask(host, "PFSELFTEST").starts_with("+OK"));
     ask(host, "APPEND sound3 more");
     assert!(ask(host, "PFCOUNT sound3").starts_with("-INVALIDOBJ"));
 }

@@ -28,7 +28,7 @@ const REQUESTS: usize = 4000;
 /// Requests between two checks of follower, undo and image.
 const ROUND: usize = 40;
 /// Commands on keys of any type. `<k>` is one of few keys.
-const GENERIC: &str = "TYPE <k>;TYPE <k>;EXISTS <k>;GET <k>;STRLEN <k>;APPEND string x;MGET <k> string;\
+const GENERIC: &str = "TYPE <k>;TYPE <k>;EXISTS <k>;GET <k>;STRLEN <k>;SETRANGE string 0 x;MGET <k> string;\
     EXPIREAT <k> 4102444800;EXPIRETIME <k>;PERSIST <k>;RENAME <k> <k>;COPY <k> <k> REPLACE;DEL <k>;SETNX <k> x";
 
 /// How the commands of one type are drawn and judged.
