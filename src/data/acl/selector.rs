@@ -218,6 +218,11 @@ impl Selector {
         self.keys.is_none()
     }
 
+    pub(super) fn may_read_all(&self) -> bool {
+        let is_all = |known: &KeyPattern| known.reads && *known.pattern == *b"*";
+        self.keys.as_ref().is_none_or(|keys| keys.iter().any(is_all))
+    }
+
     pub(super) fn may_access(&self, key: &[u8], access: Access) -> bool {
         let fits = |known: &KeyPattern| {
             (known.reads || !access.reads())

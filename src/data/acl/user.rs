@@ -324,4 +324,13 @@ impl Rights for User {
     fn may_use(&self, db: StrongDb) -> bool {
         self.may_use(db.number())
     }
+
+    /// One selector must allow both, or the keys of one would be read by the commands of another.
+    fn reads_all_in(&self, db: StrongDb, request: Args<'_>) -> bool {
+        Spec::of(request).is_ok_and(|called| {
+            let keys = called.keys_of(request);
+            let allows = |one: &Selector| one.check(called, request, db.number(), &keys).is_ok();
+            self.all_selectors().any(|one| one.may_read_all() && allows(one))
+        })
+    }
 }

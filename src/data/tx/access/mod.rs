@@ -15,6 +15,7 @@ use crate::{
 use base::{
     buffer::Shared,
     probe::{Flaw, flawed},
+    proto::Args,
     record::{Db, Record, Version},
     rng::Rng,
 };
@@ -58,6 +59,8 @@ pub enum Mode {
 pub trait Rights {
     fn sees(&self, db: StrongDb, key: &[u8]) -> bool;
     fn may_use(&self, db: StrongDb) -> bool;
+    /// Whether this request may read keys that it does not name.
+    fn reads_all_in(&self, db: StrongDb, request: Args<'_>) -> bool;
 }
 
 /// How many keys were found by reads, and how many were not.

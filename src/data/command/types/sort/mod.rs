@@ -1,3 +1,19 @@
-//! To be written.
+//! SORT and SORT_RO, on lists, sets and sorted sets. STORE makes a list; there is no layout of their own.
+//!
+//! The patterns of BY and GET name keys that are known only while the command runs. So they are for users who may read
+//! all keys. ALPHA compares bytes, whatever the locale is, so that all nodes agree.
 
-pub(in crate::command) const ROWS: &[crate::command::spec::Spec] = &[];
+mod options;
+mod pattern;
+mod run;
+
+use crate::command::spec::{Spec, rows};
+
+pub(in crate::command) const ROWS: &[Spec] = rows! { Data
+    "sort" -2 [1 0 1 Read, 2 0 1 Overwrite "STORE"] "write denyoom movablekeys" "set sortedset list dangerous"
+        "SORT key [options] [STORE destination]" "Sort a list or set; options: BY, LIMIT, GET, ASC, DESC, ALPHA"
+        run::sort::<true>, options::keys;
+    "sort_ro" -2 [1 0 1 Read] "readonly movablekeys" "set sortedset list dangerous"
+        "SORT_RO key [options]" "Like SORT, but without STORE"
+        run::sort::<false>;
+};

@@ -1,0 +1,109 @@
+//! The options of SORT. The command and the check of its keys read them by one function, so they can't disagree about
+//! which word is the destination.
+
+use std::ops::Range;
+
+use super::pattern::Pattern;
+use crate::{
+    command::{
+        error::CommandError::{self, Fixed},
+        spec::Access,
+        types::words::{Checked, checked_key, is, number, word},
+    },
+    tx::Tx,
+};
+use base::proto::Args;
+
+#[derive(Debug, Default)]
+pub(super) struct Options<'a> {
+    pub(super) by: Option<Pattern<'a>>,
+    pub(super) gets: Vec<Pattern<'a>>,
+    pub(super) store: Option<&'a [u8]>,
+    /// Offset and count.
+    limit: Option<(i64, i64)>,
+    pub(super) is_alpha: bool,
+    pub(super) is_descending: bool,
+    /// There is a BY without a star.
+    pub(super) keeps_order: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Name {
+    Alpha,
+    Asc,
+    By,
+    Desc,
+    Get,
+    Limit,
+    Store,
+}
+
+/// Each with the number of words that belong to it.
+const NAMES: [(&str, Name, usize); 7] = [
+    ("alpha", Name::Alpha, 0),
+    ("asc", Name::Asc, 0),
+    ("by", Name::By, 1),
+    ("desc", Name::Desc, 0),
+    ("get", Name::Get, 1),
+    ("limit", Name::Limit, 2),
+    ("store", Name::Store, 1),
+];
+
+impl<'a> Options<'a> {
+    pub(super) fn of(tx: &Tx<'_>, args: Args<'a>, may_store: bool) -> Checked<'a, Self> {
+        let mut options = Self::default();
+        let reads_all = tx.rights.is_none_or(|rights| rights.reads_all_in(tx.db, args));
+        for (name, at) in names(args) {
+            match name {
+                Some(Name::Alpha) => options.is_alpha = true,
+                Some(Name::Asc) => options.is_descending = false,
+                Some(Name::By) if !word(args, at).contains(&b'*') => options.keeps_order = true,
+                Some(Name::By) if reads_all => options.by = Some(Pattern::of(word(args, at))),
+                Some(Name::By) => {
+                    return Err(Fixed(
+                        "ERR BY option of SORT denied due to insufficient ACL permissions.",
+                    ));
+                }
+                Some(Name::Desc) => options.is_descending = true,
+                Some(Name::Get) if reads_all => options.gets.push(Pattern::of(word(args, at))),
+                Some(Name::Get) => {
+                    return Err(Fixed(
+                        "ERR GET option of SORT denied due to insufficient ACL permissions.",
+                    ));
+                }
+                Some(Name::Limit) => {
+                    options.limit = Some((number(args, at)?, number(args, at + 1)?))
+                }
+                Some(Name::Store) if may_store => {
+                    options.store = Some(checked_key(word(args, at))?)
+                }
+                Some(Name::Store) | None => return Err(CommandError::Syntax),
+            }
+        }
+        Ok(options)
+    }
+
+    /// The places in the result of `len` elements that LIMIT leaves.
+    pub(super) fn window(&self, len: usize) -> Range<usize> {
+        let (offset, count) = self.limit.unwrap_or((0, -1));
+        let start = usize::try_from(offset).unwrap_or(0).min(len);
+        start..start + usize::try_from(count).unwrap_or(len).min(len - start)
+    }
+}
+
+/// The keys that a SORT names. Of several destinations the last one counts.
+pub(super) fn keys(args: Args<'_>) -> Vec<(usize, Access)> {
+    let store = names(args).filter(|(name, _)| *name == Some(Name::Store)).last();
+    [(1, Access::Read)].into_iter().chain(store.map(|(_, at)| (at, Access::Overwrite))).collect()
+}
+
+/// Each option, and the index of the word behind its name. It is none if it is unknown or lacks words.
+fn names(args: Args<'_>) -> impl Iterator<Item = (Option<Name>, usize)> {
+    let mut at = 2;
+    std::iter::from_fn(move || {
+        let (given, behind) = (args.get(at)?, at + 1);
+        let known = NAMES.iter().find(|(name, _, more)| is(given, name) && at + more < args.len());
+        at = behind + known.map_or(0, |(.., more)| *more);
+        Some((known.map(|(_, name, _)| *name), behind))
+    })
+}

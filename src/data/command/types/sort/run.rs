@@ -1,0 +1,154 @@
+//! Copies the elements, finds their weights, sorts as many as LIMIT needs, and answers or stores them.
+
+use std::{cmp::Ordering, ops::Range};
+
+use super::{options::Options, pattern::Values};
+use crate::{
+    command::{
+        error::CommandError::Fixed,
+        types::{
+            sets, sorted_sets,
+            words::{Checked, Done, Reply, count, float, key, share_of, value_or_null},
+        },
+    },
+    store::{
+        Key,
+        sequence::Edit,
+        strong::{Collection, Head, Kind},
+    },
+    tx::Tx,
+};
+use base::proto::Args;
+
+/// To sort an element in, or to look a pattern up, takes as long as to go through so many.
+const SORT_COST: usize = 8;
+const LOOKUP_COST: usize = 4;
+
+pub(super) fn sort<'a, const MAY_STORE: bool>(
+    tx: &mut Tx<'_>,
+    args: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Done<'a> {
+    let (mut options, key) = (Options::of(tx, args, MAY_STORE)?, key(tx, args, 1)?);
+    let kind = match tx.read_any(key) {
+        Some((Some(kind @ (Kind::Set | Kind::SortedSet)), _)) => kind,
+        _ => Kind::List,
+    };
+    // The order of a set is an accident. Redis keeps that out of stored lists and scripts, where nothing may wait.
+    if options.keeps_order && kind == Kind::Set && (options.store.is_some() || !tx.may_wait) {
+        (options.keeps_order, options.is_alpha, options.by) = (false, true, None);
+    }
+    let (elements, window) = load(tx, (key, kind), &options)?;
+    let order = if options.keeps_order {
+        let mut order = Vec::from_iter(0..elements.len());
+        if options.is_descending && kind != Kind::Set {
+            order.reverse();
+        }
+        order
+    } else {
+        sorted(tx, &elements, &options, window)?
+    };
+    let chosen = order.iter().map(|at| elements.get(*at));
+    let target = options.store.map(|target| tx.key(target));
+    if options.gets.is_empty() {
+        return answer(tx, target, (order.len(), chosen), reply);
+    }
+    let named = Values::named(tx, &options.gets, chosen.flatten())?;
+    answer(tx, target, (named.len(), named.iter()), reply)
+}
+
+/// Announces the work, and copies the elements: all, or only those within LIMIT if they are not to be sorted. Returns
+/// them and the places in the result that LIMIT leaves.
+fn load<'a>(
+    tx: &mut Tx<'_>,
+    (key, kind): (Key<'_>, Kind),
+    options: &Options<'_>,
+) -> Checked<'a, (Values, Range<usize>)> {
+    let Some(held) = tx.collection(key, kind)? else { return Ok((Values::default(), 0..0)) };
+    let len = match kind {
+        Kind::SortedSet => sorted_sets::members(held).len(),
+        Kind::Hash | Kind::List | Kind::Set | Kind::Stream => held.elements.len(),
+    };
+    let window = options.window(len);
+    let (needed, cost) = match options.keeps_order {
+        false => (0..len, SORT_COST + options.by.map_or(0, |_| LOOKUP_COST)),
+        true if options.is_descending && kind != Kind::Set => {
+            (len - window.end..len - window.start, 1)
+        }
+        true => (window.clone(), 1),
+    };
+    let passed = if kind == Kind::List { needed.len() } else { needed.end };
+    let lookups = window.len().saturating_mul(options.gets.len() * LOOKUP_COST);
+    let size = share_of(held.elements, needed.len());
+    tx.take_on(lookups.saturating_add(passed * cost), size)?;
+    let mut elements = Values::default();
+    tx.peek(key).into_iter().for_each(|held| copy(held, needed.clone(), &mut elements));
+    Ok((elements, window))
+}
+
+fn copy(held: Collection<'_>, some: Range<usize>, out: &mut Values) {
+    let (skipped, taken, push) = (some.start, some.len(), |element| out.push(Some(element)));
+    match held.head.kind {
+        Kind::List => held.elements.range(some).for_each(push),
+        Kind::Set => sets::members(held).skip(skipped).take(taken).for_each(push),
+        Kind::SortedSet => {
+            let members = sorted_sets::members(held).map(|(member, _)| member);
+            members.skip(skipped).take(taken).for_each(push);
+        }
+        Kind::Hash | Kind::Stream => unreachable!("the type was checked"),
+    }
+}
+
+/// The indexes of the elements that get these places.
+fn sorted<'a>(
+    tx: &mut Tx<'_>,
+    elements: &Values,
+    options: &Options<'_>,
+    window: Range<usize>,
+) -> Checked<'a, Vec<usize>> {
+    let named =
+        options.by.map(|by| Values::named(tx, &[by], elements.iter().flatten())).transpose()?;
+    let weights = named.as_ref().unwrap_or(elements);
+    let scores =
+        weights.iter().map(|weight| if options.is_alpha { Some(0.0) } else { score(weight) });
+    let all: Option<Vec<(f64, usize)>> =
+        scores.zip(0..).map(|(score, at)| Some((score?, at))).collect();
+    let mut all = all.ok_or(Fixed("ERR One or more scores can't be converted into double"))?;
+    // Equal numbers go by their elements. What is equal even then stays in the order that it had.
+    let texts = if options.is_alpha { weights } else { elements };
+    let compare = |a: &(f64, usize), b: &(f64, usize)| {
+        let by_score = a.0.partial_cmp(&b.0).unwrap_or(Ordering::Equal);
+        let order = by_score.then_with(|| texts.get(a.1).cmp(&texts.get(b.1)));
+        if options.is_descending { order.reverse() } else { order }.then(a.1.cmp(&b.1))
+    };
+    if window.end < all.len() {
+        all.select_nth_unstable_by(window.end, compare);
+    }
+    all[..window.end].sort_unstable_by(compare);
+    Ok(all[window].iter().map(|(_, at)| *at).collect())
+}
+
+/// A weight as a number. One that is missing or empty is 0, and spaces may come before it.
+fn score(weight: Option<&[u8]>) -> Option<f64> {
+    match weight.unwrap_or_default() {
+        [] => Some(0.0),
+        text => float(text.trim_ascii_start()),
+    }
+}
+
+fn answer<'a, 'v>(
+    tx: &mut Tx<'_>,
+    target: Option<Key<'_>>,
+    (len, values): (usize, impl Iterator<Item = Option<&'v [u8]>>),
+    reply: Reply<'_, '_>,
+) -> Done<'a> {
+    let Some(target) = target else {
+        reply.array(len);
+        values.for_each(|value| value_or_null(value, reply));
+        return Ok(());
+    };
+    let edit = &mut Edit::new();
+    values.for_each(|value| edit.push(&[value.unwrap_or_default()]));
+    tx.put_collection(target, (Head::plain(Kind::List), None), edit);
+    count(len, reply)
+}
