@@ -11,16 +11,16 @@ const COMMANDS: &str = "\
     cluster|reset cluster|saveconfig cluster|set-config-epoch cluster|setslot cluster|slaves \
     cluster|slot-stats cluster|syncslots commandlog commandlog|get commandlog|help commandlog|len \
     commandlog|reset delifeq dump failover function|dump function|restore geoadd geodist geohash geopos \
-    georadius georadius_ro georadiusbymember georadiusbymember_ro geosearch geosearchstore hdel hexists \
-    hexpire hexpireat hexpiretime hget hgetall hgetdel hgetex hincrby hincrbyfloat hkeys hlen hmget hmset \
-    hpersist hpexpire hpexpireat hpexpiretime hpttl hrandfield hscan hset hsetex hsetnx hstrlen httl hvals \
+    georadius georadius_ro georadiusbymember georadiusbymember_ro geosearch geosearchstore \
+    hexpire hexpireat hexpiretime hgetdel hgetex \
+    hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl \
     latency|graph lindex linsert llen lmove lmpop lolwut lpop lpos lpush lpushx lrange lrem lset ltrim \
-    memory|malloc-stats migrate module|load module|loadex module|unload msetex pfadd pfcount pfdebug \
-    pfmerge pfselftest psubscribe psync publish pubsub pubsub|channels pubsub|help pubsub|numpat \
+    memory|malloc-stats migrate module|load module|loadex module|unload msetex \
+    psubscribe psync publish pubsub pubsub|channels pubsub|help pubsub|numpat \
     pubsub|numsub pubsub|shardchannels pubsub|shardnumsub punsubscribe replconf replicaof restore \
-    restore-asking rpop rpoplpush rpush rpushx sadd scard script|show sdiff sdiffstore sentinel sinter \
-    sintercard sinterstore sismember slaveof smembers smismember smove sort sort_ro spop spublish \
-    srandmember srem sscan ssubscribe subscribe sunion sunionstore sunsubscribe sync trimslots \
+    restore-asking rpop rpoplpush rpush rpushx script|show sentinel \
+    slaveof spublish \
+    ssubscribe subscribe sunsubscribe sync trimslots \
     unsubscribe vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim \
     xack xackdel xadd xautoclaim xcfgset xclaim xdel xdelex xgroup xgroup|create xgroup|createconsumer \
     xgroup|delconsumer xgroup|destroy xgroup|help xgroup|setid xinfo xinfo|consumers xinfo|groups xinfo|help \
