@@ -84,6 +84,8 @@ impl Drive {
                 let cut = self.cut.get_or_insert_with(|| (newest.clone(), Vec::new()));
                 cut.1.splice(..0, gone.iter().copied());
             }
+            // The mark of an orderly stop is the last frame.
+            self.closed &= gone.is_empty();
         } else {
             let fates: &[Fate] = chance.pick(&[&[Fate::Lost][..], &[Fate::Kept, Fate::Lost]]);
             self.medium.lose_power(&mut || chance.pick(fates), &mut |count| count);

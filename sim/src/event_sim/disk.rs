@@ -68,7 +68,7 @@ pub(super) struct Drive {
     /// The loss that the last start reported.
     loss: Loss,
     /// The last incarnation stopped in order, and none has started since.
-    closed: bool,
+    pub(super) closed: bool,
     /// A fault makes the next sync fail.
     sync_fails: bool,
     /// Data is missing without a trace on the disk, and no incarnation has started since.
