@@ -97,7 +97,10 @@ impl World<'_> {
                 self.command(node, command.to_string(), fault.for_ms)
             }
             FaultKind::Death { node, fatal } => self.die(node, fatal),
-            FaultKind::DiskFull { node } => self.hosts[node].drive.full += 1,
+            FaultKind::DiskFull { node } => {
+                self.sync_if_idle(node);
+                self.hosts[node].drive.full += 1;
+            }
             FaultKind::ForeignDirectory { node, unnamed } => self.run_foreign(index, node, unnamed),
             FaultKind::HalfOpen { node, other } => self.cut(node, other, true),
             FaultKind::Isolation { node, way } => self.isolate(node, way, Net::block),
@@ -135,10 +138,7 @@ impl World<'_> {
             FaultKind::SlowLink { a, b, by_ms } => self.net.slow_down(a, b, by_ms as i64 * 1000),
             FaultKind::SlowReader { client } => self.sim_clients[client].ignores_replies = true,
             FaultKind::Stop { node } => self.stop(node),
-            FaultKind::SyncFails { node } => {
-                self.hosts[node].drive.fail_next_sync();
-                self.use_disk(node);
-            }
+            FaultKind::SyncFails { node } => self.fail_sync(node),
             FaultKind::Unreadable { node } => self.hosts[node].drive.unreadable += 1,
             FaultKind::Wipe { node } => self.wipe(node),
         }
@@ -358,6 +358,19 @@ impl World<'_> {
         host.log_end_unknown = known.is_some_and(|known| host.drive.forget_extent(known));
     }
 
+    fn fail_sync(&mut self, node: usize) {
+        self.sync_if_idle(node);
+        self.hosts[node].drive.fail_next_sync();
+        self.use_disk(node);
+    }
+
+    /// A fault comes too late for the sync that an idle process has done by now.
+    fn sync_if_idle(&mut self, node: usize) {
+        if !self.hosts[node].paused {
+            self.hosts[node].drive.catch_up(self.net.now_us);
+        }
+    }
+
     /// A machine gets an empty disk, if its node may lose its data.
     fn wipe(&mut self, node: usize) {
         let may_lose = self.may_lose(node);
@@ -374,9 +387,7 @@ impl World<'_> {
     /// A node that several faults keep down comes up after the last of them.
     pub(super) fn go_down(&mut self, node: usize, tells_peers: bool) {
         self.down[node] += 1;
-        if !self.hosts[node].paused {
-            self.hosts[node].drive.catch_up(self.net.now_us);
-        }
+        self.sync_if_idle(node);
         self.end_incarnation(node, tells_peers);
         if !tells_peers {
             let mut chance = self.disk_chance(node);
