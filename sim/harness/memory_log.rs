@@ -150,7 +150,11 @@ impl MemoryLog {
                 Ok::<_, Infallible>(())
             };
             let Ok(mut image) = BackupWriter::begin(version, &mut write);
-            let Ok(()) = tables.records().try_for_each(|key| image.push(key, &mut write));
+            for (db, record) in tables.records() {
+                tables.unfold(db, record, |change| {
+                    let Ok(()) = image.push(change, &mut write);
+                });
+            }
             let Ok(()) = image.finish(write);
         }
         backup

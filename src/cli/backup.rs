@@ -24,7 +24,7 @@ use log::{
     archive::{Sizes, Writer},
 };
 use node::{
-    backup::{BackupWriter, Keys},
+    backup::{BackupWriter, Keys, MalformedPart},
     hlc_ms,
 };
 use serde_json::json;
@@ -181,7 +181,14 @@ fn copy_directory(
         };
         push(entry)
     });
-    finished.map_err(|error| output.failure(&error))?;
+    let misfits = finished.map_err(|error| output.failure(&error))?;
+    // After a repair the node itself passes over such changes, and the report says that something is lost.
+    if misfits > 0 && !has_lost(&read) {
+        return Err(Failure::Refused(format!(
+            "{shown} is damaged, and a backup would hide that: {}; use another node, or --from HOST:PORT",
+            MalformedPart::MISFIT
+        )));
+    }
     if read.strong.all_are_strong() {
         push(Entry::Strong(&BackupWriter::all_are_strong())).map_err(|e| output.failure(&e))?;
     }

@@ -8,7 +8,10 @@ use std::{
 };
 
 use base::{record::Db, slot::SLOTS_MAX};
-use data::store::{Store, strong::StrongDb};
+use data::store::{
+    Store,
+    strong::{Change, StrongDb},
+};
 use log::Entry;
 use node::backup::{BackupReader, BackupWriter, ClusterCopy, MalformedAnswer, Next, Piece};
 
@@ -286,9 +289,9 @@ impl Source {
             match (piece, &mut image) {
                 (Piece::Begin(version), None) => image = Some(BackupWriter::begin(version, write)?),
                 (Piece::Keys(keys), Some(image)) => {
-                    for key in keys.iter() {
-                        image.push(key, &mut write)?;
-                        output.copied += 1;
+                    for change in keys.changes() {
+                        image.push(change, &mut write)?;
+                        output.copied += u64::from(matches!(change, Change::Put { .. }));
                     }
                 }
                 (Piece::End, Some(image)) => return image.finish(write),

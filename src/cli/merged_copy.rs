@@ -3,39 +3,58 @@
 //! When the records outgrow the limit, they and all later entries are spread over temporary files by a hash of
 //! the key. Each file has the entries of its keys in their order, and is then replayed in the same way. A change of the
 //! strong databases is an [`Entry::Strong`] there, and one of whole databases goes to every file.
+//!
+//! A copy of a large collection needs the state of another key, so it goes to every file too. The changes of all keys
+//! that such copies link are then gathered from the files and replayed apart, where a [family](super::families) of keys
+//! is spread like one key. One key or family can't be spread, and is held in memory whatever its size.
 
 use std::{
+    collections::VecDeque,
     fs::File,
     hash::{BuildHasher as _, RandomState},
     io::{self, Seek as _},
     path::Path,
+    rc::Rc,
 };
 
 use base::{
     record::{Db, RECORD_SIZE_MAX, Record, Version},
     slot::Slot,
 };
-use data::store::{
-    Store,
-    strong::{Change, StrongDb, Tables},
+use data::{
+    store::{
+        Store,
+        strong::{Change, StrongDb, Tables},
+    },
+    tx::CHANGES_SIZE_MAX,
 };
 use log::{
     Entry,
-    archive::{Reader, Writer},
+    archive::{ENTRY_SIZE_MAX, Reader, Writer},
 };
 use node::backup::BackupWriter;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// Bytes of records in memory. One key can't be spread, so each must fit.
+use super::families::Families;
+
+/// Bytes of records in memory, unless they are of one key or family.
 pub(super) const MEMORY_MAX: u64 = RECORD_SIZE_MAX as u64;
 /// Temporary files of one level. Each level takes this many times more data.
 const PARTS: usize = 64;
+const _: () = assert!(CHANGES_SIZE_MAX < ENTRY_SIZE_MAX, "each change fits into a file");
 
 /// Takes an entry, and the share of the work that is done, from 0 to 1.
 type Visit<'a> = dyn FnMut(Entry<'_>, f64) -> io::Result<()> + 'a;
 
-/// The same for a record of this strong database, or else of its own.
-type VisitRecord<'a> = dyn FnMut(Option<StrongDb>, Record<'_>, f64) -> io::Result<()> + 'a;
+/// The same for what is left of a key.
+type VisitKey<'a> = dyn FnMut(Kept<'_>, f64) -> io::Result<()> + 'a;
+
+#[derive(Clone, Copy)]
+enum Kept<'a> {
+    /// One of those that make a key of the strong databases.
+    Change(Change<'a>),
+    Record(Record<'a>),
+}
 
 /// What the strong databases of a directory are.
 #[derive(Clone, Copy, Debug)]
@@ -68,14 +87,36 @@ pub(super) struct MergedCopy<'a> {
     parts: Vec<Writer<File>>,
     flushed: [Version; Db::STORED_COUNT],
     bound: u64,
+    /// The keys that stay together.
+    families: Rc<Families>,
+    /// The keys that copies have linked since they were spread.
+    links: Families,
+    /// The family of the first change, and whether there was another one.
+    first_family: Option<u64>,
+    is_mixed: bool,
+    /// Changes of collections that did not fit the tables before they were spread.
+    misfits: u64,
 }
 
 impl<'a> MergedCopy<'a> {
     pub(super) fn new(folder: &'a Path, memory_max: u64) -> Self {
         let seed = RandomState::new().hash_one(0);
         let (store, flushed) = (Store::new(1, 0, seed), [Version::NONE; Db::STORED_COUNT]);
-        let tables = Tables::new(1, seed);
-        Self { folder, memory_max, seed, store, tables, parts: Vec::new(), flushed, bound: 0 }
+        Self {
+            folder,
+            memory_max,
+            seed,
+            store,
+            tables: Tables::new(1, seed),
+            parts: Vec::new(),
+            flushed,
+            bound: 0,
+            families: Rc::new(Families::new(seed)),
+            links: Families::new(seed),
+            first_family: None,
+            is_mixed: false,
+            misfits: 0,
+        }
     }
 
     /// Takes an entry of the directory. For the strong databases there is [`Self::change`].
@@ -124,19 +165,32 @@ impl<'a> MergedCopy<'a> {
             while self.tables.has_garbage() {
                 self.tables.free_garbage();
             }
-            let is_full = change.key().is_some_and(|(db, _)| self.is_full(db));
+            if let Some((_, key)) = change.key().filter(|_| !self.is_mixed) {
+                let family = self.families.of(key);
+                self.is_mixed = *self.first_family.get_or_insert(family) != family;
+            }
+            let is_full = self.is_mixed && self.tables.keys_and_bytes().1 > self.memory_max;
             return if is_full { self.spill() } else { Ok(()) };
         }
         let mut encoded = Vec::new();
         change.encode(&mut encoded);
-        match change.key() {
+        let key = match change {
+            Change::Copy { key, from: (_, source, _), .. }
+                if self.families.of(key) != self.families.of(source) =>
+            {
+                self.links.join(key, source);
+                None
+            }
+            _ => change.key(),
+        };
+        match key {
             Some((_, key)) => self.part_of(key).push(Entry::Strong(&encoded)),
             None => self.parts.iter_mut().try_for_each(|part| part.push(Entry::Strong(&encoded))),
         }
     }
 
-    /// Passes on what a node would hold after a start.
-    pub(super) fn finish(self, strong: Strong, visit: &mut Visit<'_>) -> io::Result<()> {
+    /// Passes on what a node would hold after a start. Returns how many changes did not fit their collection.
+    pub(super) fn finish(self, strong: Strong, visit: &mut Visit<'_>) -> io::Result<u64> {
         let version = if let Strong::Image(version) = strong { Some(version) } else { None };
         visit(Entry::Bound { hlc: self.bound }, 0.0)?;
         for (db, flushed) in Db::ALL.into_iter().zip(self.flushed) {
@@ -146,23 +200,27 @@ impl<'a> MergedCopy<'a> {
         }
         let begin = |version| BackupWriter::begin(version, |part| visit(Entry::Strong(part), 0.0));
         let mut image = version.map(begin).transpose()?;
-        self.drain(strong, (0.0, 1.0), &mut |db, record, done| match image.as_mut().zip(db) {
-            Some((image, db)) => image.push((db, record), |part| visit(Entry::Strong(part), done)),
-            None => visit(Entry::Record(record), done),
-        })?;
-        image.map_or(Ok(()), |mut image| image.finish(|part| visit(Entry::Strong(part), 1.0)))
-    }
-
-    /// Whether the strong databases must be spread, after a change in this one. No file gets less than one key, which
-    /// each database may have.
-    fn is_full(&self, db: StrongDb) -> bool {
-        let (keys, bytes) = self.tables.keys_and_bytes();
-        bytes > self.memory_max
-            && (keys > StrongDb::COUNT as u64 || self.tables.counts(db).bytes > self.memory_max)
+        let misfits =
+            self.drain(strong, (0.0, 1.0), &mut |kept, done| match (kept, &mut image) {
+                (Kept::Change(change), Some(image)) => {
+                    image.push(change, |part| visit(Entry::Strong(part), done))
+                }
+                (Kept::Change(Change::Put { record, .. }) | Kept::Record(record), _)
+                    if !record.is_collection =>
+                {
+                    visit(Entry::Record(record), done)
+                }
+                _ => {
+                    Err(io::Error::new(io::ErrorKind::InvalidData, "an old table has a collection"))
+                }
+            })?;
+        image.map_or(Ok(()), |mut image| image.finish(|part| visit(Entry::Strong(part), 1.0)))?;
+        Ok(misfits)
     }
 
     fn part_of(&mut self, key: &[u8]) -> &mut Writer<File> {
-        &mut self.parts[xxh3_64_with_seed(key, self.seed) as usize % PARTS]
+        let family = self.families.of(key).to_le_bytes();
+        &mut self.parts[xxh3_64_with_seed(&family, self.seed) as usize % PARTS]
     }
 
     fn spill(&mut self) -> io::Result<()> {
@@ -171,43 +229,133 @@ impl<'a> MergedCopy<'a> {
         let store = std::mem::replace(&mut self.store, Store::new(1, 0, self.seed));
         records(&store).try_for_each(|record| self.take(Entry::Record(record)))?;
         let tables = std::mem::replace(&mut self.tables, Tables::new(1, self.seed));
-        tables.records().try_for_each(|(db, record)| self.change(Change::Put { db, record }))
+        self.misfits += tables.skipped();
+        unfold(&tables, |change| self.change(change))
     }
 
-    /// Passes on the records, which are `share` of all and come after `done` of them.
+    /// Passes on the keys, which are `share` of all and come after `done` of them. Returns the number of misfits.
     fn drain(
         self,
         strong: Strong,
         (done, share): (f64, f64),
-        visit: &mut VisitRecord<'_>,
-    ) -> io::Result<()> {
-        let Self { folder, memory_max, store, tables, parts, flushed, .. } = self;
-        tables.records().try_for_each(|(db, record)| visit(Some(db), record, done))?;
+        visit: &mut VisitKey<'_>,
+    ) -> io::Result<u64> {
+        let Self { folder, memory_max, store, tables, parts, flushed, families, links, .. } = self;
+        let mut misfits = self.misfits + tables.skipped();
+        unfold(&tables, |change| visit(Kept::Change(change), done))?;
         let keeps_old = |key| strong.keeps_old(key) && tables.get(StrongDb::FIRST, key).is_none();
         records(&store)
             .filter(|record| record.version > flushed[record.db.index()])
             .filter(|record| record.db != Db::STRONG || keeps_old(record.key))
-            .try_for_each(|record| visit(None, record, done))?;
-        let files: Vec<_> = parts.into_iter().map(Writer::finish).collect::<Result<_, _>>()?;
-        let share = share / PARTS as f64;
-        for (index, (mut file, _)) in files.into_iter().enumerate() {
-            let mut part = Self { flushed, ..Self::new(folder, memory_max) };
-            file.rewind()?;
-            let mut reader = Reader::new(file)?;
+            .try_for_each(|record| visit(Kept::Record(record), done))?;
+        let finish = |part: Writer<File>| part.finish().map(|(file, _)| file);
+        let files: Vec<_> = parts.into_iter().map(finish).collect::<Result<_, _>>()?;
+        let (links, share) = (Rc::new(links), share / PARTS as f64);
+        if !links.is_empty() {
+            let mut linked = Self { families: Rc::clone(&links), ..Self::new(folder, memory_max) };
+            linked.take_linked(&files)?;
+            misfits += linked.drain(strong, (done, 0.0), visit)?;
+        }
+        for (index, file) in files.into_iter().enumerate() {
+            let mut part =
+                Self { flushed, families: Rc::clone(&families), ..Self::new(folder, memory_max) };
+            let mut reader = reopen(&file)?;
             while let Some(block) = reader.next_block()? {
-                block.into_iter().try_for_each(|entry| part.take_spilled(entry))?;
+                block.into_iter().try_for_each(|entry| part.take_unlinked(entry, &links))?;
             }
             drop(reader);
-            part.drain(strong, (done + share * index as f64, share), visit)?;
+            drop(file);
+            misfits += part.drain(strong, (done + share * index as f64, share), visit)?;
         }
-        Ok(())
+        Ok(misfits)
     }
 
-    fn take_spilled(&mut self, entry: Entry<'_>) -> io::Result<()> {
-        let Entry::Strong(changes) = entry else { return self.take(entry) };
-        Change::all(changes)
-            .try_for_each(|change| self.change(change.ok_or(io::ErrorKind::InvalidData)?))
+    fn take_unlinked(&mut self, entry: Entry<'_>, links: &Families) -> io::Result<()> {
+        let Entry::Strong(encoded) = entry else { return self.take(entry) };
+        let change = decode(encoded)?;
+        if change.key().is_some_and(|(_, key)| links.has(key)) {
+            Ok(())
+        } else {
+            self.change(change)
+        }
     }
+
+    /// Takes the changes of the keys in its families from the files. Between two changes that are in all files, their
+    /// order across files does not matter.
+    fn take_linked(&mut self, files: &[File]) -> io::Result<()> {
+        let open =
+            |file| Ok(Linked { reader: reopen(file)?, changes: VecDeque::new(), is_over: false });
+        let mut all = files.iter().map(open).collect::<io::Result<Vec<_>>>()?;
+        loop {
+            let mut shared = None;
+            for one in &mut all {
+                while let Some(encoded) = one.next(&self.families)? {
+                    let change = decode(&encoded)?;
+                    if is_in_all_files(change) {
+                        shared = Some(encoded);
+                        break;
+                    }
+                    self.change(change)?;
+                }
+            }
+            let Some(encoded) = shared else { return Ok(()) };
+            self.change(decode(&encoded)?)?;
+        }
+    }
+}
+
+/// Reads the changes of linked keys in one file, and those of whole databases.
+struct Linked<'f> {
+    reader: Reader<&'f File>,
+    /// The rest of those in its last block.
+    changes: VecDeque<Vec<u8>>,
+    is_over: bool,
+}
+
+impl Linked<'_> {
+    fn next(&mut self, links: &Families) -> io::Result<Option<Vec<u8>>> {
+        while self.changes.is_empty() && !self.is_over {
+            let block = self.reader.next_block()?;
+            self.is_over = block.is_none();
+            for entry in block.into_iter().flatten() {
+                if let Entry::Strong(encoded) = entry
+                    && decode(encoded)?.key().is_none_or(|(_, key)| links.has(key))
+                {
+                    self.changes.push_back(encoded.to_vec());
+                }
+            }
+            self.reader.free_large_block();
+        }
+        Ok(self.changes.pop_front())
+    }
+}
+
+/// This holds where there were no families when the keys were spread. Elsewhere no keys are linked later.
+fn is_in_all_files(change: Change<'_>) -> bool {
+    matches!(change, Change::Copy { key, from: (_, source, _), .. } if key != source)
+        || change.key().is_none()
+}
+
+fn reopen(mut file: &File) -> io::Result<Reader<&File>> {
+    file.rewind()?;
+    Reader::new(file)
+}
+
+fn decode(encoded: &[u8]) -> io::Result<Change<'_>> {
+    Change::all(encoded).next().flatten().ok_or_else(|| io::ErrorKind::InvalidData.into())
+}
+
+/// Shows the changes that make all keys.
+fn unfold(tables: &Tables, mut visit: impl FnMut(Change<'_>) -> io::Result<()>) -> io::Result<()> {
+    tables.records().try_for_each(|(db, record)| {
+        let mut visited = Ok(());
+        tables.unfold(db, record, |change| {
+            if visited.is_ok() {
+                visited = visit(change);
+            }
+        });
+        visited
+    })
 }
 
 fn records(store: &Store) -> impl Iterator<Item = Record<'_>> {
@@ -217,6 +365,10 @@ fn records(store: &Store) -> impl Iterator<Item = Record<'_>> {
 #[cfg(test)]
 mod tests {
     use base::{record::NodeId, rng::Rng};
+    use data::store::{
+        sequence::Edit,
+        strong::{Base, Kind},
+    };
     use node::backup::{BackupReader, Piece};
 
     use super::*;
@@ -317,6 +469,66 @@ mod tests {
             };
             copy.finish(Strong::Image(version), &mut tick_off).unwrap();
             assert_eq!((tables.keys_and_bytes(), reader.finish()), ((0, 0), Ok(())));
+        }
+    }
+
+    /// Lists grow beyond the limit, and are copied to other keys and databases.
+    #[test]
+    fn collections_and_their_copies_are_whole_whatever_the_limit() {
+        let folder = tempfile::tempdir().unwrap();
+        for memory_max in [MEMORY_MAX, 40_000, 3000] {
+            let (mut rng, mut tables) = (Rng::new(memory_max), Tables::new(1, 0));
+            let (mut copy, mut misfits) = (MergedCopy::new(folder.path(), memory_max), 0);
+            for step in 1..2000_u64 {
+                let [db, other] = [(); 2].map(|()| StrongDb::new(rng.below(2) as u8).unwrap());
+                let number = rng.below(40) as u8;
+                let (key, target) = (&[number], &[number / 4 * 4 + rng.below(3) as u8]);
+                let (version, mut edit) = (put(b"", step).version, Edit::new());
+                edit.insert(0, &[&step.to_le_bytes().repeat(60)]);
+                let list = Record {
+                    value: Some(&[Kind::List as u8]),
+                    is_collection: true,
+                    ..put(key, step)
+                };
+                let fill = |base| Change::Edit {
+                    db,
+                    version,
+                    key,
+                    base,
+                    expires_at_ms: None,
+                    steps: edit.steps(),
+                };
+                let change = match (
+                    rng.below(200),
+                    tables.get(db, key).map(|held| Base::of(held.version)),
+                ) {
+                    (0, _) if db != other => Change::Swap { db, version, other },
+                    (1..5, _) => Change::Delete { db, version, key },
+                    (5, _) => {
+                        misfits += 1;
+                        fill(Base::of(version))
+                    }
+                    (6..20, Some(base)) => {
+                        Change::Copy { db: other, version, key: target, from: (db, key, base) }
+                    }
+                    (_, Some(base)) => fill(base),
+                    (_, None) => Change::Put { db, record: list },
+                };
+                tables.apply_at(change, None);
+                copy.change(change).unwrap();
+            }
+            let (mut reader, mut restored) = (BackupReader::default(), Tables::new(1, 0));
+            restored.reset(tables.version());
+            let mut load = |entry: Entry<'_>, _| {
+                if let Entry::Strong(part) = entry
+                    && let Piece::Keys(keys) = reader.take(part).unwrap()
+                {
+                    keys.changes().for_each(|change| restored.apply_at(change, None));
+                }
+                Ok(())
+            };
+            assert_eq!(copy.finish(Strong::Image(tables.version()), &mut load).unwrap(), misfits);
+            assert_eq!((restored.digest(), restored.skipped()), (tables.digest(), 0));
         }
     }
 

@@ -13,6 +13,7 @@ mod completions;
 mod demo;
 mod destination;
 mod failure;
+mod families;
 mod import;
 mod input_file;
 mod level;

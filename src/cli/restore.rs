@@ -190,6 +190,10 @@ impl Restore {
             if !wanted.contains(&db) {
                 return Ok(());
             }
+            if record.is_collection {
+                let text = "the backup has other types than strings; restore it with --data";
+                return Err(Failure::Refused(text.to_owned()));
+            }
             if value.is_none() || Some(version) <= contents.flushed[db.index()] {
                 deleted += 1;
             } else if let Some(value) = record.visible(wall_ms) {

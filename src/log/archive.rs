@@ -15,6 +15,7 @@
 //! 1. A checkpoint without an owner, which [`crate::verify()`] reads.
 //! 2. These blocks. Database 0 is in records, like the others.
 //! 3. The strong databases may be an image instead, in entries [`Entry::Strong`].
+//! 4. The image may have collections, and a block has room for the largest element of one.
 
 use std::{
     fmt::Display,
@@ -32,14 +33,16 @@ use base::record::{
 
 pub const MAGIC: &[u8] = b"quorabak";
 /// The format that is written.
-pub const FORMAT: u16 = 3;
+pub const FORMAT: u16 = 4;
 const FORMAT_WITHOUT_IMAGE: u16 = 2;
 const HEADER_SIZE: usize = 18;
 const HEAD_SIZE: usize = 8;
 const CHECKSUM_SIZE: usize = 8;
 /// A block ends with the entry that takes it to this size. LZ4 looks no further back.
 const BLOCK_SIZE: usize = 64 * 1024;
-const BLOCK_SIZE_MAX: usize = 2 * BLOCK_SIZE + RECORD_SIZE_MAX;
+/// An element of a collection may have two strings of the largest size, and one request may change a little more.
+pub const ENTRY_SIZE_MAX: usize = 2 * RECORD_SIZE_MAX + 4 * 1024 * 1024;
+const BLOCK_SIZE_MAX: usize = BLOCK_SIZE + ENTRY_SIZE_MAX;
 
 /// Bytes of a backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,7 +68,7 @@ impl<W: Write> Writer<W> {
         Ok(Self { out, entries: Vec::new(), checksum: xxh3_64(&header), sizes })
     }
 
-    /// Fails for an entry that is far longer than the largest record, for no block has room for it.
+    /// Fails for an entry that its block has no room for. One of up to [`ENTRY_SIZE_MAX`] bytes always fits.
     pub fn push(&mut self, entry: Entry<'_>) -> io::Result<()> {
         let start = self.entries.len();
         entry.encode(&mut self.entries);
@@ -177,6 +180,13 @@ impl<R: Read> Reader<R> {
             entries.push(entry);
         }
         Ok(Some(entries))
+    }
+
+    /// Gives back the memory that a block with a large entry has taken.
+    pub fn free_large_block(&mut self) {
+        if self.entries.capacity() > 4 * BLOCK_SIZE {
+            (self.block, self.entries) = (Vec::new(), Vec::new());
+        }
     }
 
     fn fill(&mut self, count: usize) -> io::Result<()> {

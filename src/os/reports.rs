@@ -2,7 +2,7 @@
 
 use std::{sync::mpsc::Sender, thread};
 
-use super::{disk::Done, stop::Stopper};
+use super::stop::Stopper;
 use log::{Batch, DiskError, Seq};
 
 /// What the disk has done.

@@ -12,7 +12,7 @@ use base::{
 };
 use data::{
     rdb::{self, Content},
-    store::strong::StrongDb,
+    store::strong::{Change, StrongDb},
 };
 use harness::fuzzing;
 use log::{
@@ -145,7 +145,8 @@ pub(super) fn image<'a>(keys: impl IntoIterator<Item = (u8, &'a [u8], &'a [u8])>
             value: Some(value),
             is_collection: false,
         };
-        writer.push((StrongDb::new(db).expect("a database"), record), &mut write).expect("memory");
+        let db = StrongDb::new(db).expect("a database");
+        writer.push(Change::Put { db, record }, &mut write).expect("memory");
     }
     writer.finish(write).expect("memory");
     parts
@@ -254,7 +255,7 @@ fn a_block_has_room_for_the_largest_key_of_an_image() {
     let (file, mut rest) = (write_backup(strong(&parts)), strong(&parts));
     read_backup(&file, |entry| assert!(Some(entry) == rest.next())).expect("intact");
     assert!(rest.next().is_none());
-    let too_long = Entry::Strong(&[&bytes[..], &bytes].concat());
+    let too_long = Entry::Strong(&bytes.repeat(3));
     assert!(Writer::new(Vec::new(), 1).unwrap().push(too_long).is_err());
 }
 

@@ -2,7 +2,7 @@
 //!
 //! The merged records of a majority that votes have everything that was acknowledged before. A page has
 //! whole entries as in the log, and says where the next one begins. If the table of a slot has moved its
-//! records since, the slot begins again.
+//! records since, the slot begins again. A collection is no single record, so a page that would have one is an error.
 
 use base::record::Record;
 use base::{
@@ -21,6 +21,8 @@ const COUNT: usize = 4096;
 
 pub(crate) const NO_TEXT: &str =
     "ERR this command returns binary data, not text; use quorate backup";
+const NO_COLLECTIONS: &str = "ERR RECORDS shows only strings, and this database has other types; use SNAPSHOT, \
+    or quorate backup of this release";
 
 /// Takes records while it returns true.
 pub(crate) type Visit<'a> = &'a mut dyn FnMut(Record<'_>) -> bool;
@@ -60,14 +62,18 @@ pub(crate) fn write_page(
     reached(Hook::RecordsShown);
     let (mut slot, mut page, mut count) =
         (u32::try_from(slot).unwrap_or(u32::MAX), PageCursor::from_pair((layout, place)), 0);
+    let mut has_collection = false;
     while slot < slots && entries.len() < SIZE && count < COUNT {
         let rest = show(slot, page, &mut |record| {
             Entry::Record(record).encode(&mut entries);
-            count += 1;
+            (count, has_collection) = (count + 1, has_collection || record.is_collection);
             entries.len() < SIZE && count < COUNT
         });
         page = rest.unwrap_or_default();
         slot += u32::from(rest.is_none());
+    }
+    if has_collection {
+        return reply.error(NO_COLLECTIONS);
     }
     let (layout, place) = page.to_pair();
     reply.array(4);

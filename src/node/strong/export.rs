@@ -1,7 +1,8 @@
 //! RECORDS and SNAPSHOT, by which a backup copies the strong databases.
 //!
 //! SNAPSHOT shows all of them at one moment. Its first call on a connection begins an image, and each call answers
-//! with the next [part](super::stored) of that. RECORDS shows a page of one database as it is now.
+//! with the next [part](super::stored) of that. RECORDS shows a page of one database as it is now, if
+//! that has only strings.
 
 use super::{
     engine::{Engine, Turn},

@@ -220,7 +220,10 @@ impl Replay {
                 _ => change.version().ok_or(unreadable)?,
             };
             self.version = self.version.max(version);
-            self.counts.add(&change, version);
+            // The edits of an image only carry the elements of a key that is counted already.
+            if self.loading.is_none() || !matches!(change, Change::Edit { .. }) {
+                self.counts.add(&change, version);
+            }
             visit(change);
         }
         Ok(())
@@ -281,7 +284,9 @@ mod tests {
             let mut read = Self::new(false);
             let mut take = |part: &[u8]| read.take(part);
             let mut writer = BackupWriter::begin(Version::from_bits(version), &mut take).unwrap();
-            writer.push((StrongDb::FIRST, record("saved", 1)), &mut take).unwrap();
+            writer
+                .push(Change::Put { db: StrongDb::FIRST, record: record("saved", 1) }, &mut take)
+                .unwrap();
             writer.finish(take).unwrap();
             read
         }

@@ -2,17 +2,25 @@
 //!
 //! An image that has no end is void if another one begins. So a backup can go on with another node, though it is
 //! written in one pass. `numbers` may follow the image.
+//!
+//! A string or a small collection is one put. A large collection is the put of an empty one, and edits that push its
+//! elements. Other puts may come between these, but the next large collection begins only after the last of them.
 
 use std::fmt;
 
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
 use super::stored::{END, KEYS, Part};
 use base::record::{Db, RECORD_SIZE_MAX, Record, Version, fields::Body};
-use data::store::strong::{Change, StrongDb};
+use data::store::{
+    sequence::Step,
+    strong::{Base, Change, StrongDb, is_empty_collection},
+};
 
 /// Bytes of a part that [`BackupWriter`] makes, unless one key takes more.
 const PART_SIZE: usize = 32 * 1024;
-/// An answer to SNAPSHOT may have two records of the largest size besides small ones.
-const PART_SIZE_MAX: usize = 3 * RECORD_SIZE_MAX;
+/// An answer to SNAPSHOT may have the largest element and the largest record besides small ones.
+const PART_SIZE_MAX: usize = 4 * RECORD_SIZE_MAX;
 
 /// What a part of a backup says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,7 +32,7 @@ pub enum Piece<'a> {
     Begin(Version),
     /// The image is whole.
     End,
-    /// A key may come again, with the same record.
+    /// A key may come again, with the same content.
     Keys(Keys<'a>),
 }
 
@@ -39,9 +47,14 @@ impl<'a> Keys<'a> {
         Self(part.strip_prefix(&[KEYS]).unwrap_or_default())
     }
 
-    /// Each record has a value.
+    /// Each record has a value. That of a large collection lacks the elements.
     pub fn iter(self) -> impl Iterator<Item = (StrongDb, Record<'a>)> {
         Change::all(self.0).filter_map(put)
+    }
+
+    /// The puts, and the edits that fill large collections.
+    pub fn changes(self) -> impl Iterator<Item = Change<'a>> {
+        Change::all(self.0).flatten()
     }
 }
 
@@ -56,6 +69,7 @@ pub struct MalformedPart(pub(super) &'static str);
 
 impl MalformedPart {
     pub(super) const UNREADABLE: Self = Self("a part can't be read");
+    pub const MISFIT: Self = Self("a change of a collection does not fit its key");
     const MISSING: Self = Self("a part is missing");
 }
 
@@ -78,6 +92,8 @@ enum Stage {
     Within {
         version: Version,
         parts: u64,
+        /// The [`mark`] of the large collection that edits may fill.
+        open: Option<u64>,
     },
     After,
 }
@@ -91,14 +107,11 @@ impl BackupReader {
         let decoded = Part::decode(part).filter(|_| part.len() <= PART_SIZE_MAX);
         match (decoded.ok_or(MalformedPart::UNREADABLE)?, &mut self.0) {
             (Part::Backup(version), Stage::Before | Stage::Within { .. }) => {
-                self.0 = Stage::Within { version, parts: 0 };
+                self.0 = Stage::Within { version, parts: 0, open: None };
                 Ok(Piece::Begin(version))
             }
-            (Part::Keys(puts), Stage::Within { version, parts }) => {
-                let fits = |change| put(change).is_some_and(|(_, one)| one.version <= *version);
-                if !Change::all(puts).all(fits) {
-                    return Err(MalformedPart("a key can't be read, or is newer than its image"));
-                }
+            (Part::Keys(puts), Stage::Within { version, parts, open }) => {
+                Change::all(puts).try_for_each(|change| check(change, *version, open))?;
                 *parts += 1;
                 Ok(Piece::Keys(Keys(puts)))
             }
@@ -123,6 +136,33 @@ impl BackupReader {
     }
 }
 
+/// Whether a change can come next in an image of this version.
+fn check(
+    change: Option<Change<'_>>,
+    image: Version,
+    open: &mut Option<u64>,
+) -> Result<(), MalformedPart> {
+    if let Some(Change::Edit { db, version, key, base, expires_at_ms, steps }) = change {
+        let fits = *open == Some(mark((db, key), version, expires_at_ms))
+            && base == Base::of(version)
+            && steps.iter().all(|step| matches!(step, Step::Push(_)));
+        return fits.then_some(()).ok_or(MalformedPart::MISFIT);
+    }
+    let (db, record) = put(change)
+        .filter(|(_, record)| record.version <= image)
+        .ok_or(MalformedPart("a key can't be read, or is newer than its image"))?;
+    if is_empty_collection(&record) {
+        *open = Some(mark((db, record.key), record.version, record.expires_at_ms));
+    }
+    Ok(())
+}
+
+/// A hash of all that the put and the edits of a large collection have in common.
+fn mark((db, key): (StrongDb, &[u8]), version: Version, expires_at_ms: Option<u64>) -> u64 {
+    let parts = [key, &version.to_bits().to_le_bytes(), &expires_at_ms.unwrap_or(0).to_le_bytes()];
+    parts.iter().fold(db.number().into(), |seed, part| xxh3_64_with_seed(part, seed))
+}
+
 /// Makes the parts of a backup, each small enough for a block of its file. `write` takes them.
 #[derive(Clone, Debug)]
 pub struct BackupWriter {
@@ -142,21 +182,28 @@ impl BackupWriter {
         write(&part).map(|()| Self { part: vec![KEYS], parts: 0 })
     }
 
-    /// Adds a key. Its record has a value.
+    /// Adds a put, or an edit of a large collection.
     pub fn push<E>(
         &mut self,
-        (db, record): (StrongDb, Record<'_>),
+        change: Change<'_>,
         write: impl FnOnce(&[u8]) -> Result<(), E>,
     ) -> Result<(), E> {
-        if self.part.len() + record.encoded_size() > PART_SIZE {
-            self.end_part(write)?;
+        let before = self.part.len();
+        change.encode(&mut self.part);
+        if self.part.len() > PART_SIZE && before > 1 {
+            self.parts += 1;
+            write(&self.part[..before])?;
+            self.part.drain(1..before);
+            self.part.shrink_to(2 * PART_SIZE);
         }
-        Change::Put { db, record }.encode(&mut self.part);
         Ok(())
     }
 
     pub fn finish<E>(&mut self, mut write: impl FnMut(&[u8]) -> Result<(), E>) -> Result<(), E> {
-        self.end_part(&mut write)?;
+        if self.part != [KEYS] {
+            self.parts += 1;
+            write(&std::mem::replace(&mut self.part, vec![KEYS]))?;
+        }
         let mut part = Vec::new();
         Body::of(&mut part).u8(END).u64(self.parts);
         write(&part)
@@ -169,19 +216,12 @@ impl BackupWriter {
         Part::encode_numbers(true, &mut part);
         part
     }
-
-    fn end_part<E>(&mut self, write: impl FnOnce(&[u8]) -> Result<(), E>) -> Result<(), E> {
-        if self.part == [KEYS] {
-            return Ok(());
-        }
-        self.parts += 1;
-        write(&std::mem::replace(&mut self.part, vec![KEYS]))
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use data::store::{sequence::Edit, strong::Kind};
 
     const VERSION: Version = Version::from_bits(9);
 
@@ -205,7 +245,9 @@ mod tests {
             Ok::<(), ()>(())
         };
         let mut writer = BackupWriter::begin(version, &mut write).unwrap();
-        StrongDb::all().for_each(|db| writer.push((db, record(b"k")), &mut write).unwrap());
+        for db in StrongDb::all() {
+            writer.push(Change::Put { db, record: record(b"k") }, &mut write).unwrap();
+        }
         writer.finish(write).unwrap();
         parts
     }
@@ -229,6 +271,39 @@ mod tests {
         let again = [&parts[..3], &parts, &[BackupWriter::all_are_strong()]].concat();
         assert_eq!(read(&again), Ok(all));
         assert_eq!(read(&parts), read(&again));
+    }
+
+    #[test]
+    fn an_edit_must_push_to_the_last_large_collection() {
+        let (db, mut pushes, mut removes) = (StrongDb::FIRST, Edit::new(), Edit::new());
+        pushes.push(&[b"element"]);
+        removes.remove(0..1);
+        let list = |key| {
+            let value = Some(&[Kind::List as u8][..]);
+            Change::Put { db, record: Record { value, is_collection: true, ..record(key) } }
+        };
+        let edit = |key, base, steps| Change::Edit {
+            db,
+            version: VERSION,
+            key,
+            base: Base::of(base),
+            expires_at_ms: None,
+            steps,
+        };
+        let (string, fill) =
+            (Change::Put { db, record: record(b"s") }, edit(b"a", VERSION, pushes.steps()));
+        for (changes, fits) in [
+            (vec![list(b"a"), fill, string, fill], true),
+            (vec![fill], false),
+            (vec![list(b"a"), list(b"b"), fill], false),
+            (vec![string, edit(b"s", VERSION, pushes.steps())], false),
+            (vec![list(b"a"), edit(b"a", Version::from_bits(8), pushes.steps())], false),
+            (vec![list(b"a"), fill, edit(b"a", VERSION, removes.steps())], false),
+        ] {
+            let mut parts = image(VERSION);
+            changes.iter().for_each(|change| change.encode(&mut parts[1]));
+            assert_eq!(read(&parts).err(), (!fits).then_some(MalformedPart::MISFIT), "{changes:?}");
+        }
     }
 
     #[test]

@@ -122,6 +122,12 @@ pub(super) fn is_portable(record: &Record<'_>) -> bool {
         && (!record.is_collection || Head::of(record).is_some_and(|(_, form)| is_packed(form)))
 }
 
+/// Whether a record is a collection without elements, as the first change of a large one puts it.
+#[must_use]
+pub fn is_empty_collection(record: &Record<'_>) -> bool {
+    matches!(Head::of(record), Some((_, Form::Packed([]))))
+}
+
 /// The number of the tree that a record stands for.
 #[inline(always)]
 pub(super) fn tree_of(record: &Record<'_>) -> Option<usize> {

@@ -27,7 +27,7 @@ mod undo;
 mod unfold;
 
 pub use change::{Base, Change, StrongDb};
-pub use collection::{Collection, Head, Kind, stored_size};
+pub use collection::{Collection, Head, Kind, is_empty_collection, stored_size};
 pub use database::{Counts, Found};
 pub use image::ImageId;
 pub use tables::{Prefetched, Savepoint, Tables, Watch};

@@ -1,0 +1,62 @@
+//! Keys that must be replayed together, because a large collection was copied or renamed from one to another.
+//!
+//! Keys are known by a hash of their name, whatever their database. A key that was never joined is a family of its own.
+
+use std::collections::HashMap;
+
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+/// A union-find structure.
+pub(super) struct Families {
+    seed: u64,
+    members: HashMap<u64, Member>,
+}
+
+#[derive(Clone, Copy)]
+struct Member {
+    /// The root of a family is its own parent.
+    parent: u64,
+    /// For a root, the number of keys. The smaller family joins the larger one, so paths stay short.
+    size: u64,
+}
+
+impl Families {
+    pub(super) fn new(seed: u64) -> Self {
+        Self { seed, members: HashMap::new() }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.members.is_empty()
+    }
+
+    /// Whether a key was joined with another one.
+    pub(super) fn has(&self, key: &[u8]) -> bool {
+        !self.is_empty() && self.members.contains_key(&xxh3_64_with_seed(key, self.seed))
+    }
+
+    /// A number that all keys of a family share.
+    pub(super) fn of(&self, key: &[u8]) -> u64 {
+        self.root(key).parent
+    }
+
+    pub(super) fn join(&mut self, key: &[u8], other: &[u8]) {
+        let mut roots = [self.root(key), self.root(other)];
+        roots.sort_by_key(|root| root.size);
+        let [small, large] = roots;
+        if small.parent != large.parent {
+            let joined = Member { size: small.size + large.size, ..large };
+            self.members.extend([(small.parent, joined), (large.parent, joined)]);
+        }
+    }
+
+    fn root(&self, key: &[u8]) -> Member {
+        let mut hash = xxh3_64_with_seed(key, self.seed);
+        loop {
+            match self.members.get(&hash) {
+                Some(member) if member.parent != hash => hash = member.parent,
+                Some(root) => return *root,
+                None => return Member { parent: hash, size: 1 },
+            }
+        }
+    }
+}
