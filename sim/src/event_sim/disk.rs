@@ -81,6 +81,8 @@ pub(super) struct Drive {
     pub(super) seen: Option<Extent>,
     /// The file and bit that were flipped, if no incarnation has started since.
     pub(super) rotten: Option<(String, usize)>,
+    /// The same for the segment that was cut, and its lost end.
+    pub(super) cut: Option<(String, Vec<u8>)>,
 }
 
 #[derive(Debug)]
@@ -96,7 +98,7 @@ enum Part {
     Begin,
     Entries(Vec<u8>),
     End,
-    Format,
+    Format(log::Format),
     Recovered,
     Map(Map),
     Incarnation(u64),
@@ -145,7 +147,7 @@ impl Drive {
         if std::mem::take(&mut self.forgets) && loss == Loss::None {
             self.wrong = Some("does not say that it may have lost what was not synced");
         }
-        (self.loss, self.unsynced) = (loss, false);
+        (self.loss, self.unsynced, self.cut) = (loss, false, None);
         let found = Found::of(&opened, disaster);
         let mut appender = opened.appender;
         appender.set_segment_size(segment_size);
@@ -230,7 +232,7 @@ impl Drive {
                 writer.finish(&mut self.medium)?;
                 return Ok(true);
             }
-            Some(Part::Format) => log::upgraded(&mut self.medium)?,
+            Some(Part::Format(format)) => log::upgraded(&mut self.medium, format)?,
             Some(Part::Recovered) => log::recovered(&mut self.medium)?,
             Some(Part::Incarnation(number)) => log::renumbered(&mut self.medium, number)?,
             Some(Part::Map(map)) => log::save_map(&mut self.medium, map)?,
@@ -301,6 +303,7 @@ impl Drive {
     /// The power fails, after the process has ended.
     pub(super) fn lose_power(&mut self, chance: &mut Chance) {
         (self.outages, self.dirty_us, self.seen) = (self.outages + 1, None, None);
+        self.undo_cut();
         self.forgets |= std::mem::take(&mut self.unsynced);
         let fates: &[Fate] = match chance.below(4) {
             0 => &[Fate::Lost],
@@ -337,7 +340,7 @@ impl Drive {
     /// The machine gets another disk, and forgets the log.
     pub(super) fn replace(&mut self, medium: MemoryDisk) {
         (self.medium, self.rotten, self.shortened) = (medium, None, true);
-        self.seen = None;
+        (self.seen, self.cut) = (None, None);
         (self.closed, self.unsynced, self.forgets) = (false, false, false);
         self.plan_trouble();
     }

@@ -7,18 +7,19 @@ use super::{
     copies::{Content, Copies},
     digests::Digests,
     founding::{BASES, Founding, Place},
-    inbox::{Forwarded, Inbox},
+    inbox::{Inbox, Job, Owner},
     message::Message,
     notes::Note,
     post::Post,
     session::{Batch, Outcome, Session},
     sessions::Sessions,
     stored::{Head, ImageWriter},
+    waits::Waits,
 };
 use crate::{LinkId, admin::count::Count, conn::Submission};
 use base::{
     limits::{Limits, Timing},
-    members::{Members, Votes},
+    members::{Members, Quorums, Votes},
     probe::{Hook, reached},
     record::{NodeId, Version},
     rng::Rng,
@@ -40,6 +41,8 @@ const SHORT_WORK_MAX: Millis = Millis(LONG_WORK.0 / 20);
 /// A member whose disk has taken no entry for so long should not lead: its entries pile up in memory, and then writes
 /// have to wait although a majority could take them.
 const SLOW_DISK: Millis = Millis(2000);
+/// Elections that have gone on for so many times the silence are not about to succeed.
+const SILENCES_UNTIL_STUCK: u64 = 4;
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Engine {
@@ -68,6 +71,7 @@ pub(crate) struct Engine {
     pub(super) content: Content,
     pub(super) sessions: Sessions,
     pub(super) inbox: Inbox,
+    pub(super) waits: Waits,
     pub(super) copies: Copies,
     pub(super) post: Post,
     pub(super) work: Work,
@@ -84,6 +88,8 @@ pub(crate) struct Engine {
     pub(super) now: Instant,
     /// The durable index, and since when later entries wait for the disk.
     unwritten_since: Option<(Index, Instant)>,
+    /// Since when this node knows no leader, although it reaches a quorum of the committed map.
+    leaderless_since: Option<Instant>,
     /// The disk gets what is due by this time: that of the last turn, or the end of time if this node stops.
     pub(super) writes_due: Instant,
 }
@@ -103,6 +109,8 @@ pub(crate) struct Turn<'a> {
     pub(crate) rng: &'a mut Rng,
     /// This node should not lead: it stops, or its clock or its disk is not in order.
     pub(crate) is_reluctant: bool,
+    /// No member runs a release that knows only strings.
+    pub(crate) has_types: bool,
 }
 
 /// What is under way between turns.
@@ -123,16 +131,12 @@ pub(super) struct Work {
     /// The version of the tables when it last asked whether any key expires.
     pub(super) swept: Option<Version>,
     pub(super) last_number: u64,
+    /// The term in which the waits of this node's clients began.
+    pub(super) parked_in: Term,
     /// Where a leader goes on with the founding.
     founding: Option<Place>,
     /// Bytes of the next entry that the last one suggests.
     pub(super) size_hint: usize,
-}
-
-#[derive(Clone, Debug, Hash)]
-pub(super) enum Job {
-    Forwarded(Box<Forwarded>),
-    Own(LinkId),
 }
 
 /// Starting.
@@ -165,6 +169,7 @@ impl Engine {
             content: Content::Whole,
             sessions: Sessions::default(),
             inbox: Inbox::default(),
+            waits: Waits::default(),
             copies: Copies::default(),
             post: Post::default(),
             work: Work::default(),
@@ -175,6 +180,7 @@ impl Engine {
             were_all_strong: false,
             now: Instant::ZERO,
             unwritten_since: None,
+            leaderless_since: None,
             writes_due: Instant::ZERO,
         }
     }
@@ -187,6 +193,7 @@ impl Engine {
                 "the checkpoint of the strong databases is damaged; this node needs a leader's copy"
             );
             self.content = Content::Missing;
+            self.raft.set_damaged();
         }
         if incarnation > self.incarnation {
             self.disown_attempts();
@@ -234,6 +241,13 @@ impl Engine {
         let is_current = self.applied().term == self.raft.term()
             && self.applied().index >= self.raft.leader_commit();
         self.has_recovered() && self.is_serving() && is_current
+    }
+
+    /// Whether elections have failed for long. They may although a majority of the adopted map votes: Raft counts by a
+    /// joint map as soon as a log has it.
+    pub(crate) fn finds_no_leader(&self) -> bool {
+        let patience = Millis(SILENCES_UNTIL_STUCK * self.timing.silence.0);
+        self.leaderless_since.is_some_and(|since| since + patience <= self.now)
     }
 
     /// How many clients wait for a leader.
@@ -315,6 +329,8 @@ impl Engine {
 
     /// A connection is gone.
     pub(crate) fn forget(&mut self, link: LinkId, tables: &mut Tables) {
+        self.work.is_left |= self.is_waiting(link);
+        self.waits.remove(Owner::Own(link), tables);
         self.sessions.remove(link, tables);
         self.work.long.take_if(|(job, _)| matches!(job, Job::Own(own) if *own == link));
     }
@@ -363,14 +379,17 @@ impl Engine {
         let was_founding = self.founds();
         self.raft.advance();
         self.follow_log(turn);
+        self.watch_parked();
         self.serve(turn);
         let was_serving = self.is_serving();
         self.raft.end_turn(turn.now.mono, turn.rng);
         self.follow_log(turn);
+        self.watch_elections();
         // Nothing else may happen that would bring the turn for this work.
         self.work.is_left |=
             (self.founds() && !was_founding) || (self.is_serving() && !was_serving);
         self.end_attempts(turn);
+        self.watch_parked();
         while let Some((to, message)) = self.raft.poll_message() {
             self.note_sent(&message);
             self.post.send_encoded(to, message.body.is_answer(), |out| {
@@ -401,6 +420,7 @@ impl Engine {
         due.maybe(self.work.long.as_ref().map(|(_, at)| *at));
         due.maybe(self.work.deadline.filter(|_| self.sessions.busy() > 0));
         due.maybe(self.work.sweep_at);
+        due.maybe(self.waits.next_timer().filter(|_| self.work.long.is_none() && self.takes_writes()));
         due.maybe(self.copies.next_timer());
         due.maybe(self.raft.next_timer());
         due.maybe(self.raft.next_write().filter(|due| *due > self.writes_due));
@@ -432,6 +452,14 @@ impl Engine {
         let earlier = self.unwritten_since.filter(|(before, _)| *before == durable);
         self.unwritten_since =
             (durable < self.raft.last().index).then(|| earlier.unwrap_or((durable, self.now)));
+    }
+
+    fn watch_elections(&mut self) {
+        let in_reach = self.connected.with(Votes::from_iter([self.me]));
+        let could_elect = self.is_started()
+            && self.raft.leader().is_none()
+            && Quorums::of(self.raft.committed_map()).is_met(in_reach);
+        self.leaderless_since = could_elect.then(|| self.leaderless_since.unwrap_or(self.now));
     }
 
     fn fitness(&self, turn: &Turn<'_>) -> Fitness {
@@ -467,7 +495,8 @@ impl Engine {
             if self.led.is_some() { "leads" } else { "no longer leads" }
         );
         reached(if self.led.is_some() { Hook::Elected } else { Hook::SteppedDown });
-        self.inbox = Inbox::default();
+        (self.inbox, self.waits) = Default::default();
+        self.unpark_all();
         if let Some((Job::Own(link), _)) = self.work.long.take() {
             self.sessions.update(link);
         }
