@@ -7,7 +7,7 @@
 //! | [`tx`] | requests in the strong databases: their changes, and their undo |
 //! | [`acl`] | users, and what each may do |
 //! | [`lua`] | scripts |
-//! | [`rdb`] | the files of Redis |
+//! | [`rdb`] | the files of Redis, and the payloads of DUMP |
 //! | [`check`] | whether a history of commands is linearizable, for `quorate check` and the simulator |
 //!
 //! It knows no node, connection or log. It does no I/O: time, randomness and readers are handed in.

@@ -78,6 +78,11 @@ fn rdb() {
 }
 
 #[test]
+fn dump() {
+    run("dump", fuzzing::dump);
+}
+
+#[test]
 fn lua() {
     run("lua", fuzzing::lua);
 }
@@ -109,6 +114,16 @@ proptest! {
         let (_, mut bytes) = seed;
         edits.into_iter().for_each(|(at, byte)| *at.get_mut(&mut bytes) = byte);
         fuzzing::strong(&bytes);
+    }
+
+    #[test]
+    fn changed_payloads(
+        seed in proptest::sample::select(seeds("dump")),
+        edits in proptest::collection::vec((any::<Index>(), prop_oneof![0..9_u8, any::<u8>()]), 1..4),
+    ) {
+        let (_, mut bytes) = seed;
+        edits.into_iter().for_each(|(at, byte)| *at.get_mut(&mut bytes) = byte);
+        fuzzing::dump(&bytes);
     }
 
     #[test]

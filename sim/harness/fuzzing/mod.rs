@@ -6,6 +6,7 @@
 mod backup;
 mod connection;
 mod directory;
+mod dump;
 mod lua;
 mod model;
 mod peer;
@@ -16,6 +17,7 @@ mod strong;
 pub use backup::backup;
 pub use connection::connection;
 pub use directory::log;
+pub use dump::dump;
 pub use lua::{eval, lua};
 pub use model::model;
 pub use peer::peer;

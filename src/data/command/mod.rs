@@ -32,6 +32,7 @@ pub use self::{
     },
     run::databases::Selected,
     spec::Spec,
+    types::dump::convert::value_of,
 };
 
 #[cfg(test)]

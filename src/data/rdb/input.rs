@@ -7,7 +7,7 @@ use std::{
 
 use crc::{CRC_64_REDIS, Crc, Digest, Table};
 
-static CRC: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_REDIS);
+pub(super) static CRC: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_REDIS);
 
 pub(super) struct Input<R> {
     pub(super) bytes: R,

@@ -3,8 +3,20 @@
 //! New versions of the format add type codes and keep the old ones. So a file is not refused for its
 //! version, but at the first code that is unknown.
 
+mod decode;
+mod decoder;
+mod encode;
 mod input;
 mod layout;
+mod packed;
+mod payload;
+mod streams;
+mod value;
+
+pub use decode::Decoded;
+pub use decoder::Unfit;
+pub use payload::{BadPayload, dump, load, seal};
+pub use value::{Consumer, Group, Id, Pending, Stream, Strings, Value};
 
 use std::io::{self, BufRead, Read as _};
 

@@ -1,0 +1,8 @@
+//! Arbitrary bytes as the payload of RESTORE. The body says what must hold.
+
+#![no_main]
+
+#[path = "../../sim/harness/fuzzing/dump.rs"]
+mod body;
+
+libfuzzer_sys::fuzz_target!(|data: &[u8]| body::dump(data));

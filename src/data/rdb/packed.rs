@@ -1,0 +1,227 @@
+//! The four encodings in which Redis keeps several items in one string.
+//!
+//! ```text
+//!   listpack  size u32, count u16, each: tag and content, their size once more; 255
+//!   ziplist   size u32, offset of the last u32, count u16, each: size of the one before, tag and content; 255
+//!   zipmap    count u8, each: size and field, size, number of spare bytes u8, value, the spare bytes; 255
+//!   intset    width u32, count u32, the integers
+//! ```
+//! Integers are little-endian, but for the sizes in tags. Items are borrowed, and nothing is allocated. `None` says that
+//! the bytes are malformed.
+
+use base::record::fields::Fields;
+
+const END: u8 = 255;
+/// In a ziplist and a zipmap, a size that follows in four bytes.
+const LONG_SIZE: u8 = 254;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Packing {
+    Intset,
+    Listpack,
+    Ziplist,
+    Zipmap,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Item<'a> {
+    Integer(i64),
+    String(&'a [u8]),
+}
+
+/// Reads the items of one such string.
+#[derive(Clone, Debug)]
+pub(super) struct Items<'a> {
+    packing: Packing,
+    /// Without the end mark.
+    rest: &'a [u8],
+    /// That of the integers of an intset.
+    width: usize,
+    /// How many there are, unless the header has no room for that number.
+    count: Option<usize>,
+    taken: usize,
+}
+
+impl<'a> Item<'a> {
+    /// An integer stands for its digits.
+    pub(super) fn text<'b>(self, digits: &'b mut itoa::Buffer) -> &'b [u8]
+    where
+        'a: 'b,
+    {
+        match self {
+            Self::Integer(number) => digits.format(number).as_bytes(),
+            Self::String(string) => string,
+        }
+    }
+}
+
+impl<'a> Items<'a> {
+    pub(super) fn new(packing: Packing, bytes: &'a [u8]) -> Option<Self> {
+        let (mut head, mut width) = (Fields::of(bytes), 0);
+        let count = match packing {
+            Packing::Intset => {
+                width = head.u32().filter(|width| [2, 4, 8].contains(width))? as usize;
+                Some(head.u32()? as usize)
+            }
+            Packing::Listpack | Packing::Ziplist => {
+                head.u32().filter(|size| *size as usize == bytes.len())?;
+                if packing == Packing::Ziplist {
+                    head.u32()?;
+                }
+                Some(head.u16()?).filter(|count| *count < u16::MAX).map(usize::from)
+            }
+            Packing::Zipmap => Some(head.u8()?)
+                .filter(|count| *count < LONG_SIZE)
+                .map(|pairs| 2 * usize::from(pairs)),
+        };
+        let end: &[u8] = if packing == Packing::Intset { &[] } else { &[END] };
+        Some(Self { packing, rest: head.rest()?.strip_suffix(end)?, width, count, taken: 0 })
+    }
+
+    /// Whether all were read. If the header has promised another number, reading on fails.
+    pub(super) fn is_done(&self) -> bool {
+        self.rest.is_empty() && self.count.is_none_or(|count| count == self.taken)
+    }
+
+    pub(super) fn item(&mut self) -> Option<Item<'a>> {
+        self.taken += 1;
+        match self.packing {
+            Packing::Intset => self.signed(self.width),
+            Packing::Listpack => self.of_listpack(),
+            Packing::Ziplist => self.of_ziplist(),
+            Packing::Zipmap => self.of_zipmap(),
+        }
+    }
+
+    pub(super) fn integer(&mut self) -> Option<i64> {
+        match self.item()? {
+            Item::Integer(number) => Some(number),
+            Item::String(digits) => base::proto::integer(digits),
+        }
+    }
+
+    fn of_listpack(&mut self) -> Option<Item<'a>> {
+        let (before, tag) = (self.rest.len(), self.byte()?);
+        let item = match tag {
+            0..0x80 => Item::Integer(tag.into()),
+            0x80..0xc0 => self.string(usize::from(tag - 0x80))?,
+            // Thirteen bits with a sign.
+            0xc0..0xe0 => Item::Integer((i16::from_be_bytes([tag, self.byte()?]) << 3 >> 3).into()),
+            0xe0..0xf0 => {
+                let size = u16::from_be_bytes([tag - 0xe0, self.byte()?]);
+                self.string(size.into())?
+            }
+            0xf0 => {
+                let size = u32::from_le_bytes(self.array()?);
+                self.string(size as usize)?
+            }
+            0xf1..=0xf3 => self.signed(usize::from(tag - 0xf1) + 2)?,
+            0xf4 => self.signed(8)?,
+            _ => return None,
+        };
+        // Seven bits in each byte, the highest first. Servers differ in how many bytes they use at the boundaries.
+        let (size, mut again) = ((before - self.rest.len()) as u64, 0);
+        for _ in 0..5 {
+            again = again << 7 | u64::from(self.byte()? & 0x7f);
+            if again == size {
+                return Some(item);
+            }
+        }
+        None
+    }
+
+    fn of_ziplist(&mut self) -> Option<Item<'a>> {
+        self.size()?;
+        let size = match self.byte()? {
+            tag @ 0..0x40 => tag.into(),
+            tag @ 0x40..0x80 => u16::from_be_bytes([tag - 0x40, self.byte()?]).into(),
+            0x80 => u32::from_be_bytes(self.array()?) as usize,
+            0xfe => return self.signed(1),
+            0xc0 => return self.signed(2),
+            0xf0 => return self.signed(3),
+            0xd0 => return self.signed(4),
+            0xe0 => return self.signed(8),
+            tag @ 0xf1..=0xfd => return Some(Item::Integer((tag - 0xf1).into())),
+            _ => return None,
+        };
+        self.string(size)
+    }
+
+    fn of_zipmap(&mut self) -> Option<Item<'a>> {
+        let size = self.size()?;
+        let spare = if self.taken.is_multiple_of(2) { self.byte()? } else { 0 };
+        let item = self.string(size)?;
+        self.string(spare.into()).map(|_| item)
+    }
+
+    fn size(&mut self) -> Option<usize> {
+        match self.byte()? {
+            END => None,
+            LONG_SIZE => Some(u32::from_le_bytes(self.array()?) as usize),
+            size => Some(size.into()),
+        }
+    }
+
+    /// An integer of 1 to 8 bytes.
+    fn signed(&mut self, width: usize) -> Option<Item<'a>> {
+        let mut wide = [0; 8];
+        wide.get_mut(8 - width..)?.copy_from_slice(self.rest.split_off(..width)?);
+        Some(Item::Integer(i64::from_le_bytes(wide) >> (8 * (8 - width))))
+    }
+
+    fn string(&mut self, size: usize) -> Option<Item<'a>> {
+        self.rest.split_off(..size).map(Item::String)
+    }
+
+    fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
+        self.rest.split_off(..N)?.try_into().ok()
+    }
+
+    fn byte(&mut self) -> Option<u8> {
+        self.rest.split_off_first().copied()
+    }
+}
+
+/// Makes a listpack.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Listpack {
+    items: Vec<u8>,
+    count: usize,
+}
+
+impl Listpack {
+    pub(super) fn integer(&mut self, number: i64) {
+        match (u8::try_from(number), i16::try_from(number)) {
+            (Ok(small @ 0..0x80), _) => self.item(&[small], &[]),
+            (_, Ok(short)) => self.item(&[0xf1], &short.to_le_bytes()),
+            _ => self.item(&[0xf4], &number.to_le_bytes()),
+        }
+    }
+
+    /// It must be shorter than 256 MiB.
+    pub(super) fn string(&mut self, string: &[u8]) {
+        let [a, b, c, d] = (string.len() as u32).to_le_bytes();
+        match string.len() {
+            0..0x40 => self.item(&[0x80 + a], string),
+            0x40..0x1000 => self.item(&[0xe0 + b, a], string),
+            _ => self.item(&[0xf0, a, b, c, d], string),
+        }
+    }
+
+    pub(super) fn finish(self) -> Vec<u8> {
+        let (size, count) =
+            (self.items.len() as u32 + 7, u16::try_from(self.count).unwrap_or(u16::MAX));
+        [&size.to_le_bytes()[..], &count.to_le_bytes(), &self.items, &[END]].concat()
+    }
+
+    fn item(&mut self, tag: &[u8], content: &[u8]) {
+        self.items.extend_from_slice(tag);
+        self.items.extend_from_slice(content);
+        let size = tag.len() + content.len();
+        // Older servers take another byte for the sizes 16,383 and 2,097,151, and no server accepts both forms.
+        let more = [1 << 7, 1 << 14, 1 << 21].iter().filter(|least| size >= **least).count();
+        self.items.push((size >> (7 * more)) as u8);
+        self.items.extend((0..more).rev().map(|at| (size >> (7 * at)) as u8 | 0x80));
+        self.count += 1;
+    }
+}

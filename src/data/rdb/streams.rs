@@ -1,0 +1,177 @@
+//! Reads a stream.
+//!
+//! ```text
+//!   nodes, each: an id of 16 bytes, and a listpack
+//!       living entries, deleted ones, the number of shared fields, their names, 0
+//!       each entry: flags, its id less that of the node, [number of fields], [field] value ..., number of items
+//!   length, last id; from 19: first id, highest deleted id, entries added
+//!   groups, each: name, last id; from 19: entries read
+//!       pending entries, each: id, time, deliveries
+//!       consumers, each: name, time seen; from 21: time active; the ids of its pending entries
+//!       from 27: the ids that were given back by XNACK
+//!   from 26: what XADD remembers to drop repeated messages
+//! ```
+//! That memory is not kept. Entries that were given back have no consumer, so they get one with an empty name.
+
+use std::io::{self, BufRead};
+
+use super::{
+    decoder::Decoder,
+    input::Input,
+    layout::{Part, skip},
+    packed::{Item, Items, Packing},
+    value::{Consumer, Group, Id, PART_COST, Pending, Stream},
+};
+
+const DELETED: i64 = 1;
+pub(super) const SAME_FIELDS: i64 = 2;
+/// The consumer of a pending entry, until one claims it.
+const NOBODY: usize = usize::MAX;
+const PRODUCERS: Part = Part::Each(&[Part::Text, Part::Each(&[Part::Text, Part::Numbers(2)])]);
+
+pub(super) fn read<R: BufRead>(from: &mut Decoder<'_, R>, code: u8) -> io::Result<Stream> {
+    let mut stream = Stream::default();
+    from.each(|from| {
+        let mut base = Vec::new();
+        let is_whole = from.input.string(16, &mut base)?;
+        let base = base
+            .try_into()
+            .ok()
+            .filter(|_| is_whole)
+            .map(raw_id)
+            .ok_or_else(|| from.malformed())?;
+        from.packed(Packing::Listpack, |from, items| node(from, (base, items), &mut stream))
+    })?;
+    let len = from.input.number()?;
+    (stream.last, stream.added) = (id(from.input)?, len);
+    if code >= 19 {
+        id(from.input)?;
+        (stream.deleted_max, stream.added) = (id(from.input)?, from.input.number()?.max(len));
+    }
+    let newest = stream.entries.last().map_or((0, 0), |(id, _)| *id);
+    let fits = len == stream.entries.len() as u64
+        && newest <= stream.last
+        && i64::try_from(stream.added).is_ok();
+    if !fits && from.unfit.is_none() {
+        return Err(from.malformed());
+    }
+    from.each(|from| {
+        let group = group(from, code)?;
+        stream.groups.extend(from.grow(PART_COST).then_some(group));
+        Ok(())
+    })?;
+    if code >= 26 {
+        skip(from.input, &[Part::Numbers(2), PRODUCERS, Part::Numbers(2)])?;
+    }
+    Ok(stream)
+}
+
+/// Reads all items of one node.
+fn node<R: BufRead>(
+    from: &mut Decoder<'_, R>,
+    (base, items): (Id, &mut Items<'_>),
+    stream: &mut Stream,
+) -> Option<()> {
+    let (living, before) = (items.integer()?, stream.entries.len());
+    items.integer()?;
+    let (shared, names) = (items.integer()?, items.clone());
+    (0..shared).try_for_each(|_| items.item().map(drop))?;
+    (items.item()? == Item::Integer(0)).then_some(())?;
+    while !items.is_done() && from.unfit.is_none() {
+        let (flags, ms, number) = (items.integer()?, items.integer()?, items.integer()?);
+        let id = (base.0.wrapping_add_signed(ms), base.1.wrapping_add_signed(number));
+        let mut names = (flags & SAME_FIELDS != 0).then(|| names.clone());
+        let count = if names.is_some() { shared } else { items.integer()? };
+        let start = stream.fields.len();
+        for _ in 0..count {
+            let name = match &mut names {
+                Some(names) => names.item()?,
+                None => items.item()?,
+            };
+            let pair = [name, items.item()?].into_iter().filter(|_| flags & DELETED == 0);
+            pair.for_each(|item| from.add_item(item, &mut stream.fields));
+        }
+        items.integer()?;
+        if flags & DELETED == 0 && from.grow(PART_COST) {
+            (count > 0 && id > stream.entries.last().map_or((0, 0), |(id, _)| *id)).then_some(())?;
+            stream.entries.push((id, start..stream.fields.len()));
+        }
+    }
+    (from.unfit.is_some() || living == (stream.entries.len() - before) as i64).then_some(())
+}
+
+fn group<R: BufRead>(from: &mut Decoder<'_, R>, code: u8) -> io::Result<Group> {
+    let mut group = Group { name: from.name()?, last: id(from.input)?, ..Group::default() };
+    if code >= 19 {
+        group.read = Some(from.input.number()?).filter(|read| i64::try_from(*read).is_ok());
+    }
+    from.each(|from| {
+        let (id, delivered_ms) = (raw_id(from.input.array()?), time(from.input)?.unwrap_or(0));
+        let pending = Pending {
+            id,
+            consumer: NOBODY,
+            delivered_ms,
+            deliveries: from.input.number()?.min(i64::MAX as u64),
+        };
+        group.pending.extend(from.grow(PART_COST).then_some(pending));
+        Ok(())
+    })?;
+    if !group.pending.is_sorted_by(|one, next| one.id < next.id) {
+        return Err(from.malformed());
+    }
+    from.each(|from| {
+        let (name, seen_ms) = (from.name()?, time(from.input)?.unwrap_or(0));
+        let active_ms = if code >= 21 { time(from.input)? } else { Some(seen_ms) };
+        claim(from, &mut group.pending, group.consumers.len())?;
+        group.consumers.extend(from.grow(PART_COST).then_some(Consumer {
+            name,
+            seen_ms,
+            active_ms,
+        }));
+        Ok(())
+    })?;
+    if code >= 27 {
+        let nameless = group.consumers.iter().position(|consumer| consumer.name.is_empty());
+        let count = group.consumers.len();
+        claim(from, &mut group.pending, nameless.unwrap_or(count))?;
+        if group.pending.iter().any(|pending| pending.consumer == count) {
+            group.consumers.push(Consumer::default());
+        }
+    }
+    if from.unfit.is_none() && group.pending.iter().any(|pending| pending.consumer == NOBODY) {
+        return Err(from.malformed());
+    }
+    Ok(group)
+}
+
+/// Reads the ids of the entries that are pending for one consumer.
+fn claim<R: BufRead>(
+    from: &mut Decoder<'_, R>,
+    all: &mut [Pending],
+    consumer: usize,
+) -> io::Result<()> {
+    from.each(|from| {
+        let id = raw_id(from.input.array()?);
+        let found = all.binary_search_by_key(&id, |pending| pending.id).ok();
+        match found.and_then(|at| all.get_mut(at)).filter(|pending| pending.consumer == NOBODY) {
+            Some(pending) => pending.consumer = consumer,
+            None if from.unfit.is_none() => return Err(from.malformed()),
+            None => {}
+        }
+        Ok(())
+    })
+}
+
+fn id<R: BufRead>(input: &mut Input<R>) -> io::Result<Id> {
+    Ok((input.number()?, input.number()?))
+}
+
+const fn raw_id(bytes: [u8; 16]) -> Id {
+    let both = u128::from_be_bytes(bytes);
+    ((both >> 64) as u64, both as u64)
+}
+
+/// A negative one stands for never.
+fn time<R: BufRead>(input: &mut Input<R>) -> io::Result<Option<u64>> {
+    Ok(i64::from_le_bytes(input.array()?).try_into().ok())
+}

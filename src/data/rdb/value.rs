@@ -1,0 +1,192 @@
+//! What a key of Redis holds, apart from any encoding.
+//!
+//! It stands between the formats of Redis and the layouts of the store, so that neither knows the other.
+
+use std::ops::Range;
+
+/// Bytes that a string counts as besides its own, and those of each other part of a value.
+pub(super) const STRING_COST: usize = 8;
+pub(super) const PART_COST: usize = 48;
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Value {
+    /// Fields and values in turn.
+    Hash(Strings),
+    List(Strings),
+    Set(Strings),
+    /// Each member has a score, which is not NaN.
+    SortedSet(Strings, Vec<f64>),
+    Stream(Box<Stream>),
+    String(Vec<u8>),
+}
+
+/// Many strings in two allocations.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Strings {
+    bytes: Vec<u8>,
+    ends: Vec<usize>,
+}
+
+/// Milliseconds, and a number within them.
+pub type Id = (u64, u64);
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Stream {
+    /// In rising order, each with its part of `fields`.
+    pub entries: Vec<(Id, Range<usize>)>,
+    /// Fields and values in turn.
+    pub fields: Strings,
+    /// No entry has a higher one.
+    pub last: Id,
+    pub deleted_max: Id,
+    /// How many entries it has ever had.
+    pub added: u64,
+    pub groups: Vec<Group>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Group {
+    pub name: Vec<u8>,
+    pub last: Id,
+    /// How many entries it has read, if that is known.
+    pub read: Option<u64>,
+    pub consumers: Vec<Consumer>,
+    /// In rising order.
+    pub pending: Vec<Pending>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Consumer {
+    pub name: Vec<u8>,
+    pub seen_ms: u64,
+    pub active_ms: Option<u64>,
+}
+
+/// An entry that was delivered and not acknowledged. The stream may have lost it since.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Pending {
+    pub id: Id,
+    /// An index into the consumers of its group.
+    pub consumer: usize,
+    pub delivered_ms: u64,
+    pub deliveries: u64,
+}
+
+impl Value {
+    /// As TYPE answers it.
+    #[must_use]
+    pub const fn type_name(&self) -> &'static str {
+        match self {
+            Self::Hash(_) => "hash",
+            Self::List(_) => "list",
+            Self::Set(_) => "set",
+            Self::SortedSet(..) => "zset",
+            Self::Stream(_) => "stream",
+            Self::String(_) => "string",
+        }
+    }
+
+    /// The number of elements, fields, members or entries. A string is one.
+    #[must_use]
+    pub fn count(&self) -> usize {
+        match self {
+            Self::Hash(all) => all.len() / 2,
+            Self::List(all) | Self::Set(all) | Self::SortedSet(all, _) => all.len(),
+            Self::Stream(stream) => stream.entries.len(),
+            Self::String(_) => 1,
+        }
+    }
+
+    /// About how many bytes it takes.
+    #[must_use]
+    pub fn size(&self) -> usize {
+        match self {
+            Self::Hash(all) | Self::List(all) | Self::Set(all) | Self::SortedSet(all, _) => {
+                all.size()
+            }
+            Self::Stream(stream) => {
+                let groups: usize = stream.groups.iter().map(Group::size).sum();
+                stream.fields.size() + PART_COST * stream.entries.len() + groups
+            }
+            Self::String(value) => value.len(),
+        }
+    }
+
+    /// Whether a field, member, group or consumer is there twice. It sorts them, so decoding leaves this to its caller.
+    #[must_use]
+    pub fn has_duplicates(&self) -> bool {
+        match self {
+            Self::Hash(all) => has_duplicates(all.iter().step_by(2)),
+            Self::List(_) | Self::String(_) => false,
+            Self::Set(all) | Self::SortedSet(all, _) => has_duplicates(all.iter()),
+            Self::Stream(stream) => {
+                let in_group =
+                    |group: &Group| has_duplicates(group.consumers.iter().map(|one| &one.name[..]));
+                has_duplicates(stream.groups.iter().map(|group| &group.name[..]))
+                    || stream.groups.iter().any(in_group)
+            }
+        }
+    }
+}
+
+impl Strings {
+    #[must_use]
+    pub const fn len(&self) -> usize {
+        self.ends.len()
+    }
+
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.ends.is_empty()
+    }
+
+    pub fn push(&mut self, string: &[u8]) {
+        self.bytes.extend_from_slice(string);
+        self.ends.push(self.bytes.len());
+    }
+
+    #[must_use]
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = &[u8]> + Clone {
+        self.range(0..self.len())
+    }
+
+    /// # Panics
+    /// If there are not so many.
+    #[must_use]
+    pub fn range(&self, some: Range<usize>) -> impl ExactSizeIterator<Item = &[u8]> + Clone {
+        some.map(|at| {
+            &self.bytes[at.checked_sub(1).map_or(0, |before| self.ends[before])..self.ends[at]]
+        })
+    }
+
+    /// The same, two at a time.
+    pub fn pairs(&self, some: Range<usize>) -> impl Iterator<Item = (&[u8], &[u8])> + Clone {
+        let all = self.range(some);
+        all.clone().step_by(2).zip(all.skip(1).step_by(2))
+    }
+
+    const fn size(&self) -> usize {
+        self.bytes.len() + STRING_COST * self.len()
+    }
+}
+
+impl<'a> FromIterator<&'a [u8]> for Strings {
+    fn from_iter<I: IntoIterator<Item = &'a [u8]>>(strings: I) -> Self {
+        let mut all = Self::default();
+        strings.into_iter().for_each(|string| all.push(string));
+        all
+    }
+}
+
+impl Group {
+    fn size(&self) -> usize {
+        let names: usize = self.consumers.iter().map(|consumer| consumer.name.len()).sum();
+        self.name.len() + names + PART_COST * (1 + self.consumers.len() + self.pending.len())
+    }
+}
+
+fn has_duplicates<'a>(names: impl Iterator<Item = &'a [u8]>) -> bool {
+    let mut names = Vec::from_iter(names);
+    names.sort_unstable();
+    !names.is_sorted_by(|one, next| one < next)
+}
