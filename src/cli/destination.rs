@@ -32,6 +32,16 @@ impl Destination {
         }
     }
 
+    /// None for the numbers 1 and 2, which are strong in some clusters.
+    pub(super) fn is_strong(self) -> Option<bool> {
+        match self {
+            Self::Level(_) => Some(false),
+            Self::Numbered(number) => {
+                (![Db::QUORUM, Db::EVENTUAL].map(Db::number).contains(&number)).then_some(true)
+            }
+        }
+    }
+
     /// Whether the two are one database in some cluster.
     pub(super) fn may_be(self, other: Self) -> bool {
         let [own, other] = [self, other].map(|one| match one {

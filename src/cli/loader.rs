@@ -20,7 +20,7 @@ use super::{
     failure::Failure,
     input_file::InputFile,
     output::{count, plain, warn},
-    pipeline::Pipeline,
+    pipeline::{Content, Pipeline},
     progress::Progress,
     resp::{Access, Targets},
 };
@@ -51,7 +51,8 @@ pub(super) struct Loader {
     saved: Option<Instant>,
     progress: Option<Progress>,
     position: u64,
-    total: u64,
+    /// About how many keys will come.
+    pub(super) total: u64,
     /// The position that an earlier run has reached.
     resumed_at: u64,
     /// Keys that were not sent because of that.
@@ -122,7 +123,7 @@ impl Loader {
         &mut self,
         db: Destination,
         key: &[u8],
-        value: &[u8],
+        content: Content<'_>,
         expires_at_ms: Option<u64>,
     ) -> Result<(), Failure> {
         self.pass();
@@ -134,7 +135,7 @@ impl Loader {
             return Ok(());
         }
         self.check_sample()?;
-        if let Err(error) = self.pipeline.set(self.position, db, key, value, expires_at_ms) {
+        if let Err(error) = self.pipeline.set(self.position, db, key, content, expires_at_ms) {
             return Err(self.pipeline.node.unreachable(self.broken.insert(error)));
         }
         let due = self.saved.is_none_or(|saved| saved.elapsed() >= SAVE_INTERVAL);

@@ -1,12 +1,20 @@
-//! A client that pipelines SETs. It has at most a window of requests without replies, so that both sides can't
+//! A client that pipelines the writes of keys. It has at most a window of requests without replies, so that both sides can't
 //! wait for each other with full buffers.
+//!
+//! A string is one SET, and a small collection one RESTORE. A large one is filled [in pieces](super::pieces) under
+//! another name, counted, and then renamed. So no client sees a part of it, and a run that is repeated doubles nothing.
 
 use std::{collections::VecDeque, io, time::Duration};
+
+use base::record::KEY_SIZE_MAX;
+use data::rdb;
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
     destination::Destination,
     failure::Failure,
     output::{KEY_SHOWN_MAX, plain, shown_key},
+    pieces,
     resp::{Access, Connection, Target, Targets, Value, append_request},
 };
 
@@ -20,6 +28,29 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const REFUSALS_MAX: usize = 10;
 /// Errors that are about the cluster and not the key. After a window of them in a row it is no use to go on.
 const UNAVAILABLE: [&str; 5] = ["INDOUBT", "LOADING", "MISCONF", "NOREPLICAS", "OOM"];
+/// Bytes of the largest collection that goes in one request. The node takes some milliseconds for it.
+const RESTORED_SIZE_MAX: usize = 256 * 1024;
+/// What the name of a large collection ends with until it is whole.
+const INCOMPLETE: &[u8] = b":quorate-incomplete";
+
+/// What a key is to hold.
+#[derive(Clone, Copy)]
+pub(super) enum Content<'a> {
+    Collection(&'a rdb::Value),
+    String(&'a [u8]),
+}
+
+/// Why a large collection was not written.
+enum Unwritten {
+    Broken(io::Error),
+    Refused(String),
+}
+
+impl From<io::Error> for Unwritten {
+    fn from(error: io::Error) -> Self {
+        Self::Broken(error)
+    }
+}
 
 pub(super) struct Pipeline {
     /// The one of the list that it writes to.
@@ -29,11 +60,11 @@ pub(super) struct Pipeline {
     waiting: VecDeque<Asked>,
     db: Destination,
     unavailable_in_a_row: usize,
-    /// The position of the last SET that was acknowledged before any was refused.
+    /// The position of the last key that was acknowledged before any was refused.
     pub(super) acknowledged: u64,
-    /// SETs that were acknowledged.
+    /// Keys that were acknowledged.
     pub(super) written: u64,
-    /// SETs that were answered with an error.
+    /// Keys that were answered with an error.
     pub(super) refused: u64,
     /// The first of those, for people.
     pub(super) refusals: Vec<String>,
@@ -68,18 +99,35 @@ impl Pipeline {
         position: u64,
         db: Destination,
         key: &[u8],
-        value: &[u8],
+        content: Content<'_>,
         expires_at_ms: Option<u64>,
     ) -> io::Result<()> {
         self.select(db)?;
         let asked = Asked { position, key: key.get(..=KEY_SHOWN_MAX).unwrap_or(key).to_vec() };
-        match expires_at_ms {
-            Some(deadline) => {
-                let deadline = deadline.to_string();
-                self.ask(&[b"SET", key, value, b"PXAT", deadline.as_bytes()], asked)
+        let end = expires_at_ms.map(|end| end.to_string());
+        match (content, end.as_ref().map(String::as_bytes)) {
+            (Content::String(value), Some(end)) => {
+                self.ask(&[b"SET", key, value, b"PXAT", end], asked)
             }
-            None => self.ask(&[b"SET", key, value], asked),
+            (Content::String(value), None) => self.ask(&[b"SET", key, value], asked),
+            (Content::Collection(value), end) if value.size() <= RESTORED_SIZE_MAX => {
+                let (end, payload) = (end.unwrap_or(b"0"), rdb::dump(value));
+                self.ask(&[b"RESTORE", key, end, &payload, b"REPLACE", b"ABSTTL"], asked)
+            }
+            (Content::Collection(value), end) => self.set_large((key, end), value, asked),
         }
+    }
+
+    /// Whether a database takes other types than strings. None if the user may not ask.
+    pub(super) fn is_strong(&mut self, db: Destination) -> io::Result<Option<bool>> {
+        if let Some(is_strong) = db.is_strong() {
+            return Ok(Some(is_strong));
+        }
+        self.finish()?;
+        let info = self.connection.ask(&["INFO", "strong"])?;
+        Ok(info.text().map(|info| {
+            String::from_utf8_lossy(info).lines().any(|line| line == "strong_databases:all")
+        }))
     }
 
     /// Sends the rest and waits for all replies.
@@ -91,7 +139,7 @@ impl Pipeline {
         Ok(())
     }
 
-    /// The number of SETs without a reply.
+    /// The number of keys without a reply.
     pub(super) fn unanswered(&self) -> usize {
         self.waiting.len()
     }
@@ -114,6 +162,79 @@ impl Pipeline {
             self.db = db;
         }
         Ok(())
+    }
+
+    fn set_large(
+        &mut self,
+        (key, end): (&[u8], Option<&[u8]>),
+        value: &rdb::Value,
+        asked: Asked,
+    ) -> io::Result<()> {
+        self.finish()?;
+        let name = incomplete_name(key);
+        match self.fill(&name, value).and_then(|()| self.rename(&name, key, end)) {
+            Ok(()) => self.on_reply(&asked, None),
+            Err(Unwritten::Broken(error)) => {
+                self.out.clear();
+                self.waiting.push_back(asked);
+                Err(error)
+            }
+            Err(Unwritten::Refused(error)) => {
+                // If this is refused too, the next run replaces it.
+                self.connection.ask(&[b"DEL", &name[..]])?;
+                self.on_reply(&asked, Some(error))
+            }
+        }
+    }
+
+    fn fill(&mut self, name: &[u8], value: &rdb::Value) -> Result<(), Unwritten> {
+        self.call(&[b"DEL", name])?;
+        let mut count = 0;
+        pieces::fill(name, value, &mut |args| {
+            append_request(args, &mut self.out);
+            count += 1;
+            if count < WINDOW && self.out.len() < pieces::SIZE {
+                Ok(())
+            } else {
+                self.exchange(std::mem::take(&mut count))
+            }
+        })?;
+        self.exchange(count)?;
+        // Eviction or a flush may have taken the first pieces.
+        if self.call(&[pieces::counter(value), name])? != Value::Integer(value.count() as i64) {
+            return Err(Unwritten::Refused(
+                "it was evicted or changed while it was written".to_owned(),
+            ));
+        }
+        Ok(())
+    }
+
+    fn rename(&mut self, name: &[u8], key: &[u8], end: Option<&[u8]>) -> Result<(), Unwritten> {
+        if let Some(end) = end {
+            self.call(&[b"PEXPIREAT", name, end])?;
+        }
+        match self.call(&[b"RENAME", name, key]) {
+            // It has expired on its way.
+            Err(Unwritten::Refused(error)) if end.is_some() && error == "ERR no such key" => {
+                self.call(&[b"DEL", key])
+            }
+            renamed => renamed,
+        }
+        .map(drop)
+    }
+
+    /// Sends so many pieces, and reads all their replies.
+    fn exchange(&mut self, count: usize) -> Result<(), Unwritten> {
+        self.send()?;
+        let mut first = Ok(());
+        for _ in 0..count {
+            first = first.and(accepted(self.connection.answer()?).map(drop));
+        }
+        first
+    }
+
+    fn call(&mut self, args: &[&[u8]]) -> Result<Value, Unwritten> {
+        accepted(self.connection.ask(args)?)
     }
 
     fn ask(&mut self, args: &[&[u8]], asked: Asked) -> io::Result<()> {
@@ -147,6 +268,10 @@ impl Pipeline {
         };
         let asked = self.waiting.pop_front();
         let asked = asked.ok_or_else(|| io::Error::other("a reply without a request"))?;
+        self.on_reply(&asked, error)
+    }
+
+    fn on_reply(&mut self, asked: &Asked, error: Option<String>) -> io::Result<()> {
         if let Some(error) = error {
             return self.refuse(&asked.key, error);
         }
@@ -167,5 +292,21 @@ impl Pipeline {
         self.unavailable_in_a_row +=
             usize::from(UNAVAILABLE.iter().any(|code| error.starts_with(code)));
         if self.unavailable_in_a_row > WINDOW { Err(io::Error::other(error)) } else { Ok(()) }
+    }
+}
+
+fn accepted(reply: Value) -> Result<Value, Unwritten> {
+    match reply {
+        Value::Error(error) => Err(Unwritten::Refused(error.escape_debug().to_string())),
+        reply => Ok(reply),
+    }
+}
+
+/// It begins like the key, so that a user who may write that by a prefix may write this too.
+fn incomplete_name(key: &[u8]) -> Vec<u8> {
+    let hash = xxh3_64(key).to_le_bytes();
+    match key.split_at_checked(KEY_SIZE_MAX - INCOMPLETE.len() - hash.len()) {
+        Some((start, _)) => [start, &hash, INCOMPLETE].concat(),
+        None => [key, INCOMPLETE].concat(),
     }
 }

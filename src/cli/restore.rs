@@ -13,6 +13,7 @@ use std::{
 
 use base::record::{Db, Record};
 use clap::{Args, ValueEnum};
+use data::rdb::Value;
 use log::{CheckpointWriter, Disk as _, Entry, OpenError, Owner, Seq};
 use node::backup::Keys;
 use os::{Directory, NodeError};
@@ -22,9 +23,11 @@ use super::{
     backup_file::BackupFile,
     destination::Destination,
     failure::Failure,
+    image_values::ImageValues,
     loader::{Loader, ResumeFlags},
     login::Login,
     output::{keys, now_ms, plain, say},
+    pipeline::Content,
     progress::Progress,
     resp::Targets,
 };
@@ -185,19 +188,16 @@ impl Restore {
             &format!("{} {wanted:?}", contents.digest),
         )?;
         let (wall_ms, mut deleted, mut expired) = (now_ms(), 0_u64, 0_u64);
-        let mut set = |to: Destination, record: Record<'_>| {
+        let mut set = |to: Destination, record: Record<'_>, collection: Option<&Value>| {
             let Record { db, key, version, expires_at_ms, value, .. } = record;
             if !wanted.contains(&db) {
                 return Ok(());
             }
-            if record.is_collection {
-                let text = "the backup has other types than strings; restore it with --data";
-                return Err(Failure::Refused(text.to_owned()));
-            }
             if value.is_none() || Some(version) <= contents.flushed[db.index()] {
                 deleted += 1;
             } else if let Some(value) = record.visible(wall_ms) {
-                return loader.set(to, key, value, expires_at_ms);
+                let content = collection.map_or(Content::String(value), Content::Collection);
+                return loader.set(to, key, content, expires_at_ms);
             } else {
                 expired += 1;
             }
@@ -206,18 +206,7 @@ impl Restore {
             }
             Ok(())
         };
-        let by_name = contents.are_all_strong();
-        let mut write = |entry: Entry<'_>| match entry {
-            Entry::Record(record) if by_name && record.db != Db::STRONG => {
-                set(Destination::Level(record.db), record)
-            }
-            Entry::Record(record) => set(Destination::Numbered(record.db.number()), record),
-            Entry::Strong(part) => Keys::of(part)
-                .iter()
-                .try_for_each(|(db, record)| set(Destination::Numbered(db.number()), record)),
-            _ => Ok(()),
-        };
-        let read = backup.walk(&mut write, &mut |_| {});
+        let read = walk_keys(&backup, &mut set);
         let outcome = loader.finish(read);
         let (written, before) = (loader.pipeline.written, loader.written_before);
         if self.json {
@@ -237,6 +226,26 @@ impl Restore {
         }
         outcome
     }
+}
+
+/// Shows the record of each key with its database, and the value of a collection.
+fn walk_keys(
+    backup: &BackupFile,
+    visit: &mut impl FnMut(Destination, Record<'_>, Option<&Value>) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let (by_name, mut image) = (backup.contents.are_all_strong(), ImageValues::new());
+    let mut take = |entry: Entry<'_>| match entry {
+        Entry::Record(record) if by_name && record.db != Db::STRONG => {
+            visit(Destination::Level(record.db), record, None)
+        }
+        Entry::Record(record) => visit(Destination::Numbered(record.db.number()), record, None),
+        Entry::Strong(part) => {
+            Keys::of(part).changes().try_for_each(|change| image.take(change, visit))
+        }
+        _ => Ok(()),
+    };
+    backup.walk(&mut take, &mut |_| {})?;
+    image.end_large(visit)
 }
 
 /// Whether a directory with this entry is not empty.

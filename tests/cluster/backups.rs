@@ -36,7 +36,7 @@ pub(super) fn path(nodes: &Nodes, name: &str) -> String {
     nodes.data.path().join(name).display().to_string()
 }
 
-/// All that clients see.
+/// All strings that clients see.
 pub(super) fn held(nodes: &Nodes) -> Strings {
     let mut held = Strings::new();
     for db in 0..16 {
@@ -44,6 +44,10 @@ pub(super) fn held(nodes: &Nodes) -> Strings {
             redis::Client::open(format!("redis://{}/{db}", address(nodes))).expect("a URL");
         let connection = &mut client.get_connection().expect("a node");
         for key in redis::cmd("KEYS").arg("*").query::<Vec<Vec<u8>>>(connection).expect("keys") {
+            if redis::cmd("TYPE").arg(&key).query::<String>(connection).expect("a type") != "string"
+            {
+                continue;
+            }
             let asked = redis::pipe().get(&key).cmd("PEXPIRETIME").arg(&key).query(connection);
             let (value, end): (Vec<u8>, i64) = asked.expect("a value");
             held.insert((db, key), (value, end.try_into().ok()));

@@ -11,7 +11,7 @@ use base::{
     rng::Rng,
 };
 use data::{
-    rdb::{self, Content},
+    rdb::{self, Unfit, Value},
     store::strong::{Change, StrongDb},
 };
 use harness::fuzzing;
@@ -90,11 +90,14 @@ fn read_rdb(file: &[u8]) -> io::Result<(Strings, Vec<(String, String)>)> {
     while let Some(key) = reader.next_key()? {
         let name = format!("{:.6}", String::from_utf8_lossy(key.name));
         match key.content {
-            Content::String(value) => {
-                strings.insert((key.db, key.name.into()), (value.into(), key.expires_at_ms));
+            Ok(Value::String(value)) => {
+                strings.insert((key.db, key.name.into()), (value, key.expires_at_ms));
             }
-            Content::TooLarge => others.push(("large".to_owned(), name)),
-            Content::Other(kind) => others.push((kind.to_owned(), name)),
+            Ok(value) => others.push((value.type_name().to_owned(), name)),
+            Err(Unfit::Empty) => others.push(("empty".to_owned(), name)),
+            Err(Unfit::ExpiringFields) => others.push(("hash".to_owned(), name)),
+            Err(Unfit::TooLarge) => others.push(("large".to_owned(), name)),
+            Err(Unfit::Type(kind)) => others.push((kind.to_owned(), name)),
         }
     }
     Ok((strings, others))

@@ -136,10 +136,11 @@ fn a_user_imports_what_it_may_read() {
     redis.ask("SET app:a 1 PXAT 4102444800000\nSET other 2\nHSET app:h f v");
     let denied = json!({ "keys": 1, "examples": ["other"] });
     for (rules, written, left_out) in [
-        ("~* +@read", 2, &json!(null)),
+        ("~* +@read", 3, &json!(null)),
+        ("~* +scan +get +pttl +dump", 3, &json!(null)),
         ("~* +scan +get +pttl", 2, &json!(null)),
-        ("~app:* +@all", 1, &denied),
-        ("%R~app:* %W~* +@read", 1, &denied),
+        ("~app:* +@all", 2, &denied),
+        ("%R~app:* %W~* +@read", 2, &denied),
         ("~app:* +scan +get +pttl", 1, &denied),
     ] {
         redis.ask(&format!("ACL SETUSER u reset on >sesame {rules}"));

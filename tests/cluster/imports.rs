@@ -35,11 +35,19 @@ fn a_file_is_checked_and_then_imported() {
     fs::write(&file, &good).unwrap();
     expect_refusal(&quorate(&["import", &file, "--to", &to, "--db", "0,5"]), 2, &["twice"]);
     let told = run(&["import", &file, "--to", &to, "--dry-run", "--left-out", &list]).stdout;
-    for part in ["importable  11 keys", "type hash: 4 keys", r"list:\x1b[2J", "functions: 1"] {
+    for part in
+        ["importable  21 keys", "expiring fields: 2 keys", "type array: 2 keys", "functions: 1"]
+    {
         assert!(told.contains(part), "no {part} in {told}");
     }
     let list = fs::read_to_string(list).unwrap();
-    assert!(list.lines().count() == 15 && list.ends_with("5\tdatabase 5 not in --db\tfive\n"));
+    assert!(list.lines().count() == 5 && list.contains("0\ttype module\tmodule:vectors\n"));
+    let told = run(&["import", &file, "--dry-run", "--db", "0=2"]).stdout;
+    for part in
+        [r"list:\x1b[2J", "type set for database 2: 3 keys", "database 5 not in --db: 1 key"]
+    {
+        assert!(told.contains(part), "no {part} in {told}");
+    }
     assert_eq!(held(&nodes), Strings::new());
     run_with_input(PROGRAM, &["import", "-", "--to", &to, "--db", "0,5=2"], &good);
     assert_eq!(held(&nodes), all_strings(2));
@@ -72,7 +80,7 @@ fn a_running_redis_is_imported() {
     let told = json_of(&["import", &url("redis://:sesame@"), "--to", &to, "--db", "0,5=quorum"]);
     assert_eq!(held(&nodes), all_strings(1));
     assert_eq!(told["left_out"]["too large"], json!({ "keys": 1, "examples": ["huge"] }));
-    assert_eq!(told["left_out"]["type set"]["keys"], 3);
+    assert_eq!(nodes.client(0).ask("SCARD set:large"), "3");
     assert_eq!(told["left_out"]["database 7 not in --db"]["keys"], 2500);
     assert!(!told.to_string().contains("sesame"));
 
@@ -92,7 +100,7 @@ fn a_running_redis_is_imported() {
             &password,
         ]);
     }
-    assert_eq!(client.ask("DBSIZE"), "2511");
+    assert_eq!(client.ask("DBSIZE"), "2522");
     // By PTTL, so only as exact as the request is fast.
     assert!(client.ask("PEXPIRETIME expiring").starts_with("4102444"));
 }

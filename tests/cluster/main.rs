@@ -10,6 +10,7 @@ mod admission;
 mod backups;
 mod certificates;
 mod cli;
+mod collections;
 mod common;
 mod containers;
 mod copies;

@@ -1,4 +1,4 @@
-//! `quorate import`: copies the strings of an RDB file or of a running Redis into a running cluster.
+//! `quorate import`: copies the keys of an RDB file or of a running Redis into a running cluster.
 
 mod append_only;
 mod left_out;
@@ -13,9 +13,11 @@ use std::{
 };
 
 use clap::Args;
-use data::rdb::{self, Content, Key};
+use data::{
+    rdb::{self, Key, Unfit, Value},
+    store::strong::StrongDb,
+};
 use serde_json::json;
-use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{
     destination::Destination,
@@ -24,11 +26,13 @@ use super::{
     loader::{Loader, ResumeFlags},
     login::{self, Login},
     output::{duration, keys, now_ms, plain, say, warn},
+    pipeline::Content,
     progress::Progress,
     resp::{Target, Targets},
 };
 use left_out::LeftOut;
 use scan::{Found, Server};
+use source_state::SourceState;
 
 /// Bytes of a file that are read at a time.
 const READ_SIZE: usize = 64 * 1024;
@@ -36,14 +40,15 @@ const READ_SIZE: usize = 64 * 1024;
 const EXAMPLES: &str = "\
 Examples:
   quorate import dump.rdb --dry-run                 check the file, and list what would be left out
-  quorate import dump.rdb --to localhost:9000       import database 0 of the file
+  quorate import dump.rdb --to localhost:9000       import databases 0 and 3 to 15 of the file
   quorate import redis://db1:6379 --db 0,5=5,1=3    from a server: databases 0 and 5, and 1 into 3
   redis-cli -h db1 --rdb - | quorate import -       a snapshot of a server
 
-Strings are imported with their expiry times, and replace keys of the same name. Other types are left
-out and listed. Only Redis' database 0 is imported unless --db or the URL names others. Here databases
-0 and 3 to 15 are strong, and 1 and 2 have weaker consistency levels unless the nodes run with
---strong-databases all. A file is checked to its end before the first key is written.
+Strings, hashes, lists, sets, sorted sets and streams are imported with their expiry times, and replace
+keys of the same name. What does not exist here is left out and listed. Databases 0 and 3 to 15 are
+strong here, and keep their numbers unless --db or the URL chooses. 1 and 2 have weaker consistency
+levels and only strings unless the nodes run with --strong-databases all. A file is checked to its end
+before the first key is written.
 
 A source that is known to lack writes is refused: the base file of an append-only folder, or a replica
 that is not in sync with its primary.
@@ -62,7 +67,7 @@ pub(crate) struct Import {
     #[arg(long, value_name = "HOST:PORT,...", default_value = "localhost:9000")]
     to: String,
 
-    /// Import these databases of Redis, each into database TO (0 to 15), or 0 [default: that of the URL, or 0]
+    /// Import these databases of Redis, each into database TO (0 to 15), or 0 [default: that of the URL, or all that are strong here]
     #[arg(long, value_name = "FROM[=TO],...", value_delimiter = ',', value_parser = mapping)]
     db: Vec<(u64, Destination)>,
 
@@ -102,6 +107,10 @@ struct Run {
     begun: Instant,
     to: Targets,
     databases: BTreeMap<u64, Destination>,
+    /// Nobody has chosen them.
+    has_default_databases: bool,
+    /// Whether the numbers 1 and 2 are known to name strong databases, or not to.
+    all_are_strong: Option<bool>,
     /// None in a dry run.
     loader: Option<Loader>,
     /// Keys that can be imported.
@@ -116,6 +125,7 @@ struct FileFacts {
     verified: bool,
     libraries: u64,
     is_aof_base: bool,
+    checksum: u64,
 }
 
 impl Import {
@@ -127,12 +137,15 @@ impl Import {
         if to.database().is_some_and(|db| db != 0) {
             return Err(Failure::Refused("--to takes no database; use --db FROM=TO".to_owned()));
         }
-        let databases = self.databases(server.as_ref().and_then(|server| server.database))?;
+        let of_url = server.as_ref().and_then(|server| server.database);
+        let databases = self.databases(of_url)?;
         let left_out = LeftOut::new(self.left_out.as_deref())?;
         let run = Run {
             begun: Instant::now(),
             to,
             databases,
+            has_default_databases: self.db.is_empty() && of_url.is_none(),
+            all_are_strong: self.dry_run.then_some(false),
             loader: None,
             taken: 0,
             denied: 0,
@@ -156,13 +169,23 @@ impl Import {
             }
         }
         if databases.is_empty() {
-            databases.insert(of_url.unwrap_or(0).into(), Destination::STRONG);
+            match of_url {
+                Some(db) => databases.extend([(db.into(), Destination::STRONG)]),
+                None => databases.extend(same_numbers().filter(|(_, to)| to.is_strong().is_some())),
+            }
         }
         Ok(databases)
     }
 
-    fn connect(&self, to: &Targets, total: u64) -> Result<Loader, Failure> {
-        Loader::connect(to, &self.login.access()?.to_all(to)?, total)
+    /// Connects to the cluster, and asks what its databases 1 and 2 are.
+    fn connect<'r>(&self, run: &'r mut Run) -> Result<&'r mut Loader, Failure> {
+        let mut loader = Loader::connect(&run.to, &self.login.access()?.to_all(&run.to)?, 0)?;
+        let asked = loader.pipeline.is_strong(Destination::Numbered(1));
+        run.all_are_strong = asked.map_err(|error| loader.pipeline.node.unreachable(&error))?;
+        if run.has_default_databases && run.all_are_strong == Some(true) {
+            run.databases.extend(same_numbers());
+        }
+        Ok(run.loader.insert(loader))
     }
 
     /// Refuses a source that lacks writes, unless the user wants it.
@@ -180,18 +203,14 @@ impl Import {
             append_only::ADVICE
         );
         let input = InputFile::open(path, &rdb::MAGICS, "RDB file", &advice)?;
-        let (mut progress, mut total, mut digest) = (Progress::new("checking"), 0, 0);
+        let (mut progress, mut total) = (Progress::new("checking"), 0);
         let checked = read_file(&input, |key, offset| {
             progress.bytes(offset, input.size);
             total += 1;
-            digest = xxh3_64_with_seed(key.name, digest ^ key.db ^ key.expires_at_ms.unwrap_or(0));
-            if let Content::String(value) = key.content {
-                digest = xxh3_64_with_seed(value, digest);
-            }
             if self.dry_run { run.take(key) } else { Ok(()) }
         });
         drop(progress);
-        let FileFacts { verified, libraries, is_aof_base } =
+        let FileFacts { verified, libraries, is_aof_base, checksum } =
             checked.map_err(|failure| failure.and("nothing was imported"))?;
         run.left_out.libraries = libraries;
         if is_aof_base || input.path.as_deref().is_some_and(append_only::is_base) {
@@ -217,12 +236,11 @@ impl Import {
         }
         let mut read = Ok(());
         if !self.dry_run {
-            let job = format!("{digest} {:?}", run.databases);
-            run.loader.insert(self.connect(&run.to, total)?).resumable(
-                &self.resume,
-                &input,
-                &job,
-            )?;
+            self.connect(&mut run)?.total = total;
+            let job = format!("{checksum} {:?}", run.databases);
+            run.loader
+                .iter_mut()
+                .try_for_each(|loader| loader.resumable(&self.resume, &input, &job))?;
             read = read_file(&input, |key, _| run.take(key)).map(drop);
         }
         run.finish(&input.name, read, self.json)
@@ -243,17 +261,10 @@ impl Import {
             self.judge_stale(&format!("{source} {why}")).map_err(Failure::Remote)?;
         }
         before.warnings().for_each(|text| warn(format_args!("{source} {text}")));
-        let mut total = 0_u64;
-        for (db, count) in before.databases() {
-            if run.databases.contains_key(&db) {
-                total = total.saturating_add(count);
-            } else {
-                run.left_out.add_unnamed(&unchosen(db), count);
-            }
-        }
         if !self.dry_run {
-            run.loader = Some(self.connect(&run.to, total)?);
+            self.connect(&mut run)?;
         }
+        let total = run.plan(&mut server, &before)?;
         let (mut progress, mut seen) = (Progress::new("reading"), 0);
         let read = run.databases.clone().into_keys().try_for_each(|db| {
             server.scan(db, &mut |found| {
@@ -264,6 +275,9 @@ impl Import {
                 match found {
                     Found::Denied(name) => run.deny(db, name),
                     Found::Key(key) => run.take(key),
+                    Found::Other(name, kind) => {
+                        run.leave_out(&format!("type {}", kind.escape_debug()), db, name)
+                    }
                 }
             })
         });
@@ -282,26 +296,73 @@ impl Import {
 }
 
 impl Run {
+    /// Names the databases of a server that are not imported, and returns about how many keys the others have.
+    fn plan(&mut self, server: &mut Server, state: &SourceState) -> Result<u64, Failure> {
+        let mut denied = Vec::new();
+        if self.has_default_databases {
+            for db in Vec::from_iter(self.databases.keys().copied()) {
+                if !server.select(db)? {
+                    denied.push(db);
+                    self.databases.remove(&db);
+                }
+            }
+        }
+        let mut total = 0_u64;
+        for (db, count) in state.databases() {
+            if self.databases.contains_key(&db) {
+                total = total.saturating_add(count);
+            } else if denied.contains(&db) {
+                self.left_out.add_unnamed(&format!("no permission for database {db}"), count);
+            } else {
+                self.left_out.add_unnamed(&unchosen(db), count);
+            }
+        }
+        self.loader.iter_mut().for_each(|loader| loader.total = total);
+        Ok(total)
+    }
+
     fn take(&mut self, key: Key<'_>) -> Result<(), Failure> {
-        let reason = match (self.databases.get(&key.db), key.content) {
+        let reason = match (self.databases.get(&key.db), &key.content) {
             (None, _) => unchosen(key.db),
             _ if key.expires_at_ms.is_some_and(|end| end <= now_ms()) => "expired".to_owned(),
-            (_, Content::Other(name)) => format!("type {}", name.escape_debug()),
-            (_, Content::TooLarge) => "too large".to_owned(),
-            (Some(db), Content::String(value)) => {
-                self.taken += 1;
-                let set = |loader: &mut Loader| loader.set(*db, key.name, value, key.expires_at_ms);
-                return self.loader.as_mut().map_or(Ok(()), set);
-            }
+            (_, Err(Unfit::Empty)) => "empty".to_owned(),
+            (_, Err(Unfit::ExpiringFields)) => "hash with expiring fields".to_owned(),
+            (_, Err(Unfit::TooLarge)) => "too large".to_owned(),
+            (_, Err(Unfit::Type(name))) => format!("type {name}"),
+            (Some(db), Ok(value)) => match (value, db.is_strong().or(self.all_are_strong)) {
+                (Value::String(string), _) => {
+                    return self.write(*db, &key, Content::String(string));
+                }
+                (_, Some(false)) => {
+                    format!("type {} for database {}", value.type_name(), db.number())
+                }
+                // If the cluster does not tell, it may refuse the key.
+                (_, Some(true) | None) => return self.write(*db, &key, Content::Collection(value)),
+            },
         };
+        self.leave_out(&reason, key.db, key.name)
+    }
+
+    fn write(
+        &mut self,
+        db: Destination,
+        key: &Key<'_>,
+        content: Content<'_>,
+    ) -> Result<(), Failure> {
+        self.taken += 1;
+        self.loader
+            .as_mut()
+            .map_or(Ok(()), |loader| loader.set(db, key.name, content, key.expires_at_ms))
+    }
+
+    fn leave_out(&mut self, reason: &str, db: u64, name: &[u8]) -> Result<(), Failure> {
         self.loader.iter_mut().for_each(Loader::pass);
-        self.left_out.add(&reason, key.db, key.name)
+        self.left_out.add(reason, db, name)
     }
 
     fn deny(&mut self, db: u64, name: &[u8]) -> Result<(), Failure> {
         self.denied += 1;
-        self.loader.iter_mut().for_each(Loader::pass);
-        self.left_out.add("no permission", db, name)
+        self.leave_out("no permission", db, name)
     }
 
     fn finish(
@@ -355,11 +416,17 @@ fn read_file(
         match reader.next_key().map_err(failed)? {
             Some(key) => visit(key, offset)?,
             None => {
+                let checksum = reader.checksum();
                 let rdb::Reader { verified, libraries, is_aof_base, .. } = reader;
-                return Ok(FileFacts { verified, libraries, is_aof_base });
+                return Ok(FileFacts { verified, libraries, is_aof_base, checksum });
             }
         }
     }
+}
+
+/// Each database of Redis with the one of its number.
+fn same_numbers() -> impl Iterator<Item = (u64, Destination)> {
+    StrongDb::all().map(|db| (db.number().into(), Destination::Numbered(db.number())))
 }
 
 fn unchosen(db: u64) -> String {

@@ -1,18 +1,18 @@
 //! Reads the keys of a running Redis by SCAN. Unlike replication, that is allowed on hosted servers, makes the
-//! server fork no process, and does not depend on its version of RDB.
+//! server fork no process, and strings do not depend on its version of RDB.
 //!
-//! The user needs SCAN, GET and PTTL; other commands are used if they are allowed. SCAN also names keys that the
+//! The user needs SCAN, GET and PTTL, and DUMP for other types than strings; other commands are used if they are allowed. SCAN also names keys that the
 //! user may not read, which are passed on as denied.
 
 use std::{fmt::Display, time::Duration};
 
 use base::record::{KEY_SIZE_MAX, VALUE_SIZE_MAX};
-use data::rdb::{Content, Key};
+use data::rdb::{self, BadPayload, Decoded, Key, Unfit};
 
 use super::source_state::SourceState;
 use crate::cli::{
     failure::Failure,
-    output::{now_ms, plain},
+    output::{now_ms, plain, shown_key},
     resp::{Access, Connection, Target, Value, append_request},
 };
 
@@ -24,6 +24,10 @@ const SCAN_COUNT: &[u8] = b"1000";
 const FETCH_SIZE: usize = 1024 * 1024;
 /// The size that a value counts as if the server does not tell it.
 const GUESSED_SIZE: usize = 16 * 1024;
+/// The types that exist here, besides strings.
+const COLLECTIONS: [&str; 5] = ["hash", "list", "set", "stream", "zset"];
+/// Collections that are asked for at a time. The server does not tell their sizes.
+const DUMPS_MAX: usize = 32;
 /// What INFO has while a server reads a file, or the copy of its primary.
 const LOADING_LINES: [&str; 2] = ["loading:1", "async_loading:1"];
 const LOADING: &str = "it is still loading its data; import it when it has finished";
@@ -32,6 +36,16 @@ pub(super) enum Found<'a> {
     /// The name of a key that the user may not read.
     Denied(&'a [u8]),
     Key(Key<'a>),
+    /// The name of a key that can't be read, and that of its type.
+    Other(&'a [u8], &'a str),
+}
+
+/// The keys of a page of SCAN that are still to be fetched.
+#[derive(Default)]
+struct Wanted<'a> {
+    /// With their sizes.
+    strings: Vec<(&'a [u8], usize)>,
+    collections: Vec<&'a [u8]>,
 }
 
 type Visit<'a> = dyn FnMut(Found<'_>) -> Result<(), Failure> + 'a;
@@ -43,14 +57,24 @@ pub(super) struct Server {
     has_deadlines: bool,
     /// The user may run TYPE and STRLEN.
     has_types: bool,
+    /// The user may run DUMP.
+    has_dumps: bool,
+    db: u64,
 }
 
 impl Server {
     pub(super) fn connect(target: &Target, access: &Access) -> Result<Self, Failure> {
         let connection = Connection::open(target, access, false, TIMEOUT);
         let connection = connection.map_err(|error| target.unreachable(&error))?;
-        let mut server =
-            Self { name: target.to_string(), connection, has_deadlines: false, has_types: false };
+        let name = target.to_string();
+        let mut server = Self {
+            name,
+            connection,
+            has_deadlines: false,
+            has_types: false,
+            has_dumps: false,
+            db: 0,
+        };
         // Not the server's own words, which may repeat the password.
         if server.connection.refusal.is_some() {
             return Err(server.failure(
@@ -59,6 +83,7 @@ impl Server {
         }
         server.has_deadlines = server.runs("PEXPIRETIME")?;
         server.has_types = server.runs("TYPE")? && server.runs("STRLEN")?;
+        server.has_dumps = server.runs("DUMP")?;
         Ok(server)
     }
 
@@ -85,25 +110,42 @@ impl Server {
         })
     }
 
+    /// Chooses a database. Returns false if the server has no such one, or the user may not choose it.
+    pub(super) fn select(&mut self, db: u64) -> Result<bool, Failure> {
+        if db != self.db {
+            let reply = self
+                .connection
+                .ask(&["SELECT", &db.to_string()])
+                .map_err(|error| self.failure(error))?;
+            self.db = if reply.error().is_none() { db } else { self.db };
+        }
+        Ok(db == self.db)
+    }
+
     pub(super) fn scan(&mut self, db: u64, visit: &mut Visit<'_>) -> Result<(), Failure> {
-        // Databases come in their order, and a server with only one may refuse SELECT.
-        if db != 0 {
+        // A server with only one database may refuse SELECT.
+        if db != self.db {
             self.ask(&[b"SELECT", db.to_string().as_bytes()])?;
+            self.db = db;
         }
         let mut cursor = b"0".to_vec();
         loop {
             let reply = self.ask(&[b"SCAN", &cursor, b"COUNT", SCAN_COUNT])?;
             let (next, names) = page(&reply).ok_or_else(|| self.unexpected(&reply))?;
+            let Wanted { strings, mut collections } = self.sort(&names, visit)?;
             let (mut batch, mut bytes) = (Vec::new(), 0);
-            for (name, size) in self.strings(db, &names, visit)? {
+            for (name, size) in strings {
                 batch.push(name);
                 bytes += size;
                 if bytes >= FETCH_SIZE {
-                    self.fetch(db, &std::mem::take(&mut batch), visit)?;
+                    collections.extend(self.fetch("GET", &std::mem::take(&mut batch), visit)?);
                     bytes = 0;
                 }
             }
-            self.fetch(db, &batch, visit)?;
+            collections.extend(self.fetch("GET", &batch, visit)?);
+            for some in collections.chunks(DUMPS_MAX) {
+                self.fetch("DUMP", some, visit)?;
+            }
             if next == b"0" {
                 return Ok(());
             }
@@ -111,18 +153,18 @@ impl Server {
         }
     }
 
-    /// Returns the strings that fit, with their sizes, and passes on the other keys.
-    fn strings<'a>(
+    /// Returns the keys that can be fetched, and passes on the others.
+    fn sort<'a>(
         &mut self,
-        db: u64,
         names: &[&'a [u8]],
         visit: &mut Visit<'_>,
-    ) -> Result<Vec<(&'a [u8], usize)>, Failure> {
+    ) -> Result<Wanted<'a>, Failure> {
+        let mut wanted = Wanted::default();
         if !self.has_types {
-            return Ok(names.iter().map(|name| (*name, GUESSED_SIZE)).collect());
+            wanted.strings.extend(names.iter().map(|name| (*name, GUESSED_SIZE)));
+            return Ok(wanted);
         }
         self.send(&["TYPE", "STRLEN"], names)?;
-        let mut strings = Vec::new();
         for name in names.iter().copied() {
             let (kind, size) = (self.answer()?, self.answer()?);
             if is_key_denied(&kind) || is_key_denied(&size) {
@@ -130,53 +172,79 @@ impl Server {
                 continue;
             }
             let Value::Simple(kind) = &kind else { return Err(self.unexpected(&kind)) };
-            let content = match (kind.as_str(), &size) {
-                ("none", _) => continue,
-                ("string", Value::Integer(size)) if fits(name, *size as usize) => {
-                    strings.push((name, *size as usize));
-                    continue;
+            match (kind.as_str(), &size) {
+                ("none", _) => {}
+                ("string", Value::Integer(size)) if *size as usize <= VALUE_SIZE_MAX => {
+                    wanted.strings.push((name, *size as usize));
                 }
-                ("string", Value::Integer(_)) => Content::TooLarge,
-                ("string", other) => self.retyped(other)?,
-                (other, _) => Content::Other(other),
-            };
-            visit(Found::Key(Key { db, name, expires_at_ms: None, content }))?;
+                ("string", Value::Integer(_)) => visit(self.key(name, None, Err(Unfit::TooLarge)))?,
+                ("string", other) if is_retyped(other) => wanted.strings.push((name, 0)),
+                ("string", other) => return Err(self.unexpected(other)),
+                (kind, _) if self.has_dumps && COLLECTIONS.contains(&kind) => {
+                    wanted.collections.push(name)
+                }
+                (kind, _) => visit(Found::Other(name, kind))?,
+            }
         }
-        Ok(strings)
+        Ok(wanted)
     }
 
-    fn fetch(&mut self, db: u64, names: &[&[u8]], visit: &mut Visit<'_>) -> Result<(), Failure> {
+    /// Passes on keys by GET or DUMP. Returns those that have proved to be no strings, if DUMP can get them.
+    fn fetch<'a>(
+        &mut self,
+        command: &str,
+        names: &[&'a [u8]],
+        visit: &mut Visit<'_>,
+    ) -> Result<Vec<&'a [u8]>, Failure> {
         let (expiry, since_ms) =
             if self.has_deadlines { ("PEXPIRETIME", 0) } else { ("PTTL", now_ms()) };
-        self.send(&["GET", expiry], names)?;
-        for name in names {
-            let (value, expiry) = (self.answer()?, self.answer()?);
+        self.send(&[command, expiry], names)?;
+        let mut others = Vec::new();
+        for name in names.iter().copied() {
+            let value =
+                self.connection.answer_of_any_size().map_err(|error| self.failure(error))?;
+            let expiry = self.answer()?;
             if is_key_denied(&value) || is_key_denied(&expiry) {
                 visit(Found::Denied(name))?;
                 continue;
             }
-            let expires_at_ms = match expiry {
+            let end = match expiry {
                 Value::Integer(-2) => continue,
                 Value::Integer(ms) => u64::try_from(ms).ok().map(|ms| since_ms + ms),
                 other => return Err(self.unexpected(&other)),
             };
-            let content = match &value {
-                Value::Null => continue,
-                Value::Bulk(value) if fits(name, value.len()) => Content::String(value),
-                Value::Bulk(_) => Content::TooLarge,
-                other => self.retyped(other)?,
-            };
-            visit(Found::Key(Key { db, name, expires_at_ms, content }))?;
+            match value {
+                Value::Null => {}
+                Value::Bulk(payload) if command == "DUMP" => {
+                    visit(self.key(name, end, self.load(name, payload)?))?
+                }
+                Value::Bulk(value) if value.len() <= VALUE_SIZE_MAX => {
+                    visit(self.key(name, end, Ok(rdb::Value::String(value))))?;
+                }
+                Value::Bulk(_) => visit(self.key(name, end, Err(Unfit::TooLarge)))?,
+                other if !is_retyped(&other) => return Err(self.unexpected(&other)),
+                _ if self.has_dumps => others.push(name),
+                _ => visit(Found::Other(name, if self.has_types { "changed" } else { "unknown" }))?,
+            }
         }
-        Ok(())
+        Ok(others)
     }
 
-    /// A client may replace a string by another type between two of our requests. Without TYPE, all other types
-    /// show in this way.
-    fn retyped(&self, reply: &Value) -> Result<Content<'static>, Failure> {
-        let retyped = reply.error().is_some_and(|error| error.starts_with("WRONGTYPE"));
-        let name = if self.has_types { "changed" } else { "unknown" };
-        if retyped { Ok(Content::Other(name)) } else { Err(self.unexpected(reply)) }
+    fn key<'a>(&self, name: &'a [u8], expires_at_ms: Option<u64>, content: Decoded) -> Found<'a> {
+        let content = if name.len() <= KEY_SIZE_MAX { content } else { Err(Unfit::TooLarge) };
+        Found::Key(Key { db: self.db, name, expires_at_ms, content })
+    }
+
+    /// It takes the payload, so that its memory is free before the value is written.
+    fn load(&self, name: &[u8], payload: Vec<u8>) -> Result<Decoded, Failure> {
+        match rdb::load(&payload, u64::MAX) {
+            Err(BadPayload::UnknownType(_)) => Ok(Err(Unfit::Type("in an unknown encoding"))),
+            Ok(content) if !content.as_ref().is_ok_and(rdb::Value::has_duplicates) => Ok(content),
+            Ok(_) | Err(BadPayload::Checksum | BadPayload::Malformed) => {
+                Err(self
+                    .failure(format_args!("its DUMP of the key {} is malformed", shown_key(name))))
+            }
+        }
     }
 
     /// Sends each of the commands for each of the keys.
@@ -221,8 +289,10 @@ fn is_key_denied(reply: &Value) -> bool {
     reply.error().is_some_and(|why| why.starts_with("NOPERM") && !why.contains("to run the '"))
 }
 
-const fn fits(name: &[u8], value_size: usize) -> bool {
-    name.len() <= KEY_SIZE_MAX && value_size <= VALUE_SIZE_MAX
+/// A client may replace a string by another type between two of our requests. Without TYPE, all other types show in this
+/// way.
+fn is_retyped(reply: &Value) -> bool {
+    reply.error().is_some_and(|error| error.starts_with("WRONGTYPE"))
 }
 
 /// The cursor and the keys in a reply to SCAN.

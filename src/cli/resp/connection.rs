@@ -173,6 +173,11 @@ impl Connection {
         }
     }
 
+    /// Reads the next answer in RESP2, which may be a string of any size.
+    pub(in crate::cli) fn answer_of_any_size(&mut self) -> io::Result<Value> {
+        Value::read_any_size(&mut self.reader).map_err(|error| in_words(error, self.timeout))
+    }
+
     /// Reads the next answer or push.
     pub(in crate::cli) fn next(&mut self) -> io::Result<Value> {
         Value::read(&mut self.reader).map_err(|error| in_words(error, self.timeout))

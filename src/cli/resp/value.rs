@@ -39,6 +39,15 @@ impl Value {
         read(stream, DEPTH_MAX)
     }
 
+    /// The same, but a string may have any size, as the DUMP of a collection does.
+    pub(in crate::cli) fn read_any_size(stream: &mut impl BufRead) -> io::Result<Self> {
+        if !stream.fill_buf()?.starts_with(b"$") {
+            return Self::read(stream);
+        }
+        let line = read_line(stream)?;
+        Ok(read_bulk(stream, &line[1..], u64::MAX)?.map_or(Self::Null, Self::Bulk))
+    }
+
     /// The text of an error reply.
     pub(in crate::cli) fn error(&self) -> Option<&str> {
         match self {
@@ -85,15 +94,15 @@ fn read(stream: &mut impl BufRead, depth: usize) -> io::Result<Value> {
             b"f" => false,
             _ => return Err(broken("an invalid boolean")),
         }),
-        b'$' => match read_bulk(stream, rest)? {
+        b'$' => match read_bulk(stream, rest, BULK_SIZE_MAX)? {
             Some(bytes) => Value::Bulk(bytes),
             None => Value::Null,
         },
-        b'!' => match read_bulk(stream, rest)? {
+        b'!' => match read_bulk(stream, rest, BULK_SIZE_MAX)? {
             Some(bytes) => Value::Error(text(&bytes)),
             None => Value::Null,
         },
-        b'=' => match read_bulk(stream, rest)? {
+        b'=' => match read_bulk(stream, rest, BULK_SIZE_MAX)? {
             // "txt:", "mkd:".
             Some(bytes) => Value::Verbatim(bytes.get(4..).unwrap_or_default().to_vec()),
             None => Value::Null,
@@ -136,12 +145,12 @@ fn read_aggregate(
     })
 }
 
-fn read_bulk(stream: &mut impl BufRead, size: &[u8]) -> io::Result<Option<Vec<u8>>> {
+fn read_bulk(stream: &mut impl BufRead, size: &[u8], size_max: u64) -> io::Result<Option<Vec<u8>>> {
     let size = number(size)?;
     if size == -1 {
         return Ok(None);
     }
-    let size = u64::try_from(size).ok().filter(|size| *size <= BULK_SIZE_MAX);
+    let size = u64::try_from(size).ok().filter(|size| *size <= size_max);
     let size = size.ok_or_else(|| broken("a string of an invalid length"))?;
     let mut bytes = Vec::new();
     stream.take(size + 2).read_to_end(&mut bytes)?;

@@ -1,7 +1,18 @@
-//! Reads the RDB files of Redis and Valkey in one pass: strings with their values, other keys by name.
+//! The RDB format of Redis and Valkey: files, which are read in one pass, and the payloads of DUMP and RESTORE.
 //!
 //! New versions of the format add type codes and keep the old ones. So a file is not refused for its
 //! version, but at the first code that is unknown.
+//!
+//! | module | what it owns |
+//! |---|---|
+//! | `value` | what a key holds, apart from any encoding |
+//! | `input` | numbers, strings and the checksum |
+//! | `packed` | listpack, ziplist, zipmap and intset |
+//! | `decoder` | the limits of one value |
+//! | `decode`, `streams` | reading each type code |
+//! | `layout` | skipping what does not exist here |
+//! | `encode` | writing a value |
+//! | `payload` | a value with a version and a checksum |
 
 mod decode;
 mod decoder;
@@ -20,7 +31,7 @@ pub use value::{Consumer, Group, Id, Pending, Stream, Strings, Value};
 
 use std::io::{self, BufRead, Read as _};
 
-use base::record::{KEY_SIZE_MAX, VALUE_SIZE_MAX};
+use base::record::KEY_SIZE_MAX;
 use input::Input;
 use layout::{Part, skip};
 
@@ -34,7 +45,6 @@ const END_MARK_SIZE: usize = 40;
 /// Bytes that are kept of the name and the value of a property.
 const PROPERTY_SIZE_MAX: usize = 32;
 
-const STRING: u8 = 0;
 const KEY_METADATA: u8 = 243;
 const SLOT_SIZES: u8 = 244;
 const FUNCTIONS: u8 = 245;
@@ -49,22 +59,14 @@ const SELECT: u8 = 254;
 const END: u8 = 255;
 
 /// A key of Redis.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Key<'a> {
     pub db: u64,
     /// Perhaps only its start, if it is longer than [`KEY_SIZE_MAX`].
     pub name: &'a [u8],
     pub expires_at_ms: Option<u64>,
-    pub content: Content<'a>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Content<'a> {
-    String(&'a [u8]),
-    /// A string whose name or value does not fit into a record.
-    TooLarge,
-    /// The name of another type.
-    Other(&'a str),
+    /// It has no duplicates.
+    pub content: Decoded,
 }
 
 /// Its errors about the content have the kind [`io::ErrorKind::InvalidData`], and name the byte.
@@ -74,7 +76,6 @@ pub struct Reader<R> {
     version: u16,
     db: u64,
     name: Vec<u8>,
-    value: Vec<u8>,
     /// Libraries of Lua functions that were skipped.
     pub libraries: u64,
     /// The file has ended with the right checksum. Servers can be told to write none.
@@ -90,14 +91,13 @@ impl<R: BufRead> Reader<R> {
         let digits = MAGICS.iter().find_map(|magic| header.strip_prefix(*magic));
         let version = digits.and_then(|digits| str::from_utf8(digits).ok()?.parse().ok());
         let version = version.ok_or_else(|| input.invalid("it is no RDB file"))?;
-        let (valkey, name, value) = (header.starts_with(MAGICS[1]), Vec::new(), Vec::new());
+        let (valkey, name) = (header.starts_with(MAGICS[1]), Vec::new());
         Ok(Self {
             input,
             valkey,
             version,
             db: 0,
             name,
-            value,
             libraries: 0,
             verified: false,
             is_aof_base: false,
@@ -107,6 +107,11 @@ impl<R: BufRead> Reader<R> {
     /// Bytes that were read.
     pub const fn offset(&self) -> u64 {
         self.input.offset
+    }
+
+    /// That of all bytes that were read.
+    pub fn checksum(&self) -> u64 {
+        self.input.checksum()
     }
 
     /// The next key. None says that the file was complete; no key is to be trusted before that.
@@ -123,9 +128,10 @@ impl<R: BufRead> Reader<R> {
                 }
                 DB_SIZES => skip(input, &[Part::Numbers(2)])?,
                 PROPERTY => {
+                    let mut value = Vec::new();
                     input.string(PROPERTY_SIZE_MAX, &mut self.name)?;
-                    input.string(PROPERTY_SIZE_MAX, &mut self.value)?;
-                    self.is_aof_base |= self.name == b"aof-base" && self.value != b"0";
+                    input.string(PROPERTY_SIZE_MAX, &mut value)?;
+                    self.is_aof_base |= self.name == b"aof-base" && value != b"0";
                 }
                 FREQUENCY => input.skip(1)?,
                 IDLE_TIME => skip(input, &[Part::Numbers(1)])?,
@@ -144,23 +150,19 @@ impl<R: BufRead> Reader<R> {
     }
 
     fn key(&mut self, code: u8, expires_at_ms: Option<u64>) -> io::Result<Key<'_>> {
-        let other = layout::of(code, self.valkey);
-        if other.is_none() && code != STRING {
+        let is_known = decode::is_known(code, self.valkey);
+        let fits = is_known && self.input.string(KEY_SIZE_MAX, &mut self.name)?;
+        let Some(content) = decode::value(&mut self.input, (code, self.valkey), u64::MAX)? else {
             return Err(self.input.invalid(format_args!(
                 "unknown type {code} in RDB version {}: the file is damaged, or so new that only its \
                  running server can be imported",
                 self.version
             )));
-        }
-        let fits = self.input.string(KEY_SIZE_MAX, &mut self.name)?;
-        let content = if let Some((name, parts)) = other {
-            skip(&mut self.input, parts)?;
-            Content::Other(name)
-        } else if self.input.string(VALUE_SIZE_MAX, &mut self.value)? && fits {
-            Content::String(&self.value)
-        } else {
-            Content::TooLarge
         };
+        if content.as_ref().is_ok_and(Value::has_duplicates) {
+            return Err(self.input.invalid("damaged: a value has a member twice"));
+        }
+        let content = content.and_then(|value| if fits { Ok(value) } else { Err(Unfit::TooLarge) });
         Ok(Key { db: self.db, name: &self.name, expires_at_ms, content })
     }
 

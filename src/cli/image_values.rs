@@ -1,0 +1,68 @@
+//! Turns the changes of an image that was checked into whole keys, for `restore --to`.
+//!
+//! It holds one large collection at a time. That is whole when the next one begins, or the image ends.
+
+use base::record::Record;
+use data::{
+    command::value_of,
+    rdb::Value,
+    store::strong::{Change, Tables, is_empty_collection},
+};
+
+use super::{destination::Destination, failure::Failure};
+
+/// Takes the record of a key, and the value of a collection.
+type Visit<'a> = dyn FnMut(Destination, Record<'_>, Option<&Value>) -> Result<(), Failure> + 'a;
+
+/// Each of its tables has one key at most.
+pub(super) struct ImageValues {
+    large: Tables,
+    small: Tables,
+}
+
+impl ImageValues {
+    pub(super) fn new() -> Self {
+        Self { large: Tables::new(1, 0), small: Tables::new(1, 0) }
+    }
+
+    pub(super) fn take(
+        &mut self,
+        change: Change<'_>,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), Failure> {
+        match change {
+            Change::Put { db, record } if !record.is_collection => {
+                return visit(Destination::Numbered(db.number()), record, None);
+            }
+            Change::Put { record, .. } if is_empty_collection(&record) => self.end_large(visit)?,
+            Change::Put { .. } => {
+                self.small.apply_at(change, None);
+                return drain(&mut self.small, visit);
+            }
+            _ => {}
+        }
+        self.large.apply_at(change, None);
+        Ok(())
+    }
+
+    pub(super) fn end_large(&mut self, visit: &mut Visit<'_>) -> Result<(), Failure> {
+        drain(&mut self.large, visit)
+    }
+}
+
+fn drain(tables: &mut Tables, visit: &mut Visit<'_>) -> Result<(), Failure> {
+    let Some((db, record)) = tables.records().next() else { return Ok(()) };
+    let held =
+        tables.find(db, tables.key(record.key)).and_then(|found| tables.collection(db, found));
+    match held.filter(|held| !held.elements.is_empty()).map(value_of) {
+        Some(value) => visit(Destination::Numbered(db.number()), record, Some(&value))?,
+        // A repair has lost all its elements.
+        None => visit(Destination::Numbered(db.number()), Record { value: None, ..record }, None)?,
+    }
+    let (key, version) = (record.key.to_vec(), record.version);
+    tables.apply_at(Change::Delete { db, version, key: &key }, None);
+    while tables.has_garbage() {
+        tables.free_garbage();
+    }
+    Ok(())
+}

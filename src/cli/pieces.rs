@@ -1,0 +1,112 @@
+//! The requests that fill a key with a collection of any size, each of them small.
+//!
+//! A stream begins as a RESTORE of its groups without entries, which keeps what no other command can set: the times of
+//! consumers, and pending entries that were deleted.
+
+use data::rdb::{self, Group, Id, Pending, Stream, Strings, Value};
+
+/// Bytes after which a request ends. An element that is larger goes alone.
+pub(super) const SIZE: usize = 256 * 1024;
+/// Elements after which it ends.
+const ELEMENTS_MAX: usize = 4096;
+/// Pending entries that go into the RESTORE of a stream, besides deleted ones. They take 4 MiB, and the rest is claimed.
+const PENDING_MAX: usize = 100_000;
+
+type Send<'a, E> = dyn FnMut(&[&[u8]]) -> Result<(), E> + 'a;
+
+/// Passes on the requests. The key must not exist.
+pub(super) fn fill<E>(key: &[u8], value: &Value, send: &mut Send<'_, E>) -> Result<(), E> {
+    match value {
+        Value::Hash(all) => add([b"HSET", key], all.pairs(0..all.len()).map(<[_; 2]>::from), send),
+        Value::List(all) => add([b"RPUSH", key], all.iter().map(|element| [element]), send),
+        Value::Set(all) => add([b"SADD", key], all.iter().map(|member| [member]), send),
+        Value::SortedSet(members, scores) => {
+            let mut members = members.iter();
+            scores.chunks(ELEMENTS_MAX).try_for_each(|some| {
+                let mut digits = Strings::default();
+                some.iter().for_each(|score| digits.push(format!("{score:e}").as_bytes()));
+                add(
+                    [b"ZADD", key],
+                    digits.iter().zip(members.by_ref()).map(|(score, member)| [score, member]),
+                    send,
+                )
+            })
+        }
+        Value::Stream(stream) => fill_stream(key, stream, send),
+        Value::String(value) => send(&[b"SET", key, value]),
+    }
+}
+
+/// The command that answers [`Value::count`].
+pub(super) const fn counter(value: &Value) -> &'static [u8] {
+    match value {
+        Value::Hash(_) => b"HLEN",
+        Value::List(_) => b"LLEN",
+        Value::Set(_) => b"SCARD",
+        Value::SortedSet(..) => b"ZCARD",
+        Value::Stream(_) => b"XLEN",
+        Value::String(_) => b"EXISTS",
+    }
+}
+
+fn add<'a, E, const N: usize>(
+    head: [&'a [u8]; 2],
+    elements: impl Iterator<Item = [&'a [u8]; N]>,
+    send: &mut Send<'_, E>,
+) -> Result<(), E> {
+    let (mut args, mut size) = (head.to_vec(), 0);
+    for element in elements {
+        let own: usize = element.iter().map(|word| word.len()).sum();
+        if args.len() > head.len() && (size + own > SIZE || args.len() > N * ELEMENTS_MAX) {
+            send(&args)?;
+            args.truncate(head.len());
+            size = 0;
+        }
+        args.extend(element);
+        size += own;
+    }
+    if args.len() > head.len() { send(&args) } else { Ok(()) }
+}
+
+fn fill_stream<E>(key: &[u8], stream: &Stream, send: &mut Send<'_, E>) -> Result<(), E> {
+    let (mut empty, mut later, mut room) = (Stream::default(), Vec::new(), PENDING_MAX);
+    for group in &stream.groups {
+        let is_deleted = |pending: &Pending| {
+            stream.entries.binary_search_by_key(&pending.id, |(id, _)| *id).is_err()
+        };
+        let (pending, rest): (Vec<_>, Vec<_>) = group.pending.iter().partition(|pending| {
+            room = room.saturating_sub(1);
+            room > 0 || is_deleted(pending)
+        });
+        let (name, consumers) = (group.name.clone(), group.consumers.clone());
+        empty.groups.push(Group { name, consumers, pending, ..*group });
+        later.push(rest);
+    }
+    send(&[b"RESTORE", key, b"0", &rdb::dump(&Value::Stream(Box::new(empty)))])?;
+    for (id, fields) in &stream.entries {
+        let id = text(*id);
+        send(&Vec::from_iter(
+            [b"XADD", key, &id].into_iter().chain(stream.fields.range(fields.clone())),
+        ))?;
+    }
+    let (last, added, deleted) =
+        (text(stream.last), digits(stream.added), text(stream.deleted_max));
+    send(&[b"XSETID", key, &last, b"ENTRIESADDED", &added, b"MAXDELETEDID", &deleted])?;
+    for (group, rest) in stream.groups.iter().zip(later) {
+        for Pending { id, consumer, delivered_ms, deliveries } in rest {
+            let owner = group.consumers.get(consumer).map_or(&[][..], |owner| &owner.name);
+            let (id, time, count) = (text(id), digits(delivered_ms), digits(deliveries));
+            let claim: [&[u8]; 6] = [b"XCLAIM", key, &group.name, owner, b"0", &id];
+            send(&[claim, [b"TIME", &time, b"RETRYCOUNT", &count, b"FORCE", b"JUSTID"]].concat())?;
+        }
+    }
+    Ok(())
+}
+
+fn text((ms, within): Id) -> Vec<u8> {
+    format!("{ms}-{within}").into_bytes()
+}
+
+fn digits(number: u64) -> Vec<u8> {
+    number.to_string().into_bytes()
+}
