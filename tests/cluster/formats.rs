@@ -11,8 +11,8 @@ use base::{
     rng::Rng,
 };
 use data::{
-    rdb::{self, Content},
-    store::strong::StrongDb,
+    rdb::{self, Unfit, Value},
+    store::strong::{Change, StrongDb},
 };
 use harness::fuzzing;
 use log::{
@@ -90,11 +90,14 @@ fn read_rdb(file: &[u8]) -> io::Result<(Strings, Vec<(String, String)>)> {
     while let Some(key) = reader.next_key()? {
         let name = format!("{:.6}", String::from_utf8_lossy(key.name));
         match key.content {
-            Content::String(value) => {
-                strings.insert((key.db, key.name.into()), (value.into(), key.expires_at_ms));
+            Ok(Value::String(value)) => {
+                strings.insert((key.db, key.name.into()), (value, key.expires_at_ms));
             }
-            Content::TooLarge => others.push(("large".to_owned(), name)),
-            Content::Other(kind) => others.push((kind.to_owned(), name)),
+            Ok(value) => others.push((value.type_name().to_owned(), name)),
+            Err(Unfit::Empty) => others.push(("empty".to_owned(), name)),
+            Err(Unfit::ExpiringFields) => others.push(("hash".to_owned(), name)),
+            Err(Unfit::TooLarge) => others.push(("large".to_owned(), name)),
+            Err(Unfit::Type(kind)) => others.push((kind.to_owned(), name)),
         }
     }
     Ok((strings, others))
@@ -145,7 +148,8 @@ pub(super) fn image<'a>(keys: impl IntoIterator<Item = (u8, &'a [u8], &'a [u8])>
             value: Some(value),
             is_collection: false,
         };
-        writer.push((StrongDb::new(db).expect("a database"), record), &mut write).expect("memory");
+        let db = StrongDb::new(db).expect("a database");
+        writer.push(Change::Put { db, record }, &mut write).expect("memory");
     }
     writer.finish(write).expect("memory");
     parts
@@ -254,7 +258,7 @@ fn a_block_has_room_for_the_largest_key_of_an_image() {
     let (file, mut rest) = (write_backup(strong(&parts)), strong(&parts));
     read_backup(&file, |entry| assert!(Some(entry) == rest.next())).expect("intact");
     assert!(rest.next().is_none());
-    let too_long = Entry::Strong(&[&bytes[..], &bytes].concat());
+    let too_long = Entry::Strong(&bytes.repeat(3));
     assert!(Writer::new(Vec::new(), 1).unwrap().push(too_long).is_err());
 }
 
