@@ -205,9 +205,9 @@ impl Ledger {
         let reply = String::from_utf8(cluster.take_received(worker.client)).expect("text");
         let is_closed = cluster.is_closed(worker.client);
         match worker.asked.take_if(|_| is_closed || !reply.is_empty()) {
-            Some(Some(number)) if reply.starts_with(':') => drop(self.acknowledged.insert(number)),
+            Some(Some(number)) if reply.starts_with(':') => _ = self.acknowledged.insert(number),
             Some(Some(number)) if reply.starts_with("-NOREPLICAS") => {
-                drop(self.refused.insert(number))
+                self.refused.insert(number);
             }
             Some(None) if reply.starts_with("*2") => {
                 let number = reply.lines().last().and_then(|line| line.trim_start().parse().ok());
@@ -241,8 +241,10 @@ fn strike(cluster: &mut Cluster, rng: &mut Rng) {
 
 /// Returns how many numbers were delivered.
 fn run_queue(seed: u64) -> usize {
-    let limits =
-        Limits { entries_kept: if seed % 4 == 0 { 0 } else { 1 << 20 }, ..Limits::DEFAULT };
+    let limits = Limits {
+        entries_kept: if seed.is_multiple_of(4) { 0 } else { 1 << 20 },
+        ..Limits::DEFAULT
+    };
     let (mut cluster, mut rng, mut ledger) = (
         Three::on(Setup { limits, ..Setup::default() }).cluster,
         Rng::new(seed),

@@ -4,27 +4,18 @@
 //! name is refused, so that a misspelled `-flushal` does not pass for a ban.
 
 const COMMANDS: &str = "\
-    asking bitfield bitfield_ro bitop bitpos blmove blmpop blpop brpop brpoplpush \
-    client|capa client|import-source client|pause cluster|addslots cluster|addslotsrange cluster|bumpepoch \
-    cluster|count-failure-reports cluster|delslots cluster|delslotsrange cluster|failover cluster|flushslots \
-    cluster|forget cluster|meet cluster|migration cluster|myshardid cluster|replicas cluster|replicate \
-    cluster|reset cluster|saveconfig cluster|set-config-epoch cluster|setslot cluster|slaves \
-    cluster|slot-stats cluster|syncslots commandlog commandlog|get commandlog|help commandlog|len \
-    commandlog|reset delifeq dump failover function|dump function|restore \
-    hdel hexists \
-    hexpire hexpireat hexpiretime hget hgetall hgetdel hgetex hincrby hincrbyfloat hkeys hlen hmget hmset \
-    hpersist hpexpire hpexpireat hpexpiretime hpttl hrandfield hscan hset hsetex hsetnx hstrlen httl hvals \
-    latency|graph lindex linsert llen lmove lmpop lolwut lpop lpos lpush lpushx lrange lrem lset ltrim \
-    memory|malloc-stats migrate module|load module|loadex module|unload msetex pfadd pfcount pfdebug \
-    pfmerge pfselftest psubscribe psync publish pubsub pubsub|channels pubsub|help pubsub|numpat \
-    pubsub|numsub pubsub|shardchannels pubsub|shardnumsub punsubscribe replconf replicaof restore \
-    restore-asking rpop rpoplpush rpush rpushx sadd scard script|show sdiff sdiffstore sentinel sinter \
-    sintercard sinterstore sismember slaveof smembers smismember smove sort sort_ro spop spublish \
-    srandmember srem sscan ssubscribe subscribe sunion sunionstore sunsubscribe sync trimslots \
-    unsubscribe vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim \
-    xack xackdel xadd xautoclaim xcfgset xclaim xdel xdelex xgroup xgroup|create xgroup|createconsumer \
-    xgroup|delconsumer xgroup|destroy xgroup|help xgroup|setid xinfo xinfo|consumers xinfo|groups xinfo|help \
-    xinfo|stream xlen xpending xrange xread xreadgroup xrevrange xsetid xtrim";
+    asking client|capa client|import-source client|pause cluster|addslots cluster|addslotsrange \
+    cluster|bumpepoch cluster|count-failure-reports cluster|delslots cluster|delslotsrange cluster|failover \
+    cluster|flushslots cluster|forget cluster|meet cluster|migration cluster|myshardid cluster|replicas \
+    cluster|replicate cluster|reset cluster|saveconfig cluster|set-config-epoch cluster|setslot \
+    cluster|slaves cluster|slot-stats cluster|syncslots commandlog commandlog|get commandlog|help \
+    commandlog|len commandlog|reset delifeq failover function|dump function|restore hexpire hexpireat \
+    hexpiretime hgetdel hgetex hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl latency|graph \
+    lolwut memory|malloc-stats migrate module|load module|loadex module|unload msetex pfdebug pfselftest \
+    psubscribe psync publish pubsub pubsub|channels pubsub|help pubsub|numpat pubsub|numsub \
+    pubsub|shardchannels pubsub|shardnumsub punsubscribe replconf replicaof restore-asking script|show \
+    sentinel slaveof spublish ssubscribe subscribe sunsubscribe sync trimslots unsubscribe vadd vcard vdim \
+    vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim xackdel xcfgset xdelex";
 
 /// The modules that come with Redis 8: their categories, and how the names of their commands begin.
 const MODULES: [(&str, &str); 8] = [
@@ -50,5 +41,18 @@ pub(super) fn is_named(rule: &str) -> bool {
             is_command(rule)
                 || MODULES.iter().any(|(_, start)| rule.strip_prefix(start).is_some_and(is_word))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::command::Spec;
+
+    /// A rule that names a listed command has no effect, so a ban of it would be ignored.
+    #[test]
+    fn no_command_that_exists_is_listed() {
+        let listed: Vec<_> =
+            Spec::all().map(|spec| spec.name).filter(|name| super::is_named(name)).collect();
+        assert!(listed.is_empty(), "{listed:?}");
     }
 }

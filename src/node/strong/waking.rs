@@ -148,13 +148,13 @@ impl Engine {
     ) {
         let parked = self.waits.renew(Owner::Member(tag), again.is_over, tables);
         let is_parked = parked.is_some();
-        let forwarded = match parked.or(self
-            .work
-            .long
-            .as_mut()
-            .map(|(job, _)| job)
-            .filter(|job| job.owner() == Owner::Member(tag)))
-        {
+        let forwarded = match parked.or_else(|| {
+            self.work
+                .long
+                .as_mut()
+                .map(|(job, _)| job)
+                .filter(|job| job.owner() == Owner::Member(tag))
+        }) {
             Some(Job::Forwarded(forwarded)) => Some(&mut **forwarded),
             Some(Job::Own(_)) | None => self.inbox.find(tag),
         };
