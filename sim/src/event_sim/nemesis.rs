@@ -309,9 +309,9 @@ impl World<'_> {
     }
 
     /// Whether a node may lose data: with it, less than a majority does. Nodes that are down or do
-    /// not vote count as having lost something.
+    /// not vote count as having lost something, and so do those with damage that no start has found yet.
     pub(super) fn may_lose(&self, node: usize) -> bool {
-        self.can_spare(node, |id| !self.votes(id))
+        self.can_spare(node, |id| !self.votes(id) || self.hosts[id].drive.may_be_harmed())
     }
 
     /// Kills a process and removes the end of its log. Data that was not synced is lost as in a
