@@ -1,7 +1,8 @@
 //! Lists, hashes, sets, sorted sets and streams in backups, restores and imports.
 //!
-//! `fuzz/seeds/backup/format-4` is the backup of a node after `all_collections.txt`. Imports are from the `redis-server`
-//! on the path, and from those that `QUORATE_REDIS_SERVER` and `QUORATE_VALKEY_SERVER` name.
+//! `fuzz/seeds/backup/format-4` is the backup of a node after `all_collections.txt`, and `collections-directory` the
+//! directory of one that was killed then. Imports are from the `redis-server` on the path, and from those that
+//! `QUORATE_REDIS_SERVER` and `QUORATE_VALKEY_SERVER` name.
 
 use std::{collections::BTreeMap, fs, net::TcpStream, path::Path, process::Command};
 
@@ -163,6 +164,26 @@ fn format_4_is_restored_in_both_ways() {
     let told = json_of(&["verify", &file]);
     assert_eq!((&told["format"], &told["keys"]), (&json!(4), &json!([13, 0, 0])));
     expect_restored(&file, &keys_at(nodes.ports[0]));
+}
+
+/// This one stays too. It has collections in a checkpoint, and edits of them in the log.
+#[test]
+fn a_directory_of_format_5_opens() {
+    let (filled, mut opened) = (Nodes::start(1), Nodes::prepare(1, &[]));
+    fill(filled.ports[0]);
+    let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/collections-directory");
+    for directory in [Path::new(fixture), &filled.directory(0)] {
+        let identity = fs::read_to_string(directory.join("identity")).unwrap();
+        assert!(identity.starts_with("quorate identity 5\n"), "{identity}");
+    }
+    fs::create_dir(opened.directory(0)).unwrap();
+    for file in fs::read_dir(fixture).unwrap().map(Result::unwrap) {
+        fs::copy(file.path(), opened.directory(0).join(file.file_name())).unwrap();
+    }
+    // The directory was written at another port.
+    opened.add_flag(&format!("--advertise=localhost:{}", opened.ports[0]));
+    opened.start_all();
+    expect_keys(opened.ports[0], &keys_at(filled.ports[0]));
 }
 
 #[test]
