@@ -9,7 +9,7 @@ use data::rdb::{self, Group, Id, Pending, Stream, Strings, Value};
 pub(super) const SIZE: usize = 256 * 1024;
 /// Elements after which it ends.
 const ELEMENTS_MAX: usize = 4096;
-/// Pending entries that go into the RESTORE of a stream, besides deleted ones. They take 4 MiB, and the rest is claimed.
+/// Pending entries that go into the RESTORE of a stream, besides deleted ones. They take 4 MiB. The rest is claimed.
 const PENDING_MAX: usize = 100_000;
 
 type Send<'a, E> = dyn FnMut(&[&[u8]]) -> Result<(), E> + 'a;
@@ -57,7 +57,9 @@ fn add<'a, E, const N: usize>(
     let (mut args, mut size) = (head.to_vec(), 0);
     for element in elements {
         let own: usize = element.iter().map(|word| word.len()).sum();
-        if args.len() > head.len() && (size + own > SIZE || args.len() > N * ELEMENTS_MAX) {
+        if args.len() > head.len()
+            && (size + own > SIZE || args.len() - head.len() == N * ELEMENTS_MAX)
+        {
             send(&args)?;
             args.truncate(head.len());
             size = 0;
@@ -109,4 +111,61 @@ fn text((ms, within): Id) -> Vec<u8> {
 
 fn digits(number: u64) -> Vec<u8> {
     number.to_string().into_bytes()
+}
+
+#[cfg(test)]
+mod tests {
+    use data::rdb::Consumer;
+
+    use super::*;
+
+    fn requests(value: &Value) -> Vec<Vec<Vec<u8>>> {
+        let mut all = Vec::new();
+        let mut send = |args: &[&[u8]]| {
+            all.push(args.iter().map(|word| word.to_vec()).collect());
+            Ok::<(), ()>(())
+        };
+        fill(b"key", value, &mut send).unwrap();
+        all
+    }
+
+    #[test]
+    fn requests_are_bounded_by_elements_and_bytes() {
+        let large = vec![0; SIZE + 1];
+        let elements = std::iter::repeat_n(&b"x"[..], ELEMENTS_MAX + 1).chain([&large[..], b"y"]);
+        let sent = requests(&Value::List(elements.collect()));
+        assert_eq!(Vec::from_iter(sent.iter().map(|args| args.len() - 2)), [ELEMENTS_MAX, 1, 1, 1]);
+    }
+
+    /// Of the last three pending entries, only the second is still in the stream.
+    #[test]
+    fn pending_entries_beyond_the_limit_are_claimed_unless_they_are_deleted() {
+        let last = (PENDING_MAX as u64 + 3, 0);
+        let pending = |ms| Pending { id: (ms, 0), consumer: 0, delivered_ms: 5, deliveries: 2 };
+        let group = Group {
+            name: b"group".into(),
+            consumers: vec![Consumer { name: b"reader".into(), ..Consumer::default() }],
+            pending: (1..=last.0).map(pending).collect(),
+            ..Group::default()
+        };
+        let (entries, fields) =
+            (vec![((last.0 - 1, 0), 0..2)], [&b"f"[..], b"v"].into_iter().collect());
+        let stream = Stream {
+            entries,
+            fields,
+            last,
+            added: last.0,
+            groups: vec![group],
+            ..Stream::default()
+        };
+        let sent = requests(&Value::Stream(Box::new(stream)));
+        let Ok(Ok(Value::Stream(empty))) = rdb::load(&sent[0][3], u64::MAX) else {
+            panic!("no stream")
+        };
+        assert_eq!((sent.len(), empty.groups[0].pending.len()), (4, PENDING_MAX + 2));
+        assert_eq!(
+            sent[3].join(&b' '),
+            b"XCLAIM key group reader 0 100002-0 TIME 5 RETRYCOUNT 2 FORCE JUSTID"
+        );
+    }
 }

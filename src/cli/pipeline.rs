@@ -1,5 +1,5 @@
-//! A client that pipelines the writes of keys. It has at most a window of requests without replies, so that both sides can't
-//! wait for each other with full buffers.
+//! A client that pipelines the writes of keys. It has at most a window of requests without replies, so that both sides
+//! can't wait for each other with full buffers.
 //!
 //! A string is one SET, and a small collection one RESTORE. A large one is filled [in pieces](super::pieces) under
 //! another name, counted, and then renamed. So no client sees a part of it, and a run that is repeated doubles nothing.

@@ -1,7 +1,7 @@
 //! Lists, hashes, sets, sorted sets and streams in backups, restores and imports.
 //!
-//! `fuzz/seeds/backup/format-4` is the backup of a node after `all_collections.txt`. Imports are from the `redis-server`
-//! on the path, and from those that `QUORATE_REDIS_SERVER` and `QUORATE_VALKEY_SERVER` name.
+//! `fuzz/seeds/backup/format-4` is the backup of a node after `all_collections.txt`. Imports are from the
+//! `redis-server` on the path, and from those that `QUORATE_REDIS_SERVER` and `QUORATE_VALKEY_SERVER` name.
 
 use std::{collections::BTreeMap, fs, net::TcpStream, path::Path, process::Command};
 

@@ -67,7 +67,8 @@ pub(crate) struct Import {
     #[arg(long, value_name = "HOST:PORT,...", default_value = "localhost:9000")]
     to: String,
 
-    /// Import these databases of Redis, each into database TO (0 to 15), or 0 [default: that of the URL, or all that are strong here]
+    /// Import these databases of Redis, each into database TO (0 to 15), or 0
+    /// [default: that of the URL, or all that are strong here]
     #[arg(long, value_name = "FROM[=TO],...", value_delimiter = ',', value_parser = mapping)]
     db: Vec<(u64, Destination)>,
 

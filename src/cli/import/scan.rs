@@ -1,8 +1,8 @@
 //! Reads the keys of a running Redis by SCAN. Unlike replication, that is allowed on hosted servers, makes the
 //! server fork no process, and strings do not depend on its version of RDB.
 //!
-//! The user needs SCAN, GET and PTTL, and DUMP for other types than strings; other commands are used if they are allowed. SCAN also names keys that the
-//! user may not read, which are passed on as denied.
+//! The user needs SCAN, GET and PTTL, and DUMP for other types than strings; other commands are used if they are
+//! allowed. SCAN also names keys that the user may not read, which are passed on as denied.
 
 use std::{fmt::Display, time::Duration};
 
@@ -289,8 +289,8 @@ fn is_key_denied(reply: &Value) -> bool {
     reply.error().is_some_and(|why| why.starts_with("NOPERM") && !why.contains("to run the '"))
 }
 
-/// A client may replace a string by another type between two of our requests. Without TYPE, all other types show in this
-/// way.
+/// A client may replace a string by another type between two of our requests. Without TYPE, all other types show in
+/// this way.
 fn is_retyped(reply: &Value) -> bool {
     reply.error().is_some_and(|error| error.starts_with("WRONGTYPE"))
 }

@@ -6,8 +6,8 @@
 //!   zipmap    count u8, each: size and field, size, number of spare bytes u8, value, the spare bytes; 255
 //!   intset    width u32, count u32, the integers
 //! ```
-//! Integers are little-endian, but for the sizes in tags. Items are borrowed, and nothing is allocated. `None` says that
-//! the bytes are malformed.
+//! Integers are little-endian, but for the sizes in tags. Items are borrowed, and nothing is allocated. `None` says
+//! that the bytes are malformed.
 
 use base::record::fields::Fields;
 

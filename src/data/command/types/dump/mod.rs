@@ -35,7 +35,8 @@ pub(in crate::command) const ROWS: &[Spec] = rows! { Data
         "DUMP key" "Return what a key holds, in the binary format of Redis"
         dump;
     "restore" -4 [1 0 1 Overwrite] "write denyoom" "keyspace dangerous"
-        "RESTORE key milliseconds payload [options]" "Create a key from a DUMP; 0 is no expiry; options: REPLACE, ABSTTL"
+        "RESTORE key milliseconds payload [options]"
+        "Create a key from a DUMP; 0 is no expiry; options: REPLACE, ABSTTL"
         restore;
 };
 
