@@ -9,8 +9,8 @@ use data::rdb::{self, Group, Id, Pending, Stream, Strings, Value};
 pub(super) const SIZE: usize = 256 * 1024;
 /// Elements after which it ends.
 const ELEMENTS_MAX: usize = 4096;
-/// Pending entries that go into the RESTORE of a stream, besides deleted ones. They take 4 MiB. The rest is claimed.
-const PENDING_MAX: usize = 100_000;
+/// Pending entries that go into the RESTORE of a stream, besides deleted ones: 200 KiB. The rest is claimed.
+const PENDING_MAX: usize = 5000;
 
 type Send<'a, E> = dyn FnMut(&[&[u8]]) -> Result<(), E> + 'a;
 
@@ -165,7 +165,7 @@ mod tests {
         assert_eq!((sent.len(), empty.groups[0].pending.len()), (4, PENDING_MAX + 2));
         assert_eq!(
             sent[3].join(&b' '),
-            b"XCLAIM key group reader 0 100002-0 TIME 5 RETRYCOUNT 2 FORCE JUSTID"
+            b"XCLAIM key group reader 0 5002-0 TIME 5 RETRYCOUNT 2 FORCE JUSTID"
         );
     }
 }
