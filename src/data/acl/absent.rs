@@ -10,14 +10,14 @@ const COMMANDS: &str = "\
     cluster|forget cluster|meet cluster|migration cluster|myshardid cluster|replicas cluster|replicate \
     cluster|reset cluster|saveconfig cluster|set-config-epoch cluster|setslot cluster|slaves \
     cluster|slot-stats cluster|syncslots commandlog commandlog|get commandlog|help commandlog|len \
-    commandlog|reset delifeq dump failover function|dump function|restore \
+    commandlog|reset delifeq failover function|dump function|restore \
     hdel hexists \
     hexpire hexpireat hexpiretime hget hgetall hgetdel hgetex hincrby hincrbyfloat hkeys hlen hmget hmset \
     hpersist hpexpire hpexpireat hpexpiretime hpttl hrandfield hscan hset hsetex hsetnx hstrlen httl hvals \
     latency|graph lindex linsert llen lmove lmpop lolwut lpop lpos lpush lpushx lrange lrem lset ltrim \
     memory|malloc-stats migrate module|load module|loadex module|unload msetex pfadd pfcount pfdebug \
     pfmerge pfselftest psubscribe psync publish pubsub pubsub|channels pubsub|help pubsub|numpat \
-    pubsub|numsub pubsub|shardchannels pubsub|shardnumsub punsubscribe replconf replicaof restore \
+    pubsub|numsub pubsub|shardchannels pubsub|shardnumsub punsubscribe replconf replicaof \
     restore-asking rpop rpoplpush rpush rpushx sadd scard script|show sdiff sdiffstore sentinel sinter \
     sintercard sinterstore sismember slaveof smembers smismember smove sort sort_ro spop spublish \
     srandmember srem sscan ssubscribe subscribe sunion sunionstore sunsubscribe sync trimslots \
