@@ -284,14 +284,6 @@ named! {
 named! {
     /// A planted bug that the tests of its own crate find, not the simulator.
     Flaw {
-        /// A follower does not tell the leader that a waiting client is gone.
-        ServesTheGone => "serves_the_gone",
-        /// A leader serves the waits of a member whose link is down.
-        ServesTheSilent => "serves_the_silent",
-        /// A wait that goes to a new leader gets its whole time again.
-        WaitsAnew => "waits_anew",
-        /// Waits are served only after the rest of the pipeline that has pushed.
-        WakesLate => "wakes_late",
         /// L1: a vote is told before it is synced.
         VoteNotSynced => "vote_not_synced",
         /// A member votes for a candidate whose log is less up to date than its own.
@@ -338,6 +330,14 @@ named! {
         AbsenceUncommitted => "absence_uncommitted",
         /// L9: each member hides expired keys by its own clock.
         ExpiresUnlogged => "expires_unlogged",
+        /// A follower does not tell the leader that a waiting client is gone.
+        ServesTheGone => "serves_the_gone",
+        /// A leader serves the waits of a member whose link is down.
+        ServesTheSilent => "serves_the_silent",
+        /// A wait that goes to a new leader gets its whole time again.
+        WaitsAnew => "waits_anew",
+        /// Waits are served only after the rest of the pipeline that has pushed.
+        WakesLate => "wakes_late",
     }
 }
 

@@ -11,7 +11,7 @@ const COMMANDS: &str = "\
     cluster|slaves cluster|slot-stats cluster|syncslots commandlog commandlog|get commandlog|help \
     commandlog|len commandlog|reset delifeq failover function|dump function|restore hexpire hexpireat \
     hexpiretime hgetdel hgetex hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl latency|graph \
-    lolwut memory|malloc-stats migrate module|load module|loadex module|unload msetex pfdebug pfselftest \
+    lolwut memory|malloc-stats migrate module|load module|loadex module|unload msetex \
     psubscribe psync publish pubsub pubsub|channels pubsub|help pubsub|numpat pubsub|numsub \
     pubsub|shardchannels pubsub|shardnumsub punsubscribe replconf replicaof restore-asking script|show \
     sentinel slaveof spublish ssubscribe subscribe sunsubscribe sync trimslots unsubscribe vadd vcard vdim \

@@ -202,8 +202,8 @@ const fn contains(text: &str, word: &str) -> bool {
 /// What databases 1 and 2 make of a command of another type.
 pub(super) const fn strings_only<'a>(_: &'static Spec, _: Args<'a>) -> Parsed<'a> {
     Err(CommandError::Fixed(
-        "ERR this command needs a strong database: databases 1 and 2 keep strings only, and write without reading; use 0 or 3 to 15, \
-         or start all nodes with --strong-databases all",
+        "ERR this command needs a strong database: databases 1 and 2 keep strings only, and write without reading; \
+         use 0 or 3 to 15, or start all nodes with --strong-databases all",
     ))
 }
 
@@ -440,7 +440,8 @@ impl Spec {
 macro_rules! specs {
     ($(
         $name:literal $arity:literal $group:ident
-        [$($first:literal $last:literal $step:literal $access:ident),*] $flags:literal $categories:literal
+        [$($first:literal $last:literal $step:literal $access:ident),*]
+        $flags:literal $categories:literal
         $usage:literal $summary:literal $parse:expr $(=> $run:expr)?;
     )*) => {
         [$(Spec::new(
@@ -462,7 +463,8 @@ pub(super) use specs;
 macro_rules! rows {
     ($group:ident $(
         $name:literal $arity:literal
-        [$($first:literal $last:literal $step:literal $access:ident $($keyword:literal)?),*] $flags:literal $categories:literal
+        [$($first:literal $last:literal $step:literal $access:ident $($keyword:literal)?),*]
+        $flags:literal $categories:literal
         $usage:literal $summary:literal $($function:expr $(, $find:expr)?)?;
     )*) => {{
         use $crate::command::spec::{Access, Group, Keys, Run, Spec, strings_only};
@@ -470,7 +472,9 @@ macro_rules! rows {
             $name,
             $arity,
             Group::$group,
-            &[$(Keys { first: $first, last: $last, step: $step, access: Access::$access, keyword: concat!($($keyword)?) }),*],
+            &[$(Keys {
+                first: $first, last: $last, step: $step, access: Access::$access, keyword: concat!($($keyword)?)
+            }),*],
             ($flags, $categories),
             $usage,
             $summary,

@@ -387,7 +387,8 @@ pub fn lookup(name: &[u8]) -> Option<&'static Spec> {
     }
 }
 
-/// A byte of 1 and then the name in lower case. Of a name of 8 bytes or more it is a hash, whose highest byte is not 0 or 1.
+/// A byte of 1 and then the name in lower case. Of a name of 8 bytes or more it is a hash, whose highest byte is not 0
+/// or 1.
 #[inline]
 const fn packed(name: &[u8]) -> u64 {
     let (mut packed, mut rest) = (1_u64, name);

@@ -196,7 +196,8 @@ proptest! {
         for key in &keys {
             let version = Version::at(u64::from(*key) + 1, NodeId(0), 1);
             let key = key.to_le_bytes();
-            store.merge(&Record { db: Db::STRONG, key: &key, version, expires_at_ms: None, value: None, is_collection: false });
+            let (expires_at_ms, value, is_collection) = (None, None, false);
+            store.merge(&Record { db: Db::STRONG, key: &key, version, expires_at_ms, value, is_collection });
         }
         let mut seen = Vec::new();
         for slot in 0..2 {

@@ -98,8 +98,8 @@ impl Waiters {
         }
     }
 
-    /// The first wait for a key that has a higher number than `after`. None if none of them can be woken by what the key
-    /// holds, as after the last element was taken.
+    /// The first wait for a key that has a higher number than `after`. None if none of them can be woken by what the
+    /// key holds, as after the last element was taken.
     #[must_use]
     pub fn next(
         &self,

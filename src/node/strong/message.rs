@@ -38,8 +38,8 @@ pub(super) enum Message<'a> {
     Used(&'a [u8]),
 }
 
-/// How far the wait of a blocking command is. A message with this has a kind of its own, which came with version 14 of the
-/// protocol.
+/// How far the wait of a blocking command is. A message with this has a kind of its own, which came with version 14 of
+/// the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Waited<'a> {
     pub(super) ms: u64,

@@ -67,7 +67,8 @@ impl Waits {
         self.last = number;
     }
 
-    /// The next wait that is to be run, and whether its time is over. [`Waits::put_back`] or [`Waits::remove`] must follow.
+    /// The next wait that is to be run, and whether its time is over. [`Waits::put_back`] or [`Waits::remove`] must
+    /// follow.
     pub(super) fn poll(&mut self, now: Instant, tables: &Tables) -> Option<(Job, bool)> {
         loop {
             let (number, is_over) = match self.next_ready(tables) {

@@ -1,4 +1,5 @@
-//! The commands of the types that only the strong databases have. Each module has its functions and its rows of the table.
+//! The commands of the types that only the strong databases have. Each module has its functions and its rows of the
+//! table.
 //!
 //! A collection is a [sequence](crate::store::sequence) of elements. Each module says how its type is laid out in one.
 //! These layouts are in logs, checkpoints and backups, so they must not change.

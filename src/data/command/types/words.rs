@@ -63,8 +63,8 @@ pub(super) fn timeout<'a>(tx: &Tx<'_>, text: &[u8]) -> Checked<'a, Option<u64>> 
     }
 }
 
-/// `numkeys key [key ...] A|B [COUNT count]`, as LMPOP and ZMPOP have it. `names` are A and B. Returns the keys, whether it
-/// is A, and the count.
+/// `numkeys key [key ...] A|B [COUNT count]`, as LMPOP and ZMPOP have it. `names` are A and B. Returns the keys,
+/// whether it is A, and the count.
 pub(super) fn several_to_pop<'a>(
     args: Args<'a>,
     names: [&str; 2],

@@ -102,8 +102,8 @@ impl Database {
         Some(Collection { head, elements })
     }
 
-    /// The digest of a record, whatever form a collection has, and the bytes that this has cost. Of a collection it takes
-    /// the size, and at most `elements_max` elements.
+    /// The digest of a record, whatever form a collection has, and the bytes that this has cost. Of a collection it
+    /// takes the size, and at most `elements_max` elements.
     pub(super) fn digest(
         &self,
         held: Encoded<'_>,

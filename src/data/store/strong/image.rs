@@ -2,7 +2,8 @@
 //!
 //! Its reader goes through the tables in slices, and passes over records that are newer than the image. The first
 //! change of a key that the reader has not reached hands the old record to the image. A key may be shown twice, with
-//! the same record. A large collection is copied when the reader or a change comes to it, and shown over several slices.
+//! the same record. A large collection is copied when the reader or a change comes to it, and shown over several
+//! slices.
 
 use std::collections::VecDeque;
 

@@ -58,7 +58,8 @@ pub(super) enum Arrangement {
 }
 
 pub(super) enum Step {
-    /// A key, the version and the expiry that it had, and the steps of an edit, which are to be applied in reverse order.
+    /// A key, the version and the expiry that it had, and the steps of an edit, which are to be applied in reverse
+    /// order.
     Edit(StrongDb, Vec<u8>, (Version, Option<u64>), Vec<u8>),
     /// A key that is restored already, with the layout of its table and its bucket before it was deleted.
     MoveBack(StrongDb, Vec<u8>, (u64, usize)),

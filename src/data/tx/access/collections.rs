@@ -15,8 +15,8 @@ use base::limits::REPLY_SIZE_MAX;
 /// So many elements, or bytes, are gone through in the time of one lookup.
 const ELEMENTS_PER_KEY: usize = 4;
 const BYTES_PER_KEY: usize = 256;
-const TOO_MUCH_WORK: &str = "ERR this would keep the node busy for more than a second; one command goes through at most \
-    12,000,000 elements or 500 MiB, and sorts fewer; nothing written";
+const TOO_MUCH_WORK: &str = "ERR this would keep the node busy for more than a second; one command goes through \
+    at most 12,000,000 elements or 500 MiB, and sorts fewer; nothing written";
 const _: () =
     assert!(LONG_KEYS_MAX * ELEMENTS_PER_KEY == 12_000_000 && REPLY_SIZE_MAX == 500 << 20);
 
@@ -60,8 +60,8 @@ impl<'a> Tx<'a> {
     /// times. It must not have changed anything yet.
     ///
     /// # Errors
-    /// If that is too much, or so much that the leader must first tell the others. The command passes the error on, and is
-    /// run again then.
+    /// If that is too much, or so much that the leader must first tell the others. The command passes the error on, and
+    /// is run again then.
     #[inline]
     pub(crate) fn take_on(&mut self, elements: usize, bytes: usize) -> Checked<()> {
         let keys = (elements / ELEMENTS_PER_KEY).max(bytes / BYTES_PER_KEY);
@@ -74,8 +74,8 @@ impl<'a> Tx<'a> {
     }
 
     /// A blocking command has found nothing in these keys. Returns true if its request waits now: the command writes no
-    /// reply then, and is run again when one of the keys has changed and is of this kind, or with none after any change.
-    /// Returns false in a transaction, in a script, and when the time is over.
+    /// reply then, and is run again when one of the keys has changed and is of this kind, or with none after any
+    /// change. Returns false in a transaction, in a script, and when the time is over.
     pub(crate) fn wait<'k>(
         &mut self,
         keys: impl Iterator<Item = &'k [u8]>,

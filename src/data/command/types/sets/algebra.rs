@@ -3,7 +3,7 @@
 //! An intersection goes through the smallest set and a difference through the first one, and each looks those members
 //! up in the others. A union sorts all members.
 
-use std::collections::HashSet;
+use std::collections::BTreeSet;
 
 use crate::{
     command::{
@@ -99,7 +99,7 @@ fn look_up<'a>(tx: &mut Tx<'_>, keys: Args<'a>) -> Done<'a> {
 fn operands<'t, const HOW: u8>(tx: &'t Tx<'_>, keys: Args<'_>) -> Vec<Members<'t>> {
     let set = |key| Members::of(tx.peek(tx.key(key)), Set);
     // A key that is named again adds nothing, but the first set of a difference may be taken from itself.
-    let (mut seen, skipped) = (HashSet::new(), usize::from(HOW == DIFFERENCE));
+    let (mut seen, skipped) = (BTreeSet::new(), usize::from(HOW == DIFFERENCE));
     let others = keys.from(skipped).iter().filter(|key| seen.insert(*key)).map(set);
     let mut sets = Vec::from_iter(keys.first(skipped).iter().map(set));
     sets.extend(others.filter(|set| HOW == INTERSECTION || set.len() > 0));

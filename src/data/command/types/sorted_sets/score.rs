@@ -1,6 +1,6 @@
 //! Scores: as bytes that are in the order of the numbers, and as text in replies.
 
-use std::io::Write as _;
+use std::fmt::{self, Write as _};
 
 use smallvec::SmallVec;
 
@@ -66,13 +66,21 @@ pub(super) fn write_members<'m>(
     }
 }
 
+/// Takes formatted text without an allocation.
+struct Printed(Text);
+
+impl fmt::Write for Printed {
+    fn write_str(&mut self, text: &str) -> fmt::Result {
+        self.0.extend_from_slice(text.as_bytes());
+        Ok(())
+    }
+}
+
 /// It has an exponent where Redis uses one.
 fn text(score: f64) -> Text {
-    let mut buffer = [0; 32];
-    let mut free = &mut buffer[..];
-    write!(free, "{score:e}").expect("a double has at most 24 characters");
-    let unused = free.len();
-    let scientific = &buffer[..buffer.len() - unused];
+    let mut printed = Printed(Text::new());
+    write!(printed, "{score:e}").expect("a vector takes any text");
+    let scientific = &printed.0[..];
     let Some(at) = scientific.iter().position(|byte| *byte == b'e') else {
         return Text::from_slice(scientific);
     };

@@ -1,8 +1,8 @@
-//! Random commands of each type. Their replies must be those of Redis, and their changes must do the same at a follower,
-//! be undone whole, and leave an image as it was.
+//! Random commands of each type. Their replies must be those of Redis, and their changes must do the same at a
+//! follower, be undone whole, and leave an image as it was.
 //!
-//! `QUORATE_REDIS_SERVER` names a `redis-server` of 7.2 or later, if the one on the path is older. Without one, all but the
-//! replies is checked.
+//! `QUORATE_REDIS_SERVER` names a `redis-server` of 7.2 or later, if the one on the path is older. Without one, all but
+//! the replies is checked.
 
 mod bits;
 mod dump;
@@ -34,8 +34,8 @@ const GENERIC: &str = "TYPE <k>;TYPE <k>;EXISTS <k>;GET <k>;STRLEN <k>;SETRANGE 
 /// How the commands of one type are drawn and judged.
 pub(crate) struct Forms {
     pub(crate) name: &'static str,
-    /// Separated by `;`. A word in angle brackets is drawn by `word`, but for `<k>`. One in square brackets is repeated any
-    /// number of times, and one that ends with `*` sometimes some hundred times.
+    /// Separated by `;`. A word in angle brackets is drawn by `word`, but for `<k>`. One in square brackets is repeated
+    /// any number of times, and one that ends with `*` sometimes some hundred times.
     pub(crate) commands: &'static str,
     /// The words, separated by spaces, for a name without its brackets. They are drawn in turn.
     pub(crate) word: fn(&str, &mut Rng) -> String,
