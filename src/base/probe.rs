@@ -87,10 +87,6 @@ named! {
         WatermarkRaised => "floor_raised",
         /// A node without a GC watermark has one again.
         WatermarkTaken => "floor_taken",
-        /// A blocking command begins to wait at the leader.
-        WaitBegun => "wait_begun",
-        /// The leader ends such a wait.
-        WaitEnded => "wait_ended",
         /// A flush came from a peer.
         FlushTaken => "flush_taken",
         /// The cluster has formed.

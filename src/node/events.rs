@@ -420,7 +420,7 @@ impl Node {
     }
 }
 
-/// Operations of clients that are [relayed](crate::relays), or that were.
+/// Operations of clients that are relayed, or that were.
 impl Node {
     pub(crate) fn run_relays(&mut self, now: Now) {
         let patience = self.setup.timing.request;

@@ -38,7 +38,7 @@ pub enum Stop {
     NeedsLeader,
     /// The one before it has changed a key that somebody waits for, who must be served first.
     Ready,
-    /// It waits, as [`Tx::wait`] says. It has no reply, but may have made changes.
+    /// It waits, as `Tx::wait` says. It has no reply, but may have made changes.
     Waits,
 }
 
