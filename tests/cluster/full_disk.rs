@@ -114,10 +114,17 @@ fn a_node_that_fills_its_disk_warns_refuses_and_goes_on() {
     let mut nodes = Nodes::prepare(1, &[]);
     let Some(_disk) = Mounted::new(nodes.directory(0)) else { return };
     nodes.start_all();
-    let (acknowledged, refusal) = fill(&mut nodes.client(0));
+    let mut client = nodes.client(0);
+    let (mut acknowledged, refusal) = fill(&mut client);
     assert!(acknowledged > 300 && refusal.starts_with("MISCONF "), "{acknowledged}: {refusal}");
+    // Between two looks at the disk its free space is an estimate, so the next look may find a little more room.
     for warning in ["disk_full", "of 8.0 MiB are left"] {
-        wait_until(warning, || nodes.process(0).logged().contains(warning));
+        wait_until(warning, || {
+            while client.ask(set(acknowledged).trim_end()) == "OK" {
+                acknowledged += 1;
+            }
+            nodes.process(0).logged().contains(warning)
+        });
     }
     let log = nodes.process(0).logged();
     assert_eq!(log.lines().filter(|line| line.contains("WARN")).count(), 2, "{log}");
