@@ -170,11 +170,14 @@ impl Run {
                 .any(|node| node.borrow().raft().leads().is_some());
             let dbs: &[Db] = if is_led { &Db::ALL } else { &LEADERLESS };
             let difference = difference(&self.replicas(), dbs);
+            let has_time = now_ms < quiet_ms + case.config.settle_ms();
             match difference {
+                // Followers apply the last committed entries only when a leader tells them to.
+                None if !is_led && has_time => agreed = false,
                 // Twice in a row, since messages may still have been in flight.
                 None if agreed => return Ok(now_ms - quiet_ms),
                 None => agreed = true,
-                Some(_) if now_ms < quiet_ms + case.config.settle_ms() => agreed = false,
+                Some(_) if has_time => agreed = false,
                 Some(difference) => return Err(difference.after(now_ms - quiet_ms)),
             }
         }
