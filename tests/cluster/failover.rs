@@ -23,6 +23,8 @@ const PIPELINE: usize = 16;
 
 /// Counts a new key up until told to stop. Returns the longest time between two answers.
 fn count(mut client: Client, key: &str, depth: usize, stop: &AtomicBool) -> Duration {
+    // A node holds its first answer to a line of text for 50 ms.
+    assert_eq!(client.ask("PING"), "PONG");
     let (mut last, mut longest, mut count) = (Instant::now(), Duration::ZERO, 0);
     let request = |at: usize| format!("{} {key}\n", if at % 3 == 2 { "GET" } else { "INCR" });
     let requests: Vec<String> = (0..depth).map(request).collect();
