@@ -287,8 +287,8 @@ fn cited_sections_of_the_protocol_exist() {
 fn claims_come_with_their_conditions() {
     let read = |path: PathBuf| fs::read_to_string(path).expect("a readable document");
     let readme = read(readme());
-    let row = readme.lines().find(|line| line.contains("beside Redis without")).expect("a figure");
-    assert!(row.contains("one node") && row.contains("everysec"), "{row}");
+    let row = readme.lines().find(|line| line.contains("beside Redis with")).expect("a figure");
+    assert!(row.contains("three nodes") && row.contains("everysec"), "{row}");
     // Each page that says what a lost answer means also says that a client may repeat the write.
     for page in ["levels.md", "scripts.md", "transactions.md"] {
         assert!(read(folder().join(page)).contains("#clients-that-repeat-writes)"), "{page}");
