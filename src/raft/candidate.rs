@@ -28,12 +28,18 @@ pub(crate) enum Win {
 impl Candidate {
     /// With its own vote.
     pub(crate) fn new(local: &Local) -> Self {
-        let (mut candidate, mark) = (Self::default(), local.promise.mark);
-        candidate.on_vote(
+        let mut candidate = Self::default();
+        candidate.count_own(local);
+        candidate
+    }
+
+    /// Its own vote, with the mark that it has now.
+    pub(crate) fn count_own(&mut self, local: &Local) {
+        let mark = local.promise.mark;
+        self.on_vote(
             local.me,
             Vote { is_pre_vote: false, is_granted: true, is_up_to_date: true, mark },
         );
-        candidate
     }
 
     /// Only a member's last answer counts. A pre-vote can go on for long, and a member may find a leader meanwhile.

@@ -74,7 +74,7 @@ impl Raft {
         self.wait(now, self.local.config.heartbeat, rng);
         if self.may_stand() && !self.local.holds_messages() {
             // Earlier answers stay, or a link that is slower than the retries would never bring enough.
-            self.pre_vote.get_or_insert_with(|| Candidate::new(&self.local));
+            self.pre_vote.get_or_insert_default().count_own(&self.local);
             self.ask_voters(true, false);
             self.count_votes(now, rng);
         }
