@@ -244,9 +244,7 @@ impl Engine {
         reached(Hook::Forwarded);
         self.work.last_number += 1;
         let (term, number) = (self.raft.term(), self.work.last_number);
-        // A snapshot that is on its way may be of a later moment than these requests.
-        (session.attempt, session.is_hidden) =
-            (Attempt::Sent { term, number }, !self.content.is_whole());
+        (session.attempt, session.is_hidden) = (Attempt::Sent { term, number }, false);
         self.sessions.sent.insert(number, link);
         self.send_attempt(leader, link, is_behind);
     }

@@ -19,7 +19,7 @@ use data::{
     store::strong::Tables,
     tx::{Listing, Mode, Replies, Requests, Stop, Tx},
 };
-use raft::{Position, Raft};
+use raft::{Position, Raft, Term};
 
 /// Requests and bytes of replies in one turn: some milliseconds of work.
 const REQUESTS_PER_TURN: usize = 16 * 1024;
@@ -163,12 +163,15 @@ impl Engine {
         }
     }
 
-    /// The entries that have the attempts so far may never be seen here.
-    pub(super) fn hide_attempts(&mut self) {
+    /// Entries of the terms up to `last` may never be seen here. Only those can hide an attempt, and only one that has
+    /// begun by now: a snapshot is older than its first part.
+    pub(super) fn hide_attempts(&mut self, last: Term) {
         self.unpark_all();
         self.sessions.look_at_attempts(|_, session| {
-            session.is_hidden |=
-                matches!(session.attempt, Attempt::Logged(_) | Attempt::Sent { .. });
+            session.is_hidden |= matches!(
+                session.attempt,
+                Attempt::Logged(Position { term, .. }) | Attempt::Sent { term, .. } if term <= last
+            );
             if matches!(session.attempt, Attempt::Asked(_)) {
                 session.restart();
             }
@@ -178,7 +181,7 @@ impl Engine {
     /// This node takes a higher incarnation, because a copy of it has run. What it has forwarded must not be sent
     /// again: under the new incarnation the leader would take it a second time (L6).
     pub(super) fn disown_attempts(&mut self) {
-        self.hide_attempts();
+        self.hide_attempts(self.raft.term());
         self.sessions.look_at_attempts(|_, session| {
             if matches!(session.attempt, Attempt::Sent { .. }) {
                 on_term_over(session);

@@ -224,7 +224,7 @@ impl Engine {
                 // What is committed here may still answer requests.
                 self.follow_log(turn);
                 self.end_attempts(turn);
-                self.hide_attempts();
+                self.hide_attempts(head.snapshot.last.term);
                 self.raft.set_fitness(Fitness::Void);
                 let reader = ImageReader::begin(head, turn.tables);
                 self.content =
