@@ -115,7 +115,11 @@ impl Case {
         let values = ops.map(|op| size(op) as u64);
         let window = self.config.window_bytes as u64;
         // A full window needs a round trip.
-        self.config.settle_ms() + values.sum::<u64>() * 2 * self.config.slowest_ms() / window
+        let sending_ms = values.sum::<u64>() * 2 * self.config.slowest_ms() / window;
+        // While the clocks were ahead, a node may have removed an expired record that the others still keep.
+        let is_set_back = !self.clocks_set_back().is_empty();
+        let kept_ms = if is_set_back { self.config.timing.skew_max.0 } else { 0 };
+        self.config.settle_ms() + sending_ms + kept_ms
     }
 
     /// When the last fault ends and the last request is sent.
