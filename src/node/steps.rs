@@ -274,9 +274,13 @@ impl Node {
     }
 
     fn end_turn_of_strong(&mut self, now: Now) {
-        if !self.strong.is_started() {
-            self.strong.is_new = !self.voting.formation.has_formed() && !self.replica.has_chosen();
-        } else if self.strong.incarnation() < self.incarnation() {
+        self.strong.is_new = !self.strong.founding().is_done()
+            && if self.voting.formation.has_formed() {
+                self.votes() && !self.replica.holds(Db::STRONG)
+            } else {
+                !self.replica.has_chosen()
+            };
+        if self.strong.is_started() && self.strong.incarnation() < self.incarnation() {
             // Peers have made it take a higher incarnation.
             self.start_strong(now);
         }

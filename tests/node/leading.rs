@@ -58,3 +58,20 @@ fn a_member_whose_keys_differ_says_so() {
         assert_eq!(status.contains("differ from the leader's"), bug.is_some(), "{status}");
     }
 }
+
+#[test]
+fn empty_tables_are_a_copy_although_no_leader_has_founded_the_log() {
+    let mut cluster = Cluster::new(Setup { nodes: 2, ..Setup::default() });
+    let has_formed = |cluster: &Cluster| cluster.node(1).is_some_and(|node| node.votes());
+    for choice in 0..10_000 {
+        if !has_formed(&cluster) && !cluster.nudge(choice) {
+            cluster.run_due();
+        }
+    }
+    assert!(has_formed(&cluster) && cluster.leader().is_none());
+    cluster.crash(0);
+    let client = cluster.connect(1);
+    cluster.send(client, b"DBSIZE\n");
+    cluster.advance(Millis(5000));
+    assert_eq!(cluster.take_received(client), b"0\n");
+}

@@ -499,7 +499,7 @@ impl Cluster {
     }
 
     /// Fires the timers that are due. Returns whether there were any.
-    fn run_due(&mut self) -> bool {
+    pub fn run_due(&mut self) -> bool {
         let mut ran = false;
         for node in 0..self.hosts.len() {
             let now = self.now(node);

@@ -162,9 +162,14 @@ impl Replica {
 
     /// Whether there is anything in databases 0 and 1, whose records a majority has chosen.
     pub(crate) fn has_chosen(&self) -> bool {
-        let held = |db| self.store.live(db) + self.store.tombstones(db) > 0;
-        [Db::STRONG, Db::QUORUM].into_iter().any(held)
+        self.holds(Db::STRONG) || self.holds(Db::QUORUM)
     }
+
+    /// Whether a database has a key or a tombstone.
+    pub(crate) fn holds(&self, db: Db) -> bool {
+        self.store.live(db) + self.store.tombstones(db) > 0
+    }
+
     pub(crate) fn begin_incarnation(&mut self, incarnation: u64) {
         self.clock.incarnation = incarnation;
         self.watermarks.begin_incarnation(incarnation);

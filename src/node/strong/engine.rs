@@ -55,7 +55,7 @@ pub(crate) struct Engine {
     /// Elections that this node has begun, without pre-votes, and the term of the last one.
     pub(crate) elections: (Count, Term),
     pub(crate) digests: Digests,
-    /// As far as this node knows, the cluster has not formed, and has no data.
+    /// The founding is not done, and this node neither has keys nor has lost any. So its empty tables are a copy.
     pub(crate) is_new: bool,
     /// The tables are a backup of this version, which the cluster has not adopted.
     pub(super) backup: Option<Version>,

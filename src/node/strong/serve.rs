@@ -147,7 +147,7 @@ impl Engine {
             Class::Keys if leads && has_copy && (is_local || is_serving) => {
                 self.list_committed(turn, link, !is_local)
             }
-            _ if is_local && (has_copy || self.is_new) => {
+            _ if is_local && (has_copy || (self.is_new && self.content.is_whole())) => {
                 self.run_here(turn, link, Mode::Copy, spent)
             }
             _ if !is_serving || (is_full && class == Class::Write) => {}
