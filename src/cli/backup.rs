@@ -101,7 +101,7 @@ impl Backup {
         let (origin, complete, frame) = if let Some(dir) = &self.dir {
             let read = copy_directory(dir, &output, push)?;
             let origin = format!("{}\n{}", moment(&read), completeness(dir, &read));
-            (origin, read.is_alone() && !has_lost(&read), Some(read.verified.last.0))
+            (origin, read.is_alone() && !read.has_lost(), Some(read.verified.last.0))
         } else {
             let from = Targets::parse(self.from.as_deref().unwrap_or_default())?;
             let wanted = DbFlag::wanted(&self.db);
@@ -183,7 +183,7 @@ fn copy_directory(
     });
     let misfits = finished.map_err(|error| output.failure(&error))?;
     // After a repair the node itself passes over such changes, and the report says that something is lost.
-    if misfits > 0 && !has_lost(&read) {
+    if misfits > 0 && !read.has_lost() {
         return Err(Failure::Refused(format!(
             "{shown} is damaged, and a backup would hide that: {}; use another node, or --from HOST:PORT",
             MalformedPart::MISFIT
@@ -193,11 +193,6 @@ fn copy_directory(
         push(Entry::Strong(&BackupWriter::all_are_strong())).map_err(|e| output.failure(&e))?;
     }
     Ok(read)
-}
-
-/// Whether a repair has dropped something that the node has not got back.
-const fn has_lost(read: &DirectoryRead) -> bool {
-    read.verified.lost || read.strong.has_gap()
 }
 
 /// How complete the copy of one node is, as far as its files tell.
@@ -245,7 +240,7 @@ fn last_written_ms(dir: &Path) -> Option<u64> {
 fn moment(read: &DirectoryRead) -> String {
     let verified = &read.verified;
     let frame = format!("the state after frame {}", verified.last);
-    let lost = if has_lost(read) { ", which lacks what a repair has lost" } else { "" };
+    let lost = if read.has_lost() { ", which lacks what a repair has lost" } else { "" };
     match &verified.home {
         Some(home) => {
             let name = home.name();

@@ -24,6 +24,7 @@ mod logs;
 mod manual;
 mod members;
 mod merged_copy;
+mod misfits;
 mod network;
 mod node_flags;
 mod output;

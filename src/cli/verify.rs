@@ -21,6 +21,7 @@ use super::{
     backup_file::BackupFile,
     failure::Failure,
     input_file::STANDARD,
+    misfits::Misfits,
     output::{count, duration, keys, now_ms, say, size},
     progress::Progress,
 };
@@ -52,12 +53,19 @@ impl Verify {
             return Ok(());
         }
         let shown = self.path.display().to_string();
-        let mut flushes = 0;
+        let (mut flushes, mut misfits) = (0, Misfits::new());
         let mut read = read_directory(&self.path, &mut |item| {
             // A checkpoint also has an entry for each database that was never flushed.
             let flushed = matches!(item, Item::Entry(Entry::Flush { version, .. }) if version > Version::NONE);
             flushes += u64::from(flushed);
+            if let Item::Change(change) = item {
+                misfits.take(change);
+            }
         })?;
+        // Behind damage or a repair that is to be expected.
+        if misfits.count > 0 && read.faults() == 0 && !read.has_lost() {
+            read.malformed = Some(MalformedPart::MISFIT);
+        }
         let (faults, counts) = (read.faults(), read.strong.counts());
         let flushes = flushes + counts.flushes;
         add_counts(&mut read.verified, counts);
@@ -90,7 +98,7 @@ pub(super) enum Item<'a> {
 pub(super) struct DirectoryRead {
     pub(super) verified: Verified,
     pub(super) strong: Replay,
-    /// What has ended the replay of the strong databases, though its checksum is right.
+    /// What is wrong with the strong databases, though its checksum is right.
     malformed: Option<MalformedPart>,
 }
 
@@ -99,6 +107,11 @@ impl DirectoryRead {
     pub(super) fn faults(&self) -> u64 {
         let Verified { findings, findings_more, .. } = &self.verified;
         findings.len() as u64 + findings_more + u64::from(self.malformed.is_some())
+    }
+
+    /// Whether a repair has dropped something that the node has not got back.
+    pub(super) const fn has_lost(&self) -> bool {
+        self.verified.lost || self.strong.has_gap()
     }
 
     /// Whether its node has no peers.

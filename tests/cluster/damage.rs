@@ -6,6 +6,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use log::{
+    frame::{FRAME_HEAD_SIZE, FrameHead},
+    header::HEADER_SIZE,
+};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
 use super::{
     common::{Nodes, Process, quorate, wait_until},
     directory::{expect_refusal, files, killed_node, name},
@@ -96,4 +102,41 @@ fn an_incomplete_last_frame_is_removed_and_reported() {
     nodes.kill(0);
     nodes.restart(0);
     assert_eq!(nodes.client(0).ask("GET k19"), "again");
+}
+
+/// Gives all frames of a segment the checksums of what they have now.
+fn seal(segment: &mut [u8]) {
+    let (header, mut rest) = segment.split_at_mut(HEADER_SIZE);
+    let seed = u64::from_le_bytes(*header.last_chunk().expect("its checksum"));
+    while let Some(head) = FrameHead::decode(rest).filter(|head| head.seq.0 > 0) {
+        let (frame, later) = rest.split_at_mut(FRAME_HEAD_SIZE + head.size);
+        let (checksum, checked) = frame.split_at_mut(size_of::<u64>());
+        checksum.copy_from_slice(&xxh3_64_with_seed(checked, seed).to_le_bytes());
+        rest = later;
+    }
+}
+
+#[test]
+fn an_edit_that_does_not_fit_its_collection_is_reported() {
+    let mut nodes = Nodes::start(1);
+    let mut client = nodes.client(0);
+    for request in ["RPUSH queue a b", "RPUSH queue c", "LPOP queue", "SET last 1"] {
+        assert!(!client.ask(request).starts_with("ERR"));
+    }
+    nodes.kill(0);
+    let verify = || quorate(&["verify".as_ref(), nodes.directory(0).as_os_str()]);
+    assert_eq!(verify().code, Some(0));
+
+    let segment = segment(&nodes.directory(0));
+    let mut bytes = fs::read(&segment).expect("it is there");
+    let pop = bytes.windows(5).rposition(|key| key == b"queue").expect("it was logged");
+    bytes[pop] = b'Q';
+    seal(&mut bytes);
+    fs::write(&segment, bytes).expect("it is there");
+    let verified = verify();
+    expect_refusal(&verified, 2, &["not intact: 1 found"]);
+    assert!(verified.stdout.contains("does not fit its key"), "{}", verified.stdout);
+    nodes.restart(0);
+    let process = nodes.process(0);
+    wait_until("a warning", || process.logged().contains("don't fit their collection"));
 }
