@@ -148,7 +148,8 @@ fn a_restored_directory_is_copied() {
         all.remove(&(0, key.into()));
         assert_eq!(client.ask(&format!("DEL {key}")), "1");
         run(&["backup", &directory, &started]);
-        assert_eq!(client.ask("SAVE"), "OK");
+        // A node that has taken the keys of format 2 into its log writes a checkpoint by itself.
+        wait_until("a checkpoint", || client.ask("SAVE") == "OK");
         run(&["backup", &directory, &later]);
         assert!(version(&started) > version(&saved) && version(&later) == version(&started));
         [&started, &later].iter().for_each(|file| expect_restored(file, &all));
