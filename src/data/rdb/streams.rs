@@ -49,14 +49,20 @@ pub(super) fn read<R: BufRead>(from: &mut Decoder<'_, R>, code: u8) -> io::Resul
         (stream.deleted_max, stream.added) = (id(from.input)?, from.input.number()?.max(len));
     }
     let newest = stream.entries.last().map_or((0, 0), |(id, _)| *id);
-    let fits = len == stream.entries.len() as u64
-        && newest <= stream.last
-        && i64::try_from(stream.added).is_ok();
+    if len != stream.entries.len() as u64 && from.unfit.is_none() {
+        return Err(from
+            .input
+            .invalid("damaged: a stream's length is not the number of its entries"));
+    }
+    let fits = newest <= stream.last && i64::try_from(stream.added).is_ok();
     if !fits && from.unfit.is_none() {
         return Err(from.malformed());
     }
     from.each(|from| {
-        let group = group(from, code)?;
+        let mut group = group(from, code)?;
+        if code < 19 {
+            group.read = entries_up_to(group.last, &stream);
+        }
         stream.groups.extend(from.grow(PART_COST).then_some(group));
         Ok(())
     })?;
@@ -64,6 +70,16 @@ pub(super) fn read<R: BufRead>(from: &mut Decoder<'_, R>, code: u8) -> io::Resul
         skip(from.input, &[Part::Numbers(2), PRODUCERS, Part::Numbers(2)])?;
     }
     Ok(stream)
+}
+
+/// What a group has read of a stream that did not count that, and in which only the present entries count as added.
+/// As in Redis it is known only at the two ends.
+fn entries_up_to(id: Id, stream: &Stream) -> Option<u64> {
+    match stream.entries.first() {
+        None => Some(0),
+        Some(_) if id == stream.last => Some(stream.added),
+        Some((first, _)) => (id <= *first).then_some((id == *first).into()),
+    }
 }
 
 /// Reads all items of one node.

@@ -7,7 +7,10 @@ pub(super) use crate::command::{
     run::words::{Done, count, key, value_or_null},
 };
 use crate::{
-    command::error::CommandError::{self, Fixed},
+    command::{
+        error::CommandError::{self, Fixed},
+        op::float_sum,
+    },
     tx::Tx,
 };
 use base::proto::{Args, integer, reply::ReplyWriter};
@@ -52,7 +55,9 @@ pub(super) fn ranks(start: i64, stop: i64, len: usize) -> Range<usize> {
 
 /// The timeout of a blocking command, which is in seconds, as milliseconds. None is no limit.
 pub(super) fn timeout<'a>(tx: &Tx<'_>, text: &[u8]) -> Checked<'a, Option<u64>> {
-    let seconds = float(text).ok_or(Fixed("ERR timeout is not a float or out of range"))?;
+    // Redis reads it like the step of INCRBYFLOAT, which may be hexadecimal.
+    let seconds = float(text).or_else(|| float(float_sum(b"0", text).ok()?.as_bytes()));
+    let seconds = seconds.ok_or(Fixed("ERR timeout is not a float or out of range"))?;
     let ms = (seconds * 1000.0).ceil();
     if ms < 0.0 {
         Err(Fixed("ERR timeout is negative"))

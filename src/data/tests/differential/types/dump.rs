@@ -201,6 +201,28 @@ fn old_encodings_are_read() {
     }
 }
 
+/// A stream as Redis 6.2 writes it: the entries 2-0, 3-0 and 4-0, and a group that has come up to `last`.
+fn old_stream(len: u8, last: u8) -> Vec<u8> {
+    let entry = |ms| [2, 1, ms, 1, 0, 1, 0x81, b'v', 2, 4, 1];
+    let head = [3, 1, 0, 1, 1, 1, 0x81, b'f', 2, 0, 1];
+    let items = [head, entry(2), entry(3), entry(4)].concat();
+    let node = [&[1, 16][..], &[0; 16], &[51, 51, 0, 0, 0, 20, 0], &items, &[255]].concat();
+    rdb::seal([&[15][..], &node, &[len, 4, 0, 1, 1, b'g', last, 0, 0, 0]].concat(), 9)
+}
+
+#[test]
+fn the_groups_of_an_old_stream_know_how_much_they_have_read_at_its_ends() {
+    let host = &mut Host::new(4, 1);
+    for (last, read, lag) in [(1, ":0", ":3"), (2, ":1", ":2"), (3, "$-1", "$-1"), (4, ":3", ":0")]
+    {
+        let restore = with_payload("RESTORE a 0 <p> REPLACE", &old_stream(3, last));
+        assert!(ours(host, &restore).starts_with("+OK"));
+        let group = &ours(host, &words("XINFO GROUPS a")).items[0].items;
+        assert!(group[9].starts_with(read) && group[11].starts_with(lag), "{group:?}");
+    }
+    assert!(rdb::load(&old_stream(4, 1), 1000).is_err());
+}
+
 #[test]
 fn what_expands_too_far_or_does_not_exist_here_is_refused() {
     // A list of strings, each of which is 264,001 bytes in 3,002.
