@@ -38,7 +38,7 @@ pub(crate) struct Connections {
     for_pages: VecDeque<LinkId>,
     /// Clients that were answered since their finished requests were last counted.
     answered: Vec<LinkId>,
-    /// Clients whose replies wait for the disk.
+    /// Clients whose replies wait for the disk. Each batch goes through them, so one that waits for a key is not here.
     held: Vec<LinkId>,
     /// Clients that have read enough of their replies for their next requests.
     resumable: VecDeque<LinkId>,
@@ -186,7 +186,7 @@ impl Connections {
         let Some(client) = self.table.get_mut(link) else { return };
         let before = self.buffered;
         counting(&mut self.buffered, client, run);
-        if client.connection.is_held() && !std::mem::replace(&mut client.waits, true) {
+        if client.connection.awaits_disk() && !std::mem::replace(&mut client.waits, true) {
             self.held.push(link);
         }
         let (has_grown, stalls) = (self.buffered > before, client.connection.may_stall());
@@ -274,7 +274,7 @@ impl Connections {
             // Released replies move to another buffer.
             let released =
                 counting(&mut self.buffered, client, |client| client.connection.release(&is_over));
-            let waits = client.connection.is_held();
+            let waits = client.connection.awaits_disk();
             client.waits = waits;
             self.answered.push(*link);
             if released {
@@ -427,4 +427,42 @@ fn counting<T>(sum: &mut usize, client: &mut Client, change: impl FnOnce(&mut Cl
 /// client is alive.
 fn passed(connection: &Connection) -> u64 {
     connection.written() + connection.unparsed() as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use base::proto::Workspace;
+
+    use super::*;
+    use crate::{
+        Addresses,
+        client::state::{ClientInfo, LoginFacts},
+        conn::{Done, Request},
+    };
+
+    #[test]
+    fn a_batch_of_the_log_concerns_only_the_clients_that_wait_for_the_disk() {
+        let (limits, now) = (Limits::default(), Now::default());
+        let (mut all, address) = (Connections::new(limits), ([127, 0, 0, 1], 1).into());
+        let addresses = Addresses { from: address, to: address };
+        for (link, wait) in [(LinkId(0), None), (LinkId(1), Some(Wait::Saved(1)))] {
+            let client_info =
+                ClientInfo::new(addresses, now, LoginFacts { at_ms: None, password: None });
+            let (wrote, asked) = Default::default();
+            let (connection, fresh, proof, waits) = (Connection::new(), false, None, false);
+            all.insert(link, Client { connection, fresh, proof, waits, wrote, client_info, asked });
+            let host = &mut |mut request: Request<'_>| {
+                wait.iter().for_each(|_| request.reply.ok());
+                wait.map_or(Done::Later(0), |wait| Done::Now(Some(wait)))
+            };
+            all.run(now, link, |Client { connection, .. }| {
+                connection.handle_bytes(b"SAVE\r\n", &limits, &mut Workspace::new(), host);
+                assert!(connection.is_held());
+            });
+        }
+        all.release(now, |_| false);
+        assert_eq!(all.held, [LinkId(1)]);
+        all.release(now, |_| true);
+        assert_eq!(all.held, []);
+    }
 }

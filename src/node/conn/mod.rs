@@ -265,6 +265,11 @@ impl Connection {
         self.replies.is_held()
     }
 
+    /// Whether [`Connection::release`] has anything to do.
+    pub(crate) fn awaits_disk(&self) -> bool {
+        self.replies.awaits_disk()
+    }
+
     /// Releases replies whose wait is over. Returns whether there were any.
     pub fn release(&mut self, is_over: impl Fn(Wait) -> bool) -> bool {
         self.replies.release(is_over)

@@ -368,7 +368,11 @@ impl Replies {
 
     /// Whether anything waits for something else than the client.
     pub(super) fn is_held(&self) -> bool {
-        self.gate.held_from().is_some() || self.has_open() || !self.notes.held.is_empty()
+        self.awaits_disk() || self.has_open()
+    }
+
+    pub(super) fn awaits_disk(&self) -> bool {
+        self.gate.held_from().is_some() || self.waits > 0 || !self.notes.held.is_empty()
     }
 
     pub(super) fn has_open(&self) -> bool {
