@@ -5,9 +5,11 @@ import { randomUUID } from 'node:crypto';
 import Redis from 'ioredis';
 import { RedisStore } from 'rate-limit-redis';
 import { RateLimiterRedis } from 'rate-limiter-flexible';
+import { Mutex, Semaphore } from 'redis-semaphore';
 import Redlock4 from 'redlock';
 import Redlock5 from 'redlock5';
 import { IoredisAdapter, createLock } from 'redlock-universal';
+import { RedisRateLimiter } from 'rolling-rate-limiter';
 import { PORTS, check } from './checks.mjs';
 
 const clients = PORTS.map((port) => new Redis(port));
@@ -35,6 +37,30 @@ await check('redlock-universal', async () => {
   assert.ok(await first.extend(handle, 60_000));
   assert.ok(await first.release(handle));
   assert.equal(await second.using(async () => 'held'), 'held');
+});
+
+await check('redis-semaphore', async () => {
+  const options = { acquireAttemptsLimit: 1 };
+  for (const [make, limit] of [
+    [(client, key) => new Mutex(client, key, options), 1],
+    [(client, key) => new Semaphore(client, key, 3, options), 3],
+  ]) {
+    const key = randomUUID();
+    // The second round finds what the first has released.
+    for (let round = 0; round < 2; round += 1) {
+      const all = atOnce(clients, 12, (client) => make(client, key));
+      const acquired = await Promise.all(all.map((one) => one.tryAcquire()));
+      assert.equal(acquired.filter(Boolean).length, limit);
+      await Promise.all(all.filter((_, at) => acquired[at]).map((one) => one.release()));
+    }
+  }
+});
+
+await check('rolling-rate-limiter', async () => {
+  const options = { namespace: randomUUID(), interval: 60_000, maxInInterval: 20 };
+  const limiters = clients.map((client) => new RedisRateLimiter({ client, ...options }));
+  const refused = await Promise.all(atOnce(limiters, 50, (limiter) => limiter.limit('ann')));
+  assert.equal(refused.filter(Boolean).length, 30);
 });
 
 await check('rate-limiter-flexible', async () => {
