@@ -136,7 +136,7 @@ fn map(pairs: &[(Value, Value)], indent: usize, paint: Paint, out: &mut Vec<u8>)
         paint.put(DIM, &format!("{:>width$}# ", index + 1), out);
         typed(key, indent, paint, out);
         out.extend_from_slice(b" => ");
-        if lines(value) > 1 {
+        if has_several_lines(value) {
             out.push(b'\n');
             out.extend(std::iter::repeat_n(b' ', indent));
         }
@@ -152,12 +152,15 @@ fn begin_line(index: usize, indent: usize, out: &mut Vec<u8>) {
     }
 }
 
-/// The number of elements that get their own line.
-fn lines(value: &Value) -> usize {
+fn has_several_lines(value: &Value) -> bool {
     match value {
-        Value::Array(elements) | Value::Push(elements) | Value::Set(elements) => elements.len(),
-        Value::Map(pairs) => pairs.len(),
-        _ => 1,
+        Value::Array(elements) | Value::Push(elements) | Value::Set(elements) => {
+            elements.len() > 1 || elements.iter().any(has_several_lines)
+        }
+        Value::Map(pairs) => {
+            pairs.len() > 1 || pairs.iter().any(|(_, value)| has_several_lines(value))
+        }
+        _ => false,
     }
 }
 
@@ -226,6 +229,13 @@ mod tests {
              \x20      2# \"spec\" => 1# \"index\" => (integer) 1\n\
              \x20      3# \"modules\" => (empty array)\n"
         );
+    }
+
+    #[test]
+    fn the_only_entry_of_a_stream_begins_on_a_line_of_its_own() {
+        let entry = Value::Array(vec![bulk("1-1"), bulk("fields")]);
+        let text = shown(TYPED, &Value::Map(vec![(bulk("s"), Value::Array(vec![entry]))]));
+        assert_eq!(text, "1# \"s\" => \n   1) 1) \"1-1\"\n      2) \"fields\"\n");
     }
 
     #[test]

@@ -13,8 +13,14 @@ const USAGE_WIDTH: usize = 42;
 pub fn text(topic: Option<&[u8]>) -> Option<String> {
     let lines = |group| TABLE.iter().filter(move |spec| spec.group == group).map(line);
     if let Some(topic) = topic {
-        let is_topic = |(_, name, _): &(_, &str, _)| {
+        let is = |name: &str| {
             topic.strip_prefix(b"@").unwrap_or(topic).eq_ignore_ascii_case(name.as_bytes())
+        };
+        // TYPE has its own names for two of them.
+        let is_topic = |(group, name, _): &(_, &str, _)| {
+            is(name)
+                || (*group == Group::SortedSet && is("zset"))
+                || (*group == Group::Data && is("string"))
         };
         return lookup(topic)
             .map(line)
@@ -73,6 +79,8 @@ mod tests {
             let own = text(Some(spec.name.as_bytes())).unwrap_or_default();
             assert!(own.contains(spec.summary) && own.lines().count() == 1);
         }
+        assert_eq!(text(Some(b"zset")), text(Some(b"@sorted-set")));
+        assert_eq!(text(Some(b"@string")), text(Some(b"generic")));
         assert_eq!(text(Some(b"nonsense")), None);
     }
 }

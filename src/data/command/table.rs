@@ -146,7 +146,7 @@ const ROWS: &[Spec] = &specs! {
         "TOUCH key [key ...]" "Same as EXISTS"
         |_, a| Ok(Command::Exists { keys: keys(a)? }) => Function(run::keys::exists);
     "type" 2 Data [1 0 1 Look] "readonly fast" "keyspace"
-        "TYPE key" "Return string, or none if the key does not exist"
+        "TYPE key" "Return string, hash, list, set, zset or stream; none if there is no key"
         |s, a| key(s, a, Action::Type) => Function(|t, a, r| read(t, a, Action::Type, r));
     "object" -2 Data [] "" ""
         "OBJECT ENCODING key" "Show how Redis would store the value"
@@ -279,7 +279,7 @@ const ROWS: &[Spec] = &specs! {
         "QUIT" "Close the connection"
         |_, _| Ok(Command::Quit);
     "help" -1 Server [] "loading stale" ""
-        "HELP [command]" "Show all commands, or one"
+        "HELP [command]" "Show the commands, those of a type such as @list, or one"
         |s, a| Ok(Command::Help { topic: at_most_one(s, a)? });
     "status" 1 Server [] "loading stale" ""
         "STATUS" "Show the state of this node and its peers"
