@@ -285,12 +285,14 @@ impl Node {
             About::Unblock(id, ending) => {
                 let named =
                     self.clients.table.iter().find(|(_, client)| client.connection.id() == id);
-                let waiting =
-                    named.map(|(link, _)| link).filter(|link| self.strong.is_waiting(*link));
-                waiting.into_iter().for_each(|link| {
-                    self.strong.end_wait(link, ending, &self.replica.store.strong)
-                });
-                return self.reply(link, ticket, |reply| reply.integer(waiting.is_some().into()));
+                let waits = |link: &LinkId| {
+                    self.strong.is_waiting(*link) && !self.strong.is_ending_wait(*link)
+                };
+                let Some(waiting) = named.map(|(link, _)| link).filter(waits) else {
+                    return self.reply(link, ticket, |reply| reply.integer(0));
+                };
+                self.strong.end_wait(waiting, ending, &self.replica.store.strong);
+                return self.clients.unblocks.begin(place, waiting);
             }
             About::Status => {
                 let change = self.progress(now).map(|progress| progress.text);

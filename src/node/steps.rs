@@ -299,6 +299,7 @@ impl Node {
         ) {
             flush.take().into_iter().for_each(|place| self.flush_others(now, place));
         }
+        self.clients.unblocks.run(&self.strong, &mut self.clients.table);
         self.strong.take_frames(|to, is_answer, frames| {
             let Some(peer) = self.peers.get_mut(to) else { return };
             move_bytes(frames, if is_answer { &mut peer.says } else { &mut peer.asks });

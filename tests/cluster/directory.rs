@@ -127,7 +127,9 @@ fn a_restart_reads_the_checkpoint_that_replaced_segments() {
     assert!(info.contains("rdb_saves:1\r\n"), "{info}");
     assert!(info.contains("rdb_bgsave_in_progress:0\r\n"), "{info}");
 
+    assert!(info.contains("rdb_changes_since_last_save:0\r\n"), "{info}");
     assert_eq!(client.ask("SET after 1"), "OK");
+    assert!(client.info("persistence").contains("rdb_changes_since_last_save:1\r\n"));
     assert!(client.ask("BGSAVE").contains("started"));
     wait_until("a second checkpoint", || client.info("persistence").contains("rdb_saves:2\r\n"));
     assert_ne!(files(&nodes.directory(0), "checkpoint-"), checkpoints);

@@ -104,6 +104,23 @@ fn a_wait_goes_on_through_a_failover_with_the_time_that_is_left() {
 }
 
 #[test]
+fn the_clients_of_one_node_keep_their_order_in_a_failover() {
+    let mut three = Three::new();
+    let clients = [(1, "p"), (2, "q")].map(|(node, key)| {
+        let [a, b, c] = [(); 3].map(|()| three.wait(node, ""));
+        [b, c, a].map(|client| {
+            assert_eq!(three.cluster.ask(client, format!("BLPOP {key} 0\r\n").as_bytes()), b"");
+            client
+        })
+    });
+    three.cluster.crash(three.nodes[0]);
+    three.cluster.advance(Millis(3000));
+    assert_eq!(three.ask(1, "RPUSH p 1 2 3\r\nRPUSH q 1 2 3"), ":3 :3");
+    let heard = clients.map(|some| some.map(|client| three.heard(client, 0)));
+    assert_eq!(heard, [["p 1", "p 2", "p 3"], ["q 1", "q 2", "q 3"]]);
+}
+
+#[test]
 fn a_client_that_is_gone_takes_no_element() {
     holds_but_not_with(Flaw::ServesTheGone, || {
         let mut three = Three::new();
@@ -169,6 +186,62 @@ fn another_client_can_end_a_wait() {
         let unblock = format!("CLIENT UNBLOCK {} {how}", &three.heard(client, 10)[1..]);
         assert_eq!([three.ask(node, &unblock), three.ask(node, &unblock)], [":1", ":0"]);
         assert!(three.heard(client, 0).starts_with(reply));
+    }
+}
+
+#[test]
+fn a_wait_is_over_and_counted_when_client_unblock_answers() {
+    let mut three = Three::new();
+    let client = three.cluster.connect(three.nodes[1]);
+    three.cluster.send(client, b"CLIENT ID\r\nBLPOP q 0\r\n");
+    let unblock = format!("CLIENT UNBLOCK {}", &three.heard(client, 10)[1..]);
+    three.cluster.stall(three.nodes[1], three.nodes[0]);
+    let other = three.wait(1, &unblock);
+    assert_eq!(three.ask(1, &unblock), ":0");
+    three.cluster.heal();
+    assert_eq!([three.heard(other, 10), three.heard(client, 0)], [":1", "*-1"]);
+    assert!(three.ask(1, "INFO commandstats").contains("cmdstat_blpop:calls=1,"));
+}
+
+#[test]
+fn a_node_tells_which_of_its_clients_wait_and_for_how_many_keys() {
+    for node in 0..2 {
+        let mut three = Three::new();
+        assert_eq!(three.ask(node, "XGROUP CREATE s g $ MKSTREAM"), "+OK");
+        three.wait(2, "BLPOP elsewhere 0");
+        let waits = ["BLPOP a b 0", "BLMOVE a to LEFT LEFT 0", "BZMPOP 0 2 b c MIN"];
+        waits.iter().for_each(|request| _ = three.wait(node, request));
+        three.wait(node, "XREADGROUP GROUP g c BLOCK 0 STREAMS s >");
+        let list = three.ask(node, "CLIENT LIST");
+        assert_eq!([" flags=b ", " flags=N "].map(|flag| list.matches(flag).count()), [4, 2]);
+        let info = three.ask(node, "INFO clients");
+        assert!(info.contains("total_blocking_keys:4 total_blocking_keys_on_nokey:1"), "{info}");
+        assert_eq!(three.ask(node, "DEL s"), ":1");
+        let info = three.ask(node, "INFO clients");
+        assert!(info.contains("total_blocking_keys:3 total_blocking_keys_on_nokey:0"), "{info}");
+    }
+}
+
+#[test]
+fn a_client_that_waits_for_replicas_has_the_flag_too() {
+    let mut three = Three::new();
+    three.cluster.crash(three.nodes[2]);
+    assert_eq!(three.ask(0, "SET k v\r\nWAIT 2 0"), "+OK");
+    assert!(three.ask(0, "CLIENT LIST").contains(" flags=b "));
+}
+
+#[test]
+fn all_nodes_count_the_changes_since_their_checkpoint_across_terms() {
+    let mut three = Three::new();
+    three.wait(1, "BLPOP q 0");
+    assert_eq!(three.ask(2, "RPUSH q a b\r\nSET k v\r\nDEL none"), ":2 +OK :0");
+    three.cluster.crash(three.nodes[0]);
+    three.cluster.advance(Millis(3000));
+    assert_eq!(three.ask(1, "SET k w"), "+OK");
+    three.cluster.advance(Millis(1000));
+    for node in [1, 2] {
+        let info = three.ask(node, "INFO persistence");
+        assert!(info.contains("rdb_changes_since_last_save:4 "), "{info}");
     }
 }
 

@@ -97,6 +97,10 @@ fn clients(view: &View<'_>, text: &mut String) {
     line(text, format_args!("connected_clients:{}", view.clients.open));
     line(text, format_args!("blocked_clients:{}", view.clients.blocked));
     line(text, format_args!("maxclients:{}", view.observer.settings.clients_max));
+    let (all, until_deleted) = view.strong.awaited_keys();
+    line(text, format_args!("tracking_clients:0"));
+    line(text, format_args!("total_blocking_keys:{all}"));
+    line(text, format_args!("total_blocking_keys_on_nokey:{until_deleted}"));
 }
 
 fn memory(view: &View<'_>, text: &mut String) {
@@ -129,6 +133,7 @@ fn persistence(view: &View<'_>, text: &mut String) {
         .map(|no| if no { "err" } else { "ok" });
     // In Redis' fields the log is the append-only file, and a checkpoint is the snapshot.
     line(text, format_args!("loading:0"));
+    line(text, format_args!("rdb_changes_since_last_save:{}", view.strong.unsaved()));
     line(text, format_args!("rdb_bgsave_in_progress:{saving}"));
     line(text, format_args!("rdb_last_save_time:{}", checkpoint.completed_at_ms() / 1000));
     line(text, format_args!("rdb_last_bgsave_status:{saves}"));

@@ -40,7 +40,7 @@ pub(crate) struct View<'a> {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Census {
     pub(crate) open: usize,
-    /// Those that wait for a WAIT.
+    /// Those that wait for a key, or in WAIT.
     pub(crate) blocked: usize,
     /// Bytes in the buffers of all.
     pub(crate) buffered: usize,

@@ -140,7 +140,13 @@ impl Executor<'_> {
 
     pub(super) fn note_denial(&mut self, client: &Connection, denial: Denial) {
         let mut text = String::new();
-        list::line(&mut text, self.now, (self.link, true, false), client, &self.client_info);
+        list::line(
+            &mut text,
+            self.now,
+            (self.link, true, list::State::Usual),
+            client,
+            &self.client_info,
+        );
         self.observer.deny(self.now, denial, text);
     }
 }

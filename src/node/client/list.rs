@@ -4,7 +4,6 @@ use std::{fmt::Write as _, net::SocketAddr};
 
 use crate::{
     Addresses, LinkId,
-    admin::monitor::Feed,
     client::{
         connections::Connections,
         state::{Caller, Client, ClientInfo},
@@ -14,19 +13,28 @@ use crate::{
 use base::time::{Instant, Now};
 use data::{acl::Users, command::Kill};
 
+/// What other parts of the node know of a connection.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum State {
+    /// It waits for a key, or in WAIT.
+    Blocked,
+    Monitor,
+    Usual,
+}
+
 /// CLIENT LIST, CLIENT INFO: a line for each wanted connection.
 pub(crate) fn tell(
     now: Now,
     table: &mut Connections,
     caller @ (link, _): Caller,
-    feed: &Feed,
+    state: impl Fn(LinkId) -> State,
     wanted: impl Fn(LinkId, &Connection) -> bool,
 ) {
     let mut text = String::new();
     for (at, Client { connection, client_info, fresh, .. }) in table.iter() {
         // A connection that has sent nothing yet may be that of a member.
         if !*fresh && wanted(at, connection) {
-            line(&mut text, now, (at, at == link, feed.is_monitor(at)), connection, client_info);
+            line(&mut text, now, (at, at == link, state(at)), connection, client_info);
         }
     }
     table.reply(caller, |writer| writer.lines(&text));
@@ -78,7 +86,7 @@ pub(crate) fn kill(
 pub(crate) fn line(
     text: &mut String,
     now: Now,
-    (link, asks, monitor): (LinkId, bool, bool),
+    (link, asks, state): (LinkId, bool, State),
     connection: &Connection,
     client_info: &ClientInfo,
 ) {
@@ -93,10 +101,11 @@ pub(crate) fn line(
         b"" => "(none)".into(),
         name => String::from_utf8_lossy(name),
     };
-    let flags = match (monitor, queued) {
-        (true, _) => "O",
-        (false, Some(_)) => "x",
-        (false, None) => "N",
+    let flags = match (state, queued) {
+        (State::Monitor, _) => "O",
+        (State::Blocked, _) => "b",
+        (State::Usual, Some(_)) => "x",
+        (State::Usual, None) => "N",
     };
     let queued = queued.map_or(-1, |count| count as i64);
     // As in Redis, the request in progress counts as unread.

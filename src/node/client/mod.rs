@@ -52,6 +52,7 @@ mod sleep;
 pub(crate) mod state;
 mod strangers;
 pub(crate) mod strong;
+mod unblock;
 mod wait;
 
 pub(crate) use inquiry::{About, Inquiry};
@@ -70,6 +71,7 @@ pub(crate) struct Clients {
     pub(crate) locates: locate::Locates,
     pub(crate) background: background::Background,
     pub(crate) sleeps: sleep::Sleeps,
+    pub(crate) unblocks: unblock::Unblocks,
     pub(crate) pauses: pause::Pauses,
     /// Who waits for CONFIG REWRITE.
     pub(crate) rewrites: Vec<Caller>,
@@ -88,6 +90,7 @@ impl Clients {
             locates: Default::default(),
             background: Default::default(),
             sleeps: Default::default(),
+            unblocks: Default::default(),
             pauses: Default::default(),
             rewrites: Vec::new(),
             workspace: Workspace::default(),
@@ -158,10 +161,16 @@ impl Clients {
         copies: &mut Copies<'_>,
     ) {
         let (now, table) = (copies.now, &mut self.table);
+        let (strong, waits) = (&*copies.strong, &self.waits);
+        let state = |at| match at {
+            _ if feed.is_monitor(at) => list::State::Monitor,
+            _ if strong.is_waiting(at) || waits.has(at) => list::State::Blocked,
+            _ => list::State::Usual,
+        };
         match errand {
-            Errand::ClientInfo => list::tell(now, table, caller, feed, |at, _| at == link),
+            Errand::ClientInfo => list::tell(now, table, caller, state, |at, _| at == link),
             Errand::ClientKill(kill) => list::kill(now, table, caller, &self.accounts.users, &kill),
-            Errand::ClientList(ids) => list::tell(now, table, caller, feed, |_, client| {
+            Errand::ClientList(ids) => list::tell(now, table, caller, state, |_, client| {
                 ids.as_ref().is_none_or(|ids| ids.contains(&client.id()))
             }),
             Errand::ConfigRewrite => self.rewrites.push(caller),
@@ -194,6 +203,7 @@ impl Clients {
         self.locates.forget(link);
         self.background.forget(link);
         self.sleeps.forget(link);
+        self.unblocks.forget(link);
     }
 
     /// Takes the answer to one operation of a fan-out, and replies if it was the last.

@@ -249,6 +249,11 @@ impl Waits {
         self.open.iter_mut().for_each(|waiting| doubt(&mut waiting.wrote));
     }
 
+    /// Whether this client waits.
+    pub(super) fn has(&self, link: LinkId) -> bool {
+        self.open.iter().any(|waiting| waiting.caller.0 == link)
+    }
+
     pub(super) const fn len(&self) -> usize {
         self.open.len()
     }

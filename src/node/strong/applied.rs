@@ -24,6 +24,8 @@ pub(super) struct Applied {
     /// The term for which the tables are a leader's.
     leads: Option<Term>,
     pub(super) founding: Founding,
+    /// How many committed changes no checkpoint has.
+    pub(super) unsaved: u64,
 }
 
 /// An entry whose changes can't be read.
@@ -87,6 +89,7 @@ impl Applied {
             }
         }
         while let Some(committed) = self.open.pop_front_if(|(at, _)| at.index <= raft.commit()) {
+            self.unsaved += changes_between(self.savepoint.version, committed.1.version);
             (self.committed, self.savepoint) = committed;
         }
         tables.forget_undo(self.savepoint);
@@ -117,4 +120,10 @@ impl Applied {
             tables.undo_to(self.savepoint);
         }
     }
+}
+
+/// The number of changes in an entry, by the versions before and after it. Each term counts them from its floor on.
+const fn changes_between(before: Version, after: Version) -> u64 {
+    let (before, after) = (before.to_bits(), after.to_bits());
+    if before >> 64 == after >> 64 { after.saturating_sub(before) as u64 } else { after as u64 }
 }

@@ -195,7 +195,7 @@ impl Engine {
             }
             image
         };
-        self.checkpoint = Some(Checkpoint { image, records });
+        self.checkpoint = Some(Checkpoint { image, records, changes: self.applied.unsaved });
     }
 
     /// Appends about `size` bytes of the checkpoint. Returns false if it has all.
@@ -205,7 +205,7 @@ impl Engine {
         size: usize,
         out: &mut Vec<u8>,
     ) -> bool {
-        let Some(Checkpoint { image, records }) = &mut self.checkpoint else { return false };
+        let Some(Checkpoint { image, records, .. }) = &mut self.checkpoint else { return false };
         if !image.is_done() {
             Entry::encode_strong(out, |out| image.write(tables, size, out));
             if image.is_done() && self.all_are_strong {
@@ -225,6 +225,9 @@ impl Engine {
     pub(crate) fn end_checkpoint(&mut self, tables: &mut Tables, is_saved: bool) {
         let Some(mut checkpoint) = self.checkpoint.take() else { return };
         checkpoint.image.abandon(tables);
+        if is_saved {
+            self.applied.unsaved = self.applied.unsaved.saturating_sub(checkpoint.changes);
+        }
         if let Content::Loaded(head) = &self.content
             && is_saved
         {

@@ -99,6 +99,8 @@ pub(crate) struct Engine {
 pub(super) struct Checkpoint {
     pub(super) image: ImageWriter,
     pub(super) records: VecDeque<Record>,
+    /// How many changes it has that the last one lacks.
+    pub(super) changes: u64,
 }
 
 /// What the engine works on in a turn.
@@ -194,6 +196,12 @@ impl Engine {
             );
             self.content = Content::Missing;
             self.raft.set_damaged();
+        }
+        if let (0, changes @ 1..) = (self.incarnation, turn.tables.skipped()) {
+            tracing::warn!(
+                changes,
+                "changes in the log don't fit their collection, and are left out"
+            );
         }
         if incarnation > self.incarnation {
             self.disown_attempts();

@@ -38,6 +38,11 @@ impl Engine {
         (self.raft.leads() == Some(self.applied().term)).then(|| self.raft.commit())
     }
 
+    /// How many committed changes are only in the log, and in no checkpoint.
+    pub(crate) const fn unsaved(&self) -> u64 {
+        self.applied.unsaved
+    }
+
     /// Bytes of the entries in memory.
     pub(crate) fn entries_size(&self) -> u64 {
         self.raft.size_after(Index(0))

@@ -1,6 +1,6 @@
 //! The sessions of all clients, and the lists by which each is found when it is its turn.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use super::session::{Attempt, Batch, Outcome, Session};
 use crate::{LinkId, conn::Submission};
@@ -20,8 +20,10 @@ pub(super) struct Sessions {
     over: VecDeque<LinkId>,
     /// The forwarded attempts by their numbers, which rise.
     pub(super) sent: BTreeMap<u64, LinkId>,
-    /// Those whose wait the leader has. They are in none of the lists above.
-    parked: BTreeSet<LinkId>,
+    /// Those whose wait the leader has, with numbers in the order in which it got them. They are in none of the lists
+    /// above.
+    parked: BTreeMap<LinkId, u64>,
+    last_parked: u64,
     /// Forwarded blocking commands whose reply nobody wants any more, by term and number.
     pub(super) abandoned: Vec<(Term, u64)>,
     /// Bytes of the requests of all sessions that [count](Session::counts).
@@ -104,12 +106,18 @@ impl Sessions {
         self.parked.len()
     }
 
+    /// The blocking commands of these.
+    pub(super) fn parked_batches(&self) -> impl Iterator<Item = &Batch> {
+        self.parked.keys().filter_map(|link| self.get(*link)?.batches.front())
+    }
+
     /// The leader has its wait.
     pub(super) fn park(&mut self, link: LinkId) {
         let Some(Some(session)) = self.all.get_mut(link.index()) else { return };
         self.size -= if session.counts() { session.size } else { 0 };
         session.is_parked = true;
-        self.parked.insert(link);
+        self.last_parked += 1;
+        self.parked.entry(link).or_insert(self.last_parked);
     }
 
     /// Its wait is over, or its leader is gone. The time until now counts neither for its deadline nor as latency.
@@ -131,8 +139,11 @@ impl Sessions {
         self.update(link);
     }
 
+    /// They go to the next leader in their old order.
     pub(super) fn unpark_all(&mut self, now: Instant) {
-        std::mem::take(&mut self.parked).into_iter().for_each(|link| self.unpark(link, now));
+        let mut all = Vec::from_iter(std::mem::take(&mut self.parked));
+        all.sort_unstable_by_key(|(_, number)| *number);
+        all.into_iter().for_each(|(link, _)| self.unpark(link, now));
     }
 
     /// How many go through an image for SNAPSHOT.

@@ -6,7 +6,7 @@ use super::{
     lead::{ENTRY_SIZE_MAX, Ran},
     message::Message,
     notes::Tag,
-    session::{Attempt, Ending, Patience},
+    session::{Attempt, Batch, Ending, Patience},
     settle::Spent,
 };
 use crate::LinkId;
@@ -25,6 +25,28 @@ impl Engine {
 
     pub(crate) fn is_waiting(&self, link: LinkId) -> bool {
         self.sessions.get(link).is_some_and(|session| session.is_parked)
+    }
+
+    /// Whether its wait was told to end, and has no reply yet.
+    pub(crate) fn is_ending_wait(&self, link: LinkId) -> bool {
+        let patience = self.sessions.get(link).and_then(|session| session.patience.as_ref());
+        patience.is_some_and(|patience| patience.is_over)
+    }
+
+    /// For how many keys this node's clients wait, and how many of these would end a wait by being deleted.
+    pub(crate) fn awaited_keys(&self) -> (usize, usize) {
+        let mut all = Vec::new();
+        for Batch { requests, first, .. } in self.sessions.parked_batches() {
+            let called = requests.called(*first);
+            let keys = called.keys_of(requests.args(*first)).into_iter();
+            // The other key of a move is its destination.
+            let count = if matches!(called.name, "blmove" | "brpoplpush") { 1 } else { keys.len() };
+            let (db, outlasts) = (requests.context.db, called.name != "xreadgroup");
+            all.extend(keys.take(count).map(|(key, _)| ((db, key), outlasts)));
+        }
+        all.sort_unstable();
+        all.dedup_by_key(|(key, _)| *key);
+        (all.len(), all.iter().filter(|(_, outlasts)| !outlasts).count())
     }
 
     /// Has the leader end the wait of a client, unless it has served it already.
