@@ -151,6 +151,11 @@ impl Limits {
         if few < 16 { few } else { 16 }
     }
 
+    /// Bytes of a long reply that are written at a time: less than a millisecond of work, and about what a socket takes.
+    pub const fn reply_slice(&self) -> usize {
+        self.output_pause.div_ceil(8)
+    }
+
     /// For requests of clients that have not logged in: room for AUTH and HELLO with the longest
     /// names and passwords in use, and no more.
     pub const BEFORE_LOGIN: Self = Self {

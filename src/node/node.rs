@@ -148,6 +148,7 @@ impl Node {
             let Some(link) = self.links.runnable.pop_front() else { break };
             self.links.mark_dirty(link);
         }
+        self.clients.table.write_slices();
         self.resume_clients(now);
         self.run_timers(now);
         self.removal.look_for_expired(&mut exchange!(self, now), &self.voting.recovery);
@@ -233,7 +234,7 @@ impl Node {
         let can_go_on =
             !self.links.runnable.is_empty() || self.can_resume_clients() || self.can_write_image();
         let can_go_on = can_go_on || self.can_sweep() || self.replica.store.has_garbage();
-        let can_go_on = can_go_on || self.can_drop_old_records();
+        let can_go_on = can_go_on || self.can_drop_old_records() || self.clients.table.has_sliced();
         if can_go_on { Some(Instant::ZERO) } else { self.next_timer() }
     }
 

@@ -71,6 +71,11 @@ impl Node {
         }
         self.clients.table.end_turn(now, &mut self.admin);
         self.forget_closed();
+        while let Some(excerpt) =
+            self.clients.table.poll_dropped().or_else(|| self.strong.poll_dropped())
+        {
+            excerpt.discard(&mut self.replica.store.strong);
+        }
         self.send_frames(now);
         for denial in self.strong.lua.end_turn() {
             // The client may be one of another node.

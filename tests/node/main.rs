@@ -8,6 +8,7 @@ mod eviction;
 mod full_log;
 mod leading;
 mod load;
+mod long_reads;
 mod lua;
 mod pipelines;
 mod quorum;

@@ -46,11 +46,13 @@ struct Pipe {
     finished: bool,
     /// The link is closed. The other side is told after the last byte.
     closed: bool,
+    /// The bytes that it still takes.
+    room: usize,
 }
 
 impl Pipe {
     const fn new(to: End) -> Self {
-        Self { to, bytes: VecDeque::new(), finished: false, closed: false }
+        Self { to, bytes: VecDeque::new(), finished: false, closed: false, room: usize::MAX }
     }
 }
 
@@ -514,7 +516,7 @@ impl Cluster {
     }
 
     /// Lets each disk complete its batch. Returns whether there was any.
-    fn run_disks(&mut self) -> bool {
+    pub fn run_disks(&mut self) -> bool {
         let mut worked = false;
         for node in 0..self.hosts.len() {
             worked |= self.run_disk(node);

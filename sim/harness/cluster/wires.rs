@@ -19,6 +19,15 @@ impl Cluster {
             self.pipes.iter_mut().filter(|(end, pipe)| is_of(**end, from) && is_of(pipe.to, to));
         pipes.nth(link).into_iter().for_each(|(_, pipe)| pipe.bytes.extend(bytes));
     }
+
+    /// From now on a client takes only so many more bytes.
+    pub fn set_room(&mut self, client: usize, room: usize) {
+        let mut pipes = self.pipes.iter_mut().filter(|(_, pipe)| pipe.to == End::Client(client));
+        let Some((&End::Node(node, link), pipe)) = pipes.next() else { return };
+        pipe.room = room;
+        self.hosts[node].node.iter_mut().for_each(|at| at.handle_writable(link));
+        self.turn(node);
+    }
 }
 
 impl Transport for Wires<'_> {
@@ -29,8 +38,10 @@ impl Transport for Wires<'_> {
     fn send(&mut self, link: LinkId, bytes: &[u8]) -> usize {
         match self.cluster.pipes.get_mut(&End::Node(self.node, link)) {
             Some(pipe) => {
-                pipe.bytes.extend(bytes);
-                bytes.len()
+                let count = bytes.len().min(pipe.room);
+                pipe.bytes.extend(&bytes[..count]);
+                pipe.room -= count;
+                count
             }
             None => 0,
         }

@@ -195,6 +195,15 @@ impl<'a> ReplyWriter<'a> {
         }
     }
 
+    /// Ends the list that was begun last with the elements that `write` writes. The others are sent apart.
+    pub fn end_list(&mut self, write: impl FnOnce(&mut ReplyWriter<'_>)) {
+        write(&mut ReplyWriter::new(self.out, self.style));
+        if self.style == Style::Plain {
+            self.depth -= 1;
+            self.plain_line(b"END");
+        }
+    }
+
     /// One or more replies that are written in this style already.
     pub fn written(&mut self, replies: &[u8]) {
         debug_assert!(self.style != Style::Plain, "plain lists count their lines");

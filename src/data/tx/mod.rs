@@ -8,12 +8,14 @@
 //! | `access` | [`Tx`]: the keys as a command sees them, and the changes that it makes |
 //! | `requests` | some requests of one client, as they are queued and forwarded |
 //! | `replies` | their replies |
+//! | `excerpt` | the part of a long reply that is written in slices |
 //! | `run` | carrying them out: each whole or not at all |
 //! | `script` | the commands of a script |
 //! | `waiters` | who waits for which key |
 //! | `listing` | KEYS in slices |
 
 mod access;
+mod excerpt;
 mod listing;
 mod replies;
 mod requests;
@@ -23,8 +25,10 @@ mod waiters;
 
 pub(crate) use access::SLOTS_PER_KEY;
 pub use access::{CHANGES_SIZE_MAX, Lookups, Mode, Rights, Tx};
+pub use excerpt::Excerpt;
+pub(crate) use excerpt::Slice;
 pub use listing::Listing;
-pub use replies::Replies;
+pub use replies::{Apart, Replies};
 pub use requests::{Context, Requests, Watched};
 pub use run::{REPLY_SIZE_MAX, Stop};
 pub use script::{NEEDS_UPGRADE, parse_reply};

@@ -1,16 +1,26 @@
 //! The replies to some requests, until they may leave.
 
-use super::access::Lookups;
+use super::{access::Lookups, excerpt::Excerpt};
 use base::buffer::{OutBuf, Shared};
+
+/// What belongs to a reply, and is not among its bytes.
+#[derive(Clone, Debug, Hash)]
+pub enum Apart {
+    /// Each belongs behind so many bytes of the reply, and before its last one.
+    Excerpts(Vec<(usize, Excerpt)>),
+    /// A large value that stands for the reply, which has no bytes then.
+    Value(Shared),
+}
 
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Replies {
     pub(super) bytes: OutBuf,
     /// Where each reply ends.
     ends: Vec<usize>,
-    /// Large values that stand for a reply, each with its number. Such a reply has no bytes.
-    shared: Vec<(usize, Shared)>,
-    shared_size: usize,
+    /// Each with the number of its reply.
+    apart: Vec<(usize, Apart)>,
+    /// Bytes that these keep allocated.
+    apart_size: usize,
     pub lookups: Lookups,
 }
 
@@ -28,7 +38,7 @@ impl Replies {
     /// Bytes of all replies.
     #[must_use]
     pub const fn size(&self) -> usize {
-        self.bytes.len() + self.shared_size
+        self.bytes.len() + self.apart_size
     }
 
     /// The bytes of the replies from `first` up to `end`.
@@ -47,10 +57,20 @@ impl Replies {
         starts.iter().take_while(|start| bytes.get(**start) != Some(&b'-')).count()
     }
 
-    /// The large values, each with the number of its reply.
+    /// Each with the number of its reply.
     #[must_use]
-    pub fn shared(&self) -> &[(usize, Shared)] {
-        &self.shared
+    pub fn apart(&self) -> &[(usize, Apart)] {
+        &self.apart
+    }
+
+    /// Moves the excerpts out, before the replies are dropped.
+    #[inline]
+    pub fn take_excerpts(&mut self, taken: &mut Vec<Excerpt>) {
+        for (_, apart) in &mut self.apart {
+            if let Apart::Excerpts(all) = apart {
+                taken.extend(all.drain(..).map(|(_, excerpt)| excerpt));
+            }
+        }
     }
 
     /// Adds a reply that is written already.
@@ -62,18 +82,28 @@ impl Replies {
     pub fn clear(&mut self) {
         self.bytes.clear();
         self.ends.clear();
-        self.shared.clear();
-        (self.shared_size, self.lookups) = (0, Lookups::default());
+        self.apart.clear();
+        (self.apart_size, self.lookups) = (0, Lookups::default());
     }
 
     /// What was written since the last reply is the next one.
     #[inline]
     pub(super) fn end(&mut self, shared: Option<Shared>) {
         if let Some(value) = shared {
-            self.shared_size += value.memory();
-            self.shared.push((self.ends.len(), value));
+            self.apart_size += value.memory();
+            self.apart.push((self.ends.len(), Apart::Value(value)));
         }
         self.ends.push(self.bytes.len());
+    }
+
+    /// Takes those of the next reply, whose places count from the start of the first one.
+    #[cold]
+    pub(super) fn add_excerpts(&mut self, excerpts: &mut Vec<(usize, Excerpt)>) {
+        let start = self.ends.last().copied().unwrap_or(0);
+        for (place, excerpt) in excerpts.iter_mut() {
+            (*place, self.apart_size) = (*place - start, self.apart_size + excerpt.kept());
+        }
+        self.apart.push((self.ends.len(), Apart::Excerpts(std::mem::take(excerpts))));
     }
 
     /// Drops what was written since the last reply.

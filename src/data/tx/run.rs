@@ -122,6 +122,9 @@ impl Requests {
             _ => self.run_several(at, tx, lua, reply),
         };
         let Err(failure) = outcome else {
+            if !tx.excerpts.is_empty() {
+                replies.add_excerpts(&mut tx.excerpts);
+            }
             replies.end(tx.shared.take());
             return Ok(());
         };
@@ -129,6 +132,7 @@ impl Requests {
             tx.undo_to(before);
         }
         replies.retract();
+        tx.excerpts.clear();
         match failure {
             Failure::Limit(what, most, unit) => {
                 let error = format_args!(
@@ -162,6 +166,7 @@ impl Requests {
         let (keys, bytes) = std::mem::take(&mut tx.work);
         tx.keys_max = if lua.is_long() { LONG_KEYS_MAX } else { SHORT_KEYS_MAX };
         let may_wait = std::mem::take(&mut tx.may_wait);
+        let whole_size_max = std::mem::replace(&mut tx.whole_size_max, usize::MAX);
         tx.may_share = false;
         lua.begin_request();
         let outcome = match self.called(at) {
@@ -171,6 +176,7 @@ impl Requests {
             _ => self.run_transaction(at, tx, lua, reply),
         };
         (tx.db, tx.keys_max, tx.may_wait) = (self.context.db, usize::MAX, may_wait);
+        tx.whole_size_max = whole_size_max;
         tx.charge(keys, bytes);
         outcome
     }

@@ -19,12 +19,14 @@ use base::{
     proto::reply::ReplyWriter,
     time::{Instant, Millis, Now},
 };
-use data::command::op::Answer;
+use data::{command::op::Answer, tx::Excerpt};
 
 /// Connections to the port for HTTP, each of which lasts for one request.
 const FOR_PAGES_MAX: usize = 32;
 /// Unread bytes at which a monitor is closed: some seconds of a busy node.
 const MONITOR_UNREAD_MAX: usize = 1 << 20;
+/// Slices of long replies that one turn writes, for all clients together.
+const SLICES_PER_TURN: usize = 2;
 /// How often a client that does not read is looked at.
 const WATCH: Millis = Millis(1000);
 
@@ -42,6 +44,10 @@ pub(crate) struct Connections {
     held: Vec<LinkId>,
     /// Clients that have read enough of their replies for their next requests.
     resumable: VecDeque<LinkId>,
+    /// Clients that need the next slice of a long reply, in the order in which they get it.
+    sliced: VecDeque<LinkId>,
+    /// Excerpts that were written to their end in this turn, or whose client is gone.
+    dropped: Vec<Excerpt>,
     slow_readers: Vec<Watch>,
     overfull: Vec<Overfull>,
     closed: VecDeque<LinkId>,
@@ -96,7 +102,9 @@ impl Connections {
     /// Whether a client has yet to get a reply.
     pub(crate) fn owes(&self) -> bool {
         let mut connections = self.iter().map(|(_, client)| &client.connection);
-        connections.any(|connection| !connection.output().is_empty() || connection.is_held())
+        connections.any(|connection| {
+            !connection.output().is_empty() || connection.is_held() || connection.needs_slice()
+        })
     }
 
     /// Whether a connection takes more bytes. One that sends without reading its replies gets a share of what is
@@ -133,6 +141,8 @@ impl Connections {
             if planted(Mutant::BuffersKept) { 0 } else { client.connection.buffered() };
         self.for_pages.retain(|open| *open != link);
         self.slow_readers.retain(|watched| watched.link != link);
+        self.sliced.retain(|other| *other != link);
+        self.dropped.extend(client.connection.into_excerpts());
     }
 
     pub(crate) fn close(&mut self, link: LinkId) {
@@ -219,6 +229,7 @@ impl Connections {
         if client.connection.can_resume() {
             self.resumable.push_back(link);
         }
+        note_sliced(&mut self.sliced, link, client);
         self.table.mark_dirty(link);
         if self.answered.last() != Some(&link) {
             self.answered.push(link);
@@ -305,6 +316,7 @@ impl Connections {
         let waited = !client.connection.can_resume();
         // Replies that were held back may move into the output.
         counting(&mut self.buffered, client, |client| client.connection.consume(count));
+        note_sliced(&mut self.sliced, link, client);
         let connection = &client.connection;
         if waited && connection.can_resume() {
             self.resumable.push_back(link);
@@ -312,6 +324,29 @@ impl Connections {
         let end =
             || if connection.has_ended() { Action::Close(link) } else { Action::HangUp(link) };
         Some((!connection.is_backed_up(&self.limits), connection.is_finished().then(end)))
+    }
+
+    /// Whether a client waits for [`Connections::write_slices`].
+    pub(crate) fn has_sliced(&self) -> bool {
+        !self.sliced.is_empty()
+    }
+
+    /// Goes on with long replies, in turn.
+    pub(crate) fn write_slices(&mut self) {
+        for _ in 0..SLICES_PER_TURN {
+            let Some(link) = self.sliced.pop_front() else { return };
+            let mut ended = None;
+            self.give(link, |client, limits| {
+                (client.is_sliced, ended) = (false, client.connection.write_slice(limits));
+                true
+            });
+            self.dropped.extend(ended);
+        }
+    }
+
+    /// The next excerpt that no client needs any more.
+    pub(crate) fn poll_dropped(&mut self) -> Option<Excerpt> {
+        self.dropped.pop()
     }
 
     /// Frees memory if all buffers together are too large, watches clients that don't read, and counts the requests
@@ -421,6 +456,13 @@ fn counting<T>(sum: &mut usize, client: &mut Client, change: impl FnOnce(&mut Cl
     let result = change(client);
     *sum = *sum + client.connection.buffered() - before;
     result
+}
+
+#[inline(always)]
+fn note_sliced(sliced: &mut VecDeque<LinkId>, link: LinkId, client: &mut Client) {
+    if client.connection.needs_slice() && !std::mem::replace(&mut client.is_sliced, true) {
+        sliced.push_back(link);
+    }
 }
 
 /// Bytes of replies that a client has read and of requests that it has sent: while the sum grows, the

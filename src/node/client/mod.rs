@@ -111,6 +111,7 @@ impl Clients {
             connection,
             proof: None,
             waits: false,
+            is_sliced: false,
             wrote: Wrote::default(),
             client_info: ClientInfo::new(addresses, now, self.accounts.login_facts(now, None)),
             asked: Asked::default(),

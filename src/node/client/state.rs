@@ -26,6 +26,8 @@ pub(crate) struct Client {
     pub(crate) proof: Option<Proof>,
     /// It is in the list of clients whose replies wait for the disk.
     pub(crate) waits: bool,
+    /// It is in the list of clients that need the next slice of a long reply.
+    pub(crate) is_sliced: bool,
     /// For WAIT.
     pub(crate) wrote: Wrote,
     pub(crate) client_info: ClientInfo,

@@ -34,7 +34,7 @@ use base::{
 use data::{
     command::{Command, Spec, op::Answer, spec::Run},
     store::strong::Watch,
-    tx::{self, Context, Replies, Watched},
+    tx::{self, Apart, Context, Replies, Watched},
 };
 
 impl Executor<'_> {
@@ -254,13 +254,16 @@ fn give(connection: &mut Connection, limits: &Limits, batch: &Batch, replies: &R
         After::Watch => return give_watch(connection, limits, batch, replies.bytes(0, 1)),
         After::FlushAll | After::Nothing | After::Select(_) => {}
     }
-    let (mut given, mut shared) = (0, replies.shared().iter().peekable());
+    let (mut given, mut apart) = (0, replies.apart().iter().peekable());
     for place in &batch.places {
         let end = replies.len().min(place.end - batch.first);
-        while let Some((at, value)) = shared.next_if(|(at, _)| *at < end) {
+        while let Some((at, apart)) = apart.next_if(|(at, _)| *at < end) {
             connection.give(replies.bytes(given, *at));
-            connection.give_value(value);
-            given = *at;
+            match apart {
+                Apart::Excerpts(all) => connection.give_long(replies.bytes(*at, at + 1), all),
+                Apart::Value(value) => connection.give_value(value),
+            }
+            given = at + 1;
         }
         connection.give(replies.bytes(given, end));
         given = end;

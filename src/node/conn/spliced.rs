@@ -1,62 +1,116 @@
-//! Large values that are sent from the store, without a copy in the output.
+//! What is sent without a copy in the output: large values from the store, and the excerpts of long replies.
 //!
-//! The output has the line before such a value and the line end after it. So it is never empty while a value is
-//! left, and whatever holds back the line holds back the value.
+//! The output has the end of the reply to which such a piece belongs. So it is never empty while a piece is left, and
+//! whatever holds back the reply holds back the piece. Of the excerpts only the first has a slice in memory.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, sync::Arc};
 
-use base::buffer::Shared;
+use base::buffer::{OutBuf, Shared};
+use data::tx::Excerpt;
+
+/// About the memory of an excerpt that it does not share: the root of its tree.
+const EXCERPT_COST: usize = 1024;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Spliced {
-    /// Each with the position in the output before which it belongs, counted from the first byte ever.
-    values: VecDeque<(u64, Shared)>,
-    /// Bytes that the values keep allocated.
+    pieces: VecDeque<Piece>,
+    /// Bytes that the pieces keep allocated, without the collections of excerpts; and those.
     memory: usize,
+    kept: usize,
+}
+
+#[derive(Clone, Debug, Hash)]
+struct Piece {
+    /// Where in the output it belongs, counted from the first byte ever.
+    position: u64,
+    /// The value, or a slice. Never empty.
+    ready: Option<Shared>,
+    /// What follows that.
+    rest: Option<Box<Excerpt>>,
 }
 
 impl Spliced {
     pub(super) fn push(&mut self, position: u64, value: Shared) {
         self.memory += value.memory();
-        self.values.push_back((position, value));
+        self.pieces.push_back(Piece { position, ready: Some(value), rest: None });
     }
 
+    pub(super) fn push_excerpt(&mut self, position: u64, excerpt: Excerpt) {
+        (self.memory, self.kept) = (self.memory + EXCERPT_COST, self.kept + excerpt.kept());
+        self.pieces.push_back(Piece { position, ready: None, rest: Some(Box::new(excerpt)) });
+    }
+
+    /// What counts among the buffers of all clients. A collection does not, for it may be as large as memory.
     pub(super) const fn memory(&self) -> usize {
         self.memory
     }
 
-    /// What is sent first of `output`, which begins at `written`: bytes, a value, and the bytes up to the next one.
+    /// What counts as unread. A client that keeps a large collection alive gets nothing else until it has read that.
+    pub(super) const fn size(&self) -> usize {
+        self.memory + self.kept
+    }
+
+    #[inline]
+    pub(super) fn needs_slice(&self) -> bool {
+        self.pieces.front().is_some_and(|first| first.ready.is_none())
+    }
+
+    /// Lets `write` write the slice that is needed, which must not be empty. Returns the excerpt if it has ended.
+    pub(super) fn write_slice(
+        &mut self,
+        write: impl FnOnce(&mut Excerpt, &mut OutBuf),
+    ) -> Option<Excerpt> {
+        let first = self.pieces.front_mut().filter(|first| first.ready.is_none())?;
+        let mut slice = OutBuf::new();
+        write(first.rest.as_mut()?, &mut slice);
+        let slice = Arc::new(std::mem::take(slice.tail()));
+        self.memory += first.ready.insert(Shared::end_of(&slice, slice.len())).memory();
+        let ended = first.rest.take_if(|rest| rest.is_done())?;
+        (self.memory, self.kept) = (self.memory - EXCERPT_COST, self.kept - ended.kept());
+        Some(*ended)
+    }
+
+    pub(super) fn into_excerpts(self) -> impl Iterator<Item = Excerpt> {
+        self.pieces.into_iter().filter_map(|piece| Some(*piece.rest?))
+    }
+
+    /// What is sent first of `output`, which begins at `written`: bytes, a piece, and the bytes up to the next one.
     /// Empty parts are at the end.
     #[inline]
     pub(super) fn parts<'a>(&'a self, output: &'a [u8], written: u64) -> [&'a [u8]; 3] {
-        let offset = |(position, _): &(u64, Shared)| (position - written) as usize;
-        let Some(first) = self.values.front().filter(|first| offset(first) < output.len()) else {
+        let offset = |piece: &Piece| (piece.position - written) as usize;
+        let Some(first) = self.pieces.front().filter(|first| offset(first) < output.len()) else {
             return [output, &[], &[]];
         };
-        let end = self.values.get(1).map_or(usize::MAX, offset).min(output.len());
+        let next = if first.rest.is_some() { Some(first) } else { self.pieces.get(1) };
+        let end = next.map_or(usize::MAX, offset).min(output.len());
+        let ready = first.ready.as_ref().map_or(&[][..], Shared::bytes);
         match output[..end].split_at(offset(first)) {
-            ([], after) => [first.1.bytes(), after, &[]],
-            (before, after) => [before, first.1.bytes(), after],
+            ([], after) => [ready, after, &[]],
+            (before, after) => [before, ready, after],
         }
     }
 
     /// So many bytes of these parts were sent. Returns how many of them are of the output.
     #[inline]
     pub(super) fn consume(&mut self, count: usize, written: u64) -> usize {
-        let Some((position, value)) = self.values.front_mut() else { return count };
-        let of_value = value.consume(count.saturating_sub((*position - written) as usize));
-        if value.bytes().is_empty() {
-            self.memory -= value.memory();
-            self.values.pop_front();
+        let Some(Piece { position, ready: ready @ Some(_), rest }) = self.pieces.front_mut() else {
+            return count;
+        };
+        let beyond = count.saturating_sub((*position - written) as usize);
+        let of_piece = ready.as_mut().map_or(0, |ready| ready.consume(beyond));
+        if let Some(sent) = ready.take_if(|ready| ready.bytes().is_empty()) {
+            self.memory -= sent.memory();
+            if rest.is_none() {
+                self.pieces.pop_front();
+            }
         }
-        count - of_value
+        count - of_piece
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::*;
 
     #[test]

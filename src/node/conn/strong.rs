@@ -18,7 +18,7 @@ use base::{
 use data::{
     command::{Command, Selected, Spec, spec::Run, table::lookup},
     store::{PREFETCH_MAX, strong::StrongDb},
-    tx::Watched,
+    tx::{Excerpt, Watched},
 };
 
 /// What a request counts for in the limit of its connection, besides its bytes.
@@ -46,6 +46,28 @@ impl Connection {
     /// The same for a large value.
     pub fn give_value(&mut self, value: &Shared) {
         self.replies.extend_run_by(value);
+    }
+
+    /// The same for one reply with excerpts, each of which belongs behind so many of its bytes.
+    pub fn give_long(&mut self, reply: &[u8], excerpts: &[(usize, Excerpt)]) {
+        self.replies.extend_run_around(reply, excerpts);
+    }
+
+    /// Whether the client has got the last slice of a long reply, and there are more.
+    #[inline]
+    #[must_use]
+    pub fn needs_slice(&self) -> bool {
+        self.replies.needs_slice()
+    }
+
+    /// Writes the next one. Returns the excerpt if that has ended it.
+    pub fn write_slice(&mut self, limits: &Limits) -> Option<Excerpt> {
+        self.replies.write_slice(limits.reply_slice())
+    }
+
+    /// The excerpts that are left when the client is gone.
+    pub fn into_excerpts(self) -> impl Iterator<Item = Excerpt> {
+        self.replies.into_excerpts()
     }
 
     /// That place has all its replies, or the rest comes later.

@@ -28,7 +28,7 @@ use base::{
 use data::{
     lua,
     store::{Store, strong::Tables},
-    tx::Replies,
+    tx::{Excerpt, Replies},
 };
 use raft::{Body, Campaign, Config, Fitness, Index, Mark, Raft, Record, Term, Vote};
 
@@ -364,6 +364,11 @@ impl Engine {
             self.sessions.set_blocked(link, false);
             (self.work.is_left, self.work.deadline) = (true, Some(Instant::ZERO));
         }
+    }
+
+    /// The next excerpt of a reply that was delivered or dropped.
+    pub(crate) fn poll_dropped(&mut self) -> Option<Excerpt> {
+        self.sessions.dropped.pop()
     }
 
     /// Bytes that are counted wrongly.

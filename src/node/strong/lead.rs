@@ -124,7 +124,7 @@ impl Engine {
             let goes_on = |tx: &mut Tx<'_>, replies: &Replies, _| {
                 replies.size() < size_max && tx.changes.len() < ENTRY_SIZE_MAX && !is_long
             };
-            tx.lookups = replies.lookups;
+            (tx.lookups, tx.whole_size_max) = (replies.lookups, self.limits.reply_slice());
             let stop = batch.requests.run(
                 (batch.first + replies.len(), true),
                 (tx, &mut self.lua),
@@ -179,13 +179,18 @@ impl Engine {
                 patience.as_ref(),
             );
             tx.lookups = replies.lookups;
+            if !is_behind {
+                // The follower makes such a reply again, so the leader never writes it.
+                tx.whole_size_max = self.limits.reply_slice();
+            }
             let stop = requests.run(
                 (replies.len(), false),
                 (tx, &mut self.lua),
                 replies,
                 |tx, replies, at| {
                     let reply = replies.bytes(at, at + 1);
-                    let is_left_out = reply.len() > logged_max && !requests.may_write(at);
+                    let is_left_out = (reply.len() > logged_max && !requests.may_write(at))
+                        || replies.apart().last().is_some_and(|(last, _)| *last == at);
                     if is_left_out { Note::Read } else { Note::Reply(reply) }.encode(tx.changes);
                     replies.size() < size_max && tx.changes.len() < ENTRY_SIZE_MAX && !is_long
                 },

@@ -167,7 +167,7 @@ impl Engine {
             round: Round(0),
             saw: turn.tables.version(),
         });
-        spent.add(read(turn, session, (mode, leads), &mut self.lua, self.limits.output_pause), 0);
+        spent.add(read(turn, session, (mode, leads), &mut self.lua, &self.limits), 0);
         self.work.is_left |= matches!(session.attempt, Attempt::Listing(..) | Attempt::Waiting);
     }
 

@@ -18,7 +18,7 @@ use base::{
 };
 use data::{
     command::spec::Scope,
-    tx::{Listing, Replies, Requests},
+    tx::{Excerpt, Listing, Replies, Requests},
 };
 use raft::{Position, Question, Round, Term};
 
@@ -156,6 +156,8 @@ pub(super) struct Session {
     pub(super) batches: VecDeque<Batch>,
     pub(super) attempt: Attempt,
     pub(super) replies: Replies,
+    /// Those of replies that were dropped, until [`super::sessions::Sessions::update`] takes them.
+    pub(super) dropped: Vec<Excerpt>,
     /// A snapshot may hide the entry that has the attempt, so it must not be run again (L7).
     pub(super) is_hidden: bool,
     /// A write is in doubt. The next batch goes through the log, so that this write can't overtake it (L7).
@@ -313,6 +315,7 @@ impl Session {
 
     /// The first batch goes back to the start: nothing of its attempt took effect, or ever will.
     pub(super) fn restart(&mut self) {
+        self.replies.take_excerpts(&mut self.dropped);
         self.replies.clear();
         (self.attempt, self.is_hidden) = (Attempt::Waiting, false);
     }

@@ -5,7 +5,10 @@ use std::collections::{BTreeMap, VecDeque};
 use super::session::{Attempt, Batch, Outcome, Session};
 use crate::{LinkId, conn::Submission};
 use base::time::Instant;
-use data::{store::strong::Tables, tx::Replies};
+use data::{
+    store::strong::Tables,
+    tx::{Excerpt, Replies},
+};
 use raft::Term;
 
 #[derive(Clone, Debug, Default, Hash)]
@@ -26,6 +29,8 @@ pub(super) struct Sessions {
     last_parked: u64,
     /// Forwarded blocking commands whose reply nobody wants any more, by term and number.
     pub(super) abandoned: Vec<(Term, u64)>,
+    /// Those of replies that were dropped in this turn.
+    pub(super) dropped: Vec<Excerpt>,
     /// Bytes of the requests of all sessions that [count](Session::counts).
     size: usize,
 }
@@ -49,6 +54,7 @@ impl Sessions {
         let Some(mut session) = self.all.get_mut(link.index()).and_then(Option::take) else {
             return;
         };
+        session.replies.take_excerpts(&mut self.dropped);
         session.export.iter_mut().for_each(|export| export.abandon(tables));
         self.size -= if session.counts() { session.size } else { 0 };
         self.parked.remove(&link);
@@ -81,6 +87,9 @@ impl Sessions {
     /// Puts a session into the list for the state of its attempt.
     pub(super) fn update(&mut self, link: LinkId) {
         let Some(Some(session)) = self.all.get_mut(link.index()) else { return };
+        if !session.dropped.is_empty() {
+            self.dropped.append(&mut session.dropped);
+        }
         match session.attempt {
             _ if session.is_parked => {}
             Attempt::Waiting

@@ -11,6 +11,7 @@ use super::{
 use crate::LinkId;
 use base::probe::{Hook, reached};
 use base::{
+    limits::Limits,
     probe::{Mutant, planted},
     time::Instant,
 };
@@ -50,7 +51,7 @@ impl Spent {
 impl Engine {
     /// Applies entries, and takes the replies to this node's requests out of them.
     pub(super) fn apply_with_notes(&mut self, turn: &mut Turn<'_>) -> Result<(), Unreadable> {
-        let Self { applied, raft, sessions, lua, me, incarnation, digests, .. } = self;
+        let Self { applied, raft, sessions, lua, me, incarnation, digests, limits, .. } = self;
         // The requests whose notes have begun, if they are this node's. Those of a wait may be among those of others.
         let (mut begun, now) = (SmallVec::<[Option<(LinkId, u64)>; 2]>::new(), turn.now.mono);
         applied.follow(raft, turn.tables, |tables, at, note| {
@@ -81,6 +82,7 @@ impl Engine {
                     let tx = &mut Tx::new(tables, changes, turn.rng, Mode::Copy, wall_ms);
                     (tx.may_wait, tx.memo) =
                         (false, patience.as_ref().and_then(|patience| patience.memo.as_deref()));
+                    tx.whole_size_max = limits.reply_slice();
                     // The leader has found it short, but by another processor.
                     lua.set_long(true);
                     batch.requests.run((next, true), (tx, lua), replies, |_, _, _| false);
@@ -117,10 +119,7 @@ impl Engine {
                 Attempt::Asked(_) if spent.is_enough(lua) => work.is_left = true,
                 Attempt::Asked(_) => {
                     reached(Hook::FollowerRead);
-                    spent.add(
-                        read(turn, session, (Mode::Follower, None), lua, limits.output_pause),
-                        0,
-                    );
+                    spent.add(read(turn, session, (Mode::Follower, None), lua, limits), 0);
                 }
                 Attempt::Confirming(wait) if raft.leads() != Some(wait.term) => session.restart(),
                 Attempt::Confirming(wait) => {
@@ -216,7 +215,7 @@ pub(super) fn read<'s>(
     session: &'s mut Session,
     (mode, leads): (Mode, Option<Confirmation>),
     lua: &mut lua::Engine,
-    size_max: usize,
+    limits: &Limits,
 ) -> &'s Replies {
     let batch = session.batches.front_mut().expect("it has an attempt");
     if batch.class == Class::Keys {
@@ -228,11 +227,11 @@ pub(super) fn read<'s>(
     }
     let (changes, requests): (_, &Requests) = (&mut Vec::new(), &batch.requests);
     let tx = &mut Tx::new(turn.tables, changes, turn.rng, mode, turn.now.wall_ms);
-    tx.has_types = turn.has_types;
+    (tx.has_types, tx.whole_size_max) = (turn.has_types, limits.reply_slice());
     tx.memo = session.patience.as_ref().and_then(|patience| patience.memo.as_deref());
     let stop =
         requests.run((batch.first, true), (tx, lua), &mut session.replies, |_, replies, _| {
-            replies.size() < size_max
+            replies.size() < limits.output_pause
         });
     session.replies.lookups = tx.lookups;
     session.attempt = match leads.filter(|_| mode != Mode::Keyless) {

@@ -8,9 +8,12 @@ use crate::{
         sequence::{Edit, Steps},
         strong::{Base, Change, Collection, Found, Head, Kind, StrongDb, Tables},
     },
-    tx::waiters::Wait,
+    tx::{
+        excerpt::{Excerpt, Ranks, Show},
+        waiters::Wait,
+    },
 };
-use base::limits::REPLY_SIZE_MAX;
+use base::{limits::REPLY_SIZE_MAX, proto::reply::ReplyWriter};
 
 /// So many elements, or bytes, are gone through in the time of one lookup.
 const ELEMENTS_PER_KEY: usize = 4;
@@ -71,6 +74,21 @@ impl<'a> Tx<'a> {
         self.charge(keys, 0);
         self.needs_time = keys > SHORT_KEYS_MAX && self.leads() && !self.is_long;
         if self.needs_time { Err(Fixed(TOO_MUCH_WORK)) } else { Ok(()) }
+    }
+
+    /// Answers the elements of the list that `reply` has just begun, from a collection that this command has looked up.
+    /// It is for more than [`Tx::whole_size_max`] bytes, and takes no time now.
+    #[cold]
+    pub(crate) fn answer_in_slices(
+        &mut self,
+        (key, some): (Key<'_>, Ranks),
+        reply: &mut ReplyWriter<'_>,
+        show: Show,
+    ) -> Checked<()> {
+        let before = reply.size();
+        let excerpt = self.peek(key).and_then(|held| Excerpt::begin(held, some, show, reply));
+        self.excerpts.extend(excerpt.map(|excerpt| (before, excerpt)));
+        Ok(())
     }
 
     /// A blocking command has found nothing in these keys. Returns true if its request waits now: the command writes no

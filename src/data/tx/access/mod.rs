@@ -3,7 +3,10 @@
 //! A [`Tx`] applies each change at once, and appends its encoding to the entry that is being made. It notes the
 //! newest change that it has seen, because the reply may leave only when that is committed (L3).
 
-use super::waiters::{Wait, Waiters};
+use super::{
+    excerpt::Excerpt,
+    waiters::{Wait, Waiters},
+};
 use crate::{
     command::{CommandError, op::Held},
     store::{
@@ -123,6 +126,10 @@ pub struct Tx<'a> {
     /// Whether a large value may stand for the whole reply, and that value.
     pub(super) may_share: bool,
     pub(super) shared: Option<Shared>,
+    /// Elements of more bytes become an excerpt, if the command can do that.
+    pub whole_size_max: usize,
+    /// Those of the reply that is being written, each with the size that the reply had before it.
+    pub(super) excerpts: Vec<(usize, Excerpt)>,
 }
 
 impl<'a> Tx<'a> {
@@ -158,6 +165,8 @@ impl<'a> Tx<'a> {
             waiters: None,
             may_share: false,
             shared: None,
+            whole_size_max: usize::MAX,
+            excerpts: Vec::new(),
         }
     }
 

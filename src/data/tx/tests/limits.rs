@@ -172,8 +172,10 @@ fn a_change_of_a_large_value_costs_what_it_changes() {
 fn a_shared_reply_keeps_its_value() {
     let lines = ["GET large", "SETRANGE large 0 new", "GET large", "DEL large"];
     let replies = run_all(&mut with_large(), &lines);
-    let shared =
-        replies.shared().iter().map(|(at, value)| (*at, &value.bytes()[..3], value.bytes().len()));
+    let shared = replies.apart().iter().map(|(at, apart)| match apart {
+        crate::tx::Apart::Value(value) => (*at, &value.bytes()[..3], value.bytes().len()),
+        crate::tx::Apart::Excerpts(_) => panic!("these are strings"),
+    });
     assert_eq!(shared.collect::<Vec<_>>(), [(0, &b"\0\0\0"[..], 1 << 20), (2, b"new", 1 << 20)]);
     assert_eq!(replies.bytes(0, 4), b":1048576\r\n:1\r\n");
 }

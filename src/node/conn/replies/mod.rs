@@ -27,6 +27,7 @@ use base::{
 };
 
 mod runs;
+mod slices;
 
 /// Places for which memory is kept while none is open: enough for a short pipeline, and little
 /// enough for 10,000 connections.
@@ -419,7 +420,7 @@ impl Replies {
             Some(hold) => hold.size(),
             None => 0,
         };
-        self.output.len() + self.spliced.memory() + self.behind + self.expected + held
+        self.output.len() + self.spliced.size() + self.behind + self.expected + held
     }
 
     /// Memory held, in bytes.
@@ -548,10 +549,11 @@ impl Replies {
     #[cold]
     fn move_to_hold(&mut self) {
         let Some(mut hold) = self.hold.take() else { return };
-        let free = self.free();
-        let count = free.len();
-        hold.frames.extend(free);
-        self.pass_on(count);
+        while let [frames @ [_, ..], ..] = self.spliced.parts(self.free(), self.written) {
+            hold.frames.extend(frames);
+            let count = self.spliced.consume(frames.len(), self.written);
+            self.pass_on(count);
+        }
         hold.write_out();
         hold.frames.trim();
         hold.output().trim();

@@ -126,22 +126,7 @@ pub(super) fn all<'a, const FIELDS: bool, const VALUES: bool>(
     args: Args<'a>,
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
-    let key = key(tx, args, 1)?;
-    let held = members::take_on_all(tx, (key, Hash), VALUES)?;
-    if FIELDS && VALUES {
-        reply.map(held.len())
-    } else {
-        reply.array(held.len())
-    }
-    for (field, value) in held.pairs() {
-        if FIELDS {
-            reply.bulk(field);
-        }
-        if VALUES {
-            reply.bulk(value);
-        }
-    }
-    Ok(())
+    members::all::<FIELDS, VALUES>(tx, (args, Hash), reply)
 }
 
 pub(super) fn hrandfield<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {

@@ -71,6 +71,12 @@ pub(super) fn lrange<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
     let all = read(tx, key)?;
     let some = ranks(start, stop, all.len());
     let size = share_of(all, some.len());
+    if size > tx.whole_size_max {
+        reply.array(some.len());
+        return tx.answer_in_slices((key, (some, false)), reply, |_, slice| {
+            slice.each(|element, reply| reply.bulk(element));
+        });
+    }
     tx.take_on(some.len(), size)?;
     reply.array(some.len());
     again(tx, key).range(some).for_each(|element| reply.bulk(element));

@@ -1,4 +1,4 @@
-//! The reads that sets and hashes have in common: their size, random members, and cursors.
+//! The reads that sets and hashes have in common: their size, all or random members, and cursors.
 
 use super::layout::{Members, Pair, split};
 use crate::{
@@ -27,15 +27,27 @@ pub(in crate::command::types) fn card<'a>(
     count(Members::of(tx.read_collection(key, kind)?, kind).len(), reply)
 }
 
-/// Looks a collection up for a command that returns all of its members, and perhaps their values.
-pub(in crate::command::types) fn take_on_all<'a, 't>(
-    tx: &'t mut Tx<'_>,
-    (key, kind): (Key<'_>, Kind),
-    with_values: bool,
-) -> Checked<'a, Members<'t>> {
+/// SMEMBERS, HGETALL, HKEYS and HVALS.
+pub(in crate::command::types) fn all<'a, const MEMBERS: bool, const VALUES: bool>(
+    tx: &mut Tx<'_>,
+    (args, kind): (Args<'a>, Kind),
+    reply: Reply<'_, '_>,
+) -> Done<'a> {
+    let key = key(tx, args, 1)?;
     let all = Members::of(tx.read_collection(key, kind)?, kind).elements;
     let (len, size) = (all.len(), all.size());
-    if kind == Kind::Hash && !with_values {
+    let begin = |reply: Reply<'_, '_>| match kind {
+        Kind::Set => reply.set(len),
+        _ if MEMBERS && VALUES => reply.map(len),
+        _ => reply.array(len),
+    };
+    if size > tx.whole_size_max {
+        begin(reply);
+        return tx.answer_in_slices((key, (0..len, false)), reply, |held, slice| {
+            slice.each(|element, reply| show::<MEMBERS, VALUES>(split(held.head, element), reply));
+        });
+    }
+    if kind == Kind::Hash && !VALUES {
         tx.take_on(len, 0)?;
         let size =
             Members::of(tx.peek(key), kind).pairs().map(|pair| reply_size(pair, false)).sum();
@@ -43,7 +55,19 @@ pub(in crate::command::types) fn take_on_all<'a, 't>(
     } else {
         tx.take_on(len, size)?;
     }
-    Ok(Members::of(tx.peek(key), kind))
+    begin(reply);
+    Members::of(tx.peek(key), kind).pairs().for_each(|pair| show::<MEMBERS, VALUES>(pair, reply));
+    Ok(())
+}
+
+#[inline(always)]
+fn show<const MEMBERS: bool, const VALUES: bool>((member, value): Pair<'_>, reply: Reply<'_, '_>) {
+    if MEMBERS {
+        reply.bulk(member);
+    }
+    if VALUES {
+        reply.bulk(value);
+    }
 }
 
 /// SRANDMEMBER and HRANDFIELD without a count.

@@ -92,11 +92,7 @@ pub(super) fn smismember<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
 }
 
 pub(super) fn smembers<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let key = key(tx, args, 1)?;
-    let held = members::take_on_all(tx, (key, Set), false)?;
-    reply.set(held.len());
-    held.pairs().for_each(|(member, _)| reply.bulk(member));
-    Ok(())
+    members::all::<true, false>(tx, (args, Set), reply)
 }
 
 pub(super) fn srandmember<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {

@@ -5,7 +5,7 @@ use std::ops::Range;
 use super::{
     bounds::{Bounds, By, LEX, RANK, SCORE},
     edits::{WRITE_COST, build_distinct, remove_range, store},
-    score::write_members,
+    score::{begin_members, write_member, write_members},
     view::SortedSet,
 };
 use crate::{
@@ -13,8 +13,8 @@ use crate::{
         error::CommandError::{self, Fixed},
         types::words::{Checked, Done, Reply, count, is, key, number},
     },
-    store::sequence::Edit,
-    tx::Tx,
+    store::{sequence::Edit, strong::Collection},
+    tx::{Slice, Tx},
 };
 use base::proto::Args;
 
@@ -83,6 +83,11 @@ impl<'a> Query<'a> {
         let some = self.ranks(set);
         let (len, size) = (some.len(), set.size_of(some.len()));
         if len > FEW || size > FEW * 1024 {
+            if size > tx.whole_size_max {
+                begin_members((len, self.with_scores), reply);
+                let show = if self.with_scores { show::<true> } else { show::<false> };
+                return tx.answer_in_slices((key, (some, self.is_reverse)), reply, show);
+            }
             tx.take_on(len * (1 + usize::from(self.with_scores)), size)?;
             set = SortedSet::again(tx, key);
         }
@@ -93,6 +98,11 @@ impl<'a> Query<'a> {
         }
         Ok(())
     }
+}
+
+fn show<'a, const WITH_SCORES: bool>(held: Collection<'a>, slice: &mut Slice<'a, '_, '_>) {
+    let set = SortedSet::of(Some(held));
+    slice.each(|element, reply| write_member(set.scored(element), WITH_SCORES, reply));
 }
 
 pub(super) fn zrange<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {

@@ -53,16 +53,23 @@ pub(super) fn write_members<'m>(
     members: impl Iterator<Item = (&'m [u8], f64)>,
     reply: Reply<'_, '_>,
 ) {
-    let has_pairs = with_scores && reply.style() == Style::Resp3;
-    reply.array(if with_scores && !has_pairs { 2 * count } else { count });
-    for (member, score) in members {
-        if has_pairs {
-            reply.array(2);
-        }
-        reply.bulk(member);
-        if with_scores {
-            write(score, reply);
-        }
+    begin_members((count, with_scores), reply);
+    members.for_each(|member| write_member(member, with_scores, reply));
+}
+
+#[inline(always)]
+pub(super) fn begin_members((count, with_scores): (usize, bool), reply: Reply<'_, '_>) {
+    reply.array(if with_scores && reply.style() != Style::Resp3 { 2 * count } else { count });
+}
+
+#[inline(always)]
+pub(super) fn write_member((member, score): (&[u8], f64), with_score: bool, reply: Reply<'_, '_>) {
+    if with_score && reply.style() == Style::Resp3 {
+        reply.array(2);
+    }
+    reply.bulk(member);
+    if with_score {
+        write(score, reply);
     }
 }
 

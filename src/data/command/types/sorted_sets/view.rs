@@ -90,9 +90,14 @@ impl<'a> SortedSet<'a> {
         some: Range<usize>,
     ) -> impl DoubleEndedIterator<Item = (&'a [u8], f64)> + ExactSizeIterator + Clone {
         let elements = self.all.range(some.start..some.end.min(self.len()));
-        elements
-            .map(move |element| self.split(element))
-            .map(|(at, member)| (member, score::decode(at)))
+        elements.map(move |element| self.scored(element))
+    }
+
+    /// The member and the score of an element that has one of these ranks.
+    #[inline(always)]
+    pub(super) fn scored(self, element: &[u8]) -> (&[u8], f64) {
+        let (at, member) = self.split(element);
+        (member, score::decode(at))
     }
 
     /// The rank must be in the set.

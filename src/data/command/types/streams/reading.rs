@@ -3,6 +3,7 @@
 use smallvec::SmallVec;
 
 use super::{
+    entries::Shapes,
     fields::{Reader, Writer},
     id::Id,
     request::{Request, begin_reply, begin_stream},
@@ -13,10 +14,10 @@ use super::{
 use crate::{
     command::{
         error::CommandError::{self, Fixed},
-        types::words::{Done, Reply, count, is, key, word},
+        types::words::{Done, Reply, count, is, key, share_of, word},
     },
-    store::strong::Kind,
-    tx::Tx,
+    store::strong::{Collection, Kind},
+    tx::{Slice, Tx},
 };
 use base::proto::Args;
 
@@ -42,7 +43,7 @@ pub(super) fn xrange<'a, const IS_REVERSED: bool>(
         most = not_negative(args, at + 1)?;
     }
     let (key, mut work) = (key(tx, args, 1)?, Work::default());
-    let stream = Stream::read(tx, key)?;
+    let (whole_size_max, stream) = (tx.whole_size_max, Stream::read(tx, key)?);
     if most == 0 && stream.exists() {
         reply.null_list();
         return Ok(());
@@ -50,6 +51,10 @@ pub(super) fn xrange<'a, const IS_REVERSED: bool>(
     let all = stream.entries_in(ids);
     let len = all.len().min(most);
     let some = if IS_REVERSED { all.end - len..all.end } else { all.start..all.start + len };
+    if share_of(stream.all, len) > whole_size_max {
+        reply.array(len);
+        return tx.answer_in_slices((key, (some, IS_REVERSED)), reply, show);
+    }
     stream.shapes().weigh(stream.all.range(some.clone()), &mut work);
     work.take_on(tx)?;
     let stream = Stream::again(tx, key);
@@ -61,11 +66,16 @@ pub(super) fn xrange<'a, const IS_REVERSED: bool>(
     Ok(())
 }
 
+fn show<'a>(held: Collection<'a>, slice: &mut Slice<'a, '_, '_>) {
+    let shapes = Shapes::of(held.elements);
+    slice.each(|element, reply| shapes.entry(element).write(reply));
+}
+
 /// While it waits, its memo has the id that each `$` stood for.
 pub(super) fn xread<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (request, mut work) = (Request::parse(tx, args, false)?, Work::default());
     let (mut resolved, mut memo) = (tx.memo().map(Reader), Writer::new());
-    let mut found = SmallVec::<[_; 2]>::new();
+    let (mut found, whole_size_max) = (SmallVec::<[_; 2]>::new(), tx.whole_size_max);
     for (at, id) in request.ids.iter().enumerate() {
         let key = key(tx, request.keys, at)?;
         let stream = match Stream::read(tx, key) {
@@ -83,9 +93,11 @@ pub(super) fn xread<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
             id => Id::parse(id)?,
         };
         let some = stream.entries_behind(last, request.most);
-        if !some.is_empty() {
+        if share_of(stream.all, some.len()) > whole_size_max {
+            found.push((key, some, false));
+        } else if !some.is_empty() {
             stream.shapes().weigh(stream.all.range(some.clone()), &mut work);
-            found.push((key, some));
+            found.push((key, some, true));
         }
     }
     if found.is_empty() {
@@ -98,10 +110,15 @@ pub(super) fn xread<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
     }
     work.take_on(tx)?;
     begin_reply(found.len(), reply);
-    for (key, some) in found {
-        let stream = Stream::again(tx, key);
+    for (key, some, is_whole) in found {
         begin_stream(key.bytes, reply);
-        stream.shapes().write(stream.all.range(some), reply);
+        if is_whole {
+            let stream = Stream::again(tx, key);
+            stream.shapes().write(stream.all.range(some), reply);
+        } else {
+            reply.array(some.len());
+            tx.answer_in_slices((key, (some, false)), reply, show)?;
+        }
     }
     Ok(())
 }

@@ -140,6 +140,11 @@ impl Tables {
         self.garbage.free_some();
     }
 
+    /// A copy of a tree is no longer needed.
+    pub(crate) fn discard(&mut self, tree: crate::store::sequence::Tree) {
+        self.garbage.pruned.add(tree);
+    }
+
     /// Saves the record of a key for undo and for images. The one that takes its place has `size` bytes.
     #[inline(always)]
     fn save(&mut self, db: StrongDb, key: Key<'_>, found: Option<Found>, size: usize) {

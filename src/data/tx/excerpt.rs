@@ -1,0 +1,124 @@
+//! The part of a reply that shows many elements of a collection. It is written in slices, as its client reads.
+//!
+//! It has a copy of the tree, which shares all nodes with the original until that changes. So it shows the moment of
+//! its request, however late it is written. Its owner gives it to [`Excerpt::discard`] in the end, for it may be the
+//! last to hold those nodes.
+
+use std::{
+    hash::{Hash, Hasher},
+    ops::Range,
+};
+
+use crate::store::{
+    sequence::{Elements, Sequence, Tree},
+    strong::{Collection, Head, Tables},
+};
+use base::{
+    buffer::OutBuf,
+    proto::{Style, reply::ReplyWriter},
+};
+
+/// How a command shows elements: it calls [`Slice::each`].
+pub(crate) type Show = for<'a> fn(Collection<'a>, &mut Slice<'a, '_, '_>);
+
+/// Ranks in a sequence, and whether they are gone through from the last one.
+pub(crate) type Ranks = (Range<usize>, bool);
+
+#[derive(Clone, Debug)]
+pub struct Excerpt {
+    head: Head,
+    tree: Tree,
+    /// Those that are not written yet.
+    left: Ranks,
+    show: Show,
+    style: Style,
+}
+
+/// The next elements of an excerpt, and the reply that takes them.
+#[derive(Debug)]
+pub(crate) struct Slice<'a, 'r, 'out> {
+    left: Elements<'a>,
+    is_reverse: bool,
+    reply: &'r mut ReplyWriter<'out>,
+    /// It ends when the reply has this size.
+    end: usize,
+}
+
+impl Hash for Excerpt {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        (self.head, self.tree.size(), &self.left).hash(state);
+    }
+}
+
+impl<'a> Slice<'a, '_, '_> {
+    #[inline(always)]
+    pub(crate) fn each(&mut self, mut write: impl FnMut(&'a [u8], &mut ReplyWriter<'_>)) {
+        while self.reply.size() < self.end
+            && let Some(element) =
+                if self.is_reverse { self.left.next_back() } else { self.left.next() }
+        {
+            write(element, self.reply);
+        }
+    }
+}
+
+impl Excerpt {
+    /// Writes the last of these elements, and returns an excerpt of those that belong before it. Writes all if that is
+    /// none, or if the collection is a small one.
+    pub(super) fn begin(
+        held: Collection<'_>,
+        (some, is_reverse): Ranks,
+        show: Show,
+        reply: &mut ReplyWriter<'_>,
+    ) -> Option<Self> {
+        let (Sequence::Tree(tree), 2..) = (held.elements, some.len()) else {
+            write(held, &mut (some, is_reverse), show, (reply, usize::MAX));
+            return None;
+        };
+        let (left, last) = match some {
+            Range { start, end } if is_reverse => (start + 1..end, start),
+            Range { start, end } => (start..end - 1, end - 1),
+        };
+        reply
+            .end_list(|reply| write(held, &mut (last..last + 1, false), show, (reply, usize::MAX)));
+        let (tree, style) = (tree.clone(), reply.style());
+        Some(Self { head: held.head, tree, left: (left, is_reverse), show, style })
+    }
+
+    /// Bytes that it keeps allocated if its collection is deleted.
+    #[must_use]
+    pub const fn kept(&self) -> usize {
+        self.tree.size()
+    }
+
+    #[must_use]
+    pub fn is_done(&self) -> bool {
+        self.left.0.is_empty()
+    }
+
+    /// Appends elements until they have `size` bytes, or none is left.
+    pub fn write(&mut self, size: usize, out: &mut OutBuf) {
+        let held = Collection { head: self.head, elements: Sequence::Tree(&self.tree) };
+        let end = out.len().saturating_add(size);
+        write(held, &mut self.left, self.show, (&mut ReplyWriter::new(out, self.style), end));
+    }
+
+    /// The tables free in slices what nobody else holds.
+    pub fn discard(self, tables: &mut Tables) {
+        tables.discard(self.tree);
+    }
+}
+
+/// Takes off `left` what it has written.
+fn write(
+    held: Collection<'_>,
+    (left, is_reverse): &mut Ranks,
+    show: Show,
+    (reply, end): (&mut ReplyWriter<'_>, usize),
+) {
+    let slice =
+        &mut Slice { left: held.elements.range(left.clone()), is_reverse: *is_reverse, reply, end };
+    show(held, slice);
+    let len = slice.left.len();
+    *left = if *is_reverse { left.start..left.start + len } else { left.end - len..left.end };
+}

@@ -1,0 +1,72 @@
+//! Long replies, whose excerpts are written a slice at a time.
+
+use super::{Replies, limit_reply};
+use crate::conn::hold::{Reader, begin_frame, end_frame};
+use base::{buffer::OutBuf, limits::REPLY_SIZE_MAX, proto::Style};
+use data::tx::Excerpt;
+
+impl Replies {
+    /// A reply of the first run, whose excerpts belong behind so many of its bytes.
+    pub(in crate::conn) fn extend_run_around(
+        &mut self,
+        reply: &[u8],
+        excerpts: &[(usize, Excerpt)],
+    ) {
+        let Some(style) = self.places.front().filter(|run| !run.silent).map(|run| run.style) else {
+            return;
+        };
+        // Nobody asks for so much who does not read it.
+        self.decide(Reader::Person);
+        let is_for_tool = self.hold.as_ref().is_some_and(|hold| hold.reader == Some(Reader::Tool));
+        if is_for_tool && style == Style::Plain {
+            // It gets the size of a plain reply first.
+            return self.extend_run(joined(reply, excerpts).pending());
+        }
+        let mut given = 0;
+        for (place, excerpt) in excerpts {
+            self.extend_run(&reply[given..*place]);
+            self.spliced.push_excerpt(self.end(), excerpt.clone());
+            given = *place;
+        }
+        self.extend_run(&reply[given..]);
+    }
+
+    #[inline]
+    pub(in crate::conn) fn needs_slice(&self) -> bool {
+        self.spliced.needs_slice() && self.hold.as_ref().is_none_or(|hold| hold.is_empty())
+    }
+
+    /// Returns the excerpt if it has ended.
+    pub(in crate::conn) fn write_slice(&mut self, size: usize) -> Option<Excerpt> {
+        let is_framed = self.hold.is_some();
+        let ended = self.spliced.write_slice(|excerpt, out| {
+            if is_framed {
+                begin_frame(out);
+            }
+            let before = out.len();
+            excerpt.write(size, out);
+            if is_framed {
+                end_frame(out, out.len() - before, Style::Resp);
+            }
+        });
+        self.pass_to_hold();
+        ended
+    }
+
+    pub(in crate::conn) fn into_excerpts(self) -> impl Iterator<Item = Excerpt> {
+        self.spliced.into_excerpts()
+    }
+}
+
+/// A plain reply with all its elements.
+fn joined(reply: &[u8], excerpts: &[(usize, Excerpt)]) -> OutBuf {
+    let (mut whole, mut given) = (OutBuf::new(), 0);
+    for (place, excerpt) in excerpts {
+        whole.extend(&reply[given..*place]);
+        excerpt.clone().write(REPLY_SIZE_MAX.saturating_sub(whole.len()), &mut whole);
+        given = *place;
+    }
+    whole.extend(&reply[given..]);
+    limit_reply(&mut whole, 0, Style::Plain);
+    whole
+}
