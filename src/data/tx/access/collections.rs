@@ -19,7 +19,8 @@ use base::{limits::REPLY_SIZE_MAX, proto::reply::ReplyWriter};
 const ELEMENTS_PER_KEY: usize = 4;
 const BYTES_PER_KEY: usize = 256;
 const TOO_MUCH_WORK: &str = "ERR this would keep the node busy for more than a second; one command goes through \
-    at most 12,000,000 elements or 500 MiB, and sorts fewer; nothing written";
+    at most 12,000,000 elements or 500 MiB, or looks up 3,000,000, or sorts, draws or combines about 1,500,000, or \
+    changes about 400,000 pending entries; nothing written";
 const _: () =
     assert!(LONG_KEYS_MAX * ELEMENTS_PER_KEY == 12_000_000 && REPLY_SIZE_MAX == 500 << 20);
 

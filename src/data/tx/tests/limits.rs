@@ -187,6 +187,13 @@ fn a_pipeline_of_costly_requests_pauses() {
 }
 
 #[test]
+fn too_many_draws_get_an_error_with_their_own_limit() {
+    let mut host = Host::new(4, 1);
+    assert_eq!(host.tell("SADD set member"), ":1");
+    assert!(host.tell("SRANDMEMBER set -1600000").contains("draws or combines about 1,500,000"));
+}
+
+#[test]
 fn the_flush_of_a_few_keys_keeps_no_tables_for_undo() {
     let mut host = Host::new(SLOTS, 1);
     let ran = host.lead(&multi(&["SET a 1", "FLUSHDB", "DBSIZE"].repeat(20)));
