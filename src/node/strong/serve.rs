@@ -40,13 +40,7 @@ impl Engine {
         let queued = self.sessions.queued().len();
         let mut own = queued;
         while self.work.long.is_none() {
-            // Waits come first. Until those of a changed key are served, nothing else may see that key.
-            if self.waits.next_timer().is_some_and(|due| due <= turn.now.mono)
-                && self.takes_writes()
-                && !self.wake(turn, turn.now.mono, &mut spent)
-            {
-                self.propose(turn.tables);
-                self.work.is_left = true;
+            if !self.serve_due_waits(turn, &mut spent) {
                 break;
             }
             let forwarded = !self.inbox.is_empty() && self.takes_writes();
@@ -59,7 +53,7 @@ impl Engine {
             if let Some(forwarded) = forwarded.then(|| self.inbox.pop()).flatten() {
                 self.run_job(turn, Job::Forwarded(Box::new(forwarded)), &mut spent);
             }
-            if self.work.long.is_some() {
+            if self.work.long.is_some() || (forwarded && !self.serve_due_waits(turn, &mut spent)) {
                 break;
             }
             if own > 1 && (queued - own).is_multiple_of(PREFETCH_MAX) {
@@ -73,6 +67,17 @@ impl Engine {
         }
         self.sweep(turn);
         self.propose(turn.tables);
+    }
+
+    /// Waits come first. Until those of a changed key are served, nothing else may see that key. Returns false if some
+    /// are left for the next turn.
+    #[inline]
+    fn serve_due_waits(&mut self, turn: &mut Turn<'_>, spent: &mut Spent) -> bool {
+        let is_done = self.waits.next_timer().is_none_or(|due| due > turn.now.mono)
+            || !self.takes_writes()
+            || self.wake(turn, turn.now.mono, spent);
+        self.work.is_left |= !is_done;
+        is_done
     }
 
     /// Deletes a key to make room. Returns false if this node can't now. [`Engine::propose`] must follow.
