@@ -6,7 +6,7 @@ use super::{
     lead::{ENTRY_SIZE_MAX, Ran},
     message::Message,
     notes::Tag,
-    session::{Attempt, Batch, Ending, Patience},
+    session::{Attempt, Batch, Ending, Patience, Session},
     settle::Spent,
 };
 use crate::LinkId;
@@ -63,13 +63,15 @@ impl Engine {
         }
     }
 
-    /// The leader says that forwarded requests wait.
+    /// The leader says that forwarded requests wait. From the leader of an earlier term that means nothing any more.
     pub(super) fn on_waits(&mut self, number: u64, memo: &[u8]) {
         let Some(link) = self.sessions.sent.get(&number).copied() else { return };
-        if let Some(patience) =
-            self.sessions.get_mut(link).and_then(|session| session.patience.as_mut())
-        {
-            patience.memo = Some(memo.to_vec());
+        let Some(Session { attempt, patience: Some(patience), .. }) = self.sessions.get_mut(link)
+        else {
+            return;
+        };
+        patience.memo = Some(memo.to_vec());
+        if matches!(attempt, Attempt::Sent { term, .. } if *term == self.raft.term()) {
             self.sessions.park(link);
         }
     }
