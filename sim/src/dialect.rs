@@ -6,6 +6,7 @@ use crate::{
 };
 
 mod pages;
+pub mod queues;
 pub mod records;
 mod scripts;
 mod transaction;

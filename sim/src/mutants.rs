@@ -222,7 +222,8 @@ impl Kill {
         let (name, what) = (mutant.name(), mutant.what());
         let last = match kept {
             Some(OwnCase { failure, case, strength }) => {
-                let (nodes, requests) = (case.config.nodes, case.workload.len());
+                let queued: usize = case.queues.iter().map(|visit| visit.asks.len()).sum();
+                let (nodes, requests) = (case.config.nodes, case.workload.len() + queued);
                 let shape =
                     format!("{nodes} nodes, {requests} requests, {} faults", case.faults.len());
                 let file = format!("[{shape}](../tests/cases/{name}.json)");

@@ -6,7 +6,7 @@ use crate::{
     case::{Case, FaultClass},
     describe,
     history::Entry,
-    oracle::{Failure, Replica},
+    oracle::{Failure, Replica, queue},
     trace::Trace,
 };
 
@@ -22,6 +22,8 @@ pub struct Report {
     /// Other counts.
     pub coverage: Coverage,
     pub history: Vec<Entry>,
+    /// The requests of producers and consumers.
+    pub queued: Vec<queue::Request>,
     /// The data of each node that was up in the end.
     pub replicas: Vec<(usize, Replica)>,
     pub failure: Option<Failure>,
@@ -64,6 +66,10 @@ const ENTRIES_MAX: usize = 100;
 /// Describes a failure: the case, the requests of the key, and what each replica has.
 pub fn explain(case: &Case, report: &Report, failure: &Failure) -> String {
     let mut text = format!("{failure}\n{case}\n");
+    if [queue::ORACLE, queue::waiters::ORACLE].contains(&failure.oracle) {
+        let last = report.queued.iter().skip(report.queued.len().saturating_sub(ENTRIES_MAX));
+        last.for_each(|request| _ = writeln!(text, "    {request}"));
+    }
     let Some((db, key)) = failure.db_key() else { return text };
     // For a pair of keys, the failure names their common prefix.
     let pair = key.starts_with('{') && key.ends_with('}');

@@ -84,6 +84,7 @@ fn catch(run: impl FnOnce() -> Report) -> Report {
             fired: [0; FaultClass::ALL.len()],
             coverage: Coverage::default(),
             history: Vec::new(),
+            queued: Vec::new(),
             replicas: Vec::new(),
             failure: Some(PANIC.take().unwrap_or_else(unknown)),
         }

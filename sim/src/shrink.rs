@@ -25,6 +25,7 @@ pub fn shrink_by(case: &Case, fails: impl Fn(&Case) -> bool) -> (Case, u32) {
     let mut shrinker = Shrinker { best: case.clone(), fails, runs: 0 };
     loop {
         let before = shrinker.best.clone();
+        shrinker.drop_visits();
         shrinker.drop_clients();
         shrinker.drop_faults();
         shrinker.drop_steps();
@@ -56,6 +57,26 @@ impl<F: Fn(&Case) -> bool> Shrinker<F> {
             self.best = case;
         }
         same
+    }
+
+    /// Removes all producers and consumers, or some, or some of their requests.
+    fn drop_visits(&mut self) {
+        self.consider(Case { queues: Vec::new(), ..self.best.clone() });
+        for visit in (0..self.best.queues.len()).rev() {
+            let mut case = self.best.clone();
+            case.queues.remove(visit);
+            if self.consider(case) {
+                continue;
+            }
+            for ask in (0..self.best.queues[visit].asks.len()).rev() {
+                let mut case = self.best.clone();
+                case.queues[visit].asks.remove(ask);
+                self.consider(case);
+            }
+            let mut case = self.best.clone();
+            case.queues[visit].leaves = None;
+            self.consider(case);
+        }
     }
 
     /// Removes clients with all their requests.

@@ -177,6 +177,10 @@ named! {
         TransferSent => "transfer_sent",
         /// A node saves a write that it removes, and that perhaps no other member had.
         UnmergedSaved => "unmerged_saved",
+        /// A request begins to wait for a key, at the leader.
+        WaitBegun => "wait_begun",
+        /// The leader has served a wait, or found that its time is over.
+        WaitEnded => "wait_ended",
         /// A repair pass was completed.
         RepairPassCompleted => "walk_completed",
         /// A repair pass ended with its link.
@@ -206,6 +210,17 @@ named! {
         RetriesHidden => "retries_hidden",
         /// A transaction depends only on the first of the keys that it watches.
         WatchesOneKey => "watches_one_key",
+        // Collections, and clients that wait for them.
+        /// Undo leaves the edits of a large collection in place.
+        EditNotUndone => "edit_not_undone",
+        /// A checkpoint or snapshot has edits of a large collection that came after its moment.
+        ImageSeesEdits => "image_sees_edits",
+        /// A node that has lost its leader tells a waiting client that nothing was taken for it.
+        WaitEndedAlone => "wait_ended_alone",
+        /// The wait that began last is served first.
+        ServesTheLast => "serves_the_last",
+        /// A node does not send its waits again on a new link to the leader.
+        WaitsNotResent => "waits_not_resent",
         // Members that lost data, and disaster recovery starts.
         /// A node whose data is gone votes at once.
         VotesAtOnce => "votes_at_once",

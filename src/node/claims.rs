@@ -1,6 +1,7 @@
 //! What simulations and their checks read from a node between turns.
 
 use crate::{
+    LinkId,
     membership::Membership,
     peers::{Peers, formation::Formation},
     recovery::Recovery,
@@ -38,6 +39,12 @@ impl Claims<'_> {
         }
         (self.strong.digests.differed > 0)
             .then_some("it has found that its keys differ from the leader's")
+    }
+
+    /// Whether this node knows that the leader has the wait of a client.
+    #[must_use]
+    pub fn is_waiting(&self, link: LinkId) -> bool {
+        self.strong.is_waiting(link)
     }
 
     /// Whether this node holds something that may be dead and is below its GC watermark, without a

@@ -9,7 +9,7 @@ use super::{Case, VERSION};
 
 const PLAIN: &str = include_str!("plain.json");
 /// The fields of a case, in the order of a file.
-const ORDER: [&str; 6] = ["version", "why", "seed", "config", "workload", "faults"];
+const ORDER: [&str; 7] = ["version", "why", "seed", "config", "workload", "queues", "faults"];
 /// Longer values are split into a line for each part.
 const WIDTH: usize = 110;
 /// More nodes or clients than any case has.
@@ -40,6 +40,7 @@ impl Case {
     fn unknown_nodes(&self) -> Vec<usize> {
         let struck = self.faults.iter().flat_map(|fault| fault.kind.nodes());
         let named = struck.chain(self.workload.steps.iter().map(|step| step.node));
+        let named = named.chain(self.queues.iter().map(|visit| visit.node));
         named.filter(|node| *node >= self.config.nodes).collect()
     }
 

@@ -9,6 +9,7 @@ pub use draw::Size;
 pub use faults::{Fault, FaultClass, FaultKind, Way, When};
 pub use members::Command;
 pub use ops::{Abort, Condition, Op, Part};
+pub use queues::{Ask, Leaving, QUEUE_DB, Queue, Visit};
 pub use restored::BackupRecord;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -21,6 +22,7 @@ mod faults;
 mod file;
 mod members;
 mod ops;
+mod queues;
 mod restored;
 mod smaller;
 mod sound;
@@ -40,6 +42,9 @@ pub struct Case {
     pub seed: u64,
     pub config: Config,
     pub workload: Workload,
+    /// Producers and consumers, in order of time. Event simulator only.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub queues: Vec<Visit>,
     pub faults: Vec<Fault>,
 }
 
@@ -97,6 +102,7 @@ impl Case {
         self.config.turn_us = 0;
         self.config.founders = None;
         self.config.restored.clear();
+        self.queues.clear();
         self.workload.steps.retain(|step| !step.is_backup());
         // There a dropped connection ends in order, which also ends a line of text.
         for step in &mut self.workload.steps {
@@ -112,7 +118,8 @@ impl Case {
     pub fn settle_ms(&self) -> u64 {
         let ops = self.workload.steps.iter().flat_map(|step| &step.ops);
         let size = |op: &Op| op.written().map_or(0, str::len) * op.keys().len() + 100;
-        let values = ops.map(|op| size(op) as u64);
+        let asks = self.queues.iter().flat_map(|visit| &visit.asks);
+        let values = ops.map(|op| size(op) as u64).chain(asks.map(Ask::size));
         let window = self.config.window_bytes as u64;
         // A full window needs a round trip.
         let sending_ms = values.sum::<u64>() * 2 * self.config.slowest_ms() / window;
@@ -126,8 +133,9 @@ impl Case {
     pub fn quiet_at_ms(&self) -> u64 {
         let faults = self.faults.iter().filter_map(|fault| Some(fault.at_ms()? + fault.for_ms));
         let steps = self.workload.steps.iter().map(|step| step.at_ms);
-        faults.chain(steps).max().unwrap_or(0)
+        faults.chain(steps).chain(self.queues.iter().map(|visit| visit.at_ms)).max().unwrap_or(0)
     }
+
     pub fn classes(&self) -> Vec<FaultClass> {
         let mut classes: Vec<FaultClass> =
             self.faults.iter().map(|fault| fault.kind.class()).collect();
@@ -152,6 +160,15 @@ impl fmt::Display for Case {
         }
         writeln!(f, "  cluster   {config}")?;
         writeln!(f, "  workload  {workload}")?;
+        if !self.queues.is_empty() {
+            let asks = self.queues.iter().flat_map(|visit| &visit.asks);
+            let (all, waits) = (asks.clone().count(), asks.filter_map(Ask::wait).count());
+            let visits = self.queues.len();
+            writeln!(
+                f,
+                "  queues    {all} requests on {visits} connections, of which {waits} may wait"
+            )?;
+        }
         if faults.is_empty() {
             return write!(f, "  faults    none");
         }

@@ -1,10 +1,6 @@
 //! Clusters in which no request fails without a fault, and runs whose faults no client of another node may notice.
 
-use super::{
-    Case,
-    config::Config,
-    faults::{FaultClass, FaultKind},
-};
+use super::{Case, config::Config, faults::FaultClass};
 use base::limits::{Limits, Timing};
 
 /// The slowest message and batch of a sound cluster.
@@ -15,6 +11,9 @@ pub(super) const PIECE_MIN: usize = 200;
 /// A page of records must have room for more than one: otherwise a new leader needs a round trip
 /// for each record, and requests time out.
 pub(super) const PAGE_MIN: usize = 200;
+
+/// The faults that take one node away for a while.
+const STOPS: [FaultClass; 3] = [FaultClass::Kill, FaultClass::Pause, FaultClass::Stop];
 
 impl Config {
     /// The time that a starting node may need until it is connected to all others and votes.
@@ -66,22 +65,27 @@ impl Case {
     /// Whether the only faults are stops, kills and pauses, one node after the other, each when the one before
     /// serves again. Then no request to another node may fail in the strong database.
     pub fn keeps_serving(&self) -> bool {
+        let torn = self.classes().contains(&FaultClass::TornRequest);
+        self.has_only_one_by_one(&STOPS) && !self.faults.is_empty() && !torn
+    }
+
+    /// From when on no producer or consumer may get an error from a node that is not away itself. That holds in such
+    /// runs, and also if links break among their faults, or if there is no fault.
+    pub fn served_from_ms(&self) -> Option<u64> {
+        let classes = [&STOPS[..], &[FaultClass::Reset]].concat();
+        self.has_only_one_by_one(&classes).then(|| 2 * self.config.join_ms())
+    }
+
+    /// Whether a sound cluster has only such faults, and time to rest after each.
+    fn has_only_one_by_one(&self, classes: &[FaultClass]) -> bool {
         let mut free_ms = 2 * self.config.join_ms();
         let one_by_one = self.faults.iter().all(|fault| {
-            let stops = matches!(
-                fault.kind,
-                FaultKind::Kill { .. } | FaultKind::Pause { .. } | FaultKind::Stop { .. }
-            );
-            let rested = fault.at_ms().filter(|at_ms| stops && *at_ms >= free_ms);
+            let fits = classes.contains(&fault.kind.class());
+            let rested = fault.at_ms().filter(|at_ms| fits && *at_ms >= free_ms);
             let Some(at_ms) = rested else { return false };
             free_ms = at_ms + fault.for_ms + self.config.rest_ms();
             true
         });
-        let torn = self.classes().contains(&FaultClass::TornRequest);
-        !self.changes_members()
-            && one_by_one
-            && !self.faults.is_empty()
-            && !torn
-            && self.config.is_sound()
+        !self.changes_members() && one_by_one && self.config.is_sound()
     }
 }

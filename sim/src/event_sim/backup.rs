@@ -56,7 +56,10 @@ impl Image {
             Ok(Piece::AllAreStrong(_)) => {}
             Ok(Piece::Begin(_)) => self.keys = Replica::default(),
             Ok(Piece::End) => self.is_wanted = false,
-            Ok(Piece::Keys(keys)) => keys.iter().for_each(|(_, record)| self.keys.insert(record)),
+            Ok(Piece::Keys(keys)) => {
+                let first = keys.iter().filter(|(db, _)| db.number() == 0);
+                first.for_each(|(_, record)| self.keys.insert(record));
+            }
             Err(_) => return false,
         }
         true

@@ -111,6 +111,7 @@ impl World<'_> {
                 Owner::Client { .. }
                 | Owner::BackupClient { .. }
                 | Owner::Impostor { .. }
+                | Owner::QueueClient { .. }
                 | Owner::Nobody => None,
             },
             Event::Refused(call) | Event::SynAck(call, _) => node(&call.from),
@@ -126,6 +127,7 @@ impl World<'_> {
             | Event::Rest(..)
             | Event::Silence(..)
             | Event::Syn(_)
+            | Event::Visit(..)
             | Event::Wake(_) => None,
         }
     }

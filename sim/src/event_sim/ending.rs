@@ -195,8 +195,12 @@ impl World<'_> {
 
     /// The databases in which the core must agree. In the strong one that takes a leader.
     fn must_agree(&self) -> &'static [Db] {
-        let led = self.is_whole() || self.has_majority(true);
-        if led { &Db::ALL } else { &convergence::LEADERLESS }
+        if self.is_led() { &Db::ALL } else { &convergence::LEADERLESS }
+    }
+
+    /// Whether the core must have a leader.
+    pub(super) fn is_led(&self) -> bool {
+        self.is_whole() || self.has_majority(true)
     }
 
     /// Whether all members are in the core.
@@ -247,7 +251,7 @@ impl World<'_> {
             return difference;
         }
         let Some(Probe { node, db, .. }) = unserved else {
-            let restless = "replicas do not come to rest";
+            let restless = &format!("replicas do not come to rest{}", self.log_state());
             return self
                 .leftover()
                 .unwrap_or_else(|| Failure::new(Kind::Liveness, "convergence", restless));

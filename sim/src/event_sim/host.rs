@@ -130,6 +130,11 @@ impl Host {
         remove_link(&mut self.links, &mut self.freed, link)
     }
 
+    /// Whether its node runs, and has this link.
+    pub(super) fn holds(&self, link: LinkId, end: EndId) -> bool {
+        self.node.is_some() && self.links.get(link.index()) == Some(&Some(end))
+    }
+
     /// The ends of all links.
     pub(super) fn ends(&self) -> Vec<EndId> {
         self.links.iter().flatten().copied().collect()
@@ -450,6 +455,7 @@ impl World<'_> {
         let looked = self.version_monotonicity.sample(id, incarnation, node.store(), watermark);
         self.with_recording(|recording, now_us| recording.on_turn(now_us, id, &node));
         self.hosts[id].node = Some(node);
+        self.follow_visits(id);
         self.follow_map(id, spoken);
         if looked {
             self.check_removed(id);

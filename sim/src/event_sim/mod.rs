@@ -50,10 +50,12 @@ mod impostor;
 mod members;
 mod nemesis;
 mod net;
+mod queues;
 mod restored;
 mod set_back;
 mod stop;
 mod users;
+mod visits;
 
 /// A workload that still runs this long after its last step hangs.
 const HANG_MS: u64 = 60_000;
@@ -75,6 +77,7 @@ struct World<'c> {
     snapshots: BTreeMap<usize, MemoryDisk>,
     sim_clients: Vec<SimClient>,
     history: Vec<Entry>,
+    queues: queues::Queues,
     backups: Vec<Taken>,
     /// Histories that were too long to check.
     undecided: u64,
@@ -160,6 +163,7 @@ impl<'c> World<'c> {
             impostor_hooks: vec![0; Hook::ALL.len()],
             snapshots: BTreeMap::new(),
             history: Vec::new(),
+            queues: queues::Queues::default(),
             backups: Vec::new(),
             trace: if events { Trace::default() } else { Trace::hash_only() },
             version_monotonicity: VersionMonotonicity::new(config.nodes),
@@ -196,6 +200,7 @@ impl<'c> World<'c> {
             }
         }
         (0..config.clients).for_each(|client| world.net.schedule(0, Event::Wake(client)));
+        case.queues.iter().for_each(|visit| _ = world.plan_visit(visit));
         world
     }
 
@@ -203,11 +208,14 @@ impl<'c> World<'c> {
     fn run(&mut self) -> Report {
         let outcome = self.run_workload();
         let failure = match &outcome {
-            Ok(_) => self.check(true).err(),
+            Ok(_) => self.check(true).and_then(|()| self.end_queues()).err(),
             // A broken safety property explains more than a timeout.
-            Err(late) if late.kind == Kind::Liveness => {
-                Some(self.check(false).err().unwrap_or_else(|| late.clone()))
-            }
+            Err(late) if late.kind == Kind::Liveness => Some(
+                self.check(false)
+                    .and_then(|()| self.check_queues())
+                    .err()
+                    .unwrap_or_else(|| late.clone()),
+            ),
             Err(failure) => Some(failure.clone()),
         };
         let pause = self.longest_pause_ms();
@@ -231,6 +239,7 @@ impl<'c> World<'c> {
             fired: self.fired,
             coverage: Coverage { behind, copied, answered, undecided, pause, hooks },
             history: std::mem::take(&mut self.history),
+            queued: std::mem::take(&mut self.queues.requests),
             failure,
         }
     }
@@ -306,12 +315,14 @@ impl<'c> World<'c> {
                 }
                 Owner::Node { node, link } => self.room_for_node(node, link, end),
                 Owner::Impostor { link } => self.pump_impostor(link, end),
+                Owner::QueueClient { visit } => self.write_visit(visit),
                 Owner::Nobody => {}
             },
             Event::Silence(client, session, wait) => self.backup_timed_out(client, session, wait),
             Event::Syn(call) => self.accept(call),
             Event::SynAck(call, end) => self.answer(call, end),
             Event::Timer(node, due_us) => self.timer(node, due_us),
+            Event::Visit(visit, cue) => self.on_cue(visit, cue),
             Event::Wake(client) => self.wake_client(client),
         }
     }
@@ -324,6 +335,7 @@ impl<'c> World<'c> {
             }
             Owner::Node { node, link } => self.pump_node(node, link, end),
             Owner::Impostor { link } => self.pump_impostor(link, end),
+            Owner::QueueClient { visit } => self.read_visit(visit),
             Owner::Nobody => {}
         }
     }

@@ -6,7 +6,7 @@
 //! it vanishes. A full window makes the sender wait.
 
 use crate::{
-    case::{Case, Chop},
+    case::{Case, Chop, Leaving},
     recording::Recording,
 };
 use base::record::Db;
@@ -60,8 +60,17 @@ pub(super) enum Event {
     /// Its answer arrives.
     SynAck(Call, EndId),
     Timer(usize, u64),
+    /// For a producer or a consumer.
+    Visit(usize, Cue),
     /// A client's next step may be due.
     Wake(usize),
+}
+
+/// What is due for a visit.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Cue {
+    Begin,
+    Leave(Leaving),
 }
 
 /// An input of the impostor of a fault.
@@ -129,6 +138,10 @@ pub(super) enum Owner {
     },
     Impostor {
         link: u32,
+    },
+    /// A producer or a consumer.
+    QueueClient {
+        visit: usize,
     },
     /// Not assigned yet.
     #[default]

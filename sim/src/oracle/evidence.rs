@@ -6,7 +6,7 @@ use std::{
 };
 
 use base::record::Db;
-use data::store::Store;
+use data::store::{Store, strong::StrongDb};
 
 use crate::{
     case::Op,
@@ -80,6 +80,11 @@ impl DisasterLoss {
     /// The cluster has made a disaster recovery start.
     pub const fn on_disaster_start(&mut self, now_us: u64) {
         self.cold_us = Some(now_us);
+    }
+
+    /// When the last disaster recovery start was.
+    pub const fn last_start_us(&self) -> Option<u64> {
+        self.cold_us
     }
 
     /// Whether a write to the key may be lost.
@@ -158,7 +163,8 @@ impl Observed {
 
 /// What a node has of a database as clients see it: of database 0 the table of the log, not an old one.
 pub fn records(store: &Store, db: Db) -> impl Iterator<Item = Record<'_>> {
-    let strong = (db == Db::STRONG).then(|| store.strong.records().map(|(_, record)| record));
+    let first = |(db, record)| (db == StrongDb::FIRST).then_some(record);
+    let strong = (db == Db::STRONG).then(|| store.strong.records().filter_map(first));
     strong
         .into_iter()
         .flatten()

@@ -22,6 +22,7 @@ pub mod majority_evidence;
 pub mod maps;
 pub mod monotonic_reads;
 pub mod orderly_stop;
+pub mod queue;
 pub mod raft_log;
 pub mod scan;
 pub mod serial;

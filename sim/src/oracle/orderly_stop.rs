@@ -53,9 +53,14 @@ impl Stops {
     /// Whether the node of a request was away while it was in progress.
     fn concern(&self, entry: &Entry) -> bool {
         let end_us = entry.end_us.unwrap_or(entry.start_us + self.patience_us);
+        self.hit(entry.node, entry.start_us, end_us)
+    }
+
+    /// Whether a node was away at some moment between two times.
+    pub(super) fn hit(&self, node: usize, start_us: u64, end_us: u64) -> bool {
         self.away.iter().any(|away| {
-            let back = away.until_us.is_some_and(|until_us| until_us < entry.start_us);
-            away.node == entry.node && away.from_us <= end_us && !back
+            let back = away.until_us.is_some_and(|until_us| until_us < start_us);
+            away.node == node && away.from_us <= end_us && !back
         })
     }
 }

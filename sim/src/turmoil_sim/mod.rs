@@ -107,6 +107,7 @@ pub fn run(case: &Case) -> Report {
         coverage,
         replicas: observed.replicas,
         history: observed.history,
+        queued: Vec::new(),
         failure,
     }
 }

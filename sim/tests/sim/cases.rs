@@ -79,3 +79,25 @@ fn each_planted_bug_fails_its_regression_case() -> Result<(), String> {
         Err(format!("these planted bugs pass their cases: {survivors:?}"))
     }
 }
+
+/// The tests of the node find these flaws too. Here they show that the oracles of queues see them.
+#[cfg(feature = "mutants")]
+#[test]
+fn each_flaw_of_waits_fails_its_regression_case() {
+    use base::probe::{Flaw, plant_flaw};
+    use sim::{regressions, runner::run_case};
+
+    for (flaw, oracle) in [
+        (Flaw::ServesTheGone, "queue"),
+        (Flaw::ServesTheSilent, "queue"),
+        (Flaw::WaitsAnew, "waiters"),
+        (Flaw::WakesLate, "waiters"),
+    ] {
+        let path = regressions::folder().join(format!("{}.json", flaw.name()));
+        let case = regressions::read(&path).expect("a case");
+        plant_flaw(Some(flaw));
+        let failure = run_case(&case, Simulator::Event, false).failure;
+        plant_flaw(None);
+        assert_eq!(failure.map(|failure| failure.oracle), Some(oracle), "{}", flaw.name());
+    }
+}

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::LinkId;
 use base::{
-    probe::{Hook, reached},
+    probe::{Hook, Mutant, planted, reached},
     record::{NodeId, Version},
     time::Millis,
 };
@@ -256,7 +256,11 @@ impl Engine {
 
     /// There is a new link to the leader, so what was forwarded in its term may not have arrived.
     pub(super) fn forward_again(&mut self, leader: NodeId) {
-        for link in self.sessions.sent.values().copied().collect::<Vec<_>>() {
+        let waits =
+            |link| self.sessions.get(link).is_some_and(|session| session.patience.is_some());
+        let links = self.sessions.sent.values().copied();
+        let links = links.filter(|link| !(planted(Mutant::WaitsNotResent) && waits(*link)));
+        for link in links.collect::<Vec<_>>() {
             self.send_attempt(leader, link, !self.content.is_whole());
         }
     }

@@ -280,7 +280,9 @@ fn give_up(session: &mut Session, is_overdue: impl Fn(Instant) -> bool) {
     let Some(batch) = session.batches.front() else { return };
     let (end, is_in_doubt) = match session.attempt {
         Attempt::Logged(_) if batch.may_write() => (batch.first + session.replies.len(), true),
-        Attempt::Sent { .. } if batch.may_write() => (batch.requests.len(), true),
+        Attempt::Sent { .. } if batch.may_write() => {
+            (batch.requests.len(), !(batch.blocks && planted(Mutant::WaitEndedAlone)))
+        }
         _ if matches!(batch.class, Class::Keys | Class::Scan) && !session.has_waited => {
             // This node's copy answers instead.
             session.restart();

@@ -9,7 +9,12 @@ use super::{
     inbox::{Job, Owner},
     notes::Tag,
 };
-use base::{members::Votes, record::NodeId, time::Instant};
+use base::{
+    members::Votes,
+    probe::{Mutant, planted},
+    record::NodeId,
+    time::Instant,
+};
 use data::{
     store::strong::{Kind, StrongDb, Tables},
     tx::{Wait, Waiters},
@@ -57,14 +62,15 @@ impl Waits {
     }
 
     pub(super) fn add(&mut self, job: Job, wait: Wait, until: Option<Instant>, tables: &Tables) {
-        let (number, owner) = (self.last + 1, job.owner());
+        self.last += 1;
+        let number = if planted(Mutant::ServesTheLast) { !self.last } else { self.last };
+        let owner = job.owner();
         let is_suspended =
             matches!(owner, Owner::Member(tag) if self.silenced.contains(tag.member));
         self.queues.add(number, &wait, tables);
         self.timeouts.extend(until.map(|until| (until, number)));
         self.numbers.insert(owner, number);
         self.all.insert(number, Waiter { job: Some(job), owner, wait, until, is_suspended });
-        self.last = number;
     }
 
     /// The next wait that is to be run, and whether its time is over. [`Waits::put_back`] or [`Waits::remove`] must

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::LinkId;
 use base::{
-    probe::{Flaw, flawed},
+    probe::{Flaw, Hook, flawed, reached},
     time::{Instant, Millis},
 };
 use data::{store::strong::Tables, tx::Wait};
@@ -124,6 +124,7 @@ impl Engine {
                 self.sessions.park(*link);
             }
         }
+        reached(Hook::WaitBegun);
         self.waits.add(job, wait, until, tables);
     }
 
@@ -145,6 +146,7 @@ impl Engine {
                 self.waits.put_back(job);
                 continue;
             }
+            reached(Hook::WaitEnded);
             self.waits.remove(job.owner(), turn.tables);
             match job {
                 Job::Own(link) => self.sessions.unpark(link, turn.now.mono),

@@ -4,7 +4,7 @@
 //! nothing else. The others have the faults of an ordinary seed, faults that are aimed at the steps
 //! of a change, or both.
 
-use super::{absences, plan::Plan, rolling, scans, schedule::Schedule, users, waits};
+use super::{absences, plan::Plan, queues, rolling, scans, schedule::Schedule, users, waits};
 use crate::{
     case::{
         Case, Command, Config, Dialect, Fault, FaultClass, FaultKind, Op, Step, VERSION, Way, When,
@@ -70,7 +70,8 @@ impl Case {
         if calm {
             workload.steps.iter_mut().for_each(|step| step.torn = None);
         }
-        Self { version: VERSION, why: String::new(), seed, config, workload, faults }
+        let queues = queues::draw(ordinary, &config, &faults);
+        Self { version: VERSION, why: String::new(), seed, config, workload, queues, faults }
     }
 }
 

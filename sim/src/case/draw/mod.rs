@@ -12,6 +12,7 @@ mod mixed;
 mod near;
 mod outages;
 mod plan;
+mod queues;
 mod rolling;
 mod scans;
 mod scenario;
@@ -76,7 +77,12 @@ impl Case {
         if let Some(operations) = size.operations {
             workload.thin_out(operations);
         }
-        Self { version: VERSION, why: String::new(), seed, config, workload, faults }
+        let mut queues = queues::draw(seed, &config, &faults);
+        queues.retain(|_| size.operations.is_none());
+        if may_be_absent && !queues.is_empty() {
+            queues::aim(seed, &config, &mut faults);
+        }
+        Self { version: VERSION, why: String::new(), seed, config, workload, queues, faults }
     }
 }
 

@@ -7,7 +7,7 @@
 
 use base::time::Millis;
 
-use super::{plan::Plan, style};
+use super::{plan::Plan, queues, style};
 use crate::{
     case::{Case, Op, When, Workload},
     chance::Chance,
@@ -49,6 +49,8 @@ impl Case {
         }
         if requests {
             case.change_requests(&mut chance);
+            case.queues.extend(queues::draw(seed, &case.config, &case.faults));
+            case.queues.sort_by_key(|visit| visit.at_ms);
         }
         case
     }
@@ -66,6 +68,10 @@ impl Case {
             step.at_ms = shifted(step.at_ms, self.config.start_ms);
         }
         near.workload.steps.sort_by_key(|step| step.at_ms);
+        for visit in &mut near.queues {
+            visit.at_ms = shifted(visit.at_ms, self.config.start_ms);
+        }
+        near.queues.sort_by_key(|visit| visit.at_ms);
         for fault in &mut near.faults {
             fault.for_ms = shifted(fault.for_ms, 1);
             match &mut fault.when {

@@ -18,6 +18,7 @@ use super::{
 use crate::store::{cursor::PageCursor, sequence::Pruned};
 use base::{
     buffer::OutBuf,
+    probe::{Mutant, planted},
     record::{Encoded, Version},
 };
 
@@ -115,7 +116,9 @@ impl Image {
             let rest = database.page(slot, self.cursor, |held| {
                 budget = budget.saturating_sub(held.bytes().len());
                 match (held.record(), tree_of(&held.record())) {
-                    (record, _) if record.version > self.version => {}
+                    (record, tree)
+                        if record.version > self.version
+                            && !(tree.is_some() && planted(Mutant::ImageSeesEdits)) => {}
                     (record, Some(number)) => self.trees.push_back(Unfolding::new(
                         db,
                         &record,

@@ -20,7 +20,7 @@ use crate::store::{
     },
 };
 use base::{
-    probe::{Flaw, flawed},
+    probe::{Flaw, Mutant, flawed, planted},
     record::{Db, Encoded, Record, Version},
 };
 
@@ -316,7 +316,8 @@ impl Tables {
                 Step::Edit(db, key, stamp, inverse) => {
                     let (key, steps) = (self.key(&key), Vec::from_iter(Steps(&inverse).iter()));
                     let found = self.find(db, key).expect("it was edited");
-                    self.edit((db, key), found, stamp, (steps.into_iter().rev(), 0));
+                    let steps = steps.into_iter().rev().filter(|_| !planted(Mutant::EditNotUndone));
+                    self.edit((db, key), found, stamp, (steps, 0));
                 }
                 Step::RestoreTree(db, bytes, tree) => {
                     let record = Encoded::at_start_of(&bytes).record();

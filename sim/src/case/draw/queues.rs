@@ -1,0 +1,149 @@
+//! Producers and consumers of queues.
+
+use crate::{
+    case::{Ask, Config, Fault, FaultKind, Leaving, Queue, Visit, When},
+    chance::Chance,
+};
+use base::probe::Hook;
+
+/// The percentage of seeds with queues.
+const PERCENT: u64 = 30;
+/// The queues of a case.
+const QUEUES: [&[Queue]; 6] = [
+    &[Queue::List],
+    &[Queue::List, Queue::OtherList],
+    &[Queue::List, Queue::OtherList],
+    &[Queue::List, Queue::OtherList, Queue::Sorted, Queue::Stream],
+    &[Queue::Sorted],
+    &[Queue::Stream],
+];
+/// Through links that take less at a time only short elements go.
+const WIDE_BYTES: usize = 1000;
+/// A long push has about so many bytes: more than a record holds, or than a leaf of a tree.
+const LONG_SIZES: [u64; 3] = [1800, 1800, 9000];
+
+/// The visits of a seed. Most seeds have none.
+pub(super) fn draw(seed: u64, config: &Config, faults: &[Fault]) -> Vec<Visit> {
+    let mut chance = Chance::new(seed, "queues", 0);
+    if !chance.percent(PERCENT) {
+        return Vec::new();
+    }
+    let room = config.window_bytes.min(config.limits.link_output);
+    let is_wide = room >= WIDE_BYTES && config.chop.is_none();
+    let mut style = Style {
+        queues: chance.pick(&QUEUES),
+        padding: chance.pick(if is_wide { &[0, 40, 200, 700] } else { &[0, 40] }),
+        long_size: if is_wide { chance.pick(&LONG_SIZES) } else { LONG_SIZES[0] },
+        long_left: chance.pick(&[0, 0, 1, 1, 3]),
+        chance,
+        config,
+        faults,
+    };
+    let (producers, consumers) = (style.chance.between(2, 16), style.chance.between(2, 16));
+    let mut visits: Vec<Visit> = (0..producers).map(|_| style.producer()).collect();
+    visits.extend((0..consumers).map(|_| style.consumer()));
+    visits.sort_by_key(|visit| visit.at_ms);
+    visits
+}
+
+/// Adds a fault that strikes just when a wait begins or ends, in some cases with queues.
+pub(super) fn aim(seed: u64, config: &Config, faults: &mut Vec<Fault>) {
+    let mut chance = Chance::new(seed, "queue faults", 0);
+    if config.nodes < 2 || !chance.percent(50) {
+        return;
+    }
+    let (hook, nth) = (chance.pick(&[Hook::WaitBegun, Hook::WaitEnded]), chance.between(1, 6));
+    let (for_ms, kills) = (chance.between(1, 3 * config.timing.silence.0), config.repairs());
+    let (step, which) = (chance.between(1, config.nodes as u64 - 1) as usize, chance.below(6));
+    // Only a leader reaches these hooks, and any node may lead.
+    for node in 0..config.nodes {
+        let other = (node + step) % config.nodes;
+        let kind = match which {
+            0 if kills => FaultKind::Kill { node },
+            1 if kills => FaultKind::Kill { node: other },
+            2 => FaultKind::Pause { node },
+            3 => FaultKind::Partition { a: node, b: other },
+            _ => FaultKind::Reset { a: node, b: other },
+        };
+        let when = When::OnNth { node, hook: hook.name().to_owned(), nth };
+        faults.push(Fault { when, for_ms, kind });
+    }
+}
+
+/// What the visits of a case have in common.
+struct Style<'a> {
+    queues: &'static [Queue],
+    padding: usize,
+    long_size: u64,
+    /// How many more pushes may be long.
+    long_left: u64,
+    chance: Chance,
+    config: &'a Config,
+    faults: &'a [Fault],
+}
+
+impl Style<'_> {
+    fn producer(&mut self) -> Visit {
+        let mut asks: Vec<Ask> = (0..self.chance.between(1, 3)).map(|_| self.push()).collect();
+        // It must not overtake those who wait already.
+        if self.chance.percent(20) {
+            let from = self.chance.pick(&[Queue::List, Queue::List, Queue::OtherList]);
+            asks.insert(self.chance.between(1, asks.len() as u64) as usize, Ask::Take { from });
+        }
+        if self.chance.percent(15) {
+            asks.push(self.wait());
+        }
+        self.visit(asks, 3)
+    }
+
+    fn consumer(&mut self) -> Visit {
+        let asks = (0..self.chance.pick(&[1, 1, 2, 4, 10])).map(|_| self.wait()).collect();
+        self.visit(asks, 30)
+    }
+
+    /// Half of them begin around a fault.
+    fn visit(&mut self, asks: Vec<Ask>, leaving_percent: u64) -> Visit {
+        let Self { chance, config, faults, .. } = self;
+        let mut at_ms = chance.between(config.start_ms, config.span_ms);
+        let near = faults.get(chance.below(2 * faults.len() as u64 + 1) as usize);
+        if let Some((begin_ms, fault)) = near.and_then(|fault| Some((fault.at_ms()?, fault))) {
+            let around_ms = chance.pick(&[4 * config.slowest_ms(), config.timing.silence.0]);
+            let edge_ms = begin_ms + chance.pick(&[0, 0, fault.for_ms]);
+            let moment_ms = (edge_ms + chance.below(2 * around_ms + 1)).saturating_sub(around_ms);
+            at_ms = moment_ms.clamp(config.start_ms, config.span_ms);
+        }
+        let leaves = chance.percent(leaving_percent).then(|| {
+            let most_ms = chance.pick(&[8 * config.slowest_ms(), 500, 2000]);
+            let how = chance.pick(&[Leaving::Close, Leaving::HalfClose, Leaving::Reset]);
+            (chance.between(0, most_ms), how)
+        });
+        Visit { at_ms, node: chance.below(config.nodes as u64) as usize, asks, leaves }
+    }
+
+    fn push(&mut self) -> Ask {
+        let (to, padding) = (self.chance.pick(self.queues), self.padding);
+        let is_long = self.long_left > 0 && self.chance.percent(20);
+        self.long_left -= u64::from(is_long);
+        let (padding, count) = if is_long {
+            (padding.max(40), self.long_size / padding.max(40) as u64 + 1)
+        } else {
+            (padding, self.chance.pick(&[1, 1, 1, 2, 3]))
+        };
+        Ask::Push { to, count, padding, multi: self.chance.percent(25) }
+    }
+
+    fn wait(&mut self) -> Ask {
+        let (first, request_ms) = (self.chance.pick(self.queues), self.config.timing.request.0);
+        let for_ms = self.chance.pick(&[0, 0, 0, 10, 300, request_ms, 3 * request_ms]);
+        let other = match first {
+            Queue::List => Queue::OtherList,
+            Queue::OtherList => Queue::List,
+            _ => return Ask::Pop { from: vec![first], for_ms },
+        };
+        match self.chance.below(4) {
+            0 => Ask::Move { from: first, for_ms },
+            1 => Ask::Pop { from: vec![other, first], for_ms },
+            _ => Ask::Pop { from: vec![first], for_ms },
+        }
+    }
+}

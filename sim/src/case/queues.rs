@@ -1,0 +1,121 @@
+//! The part of a workload that uses collections as queues: producers, and consumers that wait.
+
+use std::{fmt, ops::Not};
+
+use serde::{Deserialize, Serialize};
+
+/// The strong database of the queues. No other request of a case uses it.
+pub const QUEUE_DB: u8 = 3;
+
+/// One connection of a producer or a consumer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Visit {
+    pub at_ms: u64,
+    pub node: usize,
+    /// They are sent as pipelines, each of which ends with a request that waits.
+    pub asks: Vec<Ask>,
+    /// How long after `at_ms` the client leaves, whatever it waits for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leaves: Option<(u64, Leaving)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Leaving {
+    /// It closes the connection in order.
+    Close,
+    /// It closes its own side, and reads the replies that still come.
+    HalfClose,
+    Reset,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Queue {
+    List,
+    OtherList,
+    /// A sorted set, whose scores rise with each element.
+    Sorted,
+    /// A stream with one consumer group.
+    Stream,
+    /// The list to which BLMOVE moves. Nobody takes from it.
+    Moved,
+}
+
+/// A request. The simulator numbers the elements as it sends them. A timeout of 0 is none.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Ask {
+    /// BLMOVE from a list.
+    Move { from: Queue, for_ms: u64 },
+    /// BLPOP, BZPOPMIN or XREADGROUP. Several queues must be lists.
+    Pop { from: Vec<Queue>, for_ms: u64 },
+    /// RPUSH, ZADD or XADD of elements with so many bytes of padding.
+    Push {
+        to: Queue,
+        count: u64,
+        padding: usize,
+        /// A transaction with a command for each element.
+        #[serde(default, skip_serializing_if = "Not::not")]
+        multi: bool,
+    },
+    /// Reads all that no consumer has taken.
+    Rest { of: Queue },
+    /// LPOP, which does not wait.
+    Take { from: Queue },
+}
+
+impl Queue {
+    pub const ALL: [Self; 5] =
+        [Self::List, Self::OtherList, Self::Sorted, Self::Stream, Self::Moved];
+
+    pub const fn key(self) -> &'static str {
+        match self {
+            Self::List => "list",
+            Self::OtherList => "other",
+            Self::Sorted => "sorted",
+            Self::Stream => "stream",
+            Self::Moved => "moved",
+        }
+    }
+}
+
+impl Ask {
+    /// The queues that it waits for, and its timeout.
+    pub fn wait(&self) -> Option<(&[Queue], u64)> {
+        match self {
+            Self::Move { from, for_ms } => Some((std::slice::from_ref(from), *for_ms)),
+            Self::Pop { from, for_ms } => Some((from, *for_ms)),
+            Self::Push { .. } | Self::Rest { .. } | Self::Take { .. } => None,
+        }
+    }
+
+    /// The queues from which it may take an element.
+    pub fn sources(&self) -> &[Queue] {
+        match self {
+            Self::Take { from } => std::slice::from_ref(from),
+            _ => self.wait().map_or(&[], |(from, _)| from),
+        }
+    }
+
+    /// About how many bytes it adds to the log.
+    pub const fn size(&self) -> u64 {
+        match self {
+            Self::Push { count, padding, .. } => *count * (*padding as u64 + 20) + 100,
+            Self::Move { .. } | Self::Pop { .. } | Self::Rest { .. } | Self::Take { .. } => 100,
+        }
+    }
+}
+
+impl fmt::Display for Ask {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Move { from, for_ms } => write!(f, "move from {} ({for_ms} ms)", from.key()),
+            Self::Pop { from, for_ms } => {
+                let keys: Vec<&str> = from.iter().map(|queue| queue.key()).collect();
+                write!(f, "pop from {} ({for_ms} ms)", keys.join(" or "))
+            }
+            Self::Push { to, multi: true, .. } => write!(f, "push in MULTI to {}", to.key()),
+            Self::Push { to, .. } => write!(f, "push to {}", to.key()),
+            Self::Rest { of } => write!(f, "read the rest of {}", of.key()),
+            Self::Take { from } => write!(f, "take from {}", from.key()),
+        }
+    }
+}

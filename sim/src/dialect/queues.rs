@@ -1,0 +1,195 @@
+//! The commands of producers and consumers, in RESP.
+
+use std::ops::Range;
+
+use super::{IN_DOUBT, NO_REPLICAS, line, words};
+use crate::{
+    case::{Ask, Dialect, Queue},
+    oracle::queue::Answer,
+};
+
+const GROUP: &str = "workers";
+/// The errors for a consumer group that was never made, or is flushed.
+const NO_GROUP: [&str; 2] = ["NOGROUP ", "UNBLOCKED the stream key no longer exists"];
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Reply {
+    Error(String),
+    List(Vec<Self>),
+    Null,
+    Number(i64),
+    Text(String),
+}
+
+/// Appends the commands of a request that pushes these elements, if any. Returns how many commands they are.
+pub fn encode(ask: &Ask, elements: Range<u64>, out: &mut Vec<u8>) -> usize {
+    let seconds = |ms: u64| format!("{}.{:03}", ms / 1000, ms % 1000);
+    let lines = match ask {
+        Ask::Move { from, for_ms } => {
+            let (from, to) = (from.key(), Queue::Moved.key());
+            vec![format!("BLMOVE {from} {to} LEFT RIGHT {}", seconds(*for_ms))]
+        }
+        Ask::Pop { from, for_ms } => {
+            let keys = from.iter().map(|queue| queue.key()).collect::<Vec<_>>().join(" ");
+            match from[..] {
+                [Queue::Sorted] => vec![format!("BZPOPMIN {keys} {}", seconds(*for_ms))],
+                [Queue::Stream] => vec![
+                    format!("XGROUP CREATE {keys} {GROUP} 0 MKSTREAM"),
+                    format!("XREADGROUP GROUP {GROUP} c COUNT 1 BLOCK {for_ms} STREAMS {keys} >"),
+                ],
+                _ => vec![format!("BLPOP {keys} {}", seconds(*for_ms))],
+            }
+        }
+        Ask::Push { to, padding, multi, .. } => push(*to, elements, *padding, *multi),
+        Ask::Rest { of: of @ Queue::Sorted } => vec![format!("ZRANGE {} 0 -1", of.key())],
+        Ask::Rest { of: of @ Queue::Stream } => {
+            vec![format!("XPENDING {} {GROUP}", of.key()), format!("XRANGE {} - +", of.key())]
+        }
+        Ask::Rest { of } => vec![format!("LRANGE {} 0 -1", of.key())],
+        Ask::Take { from } => vec![format!("LPOP {}", from.key())],
+    };
+    for line in &lines {
+        words(Dialect::Resp, &line.split(' ').collect::<Vec<_>>(), out);
+    }
+    lines.len()
+}
+
+fn push(to: Queue, elements: Range<u64>, padding: usize, multi: bool) -> Vec<String> {
+    let start = match to {
+        Queue::Sorted => format!("ZADD {}", to.key()),
+        Queue::Stream => format!("XADD {} * job", to.key()),
+        _ => format!("RPUSH {}", to.key()),
+    };
+    let parts = elements.map(|number| match to {
+        Queue::Sorted => format!(" {number} {}", element(number, padding)),
+        _ => format!(" {}", element(number, padding)),
+    });
+    let parts: Vec<String> = parts.collect();
+    if !multi && (to != Queue::Stream || parts.len() == 1) {
+        return vec![start + &parts.concat()];
+    }
+    let each = parts.iter().map(|part| start.clone() + part);
+    ["MULTI".to_owned()].into_iter().chain(each).chain(["EXEC".to_owned()]).collect()
+}
+
+/// An element tells its number, and whether it is whole.
+fn element(number: u64, padding: usize) -> String {
+    let letter = char::from(b'a' + (number % 26) as u8);
+    format!("e{number}-{padding}-{}", letter.to_string().repeat(padding))
+}
+
+fn number(reply: &Reply) -> Option<u64> {
+    let Reply::Text(text) = reply else { return None };
+    let mut parts = text.strip_prefix('e')?.split('-');
+    let (number, padding) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
+    (padding < text.len() && *text == element(number, padding)).then_some(number)
+}
+
+/// The answer in the replies to so many commands, and their size. None if they are not complete.
+pub fn decode(ask: &Ask, commands: usize, bytes: &[u8]) -> Option<(Answer, usize)> {
+    let (replies, size) = several(bytes, commands)?;
+    let wrong = || Answer::Wrong(format!("{replies:?}"));
+    Some((answer(ask, &replies).unwrap_or_else(wrong), size))
+}
+
+fn answer(ask: &Ask, replies: &[Reply]) -> Option<Answer> {
+    let has_no_group = |error: &str| NO_GROUP.iter().any(|start| error.starts_with(start));
+    Some(match (ask, replies) {
+        (_, [.., Reply::Error(error)]) if error.starts_with(IN_DOUBT) => Answer::InDoubt,
+        (_, [.., Reply::Error(error)]) if error.starts_with(NO_REPLICAS) => Answer::Refused,
+        (Ask::Pop { .. }, [_, Reply::Error(error)]) if has_no_group(error) => Answer::Refused,
+        (Ask::Move { .. } | Ask::Pop { .. } | Ask::Take { .. }, [.., Reply::Null]) => Answer::Nil,
+        (Ask::Move { from, .. } | Ask::Take { from }, [one]) => Answer::Taken(*from, number(one)?),
+        (Ask::Pop { from, .. }, [.., Reply::List(parts)]) => taken(from, parts)?,
+        (Ask::Push { .. }, [Reply::Number(1..) | Reply::Text(_)]) => Answer::Done,
+        (Ask::Push { .. }, [_, queued @ .., Reply::List(each)]) => {
+            let is_done = |reply: &Reply| matches!(reply, Reply::Number(1..) | Reply::Text(_));
+            (each.len() == queued.len() && each.iter().all(is_done)).then_some(Answer::Done)?
+        }
+        (Ask::Rest { .. }, [Reply::List(all)]) => {
+            Answer::Rest(all.iter().map(number).collect::<Option<_>>()?)
+        }
+        // Nobody acknowledges an entry, so all that were delivered are pending.
+        (Ask::Rest { .. }, [pending, Reply::List(all)]) => {
+            let delivered = match pending {
+                Reply::Error(error) if has_no_group(error) => 0,
+                Reply::Error(error) if error.starts_with(NO_REPLICAS) => {
+                    return Some(Answer::Refused);
+                }
+                Reply::List(parts) if let [Reply::Number(count), ..] = parts[..] => count as usize,
+                _ => return None,
+            };
+            Answer::Rest(all.get(delivered..)?.iter().map(of_entry).collect::<Option<_>>()?)
+        }
+        _ => return None,
+    })
+}
+
+/// What BLPOP, BZPOPMIN or XREADGROUP has taken.
+fn taken(from: &[Queue], parts: &[Reply]) -> Option<Answer> {
+    let (key, number) = match parts {
+        [Reply::List(stream)] => match &stream[..] {
+            [Reply::Text(key), Reply::List(entries)] if entries.len() == 1 => {
+                (key, of_entry(&entries[0])?)
+            }
+            _ => return None,
+        },
+        [Reply::Text(key), element] | [Reply::Text(key), element, _] => (key, number(element)?),
+        _ => return None,
+    };
+    Some(Answer::Taken(*from.iter().find(|queue| queue.key() == key)?, number))
+}
+
+/// The element in an entry of a stream.
+fn of_entry(entry: &Reply) -> Option<u64> {
+    let Reply::List(parts) = entry else { return None };
+    let [_, Reply::List(fields)] = &parts[..] else { return None };
+    number(fields.get(1)?)
+}
+
+fn several(bytes: &[u8], count: usize) -> Option<(Vec<Reply>, usize)> {
+    let (mut replies, mut at) = (Vec::new(), 0);
+    for _ in 0..count {
+        let (reply, size) = one(&bytes[at..])?;
+        replies.push(reply);
+        at += size;
+    }
+    Some((replies, at))
+}
+
+fn one(bytes: &[u8]) -> Option<(Reply, usize)> {
+    let (head, size) = line(bytes, b"\r\n")?;
+    let rest = head.get(1..).unwrap_or_default();
+    Some(match (head.as_bytes().first(), rest.parse::<i64>()) {
+        (Some(b'$' | b'*'), Ok(-1)) => (Reply::Null, size),
+        (Some(b'$'), Ok(length @ 0..)) => {
+            let end = size + length as usize;
+            let text = String::from_utf8_lossy(&bytes.get(..end + 2)?[size..end]);
+            (Reply::Text(text.into_owned()), end + 2)
+        }
+        (Some(b'*'), Ok(count @ 0..)) => {
+            let (all, more) = several(&bytes[size..], count as usize)?;
+            (Reply::List(all), size + more)
+        }
+        (Some(b':'), Ok(number)) => (Reply::Number(number), size),
+        (Some(b'+'), _) => (Reply::Text(rest.to_owned()), size),
+        _ => (Reply::Error(rest.to_owned()), size),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reply_is_decoded_when_it_is_complete_and_its_element_whole() {
+        let ask = Ask::Pop { from: vec![Queue::List, Queue::OtherList], for_ms: 0 };
+        let bytes = b"*2\r\n$5\r\nother\r\n$7\r\ne1-2-bb\r\n";
+        (0..bytes.len()).for_each(|cut| assert_eq!(decode(&ask, 1, &bytes[..cut]), None));
+        assert_eq!(decode(&ask, 1, bytes), Some((Answer::Taken(Queue::OtherList, 1), bytes.len())));
+        for wrong in ["*2\r\n$5\r\nother\r\n$7\r\ne1-2-bc\r\n", "*2\r\n$1\r\nk\r\n$5\r\ne1-0-\r\n"]
+        {
+            assert!(matches!(decode(&ask, 1, wrong.as_bytes()), Some((Answer::Wrong(_), _))));
+        }
+    }
+}

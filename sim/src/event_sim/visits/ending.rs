@@ -1,0 +1,123 @@
+//! The end of a run with queues: those who still wait are fed, and what is left is read.
+
+use crate::{
+    case::{Ask, Op, QUEUE_DB, Queue, Visit},
+    event_sim::{World, ending::COMPARE_MS, net::Owner, queues::QueueClient},
+    history::{Entry, Outcome},
+    oracle::{
+        Failure, Kind,
+        queue::{self, Answer, Evidence, Request, waiters},
+    },
+};
+use data::store::strong::StrongDb;
+use node::{LinkId, Node};
+
+impl World<'_> {
+    /// Ends all visits and checks them. The cluster must have come to rest.
+    pub(in crate::event_sim) fn end_queues(&mut self) -> Result<(), Failure> {
+        if self.case.queues.is_empty() {
+            return Ok(());
+        }
+        let ended = self.feed_waiters().and_then(|()| self.read_rests());
+        self.false_claim.take().map_or(Ok(()), Err)?;
+        self.check_queues().and(ended)
+    }
+
+    /// Pushes to the empty queues that somebody waits for, until nobody waits. So a wait for a queue that is not empty
+    /// must end by itself, and so must all if there is no leader.
+    fn feed_waiters(&mut self) -> Result<(), Failure> {
+        let until_us = self.net.now_us + self.case.settle_ms() * 1000;
+        loop {
+            let open = self.open_requests();
+            let Some(first) = open.first() else { return Ok(()) };
+            if self.net.now_us > until_us {
+                let detail = format!("[{first}] does not end");
+                return Err(Failure::new(Kind::Liveness, waiters::ORACLE, &detail));
+            }
+            let waits: Option<Vec<&[Queue]>> =
+                open.iter().map(|it| Some(it.ask.wait()?.0)).collect();
+            if let Some((waits, (node, leader))) = waits.zip(self.leader()) {
+                let db = StrongDb::new(QUEUE_DB).expect("a strong database");
+                // A stream keeps what it has delivered.
+                let is_empty = |queue: &Queue| {
+                    *queue == Queue::Stream
+                        || leader.store().strong.get(db, queue.key().as_bytes()).is_none()
+                };
+                let hungry = waits.into_iter().filter(|from| from.iter().all(is_empty));
+                let push =
+                    |from: &[Queue]| Ask::Push { to: from[0], count: 1, padding: 0, multi: false };
+                self.visit_now(node, hungry.map(push).collect());
+            }
+            self.advance(COMPARE_MS + 2 * self.case.config.slowest_ms())?;
+        }
+    }
+
+    /// Reads each queue once, if there is a leader.
+    fn read_rests(&mut self) -> Result<(), Failure> {
+        let until_us = self.net.now_us + self.case.settle_ms() * 1000;
+        for of in Queue::ALL {
+            let (ask, first) = (Ask::Rest { of }, self.queues.requests.len());
+            let is_read = |it: &Request| matches!(it.answer, Answer::Rest(_) | Answer::Wrong(_));
+            let mut visit: Option<usize> = None;
+            while !self.queues.requests[first..].iter().any(is_read) {
+                let Some((node, _)) = self.leader() else { return Ok(()) };
+                if self.net.now_us > until_us {
+                    let detail = format!("n{node} leads, but nobody can {ask}");
+                    return Err(Failure::new(Kind::Liveness, "service", &detail));
+                }
+                if visit.is_none_or(|visit| self.queues.clients[visit].end.is_none()) {
+                    visit = self.visit_now(node, vec![ask.clone()]);
+                }
+                self.advance(4 * self.case.config.slowest_ms() + 1)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn visit_now(&mut self, node: usize, asks: Vec<Ask>) -> Option<usize> {
+        let visit = Visit { at_ms: self.net.now_us / 1000, node, asks, leaves: None };
+        (!visit.asks.is_empty()).then(|| self.plan_visit(&visit))
+    }
+
+    fn leader(&self) -> Option<(usize, &Node)> {
+        self.members().find(|(_, node)| node.raft().leads().is_some()).filter(|_| self.is_led())
+    }
+
+    /// The requests without a reply whose connection a node still has, even if their client has left.
+    fn open_requests(&self) -> Vec<&Request> {
+        let is_held = |client: &&QueueClient| match self.net.ends[client.node_end].owner {
+            Owner::Node { node, link } => self.hosts[node].holds(LinkId(link), client.node_end),
+            _ => false,
+        };
+        let clients = self.queues.clients.iter().filter(|client| !client.open.is_empty());
+        let open = clients.filter(is_held).flat_map(|client| &client.open);
+        open.map(|(at, _)| &self.queues.requests[*at]).collect()
+    }
+
+    /// Checks what producers and consumers have seen so far.
+    pub(in crate::event_sim) fn check_queues(&self) -> Result<(), Failure> {
+        let is_write = |entry: &&Entry| {
+            entry.db == 0 && matches!(entry.op, Op::Set { .. }) && entry.outcome == Outcome::Done
+        };
+        let writes = self.history.iter().filter(is_write);
+        let writes = writes.filter_map(|entry| Some((entry.node, entry.start_us..entry.end_us?)));
+        let flushes = self.history.iter().filter(|entry| entry.op == Op::FlushAll);
+        let flushed_us = flushes
+            .map(|flush| {
+                flush.end_us.filter(|_| flush.outcome == Outcome::Done).unwrap_or(u64::MAX)
+            })
+            .max();
+        let requests = &self.queues.requests;
+        let evidence = &Evidence {
+            requests,
+            writes: writes.collect(),
+            since_us: flushed_us.max(self.disaster_loss.last_start_us()).unwrap_or(0),
+            stirs_us: &self.queues.stirs_us,
+        };
+        waiters::check(evidence, &queue::check(evidence)?)?;
+        match self.case.served_from_ms().filter(|_| flushed_us.is_none()) {
+            Some(from_ms) => waiters::check_service(requests, &self.stops(), from_ms * 1000),
+            None => Ok(()),
+        }
+    }
+}
