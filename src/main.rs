@@ -111,6 +111,7 @@ use mimalloc::MiMalloc;
 static ALLOCATOR: MiMalloc = MiMalloc;
 
 fn main() -> ExitCode {
+    os::avoid_huge_pages();
     match cli::run() {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {

@@ -49,6 +49,9 @@ pub struct Recovering {
     pub took: Duration,
 }
 
+/// A recovery of so many bytes uses huge pages. It is faster with them, and so is every later access to what it loads.
+const HUGE_PAGES_FROM: u64 = 64 << 20;
+
 /// An open directory and its log.
 pub(super) struct Data {
     pub(super) directory: Directory,
@@ -130,7 +133,13 @@ pub(super) fn open(
     }
     let started = Instant::now();
     let mut replay = |entry: Entry<'_>| node.recover(entry);
-    let mut progress = |progress| note(Recovering { progress, took: started.elapsed() });
+    let mut huge_pages = Some(super::memory::allow_huge_pages);
+    let mut progress = |progress: Progress| {
+        if let Some(allow) = huge_pages.take_if(|_| progress.bytes_total >= HUGE_PAGES_FROM) {
+            allow();
+        }
+        note(Recovering { progress, took: started.elapsed() })
+    };
     let (everysec, disaster) = (options.fsync == Fsync::EverySec, options.disaster_start);
     let run_info =
         RunInfo { everysec, boot: boot_id(), disaster, seen: LogEnd::recall(directory.path()) };

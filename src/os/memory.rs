@@ -1,19 +1,48 @@
 //! Memory and processor time of this process, where the system tells them.
 
-use std::fs;
+use std::{fs, hint::black_box};
 
 use super::cgroup;
 
+/// A block that the allocator takes from its reserve and returns to it at once.
+const UNPOOLED_SIZE: usize = 1 << 20;
+
 /// Keeps new memory out of transparent huge pages, unless the allocator's variable decides that. The first access to
 /// one takes milliseconds in a virtual machine, or where the system must compact its memory, and nobody is served
-/// meanwhile.
+/// meanwhile. And all of it is resident, however little is used.
 pub fn avoid_huge_pages() {
+    set_huge_pages(false);
+}
+
+/// Takes that back.
+pub(super) fn allow_huge_pages() {
+    set_huge_pages(true);
+}
+
+#[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
+fn set_huge_pages(are_allowed: bool) {
     #[cfg(target_os = "linux")]
-    if std::env::var_os("MIMALLOC_ALLOW_THP").is_none()
-        && let Err(error) = rustix::thread::disable_transparent_huge_pages(true)
+    if is_free_to_choose()
+        && let Err(error) = rustix::thread::disable_transparent_huge_pages(!are_allowed)
     {
-        tracing::debug!("can't switch off transparent huge pages: {error}");
+        tracing::debug!("can't switch transparent huge pages: {error}");
     }
+}
+
+/// Whether neither the allocator's variable nor the parent process has decided about huge pages.
+#[cfg(target_os = "linux")]
+fn is_free_to_choose() -> bool {
+    static IS_FREE: std::sync::OnceLock<bool> = std::sync::OnceLock::new();
+    *IS_FREE.get_or_init(|| {
+        std::env::var_os("MIMALLOC_ALLOW_THP").is_none()
+            && rustix::thread::transparent_huge_pages_are_disabled() != Ok(true)
+    })
+}
+
+/// Lets the allocator return to the system what has been free for a while. It looks for that only when a block goes
+/// back to its reserve, so a node that has become idle would keep the memory of deleted keys and of old copies.
+pub(super) fn give_back() {
+    drop(black_box(Vec::<u8>::with_capacity(UNPOOLED_SIZE)));
 }
 
 /// Resident bytes now, and at most so far.

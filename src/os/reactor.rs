@@ -206,7 +206,7 @@ impl Reactor {
 
     /// Serves until it is stopped, and clients and peers have got what they wait for.
     pub fn run(mut self) -> Result<(), NodeError> {
-        // Not before: a recovery is faster with them, and so is every later access to what it has loaded.
+        // A long recovery has allowed them.
         memory::avoid_huge_pages();
         self.node.set_cpu_clock(clock::cpu_micros);
         let mut events = Events::with_capacity(EVENTS_MAX);
@@ -309,6 +309,7 @@ impl Reactor {
             self.disk.measure(&mut measured);
             self.node.handle_measured(now, measured);
             self.measure_at = now.mono + MEASURE_EVERY;
+            memory::give_back();
             if let Some(service) = &mut self.service {
                 service.tick(now.mono, self.node.settings());
             }
