@@ -10,8 +10,6 @@
 
 use std::ops::Range;
 
-use smallvec::SmallVec;
-
 use super::{
     tree::{Pruned, Tree},
     view::Sequence,
@@ -21,10 +19,12 @@ const PUSH: u8 = 0;
 const INSERT: u8 = 1;
 const REPLACE: u8 = 2;
 const REMOVE: u8 = 3;
+/// Bytes that are enough for the edit of a usual command.
+const USUAL_SIZE: usize = 256;
 
 /// Steps that a command puts together. An element is given in parts, which are joined.
 #[derive(Clone, Debug, Default)]
-pub struct Edit(SmallVec<[u8; 256]>);
+pub struct Edit(Vec<u8>);
 
 /// Encoded steps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -48,9 +48,10 @@ pub struct Effect {
 }
 
 impl Edit {
+    #[inline]
     #[must_use]
     pub fn new() -> Self {
-        Self::default()
+        Self(Vec::with_capacity(USUAL_SIZE))
     }
 
     #[must_use]
@@ -67,50 +68,61 @@ impl Edit {
         Steps(&self.0)
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn push(&mut self, parts: &[&[u8]]) {
         self.0.push(PUSH);
-        self.element(parts);
+        write_element(parts, &mut self.0);
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn insert(&mut self, at: usize, parts: &[&[u8]]) {
-        self.begin(INSERT, at);
-        self.element(parts);
+        write_start(INSERT, at, &mut self.0);
+        write_element(parts, &mut self.0);
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn replace(&mut self, at: usize, parts: &[&[u8]]) {
-        self.begin(REPLACE, at);
-        self.element(parts);
+        write_start(REPLACE, at, &mut self.0);
+        write_element(parts, &mut self.0);
     }
 
     /// An empty range adds no step.
     #[inline]
     pub fn remove(&mut self, some: Range<usize>) {
         if !some.is_empty() {
-            self.begin(REMOVE, some.start);
-            push_varint(some.len() as u64, &mut self.0);
+            write_removal(some, &mut self.0);
         }
     }
+}
 
-    #[inline]
-    fn begin(&mut self, kind: u8, at: usize) {
-        self.0.push(kind);
-        push_varint(at as u64, &mut self.0);
-    }
+#[inline(always)]
+fn write_start(kind: u8, at: usize, out: &mut Vec<u8>) {
+    out.push(kind);
+    write_varint(at as u64, |byte| out.push(byte));
+}
 
-    #[inline]
-    fn element(&mut self, parts: &[&[u8]]) {
-        push_varint(parts.iter().map(|part| part.len() as u64).sum(), &mut self.0);
-        parts.iter().for_each(|part| self.0.extend_from_slice(part));
+#[inline(always)]
+fn write_element(parts: &[&[u8]], out: &mut Vec<u8>) {
+    write_varint(parts.iter().map(|part| part.len() as u64).sum(), |byte| out.push(byte));
+    for part in parts {
+        out.extend_from_slice(part);
     }
+}
+
+#[inline(always)]
+fn write_removal(some: Range<usize>, out: &mut Vec<u8>) {
+    write_start(REMOVE, some.start, out);
+    write_varint(some.len() as u64, |byte| out.push(byte));
 }
 
 impl<'a> Steps<'a> {
     /// It ends before a step that can't be read.
+    #[inline(always)]
     pub fn iter(mut self) -> impl Iterator<Item = Step<'a>> {
-        std::iter::from_fn(move || self.pop())
+        std::iter::from_fn(
+            #[inline(always)]
+            move || self.pop(),
+        )
     }
 
     #[must_use]
@@ -138,9 +150,11 @@ impl<'a> Steps<'a> {
 
     #[inline(always)]
     fn pop(&mut self) -> Option<Step<'a>> {
-        let number = |bytes| {
-            split_varint(bytes).and_then(|(n, rest)| Some((usize::try_from(n).ok()?, rest)))
-        };
+        #[inline(always)]
+        fn number(bytes: &[u8]) -> Option<(usize, &[u8])> {
+            let (number, rest) = split_varint(bytes)?;
+            Some((usize::try_from(number).ok()?, rest))
+        }
         let (kind, rest) = self.0.split_first()?;
         let (at, rest) = if *kind == PUSH { (0, rest) } else { number(rest)? };
         let (size, rest) = number(rest)?;
@@ -169,31 +183,30 @@ impl Step<'_> {
         }
     }
 
-    /// Adds the steps that take this one back, if they are applied in reverse order.
+    /// Appends the encoded steps that take this one back, if they are applied in reverse order.
     #[inline]
-    pub fn invert(&self, before: Sequence<'_>, inverse: &mut Edit) {
-        match self {
-            Self::Insert(at, _) => inverse.remove(*at..at + 1),
-            Self::Push(_) => inverse.remove(before.len()..before.len() + 1),
-            Self::Remove(some) => {
-                before.range(some.clone()).for_each(|old| inverse.insert(some.start, &[old]))
-            }
-            Self::Replace(at, _) => inverse.replace(*at, &[before.get(*at).unwrap_or_default()]),
+    pub fn invert(&self, before: Sequence<'_>, out: &mut Vec<u8>) {
+        let (kind, at, count) = match self {
+            Self::Insert(at, _) => return write_removal(*at..at + 1, out),
+            Self::Push(_) => return write_removal(before.len()..before.len() + 1, out),
+            Self::Remove(some) => (INSERT, some.start, some.len()),
+            Self::Replace(at, _) => (REPLACE, *at, 1),
+        };
+        for old in before.range(at..at + count) {
+            write_start(kind, at, out);
+            write_element(&[old], out);
         }
     }
 }
 
-/// Appends a number in as few bytes as it needs.
+/// Writes a number in as few bytes as it needs.
 #[inline(always)]
-pub fn push_varint<const N: usize>(mut number: u64, out: &mut SmallVec<[u8; N]>)
-where
-    [u8; N]: smallvec::Array<Item = u8>,
-{
+pub fn write_varint(mut number: u64, mut push: impl FnMut(u8)) {
     while number >= 0x80 {
-        out.push(number as u8 | 0x80);
+        push(number as u8 | 0x80);
         number >>= 7;
     }
-    out.push(number as u8);
+    push(number as u8);
 }
 
 /// Takes such a number off the start of `bytes`.

@@ -6,16 +6,20 @@
 //! | module | what it owns |
 //! |---|---|
 //! | `pack` | a few elements in one run of bytes: a small collection in its key's record, or a leaf of a tree |
-//! | `tree` | any number of elements, in packs that are copied on write |
+//! | `leaf` | a pack with room to grow, which is copied on write |
+//! | `tree` | any number of elements, in leaves |
+//! | `search` | finding a place among elements that are in order |
 //! | `edit` | changes of a sequence, and their encoding |
 //! | `view` | reading either form |
 
 mod edit;
+mod leaf;
 mod pack;
+mod search;
 mod tree;
 mod view;
 
-pub use edit::{Edit, Effect, Step, Steps, push_varint, split_varint};
+pub use edit::{Edit, Effect, Step, Steps, split_varint, write_varint};
 pub use pack::Pack;
 pub use tree::{Pruned, Tree};
 pub use view::{Elements, Sequence};

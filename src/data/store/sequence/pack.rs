@@ -9,6 +9,8 @@
 
 use std::ops::Range;
 
+use super::search::{Probe, bisect, prefix};
+
 /// Bytes that a pack needs for an element besides its own.
 pub(super) const ELEMENT_COST: usize = 2;
 
@@ -58,23 +60,20 @@ impl<'a> Pack<'a> {
     /// If there is no such element.
     #[inline(always)]
     pub(super) fn get(self, at: usize) -> &'a [u8] {
-        &self.data[self.span(at..at + 1)]
+        let start = at.checked_sub(1).map_or(0, |before| number(self.starts[before]));
+        let end = if at + 1 < self.len() { number(self.starts[at]) } else { self.data.len() };
+        &self.data[start..end]
     }
 
     /// How many elements are less than `probe`, if all are in order.
-    #[inline]
-    pub(super) fn rank_of(self, probe: &[u8]) -> usize {
-        let (mut low, mut high, wanted) = (0, self.len(), prefix(probe));
-        while low < high {
-            let middle = low.midpoint(high);
-            let (element, own) = (self.get(middle), prefix(self.get(middle)));
-            if own < wanted || (own == wanted && element < probe) {
-                low = middle + 1;
-            } else {
-                high = middle;
-            }
-        }
-        low
+    pub(super) fn rank_of(self, probe: Probe<'_>) -> usize {
+        bisect(0..self.len(), |at| self.is_less(at, probe))
+    }
+
+    #[inline(always)]
+    pub(super) fn is_less(self, at: usize, probe: Probe<'_>) -> bool {
+        let element = self.get(at);
+        probe.is_above(prefix(element), || element)
     }
 
     /// Where the bytes of some elements are.
@@ -93,22 +92,13 @@ impl<'a> Pack<'a> {
     }
 }
 
-/// The first bytes of an element as a number. A lower one belongs to a lower element.
-#[inline(always)]
-pub(super) fn prefix(element: &[u8]) -> u64 {
-    element.first_chunk().map_or_else(
-        || element.iter().zip((0..8).rev()).map(|(byte, at)| u64::from(*byte) << (8 * at)).sum(),
-        |first| u64::from_be_bytes(*first),
-    )
-}
-
-/// Puts an element at a rank. It must leave each element's start below 64 KiB.
-pub(super) fn insert(bytes: &mut Vec<u8>, at: usize, element: &[u8]) {
-    let (old, size) = (bytes.len(), element.len());
-    let (len, start) = (Pack::of(bytes).len(), Pack::of(bytes).start(at));
+/// Puts an element at a rank. `bytes` are a pack, and just the room for it. Each start must stay below 64 KiB.
+#[inline]
+pub(super) fn insert(bytes: &mut [u8], at: usize, element: &[u8]) {
+    let (old, size) = (bytes.len() - element.len() - ELEMENT_COST, element.len());
+    let (len, start) = (Pack::of(&bytes[..old]).len(), Pack::of(&bytes[..old]).start(at));
     // Where the start of the next element is noted. That of the last one is not.
     let noted = old - ELEMENT_COST * (len - at.saturating_sub(1));
-    bytes.resize(old + size + ELEMENT_COST, 0);
     bytes.copy_within(noted..old, noted + size + ELEMENT_COST);
     bytes.copy_within(start..noted, start + size);
     bytes[start..][..size].copy_from_slice(element);
@@ -117,21 +107,23 @@ pub(super) fn insert(bytes: &mut Vec<u8>, at: usize, element: &[u8]) {
     shift(&mut starts[usize::from(at > 0)..], size as u16, len + 1);
 }
 
-/// Takes out some elements.
-pub(super) fn remove(bytes: &mut Vec<u8>, some: Range<usize>) {
+/// Takes out some elements. Returns how many bytes at the end are then no longer part of the pack.
+#[inline]
+pub(super) fn remove(bytes: &mut [u8], some: Range<usize>) -> usize {
     let (old, pack) = (bytes.len(), Pack::of(bytes));
     let (len, span, data) = (pack.len(), pack.span(some.clone()), pack.data.len());
     if some.len() == len {
-        return bytes.clear();
+        return old;
     }
     // The new first element needs no start, so its start goes in place of that of the old one.
     let noted = data + ELEMENT_COST * some.start.saturating_sub(1);
     let after = noted + ELEMENT_COST * some.len();
     bytes.copy_within(span.end..noted, span.start);
     bytes.copy_within(after..old, noted - span.len());
-    bytes.truncate(old - span.len() - ELEMENT_COST * some.len());
-    let (starts, _) = bytes[noted - span.len()..].as_chunks_mut();
+    let lost = span.len() + ELEMENT_COST * some.len();
+    let (starts, _) = bytes[noted - span.len()..old - lost].as_chunks_mut();
     shift(starts, (span.len() as u16).wrapping_neg(), len - some.len());
+    lost
 }
 
 /// Moves these starts, and writes the number of elements that ends them.
@@ -144,17 +136,19 @@ fn shift(starts: &mut [[u8; 2]], by: u16, len: usize) {
     *count = (len as u16).to_le_bytes();
 }
 
-/// A new pack of some elements of each of these.
-pub(super) fn joined(parts: &[(Pack<'_>, Range<usize>)]) -> Vec<u8> {
+/// Fills `out` with a pack of some elements of each of these. It has just the room for that.
+pub(super) fn join(parts: &[(Pack<'_>, Range<usize>)], out: &mut [u8]) {
     let len: usize = parts.iter().map(|(_, some)| some.len()).sum();
-    let size: usize = parts.iter().map(|(pack, some)| pack.span(some.clone()).len()).sum();
-    let mut bytes = Vec::with_capacity(size + ELEMENT_COST * len);
-    parts.iter().for_each(|(pack, some)| bytes.extend(&pack.data[pack.span(some.clone())]));
-    let sizes = parts.iter().flat_map(|(pack, some)| some.clone().map(|at| pack.get(at).len()));
-    let mut start = 0;
-    for (at, size) in sizes.enumerate() {
-        start += size;
-        bytes.extend((if at + 1 == len { len } else { start } as u16).to_le_bytes());
+    let (data, ends) = out.split_at_mut(out.len() - ELEMENT_COST * len);
+    let (ends, mut filled, mut count) = (ends.as_chunks_mut().0, 0, 0);
+    for (pack, some) in parts {
+        let span = pack.span(some.clone());
+        data[filled..][..span.len()].copy_from_slice(&pack.data[span.clone()]);
+        for (end, at) in ends[count..].iter_mut().zip(some.clone()) {
+            *end = ((filled + pack.start(at + 1) - span.start) as u16).to_le_bytes();
+        }
+        (filled, count) = (filled + span.len(), count + some.len());
     }
-    bytes
+    // The end of the last element is not noted.
+    shift(&mut ends[len.saturating_sub(1)..], 0, len);
 }

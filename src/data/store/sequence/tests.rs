@@ -57,7 +57,7 @@ fn edits_and_their_inverses_do_what_a_vector_does_and_leave_copies_alone() {
         let (mut rng, mut model) = (Rng::new(seed), Vec::new());
         let (mut tree, mut pruned) = (Tree::default(), Pruned::default());
         for _ in 0..60 {
-            let (copy, before, mut inverse) = (tree.clone(), model.clone(), Edit::new());
+            let (copy, before, mut inverse) = (tree.clone(), model.clone(), Vec::new());
             for _ in 0..20 {
                 let edit = drawn(&mut rng, &mut model, sizes);
                 assert!(
@@ -74,7 +74,7 @@ fn edits_and_their_inverses_do_what_a_vector_does_and_leave_copies_alone() {
             }
             pruned.free_some();
             assert_same(&tree, &model);
-            let (mut undone, steps) = (tree.clone(), Vec::from_iter(inverse.steps().iter()));
+            let (mut undone, steps) = (tree.clone(), Vec::from_iter(Steps(&inverse).iter()));
             steps.into_iter().rev().for_each(|step| step.apply(&mut undone, &mut pruned));
             assert_same(&undone, &before);
             assert_same(&copy, &before);
@@ -96,6 +96,42 @@ fn elements_in_order_are_found_also_if_they_begin_alike() {
         model.insert(rank, probe);
     }
     assert_same(&tree, &model);
+}
+
+#[test]
+fn a_wrong_guess_changes_no_rank() {
+    let spreads: [fn(u64) -> u64; 4] =
+        [|bits| bits, |bits| bits >> (bits % 64), |bits| !(bits >> (bits % 64)), |bits| bits % 50];
+    for spread in spreads {
+        let (mut rng, mut model, mut tree) = (Rng::new(1), Vec::new(), Tree::default());
+        for _ in 0..5000 {
+            let mut probe = spread(rng.bits()).to_be_bytes().to_vec();
+            probe.resize(1 + rng.below(100) as usize, 7);
+            let rank = model.partition_point(|element| *element < probe);
+            assert_eq!(Sequence::Tree(&tree).rank_of(&probe), rank);
+            Step::Insert(rank, &probe).apply(&mut tree, &mut Pruned::default());
+            model.insert(rank, probe);
+        }
+        assert_same(&tree, &model);
+    }
+}
+
+#[test]
+fn a_tree_allocates_little_more_than_its_elements_need() {
+    // The size of an element, where it goes, and the most that may be allocated for 100 bytes.
+    type Place = fn(&mut Rng, usize) -> usize;
+    let (front, back): (Place, Place) = (|_, _| 0, |_, len| len);
+    let anywhere: Place = |rng, len| rng.below(len as u64 + 1) as usize;
+    for (size, place, most) in
+        [(15, front, 102), (15, back, 102), (2100, back, 125), (30, anywhere, 113)]
+    {
+        let (mut rng, mut tree) = (Rng::new(1), Tree::default());
+        while tree.size() < 2_000_000 {
+            let at = place(&mut rng, tree.len());
+            Step::Insert(at, &vec![7; size]).apply(&mut tree, &mut Pruned::default());
+        }
+        assert!(100 * tree.memory() <= most * tree.size(), "{size}: {}", tree.memory());
+    }
 }
 
 #[test]

@@ -1,26 +1,31 @@
 //! A B-tree of packs that counts its elements.
 //!
-//! A copy shares all nodes but the root, and whoever changes a shared node copies it first. So an image or an undo step
+//! A copy shares all nodes, and whoever changes a shared node copies it first. So an image or an undo step
 //! keeps a collection of any size for the cost of a few nodes. No change moves more than the nodes on one or two paths,
 //! and whole subtrees that are removed are left to the caller, who frees them bit by bit.
 
 use std::{ops::Range, sync::Arc};
 
-use super::pack::{self, ELEMENT_COST, Pack, prefix};
+use super::{
+    leaf::{LEAF_SIZE, Leaf},
+    pack::{ELEMENT_COST, Pack},
+    search::{Probe, prefix},
+};
 
-/// Bytes at which a leaf is split. An element that is larger has a leaf of its own.
-const LEAF_SIZE: usize = 4096;
 const CHILDREN_MAX: usize = 32;
 /// A node is merged with a neighbour once it has less than one part in so many of what it can hold.
 const SPARSE_PART: usize = 4;
-/// A leaf that grows gets room for one part in so many more.
+/// A merged node has room for one part in so many more.
 const SPARE_PART: usize = 8;
+/// A search begins with so many children around its guess.
+const GUESSED_CHILDREN: usize = 3;
 /// Nodes that are freed at a time: a fraction of a millisecond of work.
 const FREED_MIN: usize = 512;
 
 #[derive(Clone, Debug, Default)]
 pub struct Tree {
     root: Node,
+    len: usize,
     /// Bytes of all leaves.
     size: usize,
 }
@@ -28,8 +33,8 @@ pub struct Tree {
 /// All leaves have the same depth. Only the root can be empty.
 #[derive(Clone, Debug)]
 enum Node {
-    Branch(Vec<Child>),
-    Leaf(Vec<u8>),
+    Branch(Arc<Vec<Child>>),
+    Leaf(Leaf),
 }
 
 #[derive(Clone, Debug)]
@@ -38,16 +43,16 @@ struct Child {
     end: usize,
     /// That of its first element.
     prefix: u64,
-    node: Arc<Node>,
+    node: Node,
 }
 
 /// Nodes that their trees no longer need.
 #[derive(Clone, Debug, Default)]
-pub struct Pruned(Vec<Arc<Node>>);
+pub struct Pruned(Vec<Node>);
 
 impl Default for Node {
     fn default() -> Self {
-        Self::Leaf(Vec::new())
+        Self::Leaf(Leaf::default())
     }
 }
 
@@ -55,13 +60,13 @@ impl Default for Node {
 impl Tree {
     #[inline]
     #[must_use]
-    pub fn len(&self) -> usize {
-        self.root.len()
+    pub const fn len(&self) -> usize {
+        self.len
     }
 
     #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
+    pub const fn is_empty(&self) -> bool {
+        self.len == 0
     }
 
     /// Bytes of its elements, as if they were in one pack.
@@ -73,7 +78,7 @@ impl Tree {
     /// Its elements, if they are one pack.
     #[must_use]
     pub fn as_pack(&self) -> Option<&[u8]> {
-        if let Node::Leaf(bytes) = &self.root { Some(bytes) } else { None }
+        if let Node::Leaf(leaf) = &self.root { Some(leaf.bytes()) } else { None }
     }
 
     /// The leaf that has a rank, and the rank of its first element.
@@ -82,7 +87,7 @@ impl Tree {
         let (mut node, mut first) = (&self.root, 0);
         loop {
             match node {
-                Node::Leaf(bytes) => return (Pack::of(bytes), first),
+                Node::Leaf(leaf) => return (leaf.pack(), first),
                 Node::Branch(children) => {
                     let at = holder(children, rank - first);
                     (node, first) = (&children[at].node, first + start(children, at));
@@ -91,29 +96,52 @@ impl Tree {
         }
     }
 
-    /// The last leaf that begins with something less than `probe`, or else the first one.
-    #[inline]
-    pub(super) fn leaf_before(&self, probe: &[u8]) -> (Pack<'_>, usize) {
-        let (mut node, mut first, wanted) = (&self.root, 0, prefix(probe));
-        let is_less = |child: &Child| {
-            child.prefix < wanted || (child.prefix == wanted && child.node.first() < probe)
-        };
+    /// The last leaf that begins with something less than `probe`, or else the first one; the rank of its first
+    /// element; and how many of its elements are less.
+    pub(super) fn seek(&self, probe: Probe<'_>) -> ((Pack<'_>, usize), usize) {
+        let (mut node, mut ranks, mut prefixes) = (&self.root, 0..self.len(), 0..u64::MAX);
         loop {
-            match node {
-                Node::Leaf(bytes) => return (Pack::of(bytes), first),
-                Node::Branch(children) => {
-                    let at = children[1..].partition_point(is_less);
-                    (node, first) = (&children[at].node, first + start(children, at));
+            let guess = probe.guess(&prefixes);
+            let children = match node {
+                Node::Branch(children) => &children[..],
+                Node::Leaf(leaf) => {
+                    let own = leaf.rank_of(probe, (guess, ranks.len()));
+                    return ((leaf.pack(), ranks.start), own);
                 }
+            };
+            let later = &children[1..];
+            let at = guess.count(
+                later.len(),
+                GUESSED_CHILDREN,
+                #[inline(always)]
+                |at| probe.is_above(later[at].prefix, || later[at].node.first()),
+            );
+            node = &children[at].node;
+            ranks = ranks.start + start(children, at)..ranks.start + children[at].end;
+            prefixes = children[at].prefix..later.get(at).map_or(prefixes.end, |next| next.prefix);
+        }
+    }
+
+    /// Bytes that its leaves and their places in branches have allocated.
+    #[cfg(test)]
+    pub(super) fn memory(&self) -> usize {
+        fn of(node: &Node) -> usize {
+            match node {
+                Node::Branch(children) => {
+                    children.capacity() * size_of::<Child>()
+                        + children.iter().map(|child| of(&child.node)).sum::<usize>()
+                }
+                Node::Leaf(leaf) => leaf.memory(),
             }
         }
+        of(&self.root)
     }
 
     /// # Panics
     /// If a count, a size or a prefix is wrong, or the tree is not balanced.
     pub fn check(&self) {
         self.root.depth();
-        assert_eq!(self.size, self.root.size());
+        assert_eq!((self.len, self.size), (self.root.len(), self.root.size()));
     }
 }
 
@@ -121,22 +149,23 @@ impl Tree {
 impl Tree {
     /// Replaces all elements by those of a pack, and keeps its memory.
     pub fn load(&mut self, pack: &[u8]) {
-        match &mut self.root {
-            Node::Leaf(bytes) => pack.clone_into(bytes),
-            Node::Branch(_) => self.root = Node::Leaf(pack.to_vec()),
+        if matches!(self.root, Node::Branch(_)) {
+            self.root = Node::default();
         }
-        self.size = pack.len();
+        if let Node::Leaf(leaf) = &mut self.root {
+            leaf.load(pack);
+        }
+        (self.len, self.size) = (Pack::of(pack).len(), pack.len());
     }
 
+    #[inline]
     pub(super) fn insert(&mut self, at: usize, element: &[u8]) {
         let is_at_an_end = at == 0 || at == self.len();
-        self.size += element.len() + ELEMENT_COST;
+        (self.len, self.size) = (self.len + 1, self.size + element.len() + ELEMENT_COST);
         let more = self.root.insert(at, element, is_at_an_end);
         if !more.is_empty() {
             let all = [std::mem::take(&mut self.root)].into_iter().chain(more);
-            let mut children: Vec<_> = all.map(Child::of).collect();
-            recount(&mut children);
-            self.root = Node::Branch(children);
+            self.root = Node::branch(all.map(Child::of).collect());
         }
     }
 
@@ -148,29 +177,34 @@ impl Tree {
     }
 
     pub(super) fn remove(&mut self, some: Range<usize>, pruned: &mut Pruned) {
+        self.len -= some.len();
         self.size -= self.root.remove(some, pruned);
-        while let Node::Branch(children) = &mut self.root
+        while let Node::Branch(children) = &self.root
             && children.len() <= 1
         {
-            self.root =
-                children.pop().map(|only| Arc::unwrap_or_clone(only.node)).unwrap_or_default();
+            self.root = children.first().map(|only| only.node.clone()).unwrap_or_default();
         }
     }
 }
 
 impl Node {
+    fn branch(mut children: Vec<Child>) -> Self {
+        recount(&mut children);
+        Self::Branch(Arc::new(children))
+    }
+
     #[inline(always)]
     fn len(&self) -> usize {
         match self {
             Self::Branch(children) => children.last().map_or(0, |last| last.end),
-            Self::Leaf(bytes) => Pack::of(bytes).len(),
+            Self::Leaf(leaf) => leaf.pack().len(),
         }
     }
 
     fn first(&self) -> &[u8] {
         match self {
             Self::Branch(children) => children[0].node.first(),
-            Self::Leaf(bytes) => Pack::of(bytes).get(0),
+            Self::Leaf(leaf) => leaf.pack().get(0),
         }
     }
 
@@ -178,7 +212,7 @@ impl Node {
     fn prefix(&self) -> u64 {
         match self {
             Self::Branch(children) => children[0].prefix,
-            Self::Leaf(bytes) => prefix(Pack::of(bytes).get(0)),
+            Self::Leaf(leaf) => prefix(leaf.pack().get(0)),
         }
     }
 
@@ -186,17 +220,22 @@ impl Node {
     fn size(&self) -> usize {
         match self {
             Self::Branch(children) => children.iter().map(|child| child.node.size()).sum(),
-            Self::Leaf(bytes) => bytes.len(),
+            Self::Leaf(leaf) => leaf.size(),
         }
     }
 
     /// How full it is, where [`LEAF_SIZE`] is full.
     #[inline]
-    const fn fill(&self) -> usize {
+    fn fill(&self) -> usize {
         match self {
             Self::Branch(children) => children.len() * (LEAF_SIZE / CHILDREN_MAX),
-            Self::Leaf(bytes) => bytes.len(),
+            Self::Leaf(leaf) => leaf.size(),
         }
+    }
+
+    #[inline]
+    fn is_sparse(&self) -> bool {
+        self.fill() < LEAF_SIZE / SPARSE_PART
     }
 
     fn depth(&self) -> usize {
@@ -210,158 +249,135 @@ impl Node {
         depths[0] + 1
     }
 
-    /// Returns the nodes that follow this one if it was split. At an end of the tree the full node stays full, so that
-    /// a list wastes no room.
+    /// Returns the nodes that follow this one if it was split.
     fn insert(&mut self, at: usize, element: &[u8], is_at_an_end: bool) -> Vec<Self> {
         let children = match self {
-            Self::Branch(children) => children,
-            Self::Leaf(bytes) => return insert_into_leaf(bytes, at, element, is_at_an_end),
+            Self::Branch(children) => Arc::make_mut(children),
+            Self::Leaf(leaf) => {
+                if leaf.insert(at, element, is_at_an_end) {
+                    return Vec::new();
+                }
+                return leaf.split(at, element, is_at_an_end).into_iter().map(Self::Leaf).collect();
+            }
         };
         let place = holder(children, at.saturating_sub(1));
         let (own, child) = (at - start(children, place), &mut children[place]);
-        let node = Arc::make_mut(&mut child.node);
-        let more = node.insert(own, element, is_at_an_end);
+        let more = child.node.insert(own, element, is_at_an_end);
         if own == 0 {
-            child.prefix = node.prefix();
+            child.prefix = prefix(element);
         }
+        children[place..].iter_mut().for_each(|child| child.end += 1);
         if more.is_empty() {
-            children[place..].iter_mut().for_each(|child| child.end += 1);
             return more;
         }
-        let last = place + more.len();
-        children.splice(place + 1..place + 1, more.into_iter().map(Child::of));
-        recount(children);
-        if !is_at_an_end {
-            merge_if_sparse(children, last);
-        }
-        if children.len() <= CHILDREN_MAX {
-            return Vec::new();
-        }
-        let kept = if !is_at_an_end {
-            children.len() / 2
-        } else if at == 0 {
-            2
-        } else {
-            CHILDREN_MAX - 1
-        };
-        let mut rest = children.split_off(kept);
-        recount(&mut rest);
-        vec![Self::Branch(rest)]
+        adopt(children, place, more, is_at_an_end.then_some(at == 0))
     }
 
     /// Returns false if the old element has another size.
     fn overwrite(&mut self, at: usize, element: &[u8]) -> bool {
         match self {
             Self::Branch(children) => {
+                let children = Arc::make_mut(children);
                 let place = holder(children, at);
                 let (own, child) = (at - start(children, place), &mut children[place]);
-                let fits = Arc::make_mut(&mut child.node).overwrite(own, element);
-                if own == 0 {
-                    child.prefix = child.node.prefix();
+                let fits = child.node.overwrite(own, element);
+                if own == 0 && fits {
+                    child.prefix = prefix(element);
                 }
                 fits
             }
-            Self::Leaf(bytes) => {
-                let span = Pack::of(bytes).span(at..at + 1);
-                (span.len() == element.len())
-                    .then(|| bytes[span].copy_from_slice(element))
-                    .is_some()
-            }
+            Self::Leaf(leaf) => leaf.overwrite(at, element),
         }
     }
 
     /// Returns the bytes that its leaves have lost.
-    fn remove(&mut self, some: Range<usize>, pruned: &mut Pruned) -> usize {
+    fn remove(&mut self, mut some: Range<usize>, pruned: &mut Pruned) -> usize {
         let children = match self {
-            Self::Branch(children) => children,
-            Self::Leaf(bytes) => {
-                let before = bytes.len();
-                pack::remove(bytes, some);
-                if bytes.capacity() > 2 * bytes.len().max(LEAF_SIZE / SPARSE_PART) {
-                    bytes.shrink_to_fit();
-                }
-                return before - bytes.len();
-            }
+            Self::Branch(children) => Arc::make_mut(children),
+            Self::Leaf(leaf) => return leaf.remove(some),
         };
-        let (first, mut size) = (holder(children, some.start), 0);
-        let (mut place, mut begins, mut removed) = (first, start(children, first), 0);
-        while removed < some.len() {
-            let child = &mut children[place];
-            let (own, len) = (
-                some.start.max(begins) - begins..some.end.min(child.end) - begins,
-                child.end - begins,
-            );
-            (begins, removed) = (child.end, removed + own.len());
-            if own.len() == len {
-                size += child.node.size();
-                let node = children.remove(place).node;
-                pruned.0.extend(matches!(*node, Self::Branch(_)).then_some(node));
+        let mut size = 0;
+        while !some.is_empty() {
+            let place = holder(children, some.start);
+            let (begins, child) = (start(children, place), &mut children[place]);
+            let (own, len) = (some.start - begins, child.end - begins);
+            let count = some.len().min(len - own);
+            some.end -= count;
+            children[place..].iter_mut().for_each(|child| child.end -= count);
+            if count == len {
+                size += pruned.take(children, place);
                 continue;
             }
-            size += Arc::make_mut(&mut child.node).remove(own.clone(), pruned);
-            if own.start == 0 {
+            let child = &mut children[place];
+            size += child.node.remove(own..own + count, pruned);
+            if own == 0 {
                 child.prefix = child.node.prefix();
             }
-            (child.end, place) = (child.end - removed, place + 1);
+            if child.node.is_sparse() {
+                merge_if_possible(children, place);
+            }
         }
-        children[place..].iter_mut().for_each(|child| child.end -= removed);
-        (first..place).rev().for_each(|place| merge_if_sparse(children, place));
         size
     }
 }
 
-fn insert_into_leaf(
-    bytes: &mut Vec<u8>,
+/// Puts the nodes that a child was split into behind it. Returns what follows the branch if that is split too.
+/// `is_first` tells at which end the tree grows, if at any; the rest of the branch stays full then.
+#[cold]
+fn adopt(
+    children: &mut Vec<Child>,
     at: usize,
-    element: &[u8],
-    is_at_an_end: bool,
+    more: Vec<Node>,
+    is_first: Option<bool>,
 ) -> Vec<Node> {
-    let (pack, cost) = (Pack::of(bytes), element.len() + ELEMENT_COST);
-    if bytes.is_empty() || bytes.len() + cost <= LEAF_SIZE {
-        if bytes.len() + cost > bytes.capacity() {
-            // At an end the leaf is going to fill up, and elsewhere it may never.
-            let spare = bytes.len() / if is_at_an_end { 1 } else { SPARE_PART };
-            bytes.reserve_exact(cost.max(spare.min(LEAF_SIZE - bytes.len())));
-        }
-        pack::insert(bytes, at, element);
+    let (last, behind) = (at + more.len(), children[at].end);
+    children.reserve_exact(more.len());
+    children.splice(at + 1..at + 1, more.into_iter().map(Child::of));
+    // Those behind keep their ends, for to count a leaf is to wait for memory.
+    for at in at..last {
+        children[at].end = start(children, at) + children[at].node.len();
+    }
+    children[last].end = behind;
+    if is_first.is_none() && children[last].node.is_sparse() {
+        merge_if_possible(children, last);
+    }
+    if children.len() <= CHILDREN_MAX {
         return Vec::new();
     }
-    let (len, half) = (pack.len(), pack.len() / 2);
-    let part = |some| pack::joined(&[(pack, some)]);
-    let mut leaves = if is_at_an_end || len == 1 || cost > LEAF_SIZE / SPARSE_PART {
-        let mut own = Vec::with_capacity(cost);
-        pack::insert(&mut own, 0, element);
-        match at {
-            0 => vec![own, std::mem::take(bytes)],
-            _ if at == len => vec![std::mem::take(bytes), own],
-            _ => vec![part(0..at), own, part(at..len)],
-        }
-    } else {
-        let mut halves = vec![part(0..half), part(half..len)];
-        let (leaf, own) =
-            if at <= half { (&mut halves[0], at) } else { (&mut halves[1], at - half) };
-        leaf.reserve_exact(cost);
-        pack::insert(leaf, own, element);
-        halves
-    };
-    *bytes = leaves.remove(0);
-    leaves.into_iter().map(Node::Leaf).collect()
+    let rest = children.split_off(match is_first {
+        None => children.len() / 2,
+        Some(true) => 2,
+        Some(false) => CHILDREN_MAX - 1,
+    });
+    children.shrink_to_fit();
+    vec![Node::branch(rest)]
 }
 
 impl Child {
     /// Its end is yet to be counted.
     fn of(node: Node) -> Self {
-        Self { end: 0, prefix: node.prefix(), node: Arc::new(node) }
+        Self { end: 0, prefix: node.prefix(), node }
     }
 }
 
-/// The child that has a rank. Lists are used at their ends, so these are tried first.
+/// The child that has a rank. Lists are used at their ends, so these are tried first. Elsewhere it begins where the
+/// rank would be if all children were alike.
 #[inline(always)]
 fn holder(children: &[Child], rank: usize) -> usize {
     match children {
+        [] => 0,
         [first, ..] if rank < first.end => 0,
         [.., before, _] if rank >= before.end => children.len() - 1,
-        _ => children.partition_point(|child| child.end <= rank),
+        [.., last] => {
+            let mut at = rank * children.len() / (last.end + 1);
+            while children[at].end <= rank {
+                at += 1;
+            }
+            while start(children, at) > rank {
+                at -= 1;
+            }
+            at
+        }
     }
 }
 
@@ -378,19 +394,13 @@ fn recount(children: &mut [Child]) {
     });
 }
 
-#[inline]
-fn merge_if_sparse(children: &mut Vec<Child>, at: usize) {
+#[inline(never)]
+fn merge_if_possible(children: &mut Vec<Child>, at: usize) {
     let fill = |at: usize| children.get(at).map_or(LEAF_SIZE, |child| child.node.fill());
-    if fill(at) < LEAF_SIZE / SPARSE_PART {
-        // Not quite full, or the next insertion would split it again.
-        let fits =
-            |left: &usize| fill(*left) + fill(left + 1) <= LEAF_SIZE - LEAF_SIZE / SPARE_PART;
-        at.checked_sub(1)
-            .into_iter()
-            .chain([at])
-            .find(fits)
-            .into_iter()
-            .for_each(|left| merge(children, left));
+    // Not quite full, or the next insertion would split it again.
+    let fits = |left: &usize| fill(*left) + fill(left + 1) <= LEAF_SIZE - LEAF_SIZE / SPARE_PART;
+    if let Some(left) = at.checked_sub(1).into_iter().chain([at]).find(fits) {
+        merge(children, left);
     }
 }
 
@@ -398,11 +408,12 @@ fn merge_if_sparse(children: &mut Vec<Child>, at: usize) {
 fn merge(children: &mut Vec<Child>, left: usize) {
     let Child { end, node: right, .. } = children.remove(left + 1);
     children[left].end = end;
-    match (Arc::make_mut(&mut children[left].node), &*right) {
+    match (&mut children[left].node, &right) {
         (Node::Leaf(own), Node::Leaf(more)) => {
-            *own = pack::joined(&[Pack::of(own), Pack::of(more)].map(|pack| (pack, 0..pack.len())));
+            *own = Leaf::joined(&[own.pack(), more.pack()].map(|pack| (pack, 0..pack.len())), 0);
         }
         (Node::Branch(own), Node::Branch(more)) => {
+            let own = Arc::make_mut(own);
             own.extend(more.iter().cloned());
             recount(own);
         }
@@ -412,9 +423,25 @@ fn merge(children: &mut Vec<Child>, left: usize) {
 
 impl Pruned {
     pub fn add(&mut self, tree: Tree) {
-        if let Node::Branch(children) = tree.root {
+        self.add_children(tree.root);
+    }
+
+    /// Frees a node, but not its children.
+    fn add_children(&mut self, node: Node) {
+        if let Node::Branch(children) = node
+            && let Some(children) = Arc::into_inner(children)
+        {
             self.0.extend(children.into_iter().map(|child| child.node));
         }
+    }
+
+    /// Takes a child out of its branch, and returns the bytes of its leaves.
+    #[cold]
+    fn take(&mut self, children: &mut Vec<Child>, at: usize) -> usize {
+        let node = children.remove(at).node;
+        let size = node.size();
+        self.0.extend(matches!(node, Node::Branch(_)).then_some(node));
+        size
     }
 
     #[must_use]
@@ -426,9 +453,7 @@ impl Pruned {
     pub fn free_some(&mut self) {
         for _ in 0..FREED_MIN.max(self.0.len() / SPARE_PART) {
             let Some(node) = self.0.pop() else { return self.0.shrink_to_fit() };
-            if let Some(root) = Arc::into_inner(node) {
-                self.add(Tree { root, size: 0 });
-            }
+            self.add_children(node);
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::{pack::Pack, tree::Tree};
+use super::{pack::Pack, search::Probe, tree::Tree};
 
 #[derive(Clone, Copy, Debug)]
 pub enum Sequence<'a> {
@@ -28,7 +28,7 @@ impl Default for Sequence<'_> {
 impl<'a> Sequence<'a> {
     #[inline]
     #[must_use]
-    pub fn len(self) -> usize {
+    pub const fn len(self) -> usize {
         match self {
             Self::Packed(pack) => pack.len(),
             Self::Tree(tree) => tree.len(),
@@ -36,7 +36,7 @@ impl<'a> Sequence<'a> {
     }
 
     #[must_use]
-    pub fn is_empty(self) -> bool {
+    pub const fn is_empty(self) -> bool {
         self.len() == 0
     }
 
@@ -64,14 +64,14 @@ impl<'a> Sequence<'a> {
     }
 
     /// The elements that are not less than `probe`. All must be in the order of their bytes.
-    #[inline]
+    #[inline(always)]
     #[must_use]
     pub fn seek(self, probe: &[u8]) -> Elements<'a> {
-        let leaf = match self {
-            Self::Packed(pack) => (pack, 0),
-            Self::Tree(tree) => tree.leaf_before(probe),
+        let (leaf, own) = match self {
+            Self::Packed(pack) => ((pack, 0), pack.rank_of(Probe::of(probe))),
+            Self::Tree(tree) => tree.seek(Probe::of(probe)),
         };
-        Elements { all: self, left: leaf.1 + leaf.0.rank_of(probe)..self.len(), leaf }
+        Elements { all: self, left: leaf.1 + own..self.len(), leaf }
     }
 
     /// The first element that begins with `start`, and its rank; or else the rank at which it would be. All must be in

@@ -114,6 +114,12 @@ impl Head {
     }
 }
 
+/// Notes another size in the encoded record of a tree.
+#[inline(always)]
+pub(super) fn set_tree_size(record: &mut [u8], size: u64) {
+    *record.last_chunk_mut().expect("it stands for a tree") = size.to_le_bytes();
+}
+
 /// Whether a record from outside is a string or a packed collection.
 #[inline]
 pub(super) fn is_portable(record: &Record<'_>) -> bool {

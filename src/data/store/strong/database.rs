@@ -4,7 +4,7 @@ use slab::Slab;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
 
 use super::{
-    collection::{Collection, Form, Head, stored_size, tree_of},
+    collection::{Collection, Form, Head, set_tree_size, stored_size, tree_of},
     patch::Patch,
 };
 use crate::store::{
@@ -181,6 +181,21 @@ impl Database {
         };
         self.count_in(key, record);
         self.arena.get(handle).bytes()
+    }
+
+    /// A tree has changed from one size to another, and its record gets this version.
+    #[inline(always)]
+    pub(super) fn renew(&mut self, found: Found, version: Version, (old, new): (u64, u64)) {
+        let bytes = self.arena.bytes_from_mut(found.handle);
+        let held = Encoded::at_start_of(bytes);
+        let size = held.bytes().len();
+        let version_at =
+            size - held.record().value.map_or(0, <[u8]>::len) - held.version_and_key().len();
+        bytes[version_at..][..size_of::<Version>()]
+            .copy_from_slice(&version.to_bits().to_le_bytes());
+        set_tree_size(&mut bytes[..size], new);
+        self.counts.bytes = self.counts.bytes + new - old;
+        self.newest = self.newest.max(version);
     }
 
     /// The record is large, and stays so.

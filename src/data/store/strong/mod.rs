@@ -30,6 +30,7 @@ pub use change::{Base, Change, StrongDb};
 pub use collection::{Collection, Head, Kind, is_empty_collection, stored_size};
 pub use database::{Counts, Found};
 pub use image::ImageId;
+pub(crate) use tables::Edited;
 pub use tables::{Prefetched, Savepoint, Tables, Watch};
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 use std::{collections::VecDeque, sync::Arc};
 
 use super::{change::StrongDb, patch::Patch};
-use crate::store::sequence::{Steps, Tree};
+use crate::store::sequence::Tree;
 use base::{
     buffer::OutBuf,
     record::{
@@ -108,14 +108,11 @@ impl Undo {
         &mut self,
         db: StrongDb,
         (key, (version, end)): (&[u8], (Version, Option<u64>)),
-        inverse: Steps<'_>,
+        write_inverse: impl FnOnce(&mut Vec<u8>),
     ) {
         let before = self.steps.len();
-        Body::of(self.steps.tail())
-            .sized(key)
-            .version(version)
-            .u64(end.unwrap_or(0))
-            .rest(inverse.0);
+        Body::of(self.steps.tail()).sized(key).version(version).u64(end.unwrap_or(0));
+        write_inverse(self.steps.tail());
         self.end_step(self.steps.len() - before, db, EDIT);
     }
 

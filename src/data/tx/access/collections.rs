@@ -6,7 +6,7 @@ use crate::{
     store::{
         Key,
         sequence::{Edit, Steps},
-        strong::{Base, Change, Collection, Found, Head, Kind, StrongDb, Tables},
+        strong::{Base, Change, Collection, Edited, Found, Head, Kind, StrongDb, Tables},
     },
     tx::{
         excerpt::{Excerpt, Ranks, Show},
@@ -139,15 +139,15 @@ impl Tx<'_> {
     /// If the key is a string, or a rank is not in it.
     #[inline]
     pub(crate) fn edit(&mut self, key: Key<'_>, head: Head, edit: &Edit) {
-        match self.tables.find(self.db, key) {
+        match self.tables.edited(self.db, key) {
             _ if edit.is_empty() => {}
             // Elsewhere the command may have taken a key for absent that is only over.
             _ if !self.leads() => self.needs_leader = true,
-            Some(found) => {
-                let end = self.tables.record(self.db, found).expires_at_ms;
-                self.edit_at((key, found), end, edit.steps());
+            Some(held) => self.edit_at((key, held), held.stamp.1, edit.steps()),
+            None => {
+                assert!(self.tables.find(self.db, key).is_none(), "a string is edited");
+                self.put_collection(key, (head, None), edit);
             }
-            None => self.put_collection(key, (head, None), edit),
         }
     }
 
@@ -167,8 +167,8 @@ impl Tx<'_> {
             self.tables.create((self.db, key), head, (version, end), edit.steps());
         Change::encode_put(self.db, record, self.changes);
         self.on_change(key);
-        if let Some(found) = self.tables.find(self.db, key).filter(|_| !is_whole) {
-            self.edit_at((key, found), end, edit.steps());
+        if !is_whole && let Some(held) = self.tables.edited(self.db, key) {
+            self.edit_at((key, held), end, edit.steps());
         }
     }
 
@@ -196,24 +196,18 @@ impl Tx<'_> {
     #[inline]
     pub(super) fn edit_at(
         &mut self,
-        (key, found): (Key<'_>, Found),
+        (key, held): (Key<'_>, Edited),
         expires_at_ms: Option<u64>,
         steps: Steps<'_>,
     ) {
-        let (db, held) = (self.db, self.tables.collection(self.db, found).expect("a collection"));
-        let effect = steps.effect_on(held.elements.len()).expect("its ranks are in the collection");
+        let effect = steps.effect_on(held.len).expect("its ranks are in the collection");
         if effect.len == 0 {
             return self.remove(key);
         }
-        let base = Base::of(self.tables.record(db, found).version);
+        let (db, base) = (self.db, Base::of(held.stamp.0));
         let Some(version) = self.next_version() else { return };
         self.work.1 += steps.0.len();
-        self.tables.edit(
-            (db, key),
-            found,
-            (version, expires_at_ms),
-            (steps.iter(), effect.removed),
-        );
+        self.tables.edit((db, key), held, (version, expires_at_ms), (steps.iter(), effect.removed));
         Change::Edit { db, version, key: key.bytes, base, expires_at_ms, steps }
             .encode(self.changes);
         self.on_change(key);

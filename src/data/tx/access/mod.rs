@@ -350,12 +350,8 @@ impl<'a> Tx<'a> {
 
     /// The key must exist.
     pub(crate) fn set_expiry(&mut self, key: Key<'_>, at_ms: Option<u64>) {
-        match self
-            .tables
-            .find(self.db, key)
-            .filter(|found| self.tables.record(self.db, *found).is_collection)
-        {
-            Some(found) => self.edit_at((key, found), at_ms, Steps::default()),
+        match self.tables.edited(self.db, key) {
+            Some(held) => self.edit_at((key, held), at_ms, Steps::default()),
             None => self.change(Some(key), |db, version| Change::Expire {
                 db,
                 version,

@@ -1,13 +1,11 @@
 //! Reads and makes the elements of a set or hash, and finds a member among them.
 
-use std::cmp::Ordering;
-
-use smallvec::SmallVec;
+use std::{cmp::Ordering, ops::Deref};
 
 use crate::{
     command::types::hashed::{HASH_SIZE, hash},
     store::{
-        sequence::{Sequence, push_varint, split_varint},
+        sequence::{Sequence, split_varint, write_varint},
         strong::{Collection, Head, Kind},
     },
 };
@@ -135,16 +133,29 @@ pub(super) fn hash_in(head: Head, member: &[u8]) -> u32 {
 }
 
 /// The bytes of an element before its member.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Prefix {
+    bytes: [u8; 16],
+    size: usize,
+}
+
+impl Deref for Prefix {
+    type Target = [u8];
+
+    #[inline(always)]
+    fn deref(&self) -> &[u8] {
+        &self.bytes[..self.size]
+    }
+}
+
 #[inline(always)]
-pub(super) fn prefix(head: Head, hash: u32, member: &[u8]) -> SmallVec<[u8; 16]> {
-    let mut prefix = SmallVec::new();
-    if head.seed.is_some() {
-        prefix.extend_from_slice(&hash.to_be_bytes());
-    }
+pub(super) fn prefix(head: Head, hash: u32, member: &[u8]) -> Prefix {
+    let (mut bytes, mut size) = ([0; 16], head.seed.map_or(0, |_| HASH_SIZE));
+    bytes[..HASH_SIZE].copy_from_slice(&hash.to_be_bytes());
     if head.kind == Kind::Hash {
-        push_varint(member.len() as u64, &mut prefix);
+        write_varint(member.len() as u64, |byte| (bytes[size], size) = (byte, size + 1));
     }
-    prefix
+    Prefix { bytes, size }
 }
 
 #[inline(always)]

@@ -48,7 +48,7 @@ pub(in crate::command::types) fn put<'a, 'p>(
     (key, kind): (Key<'_>, Kind),
     pairs: impl ExactSizeIterator<Item = Pair<'p>> + Clone,
 ) -> Checked<'a, usize> {
-    let longest = pairs.clone().flat_map(<[&[u8]; 2]>::from).map(<[u8]>::len).max().unwrap_or(0);
+    let longest = pairs.clone().fold(0, |most, pair| pair.0.len().max(pair.1.len()).max(most));
     if longest > VALUE_SIZE_MAX {
         return Err(CommandError::ValueSize { size: longest });
     } else if pairs.len() > 1 {
@@ -82,7 +82,7 @@ pub(in crate::command::types) fn put<'a, 'p>(
 /// Adds the step for one member, after so many have been inserted. Returns whether it is new.
 #[inline(always)]
 fn step(head: Head, entry: Entry<'_>, (spot, added): (Spot<'_>, usize), edit: &mut Edit) -> bool {
-    let parts = [&prefix(head, entry.hash, entry.member), entry.member, entry.value];
+    let parts = [&*prefix(head, entry.hash, entry.member), entry.member, entry.value];
     match spot.value {
         None => edit.insert(spot.rank + added, &parts),
         Some(_) if head.kind == Kind::Set => {}

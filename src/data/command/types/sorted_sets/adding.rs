@@ -36,6 +36,7 @@ impl Options {
     #[inline]
     fn take(&mut self, word: &[u8]) -> bool {
         *match word {
+            [b'0'..=b'9', ..] => return false,
             _ if is(word, "nx") => &mut self.only_new,
             _ if is(word, "xx") => &mut self.only_existing,
             _ if is(word, "gt") => &mut self.only_greater,

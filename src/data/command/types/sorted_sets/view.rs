@@ -2,8 +2,6 @@
 
 use std::ops::Range;
 
-use smallvec::SmallVec;
-
 use super::score::{self, SCORE_SIZE, Score};
 use crate::{
     command::types::{
@@ -185,9 +183,7 @@ impl<'a> SortedSet<'a> {
     /// How many elements of the sequence are less than the one that has these parts.
     #[inline]
     pub(super) fn rank_of_parts<const N: usize>(self, parts: [&[u8]; N]) -> usize {
-        let mut probe = SmallVec::<[u8; 256]>::new();
-        parts.iter().for_each(|part| probe.extend_from_slice(part));
-        self.all.rank_of(&probe)
+        self.all.rank_of(&parts.concat())
     }
 
     /// What an element has before its score.

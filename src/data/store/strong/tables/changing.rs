@@ -173,13 +173,19 @@ impl Tables {
     /// Takes a record that is about to change out of the sums, and shows it to the images.
     #[inline(always)]
     pub(super) fn count_out(&mut self, db: StrongDb, key: Key<'_>, found: Found) {
-        let place = self.bindings[db.index()].place;
-        let (held, (keys, bytes)) =
-            (self.databases[place].encoded(found), &mut self.keys_and_bytes);
-        (*keys, *bytes) = (*keys - 1, *bytes - stored_size(&held.record()));
+        let ((keys, bytes), size) = (self.keys_and_bytes, stored_size(&self.record(db, found)));
+        self.keys_and_bytes = (keys - 1, bytes - size);
+        self.show_to_images(db, key, found);
+    }
+
+    /// A record is about to change.
+    #[inline(always)]
+    pub(super) fn show_to_images(&mut self, db: StrongDb, key: Key<'_>, found: Found) {
         if !self.images.is_empty() && !flawed(Flaw::FuzzyImage) {
+            let place = self.bindings[db.index()].place;
+            let database = &self.databases[place];
             self.images.iter_mut().for_each(|(_, image)| {
-                image.on_change((place, key.slot.0), &self.databases[place], held)
+                image.on_change((place, key.slot.0), database, database.encoded(found))
             });
         }
     }
@@ -315,9 +321,9 @@ impl Tables {
                 }
                 Step::Edit(db, key, stamp, inverse) => {
                     let (key, steps) = (self.key(&key), Vec::from_iter(Steps(&inverse).iter()));
-                    let found = self.find(db, key).expect("it was edited");
+                    let held = self.edited(db, key).expect("it was edited");
                     let steps = steps.into_iter().rev().filter(|_| !planted(Mutant::EditNotUndone));
-                    self.edit((db, key), found, stamp, (steps, 0));
+                    self.edit((db, key), held, stamp, (steps, 0));
                 }
                 Step::RestoreTree(db, bytes, tree) => {
                     let record = Encoded::at_start_of(&bytes).record();

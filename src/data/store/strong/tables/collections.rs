@@ -5,10 +5,10 @@ use smallvec::SmallVec;
 use super::Tables;
 use crate::store::{
     key::Key,
-    sequence::{Edit, Sequence, Step, Steps, Tree},
+    sequence::{Pack, Sequence, Step, Steps, Tree},
     strong::{
         change::{Base, StrongDb},
-        collection::{Form, Head, PACKED_SIZE_MAX, stored_size, tree_of},
+        collection::{Form, Head, PACKED_SIZE_MAX, tree_of},
         database::Found,
     },
 };
@@ -22,6 +22,17 @@ type Packed = SmallVec<[u8; 2048]>;
 
 /// What a change gives a record besides its value: a version, and an expiry.
 pub(crate) type Stamp = (Version, Option<u64>);
+
+/// What an edit needs to know of a collection. It is true until the next change.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Edited {
+    found: Found,
+    head: Head,
+    /// The number of its tree, if it has one.
+    tree: Option<usize>,
+    pub(crate) stamp: Stamp,
+    pub(crate) len: usize,
+}
 
 const fn record<'a>(key: Key<'a>, (version, expires_at_ms): Stamp, value: &'a [u8]) -> Record<'a> {
     Record {
@@ -56,6 +67,20 @@ impl Tables {
         (self.put(db, key, &record(key, stamp, value)), is_whole)
     }
 
+    /// None if the key is absent or a string.
+    #[inline(always)]
+    pub(crate) fn edited(&self, db: StrongDb, key: Key<'_>) -> Option<Edited> {
+        let database = self.database(db);
+        let (found, held) = database.find_encoded(key)?;
+        let held = held.record();
+        let (head, form) = Head::of(&held)?;
+        let (tree, len) = match form {
+            Form::Packed(pack) => (None, Sequence::Packed(Pack::of(pack)).len()),
+            Form::Tree { number, .. } => (Some(number), database.trees[number].len()),
+        };
+        Some(Edited { found, head, tree, stamp: (held.version, held.expires_at_ms), len })
+    }
+
     /// Applies an edit from the log. One that was made for another state of its key is counted, and has no effect.
     pub(super) fn apply_edit(
         &mut self,
@@ -63,13 +88,10 @@ impl Tables {
         (base, stamp): (Base, Stamp),
         steps: Steps<'_>,
     ) {
-        let found =
-            self.find(db, key).filter(|found| Base::of(self.record(db, *found).version) == base);
-        let fit =
-            found.and_then(|found| steps.effect_on(self.collection(db, found)?.elements.len()));
-        match found.zip(fit) {
-            Some((found, effect)) => {
-                self.edit((db, key), found, stamp, (steps.iter(), effect.removed))
+        let held = self.edited(db, key).filter(|held| Base::of(held.stamp.0) == base);
+        match held.and_then(|held| Some((held, steps.effect_on(held.len)?))) {
+            Some((held, effect)) => {
+                self.edit((db, key), held, stamp, (steps.iter(), effect.removed))
             }
             None => self.skip(stamp.0),
         }
@@ -80,66 +102,78 @@ impl Tables {
     pub(crate) fn edit<'s>(
         &mut self,
         (db, key): (StrongDb, Key<'_>),
-        found: Found,
+        held: Edited,
         stamp: Stamp,
         (steps, removed): (impl Iterator<Item = Step<'s>>, usize),
     ) {
-        let place = self.bindings[db.index()].place;
-        let (database, pruned) = (&self.databases[place], &mut self.garbage.pruned);
-        let held = database.encoded(found).record();
-        let (head, form) = Head::of(&held).expect("a collection");
-        let tree = match form {
-            Form::Packed(pack) => {
+        let database = &self.databases[self.bindings[db.index()].place];
+        let pruned = &mut self.garbage.pruned;
+        let tree = match held.tree {
+            Some(number) if self.keeps_undo && removed > INVERTED_MAX => {
+                let mut tree = database.trees[number].clone();
+                steps.for_each(|step| step.apply(&mut tree, pruned));
+                tree
+            }
+            Some(number) => return self.edit_tree((db, key), (held, number), stamp, steps),
+            None => {
+                let Some((_, Form::Packed(pack))) =
+                    Head::of(&database.encoded(held.found).record())
+                else {
+                    unreachable!("a collection without a tree has a pack")
+                };
                 self.scratch.load(pack);
                 steps.for_each(|step| step.apply(&mut self.scratch, pruned));
                 if let Some(pack) =
                     self.scratch.as_pack().filter(|pack| pack.len() <= PACKED_SIZE_MAX)
                 {
                     let value = &mut Packed::new();
-                    head.value(Form::Packed(pack), value);
-                    self.put_at(db, key, Some(found), &record(key, stamp, value));
+                    held.head.value(Form::Packed(pack), value);
+                    self.put_at(db, key, Some(held.found), &record(key, stamp, value));
                     return;
                 }
                 std::mem::take(&mut self.scratch)
             }
-            Form::Tree { number, .. } if self.keeps_undo && removed > INVERTED_MAX => {
-                let mut tree = database.trees[number].clone();
-                steps.for_each(|step| step.apply(&mut tree, pruned));
-                tree
-            }
-            Form::Tree { number, .. } => {
-                let before = (held.version, held.expires_at_ms);
-                return self.edit_tree((db, key), (found, head, number), (before, stamp), steps);
-            }
         };
-        self.put_tree((db, key), head, stamp, tree);
+        self.put_tree((db, key), held.head, stamp, tree);
     }
 
-    #[inline]
+    #[inline(always)]
     fn edit_tree<'s>(
         &mut self,
         (db, key): (StrongDb, Key<'_>),
-        (found, head, number): (Found, Head, usize),
-        (before, stamp): (Stamp, Stamp),
+        (held, number): (Edited, usize),
+        stamp: Stamp,
         steps: impl Iterator<Item = Step<'s>>,
     ) {
-        self.count_out(db, key, found);
-        let (place, inverse) = (self.bindings[db.index()].place, &mut Edit::new());
-        let tree = &mut self.databases[place].trees[number];
-        for step in steps {
-            if self.keeps_undo {
-                step.invert(Sequence::Tree(tree), inverse);
-            }
-            step.apply(tree, &mut self.garbage.pruned);
-        }
+        self.show_to_images(db, key, held.found);
+        let database = &mut self.databases[self.bindings[db.index()].place];
+        let (tree, pruned) = (&mut database.trees[number], &mut self.garbage.pruned);
+        let (old, others) = (tree.size() as u64, self.keys_and_bytes.1 - database.counts.bytes);
         if self.keeps_undo {
-            self.undo.note_edit(db, (key.bytes, before), inverse.steps());
+            self.undo.note_edit(db, (key.bytes, held.stamp), |inverse| {
+                for step in steps {
+                    step.invert(Sequence::Tree(tree), inverse);
+                    step.apply(tree, pruned);
+                }
+            });
+        } else {
+            steps.for_each(|step| step.apply(tree, pruned));
         }
-        let value = &mut SmallVec::<[u8; 32]>::new();
-        head.value(Form::Tree { number, size: tree.size() as u64 }, value);
-        let record = &record(key, stamp, value);
-        self.count_in(stamp.0, stored_size(record));
-        self.databases[place].put(key, Some(found), record, (self.slots, self.seed));
+        let size = tree.size() as u64;
+        if stamp.1 == held.stamp.1 {
+            database.renew(held.found, stamp.0, (old, size));
+        } else {
+            let value = &mut SmallVec::<[u8; 32]>::new();
+            held.head.value(Form::Tree { number, size }, value);
+            database.put(
+                key,
+                Some(held.found),
+                &record(key, stamp, value),
+                (self.slots, self.seed),
+            );
+        }
+        self.keys_and_bytes.1 = others + database.counts.bytes;
+        self.version = self.version.max(stamp.0);
     }
 
     /// Gives a key the tree of another one. The two share its nodes until one of them changes.

@@ -31,6 +31,8 @@ use base::{
 mod changing;
 mod collections;
 
+pub(crate) use collections::Edited;
+
 #[derive(Clone, Debug)]
 pub struct Tables {
     databases: Slab<Database>,
