@@ -3,6 +3,8 @@
 //! `cargo bench -p quorate-harness` writes them to `counts.txt` beside this file, so that a change shows in
 //! review. Profiles for `callgrind_annotate` stay in `target/tmp`.
 
+mod types;
+
 use std::{env, fs, hint::black_box, path::Path, process};
 
 use base::{
@@ -14,6 +16,7 @@ use base::{
 };
 use data::command::Command;
 use quorate_harness::cluster::{Cluster, Setup};
+use types::{HSET, LPUSH, SADD, XADD, ZADD};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -25,7 +28,7 @@ const CHOSEN: &str = "QUORATE_BENCHMARK";
 const NO_REP: &str =
     "glibc.cpu.x86_rep_movsb_threshold=0x40000000:glibc.cpu.x86_rep_stosb_threshold=0x40000000";
 
-const BENCHMARKS: [(&str, fn()); 14] = [
+const BENCHMARKS: [(&str, fn()); 27] = [
     ("parse-set", parse),
     ("reply-value", reply),
     ("execute-get-p1", || serve(1, 0, "GET", 1)),
@@ -35,8 +38,21 @@ const BENCHMARKS: [(&str, fn()); 14] = [
     ("execute-incr-p16", || serve(1, 0, "INCR", 16)),
     ("execute-get-p128", || serve(1, 0, "GET", 128)),
     ("execute-set-p128", || serve(1, 0, "SET", 128)),
+    ("execute-lpush-p128", || types::serve(1, LPUSH, LPUSH)),
+    ("execute-rpop-p128", || types::serve(1, LPUSH, "RPOP key")),
+    ("execute-lrange-100-p128", || types::serve(1, LPUSH, "LRANGE key 0 99")),
+    ("execute-hset-p128", || types::serve(1, HSET, HSET)),
+    ("execute-hget-p128", || types::serve(1, HSET, "HGET key MEMBER")),
+    ("execute-sadd-p128", || types::serve(1, SADD, SADD)),
+    ("execute-zadd-p128", || types::serve(1, ZADD, ZADD)),
+    ("execute-zpopmin-p128", || types::serve(1, ZADD, "ZPOPMIN key")),
+    ("execute-zrange-10-p128", || types::serve(1, ZADD, "ZRANGE key 0 9")),
+    ("execute-xadd-p128", || types::serve(1, XADD, XADD)),
+    ("execute-xrange-10-p128", || types::serve(1, XADD, "XRANGE key - + COUNT 10")),
     ("replicate-strong-get-p128", || serve(3, 0, "GET", 128)),
     ("replicate-strong-set-p128", || serve(3, 0, "SET", 128)),
+    ("replicate-strong-hset-p128", || types::serve(3, HSET, HSET)),
+    ("replicate-strong-zadd-p128", || types::serve(3, ZADD, ZADD)),
     ("replicate-quorum-get-p128", || serve(3, 1, "GET", 128)),
     ("replicate-quorum-set-p128", || serve(3, 1, "SET", 128)),
     ("replicate-eventual-set-p128", || serve(3, 2, "SET", 128)),
