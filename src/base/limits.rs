@@ -151,7 +151,7 @@ impl Limits {
         if few < 16 { few } else { 16 }
     }
 
-    /// Bytes of a long reply that are written at a time: less than a millisecond of work, and about what a socket takes.
+    /// Bytes of a long reply that are written at a time: less than a millisecond of work.
     pub const fn reply_slice(&self) -> usize {
         self.output_pause.div_ceil(8)
     }

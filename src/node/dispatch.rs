@@ -242,7 +242,7 @@ impl Node {
         self.note_links();
         let heard = self.with_strong(now, |strong, turn| strong.on_frame(turn, from, part));
         match heard.map_err(Hangup::Strong)? {
-            Heard::Busy => self.be_patient(now, Votes::from_iter([from.0])),
+            Heard::Busy(span) => self.be_patient(now.mono + span, Votes::from_iter([from.0])),
             Heard::Nothing => {}
             Heard::Used(keys) => self.capacity.usage.on_told(&self.replica.store, &keys),
         }

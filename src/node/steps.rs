@@ -8,7 +8,7 @@ use crate::{
     client::{self, Bench, Clients, Input, local},
     ctx::{ctx, exchange},
     peers::{OldTableShown, Service, timers::Due},
-    strong::{Engine, LONG_WORK, Turn},
+    strong::{Engine, Turn},
     wire::Frame,
 };
 use base::{
@@ -312,8 +312,8 @@ impl Node {
         if self.strong.needs_checkpoint() {
             self.checkpoint.want();
         }
-        if self.strong.will_be_busy() {
-            self.be_patient(now, self.members.peers().collect());
+        if let Some(span) = self.strong.silence_ahead() {
+            self.be_patient(now.mono + span, self.members.peers().collect());
         }
         if self.can_drop_old_records()
             && self.replica.old.drop_before(
@@ -385,6 +385,7 @@ impl Node {
             rng: &mut self.rng,
             is_reluctant,
             has_types,
+            may_hold: self.peers.all_know_holds,
         };
         work(&mut self.strong, turn)
     }
@@ -411,13 +412,10 @@ impl Node {
     }
 
     /// The links with these members stay open through long work.
-    pub(crate) fn be_patient(&mut self, now: Now, members: Votes) {
+    pub(crate) fn be_patient(&mut self, until: Instant, members: Votes) {
         let peers = self.peers.iter().filter(|peer| members.contains(peer.id));
         for link in peers.flat_map(|peer| [peer.inbound, peer.link()]).flatten() {
-            self.links
-                .peer_mut(link)
-                .into_iter()
-                .for_each(|open| open.heard = now.mono + LONG_WORK);
+            self.links.peer_mut(link).into_iter().for_each(|open| open.heard = until);
         }
     }
 }

@@ -165,6 +165,20 @@ impl Raft {
         }
     }
 
+    /// The same, but it replaces what was said before: the patience may end sooner.
+    pub fn expect_at(&mut self, at: Instant, member: NodeId, rng: &mut Rng) {
+        match &mut self.role {
+            Role::Follower(follower) if follower.leader == Some(member) => {
+                follower.heard = Timer(at)
+            }
+            Role::Leader(leader) => {
+                leader.peer_mut(member).into_iter().for_each(|peer| peer.heard = Timer(at));
+            }
+            Role::Candidate { .. } | Role::Follower(_) => {}
+        }
+        self.on_sign_of_life(at, member, rng);
+    }
+
     /// # Errors
     /// If no correct member sends that.
     pub fn handle(

@@ -9,6 +9,7 @@ mod full_log;
 mod leading;
 mod load;
 mod long_reads;
+mod long_work;
 mod lua;
 mod pipelines;
 mod quorum;

@@ -2,7 +2,7 @@
 
 use super::{Cluster, End};
 use base::record::NodeId;
-use node::{LinkId, turn::Transport};
+use node::{LinkId, Node, turn::Transport};
 
 /// One node's view of the network during its turn.
 pub(super) struct Wires<'a> {
@@ -18,6 +18,15 @@ impl Cluster {
         let mut pipes =
             self.pipes.iter_mut().filter(|(end, pipe)| is_of(**end, from) && is_of(pipe.to, to));
         pipes.nth(link).into_iter().for_each(|(_, pipe)| pipe.bytes.extend(bytes));
+    }
+
+    /// A node gets no turn until it is given back, as in long work. Its links stay open.
+    pub fn freeze(&mut self, node: usize) -> Option<Node> {
+        self.hosts[node].node.take()
+    }
+
+    pub fn thaw(&mut self, node: usize, frozen: Option<Node>) {
+        self.hosts[node].node = frozen;
     }
 
     /// From now on a client takes only so many more bytes.

@@ -5,7 +5,7 @@
 //!
 //! | module | what it owns |
 //! |---|---|
-//! | `access` | [`Tx`]: the keys as a command sees them, and the changes that it makes |
+//! | `access` | [`Tx`]: the keys as a command sees them, and the changes that it makes, at once or in pieces |
 //! | `requests` | some requests of one client, as they are queued and forwarded |
 //! | `replies` | their replies |
 //! | `excerpt` | the part of a long reply that is written in slices |
@@ -24,7 +24,7 @@ mod script;
 mod waiters;
 
 pub(crate) use access::SLOTS_PER_KEY;
-pub use access::{CHANGES_SIZE_MAX, Lookups, Mode, Rights, Tx};
+pub use access::{CHANGES_SIZE_MAX, Lookups, Mode, Rights, Staged, Tx};
 pub use excerpt::Excerpt;
 pub(crate) use excerpt::Slice;
 pub use listing::Listing;

@@ -32,7 +32,8 @@ const PREFETCHED_SIZE_MAX: usize = 256;
 pub enum Stop {
     /// There is none, the caller had enough, or those before it were enough work for a turn.
     Done,
-    /// It takes long, and was undone. It is to be run again after [`Engine::set_long`].
+    /// It takes long, and was undone. It is to be run again after [`Engine::set_long`]. If it has left
+    /// [`Tx::staged`], that is to be built first.
     Long,
     /// It can't be carried out in this mode.
     NeedsLeader,
@@ -63,6 +64,12 @@ impl Requests {
         tx.rights = context.user.as_deref().map(|user| user as &dyn Rights);
         (tx.db, tx.all_are_strong, tx.is_long) =
             (context.db, context.all_are_strong, lua.is_long());
+        if let Some(staged) = tx.staged.take() {
+            staged.finish(tx);
+            replies.push(&staged.reply);
+            goes_on(tx, replies, first);
+            return Stop::Done;
+        }
         let may_share = may_share && context.style != Style::Plain;
         let (keys, mut at) = (&mut Prefetched::new(), first);
         while at < self.len() {
@@ -128,7 +135,10 @@ impl Requests {
             replies.end(tx.shared.take());
             return Ok(());
         };
-        if !flawed(Flaw::HalfARequest) {
+        if let Some(staged) = &mut tx.staged {
+            // It has only deleted keys that were over, and its result depends on that (L9).
+            (staged.reply, staged.lookups) = (replies.unfinished().to_vec(), tx.lookups);
+        } else if !flawed(Flaw::HalfARequest) {
             tx.undo_to(before);
         }
         replies.retract();
@@ -167,6 +177,7 @@ impl Requests {
         tx.keys_max = if lua.is_long() { LONG_KEYS_MAX } else { SHORT_KEYS_MAX };
         let may_wait = std::mem::take(&mut tx.may_wait);
         let whole_size_max = std::mem::replace(&mut tx.whole_size_max, usize::MAX);
+        let may_hold = std::mem::take(&mut tx.may_hold);
         tx.may_share = false;
         lua.begin_request();
         let outcome = match self.called(at) {
@@ -176,7 +187,7 @@ impl Requests {
             _ => self.run_transaction(at, tx, lua, reply),
         };
         (tx.db, tx.keys_max, tx.may_wait) = (self.context.db, usize::MAX, may_wait);
-        tx.whole_size_max = whole_size_max;
+        (tx.whole_size_max, tx.may_hold) = (whole_size_max, may_hold);
         tx.charge(keys, bytes);
         outcome
     }

@@ -492,7 +492,19 @@ mod tests {
                 ClientInfo::new(addresses, now, LoginFacts { at_ms: None, password: None });
             let (wrote, asked) = Default::default();
             let (connection, fresh, proof, waits) = (Connection::new(), false, None, false);
-            all.insert(link, Client { connection, fresh, proof, waits, wrote, client_info, asked });
+            all.insert(
+                link,
+                Client {
+                    connection,
+                    fresh,
+                    proof,
+                    waits,
+                    is_sliced: false,
+                    wrote,
+                    client_info,
+                    asked,
+                },
+            );
             let host = &mut |mut request: Request<'_>| {
                 wait.iter().for_each(|_| request.reply.ok());
                 wait.map_or(Done::Later(0), |wait| Done::Now(Some(wait)))

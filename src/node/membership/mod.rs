@@ -12,7 +12,7 @@ use crate::{
     conn::Ticket,
     ctx::Exchange,
     replica::group_commit::GroupCommit,
-    wire::{PROTOCOL, PROTOCOL_NEWEST, PROTOCOL_OLDEST},
+    wire::{PROTOCOL, PROTOCOL_NEWEST, PROTOCOL_OLDEST, PROTOCOL_WITH_TYPES},
 };
 use base::{
     members::{Change, Map, Members},
@@ -131,9 +131,10 @@ impl Membership {
 
     pub(crate) fn note_outdated(&self, ctx: &mut Exchange<'_>) {
         ctx.peers.iter_mut().for_each(|peer| peer.is_outdated = !self.is_upgraded(peer.id));
-        let knows_types =
-            |id| self.protocols.get(&id).is_none_or(|version| *version >= PROTOCOL_NEWEST.into());
-        ctx.peers.all_know_types = ctx.members.peers().all(knows_types);
+        let known = ctx.members.peers().filter_map(|id| self.protocols.get(&id).copied());
+        let oldest = known.min().unwrap_or(u64::MAX);
+        ctx.peers.all_know_types = oldest >= PROTOCOL_WITH_TYPES.into();
+        ctx.peers.all_know_holds = oldest >= PROTOCOL_NEWEST.into();
     }
 
     /// A client asks for a change, and waits for so long.

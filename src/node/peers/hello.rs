@@ -8,7 +8,7 @@ use crate::{
     membership::Membership,
     peers::{clock, hangup::Hangup},
     voting::Voting,
-    wire::{Frame, Greeting, Hello, PROTOCOL, PROTOCOL_NEWEST, Welcome},
+    wire::{Frame, Greeting, Hello, PROTOCOL, PROTOCOL_WITH_TYPES, Welcome},
 };
 use base::{members::MemberAddress, record::NodeId};
 
@@ -145,7 +145,7 @@ impl<'a> Caller<'a> {
                 greeting.newest
             ));
         }
-        if greeting.newest < PROTOCOL_NEWEST && ctx.replica.store.strong.has_had_collections() {
+        if greeting.newest < PROTOCOL_WITH_TYPES && ctx.replica.store.strong.has_had_collections() {
             return Some(format!(
                 "{caller} runs a release that knows only strings, and the cluster has other types; upgrade it"
             ));

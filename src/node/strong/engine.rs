@@ -8,6 +8,7 @@ use super::{
     digests::Digests,
     founding::{BASES, Founding, Place},
     inbox::{Inbox, Job, Owner},
+    long::{Held, Long, Needs},
     message::Message,
     notes::Note,
     post::Post,
@@ -35,7 +36,7 @@ use raft::{Body, Campaign, Config, Fitness, Index, Mark, Raft, Record, Term, Vot
 /// Each member waits so much longer than the one before it until it stands.
 const STAGGER: Millis = Millis(20);
 /// How long a leader may be silent for one long request. Its budget ends before that.
-pub(crate) const LONG_WORK: Millis = Millis(2000);
+pub(super) const LONG_WORK: Millis = Millis(2000);
 /// A long script may take ten times as long, and must end well within [`LONG_WORK`] however rare heartbeats are.
 const SHORT_WORK_MAX: Millis = Millis(LONG_WORK.0 / 20);
 /// A member whose disk has taken no entry for so long should not lead: its entries pile up in memory, and then writes
@@ -87,7 +88,7 @@ pub(crate) struct Engine {
     /// The time of the last turn.
     pub(super) now: Instant,
     /// The durable index, and since when later entries wait for the disk.
-    unwritten_since: Option<(Index, Instant)>,
+    pub(super) unwritten_since: Option<(Index, Instant)>,
     /// Since when this node knows no leader, although it reaches a quorum of the committed map.
     leaderless_since: Option<Instant>,
     /// The disk gets what is due by this time: that of the last turn, or the end of time if this node stops.
@@ -113,6 +114,8 @@ pub(crate) struct Turn<'a> {
     pub(crate) is_reluctant: bool,
     /// No member runs a release that knows only strings.
     pub(crate) has_types: bool,
+    /// All members understand [`Message::Holds`].
+    pub(crate) may_hold: bool,
 }
 
 /// What is under way between turns.
@@ -122,8 +125,10 @@ pub(super) struct Work {
     pub(super) changes: Vec<u8>,
     /// The followers whose requests are in that entry.
     pub(super) awaiting: Votes,
-    /// Long work that the followers were told of, and when it begins.
-    pub(super) long: Option<(Job, Instant)>,
+    /// Long work that the followers were told of, and what its request gets while it runs.
+    pub(super) long: Option<Long>,
+    pub(super) granted: Needs,
+    pub(super) held: Held,
     /// The last turn has left something that can go on at once.
     pub(super) is_left: bool,
     /// No request is overdue before this time.
@@ -337,10 +342,10 @@ impl Engine {
 
     /// A connection is gone.
     pub(crate) fn forget(&mut self, link: LinkId, tables: &mut Tables) {
-        self.work.is_left |= self.is_waiting(link);
+        self.work.is_left |= self.is_waiting(link) || self.work.long.is_some();
         self.waits.remove(Owner::Own(link), tables);
         self.sessions.remove(link, tables);
-        self.work.long.take_if(|(job, _)| matches!(job, Job::Own(own) if *own == link));
+        self.work.long.take_if(|long| long.job.owner() == Owner::Own(link));
     }
 
     /// The next requests whose attempt is over. [`Engine::on_delivered`] must follow.
@@ -350,6 +355,9 @@ impl Engine {
 
     /// `is_blocked` says that the client must read before it gets more.
     pub(crate) fn on_delivered(&mut self, now: Instant, link: LinkId, is_blocked: bool) {
+        // A request that was overdue must not take effect any more.
+        let was_long = self.work.long.take_if(|long| long.job.owner() == Owner::Own(link));
+        self.work.is_left |= was_long.is_some();
         self.sessions.on_delivered(now, link, is_blocked);
         if let Some(since) = self.sessions.get(link).and_then(Session::waits_since) {
             self.work.is_left = true;
@@ -417,11 +425,6 @@ impl Engine {
         self.raft.compact(self.applied.committed().index);
     }
 
-    /// Whether the next turn does long work.
-    pub(crate) const fn will_be_busy(&self) -> bool {
-        self.work.long.is_some()
-    }
-
     /// Shows the frames for each member, and whether they are answers.
     pub(crate) fn take_frames(&mut self, show: impl FnMut(NodeId, bool, &mut Vec<u8>)) {
         self.post.take(show);
@@ -430,7 +433,7 @@ impl Engine {
     pub(crate) fn next_timer(&self) -> Option<Instant> {
         let mut due = Earliest::NONE;
         due.now_if(self.work.is_left);
-        due.maybe(self.work.long.as_ref().map(|(_, at)| *at));
+        due.maybe(self.long_due());
         due.maybe(self.work.deadline.filter(|_| self.sessions.busy() > 0));
         due.maybe(self.work.sweep_at);
         due.maybe(
@@ -512,7 +515,7 @@ impl Engine {
         reached(if self.led.is_some() { Hook::Elected } else { Hook::SteppedDown });
         (self.inbox, self.waits) = Default::default();
         self.unpark_all();
-        if let Some((Job::Own(link), _)) = self.work.long.take() {
+        if let Some(Job::Own(link)) = self.work.long.take().map(|long| long.job) {
             self.sessions.update(link);
         }
         (self.work.sweep_at, self.work.swept) = (None, None);

@@ -1,8 +1,9 @@
 //! How a leader carries out requests: those of its own clients, and those that followers have forwarded.
 
 use super::{
-    engine::{Engine, LONG_WORK, Turn},
+    engine::{Engine, Turn},
     inbox::{Forwarded, Job},
+    long::Needs,
     message::{Message, encode_replies},
     notes::{Note, READ_REPLY_SIZE_MAX},
     session::{Attempt, Confirmation, Patience, Session},
@@ -12,7 +13,7 @@ use crate::LinkId;
 use base::{
     probe::{Flaw, Mutant, flawed, planted},
     record::Version,
-    time::{Instant, Millis},
+    time::Instant,
 };
 use data::tx::{Mode, REPLY_SIZE_MAX, Replies, Stop, Tx, Wait, Waiters};
 use raft::{Position, Round};
@@ -25,27 +26,35 @@ pub(super) const ENTRY_SIZE_MAX: usize = 1024 * 1024;
 pub(super) enum Ran {
     /// It has its reply, and perhaps later ones have theirs.
     Done,
-    Long,
+    Long(Needs),
     Waits(Wait),
 }
 
 impl Ran {
     /// For a request without a reply.
     fn without_reply(stop: Stop, tx: &mut Tx<'_>) -> Self {
-        tx.wait.take().map_or(if stop == Stop::Long { Self::Long } else { Self::Done }, Self::Waits)
+        match tx.wait.take() {
+            Some(wait) => Self::Waits(wait),
+            None if stop == Stop::Long => {
+                Self::Long(Needs { keys: tx.keys_wanted, staged: tx.staged.take() })
+            }
+            None => Self::Done,
+        }
     }
 }
 
 #[inline]
 fn begin<'a>(
     turn: &'a mut Turn<'_>,
-    (changes, mode): (&'a mut Vec<u8>, Mode),
+    (changes, granted, mode): (&'a mut Vec<u8>, &mut Needs, Mode),
     waiters: &'a mut Waiters,
     patience: Option<&'a Patience>,
 ) -> Tx<'a> {
     let mut tx = Tx::new(turn.tables, changes, turn.rng, mode, turn.now.wall_ms);
     (tx.waiters, tx.has_types) =
         (Some(waiters).filter(|waiters| !waiters.is_empty()), turn.has_types);
+    (tx.may_hold, tx.keys_announced, tx.staged) =
+        (turn.may_hold, granted.keys, granted.staged.take());
     // Without patience it was forwarded by a member that knows no waits.
     tx.may_wait = patience.is_some_and(|patience| !patience.is_over);
     tx.memo = patience.and_then(|patience| patience.memo.as_deref());
@@ -56,15 +65,7 @@ impl Engine {
     pub(super) fn run_job(&mut self, turn: &mut Turn<'_>, job: Job, spent: &mut Spent) {
         match self.run_requests(turn, &job, spent) {
             Ran::Done => {}
-            Ran::Long => {
-                // The notice must leave first, at the end of this turn.
-                let (until, term) = (turn.now.mono + LONG_WORK, self.raft.term());
-                for (member, ..) in self.raft.followers().collect::<Vec<_>>() {
-                    self.post.send(member, &Message::Busy { term });
-                    self.raft.on_sign_of_life(until, member, turn.rng);
-                }
-                self.work.long = Some((job, turn.now.mono + Millis(1)));
-            }
+            Ran::Long(needs) => self.put_off(turn, job, needs),
             Ran::Waits(wait) => self.park(job, wait, turn.tables),
         }
         if self.work.changes.len() >= ENTRY_SIZE_MAX {
@@ -117,7 +118,7 @@ impl Engine {
             let Some(batch) = batches.front() else { return Ran::Done };
             let tx = &mut begin(
                 turn,
-                (&mut self.work.changes, mode),
+                (&mut self.work.changes, &mut self.work.granted, mode),
                 &mut self.waits.queues,
                 patience.as_ref(),
             );
@@ -174,7 +175,7 @@ impl Engine {
         loop {
             let tx = &mut begin(
                 turn,
-                (&mut self.work.changes, mode),
+                (&mut self.work.changes, &mut self.work.granted, mode),
                 &mut self.waits.queues,
                 patience.as_ref(),
             );

@@ -2,6 +2,7 @@
 //! order. Integers are little-endian.
 
 use base::record::fields::{Body, Fields};
+use base::time::Millis;
 use data::tx::{Lookups, Replies};
 use raft::Term;
 
@@ -26,6 +27,8 @@ pub(super) enum Message<'a> {
     Replies { incarnation: u64, number: u64, replies: &'a [u8] },
     /// The leader will be silent for a while, because of long work.
     Busy { term: Term },
+    /// The leader has held up all requests until now, and may be silent for so much longer. It came with version 15.
+    Holds { term: Term, span: Millis },
     /// A map that the leader should append.
     Suggest(&'a [u8]),
     /// The next part of the leader's snapshot with this number, as a checkpoint has it.
@@ -77,6 +80,7 @@ impl<'a> Message<'a> {
                 out.u8(3).u64(incarnation).u64(number).rest(replies)
             }
             Self::Busy { term } => out.u8(4).u64(term.0),
+            Self::Holds { term, span } => out.u8(13).u64(term.0).u64(span.0),
             Self::Suggest(map) => out.u8(5).rest(map),
             Self::Copy { term, number, part } => out.u8(6).u64(term.0).u64(number).rest(part),
             Self::Copied { number, size } => out.u8(7).u64(number).u64(size),
@@ -124,6 +128,7 @@ impl<'a> Message<'a> {
                 memo: fields.rest()?,
             },
             12 => Self::Gone { incarnation: fields.u64()?, number: fields.u64()? },
+            13 => Self::Holds { term: Term(fields.u64()?), span: Millis(fields.u64()?) },
             _ => return None,
         };
         fields.is_empty().then_some(message)
@@ -153,6 +158,7 @@ pub fn name_of_message(bytes: &[u8]) -> Option<&'static str> {
         Message::Waits { .. } => "Waits",
         Message::Gone { .. } => "Gone",
         Message::Busy { .. } => "Busy",
+        Message::Holds { .. } => "Holds",
         Message::Suggest(_) => "Suggest",
         Message::Copy { .. } => "Snapshot",
         Message::Copied { .. } => "SnapshotAck",

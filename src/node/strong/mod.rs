@@ -13,6 +13,7 @@
 //! | `notes` | the replies in an entry, by which a follower learns what became of its requests |
 //! | `inbox` | the requests that followers have forwarded to a leader |
 //! | `waits` | the blocking commands that wait at a leader |
+//! | `long` | the request that holds up all others |
 //! | `copies` | snapshots for followers that are far behind |
 //! | `digests` | the check that all members have the same keys |
 //! | `founding` | the first entries, which bring the keys of a release before Raft |
@@ -23,6 +24,7 @@
 //! | `engine` | all of these together |
 //! | `serve`, `settle` | the engine's methods that begin attempts, and that end them |
 //! | `lead`, `waking` | those that carry out requests at a leader, and that begin and end waits |
+//! | `holding` | those for a request that keeps the leader silent, or whose result fills many entries |
 //! | `talk`, `disk`, `export` | those that take messages, replay and write the log, and serve backups |
 
 mod applied;
@@ -32,8 +34,10 @@ mod disk;
 mod engine;
 mod export;
 mod founding;
+mod holding;
 mod inbox;
 mod lead;
+mod long;
 mod message;
 mod notes;
 mod post;
@@ -49,7 +53,7 @@ mod talk;
 mod waits;
 mod waking;
 
-pub(crate) use engine::{Engine, LONG_WORK, Turn};
+pub(crate) use engine::{Engine, Turn};
 pub use message::name_of_message;
 pub use replay::{ChangeCounts, Replay};
 pub use saved::{BackupReader, BackupWriter, Keys, MalformedPart, Piece};

@@ -32,11 +32,7 @@ impl Engine {
     /// Begins the attempts that can begin.
     pub(super) fn serve(&mut self, turn: &mut Turn<'_>) {
         let mut spent = Spent::default();
-        if let Some((job, _)) = self.work.long.take_if(|(_, at)| *at <= turn.now.mono) {
-            self.lua.set_long(true);
-            self.run_job(turn, job, &mut spent);
-            self.lua.set_long(false);
-        }
+        self.do_long_work(turn, &mut spent);
         let queued = self.sessions.queued().len();
         let mut own = queued;
         while self.work.long.is_none() {
@@ -91,9 +87,9 @@ impl Engine {
         tx.delete(tx.key(key))
     }
 
-    /// Whether this node leads, and its entries are not too far ahead of the commit index or its disk.
+    /// Whether this node leads, builds no result, and is not too far ahead of the commit index or its disk.
     pub(crate) fn takes_writes(&self) -> bool {
-        self.raft.leads().is_some() && self.is_serving() && self.has_room()
+        self.raft.leads().is_some() && self.is_serving() && self.has_room() && !self.is_staging()
     }
 
     fn has_room(&self) -> bool {

@@ -82,7 +82,7 @@ impl Engine {
                     let tx = &mut Tx::new(tables, changes, turn.rng, Mode::Copy, wall_ms);
                     (tx.may_wait, tx.memo) =
                         (false, patience.as_ref().and_then(|patience| patience.memo.as_deref()));
-                    tx.whole_size_max = limits.reply_slice();
+                    (tx.whole_size_max, tx.may_hold) = (limits.reply_slice(), true);
                     // The leader has found it short, but by another processor.
                     lua.set_long(true);
                     batch.requests.run((next, true), (tx, lua), replies, |_, _, _| false);
@@ -191,6 +191,10 @@ impl Engine {
 
     /// A node that is its own majority waits for its disk without a deadline.
     fn end_overdue(&mut self, now: Instant) {
+        if self.is_held_up(now) {
+            self.work.deadline = Some(now + self.timing.heartbeat);
+            return;
+        }
         let patience = self.timing.request;
         let end = |session: &mut Session| {
             session.progress_at = session.progress_at.min(now);
@@ -228,6 +232,7 @@ pub(super) fn read<'s>(
     let (changes, requests): (_, &Requests) = (&mut Vec::new(), &batch.requests);
     let tx = &mut Tx::new(turn.tables, changes, turn.rng, mode, turn.now.wall_ms);
     (tx.has_types, tx.whole_size_max) = (turn.has_types, limits.reply_slice());
+    tx.may_hold = turn.may_hold;
     tx.memo = session.patience.as_ref().and_then(|patience| patience.memo.as_deref());
     let stop =
         requests.run((batch.first, true), (tx, lua), &mut session.replies, |_, replies, _| {

@@ -10,7 +10,12 @@ use super::{
     stored::{ImageReader, Part},
 };
 use base::probe::{Flaw, Hook, flawed, reached};
-use base::{members::Map, record::NodeId, rng::Rng, time::Instant};
+use base::{
+    members::Map,
+    record::NodeId,
+    rng::Rng,
+    time::{Instant, Millis},
+};
 use data::store::strong::Tables;
 use raft::{Fitness, Mark, Term, Unfit};
 
@@ -19,8 +24,8 @@ const MALFORMED: &str = "a message about the strong databases can't be read";
 /// What the node must do about a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Heard {
-    /// The sender will be silent for [`LONG_WORK`].
-    Busy,
+    /// The sender will be silent for so long.
+    Busy(Millis),
     Nothing,
     /// Its clients have used these keys: see [`Engine::tell_used`].
     Used(Vec<u8>),
@@ -147,7 +152,10 @@ impl Engine {
             }
             Message::Busy { term } if term == self.raft.term() => {
                 self.raft.on_sign_of_life(now + LONG_WORK, from, turn.rng);
-                return Ok(Heard::Busy);
+                return Ok(Heard::Busy(LONG_WORK));
+            }
+            Message::Holds { term, span } if term == self.raft.term() => {
+                return Ok(Heard::Busy(self.on_holds(turn, from, span)));
             }
             Message::Suggest(map) => self.propose_map(&Map::decode(map).ok_or(MALFORMED)?),
             Message::Used(keys) => return Ok(Heard::Used(keys.to_vec())),
@@ -156,7 +164,10 @@ impl Engine {
             }
             Message::Copied { number, size } => self.copies.on_copied(from, number, size),
             Message::Declined { number } => self.copies.on_declined(now, from, number),
-            Message::Busy { .. } | Message::Replies { .. } | Message::Waits { .. } => {}
+            Message::Busy { .. }
+            | Message::Holds { .. }
+            | Message::Replies { .. }
+            | Message::Waits { .. } => {}
         }
         Ok(Heard::Nothing)
     }

@@ -151,13 +151,13 @@ impl Engine {
             match job {
                 Job::Own(link) => self.sessions.unpark(link, turn.now.mono),
                 // It is taken again as long work.
-                Job::Forwarded(forwarded) if matches!(ran, Ran::Long) => {
+                Job::Forwarded(forwarded) if matches!(ran, Ran::Long(_)) => {
                     self.inbox.put_back(*forwarded)
                 }
                 Job::Forwarded(_) => {}
             }
             self.work.deadline.get_or_insert(turn.now.mono + self.timing.request);
-            self.work.is_left |= matches!(ran, Ran::Long);
+            self.work.is_left |= matches!(ran, Ran::Long(_));
         }
         false
     }
@@ -176,7 +176,7 @@ impl Engine {
             self.work
                 .long
                 .as_mut()
-                .map(|(job, _)| job)
+                .map(|long| &mut long.job)
                 .filter(|job| job.owner() == Owner::Member(tag))
         }) {
             Some(Job::Forwarded(forwarded)) => Some(&mut **forwarded),

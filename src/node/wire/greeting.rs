@@ -17,7 +17,9 @@ use base::{
 /// The version that all members must speak.
 pub const PROTOCOL: u16 = 13;
 /// This one adds collections and waits. They are used only once all members speak it.
-pub const PROTOCOL_NEWEST: u16 = 14;
+pub const PROTOCOL_WITH_TYPES: u16 = 14;
+/// The same for the notice that a leader holds up all requests.
+pub const PROTOCOL_NEWEST: u16 = 15;
 /// The version of the first release.
 pub const PROTOCOL_OLDEST: u16 = 9;
 const PROTOCOL_WITH_MAPS: u16 = 10;

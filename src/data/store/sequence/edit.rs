@@ -125,6 +125,14 @@ impl<'a> Steps<'a> {
         )
     }
 
+    /// As few of the first ones as have `size` bytes, or all.
+    #[must_use]
+    pub fn first(self, size: usize) -> Self {
+        let mut rest = self;
+        while self.0.len() - rest.0.len() < size && rest.pop().is_some() {}
+        Self(&self.0[..self.0.len() - rest.0.len()])
+    }
+
     #[must_use]
     pub fn are_readable(mut self) -> bool {
         while self.pop().is_some() {}

@@ -1,6 +1,6 @@
 //! Collections as a command sees them: it reads their elements, and changes them by edits.
 
-use super::{LONG_KEYS_MAX, SHORT_KEYS_MAX, Tx, WRONG_TYPE};
+use super::{LONG_KEYS_MAX, Mode, SHORT_KEYS_MAX, Tx, WRONG_TYPE};
 use crate::{
     command::CommandError::{self, Fixed},
     store::{
@@ -21,6 +21,11 @@ const BYTES_PER_KEY: usize = 256;
 const TOO_MUCH_WORK: &str = "ERR this would keep the node busy for more than a second; one command goes through \
     at most 12,000,000 elements or 500 MiB, or looks up 3,000,000, or sorts, draws or combines about 1,500,000, or \
     changes about 400,000 pending entries; nothing written";
+/// The most for a command on whole collections: about 40 seconds, and memory like that of what it reads.
+const HELD_KEYS_MAX: usize = 64_000_000;
+const HELD_SIZE_MAX: usize = 4 << 30;
+const TOO_MUCH_TO_HOLD: &str = "ERR this would keep the cluster busy for too long; one command sorts or combines at \
+    most about 32,000,000 elements or 4 GiB; nothing written";
 const _: () =
     assert!(LONG_KEYS_MAX * ELEMENTS_PER_KEY == 12_000_000 && REPLY_SIZE_MAX == 500 << 20);
 
@@ -75,6 +80,27 @@ impl<'a> Tx<'a> {
         self.charge(keys, 0);
         self.needs_time = keys > SHORT_KEYS_MAX && self.leads() && !self.is_long;
         if self.needs_time { Err(Fixed(TOO_MUCH_WORK)) } else { Ok(()) }
+    }
+
+    /// The same for a command that must look at whole collections at once. Outside transactions and scripts it may take
+    /// much longer.
+    pub(crate) fn take_on_whole(&mut self, elements: usize, bytes: usize) -> Checked<()> {
+        let keys = (elements / ELEMENTS_PER_KEY).max(bytes / BYTES_PER_KEY);
+        let is_usual = match self.mode {
+            Mode::Leader { .. } => keys <= SHORT_KEYS_MAX,
+            Mode::Follower => keys <= LONG_KEYS_MAX && bytes <= REPLY_SIZE_MAX,
+            // It is long if the leader has carried it out, and has left the reply to this node.
+            Mode::Copy | Mode::Keyless => !self.is_long,
+        };
+        if is_usual || !self.may_hold {
+            return self.take_on(elements, bytes);
+        } else if keys > HELD_KEYS_MAX || bytes > HELD_SIZE_MAX {
+            return Err(Fixed(TOO_MUCH_TO_HOLD));
+        }
+        self.charge(keys, 0);
+        self.needs_time = keys > self.keys_announced && self.mode != Mode::Copy;
+        self.keys_wanted = if self.needs_time { keys } else { 0 };
+        if self.needs_time { Err(Fixed(TOO_MUCH_TO_HOLD)) } else { Ok(()) }
     }
 
     /// Answers the elements of the list that `reply` has just begun, from a collection that this command has looked up.
@@ -162,13 +188,23 @@ impl Tx<'_> {
             self.delete(key);
             return;
         }
+        self.create(key, (head, end), edit.steps());
+    }
+
+    /// The same for steps that leave some elements.
+    #[inline]
+    pub(super) fn create(
+        &mut self,
+        key: Key<'_>,
+        (head, end): (Head, Option<u64>),
+        steps: Steps<'_>,
+    ) {
         let Some(version) = self.next_version() else { return };
-        let (record, is_whole) =
-            self.tables.create((self.db, key), head, (version, end), edit.steps());
+        let (record, is_whole) = self.tables.create((self.db, key), head, (version, end), steps);
         Change::encode_put(self.db, record, self.changes);
         self.on_change(key);
         if !is_whole && let Some(held) = self.tables.edited(self.db, key) {
-            self.edit_at((key, held), end, edit.steps());
+            self.edit_at((key, held), end, steps);
         }
     }
 

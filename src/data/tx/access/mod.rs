@@ -24,6 +24,9 @@ use base::{
 };
 
 mod collections;
+mod staged;
+
+pub use staged::Staged;
 
 /// Bytes of the changes of one request. The largest request that can be sent fits.
 pub const CHANGES_SIZE_MAX: usize = 34 * 1024 * 1024;
@@ -115,6 +118,13 @@ pub struct Tx<'a> {
     /// The request is long work, and must be run again as that. Its reply means nothing.
     pub(super) needs_time: bool,
     pub(super) is_long: bool,
+    /// Whether a request may hold up all others for as long as whole collections need. Its leader has announced work
+    /// on so many keys, and it wants to go through so many.
+    pub may_hold: bool,
+    pub keys_announced: usize,
+    pub keys_wanted: usize,
+    /// What a request that is stopped as long work has left to build; or what is built, for the first request.
+    pub staged: Option<Box<Staged>>,
     /// Whether a blocking command may wait, what it waits for, and what it noted when it began to.
     pub may_wait: bool,
     pub wait: Option<Wait>,
@@ -158,6 +168,10 @@ impl<'a> Tx<'a> {
             needs_leader: false,
             needs_time: false,
             is_long: false,
+            may_hold: false,
+            keys_announced: 0,
+            keys_wanted: 0,
+            staged: None,
             may_wait: true,
             wait: None,
             memo: None,

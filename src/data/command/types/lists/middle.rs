@@ -58,7 +58,7 @@ fn search<'a>(
     let equal =
         each.take(most).inspect(|_| compared += 1).filter(|(_, element)| *element == wanted);
     let found: Vec<_> = equal.map(|(rank, _)| rank).skip(skipped).take(count).collect();
-    tx.take_on(found.len() + compared / COMPARED_PER_ELEMENT, 0)?;
+    tx.take_on_whole(found.len() + compared / COMPARED_PER_ELEMENT, 0)?;
     Ok(found)
 }
 
@@ -151,7 +151,7 @@ pub(super) fn linsert<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>)
 }
 
 pub(super) fn lrem<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let (most, key, edit) = (number(args, 2)?, key(tx, args, 1)?, &mut Edit::new());
+    let (most, key, mut edit) = (number(args, 2)?, key(tx, args, 1)?, Edit::new());
     let len = to_change(tx, key)?.len();
     let taken = (0, if most == 0 { len } else { most.unsigned_abs() as usize });
     let mut found = search(tx, (key, word(args, 3)), (most < 0, len), taken)?;
@@ -160,7 +160,7 @@ pub(super) fn lrem<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
     for run in found.chunk_by(|a, b| a + 1 == *b).rev() {
         edit.remove(run[0]..run[0] + run.len());
     }
-    tx.edit(key, LIST, edit);
+    tx.edit_last(key, LIST, edit);
     count(found.len(), reply)
 }
 

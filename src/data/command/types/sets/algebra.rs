@@ -58,8 +58,9 @@ pub(super) fn store<'a, const HOW: u8>(
     let sets = operands::<HOW>(tx, keys);
     let pairs = result::<HOW>(&sets, usize::MAX).map(|member| (member, &[][..]));
     let (head, edit) = members::build(seed, Set, pairs);
-    tx.put_collection(target, (head, None), &edit);
-    count(edit.steps().iter().count(), reply)
+    let len = edit.steps().iter().count();
+    tx.put_result(target, head, edit);
+    count(len, reply)
 }
 
 pub(super) fn sintercard<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
@@ -129,7 +130,7 @@ fn take_on<'a, const HOW: u8>(
         }
     };
     let elements = len.saturating_mul((passes + usize::from(stores)) * MEMBER_COST);
-    tx.take_on(elements, size.saturating_mul(passes))
+    tx.take_on_whole(elements, size.saturating_mul(passes))
 }
 
 /// The members of the result among the first `tried` of a set. Those of a union may repeat.

@@ -23,6 +23,7 @@ use base::proto::Args;
 /// To sort an element in, or to look a pattern up, takes as long as to go through so many.
 const SORT_COST: usize = 8;
 const LOOKUP_COST: usize = 4;
+const FEW_PATTERNS: usize = 4;
 
 pub(super) fn sort<'a, const MAY_STORE: bool>(
     tx: &mut Tx<'_>,
@@ -80,7 +81,13 @@ fn load<'a>(
     let passed = if kind == Kind::List { needed.len() } else { needed.end };
     let lookups = window.len().saturating_mul(options.gets.len() * LOOKUP_COST);
     let size = share_of(held.elements, needed.len());
-    tx.take_on(lookups.saturating_add(passed * cost), size)?;
+    let work = lookups.saturating_add(passed * cost);
+    // Many patterns would make a result of any size from a small collection.
+    if options.gets.len() > FEW_PATTERNS {
+        tx.take_on(work, size)
+    } else {
+        tx.take_on_whole(work, size)
+    }?;
     let mut elements = Values::default();
     tx.peek(key).into_iter().for_each(|held| copy(held, needed.clone(), &mut elements));
     Ok((elements, window))
@@ -147,8 +154,8 @@ fn answer<'a, 'v>(
         values.for_each(|value| value_or_null(value, reply));
         return Ok(());
     };
-    let edit = &mut Edit::new();
+    let mut edit = Edit::new();
     values.for_each(|value| edit.push(&[value.unwrap_or_default()]));
-    tx.put_collection(target, (Head::plain(Kind::List), None), edit);
+    tx.put_result(target, Head::plain(Kind::List), edit);
     count(len, reply)
 }

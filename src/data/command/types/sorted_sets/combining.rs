@@ -90,7 +90,7 @@ pub(super) fn combine<'a>(
         return count(request.count_common(tx)?, reply);
     }
     let (elements, bytes) = request.work(operation);
-    tx.take_on(elements.saturating_add(request.sources[0].len * WRITE_COST), bytes)?;
+    tx.take_on_whole(elements.saturating_add(request.sources[0].len * WRITE_COST), bytes)?;
     let seed = target.map(|_| tx.rng.bits());
     let inputs = request.inputs(tx);
     let mut members = match operation {
@@ -197,7 +197,7 @@ impl<'a> Request<'a> {
                 return Ok(limit);
             }
         }
-        tx.take_on(elements, bytes)?;
+        tx.take_on_whole(elements, bytes)?;
         Ok(among(tx, usize::MAX))
     }
 }

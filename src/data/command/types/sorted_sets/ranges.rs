@@ -124,7 +124,7 @@ pub(super) fn zrangestore<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, 
     let set = SortedSet::read(tx, source)?;
     let some = query.ranks(set);
     let (len, size) = (some.len(), set.size_of(some.len()));
-    tx.take_on(len * WRITE_COST, size)?;
+    tx.take_on_whole(len * WRITE_COST, size)?;
     let built = build_distinct(tx.rng.bits(), SortedSet::again(tx, source).range(some));
     store(tx, target, (len, built), reply)
 }
@@ -146,13 +146,13 @@ pub(super) fn zremrange<'a, const BY: By>(
 ) -> Done<'a> {
     let (bounds, key) = (Bounds::parse(BY, args.from(2), false)?, key(tx, args, 1)?);
     let set = SortedSet::to_change(tx, key)?;
-    let (some, head, edit) = (bounds.within(set), set.head(), &mut Edit::new());
+    let (some, head, mut edit) = (bounds.within(set), set.head(), Edit::new());
     // To remove all members is to delete the key, which goes through none of them.
     if some.len() < set.len() {
         let size = set.size_of(some.len());
-        tx.take_on(some.len() * WRITE_COST, size)?;
+        tx.take_on_whole(some.len() * WRITE_COST, size)?;
     }
-    remove_range(SortedSet::again(tx, key), some.clone(), edit);
-    tx.edit(key, head, edit);
+    remove_range(SortedSet::again(tx, key), some.clone(), &mut edit);
+    tx.edit_last(key, head, edit);
     count(some.len(), reply)
 }
