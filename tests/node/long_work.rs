@@ -58,11 +58,15 @@ impl Three {
         (last.term.0, last.index.0)
     }
 
-    /// Begins SUNIONSTORE, and stops it halfway: the leader hears nobody.
+    fn stall_followers(&mut self, is_stalled: bool) {
+        self.nodes[1..].iter().for_each(|follower| self.cluster.stall_disk(*follower, is_stalled));
+    }
+
+    /// Begins SUNIONSTORE, and stops it halfway: the followers' disks take nothing.
     fn stage_a_part(&mut self, node: usize) -> usize {
         let client = self.send(node, "SUNIONSTORE target big");
         self.cluster.settle();
-        self.nodes[1..].iter().for_each(|follower| self.cluster.stall(*follower, self.nodes[0]));
+        self.stall_followers(true);
         assert_eq!(self.heard(client, 10), "");
         assert_eq!(self.keys(0), 3, "a part is built");
         client
@@ -105,7 +109,7 @@ fn a_failover_in_the_middle_leaves_no_part_and_the_request_is_run_again() {
     let reader = three.send(2, "READONLY\r\nGET target");
     assert_eq!(three.heard(reader, 0), "+OK $3 old");
     three.cluster.crash(three.nodes[0]);
-    three.cluster.heal();
+    three.stall_followers(false);
     assert_eq!(three.heard(client, 1000), format!(":{MEMBERS}"));
     three.cluster.restart(three.nodes[0]);
     three.cluster.advance(Millis(3000));
@@ -120,7 +124,7 @@ fn a_request_that_is_overdue_in_the_middle_never_takes_effect() {
     three.cluster.send(client, b"SET target new\r\n");
     let errors = three.heard(client, 2000);
     assert_eq!(errors.matches("-NOREPLICAS").count(), 2, "{errors}");
-    three.cluster.heal();
+    three.stall_followers(false);
     three.cluster.send(client, b"GET target\r\n");
     assert_eq!(three.heard(client, 1500), "$3 old");
     assert_eq!(three.keys(0), 2);
