@@ -40,6 +40,8 @@ pub(super) struct Forwarded {
     pub(super) requests: Requests,
     /// If it is a blocking command.
     pub(super) patience: Option<Patience>,
+    /// It is a blocking command whose link is gone, and its member has not named it since.
+    pub(super) is_suspended: bool,
 }
 
 /// Requests that a leader carries out together.
@@ -54,6 +56,13 @@ pub(super) enum Job {
 pub(super) enum Owner {
     Member(Tag),
     Own(LinkId),
+}
+
+impl Forwarded {
+    /// The link of a member is gone.
+    pub(super) fn on_silenced(&mut self, member: NodeId) {
+        self.is_suspended |= self.tag.member == member && self.patience.is_some();
+    }
 }
 
 impl Job {
@@ -89,7 +98,13 @@ impl Inbox {
             return false;
         };
         self.size += requests.size();
-        self.waiting.push_back(Forwarded { tag, is_behind, requests, patience });
+        self.waiting.push_back(Forwarded {
+            tag,
+            is_behind,
+            requests,
+            patience,
+            is_suspended: false,
+        });
         true
     }
 
@@ -108,6 +123,19 @@ impl Inbox {
         let at = self.waiting.iter().position(|forwarded| forwarded.tag == tag);
         self.size -=
             at.and_then(|at| self.waiting.remove(at)).map_or(0, |gone| gone.requests.size());
+    }
+
+    pub(super) fn on_silenced(&mut self, member: NodeId) {
+        self.waiting.iter_mut().for_each(|forwarded| forwarded.on_silenced(member));
+    }
+
+    /// Drops the blocking commands that a member has not named on its new link.
+    pub(super) fn remove_suspended(&mut self, member: NodeId) {
+        self.waiting.retain(|forwarded| {
+            let is_gone = forwarded.is_suspended && forwarded.tag.member == member;
+            self.size -= if is_gone { forwarded.requests.size() } else { 0 };
+            !is_gone
+        });
     }
 
     pub(super) fn is_empty(&self) -> bool {

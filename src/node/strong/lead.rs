@@ -162,7 +162,7 @@ impl Engine {
         (mode, at): (Mode, Position),
         spent: &mut Spent,
     ) -> Ran {
-        let (Forwarded { tag, is_behind, requests, patience }, replies) =
+        let (Forwarded { tag, is_behind, requests, patience, .. }, replies) =
             (forwarded, &mut Replies::default());
         let (before, size_max, is_long) =
             (self.work.changes.len(), self.limits.output_pause, self.lua.is_long());

@@ -51,7 +51,7 @@ impl Engine {
     pub(crate) fn on_silenced(&mut self, now: Instant, member: NodeId, rng: &mut Rng) {
         self.post.take_begun(member);
         if self.raft.leads().is_some() && !flawed(Flaw::ServesTheSilent) {
-            self.waits.on_silenced(member);
+            self.suspend_waits(member);
         }
         self.raft.on_silenced(now, member, rng);
         if matches!(self.content, Content::Loading { from: (leader, _), .. } if leader == member) {
@@ -196,7 +196,7 @@ impl Engine {
         }
         reached(Hook::ForwardTaken);
         if self.inbox.is_new(tag) {
-            self.waits.on_new_request(tag.member, tables);
+            self.on_new_request(tag.member, tables);
             return self
                 .inbox
                 .take(tag, (is_behind, patience), requests)

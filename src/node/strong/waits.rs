@@ -65,8 +65,7 @@ impl Waits {
         self.last += 1;
         let number = if planted(Mutant::ServesTheLast) { !self.last } else { self.last };
         let owner = job.owner();
-        let is_suspended =
-            matches!(owner, Owner::Member(tag) if self.silenced.contains(tag.member));
+        let is_suspended = matches!(&job, Job::Forwarded(forwarded) if forwarded.is_suspended);
         self.queues.add(number, &wait, tables);
         self.timeouts.extend(until.map(|until| (until, number)));
         self.numbers.insert(owner, number);
@@ -127,19 +126,21 @@ impl Waits {
         }
     }
 
-    /// A member forwards something new. On a new link it has first named all waits that it still has.
+    /// Whether the member's link was gone since its last new request.
     #[inline]
-    pub(super) fn on_new_request(&mut self, member: NodeId, tables: &Tables) {
-        if self.silenced.contains(member) {
-            self.silenced.retract(member);
-            let own = self.numbers.range(Self::owners(member));
-            let gone = own.filter(|(_, number)| {
-                self.all.get(number).is_some_and(|waiter| waiter.is_suspended)
-            });
-            Vec::from_iter(gone.map(|(owner, _)| *owner))
-                .into_iter()
-                .for_each(|owner| self.remove(owner, tables));
-        }
+    pub(super) fn is_silenced(&self, member: NodeId) -> bool {
+        self.silenced.contains(member)
+    }
+
+    /// Drops the waits that a member has not named on its new link.
+    pub(super) fn remove_suspended(&mut self, member: NodeId, tables: &Tables) {
+        self.silenced.retract(member);
+        let own = self.numbers.range(Self::owners(member));
+        let gone = own
+            .filter(|(_, number)| self.all.get(number).is_some_and(|waiter| waiter.is_suspended));
+        Vec::from_iter(gone.map(|(owner, _)| *owner))
+            .into_iter()
+            .for_each(|owner| self.remove(owner, tables));
     }
 
     const fn owners(member: NodeId) -> std::ops::RangeInclusive<Owner> {

@@ -12,6 +12,7 @@ use super::{
 use crate::LinkId;
 use base::{
     probe::{Flaw, Hook, flawed, reached},
+    record::NodeId,
     time::{Instant, Millis},
 };
 use data::{store::strong::Tables, tx::Wait};
@@ -162,6 +163,24 @@ impl Engine {
         false
     }
 
+    /// The link of a member is gone. Its clients may be gone too, also those whose request has not begun to wait.
+    pub(super) fn suspend_waits(&mut self, member: NodeId) {
+        self.waits.on_silenced(member);
+        self.inbox.on_silenced(member);
+        if let Some(Job::Forwarded(forwarded)) = self.work.long.as_mut().map(|long| &mut long.job) {
+            forwarded.on_silenced(member);
+        }
+    }
+
+    /// A member forwards something new. On a new link it has first named all waits that it still has.
+    #[inline]
+    pub(super) fn on_new_request(&mut self, member: NodeId, tables: &Tables) {
+        if self.waits.is_silenced(member) {
+            self.waits.remove_suspended(member, tables);
+            self.inbox.remove_suspended(member);
+        }
+    }
+
     /// A member sends again what this leader has taken already.
     pub(super) fn on_repeated(
         &mut self,
@@ -184,6 +203,7 @@ impl Engine {
         };
         let Some(forwarded) = forwarded else { return };
         forwarded.is_behind |= is_behind;
+        forwarded.is_suspended = false;
         forwarded.patience.iter_mut().for_each(|patience| patience.is_over |= again.is_over);
         if let Some(memo) = forwarded
             .patience
