@@ -55,6 +55,8 @@ impl World<'_> {
     /// Reads each queue once, if there is a leader.
     fn read_rests(&mut self) -> Result<(), Failure> {
         let until_us = self.net.now_us + self.case.settle_ms() * 1000;
+        // Some may not have got as far as their first request.
+        self.queues.clients.iter_mut().for_each(|client| client.asks.clear());
         for of in Queue::ALL {
             let (ask, first) = (Ask::Rest { of }, self.queues.requests.len());
             let is_read = |it: &Request| matches!(it.answer, Answer::Rest(_) | Answer::Wrong(_));
