@@ -84,10 +84,10 @@ impl Engine {
         if std::mem::replace(&mut self.work.parked_in, term) != term || is_lost {
             self.unpark_all();
         }
-        while let Some((term, number)) = self.sessions.abandoned.pop() {
-            if let Some(leader) = self.raft.leader().filter(|_| term == self.raft.term())
-                && !flawed(Flaw::ServesTheGone)
-            {
+        // A leader that is out of touch may come back with its waits, and is told then.
+        let Some(leader) = self.raft.leader() else { return };
+        while let Some((sent_in, number)) = self.sessions.abandoned.pop() {
+            if sent_in == term && !flawed(Flaw::ServesTheGone) {
                 self.post.send(leader, &Message::Gone { incarnation: self.incarnation, number });
             }
         }
