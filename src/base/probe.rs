@@ -349,6 +349,12 @@ named! {
         WaitsAnew => "waits_anew",
         /// Waits are served only after the rest of the pipeline that has pushed.
         WakesLate => "wakes_late",
+        /// A subscription is confirmed before the leader knows it.
+        SubscribesAtOnce => "subscribes_at_once",
+        /// A node that skips entries keeps its subscribers, and tells no client to drop its cache.
+        SilentGap => "silent_gap",
+        /// An invalidation overtakes the replies to earlier requests.
+        InvalidatesEarly => "invalidates_early",
     }
 }
 

@@ -5,6 +5,7 @@
 //! | [`store`] | the tables in memory |
 //! | [`command`] | the table of commands, their arguments, and their effect on a key |
 //! | [`tx`] | requests in the strong databases: their changes, and their undo |
+//! | [`messages`] | publish and subscribe, and keyspace events |
 //! | [`acl`] | users, and what each may do |
 //! | [`lua`] | scripts |
 //! | [`rdb`] | the files of Redis, and the payloads of DUMP |
@@ -16,6 +17,7 @@ pub mod acl;
 pub mod check;
 pub mod command;
 pub mod lua;
+pub mod messages;
 pub mod rdb;
 pub mod store;
 pub mod tx;

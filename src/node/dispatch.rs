@@ -311,6 +311,7 @@ impl Node {
                 let strong = StrongDb::new(number).ok_or(Hangup::Unexpected)?;
                 self.on_locate(from, id, (db, strong), key);
             }
+            Frame::ListClients { id } => self.on_list_clients(now, from, id),
             Frame::Formation { directory_ids } => {
                 if voting.on_formation(&mut exchange!(self, now), directory_ids) {
                     self.on_formed_without(now);
@@ -376,6 +377,7 @@ impl Node {
                 let dead = exchange!(self, now).on_want(link, from, bits, dead)?;
                 self.removal.drop_dead(&mut ctx!(self, now), from, &dead);
             }
+            Frame::Clients { id, lines } => self.clients.named.on_answer(from, id, lines),
             Frame::Located { id, version, flags } => self.on_located(from, id, version, flags),
             Frame::Formed { directory_id, formed } => {
                 voting.on_formed(ctx, quorum, from, directory_id, formed);

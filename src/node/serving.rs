@@ -97,7 +97,8 @@ impl Node {
     }
 
     pub fn set_settings(&mut self, settings: Settings) {
-        self.admin.observer.settings = settings;
+        // The events are the cluster's.
+        self.admin.observer.settings = Settings { events: self.settings().events, ..settings };
         self.admin.observer.slow_log.trim(&settings);
         self.capacity.eviction.is_asked = true;
     }
@@ -215,6 +216,7 @@ impl Node {
                 strong: &mut self.strong,
                 quorum: &mut self.quorum,
                 fan_outs: &mut self.clients.fan_outs,
+                listeners: &mut self.clients.listeners,
                 scripts: &mut self.clients.scripts,
                 rng: &mut self.rng,
                 replica: &mut self.replica,
@@ -381,6 +383,7 @@ impl Node {
     /// A client's link is gone.
     pub(crate) fn forget_client(&mut self, link: LinkId) {
         self.clients.forget(link);
+        self.clients.listeners.forget(link, &mut self.strong);
         self.strong.forget(link, &mut self.replica.store.strong);
         self.admin.observer.feed.forget(link);
     }
@@ -391,6 +394,18 @@ impl Node {
             self.forget_client(link);
             self.actions.push_back(Action::Close(link));
         }
+    }
+
+    /// Hands what was committed in this turn to subscribers, and to clients that cache keys.
+    pub(crate) fn run_listeners(&mut self, now: Now) {
+        let tracked_max = self.settings().tracked_max;
+        let (clients, _, copies) = &mut self.copies(now);
+        clients.listeners.run(copies, &mut clients.table, tracked_max);
+    }
+
+    pub(crate) fn on_list_clients(&mut self, now: Now, from: NodeId, id: u64) {
+        let (clients, feed, copies) = &mut self.copies(now);
+        clients.tell_named((from, id), feed, copies);
     }
 
     pub(crate) fn on_users(&mut self, from: NodeId, trust: u8, digest: u128) -> Result<(), Hangup> {
@@ -450,6 +465,7 @@ impl Node {
             observer: &self.admin.observer,
             admission: &self.clients.accounts.admission,
             clients: self.clients.census(&self.strong),
+            listeners: &self.clients.listeners,
             scripts: self.clients.scripts.len(),
             in_progress: self.under_way(),
         }

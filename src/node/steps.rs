@@ -53,6 +53,7 @@ impl Node {
         let (clients, _, mut copies) = self.copies(now);
         clients.waits.run(&mut copies, &mut clients.table);
         clients.locates.run(&copies, &mut clients.table);
+        clients.named.run(&copies, &mut clients.table);
         clients.sleeps.run(now, copies.stops, &mut clients.table);
         if !planted(Mutant::UsersNotReread) {
             self.read_changed_users(now);
@@ -250,6 +251,8 @@ impl Node {
         if !self.replica.changed_users.is_empty() {
             let settings = &mut self.admin.observer.settings;
             self.clients.read_changed(now, &mut self.replica, &self.peers, settings);
+            let Clients { listeners, table, .. } = &mut self.clients;
+            listeners.close_forbidden(now, &mut self.strong, table);
             self.forget_closed();
         }
     }
@@ -305,6 +308,9 @@ impl Node {
             flush.take().into_iter().for_each(|place| self.flush_others(now, place));
         }
         self.clients.unblocks.run(&self.strong, &mut self.clients.table);
+        if self.clients.listeners.is_on() {
+            self.run_listeners(now);
+        }
         self.strong.take_frames(|to, is_answer, frames| {
             let Some(peer) = self.peers.get_mut(to) else { return };
             move_bytes(frames, if is_answer { &mut peer.says } else { &mut peer.asks });
@@ -385,7 +391,8 @@ impl Node {
             rng: &mut self.rng,
             is_reluctant,
             has_types,
-            may_hold: self.peers.all_know_holds,
+            all_are_upgraded: self.peers.all_are_upgraded,
+            events: self.admin.observer.settings.events,
         };
         work(&mut self.strong, turn)
     }

@@ -216,7 +216,7 @@ fn the_largest_element_is_copied_after_a_rename() {
     expect_restored(&one, &keys_at(nodes.ports[0]));
 }
 
-fn start_server(program: &str, folder: &Path) -> (u16, Process) {
+pub(crate) fn start_server(program: &str, folder: &Path) -> (u16, Process) {
     let (port, mut command) = (free_ports(1)[0], Command::new(program));
     command
         .args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", ""])

@@ -38,6 +38,7 @@ mod lines;
 mod logins;
 mod lua;
 mod members;
+mod messages;
 mod misread;
 mod monitoring;
 mod nightly;

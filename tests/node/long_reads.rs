@@ -143,7 +143,7 @@ fn a_long_read_of_a_write_that_is_lost_is_run_again() {
     assert_eq!(ask(&mut cluster, reader, "LRANGE list 0 -1\r\n"), "");
     // Or its node would send the write to the next leader.
     let killer = cluster.connect(nodes[0]);
-    let id = ask(&mut cluster, killer, "CLIENT LIST\r\n");
+    let id = ask(&mut cluster, killer, "CLIENT LIST TYPE normal\r\n");
     let id =
         id.lines().find(|line| line.contains("cmd=lset")).and_then(|line| line.split(' ').next());
     let kill = format!("CLIENT KILL ID {}\r\n", &id.expect("it is listed")[3..]);

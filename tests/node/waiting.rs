@@ -2,63 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use base::{
-    limits::Limits,
-    probe::{Flaw, plant_flaw},
-    rng::Rng,
-    time::Millis,
-};
+use base::{limits::Limits, probe::Flaw, rng::Rng, time::Millis};
 use harness::cluster::{Cluster, Setup};
 
-struct Three {
-    cluster: Cluster,
-    /// The leader first.
-    nodes: [usize; 3],
-}
-
-impl Three {
-    fn new() -> Self {
-        Self::on(Setup::default())
-    }
-
-    fn on(setup: Setup) -> Self {
-        let mut cluster = Cluster::new(setup);
-        cluster.advance(Millis(3000));
-        let leader = cluster.leader().expect("one was elected");
-        Self { cluster, nodes: [0, 1, 2].map(|ahead| (leader + ahead) % 3) }
-    }
-
-    /// Connects to a node, and sends requests that have no reply yet.
-    fn wait(&mut self, node: usize, requests: &str) -> usize {
-        let client = self.cluster.connect(self.nodes[node]);
-        assert_eq!(self.cluster.ask(client, format!("{requests}\r\n").as_bytes()), b"");
-        client
-    }
-
-    fn ask(&mut self, node: usize, requests: &str) -> String {
-        let client = self.cluster.connect(self.nodes[node]);
-        self.cluster.send(client, format!("{requests}\r\n").as_bytes());
-        self.heard(client, 10)
-    }
-
-    /// What a client has got after some time, without sizes and line ends.
-    fn heard(&mut self, client: usize, ms: u64) -> String {
-        self.cluster.advance(Millis(ms));
-        let text = String::from_utf8(self.cluster.take_received(client)).expect("text");
-        let words =
-            text.lines().filter(|line| !line.starts_with(['*', '$']) || line.ends_with("-1"));
-        words.collect::<Vec<_>>().join(" ")
-    }
-}
-
-/// A scenario that tells whether a promise was kept must tell that it was not with the bug.
-fn holds_but_not_with(bug: Flaw, is_kept: impl Fn() -> bool) {
-    assert!(is_kept());
-    plant_flaw(Some(bug));
-    let is_kept = is_kept();
-    plant_flaw(None);
-    assert!(!is_kept, "{bug:?} was not noticed");
-}
+use crate::three::{Three, holds_but_not_with};
 
 #[test]
 fn clients_of_all_nodes_are_served_in_the_order_in_which_they_began_to_wait() {

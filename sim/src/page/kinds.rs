@@ -11,9 +11,9 @@ pub(super) fn group(kind: &str) -> usize {
         | "Watermark" => 0,
         "Busy" | "Campaign" | "Heartbeat" | "Outdated" | "PreCampaign" | "PreVote" | "Stand"
         | "Suggest" | "Vote" => 1,
-        "Answer" | "Answers" | "Ask" | "Forward" | "FullAnswers" | "Gone" | "Locate"
-        | "Located" | "Query" | "QueryFull" | "ReadIndex" | "Relay" | "Replies" | "Used"
-        | "Waits" => 2,
+        "Answer" | "Answers" | "Ask" | "Clients" | "Forward" | "FullAnswers" | "Gone"
+        | "ListClients" | "Locate" | "Located" | "Query" | "QueryFull" | "ReadIndex" | "Relay"
+        | "Replies" | "Subscriptions" | "Used" | "Waits" => 2,
         "Compare" | "Copy" | "Declined" | "Differ" | "DisasterStart" | "DisasterStarting"
         | "Flushed" | "Formation" | "Formed" | "Horizon" | "Known" | "Offer" | "Prepared"
         | "Recorded" | "Recover" | "Round" | "RoundOver" | "ShowAll" | "Snapshot"

@@ -229,6 +229,20 @@ impl<'a> ReplyWriter<'a> {
         self.list(b'~', count, count);
     }
 
+    /// The same for what the client gets without a request. In plain style [`ReplyWriter::words`] stands for it.
+    pub fn push(&mut self, count: usize) {
+        self.list(b'>', count, count);
+    }
+
+    /// One plain line of words, each quoted unless it can be typed as it is.
+    pub fn words(&mut self, words: &[&[u8]]) {
+        for (at, word) in words.iter().enumerate() {
+            self.out.extend(if at > 0 { b" " } else { b"" });
+            if text::is_word(word) { self.out.extend(word) } else { quote(word, self.out.tail()) }
+        }
+        self.plain_line(b"");
+    }
+
     fn list(&mut self, sigil: u8, count: usize, elements: usize) {
         match self.style {
             Style::Plain if elements == 0 => self.plain_line(b"END"),

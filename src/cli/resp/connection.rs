@@ -163,11 +163,13 @@ impl Connection {
         sent.map_err(|error| in_words(error, self.timeout))
     }
 
-    /// Reads the next answer, and skips pushes.
+    /// Reads the next answer. It skips pushes, but for those that answer SUBSCRIBE and its kin.
     pub(in crate::cli) fn answer(&mut self) -> io::Result<Value> {
+        let is_confirmation =
+            |kind: &Value| kind.text().is_some_and(|kind| kind.ends_with(b"subscribe"));
         loop {
             match self.next()? {
-                Value::Push(_) => {}
+                Value::Push(words) if !words.first().is_some_and(is_confirmation) => {}
                 value => return Ok(value),
             }
         }

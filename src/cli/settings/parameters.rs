@@ -7,7 +7,7 @@ use data::command::parameters::{NOT_A_SIZE, Settings};
 pub(super) const DEFAULTS: Settings = Settings::new(&Limits::DEFAULT, true);
 
 /// The flag, its name for CONFIG, the name of its value, and its help.
-pub(super) const PARAMETERS: [[&str; 4]; 8] = [
+pub(super) const PARAMETERS: [[&str; 4]; 10] = [
     [
         "max-memory",
         "maxmemory",
@@ -41,6 +41,18 @@ pub(super) const PARAMETERS: [[&str; 4]; 8] = [
         "Keep events of so many milliseconds for LATENCY; 0 is none",
     ],
     ["acllog-max-len", "acllog-max-len", "N", "Keep so many denied requests for ACL LOG"],
+    [
+        "tracking-table-max-keys",
+        "tracking-table-max-keys",
+        "N",
+        "Remember so many keys for CLIENT TRACKING; 0 is as many as fit in 256 MiB",
+    ],
+    [
+        "extended-redis-compatibility",
+        "extended-redis-compatibility",
+        "yes|no",
+        "Let HELLO name the server redis, for libraries that insist",
+    ],
 ];
 
 pub(super) fn flags() -> [Arg; PARAMETERS.len()] {

@@ -37,7 +37,10 @@ pub(super) fn once(session: &mut Session, look: Look, words: &[Vec<u8>]) -> Resu
 
 /// Whether more messages follow the answer to this command.
 pub(super) fn goes_on(words: &[Vec<u8>]) -> bool {
-    words.first().is_some_and(|name| name.eq_ignore_ascii_case(b"monitor"))
+    let endless = ["monitor", "psubscribe", "ssubscribe", "subscribe"];
+    words
+        .first()
+        .is_some_and(|name| endless.iter().any(|one| name.eq_ignore_ascii_case(one.as_bytes())))
 }
 
 /// Prints what comes, until the connection or stdout is closed.

@@ -12,9 +12,7 @@ const COMMANDS: &str = "\
     commandlog|len commandlog|reset delifeq failover function|dump function|restore hexpire hexpireat \
     hexpiretime hgetdel hgetex hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl latency|graph \
     lolwut memory|malloc-stats migrate module|load module|loadex module|unload msetex \
-    psubscribe psync publish pubsub pubsub|channels pubsub|help pubsub|numpat pubsub|numsub \
-    pubsub|shardchannels pubsub|shardnumsub punsubscribe replconf replicaof restore-asking script|show \
-    sentinel slaveof spublish ssubscribe subscribe sunsubscribe sync trimslots unsubscribe vadd vcard vdim \
+    psync replconf replicaof restore-asking script|show sentinel slaveof sync trimslots vadd vcard vdim \
     vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim xackdel xcfgset xdelex";
 
 /// The modules that come with Redis 8: their categories, and how the names of their commands begin.

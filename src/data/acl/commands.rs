@@ -4,10 +4,7 @@ use super::{
     absent,
     rules::{self, RuleError},
 };
-use crate::command::{
-    Spec,
-    spec::{CATEGORIES, EMPTY_CATEGORIES},
-};
+use crate::command::{Spec, spec::CATEGORIES};
 use base::proto::Args;
 
 const WORDS: usize = Spec::COUNT.div_ceil(64);
@@ -59,8 +56,7 @@ impl Commands {
             }
             _ if absent::is_named(&rule) => {}
             Some(category) => {
-                let known = CATEGORIES.contains(&category) || EMPTY_CATEGORIES.contains(&category);
-                if !known {
+                if !CATEGORIES.contains(&category) {
                     return Err(RuleError::UnknownCommand);
                 }
                 let of = Spec::all().filter(|spec| spec.is_of(category.as_bytes()));

@@ -29,6 +29,7 @@ pub enum Context {
 /// What was denied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
+    Channel,
     Command,
     Database,
     Key,
@@ -38,6 +39,7 @@ pub enum Reason {
 impl Reason {
     const fn name(self) -> &'static str {
         match self {
+            Self::Channel => "channel",
             Self::Command => "command",
             Self::Database => "database",
             Self::Key => "key",
@@ -50,7 +52,7 @@ impl Reason {
 pub struct Denial {
     pub reason: Reason,
     pub context: Context,
-    /// The command or the key.
+    /// The command, the key or the channel.
     pub object: Vec<u8>,
     pub user: Vec<u8>,
 }
@@ -59,6 +61,7 @@ impl Denial {
     #[must_use]
     pub fn new(denied: Denied<'_>, context: Context, command: &str, user: &[u8]) -> Self {
         let (reason, object) = match denied {
+            Denied::Channel(_, name) => (Reason::Channel, name),
             Denied::Command => (Reason::Command, command.as_bytes()),
             Denied::Database => (Reason::Database, command.as_bytes()),
             Denied::Key(_, key) => (Reason::Key, key),
@@ -96,7 +99,7 @@ pub struct AclLog {
     entries: VecDeque<Entry>,
     next_id: u64,
     /// By reason.
-    counts: [u64; 4],
+    counts: [u64; 5],
 }
 
 /// It is no part of the state.
@@ -133,7 +136,8 @@ impl AclLog {
 
     /// The fields of INFO.
     pub fn counts(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        let reasons = [Reason::Login, Reason::Command, Reason::Key, Reason::Database];
+        let reasons =
+            [Reason::Login, Reason::Command, Reason::Key, Reason::Channel, Reason::Database];
         reasons.into_iter().map(|reason| {
             let name = if reason == Reason::Command { "cmd" } else { reason.name() };
             (name, self.counts.get(reason as usize).copied().unwrap_or(0))

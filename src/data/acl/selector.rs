@@ -9,7 +9,7 @@ use crate::command::{
     Spec, glob,
     spec::{Access, Scope},
 };
-use crate::store::strong::StrongDb;
+use crate::{messages::Topic, store::strong::StrongDb};
 use base::proto::{Args, integer};
 
 /// Why a user may not do something.
@@ -20,6 +20,8 @@ pub enum Denied<'a> {
     /// One that the user may access in a way does not count as one that it may access in another.
     /// The number is its place among the keys of the request.
     Key(usize, &'a [u8]),
+    /// A channel or a pattern, and its place among those of the request.
+    Channel(usize, &'a [u8]),
 }
 
 impl Denied<'_> {
@@ -31,6 +33,7 @@ impl Denied<'_> {
                 let user = String::from_utf8_lossy(user);
                 format!("User {user} has no permissions to {}", self.explain(called))
             }
+            Self::Channel(..) => "No permissions to access a channel".to_owned(),
             Self::Database => "No permissions to access database".to_owned(),
             Self::Key(..) => "No permissions to access a key".to_owned(),
         }
@@ -41,6 +44,9 @@ impl Denied<'_> {
     pub fn explain(&self, called: &Spec) -> String {
         match self {
             Self::Command => format!("run the '{}' command", called.name),
+            Self::Channel(_, name) => {
+                format!("access the '{}' channel", String::from_utf8_lossy(name))
+            }
             Self::Database => "access the database".to_owned(),
             Self::Key(_, key) => format!("access the '{}' key", String::from_utf8_lossy(key)),
         }
@@ -52,7 +58,7 @@ pub(super) struct Selector {
     pub(super) commands: Commands,
     /// None allows all keys.
     keys: Option<Vec<KeyPattern>>,
-    /// None allows all channels. There are none, but rules of Redis name them.
+    /// None allows all channels.
     channels: Option<Vec<Box<[u8]>>>,
     /// A bit for each number. The levels `quorum` and `eventual` go by those of 1 and 2.
     databases: u16,
@@ -100,7 +106,10 @@ impl Selector {
     }
 
     pub(super) fn is_all(&self) -> bool {
-        self.keys.is_none() && self.databases == ALL_DATABASES && self.commands.is_all()
+        self.keys.is_none()
+            && self.channels.is_none()
+            && self.databases == ALL_DATABASES
+            && self.commands.is_all()
     }
 
     pub(super) fn apply(&mut self, rule: &[u8]) -> Result<(), RuleError> {
@@ -194,7 +203,22 @@ impl Selector {
         }
         let denied = keys.iter().position(|(key, access)| !self.may_access(key, *access));
         let denied = denied.and_then(|at| Some(Denied::Key(at, keys.get(at)?.0)));
+        let (topic, names) = called.topics_of(request);
+        let mut names = names.iter().enumerate();
+        let denied = denied.or_else(|| {
+            let (at, name) = names.find(|(_, name)| !self.may_hear(topic, name))?;
+            Some(Denied::Channel(at, name))
+        });
         denied.map_or(Ok(()), Err)
+    }
+
+    /// A pattern is allowed only if a rule has the very same one.
+    pub(super) fn may_hear(&self, topic: Topic, name: &[u8]) -> bool {
+        let fits = |rule: &[u8]| match topic {
+            Topic::Pattern => rule == name,
+            Topic::Channel | Topic::Shard => glob::matches(rule, name),
+        };
+        self.channels.as_ref().is_none_or(|rules| rules.iter().any(|rule| fits(rule)))
     }
 
     pub(super) const fn may_use(&self, db: u8) -> bool {

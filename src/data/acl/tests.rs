@@ -32,7 +32,9 @@ fn check(user: &User, db: u8, line: &str) -> String {
         Ok(()) => "ok".to_owned(),
         Err(Denied::Command) => "command".to_owned(),
         Err(Denied::Database) => "database".to_owned(),
-        Err(Denied::Key(_, key)) => String::from_utf8_lossy(key).into_owned(),
+        Err(Denied::Channel(_, key) | Denied::Key(_, key)) => {
+            String::from_utf8_lossy(key).into_owned()
+        }
     }
 }
 

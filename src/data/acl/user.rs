@@ -7,7 +7,7 @@ use super::{
     selector::{Denied, Selector},
 };
 use crate::command::{Spec, spec::Access};
-use crate::{store::strong::StrongDb, tx::Rights};
+use crate::{messages::Topic, store::strong::StrongDb, tx::Rights};
 use base::{
     proto::{Args, reply::ReplyWriter},
     record::VALUE_SIZE_MAX,
@@ -230,6 +230,12 @@ impl User {
     #[must_use]
     pub fn sees(&self, db: u8, key: &[u8]) -> bool {
         self.all_selectors().any(|one| one.may_use(db) && one.may_access(key, Access::Look))
+    }
+
+    /// Whether a subscription may go on.
+    #[must_use]
+    pub fn may_hear(&self, topic: Topic, name: &[u8]) -> bool {
+        self.all_selectors().any(|selector| selector.may_hear(topic, name))
     }
 
     #[must_use]

@@ -12,10 +12,10 @@ use base::proto::{Args, reply::ReplyWriter};
 /// The version of Redis whose commands these are.
 pub const REDIS_VERSION: &str = "7.4.0";
 
-pub fn hello(version: i64, id: i64, reply: &mut ReplyWriter<'_>) {
+pub fn hello(version: i64, id: i64, says_redis: bool, reply: &mut ReplyWriter<'_>) {
     reply.map(7);
     reply.bulk(b"server");
-    reply.bulk(b"quorate");
+    reply.bulk(if says_redis { b"redis" } else { b"quorate" });
     reply.bulk(b"version");
     reply.bulk(REDIS_VERSION.as_bytes());
     reply.bulk(b"proto");

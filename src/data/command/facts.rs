@@ -1,10 +1,6 @@
 //! Replies that are constant, or follow from the command table.
 
-use super::{
-    about, help,
-    request::Fact,
-    spec::{CATEGORIES, EMPTY_CATEGORIES},
-};
+use super::{about, help, request::Fact, spec::CATEGORIES};
 use base::proto::{Style, reply::ReplyWriter};
 
 pub fn answer(fact: Fact<'_>, reply: &mut ReplyWriter<'_>) {
@@ -30,7 +26,6 @@ pub fn answer(fact: Fact<'_>, reply: &mut ReplyWriter<'_>) {
             reply.array(lines.len());
             lines.iter().for_each(|line| reply.simple(line));
         }
-        Fact::TrackingInfo => tracking_info(reply),
     }
 }
 
@@ -92,8 +87,7 @@ fn names(names: &[&str], reply: &mut ReplyWriter<'_>) {
 }
 
 fn commands_of(category: &[u8], reply: &mut ReplyWriter<'_>) {
-    let mut known = CATEGORIES.iter().chain(&EMPTY_CATEGORIES);
-    let known = known.any(|name| category.eq_ignore_ascii_case(name.as_bytes()));
+    let known = CATEGORIES.iter().any(|name| category.eq_ignore_ascii_case(name.as_bytes()));
     if !known {
         let category = String::from_utf8_lossy(category);
         return reply.error(format_args!("ERR Unknown category '{category}'"));
@@ -113,15 +107,4 @@ fn function_stats(reply: &mut ReplyWriter<'_>) {
         reply.bulk(count.as_bytes());
         reply.integer(0);
     }
-}
-
-fn tracking_info(reply: &mut ReplyWriter<'_>) {
-    reply.map(3);
-    reply.bulk(b"flags");
-    reply.set(1);
-    reply.bulk(b"off");
-    reply.bulk(b"redirect");
-    reply.integer(-1);
-    reply.bulk(b"prefixes");
-    reply.array(0);
 }

@@ -3,13 +3,25 @@
 //! `*` matches any bytes, `?` one byte, `[abc]`, `[a-z]` and `[^a]` one of a set, and `\\` escapes the next byte. The
 //! time is at most proportional to the size of the pattern times that of the text.
 
+const SET_BYTES_PER_STEP: usize = 16;
+
 /// Whether `pattern` matches all of `text`.
 #[must_use]
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
+    matches_within(pattern, text, &mut { usize::MAX }) == Some(true)
+}
+
+/// The same in at most so many steps, which it counts down. None if they are not enough.
+#[inline]
+pub fn matches_within(pattern: &[u8], text: &[u8], steps: &mut usize) -> Option<bool> {
     let (mut pattern, mut text) = (pattern, text);
     // The pattern after the last star, and the text that the star does not cover yet.
     let mut star: Option<(&[u8], &[u8])> = None;
     loop {
+        // A set may be as long as the pattern.
+        let cost =
+            if pattern.first() == Some(&b'[') { 1 + pattern.len() / SET_BYTES_PER_STEP } else { 1 };
+        *steps = steps.checked_sub(cost)?;
         if let Some((b'*', rest)) = pattern.split_first() {
             star = Some((rest, text));
             pattern = rest;
@@ -18,12 +30,12 @@ pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
         {
             (pattern, text) = (rest, after);
         } else if pattern.is_empty() && text.is_empty() {
-            return true;
+            return Some(true);
         } else if let Some((rest, [_, after @ ..])) = star {
             star = Some((rest, after));
             (pattern, text) = (rest, after);
         } else {
-            return false;
+            return Some(false);
         }
     }
 }

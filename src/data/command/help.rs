@@ -28,7 +28,7 @@ pub fn text(topic: Option<&[u8]>) -> Option<String> {
     }
     let (mut text, mut types) = (String::new(), Vec::new());
     for (group, name, _) in Group::ALL {
-        if matches!(group, Group::Connection | Group::Data | Group::Server) {
+        if matches!(group, Group::Connection | Group::Data | Group::Messages | Group::Server) {
             text.extend(lines(group));
             text.push('\n');
         } else {

@@ -19,6 +19,8 @@ pub mod table;
 pub mod tuning;
 
 mod error;
+mod lookup;
+mod messages;
 mod parse;
 mod request;
 pub(crate) mod run;
@@ -28,7 +30,8 @@ pub(crate) mod types;
 pub use self::{
     error::{CommandError, ForPeople},
     request::{
-        AclAsk, Ask, ClientAsk, Command, CommandAsk, Eval, Fact, Kill, List, Script, ScriptAsk,
+        AclAsk, Ask, ClientAsk, ClientKind, Command, CommandAsk, Eval, Fact, Kill, List, Script,
+        ScriptAsk, Subscribe, Track, TrackingMode,
     },
     run::databases::Selected,
     spec::Spec,

@@ -11,7 +11,7 @@ use super::{
     glob,
     tuning::{self, Knob, NOT_AN_INTEGER, Reason, Tuning, within},
 };
-use crate::store::strong::StrongDb;
+use crate::{messages::Events, store::strong::StrongDb};
 use base::{
     limits::Limits,
     proto::{Args, integer, reply::ReplyWriter},
@@ -49,6 +49,12 @@ pub struct Settings {
     pub memory_max: u64,
     pub policy: Policy,
     pub caches: Caches,
+    /// The keyspace events of the whole cluster. The node keeps them in a record.
+    pub events: Events,
+    /// The most keys that CLIENT TRACKING remembers; zero leaves only the limit on their memory.
+    pub tracked_max: usize,
+    /// HELLO names the server `redis`.
+    pub says_redis: bool,
     /// By Redis' name. The driver applies it.
     pub log_level: &'static str,
     /// Whether the driver has a file for CONFIG REWRITE.
@@ -72,6 +78,9 @@ impl Settings {
             memory_max: 0,
             policy: Policy::NONE,
             caches: Caches::DEFAULT,
+            events: Events::NONE,
+            tracked_max: 1_000_000,
+            says_redis: false,
             log_level: "notice",
             has_file: false,
             has_password: false,
@@ -115,6 +124,18 @@ impl Settings {
             }
             Parameter::Policy => self.policy = String::from_utf8_lossy(value).parse()?,
             Parameter::Caches => self.caches = String::from_utf8_lossy(value).parse()?,
+            Parameter::Events => {
+                let wrong = "Invalid event class character. Use 'Ag$lshzxeKEtmdn'.";
+                self.events = Events::parse(value).ok_or(wrong)?;
+            }
+            Parameter::SaysRedis => {
+                self.says_redis = match &value.to_ascii_lowercase()[..] {
+                    b"no" => false,
+                    b"yes" => true,
+                    _ => return Err("argument must be 'yes' or 'no'".into()),
+                };
+            }
+            Parameter::TrackedMax => self.tracked_max = number(0, i64::MAX)? as usize,
             Parameter::LogLevel => {
                 let named =
                     LOG_LEVELS.iter().find(|name| value.eq_ignore_ascii_case(name.as_bytes()));
@@ -139,6 +160,9 @@ impl Settings {
             Parameter::MaxMemory => self.memory_max.to_string(),
             Parameter::Policy => self.policy.to_string(),
             Parameter::Caches => self.caches.to_string(),
+            Parameter::Events => self.events.to_string(),
+            Parameter::SaysRedis => if self.says_redis { "yes" } else { "no" }.to_owned(),
+            Parameter::TrackedMax => self.tracked_max.to_string(),
             Parameter::LogLevel => self.log_level.to_owned(),
             Parameter::Never(value) | Parameter::Set(value) => value.to_owned(),
             Parameter::Password if self.has_password => HIDDEN.to_owned(),
@@ -232,6 +256,7 @@ enum Parameter {
     Bind,
     Caches,
     Databases,
+    Events,
     LatencyMonitorThreshold,
     LogLevel,
     MaxClients,
@@ -242,10 +267,12 @@ enum Parameter {
     Password,
     Policy,
     Port,
+    SaysRedis,
     /// Redis could change it at runtime, a node can't.
     Set(&'static str),
     SlowLogLogSlowerThan,
     SlowLogMaxLen,
+    TrackedMax,
 }
 
 impl Parameter {
@@ -254,7 +281,7 @@ impl Parameter {
     }
 }
 
-static TABLE: [(&str, Parameter); 26] = [
+static TABLE: [(&str, Parameter); 29] = [
     ("acllog-max-len", Parameter::AclLogMaxLen),
     ("activedefrag", Parameter::Set("no")),
     ("appendfsync", Parameter::AppendFsync),
@@ -263,6 +290,7 @@ static TABLE: [(&str, Parameter); 26] = [
     ("cluster-enabled", Parameter::Never("no")),
     ("daemonize", Parameter::Never("no")),
     ("databases", Parameter::Databases),
+    ("extended-redis-compatibility", Parameter::SaysRedis),
     ("io-threads", Parameter::Never("1")),
     ("latency-monitor-threshold", Parameter::LatencyMonitorThreshold),
     ("latency-tracking", Parameter::Set("no")),
@@ -272,6 +300,7 @@ static TABLE: [(&str, Parameter); 26] = [
     ("maxmemory-databases", Parameter::Caches),
     ("maxmemory-policy", Parameter::Policy),
     ("min-replicas-to-write", Parameter::Set("0")),
+    ("notify-keyspace-events", Parameter::Events),
     ("port", Parameter::Port),
     ("proto-max-bulk-len", Parameter::Set(BULK_SIZE_MAX)),
     ("replicaof", Parameter::Never("")),
@@ -281,6 +310,7 @@ static TABLE: [(&str, Parameter); 26] = [
     ("slowlog-max-len", Parameter::SlowLogMaxLen),
     ("timeout", Parameter::Set("0")),
     ("tls-port", Parameter::Set("0")),
+    ("tracking-table-max-keys", Parameter::TrackedMax),
 ];
 
 #[derive(Clone, Copy)]
@@ -303,6 +333,9 @@ pub fn parameters() -> impl Iterator<Item = (&'static str, &'static str)> {
                 Parameter::AclLogMaxLen
                 | Parameter::LatencyMonitorThreshold
                 | Parameter::Caches
+                | Parameter::Events
+                | Parameter::SaysRedis
+                | Parameter::TrackedMax
                 | Parameter::LogLevel
                 | Parameter::MaxClients
                 | Parameter::MaxMemory

@@ -1,6 +1,7 @@
 //! What a request asks for, with its arguments named and checked.
 
 use super::{lcs::LcsAsk, op::Op};
+use crate::messages::Topic;
 use base::{
     proto::{Args, Dialect},
     record::Db,
@@ -129,6 +130,7 @@ pub enum Command<'a> {
     Snapshot,
     Status,
     StatusJson,
+    Subscribe(Subscribe<'a>),
     Time,
     Unwatch,
     Watch {
@@ -145,7 +147,10 @@ pub enum Command<'a> {
 /// CLIENT, as far as it concerns the connection alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientAsk<'a> {
+    /// CACHING YES or NO.
+    Caching(bool),
     GetName,
+    GetRedirect,
     Id,
     /// SETINFO LIB-NAME.
     Library(&'a [u8]),
@@ -157,6 +162,7 @@ pub enum ClientAsk<'a> {
     ReplyOn,
     ReplySkip,
     SetName(&'a [u8]),
+    TrackingInfo,
     /// ACL WHOAMI.
     WhoAmI,
 }
@@ -254,7 +260,6 @@ pub enum Fact<'a> {
     Sample(&'a [u8]),
     /// HELP as the subcommand of this command.
     SubHelp(&'static str),
-    TrackingInfo,
 }
 
 /// What the node answers about itself.
@@ -264,6 +269,8 @@ pub enum Ask<'a> {
     ClientInfo,
     ClientKill(Kill<&'a [u8]>),
     ClientList(List<'a>),
+    /// CLIENT TRACKING ON. None is OFF.
+    ClientTracking(Option<Track<'a>>),
     ClientUnblock {
         id: i64,
         with_error: bool,
@@ -318,8 +325,7 @@ pub struct Kill<B> {
     pub user: Option<B>,
     /// The least age.
     pub age: Option<Millis>,
-    /// TYPE names a kind of clients that does not exist here.
-    pub none: bool,
+    pub kind: Option<ClientKind>,
     /// SKIPME no: also the connection that asks.
     pub include_self: bool,
     /// The old form with an address only, which answers OK or an error.
@@ -329,14 +335,14 @@ pub struct Kill<B> {
 impl Kill<&[u8]> {
     #[must_use]
     pub fn into_owned(self) -> Kill<Box<[u8]>> {
-        let Self { id, from, to, user, age, none, include_self, one } = self;
+        let Self { id, from, to, user, age, kind, include_self, one } = self;
         Kill {
             id,
             from: from.map(Into::into),
             to: to.map(Into::into),
             user: user.map(Into::into),
             age,
-            none,
+            kind,
             include_self,
             one,
         }
@@ -346,8 +352,58 @@ impl Kill<&[u8]> {
 /// Which connections CLIENT LIST shows.
 #[derive(Clone, Copy, Debug)]
 pub struct List<'a> {
-    /// TYPE names a kind of clients that does not exist here.
-    pub none: bool,
+    pub kind: Option<ClientKind>,
     /// All if it is empty.
     pub ids: Args<'a>,
+}
+
+/// What TYPE names in CLIENT LIST and CLIENT KILL.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum ClientKind {
+    /// A kind of Redis that does not exist here.
+    Absent,
+    Normal,
+    Subscriber,
+}
+
+/// SUBSCRIBE, UNSUBSCRIBE and their kin.
+#[derive(Clone, Copy, Debug)]
+pub struct Subscribe<'a> {
+    pub topic: Topic,
+    pub is_on: bool,
+    /// Without any, all subscriptions of the topic end.
+    pub names: Args<'a>,
+}
+
+/// The options of CLIENT TRACKING ON.
+#[derive(Clone, Copy, Debug)]
+pub struct Track<'a> {
+    pub mode: TrackingMode,
+    /// The ID of the connection that gets the invalidations.
+    pub redirect: Option<u64>,
+    /// The client is not told of its own changes.
+    pub no_loop: bool,
+    pub(super) options: Args<'a>,
+}
+
+/// Of which keys a client is told that they have changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum TrackingMode {
+    /// All that begin with one of its prefixes.
+    Broadcast,
+    /// Those that it has read right after CLIENT CACHING YES.
+    OptIn,
+    /// Those that it has read, unless right after CLIENT CACHING NO.
+    OptOut,
+    /// Those that it has read.
+    Reads,
+}
+
+impl<'a> Track<'a> {
+    pub fn prefixes(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+        let mut words = self.options.iter();
+        std::iter::from_fn(move || {
+            words.find(|word| word.eq_ignore_ascii_case(b"prefix")).and_then(|_| words.next())
+        })
+    }
 }

@@ -49,13 +49,15 @@ pub struct Spec {
     pub summary: &'static str,
     pub(super) parse: Parse,
     pub run: Run,
-    /// It can change a key.
+    /// It can change a key, or publish.
     pub may_write: bool,
     /// Releases that have only strings don't know it.
     pub needs_types: bool,
+    /// It belongs to publish and subscribe, which earlier releases don't know.
+    pub is_about_messages: bool,
     /// It may wait for a key.
     pub blocks: bool,
-    /// It is a function that names a key first, and the node has nothing to do with its reply.
+    /// It is a function that names a key or a channel first, and the node has nothing to do with its reply.
     pub is_plain: bool,
     /// The first word of the usage.
     title: &'static str,
@@ -88,6 +90,7 @@ pub enum Group {
     Hash,
     HyperLogLog,
     List,
+    Messages,
     Server,
     Set,
     SortedSet,
@@ -96,7 +99,7 @@ pub enum Group {
 
 impl Group {
     /// In the order of HELP, each with its name in Redis and its title.
-    pub const ALL: [(Self, &str, &str); 11] = [
+    pub const ALL: [(Self, &str, &str); 12] = [
         (Self::Data, "generic", "Strings and keys"),
         (Self::Hash, "hash", "Hashes"),
         (Self::List, "list", "Lists"),
@@ -106,6 +109,7 @@ impl Group {
         (Self::Geo, "geo", "Places"),
         (Self::Bits, "bitmap", "Bits"),
         (Self::HyperLogLog, "hyperloglog", "HyperLogLog"),
+        (Self::Messages, "pubsub", "Messages"),
         (Self::Connection, "connection", "Connections"),
         (Self::Server, "server", "The server"),
     ];
@@ -182,13 +186,10 @@ impl Access {
 
 /// Categories in Redis' order.
 #[rustfmt::skip]
-pub const CATEGORIES: [&str; 20] = [
+pub const CATEGORIES: [&str; 21] = [
     "keyspace", "read", "write", "set", "sortedset", "list", "hash", "string", "bitmap", "hyperloglog", "geo", "stream",
-    "admin", "fast", "slow", "blocking", "dangerous", "connection", "transaction", "scripting",
+    "pubsub", "admin", "fast", "slow", "blocking", "dangerous", "connection", "transaction", "scripting",
 ];
-
-/// Categories of Redis that have no commands here. Rules of users may name them all the same.
-pub const EMPTY_CATEGORIES: [&str; 1] = ["pubsub"];
 
 const fn contains(text: &str, word: &str) -> bool {
     let (text, word, mut start, mut same) = (text.as_bytes(), word.as_bytes(), 0, 0);
@@ -256,6 +257,7 @@ impl Spec {
             may_write: matches!(flags.as_bytes(), [b'w', b'r', ..]),
             blocks: contains(flags, "blocking"),
             needs_types: false,
+            is_about_messages: contains(flags, "pubsub"),
             is_plain: false,
             title,
             number,
@@ -269,7 +271,9 @@ impl Spec {
         let is_plain = matches!((run, self.keys), (Run::Function(_), [Keys { step: 1.., .. }, ..]))
             && !matches!(self.name.as_bytes(), b"watch")
             && !self.blocks;
-        Self { run, may_write: self.may_write || is_script, is_plain, ..self }
+        let publishes = contains(self.name, "publish");
+        let may_write = self.may_write || is_script || publishes;
+        Self { run, may_write, is_plain: is_plain || publishes, ..self }
     }
 
     pub(super) const fn needing_types(self) -> Self {

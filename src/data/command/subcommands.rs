@@ -17,8 +17,6 @@ use base::proto::Args;
 pub(super) const NO_FUNCTIONS: CommandError<'static> =
     CommandError::Fixed("ERR functions are not supported; send the code with EVAL or SCRIPT LOAD");
 const NOT_BUSY: &str = "NOTBUSY No scripts in execution right now.";
-const NOT_TRACKING: &str = "ERR CLIENT CACHING can be called only when the client is in tracking \
-    mode with OPTIN or OPTOUT mode enabled";
 
 /// Sorted by command.
 pub(super) const ROWS: &[Spec] = &specs! {
@@ -62,14 +60,14 @@ pub(super) const ROWS: &[Spec] = &specs! {
         "ACL WHOAMI" "Return the user of this connection"
         |_, _| Ok(Command::Client(ClientAsk::WhoAmI));
     "client|caching" 3 Connection [] "noscript loading stale" "connection"
-        "CLIENT CACHING YES|NO" "Return an error: client-side caching is not supported"
-        |_, _| Err(CommandError::Fixed(NOT_TRACKING));
+        "CLIENT CACHING YES|NO" "Say whether the keys of the next command are tracked"
+        |_, a| client::caching(a);
     "client|getname" 2 Connection [] "noscript loading stale" "connection"
         "CLIENT GETNAME" "Return the name of this connection"
         |_, _| Ok(Command::Client(ClientAsk::GetName));
     "client|getredir" 2 Connection [] "noscript loading stale" "connection"
-        "CLIENT GETREDIR" "Return -1: client-side caching is not supported"
-        |_, _| Ok(Command::Fact(Fact::Number(-1)));
+        "CLIENT GETREDIR" "Return the ID of the connection that gets the invalidations"
+        |_, _| Ok(Command::Client(ClientAsk::GetRedirect));
     "client|help" 2 Connection [] "loading stale" "connection"
         "CLIENT HELP" "Print this help"
         help;
@@ -84,7 +82,7 @@ pub(super) const ROWS: &[Spec] = &specs! {
         "Close the connections that match and return how many"
         |_, a| client::kill(a);
     "client|list" -2 Connection [] "admin noscript loading stale" "connection"
-        "CLIENT LIST [TYPE t] [ID n ...]" "List the connections to this node"
+        "CLIENT LIST [TYPE t] [ID n ...]" "List the connections to this node, and the named ones of other nodes"
         |_, a| client::list(a);
     "client|no-evict" 3 Connection [] "admin noscript loading stale" "connection"
         "CLIENT NO-EVICT ON|OFF" "Do nothing: clients are never evicted"
@@ -102,11 +100,12 @@ pub(super) const ROWS: &[Spec] = &specs! {
         "CLIENT SETNAME name" "Name this connection"
         |_, a| Ok(Command::Client(ClientAsk::SetName(checked_name(word(a, 2))?)));
     "client|tracking" -3 Connection [] "noscript loading stale" "connection"
-        "CLIENT TRACKING ON|OFF" "Accept OFF only: client-side caching is not supported"
+        "CLIENT TRACKING ON|OFF [REDIRECT id] [BCAST] [PREFIX p ...] [OPTIN] [OPTOUT] [NOLOOP]"
+        "Be told when keys change that this client has read"
         |_, a| client::tracking(a);
     "client|trackinginfo" 2 Connection [] "noscript loading stale" "connection"
-        "CLIENT TRACKINGINFO" "Show that client-side caching is off"
-        |_, _| Ok(Command::Fact(Fact::TrackingInfo));
+        "CLIENT TRACKINGINFO" "Show the options of CLIENT TRACKING"
+        |_, _| Ok(Command::Client(ClientAsk::TrackingInfo));
     "client|unblock" -3 Connection [] "admin noscript loading stale" "connection"
         "CLIENT UNBLOCK id [TIMEOUT|ERROR]" "End the wait of a blocking command of another client of this node"
         client::unblock;

@@ -3,6 +3,8 @@
 
 use super::{
     error::CommandError,
+    lookup::Index,
+    messages,
     op::{Action, Op},
     parse::{
         arity, at_most_one, checked_key, connection, expiry, key, keys, number, server, several,
@@ -24,12 +26,15 @@ const BETWEEN_LEVELS: CommandError<'static> = CommandError::Fixed(
     "ERR this needs two strong databases; use 0 or 3 to 15, or start all nodes with --strong-databases all",
 );
 
-const COMMANDS: usize = ROWS.len() + count(types::ROWS);
+const COMMANDS: usize = FIRST_ROWS.len() + count(types::ROWS);
+static FIRST_ROWS: [Spec; ROWS.len() + messages::ROWS.len()] = joined(ROWS, &[messages::ROWS]);
+const MORE_SUBCOMMANDS: &[&[Spec]] = &[messages::SUBCOMMANDS, types::streams::SUBCOMMANDS];
 /// All commands, without subcommands.
-pub static TABLE: [Spec; COMMANDS] = with_subcommands(numbered(joined(ROWS, types::ROWS), 0));
+pub static TABLE: [Spec; COMMANDS] =
+    with_subcommands(numbered(joined(&FIRST_ROWS, types::ROWS), 0));
 /// Those of one command are in a row.
-static SUBCOMMANDS: [Spec; subcommands::ROWS.len() + types::streams::SUBCOMMANDS.len()] =
-    numbered(joined(subcommands::ROWS, &[types::streams::SUBCOMMANDS]), COMMANDS);
+static SUBCOMMANDS: [Spec; subcommands::ROWS.len() + count(MORE_SUBCOMMANDS)] =
+    numbered(joined(subcommands::ROWS, MORE_SUBCOMMANDS), COMMANDS);
 
 /// The commands that all databases know, or refuse by their own words.
 const ROWS: &[Spec] = &specs! {
@@ -355,77 +360,19 @@ const ROWS: &[Spec] = &specs! {
         |_, a| connection::wait_aof(a);
 };
 
-/// Places of [`INDEX`]; most are empty, so that the first one tried is nearly always right.
-const PLACES: usize = 2048;
-
-/// A hash table of names, with their positions in [`TABLE`].
-static INDEX: [u16; PLACES] = index();
-
-/// The names of [`TABLE`] as numbers.
-static NAMES: [u64; COMMANDS] = {
-    let (mut names, mut at) = ([0; COMMANDS], 0);
-    while at < COMMANDS {
-        names[at] = packed(TABLE[at].name.as_bytes());
-        at += 1;
-    }
-    names
-};
+static INDEX: Index<COMMANDS> = Index::of(&TABLE);
 
 /// The command of that name, in any case.
 #[inline]
 #[must_use]
 pub fn lookup(name: &[u8]) -> Option<&'static Spec> {
-    let number = packed(name);
-    let mut place = place(number);
-    loop {
-        let at = usize::from(INDEX[place]);
-        if *NAMES.get(at)? == number {
-            return Some(&TABLE[at])
-                .filter(|spec| name.len() < 8 || name.eq_ignore_ascii_case(spec.name.as_bytes()));
-        }
-        place = (place + 1) % PLACES;
-    }
-}
-
-/// A byte of 1 and then the name in lower case. Of a name of 8 bytes or more it is a hash, whose highest byte is not 0
-/// or 1.
-#[inline]
-const fn packed(name: &[u8]) -> u64 {
-    let (mut packed, mut rest) = (1_u64, name);
-    while let [byte, later @ ..] = rest {
-        (packed, rest) = (packed.rotate_left(8) ^ byte.to_ascii_lowercase() as u64, later);
-    }
-    if name.len() < 8 { packed } else { packed | 1 << 63 }
+    let spec = &TABLE[INDEX.find(name)?];
+    (name.len() < 8 || name.eq_ignore_ascii_case(spec.name.as_bytes())).then_some(spec)
 }
 
 /// The place of a command in the table.
 const fn number_of(name: &str) -> usize {
-    let (name, mut at) = (packed(name.as_bytes()), 0);
-    while NAMES[at] != name {
-        at += 1;
-    }
-    at
-}
-
-/// Where the search for a name begins.
-const fn place(name: u64) -> usize {
-    (name.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (u64::BITS - PLACES.ilog2())) as usize
-}
-
-const fn index() -> [u16; PLACES] {
-    const NONE: u16 = u16::MAX;
-    assert!(COMMANDS < NONE as usize);
-    let (mut index, mut at) = ([NONE; PLACES], 0);
-    while at < COMMANDS {
-        let mut place = place(NAMES[at]);
-        while index[place] != NONE {
-            assert!(NAMES[at] != NAMES[index[place] as usize], "two commands of one name");
-            place = (place + 1) % PLACES;
-        }
-        index[place] = at as u16;
-        at += 1;
-    }
-    index
+    INDEX.find(name.as_bytes()).expect("a command")
 }
 
 /// Numbers rows from `first` on.

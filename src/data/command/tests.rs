@@ -66,18 +66,18 @@ fn commands() {
             "Hello { version: Some(3), login: Some(([100, 101, 102, 97, 117, 108, 116], [120])), name: Some([110]) }",
         ),
         ("CLIENT id", "Client(Id)"),
-        ("CLIENT list", "Ask(ClientList(List { none: false, ids: [] }))"),
-        ("CLIENT LIST ID 3 4", "Ask(ClientList(List { none: false, ids: [3, 4] }))"),
-        ("CLIENT LIST TYPE replica", "Ask(ClientList(List { none: true, ids: [] }))"),
+        ("CLIENT list", "Ask(ClientList(List { kind: None, ids: [] }))"),
+        ("CLIENT LIST ID 3 4", "Ask(ClientList(List { kind: None, ids: [3, 4] }))"),
+        ("CLIENT LIST TYPE replica", "Ask(ClientList(List { kind: Some(Absent), ids: [] }))"),
         (
             "CLIENT KILL a",
-            "Ask(ClientKill(Kill { id: None, from: Some([97]), to: None, user: None, age: None, none: false, \
+            "Ask(ClientKill(Kill { id: None, from: Some([97]), to: None, user: None, age: None, kind: None, \
              include_self: true, one: true }))",
         ),
         (
             "CLIENT KILL ID 7 SKIPME no MAXAGE 2 USER default",
             "Ask(ClientKill(Kill { id: Some(7), from: None, to: None, \
-             user: Some([100, 101, 102, 97, 117, 108, 116]), age: Some(Millis(2000)), none: false, \
+             user: Some([100, 101, 102, 97, 117, 108, 116]), age: Some(Millis(2000)), kind: None, \
              include_self: true, one: false }))",
         ),
         ("CLIENT REPLY skip", "Client(ReplySkip)"),

@@ -31,8 +31,6 @@ pub struct Knob {
 enum Takes {
     /// At least so many bytes, with a unit such as `64mb`.
     Bytes(i64),
-    /// Letters for classes of events.
-    Events,
     /// An integer from the first to the second.
     Number(i64, i64),
     /// An integer, which is raised or lowered to this range.
@@ -55,7 +53,7 @@ macro_rules! knobs {
     };
 }
 
-static KNOBS: [Knob; 58] = knobs! {
+static KNOBS: [Knob; 56] = knobs! {
     "active-defrag-cycle-max" Takes::Number(1, 99), "25"
     "active-defrag-cycle-min" Takes::Number(1, 99), "1"
     "active-defrag-ignore-bytes" Takes::Bytes(1), "104857600"
@@ -89,7 +87,6 @@ static KNOBS: [Knob; 58] = knobs! {
     "maxmemory-eviction-tenacity" Takes::Number(0, 100), "10"
     "maxmemory-samples" Takes::Number(1, 64), "5"
     "no-appendfsync-on-rewrite" Takes::Switch, "no"
-    "notify-keyspace-events" Takes::Events, ""
     "rdb-save-incremental-fsync" Takes::Switch, "yes"
     "rdbcompression" Takes::Switch, "yes"
     "repl-backlog-size" Takes::Bytes(1), "1048576"
@@ -111,7 +108,6 @@ static KNOBS: [Knob; 58] = knobs! {
     "set-max-listpack-value" SIZE, "64"
     "stream-node-max-bytes" Takes::Bytes(0), "4096"
     "stream-node-max-entries" SIZE, "100"
-    "tracking-table-max-keys" SIZE, "1000000"
     "zset-max-listpack-entries" / "zset-max-ziplist-entries" SIZE, "128"
     "zset-max-listpack-value" / "zset-max-ziplist-value" Takes::Bytes(0), "64"
 };
@@ -142,9 +138,6 @@ impl Tuning {
         };
         let value = match knob.takes {
             Takes::Bytes(least) => memory("argument must be a memory value", least)?,
-            Takes::Events => {
-                events(value).ok_or("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")?
-            }
             Takes::Number(least, most) => number(least, most)?.to_string(),
             Takes::Rate(least, most) => number(0, INT_MAX)?.clamp(least, most).to_string(),
             Takes::Schedule => schedule(value).ok_or("Invalid save parameters")?,
@@ -203,23 +196,6 @@ fn schedule(text: &[u8]) -> Option<String> {
     fits.then(|| numbers.join(" "))
 }
 
-/// The letters in Redis' order. `A` replaces the classes that it stands for, and also `n`.
-fn events(text: &[u8]) -> Option<String> {
-    const ALL: &str = "g$lshzxetd";
-    const OTHERS: &str = "KEm";
-    let text = str::from_utf8(text).ok()?;
-    let known = |letter| ALL.contains(letter) || OTHERS.contains(letter) || "An".contains(letter);
-    if !text.chars().all(known) {
-        return None;
-    }
-    let those_of = |letters: &str| -> String {
-        letters.chars().filter(|letter| text.contains(*letter)).collect()
-    };
-    let all = text.contains('A') || those_of(ALL) == ALL;
-    let first = if all { "A".to_owned() } else { those_of(ALL) + &those_of("n") };
-    Some(first + &those_of(OTHERS))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -239,11 +215,6 @@ mod tests {
             ("repl-backlog-size", "2MB", "2097152"),
             ("repl-backlog-size", "2m", "2000000"),
             ("activerehashing", "NO", "no"),
-            ("notify-keyspace-events", "KEA", "AKE"),
-            ("notify-keyspace-events", "nExl", "lxnE"),
-            ("notify-keyspace-events", "mnA", "Am"),
-            ("notify-keyspace-events", "dtexzhsl$g", "A"),
-            ("notify-keyspace-events", "", ""),
             ("save", "3600 1  60 0", "3600 1 60 0"),
             ("save", "", ""),
             ("maxmemory-clients", "5%", "5%"),
@@ -263,11 +234,6 @@ mod tests {
                 "argument must be between 1 and 9223372036854775807 inclusive",
             ),
             ("activerehashing", "1", "argument must be 'yes' or 'no'"),
-            (
-                "notify-keyspace-events",
-                "KQ",
-                "Invalid event class character. Use 'Ag$lshzxeKEtmdn'.",
-            ),
             ("save", "3600", "Invalid save parameters"),
             ("save", "0 1", "Invalid save parameters"),
             ("maxmemory-clients", "200%", "percentage argument must be less or equal to 100"),

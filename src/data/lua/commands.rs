@@ -104,7 +104,7 @@ impl<'a> Session<'a> {
             let error = denied.error(called, user.name());
             return Err(format!("ERR ACL failure in script: {error}"));
         }
-        if self.call.read_only && called.is("write") {
+        if self.call.read_only && called.may_write {
             return Err("ERR Write commands are not allowed from read-only scripts.".to_owned());
         }
         match self.call.shortage {

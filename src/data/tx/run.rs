@@ -65,7 +65,7 @@ impl Requests {
         (tx.db, tx.all_are_strong, tx.is_long) =
             (context.db, context.all_are_strong, lua.is_long());
         if let Some(staged) = tx.staged.take() {
-            staged.finish(tx);
+            staged.finish(tx, (self.called(first), self.args(first)));
             replies.push(&staged.reply);
             goes_on(tx, replies, first);
             return Stop::Done;
@@ -114,7 +114,8 @@ impl Requests {
         let outcome = match self.called(at).run {
             Run::Function(function) => {
                 let size = reply.size();
-                function(tx, self.args(at), reply).unwrap_or_else(|error| error.write(reply));
+                tx.call((self.called(at), function), self.args(at), reply)
+                    .unwrap_or_else(|error| error.write(reply));
                 if tx.wait.is_some() && !tx.needs_leader {
                     tx.lookups = lookups;
                     return Err(Stop::Waits);
@@ -242,7 +243,7 @@ impl Requests {
     ) -> Result<(), Failure> {
         match called.run {
             Run::Function(function) | Run::Inside(function) if called.is_nestable() => {
-                function(tx, args, reply).unwrap_or_else(|error| error.write(reply));
+                tx.call((called, function), args, reply).unwrap_or_else(|error| error.write(reply));
             }
             Run::Script => {
                 if script::run(self, (called, args), (tx, changes), lua, reply) {

@@ -86,7 +86,8 @@ impl Commands for Caller<'_, '_> {
         };
         let (work, tx) = (self.tx.work, &mut *self.tx);
         self.out.clear();
-        let outcome = function(tx, request, &mut ReplyWriter::new(&mut self.out, Style::Resp));
+        let outcome =
+            tx.call((called, function), request, &mut ReplyWriter::new(&mut self.out, Style::Resp));
         if tx.needs_leader
             || tx.needs_time
             || tx.is_spent()

@@ -15,6 +15,7 @@ use crate::{
 };
 use base::{proto::Args, record::Db};
 use data::command::about::REDIS_VERSION;
+use data::messages::Topic;
 
 /// Writes the lines of one section.
 type Section = fn(&View<'_>, &mut String);
@@ -96,9 +97,10 @@ fn host_and_port(name: &str) -> (&str, &str) {
 fn clients(view: &View<'_>, text: &mut String) {
     line(text, format_args!("connected_clients:{}", view.clients.open));
     line(text, format_args!("blocked_clients:{}", view.clients.blocked));
+    line(text, format_args!("pubsub_clients:{}", view.listeners.subscribers.len()));
+    line(text, format_args!("tracking_clients:{}", view.listeners.trackers.len()));
     line(text, format_args!("maxclients:{}", view.observer.settings.clients_max));
     let (all, until_deleted) = view.strong.awaited_keys();
-    line(text, format_args!("tracking_clients:0"));
     line(text, format_args!("total_blocking_keys:{all}"));
     line(text, format_args!("total_blocking_keys_on_nokey:{until_deleted}"));
 }
@@ -166,10 +168,16 @@ fn stats(view: &View<'_>, text: &mut String) {
         line(text, format_args!("acl_access_denied_{reason}:{count}"));
     }
     line(text, format_args!("evicted_keys:{}", view.capacity.eviction.evicted));
-    // There is no publish and subscribe, and no fork.
-    for name in ["pubsub_channels", "pubsub_patterns", "latest_fork_usec"] {
-        line(text, format_args!("{name}:0"));
+    let names = ["pubsub_channels", "pubsub_patterns", "pubsubshard_channels"];
+    for (name, topic) in names.into_iter().zip(Topic::ALL) {
+        line(text, format_args!("{name}:{}", strong.subscriptions.own().of(topic).len()));
     }
+    let (keys, items, prefixes) = view.listeners.trackers.counts();
+    line(text, format_args!("tracking_total_keys:{keys}"));
+    line(text, format_args!("tracking_total_items:{items}"));
+    line(text, format_args!("tracking_total_prefixes:{prefixes}"));
+    // There is no fork.
+    line(text, format_args!("latest_fork_usec:0"));
     line(text, format_args!("stamps_refused_ahead:{}", stats.ahead));
     line(text, format_args!("total_error_replies:{}", observer.errors()));
 }

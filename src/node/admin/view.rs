@@ -4,6 +4,7 @@ use crate::{
     admin::{observer::Observer, stats::Stats},
     capacity::Capacity,
     client::admission::Admission,
+    client::listeners::Listeners,
     links::Links,
     peers::{Peers, formation::Formation},
     recovery::Recovery,
@@ -31,6 +32,7 @@ pub(crate) struct View<'a> {
     pub(crate) observer: &'a Observer,
     pub(crate) admission: &'a Admission,
     pub(crate) clients: Census,
+    pub(crate) listeners: &'a Listeners,
     pub(crate) scripts: usize,
     /// The number of operations in progress, and their bytes.
     pub(crate) in_progress: (usize, usize),

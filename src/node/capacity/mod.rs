@@ -71,7 +71,7 @@ impl Capacity {
     ) -> Result<(), &'static str> {
         if let Some(error) = self.shortage(store, settings)
             && (called.is("denyoom")
-                || self.disk.is_stalled() && (called.is("write") || called.runs_script()))
+                || self.disk.is_stalled() && (called.may_write || called.runs_script()))
         {
             return Err(error);
         }

@@ -9,7 +9,7 @@ use crate::{
         sleep::Delayed,
         wait::Wanted,
     },
-    conn::{Done, Wait},
+    conn::{Done, Ticket, Wait},
     strong::Ending,
 };
 use base::{
@@ -18,7 +18,7 @@ use base::{
     record::Db,
 };
 use data::{
-    command::{Ask, parameters::Parameters},
+    command::{Ask, op::Answer, parameters::Parameters},
     store::RECORD_COST,
 };
 
@@ -35,12 +35,11 @@ impl Executor<'_> {
             Ask::ClientUnblock { id, with_error } => {
                 About::Unblock(id as u64, if with_error { Ending::Error } else { Ending::Timeout })
             }
-            Ask::ClientList(list) if list.none => Errand::ClientList(Some(Vec::new())).into(),
             Ask::ClientList(list) => {
                 let ids = list.ids.iter().filter_map(integer).map(|id| id as u64);
-                Errand::ClientList(Some(ids.collect()).filter(|ids: &Vec<u64>| !ids.is_empty()))
-                    .into()
+                Errand::ClientList(ids.collect(), list.kind).into()
             }
+            Ask::ClientTracking(track) => Errand::Tracking(track.map(Into::into)).into(),
             Ask::ConfigRewrite if self.observer.settings.has_file => Errand::ConfigRewrite.into(),
             Ask::Members { json } => About::Members { json },
             Ask::MembersChange(words) => {
@@ -60,7 +59,7 @@ impl Executor<'_> {
                 Errand::Wait(Wanted { wrote: *self.wrote, local: Some(local), replicas, timeout })
                     .into()
             }
-            Ask::ConfigSet(pairs) => return self.set_parameters(pairs, reply),
+            Ask::ConfigSet(pairs) => return self.set_parameters(ticket, pairs, reply),
             Ask::MemoryUsage(key) => {
                 self.usage(place, key, reply);
                 let wait = self.replica.group_commit.wait_for_key(db, key);
@@ -105,18 +104,31 @@ impl Executor<'_> {
         }
     }
 
-    fn set_parameters(&mut self, pairs: Args<'_>, reply: &mut ReplyWriter<'_>) -> Done {
-        match self.parameters().set(pairs) {
-            Ok(password) => {
-                self.capacity.eviction.is_asked = true;
-                self.observer.slow_log.trim(&self.observer.settings);
-                if let Some(password) = password {
-                    return self.set_password(password, reply);
-                }
-                reply.ok();
-            }
-            Err(wrong) => reply.error(wrong),
+    fn set_parameters(
+        &mut self,
+        ticket: Ticket,
+        pairs: Args<'_>,
+        reply: &mut ReplyWriter<'_>,
+    ) -> Done {
+        let before = (self.observer.settings, self.observer.tuning.clone());
+        let password = match self.parameters().set(pairs) {
+            Ok(password) => password,
+            Err(wrong) => return fail(wrong, reply),
+        };
+        let events = Some(self.observer.settings.events).filter(|new| *new != before.0.events);
+        if let Some(Err(error)) = events.map(|events| self.store_events(events)) {
+            (self.observer.settings, self.observer.tuning) = before;
+            return fail(error, reply);
         }
+        self.capacity.eviction.is_asked = true;
+        self.observer.slow_log.trim(&self.observer.settings);
+        if let Some(password) = password {
+            return self.set_password(password, reply);
+        } else if events.is_some() {
+            // The leader must have it before the client's next write.
+            return self.inquire_alone(ticket, Errand::Replicated(Answer::Ok));
+        }
+        reply.ok();
         Done::Now(None)
     }
 

@@ -27,6 +27,8 @@ const FOR_PAGES_MAX: usize = 32;
 const MONITOR_UNREAD_MAX: usize = 1 << 20;
 /// Slices of long replies that one turn writes, for all clients together.
 const SLICES_PER_TURN: usize = 2;
+/// Unread bytes at which a subscriber is closed, as in Redis.
+const SUBSCRIBER_UNREAD_MAX: usize = 32 << 20;
 /// How often a client that does not read is looked at.
 const WATCH: Millis = Millis(1000);
 
@@ -278,6 +280,21 @@ impl Connections {
         });
     }
 
+    /// A change that sends what the client has not asked for. One that has left too much unread is closed instead.
+    #[inline]
+    pub(super) fn push(&mut self, link: LinkId, push: impl FnOnce(&mut Connection)) {
+        let Some(client) = self.table.get_mut(link) else { return };
+        if client.connection.unwritten() > SUBSCRIBER_UNREAD_MAX {
+            tracing::warn!(link = link.0, "subscriber closed: it reads too slowly");
+            return self.close(link);
+        }
+        counting(&mut self.buffered, client, |client| push(&mut client.connection));
+        self.table.mark_dirty(link);
+        if self.buffered > self.limits.buffers_total {
+            self.free_buffers();
+        }
+    }
+
     /// Releases replies whose wait for the disk is over.
     pub(crate) fn release(&mut self, now: Now, is_over: impl Fn(Wait) -> bool) {
         self.held.retain(|link| {
@@ -492,18 +509,10 @@ mod tests {
                 ClientInfo::new(addresses, now, LoginFacts { at_ms: None, password: None });
             let (wrote, asked) = Default::default();
             let (connection, fresh, proof, waits) = (Connection::new(), false, None, false);
+            let is_sliced = false;
             all.insert(
                 link,
-                Client {
-                    connection,
-                    fresh,
-                    proof,
-                    waits,
-                    is_sliced: false,
-                    wrote,
-                    client_info,
-                    asked,
-                },
+                Client { connection, fresh, proof, waits, is_sliced, wrote, client_info, asked },
             );
             let host = &mut |mut request: Request<'_>| {
                 wait.iter().for_each(|_| request.reply.ok());

@@ -20,6 +20,7 @@ use crate::{
         entrance::NO_USERS,
         fan_out::FanOuts,
         inquiry::{About, Errand, Inquiry},
+        listeners::Listeners,
         local,
         scripts::Scripts,
         sleep::Delayed,
@@ -49,15 +50,16 @@ use base::{
     proto::{Args, Style, http::Get, reply::ReplyWriter},
     record::Db,
     rng::Rng,
-    time::Now,
+    time::{Instant, Now},
 };
 use data::{
     acl::{Denial, Login, LoginError, User},
     command::{
-        Command, Spec,
+        Command, Spec, Subscribe,
         op::{Answer, Op},
     },
     store::{Key, strong::StrongDb},
+    tx::NEEDS_UPGRADE,
 };
 
 pub(super) const NO_ROOM_TO_SAVE: &str =
@@ -71,6 +73,7 @@ pub(crate) struct Executor<'a> {
     pub(crate) strong: &'a mut Engine,
     pub(crate) quorum: &'a mut Quorum,
     pub(crate) fan_outs: &'a mut FanOuts,
+    pub(crate) listeners: &'a mut Listeners,
     pub(crate) scripts: &'a mut Scripts,
     pub(crate) rng: &'a mut Rng,
     pub(crate) replica: &'a mut Replica,
@@ -173,8 +176,38 @@ impl Host for Executor<'_> {
     }
 
     #[inline]
-    fn has_types(&self) -> bool {
-        self.peers.all_know_types
+    fn all_are_upgraded(&self) -> bool {
+        self.peers.all_are_upgraded
+    }
+
+    fn says_redis(&self) -> bool {
+        self.observer.settings.says_redis
+    }
+
+    fn subscribe(
+        &mut self,
+        wish: Subscribe<'_>,
+        ticket: Ticket,
+        counts: &mut [usize; 3],
+        reply: &mut ReplyWriter<'_>,
+    ) -> Done {
+        if wish.is_on && !self.peers.all_are_upgraded {
+            return fail(NEEDS_UPGRADE, reply);
+        }
+        // A node alone waits for its disk without a deadline.
+        let is_alone = self.strong.raft.is_sole_voter();
+        let until = if is_alone { Instant::FAR } else { self.now.mono + self.setup.timing.request };
+        let done = self.listeners.subscribe(((self.link, ticket), until), wish, self.strong, reply);
+        *counts = self.listeners.subscribers.counts_of(self.link);
+        done
+    }
+
+    fn track(&mut self, key: &[u8]) {
+        self.listeners.trackers.track(self.link, key);
+    }
+
+    fn stop_pushes(&mut self) {
+        self.listeners.forget(self.link, self.strong);
     }
 
     fn refusal(&self) -> Option<String> {
@@ -426,6 +459,7 @@ impl Executor<'_> {
             checkpoint: self.checkpoint,
             removal: self.removal,
             clients: self.clients,
+            listeners: self.listeners,
             setup: self.setup,
             links: self.links,
             admission: &self.accounts.admission,

@@ -4,10 +4,10 @@
 use crate::{
     LinkId,
     client::{background::Job, sleep::Delayed, wait::Wanted},
-    conn::Ticket,
+    conn::{Ticket, Tracking},
 };
 use base::{members::Change, proto::http::Get, record::Db, time::Millis};
-use data::command::{Kill, op::Answer};
+use data::command::{ClientKind, Kill, op::Answer};
 use data::store::strong::StrongDb;
 
 #[derive(Clone, Debug, Hash)]
@@ -39,8 +39,8 @@ pub(crate) enum About {
 pub(crate) enum Errand {
     ClientInfo,
     ClientKill(Kill<Box<[u8]>>),
-    /// Of the connections with these IDs, or of all.
-    ClientList(Option<Vec<u64>>),
+    /// Of the connections with these IDs; of all, or all of a kind, if there are none.
+    ClientList(Vec<u64>, Option<ClientKind>),
     ConfigRewrite,
     /// A request that takes several turns.
     Job(Job),
@@ -53,6 +53,8 @@ pub(crate) enum Errand {
     Replicated(Answer<'static>),
     /// DEBUG SLEEP, or a login that has failed.
     Sleep(Millis, Delayed),
+    /// None is OFF.
+    Tracking(Option<Tracking>),
     Wait(Wanted),
 }
 

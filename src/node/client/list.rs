@@ -11,7 +11,10 @@ use crate::{
     conn::Connection,
 };
 use base::time::{Instant, Now};
-use data::{acl::Users, command::Kill};
+use data::{
+    acl::Users,
+    command::{ClientKind, Kill, TrackingMode},
+};
 
 /// What other parts of the node know of a connection.
 #[derive(Clone, Copy, Debug)]
@@ -22,22 +25,26 @@ pub(crate) enum State {
     Usual,
 }
 
-/// CLIENT LIST, CLIENT INFO: a line for each wanted connection.
-pub(crate) fn tell(
-    now: Now,
-    table: &mut Connections,
-    caller @ (link, _): Caller,
+/// A line for each wanted connection. `asker` is the one that wants them, if that is here.
+pub(super) fn lines(
+    (now, asker): (Now, Option<LinkId>),
+    table: &Connections,
     state: impl Fn(LinkId) -> State,
     wanted: impl Fn(LinkId, &Connection) -> bool,
-) {
+) -> String {
     let mut text = String::new();
     for (at, Client { connection, client_info, fresh, .. }) in table.iter() {
         // A connection that has sent nothing yet may be that of a member.
         if !*fresh && wanted(at, connection) {
-            line(&mut text, now, (at, at == link, state(at)), connection, client_info);
+            line(&mut text, now, (at, Some(at) == asker, state(at)), connection, client_info);
         }
     }
-    table.reply(caller, |writer| writer.lines(&text));
+    text
+}
+
+pub(super) fn is_of(connection: &Connection, kind: Option<ClientKind>) -> bool {
+    let own = if connection.is_subscribed() { ClientKind::Subscriber } else { ClientKind::Normal };
+    kind.is_none_or(|kind| kind == own)
 }
 
 /// CLIENT KILL.
@@ -66,7 +73,7 @@ pub(crate) fn kill(
         let addressed =
             is(client_info.addresses.from, &kill.from) && is(client_info.addresses.to, &kill.to);
         let spared = at == link && !kill.include_self;
-        if old && named && numbered && addressed && !spared && !kill.none {
+        if old && named && numbered && addressed && !spared && is_of(connection, kill.kind) {
             found.push(at);
         }
     }
@@ -101,12 +108,9 @@ pub(crate) fn line(
         b"" => "(none)".into(),
         name => String::from_utf8_lossy(name),
     };
-    let flags = match (state, queued) {
-        (State::Monitor, _) => "O",
-        (State::Blocked, _) => "b",
-        (State::Usual, Some(_)) => "x",
-        (State::Usual, None) => "N",
-    };
+    let flags = flags(state, connection);
+    let [channels, patterns, shards] = connection.pushes().map_or([0; 3], |of| of.subscriptions);
+    let redirect = connection.redirect();
     let queued = queued.map_or(-1, |count| count as i64);
     // As in Redis, the request in progress counts as unread.
     let asked = if asks { connection.last_size() } else { 0 };
@@ -119,9 +123,24 @@ pub(crate) fn line(
     let _ = writeln!(
         text,
         "id={id} addr={from} laddr={to} fd={socket} name={name} age={age} idle={idle} flags={flags} \
-         db={db} sub=0 psub=0 ssub=0 multi={queued} qbuf={unparsed} qbuf-free={spare} \
-         argv-mem={asked} multi-mem={queue} rbs={replies} rbp={unwritten} obl={unwritten} oll=0 omem=0 \
-         tot-mem={memory} events=r cmd={last} user={user} redir=-1 resp={resp} lib-name={library} \
-         lib-ver={version}",
+         db={db} sub={channels} psub={patterns} ssub={shards} multi={queued} qbuf={unparsed} \
+         qbuf-free={spare} argv-mem={asked} multi-mem={queue} rbs={replies} rbp={unwritten} obl={unwritten} \
+         oll=0 omem=0 tot-mem={memory} events=r cmd={last} user={user} redir={redirect} resp={resp} \
+         lib-name={library} lib-ver={version}",
     );
+}
+
+fn flags(state: State, connection: &Connection) -> String {
+    let tracking = connection.tracking();
+    let all = [
+        ('O', matches!(state, State::Monitor)),
+        ('P', connection.is_subscribed()),
+        ('x', connection.queued().0.is_some()),
+        ('b', matches!(state, State::Blocked)),
+        ('t', tracking.is_some()),
+        ('R', tracking.is_some_and(|tracking| tracking.is_broken)),
+        ('B', tracking.is_some_and(|tracking| tracking.mode == TrackingMode::Broadcast)),
+    ];
+    let set: String = all.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)).collect();
+    if set.is_empty() { "N".to_owned() } else { set }
 }

@@ -23,6 +23,7 @@ use base::{
     members::Members,
     probe::{Hook, Mutant, planted, reached},
     proto::Workspace,
+    record::NodeId,
     time::{Earliest, Now},
 };
 use data::command::{op::Answer, parameters::Settings};
@@ -43,8 +44,10 @@ pub(crate) mod fan_out;
 pub(crate) mod flush;
 mod inquiry;
 mod list;
+pub(crate) mod listeners;
 pub(crate) mod local;
 mod locate;
+mod named;
 mod operations;
 mod pause;
 mod scripts;
@@ -69,6 +72,8 @@ pub(crate) struct Clients {
     pub(crate) inquiries: Vec<Inquiry>,
     pub(crate) waits: wait::Waits,
     pub(crate) locates: locate::Locates,
+    pub(crate) named: named::Named,
+    pub(crate) listeners: listeners::Listeners,
     pub(crate) background: background::Background,
     pub(crate) sleeps: sleep::Sleeps,
     pub(crate) unblocks: unblock::Unblocks,
@@ -88,6 +93,8 @@ impl Clients {
             inquiries: Vec::new(),
             waits: Default::default(),
             locates: Default::default(),
+            named: Default::default(),
+            listeners: Default::default(),
             background: Default::default(),
             sleeps: Default::default(),
             unblocks: Default::default(),
@@ -162,18 +169,23 @@ impl Clients {
         copies: &mut Copies<'_>,
     ) {
         let (now, table) = (copies.now, &mut self.table);
-        let (strong, waits) = (&*copies.strong, &self.waits);
-        let state = |at| match at {
-            _ if feed.is_monitor(at) => list::State::Monitor,
-            _ if strong.is_waiting(at) || waits.has(at) => list::State::Blocked,
-            _ => list::State::Usual,
-        };
         match errand {
-            Errand::ClientInfo => list::tell(now, table, caller, state, |at, _| at == link),
+            Errand::ClientInfo => {
+                let line = self.lines(Some(link), (feed, copies), |at, _| at == link);
+                self.table.reply(caller, |reply| reply.lines(&line));
+            }
             Errand::ClientKill(kill) => list::kill(now, table, caller, &self.accounts.users, &kill),
-            Errand::ClientList(ids) => list::tell(now, table, caller, state, |_, client| {
-                ids.as_ref().is_none_or(|ids| ids.contains(&client.id()))
-            }),
+            Errand::ClientList(ids, kind) => {
+                let lines = self.lines(Some(link), (feed, copies), |_, client| {
+                    (ids.is_empty() || ids.contains(&client.id())) && list::is_of(client, kind)
+                });
+                if ids.is_empty() && kind.is_none() {
+                    self.named.begin(caller, lines, copies);
+                    self.named.run(copies, &mut self.table);
+                } else {
+                    self.table.reply(caller, |reply| reply.lines(&lines));
+                }
+            }
             Errand::ConfigRewrite => self.rewrites.push(caller),
             Errand::Job(job) => self.background.begin(caller, job),
             Errand::Monitor => table.reply(caller, |reply| feed.add(link, reply)),
@@ -183,8 +195,32 @@ impl Clients {
             }
             Errand::Replicated(answer) => self.waits.answer_when_replicated(caller, answer, copies),
             Errand::Sleep(span, reply) => self.sleeps.begin(now.mono + span, caller, reply),
+            Errand::Tracking(options) => {
+                self.listeners.track(caller, options, copies.strong, table)
+            }
             Errand::Wait(wanted) => self.waits.begin(caller, wanted, copies, table),
         }
+    }
+
+    /// A member asks for the clients that have a name.
+    pub(crate) fn tell_named(&self, asker: (NodeId, u64), feed: &Feed, copies: &mut Copies<'_>) {
+        let lines = self.lines(None, (feed, copies), |_, client| !client.name().is_empty());
+        named::answer(asker, &lines, copies);
+    }
+
+    /// Those of CLIENT LIST, for the client that asks if that is one of this node.
+    fn lines(
+        &self,
+        asker: Option<LinkId>,
+        (feed, copies): (&Feed, &Copies<'_>),
+        wanted: impl Fn(LinkId, &Connection) -> bool,
+    ) -> String {
+        let state = |at| match at {
+            _ if feed.is_monitor(at) => list::State::Monitor,
+            _ if copies.strong.is_waiting(at) || self.waits.has(at) => list::State::Blocked,
+            _ => list::State::Usual,
+        };
+        list::lines((copies.now, asker), &self.table, state, wanted)
     }
 
     pub(crate) fn on_rewritten(&mut self, outcome: &Result<(), String>) {
@@ -202,6 +238,7 @@ impl Clients {
         self.waits.forget(link);
         self.scripts.forget(link);
         self.locates.forget(link);
+        self.named.forget(link);
         self.background.forget(link);
         self.sleeps.forget(link);
         self.unblocks.forget(link);
@@ -233,7 +270,10 @@ impl Clients {
         settings: &mut Settings,
     ) {
         let mut changed = std::mem::take(&mut replica.changed_users);
-        changed.retain(|key| !self.scripts.on_changed(&replica.store, key));
+        settings.events = listeners::events::stored(&replica.store);
+        changed.retain(|key| {
+            **key != *listeners::events::KEY && !self.scripts.on_changed(&replica.store, key)
+        });
         if !changed.is_empty() {
             self.accounts.read_changed(now, changed, &replica.store, peers, &mut self.table);
             settings.has_password = self.accounts.has_password();
@@ -273,6 +313,8 @@ impl Clients {
         due.maybe(self.pauses.next_timer());
         due.maybe(self.waits.next_timer());
         due.maybe(self.locates.next_timer());
+        due.maybe(self.named.next_timer());
+        self.listeners.note_timers(due);
         due.maybe(self.sleeps.next_timer());
         due.maybe(self.accounts.strangers.next_timer());
         due.maybe(self.accounts.admission.next_timer());

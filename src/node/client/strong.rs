@@ -44,7 +44,7 @@ impl Executor<'_> {
         if self.accounts.admission.refuses() {
             return Err(NO_USERS.to_owned());
         }
-        if !self.peers.all_know_types && self.needs_upgrade(&request) {
+        if !self.peers.all_are_upgraded && self.needs_upgrade(&request) {
             return Err(tx::NEEDS_UPGRADE.to_owned());
         }
         if request.may_write || request.transaction.is_some() {
@@ -65,7 +65,9 @@ impl Executor<'_> {
     fn needs_upgrade(&self, request: &Submission<'_>) -> bool {
         let queued = request.transaction.into_iter().flat_map(|(commands, _)| commands.iter());
         let mut all = queued.filter_map(|args| Spec::of(args).ok()).chain([request.called]);
-        !self.replica.store.strong.has_had_collections() && all.any(|called| called.needs_types)
+        let has_types =
+            self.peers.all_know_types || self.replica.store.strong.has_had_collections();
+        all.any(|called| called.is_about_messages || (called.needs_types && !has_types))
     }
 
     /// The leader may not know a script yet, and does not know whether this node has room.

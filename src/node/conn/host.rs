@@ -13,7 +13,7 @@ use base::{
 };
 use data::{
     acl::{Denial, Login, LoginError, WRONG_PASSWORD},
-    command::{Spec, op::Op},
+    command::{Spec, Subscribe, op::Op},
     store::Key,
 };
 use data::{
@@ -86,10 +86,34 @@ pub trait Host {
         Err(self.refusal().unwrap_or_else(|| "ERR there are no strong databases here".to_owned()))
     }
 
-    /// Whether all members know other types than strings. If not, each request for them is handed over alone.
-    fn has_types(&self) -> bool {
+    /// Whether all members know types and messages. If not, each request for them is handed over alone.
+    fn all_are_upgraded(&self) -> bool {
         true
     }
+
+    /// Whether HELLO names the server `redis`.
+    fn says_redis(&self) -> bool {
+        false
+    }
+
+    /// SUBSCRIBE or one of its kin. `counts` are the connection's subscriptions by topic, with those that are not
+    /// confirmed yet.
+    fn subscribe(
+        &mut self,
+        _wish: Subscribe<'_>,
+        _ticket: Ticket,
+        _counts: &mut [usize; 3],
+        reply: &mut ReplyWriter<'_>,
+    ) -> Done {
+        reply.error(self.refusal().unwrap_or_else(|| "ERR there are no messages here".to_owned()));
+        Done::Now(None)
+    }
+
+    /// The client is about to read a key, and must be told when that changes.
+    fn track(&mut self, _key: &[u8]) {}
+
+    /// The connection has no subscriptions any more, and tracks no keys.
+    fn stop_pushes(&mut self) {}
 
     /// Such operations were answered. If they wait, [`Host::note`] follows.
     fn end_run(&mut self, _db: Db, _run: &Run<'_>) {}

@@ -22,28 +22,28 @@ use dropping::{Dropped, Dropping};
 use gate::Gate;
 pub use gate::Wait;
 pub use host::{After, Host, Submission};
+use listening::Pushes;
+pub(crate) use listening::Tracking;
 use memchr::memchr;
 use multi::Multi;
 pub use multi::Transaction;
 pub use notes::Note;
 use own::ReplyMode;
-use replies::{Held, Replies};
+pub(crate) use pushes::NO_TRACKING_HERE;
+use replies::Replies;
 use view::Last;
 
 use base::{
     buffer::OutBuf,
     limits::Limits,
-    proto::{
-        Args, Dialect, Progress, RequestError, Step, Style, Workspace, next_request,
-        reply::ReplyWriter,
-    },
+    proto::{Dialect, Progress, Step, Style, Workspace, next_request, reply::ReplyWriter},
     record::Db,
 };
 use chosen::Chosen;
 use data::store::strong::StrongDb;
 use data::{
     acl::{Login, User},
-    command::{Command, CommandError, Spec},
+    command::Command,
     store::Key,
 };
 
@@ -54,12 +54,15 @@ mod gate;
 mod hold;
 mod host;
 mod http;
+mod listening;
 mod login;
 mod multi;
 mod notes;
 mod own;
 mod pipeline;
+mod pushes;
 mod replies;
+mod request;
 mod spliced;
 mod strong;
 mod view;
@@ -120,6 +123,7 @@ pub struct Connection {
     /// Set by CLIENT SETNAME.
     name: Box<[u8]>,
     multi: Multi,
+    pushes: Option<Box<Pushes>>,
     /// The client's library and its version.
     library: [Box<[u8]>; 2],
     /// Set by CLIENT REPLY.
@@ -170,6 +174,7 @@ impl Connection {
             id,
             name: Box::default(),
             multi: Multi::default(),
+            pushes: None,
             library: Default::default(),
             reply_mode: ReplyMode::On,
             last: Last(None, 0),
@@ -465,95 +470,6 @@ impl Connection {
                 consumed
             }
         })
-    }
-
-    /// Takes one request. Returns false if it must wait.
-    fn request(
-        &mut self,
-        (called, args): (Option<&'static Spec>, Args<'_>),
-        hashed: Option<&Key<'_>>,
-        command: &Result<Command<'_>, CommandError<'_>>,
-        style: Style,
-        limits: &Limits,
-        host: &mut impl Host,
-    ) -> bool {
-        if let Some(called) = called
-            && let Some(is_taken) = self.take_strong((called, args), style, limits, host)
-        {
-            return is_taken;
-        }
-        if self.multi.is_open() && !command.as_ref().is_ok_and(multi::is_immediate) {
-            self.queue(args, *command, style, limits, host);
-            return true;
-        }
-        let never_waits = matches!(command, Ok(Command::Op { .. })) && !self.readonly;
-        if !never_waits && command.as_ref().is_ok_and(|command| self.pause_before(command, host)) {
-            return false;
-        }
-        self.answer((called, args), hashed, command, style, host);
-        true
-    }
-
-    fn refuse(&mut self, error: RequestError, style: Style) {
-        let error = if self.login == Login::Nobody { error.before_login() } else { error };
-        self.multi.mark_broken();
-        self.replies.set_silent(self.reply_mode.is_silent());
-        self.replies.say(style, |reply| match error.hint() {
-            Some(hint) => reply.error_with_hint(error, hint),
-            None => reply.error(error),
-        });
-    }
-
-    fn answer(
-        &mut self,
-        (called, args): (Option<&'static Spec>, Args<'_>),
-        hashed: Option<&Key<'_>>,
-        command: &Result<Command<'_>, CommandError<'_>>,
-        style: Style,
-        host: &mut impl Host,
-    ) {
-        self.replies.set_silent(self.reply_mode.is_silent());
-        self.reply_mode = self.reply_mode.next();
-        if let Some(called) = called {
-            if !self.may(called, args, style, host) {
-                return host.refuse(Some(called), self.replies.last().failed);
-            }
-            self.last.0 = Some(called);
-            if matches!(command, Ok(Command::Exec)) && host.is_watched() {
-                self.show_queued(host);
-            }
-            host.begin(called, args, self.db_number());
-        }
-        match command {
-            Ok(command) => match host.refusal().filter(|_| !own::is_setup(command)) {
-                Some(refusal) => self.replies.say(style, |reply| reply.error(refusal)),
-                None if matches!(command, Command::Op { .. }) => {
-                    self.hand_on(command, hashed, None, style, host);
-                }
-                None => self.carry_out(*command, style, host),
-            },
-            Err(error) => self.say_error(*error, style),
-        }
-        let answered = self.replies.last();
-        match called {
-            // Like Redis this counts malformed arguments as a failed call.
-            Some(called) if answered.held == Held::No => {
-                host.end(called, args, answered.failed);
-            }
-            Some(called) => {
-                self.replies.remember(|alike, words| host.note((called, args), 1, alike, words));
-            }
-            None => {
-                host.refuse(command.err().and_then(|error| error.spec()), answered.failed);
-            }
-        }
-        if answered.alone {
-            self.pause_until_answered();
-        }
-    }
-
-    fn say_error(&mut self, error: CommandError<'_>, style: Style) {
-        self.replies.say(style, |reply| error.write(reply));
     }
 
     const fn pause_until_answered(&mut self) {

@@ -68,7 +68,7 @@ pub(super) const fn is_setup(command: &Command<'_>) -> bool {
 impl Connection {
     /// Whether a command must wait for all earlier requests, because it shows this node's copy or
     /// their results.
-    const fn waits(&self, command: &Command<'_>) -> bool {
+    fn waits(&self, command: &Command<'_>) -> bool {
         match command {
             Command::Ask(_)
             | Command::DbSize
@@ -80,6 +80,7 @@ impl Connection {
             | Command::Replicas { .. }
             | Command::Scan { .. }
             | Command::Wait { .. } => true,
+            Command::Subscribe(_) => !self.is_subscribing(),
             Command::Info { .. } | Command::Save { .. } => self.db.number() == Db::STRONG.number(),
             Command::Op { op } => self.readonly && op.is_read(),
             Command::Exists { .. } | Command::Lcs { .. } | Command::MGet { .. } => self.readonly,
@@ -128,7 +129,7 @@ impl Connection {
                 if login.is_none_or(|(user, password)| {
                     self.log_in("hello", (Some(user), password), style, host)
                 }) {
-                    self.hello(version, name, style);
+                    self.hello((version, name), host.says_redis(), style);
                 }
             }
             Command::Help { topic } => self.replies.say(style, |reply| match help::text(topic) {
@@ -153,8 +154,10 @@ impl Connection {
             }
             Command::Reset => {
                 self.login = host.before_login();
+                self.pushes.take().into_iter().for_each(|_| host.stop_pushes());
                 self.reset(style);
             }
+            Command::Subscribe(wish) => self.subscribe(wish, style, host),
             Command::Watch { keys } => self.watch(keys, style, host),
             of_host => {
                 let may_change_users =
@@ -229,8 +232,7 @@ impl Connection {
         limits: &Limits,
         host: &mut impl Host,
     ) {
-        self.replies.set_silent(self.reply_mode.is_silent());
-        self.reply_mode = self.reply_mode.next();
+        self.begin_reply();
         if let Some(error) = command.err().filter(|error| multi::is_early(error, args.len())) {
             if matches!(error, CommandError::Arity { name: "exec", .. }) {
                 self.multi.clear();
@@ -331,7 +333,12 @@ impl Connection {
     }
 
     /// HELLO: sets the version of RESP.
-    fn hello(&mut self, version: Option<u8>, name: Option<&[u8]>, style: Style) {
+    fn hello(
+        &mut self,
+        (version, name): (Option<u8>, Option<&[u8]>),
+        says_redis: bool,
+        style: Style,
+    ) {
         if self.login == Login::Nobody {
             return self.replies.say(style, |reply| reply.error(NO_LOGIN_HELLO));
         }
@@ -344,12 +351,16 @@ impl Connection {
         // This reply is in the new version already.
         let style = if style == Style::Plain { style } else { self.spoken(Style::Resp) };
         let (version, id) = (if self.resp3 { 3 } else { 2 }, self.id as i64);
-        self.replies.say(style, |reply| about::hello(version, id, reply));
+        self.replies.say(style, |reply| about::hello(version, id, says_redis, reply));
     }
 
     fn client(&mut self, ask: ClientAsk<'_>, style: Style) {
+        let redirect = self.redirect();
         let Self { id, name, .. } = self;
         match ask {
+            ClientAsk::Caching(yes) => self.choose_caching(yes, style),
+            ClientAsk::GetRedirect => self.replies.say(style, |reply| reply.integer(redirect)),
+            ClientAsk::TrackingInfo => self.tell_tracking(style),
             ClientAsk::GetName if name.is_empty() => self.replies.say(style, |reply| reply.null()),
             ClientAsk::GetName => self.replies.say(style, |reply| reply.bulk(name)),
             ClientAsk::Id => self.replies.say(style, |reply| reply.integer(*id as i64)),

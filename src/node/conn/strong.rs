@@ -145,7 +145,10 @@ impl Connection {
         limits: &Limits,
         host: &mut impl Host,
     ) -> usize {
-        let is_usual = self.reply_mode == ReplyMode::On && !self.readonly && !self.multi.is_open();
+        let is_usual = self.reply_mode == ReplyMode::On
+            && !self.readonly
+            && !self.multi.is_open()
+            && !self.has_pushes();
         if !is_usual || !self.replies.takes_runs() || host.is_watched() || host.refusal().is_some()
         {
             return 0;
@@ -156,7 +159,7 @@ impl Connection {
             && taken + size <= size_max
             && let Some(called) = args.get(0).and_then(lookup)
             && called.is_plain
-            && (!called.needs_types || host.has_types())
+            && (!(called.needs_types | called.is_about_messages) || host.all_are_upgraded())
             && called.takes(args.len())
             && self.is_allowed((called, args), host)
         {
@@ -215,6 +218,9 @@ impl Connection {
             }
             "flushall" => After::FlushAll,
             "snapshot" => After::Nothing,
+            _ if called.is_about_messages && matches!(called.run, Run::Function(_)) => {
+                After::Nothing
+            }
             "records" if self.db == Db::STRONG => After::Nothing,
             _ if self.db != Db::STRONG || matches!(called.run, Run::Inside(_) | Run::Never) => {
                 return None;
@@ -247,11 +253,6 @@ impl Connection {
             }
         }
         Some(Ok(()))
-    }
-
-    fn begin_reply(&mut self) {
-        self.replies.set_silent(self.reply_mode.is_silent());
-        self.reply_mode = self.reply_mode.next();
     }
 
     /// Whether the user and the node allow a request. If not, it is answered.

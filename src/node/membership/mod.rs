@@ -131,10 +131,10 @@ impl Membership {
 
     pub(crate) fn note_outdated(&self, ctx: &mut Exchange<'_>) {
         ctx.peers.iter_mut().for_each(|peer| peer.is_outdated = !self.is_upgraded(peer.id));
-        let known = ctx.members.peers().filter_map(|id| self.protocols.get(&id).copied());
-        let oldest = known.min().unwrap_or(u64::MAX);
+        let versions = ctx.members.peers().filter_map(|id| self.protocols.get(&id).copied());
+        let oldest = versions.min().unwrap_or(u64::MAX);
         ctx.peers.all_know_types = oldest >= PROTOCOL_WITH_TYPES.into();
-        ctx.peers.all_know_holds = oldest >= PROTOCOL_NEWEST.into();
+        ctx.peers.all_are_upgraded = oldest >= PROTOCOL_NEWEST.into();
     }
 
     /// A client asks for a change, and waits for so long.

@@ -418,8 +418,8 @@ impl Peer {
 pub(crate) struct Peers {
     /// No member is known to run a release that has only strings.
     pub(crate) all_know_types: bool,
-    /// The same for the notice that a leader holds up all requests.
-    pub(crate) all_know_holds: bool,
+    /// The same for messages, and for the notice that a leader holds up all requests.
+    pub(crate) all_are_upgraded: bool,
     all: Vec<Peer>,
     me: NodeId,
     pub(crate) clock: Clock,
@@ -449,7 +449,7 @@ impl Peers {
             quorums,
             service: Service::Full,
             all_know_types: true,
-            all_know_holds: true,
+            all_are_upgraded: true,
             refuses_writes: false,
             relays: Relays::default(),
             logs: PeerLogs::default(),

@@ -10,11 +10,13 @@ use super::{
     inbox::{Inbox, Job, Owner},
     long::{Held, Long, Needs},
     message::Message,
+    news::News,
     notes::Note,
     post::Post,
     session::{Batch, Outcome, Session},
     sessions::Sessions,
     stored::{Head, ImageWriter},
+    subscriptions::Subscriptions,
     waits::Waits,
 };
 use crate::{LinkId, admin::count::Count, conn::Submission};
@@ -28,6 +30,7 @@ use base::{
 };
 use data::{
     lua,
+    messages::Events,
     store::{Store, strong::Tables},
     tx::{Excerpt, Replies},
 };
@@ -56,6 +59,8 @@ pub(crate) struct Engine {
     /// Elections that this node has begun, without pre-votes, and the term of the last one.
     pub(crate) elections: (Count, Term),
     pub(crate) digests: Digests,
+    pub(crate) subscriptions: Subscriptions,
+    pub(crate) news: News,
     /// The founding is not done, and this node neither has keys nor has lost any. So its empty tables are a copy.
     pub(crate) is_new: bool,
     /// The tables are a backup of this version, which the cluster has not adopted.
@@ -114,8 +119,9 @@ pub(crate) struct Turn<'a> {
     pub(crate) is_reluctant: bool,
     /// No member runs a release that knows only strings.
     pub(crate) has_types: bool,
-    /// All members understand [`Message::Holds`].
-    pub(crate) may_hold: bool,
+    /// All members understand [`Message::Holds`] and [`Message::Subscriptions`].
+    pub(crate) all_are_upgraded: bool,
+    pub(crate) events: Events,
 }
 
 /// What is under way between turns.
@@ -164,6 +170,8 @@ impl Engine {
             expired: 0,
             elections: Default::default(),
             digests: Digests::default(),
+            subscriptions: Subscriptions::default(),
+            news: News::default(),
             is_new: false,
             backup: None,
             adopts: false,
@@ -211,6 +219,7 @@ impl Engine {
         if incarnation > self.incarnation {
             self.disown_attempts();
             self.incarnation = incarnation;
+            self.subscriptions.set_incarnation(incarnation);
             self.raft.set_fitness(self.fitness(turn));
             self.raft.start(turn.now.mono, incarnation, turn.rng);
         }
@@ -343,6 +352,7 @@ impl Engine {
     /// A connection is gone.
     pub(crate) fn forget(&mut self, link: LinkId, tables: &mut Tables) {
         self.work.is_left |= self.is_waiting(link) || self.work.long.is_some();
+        self.work.is_left |= self.subscriptions.has_untold();
         self.waits.remove(Owner::Own(link), tables);
         self.sessions.remove(link, tables);
         self.work.long.take_if(|long| long.job.owner() == Owner::Own(link));
@@ -401,6 +411,7 @@ impl Engine {
         self.raft.advance();
         self.follow_log(turn);
         self.watch_parked();
+        self.share_subscriptions(turn);
         self.serve(turn);
         let was_serving = self.is_serving();
         self.raft.end_turn(turn.now.mono, turn.rng);
@@ -422,6 +433,7 @@ impl Engine {
             self.post.send_encoded(to, false, |out| *out = message);
         }
         self.send_snapshots(turn);
+        self.news.follow(&self.raft, self.applied.committed().index);
         self.raft.compact(self.applied.committed().index);
     }
 
@@ -515,6 +527,8 @@ impl Engine {
         reached(if self.led.is_some() { Hook::Elected } else { Hook::SteppedDown });
         (self.inbox, self.waits) = Default::default();
         self.unpark_all();
+        self.subscriptions.on_new_term();
+        self.news.on_new_term();
         if let Some(Job::Own(link)) = self.work.long.take().map(|long| long.job) {
             self.sessions.update(link);
         }

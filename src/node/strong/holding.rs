@@ -112,7 +112,7 @@ impl Engine {
     }
 
     /// Whether no request is overdue yet, because the leader has held them all up.
-    pub(super) fn is_held_up(&mut self, now: Instant) -> bool {
+    pub(crate) fn is_held_up(&mut self, now: Instant) -> bool {
         let Held { term, until: Some(until), .. } = &mut self.work.held else { return false };
         if *term != self.raft.term() || self.raft.leader().is_none() {
             *until = now.min(*until);

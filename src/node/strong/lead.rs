@@ -15,7 +15,10 @@ use base::{
     record::Version,
     time::Instant,
 };
-use data::tx::{Mode, REPLY_SIZE_MAX, Replies, Stop, Tx, Wait, Waiters};
+use data::{
+    messages::Audience,
+    tx::{Mode, REPLY_SIZE_MAX, Replies, Stop, Tx, Wait, Waiters},
+};
 use raft::{Position, Round};
 
 /// An entry takes no more requests once it has so many bytes.
@@ -47,14 +50,15 @@ impl Ran {
 fn begin<'a>(
     turn: &'a mut Turn<'_>,
     (changes, granted, mode): (&'a mut Vec<u8>, &mut Needs, Mode),
-    waiters: &'a mut Waiters,
+    (waiters, audience): (&'a mut Waiters, &'a Audience),
     patience: Option<&'a Patience>,
 ) -> Tx<'a> {
     let mut tx = Tx::new(turn.tables, changes, turn.rng, mode, turn.now.wall_ms);
+    (tx.audience, tx.events) = (Some(audience), turn.events);
     (tx.waiters, tx.has_types) =
         (Some(waiters).filter(|waiters| !waiters.is_empty()), turn.has_types);
     (tx.may_hold, tx.keys_announced, tx.staged) =
-        (turn.may_hold, granted.keys, granted.staged.take());
+        (turn.all_are_upgraded, granted.keys, granted.staged.take());
     // Without patience it was forwarded by a member that knows no waits.
     tx.may_wait = patience.is_some_and(|patience| !patience.is_over);
     tx.memo = patience.and_then(|patience| patience.memo.as_deref());
@@ -116,10 +120,11 @@ impl Engine {
                 return Ran::Done;
             };
             let Some(batch) = batches.front() else { return Ran::Done };
+            let version = turn.tables.version();
             let tx = &mut begin(
                 turn,
                 (&mut self.work.changes, &mut self.work.granted, mode),
-                &mut self.waits.queues,
+                (&mut self.waits.queues, &self.subscriptions.audience),
                 patience.as_ref(),
             );
             let goes_on = |tx: &mut Tx<'_>, replies: &Replies, _| {
@@ -134,6 +139,7 @@ impl Engine {
             );
             (replies.lookups, saw, self.expired) =
                 (tx.lookups, saw.max(tx.saw()), self.expired + tx.expired);
+            self.news.on_changed(link, (version, tx.saw()));
             if replies.is_empty() {
                 return Ran::without_reply(stop, tx);
             } else if stop != Stop::Ready || !self.serves_waits(turn, spent) {
@@ -176,7 +182,7 @@ impl Engine {
             let tx = &mut begin(
                 turn,
                 (&mut self.work.changes, &mut self.work.granted, mode),
-                &mut self.waits.queues,
+                (&mut self.waits.queues, &self.subscriptions.audience),
                 patience.as_ref(),
             );
             tx.lookups = replies.lookups;
@@ -190,6 +196,8 @@ impl Engine {
                 replies,
                 |tx, replies, at| {
                     let reply = replies.bytes(at, at + 1);
+                    let is_leaders = std::mem::take(&mut tx.has_seen_audience);
+                    let logged_max = if is_leaders { REPLY_SIZE_MAX } else { logged_max };
                     let is_left_out = (reply.len() > logged_max && !requests.may_write(at))
                         || replies.apart().last().is_some_and(|(last, _)| *last == at);
                     if is_left_out { Note::Read } else { Note::Reply(reply) }.encode(tx.changes);

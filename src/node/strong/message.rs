@@ -39,6 +39,8 @@ pub(super) enum Message<'a> {
     Declined { number: u64 },
     /// The hashes of keys that the clients of a follower have used, u64 each.
     Used(&'a [u8]),
+    /// How many of the sender's clients have [subscribed](super::subscriptions) to some names, or to all.
+    Subscriptions { incarnation: u64, number: u64, is_whole: bool, counts: &'a [u8] },
 }
 
 /// How far the wait of a blocking command is. A message with this has a kind of its own, which came with version 14 of
@@ -86,6 +88,9 @@ impl<'a> Message<'a> {
             Self::Copied { number, size } => out.u8(7).u64(number).u64(size),
             Self::Declined { number } => out.u8(8).u64(number),
             Self::Used(keys) => out.u8(9).rest(keys),
+            Self::Subscriptions { incarnation, number, is_whole, counts } => {
+                out.u8(14).u64(incarnation).u64(number).flag(is_whole).rest(counts)
+            }
         };
     }
 
@@ -129,6 +134,12 @@ impl<'a> Message<'a> {
             },
             12 => Self::Gone { incarnation: fields.u64()?, number: fields.u64()? },
             13 => Self::Holds { term: Term(fields.u64()?), span: Millis(fields.u64()?) },
+            14 => Self::Subscriptions {
+                incarnation: fields.u64()?,
+                number: fields.u64()?,
+                is_whole: fields.flag()?,
+                counts: fields.rest()?,
+            },
             _ => return None,
         };
         fields.is_empty().then_some(message)
@@ -164,6 +175,7 @@ pub fn name_of_message(bytes: &[u8]) -> Option<&'static str> {
         Message::Copied { .. } => "SnapshotAck",
         Message::Declined { .. } => "Declined",
         Message::Used(_) => "Used",
+        Message::Subscriptions { .. } => "Subscriptions",
     })
 }
 

@@ -14,6 +14,8 @@
 //! | `inbox` | the requests that followers have forwarded to a leader |
 //! | `waits` | the blocking commands that wait at a leader |
 //! | `long` | the request that holds up all others |
+//! | `subscriptions` | how many clients of each member have subscribed to what |
+//! | `news` | committed entries on their way to subscribers, and to clients that cache keys |
 //! | `copies` | snapshots for followers that are far behind |
 //! | `digests` | the check that all members have the same keys |
 //! | `founding` | the first entries, which bring the keys of a release before Raft |
@@ -25,6 +27,7 @@
 //! | `serve`, `settle` | the engine's methods that begin attempts, and that end them |
 //! | `lead`, `waking` | those that carry out requests at a leader, and that begin and end waits |
 //! | `holding` | those for a request that keeps the leader silent, or whose result fills many entries |
+//! | `telling` | those that tell of subscriptions, and hand out the news |
 //! | `talk`, `disk`, `export` | those that take messages, replay and write the log, and serve backups |
 
 mod applied;
@@ -39,6 +42,7 @@ mod inbox;
 mod lead;
 mod long;
 mod message;
+mod news;
 mod notes;
 mod post;
 mod replay;
@@ -49,13 +53,17 @@ mod session;
 mod sessions;
 mod settle;
 mod stored;
+mod subscriptions;
 mod talk;
+mod telling;
 mod waits;
 mod waking;
 
 pub(crate) use engine::{Engine, Turn};
 pub use message::name_of_message;
+pub(crate) use news::Item;
 pub use replay::{ChangeCounts, Replay};
 pub use saved::{BackupReader, BackupWriter, Keys, MalformedPart, Piece};
 pub(crate) use session::{Batch, Ending, Outcome};
+pub(crate) use subscriptions::Subscriptions;
 pub(crate) use talk::Heard;

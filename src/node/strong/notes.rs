@@ -7,6 +7,8 @@
 //!   end     hits u32, misses u32
 //!   founding  the next slot u32, the base of versions u64: see [`super::founding`]
 //!   digest  database u8, first slot u32, end u32, digest u128: see [`super::digests`]
+//!   message  see [`data::messages`]
+//!   heard   member u16, incarnation u64, number u64: see [`super::subscriptions`]
 //! ```
 //! Each has its kind before it, u8. The leader may carry out only the first of the requests. Between two
 //! of them may come the notes of a wait that the earlier one has ended, from `begin` to `end`.
@@ -16,14 +18,15 @@ use base::record::{
     NodeId,
     fields::{Body, Fields},
 };
-use data::{store::strong::Change, tx::Lookups};
+use data::{messages::MESSAGE_NOTE, store::strong::Change, tx::Lookups};
 
 const FOUNDING: u8 = 5;
 const DIGEST: u8 = 6;
+const HEARD: u8 = MESSAGE_NOTE + 1;
 /// A longer reply to a read is not worth its place in the log of every member.
 pub(super) const READ_REPLY_SIZE_MAX: usize = 32;
 
-/// Names some forwarded requests.
+/// Names some forwarded requests, or a change of subscriptions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Tag {
     pub(super) member: NodeId,
@@ -37,8 +40,20 @@ pub(super) enum Note<'a> {
     Digest(Digest),
     End(Lookups),
     Founding(Founding),
+    Heard(Tag),
     Read,
     Reply(&'a [u8]),
+}
+
+impl Tag {
+    fn encode(self, out: Body<'_>) -> Body<'_> {
+        out.node(self.member).u64(self.incarnation).u64(self.number)
+    }
+
+    #[inline]
+    fn decode(fields: &mut Fields<'_>) -> Option<Self> {
+        Some(Self { member: fields.node()?, incarnation: fields.u64()?, number: fields.u64()? })
+    }
 }
 
 impl<'a> Note<'a> {
@@ -47,26 +62,26 @@ impl<'a> Note<'a> {
         let mut bytes = Vec::new();
         match *self {
             Self::Begin { tag, wall_ms } => {
-                Body::of(&mut bytes)
-                    .node(tag.member)
-                    .u64(tag.incarnation)
-                    .u64(tag.number)
-                    .u64(wall_ms);
-                Change::encode_note(1, &bytes, changes);
+                tag.encode(Body::of(&mut bytes)).u64(wall_ms);
+                Change::encode_note(1, &[&bytes], changes);
             }
             Self::Digest(digest) => {
                 digest.encode(Body::of(&mut bytes));
-                Change::encode_note(DIGEST, &bytes, changes);
+                Change::encode_note(DIGEST, &[&bytes], changes);
             }
             Self::Founding(founding) => {
                 founding.encode(Body::of(&mut bytes));
-                Change::encode_note(FOUNDING, &bytes, changes);
+                Change::encode_note(FOUNDING, &[&bytes], changes);
             }
-            Self::Reply(reply) => Change::encode_note(2, reply, changes),
+            Self::Heard(tag) => {
+                tag.encode(Body::of(&mut bytes));
+                Change::encode_note(HEARD, &[&bytes], changes);
+            }
+            Self::Reply(reply) => Change::encode_note(2, &[reply], changes),
             Self::Read => Change::encode_note(3, &[], changes),
             Self::End(Lookups { hits, misses }) => {
                 Body::of(&mut bytes).u32(hits).u32(misses);
-                Change::encode_note(4, &bytes, changes);
+                Change::encode_note(4, &[&bytes], changes);
             }
         }
     }
@@ -75,14 +90,8 @@ impl<'a> Note<'a> {
     pub(super) fn decode(bytes: &'a [u8]) -> Option<Self> {
         let mut fields = Fields::of(bytes);
         Some(match fields.u8()? {
-            1 => {
-                let tag = Tag {
-                    member: fields.node()?,
-                    incarnation: fields.u64()?,
-                    number: fields.u64()?,
-                };
-                Self::Begin { tag, wall_ms: fields.u64()? }
-            }
+            1 => Self::Begin { tag: Tag::decode(&mut fields)?, wall_ms: fields.u64()? },
+            HEARD => Self::Heard(Tag::decode(&mut fields)?),
             2 => Self::Reply(fields.rest()?),
             3 => Self::Read,
             DIGEST => Self::Digest(Digest::decode(&mut fields)?),

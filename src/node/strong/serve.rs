@@ -16,6 +16,7 @@ use base::{
     time::Millis,
 };
 use data::{
+    messages::Events,
     store::{
         PREFETCH_MAX,
         strong::{StrongDb, Tables},
@@ -82,9 +83,13 @@ impl Engine {
         let Some(mode) = self.leader_mode().filter(|_| self.takes_writes()) else { return false };
         let tx =
             &mut Tx::new(turn.tables, &mut self.work.changes, turn.rng, mode, turn.now.wall_ms);
-        tx.waiters = Some(&mut self.waits.queues);
+        (tx.waiters, tx.events) = (Some(&mut self.waits.queues), turn.events);
         tx.select(db);
-        tx.delete(tx.key(key))
+        let existed = tx.delete(tx.key(key));
+        if existed {
+            tx.notify((Events::EVICTED, "evicted"), tx.key(key));
+        }
+        existed
     }
 
     /// Whether this node leads, builds no result, and is not too far ahead of the commit index or its disk.
@@ -196,7 +201,7 @@ impl Engine {
             self.work.sweep_at = (!is_done).then_some(turn.now.mono + Millis(1));
             let tx =
                 &mut Tx::new(turn.tables, &mut self.work.changes, turn.rng, mode, turn.now.wall_ms);
-            tx.waiters = Some(&mut self.waits.queues);
+            (tx.waiters, tx.events) = (Some(&mut self.waits.queues), turn.events);
             for (db, key) in &found {
                 tx.select(*db);
                 tx.meet(tx.key(key));
@@ -225,9 +230,9 @@ impl Engine {
         self.work.size_hint = changes.len().min(ENTRY_SIZE_MAX);
         // It may stay in memory for a while, and counts by its length.
         changes.shrink_to(changes.len() + changes.len() / 4);
+        let awaiting = std::mem::take(&mut self.work.awaiting).with(self.listening_to(&changes));
         let at = self.raft.propose(changes).expect("only a leader makes changes");
         self.applied.on_proposed(at, tables);
-        let awaiting = std::mem::take(&mut self.work.awaiting);
         if awaiting.count() > 0 {
             let followers: Vec<NodeId> = self.raft.followers().map(|(member, ..)| member).collect();
             followers

@@ -51,10 +51,13 @@ impl Spent {
 impl Engine {
     /// Applies entries, and takes the replies to this node's requests out of them.
     pub(super) fn apply_with_notes(&mut self, turn: &mut Turn<'_>) -> Result<(), Unreadable> {
-        let Self { applied, raft, sessions, lua, me, incarnation, digests, limits, .. } = self;
+        let Self { applied, raft, sessions, lua, me, incarnation, digests, limits, news, .. } =
+            self;
+        let (audience, mut version) = (&self.subscriptions.audience, turn.tables.version());
         // The requests whose notes have begun, if they are this node's. Those of a wait may be among those of others.
         let (mut begun, now) = (SmallVec::<[Option<(LinkId, u64)>; 2]>::new(), turn.now.mono);
         applied.follow(raft, turn.tables, |tables, at, note| {
+            let before = std::mem::replace(&mut version, tables.version());
             if let Note::Digest(digest) = note {
                 return digests.check(at, digest, tables);
             } else if let Note::Begin { tag, wall_ms } = note {
@@ -76,13 +79,17 @@ impl Engine {
             let next =
                 Some(batch.first + replies.len()).filter(|next| *next < batch.requests.len());
             match (note, next) {
-                (Note::Reply(reply), Some(_)) => replies.push(reply),
+                (Note::Reply(reply), Some(_)) => {
+                    replies.push(reply);
+                    news.on_changed(link, (before, version));
+                }
                 (Note::Read, Some(next)) => {
                     let changes = &mut Vec::new();
                     let tx = &mut Tx::new(tables, changes, turn.rng, Mode::Copy, wall_ms);
                     (tx.may_wait, tx.memo) =
                         (false, patience.as_ref().and_then(|patience| patience.memo.as_deref()));
                     (tx.whole_size_max, tx.may_hold) = (limits.reply_slice(), true);
+                    tx.audience = Some(audience);
                     // The leader has found it short, but by another processor.
                     lua.set_long(true);
                     batch.requests.run((next, true), (tx, lua), replies, |_, _, _| false);
@@ -232,7 +239,7 @@ pub(super) fn read<'s>(
     let (changes, requests): (_, &Requests) = (&mut Vec::new(), &batch.requests);
     let tx = &mut Tx::new(turn.tables, changes, turn.rng, mode, turn.now.wall_ms);
     (tx.has_types, tx.whole_size_max) = (turn.has_types, limits.reply_slice());
-    tx.may_hold = turn.may_hold;
+    (tx.may_hold, tx.events) = (turn.all_are_upgraded, turn.events);
     tx.memo = session.patience.as_ref().and_then(|patience| patience.memo.as_deref());
     let stop =
         requests.run((batch.first, true), (tx, lua), &mut session.replies, |_, replies, _| {

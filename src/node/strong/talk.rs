@@ -36,6 +36,7 @@ impl Engine {
     pub(crate) fn on_connected(&mut self, member: NodeId) {
         self.connected.add(member);
         self.raft.on_connected(member);
+        self.subscriptions.on_connected(member);
         if self.raft.leader() == Some(member) {
             self.forward_again(member);
         }
@@ -50,6 +51,7 @@ impl Engine {
     /// The link that a member has dialed is gone, or replaced.
     pub(crate) fn on_silenced(&mut self, now: Instant, member: NodeId, rng: &mut Rng) {
         self.post.take_begun(member);
+        self.subscriptions.on_silenced(member);
         if self.raft.leads().is_some() && !flawed(Flaw::ServesTheSilent) {
             self.suspend_waits(member);
         }
@@ -159,6 +161,11 @@ impl Engine {
             }
             Message::Suggest(map) => self.propose_map(&Map::decode(map).ok_or(MALFORMED)?),
             Message::Used(keys) => return Ok(Heard::Used(keys.to_vec())),
+            Message::Subscriptions { incarnation, number, is_whole, counts } => {
+                let told =
+                    self.subscriptions.on_told((from, incarnation, number), is_whole, counts);
+                told.ok_or(MALFORMED)?;
+            }
             Message::Copy { term, number, part } => {
                 self.on_copy(turn, (from, term, number), part)?
             }
@@ -236,6 +243,7 @@ impl Engine {
                 self.follow_log(turn);
                 self.end_attempts(turn);
                 self.hide_attempts(head.snapshot.last.term);
+                self.news.skip_to(self.applied().index);
                 self.raft.set_fitness(Fitness::Void);
                 let reader = ImageReader::begin(head, turn.tables);
                 self.content =

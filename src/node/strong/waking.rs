@@ -50,6 +50,11 @@ impl Engine {
         (all.len(), all.iter().filter(|(_, outlasts)| !outlasts).count())
     }
 
+    /// Whether one of its requests waits for a key, or may come to.
+    pub(crate) fn may_wait(&self, link: LinkId) -> bool {
+        self.sessions.get(link).is_some_and(|of| of.batches.iter().any(|batch| batch.blocks))
+    }
+
     /// Has the leader end the wait of a client, unless it has served it already.
     pub(crate) fn end_wait(&mut self, link: LinkId, ending: Ending, tables: &Tables) {
         let Some(session) = self.sessions.open(link) else { return };

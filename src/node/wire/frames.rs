@@ -166,6 +166,8 @@ frames! {
         34 QueryFull { id: u64, db: db, keys: rest }
         /// A learner without data asks for the record of a key in database 2.
         62 Relay { id: u64, key: rest }
+        /// Asks for the clients that have a name.
+        80 ListClients { id: u64 }
     }
 
     /// What the other side answers.
@@ -199,6 +201,8 @@ frames! {
         /// After a `Welcome` and with each change: the digest of the sender's users, and how far it
         /// trusts them.
         68 Users { trust: u8, digest: u128 }
+        /// To a `ListClients`: their lines of CLIENT LIST.
+        81 Clients { id: u64, lines: rest }
     }
 
     /// Changes of the members. Either side says `Map`.

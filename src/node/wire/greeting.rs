@@ -18,7 +18,8 @@ use base::{
 pub const PROTOCOL: u16 = 13;
 /// This one adds collections and waits. They are used only once all members speak it.
 pub const PROTOCOL_WITH_TYPES: u16 = 14;
-/// The same for the notice that a leader holds up all requests.
+/// The same for messages, the clients of other nodes in CLIENT LIST, and the notice that a leader holds up
+/// all requests.
 pub const PROTOCOL_NEWEST: u16 = 15;
 /// The version of the first release.
 pub const PROTOCOL_OLDEST: u16 = 9;

@@ -4,7 +4,7 @@ use super::{Checked, form, word};
 use crate::command::{
     error::CommandError,
     op::errors::NOT_AN_INTEGER,
-    request::{Ask, ClientAsk, Command, Fact, Kill, List},
+    request::{Ask, ClientAsk, ClientKind, Command, Kill, List, Track, TrackingMode},
     spec::{Parsed, Spec},
 };
 use base::{
@@ -14,8 +14,6 @@ use base::{
 
 /// Bytes of a connection's name: room for a host's full name and more.
 const NAME_SIZE_MAX: usize = 512;
-/// Redis' kinds of clients. Only normal ones exist here.
-const CLIENT_TYPES: [&str; 5] = ["normal", "master", "replica", "slave", "pubsub"];
 
 pub(in crate::command) fn checked_name(name: &[u8]) -> Checked<'_, &[u8]> {
     let printable = name.iter().all(|byte| (b'!'..=b'~').contains(byte));
@@ -61,9 +59,51 @@ pub(in crate::command) fn reply(args: Args<'_>) -> Parsed<'_> {
 }
 
 pub(in crate::command) fn tracking(args: Args<'_>) -> Parsed<'_> {
+    let (mut redirect, mut no_loop, mut has_prefix) = (None, false, false);
+    let (mut broadcast, mut opt_in, mut opt_out) = (false, false, false);
+    let mut options = args.from(3).iter();
+    let fail = |error| Err(CommandError::Fixed(error));
+    while let Some(option) = options.next() {
+        match &option.to_ascii_lowercase()[..] {
+            b"bcast" => broadcast = true,
+            b"noloop" => no_loop = true,
+            b"optin" => opt_in = true,
+            b"optout" => opt_out = true,
+            b"prefix" => has_prefix |= options.next().map(|_| true).ok_or(CommandError::Syntax)?,
+            b"redirect" => {
+                let id = integer(options.next().ok_or(CommandError::Syntax)?);
+                if redirect.is_some() {
+                    return fail("ERR A client can only redirect to a single other client");
+                }
+                redirect = Some(id.ok_or(CommandError::Fixed(NOT_AN_INTEGER))? as u64);
+            }
+            _ => return Err(CommandError::Syntax),
+        }
+    }
     match &word(args, 2).to_ascii_lowercase()[..] {
-        b"off" => Ok(Command::Fact(Fact::Ok)),
-        b"on" => Err(CommandError::Fixed("ERR client-side caching is not supported")),
+        b"off" => return Ok(Command::Ask(Ask::ClientTracking(None))),
+        b"on" => {}
+        _ => return Err(CommandError::Syntax),
+    }
+    let mode = match (broadcast, opt_in, opt_out) {
+        (false, ..) if has_prefix => {
+            return fail("ERR PREFIX option requires BCAST mode to be enabled");
+        }
+        (true, false, false) => TrackingMode::Broadcast,
+        (true, ..) => return fail("ERR OPTIN and OPTOUT are not compatible with BCAST"),
+        (_, true, true) => return fail("ERR You can't specify both OPTIN mode and OPTOUT mode"),
+        (_, true, _) => TrackingMode::OptIn,
+        (_, _, true) => TrackingMode::OptOut,
+        _ => TrackingMode::Reads,
+    };
+    let track = Track { mode, redirect, no_loop, options: args.from(3) };
+    Ok(Command::Ask(Ask::ClientTracking(Some(track))))
+}
+
+pub(in crate::command) fn caching(args: Args<'_>) -> Parsed<'_> {
+    match &word(args, 2).to_ascii_lowercase()[..] {
+        b"no" => Ok(Command::Client(ClientAsk::Caching(false))),
+        b"yes" => Ok(Command::Client(ClientAsk::Caching(true))),
         _ => Err(CommandError::Syntax),
     }
 }
@@ -83,13 +123,12 @@ pub(in crate::command) fn unblock<'a>(spec: &'static Spec, args: Args<'a>) -> Pa
         .ok_or(CommandError::Fixed(NOT_AN_INTEGER))
 }
 
-/// Whether TYPE names a kind of clients that does not exist here.
-fn is_absent_type(kind: &[u8]) -> Checked<'_, bool> {
-    let known = CLIENT_TYPES.iter().any(|word| kind.eq_ignore_ascii_case(word.as_bytes()));
-    if known {
-        Ok(!kind.eq_ignore_ascii_case(b"normal"))
-    } else {
-        Err(CommandError::Word("ERR Unknown client type '", kind, "'"))
+fn kind_of(kind: &[u8]) -> Checked<'_, ClientKind> {
+    match &kind.to_ascii_lowercase()[..] {
+        b"master" | b"replica" | b"slave" => Ok(ClientKind::Absent),
+        b"normal" => Ok(ClientKind::Normal),
+        b"pubsub" => Ok(ClientKind::Subscriber),
+        _ => Err(CommandError::Word("ERR Unknown client type '", kind, "'")),
     }
 }
 
@@ -116,7 +155,7 @@ pub(in crate::command) fn kill(args: Args<'_>) -> Parsed<'_> {
             }
             b"skipme" if operand.eq_ignore_ascii_case(b"yes") => kill.include_self = false,
             b"skipme" if operand.eq_ignore_ascii_case(b"no") => kill.include_self = true,
-            b"type" => kill.none |= is_absent_type(operand)?,
+            b"type" => kill.kind = Some(kind_of(operand)?),
             b"user" => kill.user = Some(operand),
             _ => return Err(CommandError::Syntax),
         }
@@ -125,10 +164,10 @@ pub(in crate::command) fn kill(args: Args<'_>) -> Parsed<'_> {
 }
 
 pub(in crate::command) fn list(args: Args<'_>) -> Parsed<'_> {
-    let mut list = List { none: false, ids: args.from(args.len()) };
+    let mut list = List { kind: None, ids: args.from(args.len()) };
     match (&word(args, 2).to_ascii_lowercase()[..], args.len()) {
         (_, 2) => {}
-        (b"type", 4) => list.none = is_absent_type(word(args, 3))?,
+        (b"type", 4) => list.kind = Some(kind_of(word(args, 3))?),
         (b"id", 4..) => {
             list.ids = args.from(3);
             if list.ids.iter().any(|id| integer(id).is_none()) {

@@ -168,10 +168,12 @@ impl<'a> Change<'a> {
         out.extend_from_slice(record);
     }
 
-    /// Appends a note of two parts.
+    /// Appends a note that consists of its kind and these parts.
     #[inline]
-    pub fn encode_note(kind: u8, bytes: &[u8], out: &mut Vec<u8>) {
-        Body::of(out).u8(NOTE).u32(1 + bytes.len() as u32).u8(kind).rest(bytes);
+    pub fn encode_note(kind: u8, parts: &[&[u8]], out: &mut Vec<u8>) {
+        let size: usize = parts.iter().map(|part| part.len()).sum();
+        let head = Body::of(out).u8(NOTE).u32(1 + size as u32).u8(kind);
+        parts.iter().fold(head, |body, part| body.rest(part));
     }
 
     /// The changes in `bytes`. One that can't be read is `None`, and the last item.

@@ -200,6 +200,7 @@ impl Tx<'_> {
         steps: Steps<'_>,
     ) {
         let Some(version) = self.next_version() else { return };
+        self.notify_if_new(key);
         let (record, is_whole) = self.tables.create((self.db, key), head, (version, end), steps);
         Change::encode_put(self.db, record, self.changes);
         self.on_change(key);
@@ -219,12 +220,11 @@ impl Tx<'_> {
             Some(value) => {
                 self.put_record((to, self.tables.find(db, to)), (&value, is_collection), end)
             }
-            None => self.change(Some(to), |db, version| Change::Copy {
-                db,
-                version,
-                key: to.bytes,
-                from: source,
-            }),
+            None => {
+                self.notify_if_new(to);
+                let copy = |db, version| Change::Copy { db, version, key: to.bytes, from: source };
+                self.change(Some(to), copy);
+            }
         }
         self.db = own;
     }

@@ -9,6 +9,7 @@ use super::{
 };
 use crate::{
     command::{CommandError, op::Held},
+    messages::{Audience, Events},
     store::{
         Key,
         sequence::Steps,
@@ -24,6 +25,7 @@ use base::{
 };
 
 mod collections;
+mod publishing;
 mod staged;
 
 pub use staged::Staged;
@@ -44,6 +46,8 @@ pub(super) const SHORT_KEYS_MAX: usize = 300_000;
 pub(super) const LONG_KEYS_MAX: usize = 10 * SHORT_KEYS_MAX;
 const WRONG_TYPE: CommandError<'static> =
     CommandError::Fixed("WRONGTYPE Operation against a key holding the wrong kind of value");
+
+const NEW: (Events, &str) = (Events::NEW, "new");
 
 /// A string, or nothing. The error is for a collection.
 type Looked<'t> = Result<Option<Held<'t>>, CommandError<'static>>;
@@ -133,6 +137,12 @@ pub struct Tx<'a> {
     pub has_types: bool,
     /// Those who wait for keys, if there are any.
     pub waiters: Option<&'a mut Waiters>,
+    /// The subscribers of the cluster, at the leader, and whether a reply tells of them.
+    pub audience: Option<&'a Audience>,
+    pub has_seen_audience: bool,
+    pub events: Events,
+    /// While events are on: the deletions of keys that were over, since the last command.
+    expiries: Vec<Version>,
     /// Whether a large value may stand for the whole reply, and that value.
     pub(super) may_share: bool,
     pub(super) shared: Option<Shared>,
@@ -177,6 +187,10 @@ impl<'a> Tx<'a> {
             memo: None,
             has_types: true,
             waiters: None,
+            audience: None,
+            has_seen_audience: false,
+            events: Events::NONE,
+            expiries: Vec::new(),
             may_share: false,
             shared: None,
             whole_size_max: usize::MAX,
@@ -248,7 +262,7 @@ impl<'a> Tx<'a> {
         let place = self.place(key);
         let found = place.found.filter(|_| !place.is_over);
         if is_read {
-            self.count_lookup(found);
+            self.count_lookup(key, found);
         }
         (self.string(found, true), place)
     }
@@ -351,6 +365,9 @@ impl<'a> Tx<'a> {
         };
         Change::encode_put(self.db, self.tables.put_at(self.db, key, found, &record), self.changes);
         self.on_change(key);
+        if found.is_none() {
+            self.notify(NEW, key);
+        }
     }
 
     /// Returns whether the key existed.
@@ -379,6 +396,7 @@ impl<'a> Tx<'a> {
     /// for values.
     pub(crate) fn splice(&mut self, (key, size): (Key<'_>, usize), offset: usize, bytes: &[u8]) {
         self.work.1 += offset.saturating_sub(size) + bytes.len();
+        self.notify_if_new(key);
         self.change(Some(key), |db, version| Change::Splice {
             db,
             version,
@@ -505,13 +523,18 @@ impl<'a> Tx<'a> {
     #[inline(always)]
     fn look_up(&mut self, key: Key<'_>) -> Option<Found> {
         let found = self.find(key);
-        self.count_lookup(found);
+        self.count_lookup(key, found);
         found
     }
 
     #[inline(always)]
-    const fn count_lookup(&mut self, found: Option<Found>) {
-        *if found.is_some() { &mut self.lookups.hits } else { &mut self.lookups.misses } += 1;
+    fn count_lookup(&mut self, key: Key<'_>, found: Option<Found>) {
+        if found.is_some() {
+            self.lookups.hits += 1;
+        } else {
+            self.lookups.misses += 1;
+            self.notify((Events::MISS, "keymiss"), key);
+        }
     }
 
     #[inline(always)]
@@ -540,6 +563,8 @@ impl<'a> Tx<'a> {
         if self.mode != Mode::Copy && !flawed(Flaw::ExpiresUnlogged) {
             self.expired += u64::from(self.leads());
             self.remove(key);
+            self.expiries.extend(self.events.is_on().then_some(self.saw));
+            self.notify((Events::EXPIRED, "expired"), key);
         }
         Place { found: self.tables.find(self.db, key), is_over: true }
     }

@@ -7,11 +7,15 @@
 use std::hash::{Hash, Hasher};
 
 use super::{Lookups, Tx};
-use crate::store::{
-    Key,
-    sequence::{Edit, Steps},
-    strong::{Head, StrongDb},
+use crate::{
+    command::Spec,
+    store::{
+        Key,
+        sequence::{Edit, Steps},
+        strong::{Head, StrongDb},
+    },
 };
+use base::proto::Args;
 
 /// Bytes of a piece: about a millisecond of work for a follower.
 const PIECE_SIZE: usize = 256 * 1024;
@@ -110,12 +114,16 @@ impl Staged {
     }
 
     /// It is built, and takes effect.
-    pub(in crate::tx) fn finish(&self, tx: &mut Tx<'_>) {
+    pub(in crate::tx) fn finish(&self, tx: &mut Tx<'_>, command: (&Spec, Args<'_>)) {
+        let before = tx.changes.len();
         let (stage, target) = (tx.key(self.stage.as_bytes()), tx.key(&self.target));
         let edited = tx.tables.record_of(self.db, target).filter(|_| self.head.is_none());
         let end = edited.and_then(|record| record.expires_at_ms);
         tx.copy(stage, (self.db, target));
         tx.set_expiry(target, end);
+        if tx.events.is_on() {
+            tx.announce(command, before);
+        }
         tx.remove(stage);
         tx.lookups = self.lookups;
     }

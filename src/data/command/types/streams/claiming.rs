@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use super::{
     changes::Changes,
+    delivering::notify_of_visitor,
     id::Id,
     layout::{Consumer, Group, Pending, STREAM},
     stream::Stream,
@@ -196,6 +197,7 @@ impl Claims {
             }
         }
         let edit = changes.edit(Stream::again(tx, key));
+        notify_of_visitor(tx, key, (word(args, 2), word(args, 3)));
         tx.edit(key, STREAM, &edit);
         Ok(())
     }

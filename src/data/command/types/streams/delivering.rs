@@ -21,6 +21,7 @@ use crate::{
         error::CommandError::{self, Fixed},
         types::words::{Checked, Done, Reply, key},
     },
+    messages::Events,
     store::{Key, sequence::Edit},
     tx::Tx,
 };
@@ -64,6 +65,7 @@ pub(super) fn xreadgroup<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
     for (key, behind) in delivery.check(tx, request)? {
         let (edit, delivered) = delivery.deliver(Stream::again(tx, key), behind);
         if delivered.is_some() || tx.memo().is_none() {
+            notify_of_visitor(tx, key, (group, consumer));
             tx.edit(key, STREAM, &edit);
         }
         found.extend(delivered.map(|delivered| (key, delivered)));
@@ -81,6 +83,16 @@ pub(super) fn xreadgroup<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
         delivered.write(Stream::again(tx, key), reply);
     }
     Ok(())
+}
+
+/// A consumer is about to be noted in its group, and may be new.
+pub(super) fn notify_of_visitor(tx: &mut Tx<'_>, key: Key<'_>, (group, name): (&[u8], &[u8])) {
+    let is_new = |stream: Stream<'_>| {
+        stream.group(group).is_some_and(|group| stream.consumer(group, name).is_none())
+    };
+    if tx.events.is_on() && is_new(Stream::again(tx, key)) {
+        tx.notify((Events::STREAM, "xgroup-createconsumer"), key);
+    }
 }
 
 impl<'a> Delivery<'a> {

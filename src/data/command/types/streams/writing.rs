@@ -13,6 +13,7 @@ use crate::{
         parse::{checked_value, wrong_count},
         types::words::{Checked, Done, Reply, count, is, key, number, word},
     },
+    messages::Events,
     store::sequence::Edit,
     tx::Tx,
 };
@@ -88,12 +89,15 @@ pub(super) fn xadd<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
     let facts = stream.facts();
     let id = options.id.behind(facts.last_id, wall_ms)?;
     let has_new_shape = stream.shapes().push(id, fields.pairs(), edit).is_some();
-    if let Some((first, removed @ 1..)) = options.trimmed(stream, Some(id)) {
+    let trimmed = options.trimmed(stream, Some(id)).filter(|(_, removed)| *removed > 0);
+    if let Some((first, removed)) = trimmed {
         // The facts of a new stream, and a new shape, have moved the entries.
         let first = first.max(1) + usize::from(has_new_shape);
         trim((first, removed), Facts { last_id: id, ..facts }, edit);
     }
     tx.edit(key, STREAM, edit);
+    tx.notify((Events::STREAM, "xadd"), key);
+    trimmed.into_iter().for_each(|_| tx.notify((Events::STREAM, "xtrim"), key));
     id.write(reply);
     Ok(())
 }

@@ -1,0 +1,65 @@
+//! Finds a command by its name, in a hash table that is made at compile time.
+
+use super::spec::Spec;
+
+/// Most are empty, so that the first one tried is nearly always right.
+const PLACES: usize = 2048;
+const NONE: u16 = u16::MAX;
+
+pub(super) struct Index<const N: usize> {
+    /// Positions in the table of commands.
+    places: [u16; PLACES],
+    /// The names of that table as numbers.
+    names: [u64; N],
+}
+
+impl<const N: usize> Index<N> {
+    pub(super) const fn of(table: &[Spec; N]) -> Self {
+        assert!(N < NONE as usize);
+        let (mut places, mut names, mut at) = ([NONE; PLACES], [0; N], 0);
+        while at < N {
+            names[at] = packed(table[at].name.as_bytes());
+            let mut place = place(names[at]);
+            while places[place] != NONE {
+                assert!(names[at] != names[places[place] as usize], "two commands of one name");
+                place = (place + 1) % PLACES;
+            }
+            places[place] = at as u16;
+            at += 1;
+        }
+        Self { places, names }
+    }
+
+    /// The position of the only command that can have this name, in any case. It has if the name is shorter than 8
+    /// bytes.
+    #[inline]
+    pub(super) const fn find(&self, name: &[u8]) -> Option<usize> {
+        let number = packed(name);
+        let mut place = place(number);
+        loop {
+            let at = self.places[place] as usize;
+            if at >= N {
+                return None;
+            } else if self.names[at] == number {
+                return Some(at);
+            }
+            place = (place + 1) % PLACES;
+        }
+    }
+}
+
+/// A byte of 1 and then the name in lower case. Of a name of 8 bytes or more it is a hash, whose highest byte is not 0
+/// or 1.
+#[inline]
+const fn packed(name: &[u8]) -> u64 {
+    let (mut packed, mut rest) = (1_u64, name);
+    while let [byte, later @ ..] = rest {
+        (packed, rest) = (packed.rotate_left(8) ^ byte.to_ascii_lowercase() as u64, later);
+    }
+    if name.len() < 8 { packed } else { packed | 1 << 63 }
+}
+
+/// Where the search for a name begins.
+const fn place(name: u64) -> usize {
+    (name.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (u64::BITS - PLACES.ilog2())) as usize
+}

@@ -1,0 +1,163 @@
+//! The commands of publish and subscribe.
+//!
+//! Those that publish or count go through the log, whichever database is selected. The client's node takes those that
+//! subscribe.
+
+use super::{
+    error::CommandError::{self, Fixed},
+    glob,
+    parse::{of_subcommand, word},
+    request::{Command, Fact, Subscribe},
+    run::words::Done,
+    spec::{Group, Parsed, Run::Function, Spec, specs},
+};
+use crate::{
+    messages::{CHANNEL_SIZE_MAX, Message, PATTERN_SIZE_MAX, Topic},
+    tx::Tx,
+};
+use base::proto::{Args, reply::ReplyWriter};
+
+const LONG_CHANNEL: &str = "ERR a channel has at most 131072 bytes";
+const LONG_PATTERN: &str = "ERR a pattern has at most 4096 bytes";
+const _: () = assert!(CHANNEL_SIZE_MAX == 131_072 && PATTERN_SIZE_MAX == 4096);
+/// Steps that PUBSUB CHANNELS may take for its pattern: about a tenth of a second.
+const STEPS_MAX: usize = 32_000_000;
+
+pub(super) const ROWS: &[Spec] = &specs! {
+    "subscribe" -2 Messages [] "pubsub noscript loading stale" "pubsub"
+        "SUBSCRIBE channel [channel ...]" "Receive the messages of channels"
+        |_, a| subscribe(Topic::Channel, true, a);
+    "unsubscribe" -1 Messages [] "pubsub noscript loading stale" "pubsub"
+        "UNSUBSCRIBE [channel ...]" "Stop receiving the messages of these channels, or of all"
+        |_, a| subscribe(Topic::Channel, false, a);
+    "publish" 3 Messages [] "pubsub loading stale fast" "pubsub"
+        "PUBLISH channel message" "Send a message, and return how many subscribers of all nodes get it"
+        in_log => Function(|tx, a, reply| publish(Topic::Channel, tx, a, reply));
+    "psubscribe" -2 Messages [] "pubsub noscript loading stale" "pubsub"
+        "PSUBSCRIBE pattern [pattern ...]" "Receive the messages of the channels that match"
+        |_, a| subscribe(Topic::Pattern, true, a);
+    "punsubscribe" -1 Messages [] "pubsub noscript loading stale" "pubsub"
+        "PUNSUBSCRIBE [pattern ...]" "Stop receiving the messages of these patterns, or of all"
+        |_, a| subscribe(Topic::Pattern, false, a);
+    "ssubscribe" -2 Messages [] "pubsub noscript loading stale" "pubsub"
+        "SSUBSCRIBE channel [channel ...]" "Receive the messages that SPUBLISH sends to channels"
+        |_, a| subscribe(Topic::Shard, true, a);
+    "sunsubscribe" -1 Messages [] "pubsub noscript loading stale" "pubsub"
+        "SUNSUBSCRIBE [channel ...]" "Stop receiving the messages of these shard channels, or of all"
+        |_, a| subscribe(Topic::Shard, false, a);
+    "spublish" 3 Messages [] "pubsub loading stale fast" "pubsub"
+        "SPUBLISH channel message" "Send a message to a shard channel, and return how many subscribers get it"
+        in_log => Function(|tx, a, reply| publish(Topic::Shard, tx, a, reply));
+    "pubsub" -2 Messages [] "" ""
+        "PUBSUB CHANNELS|NUMSUB|NUMPAT|..." "Show the subscriptions of all nodes"
+        |s, _| Err(super::parse::arity(s));
+};
+
+pub(super) const SUBCOMMANDS: &[Spec] = &specs! {
+    "pubsub|channels" -2 Messages [] "pubsub loading stale" "pubsub"
+        "PUBSUB CHANNELS [pattern]" "List the channels that have subscribers"
+        in_log => Function(|tx, a, reply| channels(Topic::Channel, tx, a, reply));
+    "pubsub|help" 2 Messages [] "loading stale" ""
+        "PUBSUB HELP" "Print this help"
+        |s, _| Ok(Command::Fact(Fact::SubHelp(s.title())));
+    "pubsub|numpat" 2 Messages [] "pubsub loading stale" "pubsub"
+        "PUBSUB NUMPAT" "Count the patterns that have subscribers"
+        in_log => Function(patterns);
+    "pubsub|numsub" -2 Messages [] "pubsub loading stale" "pubsub"
+        "PUBSUB NUMSUB [channel ...]" "Count the subscribers of each channel"
+        in_log => Function(|tx, a, reply| subscribers(Topic::Channel, tx, a, reply));
+    "pubsub|shardchannels" -2 Messages [] "pubsub loading stale" "pubsub"
+        "PUBSUB SHARDCHANNELS [pattern]" "List the shard channels that have subscribers"
+        in_log => Function(|tx, a, reply| channels(Topic::Shard, tx, a, reply));
+    "pubsub|shardnumsub" -2 Messages [] "pubsub loading stale" "pubsub"
+        "PUBSUB SHARDNUMSUB [channel ...]" "Count the subscribers of each shard channel"
+        in_log => Function(|tx, a, reply| subscribers(Topic::Shard, tx, a, reply));
+};
+
+impl Spec {
+    /// The channels or patterns that a user needs the permission for.
+    #[must_use]
+    pub fn topics_of<'a>(&self, request: Args<'a>) -> (Topic, Args<'a>) {
+        let names = request.from(1);
+        match self.name {
+            _ if !self.is_about_messages => (Topic::Channel, Args::NONE),
+            "psubscribe" => (Topic::Pattern, names),
+            "publish" | "spublish" => (Topic::Channel, names.first(1)),
+            "ssubscribe" | "subscribe" => (Topic::Channel, names),
+            _ => (Topic::Channel, Args::NONE),
+        }
+    }
+}
+
+/// Only a transaction in database 1 or 2 asks for it in another way.
+const fn in_log<'a>(_: &'static Spec, _: Args<'a>) -> Parsed<'a> {
+    Err(Fixed(
+        "ERR a transaction with PUBLISH or PUBSUB needs a strong database; SELECT 0 before MULTI",
+    ))
+}
+
+const fn checked(topic: Topic, name: &[u8]) -> Result<&[u8], CommandError<'_>> {
+    match topic {
+        Topic::Pattern if name.len() > PATTERN_SIZE_MAX => Err(Fixed(LONG_PATTERN)),
+        _ if name.len() > CHANNEL_SIZE_MAX => Err(Fixed(LONG_CHANNEL)),
+        _ => Ok(name),
+    }
+}
+
+fn subscribe(topic: Topic, is_on: bool, args: Args<'_>) -> Parsed<'_> {
+    let names = args.from(1);
+    names.iter().try_for_each(|name| checked(topic, name).map(drop))?;
+    Ok(Command::Subscribe(Subscribe { topic, is_on, names }))
+}
+
+fn publish<'a>(
+    topic: Topic,
+    tx: &mut Tx<'_>,
+    args: Args<'a>,
+    reply: &mut ReplyWriter<'_>,
+) -> Done<'a> {
+    let (channel, payload) = (checked(topic, word(args, 1))?, word(args, 2));
+    reply.integer(tx.publish(Message { topic, channel, payload }) as i64);
+    Ok(())
+}
+
+fn channels<'a>(
+    topic: Topic,
+    tx: &mut Tx<'_>,
+    args: Args<'a>,
+    reply: &mut ReplyWriter<'_>,
+) -> Done<'a> {
+    let pattern = of_subcommand(Spec::of(args)?, args)?.unwrap_or(b"*");
+    let all = tx.audience().into_iter().flat_map(|audience| audience.of(topic).keys());
+    let (mut found, mut steps) = (Vec::new(), STEPS_MAX);
+    for name in all {
+        let too_costly = Fixed("ERR this pattern takes too long to match; give a simpler one");
+        let matches =
+            pattern == b"*" || glob::matches_within(pattern, name, &mut steps).ok_or(too_costly)?;
+        found.extend(matches.then_some(name));
+    }
+    tx.charge(found.len(), STEPS_MAX - steps);
+    reply.array(found.len());
+    found.into_iter().for_each(|name| reply.key(name));
+    Ok(())
+}
+
+fn patterns<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
+    reply.integer(tx.audience().map_or(0, |audience| audience.of(Topic::Pattern).len() as i64));
+    Ok(())
+}
+
+fn subscribers<'a>(
+    topic: Topic,
+    tx: &mut Tx<'_>,
+    args: Args<'a>,
+    reply: &mut ReplyWriter<'_>,
+) -> Done<'a> {
+    let (audience, names) = (tx.audience(), args.from(2));
+    reply.array(2 * names.len());
+    for name in names.iter() {
+        reply.key(name);
+        reply.integer(audience.map_or(0, |audience| audience.get(topic, name) as i64));
+    }
+    Ok(())
+}

@@ -1,0 +1,87 @@
+//! The classes of keyspace events that are switched on, by the letters of `notify-keyspace-events`.
+
+use std::fmt::{self, Write as _};
+
+/// In the order in which Redis shows them. The bit of each is its place here.
+const LETTERS: &[u8; 14] = b"g$lshzxetdnKEm";
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Events(u16);
+
+impl Events {
+    pub const NONE: Self = Self(0);
+    pub(crate) const GENERIC: Self = Self::of(b'g');
+    pub(crate) const STRING: Self = Self::of(b'$');
+    pub(crate) const LIST: Self = Self::of(b'l');
+    pub(crate) const SET: Self = Self::of(b's');
+    pub(crate) const HASH: Self = Self::of(b'h');
+    pub(crate) const SORTED_SET: Self = Self::of(b'z');
+    pub(crate) const EXPIRED: Self = Self::of(b'x');
+    pub const EVICTED: Self = Self::of(b'e');
+    pub(crate) const STREAM: Self = Self::of(b't');
+    pub(crate) const NEW: Self = Self::of(b'n');
+    pub(crate) const MISS: Self = Self::of(b'm');
+    /// The channels that are named after the key, and those that are named after the event.
+    pub(super) const BY_KEY: Self = Self::of(b'K');
+    pub(super) const BY_EVENT: Self = Self::of(b'E');
+    /// What `A` stands for.
+    const USUAL: Self = Self(Self::NEW.0 - 1);
+
+    const fn of(letter: u8) -> Self {
+        let mut place = 0;
+        while LETTERS[place] != letter {
+            place += 1;
+        }
+        Self(1 << place)
+    }
+
+    /// None if a letter is unknown.
+    #[must_use]
+    pub fn parse(letters: &[u8]) -> Option<Self> {
+        let bits = letters.iter().try_fold(0, |bits, letter| match letter {
+            b'A' => Some(bits | Self::USUAL.0),
+            _ => LETTERS.contains(letter).then(|| bits | Self::of(*letter).0),
+        });
+        bits.map(Self)
+    }
+
+    /// Whether any event is published.
+    #[inline(always)]
+    #[must_use]
+    pub const fn is_on(self) -> bool {
+        self.0 & (Self::BY_KEY.0 | Self::BY_EVENT.0) != 0
+    }
+
+    #[inline(always)]
+    pub(crate) const fn has(self, class: Self) -> bool {
+        self.0 & class.0 == class.0
+    }
+}
+
+impl fmt::Display for Events {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut left = *self;
+        if self.has(Self::USUAL) {
+            f.write_char('A')?;
+            left.0 &= !Self::USUAL.0;
+        }
+        let mut letters = LETTERS.iter().filter(|letter| left.has(Self::of(**letter)));
+        letters.try_for_each(|letter| f.write_char(char::from(*letter)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Events;
+
+    #[test]
+    fn letters_are_shown_in_the_order_of_redis() {
+        let cases =
+            [("KEA", "AKE"), ("nExl", "lxnE"), ("mnA", "Anm"), ("dtexzhsl$g", "A"), ("", "")];
+        for (given, shown) in cases {
+            assert_eq!(Events::parse(given.as_bytes()).unwrap().to_string(), shown);
+        }
+        assert_eq!(Events::parse(b"KQ"), None);
+        assert!(!Events::parse(b"A").unwrap().is_on());
+    }
+}

@@ -1,0 +1,177 @@
+//! Keyspace events, by the names that Redis gives them.
+//!
+//! After a command, its changes tell which keys it has changed and what is left of each, and its name tells the event.
+//! Most events are named after their command; this file has the exceptions. Some commands of streams publish their
+//! events themselves, because their changes don't show whether they have trimmed or added a consumer.
+
+use super::{Events, Message, Topic};
+use crate::{
+    command::{Spec, spec::Group},
+    store::strong::{Change, StrongDb},
+};
+use base::{proto::Args, record::Version};
+
+/// Appends the messages of an event, if its class is switched on.
+pub(crate) fn encode(
+    events: Events,
+    (class, event): (Events, &str),
+    (db, key): (StrongDb, &[u8]),
+    changes: &mut Vec<u8>,
+) {
+    let forms = [
+        (Events::BY_KEY, "keyspace", key, event.as_bytes()),
+        (Events::BY_EVENT, "keyevent", event.as_bytes(), key),
+    ];
+    for (form, kind, name, payload) in forms {
+        if events.has(class) && events.has(form) {
+            let channel = &[format!("__{kind}@{}__:", db.number()).as_bytes(), name].concat();
+            Message { topic: Topic::Channel, channel, payload }.encode(changes);
+        }
+    }
+}
+
+/// What a command has left of a key.
+#[derive(Clone, Copy, Debug)]
+struct Left<'a> {
+    key: (StrongDb, &'a [u8]),
+    is_gone: bool,
+    expires: bool,
+}
+
+/// The messages for the changes of one command. `expired` are the versions of those that deleted a key that was over.
+pub(crate) fn of_command(
+    events: Events,
+    (called, args): (&Spec, Args<'_>),
+    changes: &[u8],
+    expired: &[Version],
+) -> Vec<u8> {
+    let (mut out, all) = (Vec::new(), left_by(changes, expired));
+    let emit = &mut |event: (Events, &str), left: &Left<'_>| {
+        encode(events, event, left.key, &mut out);
+    };
+    let own = match called.name {
+        "flushall" | "flushdb" | "pfcount" | "xack" | "xadd" | "xautoclaim" | "xclaim"
+        | "xreadgroup" => return out,
+        "move" => Some(("move_from", "move_to")),
+        "rename" | "renamenx" => Some(("rename_from", "rename_to")),
+        _ => None,
+    };
+    if let Some((from, to)) = own {
+        // The key that it replaces is gone only for a moment.
+        all.iter().filter(|left| left.is_gone).for_each(|left| emit((Events::GENERIC, from), left));
+        all.iter().filter(|left| !left.is_gone).for_each(|left| emit((Events::GENERIC, to), left));
+    } else if called.name.ends_with("move") || called.name.ends_with("poplpush") {
+        moved((called, args), &all, emit);
+    } else {
+        all.iter().for_each(|left| changed((called, args), left, emit));
+    }
+    out
+}
+
+type Emit<'e> = &'e mut dyn FnMut((Events, &str), &Left<'_>);
+
+const DELETED: (Events, &str) = (Events::GENERIC, "del");
+const EXPIRES: (Events, &str) = (Events::GENERIC, "expire");
+
+/// Changes in a row of one key count as one.
+fn left_by<'a>(changes: &'a [u8], expired: &[Version]) -> Vec<Left<'a>> {
+    let mut all: Vec<Left<'a>> = Vec::new();
+    for change in Change::all(changes).flatten() {
+        let is_own = change.version().is_some_and(|at| expired.binary_search(&at).is_err());
+        let Some(key) = change.key().filter(|_| is_own) else { continue };
+        let end = match change {
+            Change::Edit { expires_at_ms, .. } => expires_at_ms,
+            Change::Expire { at_ms, .. } => at_ms,
+            Change::Put { record, .. } => record.expires_at_ms,
+            _ => None,
+        };
+        all.pop_if(|last| last.key == key);
+        let is_gone = matches!(change, Change::Delete { .. });
+        all.push(Left { key, is_gone, expires: end.is_some() });
+    }
+    all
+}
+
+/// LMOVE and its kin, and SMOVE.
+fn moved((called, args): (&Spec, Args<'_>), all: &[Left<'_>], emit: Emit<'_>) {
+    let left_of = |at| all.iter().rfind(|left| Some(left.key.1) == args.get(at));
+    let is_left = |at| args.get(at).is_some_and(|word| word.eq_ignore_ascii_case(b"left"));
+    let (class, (taken, given)) = match called.name {
+        "smove" => (Events::SET, ("srem", "sadd")),
+        "blmove" | "lmove" => (
+            Events::LIST,
+            (if is_left(3) { "lpop" } else { "rpop" }, if is_left(4) { "lpush" } else { "rpush" }),
+        ),
+        _ => (Events::LIST, ("rpop", "lpush")),
+    };
+    let (from, to) = (left_of(1), left_of(2));
+    let (first, last) = if class == Events::LIST { (to, None) } else { (None, to) };
+    first.into_iter().for_each(|to| emit((class, given), to));
+    from.into_iter().for_each(|from| emit((class, taken), from));
+    from.into_iter().filter(|from| from.is_gone).for_each(|from| emit(DELETED, from));
+    last.into_iter().for_each(|to| emit((class, given), to));
+}
+
+/// Any other command.
+fn changed((called, args): (&Spec, Args<'_>), left: &Left<'_>, emit: Emit<'_>) {
+    let event = event_of(called, args, left);
+    // Those that take elements out tell that first, and the others only that the key is gone.
+    let takes = ["pop", "rem", "trim", "hdel"].iter().any(|part| event.1.contains(part));
+    if !left.is_gone || takes {
+        emit(event, left);
+    }
+    let keeps = || args.from(3).iter().any(|word| word.eq_ignore_ascii_case(b"keepttl"));
+    if left.is_gone {
+        emit(DELETED, left);
+    } else if event.1 == "set" && left.expires && !keeps() {
+        emit(EXPIRES, left);
+    }
+}
+
+fn event_of<'a>(called: &'a Spec, args: Args<'_>, left: &Left<'_>) -> (Events, &'a str) {
+    let is = |word: &[u8], name: &str| word.eq_ignore_ascii_case(name.as_bytes());
+    // The side of LMPOP and ZMPOP is the last word, or comes before COUNT and its number.
+    let has_count = args.len() > 2 && args.get(args.len() - 2).is_some_and(|w| is(w, "count"));
+    let side = args.get(args.len() - if has_count { 3 } else { 1 }).unwrap_or_default();
+    let is_option =
+        |word: &&[u8]| ["ch", "gt", "incr", "lt", "nx", "xx"].iter().any(|o| is(word, o));
+    let name = match called.name {
+        "expire" | "expireat" | "getex" | "persist" | "pexpire" | "pexpireat" => {
+            return if left.expires { EXPIRES } else { (Events::GENERIC, "persist") };
+        }
+        "copy" => return (Events::GENERIC, "copy_to"),
+        "restore" => return (Events::GENERIC, "restore"),
+        "sort" => return (Events::LIST, "sortstore"),
+        "bitop" | "getset" | "mset" | "msetnx" | "psetex" | "setex" | "setnx" => "set",
+        "decr" | "decrby" | "incr" => "incrby",
+        "bitfield" => "setbit",
+        "pfmerge" => "pfadd",
+        "hmset" | "hsetnx" => "hset",
+        "lpushx" => "lpush",
+        "rpushx" => "rpush",
+        "blmpop" | "lmpop" if is(side, "left") => "lpop",
+        "blmpop" | "lmpop" => "rpop",
+        "bzmpop" | "zmpop" if is(side, "min") => "zpopmin",
+        "bzmpop" | "zmpop" => "zpopmax",
+        "blpop" | "brpop" | "bzpopmax" | "bzpopmin" => &called.name[1..],
+        "zadd" if args.from(2).iter().take_while(is_option).any(|w| is(w, "incr")) => "zincr",
+        "zincrby" => "zincr",
+        "geoadd" => "zadd",
+        "georadius" | "georadiusbymember" => "georadiusstore",
+        "xgroup|create" => "xgroup-create",
+        "xgroup|createconsumer" => "xgroup-createconsumer",
+        "xgroup|delconsumer" => "xgroup-delconsumer",
+        "xgroup|destroy" => "xgroup-destroy",
+        "xgroup|setid" => "xgroup-setid",
+        name => name,
+    };
+    let class = match called.group {
+        Group::Geo | Group::SortedSet => Events::SORTED_SET,
+        Group::Hash => Events::HASH,
+        Group::List => Events::LIST,
+        Group::Set => Events::SET,
+        Group::Stream => Events::STREAM,
+        _ => Events::STRING,
+    };
+    (class, name)
+}

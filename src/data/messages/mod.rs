@@ -1,0 +1,55 @@
+//! Publish and subscribe.
+//!
+//! A message is a note among the changes of an entry. So it is sent if and only if its request commits, and all
+//! subscribers see one order.
+//!
+//! ```text
+//!   kind 7, topic u8, channel after its size u32, payload
+//! ```
+//!
+//! | module | what it owns |
+//! |---|---|
+//! | `topics` | something for each channel and pattern, and the patterns that match a channel |
+//! | `events` | the classes of keyspace events that are switched on |
+//! | `keyspace` | the events that the changes of a command stand for |
+
+mod events;
+pub(crate) mod keyspace;
+mod topics;
+
+pub use events::Events;
+pub use topics::{Audience, Fit, Topic, Topics};
+
+use crate::store::strong::Change;
+use base::record::fields::Fields;
+
+/// The kind of its note. The node has the others.
+pub const MESSAGE_NOTE: u8 = 7;
+/// Bytes of a channel: room for the keyspace channel of the longest key.
+pub const CHANNEL_SIZE_MAX: usize = 128 * 1024;
+pub const PATTERN_SIZE_MAX: usize = 4096;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Message<'a> {
+    /// [`Topic::Channel`] or [`Topic::Shard`].
+    pub topic: Topic,
+    pub channel: &'a [u8],
+    pub payload: &'a [u8],
+}
+
+impl<'a> Message<'a> {
+    pub fn encode(&self, changes: &mut Vec<u8>) {
+        let size = (self.channel.len() as u32).to_le_bytes();
+        let parts = [&[self.topic as u8], &size[..], self.channel, self.payload];
+        Change::encode_note(MESSAGE_NOTE, &parts, changes);
+    }
+
+    /// None if the note is of another kind.
+    #[inline]
+    #[must_use]
+    pub fn decode(note: &'a [u8]) -> Option<Self> {
+        let mut fields = Fields::of(note.strip_prefix(&[MESSAGE_NOTE])?);
+        let topic = Topic::numbered(fields.u8()?).filter(|topic| *topic != Topic::Pattern)?;
+        Some(Self { topic, channel: fields.long()?, payload: fields.rest()? })
+    }
+}

@@ -1,0 +1,152 @@
+//! Something for each channel and pattern, and the patterns that match a channel.
+
+use std::collections::BTreeMap;
+
+use crate::command::glob;
+
+/// Steps that all patterns together may take for one message: about a tenth of a second.
+const STEPS_MAX: usize = 32_000_000;
+/// Steps that one pattern may take for each of its bytes and of the channel's. Usual ones take one or two.
+const STEPS_PER_BYTE: usize = 32;
+
+/// What can be subscribed to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Topic {
+    Channel = 0,
+    Pattern = 1,
+    /// A channel of SPUBLISH. No pattern matches it.
+    Shard = 2,
+}
+
+impl Topic {
+    pub const ALL: [Self; 3] = [Self::Channel, Self::Pattern, Self::Shard];
+
+    #[must_use]
+    pub fn numbered(number: u8) -> Option<Self> {
+        Self::ALL.get(usize::from(number)).copied()
+    }
+
+    /// The command that begins a subscription, or that ends it.
+    #[must_use]
+    pub const fn command(self, is_on: bool) -> &'static str {
+        let all = [
+            ["unsubscribe", "subscribe"],
+            ["punsubscribe", "psubscribe"],
+            ["sunsubscribe", "ssubscribe"],
+        ];
+        all[self as usize][is_on as usize]
+    }
+}
+
+/// Why a pattern is shown for a channel.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fit {
+    Matches,
+    /// It would take too long to find out.
+    TooCostly,
+}
+
+#[derive(Clone, Debug, Hash)]
+pub struct Topics<T>([BTreeMap<Box<[u8]>, T>; 3]);
+
+/// How many clients of the whole cluster have subscribed to each.
+pub type Audience = Topics<u64>;
+
+impl<T> Default for Topics<T> {
+    fn default() -> Self {
+        Self(Default::default())
+    }
+}
+
+impl<T> Topics<T> {
+    #[must_use]
+    pub const fn of(&self, topic: Topic) -> &BTreeMap<Box<[u8]>, T> {
+        &self.0[topic as usize]
+    }
+
+    pub const fn of_mut(&mut self, topic: Topic) -> &mut BTreeMap<Box<[u8]>, T> {
+        &mut self.0[topic as usize]
+    }
+
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.iter().all(BTreeMap::is_empty)
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (Topic, &[u8], &T)> {
+        let all_of = |topic| self.of(topic).iter().map(move |(name, held)| (topic, &**name, held));
+        Topic::ALL.into_iter().flat_map(all_of)
+    }
+
+    /// The patterns that match a channel, or might.
+    pub fn patterns_for<'s>(
+        &'s self,
+        (topic, channel): (Topic, &'s [u8]),
+    ) -> impl Iterator<Item = (&'s [u8], &'s T, Fit)> {
+        let mut left = STEPS_MAX;
+        let all = self.of(Topic::Pattern).iter().take_while(move |_| topic == Topic::Channel);
+        all.filter_map(move |(pattern, held)| {
+            let allowed = left.min(STEPS_PER_BYTE * (pattern.len() + channel.len() + 1));
+            let mut steps = allowed;
+            let matches = glob::matches_within(pattern, channel, &mut steps);
+            left -= allowed - steps;
+            let fit = matches.map_or(Some(Fit::TooCostly), |is| is.then_some(Fit::Matches))?;
+            Some((&**pattern, held, fit))
+        })
+    }
+}
+
+impl Audience {
+    /// The number of subscribers of a name is this from now on.
+    pub fn set(&mut self, topic: Topic, name: &[u8], count: u64) {
+        let all = self.of_mut(topic);
+        if count == 0 {
+            all.remove(name);
+        } else if let Some(held) = all.get_mut(name) {
+            *held = count;
+        } else {
+            all.insert(name.into(), count);
+        }
+    }
+
+    #[must_use]
+    pub fn get(&self, topic: Topic, name: &[u8]) -> u64 {
+        self.of(topic).get(name).copied().unwrap_or(0)
+    }
+
+    /// How often a message is delivered.
+    #[must_use]
+    pub fn receivers(&self, topic: Topic, channel: &[u8]) -> u64 {
+        let matching = self.patterns_for((topic, channel)).filter(|(.., fit)| *fit == Fit::Matches);
+        self.get(topic, channel) + matching.map(|(_, count, _)| count).sum::<u64>()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_message_reaches_its_channel_and_the_patterns_that_match() {
+        let mut audience = Audience::default();
+        audience.set(Topic::Channel, b"news.art", 1);
+        audience.set(Topic::Pattern, b"news.*", 10);
+        audience.set(Topic::Pattern, b"*.tech", 100);
+        audience.set(Topic::Shard, b"news.art", 1000);
+        assert_eq!(audience.receivers(Topic::Channel, b"news.art"), 11);
+        assert_eq!(audience.receivers(Topic::Channel, b"news.tech"), 110);
+        assert_eq!(audience.receivers(Topic::Shard, b"news.art"), 1000);
+        audience.set(Topic::Pattern, b"news.*", 0);
+        assert_eq!(audience.of(Topic::Pattern).len(), 1);
+    }
+
+    #[test]
+    fn a_costly_pattern_is_named_and_the_others_still_match() {
+        let (mut audience, channel) = (Audience::default(), vec![b'a'; 100_000]);
+        let costly = [&b"*"[..], &[b'a'; 4000], b"b"].concat();
+        audience.set(Topic::Pattern, &costly, 1);
+        audience.set(Topic::Pattern, b"a*", 1);
+        let fits = audience.patterns_for((Topic::Channel, &channel)).map(|(.., fit)| fit);
+        assert_eq!(fits.collect::<Vec<_>>(), [Fit::TooCostly, Fit::Matches]);
+    }
+}

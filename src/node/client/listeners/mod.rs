@@ -1,0 +1,150 @@
+//! Clients that get something without asking, when entries of the log are committed.
+//!
+//! Nothing is ever left out in silence. A node that skips entries, or has not followed the log for as long as a request
+//! may take, closes its subscribers, and tells the clients that cache keys to drop all of them.
+//!
+//! | module | what it owns |
+//! |---|---|
+//! | `subscribers` | who has subscribed to what, and the requests that wait for the log to confirm that |
+//! | `trackers` | who may have cached which key |
+//! | `push` | the forms of what they get |
+//! | `events` | the record that says which keyspace events the cluster publishes |
+
+pub(super) mod events;
+mod push;
+mod subscribers;
+mod trackers;
+
+use super::{connections::Connections, copies::Copies, state::Caller};
+use crate::{
+    LinkId,
+    conn::{Done, Tracking},
+    strong::{Engine, Item},
+};
+use base::{
+    probe::{Flaw, flawed},
+    proto::reply::ReplyWriter,
+    time::{Earliest, Instant, Now},
+};
+use data::{command::Subscribe, messages::Message};
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct Listeners {
+    pub(crate) subscribers: subscribers::Subscribers,
+    pub(crate) trackers: trackers::Trackers,
+    /// When this node will have been cut off for too long. Once the clients are told, it is the end of time.
+    gives_up_at: Option<Instant>,
+}
+
+impl Listeners {
+    #[inline]
+    pub(crate) fn is_on(&self) -> bool {
+        self.subscribers.len() + self.trackers.len() > 0
+    }
+
+    /// SUBSCRIBE and its kin.
+    pub(super) fn subscribe(
+        &mut self,
+        (caller, until): (Caller, Instant),
+        wish: Subscribe<'_>,
+        strong: &mut Engine,
+        reply: &mut ReplyWriter<'_>,
+    ) -> Done {
+        let done = self.subscribers.begin((caller, until), wish, &mut strong.subscriptions, reply);
+        self.on_changed(strong);
+        done
+    }
+
+    /// CLIENT TRACKING.
+    pub(super) fn track(
+        &mut self,
+        caller: Caller,
+        options: Option<Tracking>,
+        strong: &mut Engine,
+        table: &mut Connections,
+    ) {
+        self.trackers.set(caller, options, table);
+        self.on_changed(strong);
+    }
+
+    /// A connection is gone, or is reset.
+    pub(crate) fn forget(&mut self, link: LinkId, strong: &mut Engine) {
+        if self.is_on() {
+            self.subscribers.forget(link, &mut strong.subscriptions);
+            self.trackers.forget(link);
+            self.on_changed(strong);
+        }
+    }
+
+    /// The rules of users have changed.
+    pub(crate) fn close_forbidden(
+        &mut self,
+        now: Now,
+        strong: &mut Engine,
+        table: &mut Connections,
+    ) {
+        self.subscribers.close_forbidden(now, &mut strong.subscriptions, table);
+        self.on_changed(strong);
+    }
+
+    pub(super) fn note_timers(&self, due: &mut Earliest) {
+        due.maybe(self.subscribers.next_timer());
+        due.maybe(self.gives_up_at.filter(|at| *at < Instant::FAR));
+    }
+
+    /// At the end of a turn, after its replies.
+    pub(crate) fn run(
+        &mut self,
+        copies: &mut Copies<'_>,
+        table: &mut Connections,
+        tracked_max: usize,
+    ) {
+        let (now, strong) = (copies.now, &mut *copies.strong);
+        let has_gap = strong.news.poll_gap() && !flawed(Flaw::SilentGap);
+        // A leader of an earlier release would publish no events.
+        let is_outdated = !copies.peers.all_are_upgraded;
+        self.gives_up_at = (!strong.follows_log())
+            .then(|| self.gives_up_at.unwrap_or(now.mono + copies.timing.request));
+        let is_cut_off = self.gives_up_at.is_some_and(|at| at <= now.mono);
+        if has_gap || is_cut_off || is_outdated {
+            self.subscribers.close_all(now, &mut strong.subscriptions, table);
+        }
+        if has_gap || is_cut_off {
+            self.trackers.invalidate_all(strong, table);
+            self.gives_up_at =
+                self.gives_up_at.map(|at| if is_cut_off { Instant::FAR } else { at });
+        }
+        self.hand_out(copies, table);
+        let is_due = self.subscribers.next_timer().is_some_and(|at| at <= now.mono);
+        if is_due && copies.strong.is_held_up(now.mono) {
+            self.subscribers.put_off(now.mono + copies.timing.request);
+        }
+        self.subscribers.end_overdue(now, &mut copies.strong.subscriptions, table);
+        self.trackers.end_turn(tracked_max, copies.strong, table);
+        self.on_changed(copies.strong);
+    }
+
+    fn hand_out(&mut self, copies: &mut Copies<'_>, table: &mut Connections) {
+        let (now, strong) = (copies.now, &mut *copies.strong);
+        let ((news, own), mut messages) = (strong.take_news(), Vec::<Message<'_>>::new());
+        for item in news.items(own) {
+            match item {
+                Item::Change(change, author) => {
+                    self.trackers.on_change(&change, author, strong, table)
+                }
+                Item::Heard(number) => {
+                    self.subscribers.deliver(now, &messages, &mut strong.subscriptions, table);
+                    messages.clear();
+                    self.subscribers.confirm(number, table);
+                }
+                Item::Message(message) => messages.push(message),
+            }
+        }
+        self.subscribers.deliver(now, &messages, &mut strong.subscriptions, table);
+    }
+
+    fn on_changed(&mut self, strong: &mut Engine) {
+        strong.news.want(self.is_on(), self.trackers.wants_authors());
+        self.gives_up_at = self.gives_up_at.filter(|_| self.is_on());
+    }
+}

@@ -1,0 +1,309 @@
+//! Who has subscribed to what.
+//!
+//! A request changes the counts of this node at once, and takes effect where the log notes that the leader has heard
+//! them. It is answered there. The next one of its connection need not wait for that: Celery subscribes to a result and
+//! sends the task on another connection at once, so no later request of this node may come first in the log.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use super::push::{self, Copied};
+use crate::{
+    LinkId,
+    client::{connections::Connections, state::Caller},
+    conn::Done,
+    strong::Subscriptions,
+};
+use base::{
+    buffer::OutBuf,
+    probe::{Flaw, flawed},
+    proto::{Style, reply::ReplyWriter},
+    time::{Instant, Now},
+};
+use data::{
+    command::Subscribe,
+    messages::{Fit, Message, Topic, Topics},
+};
+
+/// What the subscriptions of one client may take: 500,000 short names.
+const CLIENT_SIZE_MAX: usize = 48 * 1024 * 1024;
+const NAME_COST: usize = 64;
+/// The same for all clients together.
+const SIZE_MAX: usize = 512 * 1024 * 1024;
+const TOO_MANY: &str = "ERR subscriptions can take at most 48 MiB for a client and 512 MiB for a node, with 64 bytes \
+    more for each name; nothing changed";
+const UNCONFIRMED: &str = "NOREPLICAS no majority answered in time; the connection is closed";
+const GAP: &str = "NOREPLICAS this node may miss messages; subscribe again";
+const COSTLY: &str = "ERR a pattern takes too long to match; subscribe to a simpler one";
+const FORBIDDEN: &str = "NOPERM the user may no longer have a subscription";
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct Subscribers {
+    /// What each has asked for, confirmed or not.
+    clients: BTreeMap<LinkId, Subscriber>,
+    /// Who gets the messages.
+    receivers: Topics<BTreeSet<LinkId>>,
+    /// By the number that the log will note.
+    open: BTreeMap<u64, Open>,
+    size: usize,
+}
+
+#[derive(Clone, Debug, Default, Hash)]
+struct Subscriber {
+    names: Topics<()>,
+    size: usize,
+    /// The numbers of its open requests.
+    open: VecDeque<u64>,
+    /// One of its requests has taken effect.
+    has_begun: bool,
+}
+
+#[derive(Clone, Debug, Hash)]
+struct Open {
+    caller: Caller,
+    until: Instant,
+    topic: Topic,
+    is_on: bool,
+    /// Those that change anything.
+    names: Vec<Box<[u8]>>,
+    reply: OutBuf,
+}
+
+impl Subscriber {
+    /// Writes the answer to a request, and returns the names that change anything.
+    fn change(&mut self, wish: Subscribe<'_>, reply: &mut ReplyWriter<'_>) -> Vec<Box<[u8]>> {
+        let Subscribe { topic, is_on, names } = wish;
+        let mut names: Vec<Box<[u8]>> = names.iter().map(Box::from).collect();
+        if names.is_empty() {
+            names.extend(self.names.of(topic).keys().cloned());
+        }
+        if names.is_empty() {
+            push::confirmation(topic.command(is_on), None, self.count(topic), reply);
+        }
+        names.retain(|name| {
+            let (own, size) = (self.names.of_mut(topic), name.len() + NAME_COST);
+            let was_on =
+                if is_on { own.insert(name.clone(), ()) } else { own.remove(name) }.is_some();
+            self.size = self.size + usize::from(is_on) * size - usize::from(was_on) * size;
+            push::confirmation(topic.command(is_on), Some(name), self.count(topic), reply);
+            was_on != is_on
+        });
+        names
+    }
+
+    /// Shard channels are counted apart.
+    fn count(&self, topic: Topic) -> usize {
+        let [channels, patterns, shards] = Topic::ALL.map(|topic| self.names.of(topic).len());
+        if topic == Topic::Shard { shards } else { channels + patterns }
+    }
+}
+
+/// Requests.
+impl Subscribers {
+    pub(crate) fn len(&self) -> usize {
+        self.clients.len()
+    }
+
+    pub(super) fn next_timer(&self) -> Option<Instant> {
+        self.open.values().next().map(|open| open.until).filter(|at| *at < Instant::FAR)
+    }
+
+    /// The subscriptions of a client by topic, with those that are not confirmed yet.
+    pub(crate) fn counts_of(&self, link: LinkId) -> [usize; 3] {
+        Topic::ALL.map(|topic| self.clients.get(&link).map_or(0, |of| of.names.of(topic).len()))
+    }
+
+    pub(super) fn begin(
+        &mut self,
+        (caller @ (link, _), until): (Caller, Instant),
+        wish: Subscribe<'_>,
+        counts: &mut Subscriptions,
+        reply: &mut ReplyWriter<'_>,
+    ) -> Done {
+        if let Err(error) = self.admit(link, wish, counts) {
+            reply.error(error);
+            return Done::Now(None);
+        }
+        let (client, mut out) = (self.clients.entry(link).or_default(), OutBuf::new());
+        let before = client.size;
+        let names = client.change(wish, &mut ReplyWriter::new(&mut out, reply.style()));
+        names.iter().for_each(|name| counts.count(wish.topic, name, wish.is_on));
+        self.size = self.size + client.size - before;
+        let open = Open { caller, until, topic: wish.topic, is_on: wish.is_on, names, reply: out };
+        if open.names.is_empty() || flawed(Flaw::SubscribesAtOnce) {
+            reply.one_written(open.reply.pending());
+            self.take_effect(&open);
+            return Done::Now(None);
+        }
+        let (number, size) = (counts.number(), open.reply.len());
+        client.open.push_back(number);
+        self.open.insert(number, open);
+        Done::Later(size)
+    }
+
+    /// The log has noted the requests up to this number.
+    pub(super) fn confirm(&mut self, number: u64, table: &mut Connections) {
+        while let Some(first) = self.open.first_entry().filter(|first| *first.key() <= number) {
+            let open = first.remove();
+            self.clients.get_mut(&open.caller.0).and_then(|client| client.open.pop_front());
+            self.take_effect(&open);
+            table.reply(open.caller, |reply| reply.one_written(open.reply.pending()));
+        }
+    }
+
+    /// The leader does long work.
+    pub(super) fn put_off(&mut self, until: Instant) {
+        self.open.values_mut().for_each(|open| open.until = until);
+    }
+
+    /// Nobody knows whether the leader counts these clients, so they must begin anew.
+    pub(super) fn end_overdue(
+        &mut self,
+        now: Now,
+        counts: &mut Subscriptions,
+        table: &mut Connections,
+    ) {
+        while let Some(open) = self.open.values().next().filter(|open| open.until <= now.mono) {
+            self.close(now, (open.caller.0, UNCONFIRMED), counts, table);
+        }
+    }
+
+    pub(super) fn forget(&mut self, link: LinkId, counts: &mut Subscriptions) {
+        let Some(client) = self.clients.remove(&link) else { return };
+        self.size -= client.size;
+        for (topic, name, ()) in client.names.iter() {
+            counts.count(topic, name, false);
+            self.set_receiver(link, (topic, name), false);
+        }
+        for number in client.open {
+            let Some(Open { topic, names, .. }) = self.open.remove(&number) else { continue };
+            names.iter().for_each(|name| self.set_receiver(link, (topic, name), false));
+        }
+    }
+
+    fn admit(
+        &self,
+        link: LinkId,
+        wish: Subscribe<'_>,
+        counts: &Subscriptions,
+    ) -> Result<(), &'static str> {
+        let client = self.clients.get(&link);
+        let is_new = |name: &&[u8]| {
+            wish.is_on && client.is_none_or(|of| !of.names.of(wish.topic).contains_key(*name))
+        };
+        let new: BTreeSet<&[u8]> = wish.names.iter().filter(is_new).collect();
+        let size: usize = new.iter().map(|name| name.len() + NAME_COST).sum();
+        if client.map_or(0, |of| of.size) + size > CLIENT_SIZE_MAX || self.size + size > SIZE_MAX {
+            return Err(TOO_MANY);
+        }
+        counts.admit(wish.topic, new.iter().copied())
+    }
+
+    fn take_effect(&mut self, Open { caller: (link, _), topic, is_on, names, .. }: &Open) {
+        names.iter().for_each(|name| self.set_receiver(*link, (*topic, name), *is_on));
+        let Some(client) = self.clients.get_mut(link) else { return };
+        client.has_begun |= !names.is_empty();
+        if client.names.is_empty() && client.open.is_empty() {
+            self.clients.remove(link);
+        }
+    }
+
+    fn set_receiver(&mut self, link: LinkId, (topic, name): (Topic, &[u8]), is_on: bool) {
+        let all = self.receivers.of_mut(topic);
+        if is_on {
+            all.entry(name.into()).or_default().insert(link);
+        } else if all.get_mut(name).is_some_and(|links| links.remove(&link) && links.is_empty()) {
+            all.remove(name);
+        }
+    }
+}
+
+/// Messages, and the end of subscribers that would miss some.
+impl Subscribers {
+    pub(super) fn deliver(
+        &mut self,
+        now: Now,
+        messages: &[Message<'_>],
+        counts: &mut Subscriptions,
+        table: &mut Connections,
+    ) {
+        // A client with a pattern gets each message in turn by its channel and by the pattern.
+        let is_alike =
+            |a: &Message<'_>, b: &Message<'_>| (a.topic, a.channel) == (b.topic, b.channel);
+        let has_patterns = !self.receivers.of(Topic::Pattern).is_empty();
+        for run in messages.chunk_by(|a, b| !has_patterns && is_alike(a, b)) {
+            let (Message { topic, channel, .. }, mut failed) = (run[0], Vec::new());
+            let direct = self.receivers.of(topic).get(channel).map(|links| (None, links));
+            let by_pattern = self.receivers.patterns_for((topic, channel));
+            let by_pattern = by_pattern.filter_map(|(pattern, links, fit)| {
+                failed.extend(links.iter().take_while(|_| fit == Fit::TooCostly));
+                (fit == Fit::Matches).then_some((Some(pattern), links))
+            });
+            for (pattern, links) in direct.into_iter().chain(by_pattern) {
+                let mut copied = Copied::new(|to: &mut ReplyWriter<'_>| {
+                    run.iter().for_each(|message| push::message(pattern, message, to));
+                });
+                for link in links {
+                    table.push(*link, |to| to.push_message(copied.in_style(to.push_style())));
+                }
+            }
+            failed.into_iter().for_each(|link| self.close(now, (link, COSTLY), counts, table));
+        }
+    }
+
+    /// Those that wait for their first confirmation have missed nothing yet.
+    pub(super) fn close_all(
+        &mut self,
+        now: Now,
+        counts: &mut Subscriptions,
+        table: &mut Connections,
+    ) {
+        let begun = self.clients.iter().filter(|(_, client)| client.has_begun);
+        let links: Vec<LinkId> = begun.map(|(link, _)| *link).collect();
+        if !links.is_empty() {
+            tracing::warn!(
+                clients = links.len(),
+                "subscribers closed: this node may miss messages"
+            );
+        }
+        links.into_iter().for_each(|link| self.close(now, (link, GAP), counts, table));
+    }
+
+    /// The rules of users have changed.
+    pub(super) fn close_forbidden(
+        &mut self,
+        now: Now,
+        counts: &mut Subscriptions,
+        table: &mut Connections,
+    ) {
+        let is_forbidden = |link: LinkId, client: &Subscriber| {
+            let user = table.get(link).and_then(|to| to.connection.login().limited());
+            user.is_some_and(|user| {
+                client.names.iter().any(|(topic, name, ())| !user.may_hear(topic, name))
+            })
+        };
+        let all = self.clients.iter().filter(|(link, client)| is_forbidden(**link, client));
+        let links: Vec<LinkId> = all.map(|(link, _)| *link).collect();
+        links.into_iter().for_each(|link| self.close(now, (link, FORBIDDEN), counts, table));
+    }
+
+    /// Libraries take an error that answers nothing for a bug, and a closed connection for a reason to subscribe again.
+    /// So only an open request and a person are told why.
+    fn close(
+        &mut self,
+        now: Now,
+        (link, why): (LinkId, &str),
+        counts: &mut Subscriptions,
+        table: &mut Connections,
+    ) {
+        let open = self.clients.get(&link).into_iter().flat_map(|client| &client.open);
+        let callers: Vec<Caller> = open.filter_map(|at| Some(self.open.get(at)?.caller)).collect();
+        callers.iter().for_each(|caller| table.reply(*caller, |reply| reply.error(why)));
+        self.forget(link, counts);
+        table.run(now, link, |client| {
+            if callers.is_empty() && client.connection.push_style() == Style::Plain {
+                client.connection.push_message(format!("{why}\n").as_bytes());
+            }
+            client.connection.shut();
+        });
+    }
+}

@@ -1,0 +1,317 @@
+//! CLIENT TRACKING: who may have cached which key. As in Redis, keys of all databases share their names.
+//!
+//! A client is told once that a key has changed, and then not before it has read the key again. While it has open
+//! requests, one of them may yet bring the old value, or read the key anew. So it is told behind their replies, and the
+//! key stays tracked.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use smallvec::SmallVec;
+
+use super::push::{self, Copied};
+use crate::{
+    LinkId,
+    client::{connections::Connections, state::Caller},
+    conn::{Connection, NO_TRACKING_HERE, Tracking},
+    strong::Engine,
+};
+use base::{
+    probe::{Flaw, flawed},
+    proto::{Style, reply::ReplyWriter},
+    record::Db,
+};
+use data::{
+    command::{Track, TrackingMode},
+    store::strong::Change,
+};
+
+/// Bytes of tracked keys, with so many more for each client of each. Beyond that some are invalidated.
+const SIZE_MAX: usize = 256 * 1024 * 1024;
+const ITEM_COST: usize = 48;
+/// Each change is compared with each prefix.
+const PREFIXES_MAX: usize = 4096;
+const NO_TARGET: &str = "ERR The client ID you want redirect to does not exist";
+const OTHER_BROADCAST: &str = "ERR You can't switch BCAST mode on/off before disabling tracking for this client, and \
+    then re-enabling it with a different mode.";
+const OTHER_OPTION: &str = "ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and then \
+    re-enabling it with a different mode.";
+
+/// A key, or a prefix of keys.
+type Name = Box<[u8]>;
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct Trackers {
+    clients: BTreeMap<LinkId, Tracker>,
+    /// Who has read each key. Those that no longer track stay until it changes.
+    keys: BTreeMap<Name, SmallVec<[Reader; 1]>>,
+    items: usize,
+    size: usize,
+    prefixes: BTreeMap<Name, BTreeSet<LinkId>>,
+    /// The keys that have changed in this turn, by client and prefix.
+    changed: BTreeMap<(LinkId, Name), BTreeSet<Name>>,
+    last_number: u64,
+    /// How many are not to be told of their own changes.
+    loopless: usize,
+}
+
+#[derive(Clone, Copy, Debug, Hash)]
+struct Tracker {
+    /// It tells this one from earlier ones on the same link.
+    number: u64,
+    /// The link and the ID of the connection that gets its invalidations.
+    target: Option<(LinkId, u64)>,
+    no_loop: bool,
+}
+
+type Reader = (LinkId, u64);
+
+impl From<Track<'_>> for Tracking {
+    fn from(track: Track<'_>) -> Self {
+        let Track { mode, redirect, no_loop, .. } = track;
+        let mut prefixes: Vec<Box<[u8]>> = track.prefixes().map(Box::from).collect();
+        prefixes
+            .extend((mode == TrackingMode::Broadcast && prefixes.is_empty()).then(Box::default));
+        Self { mode, redirect, is_broken: false, no_loop, prefixes, is_chosen: false }
+    }
+}
+
+/// Requests.
+impl Trackers {
+    pub(crate) fn len(&self) -> usize {
+        self.clients.len()
+    }
+
+    /// Of keys, of their readers, and of prefixes.
+    pub(crate) fn counts(&self) -> (usize, usize, usize) {
+        (self.keys.len(), self.items, self.prefixes.len())
+    }
+
+    pub(super) const fn wants_authors(&self) -> bool {
+        self.loopless > 0
+    }
+
+    pub(super) fn set(
+        &mut self,
+        caller @ (link, _): Caller,
+        options: Option<Tracking>,
+        table: &mut Connections,
+    ) {
+        let tracking = match options.map(|options| self.turn_on(link, options, table)).transpose() {
+            Ok(tracking) => tracking,
+            Err(error) => return table.reply(caller, |reply| reply.error(error)),
+        };
+        if tracking.is_none() {
+            self.forget(link);
+        }
+        let mut is_plain = false;
+        table.reply(caller, |reply| {
+            is_plain = reply.style() == Style::Plain;
+            reply.ok();
+        });
+        table.change(link, |client| {
+            client
+                .connection
+                .change_pushes(|own| (own.tracking, own.is_plain) = (tracking, is_plain));
+        });
+    }
+
+    /// A client is about to read a key.
+    pub(crate) fn track(&mut self, link: LinkId, key: &[u8]) {
+        let Some(tracker) = self.clients.get(&link) else { return };
+        let (reader, readers) = ((link, tracker.number), self.keys.entry(key.into()).or_default());
+        match readers.binary_search_by_key(&link, |(link, _)| *link) {
+            Ok(at) => readers[at] = reader,
+            Err(at) => {
+                readers.insert(at, reader);
+                (self.items, self.size) = (self.items + 1, self.size + key.len() + ITEM_COST);
+            }
+        }
+    }
+
+    pub(super) fn forget(&mut self, link: LinkId) {
+        let Some(gone) = self.clients.remove(&link) else { return };
+        self.loopless -= usize::from(gone.no_loop);
+        self.prefixes.retain(|_, links| !(links.remove(&link) && links.is_empty()));
+        if self.clients.is_empty() {
+            *self = Self { last_number: self.last_number, ..Self::default() };
+        }
+    }
+
+    /// Returns the options that the connection has from now on.
+    fn turn_on(
+        &mut self,
+        link: LinkId,
+        mut options: Tracking,
+        table: &Connections,
+    ) -> Result<Tracking, String> {
+        let connection = &table.get(link).ok_or(NO_TARGET)?.connection;
+        let find = |id| table.iter().find(|(_, client)| client.connection.id() == id);
+        let target = options.redirect.map(|id| find(id).map(|(at, _)| (at, id)).ok_or(NO_TARGET));
+        let target = target.transpose()?;
+        if connection.db() != Db::STRONG {
+            return Err(NO_TRACKING_HERE.into());
+        } else if self.prefixes.len() + options.prefixes.len() > PREFIXES_MAX {
+            return Err(format!(
+                "ERR the clients of a node can track at most {PREFIXES_MAX} prefixes"
+            ));
+        }
+        options.prefixes = joined(connection.tracking(), &options)?;
+        for prefix in &options.prefixes {
+            self.prefixes.entry(prefix.clone()).or_default().insert(link);
+        }
+        self.last_number += 1;
+        let number = self.clients.get(&link).map_or(self.last_number, |before| before.number);
+        let before =
+            self.clients.insert(link, Tracker { number, target, no_loop: options.no_loop });
+        self.loopless += usize::from(options.no_loop);
+        self.loopless -= usize::from(before.is_some_and(|before| before.no_loop));
+        Ok(options)
+    }
+}
+
+/// Invalidations.
+impl Trackers {
+    /// `author` is the client of this node that has made it.
+    #[inline]
+    pub(super) fn on_change(
+        &mut self,
+        change: &Change<'_>,
+        author: Option<LinkId>,
+        strong: &Engine,
+        table: &mut Connections,
+    ) {
+        if self.clients.is_empty() {
+            return;
+        }
+        let Some((db, key)) = change.key() else { return self.invalidate_all(strong, table) };
+        // A request also deletes keys that it finds to be over, and its client can't know of that.
+        let spared = author.filter(|link| {
+            !matches!(change, Change::Delete { .. })
+                && self.clients.get(link).is_some_and(|of| of.no_loop)
+        });
+        self.invalidate(key, (spared, true), strong, table);
+        for (prefix, links) in self.prefixes.iter().filter(|(prefix, _)| key.starts_with(prefix)) {
+            for link in links.iter().filter(|link| Some(**link) != spared) {
+                let user = table.get(*link).and_then(|client| client.connection.login().limited());
+                if user.is_none_or(|user| user.sees(db.number(), key)) {
+                    self.changed.entry((*link, prefix.clone())).or_default().insert(key.into());
+                }
+            }
+        }
+    }
+
+    pub(super) fn invalidate_all(&mut self, strong: &Engine, table: &mut Connections) {
+        self.clients.keys().for_each(|link| self.tell(*link, None, strong, table));
+        let is_open = |link: &LinkId| table.get(*link).is_some_and(|to| to.connection.has_open());
+        if !self.clients.keys().any(is_open) {
+            (self.keys, self.items, self.size) = Default::default();
+        }
+    }
+
+    /// Tells the clients with prefixes, and keeps the table within its limits.
+    pub(super) fn end_turn(&mut self, keys_max: usize, strong: &Engine, table: &mut Connections) {
+        for ((link, _), keys) in std::mem::take(&mut self.changed) {
+            self.tell(
+                link,
+                Some(&keys.iter().map(|key| &**key).collect::<Vec<_>>()),
+                strong,
+                table,
+            );
+        }
+        while (self.size > SIZE_MAX || (1..self.keys.len()).contains(&keys_max))
+            && let Some(key) = self.keys.keys().next().cloned()
+        {
+            self.invalidate(&key, (None, false), strong, table);
+        }
+    }
+
+    /// With `may_stay` the key stays tracked for those who have open requests.
+    fn invalidate(
+        &mut self,
+        key: &[u8],
+        (spared, may_stay): (Option<LinkId>, bool),
+        strong: &Engine,
+        table: &mut Connections,
+    ) {
+        let Some((key, mut readers)) = self.keys.remove_entry(key) else { return };
+        let before = readers.len();
+        readers.retain(|(link, number)| {
+            let tracks = self.clients.get(link).is_some_and(|of| of.number == *number);
+            if tracks && Some(*link) != spared {
+                self.tell(*link, Some(&[&key]), strong, table);
+            }
+            let is_open = table.get(*link).is_some_and(|to| to.connection.has_open());
+            tracks && may_stay && (is_open || Some(*link) == spared)
+        });
+        let gone = before - readers.len();
+        (self.items, self.size) = (self.items - gone, self.size - gone * (key.len() + ITEM_COST));
+        if !readers.is_empty() {
+            self.keys.insert(key, readers);
+        }
+    }
+
+    /// Of these keys, or of all.
+    fn tell(&self, link: LinkId, keys: Option<&[&[u8]]>, strong: &Engine, table: &mut Connections) {
+        let mut copied = Copied::new(|to: &mut ReplyWriter<'_>| push::invalidation(keys, to));
+        let (to, id) = match self.clients.get(&link) {
+            Some(Tracker { target: Some((to, id)), .. }) => (*to, Some(*id)),
+            Some(_) => (link, None),
+            None => return,
+        };
+        if let Some(id) = id.filter(|id| table.get(to).is_none_or(|to| to.connection.id() != *id)) {
+            return table.push(link, |connection| on_broken_redirect(connection, id));
+        }
+        table.push(to, |connection| {
+            let style = connection.push_style();
+            if style == Style::Resp && !connection.is_subscribed() {
+                return;
+            }
+            // A request that waits for a key would hold it up for any time.
+            if strong.may_wait(to) || flawed(Flaw::InvalidatesEarly) {
+                connection.push_message(copied.in_style(style));
+            }
+            if !flawed(Flaw::InvalidatesEarly) {
+                connection.push_last(copied.in_style(style));
+            }
+        });
+    }
+}
+
+fn on_broken_redirect(connection: &mut Connection, id: u64) {
+    connection.change_pushes(|own| own.tracking.iter_mut().for_each(|of| of.is_broken = true));
+    let style = connection.push_style();
+    if style != Style::Resp {
+        let mut copied = Copied::new(|to: &mut ReplyWriter<'_>| push::broken_redirect(id, to));
+        connection.push_last(copied.in_style(style));
+    }
+}
+
+/// The prefixes that a client has with these options.
+fn joined(before: Option<&Tracking>, options: &Tracking) -> Result<Vec<Box<[u8]>>, String> {
+    let modes = [before.map_or(options.mode, |before| before.mode), options.mode];
+    if modes[0] != modes[1] && modes.contains(&TrackingMode::Broadcast) {
+        return Err(OTHER_BROADCAST.into());
+    } else if modes[0] != modes[1] && !modes.contains(&TrackingMode::Reads) {
+        return Err(OTHER_OPTION.into());
+    }
+    let mut all = before.map_or_else(Vec::new, |before| before.prefixes.clone());
+    let known = all.len();
+    for prefix in &options.prefixes {
+        let overlaps = |other: &[u8]| other.starts_with(prefix) || prefix.starts_with(other);
+        let Some(at) = all.iter().position(|other| overlaps(other)) else {
+            all.push(prefix.clone());
+            continue;
+        };
+        let (new, old) = (String::from_utf8_lossy(prefix), String::from_utf8_lossy(&all[at]));
+        let conflict = match at < known {
+            true if all[at] == *prefix => continue,
+            true => format!("'{new}' overlaps with an existing prefix '{old}'"),
+            false => format!("'{old}' overlaps with another provided prefix '{new}'"),
+        };
+        return Err(format!(
+            "ERR Prefix {conflict}. Prefixes for a single client must not overlap."
+        ));
+    }
+    all.sort();
+    Ok(all)
+}

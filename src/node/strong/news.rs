@@ -1,0 +1,109 @@
+//! The entries that were committed in this turn, for the subscribers of this node and the clients that cache keys.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use super::notes::{Note, Tag};
+use crate::LinkId;
+use base::record::{NodeId, Version};
+use data::{messages::Message, store::strong::Change};
+use raft::{Index, Payload, Raft};
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct News {
+    /// Whether any client listens, and whether any wants to know which changes are its own.
+    is_wanted: bool,
+    wants_authors: bool,
+    /// The last entry that was looked at.
+    last: Index,
+    entries: Vec<Arc<Vec<u8>>>,
+    /// Some entries before those will never be seen here.
+    has_gap: bool,
+    /// By the last version of some changes in a row: the version before them, and the client that has made them.
+    authors: BTreeMap<Version, (Version, LinkId)>,
+}
+
+/// One thing that a committed entry says.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Item<'a> {
+    /// With the client of this node that has made it, if that is known.
+    Change(Change<'a>, Option<LinkId>),
+    /// The changes of this node's subscriptions take effect, up to this number.
+    Heard(u64),
+    Message(Message<'a>),
+}
+
+impl News {
+    pub(crate) fn want(&mut self, is_wanted: bool, wants_authors: bool) {
+        (self.is_wanted, self.wants_authors) = (is_wanted, wants_authors);
+        if !is_wanted {
+            *self = Self { last: self.last, ..Self::default() };
+        }
+    }
+
+    /// Whether entries were skipped since the last call.
+    pub(crate) fn poll_gap(&mut self) -> bool {
+        std::mem::take(&mut self.has_gap)
+    }
+
+    /// Takes the entries so far, whose changes end at this version.
+    pub(super) fn take(&mut self, committed: Version) -> Self {
+        let later = self.authors.split_off(&Version::from_bits(committed.to_bits() + 1));
+        let authors = std::mem::replace(&mut self.authors, later);
+        Self { entries: std::mem::take(&mut self.entries), authors, ..Self::default() }
+    }
+
+    /// What they say, in order, to the node with this id and incarnation.
+    pub(crate) fn items(&self, own: (NodeId, u64)) -> impl Iterator<Item = Item<'_>> {
+        let changes = self.entries.iter().flat_map(|entry| Change::all(entry).flatten());
+        changes.filter_map(move |change| {
+            let Change::Note(note) = change else {
+                return Some(Item::Change(change, self.author_of(change.version()?)));
+            };
+            Message::decode(note).map(Item::Message).or_else(|| match Note::decode(note)? {
+                Note::Heard(Tag { member, incarnation, number }) => {
+                    ((member, incarnation) == own).then_some(Item::Heard(number))
+                }
+                _ => None,
+            })
+        })
+    }
+
+    /// Keeps the entries up to this one, before they leave Raft's memory.
+    #[inline]
+    pub(super) fn follow(&mut self, raft: &Raft, committed: Index) {
+        self.has_gap |= self.is_wanted && committed < self.last;
+        while self.is_wanted && self.last < committed {
+            self.last = self.last.next();
+            match raft.entry(self.last).map(|entry| &entry.payload) {
+                Some(Payload::Data(changes)) => self.entries.push(Arc::clone(changes)),
+                Some(_) => {}
+                None => return self.skip_to(committed),
+            }
+        }
+        self.last = committed;
+    }
+
+    /// The tables are a snapshot that ends at this entry.
+    pub(super) fn skip_to(&mut self, last: Index) {
+        self.entries.clear();
+        (self.last, self.has_gap) = (last, self.is_wanted);
+    }
+
+    /// A client of this node has made the changes after the first of these versions, up to the second.
+    #[inline]
+    pub(super) fn on_changed(&mut self, link: LinkId, (before, last): (Version, Version)) {
+        if self.wants_authors && before < last {
+            self.authors.insert(last, (before, link));
+        }
+    }
+
+    /// What a leader has done and not committed is undone.
+    pub(super) fn on_new_term(&mut self) {
+        self.authors.clear();
+    }
+
+    fn author_of(&self, version: Version) -> Option<LinkId> {
+        let (_, (before, link)) = self.authors.range(version..).next()?;
+        (*before < version).then_some(*link)
+    }
+}

@@ -1,0 +1,208 @@
+//! How many clients of each member have subscribed to what.
+//!
+//! A member tells all others of each change, so a new leader can count at once. The changes of a member are numbered.
+//! The leader notes in the log up to which number it has heard them, before it runs another request, and the member
+//! makes them take effect at that place. So a message is delivered to those that its PUBLISH has counted.
+//!
+//! ```text
+//!   counts   for each: topic u8, the name after its size u32, the number of subscribers u64
+//! ```
+
+use std::collections::BTreeMap;
+
+use super::{
+    message::Message,
+    notes::{Note, Tag},
+    post::Post,
+};
+use base::{
+    members::Votes,
+    record::{
+        NodeId,
+        fields::{Body, Fields},
+    },
+};
+use data::messages::{Audience, Topic};
+
+/// What a name takes in the tables of a member, besides its bytes.
+const NAME_COST: usize = 64;
+/// Bytes of the different names that the clients of one node can subscribe to: a million short ones.
+const SIZE_MAX: usize = 96 * 1024 * 1024;
+/// Each message is matched with each pattern.
+const PATTERNS_MAX: usize = 65_536;
+const NO_ROOM: &str = "ERR the clients of a node can subscribe to at most 65536 patterns, and to \
+    96 MiB of names with 64 bytes more for each; nothing changed";
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct Subscriptions {
+    /// Of all members together.
+    pub(super) audience: Audience,
+    own: Member,
+    others: BTreeMap<NodeId, Member>,
+    size: usize,
+    /// The counts that have changed in this turn.
+    untold: Vec<u8>,
+    /// The members that need all counts, because their link is new.
+    lacking: Votes,
+    /// Something is to be told, or to be noted by a leader.
+    has_untold: bool,
+    has_unnoted: bool,
+}
+
+#[derive(Clone, Debug, Default, Hash)]
+struct Member {
+    incarnation: u64,
+    /// That of its last change, and the last one that this leader has noted.
+    number: u64,
+    noted: u64,
+    counts: Audience,
+}
+
+/// For this node's clients.
+impl Subscriptions {
+    /// Those of this node's clients.
+    pub(crate) const fn own(&self) -> &Audience {
+        &self.own.counts
+    }
+
+    /// # Errors
+    /// If these different names would pass a limit.
+    pub(crate) fn admit<'n>(
+        &self,
+        topic: Topic,
+        names: impl Iterator<Item = &'n [u8]> + Clone,
+    ) -> Result<(), &'static str> {
+        let new = names.filter(|name| self.own.counts.get(topic, name) == 0);
+        let size: usize = new.clone().map(|name| name.len() + NAME_COST).sum();
+        let count = self.own.counts.of(topic).len() + new.count();
+        let fits =
+            self.size + size <= SIZE_MAX && (topic != Topic::Pattern || count <= PATTERNS_MAX);
+        fits.then_some(()).ok_or(NO_ROOM)
+    }
+
+    /// A client subscribes to a name, or no longer does.
+    pub(crate) fn count(&mut self, topic: Topic, name: &[u8], is_on: bool) {
+        let before = self.own.counts.get(topic, name);
+        let count = if is_on { before + 1 } else { before.saturating_sub(1) };
+        let size_at = |count| if count > 0 { name.len() + NAME_COST } else { 0 };
+        self.size = self.size + size_at(count) - size_at(before);
+        self.own.set(&mut self.audience, (topic, name, count));
+        encode((topic, name, &count), &mut self.untold);
+        self.has_untold = true;
+    }
+
+    /// Returns the number that the log will note when the changes so far take effect.
+    pub(crate) const fn number(&mut self) -> u64 {
+        (self.has_untold, self.has_unnoted) = (true, true);
+        self.own.number += 1;
+        self.own.number
+    }
+}
+
+/// Between members.
+impl Subscriptions {
+    pub(super) const fn has_untold(&self) -> bool {
+        self.has_untold
+    }
+
+    pub(super) const fn has_unnoted(&self) -> bool {
+        self.has_unnoted
+    }
+
+    /// The other members that have subscribers.
+    pub(super) fn listening(&self) -> Votes {
+        self.others.iter().filter(|(_, of)| !of.counts.is_empty()).map(|(id, _)| *id).collect()
+    }
+
+    /// This node's link to a member is new.
+    pub(super) const fn on_connected(&mut self, member: NodeId) {
+        if self.own.number > 0 {
+            self.lacking.add(member);
+            self.has_untold = true;
+        }
+    }
+
+    /// The link of a member is gone. It tells all counts again on its next one.
+    pub(super) fn on_silenced(&mut self, member: NodeId) {
+        let Some(gone) = self.others.remove(&member) else { return };
+        for (topic, name, count) in gone.counts.iter() {
+            self.audience.set(topic, name, self.audience.get(topic, name) - count);
+        }
+    }
+
+    pub(super) fn set_incarnation(&mut self, incarnation: u64) {
+        self.own.incarnation = incarnation;
+        self.on_new_term();
+        if self.own.number > 0 {
+            (self.lacking, self.has_untold) = (Votes::of_bits(u64::MAX), true);
+        }
+    }
+
+    /// What an earlier leader has noted may never be committed.
+    pub(super) fn on_new_term(&mut self) {
+        self.others.values_mut().chain([&mut self.own]).for_each(|member| member.noted = 0);
+        self.has_unnoted = true;
+    }
+
+    /// Tells these members what has changed.
+    pub(super) fn tell(&mut self, members: impl Iterator<Item = NodeId>, post: &mut Post) {
+        let Member { incarnation, number, counts: all, .. } = &self.own;
+        let (untold, lacking) =
+            (std::mem::take(&mut self.untold), std::mem::take(&mut self.lacking));
+        for member in members {
+            let is_whole = lacking.contains(member);
+            let (incarnation, number, counts) = (*incarnation, *number, &[]);
+            let message = Message::Subscriptions { incarnation, number, is_whole, counts };
+            post.send_with(member, &message, |out| match is_whole {
+                true => all.iter().for_each(|count| encode(count, out)),
+                false => out.extend(&untold),
+            });
+        }
+        self.has_untold = false;
+    }
+
+    /// None if the counts can't be read.
+    pub(super) fn on_told(
+        &mut self,
+        (from, incarnation, number): (NodeId, u64, u64),
+        is_whole: bool,
+        counts: &[u8],
+    ) -> Option<()> {
+        if is_whole {
+            self.on_silenced(from);
+        }
+        let (member, mut fields) = (self.others.entry(from).or_default(), Fields::of(counts));
+        while !fields.is_empty() {
+            let (topic, name) = (Topic::numbered(fields.u8()?)?, fields.long()?);
+            let count = u32::try_from(fields.u64()?).ok()?;
+            member.set(&mut self.audience, (topic, name, count.into()));
+        }
+        (member.incarnation, member.number, self.has_unnoted) = (incarnation, number, true);
+        Some(())
+    }
+
+    /// A leader notes the numbers that it has heard. Returns the members that wait for that.
+    pub(super) fn note(&mut self, me: NodeId, changes: &mut Vec<u8>) -> Votes {
+        let mut waiting = Votes::default();
+        for (member, of) in self.others.iter_mut().chain([(&me, &mut self.own)]) {
+            if std::mem::replace(&mut of.noted, of.number) != of.number {
+                let (member, incarnation, number) = (*member, of.incarnation, of.number);
+                Note::Heard(Tag { member, incarnation, number }).encode(changes);
+                waiting.add(member);
+            }
+        }
+        self.has_unnoted = false;
+        waiting
+    }
+}
+
+impl Member {
+    fn set(&mut self, all: &mut Audience, (topic, name, count): (Topic, &[u8], u64)) {
+        all.set(topic, name, all.get(topic, name) + count - self.counts.get(topic, name));
+        self.counts.set(topic, name, count);
+    }
+}
+
+fn encode((topic, name, count): (Topic, &[u8], &u64), out: &mut Vec<u8>) {
+    Body::of(out).u8(topic as u8).long(name).u64(*count);
+}

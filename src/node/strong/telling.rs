@@ -1,0 +1,42 @@
+//! The engine's part in publish and subscribe: it tells and notes subscriptions, and hands out what is committed.
+
+use super::{
+    engine::{Engine, Turn},
+    news::News,
+};
+use base::{members::Votes, record::NodeId};
+use data::{messages::Message, store::strong::Change};
+
+impl Engine {
+    /// The entries that were committed since the last call, and whom [`News::items`] is to look for in them.
+    pub(crate) fn take_news(&mut self) -> (News, (NodeId, u64)) {
+        (self.news.take(self.applied.committed_version()), (self.me, self.incarnation))
+    }
+
+    /// Whether committed entries will come here, as far as this node can tell.
+    pub(crate) fn follows_log(&self) -> bool {
+        (self.is_serving() || self.raft.is_sole_voter()) && self.is_whole()
+    }
+
+    /// Before the requests of a turn.
+    #[inline]
+    pub(super) fn share_subscriptions(&mut self, turn: &Turn<'_>) {
+        if self.subscriptions.has_untold() && turn.all_are_upgraded && self.is_started() {
+            let members = self.raft.map().those(|member| self.connected.contains(member.id));
+            self.subscriptions.tell(members, &mut self.post);
+        }
+        if self.subscriptions.has_unnoted() && self.leader_mode().is_some() && self.takes_writes() {
+            let waiting = self.subscriptions.note(self.me, &mut self.work.changes);
+            self.work.awaiting = self.work.awaiting.with(waiting);
+        }
+    }
+
+    /// The members that should hear of the commit of these changes at once, for the sake of their subscribers.
+    pub(super) fn listening_to(&self, changes: &[u8]) -> Votes {
+        let listening = self.subscriptions.listening();
+        let is_message =
+            |change| matches!(change, Some(Change::Note(note)) if Message::decode(note).is_some());
+        let is_heard = listening.count() > 0 && Change::all(changes).any(is_message);
+        if is_heard { listening } else { Votes::default() }
+    }
+}

@@ -1,0 +1,112 @@
+//! CLIENT TRACKING, on three nodes in memory.
+
+use base::{probe::Flaw, rng::Rng, time::Millis};
+
+use crate::{
+    messages::forgetful,
+    three::{Three, holds_but_not_with},
+};
+
+/// A client in RESP3.
+fn tracker(three: &mut Three, node: usize, options: &str) -> usize {
+    let client = three.wait(node, "");
+    three.say(client, "HELLO 3");
+    assert_eq!(three.say(client, &format!("CLIENT TRACKING ON {options}")), "+OK");
+    client
+}
+
+#[test]
+fn a_client_of_any_node_is_told_once_that_a_key_which_it_has_read_has_changed() {
+    for node in 0..2 {
+        let mut three = Three::new();
+        let client = tracker(&mut three, node, "");
+        assert_eq!(three.say(client, "MGET a b\r\nMULTI\r\nLLEN c\r\nEXEC"), "_ _ +OK +QUEUED :0");
+        three.ask(2, "SET a 1\r\nSET a 2\r\nRPUSH c x\r\nSET other 1");
+        assert_eq!(three.heard(client, 0), "invalidate a invalidate c");
+        assert_eq!(three.say(client, "SET b 1 PX 100"), "+OK invalidate b");
+        assert_eq!(three.say(client, "GET b"), "1");
+        assert_eq!(three.heard(client, 300), "invalidate b");
+        three.ask(2, "SWAPDB 0 3");
+        assert_eq!(three.heard(client, 0), "invalidate _");
+        assert!(three.say(client, "SELECT 1").starts_with("-ERR CLIENT TRACKING needs a strong"));
+    }
+}
+
+#[test]
+fn noloop_spares_a_client_its_own_changes_and_no_others() {
+    for node in 0..2 {
+        let mut three = Three::new();
+        let (client, other) =
+            (tracker(&mut three, node, "BCAST PREFIX a NOLOOP"), three.wait(node, ""));
+        three.cluster.send(other, b"SET a1 x\r\nSET b x\r\n");
+        three.cluster.send(client, b"SET a2 x\r\nINCR a3\r\n");
+        let heard = three.heard(client, 20);
+        assert!(
+            heard.contains("invalidate a1") && heard.len() == "+OK :1 invalidate a1".len(),
+            "{heard}"
+        );
+    }
+}
+
+#[test]
+fn an_invalidation_comes_behind_the_replies_to_earlier_requests() {
+    holds_but_not_with(Flaw::InvalidatesEarly, || {
+        let mut three = Three::new();
+        let client = tracker(&mut three, 0, "");
+        three.cluster.send(client, b"GET k\r\nDEBUG SLEEP 0.05\r\nPING\r\n");
+        three.cluster.settle();
+        three.ask(1, "SET k new");
+        three.heard(client, 100).starts_with("_ +OK invalidate k")
+    });
+}
+
+#[test]
+fn a_wait_holds_no_invalidation_up() {
+    let mut three = Three::new();
+    let client = tracker(&mut three, 1, "");
+    assert_eq!(three.say(client, "GET k\r\nBLPOP q 0"), "_");
+    three.ask(2, "SET k 1");
+    assert_eq!(three.heard(client, 0), "invalidate k");
+}
+
+#[test]
+fn a_node_that_is_cut_off_tells_its_clients_to_drop_all_keys() {
+    let mut three = Three::new();
+    let client = tracker(&mut three, 2, "");
+    three.isolate(2);
+    assert_eq!(three.heard(client, 10_000), "invalidate _");
+}
+
+/// Whether each client has the last value of its key, or was told to drop the one that it has.
+fn keeps_nothing_stale(seed: u64) -> bool {
+    let (mut three, rng) = (forgetful(), &mut Rng::new(seed));
+    let clients = [0, 1, 2, 0, 1, 2].map(|node| tracker(&mut three, node, ""));
+    for _ in 0..30 {
+        let (node, other) = (rng.below(3) as usize, rng.below(3) as usize);
+        let writer = three.cluster.connect(node);
+        three.cluster.send(writer, format!("INCR k{}\r\n", rng.below(6)).as_bytes());
+        let reader = rng.below(6) as usize;
+        three.cluster.send(clients[reader], format!("GET k{reader}\r\n").as_bytes());
+        (0..rng.below(30)).for_each(|_| _ = three.cluster.nudge(rng.below(64) as usize));
+        match rng.below(12) {
+            0 => three.isolate(other),
+            1 | 2 if node != other => three.cluster.cut(node, other),
+            3..6 => three.cluster.heal(),
+            _ => three.cluster.advance(Millis(rng.below(300))),
+        }
+    }
+    three.cluster.heal();
+    three.cluster.advance(Millis(5000));
+    clients.into_iter().enumerate().all(|(at, client)| {
+        let last = three.ask(0, &format!("GET k{at}"));
+        let heard = three.heard(client, 0);
+        let mut words =
+            heard.rsplit(' ').filter(|word| word.parse::<u64>().is_ok() || *word == "invalidate");
+        words.next().is_none_or(|word| word == "invalidate" || word == last)
+    })
+}
+
+#[test]
+fn under_faults_no_client_keeps_a_stale_value_unwarned() {
+    holds_but_not_with(Flaw::SilentGap, || (0..30).all(keeps_nothing_stale));
+}
