@@ -141,46 +141,68 @@ impl Members {
             MemberAddress::parse(address).map_err(Failure::refused)?;
         }
         let access = self.login.access()?.to_all(&nodes)?;
-        let (mut node, _) = nodes.enter(&access, TIMEOUT)?;
+        let (node, _) = nodes.enter(&access, TIMEOUT)?;
         let access = access.to(&node)?;
+        // The node may leave so soon that it can't be asked for the others afterwards.
+        let before = self.wait.then(|| list(&node, &access)).transpose()?;
         if let Some(change) = &self.change {
             ask(&node, &access, &change.request().iter().map(String::as_str).collect::<Vec<_>>())?;
         }
-        if self.wait {
-            node = self.follow(node, &access)?;
-        }
+        let (node, others) = match before {
+            Some(before) => self.follow(node, before, &access)?,
+            None => (node, Vec::new()),
+        };
         let request: &[&str] = if self.json { &["MEMBERS", "JSON"] } else { &["MEMBERS"] };
-        say(format_args!("{}\n", ask(&node, &access, request)?.trim_end()));
+        let shown = others.iter().fold(ask(&node, &access, request), |shown, other| {
+            shown.or_else(|_| ask(other, &access, request))
+        });
+        say(format_args!("{}\n", shown?.trim_end()));
         Ok(())
     }
 
-    /// Returns a node that knows the change to be over. The first one may leave or fail meanwhile.
-    fn follow(&self, mut node: Target, access: &Access) -> Result<Target, Failure> {
-        let (mut last, mut failures) = (list(&node, access)?, 0);
+    /// Returns a node that knows the change to be over, and the members that it lists. The first node may leave or
+    /// fail meanwhile. `last` is its list from before the change.
+    fn follow(
+        &self,
+        mut node: Target,
+        mut last: Value,
+        access: &Access,
+    ) -> Result<(Target, Vec<Target>), Failure> {
         let (mut heard_at, mut said_at, mut said) = (Instant::now(), Instant::now(), String::new());
-        while let Some(progress) = last["change"]["text"].as_str() {
-            if !self.json && said_at.elapsed() >= SAY_EVERY && said != progress {
-                say(format_args!("{progress}\n"));
-                (said_at, said) = (Instant::now(), progress.to_owned());
-            }
-            thread::sleep(ASK_EVERY);
+        let (mut failures, mut least) = (0, last["epoch"].as_u64());
+        let mut is_first = self.change.is_some();
+        loop {
             match list(&node, access) {
-                Ok(next) if next["epoch"].as_u64() >= last["epoch"].as_u64() => {
-                    (last, heard_at) = (next, Instant::now())
+                Ok(next) if next["epoch"].as_u64() >= least || heard_at.elapsed() > SILENCE_MAX => {
+                    (least, last, heard_at) = (next["epoch"].as_u64(), next, Instant::now());
+                    let Some(progress) = last["change"]["text"].as_str() else {
+                        return Ok((node, members_of(&last)?));
+                    };
+                    if !self.json && said_at.elapsed() >= SAY_EVERY && said != progress {
+                        say(format_args!(
+                            "{progress}
+"
+                        ));
+                        (said_at, said) = (Instant::now(), progress.to_owned());
+                    }
                 }
                 Err(failure) if heard_at.elapsed() > SILENCE_MAX => return Err(failure),
                 Ok(_) | Err(_) => {
-                    let next =
-                        last["members"].as_array().and_then(|all| all.iter().cycle().nth(failures));
-                    node = Target::parse(
-                        next.and_then(|member| member["address"].as_str()).unwrap_or_default(),
-                    )?;
+                    // Another member may not know yet that the change has begun.
+                    least = least.map(|epoch| epoch + u64::from(is_first));
+                    node = members_of(&last)?.into_iter().cycle().nth(failures).unwrap_or(node);
                     failures += 1;
                 }
             }
+            is_first = false;
+            thread::sleep(ASK_EVERY);
         }
-        Ok(node)
     }
+}
+
+fn members_of(list: &Value) -> Result<Vec<Target>, Failure> {
+    let all = list["members"].as_array().into_iter().flatten();
+    all.map(|member| Target::parse(member["address"].as_str().unwrap_or_default())).collect()
 }
 
 fn list(node: &Target, access: &Access) -> Result<Value, Failure> {
