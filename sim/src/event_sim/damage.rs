@@ -157,6 +157,17 @@ impl Drive {
         Some(opened.ok()?.report.records)
     }
 
+    /// Undoes a flipped bit that no start can tell from a torn end of the log any more. A power failure has taken the
+    /// newer segment, which alone showed that its frame was synced.
+    pub(super) fn repair_unvouched_rot(&mut self) {
+        let (Some((name, bit)), Some(sound)) = (self.rotten.clone(), self.sound()) else { return };
+        let bytes = sound.bytes(&name).unwrap_or_default();
+        if newest_segment(&data(&sound)) == Some(&name) && bit / 8 >= vouched_for(bytes) {
+            self.medium.put(&name, bytes);
+            self.rotten = None;
+        }
+    }
+
     /// Undoes a misdirected write that no start can tell from a torn end of the log. Returns
     /// whether the next start must find the damage.
     pub(super) fn repair_misdirected(&mut self) -> bool {

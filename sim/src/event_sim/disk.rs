@@ -121,6 +121,7 @@ impl Drive {
     ) -> Result<Found, OpenError> {
         // An operator who repairs knows of the damage.
         let tells = *mode == Mode::Normal && self.repair_misdirected();
+        self.repair_unvouched_rot();
         let healthy = self.healthy(home, wall_ms);
         self.plan_trouble();
         let closed = std::mem::take(&mut self.closed) && !disaster && *mode == Mode::Normal;
