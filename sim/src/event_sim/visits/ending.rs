@@ -62,7 +62,9 @@ impl World<'_> {
             let is_read = |it: &Request| matches!(it.answer, Answer::Rest(_) | Answer::Wrong(_));
             let mut visit: Option<usize> = None;
             while !self.queues.requests[first..].iter().any(is_read) {
-                let Some((node, _)) = self.leader() else { return Ok(()) };
+                let Some((node, _)) = self.leader().filter(|_| self.is_led()) else {
+                    return Ok(());
+                };
                 if self.net.now_us > until_us {
                     let detail = format!("n{node} leads, but nobody can {ask}");
                     return Err(Failure::new(Kind::Liveness, "service", &detail));
@@ -82,7 +84,7 @@ impl World<'_> {
     }
 
     fn leader(&self) -> Option<(usize, &Node)> {
-        self.members().find(|(_, node)| node.raft().leads().is_some()).filter(|_| self.is_led())
+        self.members().find(|(_, node)| node.raft().leads().is_some())
     }
 
     /// The requests without a reply whose connection a node still has, even if their client has left.
