@@ -29,7 +29,8 @@ pub(super) struct Shapes<'a>(SmallVec<[(usize, Reader<'a>); 4]>);
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Entry<'a> {
     pub(super) id: Id,
-    len: usize,
+    /// How many fields it has.
+    pub(super) len: usize,
     /// None if they are between the values.
     names: Option<Reader<'a>>,
     values: Reader<'a>,

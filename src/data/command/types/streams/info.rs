@@ -5,11 +5,11 @@
 use super::{
     id::Id,
     layout::{Consumer, Group},
+    nodes::NODE_LEN_MAX,
     progress::Summary,
     stream::{ALL_IDS, Stream},
     words::{NO_KEY, name, no_group},
     work::{FOUND, Work},
-    writing::STEP_LEN_MAX,
 };
 use crate::{
     command::{
@@ -37,7 +37,7 @@ pub(super) fn stream<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
     work.take_on(tx)?;
     let stream = Stream::again(tx, key);
     let (summary, shapes, entries) = (stream.summary(), stream.shapes(), stream.all.range(entries));
-    let nodes = entries.len().div_ceil(STEP_LEN_MAX);
+    let nodes = entries.len().div_ceil(NODE_LEN_MAX);
     reply.map(if full.is_some() { 9 } else { 10 });
     put_count("length", entries.len(), reply);
     put_count("radix-tree-keys", nodes, reply);

@@ -21,6 +21,7 @@ mod entries;
 mod fields;
 mod id;
 mod layout;
+mod nodes;
 mod progress;
 mod stream;
 mod whole;

@@ -4,6 +4,7 @@ use super::{
     changes::Changes,
     id::Id,
     layout::{Facts, STREAM},
+    nodes::{NODE_LEN_MAX, in_whole_nodes},
     stream::Stream,
     words::NO_KEY,
 };
@@ -19,10 +20,9 @@ use crate::{
 };
 use base::proto::Args;
 
-/// With `~` Redis removes whole nodes, which by default have at most so many entries and bytes.
-pub(super) const STEP_LEN_MAX: usize = 100;
-const STEP_SIZE_MAX: usize = 4096;
-const DEFAULT_LIMIT: usize = 100 * STEP_LEN_MAX;
+const DEFAULT_LIMIT: usize = 100 * NODE_LEN_MAX;
+/// It takes time to find the end of a node. So XADD does not look for it each time, but after so many entries.
+const STRIDE: usize = 8;
 
 const TWO_RULES: &str =
     "ERR syntax error, MAXLEN and MINID options at the same time are not compatible";
@@ -242,9 +242,9 @@ impl Options {
         if !self.is_rough || allowed == len {
             return Some((entries.start, allowed));
         }
-        let size = stream.all.get(entries.start).map_or(1, <[u8]>::len);
-        let step = (STEP_SIZE_MAX / size.max(1)).clamp(1, STEP_LEN_MAX);
-        Some((entries.start, allowed - allowed % step))
+        let is_between = (STRIDE..NODE_LEN_MAX).contains(&allowed) && allowed % STRIDE > 0;
+        let waits = allowed == 0 || (added.is_some() && is_between);
+        Some((entries.start, if waits { 0 } else { in_whole_nodes(stream, allowed) }))
     }
 }
 

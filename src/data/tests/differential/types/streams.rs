@@ -1,4 +1,4 @@
-//! Streams against Redis, and what Redis 8 can't judge: times, waits, rough trimming, and the lag after deletions.
+//! Streams against Redis, and what Redis 8 can't judge: times, waits, and the lag after deletions.
 
 use std::cell::Cell;
 
@@ -11,7 +11,7 @@ use super::{Forms, check, of};
 use crate::{
     command::{Spec, spec::Run},
     host::{Ask, Host, LEADER, Words, store},
-    server::Reply,
+    server::{Reply, Server},
     tx::Tx,
     words,
 };
@@ -250,6 +250,33 @@ fn streams_are_trimmed_roughly_in_steps() {
     // Large entries go one by one, so that a capped stream stays small.
     (0..9).for_each(|_| drop(run(host, &format!("XADD a MAXLEN ~ 3 * f {}", "v".repeat(5000)))));
     assert_eq!(run(host, "XLEN a"), "3");
+}
+
+#[test]
+fn streams_are_trimmed_roughly_where_the_nodes_of_redis_end() {
+    let Some(mut redis) = Server::start_recent("nodes") else { return };
+    let (host, rng, mut ms) = (&mut Host::new(4, 1), &mut Rng::new(1), 0);
+    for round in 0..8000 {
+        let line = if rng.below(10) == 0 {
+            format!("XTRIM a MAXLEN ~ {}", rng.below(200))
+        } else {
+            let long = "v".repeat(rng.below(1 << (round / 1000 + 3)) as usize + 1);
+            let number = (rng.below(1 << 40) as i64 - (1 << 39)) >> rng.below(40);
+            let names = of("f|f|f|event|a 1 b", rng);
+            ms += rng.below(90);
+            format!("XADD a {ms}-* {names} {}", of(&format!("{long}|{number}"), rng))
+        };
+        let expected = flat(&redis.ask(&[words(&line)]).bytes);
+        assert_eq!(run(host, &line), expected, "{round}: {line}");
+    }
+}
+
+#[test]
+fn streams_that_are_capped_roughly_lose_a_node_soon_after_it_is_whole() {
+    let (host, value) = (&mut Host::new(4, 1), "v".repeat(200));
+    let lens = (1..=60).map(|ms| run(host, &format!("XADD a MAXLEN ~ 5 {ms} f {value};XLEN a")));
+    // A node takes 19 of these.
+    assert_eq!(Vec::from_iter(lens.skip(26).take(4)), ["27", "28", "10", "11"]);
 }
 
 #[test]

@@ -1,0 +1,92 @@
+//! Where Redis' nodes of a stream would end. Trimming with `~` removes whole nodes.
+//!
+//! There are no nodes here, so they are counted from the first entry. That is where one begins in Redis too, as long as
+//! nothing else has removed entries.
+
+use super::{entries::Entry, stream::Stream};
+use base::proto::integer;
+
+/// A node has at most so many entries, and takes no entry whose words would bring it to so many bytes.
+pub(super) const NODE_LEN_MAX: usize = 100;
+const NODE_SIZE_MAX: usize = 4096;
+/// Of the list itself, two counts of entries, and the end of the names.
+const EMPTY_SIZE: usize = 13;
+/// The entries before the last so many count as full nodes, unseen.
+const WEIGHED_MAX: usize = 100 * NODE_LEN_MAX;
+
+/// How many of the first `most` entries are in nodes that have no others.
+pub(super) fn in_whole_nodes(stream: Stream<'_>, most: usize) -> usize {
+    let (shapes, ranks) = (stream.shapes(), stream.entries());
+    let mut whole = most.saturating_sub(WEIGHED_MAX) / NODE_LEN_MAX * NODE_LEN_MAX;
+    let weighed = ranks.start + whole..ranks.end.min(ranks.start + most + 1);
+    let mut entries = stream.all.range(weighed).map(|element| shapes.entry(element));
+    let Some(mut node) = entries.next().map(Node::new) else { return whole };
+    for entry in entries {
+        if node.takes(entry.fields().map(|(name, value)| name.len() + value.len()).sum()) {
+            node.add(entry);
+        } else {
+            whole += std::mem::replace(&mut node, Node::new(entry)).len;
+        }
+    }
+    let is_whole = !node.takes(0) && whole + node.len <= most;
+    if is_whole { whole + node.len } else { whole }
+}
+
+struct Node<'a> {
+    first: Entry<'a>,
+    len: usize,
+    size: usize,
+}
+
+impl<'a> Node<'a> {
+    fn new(first: Entry<'a>) -> Self {
+        let names: usize = first.fields().map(|(name, _)| word_size(name)).sum();
+        let size = EMPTY_SIZE + number_size(first.len as i64) + names;
+        let mut node = Self { first, len: 0, size };
+        node.add(first);
+        node
+    }
+
+    const fn takes(&self, words_size: usize) -> bool {
+        self.len < NODE_LEN_MAX && self.size + words_size < NODE_SIZE_MAX
+    }
+
+    /// An entry has flags, its distance from the first, names unless they are those of the first, values, and a count
+    /// of all that.
+    fn add(&mut self, entry: Entry<'a>) {
+        let (first, len) = (self.first, entry.len as i64);
+        let is_alike = entry.len == first.len
+            && entry.fields().zip(first.fields()).all(|(own, other)| own.0 == other.0);
+        let distances = [(entry.id.ms, first.id.ms), (entry.id.seq, first.id.seq)]
+            .map(|(own, other)| number_size(own.wrapping_sub(other) as i64));
+        let values: usize = entry.fields().map(|(_, value)| word_size(value)).sum();
+        let rest = if is_alike {
+            number_size(len + 3)
+        } else {
+            let names: usize = entry.fields().map(|(name, _)| word_size(name)).sum();
+            number_size(len) + names + number_size(2 * len + 4)
+        };
+        self.size += number_size(0) + distances[0] + distances[1] + values + rest;
+        self.len += 1;
+    }
+}
+
+const fn number_size(number: i64) -> usize {
+    match number {
+        0..0x80 => 2,
+        -0x1000..0x1000 => 3,
+        -0x8000..0x8000 => 4,
+        -0x80_0000..0x80_0000 => 5,
+        -0x8000_0000..0x8000_0000 => 6,
+        _ => 10,
+    }
+}
+
+/// It is exact for a word that leaves room in its node.
+fn word_size(word: &[u8]) -> usize {
+    match word.len() {
+        len @ 0..64 => integer(word).map_or(len + 2, number_size),
+        len @ 64..126 => len + 3,
+        len => len + 4,
+    }
+}
