@@ -33,6 +33,24 @@ fn a_client_of_any_node_is_told_once_that_a_key_which_it_has_read_has_changed() 
 }
 
 #[test]
+fn a_change_is_told_only_to_those_who_may_have_read_the_key_before_it() {
+    for (writer, node) in [(0, 1), (2, 1), (1, 0)] {
+        let mut three = Three::new();
+        let (early, late) = (tracker(&mut three, node, ""), tracker(&mut three, node, ""));
+        let writer = three.wait(writer, "");
+        assert_eq!(three.say(early, "GET k"), "_");
+        three.cluster.send(writer, b"SET k 1\r\n");
+        // No time passes, so only the reads tell a follower of the commit.
+        three.cluster.settle();
+        [early, late].into_iter().for_each(|client| three.cluster.send(client, b"GET k\r\n"));
+        assert_eq!(three.heard(late, 100), "1");
+        assert!(three.heard(early, 0).contains("invalidate k"));
+        three.ask(2, "SET k 2");
+        assert_eq!(three.heard(late, 0), "invalidate k");
+    }
+}
+
+#[test]
 fn noloop_spares_a_client_its_own_changes_and_no_others() {
     for node in 0..2 {
         let mut three = Three::new();

@@ -203,7 +203,7 @@ impl Host for Executor<'_> {
     }
 
     fn track(&mut self, key: &[u8]) {
-        self.listeners.trackers.track(self.link, key);
+        self.listeners.trackers.track(self.link, key, Some(self.strong.moment(self.link)));
     }
 
     fn stop_pushes(&mut self) {

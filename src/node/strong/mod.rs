@@ -64,6 +64,6 @@ pub use message::name_of_message;
 pub(crate) use news::Item;
 pub use replay::{ChangeCounts, Replay};
 pub use saved::{BackupReader, BackupWriter, Keys, MalformedPart, Piece};
-pub(crate) use session::{Batch, Ending, Outcome};
+pub(crate) use session::{Batch, Ending, Moment, Outcome};
 pub(crate) use subscriptions::Subscriptions;
 pub(crate) use talk::Heard;

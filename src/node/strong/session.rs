@@ -151,6 +151,10 @@ pub(crate) enum Outcome {
     Failed { end: usize, is_in_doubt: bool },
 }
 
+/// A moment of a session: so many of its attempts have been delivered.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Moment(u64);
+
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Session {
     pub(super) batches: VecDeque<Batch>,
@@ -184,6 +188,9 @@ pub(super) struct Session {
     pub(super) progress_at: Instant,
     /// Bytes of its requests.
     pub(super) size: usize,
+    pub(super) moment: Moment,
+    /// When it last read the tables of a follower, and their version then.
+    pub(super) last_read: Option<(Moment, Version)>,
     spare: Option<Batch>,
 }
 
@@ -320,6 +327,18 @@ impl Session {
         (self.attempt, self.is_hidden) = (Attempt::Waiting, false);
     }
 
+    /// Whether all its replies since that moment, and those to come, certainly show a change that is committed here.
+    pub(super) fn shows(&self, since: Moment, change: Version) -> bool {
+        let has_no_reply =
+            matches!(self.attempt, Attempt::Waiting | Attempt::Asked(_)) && self.replies.is_empty();
+        let has_read = self.last_read.is_some_and(|(at, saw)| at == since && change <= saw);
+        match self.moment.0.checked_sub(since.0) {
+            Some(0) => has_no_reply && !self.batches.is_empty(),
+            Some(1) => has_no_reply && has_read,
+            _ => false,
+        }
+    }
+
     /// Whether its requests count among those in progress. It may be long before others go on.
     pub(super) const fn counts(&self) -> bool {
         !self.is_blocked && !self.is_parked
@@ -353,6 +372,7 @@ impl Session {
     /// The requests of the first batch before `end` are answered. Returns the bytes that it has freed.
     pub(super) fn on_delivered(&mut self, end: usize) -> usize {
         self.restart();
+        self.moment.0 += 1;
         (self.has_waited, self.is_confirmed, self.is_unblocked, self.patience) =
             (false, false, false, None);
         let batch = self.batches.front_mut().expect("it was under way");

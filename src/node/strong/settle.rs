@@ -127,6 +127,8 @@ impl Engine {
                 Attempt::Asked(_) => {
                     reached(Hook::FollowerRead);
                     spent.add(read(turn, session, (Mode::Follower, None), lua, limits), 0);
+                    session.last_read = Some((session.moment, turn.tables.version()))
+                        .filter(|_| matches!(session.attempt, Attempt::Over(_)));
                 }
                 Attempt::Confirming(wait) if raft.leads() != Some(wait.term) => session.restart(),
                 Attempt::Confirming(wait) => {

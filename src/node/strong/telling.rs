@@ -3,14 +3,29 @@
 use super::{
     engine::{Engine, Turn},
     news::News,
+    session::Moment,
 };
-use base::{members::Votes, record::NodeId};
+use crate::LinkId;
+use base::{
+    members::Votes,
+    record::{NodeId, Version},
+};
 use data::{messages::Message, store::strong::Change};
 
 impl Engine {
     /// The entries that were committed since the last call, and whom [`News::items`] is to look for in them.
     pub(crate) fn take_news(&mut self) -> (News, (NodeId, u64)) {
         (self.news.take(self.applied.committed_version()), (self.me, self.incarnation))
+    }
+
+    /// The present moment of a client's session.
+    pub(crate) fn moment(&self, link: LinkId) -> Moment {
+        self.sessions.get(link).map_or_else(Moment::default, |session| session.moment)
+    }
+
+    /// See [`super::session::Session::shows`].
+    pub(crate) fn shows(&self, link: LinkId, since: Moment, change: Version) -> bool {
+        self.sessions.get(link).is_some_and(|session| session.shows(since, change))
     }
 
     /// Whether committed entries will come here, as far as this node can tell.

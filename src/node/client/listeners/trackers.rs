@@ -3,6 +3,9 @@
 //! A client is told once that a key has changed, and then not before it has read the key again. While it has open
 //! requests, one of them may yet bring the old value, or read the key anew. So it is told behind their replies, and the
 //! key stays tracked.
+//!
+//! A follower may learn of a commit only because a read asks for it. The reply then has the new value, so a client that
+//! had not read the key before is not told.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,12 +16,12 @@ use crate::{
     LinkId,
     client::{connections::Connections, state::Caller},
     conn::{Connection, NO_TRACKING_HERE, Tracking},
-    strong::Engine,
+    strong::{Engine, Moment},
 };
 use base::{
     probe::{Flaw, flawed},
     proto::{Style, reply::ReplyWriter},
-    record::Db,
+    record::{Db, Version},
 };
 use data::{
     command::{Track, TrackingMode},
@@ -27,7 +30,7 @@ use data::{
 
 /// Bytes of tracked keys, with so many more for each client of each. Beyond that some are invalidated.
 const SIZE_MAX: usize = 256 * 1024 * 1024;
-const ITEM_COST: usize = 48;
+const ITEM_COST: usize = 64;
 /// Each change is compared with each prefix.
 const PREFIXES_MAX: usize = 4096;
 const NO_TARGET: &str = "ERR The client ID you want redirect to does not exist";
@@ -63,7 +66,14 @@ struct Tracker {
     no_loop: bool,
 }
 
-type Reader = (LinkId, u64);
+#[derive(Clone, Copy, Debug, Hash)]
+struct Reader {
+    link: LinkId,
+    /// That of its [`Tracker`].
+    number: u64,
+    /// It has no value of the key from before this moment, if that is known.
+    since: Option<Moment>,
+}
 
 impl From<Track<'_>> for Tracking {
     fn from(track: Track<'_>) -> Self {
@@ -115,11 +125,13 @@ impl Trackers {
         });
     }
 
-    /// A client is about to read a key.
-    pub(crate) fn track(&mut self, link: LinkId, key: &[u8]) {
+    /// A client reads a key, not before that moment if there is one.
+    pub(crate) fn track(&mut self, link: LinkId, key: &[u8], since: Option<Moment>) {
         let Some(tracker) = self.clients.get(&link) else { return };
-        let (reader, readers) = ((link, tracker.number), self.keys.entry(key.into()).or_default());
-        match readers.binary_search_by_key(&link, |(link, _)| *link) {
+        let reader = Reader { link, number: tracker.number, since };
+        let readers = self.keys.entry(key.into()).or_default();
+        match readers.binary_search_by_key(&link, |reader| reader.link) {
+            Ok(at) if readers[at].number == reader.number && since.is_some() => {}
             Ok(at) => readers[at] = reader,
             Err(at) => {
                 readers.insert(at, reader);
@@ -189,7 +201,7 @@ impl Trackers {
             !matches!(change, Change::Delete { .. })
                 && self.clients.get(link).is_some_and(|of| of.no_loop)
         });
-        self.invalidate(key, (spared, true), strong, table);
+        self.invalidate(key, (spared, change.version()), strong, table);
         for (prefix, links) in self.prefixes.iter().filter(|(prefix, _)| key.starts_with(prefix)) {
             for link in links.iter().filter(|link| Some(**link) != spared) {
                 let user = table.get(*link).and_then(|client| client.connection.login().limited());
@@ -221,27 +233,29 @@ impl Trackers {
         while (self.size > SIZE_MAX || (1..self.keys.len()).contains(&keys_max))
             && let Some(key) = self.keys.keys().next().cloned()
         {
-            self.invalidate(&key, (None, false), strong, table);
+            self.invalidate(&key, (None, None), strong, table);
         }
     }
 
-    /// With `may_stay` the key stays tracked for those who have open requests.
+    /// After a `change` the key stays tracked for those who have open requests, or are not told.
     fn invalidate(
         &mut self,
         key: &[u8],
-        (spared, may_stay): (Option<LinkId>, bool),
+        (spared, change): (Option<LinkId>, Option<Version>),
         strong: &Engine,
         table: &mut Connections,
     ) {
         let Some((key, mut readers)) = self.keys.remove_entry(key) else { return };
         let before = readers.len();
-        readers.retain(|(link, number)| {
+        readers.retain(|Reader { link, number, since }| {
             let tracks = self.clients.get(link).is_some_and(|of| of.number == *number);
-            if tracks && Some(*link) != spared {
+            let knows = Some(*link) == spared
+                || since.zip(change).is_some_and(|(since, at)| strong.shows(*link, since, at));
+            if tracks && !knows {
                 self.tell(*link, Some(&[&key]), strong, table);
             }
             let is_open = table.get(*link).is_some_and(|to| to.connection.has_open());
-            tracks && may_stay && (is_open || Some(*link) == spared)
+            tracks && change.is_some() && (is_open || knows)
         });
         let gone = before - readers.len();
         (self.items, self.size) = (self.items - gone, self.size - gone * (key.len() + ITEM_COST));
