@@ -44,6 +44,8 @@ thread_local! {
 
 pub(super) struct Compiled {
     text: Box<[u8]>,
+    /// Its place in the cache.
+    key: u64,
     function: RegistryKey,
     is_wary: bool,
     pub(super) hash: Hash,
@@ -51,7 +53,7 @@ pub(super) struct Compiled {
 }
 
 pub(super) struct Interpreter {
-    /// By text, for two texts can have the same SHA-1.
+    /// Their texts are compared, for two can have the same SHA-1.
     compiled: HashTable<Rc<Compiled>>,
     texts_size: usize,
     /// Bytes after the last collection.
@@ -109,10 +111,11 @@ impl Interpreter {
         })
     }
 
-    /// This costs time but no steps, which must not depend on what is cached.
-    pub(super) fn compile(&mut self, text: &[u8]) -> Result<Rc<Compiled>, String> {
+    /// This costs time but no steps, which must not depend on what is cached. A known hash is hashed instead
+    /// of the text, which for a job queue's scripts takes nearly a tenth of their time.
+    pub(super) fn compile(&mut self, text: &[u8], known: Option<&Hash>) -> Result<Rc<Compiled>, String> {
         source::check_size(text).map_err(|error| format!("ERR {error}"))?;
-        let key = xxh3_64(text);
+        let key = xxh3_64(known.map_or(text, |hash| hash));
         if let Some(compiled) = self.compiled.find(key, |compiled| *compiled.text == *text) {
             return Ok(Rc::clone(compiled));
         }
@@ -123,8 +126,8 @@ impl Interpreter {
         let function = self.lua.create_registry_value(function);
         let function = function.map_err(|error| format!("ERR {error}"))?;
         let (hash, is_wary) = (script::hash(text), budget::may_hide_long_strings(text));
-        let compiled = Rc::new(Compiled { text: text.into(), function, is_wary, hash, flags });
-        self.compiled.insert_unique(key, Rc::clone(&compiled), |compiled| xxh3_64(&compiled.text));
+        let compiled = Rc::new(Compiled { text: text.into(), key, function, is_wary, hash, flags });
+        self.compiled.insert_unique(key, Rc::clone(&compiled), |compiled| compiled.key);
         self.texts_size += text.len();
         Ok(compiled)
     }

@@ -79,7 +79,7 @@ impl Engine {
     /// # Errors
     /// If it is not Lua, or too large.
     pub fn compile(&mut self, text: &[u8]) -> Result<script::Hash, String> {
-        interpreter::with(&mut self.budget, |lua| Ok(lua.compile(text)?.hash))
+        interpreter::with(&mut self.budget, |lua| Ok(lua.compile(text, None)?.hash))
     }
 
     /// The scripts that follow get the large budget of long work, or the usual one again.
@@ -109,7 +109,7 @@ impl Engine {
         commands: &mut dyn Commands,
     ) -> Result<Answer<'static>, Answer<'static>> {
         let result = interpreter::with(&mut self.budget, |lua| {
-            let compiled = lua.compile(call.text)?;
+            let compiled = lua.compile(call.text, call.hash.as_ref())?;
             let call = compiled.flags.applied_to(*call)?;
             lua.run(&compiled, &call, &mut Session::new(&call, commands, user, &mut self.denials))
         });

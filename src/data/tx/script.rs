@@ -33,9 +33,12 @@ pub(super) fn run(
             return false;
         }
     };
-    let text = match eval.script {
-        Script::Hash(digits) => script::hash_of_hex(digits).and_then(|hash| requests.script(&hash)),
-        Script::Text(text) => Some(text),
+    let (hash, text) = match eval.script {
+        Script::Hash(digits) => {
+            let hash = script::hash_of_hex(digits);
+            (hash, hash.and_then(|hash| requests.script(&hash)))
+        }
+        Script::Text(text) => (None, Some(text)),
     };
     let Some(text) = text else {
         reply.error(script::NO_SCRIPT);
@@ -43,7 +46,7 @@ pub(super) fn run(
     };
     let (context, (keys, arguments)) = (&requests.context, eval.operands());
     let (style, read_only, shortage) = (context.style, eval.read_only, context.shortage.as_deref());
-    let call = Call { text, keys, arguments, style, read_only, shortage };
+    let call = Call { text, hash, keys, arguments, style, read_only, shortage };
     let (before, db) = (tx.savepoint(), tx.db);
     let mut caller = Caller { tx, changes, own_changes: before.changes, out: OutBuf::new() };
     let result = lua.run(&call, context.user.as_deref(), &mut caller);
