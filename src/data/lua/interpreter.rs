@@ -113,7 +113,11 @@ impl Interpreter {
 
     /// This costs time but no steps, which must not depend on what is cached. A known hash is hashed instead
     /// of the text, which for a job queue's scripts takes nearly a tenth of their time.
-    pub(super) fn compile(&mut self, text: &[u8], known: Option<&Hash>) -> Result<Rc<Compiled>, String> {
+    pub(super) fn compile(
+        &mut self,
+        text: &[u8],
+        known: Option<&Hash>,
+    ) -> Result<Rc<Compiled>, String> {
         source::check_size(text).map_err(|error| format!("ERR {error}"))?;
         let key = xxh3_64(known.map_or(text, |hash| hash));
         if let Some(compiled) = self.compiled.find(key, |compiled| *compiled.text == *text) {
