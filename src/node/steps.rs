@@ -59,7 +59,7 @@ impl Node {
             self.read_changed_users(now);
         }
         self.run_admission(now);
-        self.admin.watch_leader(now.mono, &self.strong);
+        self.admin.watch_leader(now.mono, &self.strong, &self.peers);
         self.admin.watch_copy(
             self.voting.formation.is_lost(),
             self.voting.recovery.votes(),

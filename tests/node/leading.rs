@@ -75,3 +75,22 @@ fn empty_tables_are_a_copy_although_no_leader_has_founded_the_log() {
     cluster.advance(Millis(5000));
     assert_eq!(cluster.take_received(client), b"0\n");
 }
+
+#[test]
+fn the_election_after_a_majority_has_returned_is_no_outage() {
+    let (mut cluster, leader) = three();
+    let (stays, returns) = ((leader + 1) % 3, (leader + 2) % 3);
+    let client = cluster.connect(stays);
+    [leader, returns].into_iter().for_each(|node| cluster.crash(node));
+    cluster.advance(Millis(5000));
+    cluster.restart(returns);
+    let mut electing = 0;
+    for step in 0..200 {
+        cluster.stall_disk(returns, step < 100);
+        cluster.advance(Millis(10));
+        let status = String::from_utf8(cluster.ask(client, b"STATUS\n")).expect("text");
+        assert!(!status.contains("refuse requests here"), "{status}");
+        electing += usize::from(status.contains("reached: 2") && status.contains("none known"));
+    }
+    assert!(electing > 0 && cluster.leader().is_some());
+}

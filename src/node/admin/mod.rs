@@ -52,10 +52,12 @@ impl Admin {
         }
     }
 
-    /// Notes whether this node has a leader that could take its requests.
-    pub(crate) fn watch_leader(&mut self, now: Instant, strong: &Engine) {
+    /// Notes whether this node has a leader that could take its requests. Time without a majority does not count, for no
+    /// election can succeed in it.
+    pub(crate) fn watch_leader(&mut self, now: Instant, strong: &Engine, peers: &Peers) {
         let since = &mut self.stats.leaderless_since;
-        *since = (!strong.is_serving()).then(|| since.unwrap_or(now));
+        *since =
+            (!strong.is_serving()).then(|| since.filter(|_| peers.have_quorum()).unwrap_or(now));
     }
 
     /// Notes whether this node has got what was written while it was away. From then on the streams of the peers

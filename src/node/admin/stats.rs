@@ -26,7 +26,7 @@ pub(crate) struct Stats {
     pub(crate) load: Load,
     /// In the order of the peers.
     pub(super) lags: Vec<Lag>,
-    /// Since when this node has no leader that could take its requests.
+    /// Since when this node has a majority, but no leader that could take its requests.
     pub(super) leaderless_since: Option<Instant>,
     pub(crate) problem_log: ProblemLog,
 }
