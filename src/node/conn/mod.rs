@@ -31,6 +31,7 @@ pub use notes::Note;
 use own::ReplyMode;
 pub(crate) use pushes::NO_TRACKING_HERE;
 use replies::Replies;
+use request::Parsed;
 use view::Last;
 
 use base::{
@@ -445,7 +446,8 @@ impl Connection {
             }
             Step::Complete { args, consumed, style } => {
                 let (called, command) = Command::called(args);
-                if !self.request((called, args), None, &command, self.spoken(style), limits, host) {
+                let (command, style) = (&command, self.spoken(style));
+                if !self.request(&Parsed { called, args, command, hashed: None, style }, limits, host) {
                     return None;
                 }
                 self.last.1 = consumed;

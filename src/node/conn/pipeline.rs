@@ -3,7 +3,7 @@
 
 use smallvec::SmallVec;
 
-use super::{Connection, Host};
+use super::{Connection, Host, request::Parsed};
 use base::{
     limits::Limits,
     proto::{Args, Dialect, Progress, Style, Workspace, resp},
@@ -50,8 +50,8 @@ impl Connection {
                 self.answer_direct((called, args), hashed, op, &mut run, host);
             } else {
                 self.end_run(&mut run, host);
-                let style = self.spoken(Style::Resp);
-                if !self.request((called, args), hashed, &command, style, limits, host) {
+                let (command, style) = (&command, self.spoken(Style::Resp));
+                if !self.request(&Parsed { called, args, command, hashed, style }, limits, host) {
                     break;
                 }
                 is_direct = self.is_direct();

@@ -5,16 +5,14 @@
 use super::{
     Connection, Done, Host,
     listening::{Pushes, Tracking},
+    request::Parsed,
 };
 use base::{
     limits::Limits,
     proto::{Args, Style, reply::ReplyWriter},
     record::Db,
 };
-use data::{
-    command::{Command, CommandError, Selected, Spec, Subscribe, TrackingMode},
-    store::Key,
-};
+use data::command::{CommandError, Selected, Spec, Subscribe, TrackingMode};
 
 pub(crate) const NO_TRACKING_HERE: &str = "ERR CLIENT TRACKING needs a strong database: no node sees all changes of \
     databases 1 and 2 in time; use 0 or 3 to 15, or start all nodes with --strong-databases all";
@@ -87,13 +85,12 @@ impl Connection {
     #[cold]
     pub(super) fn request_with_pushes(
         &mut self,
-        (called, args): (&'static Spec, Args<'_>),
-        hashed: Option<&Key<'_>>,
-        command: &Result<Command<'_>, CommandError<'_>>,
-        style: Style,
+        called: &'static Spec,
+        request: &Parsed<'_>,
         limits: &Limits,
         host: &mut impl Host,
     ) -> bool {
+        let Parsed { args, command, style, .. } = *request;
         let has_open = self.has_open();
         self.change_pushes(|pushes| pushes.is_subscribing &= has_open);
         if self.is_subscribing() && !called.name.ends_with("subscribe") && called.name != "ping" {
@@ -113,7 +110,7 @@ impl Connection {
             return true;
         }
         self.track((called, args), host);
-        let is_taken = self.route((Some(called), args), hashed, command, style, limits, host);
+        let is_taken = self.route(request, limits, host);
         if is_taken && !self.multi.is_open() && !called.name.starts_with("client") {
             let tracking = self.pushes.as_mut().and_then(|pushes| pushes.tracking.as_mut());
             tracking.into_iter().for_each(|tracking| tracking.is_chosen = false);

@@ -11,35 +11,30 @@ use data::{
     store::Key,
 };
 
+/// A request as the parser has left it.
+#[derive(Clone, Copy)]
+pub(super) struct Parsed<'a> {
+    /// None if it names no command, or has too few or too many words for it.
+    pub(super) called: Option<&'static Spec>,
+    pub(super) args: Args<'a>,
+    pub(super) command: &'a Result<Command<'a>, CommandError<'a>>,
+    /// What [`Host::prefetch`] made of its likely key.
+    pub(super) hashed: Option<&'a Key<'a>>,
+    pub(super) style: Style,
+}
+
 impl Connection {
     /// Takes one request. Returns false if it must wait.
     #[inline]
-    pub(super) fn request(
-        &mut self,
-        (called, args): (Option<&'static Spec>, Args<'_>),
-        hashed: Option<&Key<'_>>,
-        command: &Result<Command<'_>, CommandError<'_>>,
-        style: Style,
-        limits: &Limits,
-        host: &mut impl Host,
-    ) -> bool {
-        match called.filter(|_| self.has_pushes()) {
-            Some(called) => {
-                self.request_with_pushes((called, args), hashed, command, style, limits, host)
-            }
-            None => self.route((called, args), hashed, command, style, limits, host),
+    pub(super) fn request(&mut self, request: &Parsed<'_>, limits: &Limits, host: &mut impl Host) -> bool {
+        match request.called.filter(|_| self.has_pushes()) {
+            Some(called) => self.request_with_pushes(called, request, limits, host),
+            None => self.route(request, limits, host),
         }
     }
 
-    pub(super) fn route(
-        &mut self,
-        (called, args): (Option<&'static Spec>, Args<'_>),
-        hashed: Option<&Key<'_>>,
-        command: &Result<Command<'_>, CommandError<'_>>,
-        style: Style,
-        limits: &Limits,
-        host: &mut impl Host,
-    ) -> bool {
+    pub(super) fn route(&mut self, request: &Parsed<'_>, limits: &Limits, host: &mut impl Host) -> bool {
+        let Parsed { called, args, command, style, .. } = *request;
         if let Some(called) = called
             && let Some(is_taken) = self.take_strong((called, args), style, limits, host)
         {
@@ -53,7 +48,7 @@ impl Connection {
         if !never_waits && command.as_ref().is_ok_and(|command| self.pause_before(command, host)) {
             return false;
         }
-        self.answer((called, args), hashed, command, style, host);
+        self.answer(request, host);
         true
     }
 
@@ -67,14 +62,8 @@ impl Connection {
         });
     }
 
-    fn answer(
-        &mut self,
-        (called, args): (Option<&'static Spec>, Args<'_>),
-        hashed: Option<&Key<'_>>,
-        command: &Result<Command<'_>, CommandError<'_>>,
-        style: Style,
-        host: &mut impl Host,
-    ) {
+    fn answer(&mut self, request: &Parsed<'_>, host: &mut impl Host) {
+        let Parsed { called, args, command, hashed, style } = *request;
         self.begin_reply();
         if let Some(called) = called {
             if !self.may(called, args, style, host) {

@@ -8,6 +8,7 @@ use super::{
     After, Connection, Host, Submission, Ticket,
     multi::{NotQueued, Transaction},
     own::{ABORTED, ReplyMode},
+    request::Parsed,
 };
 use base::{
     buffer::Shared,
@@ -124,8 +125,8 @@ impl Connection {
                 return taken;
             };
             let (called, command) = Command::called(args);
-            if !self.request((called, args), None, &command, self.spoken(Style::Resp), limits, host)
-            {
+            let (command, style) = (&command, self.spoken(Style::Resp));
+            if !self.request(&Parsed { called, args, command, hashed: None, style }, limits, host) {
                 return taken;
             }
             (self.last.1, taken) = (size, taken + size);
