@@ -243,6 +243,15 @@ impl Node {
         let heard = self.with_strong(now, |strong, turn| strong.on_frame(turn, from, part));
         match heard.map_err(Hangup::Strong)? {
             Heard::Busy(span) => self.be_patient(now.mono + span, Votes::from_iter([from.0])),
+            Heard::Limit(limit, policy) => {
+                if self.capacity.lowest.on_heard(
+                    now.mono,
+                    (limit, policy),
+                    &self.admin.observer.settings,
+                ) {
+                    self.capacity.eviction.due_at = Some(now.mono);
+                }
+            }
             Heard::Nothing => {}
             Heard::Used(keys) => self.capacity.usage.on_told(&self.replica.store, &keys),
         }

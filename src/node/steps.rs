@@ -18,7 +18,10 @@ use base::{
     record::Db,
     time::{Earliest, Instant, Now},
 };
-use data::command::op::{self, Op};
+use data::command::{
+    op::{self, Op},
+    parameters::Settings,
+};
 use raft::Mark;
 
 /// Slots of the old table that one turn drops.
@@ -78,6 +81,7 @@ impl Node {
             excerpt.discard(&mut self.replica.store.strong);
         }
         self.send_frames(now);
+        self.strong.lua.take_calls().for_each(|called| self.admin.observer.count(called, None));
         for denial in self.strong.lua.end_turn() {
             // The client may be one of another node.
             self.admin.observer.deny(now, denial, String::new());
@@ -215,13 +219,21 @@ impl Node {
 
     /// Evicts keys until the data are within the limit, or this turn has done its share.
     pub(crate) fn evict(&mut self, now: Now) {
-        if !self.capacity.eviction.begin(now, &self.replica.store, &self.admin.observer.settings) {
+        let (store, own) = (&self.replica.store, &self.admin.observer.settings);
+        if self.peers.all_are_newest
+            && let Some(limit) = self.capacity.lowest.poll_untold(now.mono, store, own)
+        {
+            self.strong.tell_limit(limit, own.policy);
+        }
+        let settings = &self.capacity.lowest.applied_to(now.mono, own);
+        if !self.capacity.eviction.begin(now, store, settings) {
             return;
         }
-        while let Some((Candidate { db, strong_db, key, .. }, size)) = self.next_victim(now) {
+        while let Some((Candidate { db, strong_db, key, .. }, size)) =
+            self.next_victim(now, settings)
+        {
             if db == Db::QUORUM {
-                let origin =
-                    self.capacity.eviction.expect_answer(size, &self.admin.observer.settings);
+                let origin = self.capacity.eviction.expect_answer(size, settings);
                 self.execute_here(now, origin, db, &Op::new(&key, op::Action::Delete));
             } else {
                 self.capacity.eviction.evicted += u64::from(match db {
@@ -233,10 +245,10 @@ impl Node {
         self.strong.propose(&self.replica.store.strong);
     }
 
-    fn next_victim(&mut self, now: Now) -> Option<(Candidate, u32)> {
+    fn next_victim(&mut self, now: Now, settings: &Settings) -> Option<(Candidate, u32)> {
         let cache = Cache {
             store: &self.replica.store,
-            settings: &self.admin.observer.settings,
+            settings,
             usage: &self.capacity.usage,
             peers: &self.peers,
             quorum: self.members.quorum(),

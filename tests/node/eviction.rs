@@ -3,6 +3,8 @@
 use base::{limits::Limits, record::Db, rng::Rng, time::Millis};
 use harness::cluster::{Cluster, Setup};
 
+use crate::three::Three;
+
 /// Room for about a thousand keys.
 const LIMIT: u64 = 160_000;
 
@@ -177,4 +179,29 @@ fn a_cache_stays_full_and_its_tombstones_few_while_a_node_is_down() {
         assert_eq!(cache.left("old"), 0, "{db:?}: evicted keys are back");
         assert!(cache.left("new") > 850, "{db:?}: {}", cache.left("new"));
     }
+}
+
+#[test]
+fn a_limit_that_the_policy_cannot_reach_is_refused_and_writes_go_on() {
+    let mut three = Three::new();
+    assert_eq!(three.ask(1, "CONFIG SET maxmemory-policy allkeys-lru\r\nSET lock mine"), "+OK +OK");
+    assert!(three.ask(1, "CONFIG SET maxmemory 1").contains("the policy can't reach this limit"));
+    assert_eq!(three.ask(1, "SET other 1\r\nCONFIG GET maxmemory"), "+OK maxmemory 0");
+    assert_eq!(three.ask(1, "CONFIG SET maxmemory 1 maxmemory-policy noeviction"), "+OK");
+    assert!(three.ask(1, "FLUSHALL\r\nSET first 1").starts_with("+OK -OOM"));
+}
+
+#[test]
+fn the_leader_evicts_for_a_follower_with_a_lower_limit_as_long_as_both_allow_it() {
+    let mut three = Three::new();
+    let limit =
+        "SET k v\r\nCONFIG SET maxmemory-databases 0 maxmemory-policy allkeys-lru maxmemory 1";
+    assert_eq!(three.ask(1, limit), "+OK +OK");
+    three.cluster.advance(Millis(500));
+    assert_eq!(three.ask(0, "EXISTS k\r\nCONFIG SET maxmemory-databases 0"), ":1 +OK");
+    three.cluster.advance(Millis(150));
+    assert_eq!(three.ask(0, "EXISTS k"), ":0");
+    assert_eq!(three.ask(1, "CONFIG SET maxmemory 0\r\nSET k v"), "+OK +OK");
+    three.cluster.advance(Millis(500));
+    assert_eq!(three.ask(0, "EXISTS k"), ":1");
 }

@@ -10,6 +10,8 @@ use harness::{
 };
 use proptest::prelude::proptest;
 
+use crate::three::Three;
+
 /// Long work has twenty times the steps, and ten times the time.
 const SMALL: Limits =
     Limits { script_steps_max: 15_000, script_memory_max: 2 << 20, ..Limits::DEFAULT };
@@ -239,5 +241,21 @@ fn the_clock_is_read_more_often_once_a_script_may_have_a_long_string() {
         &format!("'{}'", "a".repeat(10_000)),
     ] {
         assert!(readings(long) >= 400, "{long:.80}");
+    }
+}
+
+#[test]
+fn the_commands_of_a_script_count_once_and_its_errors_at_the_node_of_its_client() {
+    let mut three = Three::new();
+    let script = "redis.call('time') redis.call('set', 'k', 'v') redis.pcall('incr', 'k') redis.call('llen', 'k')";
+    assert!(three.ask(1, &format!("EVAL \"{script}\" 0")).starts_with("-WRONGTYPE"));
+    assert!(three.ask(1, "EVAL_RO \"return redis.pcall('del', 'k')\" 0").starts_with("-ERR Write"));
+    let [leader, follower] = [0, 1].map(|node| three.ask(node, "INFO commandstats errorstats"));
+    for counted in ["cmdstat_time:calls=1,", "cmdstat_set:calls=1,"] {
+        assert!(leader.contains(counted) && !follower.contains(counted), "{leader} {follower}");
+    }
+    let refused = "cmdstat_del:calls=0,usec=0,usec_per_call=0.00,rejected_calls=1";
+    for counted in ["cmdstat_incr:calls=1,", refused, "_ERR:count=2", "_WRONGTYPE:count=1"] {
+        assert!(follower.contains(counted) && !leader.contains(counted), "{leader} {follower}");
     }
 }

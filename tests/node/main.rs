@@ -13,6 +13,7 @@ mod long_work;
 mod lua;
 mod messages;
 mod pipelines;
+mod queued;
 mod quorum;
 mod scripts;
 mod seeds;

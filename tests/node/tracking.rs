@@ -51,6 +51,31 @@ fn a_change_is_told_only_to_those_who_may_have_read_the_key_before_it() {
 }
 
 #[test]
+fn a_script_tracks_the_keys_that_it_reads_and_no_others() {
+    for (node, eval) in [(0, "EVAL"), (1, "EVAL"), (1, "EVAL_RO")] {
+        let mut three = Three::new();
+        let (client, other) = (tracker(&mut three, node, ""), tracker(&mut three, 2, ""));
+        let long = "x".repeat(100);
+        let script = format!("{eval} \"redis.call('get', 'read') return '{long}'\" 1 declared");
+        assert_eq!(three.say(client, &script), long);
+        three.ask(2, "MSET declared 1 read 1");
+        assert_eq!([client, other].map(|client| three.heard(client, 0)), ["invalidate read", ""]);
+    }
+}
+
+#[test]
+fn a_flush_is_told_once_whatever_it_deletes() {
+    let mut three = Three::new();
+    let client = tracker(&mut three, 1, "");
+    assert_eq!(three.say(client, "MSET a 1 b 2"), "+OK");
+    assert_eq!(three.say(client, "MGET a b"), "1 2");
+    for flush in ["FLUSHDB", "FLUSHALL"] {
+        assert_eq!(three.ask(2, flush), "+OK");
+        assert_eq!(three.heard(client, 0), "invalidate _");
+    }
+}
+
+#[test]
 fn noloop_spares_a_client_its_own_changes_and_no_others() {
     for node in 0..2 {
         let mut three = Three::new();
@@ -104,7 +129,11 @@ fn keeps_nothing_stale(seed: u64) -> bool {
         let writer = three.cluster.connect(node);
         three.cluster.send(writer, format!("INCR k{}\r\n", rng.below(6)).as_bytes());
         let reader = rng.below(6) as usize;
-        three.cluster.send(clients[reader], format!("GET k{reader}\r\n").as_bytes());
+        let read = match seed % 2 {
+            0 => format!("GET k{reader}\r\n"),
+            _ => format!("EVAL_RO \"return redis.call('get', 'k{reader}')\" 0\r\n"),
+        };
+        three.cluster.send(clients[reader], read.as_bytes());
         (0..rng.below(30)).for_each(|_| _ = three.cluster.nudge(rng.below(64) as usize));
         match rng.below(12) {
             0 => three.isolate(other),
@@ -126,5 +155,5 @@ fn keeps_nothing_stale(seed: u64) -> bool {
 
 #[test]
 fn under_faults_no_client_keeps_a_stale_value_unwarned() {
-    holds_but_not_with(Flaw::SilentGap, || (0..30).all(keeps_nothing_stale));
+    holds_but_not_with(Flaw::SilentGap, || (0..60).all(keeps_nothing_stale));
 }

@@ -89,8 +89,14 @@ pub fn eval(engine: &mut Engine, text: &[u8], arguments: &[&[u8]]) -> Vec<u8> {
         words.push(word);
     }
     let (db, style) = (StrongDb::FIRST, Style::Resp3);
-    let mut requests =
-        Requests::new(Context { db, style, all_are_strong: false, user: None, shortage: None });
+    let mut requests = Requests::new(Context {
+        db,
+        style,
+        all_are_strong: false,
+        user: None,
+        shortage: None,
+        reader: None,
+    });
     requests.push(Spec::named(b"eval").expect("a command"), words.pushed());
     let mut replies = Replies::default();
     carry_out(&requests, (&mut Tables::new(1, 0), engine), &mut replies);

@@ -1,4 +1,4 @@
-//! Finds the errors in a list that is written already, such as the reply to EXEC.
+//! Finds elements in a list that is written already, such as the reply to EXEC.
 
 use super::{Style, reply::error_code};
 
@@ -23,6 +23,34 @@ pub fn errors_in_list(
         };
         error_code(element, style)
     })
+}
+
+/// What comes before, between and behind some elements of a list. `is_left_out` tells them, for each element in turn.
+/// None unless each of them is the simple reply `QUEUED`, which no plain value can look like.
+pub fn around_queued(
+    list: &[u8],
+    is_left_out: impl Iterator<Item = bool>,
+    style: Style,
+) -> Option<Vec<&[u8]>> {
+    let (mut parts, mut part) = (Vec::new(), list);
+    let (mut rest, queued) = match style {
+        Style::Plain => (list, &b"QUEUED\n"[..]),
+        Style::Resp | Style::Resp3 => (split_line(list)?.1, &b"+QUEUED\r\n"[..]),
+    };
+    for is_left_out in is_left_out {
+        if is_left_out {
+            while style == Style::Plain && !rest.starts_with(queued) {
+                rest = split_line(rest)?.1;
+            }
+            parts.push(part.get(..part.len() - rest.len())?);
+            rest = rest.strip_prefix(queued)?;
+            part = rest;
+        } else if style != Style::Plain {
+            rest = skip_reply(rest)?;
+        }
+    }
+    parts.push(part);
+    Some(parts)
 }
 
 /// The first line with its end, and the rest.
@@ -54,6 +82,19 @@ mod tests {
 
     fn errors(list: &str, count: usize, style: Style) -> Vec<Option<&'static str>> {
         errors_in_list(list.as_bytes(), count, style).collect()
+    }
+
+    #[test]
+    fn a_list_is_cut_around_the_elements_that_are_left_out() {
+        let cut = |list: &'static str, style| {
+            let parts = around_queued(list.as_bytes(), [false, true, true].into_iter(), style)?;
+            Some(String::from_utf8_lossy(&parts.join(&b'|')).into_owned())
+        };
+        let resp = cut("*3\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n", Style::Resp);
+        assert_eq!(resp.as_deref(), Some("*3\r\n+QUEUED\r\n||"));
+        let plain = cut("\"QUEUED\"\nEND\nQUEUED\nQUEUED\nEND\n", Style::Plain);
+        assert_eq!(plain.as_deref(), Some("\"QUEUED\"\nEND\n||END\n"));
+        assert_eq!(cut("*3\r\n:1\r\n+QUEUED\r\n-ERR no\r\n", Style::Resp), None);
     }
 
     #[test]

@@ -128,7 +128,7 @@ fn channels<'a>(
     reply: &mut ReplyWriter<'_>,
 ) -> Done<'a> {
     let pattern = of_subcommand(Spec::of(args)?, args)?.unwrap_or(b"*");
-    let all = tx.audience().into_iter().flat_map(|audience| audience.of(topic).keys());
+    let all = tx.audience().into_iter().flat_map(|audience| audience.names(topic));
     let (mut found, mut steps) = (Vec::new(), STEPS_MAX);
     for name in all {
         let too_costly = Fixed("ERR this pattern takes too long to match; give a simpler one");
@@ -136,14 +136,15 @@ fn channels<'a>(
             pattern == b"*" || glob::matches_within(pattern, name, &mut steps).ok_or(too_costly)?;
         found.extend(matches.then_some(name));
     }
-    tx.charge(found.len(), STEPS_MAX - steps);
-    reply.array(found.len());
+    let count = found.len();
+    reply.array(count);
     found.into_iter().for_each(|name| reply.key(name));
+    tx.charge(count, STEPS_MAX - steps);
     Ok(())
 }
 
 fn patterns<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
-    reply.integer(tx.audience().map_or(0, |audience| audience.of(Topic::Pattern).len() as i64));
+    reply.integer(tx.audience().map_or(0, |audience| audience.len(Topic::Pattern) as i64));
     Ok(())
 }
 

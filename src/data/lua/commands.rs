@@ -1,6 +1,6 @@
 //! The commands of a script: which ones it may call, and what they come to.
 
-use super::{Call, DENIALS_MAX, budget};
+use super::{Call, DENIALS_MAX, Tally, budget};
 use crate::{
     acl::{Context, Denial, User},
     command::{CommandError, Spec, op::Answer},
@@ -16,12 +16,16 @@ pub(super) type Answered = Result<Answer<'static>, String>;
 
 /// What carries out the commands of a script.
 pub trait Commands {
-    /// The user may call it.
+    /// The user may call it. With `is_resp3` the answer is [`Answer::Written`], in that protocol.
     ///
     /// # Errors
     /// The error reply, without its sign.
-    fn call(&mut self, called: &'static Spec, request: Args<'_>)
-    -> Result<Answer<'static>, String>;
+    fn call(
+        &mut self,
+        called: &'static Spec,
+        request: Args<'_>,
+        is_resp3: bool,
+    ) -> Result<Answer<'static>, String>;
     /// The database that is selected.
     fn db_number(&self) -> u8;
     fn has_written(&self) -> bool;
@@ -45,6 +49,7 @@ pub(super) struct Session<'a> {
     commands: &'a mut dyn Commands,
     user: Option<&'a User>,
     denials: &'a mut Vec<Denial>,
+    tally: &'a mut Tally,
     resp3: bool,
 }
 
@@ -59,8 +64,14 @@ impl Host for Session<'_> {
                 format!("ERR Unknown Redis command called from script: '{name}'")
             }
         })?;
-        self.admit(called, request)?;
-        self.commands.call(called, request)
+        self.admit(called, request)
+            .inspect_err(|error| self.tally.on_failure(called, error, true))?;
+        let answer = self.commands.call(called, request, self.resp3);
+        match &answer {
+            Ok(_) => self.tally.on_success(called),
+            Err(error) => self.tally.on_failure(called, error, false),
+        }
+        answer
     }
 
     fn permits(&self, called: &Spec, request: Args<'_>) -> bool {
@@ -85,9 +96,9 @@ impl<'a> Session<'a> {
         call: &'a Call<'a>,
         commands: &'a mut dyn Commands,
         user: Option<&'a User>,
-        denials: &'a mut Vec<Denial>,
+        (denials, tally): (&'a mut Vec<Denial>, &'a mut Tally),
     ) -> Self {
-        Self { call, commands, user, denials, resp3: false }
+        Self { call, commands, user, denials, tally, resp3: false }
     }
 
     pub(super) fn has_written(&self) -> bool {

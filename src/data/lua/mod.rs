@@ -12,9 +12,9 @@ use std::hash::{Hash, Hasher};
 
 use crate::{
     acl::{Denial, User},
-    command::{op::Answer, script},
+    command::{Spec, op::Answer, script},
 };
-use base::{limits::Limits, time::Millis};
+use base::{limits::Limits, proto::reply::error_code, time::Millis};
 
 mod budget;
 mod call;
@@ -24,12 +24,15 @@ mod library;
 mod native;
 mod reply;
 mod source;
+mod tally;
 
 use budget::Budget;
 pub use budget::CpuClock;
 pub use call::Call;
 use commands::Session;
 pub use commands::{Commands, abort, charge};
+pub use tally::FailedCall;
+use tally::Tally;
 
 /// Denials that are kept for ACL LOG in one turn.
 const DENIALS_MAX: usize = 16;
@@ -39,6 +42,7 @@ const DENIALS_MAX: usize = 16;
 pub struct Engine {
     budget: Budget,
     denials: Vec<Denial>,
+    tally: Tally,
 }
 
 /// Between turns it has nothing that matters.
@@ -50,7 +54,7 @@ impl Engine {
     /// `time_max` has no effect without [`Engine::set_clock`].
     #[must_use]
     pub const fn new(limits: &Limits, time_max: Millis) -> Self {
-        Self { budget: Budget::new(limits, time_max), denials: Vec::new() }
+        Self { budget: Budget::new(limits, time_max), denials: Vec::new(), tally: Tally::new() }
     }
 
     pub const fn set_clock(&mut self, clock: CpuClock) {
@@ -62,6 +66,17 @@ impl Engine {
         self.budget.begin_request();
     }
 
+    /// Adds the commands that have failed in these scripts. Without a list none of their commands counts.
+    #[inline]
+    pub fn end_request(&mut self, failures: Option<&mut Vec<FailedCall>>) {
+        self.tally.end_request(failures);
+    }
+
+    /// The commands that scripts have called with success, since the last call.
+    pub fn take_calls(&mut self) -> impl Iterator<Item = &'static Spec> {
+        self.tally.take_succeeded()
+    }
+
     /// Whether scripts have had their share of this turn.
     #[must_use]
     pub const fn is_busy(&self) -> bool {
@@ -71,6 +86,7 @@ impl Engine {
     /// Returns what the scripts of the turn were not permitted to do.
     pub fn end_turn(&mut self) -> Vec<Denial> {
         self.budget.end_turn();
+        drop(self.take_calls());
         std::mem::take(&mut self.denials)
     }
 
@@ -111,8 +127,19 @@ impl Engine {
         let result = interpreter::with(&mut self.budget, |lua| {
             let compiled = lua.compile(call.text, call.hash.as_ref())?;
             let call = compiled.flags.applied_to(*call)?;
-            lua.run(&compiled, &call, &mut Session::new(&call, commands, user, &mut self.denials))
+            lua.run(
+                &compiled,
+                &call,
+                &mut Session::new(&call, commands, user, (&mut self.denials, &mut self.tally)),
+            )
         });
+        let is_error = match &result {
+            Ok(Answer::Written(reply)) => error_code(reply, call.style).is_some(),
+            other => other.is_err(),
+        };
+        if is_error {
+            self.tally.on_error_reply();
+        }
         result.map_err(|error| reply::error(error, call.style))
     }
 }

@@ -12,18 +12,22 @@
 //! | `topics` | something for each channel and pattern, and the patterns that match a channel |
 //! | `events` | the classes of keyspace events that are switched on |
 //! | `keyspace` | the events that the changes of a command stand for |
+//! | `listening` | the notes of what a script reads, where a transaction subscribes, and where a flush is |
 
 mod events;
 pub(crate) mod keyspace;
+mod listening;
 mod topics;
 
 pub use events::Events;
+pub use listening::Listening;
+pub(crate) use topics::Counts;
 pub use topics::{Audience, Fit, Topic, Topics};
 
 use crate::store::strong::Change;
 use base::record::fields::Fields;
 
-/// The kind of its note. The node has the others.
+/// The kind of its note. [`Listening`] and the node have the others.
 pub const MESSAGE_NOTE: u8 = 7;
 /// Bytes of a channel: room for the keyspace channel of the longest key.
 pub const CHANNEL_SIZE_MAX: usize = 128 * 1024;

@@ -122,6 +122,45 @@ impl Audience {
     }
 }
 
+/// The audience as a request sees it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Counts<'a> {
+    pub(crate) all: &'a Audience,
+    /// What its own transaction has added to each count.
+    pub(crate) added: Option<&'a Topics<i64>>,
+}
+
+impl<'a> Counts<'a> {
+    pub(crate) fn get(self, topic: Topic, name: &[u8]) -> u64 {
+        let added = self.added.and_then(|added| added.of(topic).get(name));
+        self.all.get(topic, name).saturating_add_signed(added.copied().unwrap_or(0))
+    }
+
+    /// Those that have subscribers.
+    pub(crate) fn names(self, topic: Topic) -> impl Iterator<Item = &'a [u8]> {
+        let added = self.added.into_iter().flat_map(move |added| added.of(topic).keys());
+        let new = added.filter(move |name| self.all.get(topic, name) == 0);
+        let names = self.all.of(topic).keys().chain(new).map(|name| &**name);
+        names.filter(move |name| self.added.is_none() || self.get(topic, name) > 0)
+    }
+
+    /// How many there are.
+    pub(crate) fn len(self, topic: Topic) -> usize {
+        if self.added.is_some() { self.names(topic).count() } else { self.all.of(topic).len() }
+    }
+
+    /// How often a message is delivered.
+    #[inline]
+    pub(crate) fn receivers(self, topic: Topic, channel: &[u8]) -> u64 {
+        let before = self.all.receivers(topic, channel);
+        let Some(added) = self.added else { return before };
+        let matching =
+            added.patterns_for((topic, channel)).filter(|(.., fit)| *fit == Fit::Matches);
+        let counts = matching.map(|(_, count, _)| count).chain(added.of(topic).get(channel));
+        before.saturating_add_signed(counts.sum())
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,6 +1,7 @@
 //! The replies to some requests, until they may leave.
 
 use super::{access::Lookups, excerpt::Excerpt};
+use crate::lua::FailedCall;
 use base::buffer::{OutBuf, Shared};
 
 /// What belongs to a reply, and is not among its bytes.
@@ -22,6 +23,8 @@ pub struct Replies {
     /// Bytes that these keep allocated.
     apart_size: usize,
     pub lookups: Lookups,
+    /// Of the commands of scripts.
+    pub failures: Vec<FailedCall>,
 }
 
 impl Replies {
@@ -83,6 +86,7 @@ impl Replies {
         self.bytes.clear();
         self.ends.clear();
         self.apart.clear();
+        self.failures.clear();
         (self.apart_size, self.lookups) = (0, Lookups::default());
     }
 

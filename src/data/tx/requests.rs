@@ -1,7 +1,8 @@
 //! Some requests of one client, as its node keeps them until they are answered, and as it forwards them.
 //!
 //! ```text
-//!   database u8, style u8, all are strong u8, user, shortage      the last two after their size u32
+//!   database u8, style u8, flags u8, user, shortage      the last two after their size u32
+//!   the reader u64, if the flags have 2; 1 says that all databases are strong
 //!   number of scripts u32; for each its hash, and its text after its size u32
 //!   the requests, as `base::proto::Stored` encodes them
 //! ```
@@ -44,6 +45,8 @@ pub struct Context {
     pub user: Option<Arc<User>>,
     /// The error for commands of scripts that add data, if the client's node refuses them.
     pub shortage: Option<Cow<'static, str>>,
+    /// If the client caches what its scripts read: how its node knows it.
+    pub reader: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -81,7 +84,7 @@ impl Context {
     #[inline]
     #[must_use]
     pub fn is(&self, other: &Self) -> bool {
-        (self.db, self.style) == (other.db, other.style)
+        (self.db, self.style, self.reader) == (other.db, other.style, other.reader)
             && self.user.as_ref().map(Arc::as_ptr) == other.user.as_ref().map(Arc::as_ptr)
             && self.shortage == other.shortage
     }
@@ -246,13 +249,13 @@ impl Requests {
 
     /// Encodes the requests from `first` on.
     pub fn encode(&self, first: usize, out: &mut Vec<u8>) {
-        let Context { db, style, all_are_strong, user, shortage } = &self.context;
+        let Context { db, style, all_are_strong, user, shortage, reader } = &self.context;
         let style = STYLES.iter().position(|known| known == style).unwrap_or_default();
-        let body = Body::of(out).u8(db.number()).u8(style as u8).flag(*all_are_strong);
+        let flags = u8::from(*all_are_strong) | u8::from(reader.is_some()) << 1;
+        let body = Body::of(out).u8(db.number()).u8(style as u8).u8(flags);
         let body = body.long(&user.as_deref().map(User::permissions).unwrap_or_default());
-        let body = body
-            .long(shortage.as_deref().unwrap_or_default().as_bytes())
-            .u32(self.scripts.len() as u32);
+        let body = body.long(shortage.as_deref().unwrap_or_default().as_bytes());
+        let body = reader.iter().copied().fold(body, Body::u64).u32(self.scripts.len() as u32);
         self.scripts.iter().fold(body, |body, (hash, text)| body.rest(hash).long(text));
         self.words.encode(self.list[first].first as usize, out);
     }
@@ -261,11 +264,16 @@ impl Requests {
     pub fn decode(bytes: &[u8], user_of: impl FnOnce(&[u8]) -> Option<Arc<User>>) -> Option<Self> {
         let mut fields = Fields::of(bytes);
         let (db, style) = (StrongDb::new(fields.u8()?)?, *STYLES.get(usize::from(fields.u8()?))?);
-        let (all_are_strong, user, shortage) =
-            (fields.flag()?, fields.long()?, str::from_utf8(fields.long()?).ok()?);
+        let (flags, user, shortage) = (
+            fields.u8().filter(|flags| *flags < 4)?,
+            fields.long()?,
+            str::from_utf8(fields.long()?).ok()?,
+        );
+        let (all_are_strong, reader) =
+            (flags & 1 > 0, if flags & 2 > 0 { Some(fields.u64()?) } else { None });
         let user = if user.is_empty() { None } else { Some(user_of(user)?) };
         let shortage = (!shortage.is_empty()).then(|| shortage.to_owned().into());
-        let mut requests = Self::new(Context { db, style, all_are_strong, user, shortage });
+        let mut requests = Self::new(Context { db, style, all_are_strong, user, shortage, reader });
         for _ in 0..fields.u32()? {
             requests
                 .scripts

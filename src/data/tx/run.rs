@@ -7,7 +7,7 @@ use super::{
     script,
 };
 use crate::{
-    command::{Spec, spec::Run},
+    command::{Command, Spec, spec::Run},
     lua::Engine,
     store::strong::Prefetched,
 };
@@ -127,7 +127,12 @@ impl Requests {
                     check(tx, before.changes)
                 }
             }
-            _ => self.run_several(at, tx, lua, reply),
+            _ => {
+                let outcome = self.run_several(at, tx, lua, reply);
+                let counts = !matches!(outcome, Err(Failure::Stop(_))) && !tx.is_on_copy();
+                lua.end_request(counts.then_some(&mut replies.failures));
+                outcome
+            }
         };
         let Err(failure) = outcome else {
             if !tx.excerpts.is_empty() {
@@ -188,7 +193,7 @@ impl Requests {
             _ => self.run_transaction(at, tx, lua, reply),
         };
         (tx.db, tx.keys_max, tx.may_wait) = (self.context.db, usize::MAX, may_wait);
-        (tx.whole_size_max, tx.may_hold) = (whole_size_max, may_hold);
+        (tx.whole_size_max, tx.may_hold, tx.subscribed) = (whole_size_max, may_hold, None);
         tx.charge(keys, bytes);
         outcome
     }
@@ -253,6 +258,7 @@ impl Requests {
                     return Err(Failure::Stop(Stop::Long));
                 }
             }
+            Run::Never => leave_to_node((called, args), tx, reply),
             _ => reply.error("ERR Command not allowed inside a transaction"),
         }
         match (tx.is_spent(), lua.is_long()) {
@@ -261,6 +267,21 @@ impl Requests {
             (true, true) => Err(Failure::Limit("go through", LONG_KEYS_MAX, "keys")),
         }
     }
+}
+
+/// A command of a transaction that is about the connection or the node. That node answers it in place of `QUEUED`.
+#[cold]
+fn leave_to_node(
+    (called, args): (&'static Spec, Args<'_>),
+    tx: &mut Tx<'_>,
+    reply: &mut ReplyWriter<'_>,
+) {
+    match Command::of(called, args) {
+        Ok(Command::Subscribe(wish)) => tx.subscribe(wish),
+        Ok(_) => {}
+        Err(error) => return error.write(reply),
+    }
+    reply.simple("QUEUED");
 }
 
 /// Whether a request may stand after a command. Its changes begin at byte `changes`.

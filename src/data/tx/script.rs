@@ -48,7 +48,13 @@ pub(super) fn run(
     let (style, read_only, shortage) = (context.style, eval.read_only, context.shortage.as_deref());
     let call = Call { text, hash, keys, arguments, style, read_only, shortage };
     let (before, db) = (tx.savepoint(), tx.db);
-    let mut caller = Caller { tx, changes, own_changes: before.changes, out: OutBuf::new() };
+    let mut caller = Caller {
+        tx,
+        reader: context.reader,
+        changes,
+        own_changes: before.changes,
+        out: OutBuf::new(),
+    };
     let result = lua.run(&call, context.user.as_deref(), &mut caller);
     let is_too_large = tx.changes.len() - changes > CHANGES_SIZE_MAX;
     tx.select(db);
@@ -61,6 +67,7 @@ pub(super) fn run(
 
 struct Caller<'t, 'a> {
     tx: &'t mut Tx<'a>,
+    reader: Option<u64>,
     /// Where the changes of the request begin, and those of the script.
     changes: usize,
     own_changes: usize,
@@ -72,6 +79,7 @@ impl Commands for Caller<'_, '_> {
         &mut self,
         called: &'static Spec,
         request: Args<'_>,
+        is_resp3: bool,
     ) -> Result<Answer<'static>, String> {
         let function = match called.run {
             _ if called.needs_types && !self.tx.has_types => return Err(NEEDS_UPGRADE.to_owned()),
@@ -89,8 +97,12 @@ impl Commands for Caller<'_, '_> {
         };
         let (work, tx) = (self.tx.work, &mut *self.tx);
         self.out.clear();
+        let style = if is_resp3 { Style::Resp3 } else { Style::Resp };
         let outcome =
-            tx.call((called, function), request, &mut ReplyWriter::new(&mut self.out, Style::Resp));
+            tx.call((called, function), request, &mut ReplyWriter::new(&mut self.out, style));
+        if let Some(reader) = self.reader {
+            tx.track(reader, called, request);
+        }
         if tx.needs_leader
             || tx.needs_time
             || tx.is_spent()
@@ -103,6 +115,9 @@ impl Commands for Caller<'_, '_> {
         let (keys, bytes) = std::mem::replace(&mut tx.work, work);
         lua::charge(keys - work.0, bytes - work.1)?;
         outcome.map_err(|error| error.to_string())?;
+        if is_resp3 && !self.out.pending().starts_with(b"-") {
+            return Ok(Answer::Written(self.out.pending().to_vec().into()));
+        }
         match parse_reply(&mut self.out.pending()) {
             Some(Answer::Error(error)) => Err(error.into_owned()),
             Some(answer) => Ok(answer),

@@ -29,6 +29,7 @@ use base::{
 use data::{
     acl::{AclLog, Denial},
     command::{Spec, parameters::Settings, tuning::Tuning},
+    lua::FailedCall,
 };
 
 #[derive(Clone, Debug)]
@@ -115,6 +116,20 @@ impl Observer {
         self.count(called, failed);
         if let Some(calls) = self.calls.get_mut(called.number) {
             calls.micros += micros;
+        }
+    }
+
+    /// A command of a script has failed.
+    #[cold]
+    pub(crate) fn count_failed(&mut self, call: &FailedCall) {
+        self.count_error(call.code);
+        let Some(calls) = call.called().and_then(|called| self.calls.get_mut(called.number)) else {
+            return;
+        };
+        if call.is_refused {
+            calls.rejected += 1;
+        } else {
+            (calls.calls, calls.failed) = (calls.calls + 1, calls.failed + 1);
         }
     }
 

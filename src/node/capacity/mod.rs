@@ -7,11 +7,12 @@ use std::hash::{Hash, Hasher};
 use base::proto::Args;
 use data::{
     command::{Spec, eviction::Order, parameters::Settings},
-    store::Store,
+    store::{RECORD_COST, Store},
 };
 
 pub(crate) mod disk;
 pub(crate) mod eviction;
+mod lowest;
 mod memory;
 pub(crate) mod usage;
 
@@ -21,12 +22,16 @@ pub(crate) use memory::counted;
 use base::record::Db;
 use disk::Disk;
 use eviction::Eviction;
+use lowest::Lowest;
 use memory::{excess, has_too_many_tombstones};
 use usage::Usage;
 
 const NO_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 const NOT_A_CACHE: &str = "OOM command not allowed when used memory > 'maxmemory'. Keys are \
     evicted only from the databases in max-memory-databases (default 1,2), and others hold data: add them there";
+const NOT_EVICTABLE: &str = "ERR CONFIG SET failed (possibly related to argument 'maxmemory') - the policy \
+    can't reach this limit, so all writes would be refused. Keys are evicted only from the databases in \
+    maxmemory-databases (default 1,2), and others hold more: add them there, or use noeviction";
 const TOO_MANY_TOMBSTONES: &str = "OOM command not allowed when used memory > 'maxmemory'. \
     Tombstones of deleted keys fill it, and wait for members that are down: see STATUS";
 const NO_DISK: &str =
@@ -39,6 +44,7 @@ const EXCESS_MIN: u64 = 32 << 20;
 pub(crate) struct Capacity {
     pub(crate) disk: Disk,
     pub(crate) eviction: Eviction,
+    pub(crate) lowest: Lowest,
     pub(crate) usage: Usage,
 }
 
@@ -111,8 +117,19 @@ impl Capacity {
         let is_over = excess > 0
             && (!eviction::has_candidates(store, settings)
                 || excess > EXCESS_MIN.max(settings.memory_max / 8));
-        is_over || has_too_many_tombstones(store, settings)
+        let fits_no_key = (1..RECORD_COST as u64).contains(&settings.memory_max);
+        is_over || fits_no_key || has_too_many_tombstones(store, settings)
     }
+}
+
+/// Whoever sets a limit beside a policy that evicts expects evictions, and not that writes end.
+///
+/// # Errors
+/// If the databases that are no caches have more than the limit.
+pub(crate) fn check_limit(store: &Store, settings: &Settings) -> Result<(), &'static str> {
+    let spared = Db::ALL.into_iter().filter(|db| !settings.caches.has(*db));
+    let is_too_low = (1..spared.map(|db| store.bytes(db)).sum()).contains(&settings.memory_max);
+    if is_too_low && settings.policy.order.is_some() { Err(NOT_EVICTABLE) } else { Ok(()) }
 }
 
 pub(crate) const fn tracks_usage(settings: &Settings) -> bool {

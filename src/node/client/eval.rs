@@ -76,7 +76,7 @@ impl Executor<'_> {
     }
 
     /// Checks a script, and keeps it if there is room.
-    fn learn(&mut self, text: &[u8], by_load: bool) -> Result<Hash, String> {
+    pub(super) fn learn(&mut self, text: &[u8], by_load: bool) -> Result<Hash, String> {
         let hash = self.strong.lua.compile(text)?;
         while !self.scripts.contains(&hash) {
             if self.scripts.has_room() {

@@ -20,7 +20,7 @@ use crate::{
         entrance::NO_USERS,
         fan_out::FanOuts,
         inquiry::{About, Errand, Inquiry},
-        listeners::Listeners,
+        listeners::{self, Listeners},
         local,
         scripts::Scripts,
         sleep::Delayed,
@@ -50,7 +50,7 @@ use base::{
     proto::{Args, Style, http::Get, reply::ReplyWriter},
     record::Db,
     rng::Rng,
-    time::{Instant, Now},
+    time::Now,
 };
 use data::{
     acl::{Denial, Login, LoginError, User},
@@ -180,6 +180,14 @@ impl Host for Executor<'_> {
         self.peers.all_are_upgraded
     }
 
+    fn all_are_newest(&self) -> bool {
+        self.peers.all_are_newest
+    }
+
+    fn end_transaction(&mut self) {
+        self.listeners.end_transaction(self.link, self.strong);
+    }
+
     fn says_redis(&self) -> bool {
         self.observer.settings.says_redis
     }
@@ -194,9 +202,7 @@ impl Host for Executor<'_> {
         if wish.is_on && !self.peers.all_are_upgraded {
             return fail(NEEDS_UPGRADE, reply);
         }
-        // A node alone waits for its disk without a deadline.
-        let is_alone = self.strong.raft.is_sole_voter();
-        let until = if is_alone { Instant::FAR } else { self.now.mono + self.setup.timing.request };
+        let until = listeners::deadline(self.now, self.strong, &self.setup.timing);
         let done = self.listeners.subscribe(((self.link, ticket), until), wish, self.strong, reply);
         *counts = self.listeners.subscribers.counts_of(self.link);
         done

@@ -18,7 +18,7 @@ use crate::{
     conn::{After, Connection, Note, Submission, Ticket},
     recovery::refusal::Refusal,
     reply_to::IN_DOUBT,
-    strong::{Batch, Engine, Outcome},
+    strong::{Address, Batch, Engine, Outcome},
 };
 use base::{
     buffer::OutBuf,
@@ -32,7 +32,7 @@ use base::{
     time::Now,
 };
 use data::{
-    command::{Command, Spec, op::Answer, spec::Run},
+    command::{Command, ScriptAsk, Spec, op::Answer, spec::Run},
     store::strong::Watch,
     tx::{self, Apart, Context, Replies, Watched},
 };
@@ -84,10 +84,20 @@ impl Executor<'_> {
             (Vec::new(), request.transaction.map(|(commands, _)| commands));
         for args in commands.into_iter().flat_map(|commands| commands.iter()).chain([request.args])
         {
-            let called = Spec::of(args).ok().filter(|called| matches!(called.run, Run::Script));
-            let Some(Ok(Command::Eval(eval))) = called.map(|called| Command::of(called, args))
-            else {
-                continue;
+            let has_script =
+                |called: &&Spec| matches!(called.run, Run::Script) || called.name == "script|load";
+            let eval = match Spec::of(args)
+                .ok()
+                .filter(has_script)
+                .map(|called| Command::of(called, args))
+            {
+                Some(Ok(Command::Eval(eval))) => eval,
+                Some(Ok(Command::Script(ScriptAsk::Load { text }))) => {
+                    // It is carried out after the transaction, which may use the script. It tells an error then.
+                    _ = self.learn(text, true);
+                    continue;
+                }
+                _ => continue,
             };
             match self.resolve(eval) {
                 Ok(script) => scripts.extend(script),
@@ -98,8 +108,20 @@ impl Executor<'_> {
         }
         let shortage =
             self.capacity.shortage(&self.replica.store, &self.observer.settings).map(Cow::Borrowed);
-        let context = &Context { shortage, ..request.context.clone() };
-        let request = Submission { scripts: &scripts, context, ..request };
+        let address = Address { member: self.members.me(), link: self.link };
+        let reader = (request.is_tracked && self.peers.all_are_newest).then(|| address.to_bits());
+        let context = &Context { shortage, reader, ..request.context.clone() };
+        let told = commands.filter(|_| request.after == After::Finish).map(|commands| {
+            self.listeners.begin_transaction(
+                (address, request.ticket),
+                (commands, context.style),
+                self.strong,
+            )
+        });
+        let transaction = request
+            .transaction
+            .map(|(commands, watched)| (told.as_ref().unwrap_or(commands), watched));
+        let request = Submission { scripts: &scripts, context, transaction, ..request };
         self.strong.submit(self.now.mono, self.link, &request);
         Ok(())
     }
@@ -167,6 +189,7 @@ fn count(
 ) {
     let requests = &batch.requests;
     stats.traffic.on_lookups(replies.lookups);
+    replies.failures.iter().for_each(|call| observer.count_failed(call));
     let (mut at, end) = (batch.first, batch.first + replies.len());
     for place in &batch.places {
         let micros = now.mono.as_micros().saturating_sub(place.since.as_micros());
@@ -250,6 +273,10 @@ fn is_error(batch: &Batch, replies: &Replies, at: usize) -> bool {
 /// Writes replies into the places of their requests.
 fn give(connection: &mut Connection, limits: &Limits, batch: &Batch, replies: &Replies) {
     match batch.after {
+        After::Finish => {
+            let reply = replies.bytes(0, 1);
+            return connection.on_executed(reply, is_carried_out(reply, batch), limits);
+        }
         After::Select(db) if is_carried_out(replies.bytes(0, 1), batch) => {
             connection.select_strong(db)
         }

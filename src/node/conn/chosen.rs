@@ -24,6 +24,7 @@ impl Default for Chosen {
             all_are_strong: false,
             user: None,
             shortage: None,
+            reader: None,
         };
         Self { context, watched: Vec::new(), watched_size: 0, selects: None }
     }

@@ -38,6 +38,8 @@ pub struct Submission<'a> {
     pub context: &'a Context,
     /// READONLY: this node's copy may answer a read.
     pub readonly: bool,
+    /// The client must be told when a key changes that its scripts have read.
+    pub is_tracked: bool,
     /// Requests in a row may share one.
     pub ticket: Ticket,
     pub after: After,
@@ -46,6 +48,8 @@ pub struct Submission<'a> {
 /// What the node does with the reply of a request that is a batch of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum After {
+    /// The connection carries out those requests of the transaction that the leader has left to it.
+    Finish,
     /// It flushes databases 1 and 2.
     FlushAll,
     Nothing,
@@ -90,6 +94,14 @@ pub trait Host {
     fn all_are_upgraded(&self) -> bool {
         true
     }
+
+    /// Whether any leader notes what a script reads, and leaves requests of a transaction to the connection.
+    fn all_are_newest(&self) -> bool {
+        false
+    }
+
+    /// The reply to a transaction with [`After::Finish`] is complete.
+    fn end_transaction(&mut self) {}
 
     /// Whether HELLO names the server `redis`.
     fn says_redis(&self) -> bool {

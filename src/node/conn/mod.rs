@@ -19,6 +19,7 @@ use std::sync::Arc;
 
 pub use direct::Run;
 use dropping::{Dropped, Dropping};
+use finishing::Finishing;
 use gate::Gate;
 pub use gate::Wait;
 pub use host::{After, Host, Submission};
@@ -29,9 +30,9 @@ use multi::Multi;
 pub use multi::Transaction;
 pub use notes::Note;
 use own::ReplyMode;
+use parsed::Parsed;
 pub(crate) use pushes::NO_TRACKING_HERE;
 use replies::Replies;
-use request::Parsed;
 use view::Last;
 
 use base::{
@@ -51,6 +52,8 @@ use data::{
 mod chosen;
 mod direct;
 mod dropping;
+mod finish;
+mod finishing;
 mod gate;
 mod hold;
 mod host;
@@ -60,6 +63,7 @@ mod login;
 mod multi;
 mod notes;
 mod own;
+mod parsed;
 mod pipeline;
 mod pushes;
 mod replies;
@@ -124,6 +128,7 @@ pub struct Connection {
     /// Set by CLIENT SETNAME.
     name: Box<[u8]>,
     multi: Multi,
+    finishing: Option<Box<Finishing>>,
     pushes: Option<Box<Pushes>>,
     /// The client's library and its version.
     library: [Box<[u8]>; 2],
@@ -175,6 +180,7 @@ impl Connection {
             id,
             name: Box::default(),
             multi: Multi::default(),
+            finishing: None,
             pushes: None,
             library: Default::default(),
             reply_mode: ReplyMode::On,
@@ -226,6 +232,9 @@ impl Connection {
             return;
         }
         self.paused = None;
+        if self.finishing.is_some() {
+            self.finish(limits, host);
+        }
         self.parse_tail(limits, workspace, host);
         self.maybe_end();
     }
@@ -295,6 +304,7 @@ impl Connection {
     /// output was sent.
     pub fn shut(&mut self) {
         self.on_pause();
+        self.give_up_finishing();
         self.closing = true;
         self.paused = None;
         self.tail = OutBuf::new();
@@ -314,7 +324,9 @@ impl Connection {
     /// Whether enough output was sent, and enough deferred replies were given, to go on.
     pub fn can_resume(&self) -> bool {
         self.paused.is_some_and(|pause| {
-            self.replies.size() <= pause.size && self.replies.places() <= pause.places
+            self.replies.size() <= pause.size
+                && self.replies.places() <= pause.places
+                && self.finishing.as_ref().is_none_or(|finishing| finishing.is_ready())
         })
     }
 
@@ -347,7 +359,9 @@ impl Connection {
 
     /// Memory held, in bytes.
     pub fn buffered(&self) -> usize {
-        self.tail.capacity() + self.replies.memory() + self.multi.memory() + self.strong.memory()
+        let transaction =
+            self.multi.memory() + self.finishing.as_ref().map_or(0, |finishing| finishing.memory());
+        self.tail.capacity() + self.replies.memory() + transaction + self.strong.memory()
     }
 
     /// The style of a reply: RESP is RESP3 after HELLO 3.
@@ -447,7 +461,11 @@ impl Connection {
             Step::Complete { args, consumed, style } => {
                 let (called, command) = Command::called(args);
                 let (command, style) = (&command, self.spoken(style));
-                if !self.request(&Parsed { called, args, command, hashed: None, style }, limits, host) {
+                if !self.request(
+                    &Parsed { called, args, command, hashed: None, style },
+                    limits,
+                    host,
+                ) {
                     return None;
                 }
                 self.last.1 = consumed;

@@ -9,13 +9,15 @@ use base::{
     proto::{Args, Stored},
     record::Db,
 };
-use data::command::{Ask, Command, CommandError};
+use data::command::{Ask, ClientAsk, Command, CommandError};
 
 /// What EXEC is to carry out.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Transaction {
     /// Each is a command, though its options may be invalid.
     pub requests: Stored,
+    /// The leader will leave some of them to the connection.
+    pub(super) leaves_some: bool,
 }
 
 /// The transaction of a connection.
@@ -78,6 +80,15 @@ impl Multi {
         outcome
     }
 
+    /// The next request is one of [`is_about_node`].
+    pub(super) const fn leave_some(&mut self) {
+        self.transaction.leaves_some = true;
+    }
+
+    pub(super) const fn leaves_some(&self) -> bool {
+        self.transaction.leaves_some
+    }
+
     /// EXEC: returns the transaction unless it is broken. Afterwards there is none.
     pub(super) fn take(&mut self) -> Option<Transaction> {
         let Self { broken, transaction, .. } = std::mem::take(self);
@@ -135,6 +146,35 @@ pub(super) const fn is_immediate(command: &Command<'_>) -> bool {
             | Command::Reset
             | Command::Watch { .. }
     )
+}
+
+/// Whether a command can be part of a transaction in the strong databases, although the leader can't carry it out. Not
+/// those that would change how the other requests run or are answered, for these have run before.
+pub(super) const fn is_about_node(command: &Command<'_>) -> bool {
+    match command {
+        Command::Ask(ask) => !matches!(
+            ask,
+            Ask::ClientTracking(_)
+                | Ask::MembersChange(_)
+                | Ask::MemoryUsage(_)
+                | Ask::Monitor
+                | Ask::Shutdown
+                | Ask::Sleep(_)
+        ),
+        Command::Client(ask) => !matches!(
+            ask,
+            ClientAsk::Caching(_) | ClientAsk::ReplyOff | ClientAsk::ReplyOn | ClientAsk::ReplySkip
+        ),
+        Command::Command { .. }
+        | Command::Fact(_)
+        | Command::Info { .. }
+        | Command::LastSave
+        | Command::Save { background: true }
+        | Command::Script(_)
+        | Command::Subscribe(_)
+        | Command::Wait { .. } => true,
+        _ => false,
+    }
 }
 
 /// Whether a command can be part of a transaction: it names its keys, or needs no data.

@@ -249,7 +249,12 @@ impl Connection {
             return host.refuse(Some(called), self.replies.last().failed);
         }
         let allowed = self.may_queue_strong(args).unwrap_or_else(|| {
-            command.map_or(Ok(()), |command| multi::may_queue(&command, self.db))
+            let Ok(command) = command else { return Ok(()) };
+            if self.is_in_engine() && multi::is_about_node(&command) && host.all_are_newest() {
+                self.multi.leave_some();
+                return Ok(());
+            }
+            multi::may_queue(&command, self.db)
         });
         let queued = self.multi.queue(args, allowed, limits);
         self.replies.say(style, |reply| match queued {

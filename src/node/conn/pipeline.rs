@@ -3,7 +3,7 @@
 
 use smallvec::SmallVec;
 
-use super::{Connection, Host, request::Parsed};
+use super::{Connection, Host, parsed::Parsed};
 use base::{
     limits::Limits,
     proto::{Args, Dialect, Progress, Style, Workspace, resp},

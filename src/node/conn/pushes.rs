@@ -5,7 +5,7 @@
 use super::{
     Connection, Done, Host,
     listening::{Pushes, Tracking},
-    request::Parsed,
+    parsed::Parsed,
 };
 use base::{
     limits::Limits,
@@ -75,7 +75,9 @@ impl Connection {
 
     /// Sends something that is no reply, behind the replies to all requests so far.
     pub(crate) fn push_last(&mut self, bytes: &[u8]) {
-        if !self.closing {
+        if self.finishing.is_some() {
+            self.push_message(bytes);
+        } else if !self.closing {
             self.replies.set_silent(false);
             self.replies.say(Style::Resp, |reply| reply.written(bytes));
         }
@@ -180,10 +182,15 @@ impl Connection {
             self.last.0 = Some(called);
             return host.end(called, args, None);
         }
+        let code = if called.name == "exec" {
+            "EXECABORT Transaction discarded because of:"
+        } else {
+            "ERR"
+        };
         self.replies.say(style, |reply| {
             reply.error(format_args!(
-                "ERR Can't execute '{}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in \
-                 this context",
+                "{code} Can't execute '{}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are \
+                 allowed in this context",
                 called.name
             ));
         });
@@ -196,20 +203,30 @@ impl Connection {
         matches!(selected, Some(Ok(Selected::Level(db))) if db != Db::STRONG)
     }
 
-    /// Keys are tracked before they are read, so that no change can come in between.
-    fn track(&self, (called, args): (&'static Spec, Args<'_>), host: &mut impl Host) {
-        let is_tracked = self.tracking().is_some_and(|tracking| match tracking.mode {
+    /// Whether the client may cache what its next request reads.
+    #[inline]
+    pub(super) fn is_tracked(&self) -> bool {
+        self.tracking().is_some_and(|tracking| match tracking.mode {
             TrackingMode::Broadcast => false,
             TrackingMode::OptIn => tracking.is_chosen,
             TrackingMode::OptOut => !tracking.is_chosen,
             TrackingMode::Reads => true,
-        });
+        })
+    }
+
+    /// Keys are tracked before they are read, so that no change can come in between. Those of a script are not known
+    /// yet: the log will name them.
+    fn track(&self, (called, args): (&'static Spec, Args<'_>), host: &mut impl Host) {
+        let is_tracked = self.is_tracked();
         let queued = self.multi.requests().filter(|_| called.name == "exec");
         let alone = (!self.multi.is_open()).then_some(args);
         let all = queued.into_iter().flat_map(|all| all.iter()).chain(alone);
         for args in all.take_while(|_| is_tracked) {
             let Ok(called) = Spec::of(args) else { continue };
-            if called.is("readonly") || called.runs_script() {
+            // An earlier leader names none, so the declared keys must do.
+            let reads =
+                if called.runs_script() { !host.all_are_newest() } else { called.is("readonly") };
+            if reads {
                 let sees =
                     |key| self.login.limited().is_none_or(|user| user.sees(self.db_number(), key));
                 let keys = called.keys_of(args).into_iter().filter(|(key, _)| sees(key));

@@ -1,39 +1,36 @@
 //! Where a parsed request goes: to the strong databases, into a transaction, or to be answered at once.
 
-use super::{Connection, Host, multi, own, replies::Held};
+use super::{Connection, Host, multi, own, parsed::Parsed, replies::Held};
 use base::{
     limits::Limits,
-    proto::{Args, RequestError, Style},
+    proto::{RequestError, Style},
 };
 use data::{
     acl::Login,
-    command::{Command, CommandError, Spec},
-    store::Key,
+    command::{Command, CommandError},
 };
-
-/// A request as the parser has left it.
-#[derive(Clone, Copy)]
-pub(super) struct Parsed<'a> {
-    /// None if it names no command, or has too few or too many words for it.
-    pub(super) called: Option<&'static Spec>,
-    pub(super) args: Args<'a>,
-    pub(super) command: &'a Result<Command<'a>, CommandError<'a>>,
-    /// What [`Host::prefetch`] made of its likely key.
-    pub(super) hashed: Option<&'a Key<'a>>,
-    pub(super) style: Style,
-}
 
 impl Connection {
     /// Takes one request. Returns false if it must wait.
     #[inline]
-    pub(super) fn request(&mut self, request: &Parsed<'_>, limits: &Limits, host: &mut impl Host) -> bool {
+    pub(super) fn request(
+        &mut self,
+        request: &Parsed<'_>,
+        limits: &Limits,
+        host: &mut impl Host,
+    ) -> bool {
         match request.called.filter(|_| self.has_pushes()) {
             Some(called) => self.request_with_pushes(called, request, limits, host),
             None => self.route(request, limits, host),
         }
     }
 
-    pub(super) fn route(&mut self, request: &Parsed<'_>, limits: &Limits, host: &mut impl Host) -> bool {
+    pub(super) fn route(
+        &mut self,
+        request: &Parsed<'_>,
+        limits: &Limits,
+        host: &mut impl Host,
+    ) -> bool {
         let Parsed { called, args, command, style, .. } = *request;
         if let Some(called) = called
             && let Some(is_taken) = self.take_strong((called, args), style, limits, host)

@@ -6,9 +6,10 @@ use smallvec::SmallVec;
 
 use super::{
     After, Connection, Host, Submission, Ticket,
+    finishing::Finishing,
     multi::{NotQueued, Transaction},
     own::{ABORTED, ReplyMode},
-    request::Parsed,
+    parsed::Parsed,
 };
 use base::{
     buffer::Shared,
@@ -184,6 +185,7 @@ impl Connection {
             scripts: &[],
             context,
             readonly: false,
+            is_tracked: false,
             ticket,
             after,
         };
@@ -308,7 +310,8 @@ impl Connection {
         style: Style,
         host: &mut impl Host,
     ) -> bool {
-        if !self.replies.takes_runs() {
+        // What is pushed would wait for the earlier requests too, and they may wait for a key.
+        if !self.replies.takes_runs() || (self.has_open() && self.multi.leaves_some()) {
             self.pause_until_answered();
             return false;
         }
@@ -326,8 +329,8 @@ impl Connection {
             Some(transaction) => match self.denied_since(&transaction, host) {
                 Some(denied) => format!("EXECABORT Transaction discarded because of: {denied}"),
                 None => {
-                    let after = selects.map_or(After::Nothing, After::Select);
-                    return self.submit((called, args), Some((&transaction, &watched)), (style, after), host);
+                    self.submit_transaction((called, args), (&transaction, &watched), (style, selects), host);
+                    return true;
                 }
             },
         };
@@ -335,6 +338,28 @@ impl Connection {
         host.begin(called, args, self.db_number());
         self.refuse_strong((called, args), &refusal, style, host);
         true
+    }
+
+    fn submit_transaction(
+        &mut self,
+        exec: (&'static Spec, Args<'_>),
+        (transaction, watched): (&Transaction, &[Watched]),
+        (style, selects): (Style, Option<StrongDb>),
+        host: &mut impl Host,
+    ) {
+        let manner = (style, self.reply_mode.is_silent());
+        let finishing =
+            transaction.leaves_some.then(|| Finishing::new(&transaction.requests, manner, selects));
+        let after = if finishing.is_some() {
+            After::Finish
+        } else {
+            selects.map_or(After::Nothing, After::Select)
+        };
+        self.submit(exec, Some((transaction, watched)), (style, after), host);
+        // If it was refused, it has its reply.
+        if let Some(finishing) = finishing.filter(|_| self.has_open()) {
+            self.begin_finishing(finishing);
+        }
     }
 
     #[cold]
@@ -368,7 +393,8 @@ impl Connection {
             return true;
         }
         host.begin(called, args, self.db_number());
-        let (is_alone, user) = (after != After::Nothing, self.limited_user());
+        let (is_alone, user, is_tracked) =
+            (after != After::Nothing, self.limited_user(), self.is_tracked());
         let context = &mut self.strong.context;
         // The node reads the reply to WATCH.
         (context.style, context.user) =
@@ -389,6 +415,7 @@ impl Connection {
             scripts: &[],
             context,
             readonly: self.readonly,
+            is_tracked,
             ticket,
             after,
         }) {

@@ -68,7 +68,10 @@ impl Connection {
 
     /// Bytes of replies that were not sent.
     pub const fn unwritten(&self) -> usize {
-        self.replies.size()
+        match &self.finishing {
+            Some(finishing) => self.replies.size() + finishing.pushed.len(),
+            None => self.replies.size(),
+        }
     }
 
     /// Shows the requests whose replies had to wait and need not any more: each note, its words, and
@@ -79,8 +82,10 @@ impl Connection {
 
     /// Sends something that is no reply, between replies.
     pub fn push_message(&mut self, bytes: &[u8]) {
-        if !self.closing {
-            self.replies.push_message(bytes);
+        match &mut self.finishing {
+            _ if self.closing => {}
+            Some(finishing) => finishing.pushed.extend(bytes),
+            None => self.replies.push_message(bytes),
         }
     }
 }

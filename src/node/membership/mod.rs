@@ -12,7 +12,9 @@ use crate::{
     conn::Ticket,
     ctx::Exchange,
     replica::group_commit::GroupCommit,
-    wire::{PROTOCOL, PROTOCOL_NEWEST, PROTOCOL_OLDEST, PROTOCOL_WITH_TYPES},
+    wire::{
+        PROTOCOL, PROTOCOL_NEWEST, PROTOCOL_OLDEST, PROTOCOL_WITH_MESSAGES, PROTOCOL_WITH_TYPES,
+    },
 };
 use base::{
     members::{Change, Map, Members},
@@ -134,7 +136,8 @@ impl Membership {
         let versions = ctx.members.peers().filter_map(|id| self.protocols.get(&id).copied());
         let oldest = versions.min().unwrap_or(u64::MAX);
         ctx.peers.all_know_types = oldest >= PROTOCOL_WITH_TYPES.into();
-        ctx.peers.all_are_upgraded = oldest >= PROTOCOL_NEWEST.into();
+        ctx.peers.all_are_upgraded = oldest >= PROTOCOL_WITH_MESSAGES.into();
+        ctx.peers.all_are_newest = oldest >= PROTOCOL_NEWEST.into();
     }
 
     /// A client asks for a change, and waits for so long.

@@ -420,6 +420,8 @@ pub(crate) struct Peers {
     pub(crate) all_know_types: bool,
     /// The same for messages, and for the notice that a leader holds up all requests.
     pub(crate) all_are_upgraded: bool,
+    /// The same for [`crate::wire::PROTOCOL_NEWEST`].
+    pub(crate) all_are_newest: bool,
     all: Vec<Peer>,
     me: NodeId,
     pub(crate) clock: Clock,
@@ -449,6 +451,7 @@ impl Peers {
             quorums,
             service: Service::Full,
             all_know_types: true,
+            all_are_newest: true,
             all_are_upgraded: true,
             refuses_writes: false,
             relays: Relays::default(),

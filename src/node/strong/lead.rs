@@ -213,6 +213,7 @@ impl Engine {
             }
         }
         spent.add(replies, self.work.changes.len() - before);
+        replies.failures.iter().for_each(|call| Note::Failed(*call).encode(&mut self.work.changes));
         Note::End(replies.lookups).encode(&mut self.work.changes);
         self.work.awaiting.add(tag.member);
         if *is_behind {

@@ -3,7 +3,10 @@
 
 use base::record::fields::{Body, Fields};
 use base::time::Millis;
-use data::tx::{Lookups, Replies};
+use data::{
+    command::eviction::Policy,
+    tx::{Lookups, Replies},
+};
 use raft::Term;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,6 +44,8 @@ pub(super) enum Message<'a> {
     Used(&'a [u8]),
     /// How many of the sender's clients have [subscribed](super::subscriptions) to some names, or to all.
     Subscriptions { incarnation: u64, number: u64, is_whole: bool, counts: &'a [u8] },
+    /// The limit of memory that a follower is above, and the name of its policy. It came with version 16.
+    Limit { size: u64, policy: Policy },
 }
 
 /// How far the wait of a blocking command is. A message with this has a kind of its own, which came with version 14 of
@@ -87,6 +92,9 @@ impl<'a> Message<'a> {
             Self::Copy { term, number, part } => out.u8(6).u64(term.0).u64(number).rest(part),
             Self::Copied { number, size } => out.u8(7).u64(number).u64(size),
             Self::Declined { number } => out.u8(8).u64(number),
+            Self::Limit { size, policy } => {
+                out.u8(15).u64(size).rest(policy.to_string().as_bytes())
+            }
             Self::Used(keys) => out.u8(9).rest(keys),
             Self::Subscriptions { incarnation, number, is_whole, counts } => {
                 out.u8(14).u64(incarnation).u64(number).flag(is_whole).rest(counts)
@@ -140,6 +148,10 @@ impl<'a> Message<'a> {
                 is_whole: fields.flag()?,
                 counts: fields.rest()?,
             },
+            15 => Self::Limit {
+                size: fields.u64()?,
+                policy: str::from_utf8(fields.rest()?).ok()?.parse().ok()?,
+            },
             _ => return None,
         };
         fields.is_empty().then_some(message)
@@ -175,6 +187,7 @@ pub fn name_of_message(bytes: &[u8]) -> Option<&'static str> {
         Message::Copied { .. } => "SnapshotAck",
         Message::Declined { .. } => "Declined",
         Message::Used(_) => "Used",
+        Message::Limit { .. } => "Limit",
         Message::Subscriptions { .. } => "Subscriptions",
     })
 }

@@ -61,7 +61,7 @@ mod waking;
 
 pub(crate) use engine::{Engine, Turn};
 pub use message::name_of_message;
-pub(crate) use news::Item;
+pub(crate) use news::{Address, Item};
 pub use replay::{ChangeCounts, Replay};
 pub use saved::{BackupReader, BackupWriter, Keys, MalformedPart, Piece};
 pub(crate) use session::{Batch, Ending, Moment, Outcome};

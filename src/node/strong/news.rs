@@ -3,9 +3,15 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use super::notes::{Note, Tag};
-use crate::LinkId;
-use base::record::{NodeId, Version};
-use data::{messages::Message, store::strong::Change};
+use crate::{LinkId, conn::Ticket};
+use base::record::{
+    NodeId, Version,
+    fields::{Body, Fields},
+};
+use data::{
+    messages::{Listening, Message},
+    store::strong::Change,
+};
 use raft::{Index, Payload, Raft};
 
 #[derive(Clone, Debug, Default, Hash)]
@@ -27,9 +33,50 @@ pub(crate) struct News {
 pub(crate) enum Item<'a> {
     /// With the client of this node that has made it, if that is known.
     Change(Change<'a>, Option<LinkId>),
+    /// See [`Listening::Flushes`].
+    Flushes(bool),
     /// The changes of this node's subscriptions take effect, up to this number.
     Heard(u64),
     Message(Message<'a>),
+    /// The script of a client of this node has read a key.
+    Reads(LinkId, &'a [u8]),
+    /// The transaction of a client of this node has come to its next SUBSCRIBE, or one of its kin.
+    Subscribes(LinkId, Ticket),
+}
+
+/// How the log names a client. A later one may have the same address.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Address {
+    pub(crate) member: NodeId,
+    pub(crate) link: LinkId,
+}
+
+impl Address {
+    pub(crate) fn to_bits(self) -> u64 {
+        u64::from(self.member.0) << 32 | u64::from(self.link.0)
+    }
+
+    /// How it names the transaction of that client whose EXEC has this ticket.
+    pub(crate) fn name_of(self, ticket: Ticket) -> Vec<u8> {
+        let mut name = Vec::new();
+        Body::of(&mut name).pair((self.to_bits(), ticket.0));
+        name
+    }
+}
+
+impl<'a> Item<'a> {
+    /// None if it concerns the client of another member.
+    fn of_listening(note: Listening<'a>, member: NodeId) -> Option<Self> {
+        let link = |bits: u64| (bits >> 32 == u64::from(member.0)).then_some(LinkId(bits as u32));
+        match note {
+            Listening::Flushes(begins) => Some(Self::Flushes(begins)),
+            Listening::Reads { reader, key } => Some(Self::Reads(link(reader)?, key)),
+            Listening::Subscribes(name) => {
+                let (address, ticket) = Fields::of(name).pair()?;
+                Some(Self::Subscribes(link(address)?, Ticket(ticket)))
+            }
+        }
+    }
 }
 
 impl News {
@@ -59,11 +106,12 @@ impl News {
             let Change::Note(note) = change else {
                 return Some(Item::Change(change, self.author_of(change.version()?)));
             };
-            Message::decode(note).map(Item::Message).or_else(|| match Note::decode(note)? {
-                Note::Heard(Tag { member, incarnation, number }) => {
+            Message::decode(note).map(Item::Message).or_else(|| match Note::decode(note) {
+                Some(Note::Heard(Tag { member, incarnation, number })) => {
                     ((member, incarnation) == own).then_some(Item::Heard(number))
                 }
-                _ => None,
+                Some(_) => None,
+                None => Item::of_listening(Listening::decode(note)?, own.0),
             })
         })
     }

@@ -4,10 +4,11 @@
 //!   begin   member u16, incarnation u64, number u64, the leader's time in Unix milliseconds u64
 //!   reply   the bytes of the next reply
 //!   read    nothing: the follower runs the next request itself, at this place among the changes (L8)
+//!   failed  a command of a script: see [`FailedCall::encode`]
 //!   end     hits u32, misses u32
 //!   founding  the next slot u32, the base of versions u64: see [`super::founding`]
 //!   digest  database u8, first slot u32, end u32, digest u128: see [`super::digests`]
-//!   message  see [`data::messages`]
+//!   message, listening  see [`data::messages`]
 //!   heard   member u16, incarnation u64, number u64: see [`super::subscriptions`]
 //! ```
 //! Each has its kind before it, u8. The leader may carry out only the first of the requests. Between two
@@ -18,11 +19,12 @@ use base::record::{
     NodeId,
     fields::{Body, Fields},
 };
-use data::{messages::MESSAGE_NOTE, store::strong::Change, tx::Lookups};
+use data::{lua::FailedCall, messages::MESSAGE_NOTE, store::strong::Change, tx::Lookups};
 
 const FOUNDING: u8 = 5;
 const DIGEST: u8 = 6;
 const HEARD: u8 = MESSAGE_NOTE + 1;
+const FAILED: u8 = 12;
 /// A longer reply to a read is not worth its place in the log of every member.
 pub(super) const READ_REPLY_SIZE_MAX: usize = 32;
 
@@ -39,6 +41,7 @@ pub(super) enum Note<'a> {
     Begin { tag: Tag, wall_ms: u64 },
     Digest(Digest),
     End(Lookups),
+    Failed(FailedCall),
     Founding(Founding),
     Heard(Tag),
     Read,
@@ -69,6 +72,10 @@ impl<'a> Note<'a> {
                 digest.encode(Body::of(&mut bytes));
                 Change::encode_note(DIGEST, &[&bytes], changes);
             }
+            Self::Failed(call) => {
+                call.encode(Body::of(&mut bytes));
+                Change::encode_note(FAILED, &[&bytes], changes);
+            }
             Self::Founding(founding) => {
                 founding.encode(Body::of(&mut bytes));
                 Change::encode_note(FOUNDING, &[&bytes], changes);
@@ -95,6 +102,7 @@ impl<'a> Note<'a> {
             2 => Self::Reply(fields.rest()?),
             3 => Self::Read,
             DIGEST => Self::Digest(Digest::decode(&mut fields)?),
+            FAILED => Self::Failed(FailedCall::decode(&mut fields)?),
             FOUNDING => Self::Founding(Founding::decode(&mut fields)?),
             4 => Self::End(Lookups { hits: fields.u32()?, misses: fields.u32()? }),
             _ => return None,

@@ -95,6 +95,7 @@ impl Engine {
                     batch.requests.run((next, true), (tx, lua), replies, |_, _, _| false);
                     lua.set_long(false);
                 }
+                (Note::Failed(call), _) => replies.failures.push(call),
                 (Note::End(lookups), _) if !replies.is_empty() => {
                     (replies.lookups, *attempt, *is_fenced) = (lookups, Attempt::Logged(at), false);
                 }

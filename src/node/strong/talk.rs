@@ -16,7 +16,7 @@ use base::{
     rng::Rng,
     time::{Instant, Millis},
 };
-use data::store::strong::Tables;
+use data::{command::eviction::Policy, store::strong::Tables};
 use raft::{Fitness, Mark, Term, Unfit};
 
 const MALFORMED: &str = "a message about the strong databases can't be read";
@@ -26,6 +26,8 @@ const MALFORMED: &str = "a message about the strong databases can't be read";
 pub(crate) enum Heard {
     /// The sender will be silent for so long.
     Busy(Millis),
+    /// The data are above its limit of memory, or no longer are if that is 0.
+    Limit(u64, Policy),
     Nothing,
     /// Its clients have used these keys: see [`Engine::tell_used`].
     Used(Vec<u8>),
@@ -68,6 +70,13 @@ impl Engine {
     pub(crate) fn tell_used(&mut self, keys: &[u8]) {
         if let Some(leader) = self.raft.leader().filter(|leader| *leader != self.me) {
             self.post.send(leader, &Message::Used(keys));
+        }
+    }
+
+    /// Tells the leader by which limit it is to evict: see [`Heard::Limit`].
+    pub(crate) fn tell_limit(&mut self, size: u64, policy: Policy) {
+        if let Some(leader) = self.raft.leader().filter(|leader| *leader != self.me) {
+            self.post.send(leader, &Message::Limit { size, policy });
         }
     }
 
@@ -160,6 +169,7 @@ impl Engine {
                 return Ok(Heard::Busy(self.on_holds(turn, from, span)));
             }
             Message::Suggest(map) => self.propose_map(&Map::decode(map).ok_or(MALFORMED)?),
+            Message::Limit { size, policy } => return Ok(Heard::Limit(size, policy)),
             Message::Used(keys) => return Ok(Heard::Used(keys.to_vec())),
             Message::Subscriptions { incarnation, number, is_whole, counts } => {
                 let told =

@@ -33,6 +33,11 @@ impl Engine {
         (self.is_serving() || self.raft.is_sole_voter()) && self.is_whole()
     }
 
+    /// Subscriptions have changed at the end of a turn, so another one must tell them.
+    pub(crate) const fn on_late_subscriptions(&mut self) {
+        self.work.is_left = true;
+    }
+
     /// Before the requests of a turn.
     #[inline]
     pub(super) fn share_subscriptions(&mut self, turn: &Turn<'_>) {

@@ -20,7 +20,10 @@ pub const PROTOCOL: u16 = 13;
 pub const PROTOCOL_WITH_TYPES: u16 = 14;
 /// The same for messages, the clients of other nodes in CLIENT LIST, and the notice that a leader holds up
 /// all requests.
-pub const PROTOCOL_NEWEST: u16 = 15;
+pub const PROTOCOL_WITH_MESSAGES: u16 = 15;
+/// The same for the notes of [`data::messages::Listening`], for requests of a transaction that the leader leaves to
+/// the client's node, and for a follower's limit of memory.
+pub const PROTOCOL_NEWEST: u16 = 16;
 /// The version of the first release.
 pub const PROTOCOL_OLDEST: u16 = 9;
 const PROTOCOL_WITH_MAPS: u16 = 10;

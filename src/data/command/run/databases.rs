@@ -81,7 +81,7 @@ pub(crate) fn flushdb<'a>(
     reply: &mut ReplyWriter<'_>,
 ) -> Done<'a> {
     server::check_flush(args)?;
-    tx.flush(tx.db);
+    tx.flush_all([tx.db]);
     reply.ok();
     Ok(())
 }
@@ -93,7 +93,7 @@ pub(crate) fn flushall<'a>(
     reply: &mut ReplyWriter<'_>,
 ) -> Done<'a> {
     server::check_flush(args)?;
-    StrongDb::all().for_each(|db| tx.flush(db));
+    tx.flush_all(StrongDb::all());
     reply.ok();
     Ok(())
 }

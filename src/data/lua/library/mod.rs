@@ -15,6 +15,7 @@ mod json_parser;
 mod msgpack;
 mod pattern;
 mod redis;
+mod resp3;
 mod strings;
 mod structs;
 

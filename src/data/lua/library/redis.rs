@@ -4,7 +4,7 @@ use std::cell::RefCell;
 
 use mlua::{Lua, Result, Value, Variadic};
 
-use super::HOST;
+use super::{HOST, resp3};
 use crate::{
     command::{CommandError, Spec, about::REDIS_VERSION, op::Answer, script},
     lua::{
@@ -73,11 +73,9 @@ pub(super) fn install(redis: &Library<'_>) -> Result<()> {
 
 fn call(lua: &Lua, words: &[Value], raises: bool) -> Result<Value> {
     budget::add(COMMAND_STEPS);
-    let answer = with_request(words.iter(), |request| {
-        HOST.with(|host| Ok((host.call(request)?, host.is_resp3())))
-    });
+    let answer = with_request(words.iter(), |request| HOST.with(|host| host.call(request)));
     budget::unlimited(lua, || match answer {
-        Ok((answer, resp3)) => value(lua, &answer, resp3),
+        Ok(answer) => value(lua, &answer),
         Err(error) if raises => Err(error_reply(error)),
         Err(error) => wrapped(lua, "err", error.as_bytes()),
     })
@@ -109,20 +107,21 @@ fn with_request<'v, T>(
     })
 }
 
-fn value(lua: &Lua, answer: &Answer<'_>, resp3: bool) -> Result<Value> {
+fn value(lua: &Lua, answer: &Answer<'_>) -> Result<Value> {
     match answer {
-        Answer::Bulk(bytes) | Answer::Written(bytes) => lua.create_string(bytes).map(Value::String),
+        Answer::Bulk(bytes) => lua.create_string(bytes).map(Value::String),
+        Answer::Written(bytes) => resp3::take(lua, &mut &**bytes),
         Answer::Error(error) => wrapped(lua, "err", error.as_bytes()),
         Answer::Integer(number) => Ok(Value::Number(*number as f64)),
         Answer::List(answers) => {
             let list = lua.create_table_with_capacity(answers.len(), 0)?;
             for (index, answer) in (1..).zip(answers) {
                 budget::charge(lua, VALUE_STEPS)?;
-                list.raw_seti(index, value(lua, answer, resp3)?)?;
+                list.raw_seti(index, value(lua, answer)?)?;
             }
             Ok(Value::Table(list))
         }
-        Answer::Nil | Answer::NotSet => Ok(if resp3 { Value::Nil } else { Value::Boolean(false) }),
+        Answer::Nil | Answer::NotSet => Ok(Value::Boolean(false)),
         Answer::Ok => lua.create_table_from([("ok", "OK")]).map(Value::Table),
         Answer::Status(word) => wrapped(lua, "ok", word.as_bytes()),
     }

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     command::{CommandError, op::Held},
-    messages::{Audience, Events},
+    messages::{Audience, Events, Topics},
     store::{
         Key,
         sequence::Steps,
@@ -19,7 +19,6 @@ use crate::{
 use base::{
     buffer::Shared,
     probe::{Flaw, flawed},
-    proto::Args,
     record::{Db, Record, Version},
     rng::Rng,
 };
@@ -27,8 +26,10 @@ use base::{
 mod collections;
 mod publishing;
 mod staged;
+mod terms;
 
 pub use staged::Staged;
+pub use terms::{Lookups, Mode, Rights};
 
 /// Bytes of the changes of one request. The largest request that can be sent fits.
 pub const CHANGES_SIZE_MAX: usize = 34 * 1024 * 1024;
@@ -51,34 +52,6 @@ const NEW: (Events, &str) = (Events::NEW, "new");
 
 /// A string, or nothing. The error is for a collection.
 type Looked<'t> = Result<Option<Held<'t>>, CommandError<'static>>;
-
-/// Where a request runs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mode {
-    /// On this node's copy, whatever the leader has: a value that is over is absent.
-    Copy,
-    /// At a follower that has its read index. Only the leader can find that a value is over (L9).
-    Follower,
-    /// Anywhere, as long as it touches no key.
-    Keyless,
-    /// Its versions are above this one.
-    Leader { floor: Version },
-}
-
-/// What the user of a request may do, as far as that depends on more than the request's words.
-pub trait Rights {
-    fn sees(&self, db: StrongDb, key: &[u8]) -> bool;
-    fn may_use(&self, db: StrongDb) -> bool;
-    /// Whether this request may read keys that it does not name.
-    fn reads_all_in(&self, db: StrongDb, request: Args<'_>) -> bool;
-}
-
-/// How many keys were found by reads, and how many were not.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Lookups {
-    pub hits: u32,
-    pub misses: u32,
-}
 
 /// Where a key is in its table, until the next change.
 #[derive(Clone, Copy, Debug)]
@@ -140,6 +113,8 @@ pub struct Tx<'a> {
     /// The subscribers of the cluster, at the leader, and whether a reply tells of them.
     pub audience: Option<&'a Audience>,
     pub has_seen_audience: bool,
+    /// What the transaction in progress has added to their counts.
+    pub(super) subscribed: Option<Box<Topics<i64>>>,
     pub events: Events,
     /// While events are on: the deletions of keys that were over, since the last command.
     expiries: Vec<Version>,
@@ -189,6 +164,7 @@ impl<'a> Tx<'a> {
             waiters: None,
             audience: None,
             has_seen_audience: false,
+            subscribed: None,
             events: Events::NONE,
             expiries: Vec::new(),
             may_share: false,
@@ -429,6 +405,10 @@ impl<'a> Tx<'a> {
 
     pub(crate) fn may_use(&self, db: StrongDb) -> bool {
         self.rights.is_none_or(|rights| rights.may_use(db))
+    }
+
+    pub(super) const fn is_on_copy(&self) -> bool {
+        matches!(self.mode, Mode::Copy)
     }
 
     pub(super) const fn leads(&self) -> bool {

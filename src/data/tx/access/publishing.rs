@@ -1,17 +1,17 @@
-//! Messages as a command sends them, and the events of the keys that it changes.
+//! Messages as a command sends them, the events of the keys that it changes, and what its client listens to.
 
 use super::{Mode, NEW, Tx};
 use crate::{
-    command::{CommandError, Spec, spec::Function},
-    messages::{Audience, Events, Message, Topic, keyspace},
-    store::Key,
+    command::{CommandError, Spec, Subscribe, spec::Function},
+    messages::{Counts, Events, Listening, Message, Topic, keyspace},
+    store::{Key, strong::StrongDb},
 };
 use base::proto::{Args, reply::ReplyWriter};
 
 /// So many patterns are matched in the time of one lookup.
 const PATTERNS_PER_KEY: usize = 4;
 
-impl<'a> Tx<'a> {
+impl Tx<'_> {
     /// Carries out a command, with its events.
     #[inline(always)]
     pub(in crate::tx) fn call<'r>(
@@ -45,10 +45,46 @@ impl<'a> Tx<'a> {
     }
 
     /// The subscribers of the whole cluster. Only the leader knows them for certain.
-    pub(crate) const fn audience(&mut self) -> Option<&'a Audience> {
+    pub(crate) fn audience(&mut self) -> Option<Counts<'_>> {
         self.has_seen_audience = true;
         self.needs_leader |= self.audience.is_none();
-        self.audience
+        Some(Counts { all: self.audience?, added: self.subscribed.as_deref() })
+    }
+
+    /// SUBSCRIBE or one of its kin in a transaction. The client's node has made the name of the transaction its first
+    /// word, and has left only the names that change anything.
+    #[cold]
+    pub(in crate::tx) fn subscribe(&mut self, Subscribe { topic, is_on, names }: Subscribe<'_>) {
+        self.note(Listening::Subscribes(names.get(0).unwrap_or_default()));
+        let added = self.subscribed.get_or_insert_default().of_mut(topic);
+        for name in names.iter().skip(1) {
+            *added.entry(name.into()).or_default() += if is_on { 1 } else { -1 };
+        }
+    }
+
+    /// The script of a client with CLIENT TRACKING has called a command.
+    #[cold]
+    pub(in crate::tx) fn track(&mut self, reader: u64, called: &Spec, args: Args<'_>) {
+        if called.is("readonly") {
+            let keys = called.keys_of(args);
+            keys.into_iter().for_each(|(key, _)| self.note(Listening::Reads { reader, key }));
+        }
+    }
+
+    /// FLUSHDB or FLUSHALL. Clients that cache keys are told once to drop all of them.
+    pub(crate) fn flush_all(&mut self, databases: impl IntoIterator<Item = StrongDb>) {
+        self.note(Listening::Flushes(true));
+        databases.into_iter().for_each(|db| self.flush(db));
+        self.note(Listening::Flushes(false));
+    }
+
+    /// On a copy the request is only repeated for its reply.
+    fn note(&mut self, note: Listening<'_>) {
+        if self.leads() {
+            note.encode(self.changes);
+        } else {
+            self.needs_leader |= self.mode != Mode::Copy;
+        }
     }
 
     /// Returns how often it will be delivered.
@@ -56,9 +92,12 @@ impl<'a> Tx<'a> {
         self.needs_leader |= !self.leads();
         let Some(audience) = self.audience.filter(|_| self.leads()) else { return 0 };
         message.encode(self.changes);
-        let patterns = audience.of(Topic::Pattern).len();
+        let added = self.subscribed.as_deref();
+        let patterns =
+            audience.of(Topic::Pattern).len() + added.map_or(0, |own| own.of(Topic::Pattern).len());
+        let receivers = Counts { all: audience, added }.receivers(message.topic, message.channel);
         self.charge(1 + patterns / PATTERNS_PER_KEY, message.payload.len());
-        audience.receivers(message.topic, message.channel)
+        receivers
     }
 
     #[cold]

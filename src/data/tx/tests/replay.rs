@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     command::Spec,
+    messages::Listening,
     store::strong::{Change, Tables},
     tx::{Mode, Replies, Requests, Stop, Tx, parse_reply},
 };
@@ -59,12 +60,14 @@ fn a_replay_of_the_changes_gives_the_same_tables() {
             let name =
                 |change: Option<Change<'_>>| format!("{:.3}", format!("{:?}", change.unwrap()));
             kinds.extend(Change::all(&entry).map(name));
-            assert!(follower.apply_all(&entry, |_, _| unreachable!("no note")));
+            let is_of_flush =
+                |note: &[u8]| matches!(Listening::decode(note), Some(Listening::Flushes(_)));
+            assert!(follower.apply_all(&entry, |_, note| assert!(is_of_flush(note))));
             assert_eq!(contents(&follower), contents(&host.tables), "seed {seed}");
             assert_eq!(follower.digest(), host.tables.digest());
         }
     }
-    assert_eq!(kinds.len(), 6, "{kinds:?}");
+    assert_eq!(kinds.len(), 7, "{kinds:?}");
 }
 
 #[test]

@@ -6,24 +6,27 @@
 //! | module | what it owns |
 //! |---|---|
 //! | `subscribers` | who has subscribed to what, and the requests that wait for the log to confirm that |
+//! | `queued` | the requests of a transaction that subscribe, until the log has come to them |
 //! | `trackers` | who may have cached which key |
 //! | `push` | the forms of what they get |
 //! | `events` | the record that says which keyspace events the cluster publishes |
 
 pub(super) mod events;
 mod push;
+mod queued;
 mod subscribers;
 mod trackers;
 
 use super::{connections::Connections, copies::Copies, state::Caller};
 use crate::{
     LinkId,
-    conn::{Done, Tracking},
-    strong::{Engine, Item},
+    conn::{Done, Ticket, Tracking},
+    strong::{Address, Engine, Item},
 };
 use base::{
+    limits::Timing,
     probe::{Flaw, flawed},
-    proto::reply::ReplyWriter,
+    proto::{Stored, Style, reply::ReplyWriter},
     time::{Earliest, Instant, Now},
 };
 use data::{command::Subscribe, messages::Message};
@@ -53,6 +56,23 @@ impl Listeners {
         let done = self.subscribers.begin((caller, until), wish, &mut strong.subscriptions, reply);
         self.on_changed(strong);
         done
+    }
+
+    /// A transaction may subscribe. Returns its requests as the leader needs them.
+    pub(super) fn begin_transaction(
+        &mut self,
+        exec: (Address, Ticket),
+        requests: (&Stored, Style),
+        strong: &mut Engine,
+    ) -> Stored {
+        let told = self.subscribers.begin_transaction(exec, requests);
+        self.on_changed(strong);
+        told
+    }
+
+    pub(super) fn end_transaction(&mut self, link: LinkId, strong: &mut Engine) {
+        self.subscribers.end_transaction(link);
+        self.on_changed(strong);
     }
 
     /// CLIENT TRACKING.
@@ -127,8 +147,15 @@ impl Listeners {
     fn hand_out(&mut self, copies: &mut Copies<'_>, table: &mut Connections) {
         let (now, strong) = (copies.now, &mut *copies.strong);
         let ((news, own), mut messages) = (strong.take_news(), Vec::<Message<'_>>::new());
+        let mut is_flushing = false;
         for item in news.items(own) {
             match item {
+                Item::Change(..) if is_flushing => {}
+                Item::Flushes(true) => {
+                    is_flushing = true;
+                    self.trackers.invalidate_all(strong, table);
+                }
+                Item::Flushes(false) => is_flushing = false,
                 Item::Change(change, author) => {
                     self.trackers.on_change(&change, author, strong, table)
                 }
@@ -138,6 +165,14 @@ impl Listeners {
                     self.subscribers.confirm(number, table);
                 }
                 Item::Message(message) => messages.push(message),
+                Item::Reads(link, key) => self.trackers.track(link, key, None),
+                Item::Subscribes(link, ticket) => {
+                    self.subscribers.deliver(now, &messages, &mut strong.subscriptions, table);
+                    messages.clear();
+                    let until = deadline(now, strong, copies.timing);
+                    self.subscribers.carry_out(((link, ticket), until), &mut strong.subscriptions);
+                    strong.on_late_subscriptions();
+                }
             }
         }
         self.subscribers.deliver(now, &messages, &mut strong.subscriptions, table);
@@ -147,4 +182,9 @@ impl Listeners {
         strong.news.want(self.is_on(), self.trackers.wants_authors());
         self.gives_up_at = self.gives_up_at.filter(|_| self.is_on());
     }
+}
+
+/// By when the log must confirm a subscription. A node alone waits for its disk without a deadline.
+pub(super) fn deadline(now: Now, strong: &Engine, timing: &Timing) -> Instant {
+    if strong.raft.is_sole_voter() { Instant::FAR } else { now.mono + timing.request }
 }

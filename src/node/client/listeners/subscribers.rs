@@ -6,17 +6,20 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use super::push::{self, Copied};
+use super::{
+    push::{self, Copied},
+    queued::Queued,
+};
 use crate::{
     LinkId,
     client::{connections::Connections, state::Caller},
-    conn::Done,
-    strong::Subscriptions,
+    conn::{Done, Ticket},
+    strong::{Address, Subscriptions},
 };
 use base::{
     buffer::OutBuf,
     probe::{Flaw, flawed},
-    proto::{Style, reply::ReplyWriter},
+    proto::{Stored, Style, reply::ReplyWriter},
     time::{Instant, Now},
 };
 use data::{
@@ -29,6 +32,8 @@ const CLIENT_SIZE_MAX: usize = 48 * 1024 * 1024;
 const NAME_COST: usize = 64;
 /// The same for all clients together.
 const SIZE_MAX: usize = 512 * 1024 * 1024;
+/// Up to this size a client's subscriptions are copied, to find out what its transaction will change.
+const COPIED_SIZE_MAX: usize = 1024 * 1024;
 const TOO_MANY: &str = "ERR subscriptions can take at most 48 MiB for a client and 512 MiB for a node, with 64 bytes \
     more for each name; nothing changed";
 const UNCONFIRMED: &str = "NOREPLICAS no majority answered in time; the connection is closed";
@@ -55,6 +60,7 @@ struct Subscriber {
     open: VecDeque<u64>,
     /// One of its requests has taken effect.
     has_begun: bool,
+    queued: Option<Box<Queued>>,
 }
 
 #[derive(Clone, Debug, Hash)]
@@ -66,6 +72,8 @@ struct Open {
     /// Those that change anything.
     names: Vec<Box<[u8]>>,
     reply: OutBuf,
+    /// It was part of a transaction, and has taken effect already.
+    was_queued: bool,
 }
 
 impl Subscriber {
@@ -123,21 +131,78 @@ impl Subscribers {
             reply.error(error);
             return Done::Now(None);
         }
-        let (client, mut out) = (self.clients.entry(link).or_default(), OutBuf::new());
-        let before = client.size;
-        let names = client.change(wish, &mut ReplyWriter::new(&mut out, reply.style()));
-        names.iter().for_each(|name| counts.count(wish.topic, name, wish.is_on));
-        self.size = self.size + client.size - before;
-        let open = Open { caller, until, topic: wish.topic, is_on: wish.is_on, names, reply: out };
+        let (Subscribe { topic, is_on, .. }, mut out) = (wish, OutBuf::new());
+        let names = self.change(link, wish, counts, &mut ReplyWriter::new(&mut out, reply.style()));
+        let open = Open { caller, until, topic, is_on, names, reply: out, was_queued: false };
         if open.names.is_empty() || flawed(Flaw::SubscribesAtOnce) {
             reply.one_written(open.reply.pending());
             self.take_effect(&open);
             return Done::Now(None);
         }
-        let (number, size) = (counts.number(), open.reply.len());
-        client.open.push_back(number);
-        self.open.insert(number, open);
+        let size = open.reply.len();
+        self.await_note(open, counts);
         Done::Later(size)
+    }
+
+    /// Returns the requests of a transaction as the leader needs them.
+    pub(super) fn begin_transaction(
+        &mut self,
+        (address, ticket): (Address, Ticket),
+        (requests, style): (&Stored, Style),
+    ) -> Stored {
+        let mut copy = match self.clients.get(&address.link) {
+            Some(client) => (client.size <= COPIED_SIZE_MAX).then(|| client.clone()),
+            None => Some(Subscriber::default()),
+        };
+        let mut queued = Box::new(Queued::new(ticket, style));
+        let told = queued.keep((&address.name_of(ticket), requests), |wish| {
+            let change = |copy: &mut Subscriber| {
+                copy.change(wish, &mut ReplyWriter::new(&mut OutBuf::new(), style))
+            };
+            copy.as_mut().map(change).unwrap_or_default()
+        });
+        if !queued.is_done() {
+            // A gap in the log may hide its notes.
+            let client = self.clients.entry(address.link).or_default();
+            (client.queued, client.has_begun) = (Some(queued), true);
+        }
+        told
+    }
+
+    /// The log has come to the next request of this transaction.
+    pub(super) fn carry_out(
+        &mut self,
+        (caller @ (link, ticket), until): (Caller, Instant),
+        counts: &mut Subscriptions,
+    ) {
+        let client = self.clients.get_mut(&link);
+        let Some(mut queued) =
+            client.and_then(|of| of.queued.take_if(|queued| queued.ticket == ticket))
+        else {
+            return;
+        };
+        let (style, mut reply) = (queued.style, OutBuf::new());
+        if let Some(wish @ Subscribe { topic, is_on, .. }) = queued.pop() {
+            let to = &mut ReplyWriter::new(&mut reply, style);
+            match self.admit(link, wish, counts) {
+                Ok(()) => {
+                    let names = self.change(link, wish, counts, to);
+                    names.iter().for_each(|name| self.set_receiver(link, (topic, name), is_on));
+                }
+                Err(error) => to.error(error),
+            }
+            self.await_note(
+                Open { caller, until, topic, is_on, names: Vec::new(), reply, was_queued: true },
+                counts,
+            );
+        }
+        self.clients.entry(link).or_default().queued = Some(queued);
+    }
+
+    /// It has its reply, whether it was carried out or not.
+    pub(super) fn end_transaction(&mut self, link: LinkId) {
+        self.clients.entry(link).and_modify(|client| client.queued = None);
+        self.drop_if_idle(link);
     }
 
     /// The log has noted the requests up to this number.
@@ -146,7 +211,15 @@ impl Subscribers {
             let open = first.remove();
             self.clients.get_mut(&open.caller.0).and_then(|client| client.open.pop_front());
             self.take_effect(&open);
-            table.reply(open.caller, |reply| reply.one_written(open.reply.pending()));
+            if open.was_queued {
+                let counts = self.counts_of(open.caller.0);
+                table.give(open.caller.0, |client, _| {
+                    client.connection.on_confirmed(open.reply, counts);
+                    true
+                });
+            } else {
+                table.reply(open.caller, |reply| reply.one_written(open.reply.pending()));
+            }
         }
     }
 
@@ -198,12 +271,39 @@ impl Subscribers {
         counts.admit(wish.topic, new.iter().copied())
     }
 
+    /// Writes the answer to a request, and returns the names that change anything.
+    fn change(
+        &mut self,
+        link: LinkId,
+        wish: Subscribe<'_>,
+        counts: &mut Subscriptions,
+        reply: &mut ReplyWriter<'_>,
+    ) -> Vec<Box<[u8]>> {
+        let client = self.clients.entry(link).or_default();
+        let before = client.size;
+        let names = client.change(wish, reply);
+        names.iter().for_each(|name| counts.count(wish.topic, name, wish.is_on));
+        self.size = self.size + client.size - before;
+        names
+    }
+
+    fn await_note(&mut self, open: Open, counts: &mut Subscriptions) {
+        let number = counts.number();
+        self.clients.entry(open.caller.0).or_default().open.push_back(number);
+        self.open.insert(number, open);
+    }
+
     fn take_effect(&mut self, Open { caller: (link, _), topic, is_on, names, .. }: &Open) {
         names.iter().for_each(|name| self.set_receiver(*link, (*topic, name), *is_on));
-        let Some(client) = self.clients.get_mut(link) else { return };
-        client.has_begun |= !names.is_empty();
-        if client.names.is_empty() && client.open.is_empty() {
-            self.clients.remove(link);
+        self.clients.entry(*link).and_modify(|client| client.has_begun |= !names.is_empty());
+        self.drop_if_idle(*link);
+    }
+
+    fn drop_if_idle(&mut self, link: LinkId) {
+        let is_idle =
+            |of: &Subscriber| of.names.is_empty() && of.open.is_empty() && of.queued.is_none();
+        if self.clients.get(&link).is_some_and(is_idle) {
+            self.clients.remove(&link);
         }
     }
 
@@ -296,7 +396,8 @@ impl Subscribers {
         table: &mut Connections,
     ) {
         let open = self.clients.get(&link).into_iter().flat_map(|client| &client.open);
-        let callers: Vec<Caller> = open.filter_map(|at| Some(self.open.get(at)?.caller)).collect();
+        let open = open.filter_map(|at| self.open.get(at)).filter(|open| !open.was_queued);
+        let callers: Vec<Caller> = open.map(|open| open.caller).collect();
         callers.iter().for_each(|caller| table.reply(*caller, |reply| reply.error(why)));
         self.forget(link, counts);
         table.run(now, link, |client| {

@@ -1,0 +1,53 @@
+//! The replies to the commands of a script that has called `redis.setresp(3)`, as values of Lua.
+
+use mlua::{Lua, Result, Value};
+
+use crate::lua::{
+    budget,
+    native::{VALUE_STEPS, error_reply, string, wrapped},
+};
+use base::proto::integer;
+
+/// Takes a reply off the bytes that a command has written. A type that Lua lacks is a table with one field.
+pub(super) fn take(lua: &Lua, bytes: &mut &[u8]) -> Result<Value> {
+    budget::charge(lua, VALUE_STEPS)?;
+    let unreadable = || error_reply("ERR a script can't read this reply");
+    let end = memchr::memchr(b'\r', bytes).ok_or_else(unreadable)?;
+    let (sigil, line) = bytes[..end].split_first().ok_or_else(unreadable)?;
+    *bytes = bytes.get(end + 2..).ok_or_else(unreadable)?;
+    let size = || integer(line).and_then(|size| usize::try_from(size).ok()).ok_or_else(unreadable);
+    let number =
+        || str::from_utf8(line).ok().and_then(|text| text.parse().ok()).ok_or_else(unreadable);
+    let named = |name: &str, value| lua.create_table_from([(name, value)]).map(Value::Table);
+    match sigil {
+        b'_' => Ok(Value::Nil),
+        b'+' => wrapped(lua, "ok", line),
+        b'-' => wrapped(lua, "err", line),
+        b':' => Ok(Value::Number(number()?)),
+        b',' => named("double", Value::Number(number()?)),
+        b'$' => {
+            let (text, rest) = bytes.split_at_checked(size()?).ok_or_else(unreadable)?;
+            *bytes = rest.get(2..).ok_or_else(unreadable)?;
+            string(lua, text)
+        }
+        b'*' => table(lua, size()?, |index| Ok((Value::Number(index as f64), take(lua, bytes)?))),
+        b'%' => named("map", table(lua, size()?, |_| Ok((take(lua, bytes)?, take(lua, bytes)?)))?),
+        b'~' => {
+            named("set", table(lua, size()?, |_| Ok((take(lua, bytes)?, Value::Boolean(true))))?)
+        }
+        _ => Err(unreadable()),
+    }
+}
+
+fn table(
+    lua: &Lua,
+    count: usize,
+    mut entry: impl FnMut(usize) -> Result<(Value, Value)>,
+) -> Result<Value> {
+    let table = lua.create_table()?;
+    for index in 1..=count {
+        let (key, value) = entry(index)?;
+        table.raw_set(key, value)?;
+    }
+    Ok(Value::Table(table))
+}

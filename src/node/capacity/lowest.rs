@@ -1,0 +1,65 @@
+//! Only the leader evicts keys of the strong databases, but each node has a limit of its own. So a follower that is
+//! above its limit tells it to the leader, which keeps to it for a moment.
+
+use super::{eviction::has_candidates, memory::excess};
+use base::{
+    record::Db,
+    time::{Instant, Millis},
+};
+use data::{
+    command::{eviction::Policy, parameters::Settings},
+    store::Store,
+};
+
+/// How often a follower tells its limit, and how long a leader keeps to it.
+const REPEAT: Millis = Millis(100);
+const VALID: Millis = Millis(250);
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Lowest {
+    told_at: Option<Instant>,
+    /// The last limit that was heard, and until when it holds.
+    heard: Option<(u64, Policy, Instant)>,
+}
+
+impl Lowest {
+    /// The limit that a follower is to tell now. It is 0 when it is no longer above it.
+    pub(crate) fn poll_untold(
+        &mut self,
+        now: Instant,
+        store: &Store,
+        settings: &Settings,
+    ) -> Option<u64> {
+        let is_above = settings.caches.has(Db::STRONG) && excess(store, settings) > 0;
+        if !is_above || !has_candidates(store, settings) {
+            return self.told_at.take().map(|_| 0);
+        }
+        self.told_at.take_if(|at| *at + REPEAT <= now);
+        let is_due = self.told_at.is_none();
+        self.told_at.get_or_insert(now);
+        is_due.then_some(settings.memory_max)
+    }
+
+    /// Returns whether this node keeps to it. It does not if its own settings spare the strong databases.
+    pub(crate) fn on_heard(
+        &mut self,
+        now: Instant,
+        (limit, policy): (u64, Policy),
+        own: &Settings,
+    ) -> bool {
+        let evicts_as_much = own.policy.order.is_some() && (1..=limit).contains(&own.memory_max);
+        let counts = limit > 0 && own.caches.has(Db::STRONG) && !evicts_as_much;
+        self.heard = counts.then_some((limit, policy, now + VALID));
+        counts
+    }
+
+    /// The settings by which this node evicts.
+    pub(crate) fn applied_to(&self, now: Instant, own: &Settings) -> Settings {
+        match self.heard {
+            Some((memory_max, policy, until)) if now < until => {
+                Settings { memory_max, policy, ..*own }
+            }
+            _ => *own,
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! The requests of a transaction that are about the connection or its node, such as SUBSCRIBE, INFO and CONFIG.
+//!
+//! The leader carries out the others, and answers `QUEUED` for these. The connection then writes the reply to EXEC
+//! piece by piece, and carries out each of them when it comes to its place. Only a subscription has taken effect
+//! before, at its place in the log.
+//!
+//! From EXEC to the end of its reply no other request begins, and what is pushed waits.
+
+use super::{Connection, Host, finishing::Finishing};
+use base::{buffer::OutBuf, limits::Limits, proto::Style, time::Millis};
+use data::command::{Ask, Command};
+
+const CLOSING: &str = "ERR the connection is being closed";
+
+impl Connection {
+    /// The transaction is on its way to the leader.
+    pub(super) fn begin_finishing(&mut self, finishing: Box<Finishing>) {
+        if !finishing.is_ready() {
+            self.change_pushes(|pushes| pushes.is_plain = finishing.style == Style::Plain);
+        }
+        self.finishing = Some(finishing);
+    }
+
+    /// The leader's reply to such a transaction.
+    pub(crate) fn on_executed(&mut self, reply: &[u8], is_carried_out: bool, limits: &Limits) {
+        self.end_place(true, limits);
+        let Some(own) = &mut self.finishing else { return };
+        let is_in_doubt = own.on_reply(reply, is_carried_out);
+        if let Some(db) = own.selects.filter(|_| is_carried_out) {
+            self.select_strong(db);
+        }
+        if is_in_doubt || self.closing {
+            self.shut();
+        }
+    }
+
+    /// The leader counts the next subscription of that transaction. `counts` are those that the connection has now.
+    pub(crate) fn on_confirmed(&mut self, answer: OutBuf, counts: [usize; 3]) {
+        self.change_pushes(|pushes| pushes.subscriptions = counts);
+        if let Some(own) = &mut self.finishing {
+            own.on_confirmed(answer);
+        }
+    }
+
+    /// Goes on with the reply, until it is complete or the connection must pause.
+    #[cold]
+    pub(super) fn finish(&mut self, limits: &Limits, host: &mut impl Host) {
+        while self.parses() && self.write_piece() {
+            self.carry_out_next(host);
+            if self.replies.has_open() && !self.closing {
+                self.pause_until_answered();
+            } else if !self.closing {
+                self.maybe_pause(limits);
+            }
+        }
+        if let Some(own) = self.finishing.take_if(|own| !own.has_pieces()) {
+            host.end_transaction();
+            self.push_message(own.pushed.pending());
+        }
+    }
+
+    /// The connection is shut. The requests that have not begun get an error.
+    #[cold]
+    pub(super) fn give_up_finishing(&mut self) {
+        let Some(own) = self.finishing.as_ref().filter(|own| own.has_pieces()) else { return };
+        let style = own.style;
+        while self.write_piece() {
+            self.replies.say(style, |reply| reply.error(CLOSING));
+        }
+        self.finishing = None;
+    }
+
+    /// Returns whether a request follows it.
+    fn write_piece(&mut self) -> bool {
+        let Some(own) = &mut self.finishing else { return false };
+        self.replies.set_silent(own.is_silent);
+        if let Some(piece) = own.pop_piece().filter(|piece| !piece.is_empty()) {
+            self.replies.say(own.style, |reply| reply.one_written(&piece));
+        }
+        own.has_pieces()
+    }
+
+    fn carry_out_next(&mut self, host: &mut impl Host) {
+        let Some(own) = &mut self.finishing else { return };
+        let (Some(request), style) = (own.pop_request(), own.style) else { return };
+        match Command::parse(request.get(0)) {
+            Ok(Command::Subscribe(_)) => {
+                let answer = own.pop_confirmation().unwrap_or_default();
+                // It is pushed, so CLIENT REPLY does not concern it.
+                self.replies.set_silent(false);
+                self.replies.say(style, |reply| reply.one_written(answer.pending()));
+            }
+            Ok(command) => self.carry_out(without_waiting(command), style, host),
+            Err(error) => self.say_error(error, style),
+        }
+    }
+}
+
+/// In a transaction nothing waits.
+const fn without_waiting(mut command: Command<'_>) -> Command<'_> {
+    if let Command::Wait { timeout, .. } | Command::Ask(Ask::WaitAof { timeout, .. }) = &mut command
+    {
+        *timeout = Some(Millis(0));
+    }
+    command
+}

@@ -1,0 +1,112 @@
+//! What a connection keeps of a transaction whose reply it has to [finish](super::finish).
+
+use std::collections::VecDeque;
+
+use base::{
+    buffer::OutBuf,
+    proto::{Args, Stored, Style, lists::around_queued, reply::error_code},
+};
+use data::{
+    command::{Command, Spec, spec::Run},
+    store::strong::StrongDb,
+};
+
+#[derive(Clone, Debug, Hash)]
+pub(super) struct Finishing {
+    pub(super) style: Style,
+    pub(super) is_silent: bool,
+    pub(super) selects: Option<StrongDb>,
+    /// What was pushed since EXEC.
+    pub(super) pushed: OutBuf,
+    /// For each request of the transaction, whether it is left to the connection.
+    is_left: Vec<bool>,
+    /// Those of them that have not begun, each by itself.
+    requests: VecDeque<Stored>,
+    /// What is not written of the leader's reply. A request belongs between each two pieces.
+    pieces: VecDeque<Box<[u8]>>,
+    /// The answers to SUBSCRIBE and its kin, and how many are yet to come.
+    confirmations: VecDeque<OutBuf>,
+    unconfirmed: usize,
+    /// Bytes of the requests, pieces and confirmations that it has got.
+    size: usize,
+}
+
+impl Finishing {
+    pub(super) fn new(
+        all: &Stored,
+        (style, is_silent): (Style, bool),
+        selects: Option<StrongDb>,
+    ) -> Box<Self> {
+        let left = || all.iter().filter(|args| is_left(*args));
+        let subscribes =
+            |args: &Args<'_>| matches!(Command::parse(*args), Ok(Command::Subscribe(_)));
+        let alone = |args| {
+            let mut request = Stored::default();
+            request.push(args);
+            request
+        };
+        let requests: VecDeque<Stored> = left().map(alone).collect();
+        Box::new(Self {
+            style,
+            is_silent,
+            selects,
+            pushed: OutBuf::new(),
+            is_left: all.iter().map(is_left).collect(),
+            size: requests.iter().map(Stored::memory).sum(),
+            requests,
+            pieces: VecDeque::new(),
+            confirmations: VecDeque::new(),
+            unconfirmed: left().filter(subscribes).count(),
+        })
+    }
+
+    /// Whether it waits for no confirmation.
+    pub(super) const fn is_ready(&self) -> bool {
+        self.unconfirmed == 0
+    }
+
+    pub(super) fn has_pieces(&self) -> bool {
+        !self.pieces.is_empty()
+    }
+
+    pub(super) const fn memory(&self) -> usize {
+        self.size + self.pushed.capacity()
+    }
+
+    /// Takes the leader's reply. Returns whether it leaves in doubt what the client has subscribed to.
+    pub(super) fn on_reply(&mut self, reply: &[u8], is_carried_out: bool) -> bool {
+        let subscribes = self.unconfirmed + self.confirmations.len() > 0;
+        let pieces = around_queued(reply, self.is_left.iter().copied(), self.style)
+            .filter(|_| is_carried_out);
+        self.unconfirmed = if pieces.is_some() { self.unconfirmed } else { 0 };
+        self.pieces = pieces.unwrap_or_else(|| vec![reply]).into_iter().map(Box::from).collect();
+        self.size += reply.len();
+        subscribes
+            && !is_carried_out
+            && error_code(reply, self.style).is_some_and(|code| code != "ERR")
+    }
+
+    pub(super) fn on_confirmed(&mut self, answer: OutBuf) {
+        (self.unconfirmed, self.size) =
+            (self.unconfirmed.saturating_sub(1), self.size + answer.len());
+        self.confirmations.push_back(answer);
+    }
+
+    pub(super) fn pop_piece(&mut self) -> Option<Box<[u8]>> {
+        self.pieces.pop_front()
+    }
+
+    pub(super) fn pop_request(&mut self) -> Option<Stored> {
+        self.requests.pop_front()
+    }
+
+    pub(super) fn pop_confirmation(&mut self) -> Option<OutBuf> {
+        self.confirmations.pop_front()
+    }
+}
+
+/// Whether the leader leaves a request of a transaction to the connection.
+fn is_left(args: Args<'_>) -> bool {
+    Spec::of(args)
+        .is_ok_and(|called| matches!(called.run, Run::Never) && Command::of(called, args).is_ok())
+}
