@@ -52,8 +52,8 @@ impl Admin {
         }
     }
 
-    /// Notes whether this node has a leader that could take its requests. Time without a majority does not count, for no
-    /// election can succeed in it.
+    /// Notes whether this node has a leader that could take its requests. Time without a majority does not count, for
+    /// no election can succeed in it.
     pub(crate) fn watch_leader(&mut self, now: Instant, strong: &Engine, peers: &Peers) {
         let since = &mut self.stats.leaderless_since;
         *since =
