@@ -5,11 +5,13 @@ use crate::{
     history::Outcome,
 };
 
+pub mod messages;
 mod pages;
 pub mod queues;
 pub mod records;
 mod scripts;
 mod transaction;
+pub mod values;
 
 /// The error of a node whose clock is wrong.
 const CLOCK_ERROR: &str = "ERR the clock of this node is ";

@@ -1,10 +1,10 @@
 //! The command line of the simulator.
 
-use base::probe::Mutant;
+use base::probe::{Flaw, Mutant};
 use clap::Parser;
 use mimalloc::MiMalloc;
 use sim::{
-    batch::{Batch, Source, plant, replay_command},
+    batch::{Batch, Source, plant, plant_flaw, replay_command},
     case::{Case, Size},
     exhaustive::search,
     mutants::{is_retired, measure},
@@ -112,6 +112,9 @@ struct Flags {
     /// Plant this bug first; the run should fail. Needs the feature `mutants`.
     #[arg(long, value_parser = mutant)]
     mutant: Option<Bug>,
+    /// The same for a flaw: a planted bug that other tests are there to find.
+    #[arg(long, value_parser = flaw, conflicts_with_all = ["mutant", "mutants", "renew"])]
+    flaw: Option<Flaw>,
 }
 
 /// A planted bug, or the name of one that earlier versions had.
@@ -173,10 +176,19 @@ fn mutant(name: &str) -> Result<Bug, String> {
     Mutant::named(name).map(Bug::Known).ok_or_else(|| format!("the planted bugs are {}", names()))
 }
 
+fn flaw(name: &str) -> Result<Flaw, String> {
+    if !cfg!(feature = "mutants") {
+        return Err("planted bugs need a build with --features mutants".to_owned());
+    }
+    let names = || Flaw::ALL.iter().map(|flaw| flaw.name()).collect::<Vec<_>>().join(", ");
+    Flaw::named(name).ok_or_else(|| format!("the flaws are {}", names()))
+}
+
 fn main() -> ExitCode {
     let flags = Flags::parse();
     flags.warn_about_retired_bugs();
     catch_panics();
+    plant_flaw(flags.flaw);
     let mut out = io::stdout().lock();
     let outcome = match case_of(&flags) {
         Ok(Some((case, command))) => run_one(&flags, &case, &command, &mut out),
@@ -313,6 +325,9 @@ fn save(flags: &Flags, case: &Case, out: &mut impl Write) -> io::Result<()> {
         if let Some(mutant) = flags.mutant().filter(|_| case.why.is_empty()) {
             case.why = format!("{}: {}", mutant.name(), mutant.what());
         }
+        if let Some(flaw) = flags.flaw.filter(|_| case.why.is_empty()) {
+            case.why = format!("{}: {}", flaw.name(), flaw.what());
+        }
         fs::write(path, case.to_json())?;
         writeln!(out, "  saved     {}", path.display())?;
     }
@@ -343,6 +358,7 @@ fn run_batch(flags: &Flags, out: &mut impl Write) -> io::Result<u8> {
         jobs: flags.jobs,
         keep_going: flags.keep_going,
         mutant: flags.mutant(),
+        flaw: flags.flaw,
     };
     let summary = batch.run(out)?;
     if let Some((seed, failure)) = summary.failures.first() {

@@ -223,7 +223,8 @@ impl Kill {
         let last = match kept {
             Some(OwnCase { failure, case, strength }) => {
                 let queued: usize = case.queues.iter().map(|visit| visit.asks.len()).sum();
-                let (nodes, requests) = (case.config.nodes, case.workload.len() + queued);
+                let (nodes, requests) =
+                    (case.config.nodes, case.workload.len() + queued + case.deeds().count());
                 let shape =
                     format!("{nodes} nodes, {requests} requests, {} faults", case.faults.len());
                 let file = format!("[{shape}](../tests/cases/{name}.json)");

@@ -6,7 +6,7 @@ use crate::{
     case::{Case, FaultClass},
     describe,
     history::Entry,
-    oracle::{Failure, Replica, queue},
+    oracle::{Failure, Replica, messages, queue},
     trace::Trace,
 };
 
@@ -24,6 +24,8 @@ pub struct Report {
     pub history: Vec<Entry>,
     /// The requests of producers and consumers.
     pub queued: Vec<queue::Request>,
+    /// What subscribers, publishers and clients that cache keys have sent and heard.
+    pub parties: messages::History,
     /// The data of each node that was up in the end.
     pub replicas: Vec<(usize, Replica)>,
     pub failure: Option<Failure>,
@@ -69,6 +71,9 @@ pub fn explain(case: &Case, report: &Report, failure: &Failure) -> String {
     if [queue::ORACLE, queue::waiters::ORACLE].contains(&failure.oracle) {
         let last = report.queued.iter().skip(report.queued.len().saturating_sub(ENTRIES_MAX));
         last.for_each(|request| _ = writeln!(text, "    {request}"));
+    }
+    if [messages::ORACLE, messages::caches::ORACLE].contains(&failure.oracle) {
+        report.parties.lines().iter().for_each(|line| _ = writeln!(text, "    {line}"));
     }
     let Some((db, key)) = failure.db_key() else { return text };
     // For a pair of keys, the failure names their common prefix.

@@ -26,6 +26,7 @@ pub fn shrink_by(case: &Case, fails: impl Fn(&Case) -> bool) -> (Case, u32) {
     loop {
         let before = shrinker.best.clone();
         shrinker.drop_visits();
+        shrinker.drop_parties();
         shrinker.drop_clients();
         shrinker.drop_faults();
         shrinker.drop_steps();
@@ -75,6 +76,26 @@ impl<F: Fn(&Case) -> bool> Shrinker<F> {
             }
             let mut case = self.best.clone();
             case.queues[visit].leaves = None;
+            self.consider(case);
+        }
+    }
+
+    /// The same for subscribers, publishers and clients that cache keys.
+    fn drop_parties(&mut self) {
+        self.consider(Case { parties: Vec::new(), ..self.best.clone() });
+        for party in (0..self.best.parties.len()).rev() {
+            let mut case = self.best.clone();
+            case.parties.remove(party);
+            if self.consider(case) {
+                continue;
+            }
+            for deed in (0..self.best.parties[party].deeds.len()).rev() {
+                let mut case = self.best.clone();
+                case.parties[party].deeds.remove(deed);
+                self.consider(case);
+            }
+            let mut case = self.best.clone();
+            case.parties[party].leaves_ms = None;
             self.consider(case);
         }
     }

@@ -293,7 +293,7 @@ named! {
 }
 
 named! {
-    /// A planted bug that the tests of its own crate find, not the simulator.
+    /// A planted bug that the tests of its own crate find, or a regression case. The kill table leaves it out.
     Flaw {
         /// L1: a vote is told before it is synced.
         VoteNotSynced => "vote_not_synced",
@@ -355,6 +355,18 @@ named! {
         SilentGap => "silent_gap",
         /// An invalidation overtakes the replies to earlier requests.
         InvalidatesEarly => "invalidates_early",
+        /// A key is no longer tracked for a client that is spared its invalidation.
+        ForgetsTheSpared => "forgets_the_spared",
+        /// A leader hands out messages that are not committed.
+        DeliversUncommitted => "delivers_uncommitted",
+        /// Messages that were handed out before a confirmation are handed out again behind it.
+        DeliversTwice => "delivers_twice",
+        /// The messages of a turn are handed out channel by channel.
+        DeliversByChannel => "delivers_by_channel",
+        /// A subscription takes effect at a note that is meant for an earlier incarnation of its node.
+        TakesEarlierNotes => "takes_earlier_notes",
+        /// A member does not tell its counts of subscribers again on a new link.
+        CountsNotResent => "counts_not_resent",
     }
 }
 

@@ -14,7 +14,7 @@ use crate::{
 use base::{
     buffer::move_bytes,
     members::Votes,
-    probe::{Hook, Mutant, planted, reached},
+    probe::{Flaw, Hook, Mutant, flawed, planted, reached},
     record::Db,
     time::{Earliest, Instant, Now},
 };
@@ -310,6 +310,9 @@ impl Node {
         }
         self.capacity.usage.take_untold(|keys| self.strong.tell_used(keys));
         self.with_strong(now, Engine::end_turn);
+        if flawed(Flaw::InvalidatesEarly) {
+            self.run_listeners(now);
+        }
         let mut flush = None;
         while client::strong::deliver(
             now,

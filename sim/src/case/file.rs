@@ -9,7 +9,8 @@ use super::{Case, VERSION};
 
 const PLAIN: &str = include_str!("plain.json");
 /// The fields of a case, in the order of a file.
-const ORDER: [&str; 7] = ["version", "why", "seed", "config", "workload", "queues", "faults"];
+const ORDER: [&str; 8] =
+    ["version", "why", "seed", "config", "workload", "queues", "parties", "faults"];
 /// Longer values are split into a line for each part.
 const WIDTH: usize = 110;
 /// More nodes or clients than any case has.
@@ -41,6 +42,7 @@ impl Case {
         let struck = self.faults.iter().flat_map(|fault| fault.kind.nodes());
         let named = struck.chain(self.workload.steps.iter().map(|step| step.node));
         let named = named.chain(self.queues.iter().map(|visit| visit.node));
+        let named = named.chain(self.parties.iter().map(|party| party.node));
         named.filter(|node| *node >= self.config.nodes).collect()
     }
 

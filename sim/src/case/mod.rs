@@ -8,6 +8,7 @@ pub use config::{Chop, Config, Disks};
 pub use draw::Size;
 pub use faults::{Fault, FaultClass, FaultKind, Way, When};
 pub use members::Command;
+pub use messages::{Channel, Deed, Form, Manner, Mode, PARTY_DB, Party, Topic};
 pub use ops::{Abort, Condition, Op, Part};
 pub use queues::{Ask, Leaving, QUEUE_DB, Queue, Visit};
 pub use restored::BackupRecord;
@@ -21,6 +22,7 @@ mod draw;
 mod faults;
 mod file;
 mod members;
+mod messages;
 mod ops;
 mod queues;
 mod restored;
@@ -45,6 +47,9 @@ pub struct Case {
     /// Producers and consumers, in order of time. Event simulator only.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub queues: Vec<Visit>,
+    /// Subscribers, publishers and clients that cache keys, in order of time. Event simulator only.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub parties: Vec<Party>,
     pub faults: Vec<Fault>,
 }
 
@@ -103,6 +108,7 @@ impl Case {
         self.config.founders = None;
         self.config.restored.clear();
         self.queues.clear();
+        self.parties.clear();
         self.workload.steps.retain(|step| !step.is_backup());
         // There a dropped connection ends in order, which also ends a line of text.
         for step in &mut self.workload.steps {
@@ -120,6 +126,7 @@ impl Case {
         let size = |op: &Op| op.written().map_or(0, str::len) * op.keys().len() + 100;
         let asks = self.queues.iter().flat_map(|visit| &visit.asks);
         let values = ops.map(|op| size(op) as u64).chain(asks.map(Ask::size));
+        let values = values.chain(self.deeds().map(Deed::size));
         let window = self.config.window_bytes as u64;
         // A full window needs a round trip.
         let sending_ms = values.sum::<u64>() * 2 * self.config.slowest_ms() / window;
@@ -133,7 +140,14 @@ impl Case {
     pub fn quiet_at_ms(&self) -> u64 {
         let faults = self.faults.iter().filter_map(|fault| Some(fault.at_ms()? + fault.for_ms));
         let steps = self.workload.steps.iter().map(|step| step.at_ms);
-        faults.chain(steps).chain(self.queues.iter().map(|visit| visit.at_ms)).max().unwrap_or(0)
+        let visits = self.queues.iter().map(|visit| visit.at_ms);
+        let parties = self.parties.iter().map(Party::last_ms);
+        faults.chain(steps).chain(visits).chain(parties).max().unwrap_or(0)
+    }
+
+    /// The requests of all parties.
+    pub fn deeds(&self) -> impl Iterator<Item = Deed> {
+        self.parties.iter().flat_map(|party| &party.deeds).map(|(_, deed)| *deed)
     }
 
     pub fn classes(&self) -> Vec<FaultClass> {
@@ -167,6 +181,14 @@ impl fmt::Display for Case {
             writeln!(
                 f,
                 "  queues    {all} requests on {visits} connections, of which {waits} may wait"
+            )?;
+        }
+        if !self.parties.is_empty() {
+            let (all, parties) = (self.deeds().count(), self.parties.len());
+            let sent = self.deeds().filter_map(Deed::channel).count();
+            writeln!(
+                f,
+                "  parties   {all} requests on {parties} connections, of which {sent} publish"
             )?;
         }
         if faults.is_empty() {

@@ -17,6 +17,7 @@ impl Case {
         let named = self.faults.iter().any(strikes)
             || self.workload.steps.iter().any(|step| step.node == gone)
             || self.queues.iter().any(|visit| visit.node == gone)
+            || self.parties.iter().any(|party| party.node == gone)
             || self.config.slow_link.is_some_and(|(a, b, _)| a == gone || b == gone);
         // Ids are given in order, so only the last spare machine can go.
         let is_needed = |founders| gone < founders || gone + 1 < self.config.nodes;
@@ -85,6 +86,7 @@ impl Case {
     fn rename_nodes(&mut self, name: impl Fn(usize) -> usize) {
         self.workload.steps.iter_mut().for_each(|step| step.node = name(step.node));
         self.queues.iter_mut().for_each(|visit| visit.node = name(visit.node));
+        self.parties.iter_mut().for_each(|party| party.node = name(party.node));
         let Config { core, restored, .. } = &mut self.config;
         core.iter_mut().chain(restored).for_each(|node| *node = name(*node));
         if let Some((a, b, _)) = &mut self.config.slow_link {
@@ -119,6 +121,7 @@ mod tests {
         let mut case = Case::draw(1);
         case.config.clients = 3;
         case.queues.clear();
+        case.parties.clear();
         let step = |(client, key): (usize, &str)| Step {
             at_ms: 100 * client as u64,
             client,

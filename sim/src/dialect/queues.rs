@@ -2,7 +2,11 @@
 
 use std::ops::Range;
 
-use super::{IN_DOUBT, NO_REPLICAS, line, words};
+use super::{
+    IN_DOUBT, NO_REPLICAS,
+    values::{Reply, element, number, several},
+    words,
+};
 use crate::{
     case::{Ask, Dialect, Queue},
     oracle::queue::Answer,
@@ -11,15 +15,6 @@ use crate::{
 const GROUP: &str = "workers";
 /// The errors for a consumer group that was never made, or is flushed.
 const NO_GROUP: [&str; 2] = ["NOGROUP ", "UNBLOCKED the stream key no longer exists"];
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Reply {
-    Error(String),
-    List(Vec<Self>),
-    Null,
-    Number(i64),
-    Text(String),
-}
 
 /// Appends the commands of a request that pushes these elements, if any. Returns how many commands they are.
 pub fn encode(ask: &Ask, elements: Range<u64>, out: &mut Vec<u8>) -> usize {
@@ -70,19 +65,6 @@ fn push(to: Queue, elements: Range<u64>, padding: usize, multi: bool) -> Vec<Str
     }
     let each = parts.iter().map(|part| start.clone() + part);
     ["MULTI".to_owned()].into_iter().chain(each).chain(["EXEC".to_owned()]).collect()
-}
-
-/// An element tells its number, and whether it is whole.
-fn element(number: u64, padding: usize) -> String {
-    let letter = char::from(b'a' + (number % 26) as u8);
-    format!("e{number}-{padding}-{}", letter.to_string().repeat(padding))
-}
-
-fn number(reply: &Reply) -> Option<u64> {
-    let Reply::Text(text) = reply else { return None };
-    let mut parts = text.strip_prefix('e')?.split('-');
-    let (number, padding) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
-    (padding < text.len() && *text == element(number, padding)).then_some(number)
 }
 
 /// The answer in the replies to so many commands, and their size. None if they are not complete.
@@ -145,36 +127,6 @@ fn of_entry(entry: &Reply) -> Option<u64> {
     let Reply::List(parts) = entry else { return None };
     let [_, Reply::List(fields)] = &parts[..] else { return None };
     number(fields.get(1)?)
-}
-
-fn several(bytes: &[u8], count: usize) -> Option<(Vec<Reply>, usize)> {
-    let (mut replies, mut at) = (Vec::new(), 0);
-    for _ in 0..count {
-        let (reply, size) = one(&bytes[at..])?;
-        replies.push(reply);
-        at += size;
-    }
-    Some((replies, at))
-}
-
-fn one(bytes: &[u8]) -> Option<(Reply, usize)> {
-    let (head, size) = line(bytes, b"\r\n")?;
-    let rest = head.get(1..).unwrap_or_default();
-    Some(match (head.as_bytes().first(), rest.parse::<i64>()) {
-        (Some(b'$' | b'*'), Ok(-1)) => (Reply::Null, size),
-        (Some(b'$'), Ok(length @ 0..)) => {
-            let end = size + length as usize;
-            let text = String::from_utf8_lossy(&bytes.get(..end + 2)?[size..end]);
-            (Reply::Text(text.into_owned()), end + 2)
-        }
-        (Some(b'*'), Ok(count @ 0..)) => {
-            let (all, more) = several(&bytes[size..], count as usize)?;
-            (Reply::List(all), size + more)
-        }
-        (Some(b':'), Ok(number)) => (Reply::Number(number), size),
-        (Some(b'+'), _) => (Reply::Text(rest.to_owned()), size),
-        _ => (Reply::Error(rest.to_owned()), size),
-    })
 }
 
 #[cfg(test)]

@@ -111,6 +111,7 @@ impl World<'_> {
                 Owner::Client { .. }
                 | Owner::BackupClient { .. }
                 | Owner::Impostor { .. }
+                | Owner::Party { .. }
                 | Owner::QueueClient { .. }
                 | Owner::Nobody => None,
             },
@@ -123,6 +124,7 @@ impl World<'_> {
             | Event::Free(_)
             | Event::GiveUp(..)
             | Event::Impostor(..)
+            | Event::Party(_)
             | Event::Respawn(..)
             | Event::Rest(..)
             | Event::Silence(..)

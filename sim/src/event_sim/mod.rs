@@ -50,6 +50,8 @@ mod impostor;
 mod members;
 mod nemesis;
 mod net;
+mod parties;
+mod party;
 mod queues;
 mod restored;
 mod set_back;
@@ -78,6 +80,7 @@ struct World<'c> {
     sim_clients: Vec<SimClient>,
     history: Vec<Entry>,
     queues: queues::Queues,
+    parties: party::Parties,
     backups: Vec<Taken>,
     /// Histories that were too long to check.
     undecided: u64,
@@ -164,6 +167,7 @@ impl<'c> World<'c> {
             snapshots: BTreeMap::new(),
             history: Vec::new(),
             queues: queues::Queues::default(),
+            parties: party::Parties::default(),
             backups: Vec::new(),
             trace: if events { Trace::default() } else { Trace::hash_only() },
             version_monotonicity: VersionMonotonicity::new(config.nodes),
@@ -201,6 +205,7 @@ impl<'c> World<'c> {
         }
         (0..config.clients).for_each(|client| world.net.schedule(0, Event::Wake(client)));
         case.queues.iter().for_each(|visit| _ = world.plan_visit(visit));
+        case.parties.iter().for_each(|party| _ = world.plan_party(party));
         world
     }
 
@@ -208,11 +213,16 @@ impl<'c> World<'c> {
     fn run(&mut self) -> Report {
         let outcome = self.run_workload();
         let failure = match &outcome {
-            Ok(_) => self.check(true).and_then(|()| self.end_queues()).err(),
+            Ok(_) => self
+                .check(true)
+                .and_then(|()| self.end_queues())
+                .and_then(|()| self.end_parties())
+                .err(),
             // A broken safety property explains more than a timeout.
             Err(late) if late.kind == Kind::Liveness => Some(
                 self.check(false)
                     .and_then(|()| self.check_queues())
+                    .and_then(|()| self.check_parties())
                     .err()
                     .unwrap_or_else(|| late.clone()),
             ),
@@ -240,6 +250,7 @@ impl<'c> World<'c> {
             coverage: Coverage { behind, copied, answered, undecided, pause, hooks },
             history: std::mem::take(&mut self.history),
             queued: std::mem::take(&mut self.queues.requests),
+            parties: std::mem::take(&mut self.parties.history),
             failure,
         }
     }
@@ -296,6 +307,7 @@ impl<'c> World<'c> {
             Event::GiveUp(client, token) => self.lose_patience(client, token),
             Event::Image(node, incarnation) => self.image_worked(node, incarnation),
             Event::Impostor(fault, input) => self.impostor_input(fault, input),
+            Event::Party(party) => self.wake_party(party),
             Event::Pump(end) => self.pump(end),
             Event::Refused(call) => match call.from {
                 Caller::Client { client, session } => self.refused(client, session),
@@ -315,6 +327,7 @@ impl<'c> World<'c> {
                 }
                 Owner::Node { node, link } => self.room_for_node(node, link, end),
                 Owner::Impostor { link } => self.pump_impostor(link, end),
+                Owner::Party { party } => self.write_party(party),
                 Owner::QueueClient { visit } => self.write_visit(visit),
                 Owner::Nobody => {}
             },
@@ -335,6 +348,7 @@ impl<'c> World<'c> {
             }
             Owner::Node { node, link } => self.pump_node(node, link, end),
             Owner::Impostor { link } => self.pump_impostor(link, end),
+            Owner::Party { party } => self.read_party(party),
             Owner::QueueClient { visit } => self.read_visit(visit),
             Owner::Nobody => {}
         }

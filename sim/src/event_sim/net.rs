@@ -45,6 +45,8 @@ pub(super) enum Event {
     Image(usize, u64),
     /// For the impostor of this fault.
     Impostor(usize, Input),
+    /// Something is due for a subscriber, a publisher or a client that caches keys.
+    Party(usize),
     Pump(EndId),
     Refused(Call),
     /// A process that ended by itself is started again.
@@ -138,6 +140,10 @@ pub(super) enum Owner {
     },
     Impostor {
         link: u32,
+    },
+    /// A subscriber, a publisher or a client that caches keys.
+    Party {
+        party: usize,
     },
     /// A producer or a consumer.
     QueueClient {

@@ -21,7 +21,7 @@ pub(super) struct Queues {
     pub(super) stirs_us: Vec<u64>,
 }
 
-/// What must stay the same for waits to keep their order.
+/// What must stay the same for waits to keep their order, and for a leader to know all subscriptions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Standing {
     pub(super) term: Term,

@@ -20,6 +20,7 @@ pub mod flushed;
 pub mod linear;
 pub mod majority_evidence;
 pub mod maps;
+pub mod messages;
 pub mod monotonic_reads;
 pub mod orderly_stop;
 pub mod queue;

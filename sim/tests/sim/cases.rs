@@ -80,10 +80,10 @@ fn each_planted_bug_fails_its_regression_case() -> Result<(), String> {
     }
 }
 
-/// The tests of the node find these flaws too. Here they show that the oracles of queues see them.
+/// These flaws show that the oracles of queues, messages and caches see what they should.
 #[cfg(feature = "mutants")]
 #[test]
-fn each_flaw_of_waits_fails_its_regression_case() {
+fn each_flaw_of_waits_and_messages_fails_its_regression_case() {
     use base::probe::{Flaw, plant_flaw};
     use sim::{regressions, runner::run_case};
 
@@ -92,6 +92,16 @@ fn each_flaw_of_waits_fails_its_regression_case() {
         (Flaw::ServesTheSilent, "queue"),
         (Flaw::WaitsAnew, "waiters"),
         (Flaw::WakesLate, "waiters"),
+        (Flaw::CountsNotResent, "messages"),
+        (Flaw::DeliversByChannel, "messages"),
+        (Flaw::DeliversTwice, "messages"),
+        (Flaw::DeliversUncommitted, "messages"),
+        (Flaw::HalfARequest, "messages"),
+        (Flaw::SilentGap, "messages"),
+        (Flaw::SubscribesAtOnce, "messages"),
+        (Flaw::TakesEarlierNotes, "messages"),
+        (Flaw::ForgetsTheSpared, "caches"),
+        (Flaw::InvalidatesEarly, "caches"),
     ] {
         let path = regressions::folder().join(format!("{}.json", flaw.name()));
         let case = regressions::read(&path).expect("a case");

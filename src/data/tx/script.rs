@@ -10,6 +10,7 @@ use crate::{
 };
 use base::{
     buffer::OutBuf,
+    probe::{Flaw, flawed},
     proto::{Args, Style, integer, reply::ReplyWriter},
     rng::Rng,
 };
@@ -58,6 +59,7 @@ pub(super) fn run(
     let result = lua.run(&call, context.user.as_deref(), &mut caller);
     let is_too_large = tx.changes.len() - changes > CHANGES_SIZE_MAX;
     tx.select(db);
+    let before = if flawed(Flaw::HalfARequest) { tx.savepoint() } else { before };
     result
         .inspect_err(|_| tx.undo_all_but_expiries(before))
         .unwrap_or_else(|error| error)

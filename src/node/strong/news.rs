@@ -4,9 +4,12 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use super::notes::{Note, Tag};
 use crate::{LinkId, conn::Ticket};
-use base::record::{
-    NodeId, Version,
-    fields::{Body, Fields},
+use base::{
+    probe::{Flaw, flawed},
+    record::{
+        NodeId, Version,
+        fields::{Body, Fields},
+    },
 };
 use data::{
     messages::{Listening, Message},
@@ -108,7 +111,8 @@ impl News {
             };
             Message::decode(note).map(Item::Message).or_else(|| match Note::decode(note) {
                 Some(Note::Heard(Tag { member, incarnation, number })) => {
-                    ((member, incarnation) == own).then_some(Item::Heard(number))
+                    let is_current = incarnation == own.1 || flawed(Flaw::TakesEarlierNotes);
+                    (member == own.0 && is_current).then_some(Item::Heard(number))
                 }
                 Some(_) => None,
                 None => Item::of_listening(Listening::decode(note)?, own.0),
@@ -119,6 +123,8 @@ impl News {
     /// Keeps the entries up to this one, before they leave Raft's memory.
     #[inline]
     pub(super) fn follow(&mut self, raft: &Raft, committed: Index) {
+        let is_hasty = flawed(Flaw::DeliversUncommitted) && raft.leads().is_some();
+        let committed = if is_hasty { raft.last().index } else { committed };
         self.has_gap |= self.is_wanted && committed < self.last;
         while self.is_wanted && self.last < committed {
             self.last = self.last.next();

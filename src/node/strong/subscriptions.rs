@@ -17,6 +17,7 @@ use super::{
 };
 use base::{
     members::Votes,
+    probe::{Flaw, flawed},
     record::{
         NodeId,
         fields::{Body, Fields},
@@ -115,8 +116,8 @@ impl Subscriptions {
     }
 
     /// This node's link to a member is new.
-    pub(super) const fn on_connected(&mut self, member: NodeId) {
-        if self.own.number > 0 {
+    pub(super) fn on_connected(&mut self, member: NodeId) {
+        if self.own.number > 0 && !flawed(Flaw::CountsNotResent) {
             self.lacking.add(member);
             self.has_untold = true;
         }

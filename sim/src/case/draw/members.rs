@@ -4,7 +4,9 @@
 //! nothing else. The others have the faults of an ordinary seed, faults that are aimed at the steps
 //! of a change, or both.
 
-use super::{absences, plan::Plan, queues, rolling, scans, schedule::Schedule, users, waits};
+use super::{
+    absences, messages, plan::Plan, queues, rolling, scans, schedule::Schedule, users, waits,
+};
 use crate::{
     case::{
         Case, Command, Config, Dialect, Fault, FaultClass, FaultKind, Op, Step, VERSION, Way, When,
@@ -71,7 +73,8 @@ impl Case {
             workload.steps.iter_mut().for_each(|step| step.torn = None);
         }
         let queues = queues::draw(ordinary, &config, &faults);
-        Self { version: VERSION, why: String::new(), seed, config, workload, queues, faults }
+        let (why, parties) = (String::new(), messages::draw(ordinary, &config, &faults));
+        Self { version: VERSION, why, seed, config, workload, queues, parties, faults }
     }
 }
 

@@ -8,6 +8,7 @@ mod brief;
 mod config;
 mod directories;
 mod members;
+mod messages;
 mod mixed;
 mod near;
 mod outages;
@@ -82,7 +83,10 @@ impl Case {
         if may_be_absent && !queues.is_empty() {
             queues::aim(seed, &config, &mut faults);
         }
-        Self { version: VERSION, why: String::new(), seed, config, workload, queues, faults }
+        let mut parties = messages::draw(seed, &config, &faults);
+        parties.retain(|_| size.operations.is_none());
+        let why = String::new();
+        Self { version: VERSION, why, seed, config, workload, queues, parties, faults }
     }
 }
 

@@ -7,7 +7,7 @@
 
 use base::time::Millis;
 
-use super::{plan::Plan, queues, style};
+use super::{messages, plan::Plan, queues, style};
 use crate::{
     case::{Case, Op, When, Workload},
     chance::Chance,
@@ -51,6 +51,8 @@ impl Case {
             case.change_requests(&mut chance);
             case.queues.extend(queues::draw(seed, &case.config, &case.faults));
             case.queues.sort_by_key(|visit| visit.at_ms);
+            case.parties.extend(messages::draw(seed, &case.config, &case.faults));
+            case.parties.sort_by_key(|party| party.at_ms);
         }
         case
     }
@@ -72,6 +74,10 @@ impl Case {
             visit.at_ms = shifted(visit.at_ms, self.config.start_ms);
         }
         near.queues.sort_by_key(|visit| visit.at_ms);
+        for party in &mut near.parties {
+            party.at_ms = shifted(party.at_ms, self.config.start_ms);
+        }
+        near.parties.sort_by_key(|party| party.at_ms);
         for fault in &mut near.faults {
             fault.for_ms = shifted(fault.for_ms, 1);
             match &mut fault.when {

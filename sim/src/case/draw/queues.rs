@@ -28,8 +28,7 @@ pub(super) fn draw(seed: u64, config: &Config, faults: &[Fault]) -> Vec<Visit> {
     if !chance.percent(PERCENT) {
         return Vec::new();
     }
-    let room = config.window_bytes.min(config.limits.link_output);
-    let is_wide = room >= WIDE_BYTES && config.chop.is_none();
+    let is_wide = is_wide(config);
     let mut style = Style {
         queues: chance.pick(&QUEUES),
         padding: chance.pick(if is_wide { &[0, 40, 200, 700] } else { &[0, 40] }),
@@ -70,6 +69,24 @@ pub(super) fn aim(seed: u64, config: &Config, faults: &mut Vec<Fault>) {
     }
 }
 
+/// Whether long elements can go through the links.
+pub(super) fn is_wide(config: &Config) -> bool {
+    config.window_bytes.min(config.limits.link_output) >= WIDE_BYTES && config.chop.is_none()
+}
+
+/// A time for a request. Half of them are around a fault.
+pub(super) fn moment_ms(chance: &mut Chance, config: &Config, faults: &[Fault]) -> u64 {
+    let mut at_ms = chance.between(config.start_ms, config.span_ms);
+    let near = faults.get(chance.below(2 * faults.len() as u64 + 1) as usize);
+    if let Some((begin_ms, fault)) = near.and_then(|fault| Some((fault.at_ms()?, fault))) {
+        let around_ms = chance.pick(&[4 * config.slowest_ms(), config.timing.silence.0]);
+        let edge_ms = begin_ms + chance.pick(&[0, 0, fault.for_ms]);
+        let moment_ms = (edge_ms + chance.below(2 * around_ms + 1)).saturating_sub(around_ms);
+        at_ms = moment_ms.clamp(config.start_ms, config.span_ms);
+    }
+    at_ms
+}
+
 /// What the visits of a case have in common.
 struct Style<'a> {
     queues: &'static [Queue],
@@ -101,17 +118,9 @@ impl Style<'_> {
         self.visit(asks, 30)
     }
 
-    /// Half of them begin around a fault.
     fn visit(&mut self, asks: Vec<Ask>, leaving_percent: u64) -> Visit {
         let Self { chance, config, faults, .. } = self;
-        let mut at_ms = chance.between(config.start_ms, config.span_ms);
-        let near = faults.get(chance.below(2 * faults.len() as u64 + 1) as usize);
-        if let Some((begin_ms, fault)) = near.and_then(|fault| Some((fault.at_ms()?, fault))) {
-            let around_ms = chance.pick(&[4 * config.slowest_ms(), config.timing.silence.0]);
-            let edge_ms = begin_ms + chance.pick(&[0, 0, fault.for_ms]);
-            let moment_ms = (edge_ms + chance.below(2 * around_ms + 1)).saturating_sub(around_ms);
-            at_ms = moment_ms.clamp(config.start_ms, config.span_ms);
-        }
+        let at_ms = moment_ms(chance, config, faults);
         let leaves = chance.percent(leaving_percent).then(|| {
             let most_ms = chance.pick(&[8 * config.slowest_ms(), 500, 2000]);
             let how = chance.pick(&[Leaving::Close, Leaving::HalfClose, Leaving::Reset]);

@@ -83,7 +83,7 @@ impl World<'_> {
         (!visit.asks.is_empty()).then(|| self.plan_visit(&visit))
     }
 
-    fn leader(&self) -> Option<(usize, &Node)> {
+    pub(in crate::event_sim) fn leader(&self) -> Option<(usize, &Node)> {
         self.members().find(|(_, node)| node.raft().leads().is_some())
     }
 
@@ -98,6 +98,16 @@ impl World<'_> {
         open.map(|(at, _)| &self.queues.requests[*at]).collect()
     }
 
+    /// From when on no FLUSHALL can take effect any more, if there was one.
+    pub(in crate::event_sim) fn flushed_us(&self) -> Option<u64> {
+        let flushes = self.history.iter().filter(|entry| entry.op == Op::FlushAll);
+        flushes
+            .map(|flush| {
+                flush.end_us.filter(|_| flush.outcome == Outcome::Done).unwrap_or(u64::MAX)
+            })
+            .max()
+    }
+
     /// Checks what producers and consumers have seen so far.
     pub(in crate::event_sim) fn check_queues(&self) -> Result<(), Failure> {
         let is_write = |entry: &&Entry| {
@@ -105,13 +115,7 @@ impl World<'_> {
         };
         let writes = self.history.iter().filter(is_write);
         let writes = writes.filter_map(|entry| Some((entry.node, entry.start_us..entry.end_us?)));
-        let flushes = self.history.iter().filter(|entry| entry.op == Op::FlushAll);
-        let flushed_us = flushes
-            .map(|flush| {
-                flush.end_us.filter(|_| flush.outcome == Outcome::Done).unwrap_or(u64::MAX)
-            })
-            .max();
-        let requests = &self.queues.requests;
+        let (requests, flushed_us) = (&self.queues.requests, self.flushed_us());
         let evidence = &Evidence {
             requests,
             writes: writes.collect(),

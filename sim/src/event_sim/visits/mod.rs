@@ -2,7 +2,7 @@
 
 use super::{
     World,
-    net::{Cue, Event, Owner, Segment},
+    net::{Cue, EndId, Event, Owner, Segment},
     queues::{QueueClient, Queues, Standing},
     stop::Phase,
 };
@@ -17,7 +17,7 @@ use node::LinkId;
 mod ending;
 
 /// The error of a node that has not heard from all members since an upgrade.
-const NO_TYPES: &str = "needs all members to be upgraded";
+pub(super) const NOT_UPGRADED: &str = "needs all members to be upgraded";
 
 impl World<'_> {
     /// Returns the number of the visit.
@@ -50,22 +50,32 @@ impl World<'_> {
         }
     }
 
-    /// Connects to the node of the visit, or to the next one that listens.
-    fn begin_visit(&mut self, id: usize) {
-        let (config, first) = (&self.case.config, self.queues.clients[id].node);
-        let mut nodes = (0..config.nodes).map(|step| (first + step) % config.nodes);
+    /// Connects to a node, or to the next one that listens. Returns that node, the client's end and the node's.
+    pub(super) fn call_any(&mut self, first: usize, owner: Owner) -> Option<(usize, EndId, EndId)> {
+        let count = self.case.config.nodes;
         let listens = |node: &usize| {
             self.hosts[*node].node.is_some() && self.hosts[*node].phase == Phase::Serving
         };
-        let Some(node) = nodes.find(listens) else { return self.end_visit(id) };
-        let (here, there) = self.net.connect(config.nodes + config.clients, node);
-        self.net.ends[here].owner = Owner::QueueClient { visit: id };
+        let node = (0..count).map(|step| (first + step) % count).find(listens)?;
+        let (here, there) = self.net.connect(self.host_of_visits(), node);
+        self.net.ends[here].owner = owner;
+        self.net
+            .schedule(self.net.now_us, Event::Accept(node, self.hosts[node].incarnation, there));
+        Some((node, here, there))
+    }
+
+    /// The host of all visits and parties.
+    pub(super) const fn host_of_visits(&self) -> usize {
+        self.case.config.nodes + self.case.config.clients
+    }
+
+    fn begin_visit(&mut self, id: usize) {
+        let called = self.call_any(self.queues.clients[id].node, Owner::QueueClient { visit: id });
+        let Some((node, here, there)) = called else { return self.end_visit(id) };
         let client = &mut self.queues.clients[id];
         (client.node, client.end, client.node_end) = (node, Some(here), there);
         dialect::encode_select(Dialect::Resp, QUEUE_DB, &mut client.unsent);
         self.queues.connected.push(id);
-        self.net
-            .schedule(self.net.now_us, Event::Accept(node, self.hosts[node].incarnation, there));
         self.write_visit(id);
     }
 
@@ -84,8 +94,7 @@ impl World<'_> {
         if client.has_left && client.unsent.is_empty() {
             self.net.transmit(end, Segment::Fin);
         }
-        let host = self.case.config.nodes + self.case.config.clients;
-        self.record(host, EventKind::Request, end as u32, &sent);
+        self.record(self.host_of_visits(), EventKind::Request, end as u32, &sent);
     }
 
     /// Reads replies, and sends the next pipeline when it has all.
@@ -116,7 +125,7 @@ impl World<'_> {
         let Some((answer, size)) = decoded else { return false };
         let reply = client.received[..size].to_vec();
         let is_early =
-            self.case.config.upgraded && String::from_utf8_lossy(&reply).contains(NO_TYPES);
+            self.case.config.upgraded && String::from_utf8_lossy(&reply).contains(NOT_UPGRADED);
         // In a transaction some commands may have been turned away, and others carried out.
         let is_clear = commands == 1 && answer == Answer::Refused;
         if is_early || (!is_clear && self.turns_away(client.node, &reply)) {
@@ -129,8 +138,7 @@ impl World<'_> {
         let client = &mut self.queues.clients[id];
         client.received.drain(..size);
         client.open.pop_front();
-        let host = self.case.config.nodes + self.case.config.clients;
-        self.record(host, EventKind::Reply, id as u32, &reply);
+        self.record(self.host_of_visits(), EventKind::Reply, id as u32, &reply);
         true
     }
 
@@ -163,10 +171,11 @@ impl World<'_> {
         self.write_visit(id);
     }
 
-    /// After a turn of a node: notes what it knows of the waits of its clients.
+    /// After a turn of a node: notes its standing, and what it knows of the waits of its clients.
     pub(super) fn follow_visits(&mut self, id: usize) {
         let (host, now_us) = (&self.hosts[id], self.net.now_us);
-        let Some(node) = host.node.as_deref().filter(|_| !self.case.queues.is_empty()) else {
+        let is_needed = !self.case.queues.is_empty() || !self.case.parties.is_empty();
+        let Some(node) = host.node.as_deref().filter(|_| is_needed) else {
             return;
         };
         let Queues { clients, connected, requests, standings, stirs_us, .. } = &mut self.queues;

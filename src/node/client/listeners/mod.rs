@@ -161,7 +161,7 @@ impl Listeners {
                 }
                 Item::Heard(number) => {
                     self.subscribers.deliver(now, &messages, &mut strong.subscriptions, table);
-                    messages.clear();
+                    messages.retain(|_| flawed(Flaw::DeliversTwice));
                     self.subscribers.confirm(number, table);
                 }
                 Item::Message(message) => messages.push(message),
@@ -174,6 +174,9 @@ impl Listeners {
                     strong.on_late_subscriptions();
                 }
             }
+        }
+        if flawed(Flaw::DeliversByChannel) {
+            messages.sort_by_key(|message| message.channel);
         }
         self.subscribers.deliver(now, &messages, &mut strong.subscriptions, table);
     }

@@ -255,7 +255,7 @@ impl Trackers {
                 self.tell(*link, Some(&[&key]), strong, table);
             }
             let is_open = table.get(*link).is_some_and(|to| to.connection.has_open());
-            tracks && change.is_some() && (is_open || knows)
+            tracks && change.is_some() && (is_open || (knows && !flawed(Flaw::ForgetsTheSpared)))
         });
         let gone = before - readers.len();
         (self.items, self.size) = (self.items - gone, self.size - gone * (key.len() + ITEM_COST));

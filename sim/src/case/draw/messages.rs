@@ -1,0 +1,171 @@
+//! Subscribers and publishers, and clients that cache keys with those who write them.
+
+use super::queues::{is_wide, moment_ms};
+use crate::{
+    case::{Channel, Config, Deed, Fault, Form, Manner, Mode, Party, Topic},
+    chance::Chance,
+};
+
+/// The percentage of seeds with parties. A third of those has only messages, and a third only caches.
+const PERCENT: u64 = 30;
+/// For so many crashes a subscriber comes back.
+const RETURNS_MAX: usize = 2;
+const CHANNELS: [&[Channel]; 3] = [&[Channel::Art], &[Channel::Art, Channel::Tech], &Channel::ALL];
+const FORMS: [Form; 8] = [
+    Form::Aborted,
+    Form::Alone,
+    Form::Alone,
+    Form::Alone,
+    Form::Failing,
+    Form::Multi,
+    Form::Multi,
+    Form::Script,
+];
+
+/// The parties of a seed. Most seeds have none.
+pub(super) fn draw(seed: u64, config: &Config, faults: &[Fault]) -> Vec<Party> {
+    let mut chance = Chance::new(seed, "messages", 0);
+    if !chance.percent(PERCENT) {
+        return Vec::new();
+    }
+    let (has_messages, has_caches) = chance.pick(&[(true, false), (false, true), (true, true)]);
+    let moments = 0..chance.between(2, 6);
+    let mut style = Style {
+        channels: chance.pick(&CHANNELS),
+        padding: chance.pick(if is_wide(config) { &[0, 0, 40, 700] } else { &[0] }),
+        keys: chance.pick(&[1, 3, 6]),
+        moments_ms: moments.map(|_| moment_ms(&mut chance, config, faults)).collect(),
+        chance,
+        config,
+    };
+    let mut parties = Vec::new();
+    if has_messages {
+        parties.extend((0..style.chance.between(2, 7)).map(|_| style.subscriber()));
+        parties.extend((0..style.chance.between(2, 8)).map(|_| style.publisher()));
+        let crashes = faults.iter().filter(|fault| fault.kind.is_crash()).take(RETURNS_MAX);
+        parties.extend(crashes.filter_map(|fault| style.around(fault)).flatten());
+    }
+    if has_caches {
+        parties.extend((0..style.chance.between(2, 5)).map(|_| style.cacher()));
+        parties.extend((0..style.chance.between(2, 6)).map(|_| style.writer()));
+    }
+    parties.sort_by_key(|party| party.at_ms);
+    parties
+}
+
+/// What the parties of a case have in common.
+struct Style<'a> {
+    channels: &'static [Channel],
+    padding: usize,
+    /// How many keys are cached.
+    keys: u64,
+    /// Requests crowd around these, so that they meet each other and the faults.
+    moments_ms: Vec<u64>,
+    chance: Chance,
+    config: &'a Config,
+}
+
+impl Style<'_> {
+    fn subscriber(&mut self) -> Party {
+        let manner = self.chance.pick(&[Manner::Resp2, Manner::Resp3]);
+        let first = (0..self.chance.between(1, 2)).map(|_| Deed::Subscribe(self.topic()));
+        let first = first.collect();
+        self.listener(manner, first, |style| match style.chance.below(5) {
+            0 if manner == Manner::Resp3 => style.publish(),
+            0..3 => Deed::Subscribe(style.topic()),
+            _ => Deed::Unsubscribe(style.topic()),
+        })
+    }
+
+    /// A client subscribes just before its node crashes, and again as soon as that is back. Another one publishes
+    /// in between.
+    fn around(&mut self, crash: &Fault) -> Option<[Party; 3]> {
+        let (node, down_ms) = (*crash.kind.nodes().first()?, crash.at_ms()?);
+        let ahead_ms = self.chance.between(1, 4 * self.config.slowest_ms());
+        let deeds = vec![(0, Deed::Subscribe(self.topic()))];
+        let at_ms = down_ms.saturating_sub(ahead_ms).max(self.config.start_ms);
+        let before = Party { at_ms, node, manner: Manner::Resp2, deeds, leaves_ms: None };
+        let after = Party { at_ms: down_ms + crash.for_ms + 1, ..before.clone() };
+        Some([before, Party { at_ms: down_ms + 1, ..self.publisher() }, after])
+    }
+
+    fn cacher(&mut self) -> Party {
+        let mode = self.chance.pick(&[Mode::Broadcast, Mode::OptIn, Mode::Reads, Mode::Reads]);
+        let manner = Manner::Caches { mode, no_loop: self.chance.percent(30) };
+        // It may read what it has just written.
+        let mut first: Vec<Deed> = (0..self.chance.below(3)).map(|_| self.write()).collect();
+        first.extend((0..self.chance.between(1, self.keys)).map(|_| self.get()));
+        let later = |style: &mut Self| match style.chance.below(4) {
+            0 => style.write(),
+            _ => style.get(),
+        };
+        self.listener(manner, first, later)
+    }
+
+    fn publisher(&mut self) -> Party {
+        self.sender(Self::publish)
+    }
+
+    fn writer(&mut self) -> Party {
+        self.sender(Self::write)
+    }
+
+    /// Half of them are there from the start, and most stay to the end.
+    fn listener(
+        &mut self,
+        manner: Manner,
+        first: Vec<Deed>,
+        later: impl Fn(&mut Self) -> Deed,
+    ) -> Party {
+        let at_ms = if self.chance.percent(50) { self.config.start_ms } else { self.moment_ms() };
+        let mut deeds: Vec<(u64, Deed)> = first.into_iter().map(|deed| (0, deed)).collect();
+        for _ in 0..self.chance.pick(&[0, 0, 1, 3, 6]) {
+            deeds.push((self.moment_ms().saturating_sub(at_ms), later(self)));
+        }
+        deeds.sort_by_key(|(after_ms, _)| *after_ms);
+        let leaves_ms = self.chance.percent(15).then(|| self.moment_ms().saturating_sub(at_ms));
+        Party { at_ms, node: self.node(), manner, deeds, leaves_ms }
+    }
+
+    /// It sends a pipeline, or one request soon after the other.
+    fn sender(&mut self, deed: impl Fn(&mut Self) -> Deed) -> Party {
+        let step_ms = self.chance.pick(&[0, 1, 4]) * self.config.slowest_ms();
+        let deeds = (0..self.chance.between(1, 4)).map(|at| (at * step_ms, deed(self))).collect();
+        let (at_ms, node) = (self.moment_ms(), self.node());
+        Party { at_ms, node, manner: Manner::Resp2, deeds, leaves_ms: None }
+    }
+
+    fn moment_ms(&mut self) -> u64 {
+        let around_ms = self.chance.pick(&[1, 4, 20]) * self.config.slowest_ms();
+        let moment_ms = self.chance.pick(&self.moments_ms) + self.chance.between(0, around_ms);
+        moment_ms.min(self.config.span_ms)
+    }
+
+    fn node(&mut self) -> usize {
+        self.chance.below(self.config.nodes as u64) as usize
+    }
+
+    fn topic(&mut self) -> Topic {
+        let one = Topic::One(self.chance.pick(self.channels));
+        self.chance.pick(&[one, one, Topic::All])
+    }
+
+    fn publish(&mut self) -> Deed {
+        Deed::Publish(self.chance.pick(self.channels), self.chance.pick(&FORMS), self.padding)
+    }
+
+    fn get(&mut self) -> Deed {
+        let form = self.chance.pick(&[Form::Alone, Form::Alone, Form::Multi, Form::Script]);
+        Deed::Get(self.chance.below(self.keys) as u8, form)
+    }
+
+    fn write(&mut self) -> Deed {
+        let key = self.chance.below(self.keys) as u8;
+        match self.chance.below(40) {
+            0 => Deed::Flush,
+            1..6 => Deed::Delete(key),
+            6..12 => Deed::Set(key, self.chance.between(1, 1000)),
+            _ => Deed::Set(key, 0),
+        }
+    }
+}

@@ -1,0 +1,178 @@
+//! The part of a workload that gets something without asking: subscribers and clients that cache keys, with those who
+//! publish and write for them.
+
+use std::{fmt, ops::Not};
+
+use serde::{Deserialize, Serialize};
+
+/// The strong database of the parties. No other request of a case uses it.
+pub const PARTY_DB: u8 = 4;
+
+/// One connection.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Party {
+    pub at_ms: u64,
+    pub node: usize,
+    pub manner: Manner,
+    /// Each is sent so long after `at_ms`, whether or not the earlier ones are answered.
+    pub deeds: Vec<(u64, Deed)>,
+    /// How long after `at_ms` it closes its connection. Otherwise it stays to the end of the run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leaves_ms: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Manner {
+    /// Once it has subscribed, it can only change its subscriptions.
+    Resp2,
+    /// It looks up in the journal each message that should be there.
+    Resp3,
+    /// It also caches what it reads, and reads again what is invalidated.
+    Caches {
+        mode: Mode,
+        #[serde(default, skip_serializing_if = "Not::not")]
+        no_loop: bool,
+    },
+}
+
+/// Of CLIENT TRACKING.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Mode {
+    Broadcast,
+    OptIn,
+    Reads,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Channel {
+    Art,
+    /// A shard channel with the name of `Art`.
+    Shard,
+    Tech,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Topic {
+    /// A pattern that matches all channels.
+    All,
+    One(Channel),
+}
+
+/// A request. The simulator gives each a number, which is in its message or value. Cached keys have numbers too.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Deed {
+    Delete(u8),
+    /// FLUSHDB, which takes the journal too.
+    Flush,
+    Get(u8, Form),
+    /// Reads the journal: the list to which a transaction or script appends its number before it publishes.
+    Journal,
+    /// Looks for this number in the journal.
+    Look(usize),
+    /// With so many bytes of padding.
+    Publish(Channel, Form, usize),
+    /// With a time to live in milliseconds, unless that is 0.
+    Set(u8, u64),
+    Subscribe(Topic),
+    Unsubscribe(Topic),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Form {
+    /// A transaction whose client changes the watched key.
+    Aborted,
+    Alone,
+    /// A script that ends in an error.
+    Failing,
+    Multi,
+    Script,
+}
+
+impl Party {
+    /// When it has sent its last request, or leaves.
+    pub fn last_ms(&self) -> u64 {
+        let times_ms = self.deeds.iter().map(|(after_ms, _)| *after_ms).chain(self.leaves_ms);
+        self.at_ms + times_ms.max().unwrap_or(0)
+    }
+}
+
+impl Channel {
+    pub const ALL: [Self; 3] = [Self::Art, Self::Shard, Self::Tech];
+
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Art | Self::Shard => "news.art",
+            Self::Tech => "news.tech",
+        }
+    }
+}
+
+impl Topic {
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::All => "news.*",
+            Self::One(channel) => channel.name(),
+        }
+    }
+
+    /// What comes before SUBSCRIBE, UNSUBSCRIBE, PUBLISH and `message`.
+    pub const fn prefix(self) -> &'static str {
+        match self {
+            Self::All => "p",
+            Self::One(Channel::Shard) => "s",
+            Self::One(_) => "",
+        }
+    }
+
+    pub fn covers(self, channel: Channel) -> bool {
+        self == Self::One(channel) || (self == Self::All && channel != Channel::Shard)
+    }
+}
+
+impl Deed {
+    /// The channel on which it publishes.
+    pub const fn channel(self) -> Option<Channel> {
+        if let Self::Publish(channel, ..) = self { Some(channel) } else { None }
+    }
+
+    /// Whether it writes to the journal.
+    pub fn is_journaled(self) -> bool {
+        matches!(self, Self::Publish(_, form, _) if form != Form::Alone)
+    }
+
+    /// About how many bytes it adds to the log.
+    pub const fn size(self) -> u64 {
+        if let Self::Publish(.., padding) = self { padding as u64 + 200 } else { 100 }
+    }
+}
+
+impl fmt::Display for Deed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::Delete(key) => write!(f, "delete c{key}"),
+            Self::Flush => write!(f, "flush"),
+            Self::Get(key, form) => write!(f, "get c{key}{form}"),
+            Self::Journal => write!(f, "read the journal"),
+            Self::Look(number) => write!(f, "look for #{number} in the journal"),
+            Self::Publish(channel, form, _) => {
+                write!(f, "{}publish to {}{form}", Topic::One(channel).prefix(), channel.name())
+            }
+            Self::Set(key, 0) => write!(f, "set c{key}"),
+            Self::Set(key, for_ms) => write!(f, "set c{key} for {for_ms} ms"),
+            Self::Subscribe(to) => write!(f, "{}subscribe {}", to.prefix(), to.name()),
+            Self::Unsubscribe(from) => write!(f, "{}unsubscribe {}", from.prefix(), from.name()),
+        }
+    }
+}
+
+impl fmt::Display for Form {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Aborted => " in a MULTI that is aborted",
+            Self::Alone => "",
+            Self::Failing => " in a script that fails",
+            Self::Multi => " in MULTI",
+            Self::Script => " in a script",
+        })
+    }
+}

@@ -1,0 +1,201 @@
+//! The commands of subscribers, publishers and clients that cache keys, and what they get, in RESP2 and RESP3.
+
+use super::{
+    IN_DOUBT, NO_REPLICAS,
+    values::{Reply, element, number, one},
+    words,
+};
+use crate::{
+    case::{Channel, Deed, Dialect, Form, Manner, Mode, PARTY_DB, Topic},
+    oracle::messages::{Answer, Heard},
+};
+
+/// Scripts, without spaces.
+const GETS: &str = "return(redis.call('GET',KEYS[1]))";
+const PUBLISHES: &str =
+    "redis.call('RPUSH',KEYS[1],ARGV[1]);return(redis.call(ARGV[2],ARGV[3],ARGV[4]))";
+const FAILS: &str =
+    "redis.call('RPUSH',KEYS[1],ARGV[1]);redis.call(ARGV[2],ARGV[3],ARGV[4]);error('as_planned')";
+
+/// What comes on a connection.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Frame {
+    Pushed(Heard),
+    Reply(Reply),
+}
+
+/// Appends the commands with which a connection begins. Returns how many they are.
+pub fn greet(manner: Manner, out: &mut Vec<u8>) -> usize {
+    let mut lines = vec![format!("SELECT {PARTY_DB}")];
+    lines.extend((manner != Manner::Resp2).then(|| "HELLO 3".to_owned()));
+    if let Manner::Caches { mode, no_loop } = manner {
+        let mode = match mode {
+            Mode::Broadcast => " BCAST PREFIX c",
+            Mode::OptIn => " OPTIN",
+            Mode::Reads => "",
+        };
+        lines.push(format!("CLIENT TRACKING ON{mode}{}", if no_loop { " NOLOOP" } else { "" }));
+    }
+    write(&lines, out)
+}
+
+/// Appends the commands of the request with this number. Returns how many they are.
+pub fn encode(deed: Deed, number: usize, manner: Manner, out: &mut Vec<u8>) -> usize {
+    let mut lines = match deed {
+        Deed::Delete(key) => vec![format!("DEL c{key}")],
+        Deed::Flush => vec!["FLUSHDB".to_owned()],
+        Deed::Get(key, Form::Multi) => in_multi([format!("GET c{key}")]),
+        Deed::Get(key, Form::Script) => vec![format!("EVAL {GETS} 1 c{key}")],
+        Deed::Get(key, _) => vec![format!("GET c{key}")],
+        Deed::Journal => vec!["LRANGE journal 0 -1".to_owned()],
+        Deed::Look(of) => vec![format!("LPOS journal {}", element(of as u64, 0))],
+        Deed::Publish(channel, form, padding) => publish(channel, form, number as u64, padding),
+        Deed::Set(key, 0) => vec![format!("SET c{key} {}", element(number as u64, 0))],
+        Deed::Set(key, ms) => vec![format!("SET c{key} {} PX {ms}", element(number as u64, 0))],
+        Deed::Subscribe(_) | Deed::Unsubscribe(_) => vec![deed.to_string()],
+    };
+    if let (Deed::Get(..), Manner::Caches { mode: Mode::OptIn, .. }) = (deed, manner) {
+        lines.insert(0, "CLIENT CACHING YES".to_owned());
+    }
+    write(&lines, out)
+}
+
+fn publish(channel: Channel, form: Form, number: u64, padding: usize) -> Vec<String> {
+    let (prefix, entry) = (Topic::One(channel).prefix(), element(number, 0));
+    let command = format!("{prefix}publish {} {}", channel.name(), element(number, padding));
+    let transaction = in_multi([format!("RPUSH journal {entry}"), command.clone()]);
+    match form {
+        Form::Aborted => {
+            [vec!["WATCH watched".to_owned(), "INCR watched".to_owned()], transaction].concat()
+        }
+        Form::Alone => vec![command],
+        Form::Failing => vec![format!("EVAL {FAILS} 1 journal {entry} {command}")],
+        Form::Multi => transaction,
+        Form::Script => vec![format!("EVAL {PUBLISHES} 1 journal {entry} {command}")],
+    }
+}
+
+fn in_multi(lines: impl IntoIterator<Item = String>) -> Vec<String> {
+    ["MULTI".to_owned()].into_iter().chain(lines).chain(["EXEC".to_owned()]).collect()
+}
+
+fn write(lines: &[String], out: &mut Vec<u8>) -> usize {
+    for line in lines {
+        words(Dialect::Resp, &line.split(' ').collect::<Vec<_>>(), out);
+    }
+    lines.len()
+}
+
+/// The first frame and its size. None if it is not complete.
+pub fn decode(bytes: &[u8]) -> Option<(Frame, usize)> {
+    let (reply, size) = one(bytes)?;
+    let Reply::List(parts) = &reply else { return Some((Frame::Reply(reply), size)) };
+    let heard = match &parts[..] {
+        [Reply::Text(kind), rest @ ..] if kind.ends_with("message") => message(kind, rest),
+        [Reply::Text(kind), keys] if kind == "invalidate" => invalidation(keys),
+        _ => return Some((Frame::Reply(reply), size)),
+    };
+    Some((Frame::Pushed(heard.unwrap_or_else(|| Heard::Wrong(format!("{reply:?}")))), size))
+}
+
+fn message(kind: &str, parts: &[Reply]) -> Option<Heard> {
+    let (pattern, name, payload) = match parts {
+        [Reply::Text(name), payload] => (None, name, payload),
+        [Reply::Text(pattern), Reply::Text(name), payload] => (Some(pattern), name, payload),
+        _ => return None,
+    };
+    Channel::ALL.into_iter().filter(|channel| channel.name() == name).find_map(|channel| {
+        let topic = if pattern.is_some() { Topic::All } else { Topic::One(channel) };
+        let fits = topic.covers(channel)
+            && kind.strip_suffix("message") == Some(topic.prefix())
+            && pattern.is_none_or(|pattern| pattern == topic.name());
+        fits.then_some(Heard::Message { topic, channel, number: number(payload)? as usize })
+    })
+}
+
+/// Other keys than the cached ones are left out.
+fn invalidation(keys: &Reply) -> Option<Heard> {
+    let cached = |key: &Reply| match key {
+        Reply::Text(key) => key.strip_prefix('c')?.parse().ok(),
+        _ => None,
+    };
+    match keys {
+        Reply::List(keys) => Some(Heard::Invalid(Some(keys.iter().filter_map(cached).collect()))),
+        Reply::Null => Some(Heard::Invalid(None)),
+        _ => None,
+    }
+}
+
+/// What the replies to all commands of a request say.
+pub fn answer(deed: Deed, replies: &[Reply]) -> Answer {
+    let known = replies.last().and_then(|last| of_last(deed, last));
+    known.unwrap_or_else(|| Answer::Wrong(format!("{replies:?}")))
+}
+
+fn of_last(deed: Deed, reply: &Reply) -> Option<Answer> {
+    let request = |reply: &Reply| Some(number(reply)? as usize);
+    Some(match (deed, reply) {
+        (_, Reply::Error(error)) if error.starts_with(IN_DOUBT) => Answer::InDoubt,
+        (_, Reply::Error(error)) if error.starts_with(NO_REPLICAS) => Answer::Refused,
+        (Deed::Delete(_), Reply::Number(0 | 1)) => Answer::Done,
+        (Deed::Flush | Deed::Set(..), Reply::Text(text)) if text == "OK" => Answer::Done,
+        (Deed::Get(_, Form::Multi) | Deed::Publish(_, Form::Multi, _), Reply::List(each)) => {
+            of_last(deed, each.last()?)?
+        }
+        (Deed::Get(..) | Deed::Look(_), Reply::Null) => Answer::Nil,
+        (Deed::Get(..), value) => Answer::Value(request(value)?),
+        (Deed::Journal, Reply::List(all)) => {
+            Answer::Journal(all.iter().map(request).collect::<Option<_>>()?)
+        }
+        (Deed::Look(_), Reply::Number(0..)) => Answer::Done,
+        (Deed::Publish(_, Form::Aborted, _), end) => match end {
+            // Its WATCH has failed.
+            Reply::Error(error) if error.starts_with("EXECABORT ") => Answer::Refused,
+            // The change of its watched key has failed.
+            Reply::List(each) if let [_, Reply::Number(count @ 0..)] = each[..] => {
+                Answer::Count(count as usize)
+            }
+            _ => (*end == Reply::Null).then_some(Answer::Refused)?,
+        },
+        (Deed::Publish(_, Form::Failing, _), Reply::Error(error)) if error.contains("planned") => {
+            Answer::Refused
+        }
+        (Deed::Publish(_, form, _), Reply::Number(count @ 0..)) if form != Form::Failing => {
+            Answer::Count(*count as usize)
+        }
+        (Deed::Subscribe(_) | Deed::Unsubscribe(_), Reply::List(parts)) => match &parts[..] {
+            [Reply::Text(command), Reply::Text(name), Reply::Number(0..)] => {
+                (format!("{command} {name}") == deed.to_string()).then_some(Answer::Done)?
+            }
+            _ => return None,
+        },
+        _ => return None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn frame(mark: &str, parts: &[&str]) -> Frame {
+        let each = parts.iter().map(|part| format!("${}\r\n{part}\r\n", part.len()));
+        let bytes = format!("{mark}{}\r\n{}", parts.len(), each.collect::<String>()).into_bytes();
+        (0..bytes.len()).for_each(|cut| assert_eq!(decode(&bytes[..cut]), None));
+        decode(&bytes).expect("it is complete").0
+    }
+
+    #[test]
+    fn a_message_is_told_from_a_reply_and_must_be_whole() {
+        let got = |topic, channel| Frame::Pushed(Heard::Message { topic, channel, number: 1 });
+        let (shard, tech) = (Channel::Shard, Channel::Tech);
+        assert_eq!(frame("*", &["smessage", "news.art", "e1-0-"]), got(Topic::One(shard), shard));
+        assert_eq!(
+            frame(">", &["pmessage", "news.*", "news.tech", "e1-0-"]),
+            got(Topic::All, tech)
+        );
+        for wrong in [["smessage", "news.tech", "e1-0-"], ["message", "news.art", "e1-2-b"]] {
+            assert!(matches!(frame(">", &wrong), Frame::Pushed(Heard::Wrong(_))));
+        }
+        assert!(matches!(frame("*", &["e1-0-", "e2-0-"]), Frame::Reply(_)));
+    }
+}

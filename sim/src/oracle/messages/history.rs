@@ -1,0 +1,108 @@
+//! What the parties of a run have sent and heard.
+
+use std::fmt;
+
+use crate::case::{Channel, Deed, Manner, Topic};
+
+#[derive(Debug, Default)]
+pub struct History {
+    /// By their numbers, which is the order in which they were sent.
+    pub requests: Vec<Request>,
+    /// By party.
+    pub transcripts: Vec<Transcript>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Request {
+    pub number: usize,
+    pub party: usize,
+    pub node: usize,
+    pub deed: Deed,
+    pub start_us: u64,
+    pub end_us: Option<u64>,
+    pub answer: Answer,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Answer {
+    /// The message is published, to so many subscribers.
+    Count(usize),
+    Done,
+    InDoubt,
+    Journal(Vec<usize>),
+    Nil,
+    /// It has no effect, and never will.
+    Refused,
+    /// No reply.
+    Unknown,
+    /// The one that the request with this number has written.
+    Value(usize),
+    /// A reply that this request can't have.
+    Wrong(String),
+}
+
+/// What came on one connection.
+#[derive(Clone, Debug)]
+pub struct Transcript {
+    pub node: usize,
+    pub manner: Manner,
+    /// In order, with the times.
+    pub heard: Vec<(u64, Heard)>,
+    /// Both sides have the connection at the end of the run.
+    pub is_open: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Heard {
+    /// To the request with this number.
+    Answer(usize),
+    /// These keys have changed, or any may have.
+    Invalid(Option<Vec<u8>>),
+    /// That of the request with this number, by a subscription to this topic.
+    Message { topic: Topic, channel: Channel, number: usize },
+    /// Something that no node may send.
+    Wrong(String),
+}
+
+impl History {
+    /// A line for each request and for each push, in order of time.
+    pub fn lines(&self) -> Vec<String> {
+        let requests = self.requests.iter().map(|it| (it.start_us, it.to_string()));
+        let mut lines: Vec<(u64, String)> = requests.collect();
+        for (party, Transcript { node, heard, .. }) in self.transcripts.iter().enumerate() {
+            for (at_us, heard) in heard {
+                let what = match heard {
+                    Heard::Answer(_) => continue,
+                    Heard::Invalid(None) => "an invalidation of all keys".to_owned(),
+                    Heard::Invalid(Some(keys)) => format!("an invalidation of the keys {keys:?}"),
+                    Heard::Message { topic, number, .. } => {
+                        format!("#{number} by {}", topic.name())
+                    }
+                    Heard::Wrong(what) => what.clone(),
+                };
+                lines.push((*at_us, format!("{} ms p{party} on n{node} gets {what}", ms(*at_us))));
+            }
+        }
+        lines.sort_by_key(|(at_us, _)| *at_us);
+        lines.into_iter().map(|(_, line)| line).collect()
+    }
+}
+
+impl Request {
+    /// When its client learnt that its message is published.
+    pub fn acknowledged_us(&self) -> Option<u64> {
+        self.end_us.filter(|_| matches!(self.answer, Answer::Count(_)))
+    }
+}
+
+impl fmt::Display for Request {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { number, party, node, deed, answer, .. } = self;
+        let (start, end) = (ms(self.start_us), self.end_us.map_or_else(|| "?".to_owned(), ms));
+        write!(f, "{start} .. {end} ms p{party} on n{node} #{number} {deed} -> {answer:?}")
+    }
+}
+
+fn ms(us: u64) -> String {
+    format!("{}.{:03}", us / 1000, us % 1000)
+}

@@ -1,0 +1,172 @@
+//! Subscribers at every node get every committed message once and in one order, or are closed.
+//!
+//! Only what clients saw counts. A transaction or script appends its number to a list, the *journal*, before it
+//! publishes. So the journal tells which of them were committed and in which order, also if no reply came.
+
+use super::{Failure, Kind};
+use crate::case::Deed;
+pub use history::{Answer, Heard, History, Request, Transcript};
+use order::Order;
+use subscriptions::Subscription;
+
+pub mod caches;
+mod history;
+mod order;
+mod subscriptions;
+
+pub const ORACLE: &str = "messages";
+
+#[derive(Debug)]
+pub struct Evidence<'a> {
+    pub history: &'a History,
+    /// Earlier writes may be gone, by FLUSHALL or a disaster recovery start.
+    pub since_us: u64,
+    /// When the term, the leader or the links of some node changed.
+    pub stirs_us: &'a [u64],
+}
+
+/// What must hold at any time.
+pub fn check(evidence: &Evidence<'_>) -> Result<(), Failure> {
+    check_forms(evidence.history)?;
+    let all = subscriptions::all(evidence.history).map_err(failure)?;
+    let order = check_journal(evidence)?;
+    for subscription in &all {
+        let is_owed = |sent: &Request| {
+            let is_before_last =
+                subscription.got.last().is_some_and(|last| order.precedes(sent.number, *last));
+            let times_us = sent.acknowledged_us().zip(subscription.ended.map(|it| it.start_us));
+            is_before_last || times_us.is_some_and(|(sent_us, ended_us)| sent_us < ended_us)
+        };
+        if let Some(sent) = missed(evidence, &order, subscription).find(|sent| is_owed(sent)) {
+            return Err(failure(format!("{subscription} goes on without [{sent}]")));
+        }
+    }
+    evidence.history.requests.iter().try_for_each(|sent| check_count(evidence, &all, sent))
+}
+
+/// What must hold once all is calm. `last` has a message for each channel, or is None if nobody can publish.
+pub fn check_end(evidence: &Evidence<'_>, last: Option<&[&Request]>) -> Result<(), Failure> {
+    let late = |detail: String| Err(Failure::new(Kind::Liveness, ORACLE, &detail));
+    let (mut open, order) =
+        (subscriptions::all(evidence.history).map_err(failure)?, check_journal(evidence)?);
+    open.retain(|subscription| subscription.is_open);
+    for subscription in &open {
+        if last.is_none() {
+            return late(format!("{subscription} is not closed, though nobody leads"));
+        } else if let Some(sent) = missed(evidence, &order, subscription).next() {
+            return late(format!("{subscription} is not closed, and never gets [{sent}]"));
+        }
+    }
+    for sent in last.unwrap_or_default().iter().filter(|sent| sent.deed.channel().is_some()) {
+        let count = open.iter().filter(|subscription| subscription.covers(sent)).count();
+        if sent.answer != Answer::Count(count) {
+            return late(format!("[{sent}] has {count} subscribers"));
+        }
+    }
+    Ok(())
+}
+
+fn check_forms(history: &History) -> Result<(), Failure> {
+    let wrong = |detail: String| Err(Failure::new(Kind::Safety, "replies", &detail));
+    if let Some(it) = history.requests.iter().find(|it| matches!(it.answer, Answer::Wrong(_))) {
+        return wrong(format!("[{it}]"));
+    }
+    for (party, transcript) in history.transcripts.iter().enumerate() {
+        if let Some((_, it)) = transcript.heard.iter().find(|it| matches!(it.1, Heard::Wrong(_))) {
+            return wrong(format!("p{party} gets {it:?}"));
+        }
+    }
+    Ok(())
+}
+
+/// The committed messages that came after a subscription began, and that it has not got.
+fn missed<'a>(
+    evidence: &'a Evidence<'_>,
+    order: &'a Order,
+    subscription: &'a Subscription<'_>,
+) -> impl Iterator<Item = &'a Request> {
+    let committed = order.committed.iter().map(|number| &evidence.history.requests[*number]);
+    committed.filter(|sent| {
+        let is_after_first =
+            subscription.got.first().is_some_and(|first| order.precedes(*first, sent.number));
+        subscription.covers(sent)
+            && !subscription.got.contains(&sent.number)
+            && (subscription.precedes(sent) || is_after_first)
+    })
+}
+
+/// A transaction or script that has published has also written, and whoever gets its message can read that.
+fn check_journal(evidence: &Evidence<'_>) -> Result<Order, Failure> {
+    let requests = &evidence.history.requests;
+    let flushes = requests.iter().filter(|it| it.deed == Deed::Flush);
+    let over_us = |it: &Request| it.end_us.filter(|_| it.answer != Answer::InDoubt);
+    let flushed_us = flushes.map(|flush| over_us(flush).unwrap_or(u64::MAX));
+    let since_us = flushed_us.fold(evidence.since_us, u64::max);
+    let is_kept = |sent: &Request| sent.deed.is_journaled() && sent.start_us > since_us;
+    let is_blind = |look: &&Request| match look.deed {
+        Deed::Look(number) => look.answer == Answer::Nil && is_kept(&requests[number]),
+        _ => false,
+    };
+    if let Some(look) = requests.iter().find(is_blind) {
+        return Err(failure(format!("[{look}] comes after that message")));
+    }
+    let last = requests.iter().rev().find_map(|read| match &read.answer {
+        Answer::Journal(journal) => Some((read.start_us, &journal[..])),
+        _ => None,
+    });
+    let (read_us, journal) = last.unwrap_or_default();
+    for (at, number) in journal.iter().enumerate() {
+        let may_write = |it: &Request| it.deed.is_journaled() && it.answer != Answer::Refused;
+        if !requests.get(*number).is_some_and(may_write) || journal[..at].contains(number) {
+            return Err(failure(format!("#{number} has no place in the journal {journal:?}")));
+        }
+    }
+    let heard = evidence.history.transcripts.iter().flat_map(|transcript| &transcript.heard);
+    for (_, heard) in heard.filter(|(at_us, _)| *at_us < read_us) {
+        let sent = match *heard {
+            Heard::Answer(number) if requests[number].acknowledged_us().is_some() => number,
+            Heard::Message { number, .. } => number,
+            _ => continue,
+        };
+        if is_kept(&requests[sent]) && !journal.contains(&sent) {
+            return Err(failure(format!("[{}] has published, but not written", requests[sent])));
+        }
+    }
+    Order::of(evidence.history, journal).map_err(failure)
+}
+
+/// PUBLISH counts those who get its message, and nobody who has not asked for it or has unsubscribed. A leader knows
+/// of a change of subscriptions only as long as it stays, and its links do.
+fn check_count(
+    evidence: &Evidence<'_>,
+    all: &[Subscription<'_>],
+    sent: &Request,
+) -> Result<(), Failure> {
+    let (&Answer::Count(count), Some(channel), Some(end_us)) =
+        (&sent.answer, sent.deed.channel(), sent.end_us)
+    else {
+        return Ok(());
+    };
+    let is_known = |change: &Request| {
+        let span_us = change.start_us.min(sent.start_us)..=end_us;
+        !evidence.stirs_us.iter().any(|at_us| span_us.contains(at_us))
+    };
+    let least = all.iter().filter(|it| it.got.contains(&sent.number) && is_known(it.begun)).count();
+    let asked = evidence.history.requests.iter().filter(|it| {
+        matches!(it.deed, Deed::Subscribe(topic) if topic.covers(channel)) && it.start_us <= end_us
+    });
+    let ended = all.iter().filter(|it| it.covers(sent)).filter_map(|it| it.ended);
+    let ended = ended.filter(|it| it.end_us < Some(sent.start_us) && is_known(it));
+    let most = asked.count() - ended.count();
+    match (least..=most).contains(&count) {
+        true => Ok(()),
+        false => Err(failure(format!("[{sent}] has {least} to {most} subscribers"))),
+    }
+}
+
+fn failure(detail: String) -> Failure {
+    Failure { kind: Kind::Safety, oracle: ORACLE, key: None, detail }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,89 @@
+//! The subscriptions of a run as their clients saw them, each from its confirmation on.
+
+use std::{collections::BTreeMap, fmt};
+
+use super::{Answer, Heard, History, Request, Transcript};
+use crate::case::{Deed, Topic};
+
+#[derive(Debug)]
+pub(super) struct Subscription<'a> {
+    pub(super) topic: Topic,
+    /// The confirmed requests that have begun and ended it.
+    pub(super) begun: &'a Request,
+    pub(super) ended: Option<&'a Request>,
+    /// It lasts to the end of the run.
+    pub(super) is_open: bool,
+    /// The numbers of its messages, in order.
+    pub(super) got: Vec<usize>,
+}
+
+/// Each message must be one that was sent to its channel, and come once, to a client that has subscribed.
+pub(super) fn all(history: &History) -> Result<Vec<Subscription<'_>>, String> {
+    let mut all = Vec::new();
+    for (party, Transcript { heard, is_open, .. }) in history.transcripts.iter().enumerate() {
+        let mut current = BTreeMap::<Topic, Subscription<'_>>::new();
+        // A node that fails a change of subscriptions closes the connection. The replies behind that confirm nothing.
+        let mut is_closing = false;
+        for (_, heard) in heard {
+            if let Heard::Message { topic, channel, number } = *heard {
+                let sent = history.requests.get(number);
+                let Some(sent) = sent.filter(|sent| sent.deed.channel() == Some(channel)) else {
+                    return Err(format!("p{party} gets #{number}, which nobody sent"));
+                };
+                let Some(subscription) = current.get_mut(&topic) else {
+                    return Err(format!("p{party} gets [{sent}] without a subscription"));
+                };
+                subscription.take(sent)?;
+            }
+            let Heard::Answer(number) = *heard else { continue };
+            let request = &history.requests[number];
+            match (request.deed, &request.answer) {
+                _ if is_closing => {}
+                (Deed::Subscribe(_) | Deed::Unsubscribe(_), Answer::Refused) => is_closing = true,
+                (Deed::Subscribe(topic), Answer::Done) => {
+                    let (begun, is_open, got) = (request, *is_open, Vec::new());
+                    let new = Subscription { topic, begun, ended: None, is_open, got };
+                    current.entry(topic).or_insert(new);
+                }
+                (Deed::Unsubscribe(topic), Answer::Done) => {
+                    let end = |it| Subscription { ended: Some(request), is_open: false, ..it };
+                    all.extend(current.remove(&topic).map(end));
+                }
+                _ => {}
+            }
+        }
+        all.extend(current.into_values());
+    }
+    Ok(all)
+}
+
+impl Subscription<'_> {
+    pub(super) fn covers(&self, request: &Request) -> bool {
+        request.deed.channel().is_some_and(|channel| self.topic.covers(channel))
+    }
+
+    /// Whether it was confirmed before a request was sent.
+    pub(super) fn precedes(&self, request: &Request) -> bool {
+        self.begun.end_us.is_some_and(|end_us| end_us < request.start_us)
+    }
+
+    fn take(&mut self, sent: &Request) -> Result<(), String> {
+        let why = if self.got.contains(&sent.number) {
+            "twice"
+        } else if sent.answer == Answer::Refused {
+            "though that had no effect"
+        } else if sent.acknowledged_us().is_some_and(|at_us| at_us < self.begun.start_us) {
+            "though that was over before"
+        } else {
+            self.got.push(sent.number);
+            return Ok(());
+        };
+        Err(format!("{self} gets [{sent}] {why}"))
+    }
+}
+
+impl fmt::Display for Subscription<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the subscription [{}]", self.begun)
+    }
+}
