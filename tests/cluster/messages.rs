@@ -5,6 +5,7 @@
 use std::{
     io::{Read as _, Write as _},
     net::TcpStream,
+    process::Command,
     time::Duration,
 };
 
@@ -90,6 +91,23 @@ fn the_client_prints_what_a_subscription_brings() {
     let lines = "[\"subscribe\",\"news\",1]\n[\"subscribe\",\"more\",2]\n[\"message\",\"more\",\"hello\"]\n";
     assert_eq!(subscriber.printed(), lines);
     assert_eq!(quorate(&["cli", "-p", &port, "PUBLISH", "news", "x"]).stdout, "1\n");
+}
+
+#[test]
+fn the_client_listens_once_a_transaction_has_subscribed() {
+    let nodes = Nodes::start(1);
+    let file = nodes.data.path().join("commands");
+    let commands = "MULTI\nSUBSCRIBE other\nDISCARD\nMULTI\nSUBSCRIBE news\nEXEC\nECHO unsent\n";
+    std::fs::write(&file, commands).expect("written");
+    let mut command = Command::new("sh");
+    command.args(["-c", "exec \"$0\" cli -p $1 --json < \"$2\"", env!("CARGO_BIN_EXE_quorate")]);
+    command.arg(nodes.ports[0].to_string()).arg(file);
+    let subscriber = Process::spawn(command);
+    nodes.client(0).wait_for("PUBLISH news hello", "1");
+    wait_until("the message", || subscriber.printed().contains("hello"));
+    let (printed, last) =
+        (subscriber.printed(), "[[\"subscribe\",\"news\",1]]\n[\"message\",\"news\",\"hello\"]\n");
+    assert!(printed.contains(last) && !printed.contains("ERR"), "{printed}");
 }
 
 #[test]

@@ -30,17 +30,9 @@ pub(super) fn once(session: &mut Session, look: Look, words: &[Vec<u8>]) -> Resu
             Some(found) => format!("{error}; {found}"),
             None => error,
         })),
-        None if goes_on(words) => listen(session, look),
+        None if session.is_listening() => listen(session, look),
         None => Ok(()),
     }
-}
-
-/// Whether more messages follow the answer to this command.
-pub(super) fn goes_on(words: &[Vec<u8>]) -> bool {
-    let endless = ["monitor", "psubscribe", "ssubscribe", "subscribe"];
-    words
-        .first()
-        .is_some_and(|name| endless.iter().any(|one| name.eq_ignore_ascii_case(one.as_bytes())))
 }
 
 /// Prints what comes, until the connection or stdout is closed.

@@ -31,7 +31,7 @@ use super::{
     output::{plain, print},
     resp::{BULK_SIZE_MAX, Targets},
 };
-use command::{goes_on, listen, once};
+use command::{listen, once};
 use editor::{LineEditor, Typed};
 use render::Look;
 use session::Session;
@@ -239,8 +239,7 @@ fn answer(session: &mut Session, look: Look, words: &[Vec<u8>]) {
     match session.ask(words) {
         Ok(answer) => {
             print(&look.render(&answer));
-            if goes_on(words)
-                && answer.error().is_none()
+            if session.is_listening()
                 && let Err(error) = listen(session, look)
             {
                 complain(&error.to_string());

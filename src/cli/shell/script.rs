@@ -17,10 +17,10 @@ use base::address::hide_passwords;
 
 use super::{
     assist,
-    command::{connect, goes_on, listen},
+    command::{connect, listen},
     lines::{Line, Lines},
     render::Look,
-    session::{Lost, Session, WINDOW},
+    session::{Lost, Session, WINDOW, goes_on},
     words,
 };
 use crate::cli::{failure::Failure, output::print, resp::Value};
@@ -87,10 +87,9 @@ fn carry_out(
             }
         }
         mistakes.check(asked)?;
-        // After a command with endless answers nothing more is sent.
-        let endless = requests.iter().position(|request| goes_on(&request.words));
-        requests.truncate(endless.map_or(requests.len(), |at| at + 1));
-        for requests in requests.chunks(WINDOW) {
+        // After a command with endless answers nothing more is sent. Only the answers tell which one that is.
+        let may_listen = session.listens || requests.iter().any(|request| goes_on(&request.words));
+        for requests in requests.chunks(if may_listen { 1 } else { WINDOW }) {
             asked += requests.len();
             let answers =
                 session.ask_all(requests).map_err(|lost| fail(requests.first(), &lost))?;
@@ -101,9 +100,9 @@ fn carry_out(
                     return Ok(());
                 }
             }
-        }
-        if endless.is_some() {
-            return listen(session, look);
+            if session.is_listening() {
+                return listen(session, look);
+            }
         }
     }
     if refused > 0 {

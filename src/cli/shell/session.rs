@@ -32,6 +32,8 @@ pub(super) struct Session {
     connection: Option<(Target, Connection)>,
     /// Between MULTI and EXEC or DISCARD: for each queued request its database, if it is a SELECT.
     transaction: Option<Vec<Option<Vec<u8>>>>,
+    /// A request for which [`goes_on`] holds was carried out, or is queued.
+    pub(super) listens: bool,
     /// Whether the numbers 1 and 2 name strong databases at this node, once it was asked.
     all_are_strong: Option<bool>,
 }
@@ -56,6 +58,14 @@ impl std::fmt::Display for Lost {
     }
 }
 
+/// Whether more messages follow the answer to this command.
+pub(super) fn goes_on(words: &[Vec<u8>]) -> bool {
+    let endless = ["monitor", "psubscribe", "ssubscribe", "subscribe"];
+    words
+        .first()
+        .is_some_and(|name| endless.iter().any(|one| name.eq_ignore_ascii_case(one.as_bytes())))
+}
+
 impl Session {
     pub(super) fn new(targets: Targets, access: Access, database: Vec<u8>, resp3: bool) -> Self {
         Self {
@@ -65,6 +75,7 @@ impl Session {
             database,
             connection: None,
             transaction: None,
+            listens: false,
             all_are_strong: None,
         }
     }
@@ -117,6 +128,12 @@ impl Session {
 
     fn forget(&mut self) {
         (self.connection, self.transaction, self.all_are_strong) = (None, None, None);
+        self.listens = false;
+    }
+
+    /// Whether messages follow the last answer.
+    pub(super) const fn is_listening(&self) -> bool {
+        self.listens && self.transaction.is_none()
     }
 
     /// Sends one request and waits for its answer.
@@ -187,6 +204,14 @@ impl Session {
     /// Updates the state of the session by an answer.
     fn note(&mut self, words: &[Vec<u8>], answer: &Value) {
         let Some(name) = words.first().map(|name| name.to_ascii_lowercase()) else { return };
+        self.listens = match &name[..] {
+            b"exec" => self.listens && matches!(answer, Value::Array(_)),
+            b"discard" | b"reset" => false,
+            _ => {
+                (self.listens && self.transaction.is_some())
+                    || (goes_on(words) && answer.error().is_none())
+            }
+        };
         if answer.error().is_some() {
             // An EXEC that fails ends the transaction too.
             self.transaction.take_if(|_| name == b"exec");

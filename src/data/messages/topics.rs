@@ -146,7 +146,11 @@ impl<'a> Counts<'a> {
 
     /// How many there are.
     pub(crate) fn len(self, topic: Topic) -> usize {
-        if self.added.is_some() { self.names(topic).count() } else { self.all.of(topic).len() }
+        let added = self.added.into_iter().flat_map(|added| added.of(topic).keys());
+        added.fold(self.all.of(topic).len(), |count, name| {
+            count + usize::from(self.get(topic, name) > 0)
+                - usize::from(self.all.get(topic, name) > 0)
+        })
     }
 
     /// How often a message is delivered.

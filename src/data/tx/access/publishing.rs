@@ -48,6 +48,9 @@ impl Tx<'_> {
     pub(crate) fn audience(&mut self) -> Option<Counts<'_>> {
         self.has_seen_audience = true;
         self.needs_leader |= self.audience.is_none();
+        if let Some(added) = &self.subscribed {
+            self.work.0 += Topic::ALL.into_iter().map(|topic| added.of(topic).len()).sum::<usize>();
+        }
         Some(Counts { all: self.audience?, added: self.subscribed.as_deref() })
     }
 
