@@ -21,8 +21,10 @@ use crate::{
 use base::proto::Args;
 
 const DEFAULT_LIMIT: usize = 100 * NODE_LEN_MAX;
-/// It takes time to find the end of a node. So XADD does not look for it each time, but after so many entries.
-const STRIDE: usize = 8;
+/// It takes time to find the end of a node. So in a long stream XADD looks for it only after so many entries. That is a
+/// prime number, because applications trim with every second or third entry too.
+const STRIDE: usize = 7;
+const SHORT_LEN_MAX: usize = 2 * NODE_LEN_MAX;
 
 const TWO_RULES: &str =
     "ERR syntax error, MAXLEN and MINID options at the same time are not compatible";
@@ -243,7 +245,7 @@ impl Options {
             return Some((entries.start, allowed));
         }
         let is_between = (STRIDE..NODE_LEN_MAX).contains(&allowed) && allowed % STRIDE > 0;
-        let waits = allowed == 0 || (added.is_some() && is_between);
+        let waits = allowed == 0 || (added.is_some() && len > SHORT_LEN_MAX && is_between);
         Some((entries.start, if waits { 0 } else { in_whole_nodes(stream, allowed) }))
     }
 }

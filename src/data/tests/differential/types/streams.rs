@@ -274,9 +274,14 @@ fn streams_are_trimmed_roughly_where_the_nodes_of_redis_end() {
 #[test]
 fn streams_that_are_capped_roughly_lose_a_node_soon_after_it_is_whole() {
     let (host, value) = (&mut Host::new(4, 1), "v".repeat(200));
-    let lens = (1..=60).map(|ms| run(host, &format!("XADD a MAXLEN ~ 5 {ms} f {value};XLEN a")));
-    // A node takes 19 of these.
-    assert_eq!(Vec::from_iter(lens.skip(26).take(4)), ["27", "28", "10", "11"]);
+    // A node takes 19 of these entries. Each `period`th one trims.
+    for (cap, period, longest) in [(5, 1, 23), (500, 1, 520), (501, 2, 521)] {
+        let lens = (1..=cap + 30).map(|ms| {
+            let rule = if ms % period == 0 { format!("MAXLEN ~ {cap} ") } else { String::new() };
+            run(host, &format!("XADD {cap} {rule}{ms} f {value};XLEN {cap}")).parse::<usize>().ok()
+        });
+        assert_eq!(lens.max(), Some(Some(longest)));
+    }
 }
 
 #[test]
