@@ -227,7 +227,12 @@ impl Recording {
     pub fn on_turn(&mut self, at_us: u64, id: usize, node: &Node) {
         let at = self.moment(at_us);
         let view = &mut self.views[id];
-        view.compare_store(at, id, node.store(), &mut self.changes);
+        view.compare_store(
+            at,
+            id,
+            (node.store(), node.raft_applied().is_some()),
+            &mut self.changes,
+        );
         let office = view.office_now(at, id, node.raft());
         self.offices.extend(office);
         let won = office.and_then(|_| node.raft().leads());

@@ -32,6 +32,7 @@ pub struct Office {
 #[derive(Clone, Debug, Default)]
 pub(super) struct View {
     digests: [u128; Db::COUNT],
+    is_loading: bool,
     held: BTreeMap<DbKey, u128>,
     office: (Term, Option<NodeId>),
     votes: bool,
@@ -49,11 +50,13 @@ impl View {
         &mut self,
         at: Moment,
         node: usize,
-        store: &Store,
+        (store, is_whole): (&Store, bool),
         changes: &mut Vec<Change>,
     ) {
         let digests = Db::ALL.map(|db| digest(store, db));
-        if digests == self.digests {
+        // Tables that load a snapshot have its version before they have its keys.
+        let is_loading = std::mem::replace(&mut self.is_loading, !is_whole) || !is_whole;
+        if digests == self.digests && !is_loading {
             return;
         }
         self.digests = digests;
