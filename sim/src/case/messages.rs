@@ -65,6 +65,8 @@ pub enum Deed {
     /// FLUSHDB, which takes the journal too.
     Flush,
     Get(u8, Form),
+    /// A transaction that reads the journal and subscribes.
+    Join(Topic),
     /// Reads the journal: the list to which a transaction or script appends its number before it publishes.
     Journal,
     /// Looks for this number in the journal.
@@ -135,6 +137,11 @@ impl Deed {
         if let Self::Publish(channel, ..) = self { Some(channel) } else { None }
     }
 
+    /// The topic to which it subscribes.
+    pub const fn topic(self) -> Option<Topic> {
+        if let Self::Join(topic) | Self::Subscribe(topic) = self { Some(topic) } else { None }
+    }
+
     /// Whether it writes to the journal.
     pub fn is_journaled(self) -> bool {
         matches!(self, Self::Publish(_, form, _) if form != Form::Alone)
@@ -152,6 +159,7 @@ impl fmt::Display for Deed {
             Self::Delete(key) => write!(f, "delete c{key}"),
             Self::Flush => write!(f, "flush"),
             Self::Get(key, form) => write!(f, "get c{key}{form}"),
+            Self::Join(to) => write!(f, "read the journal and {} in MULTI", Self::Subscribe(to)),
             Self::Journal => write!(f, "read the journal"),
             Self::Look(number) => write!(f, "look for #{number} in the journal"),
             Self::Publish(channel, form, _) => {

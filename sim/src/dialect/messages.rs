@@ -10,6 +10,9 @@ use crate::{
     oracle::messages::{Answer, Heard},
 };
 
+/// In place of the confirmation of a SUBSCRIBE in a transaction.
+const CLOSING: &str = "ERR the connection is being closed";
+const JOURNAL: &str = "LRANGE journal 0 -1";
 /// Scripts, without spaces.
 const GETS: &str = "return(redis.call('GET',KEYS[1]))";
 const PUBLISHES: &str =
@@ -47,7 +50,8 @@ pub fn encode(deed: Deed, number: usize, manner: Manner, out: &mut Vec<u8>) -> u
         Deed::Get(key, Form::Multi) => in_multi([format!("GET c{key}")]),
         Deed::Get(key, Form::Script) => vec![format!("EVAL {GETS} 1 c{key}")],
         Deed::Get(key, _) => vec![format!("GET c{key}")],
-        Deed::Journal => vec!["LRANGE journal 0 -1".to_owned()],
+        Deed::Join(topic) => in_multi([JOURNAL.to_owned(), Deed::Subscribe(topic).to_string()]),
+        Deed::Journal => vec![JOURNAL.to_owned()],
         Deed::Look(of) => vec![format!("LPOS journal {}", element(of as u64, 0))],
         Deed::Publish(channel, form, padding) => publish(channel, form, number as u64, padding),
         Deed::Set(key, 0) => vec![format!("SET c{key} {}", element(number as u64, 0))],
@@ -144,6 +148,13 @@ fn of_last(deed: Deed, reply: &Reply) -> Option<Answer> {
         }
         (Deed::Get(..) | Deed::Look(_), Reply::Null) => Answer::Nil,
         (Deed::Get(..), value) => Answer::Value(request(value)?),
+        (Deed::Join(topic), Reply::List(each)) if let [journal, confirmation] = &each[..] => {
+            match of_last(Deed::Subscribe(topic), confirmation) {
+                Some(Answer::Done) => of_last(Deed::Journal, journal)?,
+                _ => (*confirmation == Reply::Error(CLOSING.to_owned()))
+                    .then_some(Answer::InDoubt)?,
+            }
+        }
         (Deed::Journal, Reply::List(all)) => {
             Answer::Journal(all.iter().map(request).collect::<Option<_>>()?)
         }

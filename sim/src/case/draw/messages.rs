@@ -69,9 +69,13 @@ impl Style<'_> {
     fn subscriber(&mut self) -> Party {
         let manner = self.chance.pick(&[Manner::Resp2, Manner::Resp3]);
         let first = (0..self.chance.between(1, 2)).map(|_| Deed::Subscribe(self.topic()));
-        let first = first.collect();
+        let mut first: Vec<Deed> = first.collect();
+        if self.chance.percent(30) {
+            first[0] = Deed::Join(self.topic());
+        }
         self.listener(manner, first, |style| match style.chance.below(5) {
             0 if manner == Manner::Resp3 => style.publish(),
+            1 if manner == Manner::Resp3 => Deed::Join(style.topic()),
             0..3 => Deed::Subscribe(style.topic()),
             _ => Deed::Unsubscribe(style.topic()),
         })

@@ -25,6 +25,17 @@ pub struct Evidence<'a> {
     pub stirs_us: &'a [u64],
 }
 
+impl Evidence<'_> {
+    /// Whether the journal has a request from its commit on, for good.
+    fn is_kept(&self, sent: &Request) -> bool {
+        let flushes = self.history.requests.iter().filter(|it| it.deed == Deed::Flush);
+        let over_us = |it: &Request| it.end_us.filter(|_| it.answer != Answer::InDoubt);
+        let flushed_us = flushes.map(|flush| over_us(flush).unwrap_or(u64::MAX));
+        let since_us = flushed_us.fold(self.since_us, u64::max);
+        sent.deed.is_journaled() && sent.start_us > since_us
+    }
+}
+
 /// What must hold at any time.
 pub fn check(evidence: &Evidence<'_>) -> Result<(), Failure> {
     check_forms(evidence.history)?;
@@ -89,22 +100,20 @@ fn missed<'a>(
     committed.filter(|sent| {
         let is_after_first =
             subscription.got.first().is_some_and(|first| order.precedes(*first, sent.number));
+        let is_after_read = subscription
+            .journal()
+            .is_some_and(|read| evidence.is_kept(sent) && !read.contains(&sent.number));
         subscription.covers(sent)
             && !subscription.got.contains(&sent.number)
-            && (subscription.precedes(sent) || is_after_first)
+            && (subscription.precedes(sent) || is_after_first || is_after_read)
     })
 }
 
 /// A transaction or script that has published has also written, and whoever gets its message can read that.
 fn check_journal(evidence: &Evidence<'_>) -> Result<Order, Failure> {
     let requests = &evidence.history.requests;
-    let flushes = requests.iter().filter(|it| it.deed == Deed::Flush);
-    let over_us = |it: &Request| it.end_us.filter(|_| it.answer != Answer::InDoubt);
-    let flushed_us = flushes.map(|flush| over_us(flush).unwrap_or(u64::MAX));
-    let since_us = flushed_us.fold(evidence.since_us, u64::max);
-    let is_kept = |sent: &Request| sent.deed.is_journaled() && sent.start_us > since_us;
     let is_blind = |look: &&Request| match look.deed {
-        Deed::Look(number) => look.answer == Answer::Nil && is_kept(&requests[number]),
+        Deed::Look(number) => look.answer == Answer::Nil && evidence.is_kept(&requests[number]),
         _ => false,
     };
     if let Some(look) = requests.iter().find(is_blind) {
@@ -128,7 +137,7 @@ fn check_journal(evidence: &Evidence<'_>) -> Result<Order, Failure> {
             Heard::Message { number, .. } => number,
             _ => continue,
         };
-        if is_kept(&requests[sent]) && !journal.contains(&sent) {
+        if evidence.is_kept(&requests[sent]) && !journal.contains(&sent) {
             return Err(failure(format!("[{}] has published, but not written", requests[sent])));
         }
     }
@@ -151,9 +160,11 @@ fn check_count(
         let span_us = change.start_us.min(sent.start_us)..=end_us;
         !evidence.stirs_us.iter().any(|at_us| span_us.contains(at_us))
     };
-    let least = all.iter().filter(|it| it.got.contains(&sent.number) && is_known(it.begun)).count();
+    // A subscription in a transaction takes effect before the leader hears of it.
+    let heard = all.iter().filter(|it| it.journal().is_none() || it.precedes(sent));
+    let least = heard.filter(|it| it.got.contains(&sent.number) && is_known(it.begun)).count();
     let asked = evidence.history.requests.iter().filter(|it| {
-        matches!(it.deed, Deed::Subscribe(topic) if topic.covers(channel)) && it.start_us <= end_us
+        it.deed.topic().is_some_and(|topic| topic.covers(channel)) && it.start_us <= end_us
     });
     let ended = all.iter().filter(|it| it.covers(sent)).filter_map(|it| it.ended);
     let ended = ended.filter(|it| it.end_us < Some(sent.start_us) && is_known(it));

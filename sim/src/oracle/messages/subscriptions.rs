@@ -39,8 +39,12 @@ pub(super) fn all(history: &History) -> Result<Vec<Subscription<'_>>, String> {
             let request = &history.requests[number];
             match (request.deed, &request.answer) {
                 _ if is_closing => {}
-                (Deed::Subscribe(_) | Deed::Unsubscribe(_), Answer::Refused) => is_closing = true,
-                (Deed::Subscribe(topic), Answer::Done) => {
+                (
+                    Deed::Join(_) | Deed::Subscribe(_) | Deed::Unsubscribe(_),
+                    Answer::InDoubt | Answer::Refused,
+                ) => is_closing = true,
+                (Deed::Join(topic), Answer::Journal(_))
+                | (Deed::Subscribe(topic), Answer::Done) => {
                     let (begun, is_open, got) = (request, *is_open, Vec::new());
                     let new = Subscription { topic, begun, ended: None, is_open, got };
                     current.entry(topic).or_insert(new);
@@ -67,6 +71,11 @@ impl Subscription<'_> {
         self.begun.end_us.is_some_and(|end_us| end_us < request.start_us)
     }
 
+    /// What the transaction that began it has found in the journal.
+    pub(super) fn journal(&self) -> Option<&[usize]> {
+        if let Answer::Journal(journal) = &self.begun.answer { Some(journal) } else { None }
+    }
+
     fn take(&mut self, sent: &Request) -> Result<(), String> {
         let why = if self.got.contains(&sent.number) {
             "twice"
@@ -74,6 +83,8 @@ impl Subscription<'_> {
             "though that had no effect"
         } else if sent.acknowledged_us().is_some_and(|at_us| at_us < self.begun.start_us) {
             "though that was over before"
+        } else if self.journal().is_some_and(|journal| journal.contains(&sent.number)) {
+            "though it has found that in the journal"
         } else {
             self.got.push(sent.number);
             return Ok(());

@@ -117,6 +117,23 @@ fn a_transaction_publishes_if_and_only_if_it_writes() {
 }
 
 #[test]
+fn a_transaction_that_subscribes_gets_what_it_has_not_read() {
+    let after = |read: &[usize], got: &[usize]| {
+        let mut run = Run::new();
+        run.publish(Form::Multi, Answer::InDoubt);
+        run.ask(0, Deed::Join(ART), Answer::Journal(read.to_vec()));
+        run.publish(Form::Multi, Answer::Count(1));
+        run.get(0, got);
+        run.ask(2, Deed::Journal, Answer::Journal(vec![0, 2]));
+        run
+    };
+    assert_eq!(check(&after(&[0], &[2]).evidence()), Ok(()));
+    assert_eq!(check(&after(&[], &[0, 2]).evidence()), Ok(()));
+    after(&[0], &[0, 2]).fails("found that in the journal");
+    after(&[], &[2]).fails("goes on without");
+}
+
+#[test]
 fn a_count_is_judged_unless_a_leader_or_a_link_has_changed() {
     let counted = |count| {
         let mut run = Run::subscribed();
