@@ -182,12 +182,11 @@ fn a_cache_stays_full_and_its_tombstones_few_while_a_node_is_down() {
 }
 
 #[test]
-fn a_limit_that_the_policy_cannot_reach_is_refused_and_writes_go_on() {
+fn a_limit_that_the_policy_cannot_reach_refuses_writes_and_says_why() {
     let mut three = Three::new();
     assert_eq!(three.ask(1, "CONFIG SET maxmemory-policy allkeys-lru\r\nSET lock mine"), "+OK +OK");
-    assert!(three.ask(1, "CONFIG SET maxmemory 1").contains("the policy can't reach this limit"));
-    assert_eq!(three.ask(1, "SET other 1\r\nCONFIG GET maxmemory"), "+OK maxmemory 0");
-    assert_eq!(three.ask(1, "CONFIG SET maxmemory 1 maxmemory-policy noeviction"), "+OK");
+    assert_eq!(three.ask(1, "CONFIG SET maxmemory 1"), "+OK");
+    assert!(three.ask(1, "SET other 1").contains("evicted only from the databases in"));
     assert!(three.ask(1, "FLUSHALL\r\nSET first 1").starts_with("+OK -OOM"));
 }
 

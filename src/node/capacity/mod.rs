@@ -29,9 +29,6 @@ use usage::Usage;
 const NO_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 const NOT_A_CACHE: &str = "OOM command not allowed when used memory > 'maxmemory'. Keys are \
     evicted only from the databases in max-memory-databases (default 1,2), and others hold data: add them there";
-const NOT_EVICTABLE: &str = "ERR CONFIG SET failed (possibly related to argument 'maxmemory') - the policy \
-    can't reach this limit, so all writes would be refused. Keys are evicted only from the databases in \
-    maxmemory-databases (default 1,2), and others hold more: add them there, or use noeviction";
 const TOO_MANY_TOMBSTONES: &str = "OOM command not allowed when used memory > 'maxmemory'. \
     Tombstones of deleted keys fill it, and wait for members that are down: see STATUS";
 const NO_DISK: &str =
@@ -120,16 +117,6 @@ impl Capacity {
         let fits_no_key = (1..RECORD_COST as u64).contains(&settings.memory_max);
         is_over || fits_no_key || has_too_many_tombstones(store, settings)
     }
-}
-
-/// Whoever sets a limit beside a policy that evicts expects evictions, and not that writes end.
-///
-/// # Errors
-/// If the databases that are no caches have more than the limit.
-pub(crate) fn check_limit(store: &Store, settings: &Settings) -> Result<(), &'static str> {
-    let spared = Db::ALL.into_iter().filter(|db| !settings.caches.has(*db));
-    let is_too_low = (1..spared.map(|db| store.bytes(db)).sum()).contains(&settings.memory_max);
-    if is_too_low && settings.policy.order.is_some() { Err(NOT_EVICTABLE) } else { Ok(()) }
 }
 
 pub(crate) const fn tracks_usage(settings: &Settings) -> bool {

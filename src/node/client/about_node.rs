@@ -3,7 +3,6 @@
 
 use crate::{
     admin::observer::Observer,
-    capacity,
     client::{
         executor::{Executor, NO_ROOM_TO_SAVE, Place, fail},
         inquiry::{About, Errand},
@@ -116,12 +115,6 @@ impl Executor<'_> {
             Ok(password) => password,
             Err(wrong) => return fail(wrong, reply),
         };
-        if self.observer.settings.memory_max != before.0.memory_max
-            && let Err(error) = capacity::check_limit(&self.replica.store, &self.observer.settings)
-        {
-            (self.observer.settings, self.observer.tuning) = before;
-            return fail(error, reply);
-        }
         let events = Some(self.observer.settings.events).filter(|new| *new != before.0.events);
         if let Some(Err(error)) = events.map(|events| self.store_events(events)) {
             (self.observer.settings, self.observer.tuning) = before;
