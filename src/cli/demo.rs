@@ -14,6 +14,7 @@ use std::{
 
 use base::limits::Timing;
 use clap::Args;
+use node::SentinelOptions;
 use os::{
     AccessOptions, DataOptions, PRIVATE_FOLDER, Reactor, Stopper,
     config::{Config, Fsync, Place},
@@ -21,7 +22,7 @@ use os::{
 };
 use tracing::info_span;
 
-use super::{failure::Failure, output::say, serve::listen};
+use super::{failure::Failure, output::say, sentinel_flags::DEFAULT_NAME, serve::listen};
 
 /// The smallest cluster that survives the loss of a node.
 const NODES: u16 = 3;
@@ -39,6 +40,11 @@ pub(crate) struct Demo {
     /// Start the first node on this port; the others take the next two
     #[arg(long, default_value_t = 9000, value_parser = clap::value_parser!(u16).range(1..=65533))]
     port: u16,
+
+    /// Answer as Redis Sentinel does on this port and the next two; for one that is taken, the system picks another
+    #[arg(long, value_name = "PORT", default_value_t = 26379)]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=65533))]
+    sentinel_port: u16,
 
     /// Keep the nodes' data in this directory [default: a temporary one, removed at the end]
     #[arg(long, value_name = "DIR")]
@@ -67,7 +73,13 @@ impl Demo {
             }
         };
         let mut reactors = Vec::new();
-        for (listeners, config) in bound {
+        let mut sentinels = [self.sentinel_port; NODES as usize];
+        for (at, (mut listeners, config)) in (0..).zip(bound) {
+            let second =
+                listeners.add_port(self.sentinel_port + at).or_else(|_| listeners.add_port(0))?;
+            sentinels[usize::from(at)] = second;
+            let sentinel =
+                Some(SentinelOptions { port: second, name: DEFAULT_NAME.into(), advertise: None });
             let port = listeners.port();
             let members = config.into_members(port);
             let name = members.name(members.me()).to_owned();
@@ -79,13 +91,14 @@ impl Demo {
                 disaster_start: false,
                 all_are_strong: false,
             };
-            let (timing, access) = (Timing::DEFAULT, AccessOptions::default());
+            let (timing, access) =
+                (Timing::DEFAULT, AccessOptions { sentinel, ..AccessOptions::default() });
             let mut reactor =
                 Reactor::new(listeners, members, links_max, timing, access, &options, &mut |_| {})?;
             reactor.catch_signals(None)?;
             reactors.push((name, reactor));
         }
-        say(format_args!("{}", what_to_try(self.port, self.data.as_deref())));
+        say(format_args!("{}", what_to_try(self.port, sentinels, self.data.as_deref())));
         run_all(reactors)
     }
 }
@@ -123,7 +136,7 @@ impl Drop for StopAll {
     }
 }
 
-fn what_to_try(first: u16, kept: Option<&Path>) -> String {
+fn what_to_try(first: u16, [one, two, three]: [u16; 3], kept: Option<&Path>) -> String {
     let [second, third] = [first + 1, first + 2];
     let data = match kept {
         Some(path) => format!("in {}", path.display()),
@@ -139,6 +152,7 @@ fn what_to_try(first: u16, kept: Option<&Path>) -> String {
          \x20   nc localhost {second}     then type: GET name\n\
          \x20   nc localhost {third}     then type: DEL name\n\
          \n\
+         Clients in Sentinel mode ask for {DEFAULT_NAME} on ports {one}, {two} and {three}.\n\
          A write is acknowledged once a majority has it. Ctrl-C stops all three nodes.\n"
     )
 }

@@ -37,6 +37,7 @@ mod progress;
 mod resp;
 mod restore;
 mod secret;
+mod sentinel_flags;
 mod serve;
 mod settings;
 mod shell;

@@ -81,7 +81,7 @@ impl Network {
         }
         let access = Access { trusts_network: self.trust_network, ..Access::default() };
         let resets_default_user = node.reset_default_user;
-        Ok((config, AccessOptions { access, password, resets_default_user, tls }))
+        Ok((config, AccessOptions { access, password, resets_default_user, tls, sentinel: None }))
     }
 
     pub(super) fn password(&self) -> Result<Option<Password>, Failure> {
@@ -160,7 +160,7 @@ fn http_address(text: &str) -> Result<SocketAddr, &'static str> {
 }
 
 /// An address with a port of its own, or else with this one.
-fn with_port(name: &str, port: u16) -> String {
+pub(super) fn with_port(name: &str, port: u16) -> String {
     match Address::parse(name) {
         Ok(Address { host, port: None, .. }) if host.contains(':') => format!("[{host}]:{port}"),
         Ok(Address { host, port: None, .. }) => format!("{host}:{port}"),

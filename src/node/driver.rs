@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use base::{
     limits::{Limits, Timing},
-    members::Members,
+    members::{MemberAddress, Members},
     record::NodeId,
 };
 use log::{Batch, Disk, History, Loss, Opened, Seq};
@@ -51,6 +51,16 @@ pub struct Access {
     pub asks_certificates: bool,
     /// Connections to this port get pages without a login, and nothing else.
     pub http_port: Option<u16>,
+}
+
+/// The port at which a node answers as Redis Sentinel does.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct SentinelOptions {
+    pub port: u16,
+    /// The name that clients ask for.
+    pub name: Box<str>,
+    /// Where clients reach this node, unless that is where the members do.
+    pub advertise: Option<MemberAddress>,
 }
 
 /// What the node wants its driver to do.

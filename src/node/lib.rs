@@ -27,6 +27,7 @@
 //! | `voting`, `recovery` | whether this node votes, and the way there |
 //! | `membership` | changes of the members |
 //! | `capacity` | the limits of memory and disk |
+//! | `sentinel` | the port at which clients ask which node to use |
 //! | `admin` | what the node counts and tells about itself |
 //!
 //! [`backup`] merges what the nodes of a cluster show.
@@ -40,7 +41,10 @@ pub use crate::{
     capacity::disk::{Fullness, Space},
     claims::Claims,
     client::state::Connected,
-    driver::{Access, Action, Addresses, Append, Found, LinkId, NodeConfig, Origin, Proof},
+    driver::{
+        Access, Action, Addresses, Append, Found, LinkId, NodeConfig, Origin, Proof,
+        SentinelOptions,
+    },
     node::Node,
     replica::{checkpoint::ImagePart, hlc_ms},
 };
@@ -72,6 +76,7 @@ mod recovery;
 mod relays;
 mod replica;
 mod reply_to;
+mod sentinel;
 mod serving;
 mod setup;
 mod steps;

@@ -15,6 +15,7 @@ use crate::{
     replica::{
         Replica, catch_up::HorizonParts, checkpoint::Checkpoint, removal::Removal, rounds::Rounds,
     },
+    sentinel::Sentinel,
     setup::{Setup, Stopping},
     strong::Engine,
     voting::Voting,
@@ -50,6 +51,7 @@ pub struct Node {
     pub(crate) image_room: bool,
     pub(crate) capacity: Capacity,
     pub(crate) admin: Admin,
+    pub(crate) sentinel: Option<Box<Sentinel>>,
     pub(crate) stopping: Stopping,
     pub(crate) actions: VecDeque<Action>,
     pub(crate) rng: Rng,
@@ -87,6 +89,7 @@ impl Node {
             image_room: true,
             actions: VecDeque::new(),
             rng,
+            sentinel: None,
             stopping: Stopping::default(),
             members,
             setup: Setup { slots, limits, timing, access },
@@ -113,6 +116,8 @@ impl Node {
         let now = self.peers.clock.read(now);
         if self.links.peer(link).is_some() {
             self.read_frames(now, link, bytes)
+        } else if self.sentinel_at(link).is_some() {
+            self.ask_sentinel(now, link, bytes)
         } else {
             self.read_client(now, link, bytes)
         }
@@ -123,6 +128,8 @@ impl Node {
         let now = self.peers.clock.read(now);
         if self.links.peer(link).is_some() {
             self.close(now, link)
+        } else if let Some(sentinel) = self.sentinel_at(link) {
+            sentinel.on_eof(link)
         } else {
             self.run_client(now, link, Input::Eof)
         }
@@ -133,12 +140,14 @@ impl Node {
         let now = self.peers.clock.read(now);
         self.forget(now, link);
         self.forget_client(link);
+        self.sentinel.iter_mut().for_each(|sentinel| sentinel.forget(link));
     }
 
     /// A link that had taken fewer bytes than offered takes more again.
     pub fn handle_writable(&mut self, link: LinkId) {
         self.links.mark_dirty(link);
         self.clients.table.mark_dirty(link);
+        self.sentinel.iter_mut().for_each(|sentinel| sentinel.mark_dirty(link));
     }
 
     /// To be called when `poll_timeout` is due; harmless at other times.
@@ -175,7 +184,7 @@ impl Node {
     /// The next link with output, those of members first. Each link comes once in a turn.
     pub fn poll_dirty(&mut self) -> Option<LinkId> {
         let Some(link) = self.links.table.pop_dirty() else {
-            return self.clients.table.pop_dirty();
+            return self.clients.table.pop_dirty().or_else(|| self.sentinel.as_mut()?.poll_dirty());
         };
         if let Some(peer) = self.links.peer_mut(link) {
             peer.refills = 0;
@@ -185,14 +194,17 @@ impl Node {
 
     /// To be asked after the output of all links was taken.
     pub fn poll_action(&mut self) -> Option<Action> {
-        self.actions.pop_front()
+        self.actions.pop_front().or_else(|| self.sentinel.as_mut()?.poll_action())
     }
 
     /// The bytes to write to a link now, in this order. Empty parts are at the end.
     #[inline]
     pub fn output(&mut self, link: LinkId) -> [&[u8]; 3] {
         if self.links.peer(link).is_none() {
-            return self.clients.output(link);
+            return match &self.sentinel {
+                Some(sentinel) if sentinel.has(link) => [sentinel.output(link), &[], &[]],
+                Some(_) | None => self.clients.output(link),
+            };
         }
         if self.replica.group_commit.holds_peers() {
             return [&[]; 3];
@@ -204,7 +216,10 @@ impl Node {
     /// The first `count` bytes of the link's output are written.
     pub fn consume(&mut self, link: LinkId, count: usize) {
         let Some(peer) = self.links.peer_mut(link) else {
-            return self.consume_of_client(link, count);
+            return match self.sentinel_at(link) {
+                Some(sentinel) => sentinel.consume(link, count),
+                None => self.consume_of_client(link, count),
+            };
         };
         self.admin.stats.traffic.on_sent_to_peer(count);
         peer.on_written(count);
@@ -224,7 +239,10 @@ impl Node {
                 let answers = matches!(peer.side, Side::Dialed { .. });
                 answers || (peer.out.len() < self.setup.limits.output_pause && !self.is_log_full())
             }
-            None => self.reads_client(link),
+            None => {
+                self.reads_client(link)
+                    || self.sentinel.as_ref().is_some_and(|it| it.wants_read(link))
+            }
         }
     }
 

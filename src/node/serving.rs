@@ -3,7 +3,7 @@
 //! It owns no state. Whatever may close a client ends with `forget_closed`.
 
 use crate::{
-    Action, Addresses, Claims, Connected, LinkId, Measured, Node, Proof,
+    Action, Addresses, Claims, Connected, LinkId, Measured, Node, Proof, SentinelOptions,
     admin::{monitor::Feed, view::View},
     capacity,
     client::{
@@ -12,8 +12,9 @@ use crate::{
     },
     conn::{Ticket, Wait},
     ctx::Ctx,
-    peers::hangup::Hangup,
+    peers::{Peer, Service, hangup::Hangup},
     reply_to::ReplyTo,
+    sentinel::{Outlook, Sentinel},
     strong::Ending,
     wire::{Frame, PEER_BYTE},
 };
@@ -21,10 +22,13 @@ use base::{
     probe::{Mutant, planted},
     proto::reply::ReplyWriter,
     record::{Db, NodeId, Version},
-    time::Now,
+    time::{Millis, Now},
 };
 use data::command::op::Answer;
 use data::{acl::Passwords, command::parameters::Settings, lua::CpuClock, store::strong::StrongDb};
+
+/// Connections to the sentinel port, where nobody logs in, may take one in so many places for clients.
+const SENTINEL_SHARE: usize = 4;
 
 /// What drivers and simulations call.
 impl Node {
@@ -103,6 +107,12 @@ impl Node {
         self.capacity.eviction.is_asked = true;
     }
 
+    /// Turns the sentinel port on. This comes before the first link.
+    pub fn set_sentinel(&mut self, options: SentinelOptions) {
+        let sentinel = Sentinel::new(options, self.members.me(), &self.setup.timing);
+        self.sentinel = Some(Box::new(sentinel));
+    }
+
     /// Limits scripts by time too. Without a clock only their steps and memory are, and a run can be
     /// repeated exactly.
     pub fn set_cpu_clock(&mut self, clock: CpuClock) {
@@ -162,13 +172,20 @@ impl Node {
 /// The links of clients, and what peers tell and ask for theirs.
 impl Node {
     pub(crate) fn open_client(&mut self, now: Now, link: LinkId, addresses: Addresses) {
+        let (at_sentinel, clients_max) = (self.sentinel_links(), self.settings().clients_max);
         let (clients, stats) = (&mut self.clients, &mut self.admin.stats);
+        if let Some(sentinel) = self.sentinel.as_mut().filter(|it| it.port() == addresses.to.port())
+        {
+            let taken = clients.table.count() + self.setup.limits.clients_reserved();
+            let room = clients_max.saturating_sub(taken).min(clients_max.div_ceil(SENTINEL_SHARE));
+            return sentinel.open(link, addresses.to.ip(), room);
+        }
         let only_pages = self.setup.access.http_port == Some(addresses.to.port());
         let connection = client::connection(stats, self.strong.all_are_strong, only_pages);
         clients.open(now, link, addresses, connection);
         // Only its first bytes tell a peer from a client, so there is a reserve for peers.
-        let links_max = self.admin.observer.settings.clients_max + self.members.links_reserved();
-        let is_full = clients.table.count() + self.links.table.len() > links_max;
+        let links_max = clients_max + self.members.links_reserved();
+        let is_full = clients.table.count() + at_sentinel + self.links.table.len() > links_max;
         if is_full || self.stopping.draining.is_some() {
             clients.table.turn_away(link, stats);
         } else {
@@ -189,7 +206,8 @@ impl Node {
                 }
                 self.forget_closed();
             }
-            Some(_) if !self.clients.on_identified(link, &mut self.admin) => {}
+            Some(_)
+                if !self.clients.on_identified(link, self.sentinel_links(), &mut self.admin) => {}
             Some(_) | None => self.run_client(now, link, Input::Bytes(bytes)),
         }
     }
@@ -469,5 +487,55 @@ impl Node {
             scripts: self.clients.scripts.len(),
             in_progress: self.under_way(),
         }
+    }
+}
+
+/// The sentinel port.
+impl Node {
+    /// The sentinel, if the link is one of its own.
+    #[inline]
+    pub(crate) fn sentinel_at(&mut self, link: LinkId) -> Option<&mut Sentinel> {
+        self.sentinel.as_deref_mut().filter(|sentinel| sentinel.has(link))
+    }
+
+    /// They count against the limit of clients.
+    fn sentinel_links(&self) -> usize {
+        self.sentinel.as_ref().map_or(0, |sentinel| sentinel.len())
+    }
+
+    pub(crate) fn ask_sentinel(&mut self, now: Now, link: LinkId, bytes: &[u8]) {
+        let outlook = self.outlook(now);
+        let Some(sentinel) = &mut self.sentinel else { return };
+        sentinel.look(now.mono, outlook, &self.members);
+        sentinel.on_bytes(link, bytes, &self.members);
+    }
+
+    /// Publishes what has changed in this turn. A node that is cut off closes clients, so that they ask again.
+    pub(crate) fn run_sentinel(&mut self, now: Now) {
+        let outlook = self.outlook(now);
+        let Some(sentinel) = &mut self.sentinel else { return };
+        sentinel.look(now.mono, outlook, &self.members);
+        if sentinel.poll_cut_off(now.mono) {
+            self.clients.close_those_of_leader();
+        }
+    }
+
+    fn outlook(&self, now: Now) -> Outlook {
+        let (raft, me, in_reach) = (self.raft(), self.members.me(), self.peers.in_reach());
+        let is_fit = self.peers.service == Service::Full
+            && self.stopping.draining.is_none()
+            && self.clients.accounts.admission.serves();
+        let serves = |id: &NodeId| if *id == me { is_fit } else { in_reach.contains(*id) };
+        let leader = raft.leader().filter(|id| raft.is_serving() && serves(id));
+        // The links of a node that is cut off close one after the other. It must not name itself in between.
+        let lately = Millis(self.setup.timing.silence.0 / 2);
+        let is_heard = |peer: &&Peer| {
+            let link = peer.link().and_then(|link| self.links.peer(link));
+            peer.votes_in_reach() && link.is_some_and(|link| now.mono < link.heard + lately)
+        };
+        let heard = || self.peers.iter().filter(is_heard).map(|peer| peer.id).chain([me]).collect();
+        let can_serve =
+            leader.is_none() && is_fit && self.votes() && self.peers.quorums.is_met(heard());
+        Outlook { leader, can_serve, in_reach, term: raft.term().0 }
     }
 }

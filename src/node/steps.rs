@@ -73,6 +73,9 @@ impl Node {
         for (origin, answer) in self.quorum.take_outcomes() {
             self.deliver_answer(now, origin, answer);
         }
+        if self.sentinel.is_some() {
+            self.run_sentinel(now);
+        }
         self.clients.table.end_turn(now, &mut self.admin);
         self.forget_closed();
         while let Some(excerpt) =
@@ -145,6 +148,7 @@ impl Node {
         due.maybe(self.strong.next_timer());
         due.maybe(self.quorum.next_deadline());
         due.maybe(self.capacity.eviction.due_at);
+        due.maybe(self.sentinel.as_ref().and_then(|sentinel| sentinel.next_timer()));
         due.get()
     }
 

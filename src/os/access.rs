@@ -1,7 +1,7 @@
 //! Who may connect to a node, and how they prove who they are.
 
 use crate::{config::Password, tls::TlsOptions};
-use node::{Access, Node};
+use node::{Access, Node, SentinelOptions};
 
 #[derive(Debug, Default)]
 pub struct AccessOptions {
@@ -12,15 +12,18 @@ pub struct AccessOptions {
     pub resets_default_user: bool,
     /// With these, a node must prove to be a member ([`Access::members_prove`]).
     pub tls: Option<TlsOptions>,
+    /// The listeners must have its port.
+    pub sentinel: Option<SentinelOptions>,
 }
 
 impl AccessOptions {
-    /// Comes before the log is replayed.
-    pub(super) fn give_credentials(&self, node: &mut Node, seed: [u8; 32]) {
+    /// Gives the node its credentials and its sentinel port, before the log is replayed.
+    pub(super) fn prepare(&self, node: &mut Node, seed: [u8; 32]) {
         node.set_credentials(self.password.as_ref().map(Password::as_bytes), seed);
         if self.resets_default_user {
             node.reset_default_user();
         }
+        self.sentinel.iter().for_each(|options| node.set_sentinel(options.clone()));
     }
 
     /// What the node must know of it.

@@ -5,7 +5,8 @@
 //! a session. When the recovery is over, the node takes over these connections as they are.
 //!
 //! During the first moment nobody is answered, so that a short recovery goes unnoticed. Connections of members
-//! are accepted, and their first message is left for the node.
+//! are accepted, and their first message is left for the node. Those to the sentinel port are closed without a word,
+//! which every client takes as the sign to ask the next sentinel.
 
 use std::{collections::BTreeMap, io, panic, thread, time::Duration};
 
@@ -46,6 +47,7 @@ pub(super) struct EarlyClients<'a> {
     pub(super) links_max: usize,
     /// The numbers 1 and 2 name strong databases too.
     pub(super) all_are_strong: bool,
+    pub(super) sentinel_port: Option<u16>,
     pub(super) links: EarlyLinks,
 }
 
@@ -169,6 +171,9 @@ impl EarlyClients<'_> {
             }
             let Some(stream) = self.listeners.accept(now) else { return };
             match self.sockets.open(stream) {
+                Ok((link, Addresses { to, .. })) if Some(to.port()) == self.sentinel_port => {
+                    self.sockets.close(link);
+                }
                 Ok((link, addresses)) => {
                     let (connection, is_member, proof) = (None, false, None);
                     let early = EarlyLink { addresses, connection, is_member, proof };
@@ -319,10 +324,11 @@ mod tests {
     /// Recovers for as long as `recover` runs. What has become of its connections.
     fn during_recovery<T>(
         encryption: Option<Box<Encryption>>,
-        recover: impl FnOnce(u16) -> T,
+        recover: impl FnOnce(u16, u16) -> T,
     ) -> (T, Early) {
         let mut listeners = Listeners::bind(0, &[]).expect("some port is free");
-        let port = listeners.port();
+        let (port, sentinel_port) =
+            (listeners.port(), listeners.add_port(0).expect("another is free"));
         let mut poll = Poll::new().expect("the system has one");
         let stopper = Stopper::new(poll.registry(), Token(usize::MAX)).expect("a wake-up");
         listeners.register(poll.registry(), LISTENERS).expect("an event source");
@@ -337,9 +343,10 @@ mod tests {
             limits: Limits::DEFAULT,
             links_max: 10,
             all_are_strong: true,
+            sentinel_port: Some(sentinel_port),
             links: EarlyLinks::default(),
         };
-        early_clients.serve_while(&stopper, || recover(port)).expect("it ends")
+        early_clients.serve_while(&stopper, || recover(port, sentinel_port)).expect("it ends")
     }
 
     const REFUSAL: &str = "-LOADING quorate is loading its data (0 %); try again soon\r\n";
@@ -353,7 +360,7 @@ mod tests {
             reader.read_line(&mut line).expect("an answer");
             line
         };
-        let recover = |port| {
+        let recover = |port, _| {
             let dial = || TcpStream::connect(("127.0.0.1", port)).expect("it listens");
             let (mut client, mut leaves) = (BufReader::new(dial()), BufReader::new(dial()));
             let (silent, mut member) = (dial(), dial());
@@ -381,8 +388,19 @@ mod tests {
     }
 
     #[test]
+    fn the_sentinel_port_hangs_up() {
+        let recover = |_, port| {
+            let client = TcpStream::connect(("127.0.0.1", port)).expect("it listens");
+            client.set_read_timeout(Some(Duration::from_secs(20))).expect("a timeout");
+            BufReader::new(client).read_line(&mut String::new()).expect("its end")
+        };
+        let (size, Early { connected, .. }) = during_recovery(None, recover);
+        assert_eq!((size, connected.links.len()), (0, 0));
+    }
+
+    #[test]
     fn numbers_select_what_they_will_once_the_node_runs() {
-        let recover = |port| {
+        let recover = |port, _| {
             let mut client = TcpStream::connect(("127.0.0.1", port)).expect("it listens");
             client.write_all(b"SELECT 1\r\n").expect("it is open");
             let mut line = String::new();
@@ -399,7 +417,7 @@ mod tests {
     fn encrypted_links_stay_too_with_what_they_have_proved() {
         let secret = Secret::random().expect("the system has randomness");
         let members = Members::single(1);
-        let recover = |port| {
+        let recover = |port, _| {
             let dial = || TcpStream::connect(("127.0.0.1", port)).expect("it listens");
             let mut joe = BufReader::new(bench::user(&secret, "joe", dial()));
             let member = dial();

@@ -8,7 +8,7 @@
 
 use std::fs::File;
 use std::io::{self, Write as _};
-use std::net::{Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr};
 use std::time::Duration;
 
 use mio::{
@@ -95,14 +95,36 @@ impl Listeners {
                 Err(error) => debug!("not listening on [::1]:{port}: {}", error.error),
             }
         }
-        // One more is for HTTP.
-        let most = LISTENERS_MAX - 1;
+        // Each may get a sentinel port, and one more is for HTTP.
+        let most = (LISTENERS_MAX - 1) / 2;
         if let Some(Listener { address, .. }) = listeners.get(most) {
             let error = io::Error::other(format!("a node has at most {most} addresses"));
             return Err(BindError { address: *address, error });
         }
         let spare = File::open("/dev/null").ok();
         Ok(Self { listeners, port, spare, paused_until: None, warned_at: None })
+    }
+
+    /// Listens on a second port of all addresses so far, and returns it. With port 0 the system picks one.
+    ///
+    /// # Errors
+    /// If that port is taken at any of them. Then nothing is added.
+    pub fn add_port(&mut self, mut port: u16) -> Result<u16, BindError> {
+        let mut ips: Vec<IpAddr> = self.addresses().map(|address| address.ip()).collect();
+        ips.sort_by_key(|ip| !ip.is_unspecified());
+        let mut added: Vec<Listener> = Vec::new();
+        for ip in ips {
+            let covers =
+                |has: IpAddr| has == ip || (has.is_unspecified() && has.is_ipv4() == ip.is_ipv4());
+            if !added.iter().any(|other| covers(other.address.ip())) {
+                let listener = Listener::bind(SocketAddr::new(ip, port))?;
+                port = listener.address.port();
+                added.push(listener);
+            }
+        }
+        self.listeners.append(&mut added);
+        assert!(self.listeners.len() < LISTENERS_MAX, "there is one such port");
+        Ok(port)
     }
 
     /// Listens on the address for HTTP too. Returns it with the port that it has got.
@@ -271,6 +293,21 @@ mod tests {
         let v4: Vec<String> = v4.map(|address| address.ip().to_string()).collect();
         assert_eq!(v4, ["127.0.0.1", "127.0.0.5"]);
         assert_eq!(listeners.addresses().filter(SocketAddr::is_ipv6).count(), 1);
+    }
+
+    #[test]
+    fn a_second_port_is_at_all_addresses_or_at_none() {
+        let more = ["127.0.0.5:0".parse().expect("valid")];
+        let mut listeners = Listeners::bind(0, &more).expect("some port is free");
+        let before: Vec<IpAddr> = listeners.addresses().map(|address| address.ip()).collect();
+        let taken = std::net::TcpListener::bind(more[0]).expect("some port is free");
+        listeners
+            .add_port(taken.local_addr().expect("it listens").port())
+            .expect_err("it is taken");
+        assert_eq!(listeners.addresses().count(), before.len());
+        let port = listeners.add_port(0).expect("some port is free");
+        let added = listeners.addresses().filter(|address| address.port() == port);
+        assert_eq!(added.map(|address| address.ip()).collect::<Vec<_>>(), before);
     }
 
     #[test]

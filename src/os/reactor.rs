@@ -127,9 +127,8 @@ impl Reactor {
             synced: options.fsync == Fsync::Always,
             seed: clock::seed()?,
         };
-        let mut node = Node::new(config, now);
-        access.give_credentials(&mut node, clock::password_seed()?);
-        let loading = Loading::begin(clock);
+        let (mut node, loading) = (Node::new(config, now), Loading::begin(clock));
+        access.prepare(&mut node, clock::password_seed()?);
         let early_clients = EarlyClients {
             poll: &mut poll,
             sockets: &mut sockets,
@@ -139,6 +138,7 @@ impl Reactor {
             limits: Limits { held_max: 0, ..limits },
             links_max,
             all_are_strong: options.all_are_strong,
+            sentinel_port: access.sentinel.as_ref().map(|options| options.port),
             links: EarlyLinks::default(),
         };
         let recover = || {

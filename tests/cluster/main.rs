@@ -47,6 +47,7 @@ mod program;
 mod redis_crate;
 mod replicas;
 mod script;
+mod sentinel;
 mod server;
 mod settings;
 mod shorter;

@@ -99,6 +99,12 @@ fn a_wrong_setting_is_refused_with_its_origin() {
         ("log-file = 'missing/log'", "in an existing folder"),
         ("max-memory-databases = []", "a list of databases"),
         ("http = 7", "--http needs a port of its own"),
+        ("sentinel-port = 7", "--sentinel-port needs a port of its own"),
+        ("sentinel-name = \"my master\"", "without spaces and commas"),
+        (
+            "sentinel-port = 8\nsentinel-advertise = \"0.0.0.0\"",
+            "--sentinel-advertise: bad address",
+        ),
     ] {
         let file = private_file(folder.path(), "q.toml", &format!("port = 7\n{line}\n"));
         let refused = quorate(&["config", "--config", &file]);

@@ -17,6 +17,7 @@ mod queued;
 mod quorum;
 mod scripts;
 mod seeds;
+mod sentinel;
 mod three;
 mod tracking;
 mod waiting;

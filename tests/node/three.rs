@@ -18,7 +18,10 @@ impl Three {
     }
 
     pub(crate) fn on(setup: Setup) -> Self {
-        let mut cluster = Cluster::new(setup);
+        Self::of(Cluster::new(setup))
+    }
+
+    pub(crate) fn of(mut cluster: Cluster) -> Self {
         cluster.advance(Millis(3000));
         let leader = cluster.leader().expect("one was elected");
         Self { cluster, nodes: [0, 1, 2].map(|ahead| (leader + ahead) % 3) }

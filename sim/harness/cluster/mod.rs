@@ -293,6 +293,10 @@ impl Cluster {
     }
 
     pub fn connect(&mut self, node: usize) -> usize {
+        self.connect_to_port(node, 9000 + node)
+    }
+
+    pub fn connect_to_port(&mut self, node: usize, port: usize) -> usize {
         let client = self.clients.len();
         self.clients.push(Client::default());
         let link = self.new_link(node);
@@ -300,7 +304,7 @@ impl Cluster {
         let now = self.now(node);
         match self.hosts[node].node.as_mut() {
             Some(at) => {
-                at.handle_open(now, link, Origin::Accepted(addresses(client, node)));
+                at.handle_open(now, link, Origin::Accepted(addresses(client, port)));
                 self.pipes.insert(here, Pipe::new(there));
                 self.pipes.insert(there, Pipe::new(here));
                 self.turn(node);
@@ -580,7 +584,7 @@ impl Cluster {
 }
 
 /// Where a client's connection leads from and to.
-fn addresses(client: usize, node: usize) -> Addresses {
+fn addresses(client: usize, port: usize) -> Addresses {
     let local = |port: usize| SocketAddr::from((Ipv4Addr::LOCALHOST, port as u16));
-    Addresses { from: local(40_000 + client % 20_000), to: local(9000 + node) }
+    Addresses { from: local(40_000 + client % 20_000), to: local(port) }
 }

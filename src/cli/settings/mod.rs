@@ -26,7 +26,7 @@ pub(super) use show::Show;
 
 use super::{
     arguments::refuse_passwords, failure::Failure, logs::LogFlags, network::Network,
-    node_flags::NodeFlags, paths,
+    node_flags::NodeFlags, paths, sentinel_flags::SentinelFlags,
 };
 
 /// They are for one start, and a variable or a file is there at each.
@@ -39,6 +39,7 @@ const CONFIG: &str = "config";
 /// Adds all flags of a node.
 pub(super) fn with_flags(command: Command) -> Command {
     let command = Network::augment_args(NodeFlags::augment_args(command));
+    let command = SentinelFlags::augment_args(command);
     paths::resolve_in_flags(LogFlags::augment_args(command.args(parameters::flags())))
 }
 
@@ -93,6 +94,7 @@ struct Setting {
 pub(super) struct Loaded {
     pub(super) node: NodeFlags,
     pub(super) network: Network,
+    pub(super) sentinel: SentinelFlags,
     pub(super) logs: LogFlags,
     all: Vec<Setting>,
 }
@@ -153,6 +155,7 @@ impl Loaded {
             Ok(Self {
                 node,
                 network,
+                sentinel: SentinelFlags::from_arg_matches(&matches)?,
                 logs: LogFlags::from_arg_matches(&matches)?,
                 all: all.clone(),
             })

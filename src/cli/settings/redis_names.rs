@@ -43,6 +43,7 @@ pub(super) fn instead(name: &str) -> Option<Instead> {
         "password" | "requirepass" => {
             Setting("password-file", ", with a file that holds the password")
         }
+        "sentinel" => Setting("sentinel-port", ": each node then is a sentinel too"),
         "tls-auth-clients" => Setting("tls-clients", ""),
         "tls-ca-cert-file" => Setting("tls-ca", ""),
         "tls-cert-file" => Setting("tls-cert", ""),

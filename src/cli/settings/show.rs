@@ -41,7 +41,7 @@ impl Show {
         loaded.logs.check()?;
         let port = loaded.node.port;
         let (config, access) = loaded.network.settle(&loaded.node)?;
-        loaded.network.http(&config)?;
+        loaded.sentinel.options(&config, port, loaded.network.http(&config)?)?;
         if let Some(tls) = &access.tls {
             Tls::read(tls, &config.into_members(port)).map_err(Failure::refused)?;
         }

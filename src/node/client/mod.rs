@@ -126,15 +126,17 @@ impl Clients {
         self.table.insert(link, client);
     }
 
-    /// The first bytes of a link show that it is a client's. Returns whether there is room for it.
-    pub(crate) fn on_identified(&mut self, link: LinkId, admin: &mut Admin) -> bool {
+    /// The first bytes of a link show that it is a client's. Returns whether there is room for it, beside
+    /// so many `others` that count as clients.
+    pub(crate) fn on_identified(&mut self, link: LinkId, others: usize, admin: &mut Admin) -> bool {
         let is_local = self.table.change(link, |client| {
             client.fresh = false;
             accounts::is_local(client.client_info.addresses.from.ip())
         });
         let reserved =
             if is_local == Some(true) { 0 } else { self.table.limits.clients_reserved() };
-        let has_room = self.table.count() + reserved <= admin.observer.settings.clients_max;
+        let has_room =
+            self.table.count() + others + reserved <= admin.observer.settings.clients_max;
         if !has_room {
             self.table.turn_away(link, &mut admin.stats);
         }
@@ -306,6 +308,16 @@ impl Clients {
     pub(crate) fn close_overdue(&mut self, now: Now, stats: &mut Stats) {
         self.table.close_stalled(now, stats);
         self.accounts.strangers.close_late(now, &mut self.table);
+    }
+
+    /// Closes the clients to which this node is of no use without a leader.
+    pub(crate) fn close_those_of_leader(&mut self) {
+        let useless = self.table.iter().filter(|(_, client)| client.needs_leader());
+        let links: Vec<LinkId> = useless.map(|(link, _)| link).collect();
+        if !links.is_empty() {
+            tracing::info!(clients = links.len(), "clients closed: this node reaches no leader");
+        }
+        links.into_iter().for_each(|link| self.table.close(link));
     }
 
     pub(crate) fn note_timers(&self, due: &mut Earliest) {

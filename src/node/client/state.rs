@@ -11,7 +11,10 @@ use base::{
     record::Db,
     time::{Instant, Now},
 };
-use data::acl::PasswordHash;
+use data::{
+    acl::PasswordHash,
+    command::{Spec, spec::Group},
+};
 
 /// Whom a reply is for: a client, and the place among its replies.
 pub(crate) type Caller = (LinkId, Ticket);
@@ -33,6 +36,18 @@ pub(crate) struct Client {
     pub(crate) client_info: ClientInfo,
     /// Operations that are not answered yet.
     pub(crate) asked: Asked,
+}
+
+impl Client {
+    /// Whether it uses only strong databases, and not this node's copy of them. Operators and their tools don't
+    /// count: their last request was about the node or the connection.
+    pub(crate) fn needs_leader(&self) -> bool {
+        let Self { connection, wrote, .. } = self;
+        let uses_data = |last: &Spec| !matches!(last.group, Group::Connection | Group::Server);
+        connection.db() == Db::STRONG
+            && !(wrote.majority || wrote.alone || connection.is_readonly())
+            && (connection.is_subscribed() || connection.last().is_some_and(uses_data))
+    }
 }
 
 /// Clients that connected while the node recovered, and were answered by its driver.

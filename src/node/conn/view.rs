@@ -34,6 +34,10 @@ impl Connection {
         self.db
     }
 
+    pub const fn is_readonly(&self) -> bool {
+        self.readonly
+    }
+
     pub const fn resp(&self) -> u8 {
         if self.resp3 { 3 } else { 2 }
     }

@@ -13,7 +13,8 @@ use crate::{
     ctx::Exchange,
     replica::group_commit::GroupCommit,
     wire::{
-        PROTOCOL, PROTOCOL_NEWEST, PROTOCOL_OLDEST, PROTOCOL_WITH_MESSAGES, PROTOCOL_WITH_TYPES,
+        PROTOCOL, PROTOCOL_OLDEST, PROTOCOL_WITH_LISTENING, PROTOCOL_WITH_MESSAGES,
+        PROTOCOL_WITH_TYPES,
     },
 };
 use base::{
@@ -137,7 +138,7 @@ impl Membership {
         let oldest = versions.min().unwrap_or(u64::MAX);
         ctx.peers.all_know_types = oldest >= PROTOCOL_WITH_TYPES.into();
         ctx.peers.all_are_upgraded = oldest >= PROTOCOL_WITH_MESSAGES.into();
-        ctx.peers.all_are_newest = oldest >= PROTOCOL_NEWEST.into();
+        ctx.peers.all_are_newest = oldest >= PROTOCOL_WITH_LISTENING.into();
     }
 
     /// A client asks for a change, and waits for so long.

@@ -420,7 +420,7 @@ pub(crate) struct Peers {
     pub(crate) all_know_types: bool,
     /// The same for messages, and for the notice that a leader holds up all requests.
     pub(crate) all_are_upgraded: bool,
-    /// The same for [`crate::wire::PROTOCOL_NEWEST`].
+    /// The same for [`crate::wire::PROTOCOL_WITH_LISTENING`].
     pub(crate) all_are_newest: bool,
     all: Vec<Peer>,
     me: NodeId,

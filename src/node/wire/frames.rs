@@ -214,7 +214,7 @@ frames! {
         64 Report { epoch: u32, shown: flag, bytes: u64 }
     }
 
-    /// Who is who. Either side says `Cluster`, the other side `Duplicate` and `AllStrong`, and the dialer `Address`.
+    /// Who is who. Either side says `Cluster`, the dialer `Address`, and the other side the rest.
     identities {
         /// The identity of the sender's cluster: before a `Welcome`, and when the sender learns it.
         65 Cluster { identity: u64 }
@@ -225,6 +225,9 @@ frames! {
         67 Address { member: node, address: rest }
         /// Before a `Welcome`: at the sender the numbers 1 and 2 name strong databases.
         75 AllStrong
+        /// Before a `Welcome`: this incarnation of the sender has a sentinel port. `address` is where clients reach
+        /// the sender; empty if that is where the members do.
+        82 Sentinel { incarnation: u64, port: u16, address: rest }
     }
 
     /// Removing tombstones while members are away. Either side says `Horizon`, the other side

@@ -23,7 +23,10 @@ pub const PROTOCOL_WITH_TYPES: u16 = 14;
 pub const PROTOCOL_WITH_MESSAGES: u16 = 15;
 /// The same for the notes of [`data::messages::Listening`], for requests of a transaction that the leader leaves to
 /// the client's node, and for a follower's limit of memory.
-pub const PROTOCOL_NEWEST: u16 = 16;
+pub const PROTOCOL_WITH_LISTENING: u16 = 16;
+/// This one adds [`super::Frame::Sentinel`], which goes only to members that speak it.
+pub const PROTOCOL_WITH_SENTINELS: u16 = 17;
+pub const PROTOCOL_NEWEST: u16 = PROTOCOL_WITH_SENTINELS;
 /// The version of the first release.
 pub const PROTOCOL_OLDEST: u16 = 9;
 const PROTOCOL_WITH_MAPS: u16 = 10;

@@ -1,0 +1,63 @@
+//! The flags of the port at which a node answers as Redis Sentinel does.
+
+use std::net::SocketAddr;
+
+use base::members::MemberAddress;
+use clap::Args;
+use node::SentinelOptions;
+use os::config::Config;
+
+use super::{failure::Failure, network::with_port};
+
+pub(super) const DEFAULT_NAME: &str = "mymaster";
+/// Bytes of the name.
+const NAME_SIZE_MAX: usize = 128;
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Clients in Sentinel mode")]
+pub(super) struct SentinelFlags {
+    /// Answer as Redis Sentinel does on this port of the node's addresses, without a login, so that clients find a
+    /// live node [default: none]
+    #[arg(long, value_name = "PORT")]
+    sentinel_port: Option<u16>,
+
+    /// Answer to this name, which clients call the name of the master; give all nodes the same
+    #[arg(long, value_name = "NAME", default_value = DEFAULT_NAME, value_parser = name)]
+    sentinel_name: String,
+
+    /// Send clients to this address of this node [default: the one that it has in the cluster]
+    #[arg(long, value_name = "HOST[:PORT]", requires = "sentinel_port")]
+    sentinel_advertise: Option<String>,
+}
+
+impl SentinelFlags {
+    /// None without the port. `port` is that of the node, and `http` the address of its pages.
+    pub(super) fn options(
+        &self,
+        config: &Config,
+        port: u16,
+        http: Option<SocketAddr>,
+    ) -> Result<Option<SentinelOptions>, Failure> {
+        let Some(own) = self.sentinel_port else { return Ok(None) };
+        let mut others = config.listen().iter().chain(&http).map(SocketAddr::port).chain([port]);
+        if own != 0 && others.any(|other| other == own) {
+            return Err(Failure::Refused(format!(
+                "--sentinel-port needs a port of its own, such as 26379; this node uses {own} already"
+            )));
+        }
+        let parse = |text: &String| MemberAddress::parse(&with_port(text, port));
+        let advertise = self.sentinel_advertise.as_ref().map(parse).transpose();
+        let advertise = advertise
+            .map_err(|error| Failure::Refused(format!("--sentinel-advertise: {error}")))?;
+        Ok(Some(SentinelOptions { port: own, name: self.sentinel_name.as_str().into(), advertise }))
+    }
+}
+
+/// Events separate their words by spaces, and INFO its fields by commas.
+fn name(text: &str) -> Result<String, String> {
+    let fits = |byte: u8| byte.is_ascii_graphic() && byte != b',';
+    if (1..=NAME_SIZE_MAX).contains(&text.len()) && text.bytes().all(fits) {
+        return Ok(text.to_owned());
+    }
+    Err(format!("expected 1 to {NAME_SIZE_MAX} characters of ASCII, without spaces and commas"))
+}

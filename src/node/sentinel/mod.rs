@@ -1,0 +1,201 @@
+//! The sentinel port: it answers as Redis Sentinel does, so that clients find a live node without a proxy.
+//!
+//! Nothing is decided here: Raft elects, and every node serves every request. The port tells a client where to
+//! connect, and subscribers when that changes. It shows only addresses, so it asks for no login.
+//!
+//! | file | owns |
+//! |---|---|
+//! | [`watch`] | which member is named, and which events that causes |
+//! | [`directory`] | where clients reach the members |
+//! | [`session`] | one connection: its bytes and subscriptions |
+//! | [`report`] | the replies and events, in the words of Redis Sentinel |
+//!
+//! It knows nothing of Raft, peers and data: the node hands it an [`Outlook`].
+
+use std::{collections::VecDeque, net::IpAddr};
+
+use crate::{Action, LinkId, driver::SentinelOptions, links::Table, wire::Frame};
+use base::{
+    limits::Timing,
+    members::{MemberAddress, Members},
+    proto::Workspace,
+    record::NodeId,
+    time::Instant,
+};
+use directory::{Contact, Directory};
+use report::Report;
+use session::Session;
+pub(crate) use watch::Outlook;
+use watch::Watch;
+
+mod directory;
+mod report;
+mod session;
+mod watch;
+
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Sentinel {
+    directory: Directory,
+    watch: Watch,
+    sessions: Table<Session>,
+    /// Connections so far, which is the ID of the last one.
+    opened: u64,
+    /// The ends of links that have left `sessions`.
+    ended: VecDeque<Action>,
+    workspace: Workspace,
+}
+
+/// The members.
+impl Sentinel {
+    pub(crate) fn new(options: SentinelOptions, me: NodeId, timing: &Timing) -> Self {
+        let SentinelOptions { port, name, advertise } = options;
+        Self {
+            directory: Directory::new(name, Contact { incarnation: 0, port, advertise }),
+            watch: Watch::new(me, timing),
+            sessions: Table::default(),
+            opened: 0,
+            ended: VecDeque::new(),
+            workspace: Workspace::default(),
+        }
+    }
+
+    pub(crate) const fn port(&self) -> u16 {
+        self.directory.own.port
+    }
+
+    /// Says where clients reach this incarnation of the node.
+    pub(crate) fn introduce(&self, incarnation: u64, say: impl FnOnce(&Frame<'_>)) {
+        let Contact { port, advertise, .. } = &self.directory.own;
+        let address = advertise.as_ref().map(ToString::to_string).unwrap_or_default();
+        say(&Frame::Sentinel { incarnation, port: *port, address: address.as_bytes() });
+    }
+
+    /// A peer has introduced itself.
+    pub(crate) fn on_introduced(
+        &mut self,
+        (from, incarnation): (NodeId, u64),
+        port: u16,
+        advertise: Option<MemberAddress>,
+    ) {
+        self.directory.insert(from, Contact { incarnation, port, advertise });
+    }
+
+    /// This incarnation of a peer has said all that it says before a welcome.
+    pub(crate) fn on_welcomed(&mut self, from: NodeId, incarnation: u64, members: &Members) {
+        self.directory.drop_outdated(from, incarnation, members);
+    }
+
+    /// Takes what the node knows now, and publishes what has changed.
+    pub(crate) fn look(&mut self, now: Instant, outlook: Outlook, members: &Members) {
+        for event in self.watch.look(now, outlook, members) {
+            let mut links = Vec::new();
+            for (link, session) in self.sessions.iter_mut() {
+                let (directory, watch) = (&self.directory, &self.watch);
+                let report = Report { directory, watch, members, reached: session.reached };
+                if let Some((channel, message)) = report.event(event) {
+                    links.extend(session.publish(channel, &message).then_some(link));
+                }
+            }
+            links.into_iter().for_each(|link| self.settle(link));
+        }
+    }
+
+    /// Whether it is time to close the clients of the strong databases, because this node can't serve them.
+    pub(crate) fn poll_cut_off(&mut self, now: Instant) -> bool {
+        self.watch.poll_cut_off(now)
+    }
+
+    pub(crate) const fn next_timer(&self) -> Option<Instant> {
+        self.watch.next_timer()
+    }
+}
+
+/// The connections.
+impl Sentinel {
+    /// A client has reached the port at this address. If that makes more than `room`, one is closed: the oldest
+    /// without a subscription, which may be the new one.
+    pub(crate) fn open(&mut self, link: LinkId, reached: IpAddr, room: usize) {
+        self.opened += 1;
+        self.sessions.insert(link, Session::new(self.opened, reached.to_canonical()));
+        if self.sessions.len() > room {
+            let idle = self.sessions.iter().filter(|(_, session)| !session.is_subscribed());
+            let oldest = idle.min_by_key(|(_, session)| session.id);
+            self.end(oldest.map_or(link, |(link, _)| link), Action::Close);
+        }
+    }
+
+    #[inline]
+    pub(crate) fn has(&self, link: LinkId) -> bool {
+        self.sessions.get(link).is_some()
+    }
+
+    pub(crate) const fn len(&self) -> usize {
+        self.sessions.len()
+    }
+
+    pub(crate) fn on_bytes(&mut self, link: LinkId, bytes: &[u8], members: &Members) {
+        let Some(session) = self.sessions.get_mut(link) else { return };
+        let (directory, watch) = (&self.directory, &self.watch);
+        let report = Report { directory, watch, members, reached: session.reached };
+        session.on_bytes(bytes, &mut self.workspace, &report);
+        self.watch.on_asked();
+        self.settle(link);
+    }
+
+    pub(crate) fn on_eof(&mut self, link: LinkId) {
+        self.sessions.get_mut(link).into_iter().for_each(Session::on_eof);
+        self.settle(link);
+    }
+
+    pub(crate) fn forget(&mut self, link: LinkId) {
+        self.sessions.remove(link);
+    }
+
+    pub(crate) fn wants_read(&self, link: LinkId) -> bool {
+        self.sessions.get(link).is_some_and(|session| !session.is_closing)
+    }
+
+    pub(crate) fn output(&self, link: LinkId) -> &[u8] {
+        self.sessions.get(link).map_or(&[], |session| session.out.pending())
+    }
+
+    pub(crate) fn consume(&mut self, link: LinkId, count: usize) {
+        let Some(session) = self.sessions.get_mut(link) else { return };
+        session.out.consume(count);
+        if session.out.is_empty() {
+            self.settle(link);
+        }
+    }
+
+    pub(crate) fn mark_dirty(&mut self, link: LinkId) {
+        self.sessions.mark_dirty(link);
+    }
+
+    pub(crate) fn poll_dirty(&mut self) -> Option<LinkId> {
+        self.sessions.pop_dirty()
+    }
+
+    pub(crate) fn poll_action(&mut self) -> Option<Action> {
+        self.ended.pop_front()
+    }
+
+    /// A session has changed: its output is sent, or it ends.
+    fn settle(&mut self, link: LinkId) {
+        let Some(session) = self.sessions.get(link) else { return };
+        if session.is_overfull() {
+            self.end(link, Action::Close);
+        } else if !session.out.is_empty() {
+            self.sessions.mark_dirty(link);
+        } else if session.is_closing {
+            self.end(link, if session.has_ended { Action::Close } else { Action::HangUp });
+        }
+    }
+
+    fn end(&mut self, link: LinkId, how: fn(LinkId) -> Action) {
+        self.sessions.remove(link);
+        self.ended.push_back(how(link));
+    }
+}
+
+#[cfg(test)]
+mod tests;

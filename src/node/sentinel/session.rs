@@ -1,0 +1,259 @@
+//! One connection to the sentinel port: requests in, replies and events out.
+//!
+//! Every request is answered at once. Nobody logs in here, so requests have the small limits of a client that has
+//! not, and whatever exceeds a limit ends the connection.
+//!
+//! AUTH is answered OK without a look at the password. Some clients send that of the data, some one for sentinels,
+//! and most none. All of them must work, and none may learn here whether a password is right.
+
+use std::{collections::BTreeSet, net::IpAddr};
+
+use super::report::{NOBODY, Report};
+use base::{
+    buffer::OutBuf,
+    limits::Limits,
+    proto::{Args, Dialect, Progress, Step, Style, Workspace, next_request, reply::ReplyWriter},
+};
+use data::command::{about::REDIS_VERSION, glob};
+
+/// Bytes of replies that a client may leave unread: a hundred of them.
+const UNREAD_MAX: usize = 32 * 1024;
+/// Channels and patterns of a connection. Redis Sentinel has fewer kinds of events.
+const SUBSCRIPTIONS_MAX: usize = 64;
+/// Bytes of a channel or pattern.
+const TOPIC_SIZE_MAX: usize = 64;
+
+#[derive(Clone, Debug, Hash)]
+pub(super) struct Session {
+    pub(super) id: u64,
+    /// The address at which the client has reached this node.
+    pub(super) reached: IpAddr,
+    pub(super) out: OutBuf,
+    /// No request is answered any more.
+    pub(super) is_closing: bool,
+    /// The client has sent its last byte.
+    pub(super) has_ended: bool,
+    /// An unfinished request.
+    tail: Vec<u8>,
+    progress: Progress,
+    is_resp3: bool,
+    /// That of the last request, which events have too.
+    style: Style,
+    subscriptions: BTreeSet<(Topic, Box<[u8]>)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+enum Topic {
+    Channel,
+    Pattern,
+}
+
+impl Session {
+    pub(super) fn new(id: u64, reached: IpAddr) -> Self {
+        Self {
+            id,
+            reached,
+            out: OutBuf::new(),
+            is_closing: false,
+            has_ended: false,
+            tail: Vec::new(),
+            progress: Progress::default(),
+            is_resp3: false,
+            style: Style::Resp,
+            subscriptions: BTreeSet::new(),
+        }
+    }
+
+    pub(super) fn is_subscribed(&self) -> bool {
+        !self.subscriptions.is_empty()
+    }
+
+    pub(super) const fn is_overfull(&self) -> bool {
+        self.out.len() > UNREAD_MAX
+    }
+
+    pub(super) fn on_bytes(
+        &mut self,
+        bytes: &[u8],
+        workspace: &mut Workspace,
+        report: &Report<'_>,
+    ) {
+        let mut input = std::mem::take(&mut self.tail);
+        input.extend_from_slice(bytes);
+        let (mut rest, limits) = (&input[..], &Limits::BEFORE_LOGIN);
+        while !self.is_closing && !self.is_overfull() {
+            let progress = &mut self.progress;
+            match next_request(rest, Dialect::Detect, false, limits, workspace, progress) {
+                Step::Complete { args, consumed, style } => {
+                    self.set_style(style);
+                    self.answer(args, report);
+                    rest = &rest[consumed..];
+                }
+                Step::Skip { consumed } => rest = &rest[consumed..],
+                Step::Incomplete { .. } => return self.tail = rest.to_vec(),
+                Step::Overlong => self.is_closing = true,
+                Step::Broken { error, style }
+                | Step::Reject { error, style, .. }
+                | Step::TooLarge { error, style, .. } => {
+                    self.set_style(style);
+                    self.reply().error(error);
+                    self.is_closing = true;
+                }
+            }
+        }
+    }
+
+    pub(super) const fn on_eof(&mut self) {
+        (self.is_closing, self.has_ended) = (true, true);
+    }
+
+    /// Sends an event once for each subscription that it fits. Returns whether there was one.
+    pub(super) fn publish(&mut self, channel: &str, message: &str) -> bool {
+        let (channel, message, before) = (channel.as_bytes(), message.as_bytes(), self.out.len());
+        for (topic, name) in self.subscriptions.iter().filter(|_| !self.is_closing) {
+            let words: &[&[u8]] = match topic {
+                Topic::Channel if **name == *channel => &[b"message", channel, message],
+                Topic::Pattern if glob::matches(name, channel) => {
+                    &[b"pmessage", name, channel, message]
+                }
+                Topic::Channel | Topic::Pattern => continue,
+            };
+            let mut reply = ReplyWriter::new(&mut self.out, self.style);
+            if self.style == Style::Plain {
+                reply.words(words);
+            } else {
+                reply.push(words.len());
+                words.iter().for_each(|word| reply.bulk(word));
+            }
+        }
+        self.out.len() > before
+    }
+
+    fn answer(&mut self, args: Args<'_>, report: &Report<'_>) {
+        let word = |at| args.get(at).unwrap_or_default();
+        let (command, rest) = (word(0).to_ascii_lowercase(), args.from(1));
+        match (&command[..], rest.len()) {
+            (b"auth", 1 | 2) => self.reply().ok(),
+            (b"client", 1..) => self.client(word(1)),
+            // In RESP2 a subscriber gets nothing but lists.
+            (b"ping", 0 | 1) if self.is_subscribed() && self.style == Style::Resp => {
+                let mut reply = self.reply();
+                reply.array(2);
+                reply.bulk(b"pong");
+                reply.bulk(word(1));
+            }
+            (b"ping", 0) => self.reply().simple("PONG"),
+            (b"echo" | b"ping", 1) => self.reply().bulk(word(1)),
+            (b"hello", _) if report.names_nobody() => self.reply().error(NOBODY),
+            (b"hello", _) => self.hello(rest.get(0)),
+            (b"info", _) => self.reply().lines(&report.info()),
+            (b"psubscribe", 1..) => self.subscribe("psubscribe", Topic::Pattern, rest),
+            (b"punsubscribe", _) => self.unsubscribe("punsubscribe", Topic::Pattern, rest),
+            (b"quit", _) => {
+                self.reply().ok();
+                self.is_closing = true;
+            }
+            (b"role", 0) => report.role(&mut self.reply()),
+            (b"sentinel", _) => report.answer(rest, &mut self.reply()),
+            (b"subscribe", 1..) => self.subscribe("subscribe", Topic::Channel, rest),
+            (b"unsubscribe", _) => self.unsubscribe("unsubscribe", Topic::Channel, rest),
+            _ => self.reply().error(format_args!(
+                "ERR unknown command '{}', or wrong arguments: this is the sentinel port, and SENTINEL MASTERS \
+                 tells where the data are",
+                word(0)[..word(0).len().min(TOPIC_SIZE_MAX)].escape_ascii()
+            )),
+        }
+    }
+
+    /// Names and libraries are not kept: nothing here lists clients.
+    fn client(&mut self, subcommand: &[u8]) {
+        let (id, mut reply) = (self.id as i64, self.reply());
+        match &subcommand.to_ascii_lowercase()[..] {
+            b"id" => reply.integer(id),
+            b"setinfo" | b"setname" => reply.ok(),
+            _ => reply.error(
+                "ERR unknown subcommand: the sentinel port has CLIENT ID, SETINFO and SETNAME",
+            ),
+        }
+    }
+
+    fn hello(&mut self, version: Option<&[u8]>) {
+        match version {
+            None => {}
+            Some(b"2" | b"3") => self.is_resp3 = version == Some(b"3"),
+            Some(_) => return self.reply().error("NOPROTO unsupported protocol version"),
+        }
+        self.set_style(self.style);
+        let numbers = [("proto", 2 + i64::from(self.is_resp3)), ("id", self.id as i64)];
+        let mut reply = self.reply();
+        reply.map(6);
+        for word in ["server", "redis", "version", REDIS_VERSION] {
+            reply.bulk(word.as_bytes());
+        }
+        for (name, number) in numbers {
+            reply.bulk(name.as_bytes());
+            reply.integer(number);
+        }
+        for word in ["mode", "sentinel", "modules"] {
+            reply.bulk(word.as_bytes());
+        }
+        reply.array(0);
+    }
+
+    fn subscribe(&mut self, command: &str, topic: Topic, names: Args<'_>) {
+        if self.subscriptions.len() + names.len() > SUBSCRIPTIONS_MAX
+            || names.iter().any(|name| name.len() > TOPIC_SIZE_MAX)
+        {
+            return self.reply().error(format_args!(
+                "ERR the sentinel port takes at most {SUBSCRIPTIONS_MAX} subscriptions of {TOPIC_SIZE_MAX} bytes"
+            ));
+        }
+        for name in names.iter() {
+            self.subscriptions.insert((topic, name.into()));
+            self.confirm(command, Some(name));
+        }
+    }
+
+    /// Without names it ends all subscriptions of this kind.
+    fn unsubscribe(&mut self, command: &str, topic: Topic, names: Args<'_>) {
+        let mut names: Vec<Box<[u8]>> = names.iter().map(Box::from).collect();
+        if names.is_empty() {
+            let all = self.subscriptions.iter().filter(|(kind, _)| *kind == topic);
+            names.extend(all.map(|(_, name)| name.clone()));
+        }
+        if names.is_empty() {
+            self.confirm(command, None);
+        }
+        for name in names {
+            self.subscriptions.remove(&(topic, name.clone()));
+            self.confirm(command, Some(&name));
+        }
+    }
+
+    fn confirm(&mut self, command: &str, name: Option<&[u8]>) {
+        let (count, mut reply) = (self.subscriptions.len(), self.reply());
+        if reply.style() == Style::Plain {
+            let count = count.to_string();
+            return reply.words(&[command.as_bytes(), name.unwrap_or_default(), count.as_bytes()]);
+        }
+        reply.push(3);
+        reply.bulk(command.as_bytes());
+        match name {
+            Some(name) => reply.bulk(name),
+            None => reply.null(),
+        }
+        reply.integer(count as i64);
+    }
+
+    const fn set_style(&mut self, of_request: Style) {
+        self.style = match of_request {
+            Style::Plain => Style::Plain,
+            Style::Resp | Style::Resp3 if self.is_resp3 => Style::Resp3,
+            Style::Resp | Style::Resp3 => Style::Resp,
+        };
+    }
+
+    const fn reply(&mut self) -> ReplyWriter<'_> {
+        ReplyWriter::new(&mut self.out, self.style)
+    }
+}

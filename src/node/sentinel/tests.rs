@@ -1,0 +1,215 @@
+//! The sentinel port alone: outlooks and bytes go in, bytes come out.
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use proptest::prelude::{any, prop};
+
+use super::{Outlook, Sentinel};
+use crate::{Action, LinkId, driver::SentinelOptions};
+use base::{
+    limits::Timing,
+    members::{MemberAddress, Members},
+    record::NodeId,
+    time::{Instant, Millis},
+};
+
+const ADDRESS: &str = "SENTINEL get-master-addr-by-name jobs\n";
+const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+const ROOM: usize = 3;
+const CLIENT: LinkId = LinkId(0);
+const LISTENER: LinkId = LinkId(1);
+
+/// The first of three members, with one client and one subscriber.
+struct Bench {
+    sentinel: Sentinel,
+    members: Members,
+    now: Instant,
+}
+
+impl Bench {
+    fn new() -> Self {
+        Self::of(["db1:9000", "db2:9000", "db3:9000"], HERE)
+    }
+
+    fn of(names: [&str; 3], reached: IpAddr) -> Self {
+        let members = Members::form(names[0], &names.map(str::to_owned)).expect("valid");
+        let options = SentinelOptions { port: 26379, name: "jobs".into(), advertise: None };
+        let mut sentinel = Sentinel::new(options, members.me(), &Timing::DEFAULT);
+        sentinel.on_introduced((NodeId(1), 7), 26380, None);
+        [CLIENT, LISTENER].into_iter().for_each(|link| sentinel.open(link, reached, ROOM));
+        let mut bench = Self { sentinel, members, now: Instant::ZERO };
+        bench.look(Some(1), &[1, 2]);
+        assert_eq!(bench.send(LISTENER, "PSUBSCRIBE *\n"), "psubscribe * 1");
+        bench
+    }
+
+    /// Returns the events, without the IDs of sentinels.
+    fn look(&mut self, leader: Option<u16>, in_reach: &[u16]) -> String {
+        let (leader, can_serve) = (leader.map(NodeId), !in_reach.is_empty());
+        let in_reach = in_reach.iter().copied().map(NodeId).collect();
+        self.sentinel.look(
+            self.now,
+            Outlook { leader, can_serve, in_reach, term: 5 },
+            &self.members,
+        );
+        self.take(LISTENER).replace("pmessage * ", "").replace('"', "")
+    }
+
+    fn ask(&mut self, request: &str) -> String {
+        self.send(CLIENT, request)
+    }
+
+    fn send(&mut self, link: LinkId, request: &str) -> String {
+        self.sentinel.on_bytes(link, request.as_bytes(), &self.members);
+        self.take(link)
+    }
+
+    fn take(&mut self, link: LinkId) -> String {
+        let text = String::from_utf8_lossy(self.sentinel.output(link)).into_owned();
+        self.sentinel.consume(link, self.sentinel.output(link).len());
+        let words = text.split_whitespace().filter(|word| word.len() != 40 && *word != "END");
+        words.collect::<Vec<_>>().join(" ")
+    }
+}
+
+#[test]
+fn a_node_stands_in_during_an_election_and_announces_only_the_leader() {
+    let mut bench = Bench::new();
+    assert_eq!(bench.ask(ADDRESS), "db2 9000");
+    let lost = "+sdown sentinel db2 26380 @ jobs db1 9000 +sdown master jobs db2 9000";
+    assert_eq!(bench.look(None, &[2]), lost);
+    assert_eq!(bench.ask(ADDRESS), "db1 9000");
+    assert_eq!(bench.look(Some(2), &[2]), "+switch-master jobs db2 9000 db3 9000");
+    assert_eq!(bench.ask(ADDRESS), "db3 9000");
+    assert_eq!(bench.look(Some(2), &[2]), "");
+    assert_eq!(bench.look(Some(2), &[1, 2]), "-sdown sentinel db2 26380 @ jobs db3 9000");
+}
+
+#[test]
+fn a_leader_that_is_back_is_a_switch_only_if_a_client_was_sent_elsewhere() {
+    let mut bench = Bench::new();
+    bench.look(None, &[1, 2]);
+    assert_eq!(bench.look(Some(1), &[1, 2]), "-sdown master jobs db2 9000");
+    bench.look(None, &[1, 2]);
+    assert_eq!(bench.ask(ADDRESS), "db1 9000");
+    assert_eq!(bench.look(Some(1), &[1, 2]), "+switch-master jobs db1 9000 db2 9000");
+}
+
+#[test]
+fn without_a_majority_each_question_leads_to_the_next_sentinel() {
+    let mut bench = Bench::new();
+    assert!(bench.look(None, &[]).ends_with("+sdown master jobs db2 9000"));
+    assert_eq!(bench.ask("SENTINEL GET-MASTER-ADDR-BY-NAME jobs\r\n"), "*-1");
+    assert!(bench.ask("SENTINEL MASTERS\n").contains("flags s_down,master,disconnected"));
+    assert!(bench.ask("INFO\n").contains("name=jobs,status=sdown,address=db2:9000"));
+    for request in ["SENTINEL MASTER jobs\n", "SENTINEL CKQUORUM jobs\n", "HELLO 3\n"] {
+        assert!(bench.ask(request).starts_with("NOREPLICAS "), "{request}");
+    }
+}
+
+#[test]
+fn a_long_time_without_a_leader_sends_clients_away_until_there_is_one() {
+    let mut bench = Bench::new();
+    assert_eq!(bench.sentinel.next_timer(), None);
+    bench.look(None, &[2]);
+    let due = [1169, 1170, 1171, 1620].map(|ms| {
+        bench.now = Instant::ZERO + Millis(ms);
+        bench.look(None, &[2]);
+        bench.sentinel.poll_cut_off(bench.now)
+    });
+    assert_eq!(due, [false, true, false, true]);
+    assert!(bench.ask("SENTINEL MASTER jobs\n").starts_with("NOREPLICAS "));
+    bench.look(Some(2), &[2]);
+    assert_eq!(bench.sentinel.next_timer(), None);
+    bench.look(None, &[2]);
+    assert_eq!(bench.ask(ADDRESS), "db1 9000");
+}
+
+#[test]
+fn a_client_gets_an_address_that_it_can_reach() {
+    let local = ["localhost:9000", "localhost:9001", "localhost:9002"];
+    assert_eq!(Bench::of(local, HERE).ask(ADDRESS), "127.0.0.1 9001");
+    let mut remote = Bench::of(local, [192, 0, 2, 7].into());
+    assert_eq!(remote.ask(ADDRESS), "192.0.2.7 9001");
+    // A container's port that is published on the client's own machine.
+    remote.sentinel.on_introduced(
+        (NodeId(1), 7),
+        26380,
+        MemberAddress::parse("localhost:7001").ok(),
+    );
+    assert_eq!(remote.ask(ADDRESS), "127.0.0.1 7001");
+    let six = ["[2001:db8::1]:1", "[2001:db8::2]:1", "[2001:db8::3]:1"];
+    assert_eq!(Bench::of(six, HERE).ask(ADDRESS), "2001:db8::2 1");
+}
+
+#[test]
+fn a_member_is_a_sentinel_while_its_present_run_says_so() {
+    let mut bench = Bench::new();
+    bench.sentinel.on_welcomed(NodeId(1), 7, &bench.members);
+    let listed = "name ip db2 port 26380 runid flags sentinel";
+    assert_eq!(bench.ask("SENTINEL SENTINELS jobs\n"), listed);
+    bench.sentinel.on_welcomed(NodeId(1), 8, &bench.members);
+    assert_eq!(bench.ask("SENTINEL SENTINELS jobs\r\n"), "*0");
+    assert_eq!(bench.ask(ADDRESS), "db2 9000", "it is named all the same");
+}
+
+#[test]
+fn clients_open_their_sessions_with_any_password_or_none() {
+    let mut bench = Bench::new();
+    let opening = "AUTH a\r\nAUTH ann b\r\nCLIENT SETINFO lib-name x\r\nCLIENT ID\r\nPING\r\n";
+    assert_eq!(bench.ask(opening), "+OK +OK +OK :1 +PONG");
+    assert_eq!(bench.ask("ROLE\n"), "sentinel jobs");
+    assert!(bench.ask("GET a\r\n").starts_with("-ERR unknown command 'GET'"));
+    assert!(bench.ask("SENTINEL FAILOVER jobs\r\n").starts_with("-ERR this port answers"));
+    assert_eq!(bench.ask("SENTINEL MASTER other\r\n"), "-ERR No such master with that name");
+    assert_eq!(bench.ask("SENTINEL GET-MASTER-ADDR-BY-NAME other\r\n"), "*-1");
+    assert!(bench.ask("HELLO 4\r\n").starts_with("-NOPROTO"));
+    assert!(bench.ask("HELLO 3 AUTH ann b\r\n").starts_with("%6 $6 server"));
+    assert!(bench.ask("SENTINEL MASTERS\r\n").starts_with("*1 %10 $4 name $4 jobs $2 ip $3 db2"));
+}
+
+#[test]
+fn subscriptions_are_confirmed_and_ended_as_in_redis() {
+    let mut bench = Bench::new();
+    assert_eq!(bench.ask("SUBSCRIBE +switch-master\r\n"), "*3 $9 subscribe $14 +switch-master :1");
+    assert_eq!(bench.ask("PING\r\n"), "*2 $4 pong $0");
+    bench.look(Some(2), &[2]);
+    assert_eq!(bench.take(CLIENT), "*3 $7 message $14 +switch-master $22 jobs db2 9000 db3 9000");
+    assert_eq!(bench.ask("PUNSUBSCRIBE\r\n"), "*3 $12 punsubscribe $-1 :1");
+    assert_eq!(bench.ask("UNSUBSCRIBE\r\n"), "*3 $11 unsubscribe $14 +switch-master :0");
+    bench.look(Some(0), &[2]);
+    assert_eq!(bench.take(CLIENT), "");
+    let many: String = (0..65).map(|number| format!("SUBSCRIBE {number}\n")).collect();
+    assert!(bench.ask(&many).contains("subscribe 63 64 ERR the sentinel port takes at most 64"));
+}
+
+#[test]
+fn connections_end_at_their_limits() {
+    let mut bench = Bench::new();
+    (2..5).for_each(|link| bench.sentinel.open(LinkId(link), HERE, ROOM));
+    assert_eq!(bench.send(LinkId(3), &"SENTINEL MASTERS\r\n".repeat(1000)), "");
+    assert!(bench.send(LinkId(4), "*100\r\n").starts_with("-ERR"));
+    bench.sentinel.on_eof(LISTENER);
+    let ended: Vec<Action> = std::iter::from_fn(|| bench.sentinel.poll_action()).collect();
+    let [oldest, next, deaf, subscriber] = [0, 2, 3, 1].map(|link| Action::Close(LinkId(link)));
+    assert_eq!(ended, [oldest, next, deaf, Action::HangUp(LinkId(4)), subscriber]);
+    assert_eq!(bench.sentinel.len(), 0);
+}
+
+proptest::proptest! {
+    #[test]
+    fn replies_do_not_depend_on_how_the_input_is_cut(
+        words in prop::collection::vec(prop::sample::select(&[
+            "SENTINEL ", "MASTER ", "jobs", "HELLO ", "3", "SUBSCRIBE ", "PING", "INFO", "\n", "\r\n", "*1\r\n",
+            "$4\r\n", "\"", "\0",
+        ][..]), 0..30),
+        size in any::<u8>(),
+    ) {
+        let (input, [mut whole, mut cut]) = (words.concat(), [Bench::new(), Bench::new()]);
+        whole.sentinel.on_bytes(CLIENT, input.as_bytes(), &whole.members);
+        for piece in input.as_bytes().chunks(usize::from(size % 8) + 1) {
+            cut.sentinel.on_bytes(CLIENT, piece, &cut.members);
+        }
+        assert_eq!(whole.take(CLIENT), cut.take(CLIENT));
+    }
+}

@@ -1,0 +1,185 @@
+//! The sentinel ports of three nodes, while nodes fail.
+
+use base::{members::MemberAddress, time::Millis};
+use harness::cluster::{Cluster, Setup};
+use node::SentinelOptions;
+
+use super::three::Three;
+
+const ADDRESS: &str = "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster";
+const FIRST_PORT: usize = 26379;
+
+fn turn_on(cluster: &mut Cluster, node: usize, advertise: Option<&str>) {
+    let advertise = advertise.map(|text| MemberAddress::parse(text).expect("valid"));
+    let options =
+        SentinelOptions { port: (FIRST_PORT + node) as u16, name: "mymaster".into(), advertise };
+    cluster.drive(node).expect("it is up").0.set_sentinel(options);
+}
+
+fn start() -> Three {
+    let mut cluster = Cluster::new(Setup::default());
+    (0..3).for_each(|node| turn_on(&mut cluster, node, None));
+    Three::of(cluster)
+}
+
+fn connect(three: &mut Three, node: usize) -> usize {
+    three.cluster.connect_to_port(three.nodes[node], FIRST_PORT + three.nodes[node])
+}
+
+fn ask(three: &mut Three, node: usize, request: &str) -> String {
+    let client = connect(three, node);
+    three.say(client, request)
+}
+
+fn subscribe(three: &mut Three, node: usize, channel: &str) -> usize {
+    let client = connect(three, node);
+    let confirmed = three.say(client, &format!("SUBSCRIBE {channel}"));
+    assert_eq!(confirmed, format!("subscribe {channel} :1"));
+    client
+}
+
+fn address(node: usize) -> String {
+    format!("127.0.0.1 {}", 9000 + node)
+}
+
+fn leader(three: &Three) -> String {
+    address(three.cluster.leader().expect("one was elected"))
+}
+
+#[test]
+fn all_name_the_leader_and_announce_the_next_one_once() {
+    let mut three = start();
+    let first = leader(&three);
+    (0..3).for_each(|node| assert_eq!(ask(&mut three, node, ADDRESS), first));
+    let listeners = [1, 2].map(|node| subscribe(&mut three, node, "+switch-master"));
+    three.cluster.crash(three.nodes[0]);
+    for listener in listeners {
+        let heard = three.heard(listener, 3000);
+        assert_eq!(heard, format!("message +switch-master mymaster {first} {}", leader(&three)));
+    }
+    (1..3).for_each(|node| assert_eq!(ask(&mut three, node, ADDRESS), leader(&three)));
+}
+
+#[test]
+fn members_tell_each_other_their_ports_in_each_run() {
+    let mut three = start();
+    let (other, port) = (three.nodes[1], FIRST_PORT + three.nodes[1]);
+    let listed = |three: &mut Three| ask(three, 0, "SENTINEL SENTINELS mymaster");
+    assert_eq!(listed(&mut three).matches("flags sentinel").count(), 2);
+    assert!(listed(&mut three).contains(&format!("ip 127.0.0.1 port {port} ")));
+
+    three.restart(1);
+    turn_on(&mut three.cluster, other, Some("outside:7000"));
+    three.cluster.advance(Millis(2000));
+    assert!(listed(&mut three).contains(&format!("ip outside port {port} ")));
+
+    three.restart(1);
+    three.cluster.advance(Millis(2000));
+    assert_eq!(listed(&mut three).matches("flags").count(), 1, "it runs without the port");
+    assert_eq!(three.ask(1, "SET a 1"), "+OK");
+}
+
+#[test]
+fn a_node_that_is_cut_off_never_names_itself_after_it_has_noticed() {
+    for node in 0..3 {
+        let mut three = start();
+        let (first, client) = (leader(&three), connect(&mut three, node));
+        let listener = subscribe(&mut three, node, "+sdown");
+        // Its links fall silent one after the other, first that to the leader.
+        let [own, other] = [node, usize::from(node == 0)].map(|at| three.nodes[at]);
+        three.cluster.stall(own, other);
+        three.cluster.stall(other, own);
+        three.cluster.advance(Millis(100));
+        three.isolate(node);
+        let mut answers: Vec<String> = (0..300).map(|_| three.say(client, ADDRESS)).collect();
+        answers.dedup();
+        assert_eq!(answers, [&first, "*-1"]);
+        assert!(three.heard(listener, 0).contains(&format!("+sdown master mymaster {first}")));
+        three.cluster.heal();
+        three.cluster.advance(Millis(3000));
+        assert_eq!(three.say(client, ADDRESS), leader(&three));
+    }
+}
+
+#[test]
+fn a_node_that_is_cut_off_closes_the_clients_that_need_a_leader() {
+    let mut three = start();
+    let closed = [
+        three.client(0, "SET a 1", "+OK"),
+        three.client(0, "SUBSCRIBE news\r\nPING", "subscribe news :1 pong "),
+        three.wait(0, "BLPOP jobs 0"),
+    ];
+    let kept = [
+        three.client(0, "SELECT 2\r\nGET a", "+OK $-1"),
+        three.client(0, "SELECT 2\r\nSET b 1\r\nSELECT 0\r\nGET a", "+OK +OK +OK 1"),
+        three.client(0, "READONLY\r\nGET a", "+OK 1"),
+        three.client(0, "PING", "+PONG"),
+        three.client(1, "GET a", "1"),
+    ];
+    three.isolate(0);
+    three.cluster.advance(Millis(1000));
+    assert!(!closed.iter().any(|client| three.cluster.is_closed(*client)));
+    three.cluster.advance(Millis(1000));
+    assert!(closed.iter().all(|client| three.cluster.is_closed(*client)));
+    let late = three.cluster.connect(three.nodes[0]);
+    three.say(late, "GET a");
+    three.cluster.advance(Millis(500));
+    assert!(three.cluster.is_closed(late));
+    assert!(!kept.iter().any(|client| three.cluster.is_closed(*client)));
+}
+
+#[test]
+fn a_client_is_closed_before_its_request_is_refused() {
+    for node in 0..3 {
+        let mut three = start();
+        let client = three.client(node, "SET a 1", "+OK");
+        three.isolate(node);
+        assert_eq!(three.say(client, "SET a 2") + &three.heard(client, 3000), "");
+        assert!(three.cluster.is_closed(client));
+    }
+}
+
+#[test]
+fn a_node_that_has_never_had_a_leader_keeps_its_clients() {
+    let mut three = start();
+    three.isolate(1);
+    three.restart(1);
+    turn_on(&mut three.cluster, three.nodes[1], None);
+    let client = three.wait(1, "GET a");
+    assert!(three.heard(client, 5000).starts_with('-'));
+    assert!(!three.cluster.is_closed(client));
+    assert_eq!(ask(&mut three, 1, ADDRESS), "*-1");
+}
+
+#[test]
+fn without_the_port_no_client_is_closed() {
+    let mut three = Three::new();
+    let client = three.client(0, "SET a 1", "+OK");
+    three.isolate(0);
+    three.cluster.advance(Millis(10_000));
+    assert!(!three.cluster.is_closed(client));
+}
+
+#[test]
+fn a_client_may_stay_at_a_former_leader() {
+    let mut three = start();
+    let client = three.client(0, "SET a 1", "+OK");
+    three.isolate(0);
+    three.cluster.advance(Millis(1000));
+    three.cluster.heal();
+    three.cluster.advance(Millis(10_000));
+    assert_ne!(three.cluster.leader(), Some(three.nodes[0]));
+    assert!(three.say(client, "INCR a\r\nROLE").starts_with(":2 master"));
+}
+
+#[test]
+fn the_port_needs_no_login_and_leaves_most_places_to_clients() {
+    let mut three = start();
+    let set = three.ask(0, "CONFIG SET maxclients 40 requirepass sesame");
+    assert_eq!(set, "+OK");
+    assert!(three.ask(0, ADDRESS).starts_with("-ERR unknown command"));
+    let clients: Vec<usize> = (0..50).map(|_| connect(&mut three, 0)).collect();
+    assert_eq!(three.say(clients[49], ADDRESS), leader(&three));
+    assert_eq!(clients.iter().filter(|client| !three.cluster.is_closed(**client)).count(), 10);
+    assert_eq!(three.ask(0, "AUTH sesame\r\nPING"), "+OK +PONG");
+}
