@@ -1,0 +1,134 @@
+"""The applications: each is an example of docs/connect.md, and a program of this folder that imports it.
+
+A program prints `acknowledged N` for each number that it has written or added as a job, and `done N` for each job
+that has run.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import signal
+import subprocess
+import threading
+import time
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+import packages
+from cluster import FAULTS, Cluster
+
+HERE = Path(__file__).resolve().parent
+PAGE = packages.ROOT / "docs" / "connect.md"
+# What the examples have: the ports of `quorate demo`, that of the proxy, and that of the name with three addresses.
+NODE_PORTS, SENTINEL_PORTS, PROXY_PORT, SHARED_PORT = (9000, 9001, 9002), (26379, 26380, 26381), 6379, 7000
+
+
+@dataclass(frozen=True)
+class Application:
+    name: str
+    # The heading of its example.
+    heading: str
+    program: str
+    needs: str
+    is_queue: bool = False
+    # How many jobs its worker takes at a time by BRPOP. If the connection breaks then, they are gone.
+    pops: int = 0
+    survives: tuple[str, ...] = tuple(FAULTS)
+
+    def is_installed(self) -> bool:
+        return shutil.which(self.needs) is not None
+
+
+APPLICATIONS = [
+    Application("redis-py", "redis-py", "writer.py", "python3"),
+    Application("ioredis", "ioredis", "writer.mjs", "node"),
+    Application("node-redis", "node-redis", "writer.mjs", "node"),
+    Application("BullMQ", "BullMQ", "jobs.mjs", "node", is_queue=True),
+    Application("Celery", "Celery", "jobs.py", "python3", is_queue=True, pops=1),
+    Application("Sidekiq", "Sidekiq", "jobs.rb", "sidekiq", is_queue=True, pops=1),
+    Application("TLS", "Passwords and TLS", "writer.py", "python3"),
+    Application("HAProxy", "HAProxy", "writer.py", "haproxy"),
+    Application("DNS", "One name with three addresses", "writer.py", "python3", survives=("kill",)),
+]
+
+
+def examples(heading: str, ports: dict[int, int]) -> dict[str, str]:
+    """The code below a heading by its language, with other ports."""
+    section = re.split(r"^##+ ", re.split(rf"^##+ {heading}\n", PAGE.read_text(), flags=re.M)[1], flags=re.M)[0]
+    section = re.sub(r"\b\d{4,5}\b", lambda found: str(ports.get(int(found[0]), found[0])), section)
+    return dict(re.findall(r"^```(\w+)\n(.*?)^```", section, flags=re.M | re.S))
+
+
+class Running:
+    """An application and what it has printed. Its processes last as long as the stack."""
+
+    def __init__(self, stack: ExitStack, folder: Path, application: Application, cluster: Cluster) -> None:
+        self.stack, self.application, self.home = stack, application, folder / application.name
+        self.acknowledged: list[int] = []
+        self.done: list[int] = []
+        self.steps: list[float] = []
+        self.home.mkdir()
+        ports = dict(zip(NODE_PORTS, (node.port for node in cluster.nodes)))
+        ports |= dict(zip(SENTINEL_PORTS, (node.sentinel_port for node in cluster.nodes)))
+        ports |= {PROXY_PORT: cluster.machine.port(), SHARED_PORT: cluster.shared_port}
+        code = examples(application.heading, ports)
+        self.variables = dict(KEY=application.name, ADDRESSES=" ".join(node.ip for node in cluster.nodes))
+        shutil.copy(cluster.authority, self.home)
+        if "haproxy" in code:
+            (self.home / "haproxy.cfg").write_text(code["haproxy"])
+            self.start("haproxy", "-db", "-f", "haproxy.cfg")
+        self.start_program(code)
+
+    def start_program(self, code: dict[str, str]) -> None:
+        program = HERE / self.application.program
+        if program.suffix == ".mjs":
+            packages.for_node(self.home, program)
+            names = "connection, queue" if self.application.is_queue else "client"
+            (self.home / "example.mjs").write_text(f"{code['js']}export {{ {names} }};\n")
+            return self.start("node", program.name)
+        shutil.copy(program, self.home)
+        if program.suffix == ".rb":
+            (self.home / "example.rb").write_text(code["ruby"])
+            self.start("sidekiq", "--require", f"./{program.name}", "--concurrency", "1")
+            return self.start("ruby", program.name)
+        (self.home / "example.py").write_text(code["python"])
+        if self.application.is_queue:
+            flags = ["--concurrency", "1", "--prefetch-multiplier", "1", "--without-mingle", "--without-gossip"]
+            self.start(packages.python(), "-m", "celery", "-A", program.stem, "worker", *flags)
+        return self.start(packages.python(), program.name)
+
+    def start(self, *command: str | Path) -> None:
+        with open(self.home / "log", "ab") as log:
+            process = subprocess.Popen(
+                command, cwd=self.home, env=os.environ | self.variables, stdout=subprocess.PIPE, stderr=log,
+                start_new_session=True,
+            )
+        self.stack.callback(end_group, process)
+        threading.Thread(target=self.listen, args=(process,), daemon=True).start()
+
+    def listen(self, process: subprocess.Popen[bytes]) -> None:
+        step = b"done" if self.application.is_queue else b"acknowledged"
+        for line in process.stdout or []:
+            if found := re.fullmatch(rb"(acknowledged|done) (\d+)\n", line):
+                (self.done if found[1] == b"done" else self.acknowledged).append(int(found[2]))
+                if found[1] == step:
+                    self.steps.append(time.monotonic())
+
+    def steps_since(self, moment: float) -> int:
+        return sum(at > moment for at in self.steps)
+
+    def longest_pause(self, moment: float) -> float:
+        times = [moment, *(at for at in self.steps if at > moment)]
+        return max(later - earlier for earlier, later in zip(times, times[1:]))
+
+    def log(self) -> str:
+        return f"{self.application.name}:\n{(self.home / 'log').read_text()[-3000:]}"
+
+
+def end_group(process: subprocess.Popen[bytes]) -> None:
+    with suppress(ProcessLookupError):
+        os.killpg(process.pid, signal.SIGKILL)
+    process.wait()

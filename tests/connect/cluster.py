@@ -1,0 +1,101 @@
+"""Three nodes with sentinel ports, of which the leader can be killed, frozen or cut off from the others."""
+
+from __future__ import annotations
+
+import os
+import signal
+import socket
+import subprocess
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from relay import Relay, end
+from servers import ask
+from systems import Failed, Machine, takes_writes, until
+
+FAULTS = ["kill", "freeze", "cut"]
+
+
+@dataclass(frozen=True)
+class Node:
+    port: int
+    sentinel_port: int
+    # It has the port that all nodes share at this address.
+    ip: str
+    process: subprocess.Popen[bytes]
+
+
+def has_socket(process_id: int, port: int) -> bool:
+    """Whether a connection from this port of loopback is one of that process."""
+    rows = [row.split() for row in Path("/proc/net/tcp").read_text().splitlines()[1:]]
+    wanted = {f"socket:[{row[9]}]" for row in rows if row[1].endswith(f":{port:04X}")}
+    for descriptor in Path(f"/proc/{process_id}/fd").iterdir():
+        with suppress(OSError):
+            if os.readlink(descriptor) in wanted:
+                return True
+    return False
+
+
+class MemberRelay(Relay):
+    """The way to a member. It can also lose just what one process sends."""
+
+    silenced: int | None = None
+
+    def copy(self, source: socket.socket, sink: socket.socket) -> None:
+        is_silenced = None
+        with suppress(OSError):
+            sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            while data := source.recv(1 << 16):
+                if self.silenced and is_silenced is None:
+                    is_silenced = has_socket(self.silenced, source.getpeername()[1])
+                if not (self.dropping or is_silenced):
+                    sink.sendall(data)
+        end(sink)
+
+
+class Cluster:
+    """Clients reach the nodes directly, also if the members talk through relays."""
+
+    def __init__(self, stack: ExitStack, folder: Path, quorate: str, relayed: bool) -> None:
+        self.machine = machine = Machine(stack, folder)
+        secret, self.authority = folder / "secret", folder / "ca.pem"
+        secret.touch(0o600)
+        secret.write_bytes(subprocess.check_output([quorate, "secret"]))
+        self.authority.write_bytes(subprocess.check_output([quorate, "ca", "--secret-file", secret]))
+        ports, self.shared_port = [machine.port() for _ in range(3)], machine.port()
+        self.relays = [MemberRelay(port) for port in ports if relayed]
+        for relay in self.relays:
+            stack.callback(relay.close)
+        names = [f"127.0.0.1:{port}" for port in [relay.port for relay in self.relays] or ports]
+        self.nodes = []
+        for at, (port, name) in enumerate(zip(ports, names)):
+            sentinel_port, ip = machine.port(), f"127.0.0.{at + 2}"
+            flags = ["--peers", ",".join(names), "--advertise", name, "--secret-file", secret]
+            flags += ["--listen", f"{ip}:{self.shared_port}", "--sentinel-port", str(sentinel_port)]
+            flags += ["--sentinel-advertise", "localhost"] if relayed else []
+            self.nodes.append(Node(port, sentinel_port, ip, machine.start(port, quorate, port, *flags)))
+        until(lambda: all(takes_writes(port) for port in ports), "the nodes form a cluster")
+        ask(ports[0], "ACL", "SETUSER", "ann", "on", ">sesame", "~*", "+@all")
+        # The leader is first in every list of addresses, which is the worst case for clients.
+        self.nodes.sort(key=leads, reverse=True)
+
+    def strike(self, fault: str) -> None:
+        victim = self.nodes[0]
+        if not leads(victim):
+            raise Failed("the leader has changed before the fault")
+        if fault == "cut":
+            for relay in self.relays:
+                relay.silenced, relay.dropping = victim.process.pid, relay.target == victim.port
+        else:
+            victim.process.send_signal(signal.SIGKILL if fault == "kill" else signal.SIGSTOP)
+
+    def numbers(self, key: str) -> list[int]:
+        """The elements of a list, from a node that has not failed."""
+        with socket.create_connection(("127.0.0.1", self.nodes[1].port), 30) as link:
+            link.sendall(f"LRANGE {key} 0 -1\nQUIT\n".encode())
+            return [int(line) for line in link.makefile() if line.strip().isdigit()]
+
+
+def leads(node: Node) -> bool:
+    return "slots_led:0" not in ask(node.port, "INFO")
