@@ -43,7 +43,7 @@ fn each_section_mends_its_fault() {
     let mut faults = FAULTS.iter().peekable();
     for section in HANDBOOK.split("\n## ").skip(1) {
         if let Some((_, fault)) = faults.next_if(|(title, _)| section.starts_with(title)) {
-            replay(&mut network, "all# quorate status\nreached: 3 of 3");
+            replay(&mut network, "all# quorate status\nmajority reached: 3 of 3 nodes vote…");
             replay(&mut network, fault);
         }
         replay_section(&mut network, section);
@@ -99,9 +99,29 @@ fn run(machine: &Machine, command: &str, shown: Option<&str>) {
             machine.run(&format!("no_proxy='*' timeout 60 bash -c '. ./stand_ins.sh; {quoted}'"));
         match (&outcome, shown) {
             (Ok(_), None) => return,
-            (Ok(text) | Err(text), Some(shown)) if text.contains(shown) => return,
+            (Ok(text) | Err(text), Some(shown)) if has_line(text, shown) => return,
             _ => assert!(shown.is_some() && start.elapsed() < PATIENCE, "{command}: {outcome:?}"),
         }
         thread::sleep(Duration::from_millis(50));
     }
+}
+
+/// Whether `shown` is a whole line of the text. `…` stands for anything, and columns may have any width.
+fn has_line(text: &str, shown: &str) -> bool {
+    let narrow = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
+    text.lines().any(|line| fits(&narrow(line), &narrow(shown)))
+}
+
+fn fits(line: &str, shown: &str) -> bool {
+    let Some((head, tail)) = shown.split_once('…') else { return line == shown };
+    line.strip_prefix(head).is_some_and(|rest| {
+        (0..=rest.len()).filter_map(|at| rest.get(at..)).any(|rest| fits(rest, tail))
+    })
+}
+
+#[test]
+fn a_fragment_is_no_line() {
+    let text = "first\nmember   n2: not heard for 12 s\n";
+    assert!(has_line(text, "member n2: not heard for … s"));
+    assert!(!has_line(text, "member n2") && !has_line(text, "not heard for … s"));
 }

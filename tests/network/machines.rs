@@ -176,9 +176,9 @@ impl Machine {
         self.node = Some(command.spawn().expect("it is installed"));
     }
 
-    /// The output and the log of its node.
+    /// The output and the log of its node. Empty if it has never run one.
     pub(crate) fn log(&self) -> String {
-        fs::read_to_string(self.folder.join("log")).expect("text")
+        fs::read_to_string(self.folder.join("log")).unwrap_or_default()
     }
 
     pub(crate) fn wait_for_log(&self, text: &str) {
