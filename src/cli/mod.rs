@@ -104,7 +104,7 @@ enum Command {
     Config(settings::Show),
     /// Runs a cluster of three nodes in this terminal, to try things out
     Demo(demo::Demo),
-    /// Copies the strings of an RDB file or of a running Redis into a cluster
+    /// Copies the keys of an RDB file or of a running Redis into a cluster
     Import(import::Import),
     /// Writes the man pages of quorate and its commands into a directory
     Manual(manual::Manual),
