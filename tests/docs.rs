@@ -7,7 +7,7 @@ use base::time::Millis;
 use data::command::{parameters, spec::Group, table::TABLE};
 use harness::cluster::{Cluster, Setup};
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     env,
     fmt::Write as _,
     fs,
@@ -189,9 +189,22 @@ fn commands() -> String {
             }
         }
     }
-    text += "\n## Parameters of CONFIG\n\n| parameter | CONFIG SET takes |\n|---|---|\n";
+    text
+}
+
+/// The parameters of CONFIG, with one paragraph for all that take the same values.
+fn settings() -> String {
+    let mut groups: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for (name, settable) in parameters::parameters() {
-        let _ = writeln!(text, "| `{name}` | {settable} |");
+        groups.entry(settable).or_default().push(format!("`{name}`"));
+    }
+    let mut groups: Vec<_> = groups.into_iter().collect();
+    // The shortest text is that of the parameters which work, and the longest that of those without effect.
+    groups.sort_by_key(|(settable, _)| settable.len());
+    let mut text = String::from("\n## Parameters of CONFIG\n\nCONFIG GET shows all of these.\n");
+    for (settable, names) in groups {
+        let lines: Vec<String> = names.chunks(5).map(|names| names.join(", ")).collect();
+        let _ = write!(text, "\n**CONFIG SET takes {settable}:**\n{}.\n", lines.join(",\n"));
     }
     text
 }
@@ -201,7 +214,7 @@ fn the_list_of_commands_is_current() {
     let path = folder().join("compatibility.md");
     let text = fs::read_to_string(&path).expect("a readable document");
     let (head, _) = text.split_once(BEGIN).expect("a place for the list");
-    let current = format!("{head}{BEGIN}{}", commands());
+    let current = format!("{head}{BEGIN}{}{}", commands(), settings());
     if update() {
         fs::write(&path, &current).expect("a writable document");
     } else {
