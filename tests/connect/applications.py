@@ -36,7 +36,13 @@ class Application:
     is_queue: bool = False
     # How many jobs its worker takes at a time by BRPOP. If the connection breaks then, they are gone.
     pops: int = 0
+    # How many more it may take from the new leader, and then fail to record at a frozen node.
+    unrecorded: int = 0
+    is_proxied: bool = False
     survives: tuple[str, ...] = tuple(FAULTS)
+
+    def may_miss(self, fault: str) -> int:
+        return self.pops + (self.unrecorded if fault == "freeze" else 0)
 
     def is_installed(self) -> bool:
         return shutil.which(self.needs) is not None
@@ -47,10 +53,11 @@ APPLICATIONS = [
     Application("ioredis", "ioredis", "writer.mjs", "node"),
     Application("node-redis", "node-redis", "writer.mjs", "node"),
     Application("BullMQ", "BullMQ", "jobs.mjs", "node", is_queue=True),
-    Application("Celery", "Celery", "jobs.py", "python3", is_queue=True, pops=1),
+    Application("Celery", "Celery", "jobs.py", "python3", is_queue=True, pops=1, unrecorded=1),
     Application("Sidekiq", "Sidekiq", "jobs.rb", "sidekiq", is_queue=True, pops=1),
     Application("TLS", "Passwords and TLS", "writer.py", "python3"),
-    Application("HAProxy", "HAProxy", "writer.py", "haproxy"),
+    Application("HAProxy", "HAProxy", "writer.py", "haproxy", is_proxied=True),
+    Application("Celery-proxy", "Celery behind HAProxy", "jobs.py", "haproxy", is_queue=True, pops=1, is_proxied=True),
     Application("DNS", "One name with three addresses", "writer.py", "python3", survives=("kill",)),
 ]
 
@@ -77,8 +84,8 @@ class Running:
         code = examples(application.heading, ports)
         self.variables = dict(KEY=application.name, ADDRESSES=" ".join(node.ip for node in cluster.nodes))
         shutil.copy(cluster.authority, self.home)
-        if "haproxy" in code:
-            (self.home / "haproxy.cfg").write_text(code["haproxy"])
+        if application.is_proxied:
+            (self.home / "haproxy.cfg").write_text(examples("HAProxy", ports)["haproxy"])
             self.start("haproxy", "-db", "-f", "haproxy.cfg")
         self.start_program(code)
 
@@ -123,6 +130,11 @@ class Running:
     def longest_pause(self, moment: float) -> float:
         times = [moment, *(at for at in self.steps if at > moment)]
         return max(later - earlier for earlier, later in zip(times, times[1:]))
+
+    def summary(self) -> str:
+        text = f"{len(self.acknowledged)} acknowledged"
+        not_done = sorted(set(self.acknowledged) - set(self.done))
+        return f"{text}, {len(not_done)} not done, first {not_done[:8]}" if self.application.is_queue else text
 
     def log(self) -> str:
         return f"{self.application.name}:\n{(self.home / 'log').read_text()[-3000:]}"

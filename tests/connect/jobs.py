@@ -12,6 +12,7 @@ from redis import RedisError
 
 NUMBERS_MAX = 10_000
 INTERVAL_SECONDS = 0.04
+app.conf.task_default_queue = os.environ["KEY"]
 
 
 @app.task(name="note")
