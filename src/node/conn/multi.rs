@@ -37,6 +37,8 @@ pub(super) enum NotQueued {
     Forbidden,
     /// There are too many, or too many bytes.
     Full,
+    /// The leader may be of a release that would refuse it.
+    NeedsUpgrade,
     /// It is not supported in a transaction.
     NotOffered,
     /// It selects another database, but a transaction is in one.

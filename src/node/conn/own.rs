@@ -14,6 +14,7 @@ use data::{
     acl::Login,
     command::{Ask, ClientAsk, Command, CommandError, Spec, about, facts, help},
     store::Key,
+    tx::NEEDS_UPGRADE,
 };
 
 pub(super) const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";
@@ -250,7 +251,10 @@ impl Connection {
         }
         let allowed = self.may_queue_strong(args).unwrap_or_else(|| {
             let Ok(command) = command else { return Ok(()) };
-            if self.is_in_engine() && multi::is_about_node(&command) && host.all_are_newest() {
+            if self.is_in_engine() && multi::is_about_node(&command) {
+                if !host.all_are_newest() {
+                    return Err(NotQueued::NeedsUpgrade);
+                }
                 self.multi.leave_some();
                 return Ok(());
             }
@@ -268,6 +272,7 @@ impl Connection {
                     "ERR a transaction has at most {most} requests and {bytes} bytes"
                 ));
             }
+            Err(NotQueued::NeedsUpgrade) => reply.error(NEEDS_UPGRADE),
             Err(NotQueued::NotOffered) => {
                 let name = String::from_utf8_lossy(args.get(0).unwrap_or_default());
                 let name = name.to_ascii_uppercase();
