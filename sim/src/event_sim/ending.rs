@@ -5,6 +5,7 @@ use super::{World, host::Host, net::Event};
 use crate::{
     case::{Op, Step},
     history::{Entry, Outcome},
+    node_config::EPOCH_MS,
     oracle::{self, Failure, Kind, Observed, Replica, convergence, digest},
 };
 use base::record::{Db, Version};
@@ -243,7 +244,8 @@ impl World<'_> {
     /// What was not done in time.
     fn overdue(&self, probes: &[Probe]) -> Failure {
         let unserved = probes.iter().find(|probe| !probe.served && self.must_serve(probe));
-        if let Some(mut difference) = convergence::difference(&self.replicas(), self.must_agree()) {
+        if let Some(mut difference) = convergence::difference(&self.compared().0, self.must_agree())
+        {
             difference.detail += &self.log_state();
             return difference;
         }
@@ -298,7 +300,19 @@ impl World<'_> {
         let same = images.iter().all(|image| image.0 == images[0].0);
         // Nodes may count a value differently that expired by a clock which was set back later.
         let counts = images.iter().all(|image| image.1 == images[0].1);
-        same && (counts || convergence::difference(&self.replicas(), dbs).is_none())
+        if same && counts || !same && self.case.clocks_set_back().is_empty() {
+            return same;
+        }
+        let (replicas, has_left_out) = self.compared();
+        (same || has_left_out) && convergence::difference(&replicas, dbs).is_none()
+    }
+
+    /// The data that must become identical, and whether anything is left out of it.
+    fn compared(&self) -> (Vec<(usize, Replica)>, bool) {
+        let (mut replicas, wall_ms) = (self.replicas(), EPOCH_MS + self.net.now_us / 1000);
+        let has_left_out = !self.case.clocks_set_back().is_empty()
+            && convergence::leave_out_early_remains(&mut replicas, wall_ms);
+        (replicas, has_left_out)
     }
 
     /// The data of all running members.
@@ -359,7 +373,7 @@ impl World<'_> {
         let outcome = oracle::check(&observed).and_then(|undecided| {
             self.undecided = undecided;
             // The digests were equal; check the data itself too.
-            let difference = convergence::difference(&observed.replicas, self.must_agree());
+            let difference = convergence::difference(&self.compared().0, self.must_agree());
             difference.filter(|_| settled).map_or(Ok(()), Err)
         });
         self.history = observed.history;

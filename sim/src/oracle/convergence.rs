@@ -54,6 +54,24 @@ pub fn difference(replicas: &[(usize, Replica)], dbs: &[Db]) -> Option<Failure> 
     Some(failure)
 }
 
+/// Leaves out what remains of a value that expired while the clocks were ahead, if no replica has anything else of its
+/// key. A node that had not removed it when they were set back must wait for that time again. Returns whether there was
+/// any.
+pub fn leave_out_early_remains(replicas: &mut [(usize, Replica)], wall_ms: u64) -> bool {
+    let is_early = |state: &State| state.is_over() && state.expires_at_ms > Some(wall_ms);
+    let of = |key| replicas.iter().filter_map(move |(_, replica)| replica.records.get(key));
+    let all = replicas.iter().flat_map(|(_, replica)| held(replica, &LEADERLESS));
+    let early: Vec<DbKey> = all
+        .filter(|(key, state)| is_early(state) && of(*key).count() < replicas.len())
+        .filter(|(key, state)| of(*key).all(|other| other == *state))
+        .map(|(key, _)| key.clone())
+        .collect();
+    for (_, replica) in replicas {
+        replica.records.retain(|key, _| !early.contains(key));
+    }
+    !early.is_empty()
+}
+
 /// The records of these databases.
 fn held<'a>(
     replica: &'a Replica,
@@ -77,6 +95,22 @@ mod tests {
     fn equal_replicas_do_not_differ() {
         let one = replica(5, Some("v1"));
         assert_eq!(difference(&[(0, one.clone()), (1, one.clone()), (2, one)], &Db::ALL), None);
+    }
+
+    #[test]
+    fn only_remains_that_expire_later_may_be_missing_elsewhere() {
+        let differs = |value, expires_at_ms, other: Replica| {
+            let mut one = replica(5, value);
+            one.records.values_mut().for_each(|state| state.expires_at_ms = expires_at_ms);
+            let mut replicas = [(0, one), (1, other), (2, Replica::default())];
+            leave_out_early_remains(&mut replicas, 100);
+            difference(&replicas, &Db::ALL).is_some()
+        };
+        assert!(!differs(None, Some(101), Replica::default()));
+        assert!(differs(None, Some(100), Replica::default()));
+        assert!(differs(None, None, Replica::default()));
+        assert!(differs(Some("v1"), Some(101), Replica::default()));
+        assert!(differs(None, Some(101), replica(4, Some("v0"))));
     }
 
     #[test]
