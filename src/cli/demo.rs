@@ -2,7 +2,7 @@
 //!
 //! Each node has its own thread, reactor and data directory, and reaches the others through sockets as from
 //! another process. All ports are bound before any node starts. A signal stops all three, and so does the failure
-//! of one.
+//! of one. SHUTDOWN stops only its node, so that a failover can be tried.
 
 use std::{
     fs::Permissions,
@@ -108,11 +108,10 @@ fn run_all(reactors: Vec<(String, Reactor)>) -> Result<(), Failure> {
     let stoppers: Vec<Stopper> = reactors.iter().map(|(_, reactor)| reactor.stopper()).collect();
     let mut threads = Vec::new();
     for (name, reactor) in reactors {
-        let stop_all = StopAll(stoppers.clone());
+        let mut stop_all = StopAll(stoppers.clone());
         let node = move || {
-            let _stops_all_when_dropped = stop_all;
             let _names_the_node_in_logs = info_span!("node", %name).entered();
-            reactor.run()
+            reactor.run().inspect(|()| stop_all.spare())
         };
         threads.push(thread::Builder::new().spawn(node)?);
     }
@@ -127,8 +126,14 @@ fn run_all(reactors: Vec<(String, Reactor)>) -> Result<(), Failure> {
     outcome
 }
 
-/// Stops all nodes when it is dropped: once one has ended, for whatever reason, the demo is over.
+/// Stops all nodes when it is dropped: once one has failed or panicked, the demo is over.
 struct StopAll(Vec<Stopper>);
+
+impl StopAll {
+    fn spare(&mut self) {
+        self.0.clear();
+    }
+}
 
 impl Drop for StopAll {
     fn drop(&mut self) {

@@ -22,6 +22,10 @@ fn the_demo_suggests_commands_that_work() {
     Client::connect(ports[2]).wait_for("GET name", "john");
     assert_eq!(Client::connect(ports[2]).ask("DEL name"), "1");
     Client::connect(ports[0]).wait_for("GET name", "Not Found");
+    Client::connect(ports[0]).send(b"SHUTDOWN\n");
+    wait_until("one node that has stopped", || !answers(ports[0]));
+    assert_eq!(Client::connect(ports[1]).ask("SET name jane"), "OK");
+    Client::connect(ports[2]).wait_for("GET name", "jane");
     demo.signal("INT");
     assert_eq!(demo.wait().code(), Some(0));
     assert!(!ports.iter().any(|port| answers(*port)));
