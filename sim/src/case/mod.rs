@@ -136,6 +136,15 @@ impl Case {
         self.config.settle_ms() + sending_ms + kept_ms
     }
 
+    /// The time for two checkpoints of the queues, by a node that loads snapshots. A slice takes a turn and a batch of
+    /// the disk, and has one element at least.
+    pub fn saving_ms(&self) -> u64 {
+        const ELEMENT_SIZE: u64 = 40;
+        let size: u64 = self.queues.iter().flat_map(|visit| &visit.asks).map(Ask::size).sum();
+        let slices = size / (self.config.limits.checkpoint_slice as u64).max(ELEMENT_SIZE);
+        2 * slices * (self.config.turn_us + self.config.disks.batch_us.1) / 1000
+    }
+
     /// When the last fault ends and the last request is sent.
     pub fn quiet_at_ms(&self) -> u64 {
         let faults = self.faults.iter().filter_map(|fault| Some(fault.at_ms()? + fault.for_ms));

@@ -60,7 +60,8 @@ impl World<'_> {
             }
         }
         let core = if self.case.changes_members() { self.complete_changes()? } else { core };
-        let (quiet_ms, settle_ms) = (self.net.now_us / 1000, self.case.settle_ms());
+        let quiet_ms = self.net.now_us / 1000;
+        let settle_ms = self.case.settle_ms() + self.case.saving_ms();
         let mut probes = self.probes(&core);
         let mut agreed = false;
         loop {
@@ -196,7 +197,20 @@ impl World<'_> {
 
     /// The databases in which the core must agree. In the strong one that takes a leader.
     fn must_agree(&self) -> &'static [Db] {
-        if self.is_led() { &Db::ALL } else { &convergence::LEADERLESS }
+        match (self.is_led(), self.lacks_source()) {
+            (true, false) => &Db::ALL,
+            (true, true) => &[Db::STRONG],
+            (false, false) => &convergence::LEADERLESS,
+            (false, true) => &[],
+        }
+    }
+
+    /// Whether a node is behind a horizon that only a member outside the core can have. It must wait for that one.
+    fn lacks_source(&self) -> bool {
+        let horizons = || self.members().map(|(_, node)| node.claims().horizon());
+        let is_above_all =
+            |own: u64| horizons().all(|(other, is_behind)| is_behind || other < own.max(1));
+        !self.is_whole() && horizons().any(|(own, is_behind)| is_behind && is_above_all(own))
     }
 
     /// Whether the core must have a leader.
