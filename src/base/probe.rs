@@ -367,6 +367,8 @@ named! {
         TakesEarlierNotes => "takes_earlier_notes",
         /// A member does not tell its counts of subscribers again on a new link.
         CountsNotResent => "counts_not_resent",
+        /// A node that gives up a horizon does not ask again for the records that it has refused.
+        KeepsRefusedPasses => "keeps_refused_passes",
     }
 }
 

@@ -300,6 +300,7 @@ impl Voting {
         if let Some(directory_ids) = self.formation.directory_ids() {
             ctx.narrow().ask(to, &Frame::Formation { directory_ids });
         }
+        ctx.peers.get_mut(to).into_iter().for_each(Peer::ask_for_owed_pass);
         self.recovery.on_live(&mut ctx.narrow(), to);
         Ok(pos.is_some())
     }

@@ -195,22 +195,27 @@ impl World<'_> {
         self.case.config.limits.requests_max <= Db::COUNT
     }
 
-    /// The databases in which the core must agree. In the strong one that takes a leader.
-    fn must_agree(&self) -> &'static [Db] {
-        match (self.is_led(), self.lacks_source()) {
-            (true, false) => &Db::ALL,
-            (true, true) => &[Db::STRONG],
-            (false, false) => &convergence::LEADERLESS,
-            (false, true) => &[],
-        }
+    /// Whether a node must agree with the rest of the core in a database. In the strong one that takes a leader.
+    fn must_agree(&self, node: usize, db: Db) -> bool {
+        if db == Db::STRONG { self.is_led() } else { !self.lacks_source(node) }
     }
 
     /// Whether a node is behind a horizon that only a member outside the core can have. It must wait for that one.
-    fn lacks_source(&self) -> bool {
-        let horizons = || self.members().map(|(_, node)| node.claims().horizon());
-        let is_above_all =
-            |own: u64| horizons().all(|(other, is_behind)| is_behind || other < own.max(1));
-        !self.is_whole() && horizons().any(|(own, is_behind)| is_behind && is_above_all(own))
+    fn lacks_source(&self, node: usize) -> bool {
+        let Some((own, true)) = self.node(node).map(|node| node.claims().horizon()) else {
+            return false;
+        };
+        let mut horizons = self.members().map(|(_, node)| node.claims().horizon());
+        !self.is_whole() && horizons.all(|(other, is_behind)| is_behind || other < own.max(1))
+    }
+
+    /// The first difference between replicas that must agree.
+    fn difference(&self, mut replicas: Vec<(usize, Replica)>) -> Option<Failure> {
+        let strong = self.is_led().then(|| convergence::difference(&replicas, &[Db::STRONG]));
+        strong.flatten().or_else(|| {
+            replicas.retain(|(node, _)| !self.lacks_source(*node));
+            convergence::difference(&replicas, &convergence::LEADERLESS)
+        })
     }
 
     /// Whether the core must have a leader.
@@ -258,8 +263,7 @@ impl World<'_> {
     /// What was not done in time.
     fn overdue(&self, probes: &[Probe]) -> Failure {
         let unserved = probes.iter().find(|probe| !probe.served && self.must_serve(probe));
-        if let Some(mut difference) = convergence::difference(&self.compared().0, self.must_agree())
-        {
+        if let Some(mut difference) = self.difference(self.compared().0) {
             difference.detail += &self.log_state();
             return difference;
         }
@@ -301,24 +305,27 @@ impl World<'_> {
 
     /// Whether digests and flush versions of the core are equal: a quick check.
     fn agrees(&self, core: &[usize]) -> bool {
-        let dbs = self.must_agree();
-        let images = core.iter().map(|node| {
-            // Tables that load a snapshot have its version before they have its keys.
-            let is_whole =
-                |node: &&Node| !dbs.contains(&Db::STRONG) || node.raft_applied().is_some();
-            let store = self.node(*node).filter(is_whole)?.store();
-            let image = |db| ((digest(store, db), store.flushed(db)), store.live(db));
-            Some(dbs.iter().map(|db| image(*db)).unzip::<_, _, Vec<_>, Vec<_>>())
-        });
-        let Some(images) = images.collect::<Option<Vec<_>>>() else { return false };
-        let same = images.iter().all(|image| image.0 == images[0].0);
-        // Nodes may count a value differently that expired by a clock which was set back later.
-        let counts = images.iter().all(|image| image.1 == images[0].1);
+        // Tables that load a snapshot have its version before they have its keys.
+        let is_whole = |node: &Node| !self.is_led() || node.raft_applied().is_some();
+        if !core.iter().all(|node| self.node(*node).is_some_and(is_whole)) {
+            return false;
+        }
+        let (mut same, mut counts) = (true, true);
+        for db in Db::ALL {
+            let nodes = core.iter().filter(|node| self.must_agree(**node, db));
+            let stores = nodes.filter_map(|node| self.node(*node)).map(Node::store);
+            let images: Vec<_> = stores
+                .map(|store| ((digest(store, db), store.flushed(db)), store.live(db)))
+                .collect();
+            same &= images.iter().all(|image| image.0 == images[0].0);
+            // Nodes may count a value differently that expired by a clock which was set back later.
+            counts &= images.iter().all(|image| image.1 == images[0].1);
+        }
         if same && counts || !same && self.case.clocks_set_back().is_empty() {
             return same;
         }
         let (replicas, has_left_out) = self.compared();
-        (same || has_left_out) && convergence::difference(&replicas, dbs).is_none()
+        (same || has_left_out) && self.difference(replicas).is_none()
     }
 
     /// The data that must become identical, and whether anything is left out of it.
@@ -387,7 +394,7 @@ impl World<'_> {
         let outcome = oracle::check(&observed).and_then(|undecided| {
             self.undecided = undecided;
             // The digests were equal; check the data itself too.
-            let difference = convergence::difference(&self.compared().0, self.must_agree());
+            let difference = self.difference(self.compared().0);
             difference.filter(|_| settled).map_or(Ok(()), Err)
         });
         self.history = observed.history;

@@ -80,10 +80,10 @@ fn each_planted_bug_fails_its_regression_case() -> Result<(), String> {
     }
 }
 
-/// These flaws show that the oracles of queues, messages and caches see what they should.
+/// These flaws show that the oracles of queues, messages, caches and tombstones see what they should.
 #[cfg(feature = "mutants")]
 #[test]
-fn each_flaw_of_waits_and_messages_fails_its_regression_case() {
+fn each_flaw_with_a_regression_case_fails_it() {
     use base::probe::{Flaw, plant_flaw};
     use sim::{regressions, runner::run_case};
 
@@ -102,6 +102,7 @@ fn each_flaw_of_waits_and_messages_fails_its_regression_case() {
         (Flaw::TakesEarlierNotes, "messages"),
         (Flaw::ForgetsTheSpared, "caches"),
         (Flaw::InvalidatesEarly, "caches"),
+        (Flaw::KeepsRefusedPasses, "growth"),
     ] {
         let path = regressions::folder().join(format!("{}.json", flaw.name()));
         let case = regressions::read(&path).expect("a case");

@@ -8,6 +8,9 @@ pub(crate) struct PeerHorizon {
     is_behind: bool,
     /// This node has gone on without it since that link.
     is_left_out: bool,
+    /// This node has refused records of the peer for a horizon that it then gave up, and no repair pass of the peer
+    /// has begun since.
+    pub(super) owes_pass: bool,
 }
 
 impl PeerHorizon {

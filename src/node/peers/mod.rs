@@ -376,6 +376,7 @@ impl Peer {
 
     /// It begins a repair pass, of which this node `takes_old_table` or not.
     pub(crate) fn on_pass_begun(&mut self, takes_old_table: bool) {
+        self.horizon.owes_pass = false;
         if self.old_table != OldTableShown::Whole {
             self.old_table =
                 if takes_old_table { OldTableShown::Partly } else { OldTableShown::No };
@@ -384,9 +385,22 @@ impl Peer {
 
     /// Its repair pass is over: it has shown this node all that it held.
     pub(crate) fn on_full_pass(&mut self) {
-        self.has_full_pass = true;
+        self.has_full_pass = !self.horizon.owes_pass;
         if self.old_table == OldTableShown::Partly {
             self.old_table = OldTableShown::Whole;
+        }
+    }
+
+    /// This node has refused some of what the peer has shown, and needs it after all.
+    pub(crate) fn void_passes(&mut self) {
+        (self.has_full_pass, self.horizon.owes_pass) = (false, true);
+        self.ask_for_owed_pass();
+    }
+
+    /// A question is lost with its link, so this one is asked on each until the pass begins.
+    pub(crate) fn ask_for_owed_pass(&mut self) {
+        if self.horizon.owes_pass {
+            self.ask(&Frame::ShowAll);
         }
     }
 

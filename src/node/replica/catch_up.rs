@@ -10,14 +10,14 @@
 use crate::{
     LinkId,
     ctx::{Ctx, Exchange},
-    peers::repair::Dead,
+    peers::{Peer, repair::Dead},
     quorum::Quorum,
     recovery::Recovery,
     replica::{horizon::Step, removal::Removal},
     wire::Frame,
 };
 use base::{
-    probe::{Hook, reached},
+    probe::{Flaw, Hook, flawed, reached},
     record::{NodeId, Record},
     time::Now,
 };
@@ -93,10 +93,18 @@ impl HorizonParts<'_> {
                 "all members that had removed tombstones without this node have lost data: keys of \
                  databases 1 and 2 that they had deleted may be back"
             );
-            let own = horizon.hlc();
-            self.raise_horizon(ctx, own);
-            self.maybe_resume_quorum(ctx);
+            self.give_up_horizon(ctx);
         }
+    }
+
+    /// No member has the horizon that this node waits for. It has refused the records up to there, and now needs them.
+    fn give_up_horizon(&mut self, ctx: &mut Exchange<'_>) {
+        self.raise_horizon(ctx, ctx.replica.horizon.hlc());
+        if !flawed(Flaw::KeepsRefusedPasses) {
+            ctx.replica.watermarks.void_passes();
+            ctx.peers.iter_mut().for_each(Peer::void_passes);
+        }
+        self.maybe_resume_quorum(ctx);
     }
 
     /// This node's repair pass towards a peer is over.

@@ -177,6 +177,20 @@ impl Watermarks {
         (self.stage, self.watermark) = (Stage::Bare(None), Watermark::default());
     }
 
+    /// This node has refused records that it needs after all. What members have shown and promised counts no more.
+    pub(crate) fn void_passes(&mut self) {
+        self.shows
+            .iter_mut()
+            .for_each(|shows| *shows = Shows { sound: shows.sound, ..Shows::default() });
+        self.pending.clear();
+        if let Some(row) = self.rows.get_mut(place(&self.ids, self.me)) {
+            row.marks.fill(Mark::default());
+        }
+        if !self.is_sound() {
+            self.lose();
+        }
+    }
+
     pub(crate) fn forget_donor_among(&mut self, nodes: &[NodeId]) {
         if matches!(&self.stage, Stage::Bare(Some(donor)) if nodes.contains(&donor.from)) {
             self.lose();
