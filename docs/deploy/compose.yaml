@@ -55,21 +55,35 @@ services:
 
   quorate-0:
     <<: *node
-    environment: { <<: *settings, QUORATE_ADVERTISE: quorate-0 }
+    environment:
+      <<: *settings
+      QUORATE_ADVERTISE: quorate-0
+      # Nodes tell clients each other's sentinel ports, so these are published under the same numbers.
+      QUORATE_SENTINEL_PORT: "26379"
+      # For clients on this machine. Without it, the sentinels give names that only other services can resolve.
+      QUORATE_SENTINEL_ADVERTISE: 127.0.0.1:9000
     volumes: ["data-0:/data", "secrets:/secrets:ro"]
-    ports: ["127.0.0.1:9000:9000"]
+    ports: ["127.0.0.1:9000:9000", "127.0.0.1:26379:26379"]
 
   quorate-1:
     <<: *node
-    environment: { <<: *settings, QUORATE_ADVERTISE: quorate-1 }
+    environment:
+      <<: *settings
+      QUORATE_ADVERTISE: quorate-1
+      QUORATE_SENTINEL_PORT: "26380"
+      QUORATE_SENTINEL_ADVERTISE: 127.0.0.1:9001
     volumes: ["data-1:/data", "secrets:/secrets:ro"]
-    ports: ["127.0.0.1:9001:9000"]
+    ports: ["127.0.0.1:9001:9000", "127.0.0.1:26380:26380"]
 
   quorate-2:
     <<: *node
-    environment: { <<: *settings, QUORATE_ADVERTISE: quorate-2 }
+    environment:
+      <<: *settings
+      QUORATE_ADVERTISE: quorate-2
+      QUORATE_SENTINEL_PORT: "26381"
+      QUORATE_SENTINEL_ADVERTISE: 127.0.0.1:9002
     volumes: ["data-2:/data", "secrets:/secrets:ro"]
-    ports: ["127.0.0.1:9002:9000"]
+    ports: ["127.0.0.1:9002:9000", "127.0.0.1:26381:26381"]
 
 volumes:
   secrets:

@@ -10,6 +10,7 @@ spec:
   selector: { app.kubernetes.io/name: quorate }
   ports:
     - { name: redis, port: 9000, targetPort: redis }
+    - { name: sentinel, port: 26379, targetPort: sentinel }
 ---
 # Gives each node a name.
 apiVersion: v1
@@ -24,6 +25,7 @@ spec:
   selector: { app.kubernetes.io/name: quorate }
   ports:
     - { name: redis, port: 9000, targetPort: redis }
+    - { name: sentinel, port: 26379, targetPort: sentinel }
     - { name: http, port: 9121, targetPort: http }
 ---
 apiVersion: policy/v1
@@ -93,6 +95,8 @@ spec:
             - { name: QUORATE_SECRET_FILE, value: /secrets/cluster.secret }
             - { name: QUORATE_PASSWORD_FILE, value: /secrets/client.password }
             - { name: QUORATE_TLS_NAMES, value: "quorate,quorate.$(NAMESPACE),quorate.$(NAMESPACE).svc" }
+            # Clients in Sentinel mode learn the leader's name here, without a login.
+            - { name: QUORATE_SENTINEL_PORT, value: "26379" }
             # For the probes and Prometheus, without a login. No page shows a key or a value.
             - { name: QUORATE_HTTP, value: "0.0.0.0:9121" }
             # Change it together with the memory and the storage below.
@@ -102,6 +106,7 @@ spec:
             limits: { memory: 2Gi }
           ports:
             - { name: redis, containerPort: 9000 }
+            - { name: sentinel, containerPort: 26379 }
             - { name: http, containerPort: 9121 }
           # It answers while the node reads its data, so no startup probe is needed.
           livenessProbe:

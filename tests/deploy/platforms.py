@@ -18,6 +18,8 @@ from containers import Container, Engine, Mount, Spec
 from nodes import DEPLOY, PATIENCE_S, run
 
 Yaml = dict[str, Any]
+Address = tuple[str, int]
+SENTINEL_PORTS = (26379, 26380, 26381)
 
 
 def only(part: Yaml, replayed: str, ignored: str = "") -> Yaml:
@@ -72,6 +74,15 @@ class Platform(ABC):
 
     @abstractmethod
     def dns_name(self, node: str) -> str: ...
+
+    @abstractmethod
+    def routes(self, node: str) -> dict[Address, int]:
+        """The addresses at which clients reach this node, and the port of its container to which each leads."""
+
+    def sentinel(self, node: str) -> Address:
+        """The address that the manual gives to clients in Sentinel mode."""
+        (address,) = (address for address in self.routes(node) if address[1] in SENTINEL_PORTS)
+        return address
 
     @abstractmethod
     def is_ready(self, container: Container) -> bool: ...
@@ -133,6 +144,10 @@ class Compose(Platform):
     def dns_name(self, node: str) -> str:
         return node
 
+    def routes(self, node: str) -> dict[Address, int]:
+        published = (port.split(":") for port in self.services[node]["ports"])
+        return {(host, int(outer)): int(inner) for host, outer, inner in published}
+
     def is_ready(self, container: Container) -> bool:
         kind, *command = self.services[container.spec.name]["healthcheck"]["test"]
         assert kind == "CMD"
@@ -176,7 +191,7 @@ class Kubernetes(Platform):
         self.service = (f"quorate.{self.NAMESPACE}.svc", self.ports[clients["ports"][0]["targetPort"]])
         budget, labels = objects["PodDisruptionBudget", "quorate"], self.set["template"]["metadata"]["labels"]
         assert clients["selector"] == headless["selector"] == budget["selector"]["matchLabels"] == labels
-        assert all(port["targetPort"] in self.ports for port in clients["ports"] + headless["ports"])
+        assert all(self.ports[port["targetPort"]] == port["port"] for port in clients["ports"] + headless["ports"])
         assert headless["clusterIP"] == "None" and self.pod["enableServiceLinks"] is False
         assert 0 < budget["maxUnavailable"] < len(self.nodes) / 2, "a drain leaves a majority"
 
@@ -248,6 +263,10 @@ class Kubernetes(Platform):
 
     def dns_name(self, node: str) -> str:
         return f"{node}.{self.set['serviceName']}.{self.NAMESPACE}.svc.cluster.local"
+
+    def routes(self, node: str) -> dict[Address, int]:
+        # A headless service translates no ports.
+        return {(self.dns_name(node).removesuffix(".cluster.local"), port): port for port in self.ports.values()}
 
     def probe(self, container: Container, kind: str) -> bool:
         request = self.container[kind]["httpGet"]

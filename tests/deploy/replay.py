@@ -6,6 +6,7 @@
 import itertools
 import json
 import os
+import re
 import shutil
 import signal
 import socket
@@ -18,10 +19,11 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import Any, BinaryIO
 
 from containers import Container, Engine, NameServer
 from nodes import PATIENCE_S, run, wait
-from platforms import Compose, Kubernetes, Platform
+from platforms import Address, Compose, Kubernetes, Platform
 
 # The platform's waits pass so much faster. A name is then still late for longer than a request waits for a leader.
 HASTE = 10
@@ -100,6 +102,16 @@ class Cluster:
         assert done.returncode == 0, done
         return done.stdout
 
+    def ask(self, address: Address, *requests: bytes) -> Any:
+        """The last reply that a client gets at an address of the platform, or None if no node runs there."""
+        for node, container in self.running.items():
+            if port := self.platform.routes(node).get(address):
+                with socket.create_connection((container.address, port), PATIENCE_S) as link:
+                    link.sendall(b"".join(requests))
+                    replies = link.makefile("rb")
+                    return [read_reply(replies) for _ in requests][-1]
+        return None
+
 
 class Writer(threading.Thread):
     """Appends rising numbers to a list, each once, through the nodes that are ready."""
@@ -140,6 +152,19 @@ class Writer(threading.Thread):
 
 def request(*words: str) -> bytes:
     return (f"*{len(words)}\r\n" + "".join(f"${len(word)}\r\n{word}\r\n" for word in words)).encode()
+
+
+def read_reply(replies: BinaryIO) -> Any:
+    line = replies.readline().decode().strip()
+    kind, rest = line[:1], line[1:]
+    assert kind in ("+", "$", "*"), line
+    if kind == "+":
+        return rest
+    if rest == "-1":
+        return None
+    if kind == "$":
+        return replies.read(int(rest) + 2)[:-2].decode()
+    return [read_reply(replies) for _ in range(int(rest))]
 
 
 @contextmanager
@@ -192,6 +217,42 @@ def check_protection(cluster: Cluster) -> None:
             assert link.recv(100).startswith(b"-NOAUTH")
 
 
+def follow_sentinels(cluster: Cluster) -> str:
+    """Each sentinel sends clients to the leader, at an address that they can reach. Returns that node."""
+    platform, login = cluster.platform, request("AUTH", cluster.password())
+
+    def named(node: str) -> Address | None:
+        found = cluster.ask(platform.sentinel(node), request("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster"))
+        return (found[0], int(found[1])) if found else None
+
+    def is_leader(address: Address | None) -> bool:
+        info = address and cluster.ask(address, login, request("INFO"))
+        return bool(info and re.search("slots_led:[1-9]", info))
+
+    wait("the sentinels name the leader", lambda: all(is_leader(named(node)) for node in cluster.running))
+    (address,) = {named(node) for node in cluster.running}
+    assert address and cluster.ask(address, login, request("SET", "found", "yes")) == "OK"
+    return next(node for node in cluster.running if address in platform.routes(node))
+
+
+def check_sentinels(cluster: Cluster) -> None:
+    """A client that knows one sentinel learns of the others, and they find it a new leader."""
+    platform = cluster.platform
+
+    def listed(node: str) -> set[Address]:
+        rows = cluster.ask(platform.sentinel(node), request("SENTINEL", "SENTINELS", "mymaster"))
+        return {(row[row.index("ip") + 1], int(row[row.index("port") + 1])) for row in rows}
+
+    for node in platform.nodes:
+        others = {platform.sentinel(other) for other in platform.nodes if other != node}
+        wait(f"{node} lists the other sentinels", lambda: listed(node) == others)
+    leader = follow_sentinels(cluster)
+    cluster.lose(leader)
+    assert follow_sentinels(cluster) != leader
+    cluster.start(leader)
+    cluster.await_ready(leader)
+
+
 def rolling_restart(cluster: Cluster, writers: list[Writer]) -> None:
     """The next node is stopped as soon as the last one is ready, and no client gets an error for that."""
     for node in reversed(cluster.platform.nodes):
@@ -241,10 +302,11 @@ def replay(engine: Engine, kind: str) -> None:
         rolling_restart(cluster, writers)
         lost_volume(cluster)
         all_at_once(cluster)
+    check_sentinels(cluster)
     if isinstance(platform, Kubernetes):
         new_password(cluster, platform)
     count = sum(len(writer.acknowledged) for writer in writers)
-    print(f"ok  {kind}: start, protection, rolling restart, lost volume, all killed; {count} writes kept")
+    print(f"ok  {kind}: start, protection, rolling restart, lost volume, all killed, sentinels; {count} writes kept")
 
 
 def main(program: str, kind: str, place: str = "") -> int:
