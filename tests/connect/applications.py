@@ -36,13 +36,8 @@ class Application:
     is_queue: bool = False
     # How many jobs its worker takes at a time by BRPOP. If the connection breaks then, they are gone.
     pops: int = 0
-    # How many more it may take from the new leader, and then fail to record at a frozen node.
-    unrecorded: int = 0
     is_proxied: bool = False
     survives: tuple[str, ...] = tuple(FAULTS)
-
-    def may_miss(self, fault: str) -> int:
-        return self.pops + (self.unrecorded if fault == "freeze" else 0)
 
     def is_installed(self) -> bool:
         return shutil.which(self.needs) is not None
@@ -53,7 +48,7 @@ APPLICATIONS = [
     Application("ioredis", "ioredis", "writer.mjs", "node"),
     Application("node-redis", "node-redis", "writer.mjs", "node"),
     Application("BullMQ", "BullMQ", "jobs.mjs", "node", is_queue=True),
-    Application("Celery", "Celery", "jobs.py", "python3", is_queue=True, pops=1, unrecorded=1),
+    Application("Celery", "Celery", "jobs.py", "python3", is_queue=True, pops=1),
     Application("Sidekiq", "Sidekiq", "jobs.rb", "sidekiq", is_queue=True, pops=1),
     Application("TLS", "Passwords and TLS", "writer.py", "python3"),
     Application("HAProxy", "HAProxy", "writer.py", "haproxy", is_proxied=True),
@@ -103,7 +98,9 @@ class Running:
             return self.start("ruby", program.name)
         (self.home / "example.py").write_text(code["python"])
         if self.application.is_queue:
-            flags = ["--concurrency", "1", "--prefetch-multiplier", "1", "--without-mingle", "--without-gossip"]
+            # A worker that may hold only one job takes no more once it has failed to acknowledge one.
+            flags = ["--concurrency", "1", "--prefetch-multiplier", "2"]
+            flags += ["--without-mingle", "--without-gossip", "--without-heartbeat"]
             self.start(packages.python(), "-m", "celery", "-A", program.stem, "worker", *flags)
         return self.start(packages.python(), program.name)
 
