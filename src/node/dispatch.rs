@@ -7,6 +7,7 @@
 use crate::{
     Action, LinkId, Node,
     ctx::{ctx, exchange},
+    directory::{Door, Mode},
     links::Side,
     loss::NotVoting,
     membership::requests::answer_join,
@@ -16,8 +17,8 @@ use crate::{
     strong::Heard,
     voting::Recalled,
     wire::{
-        self, FRAME_SIZE_MAX, Frame, FrameStep, HELLO_SIZE_MAX, Hello, PROTOCOL_WITH_SENTINELS,
-        Welcome, answers, horizon, identities, membership, notices, opening, questions, stream,
+        self, FRAME_SIZE_MAX, Frame, FrameStep, HELLO_SIZE_MAX, Hello, Welcome, answers, horizon,
+        identities, membership, notices, opening, questions, stream,
     },
 };
 use base::{
@@ -182,11 +183,15 @@ impl Node {
                 self.peers.get_mut(to).ok_or(Hangup::Unexpected)?.all_are_strong = true;
             }
             (Side::Dialed { to, live: false }, Frame::Sentinel { incarnation, port, address }) => {
-                let address = (!address.is_empty()).then(|| MemberAddress::decode(address));
-                let address = address.map(|told| told.ok_or(Hangup::Unexpected)).transpose()?;
-                if let Some(sentinel) = &mut self.sentinel {
-                    sentinel.on_introduced((to, incarnation), port, address);
-                }
+                let door = Door::decode(port, address).ok_or(Hangup::Unexpected)?;
+                self.directory.insert((to, incarnation), Mode::Sentinel, door);
+            }
+            (
+                Side::Dialed { to, live: false },
+                Frame::ClusterPort { incarnation, port, address },
+            ) => {
+                let door = Door::decode(port, address).ok_or(Hangup::Unexpected)?;
+                self.directory.insert((to, incarnation), Mode::Cluster, door);
             }
             (Side::Accepted { begun: true, .. }, Frame::Address { member, address }) => {
                 let address = MemberAddress::decode(address).ok_or(Hangup::Unexpected)?;
@@ -465,9 +470,8 @@ impl Node {
         if self.strong.all_are_strong {
             self.links.say(link, &Frame::AllStrong);
         }
-        if let (Some(sentinel), PROTOCOL_WITH_SENTINELS..) = (&self.sentinel, greeting.newest) {
-            sentinel.introduce(self.replica.incarnation(), |frame| self.links.say(link, frame));
-        }
+        let incarnation = self.replica.incarnation();
+        self.directory.introduce(incarnation, greeting.newest, |frame| self.links.say(link, frame));
         self.capacity.eviction.current.retract(from);
         let outdated = caller.admit(&mut exchange!(self, now), &self.voting);
         outdated.inbound.into_iter().for_each(|older| self.drop_inbound(now, from, older));
@@ -511,9 +515,7 @@ impl Node {
         let duplicate = peer.on_answered_at_address(asked_ms, incarnation);
         self.close_all(now, duplicate);
         self.on_welcomed_anew(now, to, incarnation);
-        if let Some(sentinel) = &mut self.sentinel {
-            sentinel.on_welcomed(to, incarnation, &self.members);
-        }
+        self.directory.on_welcomed(to, incarnation, &self.members);
         let is_resumed = self.voting.on_welcome(&mut exchange!(self, now), link, to, welcome)?;
         if self.peers.standing.on_confirmed(to) {
             self.membership.on_standing_changed(&mut exchange!(self, now), &self.voting);

@@ -27,6 +27,7 @@
 //! | `voting`, `recovery` | whether this node votes, and the way there |
 //! | `membership` | changes of the members |
 //! | `capacity` | the limits of memory and disk |
+//! | `directory` | how clients reach the members |
 //! | `sentinel` | the port at which clients ask which node to use |
 //! | `admin` | what the node counts and tells about itself |
 //!
@@ -61,6 +62,7 @@ mod claims;
 mod client;
 
 mod ctx;
+mod directory;
 mod dispatch;
 mod driver;
 mod durable;

@@ -12,6 +12,7 @@ use crate::{
     },
     conn::{Ticket, Wait},
     ctx::Ctx,
+    directory::{Door, Mode},
     peers::{Peer, Service, hangup::Hangup},
     reply_to::ReplyTo,
     sentinel::{Outlook, Sentinel},
@@ -109,7 +110,9 @@ impl Node {
 
     /// Turns the sentinel port on. This comes before the first link.
     pub fn set_sentinel(&mut self, options: SentinelOptions) {
-        let sentinel = Sentinel::new(options, self.members.me(), &self.setup.timing);
+        let SentinelOptions { port, name, advertise } = options;
+        self.directory.set_own(Mode::Sentinel, Door { port, advertise });
+        let sentinel = Sentinel::new(name, self.members.me(), &self.setup.timing);
         self.sentinel = Some(Box::new(sentinel));
     }
 
@@ -174,8 +177,8 @@ impl Node {
     pub(crate) fn open_client(&mut self, now: Now, link: LinkId, addresses: Addresses) {
         let (at_sentinel, clients_max) = (self.sentinel_links(), self.settings().clients_max);
         let (clients, stats) = (&mut self.clients, &mut self.admin.stats);
-        if let Some(sentinel) = self.sentinel.as_mut().filter(|it| it.port() == addresses.to.port())
-        {
+        let is_port_of = |mode| self.directory.own_port(mode) == Some(addresses.to.port());
+        if let Some(sentinel) = self.sentinel.as_mut().filter(|_| is_port_of(Mode::Sentinel)) {
             let taken = clients.table.count() + self.setup.limits.clients_reserved();
             let room = clients_max.saturating_sub(taken).min(clients_max.div_ceil(SENTINEL_SHARE));
             return sentinel.open(link, addresses.to.ip(), room);
@@ -506,15 +509,15 @@ impl Node {
     pub(crate) fn ask_sentinel(&mut self, now: Now, link: LinkId, bytes: &[u8]) {
         let outlook = self.outlook(now);
         let Some(sentinel) = &mut self.sentinel else { return };
-        sentinel.look(now.mono, outlook, &self.members);
-        sentinel.on_bytes(link, bytes, &self.members);
+        sentinel.look(now.mono, outlook, (&self.members, &self.directory));
+        sentinel.on_bytes(link, bytes, (&self.members, &self.directory));
     }
 
     /// Publishes what has changed in this turn. A node that is cut off closes clients, so that they ask again.
     pub(crate) fn run_sentinel(&mut self, now: Now) {
         let outlook = self.outlook(now);
         let Some(sentinel) = &mut self.sentinel else { return };
-        sentinel.look(now.mono, outlook, &self.members);
+        sentinel.look(now.mono, outlook, (&self.members, &self.directory));
         if sentinel.poll_cut_off(now.mono) {
             self.clients.close_those_of_leader();
         }

@@ -67,6 +67,15 @@ impl MemberAddress {
         }
     }
 
+    /// Another port of the same host.
+    #[must_use]
+    pub fn with_port(&self, port: u16) -> Self {
+        match self {
+            Self::Ip(address) => Self::Ip(SocketAddr::new(address.ip(), port)),
+            Self::Name(host, _) => Self::Name(host.clone(), port),
+        }
+    }
+
     /// Whether only this machine can mean it.
     pub const fn is_loopback(&self) -> bool {
         match self {

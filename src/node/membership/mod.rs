@@ -14,7 +14,7 @@ use crate::{
     replica::group_commit::GroupCommit,
     wire::{
         PROTOCOL, PROTOCOL_OLDEST, PROTOCOL_WITH_LISTENING, PROTOCOL_WITH_MESSAGES,
-        PROTOCOL_WITH_TYPES,
+        PROTOCOL_WITH_SHARDS, PROTOCOL_WITH_TYPES,
     },
 };
 use base::{
@@ -139,6 +139,7 @@ impl Membership {
         ctx.peers.all_know_types = oldest >= PROTOCOL_WITH_TYPES.into();
         ctx.peers.all_are_upgraded = oldest >= PROTOCOL_WITH_MESSAGES.into();
         ctx.peers.all_are_newest = oldest >= PROTOCOL_WITH_LISTENING.into();
+        ctx.peers.all_know_shards = oldest >= PROTOCOL_WITH_SHARDS.into();
     }
 
     /// A client asks for a change, and waits for so long.

@@ -436,6 +436,8 @@ pub(crate) struct Peers {
     pub(crate) all_are_upgraded: bool,
     /// The same for [`crate::wire::PROTOCOL_WITH_LISTENING`].
     pub(crate) all_are_newest: bool,
+    /// The same for [`crate::wire::PROTOCOL_WITH_SHARDS`].
+    pub(crate) all_know_shards: bool,
     all: Vec<Peer>,
     me: NodeId,
     pub(crate) clock: Clock,
@@ -466,6 +468,7 @@ impl Peers {
             service: Service::Full,
             all_know_types: true,
             all_are_newest: true,
+            all_know_shards: true,
             all_are_upgraded: true,
             refuses_writes: false,
             relays: Relays::default(),

@@ -6,36 +6,28 @@
 //! | file | owns |
 //! |---|---|
 //! | [`watch`] | which member is named, and which events that causes |
-//! | [`directory`] | where clients reach the members |
 //! | [`session`] | one connection: its bytes and subscriptions |
 //! | [`report`] | the replies and events, in the words of Redis Sentinel |
 //!
-//! It knows nothing of Raft, peers and data: the node hands it an [`Outlook`].
+//! It knows nothing of Raft, peers and data: the node hands it an [`Outlook`] and its [`Directory`].
 
 use std::{collections::VecDeque, net::IpAddr};
 
-use crate::{Action, LinkId, driver::SentinelOptions, links::Table, wire::Frame};
-use base::{
-    limits::Timing,
-    members::{MemberAddress, Members},
-    proto::Workspace,
-    record::NodeId,
-    time::Instant,
-};
-use directory::{Contact, Directory};
+use crate::{Action, LinkId, directory::Directory, links::Table};
+use base::{limits::Timing, members::Members, proto::Workspace, record::NodeId, time::Instant};
 use report::Report;
 use session::Session;
 pub(crate) use watch::Outlook;
 use watch::Watch;
 
-mod directory;
 mod report;
 mod session;
 mod watch;
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Sentinel {
-    directory: Directory,
+    /// The name that clients ask for.
+    name: Box<str>,
     watch: Watch,
     sessions: Table<Session>,
     /// Connections so far, which is the ID of the last one.
@@ -47,10 +39,9 @@ pub(crate) struct Sentinel {
 
 /// The members.
 impl Sentinel {
-    pub(crate) fn new(options: SentinelOptions, me: NodeId, timing: &Timing) -> Self {
-        let SentinelOptions { port, name, advertise } = options;
+    pub(crate) fn new(name: Box<str>, me: NodeId, timing: &Timing) -> Self {
         Self {
-            directory: Directory::new(name, Contact { incarnation: 0, port, advertise }),
+            name,
             watch: Watch::new(me, timing),
             sessions: Table::default(),
             opened: 0,
@@ -59,39 +50,18 @@ impl Sentinel {
         }
     }
 
-    pub(crate) const fn port(&self) -> u16 {
-        self.directory.own.port
-    }
-
-    /// Says where clients reach this incarnation of the node.
-    pub(crate) fn introduce(&self, incarnation: u64, say: impl FnOnce(&Frame<'_>)) {
-        let Contact { port, advertise, .. } = &self.directory.own;
-        let address = advertise.as_ref().map(ToString::to_string).unwrap_or_default();
-        say(&Frame::Sentinel { incarnation, port: *port, address: address.as_bytes() });
-    }
-
-    /// A peer has introduced itself.
-    pub(crate) fn on_introduced(
-        &mut self,
-        (from, incarnation): (NodeId, u64),
-        port: u16,
-        advertise: Option<MemberAddress>,
-    ) {
-        self.directory.insert(from, Contact { incarnation, port, advertise });
-    }
-
-    /// This incarnation of a peer has said all that it says before a welcome.
-    pub(crate) fn on_welcomed(&mut self, from: NodeId, incarnation: u64, members: &Members) {
-        self.directory.drop_outdated(from, incarnation, members);
-    }
-
     /// Takes what the node knows now, and publishes what has changed.
-    pub(crate) fn look(&mut self, now: Instant, outlook: Outlook, members: &Members) {
+    pub(crate) fn look(
+        &mut self,
+        now: Instant,
+        outlook: Outlook,
+        (members, directory): (&Members, &Directory),
+    ) {
         for event in self.watch.look(now, outlook, members) {
             let mut links = Vec::new();
             for (link, session) in self.sessions.iter_mut() {
-                let (directory, watch) = (&self.directory, &self.watch);
-                let report = Report { directory, watch, members, reached: session.reached };
+                let (name, watch) = (&*self.name, &self.watch);
+                let report = Report { name, directory, watch, members, reached: session.reached };
                 if let Some((channel, message)) = report.event(event) {
                     links.extend(session.publish(channel, &message).then_some(link));
                 }
@@ -133,10 +103,15 @@ impl Sentinel {
         self.sessions.len()
     }
 
-    pub(crate) fn on_bytes(&mut self, link: LinkId, bytes: &[u8], members: &Members) {
+    pub(crate) fn on_bytes(
+        &mut self,
+        link: LinkId,
+        bytes: &[u8],
+        (members, directory): (&Members, &Directory),
+    ) {
         let Some(session) = self.sessions.get_mut(link) else { return };
-        let (directory, watch) = (&self.directory, &self.watch);
-        let report = Report { directory, watch, members, reached: session.reached };
+        let (name, watch) = (&*self.name, &self.watch);
+        let report = Report { name, directory, watch, members, reached: session.reached };
         session.on_bytes(bytes, &mut self.workspace, &report);
         self.watch.on_asked();
         self.settle(link);

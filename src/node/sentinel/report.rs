@@ -7,10 +7,8 @@
 
 use std::net::IpAddr;
 
-use super::{
-    directory::Directory,
-    watch::{Event, Watch},
-};
+use super::watch::{Event, Watch};
+use crate::directory::{Directory, Mode, public_id};
 use base::{
     members::Members,
     proto::{Args, reply::ReplyWriter},
@@ -24,6 +22,7 @@ const QUESTIONS: &str = "ERR this port answers SENTINEL MASTERS and MYID, and wi
     GET-MASTER-ADDR-BY-NAME, SENTINELS, REPLICAS and CKQUORUM; the nodes elect their leader by themselves";
 
 pub(super) struct Report<'a> {
+    pub(super) name: &'a str,
     pub(super) directory: &'a Directory,
     pub(super) watch: &'a Watch,
     pub(super) members: &'a Members,
@@ -39,7 +38,7 @@ impl Report<'_> {
     /// Answers SENTINEL. `words` follow that word.
     pub(super) fn answer(&self, words: Args<'_>, reply: &mut ReplyWriter<'_>) {
         let question = words.get(0).unwrap_or_default().to_ascii_lowercase();
-        let is_ours = words.get(1) == Some(self.directory.name.as_bytes());
+        let is_ours = words.get(1) == Some(self.name.as_bytes());
         match (&question[..], words.len()) {
             (b"masters", 1) => {
                 reply.array(1);
@@ -56,7 +55,7 @@ impl Report<'_> {
                 None => reply.null_list(),
             },
             (b"ckquorum" | b"master" | b"replicas" | b"sentinels" | b"slaves", 2) if !is_ours => {
-                let hint = format_args!("this cluster's is {}", self.directory.name);
+                let hint = format_args!("this cluster's is {}", self.name);
                 reply.error_with_hint("ERR No such master with that name", hint);
             }
             (b"ckquorum" | b"master", 2) if self.names_nobody() => reply.error(NOBODY),
@@ -72,11 +71,11 @@ impl Report<'_> {
         reply.array(2);
         reply.bulk(b"sentinel");
         reply.array(1);
-        reply.bulk(self.directory.name.as_bytes());
+        reply.bulk(self.name.as_bytes());
     }
 
     pub(super) fn info(&self) -> String {
-        let (Directory { name, own, .. }, count) = (self.directory, self.members.len());
+        let (name, count) = (self.name, self.members.len());
         let (host, port) = self.address(self.watch.last_named());
         let status = if self.names_nobody() { "sdown" } else { "ok" };
         format!(
@@ -84,13 +83,13 @@ impl Report<'_> {
              # Sentinel\r\nsentinel_masters:1\r\nsentinel_tilt:0\r\n\
              master0:name={name},status={status},address={host}:{port},slaves=0,sentinels={count}\r\n",
             self.id(self.members.me()),
-            own.port,
+            self.port(self.members.me()).unwrap_or_default(),
         )
     }
 
     /// The channel and the message of an event. A member that is no sentinel comes and goes without one.
     pub(super) fn event(&self, event: Event) -> Option<(&'static str, String)> {
-        let name = &self.directory.name;
+        let name = self.name;
         let channel = |is_up| if is_up { "-sdown" } else { "+sdown" };
         let at = |member| {
             let (host, port) = self.address(member);
@@ -101,7 +100,7 @@ impl Report<'_> {
                 (channel(is_up), format!("master {name} {}", at(member)))
             }
             Event::Peer { member, is_up } => {
-                let (port, host) = (self.directory.sentinel_port(member)?, self.address(member).0);
+                let (port, host) = (self.port(member)?, self.address(member).0);
                 let (id, master) = (self.id(member), at(self.watch.last_named()));
                 (channel(is_up), format!("sentinel {id} {host} {port} @ {name} {master}"))
             }
@@ -116,7 +115,7 @@ impl Report<'_> {
         let (host, port) = self.address(member);
         let flags = if self.names_nobody() { "s_down,master,disconnected" } else { "master" };
         let fields = [
-            ("name", &*self.directory.name),
+            ("name", self.name),
             ("ip", &host),
             ("port", &port.to_string()),
             ("runid", &self.id(member)),
@@ -131,7 +130,7 @@ impl Report<'_> {
     }
 
     fn sentinels(&self, reply: &mut ReplyWriter<'_>) {
-        let with_port = |member| Some((member, self.directory.sentinel_port(member)?));
+        let with_port = |member| Some((member, self.port(member)?));
         let others: Vec<(NodeId, u16)> = self.members.peers().filter_map(with_port).collect();
         reply.array(others.len());
         for (member, port) in others {
@@ -147,13 +146,20 @@ impl Report<'_> {
         }
     }
 
-    fn address(&self, member: NodeId) -> (String, u16) {
-        self.directory.address(member, self.members, self.reached)
+    /// The sentinel port of a member. One without it is named when it leads, but is no sentinel.
+    fn port(&self, member: NodeId) -> Option<u16> {
+        self.directory.door(member, Mode::Sentinel, self.members).map(|door| door.port)
     }
 
-    /// Forty digits, as clients expect. All nodes give a member the same.
+    /// Host and port of a member. A former member has this node's.
+    fn address(&self, member: NodeId) -> (String, u16) {
+        let member = self.members.map().get(member).map_or(self.members.me(), |_| member);
+        let contact = self.directory.contact(member, Mode::Sentinel, self.members);
+        (contact.host(self.reached), contact.address.port())
+    }
+
     fn id(&self, member: NodeId) -> String {
-        format!("{:016x}{:024x}", self.members.cluster_id(), member.0)
+        public_id(self.members.cluster_id(), member)
     }
 }
 

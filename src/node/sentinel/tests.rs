@@ -5,7 +5,10 @@ use std::net::{IpAddr, Ipv4Addr};
 use proptest::prelude::{any, prop};
 
 use super::{Outlook, Sentinel};
-use crate::{Action, LinkId, driver::SentinelOptions};
+use crate::{
+    Action, LinkId,
+    directory::{Directory, Door, Mode},
+};
 use base::{
     limits::Timing,
     members::{MemberAddress, Members},
@@ -23,6 +26,7 @@ const LISTENER: LinkId = LinkId(1);
 struct Bench {
     sentinel: Sentinel,
     members: Members,
+    directory: Directory,
     now: Instant,
 }
 
@@ -33,11 +37,12 @@ impl Bench {
 
     fn of(names: [&str; 3], reached: IpAddr) -> Self {
         let members = Members::form(names[0], &names.map(str::to_owned)).expect("valid");
-        let options = SentinelOptions { port: 26379, name: "jobs".into(), advertise: None };
-        let mut sentinel = Sentinel::new(options, members.me(), &Timing::DEFAULT);
-        sentinel.on_introduced((NodeId(1), 7), 26380, None);
+        let mut sentinel = Sentinel::new("jobs".into(), members.me(), &Timing::DEFAULT);
+        let mut directory = Directory::default();
+        directory.set_own(Mode::Sentinel, Door { port: 26379, advertise: None });
+        directory.insert((NodeId(1), 7), Mode::Sentinel, Door { port: 26380, advertise: None });
         [CLIENT, LISTENER].into_iter().for_each(|link| sentinel.open(link, reached, ROOM));
-        let mut bench = Self { sentinel, members, now: Instant::ZERO };
+        let mut bench = Self { sentinel, members, directory, now: Instant::ZERO };
         bench.look(Some(1), &[1, 2]);
         assert_eq!(bench.send(LISTENER, "PSUBSCRIBE *\n"), "psubscribe * 1");
         bench
@@ -50,7 +55,7 @@ impl Bench {
         self.sentinel.look(
             self.now,
             Outlook { leader, can_serve, in_reach, term: 5 },
-            &self.members,
+            (&self.members, &self.directory),
         );
         self.take(LISTENER).replace("pmessage * ", "").replace('"', "")
     }
@@ -60,7 +65,7 @@ impl Bench {
     }
 
     fn send(&mut self, link: LinkId, request: &str) -> String {
-        self.sentinel.on_bytes(link, request.as_bytes(), &self.members);
+        self.sentinel.on_bytes(link, request.as_bytes(), (&self.members, &self.directory));
         self.take(link)
     }
 
@@ -132,11 +137,8 @@ fn a_client_gets_an_address_that_it_can_reach() {
     let mut remote = Bench::of(local, [192, 0, 2, 7].into());
     assert_eq!(remote.ask(ADDRESS), "192.0.2.7 9001");
     // A container's port that is published on the client's own machine.
-    remote.sentinel.on_introduced(
-        (NodeId(1), 7),
-        26380,
-        MemberAddress::parse("localhost:7001").ok(),
-    );
+    let door = Door { port: 26380, advertise: MemberAddress::parse("localhost:7001").ok() };
+    remote.directory.insert((NodeId(1), 7), Mode::Sentinel, door);
     assert_eq!(remote.ask(ADDRESS), "127.0.0.1 7001");
     let six = ["[2001:db8::1]:1", "[2001:db8::2]:1", "[2001:db8::3]:1"];
     assert_eq!(Bench::of(six, HERE).ask(ADDRESS), "2001:db8::2 1");
@@ -145,10 +147,10 @@ fn a_client_gets_an_address_that_it_can_reach() {
 #[test]
 fn a_member_is_a_sentinel_while_its_present_run_says_so() {
     let mut bench = Bench::new();
-    bench.sentinel.on_welcomed(NodeId(1), 7, &bench.members);
+    bench.directory.on_welcomed(NodeId(1), 7, &bench.members);
     let listed = "name ip db2 port 26380 runid flags sentinel";
     assert_eq!(bench.ask("SENTINEL SENTINELS jobs\n"), listed);
-    bench.sentinel.on_welcomed(NodeId(1), 8, &bench.members);
+    bench.directory.on_welcomed(NodeId(1), 8, &bench.members);
     assert_eq!(bench.ask("SENTINEL SENTINELS jobs\r\n"), "*0");
     assert_eq!(bench.ask(ADDRESS), "db2 9000", "it is named all the same");
 }
@@ -206,9 +208,9 @@ proptest::proptest! {
         size in any::<u8>(),
     ) {
         let (input, [mut whole, mut cut]) = (words.concat(), [Bench::new(), Bench::new()]);
-        whole.sentinel.on_bytes(CLIENT, input.as_bytes(), &whole.members);
+        whole.sentinel.on_bytes(CLIENT, input.as_bytes(), (&whole.members, &whole.directory));
         for piece in input.as_bytes().chunks(usize::from(size % 8) + 1) {
-            cut.sentinel.on_bytes(CLIENT, piece, &cut.members);
+            cut.sentinel.on_bytes(CLIENT, piece, (&cut.members, &cut.directory));
         }
         assert_eq!(whole.take(CLIENT), cut.take(CLIENT));
     }

@@ -228,6 +228,8 @@ frames! {
         /// Before a `Welcome`: this incarnation of the sender has a sentinel port. `address` is where clients reach
         /// the sender; empty if that is where the members do.
         82 Sentinel { incarnation: u64, port: u16, address: rest }
+        /// The same for a cluster port. `address` is where clients reach that port.
+        83 ClusterPort { incarnation: u64, port: u16, address: rest }
     }
 
     /// Removing tombstones while members are away. Either side says `Horizon`, the other side

@@ -26,7 +26,9 @@ pub const PROTOCOL_WITH_MESSAGES: u16 = 15;
 pub const PROTOCOL_WITH_LISTENING: u16 = 16;
 /// This one adds [`super::Frame::Sentinel`], which goes only to members that speak it.
 pub const PROTOCOL_WITH_SENTINELS: u16 = 17;
-pub const PROTOCOL_NEWEST: u16 = PROTOCOL_WITH_SENTINELS;
+/// This one adds shards, which are used only once all members speak it, and [`super::Frame::ClusterPort`].
+pub const PROTOCOL_WITH_SHARDS: u16 = 18;
+pub const PROTOCOL_NEWEST: u16 = PROTOCOL_WITH_SHARDS;
 /// The version of the first release.
 pub const PROTOCOL_OLDEST: u16 = 9;
 const PROTOCOL_WITH_MAPS: u16 = 10;

@@ -18,19 +18,21 @@ use base::{
     record::{KEY_SIZE_MAX, RECORD_SIZE_MAX, fields},
 };
 
+mod contact;
 mod frames;
 mod greeting;
 mod lists;
 mod step;
 
 pub use crate::strong::name_of_message;
+pub use contact::Contact;
 pub use frames::{Frame, Hello, Watermark, Welcome};
 pub(crate) use frames::{
     answers, horizon, identities, membership, notices, opening, questions, stream,
 };
 pub use greeting::{
     Greeting, PROTOCOL, PROTOCOL_NEWEST, PROTOCOL_OLDEST, PROTOCOL_WITH_LISTENING,
-    PROTOCOL_WITH_MESSAGES, PROTOCOL_WITH_SENTINELS, PROTOCOL_WITH_TYPES,
+    PROTOCOL_WITH_MESSAGES, PROTOCOL_WITH_SENTINELS, PROTOCOL_WITH_SHARDS, PROTOCOL_WITH_TYPES,
 };
 pub use lists::{
     bit, directory_ids, incarnations, keys, marks, offers, push_directory_id, push_incarnation,
