@@ -14,7 +14,7 @@ use std::{
 
 use base::limits::Timing;
 use clap::Args;
-use node::SentinelOptions;
+use node::{ClusterOptions, SentinelOptions};
 use os::{
     AccessOptions, DataOptions, PRIVATE_FOLDER, Reactor, Stopper,
     config::{Config, Fsync, Place},
@@ -46,6 +46,11 @@ pub(crate) struct Demo {
     #[arg(value_parser = clap::value_parser!(u16).range(1..=65533))]
     sentinel_port: u16,
 
+    /// The same for the ports of clients in cluster mode
+    #[arg(long, value_name = "PORT", default_value_t = 19000)]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=65533))]
+    cluster_port: u16,
+
     /// Keep the nodes' data in this directory [default: a temporary one, removed at the end]
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
@@ -73,13 +78,15 @@ impl Demo {
             }
         };
         let mut reactors = Vec::new();
-        let mut sentinels = [self.sentinel_port; NODES as usize];
+        let (mut sentinels, mut clusters) = ([0; NODES as usize], [0; NODES as usize]);
         for (at, (mut listeners, config)) in (0..).zip(bound) {
-            let second =
-                listeners.add_port(self.sentinel_port + at).or_else(|_| listeners.add_port(0))?;
-            sentinels[usize::from(at)] = second;
+            let mut add =
+                |first: u16| listeners.add_port(first + at).or_else(|_| listeners.add_port(0));
+            let (second, third) = (add(self.sentinel_port)?, add(self.cluster_port)?);
+            (sentinels[usize::from(at)], clusters[usize::from(at)]) = (second, third);
             let sentinel =
                 Some(SentinelOptions { port: second, name: DEFAULT_NAME.into(), advertise: None });
+            let cluster = Some(ClusterOptions { port: third, advertise: None });
             let port = listeners.port();
             let members = config.into_members(port);
             let name = members.name(members.me()).to_owned();
@@ -92,13 +99,16 @@ impl Demo {
                 all_are_strong: false,
             };
             let (timing, access) =
-                (Timing::DEFAULT, AccessOptions { sentinel, ..AccessOptions::default() });
+                (Timing::DEFAULT, AccessOptions { sentinel, cluster, ..AccessOptions::default() });
             let mut reactor =
                 Reactor::new(listeners, members, links_max, timing, access, &options, &mut |_| {})?;
             reactor.catch_signals(None)?;
             reactors.push((name, reactor));
         }
-        say(format_args!("{}", what_to_try(self.port, sentinels, self.data.as_deref())));
+        say(format_args!(
+            "{}",
+            what_to_try(self.port, [sentinels, clusters], self.data.as_deref())
+        ));
         run_all(reactors)
     }
 }
@@ -141,7 +151,9 @@ impl Drop for StopAll {
     }
 }
 
-fn what_to_try(first: u16, [one, two, three]: [u16; 3], kept: Option<&Path>) -> String {
+fn what_to_try(first: u16, further: [[u16; 3]; 2], kept: Option<&Path>) -> String {
+    let [sentinels, clusters] =
+        further.map(|[one, two, three]| format!("{one}, {two} and {three}"));
     let [second, third] = [first + 1, first + 2];
     let data = match kept {
         Some(path) => format!("in {}", path.display()),
@@ -157,7 +169,8 @@ fn what_to_try(first: u16, [one, two, three]: [u16; 3], kept: Option<&Path>) -> 
          \x20   nc localhost {second}     then type: GET name\n\
          \x20   nc localhost {third}     then type: DEL name\n\
          \n\
-         Clients in Sentinel mode ask for {DEFAULT_NAME} on ports {one}, {two} and {three}.\n\
+         Clients in Sentinel mode ask for {DEFAULT_NAME} on ports {sentinels}.\n\
+         Clients in cluster mode use ports {clusters}.\n\
          A write is acknowledged once a majority has it. Ctrl-C stops all three nodes.\n"
     )
 }

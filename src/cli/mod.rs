@@ -9,6 +9,7 @@ mod backup_file;
 mod backup_from;
 mod bench;
 mod check;
+mod cluster_flags;
 mod completions;
 mod demo;
 mod destination;

@@ -81,7 +81,17 @@ impl Network {
         }
         let access = Access { trusts_network: self.trust_network, ..Access::default() };
         let resets_default_user = node.reset_default_user;
-        Ok((config, AccessOptions { access, password, resets_default_user, tls, sentinel: None }))
+        Ok((
+            config,
+            AccessOptions {
+                access,
+                password,
+                resets_default_user,
+                tls,
+                sentinel: None,
+                cluster: None,
+            },
+        ))
     }
 
     pub(super) fn password(&self) -> Result<Option<Password>, Failure> {

@@ -1,11 +1,8 @@
 //! The flags of the port at which a node answers as Redis Sentinel does.
 
-use std::net::SocketAddr;
-
 use base::members::MemberAddress;
 use clap::Args;
 use node::SentinelOptions;
-use os::config::Config;
 
 use super::{failure::Failure, network::with_port};
 
@@ -31,16 +28,14 @@ pub(super) struct SentinelFlags {
 }
 
 impl SentinelFlags {
-    /// None without the port. `port` is that of the node, and `http` the address of its pages.
+    /// None without the port. `port` is that of the node, and `taken` are all that it has besides this one.
     pub(super) fn options(
         &self,
-        config: &Config,
         port: u16,
-        http: Option<SocketAddr>,
+        taken: &[u16],
     ) -> Result<Option<SentinelOptions>, Failure> {
         let Some(own) = self.sentinel_port else { return Ok(None) };
-        let mut others = config.listen().iter().chain(&http).map(SocketAddr::port).chain([port]);
-        if own != 0 && others.any(|other| other == own) {
+        if own != 0 && taken.contains(&own) {
             return Err(Failure::Refused(format!(
                 "--sentinel-port needs a port of its own, such as 26379; this node uses {own} already"
             )));

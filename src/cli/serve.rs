@@ -6,7 +6,7 @@
 use std::{ffi::OsString, net::SocketAddr, path::Path};
 
 use base::members::Members;
-use node::SentinelOptions;
+use node::{ClusterOptions, SentinelOptions};
 use os::{
     AccessOptions, Listeners, Reactor, Recovered, Recovering,
     config::{Config, Fsync},
@@ -37,24 +37,28 @@ pub(super) fn run(arguments: &[OsString]) -> Result<(), Failure> {
 
 fn serve(arguments: &[OsString], loaded: Loaded, logs: Logs) -> Result<(), Failure> {
     loaded.warn_of_misspellings();
-    let Loaded { node, network, sentinel, .. } = &loaded;
+    let Loaded { node, network, .. } = &loaded;
     let (config, mut access) = network.settle(node)?;
     let founders = config.founders().filter(|_| node.join.is_empty());
     let listed = founders
         .and_then(|all| listed_by_peers(all, &node.data(node.port).path, access.tls.as_ref()));
     let mut listeners = listen(&config)?;
     let (port, http) = (listeners.port(), network.http(&config)?);
-    access.sentinel = sentinel.options(&config, port, http)?;
+    loaded.settle_ports(&config, port, &mut access)?;
     let (flagged, options, advertises) =
         (config.into_members(port), node.data(port), network.advertise.is_some());
     let place =
         Place { flagged, join: &node.join, advertises, data: &options, tls: access.tls.as_ref() };
     let members = listed.map_or_else(|| place.members(), Ok)?;
     let cluster = cluster_lines(&listeners, &members);
-    let mut sentinel = String::new();
+    let mut ports = String::new();
     if let Some(SentinelOptions { port, name, .. }) = &mut access.sentinel {
         *port = listeners.add_port(*port)?;
-        sentinel = format!("sentinel   port {port}, for clients that ask for {name}\n");
+        ports += &format!("sentinel   port {port}, for clients that ask for {name}\n");
+    }
+    if let Some(ClusterOptions { port, .. }) = &mut access.cluster {
+        *port = listeners.add_port(*port)?;
+        ports += &format!("cluster    port {port}, for clients in cluster mode\n");
     }
     let http = http.map(|address| listeners.add(address)).transpose()?;
     access.access.http_port = http.as_ref().map(SocketAddr::port);
@@ -75,7 +79,7 @@ fn serve(arguments: &[OsString], loaded: Loaded, logs: Logs) -> Result<(), Failu
     reactor.ask_seeds(&node.join, tls)?;
     reactor.catch_signals(Some(Box::new(Running::new(arguments, loaded, password, logs))))?;
     let data = data_line(&options.path, options.fsync, reactor.recovered(), alone);
-    say(format_args!("{cluster}{data}{sentinel}{}{first}", pages.unwrap_or_default()));
+    say(format_args!("{cluster}{data}{ports}{}{first}", pages.unwrap_or_default()));
     Ok(reactor.run()?)
 }
 

@@ -63,6 +63,14 @@ pub struct SentinelOptions {
     pub advertise: Option<MemberAddress>,
 }
 
+/// The port at which a node answers as one of Redis Cluster does.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct ClusterOptions {
+    pub port: u16,
+    /// Where clients reach that port, unless that is at the host which the node has among the members.
+    pub advertise: Option<MemberAddress>,
+}
+
 /// What the node wants its driver to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Action {

@@ -6,12 +6,13 @@
 //! [`turn::finish_turn`] ends each turn: it takes bytes for links, batches for the log and [`Action`]s. The
 //! same inputs in the same order always give the same outputs.
 //!
-//! A [`Node`] holds parts that own their state. It only routes between them, in six files:
+//! A [`Node`] holds parts that own their state. It only routes between them, in seven files:
 //!
 //! | file | routes |
 //! |---|---|
 //! | `node` | the inputs and outputs of a driver |
 //! | `serving` | the bytes of clients |
+//! | `discovery` | the questions of clients that look for a node |
 //! | `dispatch` | the frames of peers ([`wire`]) |
 //! | `events` | what concerns several parts: a lost link, a new map, the loss of the vote |
 //! | `steps` | timers, and the end of a turn |
@@ -29,6 +30,7 @@
 //! | `capacity` | the limits of memory and disk |
 //! | `directory` | how clients reach the members |
 //! | `sentinel` | the port at which clients ask which node to use |
+//! | `cluster` | the port that looks like Redis Cluster |
 //! | `admin` | what the node counts and tells about itself |
 //!
 //! [`backup`] merges what the nodes of a cluster show.
@@ -43,8 +45,8 @@ pub use crate::{
     claims::Claims,
     client::state::Connected,
     driver::{
-        Access, Action, Addresses, Append, Found, LinkId, NodeConfig, Origin, Proof,
-        SentinelOptions,
+        Access, Action, Addresses, Append, ClusterOptions, Found, LinkId, NodeConfig, Origin,
+        Proof, SentinelOptions,
     },
     node::Node,
     replica::{checkpoint::ImagePart, hlc_ms},
@@ -60,9 +62,10 @@ mod capacity;
 mod chains;
 mod claims;
 mod client;
-
+mod cluster;
 mod ctx;
 mod directory;
+mod discovery;
 mod dispatch;
 mod driver;
 mod durable;

@@ -3,19 +3,19 @@
 //! It owns no state. Whatever may close a client ends with `forget_closed`.
 
 use crate::{
-    Action, Addresses, Claims, Connected, LinkId, Measured, Node, Proof, SentinelOptions,
+    Action, Addresses, Claims, Connected, LinkId, Measured, Node, Proof,
     admin::{monitor::Feed, view::View},
     capacity,
     client::{
         self, About, Clients, Copies, Executor, Holding, Input, Inquiry, admission::Trust,
         default_user, flush, state::Client,
     },
+    cluster::Asked,
     conn::{Ticket, Wait},
     ctx::Ctx,
-    directory::{Door, Mode},
-    peers::{Peer, Service, hangup::Hangup},
+    directory::Mode,
+    peers::hangup::Hangup,
     reply_to::ReplyTo,
-    sentinel::{Outlook, Sentinel},
     strong::Ending,
     wire::{Frame, PEER_BYTE},
 };
@@ -23,7 +23,7 @@ use base::{
     probe::{Mutant, planted},
     proto::reply::ReplyWriter,
     record::{Db, NodeId, Version},
-    time::{Millis, Now},
+    time::Now,
 };
 use data::command::op::Answer;
 use data::{acl::Passwords, command::parameters::Settings, lua::CpuClock, store::strong::StrongDb};
@@ -108,14 +108,6 @@ impl Node {
         self.capacity.eviction.is_asked = true;
     }
 
-    /// Turns the sentinel port on. This comes before the first link.
-    pub fn set_sentinel(&mut self, options: SentinelOptions) {
-        let SentinelOptions { port, name, advertise } = options;
-        self.directory.set_own(Mode::Sentinel, Door { port, advertise });
-        let sentinel = Sentinel::new(name, self.members.me(), &self.setup.timing);
-        self.sentinel = Some(Box::new(sentinel));
-    }
-
     /// Limits scripts by time too. Without a clock only their steps and memory are, and a run can be
     /// repeated exactly.
     pub fn set_cpu_clock(&mut self, clock: CpuClock) {
@@ -184,7 +176,10 @@ impl Node {
             return sentinel.open(link, addresses.to.ip(), room);
         }
         let only_pages = self.setup.access.http_port == Some(addresses.to.port());
-        let connection = client::connection(stats, self.strong.all_are_strong, only_pages);
+        let mut connection = client::connection(stats, self.strong.all_are_strong, only_pages);
+        if is_port_of(Mode::Cluster) {
+            connection.speak_cluster();
+        }
         clients.open(now, link, addresses, connection);
         // Only its first bytes tell a peer from a client, so there is a reserve for peers.
         let links_max = clients_max + self.members.links_reserved();
@@ -233,6 +228,8 @@ impl Node {
                 link,
                 setup: &self.setup,
                 links: &self.links,
+                directory: &self.directory,
+                cluster_port: self.cluster_port.as_deref(),
                 recovery: &self.voting.recovery,
                 strong: &mut self.strong,
                 quorum: &mut self.quorum,
@@ -322,6 +319,10 @@ impl Node {
                 self.view(now).status(self.displacement(), change)
             }
             About::StatusJson => self.view(now).status_json(self.displacement()),
+            About::Topology(question) => {
+                let Some(port) = &mut self.cluster_port else { return };
+                return port.ask(Asked { link, ticket, question });
+            }
         };
         self.reply(link, ticket, |reply| reply.lines(&text));
     }
@@ -407,6 +408,7 @@ impl Node {
         self.clients.listeners.forget(link, &mut self.strong);
         self.strong.forget(link, &mut self.replica.store.strong);
         self.admin.observer.feed.forget(link);
+        self.cluster_port.iter_mut().for_each(|port| port.forget(link));
     }
 
     #[inline]
@@ -488,57 +490,8 @@ impl Node {
             clients: self.clients.census(&self.strong),
             listeners: &self.clients.listeners,
             scripts: self.clients.scripts.len(),
+            role: None,
             in_progress: self.under_way(),
         }
-    }
-}
-
-/// The sentinel port.
-impl Node {
-    /// The sentinel, if the link is one of its own.
-    #[inline]
-    pub(crate) fn sentinel_at(&mut self, link: LinkId) -> Option<&mut Sentinel> {
-        self.sentinel.as_deref_mut().filter(|sentinel| sentinel.has(link))
-    }
-
-    /// They count against the limit of clients.
-    fn sentinel_links(&self) -> usize {
-        self.sentinel.as_ref().map_or(0, |sentinel| sentinel.len())
-    }
-
-    pub(crate) fn ask_sentinel(&mut self, now: Now, link: LinkId, bytes: &[u8]) {
-        let outlook = self.outlook(now);
-        let Some(sentinel) = &mut self.sentinel else { return };
-        sentinel.look(now.mono, outlook, (&self.members, &self.directory));
-        sentinel.on_bytes(link, bytes, (&self.members, &self.directory));
-    }
-
-    /// Publishes what has changed in this turn. A node that is cut off closes clients, so that they ask again.
-    pub(crate) fn run_sentinel(&mut self, now: Now) {
-        let outlook = self.outlook(now);
-        let Some(sentinel) = &mut self.sentinel else { return };
-        sentinel.look(now.mono, outlook, (&self.members, &self.directory));
-        if sentinel.poll_cut_off(now.mono) {
-            self.clients.close_those_of_leader();
-        }
-    }
-
-    fn outlook(&self, now: Now) -> Outlook {
-        let (raft, me, in_reach) = (self.raft(), self.members.me(), self.peers.in_reach());
-        let is_fit = self.peers.service == Service::Full
-            && self.stopping.draining.is_none()
-            && self.clients.accounts.admission.serves();
-        let serves = |id: &NodeId| if *id == me { is_fit } else { in_reach.contains(*id) };
-        let leader = raft.leader().filter(|id| raft.is_serving() && serves(id));
-        // The links of a node that is cut off close one after the other. It must not name itself in between.
-        let lately = Millis(self.setup.timing.silence.0 / 2);
-        let is_heard = |peer: &&Peer| {
-            let link = peer.link().and_then(|link| self.links.peer(link));
-            peer.votes_in_reach() && link.is_some_and(|link| now.mono < link.heard + lately)
-        };
-        let heard = || self.peers.iter().filter(is_heard).map(|peer| peer.id).chain([me]).collect();
-        let can_serve =
-            leader.is_none() && is_fit && self.votes() && self.peers.quorums.is_met(heard());
-        Outlook { leader, can_serve, in_reach, term: raft.term().0 }
     }
 }

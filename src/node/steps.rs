@@ -76,6 +76,9 @@ impl Node {
         if self.sentinel.is_some() {
             self.run_sentinel(now);
         }
+        if self.cluster_port.is_some() {
+            self.run_cluster_port(now);
+        }
         self.clients.table.end_turn(now, &mut self.admin);
         self.forget_closed();
         while let Some(excerpt) =
@@ -149,6 +152,7 @@ impl Node {
         due.maybe(self.quorum.next_deadline());
         due.maybe(self.capacity.eviction.due_at);
         due.maybe(self.sentinel.as_ref().and_then(|sentinel| sentinel.next_timer()));
+        due.maybe(self.cluster_port.as_ref().and_then(|port| port.next_timer()));
         due.get()
     }
 

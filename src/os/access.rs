@@ -1,7 +1,7 @@
 //! Who may connect to a node, and how they prove who they are.
 
 use crate::{config::Password, tls::TlsOptions};
-use node::{Access, Node, SentinelOptions};
+use node::{Access, ClusterOptions, Node, SentinelOptions};
 
 #[derive(Debug, Default)]
 pub struct AccessOptions {
@@ -14,16 +14,27 @@ pub struct AccessOptions {
     pub tls: Option<TlsOptions>,
     /// The listeners must have its port.
     pub sentinel: Option<SentinelOptions>,
+    /// The same.
+    pub cluster: Option<ClusterOptions>,
 }
 
 impl AccessOptions {
-    /// Gives the node its credentials and its sentinel port, before the log is replayed.
+    /// Gives the node its credentials and its further ports, before the log is replayed.
     pub(super) fn prepare(&self, node: &mut Node, seed: [u8; 32]) {
         node.set_credentials(self.password.as_ref().map(Password::as_bytes), seed);
         if self.resets_default_user {
             node.reset_default_user();
         }
         self.sentinel.iter().for_each(|options| node.set_sentinel(options.clone()));
+        self.cluster.iter().for_each(|options| node.set_cluster_port(options.clone()));
+    }
+
+    pub(super) fn sentinel_port(&self) -> Option<u16> {
+        self.sentinel.as_ref().map(|options| options.port)
+    }
+
+    pub(super) fn cluster_port(&self) -> Option<u16> {
+        self.cluster.as_ref().map(|options| options.port)
     }
 
     /// What the node must know of it.

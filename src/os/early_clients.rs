@@ -14,6 +14,7 @@ use mio::{Events, Poll, Token, event::Event};
 use tracing::debug;
 
 use super::{
+    access::AccessOptions,
     listener::{ACCEPTS_MAX, Listeners},
     loading::Loading,
     sockets::{Change, Read, Sockets},
@@ -47,7 +48,8 @@ pub(super) struct EarlyClients<'a> {
     pub(super) links_max: usize,
     /// The numbers 1 and 2 name strong databases too.
     pub(super) all_are_strong: bool,
-    pub(super) sentinel_port: Option<u16>,
+    /// It has the sentinel port and the cluster port.
+    pub(super) access: &'a AccessOptions,
     pub(super) links: EarlyLinks,
 }
 
@@ -171,7 +173,9 @@ impl EarlyClients<'_> {
             }
             let Some(stream) = self.listeners.accept(now) else { return };
             match self.sockets.open(stream) {
-                Ok((link, Addresses { to, .. })) if Some(to.port()) == self.sentinel_port => {
+                Ok((link, Addresses { to, .. }))
+                    if Some(to.port()) == self.access.sentinel_port() =>
+                {
                     self.sockets.close(link);
                 }
                 Ok((link, addresses)) => {
@@ -208,6 +212,9 @@ impl EarlyClients<'_> {
             connection.set_all_strong(self.all_are_strong);
             if only_pages {
                 connection.serve_only_pages();
+            }
+            if self.access.cluster_port() == Some(early.addresses.to.port()) {
+                connection.speak_cluster();
             }
             connection
         });
@@ -324,17 +331,20 @@ mod tests {
     /// Recovers for as long as `recover` runs. What has become of its connections.
     fn during_recovery<T>(
         encryption: Option<Box<Encryption>>,
-        recover: impl FnOnce(u16, u16) -> T,
+        recover: impl FnOnce(u16, [u16; 2]) -> T,
     ) -> (T, Early) {
         let mut listeners = Listeners::bind(0, &[]).expect("some port is free");
-        let (port, sentinel_port) =
-            (listeners.port(), listeners.add_port(0).expect("another is free"));
+        let (port, further) =
+            (listeners.port(), [0; 2].map(|any| listeners.add_port(any).expect("another is free")));
         let mut poll = Poll::new().expect("the system has one");
         let stopper = Stopper::new(poll.registry(), Token(usize::MAX)).expect("a wake-up");
         listeners.register(poll.registry(), LISTENERS).expect("an event source");
         let registry = poll.registry().try_clone().expect("it can be shared");
         let mut sockets = Sockets::new(registry, &Members::single(port), &stopper, encryption);
         let loading = Loading::begin(Clock::start());
+        let sentinel =
+            Some(node::SentinelOptions { port: further[0], name: "jobs".into(), advertise: None });
+        let cluster = Some(node::ClusterOptions { port: further[1], advertise: None });
         let early_clients = EarlyClients {
             poll: &mut poll,
             sockets: &mut sockets,
@@ -343,10 +353,10 @@ mod tests {
             limits: Limits::DEFAULT,
             links_max: 10,
             all_are_strong: true,
-            sentinel_port: Some(sentinel_port),
+            access: &AccessOptions { sentinel, cluster, ..AccessOptions::default() },
             links: EarlyLinks::default(),
         };
-        early_clients.serve_while(&stopper, || recover(port, sentinel_port)).expect("it ends")
+        early_clients.serve_while(&stopper, || recover(port, further)).expect("it ends")
     }
 
     const REFUSAL: &str = "-LOADING quorate is loading its data (0 %); try again soon\r\n";
@@ -389,13 +399,28 @@ mod tests {
 
     #[test]
     fn the_sentinel_port_hangs_up() {
-        let recover = |_, port| {
+        let recover = |_, [port, _]: [u16; 2]| {
             let client = TcpStream::connect(("127.0.0.1", port)).expect("it listens");
             client.set_read_timeout(Some(Duration::from_secs(20))).expect("a timeout");
             BufReader::new(client).read_line(&mut String::new()).expect("its end")
         };
         let (size, Early { connected, .. }) = during_recovery(None, recover);
         assert_eq!((size, connected.links.len()), (0, 0));
+    }
+
+    #[test]
+    fn a_client_of_the_cluster_port_is_told_to_wait_and_stays_one() {
+        let recover = |_, [_, port]: [u16; 2]| {
+            let mut client = TcpStream::connect(("127.0.0.1", port)).expect("it listens");
+            client.set_read_timeout(Some(Duration::from_secs(20))).expect("a timeout");
+            client.write_all(b"CLUSTER SLOTS\r\n").expect("it is open");
+            let mut line = String::new();
+            BufReader::new(&client).read_line(&mut line).expect("an answer");
+            (line, client)
+        };
+        let ((line, _client), Early { connected, .. }) = during_recovery(None, recover);
+        assert_eq!(line, REFUSAL);
+        assert!(matches!(&connected.links[..], [(.., Some(it))] if it.speaks_cluster()));
     }
 
     #[test]

@@ -95,8 +95,8 @@ impl Listeners {
                 Err(error) => debug!("not listening on [::1]:{port}: {}", error.error),
             }
         }
-        // Each may get a sentinel port, and one more is for HTTP.
-        let most = (LISTENERS_MAX - 1) / 2;
+        // Each may get a sentinel port and a cluster port, and one more is for HTTP.
+        let most = (LISTENERS_MAX - 1) / 3;
         if let Some(Listener { address, .. }) = listeners.get(most) {
             let error = io::Error::other(format!("a node has at most {most} addresses"));
             return Err(BindError { address: *address, error });
@@ -105,7 +105,7 @@ impl Listeners {
         Ok(Self { listeners, port, spare, paused_until: None, warned_at: None })
     }
 
-    /// Listens on a second port of all addresses so far, and returns it. With port 0 the system picks one.
+    /// Listens on another port of all addresses so far, and returns it. With port 0 the system picks one.
     ///
     /// # Errors
     /// If that port is taken at any of them. Then nothing is added.
@@ -123,7 +123,7 @@ impl Listeners {
             }
         }
         self.listeners.append(&mut added);
-        assert!(self.listeners.len() < LISTENERS_MAX, "there is one such port");
+        assert!(self.listeners.len() < LISTENERS_MAX, "there are two such ports");
         Ok(port)
     }
 

@@ -138,7 +138,7 @@ impl Reactor {
             limits: Limits { held_max: 0, ..limits },
             links_max,
             all_are_strong: options.all_are_strong,
-            sentinel_port: access.sentinel.as_ref().map(|options| options.port),
+            access: &access,
             links: EarlyLinks::default(),
         };
         let recover = || {

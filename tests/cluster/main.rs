@@ -10,6 +10,7 @@ mod admission;
 mod backups;
 mod certificates;
 mod cli;
+mod cluster_port;
 mod collections;
 mod common;
 mod containers;

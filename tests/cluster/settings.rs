@@ -100,6 +100,8 @@ fn a_wrong_setting_is_refused_with_its_origin() {
         ("max-memory-databases = []", "a list of databases"),
         ("http = 7", "--http needs a port of its own"),
         ("sentinel-port = 7", "--sentinel-port needs a port of its own"),
+        ("sentinel-port = 8\ncluster-port = 8", "--cluster-port needs a port of its own"),
+        ("cluster-port = 8\ncluster-advertise = \"0.0.0.0\"", "--cluster-advertise: bad address"),
         ("sentinel-name = \"my master\"", "without spaces and commas"),
         (
             "sentinel-port = 8\nsentinel-advertise = \"0.0.0.0\"",

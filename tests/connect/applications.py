@@ -14,7 +14,7 @@ import subprocess
 import threading
 import time
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 import packages
@@ -57,30 +57,51 @@ APPLICATIONS = [
 ]
 
 
-def examples(heading: str, ports: dict[int, int]) -> dict[str, str]:
-    """The code below a heading by its language, with other ports."""
+@dataclass(frozen=True)
+class Place:
+    """Where an application finds its cluster."""
+
+    # What stands for each port of the examples, and for the `localhost` before it.
+    ports: dict[int, int]
+    variables: dict[str, str]
+    hosts: dict[int, str] = field(default_factory=dict)
+    authority: Path | None = None
+    # Of its keys.
+    prefix: str = ""
+
+    @staticmethod
+    def of(cluster: Cluster) -> Place:
+        ports = dict(zip(NODE_PORTS, (node.port for node in cluster.nodes)))
+        ports |= dict(zip(SENTINEL_PORTS, (node.sentinel_port for node in cluster.nodes)))
+        ports |= {PROXY_PORT: cluster.machine.port(), SHARED_PORT: cluster.shared_port}
+        return Place(ports, dict(ADDRESSES=" ".join(node.ip for node in cluster.nodes)), authority=cluster.authority)
+
+
+def examples(heading: str, place: Place) -> dict[str, str]:
+    """The code below a heading by its language, with other addresses."""
     section = re.split(r"^##+ ", re.split(rf"^##+ {heading}\n", PAGE.read_text(), flags=re.M)[1], flags=re.M)[0]
-    section = re.sub(r"\b\d{4,5}\b", lambda found: str(ports.get(int(found[0]), found[0])), section)
+    for port, host in place.hosts.items():
+        section = re.sub(rf"localhost(?=\W+{port}\b)", host, section)
+    section = section.replace("{jobs}", f"{{{place.prefix}jobs}}")
+    section = re.sub(r"\b\d{4,5}\b", lambda found: str(place.ports.get(int(found[0]), found[0])), section)
     return dict(re.findall(r"^```(\w+)\n(.*?)^```", section, flags=re.M | re.S))
 
 
 class Running:
     """An application and what it has printed. Its processes last as long as the stack."""
 
-    def __init__(self, stack: ExitStack, folder: Path, application: Application, cluster: Cluster) -> None:
+    def __init__(self, stack: ExitStack, folder: Path, application: Application, place: Place) -> None:
         self.stack, self.application, self.home = stack, application, folder / application.name
         self.acknowledged: list[int] = []
         self.done: list[int] = []
         self.steps: list[float] = []
         self.home.mkdir()
-        ports = dict(zip(NODE_PORTS, (node.port for node in cluster.nodes)))
-        ports |= dict(zip(SENTINEL_PORTS, (node.sentinel_port for node in cluster.nodes)))
-        ports |= {PROXY_PORT: cluster.machine.port(), SHARED_PORT: cluster.shared_port}
-        code = examples(application.heading, ports)
-        self.variables = dict(KEY=application.name, ADDRESSES=" ".join(node.ip for node in cluster.nodes))
-        shutil.copy(cluster.authority, self.home)
+        code = examples(application.heading, place)
+        self.variables = place.variables | dict(KEY=place.prefix + application.name)
+        if place.authority:
+            shutil.copy(place.authority, self.home)
         if application.is_proxied:
-            (self.home / "haproxy.cfg").write_text(examples("HAProxy", ports)["haproxy"])
+            (self.home / "haproxy.cfg").write_text(examples("HAProxy", place)["haproxy"])
             self.start("haproxy", "-db", "-f", "haproxy.cfg")
         self.start_program(code)
 

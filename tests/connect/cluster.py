@@ -1,4 +1,4 @@
-"""Three nodes with sentinel ports, of which the leader can be killed, frozen or cut off from the others."""
+"""Three nodes with sentinel and cluster ports, of which the leader can be killed, frozen or cut off from the others."""
 
 from __future__ import annotations
 
@@ -21,6 +21,7 @@ FAULTS = ["kill", "freeze", "cut"]
 class Node:
     port: int
     sentinel_port: int
+    cluster_port: int
     # It has the port that all nodes share at this address.
     ip: str
     process: subprocess.Popen[bytes]
@@ -70,11 +71,12 @@ class Cluster:
         names = [f"127.0.0.1:{port}" for port in [relay.port for relay in self.relays] or ports]
         self.nodes = []
         for at, (port, name) in enumerate(zip(ports, names)):
-            sentinel_port, ip = machine.port(), f"127.0.0.{at + 2}"
+            sentinel_port, cluster_port, ip = machine.port(), machine.port(), f"127.0.0.{at + 2}"
             flags = ["--peers", ",".join(names), "--advertise", name, "--secret-file", secret]
             flags += ["--listen", f"{ip}:{self.shared_port}", "--sentinel-port", str(sentinel_port)]
+            flags += ["--cluster-port", str(cluster_port)]
             flags += ["--sentinel-advertise", "localhost"] if relayed else []
-            self.nodes.append(Node(port, sentinel_port, ip, machine.start(port, quorate, port, *flags)))
+            self.nodes.append(Node(port, sentinel_port, cluster_port, ip, machine.start(port, quorate, port, *flags)))
         until(lambda: all(takes_writes(port) for port in ports), "the nodes form a cluster")
         ask(ports[0], "ACL", "SETUSER", "ann", "on", ">sesame", "~*", "+@all")
         # The leader is first in every list of addresses, which is the worst case for clients.

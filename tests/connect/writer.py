@@ -1,4 +1,4 @@
-"""Appends numbers to a list with the client of an example, and goes on after errors."""
+"""Appends numbers to a list, or to LISTS of them in turn, with the client of an example, and goes on after errors."""
 
 from __future__ import annotations
 
@@ -9,10 +9,11 @@ import time
 from typing import Any
 
 from example import client
-from redis import RedisError
+from redis.exceptions import RedisClusterException, RedisError
 
 NUMBERS_MAX = 10_000
 INTERVAL_SECONDS = 0.04
+KEY, LISTS = os.environ["KEY"], int(os.environ.get("LISTS", 0))
 look_up = socket.getaddrinfo
 
 
@@ -25,8 +26,8 @@ def name_server(host: str, *rest: Any, **named: Any) -> list[Any]:
 setattr(socket, "getaddrinfo", name_server)
 for number in range(NUMBERS_MAX):
     try:
-        client.rpush(os.environ["KEY"], number)
+        client.rpush(f"{KEY}:{number % LISTS}" if LISTS else KEY, number)
         print("acknowledged", number, flush=True)
-    except RedisError as error:
+    except (RedisError, RedisClusterException) as error:
         print(repr(error), file=sys.stderr)
     time.sleep(INTERVAL_SECONDS)

@@ -2,6 +2,7 @@
 
 mod access;
 mod bounded;
+mod cluster_port;
 mod dialogues;
 mod direct;
 mod eviction;

@@ -21,12 +21,13 @@ use clap::{
     error::{ContextKind, ErrorKind},
     parser::ValueSource,
 };
+use os::{AccessOptions, config::Config};
 pub(super) use reload::Running;
 pub(super) use show::Show;
 
 use super::{
-    arguments::refuse_passwords, failure::Failure, logs::LogFlags, network::Network,
-    node_flags::NodeFlags, paths, sentinel_flags::SentinelFlags,
+    arguments::refuse_passwords, cluster_flags::ClusterFlags, failure::Failure, logs::LogFlags,
+    network::Network, node_flags::NodeFlags, paths, sentinel_flags::SentinelFlags,
 };
 
 /// They are for one start, and a variable or a file is there at each.
@@ -39,7 +40,7 @@ const CONFIG: &str = "config";
 /// Adds all flags of a node.
 pub(super) fn with_flags(command: Command) -> Command {
     let command = Network::augment_args(NodeFlags::augment_args(command));
-    let command = SentinelFlags::augment_args(command);
+    let command = ClusterFlags::augment_args(SentinelFlags::augment_args(command));
     paths::resolve_in_flags(LogFlags::augment_args(command.args(parameters::flags())))
 }
 
@@ -95,11 +96,28 @@ pub(super) struct Loaded {
     pub(super) node: NodeFlags,
     pub(super) network: Network,
     pub(super) sentinel: SentinelFlags,
+    pub(super) cluster: ClusterFlags,
     pub(super) logs: LogFlags,
     all: Vec<Setting>,
 }
 
 impl Loaded {
+    /// Notes the sentinel port and the cluster port in `access`. `port` is that of the node.
+    pub(super) fn settle_ports(
+        &self,
+        config: &Config,
+        port: u16,
+        access: &mut AccessOptions,
+    ) -> Result<(), Failure> {
+        let http = self.network.http(config)?;
+        let mut taken: Vec<u16> =
+            config.listen().iter().chain(&http).map(|at| at.port()).chain([port]).collect();
+        access.sentinel = self.sentinel.options(port, &taken)?;
+        taken.extend(access.sentinel.as_ref().map(|options| options.port));
+        access.cluster = self.cluster.options(&taken)?;
+        Ok(())
+    }
+
     /// `arguments` are without the name of the program.
     pub(super) fn of(arguments: &[OsString]) -> Result<Self, Failure> {
         Self::with_port(arguments, None)
@@ -156,6 +174,7 @@ impl Loaded {
                 node,
                 network,
                 sentinel: SentinelFlags::from_arg_matches(&matches)?,
+                cluster: ClusterFlags::from_arg_matches(&matches)?,
                 logs: LogFlags::from_arg_matches(&matches)?,
                 all: all.clone(),
             })

@@ -27,6 +27,7 @@ pub(super) fn instead(name: &str) -> Option<Instead> {
         }
         "bind" | "host" => Setting("listen", ""),
         "cluster-announce-ip" | "replica-announce-ip" => Setting("advertise", ""),
+        "cluster-announce-hostname" | "cluster-announce-port" => Setting("cluster-advertise", ""),
         "cluster-enabled" => Setting("peers", ", with the nodes of the cluster"),
         "cluster-node-timeout" => Setting("suspect-timeout", ""),
         "daemonize" | "pidfile" | "supervised" => {

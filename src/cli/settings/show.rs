@@ -40,8 +40,8 @@ impl Show {
         loaded.warn_of_misspellings();
         loaded.logs.check()?;
         let port = loaded.node.port;
-        let (config, access) = loaded.network.settle(&loaded.node)?;
-        loaded.sentinel.options(&config, port, loaded.network.http(&config)?)?;
+        let (config, mut access) = loaded.network.settle(&loaded.node)?;
+        loaded.settle_ports(&config, port, &mut access)?;
         if let Some(tls) = &access.tls {
             Tls::read(tls, &config.into_members(port)).map_err(Failure::refused)?;
         }

@@ -4,11 +4,11 @@
 //! name is refused, so that a misspelled `-flushal` does not pass for a ban.
 
 const COMMANDS: &str = "\
-    asking client|capa client|import-source client|pause cluster|addslots cluster|addslotsrange \
+    client|capa client|import-source client|pause cluster|addslots cluster|addslotsrange \
     cluster|bumpepoch cluster|count-failure-reports cluster|delslots cluster|delslotsrange cluster|failover \
-    cluster|flushslots cluster|forget cluster|meet cluster|migration cluster|myshardid cluster|replicas \
+    cluster|flushslots cluster|forget cluster|meet cluster|migration \
     cluster|replicate cluster|reset cluster|saveconfig cluster|set-config-epoch cluster|setslot \
-    cluster|slaves cluster|slot-stats cluster|syncslots commandlog commandlog|get commandlog|help \
+    cluster|slot-stats cluster|syncslots commandlog commandlog|get commandlog|help \
     commandlog|len commandlog|reset delifeq failover function|dump function|restore hexpire hexpireat \
     hexpiretime hgetdel hgetex hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl latency|graph \
     lolwut memory|malloc-stats migrate module|load module|loadex module|unload msetex \

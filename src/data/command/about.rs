@@ -12,7 +12,14 @@ use base::proto::{Args, reply::ReplyWriter};
 /// The version of Redis whose commands these are.
 pub const REDIS_VERSION: &str = "7.4.0";
 
-pub fn hello(version: i64, id: i64, says_redis: bool, reply: &mut ReplyWriter<'_>) {
+/// `role` is what the node is for a client of its cluster port.
+pub fn hello(
+    version: i64,
+    id: i64,
+    says_redis: bool,
+    role: Option<&str>,
+    reply: &mut ReplyWriter<'_>,
+) {
     reply.map(7);
     reply.bulk(b"server");
     reply.bulk(if says_redis { b"redis" } else { b"quorate" });
@@ -23,9 +30,9 @@ pub fn hello(version: i64, id: i64, says_redis: bool, reply: &mut ReplyWriter<'_
     reply.bulk(b"id");
     reply.integer(id);
     reply.bulk(b"mode");
-    reply.bulk(b"standalone");
+    reply.bulk(if role.is_some() { b"cluster" } else { b"standalone" });
     reply.bulk(b"role");
-    reply.bulk(b"master");
+    reply.bulk(role.unwrap_or("master").as_bytes());
     reply.bulk(b"modules");
     reply.array(0);
 }

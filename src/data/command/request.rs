@@ -275,6 +275,8 @@ pub enum Ask<'a> {
         id: i64,
         with_error: bool,
     },
+    /// CLUSTER or ASKING: the whole request. See [`super::cluster`].
+    Cluster(Args<'a>),
     ConfigGet(Args<'a>),
     ConfigResetStat,
     ConfigRewrite,

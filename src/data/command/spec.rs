@@ -393,6 +393,7 @@ impl Spec {
     pub fn scope(&self) -> Scope {
         match self.name {
             "dbsize" | "keys" | "randomkey" | "scan" => Scope::Visible,
+            "cluster|countkeysinslot" | "cluster|getkeysinslot" => Scope::Visible,
             "flushdb" | "records" | "swapdb" => Scope::Database,
             "flushall" | "monitor" | "snapshot" => Scope::Everything,
             _ => Scope::Named,

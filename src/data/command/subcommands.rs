@@ -1,6 +1,7 @@
 //! The table of subcommands: what CLIENT, CONFIG and the like take as their first argument.
 
 use super::{
+    cluster,
     error::CommandError,
     op::{Action, Refusal},
     parse::{
@@ -113,35 +114,44 @@ pub(super) const ROWS: &[Spec] = &specs! {
         "CLIENT UNPAUSE" "Do nothing: clients are never paused"
         |_, _| Ok(Command::Fact(Fact::Ok));
     "cluster|countkeysinslot" 3 Server [] "stale" ""
-        "CLUSTER COUNTKEYSINSLOT slot" "Return an error: Redis cluster mode is off"
-        cluster_off;
+        "CLUSTER COUNTKEYSINSLOT slot" "Count the keys of a slot in this node's copy"
+        cluster::ask;
     "cluster|getkeysinslot" 4 Server [] "stale" ""
-        "CLUSTER GETKEYSINSLOT slot count" "Return an error: Redis cluster mode is off"
-        cluster_off;
+        "CLUSTER GETKEYSINSLOT slot count" "List keys of a slot in this node's copy"
+        cluster::ask;
     "cluster|help" 2 Server [] "stale" ""
-        "CLUSTER HELP" "Return an error: Redis cluster mode is off"
-        cluster_off;
+        "CLUSTER HELP" "Print this help"
+        cluster::ask;
     "cluster|info" 2 Server [] "stale" ""
-        "CLUSTER INFO" "Return an error: Redis cluster mode is off"
-        cluster_off;
+        "CLUSTER INFO" "Show the state of the cluster"
+        cluster::ask;
     "cluster|keyslot" 3 Server [] "stale" ""
-        "CLUSTER KEYSLOT key" "Return an error: Redis cluster mode is off"
-        cluster_off;
+        "CLUSTER KEYSLOT key" "Return the slot of a key"
+        cluster::ask;
     "cluster|links" 2 Server [] "stale" ""
-        "CLUSTER LINKS" "Return an error: Redis cluster mode is off"
-        cluster_off;
+        "CLUSTER LINKS" "List the links of the cluster bus: there is none"
+        cluster::ask;
     "cluster|myid" 2 Server [] "stale" ""
-        "CLUSTER MYID" "Return an error: Redis cluster mode is off"
-        cluster_off;
+        "CLUSTER MYID" "Return the ID of this node"
+        cluster::ask;
+    "cluster|myshardid" 2 Server [] "stale" ""
+        "CLUSTER MYSHARDID" "Return the ID of this node's shard"
+        cluster::ask;
     "cluster|nodes" 2 Server [] "stale" ""
-        "CLUSTER NODES" "Return an error: Redis cluster mode is off"
-        cluster_off;
+        "CLUSTER NODES" "List the nodes that have a cluster port"
+        cluster::ask;
+    "cluster|replicas" 3 Server [] "admin stale" ""
+        "CLUSTER REPLICAS id" "List the other nodes of a leader's shard"
+        cluster::ask;
     "cluster|shards" 2 Server [] "stale" ""
-        "CLUSTER SHARDS" "Return an error: Redis cluster mode is off"
-        cluster_off;
+        "CLUSTER SHARDS" "List the shards, with their slots and nodes"
+        cluster::ask;
+    "cluster|slaves" 3 Server [] "admin stale" ""
+        "CLUSTER SLAVES id" "Same as CLUSTER REPLICAS"
+        cluster::ask;
     "cluster|slots" 2 Server [] "stale" ""
-        "CLUSTER SLOTS" "Return an error: Redis cluster mode is off"
-        cluster_off;
+        "CLUSTER SLOTS" "List the slots, and the nodes that serve them"
+        cluster::ask;
     "command|count" 2 Server [] "loading stale" "connection"
         "COMMAND COUNT" "Count the commands"
         |_, a| Ok(Command::Command { ask: CommandAsk::Count, names: a.from(2) });
@@ -329,8 +339,4 @@ pub(super) const ROWS: &[Spec] = &specs! {
 
 const fn help<'a>(spec: &'static Spec, _: Args<'a>) -> Parsed<'a> {
     Ok(Command::Fact(Fact::SubHelp(spec.title())))
-}
-
-const fn cluster_off<'a>(_: &'static Spec, _: Args<'a>) -> Parsed<'a> {
-    Ok(Command::Fact(Fact::Error("ERR This instance has cluster support disabled")))
 }

@@ -2,6 +2,7 @@
 //! COMMAND read it. It is in the order of HELP.
 
 use super::{
+    cluster,
     error::CommandError,
     lookup::Index,
     messages,
@@ -268,6 +269,9 @@ const ROWS: &[Spec] = &specs! {
     "readwrite" 1 Connection [] "loading stale fast" "connection"
         "READWRITE" "Undo READONLY"
         |_, _| Ok(Command::ReadOnly { on: false });
+    "asking" 1 Connection [] "fast" "connection"
+        "ASKING" "On the cluster port: do nothing, for no reply is ever ASK"
+        cluster::ask;
     "wait" 3 Connection [] "noscript" "connection"
         "WAIT replicas milliseconds" "Wait until this many other nodes have what this connection wrote"
         |_, a| connection::wait(a);
@@ -347,7 +351,7 @@ const ROWS: &[Spec] = &specs! {
         "ACL SETUSER|LIST|GETUSER|WHOAMI|..." "Show and change users, and what each may do"
         |s, _| Err(arity(s));
     "cluster" -2 Server [] "" ""
-        "CLUSTER INFO|NODES|SLOTS|..." "Return an error, like a Redis whose cluster mode is off"
+        "CLUSTER INFO|NODES|SLOTS|..." "On the cluster port: show the slots and their nodes"
         |s, _| Err(arity(s));
     "module" -2 Server [] "" ""
         "MODULE LIST" "List modules: there are none"

@@ -81,7 +81,6 @@ fn commands() {
              include_self: true, one: false }))",
         ),
         ("CLIENT REPLY skip", "Client(ReplySkip)"),
-        ("CLUSTER KEYSLOT a", "Fact(Error(\"ERR This instance has cluster support disabled\"))"),
         ("COMMAND", "Command { ask: Info, names: [] }"),
         ("COMMAND LIST FILTERBY aclcat read", "Command { ask: ListOfCategory, names: [read] }"),
         ("DEBUG SLEEP .5", "Ask(Sleep(Millis(500)))"),

@@ -11,6 +11,7 @@ use crate::{
         view::View,
     },
     capacity,
+    conn::Role,
     replica::hlc_ms,
 };
 use base::{proto::Args, record::Db};
@@ -64,7 +65,8 @@ fn server(view: &View<'_>, text: &mut String) {
     let me = members.name(members.me());
     line(text, format_args!("redis_version:{REDIS_VERSION}"));
     line(text, format_args!("quorate_version:{}", env!("CARGO_PKG_VERSION")));
-    line(text, format_args!("redis_mode:standalone"));
+    let mode = if view.role.is_some() { "cluster" } else { "standalone" };
+    line(text, format_args!("redis_mode:{mode}"));
     line(text, format_args!("arch_bits:{}", usize::BITS));
     stats.load.write_process(text);
     // A new one for each incarnation.
@@ -122,8 +124,8 @@ fn memory(view: &View<'_>, text: &mut String) {
     }
 }
 
-fn cluster(_: &View<'_>, text: &mut String) {
-    line(text, format_args!("cluster_enabled:0"));
+fn cluster(view: &View<'_>, text: &mut String) {
+    line(text, format_args!("cluster_enabled:{}", u8::from(view.role.is_some())));
 }
 
 fn persistence(view: &View<'_>, text: &mut String) {
@@ -187,8 +189,17 @@ fn load(view: &View<'_>, text: &mut String) {
 }
 
 fn replication(view: &View<'_>, text: &mut String) {
-    line(text, format_args!("role:master"));
-    replicas(view, text);
+    if let Some(Role::Replica { host, port, is_linked }) = &view.role {
+        let link = if *is_linked { "up" } else { "down" };
+        line(text, format_args!("role:slave"));
+        line(text, format_args!("master_host:{host}"));
+        line(text, format_args!("master_port:{port}"));
+        line(text, format_args!("master_link_status:{link}"));
+        line(text, format_args!("connected_slaves:0"));
+    } else {
+        line(text, format_args!("role:master"));
+        replicas(view, text);
+    }
     line(text, format_args!("members:{}", view.members.len()));
     line(text, format_args!("peers_went_behind:{}", view.stats.behind));
     removal(view, text);

@@ -5,6 +5,7 @@ use crate::{
     capacity::Capacity,
     client::admission::Admission,
     client::listeners::Listeners,
+    conn::Role,
     links::Links,
     peers::{Peers, formation::Formation},
     recovery::Recovery,
@@ -34,6 +35,8 @@ pub(crate) struct View<'a> {
     pub(crate) clients: Census,
     pub(crate) listeners: &'a Listeners,
     pub(crate) scripts: usize,
+    /// None unless a client of the cluster port asks.
+    pub(crate) role: Option<Role>,
     /// The number of operations in progress, and their bytes.
     pub(crate) in_progress: (usize, usize),
 }

@@ -27,8 +27,12 @@ use crate::{
         state::{ClientInfo, Wrote},
         wait::Wanted,
     },
-    conn::{Connection, Done, Host, Note, Request, Run, Submission, Ticket, Transaction, Wait},
+    cluster::ClusterPort,
+    conn::{
+        Connection, Done, Host, Note, Request, Role, Run, Submission, Ticket, Transaction, Wait,
+    },
     ctx::Ctx,
+    directory::Directory,
     links::Links,
     peers::{Peers, Service, formation::Formation},
     quorum::Quorum,
@@ -55,7 +59,7 @@ use base::{
 use data::{
     acl::{Denial, Login, LoginError, User},
     command::{
-        Command, Spec, Subscribe,
+        Ask, Command, Spec, Subscribe,
         op::{Answer, Op},
     },
     store::{Key, strong::StrongDb},
@@ -86,6 +90,8 @@ pub(crate) struct Executor<'a> {
     pub(crate) proof: Option<&'a Proof>,
     pub(crate) setup: &'a Setup,
     pub(crate) links: &'a Links,
+    pub(crate) directory: &'a Directory,
+    pub(crate) cluster_port: Option<&'a ClusterPort>,
     pub(crate) client_info: ClientInfo,
     pub(crate) clients: Census,
     pub(crate) checkpoint: &'a mut Checkpoint,
@@ -190,6 +196,14 @@ impl Host for Executor<'_> {
 
     fn says_redis(&self) -> bool {
         self.observer.settings.says_redis
+    }
+
+    fn role(&self) -> Role {
+        self.role_in_cluster().unwrap_or(Role::Master)
+    }
+
+    fn refusal_of_hello(&self) -> Option<&'static str> {
+        self.cluster_port?.refusal()
     }
 
     fn subscribe(
@@ -327,8 +341,9 @@ impl Executor<'_> {
         reply: &mut ReplyWriter<'_>,
     ) -> Done {
         let Place { db, ticket, .. } = place;
-        let viewer = user.filter(|user| !user.sees_all(db.number()));
+        let viewer = user.clone().filter(|user| !user.sees_all(db.number()));
         match *command {
+            Command::Ask(Ask::Cluster(args)) => self.cluster(place, args, user.as_deref(), reply),
             Command::Ask(ask) => self.ask(place, ask, reply),
             Command::DbSize => {
                 reply.integer(self.replica.store.live(db) as i64);
@@ -470,6 +485,7 @@ impl Executor<'_> {
             links: self.links,
             admission: &self.accounts.admission,
             scripts: self.scripts.len(),
+            role: self.role_in_cluster(),
             in_progress: (strong.0 + quorum.0, strong.1 + quorum.1),
         };
         reply.lines(&info::render(&view, sections));

@@ -4,6 +4,7 @@
 use crate::{
     LinkId,
     client::{background::Job, sleep::Delayed, wait::Wanted},
+    cluster::Question,
     conn::{Ticket, Tracking},
 };
 use base::{members::Change, proto::http::Get, record::Db, time::Millis};
@@ -30,6 +31,7 @@ pub(crate) enum About {
     Shutdown,
     Status,
     StatusJson,
+    Topology(Question),
     /// CLIENT UNBLOCK of the connection with this ID.
     Unblock(u64, crate::strong::Ending),
 }

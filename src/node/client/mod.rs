@@ -33,6 +33,7 @@ mod accounts;
 mod acl;
 pub(crate) mod admission;
 mod background;
+mod cluster;
 mod connections;
 mod copies;
 pub(crate) mod default_user;
@@ -311,8 +312,9 @@ impl Clients {
     }
 
     /// Closes the clients to which this node is of no use without a leader.
-    pub(crate) fn close_those_of_leader(&mut self) {
-        let useless = self.table.iter().filter(|(_, client)| client.needs_leader());
+    pub(crate) fn close_those_of_leader(&mut self, among: impl Fn(&Connection) -> bool) {
+        let is_useless = |client: &Client| client.needs_leader() && among(&client.connection);
+        let useless = self.table.iter().filter(|(_, client)| is_useless(client));
         let links: Vec<LinkId> = useless.map(|(link, _)| link).collect();
         if !links.is_empty() {
             tracing::info!(clients = links.len(), "clients closed: this node reaches no leader");

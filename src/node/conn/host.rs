@@ -59,6 +59,19 @@ pub enum After {
     Watch,
 }
 
+/// What a node is for the clients of its cluster port.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Role {
+    Master,
+    /// Of the node with this cluster port.
+    Replica {
+        host: String,
+        port: u16,
+        /// Whether this node reaches a leader.
+        is_linked: bool,
+    },
+}
+
 /// The owner of a connection, which carries out requests.
 pub trait Host {
     /// Carries out a request, or begins to.
@@ -106,6 +119,17 @@ pub trait Host {
     /// Whether HELLO names the server `redis`.
     fn says_redis(&self) -> bool {
         false
+    }
+
+    /// What the node is for a connection that [speaks cluster](Connection::speaks_cluster).
+    fn role(&self) -> Role {
+        Role::Master
+    }
+
+    /// Why HELLO is refused to such a connection, if so. Some clients look for another node only if they can't
+    /// connect to theirs.
+    fn refusal_of_hello(&self) -> Option<&'static str> {
+        None
     }
 
     /// SUBSCRIBE or one of its kin. `counts` are the connection's subscriptions by topic, with those that are not

@@ -22,7 +22,7 @@ use dropping::{Dropped, Dropping};
 use finishing::Finishing;
 use gate::Gate;
 pub use gate::Wait;
-pub use host::{After, Host, Submission};
+pub use host::{After, Host, Role, Submission};
 use listening::Pushes;
 pub(crate) use listening::Tracking;
 use memchr::memchr;
@@ -50,6 +50,7 @@ use data::{
 };
 
 mod chosen;
+mod cluster;
 mod direct;
 mod dropping;
 mod finish;
@@ -117,6 +118,8 @@ pub struct Connection {
     login: Login,
     /// It came to the port for HTTP.
     only_pages: bool,
+    /// It came to the cluster port.
+    speaks_cluster: bool,
     db: Db,
     strong: Chosen,
     /// Set by READONLY and READWRITE.
@@ -173,6 +176,7 @@ impl Connection {
             dialect: Dialect::Detect,
             login: Login::Default,
             only_pages: false,
+            speaks_cluster: false,
             db: Db::STRONG,
             strong: Chosen::default(),
             readonly: false,

@@ -12,7 +12,7 @@ use base::{
 };
 use data::{
     acl::Login,
-    command::{Ask, ClientAsk, Command, CommandError, Spec, about, facts, help},
+    command::{Ask, ClientAsk, Command, CommandError, Fact, Spec, about, cluster, facts, help},
     store::Key,
     tx::NEEDS_UPGRADE,
 };
@@ -112,6 +112,9 @@ impl Connection {
     /// Carries out a command that concerns only this connection, and hands others to the host.
     pub(super) fn carry_out(&mut self, command: Command<'_>, style: Style, host: &mut impl Host) {
         match command {
+            Command::Ask(Ask::Cluster(args)) if !self.speaks_cluster => {
+                self.say_error(cluster::off(args), style);
+            }
             Command::Auth { user, password } => self.auth(user, password, style, host),
             Command::Client(ask) => self.client(ask, style),
             Command::Command { ask, names } => {
@@ -125,12 +128,13 @@ impl Connection {
                 self.replies.say(style, |reply| reply.bulk(message));
             }
             Command::Exec => self.exec(style, host),
+            Command::Fact(Fact::Role) if self.speaks_cluster => self.tell_role(&host.role(), style),
             Command::Fact(fact) => self.replies.say(style, |reply| facts::answer(fact, reply)),
             Command::Hello { version, login, name } => {
                 if login.is_none_or(|(user, password)| {
                     self.log_in("hello", (Some(user), password), style, host)
                 }) {
-                    self.hello((version, name), host.says_redis(), style);
+                    self.hello((version, name), style, host);
                 }
             }
             Command::Help { topic } => self.replies.say(style, |reply| match help::text(topic) {
@@ -346,11 +350,14 @@ impl Connection {
     fn hello(
         &mut self,
         (version, name): (Option<u8>, Option<&[u8]>),
-        says_redis: bool,
         style: Style,
+        host: &impl Host,
     ) {
         if self.login == Login::Nobody {
             return self.replies.say(style, |reply| reply.error(NO_LOGIN_HELLO));
+        }
+        if let Some(refusal) = host.refusal_of_hello().filter(|_| self.speaks_cluster) {
+            return self.replies.say(style, |reply| reply.error(refusal));
         }
         if let Some(version) = version {
             self.resp3 = version == 3;
@@ -361,7 +368,8 @@ impl Connection {
         // This reply is in the new version already.
         let style = if style == Style::Plain { style } else { self.spoken(Style::Resp) };
         let (version, id) = (if self.resp3 { 3 } else { 2 }, self.id as i64);
-        self.replies.say(style, |reply| about::hello(version, id, says_redis, reply));
+        let (says_redis, role) = (host.says_redis(), self.role_name(host));
+        self.replies.say(style, |reply| about::hello(version, id, says_redis, role, reply));
     }
 
     fn client(&mut self, ask: ClientAsk<'_>, style: Style) {

@@ -7,7 +7,7 @@ use base::{
 };
 use data::{
     acl::Login,
-    command::{Command, CommandError},
+    command::{Command, CommandError, cluster},
 };
 
 impl Connection {
@@ -101,6 +101,7 @@ impl Connection {
     }
 
     pub(super) fn say_error(&mut self, error: CommandError<'_>, style: Style) {
+        let error = if self.speaks_cluster { cluster::explained(error) } else { error };
         self.replies.say(style, |reply| error.write(reply));
     }
 

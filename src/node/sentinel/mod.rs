@@ -17,8 +17,7 @@ use crate::{Action, LinkId, directory::Directory, links::Table};
 use base::{limits::Timing, members::Members, proto::Workspace, record::NodeId, time::Instant};
 use report::Report;
 use session::Session;
-pub(crate) use watch::Outlook;
-use watch::Watch;
+pub(crate) use watch::{Outlook, Watch};
 
 mod report;
 mod session;

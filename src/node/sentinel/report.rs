@@ -153,7 +153,7 @@ impl Report<'_> {
 
     /// Host and port of a member. A former member has this node's.
     fn address(&self, member: NodeId) -> (String, u16) {
-        let member = self.members.map().get(member).map_or(self.members.me(), |_| member);
+        let member = self.members.map().get(member).map_or_else(|| self.members.me(), |_| member);
         let contact = self.directory.contact(member, Mode::Sentinel, self.members);
         (contact.host(self.reached), contact.address.port())
     }

@@ -1,4 +1,4 @@
-//! Which member clients are sent to, and what subscribers are told.
+//! Which member clients are sent to, and what subscribers are told. The cluster port has such a watch too.
 //!
 //! The leader is named. While there is none, a node that hears a majority names itself, for requests wait there
 //! through an election. That is never announced: each node would announce another one, and some clients follow
@@ -28,7 +28,7 @@ pub(crate) struct Outlook {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Event {
+pub(crate) enum Event {
     /// The announced leader is lost, or is back.
     Leader {
         member: NodeId,
@@ -46,12 +46,12 @@ pub(super) enum Event {
 }
 
 #[derive(Clone, Debug, Hash)]
-pub(super) struct Watch {
+pub(crate) struct Watch {
     me: NodeId,
     /// How long a node may be without a leader, and how often it sends clients away after that.
     patience: Millis,
     interval: Millis,
-    pub(super) outlook: Outlook,
+    pub(crate) outlook: Outlook,
     /// The last leader.
     announced: Option<NodeId>,
     /// A client may have been sent to this node since then. Some stay until they hear of a switch, and would hear
@@ -63,7 +63,7 @@ pub(super) struct Watch {
 }
 
 impl Watch {
-    pub(super) fn new(me: NodeId, timing: &Timing) -> Self {
+    pub(crate) fn new(me: NodeId, timing: &Timing) -> Self {
         // A request may have waited already for as long as it takes to notice the loss.
         let noticed_after = timing.silence.0 + 2 * timing.heartbeat.0;
         let patience = Millis(timing.request.0.saturating_sub(noticed_after)).max(timing.silence);
@@ -80,7 +80,7 @@ impl Watch {
     }
 
     /// Where a client should connect.
-    pub(super) fn named(&self) -> Option<NodeId> {
+    pub(crate) fn named(&self) -> Option<NodeId> {
         let stands_in = self.outlook.can_serve && !self.is_cut_off;
         self.outlook.leader.or_else(|| stands_in.then_some(self.me))
     }
@@ -90,7 +90,7 @@ impl Watch {
         self.named().or(self.announced).unwrap_or(self.me)
     }
 
-    pub(super) fn look(&mut self, now: Instant, outlook: Outlook, members: &Members) -> Vec<Event> {
+    pub(crate) fn look(&mut self, now: Instant, outlook: Outlook, members: &Members) -> Vec<Event> {
         self.due = outlook.leader.is_none().then(|| self.due.unwrap_or(now + self.patience));
         let before = std::mem::replace(&mut self.outlook, outlook);
         if before == outlook {
@@ -125,15 +125,20 @@ impl Watch {
     }
 
     /// Whether clients are to be sent away now. They are not while the node starts: errors then say what it waits for.
-    pub(super) fn poll_cut_off(&mut self, now: Instant) -> bool {
+    pub(crate) fn poll_cut_off(&mut self, now: Instant) -> bool {
         let is_due = self.due.is_some_and(|due| due <= now);
         if is_due {
             (self.is_cut_off, self.due) = (true, Some(now + self.interval));
         }
-        is_due && self.announced.is_some()
+        is_due && self.sends_away()
     }
 
-    pub(super) const fn next_timer(&self) -> Option<Instant> {
+    /// Whether this node has lost its leader, and has had none for too long.
+    pub(crate) const fn sends_away(&self) -> bool {
+        self.is_cut_off && self.announced.is_some()
+    }
+
+    pub(crate) const fn next_timer(&self) -> Option<Instant> {
         self.due
     }
 }

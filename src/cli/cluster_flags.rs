@@ -1,0 +1,37 @@
+//! The flags of the port at which a node answers as one of Redis Cluster does.
+
+use base::members::MemberAddress;
+use clap::Args;
+use node::ClusterOptions;
+
+use super::{failure::Failure, network::with_port};
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Clients in cluster mode")]
+pub(super) struct ClusterFlags {
+    /// Answer as a node of Redis Cluster does on this port of the node's addresses, so that cluster clients go to
+    /// the leader [default: none]
+    #[arg(long, value_name = "PORT")]
+    cluster_port: Option<u16>,
+
+    /// Send cluster clients to this address [default: the host that the node has in the cluster, and the cluster port]
+    #[arg(long, value_name = "HOST[:PORT]", requires = "cluster_port")]
+    cluster_advertise: Option<String>,
+}
+
+impl ClusterFlags {
+    /// None without the port. `taken` are the other ports of the node.
+    pub(super) fn options(&self, taken: &[u16]) -> Result<Option<ClusterOptions>, Failure> {
+        let Some(port) = self.cluster_port else { return Ok(None) };
+        if port != 0 && taken.contains(&port) {
+            return Err(Failure::Refused(format!(
+                "--cluster-port needs a port of its own, such as 19000; this node uses {port} already"
+            )));
+        }
+        let parse = |text: &String| MemberAddress::parse(&with_port(text, port));
+        let advertise = self.cluster_advertise.as_ref().map(parse).transpose();
+        let advertise =
+            advertise.map_err(|error| Failure::Refused(format!("--cluster-advertise: {error}")))?;
+        Ok(Some(ClusterOptions { port, advertise }))
+    }
+}

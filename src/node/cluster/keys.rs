@@ -1,0 +1,72 @@
+//! CLUSTER COUNTKEYSINSLOT and GETKEYSINSLOT, which look at this node's copy of the selected database.
+
+use base::{
+    proto::reply::ReplyWriter,
+    record::{Db, Record},
+    slot::Slot,
+};
+use data::{
+    acl::User,
+    store::{PageCursor, Store, strong::StrongDb},
+};
+
+/// Records that one request looks at. Hash tags can put any number into one slot.
+const SEEN_MAX: usize = 65_536;
+/// Bytes of the keys in one reply.
+const FOUND_SIZE_MAX: usize = 16 * 1024 * 1024;
+const TOO_MANY: &str = "ERR the slot has too many keys for one request; use SCAN";
+
+pub(crate) struct KeysInSlot<'a> {
+    pub(crate) store: &'a Store,
+    pub(crate) db: (Db, StrongDb),
+    pub(crate) slot: Slot,
+    pub(crate) wall_ms: u64,
+    /// Only keys that this user may see are listed.
+    pub(crate) user: Option<&'a User>,
+}
+
+impl KeysInSlot<'_> {
+    pub(crate) fn count(&self, reply: &mut ReplyWriter<'_>) {
+        if let (Db::STRONG, db) = self.db {
+            return reply.integer(self.store.strong.slot(db, self.slot.0).0 as i64);
+        }
+        let mut count = 0;
+        let is_whole = self.visit(|_| {
+            count += 1;
+            true
+        });
+        if is_whole { reply.integer(count) } else { reply.error(TOO_MANY) }
+    }
+
+    pub(crate) fn list(&self, most: usize, reply: &mut ReplyWriter<'_>) {
+        let (level, strong) = self.db;
+        let number = if level == Db::STRONG { strong.number() } else { level.number() };
+        let (mut found, mut size) = (Vec::new(), 0);
+        let is_whole = self.visit(|key| {
+            if found.len() < most && self.user.is_none_or(|user| user.sees(number, key)) {
+                size += key.len();
+                found.push(key.to_vec());
+            }
+            found.len() < most && size <= FOUND_SIZE_MAX
+        });
+        if !is_whole && found.len() < most {
+            return reply.error(TOO_MANY);
+        }
+        reply.array(found.len());
+        found.iter().for_each(|key| reply.key(key));
+    }
+
+    /// Shows `look` the keys that have a value, while it returns true. Returns whether it has come to the end.
+    fn visit(&self, mut look: impl FnMut(&[u8]) -> bool) -> bool {
+        let (mut seen, from) = (0, PageCursor::default());
+        let visit = |record: Record<'_>| {
+            seen += 1;
+            (record.visible(self.wall_ms).is_none() || look(record.key)) && seen < SEEN_MAX
+        };
+        let rest = match self.db {
+            (Db::STRONG, db) => self.store.strong.page(db, self.slot.0, from, visit),
+            (level, _) => self.store.page(level, self.slot, from, visit),
+        };
+        rest.is_none()
+    }
+}

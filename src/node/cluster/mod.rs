@@ -1,0 +1,109 @@
+//! The cluster port: it answers as a node of Redis Cluster does, so that cluster clients go straight to the leaders.
+//!
+//! A connection to it is an ordinary one, for which CLUSTER works. The leader of a shard is the master of its slots,
+//! and the other members are its replicas. A follower serves whoever comes to it, so nothing sends a client on from
+//! there. Clients ask for the slots when a connection breaks, and then stay. Therefore a question that comes during an
+//! election waits for the new leader, and a node that is cut off closes its clients and refuses the question
+//! and HELLO.
+//!
+//! | file | owns |
+//! |---|---|
+//! | [`topology`] | shards, their slots and their nodes, as a plain value |
+//! | [`report`] | the replies that follow from that value, in the words of Redis Cluster |
+//! | [`keys`] | the keys of one slot |
+//!
+//! It knows nothing of Raft and peers: the node hands it an [`Outlook`] and its [`Directory`].
+
+use std::net::IpAddr;
+
+use crate::{
+    LinkId,
+    conn::{Role, Ticket},
+    directory::{Directory, Mode},
+    sentinel::{Outlook, Watch},
+};
+use base::{limits::Timing, members::Members, record::NodeId, time::Instant};
+pub(crate) use report::{Question, Report};
+pub(crate) use topology::{Peer, Shard, Topology, public_shard_id};
+
+pub(crate) mod keys;
+mod report;
+mod topology;
+
+/// A question, and whose it is.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Asked {
+    pub(crate) link: LinkId,
+    pub(crate) ticket: Ticket,
+    pub(crate) question: Question,
+}
+
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct ClusterPort {
+    watch: Watch,
+    /// One of a connection at most, for it begins nothing else meanwhile.
+    waiting: Vec<Asked>,
+}
+
+impl ClusterPort {
+    pub(crate) fn new(me: NodeId, timing: &Timing) -> Self {
+        Self { watch: Watch::new(me, timing), waiting: Vec::new() }
+    }
+
+    /// Takes what the node knows now. Returns whether it is time to close the clients that need a leader.
+    pub(crate) fn look(&mut self, now: Instant, outlook: Outlook, members: &Members) -> bool {
+        self.watch.look(now, outlook, members);
+        self.watch.poll_cut_off(now)
+    }
+
+    pub(crate) const fn next_timer(&self) -> Option<Instant> {
+        self.watch.next_timer()
+    }
+
+    /// The error for clients that come back after they were closed.
+    pub(crate) fn refusal(&self) -> Option<&'static str> {
+        self.watch.sends_away().then_some(report::CUT_OFF)
+    }
+
+    pub(crate) fn ask(&mut self, asked: Asked) {
+        self.waiting.push(asked);
+    }
+
+    pub(crate) fn forget(&mut self, link: LinkId) {
+        self.waiting.retain(|asked| asked.link != link);
+    }
+
+    /// The questions to answer now: all, unless an election is under way and has not taken too long.
+    pub(crate) fn take_due(&mut self) -> Vec<Asked> {
+        let is_electing = self.watch.outlook.leader.is_none() && self.watch.named().is_some();
+        if is_electing { Vec::new() } else { std::mem::take(&mut self.waiting) }
+    }
+
+    /// This node's shard, without slots. Members without a cluster port are left out.
+    pub(crate) fn own_shard(&self, members: &Members, directory: &Directory) -> Shard {
+        let Outlook { leader, in_reach, term, .. } = self.watch.outlook;
+        let has_port = |member: &NodeId| directory.door(*member, Mode::Cluster, members).is_some();
+        let peer = |member| Peer {
+            contact: directory.contact(member, Mode::Cluster, members),
+            is_reachable: member == members.me() || in_reach.contains(member),
+        };
+        let nodes = members.ids().filter(has_port).map(peer).collect();
+        Shard { id: members.cluster_id(), slots: Vec::new(), epoch: term, leader, nodes }
+    }
+
+    /// What this node is, for a client that has `reached` it at that address.
+    pub(crate) fn role(&self, members: &Members, directory: &Directory, reached: IpAddr) -> Role {
+        let shard = self.own_shard(members, directory);
+        match shard.master().map(|master| &master.contact) {
+            Some(master) if master.member != members.me() => Role::Replica {
+                host: master.host(reached),
+                port: master.address.port(),
+                is_linked: shard.leader.is_some(),
+            },
+            Some(_) | None => Role::Master,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,79 @@
+//! Shards, their slots and their nodes, as far as one node knows them.
+
+use std::ops::RangeInclusive;
+
+use crate::{directory::public_id, wire::Contact};
+use base::record::NodeId;
+
+#[derive(Clone, Debug)]
+pub(crate) struct Topology {
+    /// That of this node, which is among its nodes.
+    pub(crate) own: Shard,
+    pub(crate) me: NodeId,
+    pub(crate) others: Vec<Shard>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Shard {
+    /// Unique among the shards, and the same at all nodes.
+    pub(crate) id: u64,
+    /// In ascending order.
+    pub(crate) slots: Vec<RangeInclusive<u32>>,
+    /// It grows when the leader changes.
+    pub(crate) epoch: u64,
+    /// None while the shard is not known to serve. It need not be among `nodes`.
+    pub(crate) leader: Option<NodeId>,
+    /// The members that have a cluster port, in the order of their ids. Clients are not told of a shard without any.
+    pub(crate) nodes: Vec<Peer>,
+}
+
+/// A member, and its cluster port.
+#[derive(Clone, Debug)]
+pub(crate) struct Peer {
+    pub(crate) contact: Contact,
+    pub(crate) is_reachable: bool,
+}
+
+impl Topology {
+    /// The shards that clients are told of, each with its master, in the order of their first slots. Those without a
+    /// slot are last.
+    pub(super) fn shards(&self) -> Vec<(&Shard, &Peer)> {
+        let all = std::iter::once(&self.own).chain(&self.others);
+        let mut all: Vec<_> = all.filter_map(|shard| Some((shard, shard.master()?))).collect();
+        let first_slot = |shard: &Shard| shard.slots.first().map_or(u32::MAX, |run| *run.start());
+        all.sort_by_key(|(shard, _)| (first_slot(shard), shard.id));
+        all
+    }
+
+    pub(super) const fn is_me(&self, shard: &Shard, node: &Peer) -> bool {
+        shard.id == self.own.id && node.contact.member.0 == self.me.0
+    }
+}
+
+impl Shard {
+    /// Where clients are sent: to the leader, or else to the first member in reach, on which all nodes agree.
+    pub(crate) fn master(&self) -> Option<&Peer> {
+        let leader = self.nodes.iter().find(|node| Some(node.contact.member) == self.leader);
+        leader
+            .or_else(|| self.nodes.iter().find(|node| node.is_reachable))
+            .or_else(|| self.nodes.first())
+    }
+
+    pub(super) fn replicas(&self) -> impl Iterator<Item = &Peer> + Clone {
+        let master = self.master().map(|master| master.contact.member);
+        self.nodes.iter().filter(move |node| Some(node.contact.member) != master)
+    }
+
+    pub(super) fn slot_count(&self) -> usize {
+        self.slots.iter().map(|run| run.clone().count()).sum()
+    }
+
+    pub(super) fn id_of(&self, node: &Peer) -> String {
+        public_id(self.id, node.contact.member)
+    }
+}
+
+/// The ID of a shard for clients: forty digits, which no member has.
+pub(crate) fn public_shard_id(shard: u64) -> String {
+    format!("{shard:016x}{:f<24}", "")
+}

@@ -1,0 +1,113 @@
+//! Routes between the ports at which clients find the nodes, and what this node knows of its cluster.
+//!
+//! It owns no state.
+
+use crate::{
+    ClusterOptions, LinkId, Node, SentinelOptions,
+    cluster::{Asked, ClusterPort, Report, Topology},
+    conn::Connection,
+    directory::{Door, Mode},
+    peers::{Peer, Service},
+    sentinel::{Outlook, Sentinel},
+};
+use base::{
+    record::NodeId,
+    time::{Millis, Now},
+};
+
+/// The sentinel port.
+impl Node {
+    /// Turns the sentinel port on. This comes before the first link.
+    pub fn set_sentinel(&mut self, options: SentinelOptions) {
+        let SentinelOptions { port, name, advertise } = options;
+        self.directory.set_own(Mode::Sentinel, Door { port, advertise });
+        let sentinel = Sentinel::new(name, self.members.me(), &self.setup.timing);
+        self.sentinel = Some(Box::new(sentinel));
+    }
+
+    /// The sentinel, if the link is one of its own.
+    #[inline]
+    pub(crate) fn sentinel_at(&mut self, link: LinkId) -> Option<&mut Sentinel> {
+        self.sentinel.as_deref_mut().filter(|sentinel| sentinel.has(link))
+    }
+
+    /// They count against the limit of clients.
+    pub(crate) fn sentinel_links(&self) -> usize {
+        self.sentinel.as_ref().map_or(0, |sentinel| sentinel.len())
+    }
+
+    pub(crate) fn ask_sentinel(&mut self, now: Now, link: LinkId, bytes: &[u8]) {
+        let outlook = self.outlook(now);
+        let Some(sentinel) = &mut self.sentinel else { return };
+        sentinel.look(now.mono, outlook, (&self.members, &self.directory));
+        sentinel.on_bytes(link, bytes, (&self.members, &self.directory));
+    }
+
+    /// Publishes what has changed in this turn. A node that is cut off closes clients, so that they ask again.
+    pub(crate) fn run_sentinel(&mut self, now: Now) {
+        let outlook = self.outlook(now);
+        let Some(sentinel) = &mut self.sentinel else { return };
+        sentinel.look(now.mono, outlook, (&self.members, &self.directory));
+        if sentinel.poll_cut_off(now.mono) {
+            self.clients.close_those_of_leader(|_| true);
+        }
+    }
+}
+
+/// The cluster port.
+impl Node {
+    /// Turns the cluster port on. This comes before the first link.
+    pub fn set_cluster_port(&mut self, ClusterOptions { port, advertise }: ClusterOptions) {
+        self.directory.set_own(Mode::Cluster, Door { port, advertise });
+        self.cluster_port = Some(Box::new(ClusterPort::new(self.members.me(), &self.setup.timing)));
+    }
+
+    /// Answers the questions about the topology. A node that is cut off closes the port's clients, so that they ask
+    /// another one.
+    pub(crate) fn run_cluster_port(&mut self, now: Now) {
+        let outlook = self.outlook(now);
+        let Some(port) = &mut self.cluster_port else { return };
+        if port.look(now.mono, outlook, &self.members) {
+            self.clients.close_those_of_leader(Connection::speaks_cluster);
+        }
+        let due = port.take_due();
+        if due.is_empty() {
+            return;
+        }
+        let Some(topology) = &self.topology() else { return };
+        for Asked { link, ticket, question } in due {
+            let Some(client) = self.clients.table.get(link) else { continue };
+            let reached = client.client_info.addresses.to.ip().to_canonical();
+            self.reply(link, ticket, |reply| Report { topology, reached }.answer(&question, reply));
+        }
+    }
+
+    /// What the clients of the cluster port are told. None without that port.
+    pub(crate) fn topology(&self) -> Option<Topology> {
+        let mut own = self.cluster_port.as_ref()?.own_shard(&self.members, &self.directory);
+        own.slots.push(0..=self.setup.slots - 1);
+        Some(Topology { own, me: self.members.me(), others: Vec::new() })
+    }
+}
+
+/// What both ports go by.
+impl Node {
+    fn outlook(&self, now: Now) -> Outlook {
+        let (raft, me, in_reach) = (self.raft(), self.members.me(), self.peers.in_reach());
+        let is_fit = self.peers.service == Service::Full
+            && self.stopping.draining.is_none()
+            && self.clients.accounts.admission.serves();
+        let serves = |id: &NodeId| if *id == me { is_fit } else { in_reach.contains(*id) };
+        let leader = raft.leader().filter(|id| raft.is_serving() && serves(id));
+        // The links of a node that is cut off close one after the other. It must not name itself in between.
+        let lately = Millis(self.setup.timing.silence.0 / 2);
+        let is_heard = |peer: &&Peer| {
+            let link = peer.link().and_then(|link| self.links.peer(link));
+            peer.votes_in_reach() && link.is_some_and(|link| now.mono < link.heard + lately)
+        };
+        let heard = || self.peers.iter().filter(is_heard).map(|peer| peer.id).chain([me]).collect();
+        let can_serve =
+            leader.is_none() && is_fit && self.votes() && self.peers.quorums.is_met(heard());
+        Outlook { leader, can_serve, in_reach, term: raft.term().0 }
+    }
+}

@@ -1,0 +1,66 @@
+//! The crate `redis` in cluster mode, with a password and TLS. `tests/connect/cluster-mode` tests other clients.
+
+use std::time::Duration;
+
+use os::tls::{Secret, authorities};
+use redis::{Commands as _, RedisResult, TlsCertificates, cluster::ClusterClient};
+
+use super::common::{
+    Client, Nodes, Process, free_ports, private_file, wait_for, wait_for_strong, wait_until,
+};
+
+const TIMEOUT: Duration = Duration::from_secs(1);
+const KEYS: u32 = 20;
+
+/// Three nodes, their cluster ports, and a client that knows only these.
+fn start() -> (Nodes, Vec<u16>, ClusterClient) {
+    let (mut nodes, ports) = (Nodes::prepare(3, &[]), free_ports(3));
+    let secret = Secret::random().expect("the system has randomness");
+    let secret_file = private_file(nodes.data.path(), "secret", &secret.text());
+    nodes.add_flag(&format!("--secret-file={secret_file}"));
+    for (node, port) in ports.iter().enumerate() {
+        let args = [nodes.args(node), vec![format!("--cluster-port={port}")]].concat();
+        nodes.adopt(node, Process::start(&args));
+    }
+    nodes.ports.iter().for_each(|port| wait_for_strong(*port));
+    assert_eq!(nodes.client(0).ask("ACL SETUSER ann on >sesame ~* +@all"), "OK");
+    let root_cert =
+        Some(authorities(std::slice::from_ref(&secret)).expect("it signs").into_bytes());
+    let urls = ports.iter().map(|port| format!("rediss://ann:sesame@127.0.0.1:{port}"));
+    let client = ClusterClient::builder(urls)
+        .certs(TlsCertificates { client_tls: None, root_cert })
+        .connection_timeout(TIMEOUT)
+        .response_timeout(TIMEOUT)
+        .build();
+    (nodes, ports.to_vec(), client.expect("valid options"))
+}
+
+#[test]
+fn a_client_goes_on_when_the_leader_is_killed() -> RedisResult<()> {
+    let (mut nodes, ports, client) = start();
+    let mut connection = wait_for("a connection", || client.get_connection().ok());
+    (0..KEYS).try_for_each(|key| connection.set::<_, _, ()>(key, key))?;
+    let is_master = |port: &u16| Client::connect(*port).ask("ROLE") == "master";
+    nodes.kill(wait_for("a master", || ports.iter().position(is_master)));
+    // A blocking connection asks for the slots only after MOVED, so the application takes a new one.
+    let mut connection = wait_for("a write at another node", || {
+        let mut next = client.get_connection().ok()?;
+        next.set::<_, _, ()>("after", 1).ok().map(|()| next)
+    });
+    for key in 0..KEYS {
+        assert_eq!(connection.get::<_, u32>(key)?, key);
+    }
+    Ok(())
+}
+
+#[test]
+fn the_demo_has_cluster_ports() {
+    let (ports, wanted) = (free_ports(3), free_ports(3));
+    let flags = [format!("--port={}", ports[0]), format!("--cluster-port={}", wanted[0])];
+    let demo = Process::start(&[&["demo".to_owned()], &flags[..]].concat());
+    wait_until("what to try", || demo.printed().contains("Ctrl-C"));
+    assert!(demo.printed().contains(&format!("{}, {} and {}.", wanted[0], wanted[1], wanted[2])));
+    for port in wanted {
+        wait_until("a leader", || Client::connect(port).ask("CLUSTER INFO") == "cluster_state:ok");
+    }
+}
