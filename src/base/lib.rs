@@ -7,6 +7,7 @@
 //! | [`probe`] | hooks and planted bugs for simulations, which cost nothing without their features |
 //! | [`slot`], [`record`] | the slot of a key; a key's version and value |
 //! | [`address`], [`members`] | addresses as people write them; the list of a cluster's members |
+//! | [`shards`] | the list of shards, and which of them owns which slots |
 //! | [`limits`] | every bound, with its reason |
 //! | [`proto`] | requests and replies in RESP, as lines of text, and in HTTP |
 //!
@@ -20,5 +21,6 @@ pub mod probe;
 pub mod proto;
 pub mod record;
 pub mod rng;
+pub mod shards;
 pub mod slot;
 pub mod time;

@@ -369,6 +369,36 @@ named! {
         CountsNotResent => "counts_not_resent",
         /// A node that gives up a horizon does not ask again for the records that it has refused.
         KeepsRefusedPasses => "keeps_refused_passes",
+        /// S1: a shard serves slots that it has released.
+        ServesReleased => "serves_released",
+        /// S2: a leader tells others of owners that it has not committed.
+        TellsUncommittedOwners => "tells_uncommitted_owners",
+        /// S4: a leader says that relayed writes were not carried out, although they were.
+        ForgetsReceipts => "forgets_receipts",
+        /// S4: it says so although it may lack their receipt.
+        TrustsMissingReceipts => "trusts_missing_receipts",
+        /// S4: it says what became of them before it has committed its log.
+        AnswersInquiryEarly => "answers_inquiry_early",
+        /// S4: it answers a relayed read without being confirmed.
+        RelaysUnconfirmed => "relays_unconfirmed",
+        /// S5: a shard imports slots without deleting what it has of them.
+        ImportsOverLeftovers => "imports_over_leftovers",
+        /// S5: it imports slots in an epoch that it has reached already.
+        ImportsOverOwned => "imports_over_owned",
+        /// S5: it goes on importing after a flush has taken a part of the keys.
+        ImportsOverFlush => "imports_over_flush",
+        /// S5: it takes the keys that it imports for leftovers.
+        ClearsArriving => "clears_arriving",
+        /// S5: its versions stay below those of the last owner.
+        KeepsOwnVersions => "keeps_own_versions",
+        /// S5: it says that it owns slots before that is committed.
+        SaysOwnedEarly => "says_owned_early",
+        /// S5: a shard sends the keys of slots, but not the changes since.
+        SendsNoTail => "sends_no_tail",
+        /// S5: it goes on sending keys that it has flushed.
+        MovesOverFlush => "moves_over_flush",
+        /// S5: it says that all is sent before the release is committed.
+        FinishesUncommitted => "finishes_uncommitted",
     }
 }
 

@@ -29,6 +29,12 @@ impl Slot {
         Self(if slots.is_power_of_two() { checksum & (slots - 1) } else { checksum % slots })
     }
 
+    /// The slot of all keys that begin with these bytes. None unless these have a whole hash tag.
+    #[must_use]
+    pub fn of_tag(prefix: &[u8], slots: u32) -> Option<Self> {
+        (hash_tag(prefix).len() < prefix.len()).then(|| Self::of(prefix, slots))
+    }
+
     pub const fn index(self) -> usize {
         self.0 as usize
     }

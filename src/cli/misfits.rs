@@ -53,7 +53,7 @@ impl Misfits {
             Change::Swap { db, other, .. } => {
                 self.databases.swap(db.number().into(), other.number().into());
             }
-            Change::Note(_) => {}
+            Change::Layout { .. } | Change::Note(_) => {}
         }
         Some(())
     }

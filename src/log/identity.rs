@@ -31,7 +31,8 @@
 //!   Earlier releases pass over it, and may have `unheard` with one such incarnation instead.
 //! - `members` are the founders. Once the members have changed, the format is 3, and a line `map` follows
 //!   with the map in Base64. The log may have a later one.
-//! - The format is 4, with or without a map, once the log has records of Raft, and 5 once it has had a collection.
+//! - The format is 4, with or without a map, once the log has records of Raft, 5 once it has had a collection,
+//!   and 6 once the cluster was given a shard.
 //! - `checksum` is the xxh3 of the lines before it.
 //!
 //! The file is replaced as a whole: written under another name, synced and renamed.
@@ -66,6 +67,8 @@ pub enum Format {
     Raft = 4,
     /// Keys of other types than strings.
     Collections = 5,
+    /// What a shard knows about shards.
+    Shards = 6,
 }
 
 const TITLE: &str = "quorate identity";
@@ -310,10 +313,8 @@ impl Identity {
         };
         let title = value(TITLE).and_then(|format| format.parse::<u16>().ok());
         let format = match title {
-            Some(format) if (FORMAT_OLDEST..=Format::Collections as u16).contains(&format) => {
-                format
-            }
-            Some(found) => return Err(Fault::Format { found, known: Format::Collections as u16 }),
+            Some(format) if (FORMAT_OLDEST..=Format::Shards as u16).contains(&format) => format,
+            Some(found) => return Err(Fault::Format { found, known: Format::Shards as u16 }),
             None => return Err(Fault::Identity),
         };
         let mut read = || {
@@ -355,7 +356,7 @@ impl Identity {
                 run_info,
                 ended,
                 history,
-                format: [Format::Raft, Format::Collections]
+                format: [Format::Raft, Format::Collections, Format::Shards]
                     .into_iter()
                     .find(|known| *known as u16 == format),
             })

@@ -101,6 +101,9 @@ impl Node {
             (Side::Accepted { from: None, .. }, Frame::Hello(hello)) => {
                 self.on_hello(now, link, &hello)?;
             }
+            (Side::Accepted { from: None, .. }, Frame::Shard { .. }) => {
+                self.accept_guest(now, link, frame)
+            }
             (Side::Accepted { from: None, .. }, Frame::Join { add, address }) => {
                 let address = MemberAddress::decode(address).ok_or(Hangup::Unexpected)?;
                 let planned = self.survey().plan_join(add, address);

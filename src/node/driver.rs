@@ -75,7 +75,7 @@ pub struct ClusterOptions {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Action {
     Close(LinkId),
-    /// Connect to this member.
+    /// Connect to this member, or by this route to a shard: see [`crate::turn::Transport::set_route`].
     Dial(NodeId),
     /// Close this link for writing. The other side may still be sending, and must be able to read the
     /// last replies.

@@ -177,8 +177,12 @@ impl Node {
 
     /// The directory is about to get what earlier releases can't read.
     fn supersede(&mut self) {
-        let has_collections = self.replica.store.strong.has_had_collections();
-        let format = Some(if has_collections { Format::Collections } else { Format::Raft });
+        let tables = &self.replica.store.strong;
+        let format = Some(match (tables.has_had_layout(), tables.has_had_collections()) {
+            (true, _) => Format::Shards,
+            (false, true) => Format::Collections,
+            (false, false) => Format::Raft,
+        });
         self.replica.old.is_superseded = true;
         if std::mem::replace(&mut self.replica.format, format) != format {
             self.actions.extend(format.map(Action::SaveFormat));

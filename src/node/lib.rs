@@ -15,6 +15,7 @@
 //! | `discovery` | the questions of clients that look for a node |
 //! | `dispatch` | the frames of peers ([`wire`]) |
 //! | `events` | what concerns several parts: a lost link, a new map, the loss of the vote |
+//! | `sharding` | the links to other shards |
 //! | `steps` | timers, and the end of a turn |
 //! | `durable` | a start, the log and checkpoints |
 //!
@@ -27,6 +28,7 @@
 //! | `quorum` | the operations of database 1 |
 //! | `voting`, `recovery` | whether this node votes, and the way there |
 //! | `membership` | changes of the members |
+//! | `shards` | the links to the leaders of all shards, and the requests that go there |
 //! | `capacity` | the limits of memory and disk |
 //! | `directory` | how clients reach the members |
 //! | `sentinel` | the port at which clients ask which node to use |
@@ -84,6 +86,8 @@ mod reply_to;
 mod sentinel;
 mod serving;
 mod setup;
+mod sharding;
+mod shards;
 mod steps;
 mod strong;
 mod voting;

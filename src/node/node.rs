@@ -19,6 +19,7 @@ use crate::{
     },
     sentinel::Sentinel,
     setup::{Setup, Stopping},
+    shards::Shards,
     strong::Engine,
     voting::Voting,
 };
@@ -56,6 +57,7 @@ pub struct Node {
     pub(crate) directory: Directory,
     pub(crate) cluster_port: Option<Box<ClusterPort>>,
     pub(crate) sentinel: Option<Box<Sentinel>>,
+    pub(crate) shards: Option<Box<Shards>>,
     pub(crate) stopping: Stopping,
     pub(crate) actions: VecDeque<Action>,
     pub(crate) rng: Rng,
@@ -96,6 +98,7 @@ impl Node {
             directory: Directory::default(),
             cluster_port: None,
             sentinel: None,
+            shards: None,
             stopping: Stopping::default(),
             members,
             setup: Setup { slots, limits, timing, access },
@@ -107,6 +110,7 @@ impl Node {
         let now = self.peers.clock.read(now);
         match origin {
             Origin::Accepted(addresses) => self.open_client(now, link, addresses),
+            Origin::Dialed(route) if self.on_shard_dialed(now, route, Some(link)) => {}
             Origin::Dialed(peer) => self.open_dialed(now, link, peer),
         }
     }
@@ -114,7 +118,9 @@ impl Node {
     /// A connection that the node asked for has failed.
     pub fn handle_dial_failed(&mut self, now: Now, peer: NodeId) {
         let now = self.peers.clock.read(now);
-        exchange!(self, now).on_dial_failed(peer);
+        if !self.on_shard_dialed(now, peer, None) {
+            exchange!(self, now).on_dial_failed(peer);
+        }
     }
 
     /// Bytes have come on a link, from a client or a peer.
@@ -124,6 +130,8 @@ impl Node {
             self.read_frames(now, link, bytes)
         } else if self.sentinel_at(link).is_some() {
             self.ask_sentinel(now, link, bytes)
+        } else if let Some((shards, parts)) = self.shards_at(link) {
+            shards.on_bytes(now.mono, (link, bytes), parts)
         } else {
             self.read_client(now, link, bytes)
         }
@@ -136,6 +144,8 @@ impl Node {
             self.close(now, link)
         } else if let Some(sentinel) = self.sentinel_at(link) {
             sentinel.on_eof(link)
+        } else if let Some((shards, parts)) = self.shards_at(link) {
+            shards.on_gone(now.mono, (link, true), parts)
         } else {
             self.run_client(now, link, Input::Eof)
         }
@@ -146,6 +156,9 @@ impl Node {
         let now = self.peers.clock.read(now);
         self.forget(now, link);
         self.forget_client(link);
+        if let Some((shards, parts)) = self.shards_at(link) {
+            shards.on_gone(now.mono, (link, false), parts);
+        }
         self.sentinel.iter_mut().for_each(|sentinel| sentinel.forget(link));
     }
 
@@ -153,6 +166,7 @@ impl Node {
     pub fn handle_writable(&mut self, link: LinkId) {
         self.links.mark_dirty(link);
         self.clients.table.mark_dirty(link);
+        self.shards.iter_mut().for_each(|shards| shards.mark_dirty(link));
         self.sentinel.iter_mut().for_each(|sentinel| sentinel.mark_dirty(link));
     }
 
@@ -190,7 +204,10 @@ impl Node {
     /// The next link with output, those of members first. Each link comes once in a turn.
     pub fn poll_dirty(&mut self) -> Option<LinkId> {
         let Some(link) = self.links.table.pop_dirty() else {
-            return self.clients.table.pop_dirty().or_else(|| self.sentinel.as_mut()?.poll_dirty());
+            let of_shards = self.shards.as_mut().and_then(|shards| shards.poll_dirty());
+            return of_shards
+                .or_else(|| self.clients.table.pop_dirty())
+                .or_else(|| self.sentinel.as_mut()?.poll_dirty());
         };
         if let Some(peer) = self.links.peer_mut(link) {
             peer.refills = 0;
@@ -200,16 +217,18 @@ impl Node {
 
     /// To be asked after the output of all links was taken.
     pub fn poll_action(&mut self) -> Option<Action> {
-        self.actions.pop_front().or_else(|| self.sentinel.as_mut()?.poll_action())
+        let action = self.actions.pop_front().or_else(|| self.sentinel.as_mut()?.poll_action());
+        action.or_else(|| self.shards.as_mut()?.poll_action())
     }
 
     /// The bytes to write to a link now, in this order. Empty parts are at the end.
     #[inline]
     pub fn output(&mut self, link: LinkId) -> [&[u8]; 3] {
         if self.links.peer(link).is_none() {
-            return match &self.sentinel {
-                Some(sentinel) if sentinel.has(link) => [sentinel.output(link), &[], &[]],
-                Some(_) | None => self.clients.output(link),
+            return match (&self.sentinel, &self.shards) {
+                (Some(sentinel), _) if sentinel.has(link) => [sentinel.output(link), &[], &[]],
+                (_, Some(shards)) if shards.has(link) => [shards.output(link), &[], &[]],
+                _ => self.clients.output(link),
             };
         }
         if self.replica.group_commit.holds_peers() {
@@ -222,9 +241,10 @@ impl Node {
     /// The first `count` bytes of the link's output are written.
     pub fn consume(&mut self, link: LinkId, count: usize) {
         let Some(peer) = self.links.peer_mut(link) else {
-            return match self.sentinel_at(link) {
-                Some(sentinel) => sentinel.consume(link, count),
-                None => self.consume_of_client(link, count),
+            return match (&mut self.sentinel, &mut self.shards) {
+                (Some(sentinel), _) if sentinel.has(link) => sentinel.consume(link, count),
+                (_, Some(shards)) if shards.has(link) => shards.consume(link, count),
+                _ => self.consume_of_client(link, count),
             };
         };
         self.admin.stats.traffic.on_sent_to_peer(count);
@@ -248,6 +268,7 @@ impl Node {
             None => {
                 self.reads_client(link)
                     || self.sentinel.as_ref().is_some_and(|it| it.wants_read(link))
+                    || self.shards.as_ref().is_some_and(|it| it.has(link) && it.wants_read(link))
             }
         }
     }

@@ -296,6 +296,7 @@ impl Node {
                 let page = self.view(now).page(get, self.displacement(), is_open);
                 return self.reply(link, ticket, page);
             }
+            About::Shards { json } => self.list_shards(now, json),
             About::Shutdown => {
                 self.stopping.stops = true;
                 // As in Redis, the connection is closed without a reply.
@@ -407,6 +408,7 @@ impl Node {
         self.clients.forget(link);
         self.clients.listeners.forget(link, &mut self.strong);
         self.strong.forget(link, &mut self.replica.store.strong);
+        self.shards.iter_mut().for_each(|shards| shards.forget_client(link));
         self.admin.observer.feed.forget(link);
         self.cluster_port.iter_mut().for_each(|port| port.forget(link));
     }

@@ -149,6 +149,7 @@ impl Node {
         self.clients.note_timers(&mut due);
         due.maybe(self.stopping.draining.filter(|_| !self.stopping.overdue));
         due.maybe(self.strong.next_timer());
+        due.maybe(self.shards.as_ref().and_then(|shards| shards.next_timer()));
         due.maybe(self.quorum.next_deadline());
         due.maybe(self.capacity.eviction.due_at);
         due.maybe(self.sentinel.as_ref().and_then(|sentinel| sentinel.next_timer()));
@@ -317,7 +318,7 @@ impl Node {
             self.run_founding();
         }
         self.capacity.usage.take_untold(|keys| self.strong.tell_used(keys));
-        self.with_strong(now, Engine::end_turn);
+        self.run_strong(now);
         if flawed(Flaw::InvalidatesEarly) {
             self.run_listeners(now);
         }
@@ -415,6 +416,7 @@ impl Node {
             is_reluctant,
             has_types,
             all_are_upgraded: self.peers.all_are_upgraded,
+            all_know_shards: self.peers.all_know_shards,
             events: self.admin.observer.settings.events,
         };
         work(&mut self.strong, turn)

@@ -6,7 +6,7 @@
 
 use crate::{Action, Append, ImagePart, LinkId, Node};
 use base::{
-    members::{Map, Members},
+    members::{Map, MemberAddress, Members},
     record::NodeId,
     time::Now,
 };
@@ -33,6 +33,9 @@ pub trait Transport {
 
     /// From now on these are the members to dial.
     fn set_members(&mut self, _: &Members) {}
+
+    /// The next dial with this number goes to this address. It is a node of some shard, and no member.
+    fn set_route(&mut self, _route: NodeId, _: &MemberAddress) {}
 
     /// Closes a link. [`Node::handle_close`] is not called for it.
     fn close(&mut self, link: LinkId);
@@ -123,7 +126,12 @@ where
     while let Some(action) = node.poll_action() {
         match action {
             Action::Close(link) => transport.close(link),
-            Action::Dial(peer) => transport.dial(peer),
+            Action::Dial(peer) => {
+                node.address_of_route(peer)
+                    .into_iter()
+                    .for_each(|address| transport.set_route(peer, address));
+                transport.dial(peer);
+            }
             Action::HangUp(link) => transport.hang_up(link),
             Action::SetMembers => transport.set_members(node.members()),
             Action::SaveFormat(format) => storage.save_format(format),

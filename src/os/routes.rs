@@ -63,9 +63,13 @@ impl Routes {
 
     pub(super) fn set_members(&mut self, members: &Members) {
         for (id, address) in members.ids().zip(members.addresses()) {
-            if self.routes.get(&id).is_none_or(|route| route.address != *address) {
-                self.routes.insert(id, Route::new(address.clone()));
-            }
+            self.set(id, address);
+        }
+    }
+
+    pub(crate) fn set(&mut self, id: NodeId, address: &MemberAddress) {
+        if self.routes.get(&id).is_none_or(|route| route.address != *address) {
+            self.routes.insert(id, Route::new(address.clone()));
         }
     }
 

@@ -29,7 +29,11 @@ use super::{
     stop::Stopper,
 };
 use crate::tls::TLS_BYTE;
-use base::{members::Members, record::NodeId, time::Instant};
+use base::{
+    members::{MemberAddress, Members},
+    record::NodeId,
+    time::Instant,
+};
 use node::{Addresses, CertificateEnds, LinkId, Proof, turn::Transport};
 
 /// The most that is read from one link in one turn: enough for hundreds of pipelined requests, little enough
@@ -422,6 +426,10 @@ impl Transport for Sockets {
     fn set_members(&mut self, members: &Members) {
         self.routes.set_members(members);
         self.encryption.iter_mut().for_each(|encryption| encryption.set_members(members));
+    }
+
+    fn set_route(&mut self, route: NodeId, address: &MemberAddress) {
+        self.routes.set(route, address);
     }
 
     fn dial(&mut self, peer: NodeId) {

@@ -19,6 +19,7 @@ mod quorum;
 mod scripts;
 mod seeds;
 mod sentinel;
+mod shards;
 mod three;
 mod tracking;
 mod waiting;

@@ -68,11 +68,16 @@ impl Three {
     /// What a client has got after some time, without sizes and line ends.
     pub(crate) fn heard(&mut self, client: usize, ms: u64) -> String {
         self.cluster.advance(Millis(ms));
-        let text = String::from_utf8(self.cluster.take_received(client)).expect("text");
-        let words =
-            text.lines().filter(|line| !line.starts_with(['*', '$', '>']) || line.ends_with("-1"));
-        words.collect::<Vec<_>>().join(" ")
+        words(self.cluster.take_received(client))
     }
+}
+
+/// Replies without sizes and line ends.
+pub(crate) fn words(replies: Vec<u8>) -> String {
+    let text = String::from_utf8(replies).expect("text");
+    let words =
+        text.lines().filter(|line| !line.starts_with(['*', '$', '>']) || line.ends_with("-1"));
+    words.collect::<Vec<_>>().join(" ")
 }
 
 /// A scenario that tells whether a promise was kept must tell that it was not with the bug.

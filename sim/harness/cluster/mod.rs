@@ -20,7 +20,6 @@ use crate::MemoryLog;
 use base::{
     limits::{Limits, Timing},
     members::Members,
-    record::NodeId,
     time::{Instant, Millis, Now},
 };
 use node::{Access, Addresses, LinkId, Node, NodeConfig, Origin, turn::finish_turn};
@@ -75,7 +74,10 @@ struct Client {
 
 #[derive(Clone, Copy, Debug)]
 pub struct Setup {
+    /// Of each cluster.
     pub nodes: usize,
+    /// So many clusters run side by side, and can be made shards of the first. Their nodes are numbered in a row.
+    pub clusters: usize,
     pub slots: u32,
     pub limits: Limits,
     pub timing: Timing,
@@ -88,7 +90,7 @@ pub struct Setup {
 impl Default for Setup {
     fn default() -> Self {
         let (limits, timing) = (Limits::DEFAULT, Timing::DEFAULT);
-        Self { nodes: 3, slots: 16, limits, timing, piece: usize::MAX, synced: true }
+        Self { nodes: 3, clusters: 1, slots: 16, limits, timing, piece: usize::MAX, synced: true }
     }
 }
 
@@ -110,7 +112,8 @@ pub struct Cluster {
 
 impl Cluster {
     pub fn new(setup: Setup) -> Self {
-        let names = (0..setup.nodes).map(|n| format!("localhost:{}", 9000 + n)).collect();
+        let names =
+            (0..setup.nodes * setup.clusters).map(|n| format!("localhost:{}", 9000 + n)).collect();
         let host = |_| Host {
             node: None,
             disk: MemoryLog::default(),
@@ -121,14 +124,14 @@ impl Cluster {
         let mut cluster = Self {
             setup,
             names,
-            hosts: (0..setup.nodes).map(host).collect(),
+            hosts: (0..setup.nodes * setup.clusters).map(host).collect(),
             clients: Vec::new(),
             pipes: BTreeMap::new(),
             stalled: BTreeSet::new(),
             shielded: BTreeSet::new(),
             mono: Instant::ZERO,
         };
-        for node in 0..setup.nodes {
+        for node in 0..setup.nodes * setup.clusters {
             cluster.start(node);
         }
         cluster
@@ -136,12 +139,6 @@ impl Cluster {
 
     pub fn node(&self, node: usize) -> Option<&Node> {
         self.hosts[node].node.as_ref()
-    }
-
-    /// The node that leads in the highest term.
-    pub fn leader(&self) -> Option<usize> {
-        let terms = (0..self.len()).filter_map(|at| Some((self.node(at)?.raft().leads()?, at)));
-        terms.max().map(|(_, at)| at)
     }
 
     /// How many nodes there are, also those that are down.
@@ -187,9 +184,8 @@ impl Cluster {
 
     fn restart_as(&mut self, node: usize, disaster: bool) {
         let now = self.now(node);
-        let peers: Vec<String> =
-            self.names.iter().filter(|name| **name != self.names[node]).cloned().collect();
-        let members = Members::form(&self.names[node], &peers).expect("names of a test cluster");
+        let peers = &self.names[self.fellows(node)];
+        let members = Members::form(&self.names[node], peers).expect("names of a test cluster");
         let host = &mut self.hosts[node];
         assert!(host.node.is_none(), "node {node} is up");
         host.incarnation = (host.incarnation + 1).max(now.wall_ms);
@@ -542,7 +538,7 @@ impl Cluster {
         let now = self.now(node);
         let Some(mut at) = self.hosts[node].node.take() else { return };
         let mut disk = std::mem::take(&mut self.hosts[node].disk);
-        let mut wires = Wires { cluster: self, node, dials: Vec::new() };
+        let mut wires = Wires { cluster: self, node, dials: Vec::new(), route: None };
         if at.wants_to_stop() {
             at.handle_shutdown(now);
         }
@@ -550,36 +546,9 @@ impl Cluster {
         let dials = wires.dials;
         self.hosts[node].node = Some(at);
         self.hosts[node].disk = disk;
-        for peer in dials {
-            self.dial(node, peer.index());
+        for (route, to) in dials {
+            self.dial((node, to), route);
         }
-    }
-
-    /// Connects two nodes. As in a real network this fails at once if nobody listens, and silently
-    /// during a partition.
-    fn dial(&mut self, from: usize, to: usize) {
-        if self.stalled.contains(&(from, to)) || self.stalled.contains(&(to, from)) {
-            return;
-        }
-        let (now_from, now_to) = (self.now(from), self.now(to));
-        if self.hosts[to].node.is_none() || self.shielded.contains(&to) {
-            if let Some(at) = self.hosts[from].node.as_mut() {
-                at.handle_dial_failed(now_from, NodeId(to as u16));
-            }
-            return self.turn(from);
-        }
-        let (here, there) = (self.new_link(from), self.new_link(to));
-        let (a, b) = (End::Node(from, here), End::Node(to, there));
-        self.pipes.insert(a, Pipe::new(b));
-        self.pipes.insert(b, Pipe::new(a));
-        if let Some(at) = self.hosts[to].node.as_mut() {
-            at.handle_open(now_to, there, Origin::Accepted(Addresses::UNKNOWN));
-        }
-        if let Some(at) = self.hosts[from].node.as_mut() {
-            at.handle_open(now_from, here, Origin::Dialed(NodeId(to as u16)));
-        }
-        self.turn(to);
-        self.turn(from);
     }
 }
 

@@ -1,17 +1,66 @@
 //! What a node's turn sees of the network in memory.
 
-use super::{Cluster, End};
+use super::{Cluster, End, Pipe};
+use base::members::MemberAddress;
 use base::record::NodeId;
+use node::{Addresses, Origin};
 use node::{LinkId, Node, turn::Transport};
 
 /// One node's view of the network during its turn.
 pub(super) struct Wires<'a> {
     pub(super) cluster: &'a mut Cluster,
     pub(super) node: usize,
-    pub(super) dials: Vec<NodeId>,
+    pub(super) dials: Vec<(NodeId, usize)>,
+    /// The node that the next dial is for, if that is no member.
+    pub(super) route: Option<usize>,
 }
 
 impl Cluster {
+    /// The node of the first cluster that leads in the highest term.
+    pub fn leader(&self) -> Option<usize> {
+        self.leader_beside(0)
+    }
+
+    /// The same for the cluster of this node.
+    pub fn leader_beside(&self, node: usize) -> Option<usize> {
+        let terms = self.fellows(node).filter_map(|at| Some((self.node(at)?.raft().leads()?, at)));
+        terms.max().map(|(_, at)| at)
+    }
+
+    /// The members of a node's cluster.
+    pub const fn fellows(&self, node: usize) -> std::ops::Range<usize> {
+        let first = node - node % self.setup.nodes;
+        first..first + self.setup.nodes
+    }
+
+    /// Connects two nodes. As in a real network this fails at once if nobody listens, and silently
+    /// during a partition.
+    pub(super) fn dial(&mut self, (from, to): (usize, usize), route: NodeId) {
+        if self.stalled.contains(&(from, to)) || self.stalled.contains(&(to, from)) {
+            return;
+        }
+        let (now_from, now_to) = (self.now(from), self.now(to.min(self.len() - 1)));
+        if self.hosts.get(to).is_none_or(|host| host.node.is_none()) || self.shielded.contains(&to)
+        {
+            if let Some(at) = self.hosts[from].node.as_mut() {
+                at.handle_dial_failed(now_from, route);
+            }
+            return self.turn(from);
+        }
+        let (here, there) = (self.new_link(from), self.new_link(to));
+        let (a, b) = (End::Node(from, here), End::Node(to, there));
+        self.pipes.insert(a, Pipe::new(b));
+        self.pipes.insert(b, Pipe::new(a));
+        if let Some(at) = self.hosts[to].node.as_mut() {
+            at.handle_open(now_to, there, Origin::Accepted(Addresses::UNKNOWN));
+        }
+        if let Some(at) = self.hosts[from].node.as_mut() {
+            at.handle_open(now_from, here, Origin::Dialed(route));
+        }
+        self.turn(to);
+        self.turn(from);
+    }
+
     /// Puts bytes on the first or the second link from one node to another, as if that node had sent them.
     pub fn forge(&mut self, (from, to): (usize, usize), link: usize, bytes: &[u8]) {
         let is_of = |end: End, node| matches!(end, End::Node(at, _) if at == node);
@@ -41,7 +90,12 @@ impl Cluster {
 
 impl Transport for Wires<'_> {
     fn dial(&mut self, peer: NodeId) {
-        self.dials.push(peer);
+        let member = self.cluster.fellows(self.node).start + peer.index();
+        self.dials.push((peer, self.route.take().unwrap_or(member)));
+    }
+
+    fn set_route(&mut self, _: NodeId, address: &MemberAddress) {
+        self.route = Some(usize::from(address.port()).wrapping_sub(9000));
     }
 
     fn send(&mut self, link: LinkId, bytes: &[u8]) -> usize {

@@ -96,6 +96,7 @@ pub fn eval(engine: &mut Engine, text: &[u8], arguments: &[&[u8]]) -> Vec<u8> {
         user: None,
         shortage: None,
         reader: None,
+        extent: Default::default(),
     });
     requests.push(Spec::named(b"eval").expect("a command"), words.pushed());
     let mut replies = Replies::default();

@@ -80,6 +80,7 @@ pub fn model(data: &[u8]) {
         ..Limits::DEFAULT
     };
     let setup = Setup {
+        clusters: 1,
         nodes: 2 + usize::from(draw() % 3),
         slots: 1 + u32::from(draw() % 16),
         limits,

@@ -25,6 +25,7 @@ mod messages;
 mod parse;
 mod request;
 pub(crate) mod run;
+mod shards;
 mod subcommands;
 pub(crate) mod types;
 

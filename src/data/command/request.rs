@@ -298,6 +298,9 @@ pub enum Ask<'a> {
     Monitor,
     /// BGREWRITEAOF.
     Rewrite,
+    Shards {
+        json: bool,
+    },
     Shutdown,
     /// DEBUG SLEEP.
     Sleep(Millis),

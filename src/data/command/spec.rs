@@ -272,7 +272,7 @@ impl Spec {
             && !matches!(self.name.as_bytes(), b"watch")
             && !self.blocks;
         let publishes = contains(self.name, "publish");
-        let may_write = self.may_write || is_script || publishes;
+        let may_write = self.may_write || is_script || publishes || contains(self.name, "shards|");
         Self { run, may_write, is_plain: is_plain || publishes, ..self }
     }
 
@@ -287,7 +287,27 @@ impl Spec {
     /// Whether it can be a part of a transaction in the strong databases.
     #[must_use]
     pub fn is_nestable(&self) -> bool {
-        !matches!(self.run, Run::Never) && !matches!(self.name, "flushall" | "watch")
+        !matches!(self.run, Run::Never)
+            && !matches!(self.name, "flushall" | "watch")
+            && !self.changes_shards()
+    }
+
+    /// Whether it changes the plan of shards.
+    #[must_use]
+    pub fn changes_shards(&self) -> bool {
+        self.may_write && self.group == Group::Server
+    }
+
+    /// The key of a request whose command has always exactly one.
+    #[inline]
+    #[must_use]
+    pub fn only_key<'a>(&self, request: Args<'a>) -> Option<&'a [u8]> {
+        match self.keys {
+            [Keys { first, last: 0, step: 1, .. }] if self.find_keys.is_none() => {
+                request.get(*first)
+            }
+            _ => None,
+        }
     }
 
     /// The command in capital letters, without a subcommand.

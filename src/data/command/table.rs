@@ -13,6 +13,7 @@ use super::{
     },
     request::{Ask, Command, CommandAsk, Fact, Script},
     run::{self, keys::read},
+    shards,
     spec::{
         Access, Group, Keys, Parsed,
         Run::{self, Function, Inside},
@@ -28,8 +29,10 @@ const BETWEEN_LEVELS: CommandError<'static> = CommandError::Fixed(
 );
 
 const COMMANDS: usize = FIRST_ROWS.len() + count(types::ROWS);
-static FIRST_ROWS: [Spec; ROWS.len() + messages::ROWS.len()] = joined(ROWS, &[messages::ROWS]);
-const MORE_SUBCOMMANDS: &[&[Spec]] = &[messages::SUBCOMMANDS, types::streams::SUBCOMMANDS];
+static FIRST_ROWS: [Spec; ROWS.len() + count(MORE_ROWS)] = joined(ROWS, MORE_ROWS);
+const MORE_ROWS: &[&[Spec]] = &[messages::ROWS, shards::ROWS];
+const MORE_SUBCOMMANDS: &[&[Spec]] =
+    &[messages::SUBCOMMANDS, shards::SUBCOMMANDS, types::streams::SUBCOMMANDS];
 /// All commands, without subcommands.
 pub static TABLE: [Spec; COMMANDS] =
     with_subcommands(numbered(joined(&FIRST_ROWS, types::ROWS), 0));

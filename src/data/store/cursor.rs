@@ -77,6 +77,17 @@ impl PageCursor {
 pub struct ScanCursor(pub u64);
 
 impl ScanCursor {
+    /// The beginning of a slot.
+    #[must_use]
+    pub const fn at(slot: u32) -> Self {
+        Self((slot as u64) << (PLACE_BITS + SIZE_BITS))
+    }
+
+    #[must_use]
+    pub const fn slot(self) -> u32 {
+        (self.0 >> (PLACE_BITS + SIZE_BITS)) as u32
+    }
+
     /// Goes from slot to slot. `read` reads one from a place on, and returns where it has stopped, unless that is the
     /// end, and whether it wants more.
     #[must_use]
@@ -86,7 +97,7 @@ impl ScanCursor {
         layout: impl FnOnce(u32) -> u64,
         mut read: impl FnMut(u32, PageCursor) -> (Option<PageCursor>, bool),
     ) -> Self {
-        let first = (self.0 >> (PLACE_BITS + SIZE_BITS)) as u32;
+        let first = self.slot();
         let mut page = self.place(layout(first));
         for slot in first..slots {
             match read(slot, std::mem::take(&mut page)) {
@@ -113,7 +124,7 @@ impl ScanCursor {
 /// The cursor for a place; 0 is both the beginning and the end.
 fn cursor(slot: u32, page: PageCursor, slots: u32) -> u64 {
     let (layout, place) = page.to_pair();
-    let at = |slot: u32| u64::from(slot) << (PLACE_BITS + SIZE_BITS);
+    let at = |slot: u32| ScanCursor::at(slot).0;
     match place >> size_bits(layout) {
         0 if place > 0 => at(slot) | layout_bits(layout) | place,
         0 => at(slot),

@@ -9,6 +9,7 @@
 //! | `requests` | some requests of one client, as they are queued and forwarded |
 //! | `replies` | their replies |
 //! | `excerpt` | the part of a long reply that is written in slices |
+//! | `route` | which shard each is for |
 //! | `run` | carrying them out: each whole or not at all |
 //! | `script` | the commands of a script |
 //! | `waiters` | who waits for which key |
@@ -19,19 +20,21 @@ mod excerpt;
 mod listing;
 mod replies;
 mod requests;
+mod route;
 mod run;
 mod script;
 mod waiters;
 
 pub(crate) use access::SLOTS_PER_KEY;
-pub use access::{CHANGES_SIZE_MAX, Lookups, Mode, Rights, Staged, Tx};
+pub use access::{CHANGES_SIZE_MAX, Lookups, Mode, NEEDS_UPGRADE, Rights, Staged, Tx};
 pub use excerpt::Excerpt;
 pub(crate) use excerpt::Slice;
 pub use listing::Listing;
 pub use replies::{Apart, Replies};
-pub use requests::{Context, Requests, Watched};
+pub use requests::{Context, Extent, Requests, Watched};
+pub use route::{CROSS_SLOT, Route, Verdict};
 pub use run::{REPLY_SIZE_MAX, Stop};
-pub use script::{NEEDS_UPGRADE, parse_reply};
+pub use script::parse_reply;
 pub use waiters::{Wait, Waiters};
 
 #[cfg(test)]

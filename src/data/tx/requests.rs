@@ -3,6 +3,7 @@
 //! ```text
 //!   database u8, style u8, flags u8, user, shortage      the last two after their size u32
 //!   the reader u64, if the flags have 2; 1 says that all databases are strong
+//!   a set of slots, if the flags have 8; 4 says that the extent is one shard
 //!   number of scripts u32; for each its hash, and its text after its size u32
 //!   the requests, as `base::proto::Stored` encodes them
 //! ```
@@ -30,6 +31,7 @@ use base::{
         Version,
         fields::{Body, Fields},
     },
+    shards::SlotSet,
 };
 
 const STYLES: [Style; 3] = [Style::Plain, Style::Resp, Style::Resp3];
@@ -47,6 +49,19 @@ pub struct Context {
     pub shortage: Option<Cow<'static, str>>,
     /// If the client caches what its scripts read: how its node knows it.
     pub reader: Option<u64>,
+    pub extent: Extent,
+}
+
+/// Which keys a command on all keys is about.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub enum Extent {
+    /// The client sees one Redis.
+    #[default]
+    Cluster,
+    /// The client knows the shards, and asks each of them by itself.
+    Shard,
+    /// A node asks one shard for a part of what its client wants. The shard must have all these slots.
+    Slots(SlotSet),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -87,6 +102,13 @@ impl Context {
         (self.db, self.style, self.reader) == (other.db, other.style, other.reader)
             && self.user.as_ref().map(Arc::as_ptr) == other.user.as_ref().map(Arc::as_ptr)
             && self.shortage == other.shortage
+    }
+}
+
+impl Extent {
+    #[inline]
+    pub(super) const fn asked(&self) -> Option<&SlotSet> {
+        if let Self::Slots(slots) = self { Some(slots) } else { None }
     }
 }
 
@@ -183,6 +205,28 @@ impl Requests {
         commands.iter().for_each(|args| self.words.push_as_read(args, std::iter::empty()));
     }
 
+    /// Adds one of some other requests.
+    pub fn push_copy(&mut self, from: &Self, at: usize) {
+        self.list.push(Request { first: self.words.len() as u32, ..from.list[at] });
+        for args in std::iter::once(from.args(at)).chain(from.commands(at)) {
+            self.words.push_as_read(args, std::iter::empty());
+        }
+        if !from.called(at).is_plain {
+            from.scripts.iter().for_each(|(hash, text)| self.add_script(*hash, text));
+        }
+    }
+
+    /// Adds a request that consists of these words.
+    pub fn push_words<'w>(&mut self, called: &'static Spec, words: impl Iterator<Item = &'w [u8]>) {
+        self.list.push(Request {
+            called,
+            first: self.words.len() as u32,
+            may_write: called.may_write,
+        });
+        words.for_each(|word| self.words.push_word(word));
+        self.words.end_request();
+    }
+
     pub fn add_script(&mut self, hash: script::Hash, text: &Arc<[u8]>) {
         if self.script(&hash).is_none() {
             self.scripts.push((hash, Arc::clone(text)));
@@ -249,13 +293,19 @@ impl Requests {
 
     /// Encodes the requests from `first` on.
     pub fn encode(&self, first: usize, out: &mut Vec<u8>) {
-        let Context { db, style, all_are_strong, user, shortage, reader } = &self.context;
+        let Context { db, style, all_are_strong, user, shortage, reader, extent } = &self.context;
         let style = STYLES.iter().position(|known| known == style).unwrap_or_default();
-        let flags = u8::from(*all_are_strong) | u8::from(reader.is_some()) << 1;
+        let asked = extent.asked();
+        let flags = [*all_are_strong, reader.is_some(), *extent == Extent::Shard, asked.is_some()];
+        let flags = flags.iter().rfold(0, |flags, flag| flags << 1 | u8::from(*flag));
         let body = Body::of(out).u8(db.number()).u8(style as u8).u8(flags);
         let body = body.long(&user.as_deref().map(User::permissions).unwrap_or_default());
         let body = body.long(shortage.as_deref().unwrap_or_default().as_bytes());
-        let body = reader.iter().copied().fold(body, Body::u64).u32(self.scripts.len() as u32);
+        let body = reader.iter().copied().fold(body, Body::u64);
+        let body = asked
+            .iter()
+            .fold(body, |body, slots| slots.encode(body))
+            .u32(self.scripts.len() as u32);
         self.scripts.iter().fold(body, |body, (hash, text)| body.rest(hash).long(text));
         self.words.encode(self.list[first].first as usize, out);
     }
@@ -265,15 +315,21 @@ impl Requests {
         let mut fields = Fields::of(bytes);
         let (db, style) = (StrongDb::new(fields.u8()?)?, *STYLES.get(usize::from(fields.u8()?))?);
         let (flags, user, shortage) = (
-            fields.u8().filter(|flags| *flags < 4)?,
+            fields.u8().filter(|flags| *flags < 12)?,
             fields.long()?,
             str::from_utf8(fields.long()?).ok()?,
         );
         let (all_are_strong, reader) =
             (flags & 1 > 0, if flags & 2 > 0 { Some(fields.u64()?) } else { None });
+        let extent = match flags >> 2 {
+            0 => Extent::Cluster,
+            1 => Extent::Shard,
+            _ => Extent::Slots(SlotSet::decode(&mut fields)?),
+        };
         let user = if user.is_empty() { None } else { Some(user_of(user)?) };
         let shortage = (!shortage.is_empty()).then(|| shortage.to_owned().into());
-        let mut requests = Self::new(Context { db, style, all_are_strong, user, shortage, reader });
+        let mut requests =
+            Self::new(Context { db, style, all_are_strong, user, shortage, reader, extent });
         for _ in 0..fields.u32()? {
             requests
                 .scripts

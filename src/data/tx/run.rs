@@ -4,6 +4,7 @@ use super::{
     access::{CHANGES_SIZE_MAX, LONG_KEYS_MAX, Rights, SHORT_KEYS_MAX, Tx},
     replies::Replies,
     requests::Requests,
+    route::{CROSS_SLOT, CROSS_SLOT_HINT, Verdict},
     script,
 };
 use crate::{
@@ -32,6 +33,8 @@ const PREFETCHED_SIZE_MAX: usize = 256;
 pub enum Stop {
     /// There is none, the caller had enough, or those before it were enough work for a turn.
     Done,
+    /// This shard does not serve its slots now.
+    Elsewhere,
     /// It takes long, and was undone. It is to be run again after [`Engine::set_long`]. If it has left
     /// [`Tx::staged`], that is to be built first.
     Long,
@@ -64,6 +67,7 @@ impl Requests {
         tx.rights = context.user.as_deref().map(|user| user as &dyn Rights);
         (tx.db, tx.all_are_strong, tx.is_long) =
             (context.db, context.all_are_strong, lua.is_long());
+        tx.scope.asked = context.extent.asked();
         if let Some(staged) = tx.staged.take() {
             staged.finish(tx, (self.called(first), self.args(first)));
             replies.push(&staged.reply);
@@ -109,6 +113,9 @@ impl Requests {
         lua: &mut Engine,
         replies: &mut Replies,
     ) -> Result<(), Stop> {
+        if tx.scope.is_sharded && !self.admit(at, tx, replies)? {
+            return Ok(());
+        }
         let (before, lookups, style) = (tx.savepoint(), tx.lookups, self.context.style);
         let reply = &mut ReplyWriter::new(&mut replies.bytes, style);
         let outcome = match self.called(at).run {
@@ -162,6 +169,24 @@ impl Requests {
                 (tx.lookups, tx.needs_leader, tx.needs_time, tx.shared, tx.wait) =
                     (lookups, false, false, None, None);
                 Err(if tx.leads() { stop } else { Stop::NeedsLeader })
+            }
+        }
+    }
+
+    /// For a shard that is one of several. Returns false if it has answered the request with an error.
+    #[inline(never)]
+    fn admit(&self, at: usize, tx: &mut Tx<'_>, replies: &mut Replies) -> Result<bool, Stop> {
+        match tx.layout().map_or(Verdict::Here(None), |layout| self.verdict(at, layout)) {
+            Verdict::CrossSlot => {
+                let reply = &mut ReplyWriter::new(&mut replies.bytes, self.context.style);
+                reply.error_with_hint(CROSS_SLOT, CROSS_SLOT_HINT);
+                replies.end(None);
+                Ok(false)
+            }
+            Verdict::Elsewhere => Err(Stop::Elsewhere),
+            Verdict::Here(slot) => {
+                tx.scope.slot = slot;
+                Ok(true)
             }
         }
     }

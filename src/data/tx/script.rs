@@ -1,8 +1,10 @@
 //! A script calls the same functions as a client does, on any key that its user may use.
 
 use super::{
+    access::NEEDS_UPGRADE,
     access::{CHANGES_SIZE_MAX, Tx},
     requests::Requests,
+    route::Route,
 };
 use crate::{
     command::{Command, Script, Spec, op::Answer, script, spec::Run},
@@ -15,8 +17,8 @@ use base::{
     rng::Rng,
 };
 
-pub const NEEDS_UPGRADE: &str =
-    "ERR this command needs all members to be upgraded; MEMBERS shows their versions";
+const OTHER_SLOT: &str = "CROSSSLOT with several shards, a script can use only keys in the slot of those that it \
+    declares; declare one, and give all the same tag in braces";
 
 /// Runs EVAL or one of its kind. A script that fails is undone. `changes` is where the changes of its request begin.
 /// Returns whether they became too many.
@@ -97,6 +99,12 @@ impl Commands for Caller<'_, '_> {
                 ));
             }
         };
+        if let Some(layout) = self.tx.layout().filter(|_| self.tx.scope.is_sharded) {
+            let named = self.tx.scope.slot.map_or(Route::Anywhere, Route::Slot);
+            if named.with_keys((called, request), layout.holding.owners.slots()) != named {
+                return Err(OTHER_SLOT.to_owned());
+            }
+        }
         let (work, tx) = (self.tx.work, &mut *self.tx);
         self.out.clear();
         let style = if is_resp3 { Style::Resp3 } else { Style::Resp };
@@ -140,7 +148,7 @@ impl Commands for Caller<'_, '_> {
     }
 }
 
-/// Takes a reply in RESP2 off the bytes that a command has written.
+/// Takes a reply in RESP2 off the bytes that a command has written. It may have the null of RESP3.
 pub fn parse_reply(bytes: &mut &[u8]) -> Option<Answer<'static>> {
     let end = memchr::memchr(b'\r', bytes)?;
     let ((sigil, line), rest) = (bytes.get(..end)?.split_first()?, bytes.get(end + 2..)?);
@@ -151,7 +159,7 @@ pub fn parse_reply(bytes: &mut &[u8]) -> Option<Answer<'static>> {
         (b'+', _) => Answer::Status(text()),
         (b'-', _) => Answer::Error(text()),
         (b':', _) => Answer::Integer(integer(line)?),
-        (b'$' | b'*', Some(Err(_))) => Answer::Nil,
+        (b'$' | b'*', Some(Err(_))) | (b'_', None) => Answer::Nil,
         (b'$', Some(Ok(size))) => {
             *bytes = rest.get(size.checked_add(2)?..)?;
             Answer::Bulk(rest[..size].to_vec().into())

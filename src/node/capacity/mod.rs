@@ -13,7 +13,7 @@ use data::{
 pub(crate) mod disk;
 pub(crate) mod eviction;
 mod lowest;
-mod memory;
+pub(crate) mod memory;
 pub(crate) mod usage;
 
 pub(crate) use eviction::{Cache, Candidate};

@@ -41,6 +41,7 @@ impl Executor<'_> {
             }
             Ask::ClientTracking(track) => Errand::Tracking(track.map(Into::into)).into(),
             Ask::ConfigRewrite if self.observer.settings.has_file => Errand::ConfigRewrite.into(),
+            Ask::Shards { json } => About::Shards { json },
             Ask::Members { json } => About::Members { json },
             Ask::MembersChange(words) => {
                 let words: Vec<String> =

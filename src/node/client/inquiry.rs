@@ -28,6 +28,9 @@ pub(crate) enum About {
     MemoryDoctor,
     MemoryStats,
     Page(Get),
+    Shards {
+        json: bool,
+    },
     Shutdown,
     Status,
     StatusJson,

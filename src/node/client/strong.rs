@@ -47,6 +47,9 @@ impl Executor<'_> {
         if !self.peers.all_are_upgraded && self.needs_upgrade(&request) {
             return Err(tx::NEEDS_UPGRADE.to_owned());
         }
+        if !self.peers.all_know_shards && request.called.changes_shards() {
+            return Err(tx::NEEDS_UPGRADE.to_owned());
+        }
         if request.may_write || request.transaction.is_some() {
             self.wrote.note(Db::STRONG);
         }

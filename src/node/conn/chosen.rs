@@ -25,6 +25,7 @@ impl Default for Chosen {
             user: None,
             shortage: None,
             reader: None,
+            extent: Default::default(),
         };
         Self { context, watched: Vec::new(), watched_size: 0, selects: None }
     }

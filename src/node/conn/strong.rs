@@ -221,6 +221,7 @@ impl Connection {
             }
             "flushall" => After::FlushAll,
             "snapshot" => After::Nothing,
+            _ if called.changes_shards() => After::Nothing,
             _ if called.is_about_messages && matches!(called.run, Run::Function(_)) => {
                 After::Nothing
             }

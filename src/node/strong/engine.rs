@@ -15,6 +15,7 @@ use super::{
     post::Post,
     session::{Batch, Outcome, Session},
     sessions::Sessions,
+    shard::{Guests, Moves},
     stored::{Head, ImageWriter},
     subscriptions::Subscriptions,
     waits::Waits,
@@ -79,12 +80,16 @@ pub(crate) struct Engine {
     pub(super) inbox: Inbox,
     pub(super) waits: Waits,
     pub(super) copies: Copies,
+    pub(super) guests: Guests,
+    pub(super) moves: Moves,
+    /// The clients whose attempt the router has yet to look at.
+    pub(super) routed: VecDeque<LinkId>,
     pub(super) post: Post,
     pub(super) work: Work,
     /// The members to which this node's own link is live.
     pub(crate) connected: Votes,
     /// The term that the inbox is for.
-    led: Option<Term>,
+    pub(super) led: Option<Term>,
     pub(super) checkpoint: Option<Checkpoint>,
     /// The disk has records of Raft that are not durable yet.
     pub(super) is_writing: bool,
@@ -121,6 +126,7 @@ pub(crate) struct Turn<'a> {
     pub(crate) has_types: bool,
     /// All members understand [`Message::Holds`] and [`Message::Subscriptions`].
     pub(crate) all_are_upgraded: bool,
+    pub(crate) all_know_shards: bool,
     pub(crate) events: Events,
 }
 
@@ -186,6 +192,9 @@ impl Engine {
             inbox: Inbox::default(),
             waits: Waits::default(),
             copies: Copies::default(),
+            guests: Guests::default(),
+            moves: Moves::default(),
+            routed: VecDeque::new(),
             post: Post::default(),
             work: Work::default(),
             connected: Votes::default(),
@@ -433,6 +442,7 @@ impl Engine {
             self.post.send_encoded(to, false, |out| *out = message);
         }
         self.send_snapshots(turn);
+        self.settle_shards(turn);
         self.news.follow(&self.raft, self.applied.committed().index);
         self.raft.compact(self.applied.committed().index);
     }
@@ -452,6 +462,7 @@ impl Engine {
             self.waits.next_timer().filter(|_| self.work.long.is_none() && self.takes_writes()),
         );
         due.maybe(self.copies.next_timer());
+        due.maybe(self.moves.due_at);
         due.maybe(self.raft.next_timer());
         due.maybe(self.raft.next_write().filter(|due| *due > self.writes_due));
         due.get()
@@ -505,7 +516,9 @@ impl Engine {
     pub(super) fn follow_log(&mut self, turn: &mut Turn<'_>) {
         self.follow_role();
         if self.content.is_whole() {
+            self.guests.receipts.before_entries(self.applied.committed().index);
             let outcome = self.apply_with_notes(turn);
+            self.guests.receipts.after_entries(turn.now.mono, self.applied.committed().index);
             self.on_applied(outcome);
         }
         if std::mem::take(&mut self.is_unreadable) {
@@ -529,6 +542,7 @@ impl Engine {
         self.unpark_all();
         self.subscriptions.on_new_term();
         self.news.on_new_term();
+        self.guests.on_new_term(self.applied.committed().index);
         if let Some(Job::Own(link)) = self.work.long.take().map(|long| long.job) {
             self.sessions.update(link);
         }

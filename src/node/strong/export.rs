@@ -22,6 +22,8 @@ use raft::Round;
 const PART_SIZE: usize = 256 * 1024;
 /// Each image can come to hold as much memory as all keys.
 const IMAGES_MAX: usize = 4;
+const ONE_OF_SEVERAL: &str =
+    "ERR this node has only one of several shards, so its copy would lack keys";
 
 impl Engine {
     /// Waits until this node has all that was acknowledged before the request, and then answers it.
@@ -53,6 +55,7 @@ impl Engine {
         match Command::parse(batch.requests.args(batch.first)) {
             Err(error) => error.write(reply),
             Ok(_) if context.style == Style::Plain => reply.error(records::NO_TEXT),
+            Ok(_) if turn.tables.sharded().is_some() => reply.error(ONE_OF_SEVERAL),
             Ok(Command::Records { at }) => {
                 let show = |slot, page, visit: records::Visit<'_>| {
                     turn.tables.page(context.db, slot, page, visit)
@@ -77,10 +80,9 @@ impl Engine {
                         .applied
                         .committed_version()
                         .max(self.applied.floor(self.applied.committed().term));
-                    ImageWriter::for_backup(
-                        version,
-                        self.applied.begin_image(&self.raft, turn.tables),
-                    )
+                    let image = self.applied.begin_image(&self.raft, turn.tables);
+                    turn.tables.narrow_image(image, 0..turn.tables.slots());
+                    ImageWriter::for_backup(version, image)
                 });
                 let mut part = Vec::new();
                 image.write(turn.tables, PART_SIZE, &mut part);

@@ -37,6 +37,11 @@ impl Engine {
         self.work.long.as_ref()?.needs.silence()
     }
 
+    /// Whether one request holds up all others.
+    pub(crate) const fn holds_up(&self) -> bool {
+        self.work.long.is_some()
+    }
+
     pub(super) fn is_staging(&self) -> bool {
         self.work.long.as_ref().is_some_and(|long| long.needs.staged.is_some())
     }

@@ -88,10 +88,24 @@ impl Inbox {
         (is_behind, patience): (bool, Option<Patience>),
         bytes: &[u8],
     ) -> bool {
-        if self.size > SIZE_MAX {
+        if self.is_full() {
             return true;
         }
         self.taken.insert(tag.member, (tag.incarnation, tag.number));
+        self.push(tag, (is_behind, patience), bytes)
+    }
+
+    pub(super) const fn is_full(&self) -> bool {
+        self.size > SIZE_MAX
+    }
+
+    /// The same for requests that come only once.
+    pub(super) fn push(
+        &mut self,
+        tag: Tag,
+        (is_behind, patience): (bool, Option<Patience>),
+        bytes: &[u8],
+    ) -> bool {
         let requests = Requests::decode(bytes, |permissions| self.user(permissions));
         let Some(requests) = requests.filter(|requests| patience.is_none() || requests.len() == 1)
         else {
@@ -131,8 +145,12 @@ impl Inbox {
 
     /// Drops the blocking commands that a member has not named on its new link.
     pub(super) fn remove_suspended(&mut self, member: NodeId) {
+        self.remove_those(|forwarded| forwarded.is_suspended && forwarded.tag.member == member);
+    }
+
+    pub(super) fn remove_those(&mut self, is_gone: impl Fn(&Forwarded) -> bool) {
         self.waiting.retain(|forwarded| {
-            let is_gone = forwarded.is_suspended && forwarded.tag.member == member;
+            let is_gone = is_gone(forwarded);
             self.size -= if is_gone { forwarded.requests.size() } else { 0 };
             !is_gone
         });

@@ -8,6 +8,7 @@ use super::{
     notes::{Note, READ_REPLY_SIZE_MAX},
     session::{Attempt, Confirmation, Patience, Session},
     settle::Spent,
+    shard::GUEST,
 };
 use crate::LinkId;
 use base::{
@@ -29,25 +30,28 @@ pub(super) const ENTRY_SIZE_MAX: usize = 1024 * 1024;
 pub(super) enum Ran {
     /// It has its reply, and perhaps later ones have theirs.
     Done,
+    /// This shard does not serve it. Its node will know that.
+    Elsewhere,
     Long(Needs),
     Waits(Wait),
 }
 
 impl Ran {
     /// For a request without a reply.
-    fn without_reply(stop: Stop, tx: &mut Tx<'_>) -> Self {
+    pub(super) fn without_reply(stop: Stop, tx: &mut Tx<'_>) -> Self {
         match tx.wait.take() {
             Some(wait) => Self::Waits(wait),
             None if stop == Stop::Long => {
                 Self::Long(Needs { keys: tx.keys_wanted, staged: tx.staged.take() })
             }
+            None if stop == Stop::Elsewhere => Self::Elsewhere,
             None => Self::Done,
         }
     }
 }
 
 #[inline]
-fn begin<'a>(
+pub(super) fn begin<'a>(
     turn: &'a mut Turn<'_>,
     (changes, granted, mode): (&'a mut Vec<u8>, &mut Needs, Mode),
     (waiters, audience): (&'a mut Waiters, &'a Audience),
@@ -59,6 +63,7 @@ fn begin<'a>(
         (Some(waiters).filter(|waiters| !waiters.is_empty()), turn.has_types);
     (tx.may_hold, tx.keys_announced, tx.staged) =
         (turn.all_are_upgraded, granted.keys, granted.staged.take());
+    tx.knows_shards = turn.all_know_shards;
     // Without patience it was forwarded by a member that knows no waits.
     tx.may_wait = patience.is_some_and(|patience| !patience.is_over);
     tx.memo = patience.and_then(|patience| patience.memo.as_deref());
@@ -69,6 +74,7 @@ impl Engine {
     pub(super) fn run_job(&mut self, turn: &mut Turn<'_>, job: Job, spent: &mut Spent) {
         match self.run_requests(turn, &job, spent) {
             Ran::Done => {}
+            Ran::Elsewhere => self.work.is_left = true,
             Ran::Long(needs) => self.put_off(turn, job, needs),
             Ran::Waits(wait) => self.park(job, wait, turn.tables),
         }
@@ -87,13 +93,16 @@ impl Engine {
         let Some(mode) = self.leader_mode() else { return Ran::Done };
         let at = Position { term: self.raft.term(), index: self.raft.last().index.next() };
         match job {
+            Job::Forwarded(relayed) if relayed.tag.member == GUEST => {
+                self.run_relayed(turn, relayed, (mode, at), spent)
+            }
             Job::Forwarded(forwarded) => self.run_forwarded(turn, forwarded, (mode, at), spent),
             Job::Own(link) => self.run_own(turn, *link, (mode, at), spent),
         }
     }
 
     /// Whether the requests behind one that has made a key ready can go on: all who waited for it are served.
-    fn serves_waits(&mut self, turn: &mut Turn<'_>, spent: &mut Spent) -> bool {
+    pub(super) fn serves_waits(&mut self, turn: &mut Turn<'_>, spent: &mut Spent) -> bool {
         flawed(Flaw::WakesLate) || self.wake(turn, Instant::ZERO, spent)
     }
 
@@ -113,6 +122,7 @@ impl Engine {
                 attempt: Attempt::Parked | Attempt::Waiting,
                 batches,
                 replies,
+                is_routed,
                 patience,
                 ..
             }) = self.sessions.get_mut(link)
@@ -141,6 +151,7 @@ impl Engine {
                 (tx.lookups, saw.max(tx.saw()), self.expired + tx.expired);
             self.news.on_changed(link, (version, tx.saw()));
             if replies.is_empty() {
+                *is_routed |= stop == Stop::Elsewhere;
                 return Ran::without_reply(stop, tx);
             } else if stop != Stop::Ready || !self.serves_waits(turn, spent) {
                 break;
@@ -205,7 +216,8 @@ impl Engine {
                 },
             );
             (replies.lookups, self.expired) = (tx.lookups, self.expired + tx.expired);
-            if replies.is_empty() {
+            // Notes without a reply tell the follower that this shard does not serve the request.
+            if replies.is_empty() && stop != Stop::Elsewhere {
                 tx.changes.drain(note);
                 return Ran::without_reply(stop, tx);
             } else if stop != Stop::Ready || !self.serves_waits(turn, spent) {

@@ -51,10 +51,25 @@ pub(super) enum Message<'a> {
 /// How far the wait of a blocking command is. A message with this has a kind of its own, which came with version 14 of
 /// the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Waited<'a> {
-    pub(super) ms: u64,
-    pub(super) is_over: bool,
-    pub(super) memo: Option<&'a [u8]>,
+pub(crate) struct Waited<'a> {
+    pub(crate) ms: u64,
+    pub(crate) is_over: bool,
+    pub(crate) memo: Option<&'a [u8]>,
+}
+
+impl<'a> Waited<'a> {
+    pub(crate) fn encode<'o>(&self, out: Body<'o>) -> Body<'o> {
+        out.u64(self.ms)
+            .flag(self.is_over)
+            .flag(self.memo.is_some())
+            .long(self.memo.unwrap_or_default())
+    }
+
+    pub(crate) fn decode(fields: &mut Fields<'a>) -> Option<Self> {
+        let (ms, is_over, has_memo, memo) =
+            (fields.u64()?, fields.flag()?, fields.flag()?, fields.long()?);
+        Some(Self { ms, is_over, memo: has_memo.then_some(memo) })
+    }
 }
 
 impl<'a> Message<'a> {
@@ -63,7 +78,7 @@ impl<'a> Message<'a> {
         matches!(self, Self::Copied { .. } | Self::Declined { .. })
     }
 
-    pub(super) fn encode<'o>(&self, out: &'o mut Vec<u8>) {
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
         let out = Body::of(out);
         match *self {
             Self::Raft(bytes) => out.u8(1).rest(bytes),
@@ -74,10 +89,7 @@ impl<'a> Message<'a> {
                     .u64(incarnation)
                     .u64(number)
                     .flag(is_behind);
-                let add = |out: Body<'o>, Waited { ms, is_over, memo }| {
-                    out.u64(ms).flag(is_over).flag(memo.is_some()).long(memo.unwrap_or_default())
-                };
-                wait.into_iter().fold(out, add).rest(requests)
+                wait.iter().fold(out, |out, wait| wait.encode(out)).rest(requests)
             }
             Self::Waits { incarnation, number, memo } => {
                 out.u8(11).u64(incarnation).u64(number).rest(memo)
@@ -111,13 +123,7 @@ impl<'a> Message<'a> {
                 incarnation: fields.u64()?,
                 number: fields.u64()?,
                 is_behind: fields.flag()?,
-                wait: if kind == 2 {
-                    None
-                } else {
-                    let (ms, is_over, has_memo, memo) =
-                        (fields.u64()?, fields.flag()?, fields.flag()?, fields.long()?);
-                    Some(Waited { ms, is_over, memo: has_memo.then_some(memo) })
-                },
+                wait: if kind == 2 { None } else { Some(Waited::decode(&mut fields)?) },
                 requests: fields.rest()?,
             },
             3 => Self::Replies {
@@ -193,12 +199,12 @@ pub fn name_of_message(bytes: &[u8]) -> Option<&'static str> {
 }
 
 /// Hits u32, misses u32, and each reply after its size u32.
-pub(super) fn encode_replies(replies: &Replies, out: &mut Vec<u8>) {
+pub(crate) fn encode_replies(replies: &Replies, out: &mut Vec<u8>) {
     let head = Body::of(out).u32(replies.lookups.hits).u32(replies.lookups.misses);
     (0..replies.len()).fold(head, |out, at| out.long(replies.bytes(at, at + 1)));
 }
 
-pub(super) fn decode_replies(bytes: &[u8]) -> Option<Replies> {
+pub(crate) fn decode_replies(bytes: &[u8]) -> Option<Replies> {
     let (mut fields, mut replies) = (Fields::of(bytes), Replies::default());
     replies.lookups = Lookups { hits: fields.u32()?, misses: fields.u32()? };
     while !fields.is_empty() {

@@ -23,6 +23,7 @@
 //! | `saved`, `replay` | the image in a backup, and the keys of a directory without its node |
 //! | `report` | what operators are told of the log |
 //! | `message`, `post` | what members say, and its way in frames |
+//! | `shard` | what it takes to be one of several shards |
 //! | `engine` | all of these together |
 //! | `serve`, `settle` | the engine's methods that begin attempts, and that end them |
 //! | `lead`, `waking` | those that carry out requests at a leader, and that begin and end waits |
@@ -52,6 +53,7 @@ mod serve;
 mod session;
 mod sessions;
 mod settle;
+mod shard;
 mod stored;
 mod subscriptions;
 mod talk;
@@ -61,9 +63,11 @@ mod waking;
 
 pub(crate) use engine::{Engine, Turn};
 pub use message::name_of_message;
+pub(crate) use message::{Waited, decode_replies, encode_replies};
 pub(crate) use news::{Address, Item};
 pub use replay::{ChangeCounts, Replay};
 pub use saved::{BackupReader, BackupWriter, Keys, MalformedPart, Piece};
 pub(crate) use session::{Batch, Ending, Moment, Outcome};
+pub(crate) use shard::{Guest, Obstacle, Progress, Routed, Said, Transfer};
 pub(crate) use subscriptions::Subscriptions;
 pub(crate) use talk::Heard;

@@ -216,6 +216,10 @@ impl Replay {
                     }
                     continue;
                 }
+                Change::Layout { version, .. } => {
+                    self.version = self.version.max(version);
+                    continue;
+                }
                 Change::Put { record, .. } if record.db != Db::STRONG => return Err(unreadable),
                 _ => change.version().ok_or(unreadable)?,
             };

@@ -63,6 +63,7 @@ impl Engine {
             own = own.saturating_sub(1);
         }
         self.sweep(turn);
+        self.serve_shards(turn);
         self.propose(turn.tables);
     }
 
@@ -80,7 +81,11 @@ impl Engine {
     /// Deletes a key to make room. Returns false if this node can't now. [`Engine::propose`] must follow.
     pub(crate) fn evict(&mut self, turn: &mut Turn<'_>, db: StrongDb, key: &[u8]) -> bool {
         self.follow_log(turn);
-        let Some(mode) = self.leader_mode().filter(|_| self.takes_writes()) else { return false };
+        let is_served =
+            turn.tables.layout().is_none_or(|layout| layout.serves(turn.tables.key(key).slot.0));
+        let Some(mode) = self.leader_mode().filter(|_| self.takes_writes() && is_served) else {
+            return false;
+        };
         let tx =
             &mut Tx::new(turn.tables, &mut self.work.changes, turn.rng, mode, turn.now.wall_ms);
         (tx.waiters, tx.events) = (Some(&mut self.waits.queues), turn.events);
@@ -144,13 +149,21 @@ impl Engine {
             session.patience.get_or_insert_with(|| Patience::new(turn.now.mono)).is_over |=
                 session.has_left;
         }
+        let (is_fenced, has_waited) = (session.is_fenced, session.has_waited);
+        if (session.is_routed || turn.tables.layout().is_some()) && self.route(link, turn.tables) {
+            return;
+        }
         let is_local = class == Class::Copy
-            || (matches!(class, Class::Keys | Class::Scan)
-                && (!has_majority || session.has_waited));
+            || (matches!(class, Class::Keys | Class::Scan) && (!has_majority || has_waited));
         match class {
             Class::Keyless => self.run_here(turn, link, Mode::Keyless, spent),
             Class::Export => self.export(turn, link),
-            Class::Keys if leads && has_copy && (is_local || is_serving) => {
+            Class::Keys
+                if leads
+                    && has_copy
+                    && (is_local || is_serving)
+                    && turn.tables.sharded().is_none() =>
+            {
                 self.list_committed(turn, link, !is_local)
             }
             _ if is_local && (has_copy || (self.is_new && self.content.is_whole())) => {
@@ -158,8 +171,12 @@ impl Engine {
             }
             _ if !is_serving || (is_full && class == Class::Write) => {}
             _ if leads => self.run_job(turn, Job::Own(link), spent),
-            Class::Keys | Class::Read | Class::Scan if !is_behind && !session.is_fenced => {
-                session.attempt = Attempt::Asked(self.raft.ask());
+            Class::Keys | Class::Read | Class::Scan if !is_behind && !is_fenced => {
+                let question = self.raft.ask();
+                self.sessions
+                    .get_mut(link)
+                    .into_iter()
+                    .for_each(|session| session.attempt = Attempt::Asked(question));
             }
             _ => self.forward(link, is_behind),
         }

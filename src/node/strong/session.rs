@@ -129,6 +129,8 @@ pub(super) enum Attempt {
     Logged(Position),
     /// It waits for a key at this node, which leads.
     Parked,
+    /// The router sends its requests to the shards that serve them.
+    Routed,
     /// It is forwarded to the leader of this term (L6).
     Sent { term: Term, number: u64 },
     /// The node is to deliver this.
@@ -166,6 +168,8 @@ pub(super) struct Session {
     pub(super) is_hidden: bool,
     /// A write is in doubt. The next batch goes through the log, so that this write can't overtake it (L7).
     pub(super) is_fenced: bool,
+    /// The next attempt is the router's: this shard has refused the first batch, or the router has begun with it.
+    pub(super) is_routed: bool,
     /// The first batch has waited for a majority in vain, and this node's copy may answer it.
     pub(super) has_waited: bool,
     /// The first batch, of [`Class::Export`], has waited for the leader's confirmation.
@@ -310,12 +314,12 @@ impl Session {
     pub(super) fn waits_since(&self) -> Option<Instant> {
         let oldest = self.batches.front()?.places.front()?.since;
         let waits = match self.attempt {
-            Attempt::Waiting => !self.is_blocked,
+            Attempt::Waiting => !self.is_blocked && !self.is_routed,
             Attempt::Asked(_)
             | Attempt::Confirming(_)
             | Attempt::Logged(_)
             | Attempt::Sent { .. } => true,
-            Attempt::Listing(..) | Attempt::Over(_) | Attempt::Parked => false,
+            Attempt::Listing(..) | Attempt::Over(_) | Attempt::Parked | Attempt::Routed => false,
         };
         (waits && !self.is_parked).then_some(oldest.max(self.progress_at))
     }
@@ -325,6 +329,12 @@ impl Session {
         self.replies.take_excerpts(&mut self.dropped);
         self.replies.clear();
         (self.attempt, self.is_hidden) = (Attempt::Waiting, false);
+    }
+
+    /// This shard does not serve the first request, and has carried out none.
+    pub(super) fn on_refused(&mut self) {
+        self.restart();
+        self.is_routed = true;
     }
 
     /// Whether all its replies since that moment, and those to come, certainly show a change that is committed here.

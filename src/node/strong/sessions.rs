@@ -148,11 +148,17 @@ impl Sessions {
         self.update(link);
     }
 
-    /// They go to the next leader in their old order.
-    pub(super) fn unpark_all(&mut self, now: Instant) {
-        let mut all = Vec::from_iter(std::mem::take(&mut self.parked));
-        all.sort_unstable_by_key(|(_, number)| *number);
-        all.into_iter().for_each(|(link, _)| self.unpark(link, now));
+    /// They go to the next leader in their old order, except those that the router has. Returns whether there were any.
+    pub(super) fn unpark_all(&mut self, now: Instant) -> bool {
+        let is_own = |link: &LinkId| {
+            self.get(*link).is_some_and(|of| !matches!(of.attempt, Attempt::Routed))
+        };
+        let mut all = Vec::from_iter(
+            self.parked.iter().filter(|(link, _)| is_own(link)).map(|(link, at)| (*at, *link)),
+        );
+        all.sort_unstable();
+        all.iter().for_each(|(_, link)| self.unpark(*link, now));
+        !all.is_empty()
     }
 
     /// How many go through an image for SNAPSHOT.

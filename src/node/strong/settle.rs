@@ -51,13 +51,25 @@ impl Spent {
 impl Engine {
     /// Applies entries, and takes the replies to this node's requests out of them.
     pub(super) fn apply_with_notes(&mut self, turn: &mut Turn<'_>) -> Result<(), Unreadable> {
-        let Self { applied, raft, sessions, lua, me, incarnation, digests, limits, news, .. } =
-            self;
+        let Self {
+            applied,
+            raft,
+            sessions,
+            lua,
+            me,
+            incarnation,
+            digests,
+            limits,
+            news,
+            guests,
+            ..
+        } = self;
         let (audience, mut version) = (&self.subscriptions.audience, turn.tables.version());
         // The requests whose notes have begun, if they are this node's. Those of a wait may be among those of others.
         let (mut begun, now) = (SmallVec::<[Option<(LinkId, u64)>; 2]>::new(), turn.now.mono);
         applied.follow(raft, turn.tables, |tables, at, note| {
             let before = std::mem::replace(&mut version, tables.version());
+            guests.receipts.on_note((now, at.index), &note);
             if let Note::Digest(digest) = note {
                 return digests.check(at, digest, tables);
             } else if let Note::Begin { tag, wall_ms } = note {
@@ -98,6 +110,10 @@ impl Engine {
                 (Note::Failed(call), _) => replies.failures.push(call),
                 (Note::End(lookups), _) if !replies.is_empty() => {
                     (replies.lookups, *attempt, *is_fenced) = (lookups, Attempt::Logged(at), false);
+                }
+                (Note::End(_), _) => {
+                    sessions.get_mut(link).into_iter().for_each(Session::on_refused);
+                    sessions.update(link);
                 }
                 _ => {}
             }
@@ -163,7 +179,7 @@ impl Engine {
                         on_term_over(session);
                     }
                 }
-                Attempt::Over(_) | Attempt::Parked | Attempt::Waiting => {}
+                Attempt::Over(_) | Attempt::Parked | Attempt::Routed | Attempt::Waiting => {}
             }
             work.is_left |= matches!(session.attempt, Attempt::Listing(..) | Attempt::Waiting);
         });
@@ -232,7 +248,7 @@ pub(super) fn read<'s>(
     limits: &Limits,
 ) -> &'s Replies {
     let batch = session.batches.front_mut().expect("it has an attempt");
-    if batch.class == Class::Keys {
+    if batch.class == Class::Keys && turn.tables.sharded().is_none() {
         session.attempt = Attempt::Listing(
             Box::new(Listing::new(turn.tables.begin_image(), turn.now.wall_ms)),
             None,
@@ -254,8 +270,11 @@ pub(super) fn read<'s>(
         Some(wait) => Attempt::Confirming(Confirmation { saw: tx.saw(), ..wait }),
         None => Attempt::Over(Outcome::Answered),
     };
-    if stop != Stop::Done && session.replies.is_empty() {
-        batch.class = Class::Write;
+    match stop {
+        _ if !session.replies.is_empty() => {}
+        Stop::Done => {}
+        Stop::Elsewhere => session.is_routed = true,
+        _ => batch.class = Class::Write,
     }
     &session.replies
 }

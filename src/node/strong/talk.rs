@@ -229,9 +229,12 @@ impl Engine {
         let Some(link) = self.sessions.sent.get(&number).copied() else { return Some(()) };
         let session = self.sessions.get_mut(link)?;
         let batch = session.batches.front()?;
-        (1..=batch.requests.len() - batch.first).contains(&replies.len()).then_some(())?;
+        (replies.len() <= batch.requests.len() - batch.first).then_some(())?;
         (session.replies, session.attempt, session.is_fenced) =
             (replies, Attempt::Over(Outcome::Answered), false);
+        if session.replies.is_empty() {
+            session.on_refused();
+        }
         self.sessions.sent.remove(&number);
         self.sessions.unpark(link, self.now);
         Some(())

@@ -31,6 +31,8 @@ pub(super) struct Waits {
     timeouts: BTreeSet<(Instant, u64)>,
     /// The key whose waits are being run, and the number of the last one that was.
     serving: Option<(StrongDb, Box<[u8]>, u64)>,
+    /// Those that are to be run whatever their keys hold, oldest last.
+    again: Vec<u64>,
     /// The members whose link is gone.
     silenced: Votes,
 }
@@ -50,7 +52,7 @@ impl Waits {
     /// Whether a key has changed whose waits were not all run since.
     #[inline]
     pub(super) fn has_ready(&self) -> bool {
-        self.queues.has_ready() || self.serving.is_some()
+        self.queues.has_ready() || self.serving.is_some() || !self.again.is_empty()
     }
 
     pub(super) fn next_timer(&self) -> Option<Instant> {
@@ -76,7 +78,7 @@ impl Waits {
     /// follow.
     pub(super) fn poll(&mut self, now: Instant, tables: &Tables) -> Option<(Job, bool)> {
         loop {
-            let (number, is_over) = match self.next_ready(tables) {
+            let (number, is_over) = match self.next_ready(tables).or_else(|| self.again.pop()) {
                 Some(number) => (number, false),
                 None if self.timeouts.first()?.0 <= now => (self.timeouts.pop_first()?.1, true),
                 None => return None,
@@ -106,12 +108,24 @@ impl Waits {
         waiter.until.iter().for_each(|until| _ = self.timeouts.remove(&(*until, number)));
     }
 
+    pub(super) fn remove_all(&mut self, tags: std::ops::RangeInclusive<Tag>, tables: &Tables) {
+        let gone = self.numbers.range(Owner::Member(*tags.start())..=Owner::Member(*tags.end()));
+        Vec::from_iter(gone.map(|(owner, _)| *owner))
+            .into_iter()
+            .for_each(|owner| self.remove(owner, tables));
+    }
+
+    pub(super) fn run_all_again(&mut self) {
+        self.again = self.all.keys().rev().copied().collect();
+    }
+
     /// The node of a wait names it again: its link is back, or the wait is to end now. Returns its job.
     pub(super) fn renew(&mut self, owner: Owner, ends: bool, tables: &Tables) -> Option<&mut Job> {
         let number = *self.numbers.get(&owner)?;
         let waiter = self.all.get_mut(&number)?;
         if std::mem::take(&mut waiter.is_suspended) {
             self.queues.touch(&waiter.wait, tables);
+            self.again.extend(tables.layout().map(|_| number));
         }
         waiter.until.iter().for_each(|until| _ = self.timeouts.remove(&(*until, number)));
         waiter.until = if ends { Some(Instant::ZERO) } else { waiter.until };

@@ -8,6 +8,7 @@ use super::{
     notes::Tag,
     session::{Attempt, Batch, Ending, Patience, Session},
     settle::Spent,
+    shard::GUEST,
 };
 use crate::LinkId;
 use base::{
@@ -62,7 +63,9 @@ impl Engine {
         session.is_unblocked |= ending == Ending::Error;
         let Some(patience) = &mut session.patience else { return };
         (patience.is_over, self.work.is_left) = (true, true);
-        if self.waits.renew(Owner::Own(link), true, tables).is_none()
+        if matches!(session.attempt, Attempt::Routed) {
+            self.routed.push_back(link);
+        } else if self.waits.renew(Owner::Own(link), true, tables).is_none()
             && let Some(leader) = self.raft.leader()
         {
             self.send_attempt(leader, link, !self.content.is_whole());
@@ -99,8 +102,7 @@ impl Engine {
     }
 
     pub(super) fn unpark_all(&mut self) {
-        if self.sessions.parked() > 0 {
-            self.sessions.unpark_all(self.now);
+        if self.sessions.parked() > 0 && self.sessions.unpark_all(self.now) {
             self.work.deadline.get_or_insert(self.now + self.timing.request);
             self.work.is_left = true;
         }
@@ -163,7 +165,7 @@ impl Engine {
                 Job::Forwarded(_) => {}
             }
             self.work.deadline.get_or_insert(turn.now.mono + self.timing.request);
-            self.work.is_left |= matches!(ran, Ran::Long(_));
+            self.work.is_left |= matches!(ran, Ran::Long(_) | Ran::Elsewhere);
         }
         false
     }
@@ -220,7 +222,10 @@ impl Engine {
         }
     }
 
-    fn tell_waits(&mut self, Tag { member, incarnation, number }: Tag, memo: &[u8]) {
+    fn tell_waits(&mut self, tag @ Tag { member, incarnation, number }: Tag, memo: &[u8]) {
+        if member == GUEST {
+            return self.tell_guest_waits(tag, memo);
+        }
         self.post.send(member, &Message::Waits { incarnation, number, memo });
     }
 }

@@ -125,6 +125,9 @@ frames! {
         2 Begin { generation: u64, pos: u64 }
         /// Instead of a hello: a node that starts asks for the map, and perhaps to be added to it.
         58 Join { add: flag, address: rest }
+        /// Instead of a hello: a node wants to talk to this one's shard. It has a random name, and this plan. All that
+        /// follows on the link is a message between shards.
+        90 Shard { guest: u64, cluster: u64, shard: u16, plan: u64, address: rest }
         /// To a `Join`, unless that is refused. `delay` is why the node can't be added yet, in plain text.
         59 Joined { from: node, address: sized, delay: sized, map: rest }
     }

@@ -13,6 +13,7 @@ use crate::{
 use base::{
     proto::{Args, integer, reply::ReplyWriter},
     record::Db,
+    shards::SlotSet,
 };
 
 const OUT_OF_RANGE: &str = "ERR DB index is out of range";
@@ -72,7 +73,9 @@ pub(crate) fn select<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWrite
 
 pub(crate) fn dbsize<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
     let db = tx.db;
-    count(tx.tables().counts(db).keys as usize, reply)
+    let (shown, tables) = (tx.shown_slots(), tx.tables());
+    let of_some = |slots: SlotSet| slots.iter().map(|slot| tables.slot(db, slot).0).sum();
+    count(shown.map_or_else(|| tables.counts(db).keys as usize, of_some), reply)
 }
 
 pub(crate) fn flushdb<'a>(

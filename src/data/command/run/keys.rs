@@ -157,6 +157,12 @@ pub(crate) fn watch<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
     Ok(())
 }
 
+/// Whether a command on all keys is about those of a slot.
+fn shown_slots(tx: &Tx<'_>) -> impl Fn(u32) -> bool + use<> {
+    let shown = tx.shown_slots();
+    move |slot| shown.as_ref().is_none_or(|shown| shown.contains(slot))
+}
+
 /// Whether the name of a record is shown to the user of a request.
 fn viewer<'t>(tx: &Tx<'t>) -> impl Fn(&Record<'_>) -> bool + use<'t> {
     let (rights, db, wall_ms) = (tx.rights, tx.db, tx.wall_ms);
@@ -172,8 +178,8 @@ pub(crate) fn keys<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
     if tx.is_spent() {
         return Ok(());
     }
-    let (tables, mut found, mut count) = (tx.tables(), OutBuf::new(), 0);
-    for slot in 0..tables.slots() {
+    let (has_slot, tables, mut found, mut count) = (shown_slots(tx), tx.tables(), OutBuf::new(), 0);
+    for slot in (0..tables.slots()).filter(|slot| has_slot(*slot)) {
         tables.page(db, slot, PageCursor::default(), |record| {
             if is_shown(&record) && glob::matches(pattern, record.key) {
                 ReplyWriter::new(&mut found, reply.style()).key(record.key);
@@ -206,12 +212,17 @@ pub(crate) fn write_keys(
 pub(crate) fn scan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let server::ScanOptions { cursor, pattern, count, kind } = server::scan_options(args)?;
     let (is_shown, db, most) = (viewer(tx), tx.db, count.min(SCANNED_MAX));
+    // If the cursor has brought the request here, it brings the next one to the shard that has the next slot.
+    let (has_slot, follows_cursor) = (shown_slots(tx), tx.scope.slot.is_some());
     let (tables, mut found, mut seen, mut slots) = (tx.tables(), Vec::new(), 0, 0);
     let next = ScanCursor(cursor).advance(
         tables.slots(),
         |slot| tables.slot(db, slot).1,
         |slot, page| {
             slots += 1;
+            if !has_slot(slot) {
+                return (None, true);
+            }
             let rest = tables.page(db, slot, page, |record| {
                 seen += 1;
                 if kind.is_none_or(|kind| {
@@ -223,7 +234,7 @@ pub(crate) fn scan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
                 }
                 seen < most
             });
-            (rest, seen < most)
+            (rest, seen < most && (!follows_cursor || has_slot(slot + 1)))
         },
     );
     tx.charge(seen as usize + slots / SLOTS_PER_KEY, found.iter().map(Vec::len).sum());
@@ -238,8 +249,10 @@ pub(crate) fn scan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
 pub(crate) fn randomkey<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (is_shown, db, first, place) =
         (viewer(tx), tx.db, tx.rng.bits() as u32, tx.rng.bits() as usize);
-    let (tables, mut chosen, mut tried, mut slots) = (tx.tables(), None, 0, 0);
-    for slot in (0..tables.slots()).map(|ahead| (first % tables.slots() + ahead) % tables.slots()) {
+    let (has_slot, tables, mut chosen, mut tried, mut slots) =
+        (shown_slots(tx), tx.tables(), None, 0, 0);
+    let all = (0..tables.slots()).map(|ahead| (first % tables.slots() + ahead) % tables.slots());
+    for slot in all.filter(|slot| has_slot(*slot)) {
         slots += 1;
         let mut left = place % tables.slot(db, slot).0.max(1) + 1;
         tables.page(db, slot, PageCursor::default(), |record| {

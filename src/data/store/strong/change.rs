@@ -10,6 +10,7 @@
 //!                  6 swap    database u8, version u128, database u8
 //!                  7 edit    database u8, version u128, key, base u64, expiry u64 or 0, size u32, steps
 //!                  8 copy    database u8, version u128, key, base u64, database u8, key
+//!                  9 layout  0 u8, version u128, size u32, a layout as `base::shards` has it
 //! ```
 //! Integers are little-endian. A key has its size before it, in 16 bits.
 
@@ -19,6 +20,7 @@ use base::record::{
     Record, VALUE_SIZE_MAX, Version,
     fields::{Body, Fields},
 };
+use base::shards::Layout;
 
 const NOTE: u8 = 0;
 const PUT: u8 = 1;
@@ -29,6 +31,7 @@ const FLUSH: u8 = 5;
 const SWAP: u8 = 6;
 const EDIT: u8 = 7;
 const COPY: u8 = 8;
+const LAYOUT: u8 = 9;
 
 /// The number of a strong database.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -106,6 +109,11 @@ pub enum Change<'a> {
         db: StrongDb,
         version: Version,
     },
+    /// Replaces what this shard knows about shards. The bytes are an encoded [`Layout`].
+    Layout {
+        version: Version,
+        bytes: &'a [u8],
+    },
     /// Bytes of the node, between the changes. They change no key.
     Note(&'a [u8]),
     /// The record is a string, or a collection that holds its elements.
@@ -148,6 +156,9 @@ impl<'a> Change<'a> {
                 head(out, EXPIRE, db, version).sized(key).u64(at_ms.unwrap_or(0))
             }
             Self::Flush { db, version } => head(out, FLUSH, db, version),
+            Self::Layout { version, bytes } => {
+                head(out, LAYOUT, StrongDb::FIRST, version).long(bytes)
+            }
             Self::Note(bytes) => Body::of(out).u8(NOTE).long(bytes),
             Self::Put { db, record } => {
                 out.extend_from_slice(&[PUT, db.0]);
@@ -235,6 +246,10 @@ impl<'a> Change<'a> {
                 }
             }
             FLUSH => Self::Flush { db, version },
+            LAYOUT => Self::Layout {
+                version,
+                bytes: fields.long().filter(|bytes| Layout::decode(bytes).is_some())?,
+            },
             SWAP => Self::Swap { db, version, other: StrongDb::new(fields.u8()?)? },
             _ => return None,
         };
@@ -252,6 +267,7 @@ impl<'a> Change<'a> {
             | Self::Edit { version, .. }
             | Self::Expire { version, .. }
             | Self::Flush { version, .. }
+            | Self::Layout { version, .. }
             | Self::Splice { version, .. }
             | Self::Swap { version, .. } => Some(version),
         }
@@ -268,7 +284,7 @@ impl<'a> Change<'a> {
             | Self::Expire { db, key, .. }
             | Self::Splice { db, key, .. } => Some((db, key)),
             Self::Put { db, record } => Some((db, record.key)),
-            Self::Flush { .. } | Self::Note(_) | Self::Swap { .. } => None,
+            Self::Flush { .. } | Self::Layout { .. } | Self::Note(_) | Self::Swap { .. } => None,
         }
     }
 }

@@ -293,19 +293,25 @@ impl Database {
     pub(super) fn sweep(
         &mut self,
         wall_ms: u64,
-        budget: &mut usize,
+        (budget, is_served): (&mut usize, impl Fn(u32) -> bool),
         mut found: impl FnMut(&[u8]),
     ) -> bool {
         while *budget > 0 {
             let (mut slot, cursor) = self.sweep;
             if cursor == PageCursor::default() {
-                let due = self.ends.iter().skip(slot).position(|end| *end <= wall_ms);
+                let mut later = self.ends.iter().zip(0..).skip(slot);
+                let due = later.position(|(end, slot)| *end <= wall_ms && is_served(slot));
                 let Some(ahead) = due else {
                     self.sweep.0 = 0;
                     return true;
                 };
                 slot += ahead;
                 self.ends[slot] = u64::MAX;
+            }
+            if !is_served(slot as u32) {
+                // It was released in the middle of its sweep.
+                (self.ends[slot], self.sweep) = (0, (slot + 1, PageCursor::default()));
+                continue;
             }
             let mut earliest = u64::MAX;
             let rest = self.page(slot as u32, cursor, |held| {

@@ -13,6 +13,7 @@ use super::{
     change::{Change, StrongDb},
     collection::tree_of,
     database::Database,
+    undo::Logged,
     unfold::Unfolding,
 };
 use crate::store::{cursor::PageCursor, sequence::Pruned};
@@ -20,6 +21,7 @@ use base::{
     buffer::OutBuf,
     probe::{Mutant, planted},
     record::{Encoded, Version},
+    shards::Slots,
 };
 
 /// The reader goes on in the tables only while fewer trees wait to be shown.
@@ -34,6 +36,10 @@ pub(super) struct Image {
     version: Version,
     /// The records of each database at that time. A flush or swap leaves them to the image.
     pub(super) places: [usize; StrongDb::COUNT],
+    /// It has only the keys of these slots.
+    slots: Slots,
+    /// Until it is shown, which is before all keys.
+    layout: Option<Logged>,
     /// How far the reader is: database, slot and bucket.
     at: (usize, u32),
     cursor: PageCursor,
@@ -44,15 +50,26 @@ pub(super) struct Image {
 }
 
 impl Image {
-    pub(super) fn new(version: Version, places: [usize; StrongDb::COUNT]) -> Self {
+    pub(super) fn new(
+        version: Version,
+        places: [usize; StrongDb::COUNT],
+        layout: Option<Logged>,
+    ) -> Self {
         Self {
             version,
             places,
+            slots: 0..u32::MAX,
+            layout,
             at: (0, 0),
             cursor: PageCursor::default(),
             handed: OutBuf::new(),
             trees: VecDeque::new(),
         }
+    }
+
+    /// Leaves out the layout, and the keys of other slots. Nothing may have been read or changed yet.
+    pub(super) fn narrow(&mut self, slots: Slots) {
+        (self.at.1, self.slots, self.layout) = (slots.start, slots, None);
     }
 
     pub(super) const fn memory(&self) -> usize {
@@ -66,7 +83,8 @@ impl Image {
         database: &Database,
         held: Encoded<'_>,
     ) {
-        let db = StrongDb::all().find(|db| self.places[db.index()] == place);
+        let db = StrongDb::all()
+            .find(|db| self.places[db.index()] == place && self.slots.contains(&slot));
         if let Some(db) =
             db.filter(|db| (db.index(), slot) >= self.at && held.record().version <= self.version)
         {
@@ -90,6 +108,9 @@ impl Image {
         mut show: impl FnMut(Change<'_>),
     ) -> bool {
         const SLOT_COST: usize = 16;
+        if let Some((version, layout)) = self.layout.take() {
+            show(Change::Layout { version, bytes: &layout.encode() });
+        }
         let mut taken = 0;
         for change in Change::all(self.handed.pending()) {
             let Some(Change::Put { db, record }) = change.filter(|_| taken < budget) else { break };
@@ -130,10 +151,10 @@ impl Image {
             });
             self.cursor = rest.unwrap_or_default();
             if rest.is_none() {
-                self.at = if database.table(slot + 1).is_some() {
+                self.at = if database.table(slot + 1).is_some() && slot + 1 < self.slots.end {
                     (self.at.0, slot + 1)
                 } else {
-                    (self.at.0 + 1, 0)
+                    (self.at.0 + 1, self.slots.start)
                 };
             }
         }

@@ -11,6 +11,7 @@ use base::{
         Version,
         fields::{Body, Fields},
     },
+    shards::Layout,
 };
 
 /// Each step is its bytes, then their size u32, a database u8 and one of these.
@@ -22,6 +23,7 @@ const PATCH: u8 = 4;
 const MOVE_BACK: u8 = 5;
 const EDIT: u8 = 6;
 const RESTORE_TREE: u8 = 7;
+const RESTORE_LAYOUT: u8 = 8;
 const TRAILER_SIZE: usize = 6;
 
 #[derive(Clone, Debug, Default)]
@@ -36,7 +38,12 @@ pub(super) struct Undo {
     kept_size: usize,
     /// The same for trees.
     trees: VecDeque<(u64, Tree)>,
+    /// The same for what this shard knew about shards.
+    layouts: VecDeque<(u64, Option<Logged>)>,
 }
+
+/// A layout, and the version of the change that has set it.
+pub(super) type Logged = (Version, Arc<Layout>);
 
 /// Which records each database has, and when that last changed.
 #[derive(Clone, Copy, Debug, Default)]
@@ -72,6 +79,7 @@ pub(super) enum Step {
     Restore(StrongDb, Arc<Vec<u8>>),
     /// The same, and the tree that it stood for.
     RestoreTree(StrongDb, Vec<u8>, Tree),
+    RestoreLayout(Option<Logged>),
 }
 
 impl Undo {
@@ -129,6 +137,11 @@ impl Undo {
         self.end_step(self.steps.len() - before, db, MOVE_BACK);
     }
 
+    pub(super) fn keep_layout(&mut self, held: Option<Logged>) {
+        self.layouts.push_back((self.end(), held));
+        self.push(&[], StrongDb::FIRST, RESTORE_LAYOUT);
+    }
+
     pub(super) fn note_arrangement(&mut self, arrangement: Arrangement) {
         self.arrangements.push_back((self.end(), arrangement));
         self.push(&[], StrongDb::FIRST, REARRANGE);
@@ -166,6 +179,7 @@ impl Undo {
                     (fields.sized()?.to_vec(), fields.version()?, fields.u64()?);
                 Step::Edit(db, key, (version, (end > 0).then_some(end)), fields.rest()?.to_vec())
             }
+            RESTORE_LAYOUT => Step::RestoreLayout(self.layouts.pop_back()?.1),
             PATCH => Step::Patch(db, bytes),
             MOVE_BACK => {
                 let mut fields = Fields::of(&bytes);
@@ -191,6 +205,7 @@ impl Undo {
         while let Some((_, held)) = self.kept.pop_front_if(|(at, _)| *at < until) {
             self.kept_size -= held.len();
         }
+        while self.layouts.pop_front_if(|(at, _)| *at < until).is_some() {}
         while let Some((_, arrangement)) = self.arrangements.pop_front_if(|(at, _)| *at < until) {
             if let Arrangement::Flush(_, Binding { place, .. }) = arrangement {
                 release(place);

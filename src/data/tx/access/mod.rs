@@ -24,12 +24,15 @@ use base::{
 };
 
 mod collections;
+mod databases;
 mod publishing;
+mod shards;
 mod staged;
 mod terms;
 
 pub use staged::Staged;
-pub use terms::{Lookups, Mode, Rights};
+pub(super) use terms::ShardScope;
+pub use terms::{Lookups, Mode, NEEDS_UPGRADE, Rights};
 
 /// Bytes of the changes of one request. The largest request that can be sent fits.
 pub const CHANGES_SIZE_MAX: usize = 34 * 1024 * 1024;
@@ -38,9 +41,6 @@ pub const CHANGES_SIZE_MAX: usize = 34 * 1024 * 1024;
 const SHARED_SIZE_MIN: usize = 48 * 1024;
 /// So many slots are passed in the time of one lookup.
 pub(crate) const SLOTS_PER_KEY: usize = 32;
-/// A flush deletes key by key if the database has no more bytes than so many for each slot. The undo of a flush keeps
-/// the tables of all slots, which take ten times as much.
-const DELETED_PER_SLOT: u64 = 4;
 /// A transaction that goes through more keys takes longer than a heartbeat, and is long work.
 pub(super) const SHORT_KEYS_MAX: usize = 300_000;
 /// The most for long work, which has ten times as long.
@@ -108,6 +108,9 @@ pub struct Tx<'a> {
     pub memo: Option<&'a [u8]>,
     /// No member runs a release that knows only strings.
     pub has_types: bool,
+    /// No member runs a release without shards.
+    pub knows_shards: bool,
+    pub(crate) scope: ShardScope<'a>,
     /// Those who wait for keys, if there are any.
     pub waiters: Option<&'a mut Waiters>,
     /// The subscribers of the cluster, at the leader, and whether a reply tells of them.
@@ -136,16 +139,19 @@ impl<'a> Tx<'a> {
         wall_ms: u64,
     ) -> Self {
         Self {
+            mode: mode.under(tables.layout()),
+            // What a request may do depends on the layout, so its reply waits until that is committed (S1).
+            saw: tables.logged_layout().map_or(Version::NONE, |(version, _)| *version),
+            scope: ShardScope { is_sharded: tables.sharded().is_some(), slot: None, asked: None },
+            knows_shards: false,
             tables,
             changes,
             rng,
-            mode,
             wall_ms,
             db: StrongDb::FIRST,
             all_are_strong: false,
             rights: None,
             hint: None,
-            saw: Version::NONE,
             lookups: Lookups::default(),
             expired: 0,
             work: (0, 0),
@@ -382,27 +388,6 @@ impl<'a> Tx<'a> {
         });
     }
 
-    pub(crate) fn flush(&mut self, db: StrongDb) {
-        let (counts, slots) = (self.tables().counts(db), self.tables.slots());
-        if counts.keys == 0 {
-            return;
-        }
-        self.charge(slots as usize / SLOTS_PER_KEY, 0);
-        if counts.bytes > u64::from(slots) * DELETED_PER_SLOT {
-            self.on_change_of_all(db);
-            return self.change(None, |_, version| Change::Flush { db, version });
-        }
-        let keys: Vec<_> = self.tables.records_of(db).map(|record| record.key.to_vec()).collect();
-        let own = std::mem::replace(&mut self.db, db);
-        keys.iter().for_each(|key| self.remove(self.key(key)));
-        self.db = own;
-    }
-
-    pub(crate) fn swap(&mut self, db: StrongDb, other: StrongDb) {
-        self.change(None, |_, version| Change::Swap { db, version, other });
-        [db, other].into_iter().for_each(|db| self.on_change_of_all(db));
-    }
-
     pub(crate) fn may_use(&self, db: StrongDb) -> bool {
         self.rights.is_none_or(|rights| rights.may_use(db))
     }
@@ -477,10 +462,6 @@ impl<'a> Tx<'a> {
         if let Some(waiters) = &mut self.waiters {
             waiters.on_change(self.db, key);
         }
-    }
-
-    fn on_change_of_all(&mut self, db: StrongDb) {
-        self.waiters.iter_mut().for_each(|waiters| waiters.on_change_of_all(db));
     }
 
     #[inline(always)]

@@ -78,7 +78,7 @@ impl Tx<'_> {
     fn stage(&mut self, target: Key<'_>, head: Option<Head>, edit: Edit) {
         self.needs_time = true;
         if self.is_long {
-            let stage = format!("staged:{:016x}{:016x}", self.rng.bits(), self.rng.bits());
+            let stage = self.stage_name(target);
             let (db, target, (done, reply, lookups)) =
                 (self.db, target.bytes.into(), Default::default());
             self.staged =

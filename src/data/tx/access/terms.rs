@@ -1,7 +1,15 @@
 //! The terms on which a request runs, and what it counts.
 
 use crate::store::strong::StrongDb;
-use base::{proto::Args, record::Version};
+use base::{
+    proto::Args,
+    record::Version,
+    shards::{Layout, SlotSet},
+    slot::Slot,
+};
+
+pub const NEEDS_UPGRADE: &str =
+    "ERR this command needs all members to be upgraded; MEMBERS shows their versions";
 
 /// Where a request runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,4 +37,28 @@ pub trait Rights {
 pub struct Lookups {
     pub hits: u32,
     pub misses: u32,
+}
+
+/// What a request may reach in a cluster with shards.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ShardScope<'a> {
+    /// This shard is one of several.
+    pub(crate) is_sharded: bool,
+    /// That of the keys which the request has named.
+    pub(crate) slot: Option<Slot>,
+    /// The slots that a command on all keys was asked for.
+    pub(crate) asked: Option<&'a SlotSet>,
+}
+
+impl Mode {
+    /// A leader's versions are above those of the shards from which its own has taken slots.
+    #[inline]
+    pub(super) fn under(self, layout: Option<&Layout>) -> Self {
+        let (Self::Leader { floor }, Some(layout)) = (self, layout) else { return self };
+        Self::Leader {
+            floor: Version::from_bits(
+                floor.to_bits().saturating_add(u128::from(layout.lift) << 64),
+            ),
+        }
+    }
 }

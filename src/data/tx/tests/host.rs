@@ -49,8 +49,15 @@ impl Host {
         let mut tables = Tables::new(slots, seed);
         tables.keep_undo(true);
         let (db, style) = (StrongDb::FIRST, Style::Resp);
-        let context =
-            Context { db, style, all_are_strong: true, user: None, shortage: None, reader: None };
+        let context = Context {
+            db,
+            style,
+            all_are_strong: true,
+            user: None,
+            shortage: None,
+            reader: None,
+            extent: Default::default(),
+        };
         let lua = Engine::new(&Limits::DEFAULT, Millis(90));
         Self { tables, lua, rng: Rng::new(seed), wall_ms: 1_700_000_000_000, context }
     }

@@ -192,7 +192,7 @@ impl Trackers {
         strong: &Engine,
         table: &mut Connections,
     ) {
-        if self.clients.is_empty() {
+        if self.clients.is_empty() || matches!(change, Change::Layout { .. }) {
             return;
         }
         let Some((db, key)) = change.key() else { return self.invalidate_all(strong, table) };

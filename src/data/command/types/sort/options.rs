@@ -49,6 +49,15 @@ const NAMES: [(&str, Name, usize); 7] = [
     ("store", Name::Store, 1),
 ];
 
+fn pattern<'a>(tx: &Tx<'_>, text: &'a [u8]) -> Checked<'a, Pattern<'a>> {
+    match Pattern::of(text) {
+        Pattern::Key { before, .. } if !tx.reaches_all_with(before) => Err(Fixed(
+            "CROSSSLOT with several shards, a pattern of SORT needs the key's tag in braces before its star",
+        )),
+        pattern => Ok(pattern),
+    }
+}
+
 impl<'a> Options<'a> {
     pub(super) fn of(tx: &Tx<'_>, args: Args<'a>, may_store: bool) -> Checked<'a, Self> {
         let mut options = Self::default();
@@ -58,14 +67,14 @@ impl<'a> Options<'a> {
                 Some(Name::Alpha) => options.is_alpha = true,
                 Some(Name::Asc) => options.is_descending = false,
                 Some(Name::By) if !word(args, at).contains(&b'*') => options.keeps_order = true,
-                Some(Name::By) if reads_all => options.by = Some(Pattern::of(word(args, at))),
+                Some(Name::By) if reads_all => options.by = Some(pattern(tx, word(args, at))?),
                 Some(Name::By) => {
                     return Err(Fixed(
                         "ERR BY option of SORT denied due to insufficient ACL permissions.",
                     ));
                 }
                 Some(Name::Desc) => options.is_descending = true,
-                Some(Name::Get) if reads_all => options.gets.push(Pattern::of(word(args, at))),
+                Some(Name::Get) if reads_all => options.gets.push(pattern(tx, word(args, at))?),
                 Some(Name::Get) => {
                     return Err(Fixed(
                         "ERR GET option of SORT denied due to insufficient ACL permissions.",

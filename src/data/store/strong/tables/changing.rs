@@ -22,7 +22,9 @@ use crate::store::{
 use base::{
     probe::{Flaw, Mutant, flawed, planted},
     record::{Db, Encoded, Record, Version},
+    shards::{Layout, Slots},
 };
+use std::sync::Arc;
 
 /// Changing.
 impl Tables {
@@ -74,6 +76,7 @@ impl Tables {
             }
             (Change::Flush { db, version }, _) => self.flush(db, version),
             (Change::Swap { db, version, other }, _) => self.swap([db, other], version),
+            (Change::Layout { version, bytes }, _) => self.set_layout(version, bytes),
             (Change::Note(_), _) | (_, None) => {}
         }
     }
@@ -104,18 +107,20 @@ impl Tables {
         )
     }
 
-    /// Looks at about `budget` records for values that are over. The caller must delete them. Returns whether it has
-    /// looked at all that may be.
+    /// Looks at about `budget` records for values that are over, in the slots that this shard serves. The caller must
+    /// delete them. Returns whether it has looked at all that may be.
     pub fn find_expired(
         &mut self,
         wall_ms: u64,
         mut budget: usize,
         found: &mut Vec<(StrongDb, Vec<u8>)>,
     ) -> bool {
+        let is_served = |slot| self.layout.as_ref().is_none_or(|(_, layout)| layout.serves(slot));
         StrongDb::all().all(|db| {
             let database = &mut self.databases[self.bindings[db.index()].place];
             database.counts.expiring == 0
-                || database.sweep(wall_ms, &mut budget, |key| found.push((db, key.to_vec())))
+                || database
+                    .sweep(wall_ms, (&mut budget, is_served), |key| found.push((db, key.to_vec())))
         })
     }
 
@@ -127,7 +132,8 @@ impl Tables {
         self.bindings
             .iter_mut()
             .for_each(|binding| (binding.replaced, binding.lost) = (version, version));
-        (self.deletions, self.keeps_undo) = (Deletions::after(version), keeps_undo);
+        (self.deletions, self.keeps_undo, self.layout) =
+            (Deletions::after(version), keeps_undo, None);
     }
 
     #[must_use]
@@ -270,6 +276,16 @@ impl Tables {
         (self.version, self.keys_and_bytes) = (version, self.count_all());
     }
 
+    #[cold]
+    fn set_layout(&mut self, version: Version, bytes: &[u8]) {
+        let layout = Layout::decode(bytes).expect("it was checked with its change");
+        let old = self.layout.replace((version, Arc::new(layout)));
+        if self.keeps_undo {
+            self.undo.keep_layout(old);
+        }
+        (self.version, self.has_had_layout) = (self.version.max(version), true);
+    }
+
     fn swap(&mut self, both: [StrongDb; 2], version: Version) {
         let old @ [(first, a), (second, b)] = both.map(|db| (db, self.bindings[db.index()]));
         self.bindings[first.index()] = Binding { place: b.place, replaced: version, lost: version };
@@ -335,6 +351,7 @@ impl Tables {
                         tree,
                     );
                 }
+                Step::RestoreLayout(old) => self.layout = old,
                 Step::Remove(db, key) => self.remove(db, self.key(&key)),
                 Step::Restore(db, bytes) => {
                     let record = Encoded::at_start_of(&bytes).record();
@@ -363,7 +380,12 @@ impl Tables {
     pub fn begin_image(&mut self) -> ImageId {
         let places = self.bindings.map(|binding| binding.place);
         places.iter().for_each(|place| self.databases[*place].holders += 1);
-        ImageId(self.images.insert(Image::new(self.version, places)))
+        ImageId(self.images.insert(Image::new(self.version, places, self.layout.clone())))
+    }
+
+    /// Confines an image to the keys of some slots, without the layout. Nothing may have changed since it began.
+    pub fn narrow_image(&mut self, image: ImageId, slots: Slots) {
+        self.images[image.0].narrow(slots);
     }
 
     /// Shows about `size` more bytes of the changes that make its keys: puts, and edits of large collections. Returns

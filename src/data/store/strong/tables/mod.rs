@@ -5,6 +5,7 @@ use std::hash::{Hash, Hasher};
 use slab::Slab;
 use smallvec::SmallVec;
 
+use super::undo::Logged;
 use super::{
     change::{Change, StrongDb},
     collection::{Collection, tree_of},
@@ -26,7 +27,10 @@ use base::{
     buffer::Shared,
     probe::{Flaw, flawed},
     record::{Encoded, Record, VALUE_SIZE_MAX, Version},
+    shards::Layout,
 };
+use std::sync::Arc;
+use xxhash_rust::xxh3::xxh3_128;
 
 mod changing;
 mod collections;
@@ -52,6 +56,9 @@ pub struct Tables {
     /// Changes of collections that did not fit.
     skipped: u64,
     has_had_collections: bool,
+    /// None until a shard is added to the cluster.
+    layout: Option<Logged>,
+    has_had_layout: bool,
     slots: u32,
     /// Each node chooses its own, so that no client can fill one bucket.
     seed: u64,
@@ -98,6 +105,8 @@ impl Tables {
             scratch: Tree::default(),
             skipped: 0,
             has_had_collections: false,
+            layout: None,
+            has_had_layout: false,
             slots,
             seed,
         }
@@ -157,6 +166,38 @@ impl Tables {
     #[must_use]
     pub const fn has_had_collections(&self) -> bool {
         self.has_had_collections
+    }
+
+    /// What this shard knows about shards.
+    #[inline]
+    #[must_use]
+    pub fn layout(&self) -> Option<&Layout> {
+        self.layout.as_ref().map(|(_, layout)| &**layout)
+    }
+
+    /// The same with the version of the change that has set it.
+    #[inline]
+    #[must_use]
+    pub const fn logged_layout(&self) -> Option<&(Version, Arc<Layout>)> {
+        self.layout.as_ref()
+    }
+
+    /// The layout, if this shard is one of several.
+    #[inline]
+    #[must_use]
+    pub fn sharded(&self) -> Option<&Layout> {
+        self.layout().filter(|layout| layout.is_sharded())
+    }
+
+    #[must_use]
+    pub const fn has_had_layout(&self) -> bool {
+        self.has_had_layout
+    }
+
+    /// The last flush or swap of any database.
+    #[must_use]
+    pub fn rearranged(&self) -> Version {
+        self.bindings.iter().map(|binding| binding.replaced).max().unwrap_or_default()
     }
 
     /// How many changes of collections had no effect, because an earlier change of their key is missing.
@@ -301,7 +342,8 @@ impl Tables {
                 .records()
                 .map(move |held| self.database(db).digest(held, db.number().into(), usize::MAX).0)
         };
-        StrongDb::all().flat_map(of).fold(self.version.to_bits(), u128::wrapping_add)
+        let layout = self.layout().map(|layout| xxh3_128(&layout.encode()));
+        StrongDb::all().flat_map(of).chain(layout).fold(self.version.to_bits(), u128::wrapping_add)
     }
 
     /// The same for one slot, with the bytes that this has cost. None if they are more than `size_max`.

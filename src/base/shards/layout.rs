@@ -1,0 +1,118 @@
+//! All that the log of one shard says about shards. A cluster has none of it before a shard is added.
+
+use super::{
+    owners::{Owner, Owners, ShardId},
+    plan::Plan,
+    slots::{SlotSet, Slots, decode_slots, encode_slots},
+};
+use crate::record::fields::{Body, Fields};
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Layout {
+    pub me: ShardId,
+    /// See [`super::Shard::token`].
+    pub token: u64,
+    pub holding: Holding,
+    /// It is added to the high half of the versions that this shard gives. So they are above those of all shards from
+    /// which it has taken slots.
+    pub lift: u64,
+    pub plan: Plan,
+}
+
+/// Which slots a shard has.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Holding {
+    /// It is certain of its own slots. Of the others it knows to whom it has given them.
+    pub owners: Owners,
+    pub released: Option<Release>,
+}
+
+/// Slots of one epoch that their owner no longer serves. It keeps their keys until the next owner has all of them.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Release {
+    pub slots: Slots,
+    pub to: Owner,
+}
+
+impl Holding {
+    /// S1, for the shard whose holding this is.
+    #[inline]
+    #[must_use]
+    pub fn serves(&self, shard: ShardId, slot: u32) -> bool {
+        self.owners.of(slot).shard == shard && !self.has_released(slot)
+    }
+
+    #[inline]
+    #[must_use]
+    pub fn has_released(&self, slot: u32) -> bool {
+        self.released.as_ref().is_some_and(|release| release.slots.contains(&slot))
+    }
+
+    #[must_use]
+    pub fn served(&self, shard: ShardId) -> SlotSet {
+        let released = self.released.iter().map(|release| release.slots.clone()).collect();
+        self.owners.slots_of(shard).without(&released)
+    }
+
+    pub fn encode<'o>(&self, out: Body<'o>) -> Body<'o> {
+        let add = |out, Release { slots, to }: &Release| {
+            encode_slots(slots, out).u16(to.shard.0).u32(to.epoch)
+        };
+        self.released.iter().fold(self.owners.encode(out).flag(self.released.is_some()), add)
+    }
+
+    pub fn decode(fields: &mut Fields<'_>) -> Option<Self> {
+        let (owners, mut released) = (Owners::decode(fields)?, None);
+        if fields.flag()? {
+            let slots = decode_slots(fields).filter(|slots| slots.end <= owners.slots())?;
+            let to = Owner { shard: ShardId(fields.u16()?), epoch: fields.u32()? };
+            released = Some(Release { slots, to });
+        }
+        Some(Self { owners, released })
+    }
+}
+
+impl Layout {
+    /// That of a shard which has never given away or taken a slot.
+    #[must_use]
+    pub fn new(me: ShardId, token: u64, plan: Plan) -> Self {
+        let holding = Holding { owners: Owners::first(plan.targets.slots()), released: None };
+        Self { me, token, holding, lift: 0, plan }
+    }
+
+    /// Whether some slots are at other shards, or may come to be.
+    #[inline]
+    #[must_use]
+    pub fn is_sharded(&self) -> bool {
+        self.me != ShardId::FIRST || self.plan.has_several()
+    }
+
+    #[inline]
+    #[must_use]
+    pub fn serves(&self, slot: u32) -> bool {
+        self.holding.serves(self.me, slot)
+    }
+
+    #[must_use]
+    pub fn served(&self) -> SlotSet {
+        self.holding.served(self.me)
+    }
+
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        let mut out = Vec::new();
+        self.plan.encode(
+            self.holding.encode(Body::of(&mut out).u16(self.me.0).u64(self.token).u64(self.lift)),
+        );
+        out
+    }
+
+    #[must_use]
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        let fields = &mut Fields::of(bytes);
+        let (me, token, lift) = (ShardId(fields.u16()?), fields.u64()?, fields.u64()?);
+        let (holding, plan) = (Holding::decode(fields)?, Plan::decode(fields)?);
+        let fits = fields.is_empty() && holding.owners.slots() == plan.targets.slots();
+        fits.then_some(Self { me, token, holding, lift, plan })
+    }
+}

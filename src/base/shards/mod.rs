@@ -1,0 +1,20 @@
+//! Shards, and which of them owns which slots (`docs/protocol.md#shards`).
+//!
+//! A shard is a cluster with a Raft log of its own. These are the values that shards log and tell each other.
+//!
+//! | module | what it owns |
+//! |---|---|
+//! | `slots` | sets of slots |
+//! | `owners` | the owner and the epoch of each slot |
+//! | `plan` | the list of shards, and where each slot should be |
+//! | `layout` | all that the log of one shard says about shards |
+
+mod layout;
+mod owners;
+mod plan;
+mod slots;
+
+pub use layout::{Holding, Layout, Release};
+pub use owners::{Owner, Owners, ShardId};
+pub use plan::{IDS_MAX, Phase, Plan, SHARDS_MAX, Shard, decode_addresses, encode_addresses};
+pub use slots::{SlotSet, Slots, decode_slots, encode_slots};

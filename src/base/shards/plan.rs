@@ -1,0 +1,297 @@
+//! The list of shards, and where each slot should be. Only the first shard changes it; the others keep a copy.
+//!
+//! Nothing is served by the plan (S3). It tells each shard which of its slots to give away, so an outdated one can
+//! cause a needless move, and no harm.
+
+use super::{
+    owners::{Owner, Owners, ShardId},
+    slots::Slots,
+};
+use crate::{
+    members::{MEMBERS_MAX, MemberAddress},
+    record::fields::{Body, Fields},
+};
+
+/// Each node has a link to each shard.
+pub const SHARDS_MAX: usize = 1024;
+/// The shards of one cluster's life, with those that were refused.
+pub const IDS_MAX: u16 = 50_000;
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Plan {
+    /// A random number that tells this cluster from others. It is not 0.
+    pub cluster: u64,
+    /// It rises with each change.
+    pub number: u64,
+    next_id: u16,
+    /// No move begins.
+    pub is_stopped: bool,
+    /// Bytes that a shard sends of its keys in a second; 0 for no limit.
+    pub rate: u64,
+    /// By id, from the first shard on.
+    pub shards: Vec<Shard>,
+    /// Where each slot should be. The epochs mean nothing.
+    pub targets: Owners,
+    /// Why the last cluster that was to be added did not become a shard. Empty if it did.
+    pub refusal: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Shard {
+    pub id: ShardId,
+    pub phase: Phase,
+    /// What the shard has drawn when it joined. An address may come to lead to another cluster.
+    pub token: u64,
+    pub members: Vec<MemberAddress>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Phase {
+    /// It has not agreed yet.
+    Joining,
+    Active,
+    /// It goes when the others have all slots.
+    Leaving,
+}
+
+impl Phase {
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Active => "active",
+            Self::Joining => "joining",
+            Self::Leaving => "leaving",
+        }
+    }
+}
+
+impl Plan {
+    /// That of a cluster with one shard.
+    #[must_use]
+    pub fn first(cluster: u64, slots: u32) -> Self {
+        let first =
+            Shard { id: ShardId::FIRST, phase: Phase::Active, token: 0, members: Vec::new() };
+        Self {
+            cluster: cluster.max(1),
+            number: 0,
+            next_id: 1,
+            is_stopped: false,
+            rate: 0,
+            shards: vec![first],
+            targets: Owners::first(slots),
+            refusal: String::new(),
+        }
+    }
+
+    #[must_use]
+    pub fn get(&self, id: ShardId) -> Option<&Shard> {
+        self.shards.get(self.place_of(id)?)
+    }
+
+    pub fn get_mut(&mut self, id: ShardId) -> Option<&mut Shard> {
+        self.place_of(id).map(|at| &mut self.shards[at])
+    }
+
+    fn place_of(&self, id: ShardId) -> Option<usize> {
+        self.shards.binary_search_by_key(&id, |shard| shard.id).ok()
+    }
+
+    pub fn those(&self, phase: Phase) -> impl Iterator<Item = &Shard> {
+        self.shards.iter().filter(move |shard| shard.phase == phase)
+    }
+
+    /// Whether another shard than the first one has slots, or may get some.
+    #[must_use]
+    pub fn has_several(&self) -> bool {
+        self.shards.iter().skip(1).any(|shard| shard.phase != Phase::Joining)
+    }
+
+    /// Lists the cluster of the node at this address as one that joins, unless it is listed.
+    ///
+    /// # Errors
+    /// With the reason.
+    pub fn add(&mut self, address: MemberAddress) -> Result<ShardId, &'static str> {
+        match self.shards.iter().find(|shard| shard.members.contains(&address)) {
+            Some(Shard { id: ShardId::FIRST, .. }) => {
+                Err("that node is a member of the first shard")
+            }
+            Some(Shard { phase: Phase::Leaving, .. }) => Err(
+                "that shard is being removed; wait until it is, and start it with empty directories",
+            ),
+            Some(listed) => Ok(listed.id),
+            None if self.shards.len() >= SHARDS_MAX.min(self.targets.slots() as usize) => {
+                Err("the cluster has as many shards as it can have")
+            }
+            None if self.next_id >= IDS_MAX => {
+                Err("the cluster has used up its numbers for shards")
+            }
+            None => {
+                let id = ShardId(self.next_id);
+                self.shards.push(Shard {
+                    id,
+                    phase: Phase::Joining,
+                    token: 0,
+                    members: vec![address],
+                });
+                (self.next_id, self.refusal) = (id.0 + 1, String::new());
+                Ok(id)
+            }
+        }
+    }
+
+    /// Begins to drain a shard, unless that has begun or is over.
+    ///
+    /// # Errors
+    /// With the reason.
+    pub fn remove(&mut self, id: ShardId) -> Result<(), &'static str> {
+        match self.get(id).map(|shard| shard.phase) {
+            _ if id == ShardId::FIRST => {
+                return Err("shard 0 keeps the list of shards, and can't be removed");
+            }
+            None if id.0 >= self.next_id => {
+                return Err("there is no such shard; SHARDS lists them");
+            }
+            Some(Phase::Active) => self.set_phase(id, Phase::Leaving),
+            Some(Phase::Joining) => self.forget(id),
+            Some(Phase::Leaving) | None => {}
+        }
+        Ok(())
+    }
+
+    /// Takes a shard off the list. No slot may be there, or on its way there.
+    pub fn forget(&mut self, id: ShardId) {
+        self.shards.retain(|shard| shard.id != id);
+    }
+
+    /// Also gives each active shard an equal share of the slots, with as few moves as possible.
+    pub fn set_phase(&mut self, id: ShardId, phase: Phase) {
+        self.get_mut(id).into_iter().for_each(|shard| shard.phase = phase);
+        let (slots, count) = (self.targets.slots(), self.those(Phase::Active).count() as u32);
+        let (mut spare, mut wanted, mut place) = (Vec::<Slots>::new(), Vec::new(), 0);
+        for shard in &self.shards {
+            let is_active = shard.phase == Phase::Active;
+            let mut share =
+                if is_active { slots / count + u32::from(place < slots % count) } else { 0 };
+            place += u32::from(is_active);
+            for run in self.targets.slots_of(shard.id).ranges() {
+                let kept = share.min(run.end - run.start);
+                spare.push(run.start + kept..run.end);
+                share -= kept;
+            }
+            wanted.push((shard.id, share));
+        }
+        for (shard, mut count) in wanted {
+            while count > 0
+                && let Some(run) = spare.last_mut()
+            {
+                let taken = count.min(run.end - run.start);
+                self.targets.set(&(run.end - taken..run.end), Owner { shard, epoch: 0 });
+                (run.end, count) = (run.end - taken, count - taken);
+                spare.pop_if(|run| run.start == run.end);
+            }
+        }
+    }
+
+    pub fn encode<'o>(&self, out: Body<'o>) -> Body<'o> {
+        let out = out
+            .u64(self.cluster)
+            .u64(self.number)
+            .u16(self.next_id)
+            .flag(self.is_stopped)
+            .u64(self.rate);
+        let add = |out: Body<'o>, Shard { id, phase, token, members }: &Shard| {
+            encode_addresses(members, out.u16(id.0).u8(*phase as u8).u64(*token))
+        };
+        let out = self.shards.iter().fold(out.u16(self.shards.len() as u16), add);
+        self.targets.encode(out).long(self.refusal.as_bytes())
+    }
+
+    /// Nothing if the bytes are no plan that a cluster can have.
+    pub fn decode(fields: &mut Fields<'_>) -> Option<Self> {
+        let (cluster, number, next_id) = (fields.u64()?, fields.u64()?, fields.u16()?);
+        let (is_stopped, rate, mut shards) = (fields.flag()?, fields.u64()?, Vec::<Shard>::new());
+        for _ in 0..fields.u16().filter(|count| usize::from(*count) <= SHARDS_MAX)? {
+            let id = ShardId(fields.u16()?);
+            let phase =
+                *[Phase::Joining, Phase::Active, Phase::Leaving].get(usize::from(fields.u8()?))?;
+            (id.0 < next_id && shards.last().is_none_or(|last| last.id < id)).then_some(())?;
+            shards.push(Shard {
+                id,
+                phase,
+                token: fields.u64()?,
+                members: decode_addresses(fields)?,
+            });
+        }
+        let (targets, refusal) =
+            (Owners::decode(fields)?, str::from_utf8(fields.long()?).ok()?.to_owned());
+        let has_first =
+            matches!(shards.first(), Some(Shard { id: ShardId::FIRST, phase: Phase::Active, .. }));
+        let fits = has_first && cluster > 0 && next_id <= IDS_MAX && number < u64::MAX / 2;
+        fits.then_some(Self {
+            cluster,
+            number,
+            next_id,
+            is_stopped,
+            rate,
+            shards,
+            targets,
+            refusal,
+        })
+    }
+}
+
+/// The members of a shard.
+pub fn encode_addresses<'o>(members: &[MemberAddress], out: Body<'o>) -> Body<'o> {
+    members
+        .iter()
+        .fold(out.u8(members.len() as u8), |out, member| out.sized(member.to_string().as_bytes()))
+}
+
+pub fn decode_addresses(fields: &mut Fields<'_>) -> Option<Vec<MemberAddress>> {
+    let count = fields.u8().filter(|count| usize::from(*count) <= MEMBERS_MAX)?;
+    (0..count).map(|_| MemberAddress::decode(fields.sized()?)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::slot::SLOTS;
+
+    fn address(port: u16) -> MemberAddress {
+        MemberAddress::parse(&format!("localhost:{port}")).unwrap()
+    }
+
+    /// Returns how many slots must move.
+    fn change(plan: &mut Plan, id: ShardId, phase: Phase) -> u32 {
+        let before = plan.targets.clone();
+        plan.set_phase(id, phase);
+        let count = plan.those(Phase::Active).count() as u32;
+        let shares = plan.those(Phase::Active).map(|shard| plan.targets.slots_of(shard.id).len());
+        assert_eq!(shares.inspect(|share| assert!(share - SLOTS / count <= 1)).sum::<u32>(), SLOTS);
+        (0..SLOTS).filter(|slot| before.of(*slot) != plan.targets.of(*slot)).count() as u32
+    }
+
+    #[test]
+    fn only_the_share_of_a_new_or_leaving_shard_moves() {
+        let mut plan = Plan::first(7, SLOTS);
+        for port in 1..20 {
+            let id = plan.add(address(port)).unwrap();
+            assert_eq!(change(&mut plan, id, Phase::Active), plan.targets.slots_of(id).len());
+        }
+        let share = plan.targets.slots_of(ShardId(3)).len();
+        assert_eq!(change(&mut plan, ShardId(3), Phase::Leaving), share);
+        let mut bytes = Vec::new();
+        plan.encode(Body::of(&mut bytes));
+        assert_eq!(Plan::decode(&mut Fields::of(&bytes)), Some(plan));
+    }
+
+    #[test]
+    fn adding_and_removing_can_be_repeated() {
+        let mut plan = Plan::first(7, 16);
+        assert_eq!([plan.add(address(1)), plan.add(address(1))], [Ok(ShardId(1)); 2]);
+        assert!(!plan.has_several());
+        assert_eq!([plan.remove(ShardId(1)), plan.remove(ShardId(1))], [Ok(()); 2]);
+        assert!(plan.remove(ShardId(0)).is_err() && plan.remove(ShardId(2)).is_err());
+        assert_eq!(plan.add(address(1)), Ok(ShardId(2)));
+    }
+}

@@ -1,0 +1,114 @@
+//! SHARDS. The subcommands that change the plan run at the leader of the first shard, and go through its log. They can
+//! all be repeated. The client's node answers those that only show the shards.
+
+use super::{
+    Ask, Command,
+    CommandError::{self, Fixed},
+    Fact, Spec,
+    parse::word,
+    run::words::Done,
+    spec::{Group, Parsed, Run::Function, specs},
+};
+use crate::tx::{NEEDS_UPGRADE, Tx};
+use base::{
+    members::MemberAddress,
+    proto::{Args, integer, reply::ReplyWriter},
+    shards::{Layout, Plan, ShardId},
+};
+
+pub(super) const ROWS: &[Spec] = &specs! {
+    "shards" -1 Server [] "loading stale" ""
+        "SHARDS [ADD|REMOVE|STOP|BALANCE|JSON]" "Show the shards of the cluster, or change them"
+        |_, _| Ok(Command::Ask(Ask::Shards { json: false }));
+};
+
+pub(super) const SUBCOMMANDS: &[Spec] = &specs! {
+    "shards|add" 3 Server [] "admin noscript loading stale" ""
+        "SHARDS ADD host:port" "Make the empty cluster of that node a shard, and return its number"
+        in_log => Function(add);
+    "shards|balance" -2 Server [] "admin noscript loading stale" ""
+        "SHARDS BALANCE [bytes per second]" "Let slots move until each shard has its share; 0 is no limit"
+        in_log => Function(balance);
+    "shards|help" 2 Server [] "loading stale" ""
+        "SHARDS HELP" "Print this help"
+        |s, _| Ok(Command::Fact(Fact::SubHelp(s.title())));
+    "shards|json" 2 Server [] "loading stale" ""
+        "SHARDS JSON" "Show the shards and the progress of moves as JSON"
+        |_, _| Ok(Command::Ask(Ask::Shards { json: true }));
+    "shards|remove" 3 Server [] "admin noscript loading stale" ""
+        "SHARDS REMOVE id" "Move all slots of a shard to the others, and then remove it"
+        in_log => Function(remove);
+    "shards|stop" 2 Server [] "admin noscript loading stale" ""
+        "SHARDS STOP" "Begin no further moves until SHARDS BALANCE"
+        in_log => Function(stop);
+};
+
+const fn in_log<'a>(_: &'static Spec, _: Args<'a>) -> Parsed<'a> {
+    Err(Fixed("ERR Command not allowed inside a transaction"))
+}
+
+fn add<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
+    let added = MemberAddress::parse(&String::from_utf8_lossy(word(args, 2)))
+        .map_err(|error| format!("ERR {error}"))
+        .and_then(|address| change(tx, |plan| plan.add(address)));
+    match added {
+        Ok(id) => reply.integer(id.0.into()),
+        Err(error) => reply.error(error),
+    }
+    Ok(())
+}
+
+fn remove<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
+    let id = integer(word(args, 2)).and_then(|id| u16::try_from(id).ok());
+    let id = id.ok_or(Fixed("ERR a shard is named by its number; SHARDS lists them"))?;
+    answer(change(tx, |plan| plan.remove(ShardId(id))), reply)
+}
+
+fn stop<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
+    answer(set_pace(tx, true, None), reply)
+}
+
+fn balance<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
+    if args.len() > 3 {
+        return Err(CommandError::Syntax);
+    }
+    let rate = args.get(2).map(|rate| integer(rate).and_then(|rate| u64::try_from(rate).ok()));
+    let rate =
+        rate.map(|rate| rate.ok_or(Fixed("ERR the rate is a number of bytes, or 0 for no limit")));
+    answer(set_pace(tx, false, rate.transpose()?), reply)
+}
+
+fn set_pace(tx: &mut Tx<'_>, is_stopped: bool, rate: Option<u64>) -> Result<(), String> {
+    change(tx, |plan| {
+        (plan.is_stopped, plan.rate) = (is_stopped, rate.unwrap_or(plan.rate));
+        Ok(())
+    })
+}
+
+fn answer<'a>(outcome: Result<(), String>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
+    match outcome {
+        Ok(()) => reply.ok(),
+        Err(error) => reply.error(error),
+    }
+    Ok(())
+}
+
+/// Logs the plan if `edit` changes it.
+fn change<T>(
+    tx: &mut Tx<'_>,
+    edit: impl FnOnce(&mut Plan) -> Result<T, &'static str>,
+) -> Result<T, String> {
+    if !tx.knows_shards {
+        return Err(NEEDS_UPGRADE.to_owned());
+    }
+    let (held, slots) = (tx.tables().layout().cloned(), tx.tables().slots());
+    let mut layout =
+        held.unwrap_or_else(|| Layout::new(ShardId::FIRST, 0, Plan::first(tx.rng.bits(), slots)));
+    let before = layout.plan.clone();
+    let outcome = edit(&mut layout.plan).map_err(|why| format!("ERR {why}"))?;
+    if layout.plan != before {
+        layout.plan.number += 1;
+        tx.set_layout(&layout);
+    }
+    Ok(outcome)
+}

@@ -1,0 +1,108 @@
+//! The keys of a shard that is one of several: which of them a request may see, and how they come and go with their
+//! slots.
+
+use super::Tx;
+use crate::store::{
+    Key, PageCursor,
+    strong::{Change, StrongDb},
+};
+use base::{
+    shards::{Layout, SlotSet},
+    slot::Slot,
+};
+
+/// For requests.
+impl Tx<'_> {
+    #[inline]
+    pub(crate) fn layout(&self) -> Option<&Layout> {
+        self.tables.layout()
+    }
+
+    /// The slots that a command on all keys is about. None if these are all.
+    pub(crate) fn shown_slots(&self) -> Option<SlotSet> {
+        self.scope.asked.cloned().or_else(|| self.tables.sharded().map(Layout::served))
+    }
+
+    /// Whether a command may read all keys that begin with these bytes, without having named them.
+    pub(crate) fn reaches_all_with(&self, prefix: &[u8]) -> bool {
+        let slot = Slot::of_tag(prefix, self.tables.slots());
+        !self.scope.is_sharded || (slot.is_some() && slot == self.scope.slot)
+    }
+
+    /// A random name that has the slot of a key, if slots can move.
+    pub(super) fn stage_name(&mut self, target: Key<'_>) -> String {
+        let name = format!("staged:{:016x}{:016x}", self.rng.bits(), self.rng.bits());
+        if !self.scope.is_sharded {
+            return name;
+        }
+        // The numbers below 110,000 have all of 16,384 slots.
+        let mut digits = itoa::Buffer::new();
+        let fits = |tag: &u32| {
+            Slot::of(digits.format(*tag).as_bytes(), self.tables.slots()) == target.slot
+        };
+        format!("{name}{{{}}}", (0..u32::MAX).find(fits).unwrap_or_default())
+    }
+}
+
+/// For moves. Nobody is told of these changes by an event.
+impl Tx<'_> {
+    pub fn set_layout(&mut self, layout: &Layout) {
+        let bytes = &layout.encode();
+        self.change(None, |_, version| Change::Layout { version, bytes });
+    }
+
+    /// Repeats a change that another shard has made, with a version of this one. Returns false if it does not fit
+    /// the key. Keys that are over are treated like all others: only their owner may find that (L9).
+    pub fn import(&mut self, change: Change<'_>) -> bool {
+        self.try_import(change).is_some()
+    }
+
+    fn try_import(&mut self, change: Change<'_>) -> Option<()> {
+        let (db, key) = change.key().map(|(db, key)| (db, self.tables.key(key)))?;
+        let found = self.tables.find(db, key);
+        self.db = db;
+        match change {
+            Change::Copy { from: (other, source, _), .. } => {
+                self.db = other;
+                self.tables.get(other, source)?;
+                self.copy(self.tables.key(source), (db, key));
+            }
+            Change::Delete { .. } => self.remove(key),
+            Change::Edit { expires_at_ms, steps, .. } => {
+                let held = self.tables.edited(db, key)?;
+                steps.effect_on(held.len)?;
+                self.edit_at((key, held), expires_at_ms, steps);
+            }
+            Change::Expire { at_ms, .. } => found.map(|_| self.set_expiry(key, at_ms))?,
+            Change::Put { record, .. } => {
+                self.put_record(
+                    (key, found),
+                    (record.value?, record.is_collection),
+                    record.expires_at_ms,
+                );
+            }
+            Change::Splice { offset, bytes, .. } => self.splice((key, 0), offset as usize, bytes),
+            Change::Flush { .. }
+            | Change::Layout { .. }
+            | Change::Note(_)
+            | Change::Swap { .. } => return None,
+        }
+        Some(())
+    }
+
+    /// Deletes keys of a slot in all databases, one for each unit of the budget. Returns whether none is left.
+    pub fn clear_slot(&mut self, slot: u32, budget: &mut usize) -> bool {
+        StrongDb::all().all(|db| {
+            let mut keys = Vec::new();
+            if *budget > 0 && self.tables.slot(db, slot).0 > 0 {
+                self.tables.page(db, slot, PageCursor::default(), |record| {
+                    keys.push(record.key.to_vec());
+                    keys.len() < *budget
+                });
+            }
+            (self.db, *budget) = (db, *budget - keys.len());
+            keys.iter().for_each(|key| self.remove(self.tables.key(key)));
+            self.tables.slot(db, slot).0 == 0
+        })
+    }
+}

@@ -1,0 +1,162 @@
+//! Which shard a request is for, and whether this one may carry it out (S1).
+//!
+//! What must be atomic needs one slot, even if this shard has all that it names. Otherwise it would work only until
+//! one of them moves.
+
+use super::requests::{Extent, Requests};
+use crate::{
+    command::{Command, Spec, spec::Scope},
+    store::ScanCursor,
+};
+use base::{
+    probe::{Flaw, flawed},
+    proto::Args,
+    shards::{Layout, ShardId},
+    slot::Slot,
+};
+
+pub const CROSS_SLOT: &str = "CROSSSLOT Keys in request don't hash to the same slot";
+pub(super) const CROSS_SLOT_HINT: &str = "with several shards, give all keys of one request the same tag in braces, \
+    like {user1}:name and {user1}:age";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Route {
+    /// It needs no key.
+    Anywhere,
+    /// It would have to be atomic over several slots.
+    CrossSlot,
+    /// It is about all keys. Each shard does its part.
+    Every,
+    /// It changes the plan.
+    First,
+    Slot(Slot),
+    /// It does the same to keys of several slots, and is atomic in each shard.
+    Split,
+}
+
+/// What a shard does with a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    CrossSlot,
+    Elsewhere,
+    /// It carries the request out. A script may use only keys of this slot.
+    Here(Option<Slot>),
+}
+
+impl Route {
+    /// That of a request which also needs this slot.
+    fn with(self, slot: Slot) -> Self {
+        match self {
+            Self::Anywhere => Self::Slot(slot),
+            Self::Slot(own) if own == slot => self,
+            _ => Self::CrossSlot,
+        }
+    }
+
+    /// That of an atomic request which also has this command.
+    #[inline]
+    #[must_use]
+    pub fn with_keys(self, (called, args): (&Spec, Args<'_>), slots: u32) -> Self {
+        if let Some(key) = called.only_key(args) {
+            return self.with(Slot::of(key, slots));
+        } else if called.scope() != Scope::Named {
+            return Self::CrossSlot;
+        }
+        called
+            .keys_of(args)
+            .into_iter()
+            .fold(self, |route, (key, _)| route.with(Slot::of(key, slots)))
+    }
+}
+
+impl Requests {
+    #[inline]
+    #[must_use]
+    pub fn route(&self, at: usize, slots: u32) -> Route {
+        let (called, args) = (self.called(at), self.args(at));
+        match called.only_key(args) {
+            Some(key) => Route::Slot(Slot::of(key, slots)),
+            None => self.route_of_several(at, slots),
+        }
+    }
+
+    fn route_of_several(&self, at: usize, slots: u32) -> Route {
+        let (called, args) = (self.called(at), self.args(at));
+        let is_direct = self.context.extent == Extent::Shard;
+        match called.name {
+            "dbsize" | "flushall" | "flushdb" | "keys" | "randomkey" => Route::Every,
+            "exec" => self.route_of_transaction(at, slots),
+            "publish" | "spublish" => Route::Slot(Slot::of(args.get(1).unwrap_or_default(), slots)),
+            "scan" => match Command::of(called, args) {
+                Ok(Command::Scan { cursor, .. })
+                    if !is_direct && ScanCursor(cursor).slot() < slots =>
+                {
+                    Route::Slot(Slot(ScanCursor(cursor).slot()))
+                }
+                _ => Route::Anywhere,
+            },
+            _ if called.changes_shards() => Route::First,
+            name => match Route::Anywhere.with_keys((called, args), slots) {
+                Route::CrossSlot if !is_direct && is_split(name) => {
+                    // One that is malformed fails before it looks at a key, and must not fail only in part.
+                    if Command::of(called, args).is_ok() { Route::Split } else { Route::Anywhere }
+                }
+                route => route,
+            },
+        }
+    }
+
+    fn route_of_transaction(&self, at: usize, slots: u32) -> Route {
+        let watched = self.watched(at).flatten().map(|(_, key, _)| Slot::of(key, slots));
+        let commands = || self.commands(at).filter_map(|args| Some((Spec::of(args).ok()?, args)));
+        let of_watched = watched.fold(Route::Anywhere, Route::with);
+        let route = commands().fold(of_watched, |route, command| route.with_keys(command, slots));
+        // Its messages stay in order with those that are published alone.
+        let channel = || commands().find(|(called, _)| called.name.ends_with("publish"))?.1.get(1);
+        match route {
+            Route::Anywhere => {
+                channel().map_or(route, |channel| Route::Slot(Slot::of(channel, slots)))
+            }
+            _ => route,
+        }
+    }
+
+    /// For a shard that is one of several.
+    #[inline]
+    #[must_use]
+    pub fn verdict(&self, at: usize, layout: &Layout) -> Verdict {
+        let slots = layout.holding.owners.slots();
+        let is_here = match self.route(at, slots) {
+            Route::Anywhere => true,
+            Route::CrossSlot => return Verdict::CrossSlot,
+            Route::Every => self.is_whole_here(at, layout),
+            Route::First => layout.me == ShardId::FIRST,
+            Route::Slot(slot) if layout.serves(slot.0) => return Verdict::Here(Some(slot)),
+            Route::Slot(slot)
+                if flawed(Flaw::ServesReleased) && layout.holding.has_released(slot.0) =>
+            {
+                return Verdict::Here(Some(slot));
+            }
+            Route::Slot(_) => false,
+            Route::Split => {
+                let keys = self.called(at).keys_of(self.args(at));
+                keys.iter().all(|(key, _)| layout.serves(Slot::of(key, slots).0))
+            }
+        };
+        if is_here { Verdict::Here(None) } else { Verdict::Elsewhere }
+    }
+
+    fn is_whole_here(&self, at: usize, layout: &Layout) -> bool {
+        // A flush would take the keys of released slots along, and the next owner may still need them.
+        let is_held_up = self.may_write(at) && layout.holding.released.is_some();
+        match &self.context.extent {
+            Extent::Cluster => false,
+            Extent::Shard => !is_held_up,
+            Extent::Slots(asked) => !is_held_up && layout.served().covers(asked),
+        }
+    }
+}
+
+fn is_split(name: &str) -> bool {
+    matches!(name, "del" | "exists" | "mget" | "mset" | "touch" | "unlink")
+}

@@ -1,0 +1,146 @@
+//! Routes between the links to other shards, and the strong databases. It owns no state.
+
+use crate::{
+    LinkId, Node,
+    capacity::memory,
+    shards::{Outlook, Shards, shard_of_route},
+    strong::Engine,
+    wire::Frame,
+};
+use base::{
+    members::MemberAddress,
+    record::{Db, NodeId},
+    shards::Layout,
+    time::Now,
+};
+use data::store::strong::Tables;
+
+macro_rules! outlook {
+    ($node:ident) => {{
+        let store = &$node.replica.store;
+        Outlook {
+            members: &$node.members,
+            keys: store.strong.keys_and_bytes().0
+                + store.live(Db::QUORUM)
+                + store.live(Db::EVENTUAL),
+            bytes: memory::counted(store),
+            memory_max: $node.admin.observer.settings.memory_max,
+            all_know_shards: $node.peers.all_know_shards,
+        }
+    }};
+}
+
+/// What drivers and simulations call.
+impl Node {
+    /// Where a dial goes that is not for a member.
+    #[must_use]
+    pub fn address_of_route(&self, route: NodeId) -> Option<&MemberAddress> {
+        self.shards.as_ref()?.address(shard_of_route(route)?)
+    }
+
+    /// What this node's shard has committed about shards. None if the cluster was never given one.
+    #[must_use]
+    pub fn layout(&self) -> Option<&Layout> {
+        self.strong.committed_layout().map(|layout| &**layout)
+    }
+}
+
+/// Links.
+impl Node {
+    /// The parts for shards, if the link is one of theirs, and what they act on.
+    #[inline]
+    pub(crate) fn shards_at(
+        &mut self,
+        link: LinkId,
+    ) -> Option<(&mut Shards, (&mut Engine, &Tables))> {
+        let shards = self.shards.as_deref_mut().filter(|shards| shards.has(link))?;
+        Some((shards, (&mut self.strong, &self.replica.store.strong)))
+    }
+
+    /// A link that began like a member's is one of a guest.
+    pub(crate) fn accept_guest(&mut self, now: Now, link: LinkId, hello: Frame<'_>) {
+        self.links.remove(link);
+        self.ensure_shards();
+        if let Some(shards) = &mut self.shards {
+            shards.on_guest(
+                now.mono,
+                (link, hello),
+                (&mut self.strong, &self.replica.store.strong),
+            );
+        }
+    }
+
+    /// Returns false if the dial was for a member. With no link it has failed.
+    pub(crate) fn on_shard_dialed(
+        &mut self,
+        now: Now,
+        route: NodeId,
+        link: Option<LinkId>,
+    ) -> bool {
+        let Some((shards, shard)) = self.shards.as_mut().zip(shard_of_route(route)) else {
+            return false;
+        };
+        match link {
+            Some(link) => {
+                shards.on_dialed(now.mono, (link, shard), self.members.address(self.members.me()))
+            }
+            None => shards.on_dial_failed(now.mono, shard),
+        }
+        true
+    }
+}
+
+/// A turn.
+impl Node {
+    fn ensure_shards(&mut self) {
+        if self.shards.is_none() {
+            let name = self.rng.bits() ^ self.incarnation();
+            self.shards = Some(Box::new(Shards::new(
+                name,
+                self.setup.slots,
+                self.setup.limits,
+                self.setup.timing,
+            )));
+        }
+    }
+
+    /// The end of the turn of the strong databases, with that of the parts for shards around it.
+    #[inline]
+    pub(crate) fn run_strong(&mut self, now: Now) {
+        if self.shards.is_some() {
+            self.begin_turn_of_shards(now);
+        }
+        self.with_strong(now, Engine::end_turn);
+        if self.strong.committed_layout().is_some() || self.strong.has_routed() {
+            self.ensure_shards();
+        }
+        if let Some(shards) = &mut self.shards {
+            shards.end_turn(now.mono, outlook!(self), &mut self.strong, &mut self.rng);
+        }
+    }
+
+    fn begin_turn_of_shards(&mut self, now: Now) {
+        let shortage = self.capacity.shortage(&self.replica.store, &self.admin.observer.settings);
+        self.strong.set_full(shortage.is_some());
+        let Some(mut shards) = self.shards.take() else { return };
+        if shards.take_inputs(
+            now.mono,
+            (&mut self.strong, &self.replica.store.strong),
+            &mut self.rng,
+        ) {
+            let own = outlook!(self).own_state(&self.strong);
+            self.with_strong(now, |strong, turn| shards.follow_news(&own, strong, turn));
+        }
+        self.shards = Some(shards);
+    }
+
+    /// The reply to SHARDS.
+    pub(crate) fn list_shards(&self, now: Now, as_json: bool) -> String {
+        let unused = Shards::new(0, self.setup.slots, self.setup.limits, self.setup.timing);
+        self.shards.as_deref().unwrap_or(&unused).report(
+            now.mono,
+            (outlook!(self), &self.strong),
+            as_json,
+        )
+    }
+}

@@ -1,0 +1,107 @@
+//! The bytes of one link between shards. Each message has its size before it, u32.
+
+use base::{buffer::OutBuf, limits::REPLY_SIZE_MAX, record::fields::Fields, time::Instant};
+
+/// The longest message is one with the largest reply.
+const MESSAGE_SIZE_MAX: usize = REPLY_SIZE_MAX + 16 * 1024 * 1024;
+/// What the input keeps allocated: enough for the requests of a turn.
+const KEPT_SIZE_MAX: usize = 256 * 1024;
+
+#[derive(Clone, Debug, Hash)]
+pub(super) struct Channel {
+    input: Vec<u8>,
+    pub(super) out: OutBuf,
+    heard: Instant,
+    /// The link was backed up, and has taken more since. That shows as well as bytes do that the other side is alive.
+    has_progress: bool,
+    is_backed_up: bool,
+}
+
+/// What has come on a link, apart from its channel while the messages are handled.
+#[derive(Debug)]
+pub(super) struct Input(Vec<u8>);
+
+impl Channel {
+    pub(super) const fn new(now: Instant) -> Self {
+        Self {
+            input: Vec::new(),
+            out: OutBuf::new(),
+            heard: now,
+            has_progress: false,
+            is_backed_up: false,
+        }
+    }
+
+    pub(super) fn send(&mut self, encode: impl FnOnce(&mut Vec<u8>)) {
+        let out = self.out.tail();
+        let start = out.len() + size_of::<u32>();
+        out.resize(start, 0);
+        encode(out);
+        let size = (out.len() - start) as u32;
+        out[start - size_of::<u32>()..start].copy_from_slice(&size.to_le_bytes());
+    }
+
+    pub(super) fn consume(&mut self, count: usize) {
+        self.has_progress |= self.is_backed_up && count > 0;
+        self.out.consume_of_peer(count);
+        self.is_backed_up = !self.out.is_empty();
+    }
+
+    /// When the other side last showed that it is alive.
+    pub(super) fn last_sign(&mut self, now: Instant) -> Instant {
+        if std::mem::take(&mut self.has_progress) {
+            self.heard = self.heard.max(now);
+        }
+        self.heard
+    }
+
+    /// [`Channel::keep`] must follow, unless the link is closed.
+    pub(super) fn receive(&mut self, now: Instant, bytes: &[u8]) -> Input {
+        self.heard = self.heard.max(now);
+        self.input.extend_from_slice(bytes);
+        Input(std::mem::take(&mut self.input))
+    }
+
+    pub(super) fn keep(&mut self, Input(rest): Input) {
+        self.input = rest;
+    }
+}
+
+impl Input {
+    /// Shows each whole message, and keeps the rest. None if one is too long, or `handle` refuses it.
+    pub(super) fn each(&mut self, mut handle: impl FnMut(&[u8]) -> Option<()>) -> Option<()> {
+        let (mut fields, mut taken) = (Fields::of(&self.0), 0);
+        while let Some(size) = fields.u32() {
+            (size as usize <= MESSAGE_SIZE_MAX).then_some(())?;
+            let Some(message) = fields.bytes(size as usize) else { break };
+            handle(message)?;
+            taken += size_of::<u32>() + message.len();
+        }
+        if taken > 0 {
+            self.0.drain(..taken);
+            self.0.shrink_to(KEPT_SIZE_MAX);
+        }
+        Some(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_come_whole_however_they_are_cut() {
+        let (mut sender, sent) = (Channel::new(Instant::ZERO), [&b"one"[..], b"", b"three"]);
+        sent.iter().for_each(|message| sender.send(|out| out.extend(*message)));
+        for size in 1..=sender.out.len() {
+            let (mut receiver, mut got) = (Channel::new(Instant::ZERO), Vec::new());
+            for piece in sender.out.pending().chunks(size) {
+                let mut input = receiver.receive(Instant::ZERO, piece);
+                input.each(|message| Some(got.extend([message.to_vec()]))).unwrap();
+                receiver.keep(input);
+            }
+            assert_eq!(got, sent);
+        }
+        assert_eq!(Input(vec![255; 4]).each(|_| Some(())), None);
+    }
+}

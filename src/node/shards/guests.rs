@@ -1,0 +1,143 @@
+//! The links that nodes of any shard have dialed to this one, and what each of them has been told.
+
+use super::{
+    channel::Channel,
+    message::{Answer, Role, State},
+};
+use crate::{LinkId, strong::Guest};
+use base::{
+    limits::Timing,
+    members::MEMBERS_MAX,
+    shards::{Layout, SHARDS_MAX, ShardId},
+    time::{Instant, Millis},
+};
+use std::{collections::BTreeMap, sync::Arc};
+
+/// One for each node of the largest cluster.
+const GUESTS_MAX: usize = SHARDS_MAX * MEMBERS_MAX;
+/// An idle guest pings once in the time of `silence`.
+const SILENCES: u64 = 3;
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(super) struct Guests {
+    all: BTreeMap<Guest, Visit>,
+    /// Those that are owed the state.
+    pinged: Vec<Guest>,
+    /// What all were last told.
+    role: Role,
+    layout: Option<Arc<Layout>>,
+    /// Those that have got output since this was last taken.
+    pub(super) written: Vec<LinkId>,
+    /// When to look for silent ones.
+    pub(super) check_at: Option<Instant>,
+}
+
+#[derive(Clone, Debug, Hash)]
+pub(super) struct Visit {
+    pub(super) link: LinkId,
+    pub(super) channel: Channel,
+    /// That of its plan.
+    pub(super) cluster: u64,
+    /// The number of the newest plan that it has.
+    plan: u64,
+    has_holding: bool,
+}
+
+impl Guests {
+    pub(super) fn has_room(&self) -> bool {
+        self.all.len() < GUESTS_MAX
+    }
+
+    pub(super) fn get(&self, guest: Guest) -> Option<&Visit> {
+        self.all.get(&guest)
+    }
+
+    pub(super) fn get_mut(&mut self, guest: Guest) -> Option<&mut Visit> {
+        self.all.get_mut(&guest)
+    }
+
+    /// It has no other link.
+    pub(super) fn insert(
+        &mut self,
+        now: Instant,
+        (guest, link): (Guest, LinkId),
+        (cluster, plan): (u64, u64),
+    ) {
+        self.all.insert(
+            guest,
+            Visit { link, channel: Channel::new(now), cluster, plan, has_holding: false },
+        );
+        self.pinged.push(guest);
+        self.check_at.get_or_insert(now);
+    }
+
+    pub(super) fn remove(&mut self, guest: Guest) -> Option<LinkId> {
+        self.all.remove(&guest).map(|visit| visit.link)
+    }
+
+    pub(super) fn on_ping(&mut self, guest: Guest) {
+        if self.pinged.last() != Some(&guest) {
+            self.pinged.push(guest);
+        }
+    }
+
+    pub(super) fn say(&mut self, guest: Guest, answer: &Answer) {
+        if let Some(visit) = self.all.get_mut(&guest) {
+            visit.channel.send(|out| answer.encode(out));
+            self.written.push(visit.link);
+        }
+    }
+
+    pub(super) fn say_to_all(&mut self, answer: &Answer) {
+        Vec::from_iter(self.all.keys().copied())
+            .into_iter()
+            .for_each(|guest| self.say(guest, answer));
+    }
+
+    /// Tells each guest what it lacks. It must have all answers that the committed entries have caused.
+    pub(super) fn tell(
+        &mut self,
+        role: Role,
+        layout: Option<&Arc<Layout>>,
+        state: impl FnOnce(Role) -> State,
+    ) {
+        let is_new = layout.map(Arc::as_ptr) != self.layout.as_ref().map(Arc::as_ptr);
+        if is_new || role != self.role {
+            self.all.values_mut().for_each(|visit| visit.has_holding &= !is_new);
+            self.pinged = self.all.keys().copied().collect();
+            (self.role, self.layout) = (role.clone(), layout.cloned());
+        }
+        if self.pinged.is_empty() {
+            return;
+        }
+        let state = Answer::State(state(role));
+        for guest in std::mem::take(&mut self.pinged) {
+            self.say(guest, &state);
+            let Some((visit, layout)) = self.all.get_mut(&guest).zip(layout) else { continue };
+            let Layout { me, holding, plan, .. } = &**layout;
+            if visit.cluster != plan.cluster {
+                continue;
+            }
+            if *me == ShardId::FIRST && visit.plan < plan.number {
+                visit.plan = plan.number;
+                visit.channel.send(|out| Answer::Plan(plan.clone()).encode(out));
+            }
+            if !std::mem::replace(&mut visit.has_holding, true) {
+                visit.channel.send(|out| Answer::Holding(plan.number, holding.clone()).encode(out));
+            }
+        }
+    }
+
+    /// Those of which nothing was heard for too long.
+    pub(super) fn silent(&mut self, now: Instant, timing: &Timing) -> Vec<Guest> {
+        if self.check_at.is_none_or(|at| now < at) {
+            return Vec::new();
+        }
+        self.check_at = (!self.all.is_empty()).then_some(now + timing.silence);
+        let patience = Millis(SILENCES * timing.silence.0);
+        let silent = self.all.iter_mut().filter_map(|(guest, visit)| {
+            (visit.channel.last_sign(now) + patience <= now).then_some(*guest)
+        });
+        silent.collect()
+    }
+}

@@ -1,0 +1,138 @@
+//! A request that several shards carry out, each its share: how it is divided, and how their replies become one.
+
+use base::{
+    proto::{Args, reply::ReplyWriter},
+    rng::Rng,
+    shards::SlotSet,
+};
+use data::{
+    command::{Spec, op::Answer},
+    tx::parse_reply,
+};
+
+const IN_PART: &str =
+    "INDOUBT some shards have carried out their part of this write, and others may not have: ";
+
+/// The keys that one shard gets, or those that are left.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Share {
+    /// By their places among the words of the request, which rise.
+    Keys(Vec<usize>),
+    Slots(SlotSet),
+}
+
+#[derive(Clone, Debug, Hash)]
+pub(super) struct Joint {
+    pub(super) left: Share,
+    merged: Merged,
+    /// That of the first share that has failed.
+    error: Option<String>,
+    has_answer: bool,
+    /// Bytes of the replies so far.
+    pub(super) size: usize,
+}
+
+#[derive(Clone, Debug, Hash)]
+enum Merged {
+    /// RANDOMKEY: what each shard has drawn.
+    Drawn(Vec<Vec<u8>>),
+    /// KEYS.
+    Names(Vec<Vec<u8>>),
+    Ok,
+    Sum(i64),
+    /// MGET: one for each key.
+    Values(Vec<Answer<'static>>),
+}
+
+/// From one key of a request to the next.
+pub(super) fn step(called: &Spec) -> usize {
+    called.keys.first().map_or(1, |keys| keys.step.max(1))
+}
+
+impl Joint {
+    /// For a request that names its keys, or else is about all of so many slots.
+    pub(super) fn new(called: &Spec, args: Args<'_>, slots: u32) -> Self {
+        let left = match called.keys {
+            [] => Share::Slots(SlotSet::of(0..slots)),
+            _ => Share::Keys((1..args.len()).step_by(step(called)).collect()),
+        };
+        let merged = match called.name {
+            "flushall" | "flushdb" | "mset" => Merged::Ok,
+            "keys" => Merged::Names(Vec::new()),
+            "mget" => Merged::Values(vec![Answer::Nil; args.len() - 1]),
+            "randomkey" => Merged::Drawn(Vec::new()),
+            _ => Merged::Sum(0),
+        };
+        Self { left, merged, error: None, has_answer: false, size: 0 }
+    }
+
+    pub(super) const fn is_done(&self) -> bool {
+        match &self.left {
+            Share::Keys(keys) => keys.is_empty(),
+            Share::Slots(slots) => slots.is_empty(),
+        }
+    }
+
+    /// The reply of a shard, in RESP.
+    pub(super) fn on_reply(&mut self, share: &Share, mut reply: &[u8]) {
+        self.size += reply.len();
+        let name =
+            |answer| if let Answer::Bulk(name) = answer { Some(Vec::from(name)) } else { None };
+        match (parse_reply(&mut reply), &mut self.merged, share) {
+            (Some(Answer::Error(error)), ..) => return self.on_failed(share, &error),
+            (Some(drawn), Merged::Drawn(all), _) => all.extend(name(drawn)),
+            (Some(Answer::List(names)), Merged::Names(all), _) => {
+                all.extend(names.into_iter().filter_map(name))
+            }
+            (Some(Answer::Ok), Merged::Ok, _) => {}
+            (Some(Answer::Integer(count)), Merged::Sum(sum), _) => *sum = sum.saturating_add(count),
+            (Some(Answer::List(values)), Merged::Values(all), Share::Keys(keys))
+                if values.len() == keys.len() =>
+            {
+                keys.iter().zip(values).for_each(|(place, value)| all[place - 1] = value);
+            }
+            _ => return self.on_failed(share, "ERR the reply of a shard can't be read"),
+        }
+        self.has_answer = true;
+        self.take_off(share);
+    }
+
+    pub(super) fn on_failed(&mut self, share: &Share, error: &str) {
+        if self.error.is_none() || error.starts_with("INDOUBT") {
+            self.error = Some(error.to_owned());
+        }
+        self.take_off(share);
+    }
+
+    fn take_off(&mut self, share: &Share) {
+        match (&mut self.left, share) {
+            (Share::Keys(left), Share::Keys(keys)) => {
+                left.retain(|place| keys.binary_search(place).is_err())
+            }
+            (Share::Slots(left), Share::Slots(slots)) => *left = left.without(slots),
+            _ => unreachable!("a share is a part of what is left"),
+        }
+    }
+
+    /// Writes the reply. `may_write` is that of the request.
+    pub(super) fn write(&self, may_write: bool, rng: &mut Rng, reply: &mut ReplyWriter<'_>) {
+        match (&self.error, &self.merged) {
+            (Some(error), _) if may_write && self.has_answer && !error.starts_with("INDOUBT") => {
+                reply.error(format_args!("{IN_PART}{error}"));
+            }
+            (Some(error), _) => reply.error(error),
+            (None, Merged::Drawn(all)) if all.is_empty() => reply.null(),
+            (None, Merged::Drawn(all)) => reply.key(&all[rng.below(all.len() as u64) as usize]),
+            (None, Merged::Names(all)) => {
+                reply.array(all.len());
+                all.iter().for_each(|name| reply.key(name));
+            }
+            (None, Merged::Ok) => reply.ok(),
+            (None, Merged::Sum(sum)) => reply.integer(*sum),
+            (None, Merged::Values(all)) => {
+                reply.array(all.len());
+                all.iter().for_each(|value| value.write(reply));
+            }
+        }
+    }
+}

@@ -1,0 +1,220 @@
+//! What a node and the shard that it has dialed say to each other, behind [`Frame::Shard`](crate::wire::Frame::Shard).
+//! Each message is its kind, u8, and then its fields in order. Integers are little-endian.
+
+use crate::strong::{Obstacle, Progress, Said, Transfer, Waited, decode_replies, encode_replies};
+use base::{
+    members::MemberAddress,
+    record::fields::{Body, Fields},
+    shards::{Holding, Plan, ShardId, decode_addresses, encode_addresses},
+    time::Millis,
+};
+use raft::{Index, Term};
+
+/// What a guest says. Only the leader of the term that a question names takes it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Question<'a> {
+    /// A blocking command is to end now.
+    EndWait {
+        number: u64,
+    },
+    /// Nobody wants the replies any more.
+    Gone {
+        number: u64,
+    },
+    /// What became of requests that were addressed to this term, or an earlier one, after this entry was committed?
+    Inquire {
+        term: Term,
+        number: u64,
+        since: Index,
+    },
+    /// The first shard asks an empty cluster to be the shard with this number.
+    Invite {
+        id: ShardId,
+        plan: Plan,
+    },
+    /// It is answered with the state.
+    Ping,
+    Relay {
+        term: Term,
+        number: u64,
+        wait: Option<Waited<'a>>,
+        requests: &'a [u8],
+    },
+    Transfer {
+        term: Term,
+        transfer: Transfer,
+    },
+}
+
+/// What its host says.
+#[derive(Clone, Debug)]
+pub(super) enum Answer {
+    /// It will be silent for so long, because of long work.
+    Busy(Millis),
+    /// What its shard has committed, and the number of the plan that it goes by.
+    Holding(u64, Holding),
+    /// From a member of the first shard.
+    Plan(Plan),
+    Said(u64, Said),
+    /// At the start, with each change of the leader, and to each ping.
+    State(State),
+}
+
+/// Of a node, and its shard.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct State {
+    pub(super) role: Role,
+    /// The guest has all answers that the entries up to this one have caused.
+    pub(super) committed: Index,
+    pub(super) members: Vec<MemberAddress>,
+    /// Of all databases, with those of slots that are on their way.
+    pub(super) keys: u64,
+    pub(super) bytes: u64,
+    /// 0 for no limit.
+    pub(super) memory_max: u64,
+    pub(super) all_are_strong: bool,
+    pub(super) all_know_shards: bool,
+    /// A shard that takes no slots of this one.
+    pub(super) obstacle: Option<(ShardId, Obstacle)>,
+}
+
+/// The part of a state whose change guests must hear of at once.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Role {
+    /// That of the plan; 0 if the node knows of no shards.
+    pub(super) cluster: u64,
+    pub(super) shard: ShardId,
+    pub(super) token: u64,
+    /// The term in which it takes requests.
+    pub(super) hosts: Option<Term>,
+    /// The place of the leader among the members.
+    pub(super) leader: Option<u8>,
+    /// One request holds up all others. That time counts for no deadline.
+    pub(super) is_held_up: bool,
+}
+
+impl<'a> Question<'a> {
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        let out = Body::of(out);
+        match self {
+            Self::Ping => _ = out.u8(1),
+            Self::Relay { term, number, wait, requests } => {
+                let out = out.u8(2).u64(term.0).u64(*number).flag(wait.is_some());
+                wait.iter().fold(out, |out, wait| wait.encode(out)).rest(requests);
+            }
+            Self::Inquire { term, number, since } => {
+                _ = out.u8(3).u64(term.0).u64(*number).u64(since.0)
+            }
+            Self::EndWait { number } => _ = out.u8(4).u64(*number),
+            Self::Gone { number } => _ = out.u8(5).u64(*number),
+            Self::Transfer { term, transfer } => transfer.encode(out.u8(6).u64(term.0)),
+            Self::Invite { id, plan } => _ = plan.encode(out.u8(7).u16(id.0)),
+        }
+    }
+
+    pub(super) fn decode(bytes: &'a [u8]) -> Option<Self> {
+        let fields = &mut Fields::of(bytes);
+        let question = match fields.u8()? {
+            1 => Self::Ping,
+            2 => Self::Relay {
+                term: Term(fields.u64()?),
+                number: fields.u64()?,
+                wait: if fields.flag()? { Some(Waited::decode(fields)?) } else { None },
+                requests: fields.rest()?,
+            },
+            3 => Self::Inquire {
+                term: Term(fields.u64()?),
+                number: fields.u64()?,
+                since: Index(fields.u64()?),
+            },
+            4 => Self::EndWait { number: fields.u64()? },
+            5 => Self::Gone { number: fields.u64()? },
+            6 => Self::Transfer { term: Term(fields.u64()?), transfer: Transfer::decode(fields)? },
+            7 => Self::Invite { id: ShardId(fields.u16()?), plan: Plan::decode(fields)? },
+            _ => return None,
+        };
+        fields.is_empty().then_some(question)
+    }
+}
+
+impl Answer {
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        let body = Body::of(out);
+        match self {
+            Self::State(state) => state.encode(body.u8(1)),
+            Self::Holding(number, holding) => _ = holding.encode(body.u8(2).u64(*number)),
+            Self::Plan(plan) => _ = plan.encode(body.u8(3)),
+            Self::Busy(span) => _ = body.u8(4).u64(span.0),
+            Self::Said(number, Said::Replies(replies)) => {
+                body.u8(5).u64(*number);
+                encode_replies(replies, out);
+            }
+            Self::Said(number, Said::Unknown) => _ = body.u8(6).u64(*number),
+            Self::Said(number, Said::Waits(memo)) => _ = body.u8(7).u64(*number).rest(memo),
+            Self::Said(number, Said::Moved(progress)) => progress.encode(body.u8(8).u64(*number)),
+        }
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        let fields = &mut Fields::of(bytes);
+        let answer = match fields.u8()? {
+            1 => Self::State(State::decode(fields)?),
+            2 => Self::Holding(fields.u64()?, Holding::decode(fields)?),
+            3 => Self::Plan(Plan::decode(fields)?),
+            4 => Self::Busy(Millis(fields.u64()?)),
+            5 => Self::Said(fields.u64()?, Said::Replies(decode_replies(fields.rest()?)?)),
+            6 => Self::Said(fields.u64()?, Said::Unknown),
+            7 => Self::Said(fields.u64()?, Said::Waits(fields.rest()?.to_vec())),
+            8 => Self::Said(fields.u64()?, Said::Moved(Progress::decode(fields)?)),
+            _ => return None,
+        };
+        fields.is_empty().then_some(answer)
+    }
+}
+
+impl State {
+    pub(super) fn leader(&self) -> Option<&MemberAddress> {
+        self.members.get(usize::from(self.role.leader?))
+    }
+
+    fn encode(&self, out: Body<'_>) {
+        let Role { cluster, shard, token, hosts, leader, is_held_up } = self.role;
+        let out = out.u64(cluster).u16(shard.0).u64(token).u64(hosts.map_or(0, |term| term.0));
+        let out = out.u8(leader.unwrap_or(u8::MAX)).flag(is_held_up).u64(self.committed.0);
+        let out = encode_addresses(&self.members, out)
+            .u64(self.keys)
+            .u64(self.bytes)
+            .u64(self.memory_max);
+        let out =
+            out.flag(self.all_are_strong).flag(self.all_know_shards).flag(self.obstacle.is_some());
+        self.obstacle
+            .iter()
+            .fold(out, |out, (shard, obstacle)| out.u16(shard.0).u8(*obstacle as u8));
+    }
+
+    fn decode(fields: &mut Fields<'_>) -> Option<Self> {
+        let role = Role {
+            cluster: fields.u64()?,
+            shard: ShardId(fields.u16()?),
+            token: fields.u64()?,
+            hosts: Some(Term(fields.u64()?)).filter(|term| term.0 > 0),
+            leader: Some(fields.u8()?).filter(|at| *at < u8::MAX),
+            is_held_up: fields.flag()?,
+        };
+        Some(Self {
+            role,
+            committed: Index(fields.u64()?),
+            members: decode_addresses(fields)?,
+            keys: fields.u64()?,
+            bytes: fields.u64()?,
+            memory_max: fields.u64()?,
+            all_are_strong: fields.flag()?,
+            all_know_shards: fields.flag()?,
+            obstacle: if fields.flag()? {
+                Some((ShardId(fields.u16()?), Obstacle::decode(fields)?))
+            } else {
+                None
+            },
+        })
+    }
+}

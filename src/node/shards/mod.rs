@@ -1,0 +1,35 @@
+//! A node among those of other shards (`docs/protocol.md#shards`). It has a link to the leader of each shard, its own
+//! included. On these it relays the requests of its clients, hears who owns what, and as a leader moves slots.
+//!
+//! A node has none of this until its cluster is given a shard, or is asked to become one.
+//!
+//! | module | what it owns |
+//! |---|---|
+//! | `message`, `channel` | what is said on a link, and its bytes |
+//! | `guests` | the links that others have dialed |
+//! | `search`, `relay` | the link to the leader of one shard, and what is open there |
+//! | `ways` | where a request goes |
+//! | `joint`, `scatter` | one request for several shards; the requests of one client |
+//! | `router` | those of all clients, and their timers |
+//! | `planner` | the changes of the plan that follow from what the shards tell |
+//! | `report` | what operators are told |
+//! | `state` | all of these together |
+//! | `talk` | what each link and message leads to |
+//! | `turn` | what is done before and after the strong databases have their turn |
+
+mod channel;
+mod guests;
+mod joint;
+mod message;
+mod planner;
+mod relay;
+mod report;
+mod router;
+mod scatter;
+mod search;
+mod state;
+mod talk;
+mod turn;
+mod ways;
+
+pub(crate) use state::{Outlook, Shards, shard_of_route};

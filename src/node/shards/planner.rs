@@ -1,0 +1,127 @@
+//! What the leader of the first shard makes of the plan, by what the shards tell (S3).
+
+use super::{message::State, relay::Relay};
+use crate::admin::problems::size;
+use base::{
+    shards::{Phase, Plan, Shard, ShardId},
+    time::{Instant, Millis},
+};
+use std::collections::BTreeMap;
+
+/// How long a cluster that is to join may take to answer. It may just be electing its first leader.
+const JOIN_PATIENCE: Millis = Millis(10_000);
+const UNREACHED: &str = "no leader of it has answered; it must run a release with shards, be reachable from all nodes, \
+    and have the same secret";
+
+pub(super) struct Planner<'a> {
+    pub(super) now: Instant,
+    pub(super) relays: &'a BTreeMap<ShardId, Relay>,
+    /// That of this node.
+    pub(super) own: &'a State,
+}
+
+impl Planner<'_> {
+    /// The next plan, if there is a reason for one.
+    pub(super) fn next(&self, plan: &Plan) -> Option<Plan> {
+        let mut next = plan.clone();
+        for shard in &plan.shards {
+            let state = if shard.id == ShardId::FIRST {
+                Some(self.own)
+            } else {
+                self.state_of_leader(shard.id)
+            };
+            if let Some((listed, state)) = next.get_mut(shard.id).zip(state) {
+                listed.members.clone_from(&state.members);
+                listed.token = state.role.token;
+            }
+            match shard.phase {
+                Phase::Joining if state.is_some() => {
+                    tracing::info!(shard = %shard.id, "a shard has joined, and gets its share of the slots");
+                    next.set_phase(shard.id, Phase::Active);
+                }
+                Phase::Joining => {
+                    let Some(why) = self.objection(plan, shard) else { continue };
+                    let address =
+                        shard.members.first().map(ToString::to_string).unwrap_or_default();
+                    next.refusal = format!("the cluster of {address} was not added: {why}");
+                    tracing::warn!("{}", next.refusal);
+                    next.forget(shard.id);
+                }
+                Phase::Leaving if self.is_balanced(plan) => {
+                    tracing::info!(shard = %shard.id, "a shard has no slots any more, and is removed");
+                    next.forget(shard.id);
+                }
+                Phase::Active | Phase::Leaving => {}
+            }
+        }
+        next.number += u64::from(next != *plan);
+        (next.number > plan.number).then_some(next)
+    }
+
+    /// The clusters that may be asked to become a shard now. They will need the addresses of the first shard.
+    pub(super) fn invited(&self, plan: &Plan) -> Vec<ShardId> {
+        let is_fit = |shard: &&Shard| {
+            self.candidate(shard.id).is_some_and(|state| state.role.cluster == 0)
+                && self.objection(plan, shard).is_none()
+        };
+        let joining = plan.those(Phase::Joining).filter(|_| !plan.shards[0].members.is_empty());
+        joining.filter(is_fit).map(|shard| shard.id).collect()
+    }
+
+    fn state_of_leader(&self, shard: ShardId) -> Option<&State> {
+        self.relays.get(&shard).filter(|relay| relay.term().is_some())?.state.as_ref()
+    }
+
+    /// The state of the leader of a cluster that is to join.
+    fn candidate(&self, shard: ShardId) -> Option<&State> {
+        self.relays.get(&shard)?.state.as_ref().filter(|state| state.role.hosts.is_some())
+    }
+
+    /// Why a cluster can't become a shard, as far as that is known.
+    fn objection(&self, plan: &Plan, shard: &Shard) -> Option<String> {
+        let is_late = self.relays.get(&shard.id)?.lost_for(self.now)? >= JOIN_PATIENCE;
+        let Some(state) = self.candidate(shard.id) else {
+            return is_late.then(|| UNREACHED.to_owned());
+        };
+        let others = plan.shards.iter().skip(1).filter(|other| other.phase != Phase::Joining);
+        let bytes =
+            others.filter_map(|other| Some(self.relays.get(&other.id)?.state.as_ref()?.bytes));
+        let share = bytes.fold(self.own.bytes, u64::saturating_add)
+            / (plan.those(Phase::Active).count() as u64 + 1);
+        Some(match state.role.cluster {
+            0 if state.keys > 0 => format!(
+                "it holds {} keys, which would be lost; start it with empty directories",
+                state.keys
+            ),
+            0 if !state.all_know_shards => {
+                "some of its members run a release without shards; upgrade them".to_owned()
+            }
+            0 if state.all_are_strong != self.own.all_are_strong => {
+                "it differs in --strong-databases; start all nodes of all shards alike".to_owned()
+            }
+            0 if (1..share).contains(&state.memory_max) => {
+                let (share, most) = (size(share), size(state.memory_max));
+                format!(
+                    "its share of the keys takes about {share}, and its max-memory is {most}; raise that"
+                )
+            }
+            0 if is_late => UNREACHED.to_owned(),
+            0 => return None,
+            own if own == plan.cluster && plan.get(state.role.shard).is_some() => {
+                format!("it is shard {} already", state.role.shard)
+            }
+            _ => "it is or was a shard; start it with empty directories".to_owned(),
+        })
+    }
+
+    /// Whether each active shard serves all its slots, and goes by this plan. Then none will give a slot to another.
+    fn is_balanced(&self, plan: &Plan) -> bool {
+        plan.those(Phase::Active).all(|shard| {
+            let told = self.relays.get(&shard.id).and_then(|relay| relay.holding.as_ref());
+            told.is_some_and(|(number, holding)| {
+                *number == plan.number
+                    && holding.served(shard.id).covers(&plan.targets.slots_of(shard.id))
+            })
+        })
+    }
+}

@@ -1,0 +1,342 @@
+//! This node's link to the leader of one shard, and the requests that are open there (S4).
+//!
+//! Requests are sent once, addressed to one term. If that leader or the link is lost, the next leader is asked what
+//! became of the writes. Reads count as not carried out.
+
+use super::{
+    channel::Channel,
+    message::{Question, State},
+    search::Search,
+};
+use crate::{
+    LinkId,
+    strong::{Said, Waited},
+};
+use base::{
+    limits::Timing,
+    shards::Holding,
+    time::{Instant, Millis},
+};
+use data::tx::{Replies, Requests};
+use raft::{Index, Term};
+use std::collections::BTreeMap;
+
+#[derive(Clone, Debug, Hash)]
+pub(super) struct Relay {
+    pub(super) search: Search,
+    line: Line,
+    /// The term of the leader at the other end, and the last entry that it has said is committed.
+    leader: Option<(Term, Index)>,
+    /// Since when there is none.
+    lost_at: Instant,
+    /// The last time at which the shard is known to have held up all requests.
+    held_at: Instant,
+    /// What it has last told. The number is that of its plan.
+    pub(super) state: Option<State>,
+    pub(super) holding: Option<(u64, Holding)>,
+    open: BTreeMap<u64, Open>,
+    last_number: u64,
+    events: Vec<Event>,
+}
+
+#[derive(Clone, Debug, Hash)]
+enum Line {
+    Idle { until: Instant },
+    Dialing { until: Instant },
+    Open(Link),
+}
+
+#[derive(Clone, Debug, Hash)]
+struct Link {
+    id: LinkId,
+    channel: Channel,
+    pinged_at: Instant,
+    /// The first ping that has no answer, or the opening of the link.
+    awaits_since: Option<Instant>,
+    /// Unless it leads to the leader by then, another member is tried.
+    until: Instant,
+    /// Nothing may be sent before its first state has come.
+    has_state: bool,
+    /// By its last state it leads to the shard that is meant.
+    is_known: bool,
+}
+
+#[derive(Clone, Copy, Debug, Hash)]
+struct Open {
+    client: LinkId,
+    term: Term,
+    may_write: bool,
+    /// Once its leader is lost: it is in no entry up to this one.
+    since: Option<Index>,
+}
+
+/// What the owner of a relay must act on, in this order.
+#[derive(Clone, Debug, Hash)]
+pub(super) enum Event {
+    Close(LinkId),
+    /// The current member of its search.
+    Dial,
+    /// There is a leader now, or there is none.
+    Reach(bool),
+    /// None says that a leader has lost the wait, if the requests are one.
+    Said {
+        client: LinkId,
+        number: u64,
+        said: Option<Said>,
+    },
+}
+
+/// The link.
+impl Relay {
+    pub(super) fn new(now: Instant) -> Self {
+        Self {
+            search: Search::default(),
+            line: Line::Idle { until: now },
+            leader: None,
+            lost_at: now,
+            held_at: Instant::ZERO,
+            state: None,
+            holding: None,
+            open: BTreeMap::new(),
+            last_number: 0,
+            events: Vec::new(),
+        }
+    }
+
+    pub(super) fn take_events(&mut self) -> Vec<Event> {
+        std::mem::take(&mut self.events)
+    }
+
+    pub(super) const fn link(&self) -> Option<LinkId> {
+        if let Line::Open(link) = &self.line { Some(link.id) } else { None }
+    }
+
+    pub(super) const fn channel(&mut self) -> Option<&mut Channel> {
+        if let Line::Open(link) = &mut self.line { Some(&mut link.channel) } else { None }
+    }
+
+    pub(super) fn output(&self) -> &[u8] {
+        if let Line::Open(link) = &self.line { link.channel.out.pending() } else { &[] }
+    }
+
+    pub(super) const fn is_known(&self) -> bool {
+        matches!(self.line, Line::Open(Link { is_known: true, .. }))
+    }
+
+    pub(super) fn term(&self) -> Option<Term> {
+        self.leader.map(|(term, _)| term)
+    }
+
+    /// For how long it has had no leader.
+    pub(super) fn lost_for(&self, now: Instant) -> Option<Millis> {
+        self.leader.is_none().then(|| now.since(self.lost_at))
+    }
+
+    pub(super) const fn held_at(&self) -> Instant {
+        self.held_at
+    }
+
+    /// Returns the channel, unless no dial is under way.
+    pub(super) fn on_opened(
+        &mut self,
+        now: Instant,
+        id: LinkId,
+        timing: &Timing,
+    ) -> Option<&mut Channel> {
+        matches!(self.line, Line::Dialing { .. }).then_some(())?;
+        let (channel, until) = (Channel::new(now), now + timing.silence + timing.silence);
+        self.line = Line::Open(Link {
+            id,
+            channel,
+            pinged_at: now,
+            awaits_since: Some(now),
+            until,
+            has_state: false,
+            is_known: false,
+        });
+        self.channel()
+    }
+
+    pub(super) fn on_dial_failed(&mut self, now: Instant, timing: &Timing) {
+        if matches!(self.line, Line::Dialing { .. }) {
+            self.fail(now, timing);
+        }
+    }
+
+    /// The link is gone already.
+    pub(super) fn on_closed(&mut self, now: Instant, timing: &Timing) {
+        self.line = Line::Idle { until: now };
+        if self.leader.is_some() {
+            self.search.try_again();
+            self.lose_leader(now);
+        } else {
+            self.fail(now, timing);
+        }
+    }
+
+    /// The member that was dialed is of no use.
+    pub(super) fn fail(&mut self, now: Instant, timing: &Timing) {
+        let pause = self.search.on_failed(now, timing);
+        self.hang_up(now, pause);
+    }
+
+    pub(super) fn hang_up(&mut self, now: Instant, pause: Millis) {
+        self.events.extend(self.link().map(Event::Close));
+        self.line = Line::Idle { until: now + pause };
+        self.lose_leader(now);
+    }
+
+    /// Ends its link for good. Returns whether events are left to take.
+    pub(super) fn retire(&mut self, now: Instant) -> bool {
+        self.hang_up(now, Millis(1));
+        !self.events.is_empty()
+    }
+
+    fn lose_leader(&mut self, now: Instant) {
+        let Some((_, committed)) = self.leader.take() else { return };
+        (self.lost_at, self.held_at) = (now, self.held_at.min(now));
+        self.events.push(Event::Reach(false));
+        self.open.retain(|number, open| {
+            let said = (!open.may_write).then(|| Said::Replies(Replies::default()));
+            self.events.push(Event::Said { client: open.client, number: *number, said });
+            open.since.get_or_insert(committed);
+            open.may_write
+        });
+    }
+
+    /// `is_known` says that it is of the shard that is meant. A cluster that `joins` is not yet.
+    pub(super) fn on_state(
+        &mut self,
+        now: Instant,
+        state: State,
+        (is_known, joins): (bool, bool),
+        timing: &Timing,
+    ) {
+        let Line::Open(link) = &mut self.line else { return };
+        (link.awaits_since, link.has_state, link.is_known) = (None, true, is_known);
+        let hosts = state.role.hosts.filter(|_| is_known);
+        if state.role.hosts.is_some() && (is_known || joins) {
+            link.until = now + timing.silence + timing.silence;
+            self.search.on_found();
+        }
+        if self.term() != hosts {
+            self.lose_leader(now);
+        }
+        self.held_at = if state.role.is_held_up { now } else { self.held_at.min(now) };
+        let is_new = std::mem::replace(&mut self.leader, hosts.map(|term| (term, state.committed)))
+            .is_none();
+        if hosts.is_some() && is_new {
+            self.events.push(Event::Reach(true));
+            for (number, Open { term, since, .. }) in self.open.clone() {
+                self.ask(&Question::Inquire { term, number, since: since.unwrap_or_default() });
+            }
+        }
+        if state.role.hosts.is_none()
+            && state.leader().is_some_and(|leader| self.search.on_named(now, leader))
+        {
+            self.hang_up(now, Millis(1));
+        }
+        if is_known || joins {
+            self.search.told.clone_from(&state.members);
+            self.state = Some(state);
+        }
+    }
+
+    /// The leader will be silent for so long.
+    pub(super) fn on_busy(&mut self, now: Instant, span: Millis) {
+        self.held_at = now + span;
+    }
+
+    /// Returns when it must be called again.
+    pub(super) fn run_timers(&mut self, now: Instant, timing: &Timing) -> Instant {
+        let is_idle = self.leader.is_some() && self.open.is_empty();
+        let due = match &mut self.line {
+            Line::Idle { until } | Line::Dialing { until } if now < *until => return *until,
+            Line::Idle { until } => {
+                let Some(patience) = self.search.advance(timing) else {
+                    *until = now + timing.heartbeat;
+                    return *until;
+                };
+                self.line = Line::Dialing { until: now + patience };
+                self.events.push(Event::Dial);
+                return now + patience;
+            }
+            Line::Dialing { .. } => now,
+            Line::Open(link) => {
+                let pause = if is_idle { timing.silence } else { timing.heartbeat };
+                if link.has_state && link.pinged_at + pause <= now {
+                    link.channel.send(|out| Question::Ping.encode(out));
+                    link.pinged_at = now;
+                    link.awaits_since.get_or_insert(now);
+                }
+                let heard = link.channel.last_sign(now).max(self.held_at);
+                let silent_at = link
+                    .awaits_since
+                    .map_or(Instant::FAR, |since| since.max(heard) + timing.silence);
+                let ends_at =
+                    if self.leader.is_some() { silent_at } else { silent_at.min(link.until) };
+                if link.has_state && now < ends_at {
+                    ends_at.min(link.pinged_at + pause)
+                } else {
+                    ends_at
+                }
+            }
+        };
+        if due <= now {
+            self.fail(now, timing);
+            return self.run_timers(now, timing);
+        }
+        due
+    }
+}
+
+/// Requests.
+impl Relay {
+    pub(super) fn is_idle(&self) -> bool {
+        self.open.is_empty()
+    }
+
+    pub(super) fn ask(&mut self, question: &Question<'_>) {
+        if let Line::Open(Link { channel, has_state: true, .. }) = &mut self.line {
+            channel.send(|out| question.encode(out));
+        }
+    }
+
+    /// Returns their number, unless there is no leader.
+    pub(super) fn send(
+        &mut self,
+        client: LinkId,
+        requests: &Requests,
+        wait: Option<Waited<'_>>,
+    ) -> Option<u64> {
+        let (term, number) = (self.term()?, self.last_number + 1);
+        self.channel()?.send(|out| {
+            Question::Relay { term, number, wait, requests: &[] }.encode(out);
+            requests.encode(0, out);
+        });
+        let may_write = (0..requests.len()).any(|at| requests.may_write(at));
+        self.open.insert(number, Open { client, term, may_write, since: None });
+        self.last_number = number;
+        Some(number)
+    }
+
+    /// Nobody wants the replies any more.
+    pub(super) fn cancel(&mut self, number: u64) {
+        if self.open.remove(&number).is_some() {
+            self.ask(&Question::Gone { number });
+        }
+    }
+
+    pub(super) fn on_said(&mut self, number: u64, said: Said) {
+        let open = match said {
+            // A leader that is lost may still be heard.
+            Said::Waits(_) => self.open.get(&number).copied().filter(|open| open.since.is_none()),
+            _ => self.open.remove(&number),
+        };
+        self.events.extend(open.map(|Open { client, .. }| Event::Said {
+            client,
+            number,
+            said: Some(said),
+        }));
+    }
+}

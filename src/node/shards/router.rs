@@ -1,0 +1,245 @@
+//! The clients whose requests are at other shards: when their next round begins, and when they give up.
+
+use super::{message::Question, relay::Relay, scatter::Scatter, ways::Ways};
+use crate::{
+    LinkId,
+    strong::{Engine, Said},
+};
+use base::{
+    limits::{Limits, Timing},
+    rng::Rng,
+    shards::{Owners, ShardId},
+    slot::Slot,
+    time::{Earliest, Instant, Millis},
+};
+use data::tx::Extent;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// The pause before requests are sent again that a shard has refused, unless a hint comes first.
+const RETRY: Millis = Millis(5);
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(super) struct Router {
+    errands: BTreeMap<LinkId, Errand>,
+    /// Those whose next round can begin.
+    runnable: VecDeque<LinkId>,
+    /// Those that wait for a hint, or for a leader.
+    stalled: BTreeSet<LinkId>,
+    /// Clients with a write in doubt on the link to this node's own shard. Their later requests take that link too, so
+    /// that it can't overtake them.
+    doubted: BTreeSet<LinkId>,
+    /// No errand has a timer before then.
+    pub(super) due_at: Option<Instant>,
+}
+
+#[derive(Clone, Debug, Hash)]
+struct Errand {
+    scatter: Scatter,
+    /// Since when it has had no reply. None between attempts, and while a leader has its wait.
+    since: Option<Instant>,
+    is_parked: bool,
+    /// A shard has answered a request in this round.
+    has_progress: bool,
+    retry_at: Option<Instant>,
+}
+
+/// What the router works with.
+pub(super) struct Bench<'a> {
+    pub(super) now: Instant,
+    pub(super) me: ShardId,
+    pub(super) owners: &'a Owners,
+    pub(super) relays: &'a mut BTreeMap<ShardId, Relay>,
+    pub(super) strong: &'a mut Engine,
+    pub(super) rng: &'a mut Rng,
+    pub(super) limits: &'a Limits,
+    pub(super) timing: &'a Timing,
+}
+
+macro_rules! ways {
+    ($bench:ident) => {
+        Ways {
+            now: $bench.now,
+            patience: $bench.timing.request,
+            owners: $bench.owners,
+            relays: $bench.relays,
+            me: $bench.me,
+        }
+    };
+}
+
+impl Router {
+    pub(super) fn is_empty(&self) -> bool {
+        self.errands.is_empty()
+    }
+
+    /// There are new hints, or a leader is found.
+    pub(super) fn on_news(&mut self) {
+        self.runnable.extend(std::mem::take(&mut self.stalled));
+    }
+
+    /// A client is gone. What it has under way may still take effect.
+    pub(super) fn forget(&mut self, client: LinkId, relays: &mut BTreeMap<ShardId, Relay>) {
+        self.stalled.remove(&client);
+        self.doubted.remove(&client);
+        for part in self.errands.remove(&client).into_iter().flat_map(|errand| errand.scatter.parts)
+        {
+            relays.entry(part.shard).and_modify(|relay| relay.cancel(part.number));
+        }
+    }
+
+    /// See [`super::relay::Event::Said`].
+    pub(super) fn on_said(
+        &mut self,
+        bench: &mut Bench<'_>,
+        (client, shard, number): (LinkId, ShardId, u64),
+        said: Option<Said>,
+    ) {
+        let (now, Some(errand)) = (bench.now, self.errands.get_mut(&client)) else { return };
+        if let Some(Said::Waits(memo)) = &said {
+            (errand.since, errand.is_parked) = (None, true);
+            return bench.strong.on_routed_wait(now, client, Some(memo));
+        } else if std::mem::take(&mut errand.is_parked) {
+            errand.since = Some(now);
+            self.due_at = Earliest::of(self.due_at, Some(now + bench.timing.request));
+            bench.strong.on_routed_wait(now, client, None);
+        }
+        let Some((said, routed)) = said.zip(bench.strong.routed(client, now)) else { return };
+        let Some(part) = errand.scatter.take_part(shard, number) else { return };
+        let is_answered = match said {
+            Said::Replies(replies) => {
+                errand.scatter.on_replies(&part, &replies);
+                if shard == bench.me {
+                    self.doubted.remove(&client);
+                }
+                !replies.is_empty()
+            }
+            _ => {
+                errand.scatter.on_unknown(&part, &routed.batch.requests);
+                true
+            }
+        };
+        if is_answered {
+            (errand.since, errand.has_progress) = (Some(now), true);
+        }
+        if errand.scatter.parts.is_empty() && errand.has_progress {
+            self.runnable.push_back(client);
+        } else if errand.scatter.parts.is_empty() {
+            errand.retry_at = Some(now + RETRY);
+            self.due_at = Earliest::of(self.due_at, errand.retry_at);
+            self.stalled.insert(client);
+        }
+    }
+
+    /// Begins the rounds that can begin, and ends the attempts that have replies.
+    pub(super) fn run(&mut self, bench: &mut Bench<'_>) {
+        if self.due_at.take_if(|due| *due <= bench.now).is_some() {
+            self.run_timers(bench);
+        }
+        while let Some(client) = self.runnable.pop_front().or_else(|| bench.strong.poll_routed()) {
+            self.go_on(bench, client);
+        }
+    }
+
+    fn go_on(&mut self, bench: &mut Bench<'_>, client: LinkId) {
+        let Some(routed) = bench.strong.routed(client, bench.now) else { return };
+        let (requests, ways) = (&routed.batch.requests, ways!(bench));
+        let errand = self.errands.entry(client).or_insert_with(|| Errand {
+            scatter: Scatter::new(&routed, &ways),
+            since: Some(routed.since),
+            is_parked: false,
+            has_progress: false,
+            retry_at: None,
+        });
+        if let Some(part) = errand.scatter.parts.first() {
+            if routed.wait.is_some_and(|wait| wait.is_over) {
+                bench
+                    .relays
+                    .entry(part.shard)
+                    .and_modify(|relay| relay.ask(&Question::EndWait { number: part.number }));
+            }
+            return;
+        }
+        let since = *errand.since.get_or_insert(bench.now);
+        (errand.has_progress, errand.retry_at) = (false, None);
+        if requests.context.extent == Extent::Shard {
+            errand.scatter.redirect(requests, |slot| moved(slot, &ways));
+        }
+        let mut replies = errand.scatter.take_replies(requests, bench.rng);
+        if replies.is_none() {
+            for (mut part, sent) in
+                errand.scatter.next_round(requests, &ways, bench.limits.output_pause)
+            {
+                let relay = bench.relays.get_mut(&part.shard);
+                if let Some(number) = relay.and_then(|relay| relay.send(client, &sent, routed.wait))
+                {
+                    part.number = number;
+                    errand.scatter.parts.push(part);
+                }
+            }
+            replies = errand
+                .scatter
+                .parts
+                .is_empty()
+                .then(|| errand.scatter.take_replies(requests, bench.rng))
+                .flatten();
+        }
+        let Some(replies) = replies else {
+            self.stalled.extend(errand.scatter.parts.is_empty().then_some(client));
+            self.due_at = Earliest::of(self.due_at, Some(since + bench.timing.request));
+            return;
+        };
+        let has_more = !errand.scatter.is_empty();
+        errand.since = None;
+        if !has_more {
+            self.errands.remove(&client);
+        }
+        bench.strong.on_routed(
+            bench.now,
+            client,
+            replies,
+            has_more || self.doubted.contains(&client),
+        );
+    }
+
+    fn run_timers(&mut self, bench: &mut Bench<'_>) {
+        let (now, mut due) = (bench.now, Earliest::NONE);
+        for (client, errand) in &mut self.errands {
+            let (Some(since), Some(routed)) = (errand.since, bench.strong.routed(*client, now))
+            else {
+                continue;
+            };
+            let relays =
+                errand.scatter.parts.iter().filter_map(|part| bench.relays.get(&part.shard));
+            let deadline = relays.map(|relay| relay.held_at().min(now)).fold(since, Instant::max)
+                + bench.timing.request;
+            if errand.retry_at.take_if(|at| *at <= now).is_some() && self.stalled.remove(client) {
+                self.runnable.push_back(*client);
+            }
+            if now < deadline {
+                due.add(deadline);
+                due.maybe(errand.retry_at);
+                continue;
+            }
+            let (requests, parts) =
+                (&routed.batch.requests, std::mem::take(&mut errand.scatter.parts));
+            for part in &parts {
+                bench.relays.entry(part.shard).and_modify(|relay| relay.cancel(part.number));
+                if errand.scatter.on_unknown(part, requests) && part.shard == bench.me {
+                    self.doubted.insert(*client);
+                }
+            }
+            if !errand.scatter.give_up(requests, &ways!(bench), false) && parts.is_empty() {
+                errand.scatter.give_up(requests, &ways!(bench), true);
+            }
+            errand.since = Some(now);
+            self.runnable.push_back(*client);
+        }
+        self.due_at = due.get();
+    }
+}
+
+/// The error that sends a client of the cluster port to another shard. Without one this node relays the request.
+fn moved(slot: Slot, ways: &Ways<'_>) -> Option<String> {
+    let _ = (slot, ways);
+    None
+}

@@ -1,0 +1,320 @@
+//! Some requests of one client on their way to several shards, and their replies on the way back.
+//!
+//! They go in rounds. A round gives each shard its *part*: all open requests for it, in their order. A shard carries
+//! out the first of them, and stops at one that it does not serve. The next round begins when all parts are back. So
+//! the requests for one slot take effect in order, even while that slot moves (S6).
+
+use super::{
+    joint::{Joint, Share, step},
+    ways::{Way, Ways},
+};
+use crate::strong::{Batch, Routed};
+use base::{
+    buffer::OutBuf,
+    proto::{Style, reply::ReplyWriter},
+    rng::Rng,
+    shards::ShardId,
+    slot::Slot,
+};
+use data::{
+    command::Spec,
+    tx::{Context, Extent, Lookups, Replies, Requests, Route},
+};
+use std::collections::{BTreeMap, VecDeque};
+
+const SUBSCRIBES: &str = "CROSSSLOT a transaction can subscribe only if its keys are at the shard of this node; \
+    subscribe outside of it";
+
+#[derive(Clone, Debug, Hash)]
+pub(super) struct Scatter {
+    /// The place in its batch of the first item.
+    first: usize,
+    items: VecDeque<Item>,
+    /// Those that are not back.
+    pub(super) parts: Vec<Part>,
+    /// Bytes of the replies that wait for earlier ones.
+    size: usize,
+    lookups: Lookups,
+}
+
+#[derive(Clone, Debug, Hash)]
+enum Item {
+    Done(Vec<u8>),
+    Joint(Box<Joint>),
+    Open(Route),
+}
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(super) struct Part {
+    pub(super) shard: ShardId,
+    /// Its relay gives it one.
+    pub(super) number: u64,
+    /// By their places in the batch. A share belongs to a joint request.
+    pieces: Vec<(usize, Option<Share>)>,
+}
+
+/// A request, or a share of one, and where it goes.
+type Piece = (Way, usize, Option<Share>);
+
+impl Scatter {
+    /// For as many of the first requests as can go together.
+    pub(super) fn new(
+        Routed { batch: Batch { requests, first, .. }, is_fenced, .. }: &Routed<'_>,
+        ways: &Ways<'_>,
+    ) -> Self {
+        let (slots, mut items) =
+            (ways.owners.slots(), VecDeque::with_capacity(requests.len() - first));
+        for at in *first..requests.len() {
+            let route = requests.route(at, slots);
+            let is_alone = is_alone(route, &requests.context);
+            let is_own =
+                || !matches!(route, Route::Slot(slot) if ways.owners.of(slot.0).shard != ways.me);
+            if at > *first && (is_alone || (*is_fenced && is_own())) {
+                break;
+            }
+            let subscribes =
+                |args| Spec::of(args).is_ok_and(|called| called.name.ends_with("subscribe"));
+            items.push_back(match route {
+                _ if requests.commands(at).any(subscribes) => {
+                    Item::Done(error(SUBSCRIBES, requests))
+                }
+                Route::Every if requests.context.extent == Extent::Shard => {
+                    Item::Open(Route::Anywhere)
+                }
+                Route::Every | Route::Split => {
+                    Item::Joint(Box::new(Joint::new(requests.called(at), requests.args(at), slots)))
+                }
+                _ => Item::Open(route),
+            });
+            if is_alone {
+                break;
+            }
+        }
+        Self { first: *first, items, parts: Vec::new(), size: 0, lookups: Lookups::default() }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.items.is_empty()
+    }
+
+    /// The replies to the first requests, as far as these have one.
+    pub(super) fn take_replies(&mut self, requests: &Requests, rng: &mut Rng) -> Option<Replies> {
+        let mut replies = Replies::default();
+        while let Some(item) = self.items.pop_front_if(|item| item.is_done()) {
+            match item {
+                Item::Done(reply) => {
+                    replies.push(&reply);
+                    self.size = self.size.saturating_sub(reply.len());
+                }
+                Item::Joint(joint) => {
+                    let mut out = OutBuf::new();
+                    let reply = &mut ReplyWriter::new(&mut out, requests.context.style);
+                    joint.write(requests.may_write(self.first), rng, reply);
+                    replies.push(out.pending());
+                    self.size = self.size.saturating_sub(joint.size);
+                }
+                Item::Open(_) => {}
+            }
+            self.first += 1;
+        }
+        (!replies.is_empty()).then(|| {
+            replies.lookups = std::mem::take(&mut self.lookups);
+            replies
+        })
+    }
+
+    /// A client of the cluster port is told where to go instead. `redirect` gives the error for a foreign slot.
+    pub(super) fn redirect(
+        &mut self,
+        requests: &Requests,
+        redirect: impl Fn(Slot) -> Option<String>,
+    ) {
+        for item in &mut self.items {
+            if let Item::Open(Route::Slot(slot)) = item
+                && let Some(moved) = redirect(*slot)
+            {
+                *item = Item::Done(error(&moved, requests));
+            }
+        }
+    }
+
+    /// The parts of the next round. While replies of more than `size_max` bytes wait, only the first request goes on.
+    pub(super) fn next_round(
+        &mut self,
+        requests: &Requests,
+        ways: &Ways<'_>,
+        size_max: usize,
+    ) -> Vec<(Part, Requests)> {
+        let mut parts = BTreeMap::<ShardId, (Part, Requests)>::new();
+        let count = if self.size > size_max { 1 } else { self.items.len() };
+        for (way, at, share) in self.pieces(requests, ways, count) {
+            let shard = match way {
+                Way::Barred(_) => continue,
+                Way::Down(shard) => {
+                    self.fail(
+                        (at, share.as_ref()),
+                        &unreached(shard, requests.may_write(at)),
+                        requests,
+                    );
+                    continue;
+                }
+                Way::To(shard) => shard,
+            };
+            let new = || {
+                (
+                    Part { shard, ..Part::default() },
+                    Requests::new(context(requests, share.as_ref())),
+                )
+            };
+            let (part, sent) = parts.entry(shard).or_insert_with(new);
+            let (called, args) = (requests.called(at), requests.args(at));
+            if let Some(Share::Keys(keys)) = &share {
+                let places = keys.iter().flat_map(|key| *key..key + step(called));
+                sent.push_words(
+                    called,
+                    [0].into_iter().chain(places).filter_map(|place| args.get(place)),
+                );
+            } else {
+                sent.push_copy(requests, at);
+            }
+            part.pieces.push((at, share));
+        }
+        parts.into_values().collect()
+    }
+
+    /// Of what is open among so many of the first items.
+    fn pieces(&self, requests: &Requests, ways: &Ways<'_>, count: usize) -> Vec<Piece> {
+        let mut pieces = Vec::with_capacity(count);
+        for (item, at) in self.items.iter().zip(self.first..).take(count) {
+            match item {
+                Item::Done(_) => {}
+                Item::Joint(joint) => match &joint.left {
+                    Share::Keys(keys) => {
+                        let mut shares = BTreeMap::<Way, Vec<usize>>::new();
+                        for place in keys {
+                            let slot = Slot::of(
+                                requests.args(at).get(*place).unwrap_or_default(),
+                                ways.owners.slots(),
+                            );
+                            shares.entry(ways.to_slot(slot.0)).or_default().push(*place);
+                        }
+                        pieces.extend(
+                            shares
+                                .into_iter()
+                                .map(|(way, keys)| (way, at, Some(Share::Keys(keys)))),
+                        );
+                    }
+                    Share::Slots(slots) => {
+                        let shares = ways.to_slots(slots).into_iter();
+                        pieces.extend(
+                            shares.map(|(way, slots)| (way, at, Some(Share::Slots(slots)))),
+                        );
+                    }
+                },
+                Item::Open(Route::First) => pieces.push((ways.to_shard(ShardId::FIRST), at, None)),
+                Item::Open(Route::Slot(slot)) => pieces.push((ways.to_slot(slot.0), at, None)),
+                Item::Open(_) => pieces.push((ways.to_any(), at, None)),
+            }
+        }
+        pieces
+    }
+
+    pub(super) fn take_part(&mut self, shard: ShardId, number: u64) -> Option<Part> {
+        let at = self.parts.iter().position(|part| (part.shard, part.number) == (shard, number))?;
+        Some(self.parts.swap_remove(at))
+    }
+
+    /// They answer the first requests of a part.
+    pub(super) fn on_replies(&mut self, part: &Part, replies: &Replies) {
+        let Lookups { hits, misses } = replies.lookups;
+        self.lookups.hits = self.lookups.hits.saturating_add(hits);
+        self.lookups.misses = self.lookups.misses.saturating_add(misses);
+        for ((at, share), reply) in part.pieces.iter().zip(0..replies.len()) {
+            let reply = replies.bytes(reply, reply + 1);
+            self.size += reply.len();
+            match (&mut self.items[at - self.first], share) {
+                (Item::Joint(joint), Some(share)) => joint.on_reply(share, reply),
+                (item, _) => *item = Item::Done(reply.to_vec()),
+            }
+        }
+    }
+
+    /// Nothing is known of a part. Returns whether it has a write.
+    pub(super) fn on_unknown(
+        &mut self,
+        Part { shard, pieces, .. }: &Part,
+        requests: &Requests,
+    ) -> bool {
+        for (at, share) in pieces {
+            let why =
+                if requests.may_write(*at) { in_doubt(*shard) } else { unreached(*shard, false) };
+            self.fail((*at, share.as_ref()), &why, requests);
+        }
+        pieces.iter().any(|(at, _)| requests.may_write(*at))
+    }
+
+    /// The time is over. With `all`, also for requests that shards in reach have refused again and again. Returns
+    /// whether there were any.
+    pub(super) fn give_up(&mut self, requests: &Requests, ways: &Ways<'_>, all: bool) -> bool {
+        let mut pieces = self.pieces(requests, ways, self.items.len());
+        pieces.retain(|(way, ..)| all || !matches!(way, Way::To(_)));
+        for (Way::Barred(shard) | Way::Down(shard) | Way::To(shard), at, share) in &pieces {
+            self.fail((*at, share.as_ref()), &unreached(*shard, requests.may_write(*at)), requests);
+        }
+        !pieces.is_empty()
+    }
+
+    fn fail(&mut self, (at, share): (usize, Option<&Share>), why: &str, requests: &Requests) {
+        match (&mut self.items[at - self.first], share) {
+            (Item::Joint(joint), Some(share)) => joint.on_failed(share, why),
+            (item, _) => *item = Item::Done(error(why, requests)),
+        }
+    }
+}
+
+impl Item {
+    const fn is_done(&self) -> bool {
+        match self {
+            Self::Done(_) => true,
+            Self::Joint(joint) => joint.is_done(),
+            Self::Open(_) => false,
+        }
+    }
+}
+
+/// Whether the shares of a request need another context than their neighbours.
+fn is_alone(route: Route, context: &Context) -> bool {
+    route == Route::Every || (route == Route::Split && context.style == Style::Plain)
+}
+
+/// That of a part which begins with this share. Replies that are to be joined must be in RESP.
+fn context(requests: &Requests, share: Option<&Share>) -> Context {
+    // Another shard would take the client for one of its own.
+    let mut context = Context { reader: None, ..requests.context.clone() };
+    if share.is_some() && context.style == Style::Plain {
+        context.style = Style::Resp;
+    }
+    if let Some(Share::Slots(slots)) = share {
+        context.extent = Extent::Slots(slots.clone());
+    }
+    context
+}
+
+fn error(text: &str, requests: &Requests) -> Vec<u8> {
+    let mut out = OutBuf::new();
+    ReplyWriter::new(&mut out, requests.context.style).error(text);
+    out.pending().to_vec()
+}
+
+fn unreached(shard: ShardId, may_write: bool) -> String {
+    let outcome = if may_write { "not written" } else { "nothing read" };
+    format!(
+        "NOREPLICAS shard {shard} has no leader that this node reaches; SHARDS shows its members; {outcome}"
+    )
+}
+
+fn in_doubt(shard: ShardId) -> String {
+    format!(
+        "INDOUBT shard {shard} has not answered; the write may or may not take effect; read before you retry"
+    )
+}

@@ -1,0 +1,230 @@
+//! The parts for shards together, and the bytes of their links.
+
+use super::{
+    channel::Channel,
+    guests::Guests,
+    message::{Role, State},
+    relay::Relay,
+    report::Report,
+    router::Router,
+};
+use crate::{
+    Action, LinkId,
+    links::Table,
+    strong::{Engine, Guest},
+};
+use base::{
+    limits::{Limits, Timing},
+    members::{self, MemberAddress, Members},
+    record::NodeId,
+    shards::{self, Layout, Owners, Plan, ShardId},
+    time::{Earliest, Instant},
+};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+};
+
+/// A driver knows the link to a shard by a number above those of all members.
+const FIRST_ROUTE: u16 = 8192;
+const _: () =
+    assert!(members::IDS_MAX < FIRST_ROUTE as usize && shards::IDS_MAX < u16::MAX - FIRST_ROUTE);
+
+pub(super) const fn route_of(shard: ShardId) -> NodeId {
+    NodeId(FIRST_ROUTE + shard.0)
+}
+
+/// None for a member.
+pub(crate) fn shard_of_route(route: NodeId) -> Option<ShardId> {
+    route.0.checked_sub(FIRST_ROUTE).map(ShardId)
+}
+
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Shards {
+    /// How its hosts know this node.
+    pub(super) name: Guest,
+    pub(super) limits: Limits,
+    pub(super) timing: Timing,
+    pub(super) links: Table<End>,
+    pub(super) guests: Guests,
+    pub(super) relays: BTreeMap<ShardId, Relay>,
+    pub(super) router: Router,
+    /// The last committed layout of this node's shard.
+    pub(super) layout: Option<Arc<Layout>>,
+    /// The newest plan that it has heard of, and the newest owners.
+    pub(super) plan: Option<Plan>,
+    pub(super) owners: Owners,
+    /// The first shard asks this node's cluster to be a shard.
+    pub(super) invited: Option<(ShardId, Plan)>,
+    /// See [`Report::began`].
+    pub(super) began: Option<(Instant, u32)>,
+    /// A relay may have events or output.
+    pub(super) is_stirred: bool,
+    /// Something was heard that may change the layout, and the list of relays.
+    pub(super) has_news: bool,
+    pub(super) needs_list: bool,
+    pub(super) relays_due_at: Option<Instant>,
+    pub(super) actions: VecDeque<Action>,
+}
+
+/// What a link is for.
+#[derive(Clone, Copy, Debug, Hash)]
+pub(super) enum End {
+    Guest(Guest),
+    Relay(ShardId),
+}
+
+/// What the rest of the node knows.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Outlook<'a> {
+    pub(crate) members: &'a Members,
+    /// Of all databases.
+    pub(crate) keys: u64,
+    pub(crate) bytes: u64,
+    pub(crate) memory_max: u64,
+    pub(crate) all_know_shards: bool,
+}
+
+impl Outlook<'_> {
+    pub(super) fn role(&self, strong: &Engine) -> Role {
+        let (layout, leader) = (strong.committed_layout(), strong.raft.leader());
+        Role {
+            cluster: layout.map_or(0, |layout| layout.plan.cluster),
+            shard: layout.map_or(ShardId::FIRST, |layout| layout.me),
+            token: layout.map_or(0, |layout| layout.token),
+            hosts: strong.hosts(),
+            leader: self.members.ids().position(|member| Some(member) == leader).map(|at| at as u8),
+            is_held_up: strong.holds_up(),
+        }
+    }
+
+    pub(crate) fn own_state(&self, strong: &Engine) -> State {
+        self.state(self.role(strong), strong)
+    }
+
+    pub(super) fn state(&self, role: Role, strong: &Engine) -> State {
+        State {
+            role,
+            committed: strong.applied().index,
+            members: self.members.addresses().cloned().collect(),
+            keys: self.keys,
+            bytes: self.bytes,
+            memory_max: self.memory_max,
+            all_are_strong: strong.all_are_strong,
+            all_know_shards: self.all_know_shards,
+            obstacle: strong.obstacle(),
+        }
+    }
+}
+
+impl Shards {
+    /// `name` is random, and another one in each incarnation.
+    pub(crate) fn new(name: u64, slots: u32, limits: Limits, timing: Timing) -> Self {
+        Self {
+            name: Guest(name),
+            limits,
+            timing,
+            links: Table::default(),
+            guests: Guests::default(),
+            relays: BTreeMap::new(),
+            router: Router::default(),
+            layout: None,
+            plan: None,
+            owners: Owners::first(slots),
+            invited: None,
+            began: None,
+            is_stirred: false,
+            has_news: false,
+            needs_list: false,
+            relays_due_at: None,
+            actions: VecDeque::new(),
+        }
+    }
+
+    pub(super) fn me(&self) -> ShardId {
+        self.layout.as_ref().map_or(ShardId::FIRST, |layout| layout.me)
+    }
+
+    /// The reply to SHARDS. A cluster that was never given a shard is the first one.
+    pub(crate) fn report(
+        &self,
+        now: Instant,
+        (outlook, strong): (Outlook<'_>, &Engine),
+        as_json: bool,
+    ) -> String {
+        let (own, first) = (&outlook.own_state(strong), Plan::first(0, self.owners.slots()));
+        let (plan, owners, relays) =
+            (self.plan.as_ref().unwrap_or(&first), &self.owners, &self.relays);
+        let report = Report { now, me: self.me(), plan, owners, relays, own, began: self.began };
+        if as_json { report.json() } else { report.text() }
+    }
+
+    pub(crate) fn next_timer(&self) -> Option<Instant> {
+        let mut due = Earliest::NONE;
+        due.now_if(self.is_stirred);
+        due.maybe(self.relays_due_at);
+        due.maybe(self.router.due_at);
+        due.maybe(self.guests.check_at);
+        due.get()
+    }
+
+    /// A client is gone.
+    pub(crate) fn forget_client(&mut self, client: LinkId) {
+        self.is_stirred |= !self.router.is_empty();
+        self.router.forget(client, &mut self.relays);
+    }
+}
+
+/// For the driver.
+impl Shards {
+    #[inline]
+    pub(crate) fn has(&self, link: LinkId) -> bool {
+        self.links.get(link).is_some()
+    }
+
+    /// Where the next dial of a route goes.
+    pub(crate) fn address(&self, shard: ShardId) -> Option<&MemberAddress> {
+        self.relays.get(&shard)?.search.current()
+    }
+
+    pub(super) fn channel(&mut self, link: LinkId) -> Option<&mut Channel> {
+        match self.links.get(link)? {
+            End::Guest(guest) => Some(&mut self.guests.get_mut(*guest)?.channel),
+            End::Relay(shard) => {
+                self.relays.get_mut(shard).filter(|relay| relay.link() == Some(link))?.channel()
+            }
+        }
+    }
+
+    pub(crate) fn output(&self, link: LinkId) -> &[u8] {
+        match self.links.get(link) {
+            Some(End::Guest(guest)) => {
+                self.guests.get(*guest).map_or(&[], |visit| visit.channel.out.pending())
+            }
+            Some(End::Relay(shard)) => self.relays.get(shard).map_or(&[], Relay::output),
+            None => &[],
+        }
+    }
+
+    pub(crate) fn consume(&mut self, link: LinkId, count: usize) {
+        self.channel(link).into_iter().for_each(|channel| channel.consume(count));
+    }
+
+    /// Questions wait while a guest does not read the answers. Answers are always read.
+    pub(crate) fn wants_read(&self, link: LinkId) -> bool {
+        matches!(self.links.get(link), Some(End::Relay(_)))
+            || self.output(link).len() < self.limits.requests_size_max
+    }
+
+    pub(crate) fn mark_dirty(&mut self, link: LinkId) {
+        self.links.mark_dirty(link);
+    }
+
+    pub(crate) fn poll_dirty(&mut self) -> Option<LinkId> {
+        self.links.pop_dirty()
+    }
+
+    pub(crate) fn poll_action(&mut self) -> Option<Action> {
+        self.actions.pop_front()
+    }
+}

@@ -1,0 +1,235 @@
+//! What follows from links between shards that come and go, and from each message on them.
+
+use super::{
+    message::{Answer, Question, State},
+    state::{End, Shards},
+};
+use crate::{
+    Action, LinkId,
+    strong::{Engine, Guest, Said},
+    wire::{Frame, PEER_BYTE},
+};
+use base::{
+    members::MemberAddress,
+    shards::{Phase, Plan, ShardId},
+    time::Instant,
+};
+use data::store::strong::Tables;
+
+/// Links.
+impl Shards {
+    /// A link that this node has dialed to a shard is open. `own` is this node's address.
+    pub(crate) fn on_dialed(
+        &mut self,
+        now: Instant,
+        (link, shard): (LinkId, ShardId),
+        own: &MemberAddress,
+    ) {
+        let (me, relay) = (self.me(), self.relays.get_mut(&shard));
+        let Some((channel, plan)) = relay
+            .and_then(|relay| relay.on_opened(now, link, &self.timing))
+            .zip(self.plan.as_ref())
+        else {
+            return self.actions.push_back(Action::Close(link));
+        };
+        let (guest, address) = (self.name.0, own.to_string());
+        let hello = Frame::Shard {
+            guest,
+            cluster: plan.cluster,
+            shard: me.0,
+            plan: plan.number,
+            address: address.as_bytes(),
+        };
+        channel.out.push(PEER_BYTE);
+        hello.encode(channel.out.tail());
+        self.links.insert(link, End::Relay(shard));
+        self.is_stirred = true;
+    }
+
+    pub(crate) fn on_dial_failed(&mut self, now: Instant, shard: ShardId) {
+        self.relays.entry(shard).and_modify(|relay| relay.on_dial_failed(now, &self.timing));
+        self.is_stirred = true;
+    }
+
+    /// An accepted link has begun with this frame. What is still on an earlier link of that guest must never be
+    /// carried out, for the guest will be told that it was not (S4).
+    pub(crate) fn on_guest(
+        &mut self,
+        now: Instant,
+        (link, hello): (LinkId, Frame<'_>),
+        (strong, tables): (&mut Engine, &Tables),
+    ) {
+        let Frame::Shard { guest, cluster, shard, plan, address } = hello else { return };
+        self.close_guest(Guest(guest), (strong, tables));
+        if !self.guests.has_room() {
+            return self.actions.push_back(Action::Close(link));
+        }
+        self.guests.insert(now, (Guest(guest), link), (cluster, plan));
+        self.links.insert(link, End::Guest(Guest(guest)));
+        if let Some(relay) = self.relays.get_mut(&ShardId(shard))
+            && self.plan.as_ref().is_some_and(|own| own.cluster == cluster)
+        {
+            relay.search.met = MemberAddress::decode(address);
+        }
+    }
+
+    pub(super) fn close_guest(&mut self, guest: Guest, (strong, tables): (&mut Engine, &Tables)) {
+        if let Some(link) = self.guests.get(guest).map(|visit| visit.link) {
+            self.forget_guest(guest, (strong, tables));
+            self.actions.push_back(Action::Close(link));
+        }
+    }
+
+    fn forget_guest(&mut self, guest: Guest, (strong, tables): (&mut Engine, &Tables)) {
+        self.guests.remove(guest).into_iter().for_each(|link| _ = self.links.remove(link));
+        strong.on_guest_gone(guest, tables);
+    }
+
+    /// A link is gone, or brings no more. With `closes` the driver has yet to close it.
+    pub(crate) fn on_gone(
+        &mut self,
+        now: Instant,
+        (link, closes): (LinkId, bool),
+        parts: (&mut Engine, &Tables),
+    ) {
+        match self.links.remove(link).as_deref() {
+            Some(End::Guest(guest)) => self.forget_guest(*guest, parts),
+            Some(End::Relay(shard)) => {
+                let relay = self.relays.get_mut(shard).filter(|relay| relay.link() == Some(link));
+                relay.into_iter().for_each(|relay| relay.on_closed(now, &self.timing));
+                self.is_stirred = true;
+            }
+            None => return,
+        }
+        self.actions.extend(closes.then_some(Action::Close(link)));
+    }
+
+    pub(crate) fn on_bytes(
+        &mut self,
+        now: Instant,
+        (link, bytes): (LinkId, &[u8]),
+        (strong, tables): (&mut Engine, &Tables),
+    ) {
+        let (Some(end), Some(channel)) = (self.links.get(link).copied(), self.channel(link)) else {
+            return;
+        };
+        let mut input = channel.receive(now, bytes);
+        let is_read = input.each(|message| match end {
+            End::Guest(guest) => {
+                self.on_question(now, guest, Question::decode(message)?, (strong, tables))
+            }
+            End::Relay(shard) => Answer::decode(message)
+                .map(|answer| self.on_answer(now, (link, shard), answer, strong)),
+        });
+        if is_read.is_none() {
+            tracing::warn!(
+                "link between shards closed: a message can't be read; do all nodes run a release with shards?"
+            );
+            self.on_gone(now, (link, true), (strong, tables));
+        }
+        if let Some(channel) = self.channel(link) {
+            channel.keep(input);
+        }
+    }
+}
+
+/// Messages.
+impl Shards {
+    /// None closes the link.
+    fn on_question(
+        &mut self,
+        now: Instant,
+        guest: Guest,
+        question: Question<'_>,
+        (strong, tables): (&mut Engine, &Tables),
+    ) -> Option<()> {
+        let cluster = self.guests.get(guest)?.cluster;
+        match question {
+            Question::Ping => self.guests.on_ping(guest),
+            Question::Invite { id, plan } => {
+                (self.invited, self.has_news) = (Some((id, plan)), true)
+            }
+            _ if strong.committed_layout().is_none_or(|own| own.plan.cluster != cluster) => {
+                return None;
+            }
+            Question::EndWait { number } => strong.end_relayed_wait(guest, number, tables),
+            Question::Gone { number } => strong.drop_relayed(guest, number, tables),
+            Question::Inquire { term, number, since } => {
+                strong.on_inquired((guest, term, number), since, tables)
+            }
+            Question::Relay { term, number, wait, requests } => {
+                strong.on_relayed(now, (guest, term, number), wait, requests).then_some(())?;
+            }
+            Question::Transfer { term, transfer } => {
+                strong.on_transfer((guest, term), transfer, tables)
+            }
+        }
+        Some(())
+    }
+
+    fn on_answer(
+        &mut self,
+        now: Instant,
+        (link, shard): (LinkId, ShardId),
+        answer: Answer,
+        strong: &mut Engine,
+    ) {
+        let Some(relay) = self.relays.get_mut(&shard).filter(|relay| relay.link() == Some(link))
+        else {
+            return;
+        };
+        let Some(plan) = &self.plan else { return };
+        self.is_stirred = true;
+        match answer {
+            Answer::State(state) => {
+                let joins = plan.get(shard).is_some_and(|listed| listed.phase == Phase::Joining);
+                let is_known = is_of(&state, plan, shard);
+                relay.on_state(now, state, (is_known, joins), &self.timing);
+                self.has_news = true;
+            }
+            // An address may lead to another shard by now.
+            _ if !relay.is_known() => {}
+            Answer::Busy(span) => relay.on_busy(now, span),
+            Answer::Holding(number, holding) if holding.owners.slots() == self.owners.slots() => {
+                self.owners.merge(&holding.owners);
+                (relay.holding, self.has_news) = (Some((number, holding)), true);
+                self.router.on_news();
+                self.watch_moves(now);
+            }
+            Answer::Holding(..) => {}
+            Answer::Plan(plan) => self.on_plan(now, &plan),
+            Answer::Said(attempt, Said::Moved(progress)) => {
+                strong.on_progress(now, (shard, attempt), progress)
+            }
+            Answer::Said(number, said) => relay.on_said(number, said),
+        }
+    }
+
+    pub(super) fn on_plan(&mut self, now: Instant, plan: &Plan) {
+        let is_newer = self
+            .plan
+            .as_ref()
+            .is_none_or(|own| own.cluster == plan.cluster && own.number < plan.number);
+        if is_newer && plan.targets.slots() == self.owners.slots() {
+            self.began.take_if(|_| {
+                self.plan.as_ref().is_some_and(|own| own.targets != plan.targets || own.is_stopped)
+            });
+            (self.plan, self.has_news, self.is_stirred) = (Some(plan.clone()), true, true);
+            self.watch_moves(now);
+        }
+    }
+
+    fn watch_moves(&mut self, now: Instant) {
+        let left =
+            self.plan.as_ref().map_or(0, |plan| super::report::slots_left(plan, &self.owners));
+        self.began = (left > 0).then(|| self.began.unwrap_or((now, left)));
+    }
+}
+
+/// Whether a node is of the shard that the plan lists under this number, or has listed.
+fn is_of(State { role, .. }: &State, plan: &Plan, shard: ShardId) -> bool {
+    let has_token = plan
+        .get(shard)
+        .is_none_or(|listed| listed.phase == Phase::Joining || listed.token == role.token);
+    (role.cluster, role.shard) == (plan.cluster, shard) && has_token
+}

@@ -1,0 +1,206 @@
+//! What the parts for shards do in a turn, before and after the strong databases.
+
+use super::{
+    message::{Answer, Question, State},
+    planner::Planner,
+    relay::{Event, Relay},
+    router::Bench,
+    state::{Outlook, Shards, route_of},
+};
+use crate::{
+    Action,
+    strong::{Engine, Turn},
+};
+use base::{
+    rng::Rng,
+    shards::{Layout, Plan, ShardId},
+    time::Instant,
+};
+use data::store::strong::Tables;
+use std::sync::Arc;
+
+macro_rules! bench {
+    ($shards:ident, $now:ident, $strong:ident, $rng:expr) => {
+        Bench {
+            now: $now,
+            me: $shards.me(),
+            owners: &$shards.owners,
+            relays: &mut $shards.relays,
+            strong: $strong,
+            rng: $rng,
+            limits: &$shards.limits,
+            timing: &$shards.timing,
+        }
+    };
+}
+
+/// Before.
+impl Shards {
+    /// Hands the engine what the links have brought. Returns whether [`Shards::follow_news`] is due.
+    pub(crate) fn take_inputs(
+        &mut self,
+        now: Instant,
+        (strong, tables): (&mut Engine, &Tables),
+        rng: &mut Rng,
+    ) -> bool {
+        for guest in self.guests.silent(now, &self.timing) {
+            self.close_guest(guest, (strong, tables));
+        }
+        if self.is_stirred {
+            self.take_events(now, strong, rng);
+        }
+        self.needs_list |= self.has_news;
+        std::mem::take(&mut self.has_news) && strong.hosts().is_some()
+    }
+
+    /// A leader logs what follows for its layout. `own` is the state of this node.
+    pub(crate) fn follow_news(&mut self, own: &State, strong: &mut Engine, turn: &mut Turn<'_>) {
+        let planner = Planner { now: turn.now.mono, relays: &self.relays, own };
+        let (slots, mut invited) = (turn.tables.slots(), Vec::new());
+        let may_join = |(id, plan): &(ShardId, Plan)| {
+            own.keys == 0
+                && own.all_know_shards
+                && *id != ShardId::FIRST
+                && plan.targets.slots() == slots
+        };
+        let joined = self
+            .invited
+            .take()
+            .filter(may_join)
+            .map(|(id, plan)| Layout::new(id, turn.rng.bits(), plan));
+        strong.change_layout(turn, |layout| {
+            let Some(layout) = layout else { return joined };
+            let plan = if layout.me == ShardId::FIRST {
+                invited = planner.invited(&layout.plan);
+                planner.next(&layout.plan)
+            } else {
+                self.plan.clone().filter(|heard| heard.number > layout.plan.number)
+            };
+            plan.map(|plan| Layout { plan, ..layout.clone() })
+        });
+        for (id, plan) in invited.into_iter().filter_map(|id| Some((id, self.plan.clone()?))) {
+            self.relays.entry(id).and_modify(|relay| relay.ask(&Question::Invite { id, plan }));
+            self.is_stirred = true;
+        }
+    }
+
+    fn take_events(&mut self, now: Instant, strong: &mut Engine, rng: &mut Rng) {
+        let events = self.relays.iter_mut().map(|(shard, relay)| (*shard, relay.take_events()));
+        for (shard, events) in Vec::from_iter(events.filter(|(_, events)| !events.is_empty())) {
+            for event in events {
+                match event {
+                    Event::Close(link) => {
+                        self.actions.extend(self.links.remove(link).map(|_| Action::Close(link)))
+                    }
+                    Event::Dial => self.actions.push_back(Action::Dial(route_of(shard))),
+                    Event::Reach(is_in_reach) => {
+                        strong.on_reach(shard, is_in_reach);
+                        self.router.on_news();
+                    }
+                    Event::Said { client, number, said } => {
+                        self.router.on_said(
+                            &mut bench!(self, now, strong, rng),
+                            (client, shard, number),
+                            said,
+                        );
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// After.
+impl Shards {
+    /// Sends what the engine has for other shards, and gives it the replies that have come from there.
+    pub(crate) fn end_turn(
+        &mut self,
+        now: Instant,
+        outlook: Outlook<'_>,
+        strong: &mut Engine,
+        rng: &mut Rng,
+    ) {
+        if let Some(layout) = strong.committed_layout()
+            && self.layout.as_ref().is_none_or(|known| !Arc::ptr_eq(known, layout))
+        {
+            self.layout = Some(Arc::clone(layout));
+            self.owners.merge(&layout.holding.owners);
+            self.on_plan(now, &layout.plan);
+            self.router.on_news();
+            (self.is_stirred, self.has_news) = (true, true);
+        }
+        self.answer_guests(outlook, strong);
+        while let Some((shard, transfer)) = strong.poll_transfer() {
+            if let Some((term, relay)) =
+                self.relays.get_mut(&shard).and_then(|relay| Some((relay.term()?, relay)))
+            {
+                relay.ask(&Question::Transfer { term, transfer });
+                self.is_stirred = true;
+            }
+        }
+        let is_due =
+            [self.relays_due_at, self.router.due_at].into_iter().flatten().any(|due| due <= now);
+        if std::mem::take(&mut self.is_stirred) || is_due || strong.has_routed() {
+            self.run_relays(now, outlook, strong, rng);
+        }
+    }
+
+    fn answer_guests(&mut self, outlook: Outlook<'_>, strong: &mut Engine) {
+        while let Some((guest, number, said)) = strong.poll_said() {
+            self.guests.say(guest, &Answer::Said(number, said));
+        }
+        self.guests
+            .tell(outlook.role(strong), self.layout.as_ref(), |role| outlook.state(role, strong));
+        if let Some(span) = strong.silence_ahead() {
+            self.guests.say_to_all(&Answer::Busy(span));
+        }
+        self.guests.written.drain(..).for_each(|link| self.links.mark_dirty(link));
+    }
+
+    fn run_relays(
+        &mut self,
+        now: Instant,
+        outlook: Outlook<'_>,
+        strong: &mut Engine,
+        rng: &mut Rng,
+    ) {
+        if std::mem::take(&mut self.needs_list)
+            || self.has_news
+            || (self.relays.is_empty() && strong.has_routed())
+        {
+            self.list_relays(now, outlook, strong.has_routed());
+        }
+        self.relays.values_mut().for_each(|relay| _ = relay.run_timers(now, &self.timing));
+        self.take_events(now, strong, rng);
+        self.router.run(&mut bench!(self, now, strong, rng));
+        // A relay that has got requests pings more often.
+        self.relays_due_at =
+            self.relays.values_mut().map(|relay| relay.run_timers(now, &self.timing)).min();
+        let written =
+            self.relays.values().filter(|relay| !relay.output().is_empty()).filter_map(Relay::link);
+        written.for_each(|link| self.links.mark_dirty(link));
+    }
+
+    /// There is one for each shard of the plan, unless the first shard is alone and nothing is left to relay.
+    fn list_relays(&mut self, now: Instant, outlook: Outlook<'_>, has_routed: bool) {
+        let (me, Some(plan)) = (self.me(), &self.plan) else { return };
+        let is_needed =
+            plan.shards.len() > 1 || me != ShardId::FIRST || has_routed || !self.router.is_empty();
+        for shard in plan.shards.iter().filter(|_| is_needed) {
+            let listed =
+                &mut self.relays.entry(shard.id).or_insert_with(|| Relay::new(now)).search.listed;
+            if shard.id == me {
+                *listed = outlook.members.addresses().cloned().collect();
+            } else if *listed != shard.members {
+                listed.clone_from(&shard.members);
+            }
+        }
+        self.relays.retain(|shard, relay| {
+            let stays = (is_needed && plan.get(*shard).is_some()) || !relay.is_idle();
+            // It goes once its last events are taken.
+            let is_retiring = !stays && relay.retire(now);
+            self.needs_list |= is_retiring;
+            stays || is_retiring
+        });
+    }
+}

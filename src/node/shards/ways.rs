@@ -1,0 +1,74 @@
+//! Where a request goes, by all that this node has heard. These are only hints: a shard that does not serve a slot
+//! refuses it, and requests are never passed on from there (S2).
+
+use super::relay::Relay;
+use base::{
+    shards::{Owners, ShardId, SlotSet},
+    time::{Instant, Millis},
+};
+use std::collections::BTreeMap;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Way {
+    /// The leader of this shard is in reach.
+    To(ShardId),
+    /// The request must wait for this shard.
+    Barred(ShardId),
+    /// This shard has had no leader in reach for as long as a request may wait.
+    Down(ShardId),
+}
+
+#[derive(Debug)]
+pub(super) struct Ways<'a> {
+    pub(super) now: Instant,
+    pub(super) patience: Millis,
+    pub(super) owners: &'a Owners,
+    pub(super) relays: &'a BTreeMap<ShardId, Relay>,
+    /// This node's shard.
+    pub(super) me: ShardId,
+}
+
+impl Ways<'_> {
+    pub(super) fn to_shard(&self, shard: ShardId) -> Way {
+        match self.relays.get(&shard).map(|relay| relay.lost_for(self.now)) {
+            Some(None) => Way::To(shard),
+            Some(Some(lost)) if lost >= self.patience => Way::Down(shard),
+            Some(Some(_)) | None => Way::Barred(shard),
+        }
+    }
+
+    /// For a request without keys. This node's shard may have been removed.
+    pub(super) fn to_any(&self) -> Way {
+        self.to_shard(if self.relays.contains_key(&self.me) { self.me } else { ShardId::FIRST })
+    }
+
+    #[inline]
+    pub(super) fn to_slot(&self, slot: u32) -> Way {
+        let owner = self.owners.of(slot);
+        let holding = self.relays.get(&owner.shard).and_then(|relay| relay.holding.as_ref());
+        let release = holding.and_then(|(_, holding)| holding.released.as_ref());
+        let release = release
+            .filter(|release| release.slots.contains(&slot) && release.to.epoch > owner.epoch);
+        match (self.to_shard(owner.shard), release.map(|release| self.to_shard(release.to.shard))) {
+            (Way::To(_), Some(Way::To(next))) => Way::Barred(next),
+            (Way::To(_), Some(way)) | (way, _) => way,
+        }
+    }
+
+    pub(super) fn to_slots(&self, slots: &SlotSet) -> BTreeMap<Way, SlotSet> {
+        let mut shares = BTreeMap::<Way, SlotSet>::new();
+        for (run, owner) in slots.ranges().iter().flat_map(|slots| self.owners.within(slots)) {
+            let holding = self.relays.get(&owner.shard).and_then(|relay| relay.holding.as_ref());
+            let released = holding.and_then(|(_, holding)| holding.released.as_ref());
+            let cuts = released.iter().flat_map(|release| [release.slots.start, release.slots.end]);
+            let mut start = run.start;
+            for end in cuts.filter(|cut| run.contains(cut)).chain([run.end]) {
+                if start < end {
+                    shares.entry(self.to_slot(start)).or_default().push(start..end);
+                }
+                start = end;
+            }
+        }
+        shares
+    }
+}

@@ -1,0 +1,184 @@
+//! How a leader takes slots (S5). It deletes what it has of them, and logs the changes that come, but serves none of
+//! them. It owns the slots when their last owner has released them and sent all.
+//!
+//! The log does not say that slots are arriving. If the attempt fails, their keys are left over, and are deleted.
+
+use super::{
+    guests::{Due, Guest, Said},
+    layouts::CLEARED_PER_TURN,
+    moves::Arrival,
+    transfer::{Obstacle, Progress, Step, Transfer},
+};
+use crate::strong::engine::{Engine, Turn};
+use base::{
+    probe::{Flaw, flawed},
+    shards::{Layout, Owner},
+    slot::Slot,
+    time::Instant,
+};
+use data::store::strong::{Change, Tables};
+use raft::Term;
+use std::collections::VecDeque;
+
+/// Bytes of changes that wait for their turn: far more than the window of their sender and the largest change.
+const WAITING_SIZE_MAX: usize = 128 * 1024 * 1024;
+
+impl Engine {
+    /// Whether this node lacks the room for more keys.
+    pub(crate) const fn set_full(&mut self, is_full: bool) {
+        self.moves.is_full = is_full;
+    }
+
+    pub(crate) fn on_transfer(
+        &mut self,
+        (guest, term): (Guest, Term),
+        transfer: Transfer,
+        tables: &Tables,
+    ) {
+        let attempt = transfer.attempt;
+        let is_meant = |arrival: &Arrival| (arrival.guest, arrival.attempt) == (guest, attempt);
+        match transfer.step {
+            _ if self.hosts() != Some(term) => {}
+            Step::Abandon => drop(self.moves.end_arrivals(is_meant)),
+            Step::Begin { slots, epoch, is_released } => {
+                let is_in_the_way = |other: &Arrival| {
+                    other.guest == guest
+                        || (other.slots.start < slots.end && slots.start < other.slots.end)
+                };
+                for other in self.moves.end_arrivals(is_in_the_way) {
+                    self.tell_source(&other, Progress::Refused(Obstacle::Disturbed));
+                }
+                self.moves.arrivals.push_back(Arrival {
+                    guest,
+                    attempt,
+                    uncleared: if flawed(Flaw::ImportsOverLeftovers) {
+                        0..0
+                    } else {
+                        slots.clone()
+                    },
+                    slots,
+                    epoch,
+                    is_released,
+                    rearranged: tables.rearranged(),
+                    waiting: VecDeque::new(),
+                    waiting_size: 0,
+                    taken: 0,
+                });
+            }
+            Step::Changes(_) | Step::Finish => {
+                if let Some(arrival) =
+                    self.moves.arrivals.iter_mut().find(|arrival| is_meant(arrival))
+                {
+                    arrival.waiting_size += size_of_step(&transfer.step);
+                    arrival.waiting.push_back(transfer);
+                }
+                for other in
+                    self.moves.end_arrivals(|arrival| arrival.waiting_size > WAITING_SIZE_MAX)
+                {
+                    self.tell_source(&other, Progress::Refused(Obstacle::Full));
+                }
+            }
+        }
+    }
+
+    /// Does a slice of each.
+    pub(super) fn take_arrivals(&mut self, turn: &mut Turn<'_>) {
+        for _ in 0..self.moves.arrivals.len() {
+            let Some(mut arrival) = self.moves.arrivals.pop_front() else { return };
+            let progress = self
+                .verdict_on(&arrival, turn.tables)
+                .or_else(|| self.take_slice(turn, &mut arrival));
+            progress.into_iter().for_each(|progress| self.tell_source(&arrival, progress));
+            match progress {
+                Some(Progress::Owned | Progress::Refused(_)) => {
+                    self.moves.leave_over(&arrival.slots);
+                    self.work.is_left = true;
+                }
+                Some(Progress::Taken(_)) | None => {
+                    if !arrival.waiting.is_empty() || !arrival.uncleared.is_empty() {
+                        self.moves.wake_at(Instant::ZERO);
+                    }
+                    self.moves.arrivals.push_back(arrival);
+                }
+            }
+        }
+    }
+
+    /// What ends an attempt before its next slice, if anything does.
+    fn verdict_on(&self, arrival: &Arrival, tables: &Tables) -> Option<Progress> {
+        let Some(layout) = tables.sharded().filter(|_| arrival.slots.end <= tables.slots()) else {
+            return Some(Progress::Refused(Obstacle::Disturbed));
+        };
+        let known = || layout.holding.owners.within(&arrival.slots).map(|(_, owner)| owner);
+        if known().any(|owner| owner.epoch >= arrival.epoch) && !flawed(Flaw::ImportsOverOwned) {
+            return Some(Progress::Owned);
+        }
+        // The slots may come back before this shard has heard that they have arrived at their last owner.
+        let is_own = known().any(|owner| owner.shard == layout.me && owner.epoch < arrival.epoch);
+        let is_flushed =
+            tables.rearranged() != arrival.rearranged && !flawed(Flaw::ImportsOverFlush);
+        if is_own || is_flushed {
+            return Some(Progress::Refused(Obstacle::Disturbed));
+        }
+        let adds = arrival.waiting.front().is_some_and(|next| size_of_step(&next.step) > 0);
+        (self.moves.is_full && adds && !arrival.is_released)
+            .then_some(Progress::Refused(Obstacle::Full))
+    }
+
+    fn take_slice(&mut self, turn: &mut Turn<'_>, arrival: &mut Arrival) -> Option<Progress> {
+        let mut budget = CLEARED_PER_TURN;
+        while let Some(slot) = arrival.uncleared.clone().next() {
+            self.with_tx(turn, |tx| tx.clear_slot(slot, &mut budget)).then_some(())?;
+            arrival.uncleared.start += 1;
+        }
+        let Transfer { high, step, .. } = arrival.waiting.pop_front()?;
+        arrival.waiting_size -= size_of_step(&step);
+        // Versions are fencing tokens, so those of a key must go on rising.
+        if let Some(short) =
+            high.checked_sub(self.high(turn)).filter(|_| !flawed(Flaw::KeepsOwnVersions))
+        {
+            let layout = turn.tables.layout()?;
+            let lifted = Layout {
+                lift: layout.lift.saturating_add(short).saturating_add(1),
+                ..layout.clone()
+            };
+            self.log_layout(turn, &lifted);
+        }
+        let Step::Changes(changes) = step else {
+            let mut layout = turn.tables.layout()?.clone();
+            layout
+                .holding
+                .owners
+                .set(&arrival.slots, Owner { shard: layout.me, epoch: arrival.epoch });
+            self.log_layout(turn, &layout);
+            return Some(Progress::Owned);
+        };
+        let slots = turn.tables.slots();
+        let is_meant = |change: &Change<'_>| {
+            change.key().is_some_and(|(_, key)| arrival.slots.contains(&Slot::of(key, slots).0))
+        };
+        let fits = self.with_tx(turn, |tx| {
+            Change::all(&changes)
+                .all(|change| change.filter(is_meant).is_some_and(|change| tx.import(change)))
+        });
+        arrival.taken += changes.len() as u64;
+        Some(if fits {
+            Progress::Taken(arrival.taken)
+        } else {
+            Progress::Refused(Obstacle::Misfit)
+        })
+    }
+
+    fn tell_source(&mut self, arrival: &Arrival, progress: Progress) {
+        let due = match progress {
+            Progress::Owned if flawed(Flaw::SaysOwnedEarly) => Due::Now,
+            Progress::Owned | Progress::Taken(_) => self.all_committed(),
+            Progress::Refused(_) => Due::Now,
+        };
+        self.guests.owe(due, arrival.guest.tag(arrival.attempt), Said::Moved(progress));
+    }
+}
+
+const fn size_of_step(step: &Step) -> usize {
+    if let Step::Changes(changes) = step { changes.len() } else { 0 }
+}

@@ -1,0 +1,321 @@
+//! How a leader gives slots away (S5). It sends their keys, and then the committed changes since. When the other shard
+//! has nearly all, it releases the slots and sends the rest. It drops them when the other shard owns them.
+
+use super::{
+    moves::{Departure, Stage},
+    transfer::{Obstacle, Progress, Step, Transfer},
+};
+use crate::strong::engine::{Engine, Turn};
+use base::{
+    probe::{Flaw, flawed},
+    shards::{Layout, Owner, Release, ShardId, Slots},
+    slot::Slot,
+    time::{Instant, Millis},
+};
+use data::store::strong::{Change, StrongDb, Tables};
+use raft::Payload;
+use std::collections::VecDeque;
+
+/// One move takes at most one in so many slots, and no more slots once they have about so many bytes.
+const SLOTS_SHARE: u32 = 64;
+const MOVE_SIZE: u64 = 16 * 1024 * 1024;
+/// Messages that are sent ahead of what the other shard has committed. Requests wait for as many after the release.
+const WINDOW: usize = 8;
+/// Bytes of changes that wait to be sent. With more the other shard can't keep up, and the move begins anew.
+const TAIL_SIZE_MAX: usize = 256 * 1024 * 1024;
+/// How long a shard is left alone that has no room, or disagrees.
+const RETRY: Millis = Millis(1000);
+
+/// What the links to other shards bring.
+impl Engine {
+    /// A link to the leader of a shard is there, or is gone. With it goes all that was on it.
+    pub(crate) fn on_reach(&mut self, shard: ShardId, is_in_reach: bool) {
+        if is_in_reach {
+            self.moves.in_reach.insert(shard);
+        } else {
+            self.moves.in_reach.remove(&shard);
+            self.moves.outgoing.retain(|(to, _)| *to != shard);
+            let cut = self.moves.departure.as_mut().filter(|of| of.release.to.shard == shard);
+            cut.filter(|of| of.stage != Stage::Owned)
+                .into_iter()
+                .for_each(|of| of.stage = Stage::Broken);
+        }
+        self.work.is_left = true;
+    }
+
+    pub(crate) fn on_progress(
+        &mut self,
+        now: Instant,
+        (from, attempt): (ShardId, u64),
+        progress: Progress,
+    ) {
+        let is_meant = |of: &&mut Departure| of.attempt == attempt && of.release.to.shard == from;
+        let Some(departure) = self.moves.departure.as_mut().filter(is_meant) else { return };
+        match progress {
+            Progress::Owned => departure.stage = Stage::Owned,
+            Progress::Refused(obstacle) => {
+                departure.stage = Stage::Broken;
+                self.put_off_move(now, from, obstacle);
+            }
+            Progress::Taken(size) => {
+                departure.taken = Some(size.min(departure.sent));
+                self.moves.refused.remove(&from);
+            }
+        }
+    }
+
+    pub(crate) fn poll_transfer(&mut self) -> Option<(ShardId, Transfer)> {
+        self.moves.outgoing.pop_front()
+    }
+
+    /// A shard that takes no slots of this one, and why.
+    pub(crate) fn obstacle(&self) -> Option<(ShardId, Obstacle)> {
+        let mut all = self.moves.refused.iter().map(|(shard, (obstacle, _))| (*shard, *obstacle));
+        all.find(|(_, obstacle)| *obstacle != Obstacle::Disturbed)
+    }
+
+    fn put_off_move(&mut self, now: Instant, to: ShardId, obstacle: Obstacle) {
+        let pause = if obstacle == Obstacle::Disturbed { self.timing.redial_min } else { RETRY };
+        let before = self.moves.refused.insert(to, (obstacle, now + pause));
+        match obstacle {
+            _ if before.is_some_and(|(before, _)| before == obstacle) => {}
+            Obstacle::Disturbed => {}
+            Obstacle::Full => {
+                tracing::warn!(shard = %to, "slots can't move: that shard has no room for them")
+            }
+            Obstacle::Misfit => {
+                tracing::error!(shard = %to, "slots can't move: that shard's log contradicts this one's")
+            }
+        }
+    }
+}
+
+/// In a turn.
+impl Engine {
+    pub(super) fn depart(&mut self, turn: &mut Turn<'_>) {
+        self.scan_entries(turn.tables);
+        let Some((_, layout)) = turn.tables.logged_layout().cloned() else { return };
+        let is_settled = self.may_change_layout(turn);
+        let released = layout.holding.released.as_ref();
+        match &mut self.moves.departure {
+            None if is_settled => self.begin_departure(turn, &layout),
+            None => {}
+            Some(Departure { stage: Stage::Owned, release, .. }) if released == Some(release) => {
+                let mut next = Layout::clone(&layout);
+                next.holding.owners.set(&release.slots, release.to);
+                next.holding.released = None;
+                let slots = release.slots.clone();
+                self.moves.leave_over(&slots);
+                self.end_departure(turn.tables);
+                self.log_layout(turn, &next);
+            }
+            Some(Departure { stage: stage @ Stage::Owned, release, .. }) => {
+                // It can't own what was never released, unless one of the two has gone back to an earlier state.
+                let to = release.to.shard;
+                *stage = Stage::Broken;
+                self.put_off_move(turn.now.mono, to, Obstacle::Misfit);
+            }
+            Some(departure) if released.is_none() && !is_planned(&layout, &departure.release) => {
+                departure.stage = Stage::Broken;
+            }
+            Some(_) => {}
+        }
+        match self.moves.departure.as_ref().map(|departure| departure.stage) {
+            Some(Stage::Broken) => self.end_departure(turn.tables),
+            Some(Stage::Copying) if self.send_changes(turn, &layout) && is_settled => {
+                self.release(turn, &layout)
+            }
+            Some(_) | None => {}
+        }
+    }
+
+    fn begin_departure(&mut self, turn: &mut Turn<'_>, layout: &Layout) {
+        let (now, moves) = (turn.now.mono, &mut self.moves);
+        moves.refused.retain(|shard, _| layout.plan.get(*shard).is_some());
+        let retry = moves.refused.values().map(|(_, at)| *at).filter(|at| *at > now).min();
+        retry.into_iter().for_each(|at| moves.wake_at(at));
+        let can_take = |shard| {
+            moves.in_reach.contains(&shard)
+                && moves.refused.get(&shard).is_none_or(|(_, at)| *at <= now)
+        };
+        let release = match &layout.holding.released {
+            Some(release) => Some(release.clone()).filter(|release| can_take(release.to.shard)),
+            None => next_release(layout, turn.tables, can_take),
+        };
+        let Some(release) = release else { return };
+        self.propose(turn.tables);
+        let image = self.applied.begin_image(&self.raft, turn.tables);
+        turn.tables.narrow_image(image, release.slots.clone());
+        let (slots, epoch) = (release.slots.clone(), release.to.epoch);
+        self.moves.last_attempt += 1;
+        self.moves.departure = Some(Departure {
+            release,
+            attempt: self.moves.last_attempt,
+            image: Some(image),
+            tail: VecDeque::new(),
+            tail_size: 0,
+            scanned: self.applied.committed().index,
+            sent: 0,
+            taken: None,
+            stage: Stage::Copying,
+        });
+        self.send_step(
+            self.high(turn),
+            Step::Begin { slots, epoch, is_released: layout.holding.released.is_some() },
+        );
+    }
+
+    /// Sends a slice of the image, or the changes since. Returns whether nothing is left to send.
+    fn send_changes(&mut self, turn: &mut Turn<'_>, layout: &Layout) -> bool {
+        let (now, size, high) = (turn.now.mono, self.limits.checkpoint_slice, self.high(turn));
+        // Requests wait for released slots, so these don't wait for the rate.
+        let rate =
+            Some(layout.plan.rate).filter(|rate| *rate > 0 && layout.holding.released.is_none());
+        while let Some(departure) = &mut self.moves.departure
+            && departure.sent < departure.taken.unwrap_or(0) + (WINDOW * size) as u64
+        {
+            let (mut changes, image) = (Vec::new(), departure.image);
+            match image {
+                Some(_) if rate.is_some() && now < self.moves.next_send => {
+                    self.moves.wake_at(self.moves.next_send);
+                    return false;
+                }
+                Some(image) => {
+                    if turn.tables.read_image(image, size, |change| change.encode(&mut changes)) {
+                        turn.tables.end_image(image);
+                        departure.image = None;
+                    }
+                    let micros = rate.map_or(0, |rate| changes.len() as u64 * 1_000_000 / rate);
+                    self.moves.next_send = Instant::from_micros(now.as_micros() + micros);
+                }
+                None => {
+                    let Some(first) = departure.tail.pop_front() else { return true };
+                    (departure.tail_size, changes) = (departure.tail_size - first.len(), first);
+                }
+            }
+            departure.sent += changes.len() as u64;
+            self.send_step(high, Step::Changes(changes));
+            if image.is_some() {
+                self.moves.wake_at(Instant::ZERO);
+                return false;
+            }
+        }
+        false
+    }
+
+    /// All committed changes are sent, and the layout is committed.
+    fn release(&mut self, turn: &mut Turn<'_>, layout: &Layout) {
+        let Some(departure) = self.moves.departure.as_mut().filter(|of| of.taken.is_some()) else {
+            return;
+        };
+        if layout.holding.released.is_none() {
+            let mut next = layout.clone();
+            next.holding.released = Some(departure.release.clone());
+            self.log_layout(turn, &next);
+            if !flawed(Flaw::FinishesUncommitted) {
+                return;
+            }
+        }
+        self.moves.departure.iter_mut().for_each(|departure| departure.stage = Stage::Finished);
+        self.send_step(self.high(turn), Step::Finish);
+    }
+
+    fn send_step(&mut self, high: u64, step: Step) {
+        if let Some(Departure { release, attempt, .. }) = &self.moves.departure {
+            self.moves
+                .outgoing
+                .push_back((release.to.shard, Transfer { attempt: *attempt, high, step }));
+        }
+    }
+
+    pub(super) fn end_departure(&mut self, tables: &mut Tables) {
+        if self.moves.departure.as_ref().is_some_and(|departure| departure.stage == Stage::Broken) {
+            self.send_step(0, Step::Abandon);
+        }
+        if let Some(departure) = self.moves.departure.take() {
+            departure.image.into_iter().for_each(|image| tables.end_image(image));
+            self.work.is_left = true;
+        }
+    }
+
+    /// Takes the changes of the slots that depart out of the entries that were committed since the last call.
+    pub(super) fn scan_entries(&mut self, tables: &Tables) {
+        let Some(departure) = self.moves.departure.as_mut().filter(|of| of.stage == Stage::Copying)
+        else {
+            return;
+        };
+        while departure.scanned < self.applied.committed().index {
+            departure.scanned = departure.scanned.next();
+            let is_whole = match self.raft.entry(departure.scanned).map(|entry| &entry.payload) {
+                Some(Payload::Data(changes)) => {
+                    departure.take(changes, tables.slots(), self.limits.checkpoint_slice)
+                }
+                other => other.is_some(),
+            };
+            if !is_whole || departure.tail_size > TAIL_SIZE_MAX {
+                departure.stage = Stage::Broken;
+            }
+            self.work.is_left |= departure.tail_size > 0 || !is_whole;
+        }
+    }
+}
+
+impl Departure {
+    /// Returns false if a whole database has changed, which no change of single keys can tell.
+    fn take(&mut self, changes: &[u8], slots: u32, size: usize) -> bool {
+        Change::all(changes).flatten().all(|change| {
+            let Some((_, key)) = change.key() else {
+                return !matches!(change, Change::Flush { .. } | Change::Swap { .. })
+                    || flawed(Flaw::MovesOverFlush);
+            };
+            if self.release.slots.contains(&Slot::of(key, slots).0) && !flawed(Flaw::SendsNoTail) {
+                let mut last = self.tail.pop_back_if(|last| last.len() < size).unwrap_or_default();
+                self.tail_size -= last.len();
+                change.encode(&mut last);
+                self.tail_size += last.len();
+                self.tail.push_back(last);
+            }
+            true
+        })
+    }
+}
+
+fn is_planned(layout: &Layout, Release { slots, to }: &Release) -> bool {
+    !layout.plan.is_stopped
+        && layout.plan.targets.within(slots).all(|(_, target)| target.shard == to.shard)
+}
+
+/// The first slots of this shard that should be at another one.
+fn next_release(
+    layout: &Layout,
+    tables: &Tables,
+    can_take: impl Fn(ShardId) -> bool,
+) -> Option<Release> {
+    let own = layout
+        .holding
+        .owners
+        .runs()
+        .filter(|(_, owner)| owner.shard == layout.me && !layout.plan.is_stopped);
+    for (run, owner) in own {
+        let mut targets = layout.plan.targets.within(&run);
+        if let Some((slots, target)) =
+            targets.find(|(_, to)| to.shard != layout.me && can_take(to.shard))
+        {
+            let to = Owner { shard: target.shard, epoch: owner.epoch + 1 };
+            return Some(Release { slots: few(slots, tables), to });
+        }
+    }
+    None
+}
+
+/// The first of these slots. A failed attempt is to waste little, and so are keys that two shards hold.
+fn few(slots: Slots, tables: &Tables) -> Slots {
+    let (keys, bytes) = tables.keys_and_bytes();
+    let last = slots.end.min(slots.start + tables.slots().div_ceil(SLOTS_SHARE));
+    let (mut end, mut size) = (slots.start, 0);
+    while end < last && size < MOVE_SIZE {
+        let count: usize = StrongDb::all().map(|db| tables.slot(db, end).0).sum();
+        (end, size) = (end + 1, size + count as u64 * (bytes / keys.max(1)));
+    }
+    slots.start..end
+}

@@ -1,0 +1,205 @@
+//! How a leader carries out what guests relay (S4).
+//!
+//! A guest sends its requests once, addressed to one term. If it loses its link, or that leader, it asks the next one
+//! what became of them.
+
+use super::{
+    guests::{Due, Guest, Said},
+    receipts::GUEST,
+};
+use crate::strong::{
+    engine::{Engine, Turn},
+    inbox::{Forwarded, Job, Owner},
+    lead::{ENTRY_SIZE_MAX, Ran, begin},
+    message::Waited,
+    notes::{Note, Tag},
+    session::Patience,
+    settle::Spent,
+};
+use base::{
+    probe::{Flaw, flawed},
+    time::Instant,
+};
+use data::{
+    store::strong::Tables,
+    tx::{Mode, Replies, Stop},
+};
+use raft::{Index, Position, Round, Term};
+
+/// A longer reply to a read is not logged. No write may follow it then, for it may have to be read again.
+const LOGGED_READ_SIZE_MAX: usize = 16 * 1024;
+
+/// What guests say.
+impl Engine {
+    /// The term in which this node takes relayed requests.
+    pub(crate) fn hosts(&self) -> Option<Term> {
+        self.raft.leads().filter(|term| self.led == Some(*term) && self.has_copy())
+    }
+
+    /// Returns false if the bytes are no requests.
+    pub(crate) fn on_relayed(
+        &mut self,
+        now: Instant,
+        (guest, term, number): (Guest, Term, u64),
+        wait: Option<Waited<'_>>,
+        requests: &[u8],
+    ) -> bool {
+        if self.hosts() != Some(term) {
+            return true;
+        } else if self.inbox.is_full() {
+            self.guests.owe(Due::Now, guest.tag(number), Said::Replies(Replies::default()));
+            return true;
+        }
+        let patience = wait.map(|wait| Patience::heard(now, wait));
+        self.inbox.push(guest.tag(number), (true, patience), requests)
+    }
+
+    /// The requests were addressed to this term, when the entry `since` was committed.
+    pub(crate) fn on_inquired(
+        &mut self,
+        (guest, term, number): (Guest, Term, u64),
+        since: Index,
+        tables: &Tables,
+    ) {
+        if self.hosts().is_some_and(|own| term <= own) {
+            self.drop_relayed(guest, number, tables);
+            self.guests.inquiries.push((guest.tag(number), since));
+        }
+    }
+
+    /// CLIENT UNBLOCK, or a client that has closed its side.
+    pub(crate) fn end_relayed_wait(&mut self, guest: Guest, number: u64, tables: &Tables) {
+        let again = Patience::heard(self.now, Waited { ms: 0, is_over: true, memo: None });
+        self.on_repeated(guest.tag(number), true, &again, tables);
+    }
+
+    /// These requests are not carried out, unless they have been.
+    pub(crate) fn drop_relayed(&mut self, guest: Guest, number: u64, tables: &Tables) {
+        let tag = guest.tag(number);
+        self.inbox.remove(tag);
+        self.waits.remove(Owner::Member(tag), tables);
+        self.work.long.take_if(|long| long.job.owner() == Owner::Member(tag));
+    }
+
+    /// Its link is gone, and perhaps its clients.
+    pub(crate) fn on_guest_gone(&mut self, guest: Guest, tables: &Tables) {
+        let is_own = |tag: Tag| tag.member == GUEST && tag.incarnation == guest.0;
+        self.inbox.remove_those(|of| is_own(of.tag));
+        self.waits.remove_all(guest.tag(0)..=guest.tag(u64::MAX), tables);
+        self.work.long.take_if(|long| matches!(&long.job, Job::Forwarded(of) if is_own(of.tag)));
+        self.guests.forget(guest);
+        self.moves.end_arrivals(|arrival| arrival.guest == guest);
+        self.work.is_left = true;
+    }
+
+    /// The next thing that a guest is to be told.
+    pub(crate) fn poll_said(&mut self) -> Option<(Guest, u64, Said)> {
+        self.guests.poll()
+    }
+}
+
+/// In a turn.
+impl Engine {
+    /// An answer holds once this leader has committed its whole log. No other can commit these requests then.
+    pub(super) fn answer_inquiries(&mut self) {
+        let due = if flawed(Flaw::AnswersInquiryEarly) { Due::Now } else { self.all_committed() };
+        for (tag, since) in std::mem::take(&mut self.guests.inquiries) {
+            let said = self.guests.receipts.find(tag, since).map_or(Said::Unknown, Said::Replies);
+            self.guests.owe(due, tag, said);
+        }
+    }
+
+    /// When all changes so far are committed.
+    pub(super) fn all_committed(&self) -> Due {
+        let last = self.raft.last().index;
+        Due::Committed(if self.work.changes.is_empty() { last } else { last.next() })
+    }
+
+    pub(in crate::strong) fn tell_guest_waits(&mut self, tag: Tag, memo: &[u8]) {
+        self.guests.owe(Due::Now, tag, Said::Waits(memo.to_vec()));
+    }
+
+    #[inline]
+    pub(super) fn release_owed(&mut self) {
+        if self.guests.owes() {
+            let (committed, version) =
+                (self.applied.committed().index, self.applied.committed_version());
+            let confirmed = self.raft.confirmed();
+            self.guests.release(|due| match due {
+                Due::Committed(index) => index <= committed,
+                Due::Confirmed(round, saw) => round <= confirmed && saw <= version,
+                Due::Now => true,
+            });
+        }
+    }
+
+    /// The replies are logged up to the last write, even if it changes nothing.
+    pub(in crate::strong) fn run_relayed(
+        &mut self,
+        turn: &mut Turn<'_>,
+        Forwarded { tag, requests, patience, .. }: &Forwarded,
+        (mode, at): (Mode, Position),
+        spent: &mut Spent,
+    ) -> Ran {
+        let last_write = (0..requests.len()).rev().find(|at| requests.may_write(*at));
+        let (before, size_max, is_long) =
+            (self.work.changes.len(), self.limits.output_pause, self.lua.is_long());
+        if last_write.is_some() {
+            self.work.changes.reserve(self.work.size_hint.saturating_sub(before));
+            Note::Begin { tag: *tag, wall_ms: turn.now.wall_ms }.encode(&mut self.work.changes);
+        }
+        let note = before..self.work.changes.len();
+        let (mut replies, mut logged, mut saw) =
+            (Replies::default(), Replies::default(), Default::default());
+        loop {
+            let parts = (&mut self.work.changes, &mut self.work.granted, mode);
+            let tx = &mut begin(
+                turn,
+                parts,
+                (&mut self.waits.queues, &self.subscriptions.audience),
+                patience.as_ref(),
+            );
+            tx.lookups = replies.lookups;
+            let stop = requests.run(
+                (replies.len(), false),
+                (tx, &mut self.lua),
+                &mut replies,
+                |tx, replies, at| {
+                    let (reply, is_needed) =
+                        (replies.bytes(at, at + 1), last_write.is_some_and(|last| at <= last));
+                    let is_left_out = reply.len() > LOGGED_READ_SIZE_MAX && !requests.may_write(at);
+                    if is_needed && !is_left_out {
+                        Note::Reply(reply).encode(tx.changes);
+                        logged.push(reply);
+                    }
+                    let has_room = replies.size() < size_max && tx.changes.len() < ENTRY_SIZE_MAX;
+                    has_room && !is_long && !(is_needed && is_left_out)
+                },
+            );
+            (replies.lookups, saw, self.expired) =
+                (tx.lookups, tx.saw().max(saw), self.expired + tx.expired);
+            if replies.is_empty() {
+                tx.changes.drain(note);
+                let ran = Ran::without_reply(stop, tx);
+                if matches!(ran, Ran::Elsewhere) {
+                    self.guests.owe(Due::Now, *tag, Said::Replies(replies));
+                }
+                return ran;
+            } else if stop != Stop::Ready || !self.serves_waits(turn, spent) {
+                break;
+            }
+        }
+        spent.add(&replies, self.work.changes.len() - before);
+        if last_write.is_some() {
+            Note::End(replies.lookups).encode(&mut self.work.changes);
+            self.guests.receipts.add((turn.now.mono, at.index), *tag, logged);
+        }
+        let due = match self.work.changes.len() > before {
+            true => Due::Committed(at.index),
+            false if flawed(Flaw::RelaysUnconfirmed) => Due::Confirmed(Round(0), saw),
+            false => Due::Confirmed(self.raft.confirm(), saw),
+        };
+        self.guests.owe(due, *tag, Said::Replies(replies));
+        Ran::Done
+    }
+}

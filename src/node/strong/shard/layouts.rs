@@ -1,0 +1,136 @@
+//! How a leader changes the layout, and when the other methods for shards have their turn.
+
+use super::moves::Stage;
+use crate::strong::engine::{Engine, Turn};
+use base::{
+    probe::{Flaw, flawed},
+    shards::Layout,
+    time::Instant,
+};
+use data::tx::Tx;
+use std::sync::Arc;
+
+/// Leftover keys that one turn deletes: less than a millisecond of work.
+pub(super) const CLEARED_PER_TURN: usize = 1024;
+
+impl Engine {
+    /// The newest one that is known to be committed.
+    #[inline]
+    pub(crate) fn committed_layout(&self) -> Option<&Arc<Layout>> {
+        self.moves.committed.as_ref().map(|(_, layout)| layout)
+    }
+
+    /// Logs what `change` makes of the layout, if this node leads and the last one is committed.
+    pub(crate) fn change_layout(
+        &mut self,
+        turn: &mut Turn<'_>,
+        change: impl FnOnce(Option<&Layout>) -> Option<Layout>,
+    ) {
+        self.follow_log(turn);
+        if self.may_change_layout(turn)
+            && let Some(layout) = change(turn.tables.layout())
+        {
+            self.log_layout(turn, &layout);
+            self.propose(turn.tables);
+        }
+    }
+
+    fn may_move(&self) -> bool {
+        self.leader_mode().is_some() && self.takes_writes() && self.work.long.is_none()
+    }
+
+    pub(super) fn may_change_layout(&self, turn: &Turn<'_>) -> bool {
+        let logged = turn.tables.logged_layout();
+        self.may_move()
+            && logged.is_none_or(|(version, _)| *version <= self.applied.committed_version())
+    }
+
+    /// Waits are run again, for their keys may have left, or may be of several slots.
+    pub(super) fn log_layout(&mut self, turn: &mut Turn<'_>, layout: &Layout) {
+        self.with_tx(turn, |tx| tx.set_layout(layout));
+        self.waits.run_all_again();
+        self.work.is_left = true;
+    }
+
+    /// For the changes of a move, by a leader.
+    pub(super) fn with_tx<T>(
+        &mut self,
+        turn: &mut Turn<'_>,
+        work: impl FnOnce(&mut Tx<'_>) -> T,
+    ) -> T {
+        let mode = self.leader_mode().expect("only a leader moves slots");
+        work(&mut Tx::new(turn.tables, &mut self.work.changes, turn.rng, mode, turn.now.wall_ms))
+    }
+
+    /// The high half of the versions that this leader gives.
+    pub(super) fn high(&self, turn: &Turn<'_>) -> u64 {
+        let lift = turn.tables.layout().map_or(0, |layout| layout.lift);
+        ((self.applied.floor(self.raft.term()).to_bits() >> 64) as u64).saturating_add(lift)
+    }
+
+    /// Behind the requests of a turn, so that clients come first.
+    #[inline]
+    pub(in crate::strong) fn serve_shards(&mut self, turn: &mut Turn<'_>) {
+        if !self.guests.inquiries.is_empty() {
+            self.answer_inquiries();
+        }
+        if turn.tables.layout().is_some() {
+            self.moves.due_at = None;
+            self.follow_term(turn);
+            if self.may_move() {
+                self.take_arrivals(turn);
+                self.depart(turn);
+                self.clear_leftovers(turn);
+            }
+        }
+    }
+
+    /// At the end of a turn, before entries leave Raft's memory.
+    #[inline]
+    pub(in crate::strong) fn settle_shards(&mut self, turn: &mut Turn<'_>) {
+        self.release_owed();
+        let Some((version, layout)) = turn.tables.logged_layout() else {
+            // The tables may be loading a snapshot.
+            return self.follow_term(turn);
+        };
+        // The tables of a follower have only what is committed.
+        let is_committed = *version <= self.applied.committed_version()
+            || !self.is_whole()
+            || flawed(Flaw::TellsUncommittedOwners);
+        if is_committed && self.moves.committed.as_ref().is_none_or(|(known, _)| known != version) {
+            self.moves.committed = Some((*version, Arc::clone(layout)));
+            self.work.is_left = true;
+        }
+        self.follow_term(turn);
+        self.scan_entries(turn.tables);
+    }
+
+    #[inline]
+    fn follow_term(&mut self, turn: &mut Turn<'_>) {
+        if self.moves.term != self.led {
+            (self.moves.term, self.moves.due_at) = (self.led, None);
+            self.moves.departure.iter_mut().for_each(|departure| departure.stage = Stage::Broken);
+            self.end_departure(turn.tables);
+            self.moves.arrivals.clear();
+            self.moves.refused.clear();
+            // An earlier leader may have left any.
+            self.moves.leftovers = 0..turn.tables.slots();
+        }
+    }
+
+    /// Deletes the keys of slots that have moved away, or whose move has failed.
+    fn clear_leftovers(&mut self, turn: &mut Turn<'_>) {
+        let mut budget = CLEARED_PER_TURN;
+        while let Some(slot) = self.moves.leftovers.clone().next() {
+            let is_own =
+                turn.tables.layout().is_none_or(|own| own.holding.owners.of(slot).shard == own.me);
+            let is_arriving =
+                self.moves.arrivals.iter().any(|arrival| arrival.slots.contains(&slot));
+            let is_kept = is_own || (is_arriving && !flawed(Flaw::ClearsArriving));
+            if !is_kept && !self.with_tx(turn, |tx| tx.clear_slot(slot, &mut budget)) {
+                return self.moves.wake_at(Instant::ZERO);
+            }
+            self.moves.leftovers.start += 1;
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! The requests of this node's clients that are for other shards. Their session stays here. The router gets its first
+//! batch as an attempt, and ends that with replies.
+
+use crate::{
+    LinkId,
+    strong::{
+        engine::Engine,
+        message::Waited,
+        session::{Attempt, Batch, Outcome},
+    },
+};
+use base::time::Instant;
+use data::{
+    store::strong::Tables,
+    tx::{Extent, Replies, Verdict},
+};
+
+/// What the router has to answer.
+#[derive(Debug)]
+pub(crate) struct Routed<'a> {
+    pub(crate) batch: &'a Batch,
+    /// If it is a blocking command.
+    pub(crate) wait: Option<Waited<'a>>,
+    /// Since when its first request waits.
+    pub(crate) since: Instant,
+    /// A write that went through this shard's own forwarding is in doubt, and must not be overtaken (L7).
+    pub(crate) is_fenced: bool,
+}
+
+impl Engine {
+    /// Hands the first batch of a client to the router, unless this shard serves it. Returns whether it did.
+    #[inline]
+    pub(in crate::strong) fn route(&mut self, link: LinkId, tables: &Tables) -> bool {
+        let Some(session) = self.sessions.get_mut(link) else { return false };
+        let is_elsewhere = |Batch { requests, first, .. }: &Batch| {
+            let Some(layout) = tables.sharded() else { return false };
+            // What follows a request that is here begins anew when this shard stops before it.
+            let is_in_order = session.is_fenced || requests.context.extent == Extent::Shard;
+            let end = if is_in_order { first + 1 } else { requests.len() };
+            (*first..end).any(|at| requests.verdict(at, layout) == Verdict::Elsewhere)
+        };
+        let is_routed = session.is_routed || session.batches.front().is_some_and(is_elsewhere);
+        if is_routed {
+            session.attempt = Attempt::Routed;
+            self.routed.push_back(link);
+        }
+        is_routed
+    }
+
+    /// The next client whose attempt has begun, or whose wait is to end.
+    #[inline]
+    pub(crate) fn poll_routed(&mut self) -> Option<LinkId> {
+        self.routed.pop_front()
+    }
+
+    #[inline]
+    pub(crate) fn has_routed(&self) -> bool {
+        !self.routed.is_empty()
+    }
+
+    /// None unless the router has the client's attempt.
+    pub(crate) fn routed(&self, link: LinkId, now: Instant) -> Option<Routed<'_>> {
+        let session =
+            self.sessions.get(link).filter(|session| matches!(session.attempt, Attempt::Routed))?;
+        let batch = session.batches.front()?;
+        Some(Routed {
+            batch,
+            wait: session.patience.as_ref().map(|patience| patience.told(now)),
+            since: batch.places.front()?.since.max(session.progress_at).min(now),
+            is_fenced: session.is_fenced,
+        })
+    }
+
+    /// These replies, at least one, answer the first requests. With `keeps` the next attempt is the router's too.
+    pub(crate) fn on_routed(&mut self, now: Instant, link: LinkId, replies: Replies, keeps: bool) {
+        let Some(session) = self.sessions.get_mut(link) else { return };
+        (session.replies, session.attempt, session.is_routed) =
+            (replies, Attempt::Over(Outcome::Answered), keeps);
+        self.sessions.unpark(link, now);
+    }
+
+    /// The leader of a shard has the wait, and has noted this. With none it no longer has it.
+    pub(crate) fn on_routed_wait(&mut self, now: Instant, link: LinkId, memo: Option<&[u8]>) {
+        let patience = self.sessions.get_mut(link).and_then(|session| session.patience.as_mut());
+        match patience.zip(memo) {
+            Some((patience, memo)) => {
+                patience.memo = Some(memo.to_vec());
+                self.sessions.park(link);
+            }
+            None => self.sessions.unpark(link, now),
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! What the two shards of a move say. An attempt lasts for one link and one term on each side.
+
+use base::{
+    record::fields::{Body, Fields},
+    shards::{Slots, decode_slots, encode_slots},
+};
+
+/// From the shard that has the slots.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Transfer {
+    pub(crate) attempt: u64,
+    /// The high half of the sender's versions.
+    pub(crate) high: u64,
+    pub(crate) step: Step,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Step {
+    Abandon,
+    /// The receiver is to own these slots in this epoch. If they are released, nobody serves them until it does.
+    Begin {
+        slots: Slots,
+        epoch: u32,
+        is_released: bool,
+    },
+    /// A part of an image of their keys, or of the committed changes since.
+    Changes(Vec<u8>),
+    /// Their release is committed, and all changes before it were sent.
+    Finish,
+}
+
+/// From the shard that is to get them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Progress {
+    /// It has committed that it owns them in that epoch, or has done so before.
+    Owned,
+    /// The attempt is over.
+    Refused(Obstacle),
+    /// It has committed so many bytes of the changes.
+    Taken(u64),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Obstacle {
+    /// A flush, or another move of these slots, came in between.
+    Disturbed,
+    /// It has no room in memory or on disk.
+    Full,
+    /// A change does not fit its key, or the two shards disagree about an epoch.
+    Misfit,
+}
+
+impl Transfer {
+    pub(crate) fn encode(&self, out: Body<'_>) {
+        let out = out.u64(self.attempt).u64(self.high);
+        match &self.step {
+            Step::Abandon => out.u8(0),
+            Step::Begin { slots, epoch, is_released } => {
+                encode_slots(slots, out.u8(1)).u32(*epoch).flag(*is_released)
+            }
+            Step::Changes(changes) => out.u8(2).rest(changes),
+            Step::Finish => out.u8(3),
+        };
+    }
+
+    pub(crate) fn decode(fields: &mut Fields<'_>) -> Option<Self> {
+        let (attempt, high) = (fields.u64()?, fields.u64()?);
+        let step = match fields.u8()? {
+            0 => Step::Abandon,
+            1 => Step::Begin {
+                slots: decode_slots(fields)?,
+                epoch: fields.u32().filter(|epoch| *epoch < u32::MAX / 2)?,
+                is_released: fields.flag()?,
+            },
+            2 => Step::Changes(fields.rest()?.to_vec()),
+            3 => Step::Finish,
+            _ => return None,
+        };
+        Some(Self { attempt, high, step })
+    }
+}
+
+impl Progress {
+    pub(crate) fn encode(self, out: Body<'_>) {
+        match self {
+            Self::Owned => out.u8(0),
+            Self::Refused(obstacle) => out.u8(1).u8(obstacle as u8),
+            Self::Taken(size) => out.u8(2).u64(size),
+        };
+    }
+
+    pub(crate) fn decode(fields: &mut Fields<'_>) -> Option<Self> {
+        match fields.u8()? {
+            0 => Some(Self::Owned),
+            1 => Obstacle::decode(fields).map(Self::Refused),
+            2 => fields.u64().map(Self::Taken),
+            _ => None,
+        }
+    }
+}
+
+impl Obstacle {
+    pub(crate) fn decode(fields: &mut Fields<'_>) -> Option<Self> {
+        [Self::Disturbed, Self::Full, Self::Misfit].get(usize::from(fields.u8()?)).copied()
+    }
+}
