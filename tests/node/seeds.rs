@@ -47,6 +47,11 @@ fn peer() {
     run("peer", fuzzing::peer);
 }
 
+#[test]
+fn shard() {
+    run("shard", fuzzing::shard);
+}
+
 /// Seeds whose names begin with `bad` are malformed, and no others.
 #[test]
 fn strong() {
@@ -114,6 +119,16 @@ proptest! {
         let (_, mut bytes) = seed;
         edits.into_iter().for_each(|(at, byte)| *at.get_mut(&mut bytes) = byte);
         fuzzing::strong(&bytes);
+    }
+
+    #[test]
+    fn changed_messages_between_shards(
+        seed in proptest::sample::select(seeds("shard")),
+        edits in proptest::collection::vec((any::<Index>(), prop_oneof![0..9_u8, any::<u8>()]), 1..4),
+    ) {
+        let (_, mut bytes) = seed;
+        edits.into_iter().for_each(|(at, byte)| *at.get_mut(&mut bytes) = byte);
+        fuzzing::shard(&bytes);
     }
 
     #[test]

@@ -12,6 +12,7 @@ mod model;
 mod peer;
 mod rdb;
 mod requests;
+mod shard;
 mod strong;
 
 pub use backup::backup;
@@ -23,4 +24,5 @@ pub use model::model;
 pub use peer::peer;
 pub use rdb::rdb;
 pub use requests::{resp, text};
+pub use shard::shard;
 pub use strong::{is_read_by_strong, strong};
