@@ -79,8 +79,11 @@
 //! | strong databases | 0 and 3 to 15, which share one Raft log |
 //! | term | the time of at most one leader, by its number |
 //! | entry | of the Raft log: the changes of some requests, or a map |
+//! | shard | a cluster with a log of its own, which owns some of the slots of a larger one |
+//! | layout, plan | what a shard has logged about shards; the list of them, and where each slot should be |
+//! | guest, relay | a node that has a link to the leader of some shard; its end of that link |
 //! | mark | of a member: it may have lost what it acknowledged, so its answers don't count |
-//! | slot | one of 16,384 groups of keys, as in Redis Cluster: the unit of digests and repair |
+//! | slot | one of 16,384 groups of keys, as in Redis Cluster: the unit of digests, repair and shards |
 //! | version | the order of a key's writes: (base plus term, number) or (hybrid logical clock, node, incarnation) |
 //! | old table, ballot | database 0 as a release before Raft has left it; what that release had for a term |
 //! | map, epoch | the list of members, and its number |
