@@ -86,7 +86,9 @@ impl Node {
     pub(crate) fn topology(&self) -> Option<Topology> {
         let mut own = self.cluster_port.as_ref()?.own_shard(&self.members, &self.directory);
         own.slots.push(0..=self.setup.slots - 1);
-        Some(Topology { own, me: self.members.me(), others: Vec::new() })
+        let mut topology = Topology { own, me: self.members.me(), others: Vec::new() };
+        self.shards.iter().for_each(|shards| shards.complete(&mut topology));
+        Some(topology)
     }
 }
 

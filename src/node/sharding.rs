@@ -1,7 +1,7 @@
 //! Routes between the links to other shards, and the strong databases. It owns no state.
 
 use crate::{
-    LinkId, Node,
+    Addresses, LinkId, Node,
     capacity::memory,
     shards::{Outlook, Shards, shard_of_route},
     strong::Engine,
@@ -20,6 +20,7 @@ macro_rules! outlook {
         let store = &$node.replica.store;
         Outlook {
             members: &$node.members,
+            directory: &$node.directory,
             keys: store.strong.keys_and_bytes().0
                 + store.live(Db::QUORUM)
                 + store.live(Db::EVENTUAL),
@@ -115,7 +116,11 @@ impl Node {
             self.ensure_shards();
         }
         if let Some(shards) = &mut self.shards {
-            shards.end_turn(now.mono, outlook!(self), &mut self.strong, &mut self.rng);
+            let addresses =
+                |link| self.clients.table.get(link).map(|client| client.client_info.addresses);
+            let reached =
+                |link| addresses(link).unwrap_or(Addresses::UNKNOWN).to.ip().to_canonical();
+            shards.end_turn(now.mono, (outlook!(self), &reached), &mut self.strong, &mut self.rng);
         }
     }
 

@@ -9,7 +9,7 @@ use super::three::Three;
 const FIRST_PORT: usize = 19000;
 const SLOTS: u32 = 16;
 
-fn turn_on(cluster: &mut Cluster, node: usize, advertise: Option<&str>) {
+pub(crate) fn turn_on(cluster: &mut Cluster, node: usize, advertise: Option<&str>) {
     let advertise = advertise.map(|text| MemberAddress::parse(text).expect("valid"));
     let options = ClusterOptions { port: (FIRST_PORT + node) as u16, advertise };
     cluster.drive(node).expect("it is up").0.set_cluster_port(options);

@@ -282,3 +282,31 @@ fn a_cluster_that_would_lose_keys_or_is_not_there_is_refused() {
     assert_eq!(shards.ask(0, "GET k\r\nMSETNX a 1 b 2"), "$-1 :1");
     assert!(shards.ask(0, "SHARDS ADD localhost:9001").starts_with("-ERR that node is a member"));
 }
+
+#[test]
+fn the_cluster_port_sends_clients_to_the_leader_of_the_owner() {
+    let mut cluster =
+        Cluster::new(Setup { nodes: NODES, clusters: 3, slots: SLOTS, ..Setup::default() });
+    // The last shard has no such port.
+    (0..2 * NODES).for_each(|node| crate::cluster_port::turn_on(&mut cluster, node, None));
+    cluster.advance(Millis(3000));
+    let mut shards = Shards(cluster);
+    (1..3).for_each(|shard| shards.add(shard));
+    let ([own, other, third], client) =
+        ([0, 1, 2].map(|shard| shards.key_of(shard)), shards.0.connect_to_port(1, 19_001));
+    let slot = Slot::of(other.as_bytes(), SLOTS).0;
+    let requests = format!("SET {own} 1\r\nSET {other} 2\r\nSET {third} 3\r\nGET {own}\r\nDBSIZE");
+    for _ in 0..2 {
+        let leader = shards.leader(1);
+        assert_eq!(
+            shards.say(client, &requests),
+            format!("+OK -MOVED {slot} 127.0.0.1:{} +OK 1 :1", 19_000 + leader)
+        );
+        let nodes = shards.say(client, "CLUSTER NODES");
+        assert_eq!(nodes.matches("master ").count(), 2, "{nodes}");
+        shards.0.crash(leader);
+        shards.0.advance(Millis(1000));
+    }
+    assert!(shards.say(client, &format!("MGET {own} {other}")).starts_with("-CROSSSLOT"));
+    assert!(shards.say(client, "CLUSTER INFO").contains("cluster_slots_assigned:16"));
+}

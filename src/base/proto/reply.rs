@@ -159,7 +159,8 @@ impl<'a> ReplyWriter<'a> {
         let written = write!(OneLine(out), "{error}");
         debug_assert!(written.is_ok(), "writing to memory does not fail");
         debug_assert!(
-            out.get(start..).is_some_and(starts_with_code),
+            out.get(start..)
+                .is_some_and(|line| starts_with_code(line) || line.starts_with(b"MOVED ")),
             "an error starts with a code"
         );
         match self.style {
@@ -338,11 +339,16 @@ fn is_printable(value: &[u8]) -> bool {
 
 #[inline]
 pub fn error_code(reply: &[u8], style: Style) -> Option<&'static str> {
-    let line = match style {
-        Style::Plain => reply,
-        Style::Resp | Style::Resp3 => reply.strip_prefix(b"-")?,
-    };
-    code_at_start(line)
+    match style {
+        Style::Plain => code_at_start(reply),
+        Style::Resp | Style::Resp3 => code_in_resp(reply.strip_prefix(b"-")?),
+    }
+}
+
+/// MOVED is never said in plain text, so a value may begin with it there.
+#[cold]
+fn code_in_resp(line: &[u8]) -> Option<&'static str> {
+    code_at_start(line).or_else(|| line.starts_with(b"MOVED ").then_some("MOVED"))
 }
 
 #[cold]

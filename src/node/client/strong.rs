@@ -47,7 +47,9 @@ impl Executor<'_> {
         if !self.peers.all_are_upgraded && self.needs_upgrade(&request) {
             return Err(tx::NEEDS_UPGRADE.to_owned());
         }
-        if !self.peers.all_know_shards && request.called.changes_shards() {
+        if !self.peers.all_know_shards
+            && (request.called.changes_shards() || request.context.extent != tx::Extent::Cluster)
+        {
             return Err(tx::NEEDS_UPGRADE.to_owned());
         }
         if request.may_write || request.transaction.is_some() {

@@ -2,12 +2,15 @@
 
 use super::{Connection, Host, Role};
 use base::proto::Style;
-use data::command::{Fact, facts};
+use data::{
+    command::{Fact, facts},
+    tx::Extent,
+};
 
 impl Connection {
     /// The connection came to the cluster port. That holds for all its life.
-    pub const fn speak_cluster(&mut self) {
-        self.speaks_cluster = true;
+    pub fn speak_cluster(&mut self) {
+        (self.speaks_cluster, self.strong.context.extent) = (true, Extent::Shard);
     }
 
     pub const fn speaks_cluster(&self) -> bool {

@@ -1,6 +1,7 @@
 //! What a node and the shard that it has dialed say to each other, behind [`Frame::Shard`](crate::wire::Frame::Shard).
 //! Each message is its kind, u8, and then its fields in order. Integers are little-endian.
 
+use super::doors::Doors;
 use crate::strong::{Obstacle, Progress, Said, Transfer, Waited, decode_replies, encode_replies};
 use base::{
     members::MemberAddress,
@@ -67,6 +68,7 @@ pub(crate) struct State {
     /// The guest has all answers that the entries up to this one have caused.
     pub(super) committed: Index,
     pub(super) members: Vec<MemberAddress>,
+    pub(super) doors: Doors,
     /// Of all databases, with those of slots that are on their way.
     pub(super) keys: u64,
     pub(super) bytes: u64,
@@ -181,6 +183,7 @@ impl State {
         let Role { cluster, shard, token, hosts, leader, is_held_up } = self.role;
         let out = out.u64(cluster).u16(shard.0).u64(token).u64(hosts.map_or(0, |term| term.0));
         let out = out.u8(leader.unwrap_or(u8::MAX)).flag(is_held_up).u64(self.committed.0);
+        let out = self.doors.encode(out);
         let out = encode_addresses(&self.members, out)
             .u64(self.keys)
             .u64(self.bytes)
@@ -204,6 +207,7 @@ impl State {
         Some(Self {
             role,
             committed: Index(fields.u64()?),
+            doors: Doors::decode(fields)?,
             members: decode_addresses(fields)?,
             keys: fields.u64()?,
             bytes: fields.u64()?,

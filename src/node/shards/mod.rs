@@ -6,6 +6,7 @@
 //! | module | what it owns |
 //! |---|---|
 //! | `message`, `channel` | what is said on a link, and its bytes |
+//! | `doors` | the cluster ports of a shard |
 //! | `guests` | the links that others have dialed |
 //! | `search`, `relay` | the link to the leader of one shard, and what is open there |
 //! | `ways` | where a request goes |
@@ -18,6 +19,7 @@
 //! | `turn` | what is done before and after the strong databases have their turn |
 
 mod channel;
+mod doors;
 mod guests;
 mod joint;
 mod message;

@@ -9,7 +9,7 @@ use super::{
     search::Search,
 };
 use crate::{
-    LinkId,
+    LinkId, cluster,
     strong::{Said, Waited},
 };
 use base::{
@@ -125,6 +125,12 @@ impl Relay {
 
     pub(super) fn term(&self) -> Option<Term> {
         self.leader.map(|(term, _)| term)
+    }
+
+    /// What clients in cluster mode are told of the shard. None if it has no cluster port.
+    pub(super) fn for_clients(&self) -> Option<cluster::Shard> {
+        Some(self.state.as_ref()?.doors.shard(self.leader.is_some()))
+            .filter(|shard| !shard.nodes.is_empty())
     }
 
     /// For how long it has had no leader.

@@ -7,13 +7,17 @@ use crate::{
 };
 use base::{
     limits::{Limits, Timing},
+    proto::Style,
     rng::Rng,
     shards::{Owners, ShardId},
     slot::Slot,
     time::{Earliest, Instant, Millis},
 };
 use data::tx::Extent;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    net::IpAddr,
+};
 
 /// The pause before requests are sent again that a shard has refused, unless a hint comes first.
 const RETRY: Millis = Millis(5);
@@ -42,6 +46,9 @@ struct Errand {
     has_progress: bool,
     retry_at: Option<Instant>,
 }
+
+/// The address at which a client has reached this node.
+pub(super) type Reached<'a> = &'a dyn Fn(LinkId) -> IpAddr;
 
 /// What the router works with.
 pub(super) struct Bench<'a> {
@@ -131,16 +138,16 @@ impl Router {
     }
 
     /// Begins the rounds that can begin, and ends the attempts that have replies.
-    pub(super) fn run(&mut self, bench: &mut Bench<'_>) {
+    pub(super) fn run(&mut self, bench: &mut Bench<'_>, reached: Reached<'_>) {
         if self.due_at.take_if(|due| *due <= bench.now).is_some() {
             self.run_timers(bench);
         }
         while let Some(client) = self.runnable.pop_front().or_else(|| bench.strong.poll_routed()) {
-            self.go_on(bench, client);
+            self.go_on(bench, client, reached);
         }
     }
 
-    fn go_on(&mut self, bench: &mut Bench<'_>, client: LinkId) {
+    fn go_on(&mut self, bench: &mut Bench<'_>, client: LinkId, reached: Reached<'_>) {
         let Some(routed) = bench.strong.routed(client, bench.now) else { return };
         let (requests, ways) = (&routed.batch.requests, ways!(bench));
         let errand = self.errands.entry(client).or_insert_with(|| Errand {
@@ -161,8 +168,9 @@ impl Router {
         }
         let since = *errand.since.get_or_insert(bench.now);
         (errand.has_progress, errand.retry_at) = (false, None);
-        if requests.context.extent == Extent::Shard {
-            errand.scatter.redirect(requests, |slot| moved(slot, &ways));
+        // A person at netcat could not follow it.
+        if requests.context.extent == Extent::Shard && requests.context.style != Style::Plain {
+            errand.scatter.redirect(requests, |slot| moved(slot, &ways, reached(client)));
         }
         let mut replies = errand.scatter.take_replies(requests, bench.rng);
         if replies.is_none() {
@@ -239,7 +247,9 @@ impl Router {
 }
 
 /// The error that sends a client of the cluster port to another shard. Without one this node relays the request.
-fn moved(slot: Slot, ways: &Ways<'_>) -> Option<String> {
-    let _ = (slot, ways);
-    None
+fn moved(slot: Slot, ways: &Ways<'_>, reached: IpAddr) -> Option<String> {
+    let owner = Some(ways.owners.of(slot.0).shard).filter(|owner| *owner != ways.me)?;
+    let shard = ways.relays.get(&owner)?.for_clients()?;
+    let contact = &shard.master()?.contact;
+    Some(format!("MOVED {} {}:{}", slot.0, contact.host(reached), contact.address.port()))
 }

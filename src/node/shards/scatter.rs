@@ -129,8 +129,10 @@ impl Scatter {
         requests: &Requests,
         redirect: impl Fn(Slot) -> Option<String>,
     ) {
-        for item in &mut self.items {
+        for (item, at) in self.items.iter_mut().zip(self.first..) {
+            // In Redis Cluster any node takes PUBLISH.
             if let Item::Open(Route::Slot(slot)) = item
+                && requests.called(at).name != "publish"
                 && let Some(moved) = redirect(*slot)
             {
                 *item = Item::Done(error(&moved, requests));

@@ -2,6 +2,7 @@
 
 use super::{
     channel::Channel,
+    doors::Doors,
     guests::Guests,
     message::{Role, State},
     relay::Relay,
@@ -10,6 +11,8 @@ use super::{
 };
 use crate::{
     Action, LinkId,
+    cluster::{self, Topology},
+    directory::{Directory, Mode},
     links::Table,
     strong::{Engine, Guest},
 };
@@ -17,7 +20,7 @@ use base::{
     limits::{Limits, Timing},
     members::{self, MemberAddress, Members},
     record::NodeId,
-    shards::{self, Layout, Owners, Plan, ShardId},
+    shards::{self, Layout, Owners, Phase, Plan, ShardId, SlotSet},
     time::{Earliest, Instant},
 };
 use std::{
@@ -78,6 +81,7 @@ pub(super) enum End {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Outlook<'a> {
     pub(crate) members: &'a Members,
+    pub(crate) directory: &'a Directory,
     /// Of all databases.
     pub(crate) keys: u64,
     pub(crate) bytes: u64,
@@ -98,6 +102,23 @@ impl Outlook<'_> {
         }
     }
 
+    fn doors(&self, strong: &Engine) -> Doors {
+        let Self { members, directory, .. } = self;
+        let open = members
+            .ids()
+            .filter(|member| directory.door(*member, Mode::Cluster, members).is_some());
+        let (reached, others): (Vec<_>, Vec<_>) =
+            open.partition(|member| *member == members.me() || strong.connected.contains(*member));
+        let contact = |member: &NodeId| directory.contact(*member, Mode::Cluster, members);
+        Doors {
+            id: members.cluster_id(),
+            term: strong.raft.term().0,
+            leader: strong.raft.leader(),
+            contacts: reached.iter().chain(&others).map(contact).collect(),
+            reached: reached.len() as u8,
+        }
+    }
+
     pub(crate) fn own_state(&self, strong: &Engine) -> State {
         self.state(self.role(strong), strong)
     }
@@ -107,6 +128,7 @@ impl Outlook<'_> {
             role,
             committed: strong.applied().index,
             members: self.members.addresses().cloned().collect(),
+            doors: self.doors(strong),
             keys: self.keys,
             bytes: self.bytes,
             memory_max: self.memory_max,
@@ -157,6 +179,27 @@ impl Shards {
             (self.plan.as_ref().unwrap_or(&first), &self.owners, &self.relays);
         let report = Report { now, me: self.me(), plan, owners, relays, own, began: self.began };
         if as_json { report.json() } else { report.text() }
+    }
+
+    /// Adds the other shards to a topology in which this node's has all slots. It keeps those of shards without a
+    /// cluster port, and relays their requests.
+    pub(crate) fn complete(&self, topology: &mut Topology) {
+        let runs =
+            |slots: &SlotSet| slots.ranges().iter().map(|run| run.start..=run.end - 1).collect();
+        let mut own = SlotSet::of(0..self.owners.slots());
+        for (id, relay) in self.relays.iter().filter(|(id, _)| **id != self.me()) {
+            let has_joined = self
+                .plan
+                .as_ref()
+                .and_then(|plan| plan.get(*id))
+                .is_some_and(|of| of.phase != Phase::Joining);
+            if let Some(shard) = relay.for_clients().filter(|_| has_joined) {
+                let slots = self.owners.slots_of(*id);
+                own = own.without(&slots);
+                topology.others.push(cluster::Shard { slots: runs(&slots), ..shard });
+            }
+        }
+        topology.own.slots = runs(&own);
     }
 
     pub(crate) fn next_timer(&self) -> Option<Instant> {

@@ -4,7 +4,7 @@ use super::{
     message::{Answer, Question, State},
     planner::Planner,
     relay::{Event, Relay},
-    router::Bench,
+    router::{Bench, Reached},
     state::{Outlook, Shards, route_of},
 };
 use crate::{
@@ -116,7 +116,7 @@ impl Shards {
     pub(crate) fn end_turn(
         &mut self,
         now: Instant,
-        outlook: Outlook<'_>,
+        (outlook, reached): (Outlook<'_>, Reached<'_>),
         strong: &mut Engine,
         rng: &mut Rng,
     ) {
@@ -141,7 +141,7 @@ impl Shards {
         let is_due =
             [self.relays_due_at, self.router.due_at].into_iter().flatten().any(|due| due <= now);
         if std::mem::take(&mut self.is_stirred) || is_due || strong.has_routed() {
-            self.run_relays(now, outlook, strong, rng);
+            self.run_relays(now, (outlook, reached), strong, rng);
         }
     }
 
@@ -160,7 +160,7 @@ impl Shards {
     fn run_relays(
         &mut self,
         now: Instant,
-        outlook: Outlook<'_>,
+        (outlook, reached): (Outlook<'_>, Reached<'_>),
         strong: &mut Engine,
         rng: &mut Rng,
     ) {
@@ -172,7 +172,7 @@ impl Shards {
         }
         self.relays.values_mut().for_each(|relay| _ = relay.run_timers(now, &self.timing));
         self.take_events(now, strong, rng);
-        self.router.run(&mut bench!(self, now, strong, rng));
+        self.router.run(&mut bench!(self, now, strong, rng), reached);
         // A relay that has got requests pings more often.
         self.relays_due_at =
             self.relays.values_mut().map(|relay| relay.run_timers(now, &self.timing)).min();
