@@ -14,7 +14,7 @@ use super::failure::Failure;
 /// Flags of a node that take addresses without a login.
 const NODE_ADDRESS_FLAGS: [&str; 4] = ["--advertise", "--join", "--listen", "--peers"];
 /// Commands whose arguments are lists of addresses. `quorate PORT` takes lists too.
-const WITH_LISTS: [&str; 5] = ["bench", "check", "members", "status", "top"];
+const WITH_LISTS: [&str; 6] = ["bench", "check", "members", "shards", "status", "top"];
 /// Flags of other commands that take such a list.
 const LIST_FLAGS: [&str; 5] = ["--from", "--host", "--to", "-h", "-u"];
 /// A password may end with a comma.

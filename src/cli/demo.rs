@@ -1,47 +1,55 @@
-//! `quorate demo`: a cluster of three nodes in one process.
+//! `quorate demo`: a cluster of three nodes in one process, or of three for each shard.
 //!
 //! Each node has its own thread, reactor and data directory, and reaches the others through sockets as from
-//! another process. All ports are bound before any node starts. A signal stops all three, and so does the failure
+//! another process. All ports are bound before any node starts. A signal stops all, and so does the failure
 //! of one. SHUTDOWN stops only its node, so that a failover can be tried.
 
 use std::{
-    fs::Permissions,
-    os::unix::fs::PermissionsExt as _,
-    panic,
-    path::{Path, PathBuf},
-    thread,
+    fs::Permissions, os::unix::fs::PermissionsExt as _, panic, path::PathBuf, sync::mpsc, thread,
 };
 
 use base::limits::Timing;
 use clap::Args;
 use node::{ClusterOptions, SentinelOptions};
 use os::{
-    AccessOptions, DataOptions, PRIVATE_FOLDER, Reactor, Stopper,
+    AccessOptions, DataOptions, Listeners, PRIVATE_FOLDER, Reactor, Stopper,
     config::{Config, Fsync, Place},
     links_max,
 };
 use tracing::info_span;
 
-use super::{failure::Failure, output::say, sentinel_flags::DEFAULT_NAME, serve::listen};
+use super::{
+    failure::Failure,
+    output::say,
+    resp::{Access, Target},
+    sentinel_flags::DEFAULT_NAME,
+    serve::listen,
+    shards::Watch,
+};
 
 /// The smallest cluster that survives the loss of a node.
 const NODES: u16 = 3;
+/// Each node has three threads, and a share of the open files.
+const SHARDS_MAX: i64 = 8;
+/// A request waits for the first election, but a busy machine may take longer for it.
+const ATTEMPTS: usize = 10;
 
 const EXAMPLES: &str = "\
 Examples:
   quorate demo                                  use ports 9000-9002; Ctrl-C stops all three nodes
   quorate demo --port 7000 --data ./demo-data   use ports 7000-7002 and keep the data
+  quorate demo --shards 2                       spread the keys over two shards, on ports 9000-9005
 
 In another terminal: nc localhost 9000, quorate cli -p 9000, or quorate top.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Demo {
-    /// Start the first node on this port; the others take the next two
+    /// Start the first node on this port; the others take the next ones
     #[arg(long, default_value_t = 9000, value_parser = clap::value_parser!(u16).range(1..=65533))]
     port: u16,
 
-    /// Answer as Redis Sentinel does on this port and the next two; for one that is taken, the system picks another
+    /// Answer as Redis Sentinel does on this port and the next ones; for one that is taken, the system picks another
     #[arg(long, value_name = "PORT", default_value_t = 26379)]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=65533))]
     sentinel_port: u16,
@@ -51,6 +59,11 @@ pub(crate) struct Demo {
     #[arg(value_parser = clap::value_parser!(u16).range(1..=65533))]
     cluster_port: u16,
 
+    /// Spread the keys over so many shards, with three nodes each
+    #[arg(long, value_name = "COUNT", default_value_t = 1)]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=SHARDS_MAX))]
+    shards: u16,
+
     /// Keep the nodes' data in this directory [default: a temporary one, removed at the end]
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
@@ -58,14 +71,7 @@ pub(crate) struct Demo {
 
 impl Demo {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        let ports: Vec<u16> = (self.port..self.port + NODES).collect();
-        let peers: Vec<String> = ports.iter().map(|port| format!("localhost:{port}")).collect();
-        let mut bound = Vec::new();
-        for port in ports {
-            let config = Config::new(Place { port, peers: &peers, ..Place::default() })?;
-            bound.push((listen(&config)?, config));
-        }
-        let links_max = links_max(u64::from(NODES));
+        let (bound, links_max) = (self.bind()?, links_max(u64::from(NODES * self.shards)));
         let mut temporary = None;
         let data = match &self.data {
             Some(data) => data.clone(),
@@ -78,12 +84,14 @@ impl Demo {
             }
         };
         let mut reactors = Vec::new();
-        let (mut sentinels, mut clusters) = ([0; NODES as usize], [0; NODES as usize]);
+        let (mut sentinels, mut clusters) = (Vec::new(), Vec::new());
         for (at, (mut listeners, config)) in (0..).zip(bound) {
-            let mut add =
-                |first: u16| listeners.add_port(first + at).or_else(|_| listeners.add_port(0));
+            let mut add = |first: u16| {
+                listeners.add_port(first.saturating_add(at)).or_else(|_| listeners.add_port(0))
+            };
             let (second, third) = (add(self.sentinel_port)?, add(self.cluster_port)?);
-            (sentinels[usize::from(at)], clusters[usize::from(at)]) = (second, third);
+            sentinels.push(second);
+            clusters.push(third);
             let sentinel =
                 Some(SentinelOptions { port: second, name: DEFAULT_NAME.into(), advertise: None });
             let cluster = Some(ClusterOptions { port: third, advertise: None });
@@ -105,12 +113,97 @@ impl Demo {
             reactor.catch_signals(None)?;
             reactors.push((name, reactor));
         }
-        say(format_args!(
-            "{}",
-            what_to_try(self.port, [sentinels, clusters], self.data.as_deref())
-        ));
-        run_all(reactors)
+        let text = self.what_to_try([&sentinels, &clusters]);
+        let stop_all = StopAll(reactors.iter().map(|(_, reactor)| reactor.stopper()).collect());
+        let (first, shards, (sender, failed)) = (self.port, self.shards, mpsc::channel());
+        // Nobody waits for this thread, for a signal may stop the nodes before it is done.
+        thread::Builder::new().spawn(move || {
+            let mut stop_all = stop_all;
+            match add_shards(first, shards) {
+                Ok(()) => {
+                    say(format_args!("{text}"));
+                    stop_all.spare();
+                }
+                Err(failure) => drop(sender.send(failure)),
+            }
+        })?;
+        run_all(reactors)?;
+        failed.try_recv().map_or(Ok(()), Err)
     }
+
+    fn bind(&self) -> Result<Vec<(Listeners, Config)>, Failure> {
+        let count = NODES * self.shards;
+        let too_high = || Failure::Refused(format!("{count} nodes need a lower --port"));
+        let ports =
+            Vec::from_iter(self.port..=self.port.checked_add(count - 1).ok_or_else(too_high)?);
+        let mut bound = Vec::new();
+        for shard in ports.chunks(NODES.into()) {
+            let peers: Vec<String> = shard.iter().map(|port| format!("localhost:{port}")).collect();
+            for &port in shard {
+                let config = Config::new(Place { port, peers: &peers, ..Place::default() })?;
+                bound.push((listen(&config)?, config));
+            }
+        }
+        Ok(bound)
+    }
+
+    /// `further` are the sentinel ports and the cluster ports.
+    fn what_to_try(&self, further: [&[u16]; 2]) -> String {
+        let [sentinels, clusters] =
+            further.map(|ports| format!("{}, {} and {}", ports[0], ports[1], ports[2]));
+        let (shards, first, last) = (self.shards, self.port, self.port + (NODES * self.shards - 1));
+        let second = first + 1;
+        let data = match &self.data {
+            Some(path) => format!("in {}", path.display()),
+            None => "in a temporary directory, which is removed at the end".to_owned(),
+        };
+        let (nodes, more, all) = if shards == 1 {
+            let nodes = format!(
+                "Three nodes run on ports {first}, {second} and {last}. Each keeps a copy of all keys"
+            );
+            (nodes, String::new(), "three ")
+        } else {
+            let nodes = format!(
+                "{shards} shards of three nodes run on ports {first} to {last}. Each serves all keys, and keeps its shard's"
+            );
+            (
+                nodes,
+                format!("    quorate shards {first}   shows the slots and keys of each shard\n"),
+                "",
+            )
+        };
+        format!(
+            "{nodes},\n\
+             {data}.\n\
+             \n\
+             In another terminal, write at one node and read at another:\n\
+             \n\
+             \x20   nc localhost {first}     then type: SET name john\n\
+             \x20   nc localhost {second}     then type: GET name\n\
+             \x20   nc localhost {last}     then type: DEL name\n\
+             {more}\n\
+             Clients in Sentinel mode ask for {DEFAULT_NAME} on ports {sentinels}.\n\
+             Clients in cluster mode use ports {clusters}.\n\
+             A write is acknowledged once a majority has it. Ctrl-C stops all {all}nodes.\n"
+        )
+    }
+}
+
+/// Makes the other clusters shards of the first one, unless they are, and waits until the slots have moved.
+fn add_shards(first: u16, shards: u16) -> Result<(), Failure> {
+    let name = |shard: u16| format!("localhost:{}", first + shard * NODES);
+    let attempt = || {
+        let mut watch = Watch::begin(Target::parse(&name(0))?, Access::default())?;
+        (1..shards).try_for_each(|shard| watch.add(&name(shard), true))?;
+        watch.finish(true)
+    };
+    let mut outcome = if shards > 1 { attempt() } else { Ok(()) };
+    for _ in 1..ATTEMPTS {
+        if matches!(outcome, Err(Failure::Remote(_))) {
+            outcome = attempt();
+        }
+    }
+    outcome
 }
 
 /// Runs each reactor on its own thread until all have ended.
@@ -149,28 +242,4 @@ impl Drop for StopAll {
     fn drop(&mut self) {
         self.0.iter().for_each(Stopper::stop);
     }
-}
-
-fn what_to_try(first: u16, further: [[u16; 3]; 2], kept: Option<&Path>) -> String {
-    let [sentinels, clusters] =
-        further.map(|[one, two, three]| format!("{one}, {two} and {three}"));
-    let [second, third] = [first + 1, first + 2];
-    let data = match kept {
-        Some(path) => format!("in {}", path.display()),
-        None => "in a temporary directory, which is removed at the end".to_owned(),
-    };
-    format!(
-        "Three nodes run on ports {first}, {second} and {third}. Each keeps a copy of all keys,\n\
-         {data}.\n\
-         \n\
-         In another terminal, write at one node and read at another:\n\
-         \n\
-         \x20   nc localhost {first}     then type: SET name john\n\
-         \x20   nc localhost {second}     then type: GET name\n\
-         \x20   nc localhost {third}     then type: DEL name\n\
-         \n\
-         Clients in Sentinel mode ask for {DEFAULT_NAME} on ports {sentinels}.\n\
-         Clients in cluster mode use ports {clusters}.\n\
-         A write is acknowledged once a majority has it. Ctrl-C stops all three nodes.\n"
-    )
 }

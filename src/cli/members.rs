@@ -13,11 +13,10 @@ use super::{
     failure::Failure,
     login::Login,
     output::say,
-    resp::{Access, Connection, Target, Targets},
+    request::{TIMEOUT, ask, ask_json},
+    resp::{Access, Target, Targets},
 };
 
-/// How long a node may take to answer.
-const TIMEOUT: Duration = Duration::from_secs(10);
 /// While it waits: how often it asks, how often it prints progress, and how long all members may be silent.
 const ASK_EVERY: Duration = Duration::from_millis(100);
 const SAY_EVERY: Duration = Duration::from_secs(1);
@@ -206,23 +205,5 @@ fn members_of(list: &Value) -> Result<Vec<Target>, Failure> {
 }
 
 fn list(node: &Target, access: &Access) -> Result<Value, Failure> {
-    let text = ask(node, access, &["MEMBERS", "JSON"])?;
-    serde_json::from_str(&text)
-        .map_err(|_| Failure::Remote(format!("{node} sent no list of members")))
-}
-
-fn ask(node: &Target, access: &Access, request: &[&str]) -> Result<String, Failure> {
-    let reply =
-        Connection::enter(node, access, TIMEOUT).and_then(|mut connection| connection.ask(request));
-    let reply = reply.map_err(|error| node.unreachable(&error))?;
-    let Some(error) = reply.error() else {
-        return Ok(String::from_utf8_lossy(reply.text().unwrap_or_default()).replace('\r', ""));
-    };
-    Err(match error.strip_prefix("ERR ") {
-        Some(why) if why.starts_with("unknown command") => {
-            Failure::Refused(format!("{node} runs a release that can't change members; upgrade it"))
-        }
-        Some(why) => Failure::Refused(why.to_owned()),
-        None => Failure::Remote(format!("{node} says: {error}")),
-    })
+    ask_json(node, access, &["MEMBERS", "JSON"])
 }

@@ -35,12 +35,14 @@ mod pieces;
 mod pipeline;
 mod place;
 mod progress;
+mod request;
 mod resp;
 mod restore;
 mod secret;
 mod sentinel_flags;
 mod serve;
 mod settings;
+mod shards;
 mod shell;
 mod status;
 mod tls_flags;
@@ -115,6 +117,8 @@ enum Command {
     Restore(restore::Restore),
     /// Makes a new secret for a cluster, so that its links are encrypted
     Secret(secret::NewSecret),
+    /// Shows the shards of a cluster, or adds or removes one while it serves
+    Shards(shards::Shards),
     /// Shows the state of a cluster as one of its nodes sees it
     Status(status::Status),
     /// Shows load, latency, lag and memory of all nodes, and updates them until you press q
@@ -171,6 +175,7 @@ pub(crate) fn run() -> Result<(), Failure> {
         Command::Members(members) => members.run(),
         Command::Restore(restore) => restore.run(),
         Command::Secret(secret) => secret.run(),
+        Command::Shards(shards) => shards.run(),
         Command::Status(status) => status.run(),
         Command::Top(top) => top.run(),
         Command::Verify(verify) => verify.run(),

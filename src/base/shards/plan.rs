@@ -28,6 +28,8 @@ pub struct Plan {
     pub is_stopped: bool,
     /// Bytes that a shard sends of its keys in a second; 0 for no limit.
     pub rate: u64,
+    /// The operator knows that requests which need several slots will fail with a second shard.
+    pub accepts_cross_slot: bool,
     /// By id, from the first shard on.
     pub shards: Vec<Shard>,
     /// Where each slot should be. The epochs mean nothing.
@@ -77,10 +79,17 @@ impl Plan {
             next_id: 1,
             is_stopped: false,
             rate: 0,
+            accepts_cross_slot: false,
             shards: vec![first],
             targets: Owners::first(slots),
             refusal: String::new(),
         }
+    }
+
+    /// All shards that were ever listed have a lower number.
+    #[must_use]
+    pub const fn next_id(&self) -> ShardId {
+        ShardId(self.next_id)
     }
 
     #[must_use]
@@ -197,7 +206,7 @@ impl Plan {
             .u64(self.cluster)
             .u64(self.number)
             .u16(self.next_id)
-            .flag(self.is_stopped)
+            .u8(u8::from(self.is_stopped) | u8::from(self.accepts_cross_slot) << 1)
             .u64(self.rate);
         let add = |out: Body<'o>, Shard { id, phase, token, members }: &Shard| {
             encode_addresses(members, out.u16(id.0).u8(*phase as u8).u64(*token))
@@ -209,7 +218,9 @@ impl Plan {
     /// Nothing if the bytes are no plan that a cluster can have.
     pub fn decode(fields: &mut Fields<'_>) -> Option<Self> {
         let (cluster, number, next_id) = (fields.u64()?, fields.u64()?, fields.u16()?);
-        let (is_stopped, rate, mut shards) = (fields.flag()?, fields.u64()?, Vec::<Shard>::new());
+        let (flags, rate) = (fields.u8().filter(|flags| *flags < 4)?, fields.u64()?);
+        let (is_stopped, accepts_cross_slot) = (flags & 1 > 0, flags & 2 > 0);
+        let mut shards = Vec::<Shard>::new();
         for _ in 0..fields.u16().filter(|count| usize::from(*count) <= SHARDS_MAX)? {
             let id = ShardId(fields.u16()?);
             let phase =
@@ -233,6 +244,7 @@ impl Plan {
             next_id,
             is_stopped,
             rate,
+            accepts_cross_slot,
             shards,
             targets,
             refusal,

@@ -64,7 +64,7 @@ impl Target {
     }
 
     /// Connects to the first address of the host that accepts. `patience` is for each.
-    pub(super) fn dial(&self, patience: Duration) -> io::Result<TcpStream> {
+    pub(in crate::cli) fn dial(&self, patience: Duration) -> io::Result<TcpStream> {
         let mut last = io::Error::new(io::ErrorKind::NotFound, "the host has no address");
         for address in self.look_up(patience)? {
             match TcpStream::connect_timeout(&address, patience) {

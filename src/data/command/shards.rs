@@ -8,6 +8,7 @@ use super::{
     parse::word,
     run::words::Done,
     spec::{Group, Parsed, Run::Function, specs},
+    tuning::bytes,
 };
 use crate::tx::{NEEDS_UPGRADE, Tx};
 use base::{
@@ -23,8 +24,8 @@ pub(super) const ROWS: &[Spec] = &specs! {
 };
 
 pub(super) const SUBCOMMANDS: &[Spec] = &specs! {
-    "shards|add" 3 Server [] "admin noscript loading stale" ""
-        "SHARDS ADD host:port" "Make the empty cluster of that node a shard, and return its number"
+    "shards|add" -3 Server [] "admin noscript loading stale" ""
+        "SHARDS ADD host:port [YES]" "Begin to make the empty cluster of that node a shard, and return its number"
         in_log => Function(add);
     "shards|balance" -2 Server [] "admin noscript loading stale" ""
         "SHARDS BALANCE [bytes per second]" "Let slots move until each shard has its share; 0 is no limit"
@@ -35,8 +36,8 @@ pub(super) const SUBCOMMANDS: &[Spec] = &specs! {
     "shards|json" 2 Server [] "loading stale" ""
         "SHARDS JSON" "Show the shards and the progress of moves as JSON"
         |_, _| Ok(Command::Ask(Ask::Shards { json: true }));
-    "shards|remove" 3 Server [] "admin noscript loading stale" ""
-        "SHARDS REMOVE id" "Move all slots of a shard to the others, and then remove it"
+    "shards|remove" -3 Server [] "admin noscript loading stale" ""
+        "SHARDS REMOVE id [YES]" "Move all slots of a shard to the others, and then remove it"
         in_log => Function(remove);
     "shards|stop" 2 Server [] "admin noscript loading stale" ""
         "SHARDS STOP" "Begin no further moves until SHARDS BALANCE"
@@ -48,9 +49,16 @@ const fn in_log<'a>(_: &'static Spec, _: Args<'a>) -> Parsed<'a> {
 }
 
 fn add<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
+    let accepts = says_yes(args)?;
+    let add = |plan: &mut Plan, address| {
+        if !plan.has_several() {
+            plan.accepts_cross_slot = accepts;
+        }
+        plan.add(address)
+    };
     let added = MemberAddress::parse(&String::from_utf8_lossy(word(args, 2)))
         .map_err(|error| format!("ERR {error}"))
-        .and_then(|address| change(tx, |plan| plan.add(address)));
+        .and_then(|address| change(tx, |plan| add(plan, address)));
     match added {
         Ok(id) => reply.integer(id.0.into()),
         Err(error) => reply.error(error),
@@ -59,9 +67,19 @@ fn add<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done
 }
 
 fn remove<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
+    // The word is for the client's node, which knows whether the other shards have room.
+    says_yes(args)?;
     let id = integer(word(args, 2)).and_then(|id| u16::try_from(id).ok());
     let id = id.ok_or(Fixed("ERR a shard is named by its number; SHARDS lists them"))?;
     answer(change(tx, |plan| plan.remove(ShardId(id))), reply)
+}
+
+fn says_yes<'a>(args: Args<'a>) -> Result<bool, CommandError<'a>> {
+    match args.len() {
+        3 => Ok(false),
+        4 if word(args, 3).eq_ignore_ascii_case(b"yes") => Ok(true),
+        _ => Err(CommandError::Syntax),
+    }
 }
 
 fn stop<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
@@ -72,9 +90,9 @@ fn balance<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> 
     if args.len() > 3 {
         return Err(CommandError::Syntax);
     }
-    let rate = args.get(2).map(|rate| integer(rate).and_then(|rate| u64::try_from(rate).ok()));
+    let rate = args.get(2).map(|rate| bytes(rate).and_then(|rate| u64::try_from(rate).ok()));
     let rate =
-        rate.map(|rate| rate.ok_or(Fixed("ERR the rate is a number of bytes, or 0 for no limit")));
+        rate.map(|rate| rate.ok_or(Fixed("ERR the rate is a size like 20mb, or 0 for no limit")));
     answer(set_pace(tx, false, rate.transpose()?), reply)
 }
 

@@ -168,7 +168,8 @@ pub(super) fn within(number: i64, least: i64, most: i64) -> Result<(), Reason> {
 }
 
 /// A number of bytes with a unit of Redis, or a binary one.
-pub(super) fn bytes(text: &[u8]) -> Option<i64> {
+#[must_use]
+pub fn bytes(text: &[u8]) -> Option<i64> {
     let text = text.to_ascii_lowercase();
     let digits = text.iter().take_while(|byte| byte.is_ascii_digit()).count();
     let (number, unit) = text.split_at(digits);

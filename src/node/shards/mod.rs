@@ -34,4 +34,5 @@ mod talk;
 mod turn;
 mod ways;
 
+pub use planner::UNREACHED;
 pub(crate) use state::{Outlook, Shards, shard_of_route};

@@ -10,8 +10,9 @@ use std::collections::BTreeMap;
 
 /// How long a cluster that is to join may take to answer. It may just be electing its first leader.
 const JOIN_PATIENCE: Millis = Millis(10_000);
-const UNREACHED: &str = "no leader of it has answered; it must run a release with shards, be reachable from all nodes, \
-    and have the same secret";
+/// Why a cluster is refused that has not.
+pub const UNREACHED: &str = "no leader of it has answered; it must have the same secret, be reachable from all nodes, \
+    and run a release with shards";
 
 pub(super) struct Planner<'a> {
     pub(super) now: Instant,

@@ -142,6 +142,7 @@ impl Report<'_> {
         let all = json!({
             "shard": self.me.0,
             "plan": self.plan.number,
+            "next_id": self.plan.next_id().0,
             "stopped": self.plan.is_stopped,
             "rate": self.plan.rate,
             "shards": shards.collect::<Value>(),

@@ -1,0 +1,142 @@
+//! `quorate shards`: shows the shards of a cluster, and changes them with the command SHARDS.
+
+mod watch;
+
+use std::time::Duration;
+
+use base::members::MemberAddress;
+use clap::{Args, Subcommand};
+use serde_json::json;
+
+use super::{
+    failure::Failure,
+    login::Login,
+    output::{say, warn},
+    request::TIMEOUT,
+    resp::{Target, Targets},
+};
+pub(super) use watch::Watch;
+
+/// How long the node of a new shard may take to accept a connection, before there is a warning.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
+
+const EXAMPLES: &str = "\
+Examples:
+  quorate shards localhost:9000                       show the shards, and how far their moves are
+  quorate shards add db4:9000 --at db1:9000 --wait    make the empty cluster of db4 a shard
+  quorate shards remove 1 --at db1:9000 --wait        move all keys off shard 1, and remove it
+  quorate shards stop                                 halt the moves
+  quorate shards balance --rate 20mb                  go on; each shard sends at most 20 MiB a second
+
+Any node can be asked, and every command may be repeated. Exit code 0: done or under way. 1: the node or
+shard 0 did not answer. 2: refused. The default --timeout is 10 seconds, and 5 to connect.";
+
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES, mut_args(|arg| if arg.is_positional() { arg } else { arg.global(true) }))]
+pub(crate) struct Shards {
+    /// Ask one of these nodes of the cluster
+    #[arg(value_name = "HOST:PORT,...", default_value = "localhost:9000")]
+    node: String,
+
+    /// The same, after a command
+    #[arg(long, value_name = "HOST:PORT,...")]
+    at: Option<String>,
+
+    /// Wait until all slots have moved, and print the progress
+    #[arg(long)]
+    wait: bool,
+
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    login: Login,
+
+    #[command(subcommand)]
+    action: Option<Action>,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// Makes a new, empty cluster with the same secret a shard, and moves its share of the slots there
+    Add {
+        /// One of its nodes, as the nodes of this cluster reach it
+        #[arg(value_name = "HOST:PORT")]
+        address: String,
+        /// Do it although applications have sent requests that need several slots, which will fail
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Moves all slots of a shard to the others, and then removes it
+    Remove {
+        /// Its number in the list of shards
+        id: u16,
+        /// Do it although its keys exceed the max-memory of the others, which must then evict
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Halts the moves. Each slot is served where it is
+    Stop,
+    /// Lets slots move until each shard has its share
+    Balance {
+        /// Let each shard send at most so much in a second, like 20mb; 0 is no limit [default: as before]
+        #[arg(long, value_name = "SIZE", value_parser = rate)]
+        rate: Option<u64>,
+    },
+}
+
+impl Shards {
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        self.change_and_show().inspect_err(|failure| {
+            if self.json {
+                say(format_args!("{}\n", json!({ "error": failure.to_string() })));
+            }
+        })
+    }
+
+    fn change_and_show(&self) -> Result<(), Failure> {
+        let nodes = Targets::parse(self.at.as_ref().unwrap_or(&self.node))?;
+        // The node would refuse it too, but keep a password in it in its slow log.
+        if let Some(Action::Add { address, .. }) = &self.action {
+            MemberAddress::parse(address).map_err(Failure::refused)?;
+        }
+        let access = self.login.access()?.to_all(&nodes)?;
+        let (node, _) = nodes.enter(&access, TIMEOUT)?;
+        let access = access.to(&node)?;
+        let mut watch = Watch::begin(node, access)?;
+        match &self.action {
+            Some(Action::Add { address, yes }) => add(&mut watch, address, *yes)?,
+            Some(Action::Remove { id, yes }) => watch.remove(*id, *yes)?,
+            Some(Action::Stop) => watch.stop()?,
+            Some(Action::Balance { rate }) => watch.balance(*rate)?,
+            None => {}
+        }
+        if self.wait && !matches!(self.action, Some(Action::Stop)) {
+            watch.finish(self.json)?;
+        }
+        say(format_args!("{}\n", watch.shown(self.json)?.trim_end()));
+        Ok(())
+    }
+}
+
+/// The nodes can't tell a cluster that is not there from one that does not trust them. This machine may be able to.
+fn add(watch: &mut Watch, address: &str, yes: bool) -> Result<(), Failure> {
+    let new = Target::parse(address)?;
+    let is_there = new.dial(DIAL_TIMEOUT).inspect_err(|error| {
+        warn(format_args!("{}", new.unreachable(error)));
+    });
+    let is_there = is_there.is_ok();
+    watch.add(address, yes).map_err(|failure| {
+        if is_there && failure.to_string().contains(node::SHARD_UNREACHED) {
+            failure.and("a node listens there, so compare the secrets first")
+        } else {
+            failure
+        }
+    })
+}
+
+fn rate(text: &str) -> Result<u64, &'static str> {
+    let bytes = data::command::tuning::bytes(text.as_bytes());
+    bytes.and_then(|bytes| u64::try_from(bytes).ok()).ok_or("expected a size, like 500kb or 20mb")
+}

@@ -1,0 +1,177 @@
+//! The list of shards as one node after the other tells it, while a change goes on.
+//!
+//! A node hears of a change a moment after it is committed. So each wait is for what the change brings about, and a
+//! list that does not show it yet is passed over.
+
+use std::{
+    thread,
+    time::{Duration, Instant},
+};
+
+use serde_json::Value;
+
+use crate::cli::{
+    failure::Failure,
+    output::{count, duration, say},
+    request::{ask, ask_json},
+    resp::{Access, Target},
+};
+
+/// How often it asks, and how often it prints progress.
+const ASK_EVERY: Duration = Duration::from_millis(100);
+const SAY_EVERY: Duration = Duration::from_secs(1);
+/// How long all nodes may be silent, and how long a committed change may take to show.
+const SILENCE_MAX: Duration = Duration::from_secs(60);
+const LIST: [&str; 2] = ["SHARDS", "JSON"];
+
+pub(in crate::cli) struct Watch {
+    node: Target,
+    access: Access,
+    /// What that node, or the one before it, has last answered to SHARDS JSON.
+    list: Value,
+    failures: usize,
+}
+
+impl Watch {
+    pub(in crate::cli) fn begin(node: Target, access: Access) -> Result<Self, Failure> {
+        let list = ask_json(&node, &access, &LIST)?;
+        Ok(Self { node, access, list, failures: 0 })
+    }
+
+    pub(super) fn ask(&self, request: &[&str]) -> Result<String, Failure> {
+        ask(&self.node, &self.access, request)
+    }
+
+    /// Returns when the cluster of the node at this address is a shard. It may have no slots yet.
+    pub(in crate::cli) fn add(&mut self, address: &str, yes: bool) -> Result<(), Failure> {
+        let request = ["SHARDS", "ADD", address].into_iter().chain(yes.then_some("YES"));
+        let id = self.ask(&Vec::from_iter(request))?.parse().unwrap_or_default();
+        self.until(|list| has_heard_of(list, id) && state_of(list, id) != Some("joining"))?;
+        let refusal = self.list["refusal"].as_str().unwrap_or("the shard was removed meanwhile");
+        state_of(&self.list, id).map(drop).ok_or_else(|| Failure::refused(refusal))
+    }
+
+    /// Returns when the shard has begun to leave.
+    pub(super) fn remove(&mut self, id: u16, yes: bool) -> Result<(), Failure> {
+        let number = id.to_string();
+        let request = ["SHARDS", "REMOVE", &number].into_iter().chain(yes.then_some("YES"));
+        self.ask(&Vec::from_iter(request))?;
+        self.until(|list| {
+            has_heard_of(list, id) && state_of(list, id).is_none_or(|state| state == "leaving")
+        })
+    }
+
+    pub(super) fn stop(&mut self) -> Result<(), Failure> {
+        self.ask(&["SHARDS", "STOP"])?;
+        self.until(|list| list["stopped"] == true)
+    }
+
+    pub(super) fn balance(&mut self, rate: Option<u64>) -> Result<(), Failure> {
+        let number = rate.map(|rate| rate.to_string());
+        self.ask(&Vec::from_iter(["SHARDS", "BALANCE"].into_iter().chain(number.as_deref())))?;
+        self.until(|list| list["stopped"] == false && rate.is_none_or(|rate| list["rate"] == rate))
+    }
+
+    /// Waits until each slot is where it should be, and no shard joins or leaves.
+    pub(in crate::cli) fn finish(&mut self, is_quiet: bool) -> Result<(), Failure> {
+        let (mut said_at, mut said) = (Instant::now(), String::new());
+        loop {
+            let list = &self.list;
+            if list["moves"].is_null() && shards(list).all(|shard| shard["state"] == "active") {
+                return Ok(());
+            } else if list["moves"].is_object() && list["stopped"] == true {
+                let left = &list["moves"]["slots_left"];
+                let advice = "quorate shards balance goes on";
+                return Err(Failure::Refused(format!(
+                    "moves are stopped with {left} slots left; {advice}"
+                )));
+            }
+            let progress = progress(list);
+            if !is_quiet && said_at.elapsed() >= SAY_EVERY && said != progress {
+                say(format_args!("{progress}"));
+                (said_at, said) = (Instant::now(), progress);
+            }
+            thread::sleep(ASK_EVERY);
+            self.look()?;
+        }
+    }
+
+    /// The list for people, or for programs.
+    pub(super) fn shown(&mut self, as_json: bool) -> Result<String, Failure> {
+        if as_json {
+            return Ok(self.list.to_string());
+        }
+        self.ask(&["SHARDS"]).or_else(|_| self.look().and_then(|()| self.ask(&["SHARDS"])))
+    }
+
+    /// The nodes of all shards.
+    pub(super) fn nodes(&self) -> Vec<Target> {
+        let members = shards(&self.list).filter_map(|shard| shard["members"].as_array()).flatten();
+        members.filter_map(|member| Target::parse(member.as_str()?).ok()).collect()
+    }
+
+    fn until(&mut self, shows: impl Fn(&Value) -> bool) -> Result<(), Failure> {
+        let begun = Instant::now();
+        self.look()?;
+        while !shows(&self.list) {
+            if begun.elapsed() > SILENCE_MAX {
+                return Err(Failure::Remote(format!(
+                    "the change is committed, but {} does not show it; repeat the command at another node",
+                    self.node
+                )));
+            }
+            thread::sleep(ASK_EVERY);
+            self.look()?;
+        }
+        Ok(())
+    }
+
+    /// Gets a list that is no older than the last one, from any node.
+    fn look(&mut self) -> Result<(), Failure> {
+        let begun = Instant::now();
+        loop {
+            let is_late = begun.elapsed() > SILENCE_MAX;
+            match ask_json(&self.node, &self.access, &LIST) {
+                Ok(list) if list["plan"].as_u64() >= self.list["plan"].as_u64() || is_late => {
+                    self.list = list;
+                    return Ok(());
+                }
+                Err(failure) if is_late => return Err(failure),
+                Ok(_) | Err(_) => {}
+            }
+            if let Some(next) = self.nodes().into_iter().cycle().nth(self.failures) {
+                self.node = next;
+            }
+            self.failures += 1;
+            thread::sleep(ASK_EVERY);
+        }
+    }
+}
+
+fn shards(list: &Value) -> impl Iterator<Item = &Value> {
+    list["shards"].as_array().into_iter().flatten()
+}
+
+/// Whether the list is of a time after that shard was listed.
+fn has_heard_of(list: &Value, id: u16) -> bool {
+    list["next_id"].as_u64() > Some(id.into())
+}
+
+fn state_of(list: &Value, id: u16) -> Option<&str> {
+    shards(list).find(|shard| shard["id"] == id)?["state"].as_str()
+}
+
+/// Lines for people who wait.
+fn progress(list: &Value) -> String {
+    let moves = &list["moves"];
+    let first = match (moves["slots_left"].as_u64().map(count), moves["seconds_left"].as_u64()) {
+        (None, _) => "waiting for the shards to agree\n".to_owned(),
+        (Some(left), None) => format!("{left} slots left\n"),
+        (Some(left), Some(seconds)) => {
+            let (percent, time) = (&moves["percent"], duration(Duration::from_secs(seconds)));
+            format!("{left} slots left, {percent} % done, about {time} to go\n")
+        }
+    };
+    let problems = list["problems"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    problems.fold(first, |text, problem| text + "problem: " + problem + "\n")
+}
