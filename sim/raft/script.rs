@@ -10,8 +10,10 @@
 //! | `only:01,2>3` `all` | packets pass only within these groups and on these one-way links; on all links |
 //! | `hold:01` `free` `reverse` | packets from 0 to 1 wait; all arrive; all arrive, the newest first |
 //! | `pass:01` | those that wait on this link arrive, and later ones wait again |
+//! | `relink:01` | 0 has a new link to 1, and does not know what has arrived |
 //! | `stall:0` `unstall` | its disk takes nothing until it restarts; all disks work |
 //! | `window:1` `kept:1` | before the first step: bytes in flight, and bytes kept for a follower |
+//! | `pinned:1000` | after those: 1000 bytes are kept for a follower that gets a snapshot |
 //! | `disaster` | what no disk has may be lost |
 //! | `settle` | time passes until all is well, which it must be |
 
@@ -52,6 +54,8 @@ impl Script {
             .ok_or("no size")?;
         config.window = words.next_if_eq(&"window:1").map_or(config.window, |_| 1);
         config.kept = words.next_if_eq(&"kept:1").map_or(config.kept, |_| 1);
+        config.kept_for_snapshot =
+            words.next_if_eq(&"pinned:1000").map_or(config.kept_for_snapshot, |_| 1000);
         let world = World::new(size, config, &mut rng)?;
         let (cut, held, stalled) = Default::default();
         let mut script = Self { world, transcript: String::new(), rng, cut, held, stalled };
@@ -118,6 +122,10 @@ impl Script {
             ("pass", &[from, to]) => {
                 let waiting = self.world.links.get(&(from, to)).map_or(0, VecDeque::len);
                 return (0..waiting).try_for_each(|_| self.carry((from, to)));
+            }
+            ("relink", &[from, to]) => {
+                self.world.hosts[from.index()].raft.on_connected(to);
+                return self.world.end_turn(from, &mut self.rng);
             }
             ("reverse", []) => {
                 self.world

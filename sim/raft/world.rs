@@ -90,6 +90,12 @@ impl World {
         (0..self.hosts.len() as u16).map(NodeId)
     }
 
+    /// Bytes of the entries that a member has in memory.
+    #[must_use]
+    pub fn kept_by(&self, member: NodeId) -> u64 {
+        self.hosts[member.index()].raft.size_after(raft::Index(0))
+    }
+
     pub fn apply(&mut self, at: NodeId, event: Event, rng: &mut Rng) -> Checked {
         let host = &mut self.hosts[at.index()];
         match event {

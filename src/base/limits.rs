@@ -103,7 +103,7 @@ pub struct Limits {
     pub entries_window: u64,
     /// Bytes of entries that stay in memory for a member that lacks them. One that lacks more gets a snapshot.
     pub entries_kept: u64,
-    /// The same while a snapshot is sent: the writes of ten seconds under the heaviest load.
+    /// The same from a snapshot until its member has caught up: the writes of ten seconds under the heaviest load.
     pub entries_kept_for_snapshot: u64,
 }
 

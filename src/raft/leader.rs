@@ -128,9 +128,9 @@ impl Leader {
         self.peers.iter().map(|peer| peer.matched).fold(local.log.durable(), Index::min)
     }
 
-    /// The oldest snapshot that is being sent.
+    /// The index after which followers need the entries that are to follow their snapshots.
     pub(crate) fn pinned(&self) -> Option<Index> {
-        self.peers.iter().filter_map(Progress::snapshot).min()
+        self.peers.iter().filter_map(|peer| peer.pinned).min()
     }
 
     pub(crate) fn propose_map(&mut self, local: &mut Local, map: &Map) -> Result<Index, Refused> {
@@ -249,6 +249,7 @@ impl Leader {
         let (shared, commit) = (self.shared(local), local.log.commit());
         let mut is_owing = self.confirmed < self.round;
         for peer in &mut self.peers {
+            peer.move_pin(&local.log, local.config.window.min(local.config.kept));
             if !local.connected.contains(peer.id) {
                 continue;
             }

@@ -31,7 +31,7 @@ pub struct Config {
     pub window: u64,
     /// Bytes of applied entries that stay in memory for members that lack them.
     pub kept: u64,
-    /// The same for a member that is sent a snapshot, and needs all entries after it.
+    /// The same for a member that is sent a snapshot, until it has caught up with the entries after it.
     pub kept_for_snapshot: u64,
 }
 

@@ -31,6 +31,8 @@ pub(crate) struct Progress {
     pub(crate) awaits: Index,
     /// The entry that names its incarnation, and when that was appended. None if a snapshot may hide it.
     pub(crate) name: Option<(Index, Timer)>,
+    /// It has been sent a snapshot, has not caught up since, and needs the entries after this one.
+    pub(crate) pinned: Option<Index>,
     next: Index,
     flow: Flow,
 }
@@ -59,6 +61,7 @@ impl Progress {
             told: Index(0),
             awaits: last.next(),
             name: None,
+            pinned: None,
             next: last.next(),
             flow: Flow::Probing { is_sent: false },
         }
@@ -86,8 +89,18 @@ impl Progress {
         if let Flow::Snapshot(index) = self.flow { index } else { None }
     }
 
-    pub(crate) const fn on_snapshot_begun(&mut self, index: Index) {
+    /// An earlier snapshot keeps its entries: the follower may be saving it, and then declines this one.
+    pub(crate) fn on_snapshot_begun(&mut self, index: Index) {
         (self.flow, self.name) = (Flow::Snapshot(Some(index)), None);
+        self.pinned.get_or_insert(index);
+    }
+
+    /// Unpins the entries that it has. Unpins all once it lacks at most `near` bytes, or the log lacks the first.
+    pub(crate) fn move_pin(&mut self, log: &Log, near: u64) {
+        let Some(pinned) = self.pinned else { return };
+        let has_caught_up = self.is_replicating() && log.size(self.matched, log.commit()) <= near;
+        let mut needed = [pinned.max(self.matched)].into_iter().chain(self.snapshot());
+        self.pinned = needed.find(|index| *index >= log.base().index).filter(|_| !has_caught_up);
     }
 
     /// What was sent may be lost.

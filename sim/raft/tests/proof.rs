@@ -2,7 +2,10 @@
 
 use std::{fs, path::Path};
 
-use base::probe::{Flaw, plant_flaw};
+use base::{
+    probe::{Flaw, plant_flaw},
+    record::NodeId,
+};
 use raft::Mark;
 use raft_sim::{
     noise,
@@ -100,6 +103,45 @@ fn each_planted_bug_has_a_story() {
     for flaw in Flaw::ALL.iter().take_while(|flaw| **flaw != Flaw::HalfARequest) {
         assert!(STORIES.iter().any(|(shown, ..)| shown == flaw), "{flaw:?}");
     }
+}
+
+/// n2 has been sent a snapshot up to entry 2, which its disk lacks, and the leader has gone on to entry 5.
+const SAVING: &str = "3/3 window:1 kept:1 pinned:1000 stand:0 only:01 write:0 all stall:2 beat:0 \
+    write:0 write:0 write:0";
+
+/// What is sent in these steps after [`SAVING`], and the bytes of entries that the leader has then.
+fn after_saving(steps: &str) -> (String, u64) {
+    let before = Script::run(SAVING).expect("no finding").transcript;
+    assert!(before.contains("n0 -> n2  snapshot up to 2@1"), "{before}");
+    let script = Script::run(&format!("{SAVING} {steps}")).expect("no finding");
+    (script.transcript[before.len()..].to_owned(), script.world.kept_by(NodeId(0)))
+}
+
+#[test]
+fn a_follower_gets_the_entries_after_its_snapshot() {
+    let (sent, kept) = after_saving("unstall");
+    assert!(!sent.contains("snapshot") && sent.contains("n2 -> n0  has 5"), "{sent}");
+    assert_eq!(kept, 0);
+}
+
+/// The leader offers a newer snapshot on the new link, which the follower declines because it is saving the first one.
+#[test]
+fn a_follower_gets_the_entries_after_a_snapshot_that_it_saves_while_its_link_is_replaced() {
+    let (sent, _) = after_saving("hold:20 relink:02 pass:20 unstall pass:20 free");
+    let (_, later) = sent.split_once("n2 -> n0  declined").expect("a second snapshot");
+    assert!(!later.contains("snapshot") && later.contains("n2 -> n0  has 5"), "{sent}");
+}
+
+#[test]
+fn a_follower_that_has_caught_up_has_only_the_usual_entries_kept() {
+    assert_eq!(after_saving("unstall only:01 write:0 write:0").1, 0);
+}
+
+#[test]
+fn no_entries_are_kept_for_a_snapshot_once_the_first_of_them_is_gone() {
+    let kept = |writes| after_saving(&format!("only:01 {}", "write:0 ".repeat(writes))).1;
+    assert!((900..=1000).contains(&kept(6)), "{}", kept(6));
+    assert_eq!(kept(8), 0);
 }
 
 #[test]
