@@ -383,7 +383,7 @@ impl Node {
         let (quorum, voting, ctx) = (&mut self.quorum, &mut self.voting, &mut ctx!(self, now));
         match frame {
             Frame::Ack { generation, pos } => {
-                if ctx.peers.on_ack(from, generation, pos)? {
+                if ctx.peers.on_ack(from, (ctx.replica.incarnation(), generation), pos)? {
                     quorum.on_ack(from, pos);
                 }
             }

@@ -156,12 +156,10 @@ impl World<'_> {
     /// Checks that a member has applied what it has acknowledged. One that is down or has lost data
     /// can't be asked.
     fn acknowledged(&self, id: usize, acknowledged: Acknowledged) -> Result<(), Failure> {
-        let Acknowledged { by, generation, pos } = acknowledged;
+        let Acknowledged { by, incarnation, generation, pos } = acknowledged;
         let other = self.hosts.get(usize::from(by)).filter(|host| !host.has_lost);
-        let other = other.and_then(|host| host.node.as_ref());
-        let node = self.hosts[id].node.as_ref();
-        let (Some(node), Some(other)) = (node, other) else { return Ok(()) };
-        let sent = Session { incarnation: node.incarnation(), generation, pos };
+        let Some(other) = other.and_then(|host| host.node.as_ref()) else { return Ok(()) };
+        let sent = Session { incarnation, generation, pos };
         let Some((incarnation, generation, pos)) = other.claims().applied(NodeId(id as u16)) else {
             return Ok(());
         };

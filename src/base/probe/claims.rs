@@ -30,6 +30,8 @@ pub enum Says {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Acknowledged {
     pub by: u16,
+    /// That of the sender at that moment. It may take a higher one later in the same turn.
+    pub incarnation: u64,
     pub generation: u64,
     pub pos: u64,
 }
@@ -80,8 +82,8 @@ fn claim(says: Says, db: u8, key: &[u8], version: u128) {
 
 /// A node relies on this member having applied this session durably up to `pos`.
 #[inline]
-pub fn acknowledged(by: u16, generation: u64, pos: u64) {
-    hear(|heard| heard.acknowledged.push(Acknowledged { by, generation, pos }));
+pub fn acknowledged(by: u16, (incarnation, generation): (u64, u64), pos: u64) {
+    hear(|heard| heard.acknowledged.push(Acknowledged { by, incarnation, generation, pos }));
 }
 
 #[inline]

@@ -31,8 +31,14 @@ use log::Seq;
 const REFILLS_PER_TURN: u8 = 4;
 
 impl Peers {
-    /// The peer has everything before `pos`, durably. Returns whether that counts in database 1.
-    pub(crate) fn on_ack(&mut self, to: NodeId, generation: u64, pos: u64) -> Result<bool, Hangup> {
+    /// The peer has everything before `pos`, durably. Returns whether that counts in database 1. The incarnation is
+    /// this node's.
+    pub(crate) fn on_ack(
+        &mut self,
+        to: NodeId,
+        (incarnation, generation): (u64, u64),
+        pos: u64,
+    ) -> Result<bool, Hangup> {
         let peer = self.get_mut(to).ok_or(Hangup::Unexpected)?;
         if peer.outbox.is_behind() {
             // The outbox has overflowed since the last frame, and the link is about to be closed.
@@ -44,7 +50,7 @@ impl Peers {
         }
         must(|| generation == peer.generation, "an acknowledgement counts for its own session");
         peer.reset_attempts();
-        acknowledged(to.0, peer.generation, pos);
+        acknowledged(to.0, (incarnation, peer.generation), pos);
         Ok(peer.votes)
     }
 
