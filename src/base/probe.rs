@@ -367,6 +367,12 @@ named! {
         TakesEarlierNotes => "takes_earlier_notes",
         /// A member does not tell its counts of subscribers again on a new link.
         CountsNotResent => "counts_not_resent",
+        /// A connection that is being closed gets no more messages, but the answer to its UNSUBSCRIBE.
+        ConfirmsOverGap => "confirms_over_gap",
+        /// A transaction that subscribes and only reads is run again, although the log may have its notes.
+        SubscribesAgain => "subscribes_again",
+        /// A transaction subscribes at the notes of an earlier one, whose connection had the same number.
+        TakesEarlierPlaces => "takes_earlier_places",
         /// A node that gives up a horizon does not ask again for the records that it has refused.
         KeepsRefusedPasses => "keeps_refused_passes",
         /// S1: a shard serves slots that it has released.

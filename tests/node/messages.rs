@@ -133,6 +133,21 @@ fn a_node_that_skips_entries_closes_its_subscribers() {
 }
 
 #[test]
+fn a_connection_that_is_being_closed_gets_its_messages_until_it_has_unsubscribed() {
+    holds_but_not_with(Flaw::ConfirmsOverGap, || {
+        let mut three = Three::new();
+        let client = subscriber(&mut three, 2);
+        three.cluster.stall(three.nodes[0], three.nodes[2]);
+        assert_eq!(three.ask(0, "PUBLISH news a"), ":1");
+        assert_eq!(three.say(client, "UNSUBSCRIBE news"), "");
+        three.cluster.shut_down(three.nodes[2]);
+        three.cluster.heal();
+        three.heard(client, 200) == "message news a unsubscribe news :0"
+            && three.cluster.is_closed(client)
+    });
+}
+
+#[test]
 fn a_node_without_a_majority_confirms_nothing_and_closes_its_subscribers() {
     let mut three = Three::new();
     let client = subscriber(&mut three, 2);

@@ -33,6 +33,16 @@ impl Cluster {
         first..first + self.setup.nodes
     }
 
+    /// Resets a client's connection. Returns a new client whose link has the same number, as with a real driver.
+    pub fn reconnect(&mut self, client: usize) -> Option<usize> {
+        let End::Node(node, link) = self.pipes.get(&End::Client(client))?.to else { return None };
+        self.cut_link(End::Client(client));
+        let next = std::mem::replace(&mut self.hosts[node].next_link, link.0);
+        let client = self.connect(node);
+        self.hosts[node].next_link = next;
+        Some(client)
+    }
+
     /// Connects two nodes. As in a real network this fails at once if nobody listens, and silently
     /// during a partition.
     pub(super) fn dial(&mut self, (from, to): (usize, usize), route: NodeId) {

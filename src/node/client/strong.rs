@@ -118,7 +118,7 @@ impl Executor<'_> {
         let context = &Context { shortage, reader, ..request.context.clone() };
         let told = commands.filter(|_| request.after == After::Finish).map(|commands| {
             self.listeners.begin_transaction(
-                (address, request.ticket),
+                (address, self.replica.incarnation(), request.ticket),
                 (commands, context.style),
                 self.strong,
             )

@@ -9,6 +9,7 @@ use super::{
 };
 use base::{
     limits::Limits,
+    probe::{Flaw, flawed},
     proto::{Args, Style, reply::ReplyWriter},
     record::Db,
 };
@@ -48,6 +49,12 @@ impl Connection {
 
     pub(super) fn is_subscribing(&self) -> bool {
         self.pushes().is_some_and(|pushes| pushes.is_subscribing)
+    }
+
+    /// The answer to UNSUBSCRIBE tells a client that it has got all earlier messages. So these go on until then, even
+    /// if the connection is being closed.
+    pub(super) fn owes_confirmation(&self) -> bool {
+        self.is_subscribing() && self.has_open() && !flawed(Flaw::ConfirmsOverGap)
     }
 
     /// SUBSCRIBE and its kin. Their replies are pushed, so CLIENT REPLY does not concern them.

@@ -86,8 +86,9 @@ impl Connection {
 
     /// Sends something that is no reply, between replies.
     pub fn push_message(&mut self, bytes: &[u8]) {
+        let is_over = self.closing && !self.owes_confirmation();
         match &mut self.finishing {
-            _ if self.closing => {}
+            _ if is_over => {}
             Some(finishing) => finishing.pushed.extend(bytes),
             None => self.replies.push_message(bytes),
         }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use super::notes::{Note, Tag};
-use crate::{LinkId, conn::Ticket};
+use crate::LinkId;
 use base::{
     probe::{Flaw, flawed},
     record::{
@@ -43,8 +43,9 @@ pub(crate) enum Item<'a> {
     Message(Message<'a>),
     /// The script of a client of this node has read a key.
     Reads(LinkId, &'a [u8]),
-    /// The transaction of a client of this node has come to its next SUBSCRIBE, or one of its kin.
-    Subscribes(LinkId, Ticket),
+    /// The transaction of a client of this node has come to its next SUBSCRIBE, or one of its kin. See
+    /// [`Address::name_of`] for its name.
+    Subscribes(LinkId, &'a [u8]),
 }
 
 /// How the log names a client. A later one may have the same address.
@@ -59,10 +60,11 @@ impl Address {
         u64::from(self.member.0) << 32 | u64::from(self.link.0)
     }
 
-    /// How it names the transaction of that client whose EXEC has this ticket.
-    pub(crate) fn name_of(self, ticket: Ticket) -> Vec<u8> {
+    /// How it names a transaction of that client. No other one of its node has this incarnation and number.
+    pub(crate) fn name_of(self, incarnation: u64, number: u64) -> Vec<u8> {
         let mut name = Vec::new();
-        Body::of(&mut name).pair((self.to_bits(), ticket.0));
+        let serial = if flawed(Flaw::TakesEarlierPlaces) { (0, 0) } else { (incarnation, number) };
+        Body::of(&mut name).u64(self.to_bits()).pair(serial);
         name
     }
 }
@@ -75,8 +77,7 @@ impl<'a> Item<'a> {
             Listening::Flushes(begins) => Some(Self::Flushes(begins)),
             Listening::Reads { reader, key } => Some(Self::Reads(link(reader)?, key)),
             Listening::Subscribes(name) => {
-                let (address, ticket) = Fields::of(name).pair()?;
-                Some(Self::Subscribes(link(address)?, Ticket(ticket)))
+                Some(Self::Subscribes(link(Fields::of(name).u64()?)?, name))
             }
         }
     }

@@ -17,7 +17,7 @@ use base::{
     time::{Instant, Millis},
 };
 use data::{
-    command::spec::Scope,
+    command::{Command, spec::Scope},
     tx::{Excerpt, Listing, Replies, Requests},
 };
 use raft::{Position, Question, Round, Term};
@@ -246,6 +246,12 @@ impl Batch {
     /// Whether one of the requests that are left can change a key.
     pub(super) fn may_write(&self) -> bool {
         (self.first..self.requests.len()).any(|at| self.requests.may_write(at))
+    }
+
+    /// Whether it is a transaction with SUBSCRIBE or one of its kin.
+    pub(super) fn subscribes(&self) -> bool {
+        let subscribes = |args| matches!(Command::parse(args), Ok(Command::Subscribe(_)));
+        self.after == After::Finish && self.requests.commands(self.first).any(subscribes)
     }
 }
 

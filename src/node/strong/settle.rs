@@ -12,7 +12,7 @@ use crate::LinkId;
 use base::probe::{Hook, reached};
 use base::{
     limits::Limits,
-    probe::{Mutant, planted},
+    probe::{Flaw, Mutant, flawed, planted},
     time::Instant,
 };
 use data::{
@@ -300,7 +300,9 @@ fn is_committed(raft: &Raft, at: Position, committed: Position) -> bool {
 /// An entry of a later term is committed, and the attempt was in none before it: so it never will be in one (L7).
 fn on_term_over(session: &mut Session) {
     let Some(batch) = session.batches.front() else { return };
-    if session.is_hidden && batch.may_write() && !planted(Mutant::RetriesHidden) {
+    // A subscription would take effect at the notes of the first attempt, and the client get the reads of the second.
+    let has_effect = batch.may_write() || (batch.subscribes() && !flawed(Flaw::SubscribesAgain));
+    if session.is_hidden && has_effect && !planted(Mutant::RetriesHidden) {
         session.attempt =
             Attempt::Over(Outcome::Failed { end: batch.requests.len(), is_in_doubt: true });
     } else {

@@ -61,7 +61,7 @@ impl Listeners {
     /// A transaction may subscribe. Returns its requests as the leader needs them.
     pub(super) fn begin_transaction(
         &mut self,
-        exec: (Address, Ticket),
+        exec: (Address, u64, Ticket),
         requests: (&Stored, Style),
         strong: &mut Engine,
     ) -> Stored {
@@ -166,11 +166,11 @@ impl Listeners {
                 }
                 Item::Message(message) => messages.push(message),
                 Item::Reads(link, key) => self.trackers.track(link, key, None),
-                Item::Subscribes(link, ticket) => {
+                Item::Subscribes(link, name) => {
                     self.subscribers.deliver(now, &messages, &mut strong.subscriptions, table);
                     messages.clear();
                     let until = deadline(now, strong, copies.timing);
-                    self.subscribers.carry_out(((link, ticket), until), &mut strong.subscriptions);
+                    self.subscribers.carry_out((link, name), until, &mut strong.subscriptions);
                     strong.on_late_subscriptions();
                 }
             }

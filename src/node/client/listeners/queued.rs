@@ -13,6 +13,8 @@ const TOLD_MAX: usize = 4096;
 
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Queued {
+    /// How the notes name the transaction.
+    pub(super) name: Vec<u8>,
     /// That of EXEC.
     pub(super) ticket: Ticket,
     pub(super) style: Style,
@@ -22,15 +24,15 @@ pub(super) struct Queued {
 }
 
 impl Queued {
-    pub(super) fn new(ticket: Ticket, style: Style) -> Self {
-        Self { ticket, style, requests: Stored::default(), done: 0 }
+    pub(super) fn new(name: Vec<u8>, ticket: Ticket, style: Style) -> Self {
+        Self { name, ticket, style, requests: Stored::default(), done: 0 }
     }
 
     /// Keeps those requests of a transaction that subscribe, and returns all as the leader needs them. `change` gives
     /// the names that each changes, in turn.
     pub(super) fn keep(
         &mut self,
-        (name, all): (&[u8], &Stored),
+        all: &Stored,
         mut change: impl FnMut(Subscribe<'_>) -> Vec<Box<[u8]>>,
     ) -> Stored {
         let mut told = Stored::default();
@@ -41,7 +43,7 @@ impl Queued {
             };
             self.requests.push(args);
             told.push_word(wish.topic.command(wish.is_on).as_bytes());
-            told.push_word(name);
+            told.push_word(&self.name);
             change(wish).iter().take(TOLD_MAX).for_each(|name| told.push_word(name));
             told.end_request();
         }

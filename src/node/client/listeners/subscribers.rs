@@ -49,6 +49,8 @@ pub(crate) struct Subscribers {
     receivers: Topics<BTreeSet<LinkId>>,
     /// By the number that the log will note.
     open: BTreeMap<u64, Open>,
+    /// The number of the last transaction that was given a name.
+    transactions: u64,
     size: usize,
 }
 
@@ -147,15 +149,17 @@ impl Subscribers {
     /// Returns the requests of a transaction as the leader needs them.
     pub(super) fn begin_transaction(
         &mut self,
-        (address, ticket): (Address, Ticket),
+        (address, incarnation, ticket): (Address, u64, Ticket),
         (requests, style): (&Stored, Style),
     ) -> Stored {
         let mut copy = match self.clients.get(&address.link) {
             Some(client) => (client.size <= COPIED_SIZE_MAX).then(|| client.clone()),
             None => Some(Subscriber::default()),
         };
-        let mut queued = Box::new(Queued::new(ticket, style));
-        let told = queued.keep((&address.name_of(ticket), requests), |wish| {
+        self.transactions += 1;
+        let name = address.name_of(incarnation, self.transactions);
+        let mut queued = Box::new(Queued::new(name, ticket, style));
+        let told = queued.keep(requests, |wish| {
             let change = |copy: &mut Subscriber| {
                 copy.change(wish, &mut ReplyWriter::new(&mut OutBuf::new(), style))
             };
@@ -172,16 +176,17 @@ impl Subscribers {
     /// The log has come to the next request of this transaction.
     pub(super) fn carry_out(
         &mut self,
-        (caller @ (link, ticket), until): (Caller, Instant),
+        (link, name): (LinkId, &[u8]),
+        until: Instant,
         counts: &mut Subscriptions,
     ) {
         let client = self.clients.get_mut(&link);
         let Some(mut queued) =
-            client.and_then(|of| of.queued.take_if(|queued| queued.ticket == ticket))
+            client.and_then(|of| of.queued.take_if(|queued| queued.name == name))
         else {
             return;
         };
-        let (style, mut reply) = (queued.style, OutBuf::new());
+        let (caller, style, mut reply) = ((link, queued.ticket), queued.style, OutBuf::new());
         if let Some(wish @ Subscribe { topic, is_on, .. }) = queued.pop() {
             let to = &mut ReplyWriter::new(&mut reply, style);
             match self.admit(link, wish, counts) {
