@@ -10,7 +10,7 @@ use crate::{
 use base::{
     members::MemberAddress,
     record::{Db, NodeId},
-    shards::Layout,
+    shards::{Layout, ShardId},
     time::Now,
 };
 use data::store::strong::Tables;
@@ -120,6 +120,8 @@ impl Node {
                 |link| self.clients.table.get(link).map(|client| client.client_info.addresses);
             let reached =
                 |link| addresses(link).unwrap_or(Addresses::UNKNOWN).to.ip().to_canonical();
+            self.peers.lacks_levels =
+                self.strong.committed_layout().is_some_and(|own| own.me != ShardId::FIRST);
             shards.end_turn(now.mono, (outlook!(self), &reached), &mut self.strong, &mut self.rng);
         }
     }

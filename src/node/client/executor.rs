@@ -69,6 +69,9 @@ use data::{
 pub(super) const NO_ROOM_TO_SAVE: &str =
     "ERR the disk has no room for a checkpoint; free some space";
 
+pub(super) const AT_FIRST_SHARD: &str =
+    "ERR databases 1 and 2 are at shard 0; send this to one of its nodes; nothing read or written";
+
 /// The parts of the node that requests need.
 pub(crate) struct Executor<'a> {
     pub(crate) now: Now,
@@ -134,6 +137,9 @@ impl Host for Executor<'_> {
         let place = Place { db, strong_db, ticket, readonly };
         let reply = &mut reply;
         match command {
+            _ if self.peers.lacks_levels && db != Db::STRONG && needs_keys(command) => {
+                fail(AT_FIRST_SHARD, reply)
+            }
             Command::Op { op } => self.op(place, self.key(hashed, op), op, reply),
             other => self.dispatch(place, other, (user, transaction), reply),
         }
@@ -514,6 +520,27 @@ impl Executor<'_> {
     pub(super) fn all_durable(&self) -> Option<Wait> {
         self.replica.group_commit.wait_for_all().map(Wait::Durable)
     }
+}
+
+/// Whether a command of database 1 or 2 reads or writes keys.
+const fn needs_keys(command: &Command<'_>) -> bool {
+    matches!(
+        command,
+        Command::Ask(Ask::MemoryUsage(_))
+            | Command::DbSize
+            | Command::Del { .. }
+            | Command::Exec
+            | Command::Exists { .. }
+            | Command::FlushDb
+            | Command::Keys { .. }
+            | Command::Lcs { .. }
+            | Command::MGet { .. }
+            | Command::MSet { .. }
+            | Command::Op { .. }
+            | Command::RandomKey
+            | Command::Replicas { .. }
+            | Command::Scan { .. }
+    )
 }
 
 /// The error if a command does not exist in databases 1 and 2.

@@ -52,7 +52,7 @@ impl Executor<'_> {
     /// Whether this node alone carries out the operations of a database.
     #[inline(always)]
     pub(super) fn needs_nobody(&self, db: Db) -> bool {
-        self.peers.service == Service::Full && db == Db::EVENTUAL
+        self.peers.service == Service::Full && db == Db::EVENTUAL && !self.peers.lacks_levels
     }
 
     /// Carries out such an operation; the caller counts it. Returns the batch that the reply must wait for.
