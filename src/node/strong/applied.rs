@@ -4,12 +4,13 @@
 //! follower's are what is committed (L2). So are a leader's until the [founding](super::founding) is done: old records
 //! have low versions, so an image could not tell those that are not committed from the others.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, sync::Arc};
 
 use super::{founding::Founding, notes::Note};
 use base::{
     probe::{Mutant, planted},
     record::Version,
+    shards::{Layout, Slots},
 };
 use data::store::strong::{ImageId, Savepoint, Tables};
 use raft::{Index, Payload, Position, Raft, Term};
@@ -105,10 +106,33 @@ impl Applied {
     /// Begins an image of what is committed. A leader takes the rest back for a moment, so that no image ever has to
     /// be given up.
     pub(super) fn begin_image(&mut self, raft: &Raft, tables: &mut Tables) -> ImageId {
+        self.with_committed(raft, tables, Tables::begin_image)
+    }
+
+    /// The same for the keys of some slots. It returns the layout, which is no part of such an image.
+    pub(super) fn begin_image_of(
+        &mut self,
+        slots: Slots,
+        raft: &Raft,
+        tables: &mut Tables,
+    ) -> (ImageId, Option<Arc<Layout>>) {
+        // Before the open entries are applied again, which hand the image the old records of their keys.
+        self.with_committed(raft, tables, |tables| {
+            let image = tables.begin_image();
+            (image, tables.narrow_image(image, slots))
+        })
+    }
+
+    fn with_committed<T>(
+        &mut self,
+        raft: &Raft,
+        tables: &mut Tables,
+        work: impl FnOnce(&mut Tables) -> T,
+    ) -> T {
         self.undo(tables);
-        let image = tables.begin_image();
+        let done = work(tables);
         self.follow(raft, tables, |_, _, _| {}).expect("these entries were applied before");
-        image
+        done
     }
 
     fn last(&self) -> Index {

@@ -67,9 +67,10 @@ impl Image {
         }
     }
 
-    /// Leaves out the layout, and the keys of other slots. Nothing may have been read or changed yet.
-    pub(super) fn narrow(&mut self, slots: Slots) {
-        (self.at.1, self.slots, self.layout) = (slots.start, slots, None);
+    /// Leaves out the keys of other slots, and the layout, which it returns. Nothing may have been read or changed yet.
+    pub(super) fn narrow(&mut self, slots: Slots) -> Option<Logged> {
+        (self.at.1, self.slots) = (slots.start, slots);
+        self.layout.take()
     }
 
     pub(super) const fn memory(&self) -> usize {

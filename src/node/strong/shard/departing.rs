@@ -144,8 +144,8 @@ impl Engine {
         };
         let Some(release) = release else { return };
         self.propose(turn.tables);
-        let image = self.applied.begin_image(&self.raft, turn.tables);
-        turn.tables.narrow_image(image, release.slots.clone());
+        let (image, _) =
+            self.applied.begin_image_of(release.slots.clone(), &self.raft, turn.tables);
         let (slots, epoch) = (release.slots.clone(), release.to.epoch);
         self.moves.last_attempt += 1;
         self.moves.departure = Some(Departure {

@@ -383,9 +383,10 @@ impl Tables {
         ImageId(self.images.insert(Image::new(self.version, places, self.layout.clone())))
     }
 
-    /// Confines an image to the keys of some slots, without the layout. Nothing may have changed since it began.
-    pub fn narrow_image(&mut self, image: ImageId, slots: Slots) {
-        self.images[image.0].narrow(slots);
+    /// Confines an image to the keys of some slots, and returns its layout instead of showing it. Nothing may have
+    /// changed since it began.
+    pub fn narrow_image(&mut self, image: ImageId, slots: Slots) -> Option<Arc<Layout>> {
+        self.images[image.0].narrow(slots).map(|(_, layout)| layout)
     }
 
     /// Shows about `size` more bytes of the changes that make its keys: puts, and edits of large collections. Returns
