@@ -19,7 +19,7 @@ use super::{
     frame_reader::{FrameReader, Step},
     header::{HEADER_SIZE, Header, Kind, Owner, UNFINISHED},
     history::History,
-    identity::{Home, IDENTITY, Identity, Loss, RunInfo, UNFINISHED_IDENTITY},
+    identity::{Format, Home, IDENTITY, Identity, Loss, RunInfo, UNFINISHED_IDENTITY},
     scan::{Cut, Fault, Files, Finding, Progress, Scan},
 };
 
@@ -74,6 +74,8 @@ pub struct Report {
     /// Bytes written again because no mark covers them.
     pub rewritten: u64,
     pub salvaged: Option<Salvaged>,
+    /// What the directory has had, by its identity.
+    pub format: Option<Format>,
 }
 
 impl Report {
@@ -183,8 +185,7 @@ pub fn open<D: Disk>(
         Mode::Normal => None,
         Mode::Repair { suffix } => repair(disk, &found, &mut identity, suffix)?,
     };
-    let names = disk.names()?;
-    let mut files = Files::of(&names, false);
+    let mut files = Files::of(&disk.names()?, false);
     let segments = files.segments.len() as u64;
     let checkpoint = files.checkpoints.last().map(|checkpoint| checkpoint.first);
     let mut visit = |_: &mut D, entry: Entry<'_>| -> Result<(), DiskError> {
@@ -211,6 +212,7 @@ pub fn open<D: Disk>(
         fresh: matches!(found, Found::Fresh),
         restored: scan.restored,
         loss: identity.loss,
+        format: identity.format,
         lacks,
         history: identity.history,
         clean,

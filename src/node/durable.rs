@@ -10,11 +10,15 @@ use crate::{
 use base::{
     probe::{Hook, reached},
     record::Db,
+    shards::Layout,
     time::Now,
 };
 use log::{Batch, Entry, Format, Loss};
 use raft::Mark;
 
+const MAY_HAVE_LOST_LAYOUT: &str = "this node is the only member of a shard and has lost a part of its log, which may \
+    have said which slots it owns. If `quorate verify` of this directory shows the slots that `quorate shards` shows \
+    at another shard, start it with --cold-start. If not, save its keys with `quorate backup DIR FILE`";
 const HAS_OTHER_LEVELS: &str = "--strong-databases all would give the numbers 1 and 2 to empty databases, but \
     these have keys; start without it, move the keys or delete them with SELECT 1 or 2 and FLUSHDB, and then \
     start all nodes with it";
@@ -30,6 +34,14 @@ impl Node {
         let has_keys =
             self.replica.store.live(Db::QUORUM) + self.replica.store.live(Db::EVENTUAL) > 0;
         (self.strong.hides_levels() && has_keys).then_some(HAS_OTHER_LEVELS)
+    }
+
+    /// The same for what its directory has lost. Only its own log tells a shard which slots it owns (S1).
+    pub fn objection_to_losses(&self, report: &log::Report) -> Option<&'static str> {
+        let layout = self.replica.store.strong.layout();
+        let is_shard = layout.map_or(report.format == Some(Format::Shards), Layout::is_sharded);
+        (is_shard && self.members.len() == 1 && report.loss == Loss::More)
+            .then_some(MAY_HAVE_LOST_LAYOUT)
     }
 
     fn recover_strong(&mut self, part: &[u8]) {

@@ -146,7 +146,8 @@ pub(super) fn open(
     let who = (&home, &run_info);
     let opened = log::open(&mut directory, who, now.wall_ms, &mode, &mut replay, &mut progress);
     let opened = opened.map_err(failed)?;
-    if let Some(why) = node.objection_to_data() {
+    let of_losses = node.objection_to_losses(&opened.report).filter(|_| !disaster);
+    if let Some(why) = node.objection_to_data().or(of_losses) {
         return Err(NodeError::Unfit { path: options.path.clone(), why });
     }
     let found = Found::of(&opened, disaster);
