@@ -16,6 +16,7 @@ use super::{
     progress::Progress,
     resp::Targets,
     restore::DbFlag,
+    shard_part::ShardPart,
     verify::{DirectoryRead, Item, read_directory},
 };
 use clap::Args;
@@ -44,11 +45,12 @@ Examples:
 With --from, any node of the cluster will do: it names the others. The file has every write that was
 acknowledged before the backup began, and perhaps later ones. The strong databases, 0 and 3 to 15, are
 of one moment. They and database 1 need a majority of the nodes, database 2 needs all. If too many are
-down, no file is written and the exit code is 1.
+down, no file is written and the exit code is 1. With several shards the file has them all, each slot
+of its own moment, also while slots move.
 
 With DIR, the file has the data of this one node, which may lack writes that the cluster has
 acknowledged. The strong databases go as far as its log knows them to be committed. The output says
-how much it may lack.
+how much it may lack. Of a node of one of several shards, the file has only the slots of that shard.
 
 The backup is compressed. It gets its name only when it is complete.
 The default --timeout is 10 seconds, and 5 to connect.";
@@ -98,19 +100,26 @@ impl Backup {
             contents.note(entry)?;
             writer.push(entry)
         };
-        let (origin, complete, frame) = if let Some(dir) = &self.dir {
+        let (origin, complete, frame, part) = if let Some(dir) = &self.dir {
             let read = copy_directory(dir, &output, push)?;
             let origin = format!("{}\n{}", moment(&read), completeness(dir, &read));
-            (origin, read.is_alone() && !read.has_lost(), Some(read.verified.last.0))
+            let complete = read.is_alone() && !read.has_lost() && read.part().is_none();
+            (origin, complete, Some(read.verified.last.0), read.part().map(ShardPart::json))
         } else {
             let from = Targets::parse(self.from.as_deref().unwrap_or_default())?;
             let wanted = DbFlag::wanted(&self.db);
             let push = |entry: Entry<'_>| push(entry).map_err(failed);
-            backup_from::gather(&from, &self.login.access()?, &wanted, push)?;
+            let moments = match backup_from::gather(&from, &self.login.access()?, &wanted, push)? {
+                1 => String::new(),
+                shards => format!("; of {shards} shards, each slot as of its own moment"),
+            };
             let cluster = format!("the cluster of {from}");
             (
-                format!("complete: all writes that {cluster} had acknowledged at the start"),
+                format!(
+                    "complete: all writes that {cluster} had acknowledged at the start{moments}"
+                ),
                 true,
+                None,
                 None,
             )
         };
@@ -123,7 +132,7 @@ impl Backup {
             let told = json!({
                 "file": self.file.to_string_lossy(), "records": records, "tombstones": tombstones,
                 "bytes": written, "uncompressed_bytes": uncompressed, "complete": complete,
-                "frame": frame, "seconds": took.as_secs_f64(),
+                "frame": frame, "shard": part, "seconds": took.as_secs_f64(),
             });
             format!("{told}\n")
         } else {
@@ -173,7 +182,8 @@ fn copy_directory(
     let slots = read.verified.owner.map_or(0, |owner| owner.slots);
     let old_table = Strong::OldTable { next_slot: read.strong.next_old_slot(), slots };
     let strong = read.strong.version(slots).map_or(old_table, Strong::Image);
-    let finished = copy.finish(strong, &mut |entry, share| {
+    let is_own = |key: &[u8]| read.part().is_none_or(|part| part.has(key));
+    let finished = copy.finish(strong, &is_own, &mut |entry, share| {
         progress.show((share * 1e6) as u64, 1_000_000, || format!("{} records", count(written)));
         written += match entry {
             Entry::Strong(part) => Keys::of(part).iter().count() as u64,
@@ -196,7 +206,8 @@ fn copy_directory(
 }
 
 /// How complete the copy of one node is, as far as its files tell.
-fn completeness(dir: &Path, DirectoryRead { verified, strong, .. }: &DirectoryRead) -> String {
+fn completeness(dir: &Path, read: &DirectoryRead) -> String {
+    let DirectoryRead { verified, strong, .. } = read;
     let end = if verified.clean { "was stopped" } else { "runs or was killed" };
     let ago = |time_ms: u64| now_ms().saturating_sub(time_ms) / 1000;
     let written = last_written_ms(dir).map_or_else(String::new, |time_ms| {
@@ -204,8 +215,14 @@ fn completeness(dir: &Path, DirectoryRead { verified, strong, .. }: &DirectoryRe
     });
     let node = format!("this node {end}{written}");
     let others = verified.home.as_ref().map_or(0, |home| home.others());
+    let part = read.part().map(|part| format!("only a part of the cluster: {part}\n"));
     if others == 0 {
-        return format!("complete: {node}, and is the only one");
+        return match part {
+            Some(part) => format!(
+                "{part}{node}, and is the only one of its shard; to copy all shards, use --from HOST:PORT"
+            ),
+            None => format!("complete: {node}, and is the only one"),
+        };
     }
     let agreed = match verified.watermark {
         Some(hlc) if hlc > 0 => format!(
@@ -221,8 +238,9 @@ fn completeness(dir: &Path, DirectoryRead { verified, strong, .. }: &DirectoryRe
         ),
     };
     format!(
-        "copied one node of {}: {node}{open}; {agreed}. Writes that other nodes have acknowledged without it are \
+        "{}copied one node of {}: {node}{open}; {agreed}. Writes that other nodes have acknowledged without it are \
          missing: to copy a whole running cluster, use --from HOST:PORT",
+        part.unwrap_or_default(),
         others + 1
     )
 }

@@ -1,13 +1,13 @@
 //! `quorate backup --from`: asks the nodes of a running cluster for what a copy of it takes
 //! ([`node::backup`]): one node for an image of the strong databases, and several for the records of the others.
+//! With several shards the image is made of theirs ([`super::backup_shards`]).
 
 use std::{
     hash::{BuildHasher as _, RandomState},
     io,
-    time::Duration,
 };
 
-use base::{record::Db, slot::SLOTS_MAX};
+use base::{record::Db, shards::ShardId, slot::SLOTS_MAX};
 use data::store::{
     Store,
     strong::{Change, StrongDb},
@@ -17,14 +17,12 @@ use node::backup::{BackupReader, BackupWriter, ClusterCopy, MalformedAnswer, Nex
 
 use super::{
     Failure,
-    output::{keys, plain},
-    progress::Progress,
+    backup_output::{Output, PATIENCE},
+    backup_shards::Shards,
+    output::plain,
     resp::{Access, Connection, Target, Targets, Value},
     top::Sample,
 };
-
-/// How long a node may take to answer.
-const PATIENCE: Duration = Duration::from_secs(10);
 
 /// A node that votes.
 struct Source {
@@ -47,21 +45,6 @@ enum NoImage {
     Output(Failure),
 }
 
-/// Where the entries go.
-struct Output<V> {
-    visit: V,
-    progress: Progress,
-    /// Keys so far, and about how many there are.
-    copied: u64,
-    total: u64,
-}
-
-impl<V: FnMut(Entry<'_>) -> Result<(), Failure>> Output<V> {
-    fn show_progress(&mut self) {
-        self.progress.show(self.copied, self.total, || keys(self.copied));
-    }
-}
-
 /// All nodes of the cluster.
 struct Nodes {
     sources: Vec<Source>,
@@ -74,19 +57,27 @@ struct Nodes {
     /// By the number of the database, as the first node counts them.
     keys: [u64; StrongDb::COUNT],
     all_are_strong: bool,
+    /// They are one of several shards.
+    is_shard: bool,
 }
 
 /// Copies these databases from the cluster of the nodes at `from`. [`Db::STRONG`] stands for all strong ones.
+/// Returns the number of its shards.
 pub(super) fn gather(
     from: &Targets,
     access: &Access,
     wanted: &[Db],
     visit: impl FnMut(Entry<'_>) -> Result<(), Failure>,
-) -> Result<(), Failure> {
+) -> Result<usize, Failure> {
     let access = access.to_all(from)?;
     let (target, _) = from.enter(&access, PATIENCE)?;
     // The others will want the same.
-    let mut nodes = Nodes::find(&target, &access.to(&target)?)?;
+    let access = access.to(&target)?;
+    let mut nodes = Nodes::find(&target, &access)?;
+    let mut shards = nodes.is_shard.then(|| Shards::find(&target, &access)).transpose()?;
+    if let Some(shards) = &mut shards {
+        nodes = Nodes::find(&shards.member_of(ShardId::FIRST)?, &access)?;
+    }
     let levels: Vec<Db> = wanted.iter().copied().filter(|db| *db != Db::STRONG).collect();
     // Rather now than after the other databases are copied.
     for db in &levels {
@@ -95,17 +86,20 @@ pub(super) fn gather(
             return Err(nodes.too_few(*db, needed));
         }
     }
-    let total = nodes.keys_of(wanted);
-    let mut output = Output { visit, progress: Progress::new("copying"), copied: 0, total };
-    if wanted.contains(&Db::STRONG) {
-        nodes.copy_strong(&mut output)?;
+    let count = shards.as_ref().map_or(1, Shards::count);
+    let total = nodes.keys_of(wanted).saturating_mul(count as u64);
+    let mut output = Output::new(visit, total);
+    match &mut shards {
+        _ if !wanted.contains(&Db::STRONG) => {}
+        Some(shards) => shards.copy_strong(&mut output)?,
+        None => nodes.copy_strong(&mut output)?,
     }
     if nodes.all_are_strong {
         (output.visit)(Entry::Strong(&BackupWriter::all_are_strong()))?;
     }
     let sources = nodes.sources.iter().enumerate().filter(|(_, source)| !source.is_lost);
     let sources = sources.map(|(node, _)| node).collect();
-    nodes.merge(sources, &levels, &mut output)
+    nodes.merge(sources, &levels, &mut output).map(|()| count)
 }
 
 impl Nodes {
@@ -132,9 +126,11 @@ impl Nodes {
         let info = connection.ask(&["INFO", "strong"]).map_err(failed)?;
         let info = String::from_utf8_lossy(info.text().unwrap_or_default());
         let all_are_strong = info.lines().any(|line| line == "strong_databases:all");
+        let is_shard = info.lines().any(|line| line.starts_with("shard_id:"));
         drop(connection);
         let (sources, missing) = (Vec::new(), Vec::new());
-        let mut nodes = Self { sources, missing, all, quorum, slots, keys, all_are_strong };
+        let mut nodes =
+            Self { sources, missing, all, quorum, slots, keys, all_are_strong, is_shard };
         for member in sample.members() {
             let name = member.name.clone();
             let met = Target::parse(&name).map_err(|error| io::Error::other(error.to_string()));

@@ -189,8 +189,14 @@ impl<'a> MergedCopy<'a> {
         }
     }
 
-    /// Passes on what a node would hold after a start. Returns how many changes did not fit their collection.
-    pub(super) fn finish(self, strong: Strong, visit: &mut Visit<'_>) -> io::Result<u64> {
+    /// Passes on what a node would hold after a start, but for keys that are not its own. Returns how many changes did
+    /// not fit their collection.
+    pub(super) fn finish(
+        self,
+        strong: Strong,
+        is_own: &dyn Fn(&[u8]) -> bool,
+        visit: &mut Visit<'_>,
+    ) -> io::Result<u64> {
         let version = if let Strong::Image(version) = strong { Some(version) } else { None };
         visit(Entry::Bound { hlc: self.bound }, 0.0)?;
         for (db, flushed) in Db::ALL.into_iter().zip(self.flushed) {
@@ -202,6 +208,9 @@ impl<'a> MergedCopy<'a> {
         let mut image = version.map(begin).transpose()?;
         let misfits =
             self.drain(strong, (0.0, 1.0), &mut |kept, done| match (kept, &mut image) {
+                (Kept::Change(change), _) if change.key().is_some_and(|(_, key)| !is_own(key)) => {
+                    Ok(())
+                }
                 (Kept::Change(change), Some(image)) => {
                     image.push(change, |part| visit(Entry::Strong(part), done))
                 }
@@ -413,7 +422,8 @@ mod tests {
                 }
                 Ok(())
             };
-            copy.finish(Strong::OldTable { next_slot: 0, slots: 0 }, &mut tick_off).unwrap();
+            copy.finish(Strong::OldTable { next_slot: 0, slots: 0 }, &|_| true, &mut tick_off)
+                .unwrap();
             assert_eq!(records(&store).count(), 0);
         }
     }
@@ -467,7 +477,7 @@ mod tests {
                 }
                 Ok(())
             };
-            copy.finish(Strong::Image(version), &mut tick_off).unwrap();
+            copy.finish(Strong::Image(version), &|_| true, &mut tick_off).unwrap();
             assert_eq!((tables.keys_and_bytes(), reader.finish()), ((0, 0), Ok(())));
         }
     }
@@ -527,7 +537,10 @@ mod tests {
                 }
                 Ok(())
             };
-            assert_eq!(copy.finish(Strong::Image(tables.version()), &mut load).unwrap(), misfits);
+            assert_eq!(
+                copy.finish(Strong::Image(tables.version()), &|_| true, &mut load).unwrap(),
+                misfits
+            );
             assert_eq!((restored.digest(), restored.skipped()), (tables.digest(), 0));
         }
     }
@@ -551,7 +564,7 @@ mod tests {
                 }
                 Ok(())
             };
-            copy.finish(Strong::OldTable { next_slot, slots: 1 }, &mut note).unwrap();
+            copy.finish(Strong::OldTable { next_slot, slots: 1 }, &|_| true, &mut note).unwrap();
             all.sort_unstable();
             assert_eq!(all, versions);
         }

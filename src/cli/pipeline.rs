@@ -6,7 +6,10 @@
 
 use std::{collections::VecDeque, io, time::Duration};
 
-use base::record::KEY_SIZE_MAX;
+use base::{
+    record::KEY_SIZE_MAX,
+    slot::{SLOTS, Slot},
+};
 use data::rdb;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -32,6 +35,8 @@ const UNAVAILABLE: [&str; 5] = ["INDOUBT", "LOADING", "MISCONF", "NOREPLICAS", "
 const RESTORED_SIZE_MAX: usize = 256 * 1024;
 /// What the name of a large collection ends with until it is whole.
 const INCOMPLETE: &[u8] = b":quorate-incomplete";
+/// Bytes that such a name may have besides: a hash of the key, and a number that gives it the key's slot.
+const ADDED_SIZE_MAX: usize = 32;
 
 /// What a key is to hold.
 #[derive(Clone, Copy)]
@@ -60,6 +65,8 @@ pub(super) struct Pipeline {
     waiting: VecDeque<Asked>,
     db: Destination,
     unavailable_in_a_row: usize,
+    /// The cluster has refused a RENAME across slots.
+    has_shards: bool,
     /// The position of the last key that was acknowledged before any was refused.
     pub(super) acknowledged: u64,
     /// Keys that were acknowledged.
@@ -86,6 +93,7 @@ impl Pipeline {
             waiting: VecDeque::new(),
             db: Destination::STRONG,
             unavailable_in_a_row: 0,
+            has_shards: false,
             acknowledged: 0,
             written: 0,
             refused: 0,
@@ -171,7 +179,7 @@ impl Pipeline {
         asked: Asked,
     ) -> io::Result<()> {
         self.finish()?;
-        let name = incomplete_name(key);
+        let name = if self.has_shards { name_in_slot_of(key) } else { incomplete_name(key) };
         match self.fill(&name, value).and_then(|()| self.rename(&name, key, end)) {
             Ok(()) => self.on_reply(&asked, None),
             Err(Unwritten::Broken(error)) => {
@@ -182,6 +190,10 @@ impl Pipeline {
             Err(Unwritten::Refused(error)) => {
                 // If this is refused too, the next run replaces it.
                 self.connection.ask(&[b"DEL", &name[..]])?;
+                if error.starts_with("CROSSSLOT") && !std::mem::replace(&mut self.has_shards, true)
+                {
+                    return self.set_large((key, end), value, asked);
+                }
                 self.on_reply(&asked, Some(error))
             }
         }
@@ -308,5 +320,42 @@ fn incomplete_name(key: &[u8]) -> Vec<u8> {
     match key.split_at_checked(KEY_SIZE_MAX - INCOMPLETE.len() - hash.len()) {
         Some((start, _)) => [start, &hash, INCOMPLETE].concat(),
         None => [key, INCOMPLETE].concat(),
+    }
+}
+
+/// The same with a number at its end, unless a tag gives it the key's slot anyway. A tag of its own would not do, for
+/// the key may have an odd brace.
+fn name_in_slot_of(key: &[u8]) -> Vec<u8> {
+    let mut name = match key.split_at_checked(KEY_SIZE_MAX - INCOMPLETE.len() - ADDED_SIZE_MAX) {
+        Some((start, _)) => {
+            [start, format!("{:016x}", xxh3_64(key)).as_bytes(), INCOMPLETE].concat()
+        }
+        None => [key, INCOMPLETE].concat(),
+    };
+    let (slot, size) = (Slot::of(key, SLOTS), name.len());
+    for number in 0..u32::MAX {
+        if Slot::of(&name, SLOTS) == slot {
+            break;
+        }
+        name.truncate(size);
+        name.extend(format!("-{number}").bytes());
+    }
+    name
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_name_of_an_incomplete_collection_can_have_the_slot_of_its_key() {
+        let long = ["{tag}", &"x".repeat(KEY_SIZE_MAX - 5)].concat();
+        for key in ["", "list", "a{b", "a{}b", "a}b{", "{tag}list", &long].map(str::as_bytes) {
+            let name = name_in_slot_of(key);
+            assert_eq!(Slot::of(&name, SLOTS), Slot::of(key, SLOTS));
+            assert!(name != key && name.len() <= KEY_SIZE_MAX);
+            assert!(name.starts_with(&key[..key.len().min(100)]));
+        }
+        assert_eq!(name_in_slot_of(b"{tag}list"), incomplete_name(b"{tag}list"));
     }
 }

@@ -24,6 +24,7 @@ use super::{
     misfits::Misfits,
     output::{count, duration, keys, now_ms, say, size},
     progress::Progress,
+    shard_part::ShardPart,
 };
 
 const EXAMPLES: &str = "\
@@ -114,6 +115,11 @@ impl DirectoryRead {
         self.verified.lost || self.strong.has_gap()
     }
 
+    /// None unless its node is of one of several shards.
+    pub(super) fn part(&self) -> Option<ShardPart<'_>> {
+        self.strong.sharded().map(ShardPart)
+    }
+
     /// Whether its node has no peers.
     pub(super) fn is_alone(&self) -> bool {
         is_alone(self.verified.home.as_ref())
@@ -185,6 +191,7 @@ fn describe(DirectoryRead { verified, strong, malformed }: &DirectoryRead, flush
         let (incarnation, first) = (verified.incarnation, verified.directory_id);
         line("incarnation", &format_args!("{incarnation}; the first was {first}"));
     }
+    strong.sharded().into_iter().for_each(|layout| line("part", &ShardPart(layout)));
     if verified.lost {
         line("lost", &"data is missing; at its next start the node recovers it from its peers");
     }
@@ -272,7 +279,7 @@ fn to_json(directory: &str, read: &DirectoryRead, flushes: u64) -> Json {
         "torn_end": verified.cut.as_ref().map(torn), "faults": read.faults(),
         "findings": findings.collect::<Json>(),
         "term": strong.term(), "commit_index": strong.commit_index(),
-        "open_entries": strong.open_entries(),
+        "open_entries": strong.open_entries(), "shard": read.part().map(ShardPart::json),
     })
 }
 

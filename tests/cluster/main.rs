@@ -51,6 +51,7 @@ mod script;
 mod sentinel;
 mod server;
 mod settings;
+mod shard_backups;
 mod shorter;
 mod starts;
 mod stop;

@@ -36,10 +36,12 @@ impl Keys {
         Self { prefix, first_group: keys as usize, counts }
     }
 
-    /// The current key of a place, for one more operation.
+    /// The current key of a place, for one more operation. The keys of a group have one slot.
     fn name(&self, place: usize) -> String {
         let count = self.counts[place].fetch_add(1, Ordering::Relaxed);
-        format!("{}:{place}:{}", self.prefix, count / OPERATIONS_MAX)
+        let name = format!("{place}:{}", count / OPERATIONS_MAX);
+        let name = if place < self.first_group { name } else { format!("{{{name}}}") };
+        format!("{}:{name}", self.prefix)
     }
 
     /// An operation on the key of this place has an unknown outcome.

@@ -127,7 +127,10 @@ pub enum Command<'a> {
     Select {
         db: Db,
     },
-    Snapshot,
+    Snapshot {
+        /// The first and the last one.
+        slots: Option<[u16; 2]>,
+    },
     Status,
     StatusJson,
     Subscribe(Subscribe<'a>),

@@ -317,9 +317,9 @@ const ROWS: &[Spec] = &specs! {
     "records" 4 Server [] "readonly" "keyspace dangerous"
         "RECORDS slot layout place" "Return part of this node's copy with versions; quorate backup uses it"
         |_, a| server::records(a);
-    "snapshot" 1 Server [] "readonly" "keyspace dangerous"
-        "SNAPSHOT" "Return the next part of a copy of the strong databases; quorate backup uses it"
-        |_, _| Ok(Command::Snapshot);
+    "snapshot" -1 Server [] "readonly" "keyspace dangerous"
+        "SNAPSHOT [first last]" "Return more of a copy of the strong databases, or of some slots, for quorate backup"
+        |_, a| server::snapshot(a);
     "config" -2 Server [] "" ""
         "CONFIG GET pattern | SET name value ..." "Show or set parameters by their Redis names"
         |s, _| Err(arity(s));

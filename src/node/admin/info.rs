@@ -310,6 +310,9 @@ fn log(view: &View<'_>, text: &mut String) {
     let View { strong, members, replica, .. } = view;
     let which = if strong.all_are_strong { "all" } else { "default" };
     line(text, format_args!("strong_databases:{which}"));
+    if let Some(layout) = replica.store.strong.sharded() {
+        line(text, format_args!("shard_id:{}", layout.me));
+    }
     // Keyspace has no number for them then.
     for db in [Db::QUORUM, Db::EVENTUAL].into_iter().filter(|_| strong.all_are_strong) {
         line(text, format_args!("keys_{}:{}", db.name(), replica.store.live(db)));

@@ -538,6 +538,7 @@ const fn needs_keys(command: &Command<'_>) -> bool {
             | Command::MSet { .. }
             | Command::Op { .. }
             | Command::RandomKey
+            | Command::Records { .. }
             | Command::Replicas { .. }
             | Command::Scan { .. }
     )

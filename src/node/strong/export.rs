@@ -3,8 +3,12 @@
 //! SNAPSHOT shows all of them at one moment. Its first call on a connection begins an image, and each call answers
 //! with the next [part](super::stored) of that. RECORDS shows a page of one database as it is now, if
 //! that has only strings.
+//!
+//! A shard that is one of several shows an image only to a client that names slots, and so knows that it gets a part.
+//! The first answer is then the layout at the moment of the image, which tells for which of its slots the image counts.
 
 use super::{
+    applied::Applied,
     engine::{Engine, Turn},
     session::{Attempt, Confirmation, Outcome},
     stored::ImageWriter,
@@ -14,16 +18,18 @@ use base::{
     buffer::OutBuf,
     proto::{Style, reply::ReplyWriter},
     record::Version,
+    shards::{Layout, Slots},
 };
-use data::command::Command;
-use raft::Round;
+use data::{command::Command, store::strong::Tables};
+use raft::{Raft, Round};
+use std::sync::Arc;
 
 /// Bytes of an answer to SNAPSHOT.
 const PART_SIZE: usize = 256 * 1024;
 /// Each image can come to hold as much memory as all keys.
 const IMAGES_MAX: usize = 4;
-const ONE_OF_SEVERAL: &str =
-    "ERR this node has only one of several shards, so its copy would lack keys";
+const ONE_OF_SEVERAL: &str = "ERR this node has only one of several shards, so its copy would lack keys; \
+    use quorate backup of this release";
 
 impl Engine {
     /// Waits until this node has all that was acknowledged before the request, and then answers it.
@@ -47,6 +53,7 @@ impl Engine {
     fn answer_export(&mut self, turn: &mut Turn<'_>, link: LinkId) {
         self.propose(turn.tables);
         let has_room = self.sessions.exports() < IMAGES_MAX;
+        let (is_sharded, all) = (turn.tables.sharded().is_some(), turn.tables.slots());
         let Some(session) = self.sessions.get_mut(link) else { return };
         let Some(batch) = session.batches.front() else { return };
         let (context, mut out) = (&batch.requests.context, OutBuf::new());
@@ -55,12 +62,18 @@ impl Engine {
         match Command::parse(batch.requests.args(batch.first)) {
             Err(error) => error.write(reply),
             Ok(_) if context.style == Style::Plain => reply.error(records::NO_TEXT),
-            Ok(_) if turn.tables.sharded().is_some() => reply.error(ONE_OF_SEVERAL),
+            Ok(Command::Records { .. }) if is_sharded => reply.error(ONE_OF_SEVERAL),
+            Ok(Command::Snapshot { slots: None }) if is_sharded && session.export.is_none() => {
+                reply.error(ONE_OF_SEVERAL);
+            }
+            Ok(Command::Snapshot { slots: Some([_, last]) }) if u32::from(last) >= all => {
+                reply.error(format_args!("ERR the last slot is {}", all - 1));
+            }
             Ok(Command::Records { at }) => {
                 let show = |slot, page, visit: records::Visit<'_>| {
                     turn.tables.page(context.db, slot, page, visit)
                 };
-                records::write_page(Vec::new(), (turn.tables.slots(), at), show, reply);
+                records::write_page(Vec::new(), (all, at), show, reply);
                 if let Some(term) = self.raft.leads() {
                     session.attempt = Attempt::Confirming(Confirmation {
                         term,
@@ -74,16 +87,15 @@ impl Engine {
                     "ERR {IMAGES_MAX} connections already run SNAPSHOT, the limit; try again later"
                 ));
             }
+            Ok(Command::Snapshot { slots: Some([first, last]) }) if session.export.is_none() => {
+                let slots = first.into()..u32::from(last) + 1;
+                let (image, layout) = begin((&mut self.applied, &self.raft), turn.tables, slots);
+                session.export = Some(image);
+                reply.bulk(&layout.map_or_else(Vec::new, |layout| layout.encode()));
+            }
             Ok(_) => {
-                let image = session.export.get_or_insert_with(|| {
-                    let version = self
-                        .applied
-                        .committed_version()
-                        .max(self.applied.floor(self.applied.committed().term));
-                    let image = self.applied.begin_image(&self.raft, turn.tables);
-                    turn.tables.narrow_image(image, 0..turn.tables.slots());
-                    ImageWriter::for_backup(version, image)
-                });
+                let whole = || begin((&mut self.applied, &self.raft), turn.tables, 0..all).0;
+                let image = session.export.get_or_insert_with(whole);
                 let mut part = Vec::new();
                 image.write(turn.tables, PART_SIZE, &mut part);
                 session.export.take_if(|image| image.is_done());
@@ -92,4 +104,15 @@ impl Engine {
         }
         session.replies.push(out.pending());
     }
+}
+
+/// An image of what is committed in these slots, and the layout of that moment.
+fn begin(
+    (applied, raft): (&mut Applied, &Raft),
+    tables: &mut Tables,
+    slots: Slots,
+) -> (ImageWriter, Option<Arc<Layout>>) {
+    let version = applied.committed_version().max(applied.floor(applied.committed().term));
+    let (image, layout) = applied.begin_image_of(slots, raft, tables);
+    (ImageWriter::for_backup(version, image), layout)
 }

@@ -6,7 +6,10 @@
 use std::collections::VecDeque;
 
 use super::{founding::Founding, notes::Note, saved::MalformedPart, stored::Part};
-use base::record::{Db, Version};
+use base::{
+    record::{Db, Version},
+    shards::Layout,
+};
 use data::store::strong::{Change, StrongDb};
 use raft::{Entry, Index, Payload, Position, Record, Term};
 
@@ -32,6 +35,7 @@ pub struct Replay {
     has_own_keys: bool,
     has_gap: bool,
     all_are_strong: bool,
+    layout: Option<Layout>,
     counts: ChangeCounts,
 }
 
@@ -131,6 +135,13 @@ impl Replay {
         self.all_are_strong
     }
 
+    /// The last committed layout, if the directory is of one of several shards. The changes that were shown include
+    /// those of slots that it does not own.
+    #[must_use]
+    pub fn sharded(&self) -> Option<&Layout> {
+        self.layout.as_ref().filter(|layout| layout.is_sharded())
+    }
+
     #[must_use]
     pub const fn counts(&self) -> ChangeCounts {
         self.counts
@@ -216,7 +227,8 @@ impl Replay {
                     }
                     continue;
                 }
-                Change::Layout { version, .. } => {
+                Change::Layout { version, bytes } => {
+                    self.layout = Layout::decode(bytes);
                     self.version = self.version.max(version);
                     continue;
                 }

@@ -1,4 +1,4 @@
-//! Commands about a database or the node: SCAN, RECORDS, FLUSHALL, BGSAVE, SHUTDOWN.
+//! Commands about a database or the node: SCAN, RECORDS, SNAPSHOT, FLUSHALL, BGSAVE, SHUTDOWN.
 
 use super::{is_flush_mode, word};
 use crate::command::{
@@ -59,6 +59,17 @@ pub(in crate::command) fn records(args: Args<'_>) -> Parsed<'_> {
     let at = [1, 2, 3].map(|index| unsigned(word(args, index)));
     let [Some(slot), Some(layout), Some(place)] = at else { return Err(INVALID_CURSOR) };
     Ok(Command::Records { at: [slot, layout, place] })
+}
+
+pub(in crate::command) fn snapshot(args: Args<'_>) -> Parsed<'_> {
+    let slot = |index| u16::try_from(unsigned(word(args, index))?).ok();
+    match (args.len(), slot(1), slot(2)) {
+        (1, ..) => Ok(Command::Snapshot { slots: None }),
+        (3, Some(first), Some(last)) if first <= last => {
+            Ok(Command::Snapshot { slots: Some([first, last]) })
+        }
+        _ => Err(CommandError::Syntax),
+    }
 }
 
 fn unsigned(text: &[u8]) -> Option<u64> {

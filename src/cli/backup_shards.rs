@@ -1,0 +1,254 @@
+//! `quorate backup --from` with several shards: one image of the strong databases, made of images of the shards.
+//!
+//! Each of these comes with the shard's layout of the same moment, and counts only for slots that the shard served
+//! then and that the backup still lacks. So no slot is there twice, and neither is what a move has left behind. A slot
+//! that was on its way, or has gone to a shard whose turn is over, is fetched in another round.
+
+use std::{
+    collections::BTreeSet,
+    io, thread,
+    time::{Duration, Instant},
+};
+
+use base::{
+    members::MemberAddress,
+    record::Version,
+    shards::{Layout, Phase, Plan, ShardId, SlotSet, Slots},
+    slot::Slot,
+};
+use data::store::strong::Change;
+use log::Entry;
+use node::backup::{BackupReader, BackupWriter, Piece};
+
+use super::{
+    Failure,
+    backup_output::{Output, PATIENCE},
+    output::{now_ms, plain},
+    resp::{Access, Connection, Target, Value},
+};
+
+/// How often the copy begins, if nodes fail in the midst of it.
+const ATTEMPTS_MAX: usize = 5;
+/// Between two rounds, if the first has found no slot.
+const PAUSE: Duration = Duration::from_millis(20);
+/// The version of an image comes before its keys, and must be above theirs. The high half of a shard's versions rises
+/// by one with an election or a move, and that of a new shard is ahead by less than this.
+const VERSION_LEAD: u128 = 1 << 33;
+
+/// The shards of a running cluster.
+pub(super) struct Shards<'a> {
+    access: &'a Access,
+    /// The newest one that a node has shown.
+    plan: Plan,
+    /// Nodes that have failed. They are asked last.
+    failed: BTreeSet<MemberAddress>,
+}
+
+/// Why an attempt has ended.
+enum Broken {
+    /// Another attempt may succeed.
+    Image(String),
+    Backup(Failure),
+}
+
+/// What one node shows of some slots.
+struct Image {
+    connection: Connection,
+    request: [String; 3],
+    reader: BackupReader,
+    layout: Layout,
+    version: Version,
+}
+
+impl<'a> Shards<'a> {
+    /// Asks a node of any shard for the list of all.
+    pub(super) fn find(target: &Target, access: &'a Access) -> Result<Self, Failure> {
+        let image = Image::open(target, access, &(0..1));
+        let plan = image.map_err(|error| no_backup(format!("{target}: {error}")))?.layout.plan;
+        Ok(Self { access, plan, failed: BTreeSet::new() })
+    }
+
+    pub(super) const fn count(&self) -> usize {
+        self.plan.shards.len()
+    }
+
+    /// A member of a shard that answers for it.
+    pub(super) fn member_of(&mut self, shard: ShardId) -> Result<Target, Failure> {
+        let (address, _) = self.open(shard, &(0..1)).map_err(no_backup)?;
+        Target::parse(&address.to_string())
+    }
+
+    /// Writes one image with all slots. If an attempt fails, the next one makes it void.
+    pub(super) fn copy_strong(
+        &mut self,
+        output: &mut Output<impl FnMut(Entry<'_>) -> Result<(), Failure>>,
+    ) -> Result<(), Failure> {
+        let mut reasons = Vec::new();
+        while reasons.len() < ATTEMPTS_MAX {
+            match self.attempt(output) {
+                Ok(()) => return Ok(()),
+                Err(Broken::Image(why)) => reasons.push(why),
+                Err(Broken::Backup(failure)) => return Err(failure),
+            }
+        }
+        Err(no_backup(format!("the copy broke off {ATTEMPTS_MAX} times ({})", reasons.join("; "))))
+    }
+
+    fn attempt(
+        &mut self,
+        output: &mut Output<impl FnMut(Entry<'_>) -> Result<(), Failure>>,
+    ) -> Result<(), Broken> {
+        let version = self.version().map_err(|why| Broken::Backup(no_backup(why)))?;
+        let mut writer = BackupWriter::begin(version, |part| write(output, part))?;
+        let (mut missing, mut found_at) =
+            (SlotSet::of(0..self.plan.targets.slots()), Instant::now());
+        output.copied = 0;
+        while !missing.is_empty() {
+            let (mut last, mut reasons, before) = (None, Vec::new(), missing.len());
+            while let Some((shard, slots)) = self.shard_after(last).zip(span(&missing)) {
+                last = Some(shard);
+                let opened = self.open(shard, &slots).map_err(|why| reasons.push(why));
+                let Ok((address, mut image)) = opened else { continue };
+                let taken = image.layout.served().among(&missing);
+                if image.version > version {
+                    return Err(Broken::Image(format!("the versions of shard {shard} have leapt")));
+                } else if !taken.is_empty() {
+                    image.copy(&taken, &mut writer, output)?.map_err(|error| {
+                        self.failed.insert(address.clone());
+                        Broken::Image(format!("{address}: {error}"))
+                    })?;
+                    (missing, found_at) = (missing.without(&taken), Instant::now());
+                }
+            }
+            if found_at.elapsed() > self.access.timeout().unwrap_or(PATIENCE) {
+                reasons.insert(0, format!("no shard serves {} of the slots", missing.len()));
+                return Err(Broken::Backup(no_backup(reasons.join("; "))));
+            } else if missing.len() == before {
+                thread::sleep(PAUSE);
+            }
+        }
+        writer.finish(|part| write(output, part))
+    }
+
+    /// A version above those of all shards. Its low half is the time, so that two backups differ in it whichever shard
+    /// was written to between them.
+    fn version(&mut self) -> Result<Version, String> {
+        let (mut last, mut highest) = (None, Version::NONE);
+        while let Some(shard) = self.shard_after(last) {
+            last = Some(shard);
+            match self.open(shard, &(0..1)) {
+                Ok((_, image)) => highest = highest.max(image.version),
+                // Rather now than after the others are copied. One that leaves may have no slots any more.
+                Err(why) if self.plan.those(Phase::Active).any(|active| active.id == shard) => {
+                    return Err(why);
+                }
+                Err(_) => {}
+            }
+        }
+        let high = ((highest.to_bits() >> 64) + VERSION_LEAD).min(u64::MAX.into());
+        Ok(Version::from_bits(high << 64 | u128::from(now_ms())))
+    }
+
+    /// The list may change between two calls.
+    fn shard_after(&self, last: Option<ShardId>) -> Option<ShardId> {
+        let listed = self.plan.shards.iter().filter(|shard| shard.phase != Phase::Joining);
+        listed.map(|shard| shard.id).find(|id| Some(*id) > last)
+    }
+
+    /// Begins an image at the first member of a shard that shows one.
+    fn open(&mut self, shard: ShardId, slots: &Slots) -> Result<(MemberAddress, Image), String> {
+        let mut members = self.plan.get(shard).map_or_else(Vec::new, |of| of.members.clone());
+        members.sort_by_key(|address| self.failed.contains(address));
+        let mut reasons = Vec::new();
+        for address in members {
+            let target = Target::parse(&address.to_string()).map_err(|error| error.to_string())?;
+            match Image::open(&target, self.access, slots) {
+                Ok(image)
+                    if (image.layout.plan.cluster, image.layout.me)
+                        == (self.plan.cluster, shard) =>
+                {
+                    if image.layout.plan.number > self.plan.number {
+                        self.plan.clone_from(&image.layout.plan);
+                    }
+                    return Ok((address, image));
+                }
+                Ok(_) => reasons.push(format!("{address} is no member of it")),
+                Err(error) => reasons.push(format!("{address}: {error}")),
+            }
+            self.failed.insert(address);
+        }
+        Err(format!("no node of shard {shard} shows its keys ({})", reasons.join("; ")))
+    }
+}
+
+impl Image {
+    fn open(target: &Target, access: &Access, slots: &Slots) -> io::Result<Self> {
+        let mut connection = Connection::enter(target, access, PATIENCE)?;
+        let request = ["SNAPSHOT".to_owned(), slots.start.to_string(), (slots.end - 1).to_string()];
+        let layout = Layout::decode(&next_part(&mut connection, &request)?);
+        let layout = layout.ok_or_else(|| io::Error::other("it is no member of a shard"))?;
+        let (mut reader, first) = (BackupReader::default(), next_part(&mut connection, &request)?);
+        let Piece::Begin(version) = reader.take(&first).map_err(io::Error::other)? else {
+            return Err(out_of_place());
+        };
+        Ok(Self { connection, request, reader, layout, version })
+    }
+
+    /// Passes on its keys of these slots. The inner error is the node's.
+    fn copy(
+        &mut self,
+        slots: &SlotSet,
+        writer: &mut BackupWriter,
+        output: &mut Output<impl FnMut(Entry<'_>) -> Result<(), Failure>>,
+    ) -> Result<io::Result<()>, Broken> {
+        let all = self.layout.holding.owners.slots();
+        let is_taken = |change: &Change<'_>| {
+            change.key().is_some_and(|(_, key)| slots.contains(Slot::of(key, all).0))
+        };
+        loop {
+            let part = match next_part(&mut self.connection, &self.request) {
+                Ok(part) => part,
+                Err(error) => return Ok(Err(error)),
+            };
+            let keys = match self.reader.take(&part) {
+                Ok(Piece::Keys(keys)) => keys,
+                Ok(Piece::End) => return Ok(Ok(())),
+                Ok(Piece::AllAreStrong(_) | Piece::Begin(_)) => return Ok(Err(out_of_place())),
+                Err(error) => return Ok(Err(io::Error::other(error))),
+            };
+            for change in keys.changes().filter(is_taken) {
+                writer.push(change, |part| write(output, part))?;
+                output.copied += u64::from(matches!(change, Change::Put { .. }));
+            }
+            output.show_progress();
+        }
+    }
+}
+
+fn next_part(connection: &mut Connection, request: &[String]) -> io::Result<Vec<u8>> {
+    match connection.ask(request)? {
+        Value::Bulk(part) => Ok(part),
+        Value::Error(why) => Err(io::Error::other(why)),
+        _ => Err(out_of_place()),
+    }
+}
+
+fn out_of_place() -> io::Error {
+    io::Error::other("its answer to SNAPSHOT is out of place")
+}
+
+fn write(
+    output: &mut Output<impl FnMut(Entry<'_>) -> Result<(), Failure>>,
+    part: &[u8],
+) -> Result<(), Broken> {
+    (output.visit)(Entry::Strong(part)).map_err(Broken::Backup)
+}
+
+/// From the first of these slots to the last.
+fn span(slots: &SlotSet) -> Option<Slots> {
+    Some(slots.ranges().first()?.start..slots.ranges().last()?.end)
+}
+
+fn no_backup(why: String) -> Failure {
+    Failure::Remote(format!("no backup was written: {}", plain(why)))
+}
