@@ -1,4 +1,4 @@
-//! `quorate import` of sources that lack writes, and with a user of few permissions.
+//! `quorate import` of sources that lack writes, of a Redis Cluster, and with a user of few permissions.
 
 use std::{fs, net::TcpStream, path::Path, process::Command};
 
@@ -9,6 +9,7 @@ use super::{
     common::{Nodes, Process, free_ports, installed, quorate, run_with_input, wait_until},
     copies::run,
     directory::expect_refusal,
+    shard_backups::sharded,
 };
 
 struct Redis {
@@ -155,4 +156,56 @@ fn a_user_imports_what_it_may_read() {
         redis.ask(&format!("ACL SETUSER u reset on >sesame {rules}"));
         expect_refusal(&quorate(&["import", &redis.url("u"), "--to", &to]), 1, &[why]);
     }
+}
+
+/// Two primaries with half of the slots each.
+fn redis_cluster(folder: &Path) -> [Redis; 2] {
+    let buses = free_ports(2);
+    let all = [0, 1].map(|at| {
+        let flags = format!(
+            "--cluster-enabled yes --cluster-config-file {at}.conf --cluster-port {}",
+            buses[at]
+        );
+        let redis = Redis::start(folder, &flags);
+        let (epoch, first, last) = (at + 1, at * 8192, at * 8192 + 8191);
+        redis.ask(&format!(
+            "CLUSTER SET-CONFIG-EPOCH {epoch}\nCLUSTER ADDSLOTSRANGE {first} {last}"
+        ));
+        redis
+    });
+    all[0].ask(&format!("CLUSTER MEET 127.0.0.1 {} {}", all[1].port, buses[1]));
+    for redis in &all {
+        wait_until("a Redis Cluster", || redis.ask("CLUSTER INFO").contains("cluster_state:ok"));
+    }
+    all
+}
+
+#[test]
+fn all_primaries_of_a_redis_cluster_are_imported_into_several_shards() {
+    if !installed("redis-server") {
+        return;
+    }
+    let shards: [Nodes; 2] = sharded(&[]);
+    let (all, to) = (redis_cluster(shards[0].data.path()), address(&shards[1]));
+    // Each takes the keys of its slots.
+    let writes: String =
+        (0..100).map(|at| format!("SET k{at} {at}\nHSET h{at} f {at}\n")).collect();
+    let users = "ACL SETUSER reader on >sesame ~* +@read\nDBSIZE";
+    let counts = all.each_ref().map(|redis| redis.ask(&format!("{writes}{users}")));
+    let own: u64 = counts[0].lines().last().unwrap().parse().unwrap();
+    assert!((1..200).contains(&own));
+
+    assert_eq!(json_of(&["import", &all[0].url(""), "--dry-run", "--one-node"])["importable"], own);
+    let part = run(&["import", &all[0].url("reader"), "--dry-run"]);
+    assert!(part.stderr.contains("has only a part of a Redis Cluster"), "{}", part.stderr);
+    let id = all[0].ask("CLUSTER MYID");
+    assert_eq!(all[1].ask(&format!("CLUSTER SETSLOT 16383 MIGRATING {id}")), "OK\n");
+    expect_refusal(&quorate(&["import", &all[0].url(""), "--to", &to]), 1, &["is moving slots"]);
+    all[1].ask("CLUSTER SETSLOT 16383 STABLE");
+
+    assert_eq!(json_of(&["import", &all[0].url(""), "--to", &to])["written"], 200);
+    let reads =
+        Vec::from_iter((0..100).flat_map(|at| [format!("GET k{at}\n"), format!("HGET h{at} f\n")]));
+    let values = Vec::from_iter((0..200).map(|at| (at / 2).to_string()));
+    assert_eq!(shards[0].client(0).pipeline(&reads), values);
 }

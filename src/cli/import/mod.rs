@@ -1,6 +1,7 @@
-//! `quorate import`: copies the keys of an RDB file or of a running Redis into a running cluster.
+//! `quorate import`: copies the keys of an RDB file, a running Redis or a Redis Cluster into a running cluster.
 
 mod append_only;
+mod cluster;
 mod left_out;
 mod scan;
 mod source_state;
@@ -9,6 +10,7 @@ use std::{
     collections::BTreeMap,
     io::BufReader,
     path::{Path, PathBuf},
+    slice,
     time::Instant,
 };
 
@@ -28,8 +30,9 @@ use super::{
     output::{duration, keys, now_ms, plain, say, warn},
     pipeline::Content,
     progress::Progress,
-    resp::{Target, Targets},
+    resp::{Access, Target, Targets},
 };
+use cluster::Cluster;
 use left_out::LeftOut;
 use scan::{Found, Server};
 use source_state::SourceState;
@@ -50,8 +53,10 @@ strong here, and keep their numbers unless --db or the URL chooses. 1 and 2 have
 levels and only strings unless the nodes run with --strong-databases all. A file is checked to its end
 before the first key is written.
 
-A source that is known to lack writes is refused: the base file of an append-only folder, or a replica
-that is not in sync with its primary.
+Any node of a Redis Cluster stands for all its primaries.
+
+A source that is known to lack writes is refused: the base file of an append-only folder, a replica
+that is not in sync with its primary, or a Redis Cluster that is moving slots.
 
 The flags for login are for the cluster. The source has its password in the URL or in
 --source-password-file. It uses TLS, with the flags for that, if its URL begins with rediss://.
@@ -79,6 +84,10 @@ pub(crate) struct Import {
     /// Import a source that is known to lack writes, and only warn
     #[arg(long)]
     allow_stale: bool,
+
+    /// Of a Redis Cluster, import only the node of the URL, and not all primaries
+    #[arg(long)]
+    one_node: bool,
 
     /// List all keys that are left out in this new file: database, reason and key, with tabs between
     #[arg(long, value_name = "FILE")]
@@ -116,7 +125,9 @@ struct Run {
     loader: Option<Loader>,
     /// Keys that can be imported.
     taken: u64,
-    /// Keys that the source's user may not read.
+    /// Keys that servers have shown.
+    seen: u64,
+    /// Those of them that the source's user may not read.
     denied: u64,
     left_out: LeftOut,
 }
@@ -149,6 +160,7 @@ impl Import {
             all_are_strong: self.dry_run.then_some(false),
             loader: None,
             taken: 0,
+            seen: 0,
             denied: 0,
             left_out,
         };
@@ -256,49 +268,76 @@ impl Import {
         if let Some(file) = &self.source_password_file {
             access.log_in_as(self.source_user.clone(), login::read(file)?);
         }
-        let mut server = Server::connect(source, &access.to(source)?)?;
-        let before = server.state()?;
-        if let Some(why) = before.why_stale() {
-            self.judge_stale(&format!("{source} {why}")).map_err(Failure::Remote)?;
+        let access = access.to(source)?;
+        let mut first = Server::connect(source, &access)?;
+        let state = first.state()?;
+        let cluster =
+            if state.is_in_cluster() { self.cluster((source, &mut first), &access)? } else { None };
+        let (targets, states) = match &cluster {
+            Some(Cluster { primaries, .. }) => {
+                let state = |primary| Server::connect(primary, &access)?.state();
+                (&primaries[..], primaries.iter().map(state).collect::<Result<_, _>>()?)
+            }
+            None => (slice::from_ref(source), vec![state]),
+        };
+        for (target, state) in targets.iter().zip(&states) {
+            self.judge_server(target, state.why_stale())?;
+            state.warnings().for_each(|text| warn(format_args!("{target} {text}")));
         }
-        before.warnings().for_each(|text| warn(format_args!("{source} {text}")));
         if !self.dry_run {
             self.connect(&mut run)?;
         }
-        let total = run.plan(&mut server, &before)?;
-        let (mut progress, mut seen) = (Progress::new("reading"), 0);
-        let read = run.databases.clone().into_keys().try_for_each(|db| {
-            server.scan(db, &mut |found| {
-                seen += 1;
-                if self.dry_run {
-                    progress.show(seen, total, || keys(seen));
-                }
-                match found {
-                    Found::Denied(name) => run.deny(db, name),
-                    Found::Key(key) => run.take(key),
-                    Found::Other(name, kind) => {
-                        run.leave_out(&format!("type {}", kind.escape_debug()), db, name)
-                    }
-                }
-            })
+        let total = run.plan(&mut first, &states)?;
+        // The connection to a primary is made when its turn comes, for an idle one may be closed.
+        let mut only = cluster.is_none().then_some(first);
+        let read = targets.iter().zip(&states).try_for_each(|(target, before)| {
+            let mut server = only.take().map_or_else(|| Server::connect(target, &access), Ok)?;
+            let seen = run.scan(&mut server, total)?;
+            self.judge_server(target, server.state()?.why_incomplete(before, seen))
         });
-        drop(progress);
         let read = read.and_then(|()| {
-            if seen > 0 && seen == run.denied {
+            if run.seen > 0 && run.seen == run.denied {
                 return Err(Failure::Remote(format!(
                     "the user of {source} may read none of its keys"
                 )));
             }
-            let Some(why) = server.state()?.why_incomplete(&before, seen) else { return Ok(()) };
-            self.judge_stale(&format!("{source} {why}")).map_err(Failure::Remote)
+            let Some(cluster) = &cluster else { return Ok(()) };
+            self.judge_server(source, cluster.why_incomplete(&access)?)
         });
-        run.finish(&source.to_string(), read, self.json)
+        let names = Vec::from_iter(targets.iter().map(Target::to_string));
+        run.finish(&names.join(","), read, self.json)
+    }
+
+    /// The Redis Cluster of a server, unless only that server is to be imported.
+    fn cluster(
+        &self,
+        (source, server): (&Target, &mut Server),
+        access: &Access,
+    ) -> Result<Option<Cluster>, Failure> {
+        if self.one_node {
+            return Ok(None);
+        }
+        let cluster = Cluster::find((source, server), access)?;
+        match &cluster {
+            Some(cluster) => self.judge_server(source, cluster.why_unsettled())?,
+            None => warn(format_args!(
+                "{source} has only a part of a Redis Cluster, and does not name the other nodes; import each \
+                 primary, or give the user +cluster|slots +cluster|nodes"
+            )),
+        }
+        Ok(cluster)
+    }
+
+    fn judge_server(&self, server: &Target, why_stale: Option<String>) -> Result<(), Failure> {
+        why_stale.map_or(Ok(()), |why| {
+            self.judge_stale(&format!("{server} {why}")).map_err(Failure::Remote)
+        })
     }
 }
 
 impl Run {
-    /// Names the databases of a server that are not imported, and returns about how many keys the others have.
-    fn plan(&mut self, server: &mut Server, state: &SourceState) -> Result<u64, Failure> {
+    /// Names the databases of the servers that are not imported, and returns about how many keys the others have.
+    fn plan(&mut self, server: &mut Server, states: &[SourceState]) -> Result<u64, Failure> {
         let mut denied = Vec::new();
         if self.has_default_databases {
             for db in Vec::from_iter(self.databases.keys().copied()) {
@@ -309,7 +348,7 @@ impl Run {
             }
         }
         let mut total = 0_u64;
-        for (db, count) in state.databases() {
+        for (db, count) in states.iter().flat_map(SourceState::databases) {
             if self.databases.contains_key(&db) {
                 total = total.saturating_add(count);
             } else if denied.contains(&db) {
@@ -320,6 +359,27 @@ impl Run {
         }
         self.loader.iter_mut().for_each(|loader| loader.total = total);
         Ok(total)
+    }
+
+    /// Takes the keys of a server, and returns how many it has shown. All servers have about `total`.
+    fn scan(&mut self, server: &mut Server, total: u64) -> Result<u64, Failure> {
+        let (mut progress, before) = (Progress::new("reading"), self.seen);
+        for db in self.databases.clone().into_keys() {
+            server.scan(db, &mut |found| {
+                self.seen += 1;
+                if self.loader.is_none() {
+                    progress.show(self.seen, total, || keys(self.seen));
+                }
+                match found {
+                    Found::Denied(name) => self.deny(db, name),
+                    Found::Key(key) => self.take(key),
+                    Found::Other(name, kind) => {
+                        self.leave_out(&format!("type {}", kind.escape_debug()), db, name)
+                    }
+                }
+            })?;
+        }
+        Ok(self.seen - before)
     }
 
     fn take(&mut self, key: Key<'_>) -> Result<(), Failure> {

@@ -110,6 +110,12 @@ impl Server {
         })
     }
 
+    /// The reply to a subcommand of CLUSTER. None if the user may not run it.
+    pub(super) fn cluster(&mut self, word: &str) -> Result<Option<Value>, Failure> {
+        let reply = self.connection.ask(&["CLUSTER", word]).map_err(|error| self.failure(error))?;
+        Ok(reply.error().is_none().then_some(reply))
+    }
+
     /// Chooses a database. Returns false if the server has no such one, or the user may not choose it.
     pub(super) fn select(&mut self, db: u64) -> Result<bool, Failure> {
         if db != self.db {
@@ -267,11 +273,14 @@ impl Server {
         if reply.error().is_some() { Err(self.unexpected(&reply)) } else { Ok(reply) }
     }
 
-    fn unexpected(&self, reply: &Value) -> Failure {
+    pub(super) fn unexpected(&self, reply: &Value) -> Failure {
         match reply.error() {
             Some(why) if why.starts_with("LOADING") => self.failure(LOADING),
             Some(why) if why.starts_with("NOPERM") => self.failure(format_args!(
                 "{why}; the user needs +@read, or +scan +get +pttl, and for other databases than 0 +select"
+            )),
+            Some(why) if why.starts_with("ASK ") || why.starts_with("MOVED ") => self.failure(format_args!(
+                "{why}; it is no primary of that slot, or the slot is moving"
             )),
             Some(why) => self.failure(why),
             None => self.failure("it does not answer as Redis does"),

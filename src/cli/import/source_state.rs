@@ -67,11 +67,13 @@ impl SourceState {
         Some(format!("fell behind during the import: it {why}"))
     }
 
+    pub(super) fn is_in_cluster(&self) -> bool {
+        self.is_cluster || self.field("cluster_enabled") == Some("1")
+    }
+
     /// What the user should know, though the import goes on.
     pub(super) fn warnings(&self) -> impl Iterator<Item = &'static str> {
-        let is_cluster = self.is_cluster || self.field("cluster_enabled") == Some("1");
         let warnings = [
-            (is_cluster, "has only a part of a Redis Cluster; import each primary"),
             (self.info.is_none(), "refuses INFO, so the keys of other databases are not counted"),
             (
                 self.info.is_none() && self.is_replica,

@@ -1,0 +1,146 @@
+//! The primaries of a Redis Cluster, and whether scans of them all find each key.
+//!
+//! They do if each slot stays at one primary. What a node says about the others may be out of date, so each primary is
+//! asked for its own slots, before the import and after it. Each text here continues a sentence that begins with the
+//! name of the source.
+
+use base::slot::SLOTS;
+
+use super::scan::Server;
+use crate::cli::{
+    failure::Failure,
+    resp::{Access, Target, Value},
+};
+
+/// The fields of a line of CLUSTER NODES before its slots.
+const FIELDS_BEFORE_SLOTS: usize = 8;
+
+pub(super) struct Cluster {
+    pub(super) primaries: Vec<Target>,
+    /// Those of the primaries, before the import.
+    claims: Vec<Claim>,
+}
+
+/// What a node says about its own slots.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Claim {
+    /// The first and the last slot of each range.
+    ranges: Vec<(u32, u32)>,
+    is_moving: bool,
+}
+
+impl Cluster {
+    /// None if the user may not ask the server for the others.
+    pub(super) fn find(
+        (source, server): (&Target, &mut Server),
+        access: &Access,
+    ) -> Result<Option<Self>, Failure> {
+        let (Some(slots), Some(_)) = (server.cluster("SLOTS")?, server.cluster("NODES")?) else {
+            return Ok(None);
+        };
+        let mut cluster = Self { primaries: Vec::new(), claims: Vec::new() };
+        for (host, port) in primaries(&slots).ok_or_else(|| server.unexpected(&slots))? {
+            let host = if host.is_empty() { &source.host } else { host };
+            let primary = Target::parse_with(host, Some(port))?;
+            if !cluster.primaries.contains(&primary) {
+                cluster.primaries.push(primary);
+            }
+        }
+        cluster.claims = cluster.ask_all(access)?;
+        Ok(Some(cluster))
+    }
+
+    /// Why keys may be missed, as far as that is known before the import.
+    pub(super) fn why_unsettled(&self) -> Option<String> {
+        why_unsettled(&self.claims)
+    }
+
+    /// The same after it.
+    pub(super) fn why_incomplete(&self, access: &Access) -> Result<Option<String>, Failure> {
+        let why = "is a Redis Cluster that moved slots or changed a primary during the import, so keys may be \
+                   missing; import it again";
+        Ok((self.ask_all(access)? != self.claims).then(|| why.to_owned()))
+    }
+
+    fn ask_all(&self, access: &Access) -> Result<Vec<Claim>, Failure> {
+        let ask = |primary| {
+            let mut server = Server::connect(primary, access)?;
+            let nodes = server.cluster("NODES")?.unwrap_or(Value::Null);
+            let claim = nodes.text().and_then(|text| Claim::read(str::from_utf8(text).ok()?));
+            claim.ok_or_else(|| server.unexpected(&nodes))
+        };
+        self.primaries.iter().map(ask).collect()
+    }
+}
+
+impl Claim {
+    /// From the reply to CLUSTER NODES. A slot on its way stands in brackets.
+    fn read(nodes: &str) -> Option<Self> {
+        let is_own =
+            |line: &&str| line.split(' ').nth(2).is_some_and(|flags| flags.contains("myself"));
+        let mut claim = Self::default();
+        for slots in nodes.lines().find(is_own)?.split_whitespace().skip(FIELDS_BEFORE_SLOTS) {
+            if slots.starts_with('[') {
+                claim.is_moving = true;
+            } else {
+                let (first, last) = slots.split_once('-').unwrap_or((slots, slots));
+                let range = first.parse().ok().zip(last.parse().ok());
+                claim.ranges.push(range.filter(|(first, last)| first <= last && *last < SLOTS)?);
+            }
+        }
+        Some(claim)
+    }
+}
+
+fn why_unsettled(claims: &[Claim]) -> Option<String> {
+    let mut owners = vec![0_usize; SLOTS as usize];
+    for (first, last) in claims.iter().flat_map(|claim| &claim.ranges) {
+        (*first..=*last).for_each(|slot| owners[slot as usize] += 1);
+    }
+    let state = match owners.iter().filter(|count| **count != 1).count() {
+        0 if claims.iter().any(|claim| claim.is_moving) => "is moving slots".to_owned(),
+        0 => return None,
+        odd => format!("has no primary, or several, for {odd} of its slots"),
+    };
+    Some(format!(
+        "is a Redis Cluster that {state}, so keys may be missed; wait until `redis-cli --cluster check` is content"
+    ))
+}
+
+/// The host and the port of the primary of each range in a reply to CLUSTER SLOTS. No host is that of the node itself.
+fn primaries(slots: &Value) -> Option<Vec<(&str, u16)>> {
+    fn primary(range: &Value) -> Option<(&str, u16)> {
+        let Value::Array(range) = range else { return None };
+        let Value::Array(node) = range.get(2)? else { return None };
+        let [host, Value::Integer(port), ..] = node.as_slice() else { return None };
+        str::from_utf8(host.text().unwrap_or_default()).ok().zip(u16::try_from(*port).ok())
+    }
+    let Value::Array(ranges) = slots else { return None };
+    ranges.iter().map(primary).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn claim(slots: &str) -> Option<Claim> {
+        Claim::read(&format!(
+            "a 10.0.0.1:1@2 master - 0 0 1 connected 7\nb :3@4 myself,master - 0 0 2 connected {slots}\n"
+        ))
+    }
+
+    #[test]
+    fn each_slot_must_rest_at_one_primary() {
+        for (slots, why) in [
+            (["0-99 101", "100 102-16383"], None),
+            (["0-99", "101-16383"], Some("for 1 of its slots")),
+            (["0-101", "100-16383"], Some("for 2 of its slots")),
+            (["0-99 [99->-a]", "100-16383"], Some("is moving slots")),
+        ] {
+            let told = why_unsettled(&slots.map(|slots| claim(slots).unwrap()));
+            assert_eq!(told.is_some(), why.is_some(), "{slots:?}");
+            assert!(told.unwrap_or_default().contains(why.unwrap_or_default()), "{slots:?}");
+        }
+        assert_eq!(["16384", "5-4", "x"].map(claim), [None, None, None]);
+    }
+}
