@@ -16,8 +16,8 @@ use std::{
 
 /// Set in the namespaces.
 const INSIDE: &str = "QUORATE_TEST_INSIDE";
-/// Seconds for a whole test: several times what it takes.
-const TEST_MAX: &str = "180";
+/// For a whole test: several times what it takes.
+const TEST_MAX: Duration = Duration::from_secs(180);
 /// The longest wait for a condition.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 const PORT: u16 = 9000;
@@ -25,12 +25,18 @@ const PORT: u16 = 9000;
 /// Whether this process is the test `name` in its namespaces. If not, it has run there when this returns, or was
 /// skipped.
 pub(crate) fn is_inside(name: &str) -> bool {
+    is_inside_for(name, TEST_MAX)
+}
+
+/// The same for a test that is ended after another time.
+pub(crate) fn is_inside_for(name: &str, time_max: Duration) -> bool {
     if env::var_os(INSIDE).is_some() {
         return true;
     }
     let unshare = |program: &Path, args: &[&str]| {
         let mut command = Command::new("timeout");
-        command.args(["-s", "KILL", TEST_MAX, "unshare", "--user", "--map-root-user", "--net"]);
+        command.args(["-s", "KILL", &time_max.as_secs().to_string()]);
+        command.args(["unshare", "--user", "--map-root-user", "--net"]);
         command.args(["--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]);
         command.arg(program).args(args).env(INSIDE, "1");
         command
@@ -123,8 +129,7 @@ impl Machine {
         let folder = folder.join(&name);
         fs::create_dir(&folder).expect("a place for tests");
         fs::write(folder.join("hosts"), "").expect("a place for tests");
-        let hold =
-            "mount --bind hosts /etc/hosts && ip link set lo up && echo ready && exec sleep 1000";
+        let hold = "mount --bind hosts /etc/hosts && ip link set lo up && echo ready && exec sleep infinity";
         let mut holder = Command::new("unshare");
         holder.args(["--net", "--mount", "sh", "-c", hold]).current_dir(&folder);
         let mut holder = holder.stdout(Stdio::piped()).spawn().expect("it is installed");

@@ -2,6 +2,7 @@
 
 mod handbook;
 mod machines;
+mod shards;
 
 use std::{fs, time::Instant};
 

@@ -1,0 +1,317 @@
+//! A cluster grows from one shard to three and shrinks to two, while the leaders that give and take slots are killed.
+//!
+//! `quorate check` runs all the time. Its keys live for seconds, so a ledger also has keys that nobody touches, and
+//! notes each write and deletion that was acknowledged.
+//!
+//! `QUORATE_TEST_ROUNDS` is the number of rounds, each with new nodes, and `QUORATE_TEST_PROGRAM` the path of another
+//! binary.
+
+use std::{
+    collections::BTreeMap,
+    env, fs,
+    io::{BufRead as _, BufReader, Write as _},
+    net::TcpStream,
+    ops::Range,
+    process::Command,
+    sync::atomic::{AtomicBool, Ordering},
+    thread,
+    time::{Duration, Instant, UNIX_EPOCH},
+};
+
+use base::rng::Rng;
+use serde_json::Value as Json;
+
+use super::machines::{Network, PATIENCE, ask, expect, is_inside_for};
+
+/// Members of a shard. Those of the first one are the machines 1 to 3, and so on.
+const MEMBERS: usize = 3;
+const ALL: Range<usize> = 1..3 * MEMBERS + 1;
+/// Keys before the first move.
+const OLD_KEYS: usize = 2000;
+/// Bytes that move in a second, so that the moves last for a while on any machine.
+const RATE: u64 = 400_000;
+/// Several times what a round takes.
+const ROUND_MAX: Duration = Duration::from_secs(180);
+/// Between two looks at the shards, and between two writes of the ledger.
+const PAUSE: Duration = Duration::from_millis(5);
+const ABSENT: &str = "Not Found";
+
+/// The replies that GET may give for each key.
+type Ledger = BTreeMap<String, Vec<String>>;
+
+/// Whose leader is killed.
+#[derive(Clone, Copy, Debug)]
+enum Side {
+    Both,
+    Source,
+    Target,
+}
+
+struct Round<'a> {
+    network: &'a mut Network,
+    program: &'a str,
+    rng: Rng,
+    /// Who was killed, and after how many slots.
+    kills: Vec<(Side, u64)>,
+}
+
+/// Ends the clients when it is dropped, also by a panic.
+struct Stop<'a>(&'a AtomicBool);
+
+impl Drop for Stop<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+#[test]
+fn nothing_is_lost_while_leaders_die_and_slots_move() {
+    let rounds: u32 =
+        env::var("QUORATE_TEST_ROUNDS").map_or(1, |text| text.parse().expect("a number"));
+    if !is_inside_for(
+        "shards::nothing_is_lost_while_leaders_die_and_slots_move",
+        ROUND_MAX * rounds,
+    ) {
+        return;
+    }
+    let program = env::var("QUORATE_TEST_PROGRAM")
+        .unwrap_or_else(|_| env!("CARGO_BIN_EXE_quorate").to_owned());
+    let program = fs::canonicalize(program).expect("a binary").display().to_string();
+    let mut network = Network::new(ALL.len());
+    for number in 1..=rounds {
+        let (began, rng) =
+            (Instant::now(), Rng::new(UNIX_EPOCH.elapsed().unwrap().as_nanos() as u64));
+        let mut round = Round { network: &mut network, program: &program, rng, kills: Vec::new() };
+        let figures = round.play();
+        println!(
+            "round {number}, {:.1?}: {figures}; killed after so many slots: {:?}",
+            began.elapsed(),
+            round.kills
+        );
+        ALL.for_each(|machine| network.machine(machine).kill());
+        ALL.for_each(|machine| drop(network.machine(machine).run("rm -r data log").unwrap()));
+    }
+}
+
+impl Round<'_> {
+    fn play(&mut self) -> String {
+        ALL.for_each(|machine| self.start(machine));
+        ALL.for_each(|machine| expect(&ip(machine), "GET nothing", ABSENT));
+        let old =
+            (0..OLD_KEYS).map(|number| (format!("old{number}"), vec![format!("{number:0100}")]));
+        let mut ledger = Ledger::from_iter(old);
+        let writes = ledger.iter().map(|(key, value)| format!("SET {key} {}", value[0]));
+        assert!(pipeline(1, writes).iter().all(|reply| reply == "OK"));
+        expect(&ip(1), &format!("SHARDS BALANCE {RATE}"), "OK");
+
+        let (is_over, program, removed) =
+            (&AtomicBool::new(false), self.program, 1 + self.rng.below(2));
+        let (checks, doubts) = thread::scope(|scope| {
+            let stop = Stop(is_over);
+            // The other nodes have keys of their own until they are shards.
+            let early = scope.spawn(move || check(program, 1..MEMBERS + 1, is_over));
+            let writer = scope.spawn(|| write(&mut ledger, is_over));
+            for shard in 1..3 {
+                expect(
+                    &ip(2),
+                    &format!("SHARDS ADD db{}:9000", shard * MEMBERS + 1),
+                    &shard.to_string(),
+                );
+            }
+            wait_for_shards(|told| count_active(told) == 3);
+            let late = scope.spawn(move || check(program, ALL, is_over));
+            self.disturb(3, 4000);
+            expect(&ip(3), &format!("SHARDS REMOVE {removed}"), "OK");
+            self.disturb(2, 2400);
+            drop(stop);
+            let checks =
+                [early, late].map(|thread| thread.join().expect("it is linearizable")).concat();
+            (checks, writer.join().expect("it only writes"))
+        });
+
+        let reader = ALL.start + self.rng.below(ALL.len() as u64) as usize;
+        let found = pipeline(reader, ledger.keys().map(|key| format!("GET {key}")));
+        for ((key, allowed), found) in ledger.iter().zip(found) {
+            assert!(
+                allowed.contains(&found),
+                "db{reader}: {key} is {found}, not one of {allowed:?}"
+            );
+        }
+        // Nobody holds a key of another shard.
+        let keys: u64 = ask(&ip(reader), "DBSIZE").parse().expect("a number");
+        wait_for_shards(|told| {
+            list(told).iter().filter_map(|shard| shard["keys"].as_u64()).sum::<u64>() == keys
+        });
+        for log in ALL.map(|machine| self.network.machine(machine).log()) {
+            assert_eq!(log.lines().find(|line| line.contains(" ERROR ")), None);
+        }
+        let mut outcomes = BTreeMap::<String, u64>::new();
+        checks.into_iter().for_each(|outcome| *outcomes.entry(outcome).or_default() += 1);
+        assert!(outcomes.contains_key("ok"), "{outcomes:?}");
+        format!("check had {outcomes:?}; the ledger has {} keys, {doubts} in doubt", ledger.len())
+    }
+
+    fn start(&mut self, machine: usize) {
+        let first = (machine - 1) / MEMBERS * MEMBERS + 1;
+        let peers =
+            Vec::from_iter((first..first + MEMBERS).map(|peer| format!("db{peer}:9000"))).join(",");
+        let line = format!(
+            "'{}' 9000 --listen 0.0.0.0 --trust-network --data data --peers {peers}",
+            self.program
+        );
+        self.network.machine(machine).start(&line);
+    }
+
+    /// Kills leaders twice, each time after up to `span` more slots have moved. Returns when there are so many shards,
+    /// and each has its slots.
+    fn disturb(&mut self, count: usize, span: u64) {
+        let mut sides =
+            [Side::Both, if self.rng.below(2) == 0 { Side::Source } else { Side::Target }];
+        sides.rotate_left(self.rng.below(2) as usize);
+        let is_done = |told: &Json| {
+            told["moves"].is_null() && list(told).len() == count && count_active(told) == count
+        };
+        let (mut before, mut moved, mut pair) = (slots(&wait_for_shards(|_| true)), 0, None);
+        for side in sides {
+            let due = moved + 1 + self.rng.below(span);
+            let told = wait_for_shards(|told| {
+                let now = slots(told);
+                let gains = [0, 1, 2].map(|shard| now[shard] - before[shard]);
+                let last = gains
+                    .iter()
+                    .position(|gain| *gain < 0)
+                    .zip(gains.iter().position(|gain| *gain > 0));
+                moved += gains.iter().map(|gain| gain.max(&0).unsigned_abs()).sum::<u64>();
+                (before, pair) = (now, last.or(pair));
+                moved >= due || is_done(told)
+            });
+            // On a machine that stalls, all may have moved between two looks.
+            let Some((source, target)) = pair.filter(|_| !is_done(&told)) else { return };
+            self.kill_leaders(&match side {
+                Side::Both => vec![source, target],
+                Side::Source => vec![source],
+                Side::Target => vec![target],
+            });
+            self.kills.push((side, moved));
+        }
+        wait_for_shards(is_done);
+    }
+
+    /// At any step of a move. They start again before or after their successors are elected.
+    fn kill_leaders(&mut self, shards: &[usize]) {
+        let leaders = Vec::from_iter(shards.iter().map(|shard| leader(*shard)));
+        thread::sleep(Duration::from_micros(self.rng.below(30_000)));
+        leaders.iter().for_each(|machine| self.network.machine(*machine).kill());
+        thread::sleep(Duration::from_millis(self.rng.below(300)));
+        leaders.iter().for_each(|machine| self.start(*machine));
+        // A majority is to stay when the next one is killed.
+        leaders.iter().for_each(|machine| expect(&ip(*machine), "PING", "PONG"));
+    }
+}
+
+fn ip(machine: usize) -> String {
+    format!("10.0.0.{machine}")
+}
+
+fn list(told: &Json) -> &[Json] {
+    told["shards"].as_array().expect("a list")
+}
+
+fn count_active(told: &Json) -> usize {
+    list(told).iter().filter(|shard| shard["state"] == "active").count()
+}
+
+/// How many each shard has.
+fn slots(told: &Json) -> [i64; 3] {
+    let of = |id: u64| list(told).iter().find(|shard| shard["id"] == id)?["slots"].as_i64();
+    [0, 1, 2].map(|id| of(id).unwrap_or(0))
+}
+
+/// Asks a node of the first shard until its answer to SHARDS JSON is as wanted. A node that has just started may not
+/// have heard of all shards, and is passed over.
+fn wait_for_shards(mut is_wanted: impl FnMut(&Json) -> bool) -> Json {
+    let start = Instant::now();
+    loop {
+        let answer = ask(&ip(1), "SHARDS JSON");
+        let has_leaders = |told: &Json| list(told).iter().all(|shard| shard["leader"].is_string());
+        if let Some(told) =
+            serde_json::from_str(&answer).ok().filter(has_leaders).filter(&mut is_wanted)
+        {
+            return told;
+        }
+        assert!(start.elapsed() < 3 * PATIENCE, "the shards stay like this: {answer}");
+        thread::sleep(PAUSE);
+    }
+}
+
+/// The machine that leads a shard.
+fn leader(shard: usize) -> usize {
+    let told = wait_for_shards(|_| true);
+    let name = list(&told)
+        .iter()
+        .find(|listed| listed["id"] == shard)
+        .and_then(|listed| listed["leader"].as_str());
+    let number = name.and_then(|name| name.strip_prefix("db")?.strip_suffix(":9000")?.parse().ok());
+    // It may have been removed since.
+    number.unwrap_or(shard * MEMBERS + 1)
+}
+
+/// Runs `quorate check` again and again. Returns for each request `ok`, or how its error begins.
+fn check(program: &str, machines: Range<usize>, is_over: &AtomicBool) -> Vec<String> {
+    let nodes = Vec::from_iter(machines.map(|machine| format!("{}:9000", ip(machine)))).join(",");
+    let (history, mut outcomes) =
+        (tempfile::NamedTempFile::new().expect("a place for tests"), Vec::new());
+    while !is_over.load(Ordering::Relaxed) {
+        let mut command = Command::new(program);
+        command.args(["check", &nodes, "--history"]).arg(history.path());
+        command.args("--json --seconds 1 --clients 3 --keys 16 --groups 8".split(' '));
+        let run = command.output().expect("a binary");
+        let told: Json = serde_json::from_slice(&run.stdout).expect("only JSON");
+        // All clients may wait for a leader for the whole second.
+        assert!(run.status.success() || told["answers"] == 0, "{told}");
+        assert_eq!(told["undecided"], Json::Array(Vec::new()));
+        for line in fs::read_to_string(history.path()).expect("a history").lines() {
+            let event: Json = serde_json::from_str(line).expect("only JSON");
+            let error = event["answer"].as_str().filter(|_| event["type"] != "ok");
+            outcomes.push(error.map_or_else(|| "ok".to_owned(), |error| format!("{error:.40}")));
+        }
+    }
+    outcomes
+}
+
+/// Writes new keys and deletes every other old one, at the nodes of the first shard. Returns how many requests were
+/// not acknowledged.
+fn write(ledger: &mut Ledger, is_over: &AtomicBool) -> usize {
+    let mut doubts = 0;
+    for number in (0..).take_while(|_| !is_over.load(Ordering::Relaxed)) {
+        let (key, request, reply, value) = match number % 2 {
+            0 if number < OLD_KEYS => {
+                (format!("old{number}"), format!("DEL old{number}"), "1", ABSENT.to_owned())
+            }
+            _ => (format!("new{number}"), format!("INCRBY new{number} 7"), "7", "7".to_owned()),
+        };
+        let allowed = ledger.entry(key).or_insert_with(|| vec![ABSENT.to_owned()]);
+        let answer = ask(&ip(1 + number % MEMBERS), &request);
+        if answer == reply {
+            allowed.clear();
+        } else {
+            assert!(answer.parse::<u64>().is_err(), "{request} gives {answer}");
+            doubts += 1;
+        }
+        allowed.push(value);
+        thread::sleep(PAUSE);
+    }
+    doubts
+}
+
+/// The replies of a node to requests with one line of reply each.
+fn pipeline(machine: usize, requests: impl Iterator<Item = String>) -> Vec<String> {
+    let stream = TcpStream::connect((ip(machine), 9000)).expect("it listens");
+    stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    let (mut lines, mut replies) = (BufReader::new(&stream).lines(), Vec::new());
+    for some in Vec::from_iter(requests).chunks(200) {
+        (&stream).write_all((some.join("\n") + "\n").as_bytes()).expect("it reads");
+        replies.extend(some.iter().map(|_| lines.next().expect("a reply").expect("in time")));
+    }
+    replies
+}
