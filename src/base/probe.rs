@@ -280,7 +280,7 @@ named! {
         /// WAIT counts nodes that were sent what was written and have not acknowledged it.
         WaitCountsSent => "wait_counts_sent",
         /// A node that stops goes on leading until it is gone.
-        StopsWithoutTransfer => "stops_without_handover",
+        StopsWithoutTransfer => "stops_without_succession",
         /// The buffers of a client that is gone count for ever.
         BuffersKept => "buffers_kept",
         /// A link may speak as a member's though it has not proved that it is one.
@@ -373,6 +373,32 @@ named! {
         SubscribesAgain => "subscribes_again",
         /// A transaction subscribes at the notes of an earlier one, whose connection had the same number.
         TakesEarlierPlaces => "takes_earlier_places",
+        /// A leader feeds other shards the messages of entries that are not committed.
+        FeedsUncommitted => "feeds_uncommitted",
+        /// A node asks a new leader of another shard only for the messages from now on.
+        ListensFromNow => "listens_from_now",
+        /// A leader that no longer has some messages does not say so.
+        HidesFeedGap => "hides_feed_gap",
+        /// A subscription is confirmed before the other shards have heard of it.
+        ConfirmsByOwnLog => "confirms_by_own_log",
+        /// The messages of a shard that counts a subscription are handed out before that is confirmed.
+        PassesUnconfirmed => "passes_unconfirmed",
+        /// A leader sends no more messages of a channel once it hears of UNSUBSCRIBE, not even earlier ones.
+        UnsubscribesEarly => "unsubscribes_early",
+        /// The messages of a slot's new owner don't wait for those of the last one.
+        OvertakesLastOwner => "overtakes_last_owner",
+        /// A node stops listening to a removed shard before it has all its messages.
+        DropsLastMessages => "drops_last_messages",
+        /// A node keeps its subscribers although it alone can't reach a shard.
+        StaysCutOff => "stays_cut_off",
+        /// A client of the main port goes on tracking keys when the second shard is added.
+        TracksAcrossShards => "tracks_across_shards",
+        /// Clients that cache keys are not told that slots are released.
+        CachesReleased => "caches_released",
+        /// Such a client is not told to drop what another shard has answered.
+        TrustsRelayedReads => "trusts_relayed_reads",
+        /// WAIT counts the members of this shard for writes that went to another one.
+        WaitIgnoresRelayed => "wait_ignores_relayed",
         /// A node that gives up a horizon does not ask again for the records that it has refused.
         KeepsRefusedPasses => "keeps_refused_passes",
         /// S1: a shard serves slots that it has released.

@@ -423,9 +423,11 @@ impl Node {
 
     /// Hands what was committed in this turn to subscribers, and to clients that cache keys.
     pub(crate) fn run_listeners(&mut self, now: Now) {
-        let tracked_max = self.settings().tracked_max;
+        let (tracked_max, mut shards) = (self.settings().tracked_max, self.shards.take());
         let (clients, _, copies) = &mut self.copies(now);
-        clients.listeners.run(copies, &mut clients.table, tracked_max);
+        let feeds = shards.as_mut().map(|shards| shards.for_listeners());
+        clients.listeners.run(copies, &mut clients.table, tracked_max, feeds);
+        self.shards = shards;
     }
 
     pub(crate) fn on_list_clients(&mut self, now: Now, from: NodeId, id: u64) {

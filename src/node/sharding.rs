@@ -20,6 +20,7 @@ macro_rules! outlook {
         let store = &$node.replica.store;
         Outlook {
             members: &$node.members,
+            is_synced: $node.admin.observer.settings.synced,
             directory: &$node.directory,
             keys: store.strong.keys_and_bytes().0
                 + store.live(Db::QUORUM)

@@ -19,6 +19,7 @@ mod quorum;
 mod scripts;
 mod seeds;
 mod sentinel;
+mod shard_messages;
 mod sharded_levels;
 mod shards;
 mod three;

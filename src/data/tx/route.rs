@@ -114,6 +114,10 @@ impl Requests {
         // Its messages stay in order with those that are published alone.
         let channel = || commands().find(|(called, _)| called.name.ends_with("publish"))?.1.get(1);
         match route {
+            // No one place in one log is where the messages of all shards begin.
+            _ if commands().any(|(called, _)| called.name.ends_with("subscribe")) => {
+                Route::CrossSlot
+            }
             Route::Anywhere => {
                 channel().map_or(route, |channel| Route::Slot(Slot::of(channel, slots)))
             }
@@ -127,7 +131,7 @@ impl Requests {
     pub fn verdict(&self, at: usize, layout: &Layout) -> Verdict {
         let slots = layout.holding.owners.slots();
         let is_here = match self.route(at, slots) {
-            Route::Anywhere => true,
+            Route::Anywhere => layout.plan.get(layout.me).is_some() || !self.needs_audience(at),
             Route::CrossSlot => return Verdict::CrossSlot,
             Route::Every => self.is_whole_here(at, layout),
             Route::First => layout.me == ShardId::FIRST,
@@ -144,6 +148,13 @@ impl Requests {
             }
         };
         if is_here { Verdict::Here(None) } else { Verdict::Elsewhere }
+    }
+
+    /// Whether it may publish, or count subscribers. Nobody listens to a shard that was removed.
+    fn needs_audience(&self, at: usize) -> bool {
+        let called = self.called(at);
+        (called.is_about_messages || called.runs_script() || called.name == "exec")
+            && self.context.extent != Extent::Shard
     }
 
     fn is_whole_here(&self, at: usize, layout: &Layout) -> bool {

@@ -37,6 +37,9 @@ use data::{
     tx::{self, Apart, Context, Replies, Watched},
 };
 
+const SUBSCRIBES: &str = "EXECABORT Transaction discarded because of: with several shards a transaction can't \
+    subscribe or unsubscribe; send SUBSCRIBE first, and then the other requests";
+
 impl Executor<'_> {
     /// See [`crate::conn::Host::submit`].
     #[inline(always)]
@@ -86,6 +89,14 @@ impl Executor<'_> {
                 return Err(refusal.into_owned());
             }
             Db::ALL.into_iter().for_each(|db| self.wrote.note(db));
+        }
+        let queued = request.transaction.iter().flat_map(|(commands, _)| commands.iter());
+        let mut queued = queued.filter_map(|args| Spec::of(args).ok());
+        if request.after == After::Finish
+            && self.strong.is_sharded()
+            && queued.any(|called| called.name.ends_with("subscribe"))
+        {
+            return Err(SUBSCRIBES.to_owned());
         }
         self.strong.lua.begin_request();
         let (mut scripts, commands) =

@@ -10,6 +10,8 @@
 //! on disk, here and on other nodes with that option. This node may not hold what a majority has acknowledged.
 //! For database 1 it counts itself only if all members must acknowledge. For strong writes it does once its log has
 //! what was committed at the request, which a follower learns as for a read.
+//!
+//! Of a write that another shard has carried out, this node knows only that a majority of that shard holds it.
 
 use crate::{
     LinkId,
@@ -20,10 +22,10 @@ use crate::{
     },
     peers::Peers,
     replica::group_commit::GroupCommit,
-    strong::Engine,
+    strong::{Engine, Spread},
 };
 use base::{
-    probe::{Mutant, planted},
+    probe::{Flaw, Mutant, flawed, planted},
     record::NodeId,
     time::{Instant, Millis},
 };
@@ -61,6 +63,8 @@ struct Waiting {
     wrote: Wrote,
     /// In a leader: the strong writes are in the log up to here.
     entry: Option<Index>,
+    /// Of the writes that went to other shards.
+    abroad: Option<Spread>,
     marks: Vec<Mark>,
 }
 
@@ -185,7 +189,11 @@ impl Waiting {
             || strong.raft.followers().filter_map(|(_, matched, _)| Some(matched >= self.entry?));
         let of_log = (followers().filter(|has| *has).count().max(sure), followers().count());
         let of_streams = (streams, if wrote.alone && !wrote.is_doubted { usize::MAX } else { 0 });
+        let of_others = |spread: Spread| {
+            usize::from(if spread.is_synced || self.local.is_none() { spread.others } else { 0 })
+        };
         let levels = [
+            self.abroad.map(of_others).map(|count| (count, count)),
             wrote.strong.then_some(of_log),
             wrote.majority.then_some((sure, sure)),
             wrote.alone.then_some(of_streams),
@@ -210,11 +218,16 @@ impl Waits {
         if local.is_some() && replicas > 0 && !copies.synced {
             return table.reply(caller, |writer| writer.error(NOT_SYNCED));
         }
-        let local = local.map(|needed| Local::new(needed, wrote, copies));
+        let abroad =
+            copies.strong.written_abroad(caller.0).filter(|_| !flawed(Flaw::WaitIgnoresRelayed));
+        let local = local.map(|needed| match abroad {
+            Some(_) => Local { needed, holds: Holds::Perhaps },
+            None => Local::new(needed, wrote, copies),
+        });
         table.change(caller.0, |client| client.wrote.is_doubted = false);
         let until = timeout.map(|timeout| copies.now.mono + timeout);
         let (entry, marks) = (copies.strong.acknowledged(), marks(copies.peers));
-        self.open.push(Waiting { caller, local, replicas, until, wrote, entry, marks });
+        self.open.push(Waiting { caller, local, replicas, until, wrote, entry, abroad, marks });
         self.run(copies, table);
     }
 

@@ -2,7 +2,10 @@
 //! Each message is its kind, u8, and then its fields in order. Integers are little-endian.
 
 use super::doors::Doors;
-use crate::strong::{Obstacle, Progress, Said, Transfer, Waited, decode_replies, encode_replies};
+use super::listening::{Wish, Word};
+use crate::strong::{
+    Obstacle, Progress, Said, Spread, Transfer, Waited, decode_replies, encode_replies,
+};
 use base::{
     members::MemberAddress,
     record::fields::{Body, Fields},
@@ -33,6 +36,7 @@ pub(super) enum Question<'a> {
         id: ShardId,
         plan: Plan,
     },
+    Listening(Wish<'a>),
     /// It is answered with the state.
     Ping,
     Relay {
@@ -54,6 +58,7 @@ pub(super) enum Answer {
     Busy(Millis),
     /// What its shard has committed, and the number of the plan that it goes by.
     Holding(u64, Holding),
+    Listening(Word),
     /// From a member of the first shard.
     Plan(Plan),
     Said(u64, Said),
@@ -93,12 +98,15 @@ pub(super) struct Role {
     pub(super) leader: Option<u8>,
     /// One request holds up all others. That time counts for no deadline.
     pub(super) is_held_up: bool,
+    /// Of the writes that it acknowledges.
+    pub(super) spread: Spread,
 }
 
 impl<'a> Question<'a> {
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         let out = Body::of(out);
         match self {
+            Self::Listening(wish) => wish.encode(out),
             Self::Ping => _ = out.u8(1),
             Self::Relay { term, number, wait, requests } => {
                 let out = out.u8(2).u64(term.0).u64(*number).flag(wait.is_some());
@@ -117,6 +125,7 @@ impl<'a> Question<'a> {
     pub(super) fn decode(bytes: &'a [u8]) -> Option<Self> {
         let fields = &mut Fields::of(bytes);
         let question = match fields.u8()? {
+            kind @ 20..30 => Self::Listening(Wish::decode(kind, fields)?),
             1 => Self::Ping,
             2 => Self::Relay {
                 term: Term(fields.u64()?),
@@ -143,6 +152,7 @@ impl Answer {
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         let body = Body::of(out);
         match self {
+            Self::Listening(word) => word.encode(body),
             Self::State(state) => state.encode(body.u8(1)),
             Self::Holding(number, holding) => _ = holding.encode(body.u8(2).u64(*number)),
             Self::Plan(plan) => _ = plan.encode(body.u8(3)),
@@ -160,6 +170,7 @@ impl Answer {
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let fields = &mut Fields::of(bytes);
         let answer = match fields.u8()? {
+            kind @ 20..30 => Self::Listening(Word::decode(kind, fields)?),
             1 => Self::State(State::decode(fields)?),
             2 => Self::Holding(fields.u64()?, Holding::decode(fields)?),
             3 => Self::Plan(Plan::decode(fields)?),
@@ -180,9 +191,10 @@ impl State {
     }
 
     fn encode(&self, out: Body<'_>) {
-        let Role { cluster, shard, token, hosts, leader, is_held_up } = self.role;
+        let Role { cluster, shard, token, hosts, leader, is_held_up, spread } = self.role;
         let out = out.u64(cluster).u16(shard.0).u64(token).u64(hosts.map_or(0, |term| term.0));
-        let out = out.u8(leader.unwrap_or(u8::MAX)).flag(is_held_up).u64(self.committed.0);
+        let out = out.u8(leader.unwrap_or(u8::MAX)).flag(is_held_up);
+        let out = out.u8(spread.others).flag(spread.is_synced).u64(self.committed.0);
         let out = self.doors.encode(out);
         let out = encode_addresses(&self.members, out)
             .u64(self.keys)
@@ -203,6 +215,7 @@ impl State {
             hosts: Some(Term(fields.u64()?)).filter(|term| term.0 > 0),
             leader: Some(fields.u8()?).filter(|at| *at < u8::MAX),
             is_held_up: fields.flag()?,
+            spread: Spread { others: fields.u8()?, is_synced: fields.flag()? },
         };
         Some(Self {
             role,

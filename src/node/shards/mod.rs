@@ -12,6 +12,8 @@
 //! | `ways` | where a request goes |
 //! | `joint`, `scatter` | one request for several shards; the requests of one client |
 //! | `router` | those of all clients, and their timers |
+//! | `listening`, `feeding` | what is said for the sake of subscribers; the nodes to which a leader sends messages |
+//! | `feeds`, `merge` | the shards that this node listens to; their messages until they can be delivered |
 //! | `planner` | the changes of the plan that follow from what the shards tell |
 //! | `report` | what operators are told |
 //! | `state` | all of these together |
@@ -20,8 +22,12 @@
 
 mod channel;
 mod doors;
+mod feeding;
+mod feeds;
 mod guests;
 mod joint;
+mod listening;
+mod merge;
 mod message;
 mod planner;
 mod relay;
@@ -34,5 +40,7 @@ mod talk;
 mod turn;
 mod ways;
 
+pub(crate) use feeds::{Feeds, Outage};
+pub(crate) use merge::{Merge, Next};
 pub use planner::UNREACHED;
 pub(crate) use state::{Outlook, Shards, shard_of_route};

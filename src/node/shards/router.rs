@@ -112,6 +112,7 @@ impl Router {
         }
         let Some((said, routed)) = said.zip(bench.strong.routed(client, now)) else { return };
         let Some(part) = errand.scatter.take_part(shard, number) else { return };
+        let (writes, reads) = part.writes_and_reads(&routed.batch.requests);
         let is_answered = match said {
             Said::Replies(replies) => {
                 errand.scatter.on_replies(&part, &replies);
@@ -127,6 +128,16 @@ impl Router {
         };
         if is_answered {
             (errand.since, errand.has_progress) = (Some(now), true);
+        }
+        if is_answered && writes && shard != bench.me {
+            let state = bench.relays.get(&shard).and_then(|relay| relay.state.as_ref());
+            bench.strong.on_written_abroad(
+                client,
+                state.map(|state| state.role.spread).unwrap_or_default(),
+            );
+        }
+        if is_answered && reads {
+            bench.strong.news.on_relayed(client);
         }
         if errand.scatter.parts.is_empty() && errand.has_progress {
             self.runnable.push_back(client);

@@ -16,14 +16,8 @@ use base::{
     shards::ShardId,
     slot::Slot,
 };
-use data::{
-    command::Spec,
-    tx::{Context, Extent, Lookups, Replies, Requests, Route},
-};
+use data::tx::{Context, Extent, Lookups, Replies, Requests, Route};
 use std::collections::{BTreeMap, VecDeque};
-
-const SUBSCRIBES: &str = "CROSSSLOT a transaction can subscribe only if its keys are at the shard of this node; \
-    subscribe outside of it";
 
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Scatter {
@@ -72,12 +66,7 @@ impl Scatter {
             if at > *first && (is_alone || (*is_fenced && is_own())) {
                 break;
             }
-            let subscribes =
-                |args| Spec::of(args).is_ok_and(|called| called.name.ends_with("subscribe"));
             items.push_back(match route {
-                _ if requests.commands(at).any(subscribes) => {
-                    Item::Done(error(SUBSCRIBES, requests))
-                }
                 Route::Every if requests.context.extent == Extent::Shard => {
                     Item::Open(Route::Anywhere)
                 }
@@ -271,6 +260,17 @@ impl Scatter {
             (Item::Joint(joint), Some(share)) => joint.on_failed(share, why),
             (item, _) => *item = Item::Done(error(why, requests)),
         }
+    }
+}
+
+impl Part {
+    /// Whether one of its requests may write, and whether one may read a key.
+    pub(super) fn writes_and_reads(&self, requests: &Requests) -> (bool, bool) {
+        let all = || self.pieces.iter().map(|(at, _)| *at);
+        (
+            all().any(|at| requests.may_write(at)),
+            all().any(|at| !requests.called(at).is_about_messages),
+        )
     }
 }
 

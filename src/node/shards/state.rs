@@ -3,6 +3,8 @@
 use super::{
     channel::Channel,
     doors::Doors,
+    feeding::Feeding,
+    feeds::Feeds,
     guests::Guests,
     message::{Role, State},
     relay::Relay,
@@ -14,7 +16,7 @@ use crate::{
     cluster::{self, Topology},
     directory::{Directory, Mode},
     links::Table,
-    strong::{Engine, Guest},
+    strong::{Engine, Guest, Spread},
 };
 use base::{
     limits::{Limits, Timing},
@@ -52,6 +54,8 @@ pub(crate) struct Shards {
     pub(super) guests: Guests,
     pub(super) relays: BTreeMap<ShardId, Relay>,
     pub(super) router: Router,
+    pub(super) feeding: Feeding,
+    pub(super) feeds: Feeds,
     /// The last committed layout of this node's shard.
     pub(super) layout: Option<Arc<Layout>>,
     /// The newest plan that it has heard of, and the newest owners.
@@ -81,6 +85,8 @@ pub(super) enum End {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Outlook<'a> {
     pub(crate) members: &'a Members,
+    /// Its log is synced before a write is acknowledged.
+    pub(crate) is_synced: bool,
     pub(crate) directory: &'a Directory,
     /// Of all databases.
     pub(crate) keys: u64,
@@ -99,6 +105,7 @@ impl Outlook<'_> {
             hosts: strong.hosts(),
             leader: self.members.ids().position(|member| Some(member) == leader).map(|at| at as u8),
             is_held_up: strong.holds_up(),
+            spread: Spread { others: self.members.quorum() as u8 - 1, is_synced: self.is_synced },
         }
     }
 
@@ -150,6 +157,8 @@ impl Shards {
             guests: Guests::default(),
             relays: BTreeMap::new(),
             router: Router::default(),
+            feeding: Feeding::default(),
+            feeds: Feeds::default(),
             layout: None,
             plan: None,
             owners: Owners::first(slots),
@@ -207,8 +216,15 @@ impl Shards {
         due.now_if(self.is_stirred);
         due.maybe(self.relays_due_at);
         due.maybe(self.router.due_at);
+        due.maybe(self.feeds.due_at);
+        due.now_if(self.feeding.can_go_on(&self.guests));
         due.maybe(self.guests.check_at);
         due.get()
+    }
+
+    /// What the subscribers of this node need.
+    pub(crate) const fn for_listeners(&mut self) -> (&mut Feeds, &Owners) {
+        (&mut self.feeds, &self.owners)
     }
 
     /// A client is gone.

@@ -1,6 +1,7 @@
 //! What follows from links between shards that come and go, and from each message on them.
 
 use super::{
+    listening::{Wish, Word},
     message::{Answer, Question, State},
     state::{End, Shards},
 };
@@ -82,6 +83,7 @@ impl Shards {
 
     fn forget_guest(&mut self, guest: Guest, (strong, tables): (&mut Engine, &Tables)) {
         self.guests.remove(guest).into_iter().for_each(|link| _ = self.links.remove(link));
+        self.feeding.forget(guest, strong);
         strong.on_guest_gone(guest, tables);
     }
 
@@ -157,6 +159,14 @@ impl Shards {
             Question::Inquire { term, number, since } => {
                 strong.on_inquired((guest, term, number), since, tables)
             }
+            Question::Listening(Wish::Listen { term, since, number, counts }) => {
+                self.feeding.on_listen((guest, term), since, (number, counts), strong)?
+            }
+            Question::Listening(Wish::Reaches(shard)) => {
+                if self.relays.get(&shard).is_some_and(|relay| relay.term().is_some()) {
+                    self.guests.say(guest, &Answer::Listening(Word::Reached(shard)));
+                }
+            }
             Question::Relay { term, number, wait, requests } => {
                 strong.on_relayed(now, (guest, term, number), wait, requests).then_some(())?;
             }
@@ -197,6 +207,7 @@ impl Shards {
                 self.watch_moves(now);
             }
             Answer::Holding(..) => {}
+            Answer::Listening(word) => self.feeds.on_word((now, &self.timing), shard, word),
             Answer::Plan(plan) => self.on_plan(now, &plan),
             Answer::Said(attempt, Said::Moved(progress)) => {
                 strong.on_progress(now, (shard, attempt), progress)

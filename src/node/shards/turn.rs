@@ -95,6 +95,7 @@ impl Shards {
                     Event::Dial => self.actions.push_back(Action::Dial(route_of(shard))),
                     Event::Reach(is_in_reach) => {
                         strong.on_reach(shard, is_in_reach);
+                        self.feeds.on_reach(shard);
                         self.router.on_news();
                     }
                     Event::Said { client, number, said } => {
@@ -128,6 +129,11 @@ impl Shards {
             self.on_plan(now, &layout.plan);
             self.router.on_news();
             (self.is_stirred, self.has_news) = (true, true);
+        }
+        self.feeding.run((now, &self.timing), strong, &mut self.guests);
+        self.is_stirred |= self.feeds.is_due(now, &strong.subscriptions);
+        if !strong.news.is_wanted() {
+            self.feeds.drop_messages();
         }
         self.answer_guests(outlook, strong);
         while let Some((shard, transfer)) = strong.poll_transfer() {
@@ -172,6 +178,7 @@ impl Shards {
         }
         self.relays.values_mut().for_each(|relay| _ = relay.run_timers(now, &self.timing));
         self.take_events(now, strong, rng);
+        self.feeds.run((now, &self.timing), &mut self.relays, &mut strong.subscriptions);
         self.router.run(&mut bench!(self, now, strong, rng), reached);
         // A relay that has got requests pings more often.
         self.relays_due_at =
@@ -184,6 +191,7 @@ impl Shards {
     /// There is one for each shard of the plan, unless the first shard is alone and nothing is left to relay.
     fn list_relays(&mut self, now: Instant, outlook: Outlook<'_>, has_routed: bool) {
         let (me, Some(plan)) = (self.me(), &self.plan) else { return };
+        self.feeds.list(me, plan, &self.owners);
         let is_needed =
             plan.shards.len() > 1 || me != ShardId::FIRST || has_routed || !self.router.is_empty();
         for shard in plan.shards.iter().filter(|_| is_needed) {
@@ -196,7 +204,9 @@ impl Shards {
             }
         }
         self.relays.retain(|shard, relay| {
-            let stays = (is_needed && plan.get(*shard).is_some()) || !relay.is_idle();
+            let stays = (is_needed && plan.get(*shard).is_some())
+                || !relay.is_idle()
+                || self.feeds.needs(*shard);
             // It goes once its last events are taken.
             let is_retiring = !stays && relay.retire(now);
             self.needs_list |= is_retiring;

@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use super::notes::{Note, Tag};
+use super::{
+    notes::{Note, Tag},
+    shard::Succession,
+};
 use crate::LinkId;
 use base::{
     probe::{Flaw, flawed},
@@ -29,6 +32,8 @@ pub(crate) struct News {
     has_gap: bool,
     /// By the last version of some changes in a row: the version before them, and the client that has made them.
     authors: BTreeMap<Version, (Version, LinkId)>,
+    /// The clients that have got replies of another shard in this turn.
+    relayed: Vec<LinkId>,
 }
 
 /// One thing that a committed entry says.
@@ -38,6 +43,7 @@ pub(crate) enum Item<'a> {
     Change(Change<'a>, Option<LinkId>),
     /// See [`Listening::Flushes`].
     Flushes(bool),
+    Succession(Succession),
     /// The changes of this node's subscriptions take effect, up to this number.
     Heard(u64),
     Message(Message<'a>),
@@ -91,6 +97,19 @@ impl News {
         }
     }
 
+    pub(crate) const fn is_wanted(&self) -> bool {
+        self.is_wanted
+    }
+
+    /// A client may have read keys whose changes this node does not see.
+    pub(crate) fn on_relayed(&mut self, link: LinkId) {
+        self.relayed.extend(self.is_wanted.then_some(link));
+    }
+
+    pub(crate) fn take_relayed(&mut self) -> Vec<LinkId> {
+        std::mem::take(&mut self.relayed)
+    }
+
     /// Whether entries were skipped since the last call.
     pub(crate) fn poll_gap(&mut self) -> bool {
         std::mem::take(&mut self.has_gap)
@@ -116,7 +135,10 @@ impl News {
                     (member == own.0 && is_current).then_some(Item::Heard(number))
                 }
                 Some(_) => None,
-                None => Item::of_listening(Listening::decode(note)?, own.0),
+                None => match Listening::decode(note) {
+                    Some(note) => Item::of_listening(note, own.0),
+                    None => Succession::decode(note).map(Item::Succession),
+                },
             })
         })
     }

@@ -150,7 +150,11 @@ impl Engine {
                 session.has_left;
         }
         let (is_fenced, has_waited) = (session.is_fenced, session.has_waited);
-        if (session.is_routed || turn.tables.layout().is_some()) && self.route(link, turn.tables) {
+        if class == Class::Own {
+            return self.count_own(turn, link, spent);
+        } else if (session.is_routed || turn.tables.layout().is_some())
+            && self.route(link, turn.tables)
+        {
             return;
         }
         let is_local = class == Class::Copy

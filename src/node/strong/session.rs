@@ -18,7 +18,7 @@ use base::{
 };
 use data::{
     command::{Command, spec::Scope},
-    tx::{Excerpt, Listing, Replies, Requests},
+    tx::{Excerpt, Extent, Listing, Replies, Requests},
 };
 use raft::{Position, Question, Round, Term};
 
@@ -41,6 +41,8 @@ pub(super) enum Class {
     Keyless,
     /// KEYS. Otherwise like `Scan`.
     Keys,
+    /// PUBSUB on the cluster port, which counts only the clients of this node.
+    Own,
     /// At any member, after the leader is confirmed.
     Read,
     /// The same, but never mixed with writes, for a cursor is of one node. Without a majority, like `Copy`.
@@ -170,6 +172,8 @@ pub(super) struct Session {
     pub(super) is_fenced: bool,
     /// The next attempt is the router's: this shard has refused the first batch, or the router has begun with it.
     pub(super) is_routed: bool,
+    /// Of the writes that other shards have carried out.
+    pub(super) spread: Option<super::Spread>,
     /// The first batch has waited for a majority in vain, and this node's copy may answer it.
     pub(super) has_waited: bool,
     /// The first batch, of [`Class::Export`], has waited for the leader's confirmation.
@@ -217,6 +221,11 @@ impl Submission<'_> {
             Scope::Visible if self.readonly => Class::Copy,
             Scope::Visible => Class::Scan,
             _ if self.called.runs_script() && self.args.get(2) == Some(b"0") => Class::Keyless,
+            _ if self.context.extent == Extent::Shard
+                && self.called.name.starts_with("pubsub|") =>
+            {
+                Class::Own
+            }
             Scope::Database | Scope::Everything | Scope::Named => class,
         }
     }

@@ -4,6 +4,8 @@
 //! The leader notes in the log up to which number it has heard them, before it runs another request, and the member
 //! makes them take effect at that place. So a message is delivered to those that its PUBLISH has counted.
 //!
+//! A leader also counts the subscribers at the nodes of other shards, which tell it as its guests.
+//!
 //! ```text
 //!   counts   for each: topic u8, the name after its size u32, the number of subscribers u64
 //! ```
@@ -14,6 +16,7 @@ use super::{
     message::Message,
     notes::{Note, Tag},
     post::Post,
+    shard::Guest,
 };
 use base::{
     members::Votes,
@@ -36,13 +39,16 @@ const NO_ROOM: &str = "ERR the clients of a node can subscribe to at most 65536 
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Subscriptions {
-    /// Of all members together.
+    /// Of all members and guests together.
     pub(super) audience: Audience,
     own: Member,
     others: BTreeMap<NodeId, Member>,
+    guests: BTreeMap<Guest, Member>,
     size: usize,
     /// The counts that have changed in this turn.
     untold: Vec<u8>,
+    /// The same for other shards, while this node listens to any.
+    untold_abroad: Option<Vec<u8>>,
     /// The members that need all counts, because their link is new.
     lacking: Votes,
     /// Something is to be told, or to be noted by a leader.
@@ -89,6 +95,7 @@ impl Subscriptions {
         self.size = self.size + size_at(count) - size_at(before);
         self.own.set(&mut self.audience, (topic, name, count));
         encode((topic, name, &count), &mut self.untold);
+        self.untold_abroad.iter_mut().for_each(|untold| encode((topic, name, &count), untold));
         self.has_untold = true;
     }
 
@@ -125,10 +132,7 @@ impl Subscriptions {
 
     /// The link of a member is gone. It tells all counts again on its next one.
     pub(super) fn on_silenced(&mut self, member: NodeId) {
-        let Some(gone) = self.others.remove(&member) else { return };
-        for (topic, name, count) in gone.counts.iter() {
-            self.audience.set(topic, name, self.audience.get(topic, name) - count);
-        }
+        self.others.remove(&member).into_iter().for_each(|gone| gone.leave(&mut self.audience));
     }
 
     pub(super) fn set_incarnation(&mut self, incarnation: u64) {
@@ -172,12 +176,8 @@ impl Subscriptions {
         if is_whole {
             self.on_silenced(from);
         }
-        let (member, mut fields) = (self.others.entry(from).or_default(), Fields::of(counts));
-        while !fields.is_empty() {
-            let (topic, name) = (Topic::numbered(fields.u8()?)?, fields.long()?);
-            let count = u32::try_from(fields.u64()?).ok()?;
-            member.set(&mut self.audience, (topic, name, count.into()));
-        }
+        let member = self.others.entry(from).or_default();
+        member.take(&mut self.audience, counts, |_, _| {})?;
         (member.incarnation, member.number, self.has_unnoted) = (incarnation, number, true);
         Some(())
     }
@@ -197,7 +197,74 @@ impl Subscriptions {
     }
 }
 
+/// Between shards.
+impl Subscriptions {
+    /// That of the last change of this node's clients; 0 if none has ever subscribed.
+    pub(crate) const fn last_number(&self) -> u64 {
+        self.own.number
+    }
+
+    pub(crate) fn has_untold_abroad(&self) -> bool {
+        self.untold_abroad.as_ref().is_some_and(|untold| !untold.is_empty())
+    }
+
+    /// The counts that have changed since the last call, if that has asked to keep them.
+    pub(crate) fn take_untold_abroad(&mut self, keeps: bool) -> Vec<u8> {
+        std::mem::replace(&mut self.untold_abroad, keeps.then(Vec::new)).unwrap_or_default()
+    }
+
+    /// Those of this node's clients.
+    pub(crate) fn all_counts(&self) -> Vec<u8> {
+        let mut out = Vec::new();
+        self.own.counts.iter().for_each(|count| encode(count, &mut out));
+        out
+    }
+
+    /// `on_left` gets each name whose count is 0. None if the counts can't be read.
+    pub(crate) fn on_told_by_guest(
+        &mut self,
+        guest: Guest,
+        counts: &[u8],
+        on_left: impl FnMut(Topic, &[u8]),
+    ) -> Option<()> {
+        self.guests.entry(guest).or_default().take(&mut self.audience, counts, on_left)
+    }
+
+    pub(crate) fn forget_guest(&mut self, guest: Guest) {
+        self.guests.remove(&guest).into_iter().for_each(|gone| gone.leave(&mut self.audience));
+    }
+
+    /// Those that a guest has told.
+    pub(crate) fn of_guest(&self, guest: Guest) -> Option<&Audience> {
+        self.guests.get(&guest).map(|of| &of.counts)
+    }
+}
+
 impl Member {
+    fn take(
+        &mut self,
+        all: &mut Audience,
+        counts: &[u8],
+        mut on_left: impl FnMut(Topic, &[u8]),
+    ) -> Option<()> {
+        let mut fields = Fields::of(counts);
+        while !fields.is_empty() {
+            let (topic, name) = (Topic::numbered(fields.u8()?)?, fields.long()?);
+            let count = u32::try_from(fields.u64()?).ok()?;
+            self.set(all, (topic, name, count.into()));
+            if count == 0 {
+                on_left(topic, name);
+            }
+        }
+        Some(())
+    }
+
+    fn leave(self, all: &mut Audience) {
+        for (topic, name, count) in self.counts.iter() {
+            all.set(topic, name, all.get(topic, name) - count);
+        }
+    }
+
     fn set(&mut self, all: &mut Audience, (topic, name, count): (Topic, &[u8], u64)) {
         all.set(topic, name, all.get(topic, name) + count - self.counts.get(topic, name));
         self.counts.set(topic, name, count);

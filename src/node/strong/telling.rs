@@ -3,14 +3,20 @@
 use super::{
     engine::{Engine, Turn},
     news::News,
-    session::Moment,
+    session::{Attempt, Moment, Outcome, Session},
+    settle::Spent,
+    shard::Backlog,
 };
 use crate::LinkId;
 use base::{
     members::Votes,
     record::{NodeId, Version},
 };
-use data::{messages::Message, store::strong::Change};
+use data::{
+    messages::Message,
+    store::strong::Change,
+    tx::{Mode, Tx},
+};
 
 impl Engine {
     /// The entries that were committed since the last call, and whom [`News::items`] is to look for in them.
@@ -36,6 +42,26 @@ impl Engine {
     /// Subscriptions have changed at the end of a turn, so another one must tell them.
     pub(crate) const fn on_late_subscriptions(&mut self) {
         self.work.is_left = true;
+    }
+
+    /// The messages that the nodes of other shards may still want.
+    pub(crate) const fn backlog(&self) -> &Backlog {
+        &self.guests.backlog
+    }
+
+    /// Answers a batch of PUBSUB by the subscriptions of this node alone. Cluster clients add up the nodes.
+    pub(super) fn count_own(&mut self, turn: &mut Turn<'_>, link: LinkId, spent: &mut Spent) {
+        let Some(Session { batches, replies, attempt, .. }) = self.sessions.get_mut(link) else {
+            return;
+        };
+        let (Some(batch), changes) = (batches.front(), &mut Vec::new()) else { return };
+        let tx = &mut Tx::new(turn.tables, changes, turn.rng, Mode::Keyless, turn.now.wall_ms);
+        tx.audience = Some(self.subscriptions.own());
+        batch.requests.run((batch.first, true), (tx, &mut self.lua), replies, |_, replies, _| {
+            replies.size() < self.limits.output_pause
+        });
+        spent.add(replies, 0);
+        *attempt = Attempt::Over(Outcome::Answered);
     }
 
     /// Before the requests of a turn.

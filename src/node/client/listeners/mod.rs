@@ -8,12 +8,14 @@
 //! | `subscribers` | who has subscribed to what, and the requests that wait for the log to confirm that |
 //! | `queued` | the requests of a transaction that subscribe, until the log has come to them |
 //! | `trackers` | who may have cached which key |
+//! | `remote` | the methods for messages of other shards, and for caches of keys that are there |
 //! | `push` | the forms of what they get |
 //! | `events` | the record that says which keyspace events the cluster publishes |
 
 pub(super) mod events;
 mod push;
 mod queued;
+mod remote;
 mod subscribers;
 mod trackers;
 
@@ -21,12 +23,14 @@ use super::{connections::Connections, copies::Copies, state::Caller};
 use crate::{
     LinkId,
     conn::{Done, Ticket, Tracking},
+    shards::Feeds,
     strong::{Address, Engine, Item},
 };
 use base::{
     limits::Timing,
     probe::{Flaw, flawed},
     proto::{Stored, Style, reply::ReplyWriter},
+    shards::Owners,
     time::{Earliest, Instant, Now},
 };
 use data::{command::Subscribe, messages::Message};
@@ -83,7 +87,7 @@ impl Listeners {
         strong: &mut Engine,
         table: &mut Connections,
     ) {
-        self.trackers.set(caller, options, table);
+        self.trackers.set(caller, (options, strong.is_sharded()), table);
         self.on_changed(strong);
     }
 
@@ -118,6 +122,7 @@ impl Listeners {
         copies: &mut Copies<'_>,
         table: &mut Connections,
         tracked_max: usize,
+        mut shards: Option<(&mut Feeds, &Owners)>,
     ) {
         let (now, strong) = (copies.now, &mut *copies.strong);
         let has_gap = strong.news.poll_gap() && !flawed(Flaw::SilentGap);
@@ -134,7 +139,15 @@ impl Listeners {
             self.gives_up_at =
                 self.gives_up_at.map(|at| if is_cut_off { Instant::FAR } else { at });
         }
-        self.hand_out(copies, table);
+        if let Some((feeds, owners)) = &mut shards {
+            self.subscribers.watch_shards(now, (feeds, owners), strong, table);
+            self.trackers.watch_shards(now, strong, table);
+        }
+        self.hand_out(
+            copies,
+            table,
+            shards.map(|(feeds, _)| feeds).filter(|feeds| feeds.merge.is_on()),
+        );
         let is_due = self.subscribers.next_timer().is_some_and(|at| at <= now.mono);
         if is_due && copies.strong.is_held_up(now.mono) {
             self.subscribers.put_off(now.mono + copies.timing.request);
@@ -144,13 +157,23 @@ impl Listeners {
         self.on_changed(copies.strong);
     }
 
-    fn hand_out(&mut self, copies: &mut Copies<'_>, table: &mut Connections) {
+    /// With `feeds` the messages of this node's log take their turn among those of other shards.
+    fn hand_out(
+        &mut self,
+        copies: &mut Copies<'_>,
+        table: &mut Connections,
+        mut feeds: Option<&mut Feeds>,
+    ) {
         let (now, strong) = (copies.now, &mut *copies.strong);
         let ((news, own), mut messages) = (strong.take_news(), Vec::<Message<'_>>::new());
         let mut is_flushing = false;
         for item in news.items(own) {
+            if feeds.as_mut().is_some_and(|feeds| remote::merge_own(item, feeds)) {
+                continue;
+            }
             match item {
                 Item::Change(..) if is_flushing => {}
+                Item::Succession(_) => {}
                 Item::Flushes(true) => {
                     is_flushing = true;
                     self.trackers.invalidate_all(strong, table);
@@ -169,6 +192,9 @@ impl Listeners {
                 Item::Subscribes(link, name) => {
                     self.subscribers.deliver(now, &messages, &mut strong.subscriptions, table);
                     messages.clear();
+                    if let Some(feeds) = &mut feeds {
+                        self.subscribers.hand_out_merged(now, &mut feeds.merge, strong, table);
+                    }
                     let until = deadline(now, strong, copies.timing);
                     self.subscribers.carry_out((link, name), until, &mut strong.subscriptions);
                     strong.on_late_subscriptions();
@@ -179,6 +205,10 @@ impl Listeners {
             messages.sort_by_key(|message| message.channel);
         }
         self.subscribers.deliver(now, &messages, &mut strong.subscriptions, table);
+        if let Some(Feeds { merge, me, .. }) = feeds {
+            merge.on_reached(*me, strong.applied().index);
+            self.subscribers.hand_out_merged(now, merge, strong, table);
+        }
     }
 
     fn on_changed(&mut self, strong: &mut Engine) {

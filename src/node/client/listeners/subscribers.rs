@@ -117,6 +117,11 @@ impl Subscribers {
         self.open.values().next().map(|open| open.until).filter(|at| *at < Instant::FAR)
     }
 
+    /// The number of the first request that is not confirmed.
+    pub(super) fn first_open(&self) -> Option<u64> {
+        self.open.keys().next().copied()
+    }
+
     /// The subscriptions of a client by topic, with those that are not confirmed yet.
     pub(crate) fn counts_of(&self, link: LinkId) -> [usize; 3] {
         Topic::ALL.map(|topic| self.clients.get(&link).map_or(0, |of| of.names.of(topic).len()))
@@ -371,6 +376,25 @@ impl Subscribers {
             );
         }
         links.into_iter().for_each(|link| self.close(now, (link, GAP), counts, table));
+    }
+
+    /// Closes those for whose subscriptions there is a reason: of all clients, or of those with an open request.
+    pub(super) fn close_those(
+        &mut self,
+        now: Now,
+        (looks_at_all, reason): (bool, impl Fn(&Topics<()>) -> Option<String>),
+        counts: &mut Subscriptions,
+        table: &mut Connections,
+    ) {
+        let links: BTreeSet<LinkId> = match looks_at_all {
+            true => self.clients.keys().copied().collect(),
+            false => self.open.values().map(|open| open.caller.0).collect(),
+        };
+        for link in links {
+            if let Some(why) = self.clients.get(&link).and_then(|client| reason(&client.names)) {
+                self.close(now, (link, &why), counts, table);
+            }
+        }
     }
 
     /// The rules of users have changed.

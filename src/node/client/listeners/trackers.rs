@@ -22,6 +22,7 @@ use base::{
     probe::{Flaw, flawed},
     proto::{Style, reply::ReplyWriter},
     record::{Db, Version},
+    shards::Layout,
 };
 use data::{
     command::{Track, TrackingMode},
@@ -38,6 +39,8 @@ const OTHER_BROADCAST: &str = "ERR You can't switch BCAST mode on/off before dis
     then re-enabling it with a different mode.";
 const OTHER_OPTION: &str = "ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and then \
     re-enabling it with a different mode.";
+const SEVERAL_SHARDS: &str = "ERR with several shards CLIENT TRACKING needs the cluster port: a node sees only the \
+    changes of its own shard; connect a cluster client there, or turn off client-side caching";
 
 /// A key, or a prefix of keys.
 type Name = Box<[u8]>;
@@ -55,6 +58,8 @@ pub(crate) struct Trackers {
     last_number: u64,
     /// How many are not to be told of their own changes.
     loopless: usize,
+    /// Those that have not come to the cluster port, and so expect to hear of the keys of all slots.
+    of_all_slots: BTreeSet<LinkId>,
 }
 
 #[derive(Clone, Copy, Debug, Hash)]
@@ -96,6 +101,10 @@ impl Trackers {
         (self.keys.len(), self.items, self.prefixes.len())
     }
 
+    pub(super) fn of_all_slots(&self) -> Vec<LinkId> {
+        self.of_all_slots.iter().copied().collect()
+    }
+
     pub(super) const fn wants_authors(&self) -> bool {
         self.loopless > 0
     }
@@ -103,10 +112,11 @@ impl Trackers {
     pub(super) fn set(
         &mut self,
         caller @ (link, _): Caller,
-        options: Option<Tracking>,
+        (options, is_sharded): (Option<Tracking>, bool),
         table: &mut Connections,
     ) {
-        let tracking = match options.map(|options| self.turn_on(link, options, table)).transpose() {
+        let turned_on = options.map(|options| self.turn_on((link, is_sharded), options, table));
+        let tracking = match turned_on.transpose() {
             Ok(tracking) => tracking,
             Err(error) => return table.reply(caller, |reply| reply.error(error)),
         };
@@ -143,6 +153,7 @@ impl Trackers {
     pub(super) fn forget(&mut self, link: LinkId) {
         let Some(gone) = self.clients.remove(&link) else { return };
         self.loopless -= usize::from(gone.no_loop);
+        self.of_all_slots.remove(&link);
         self.prefixes.retain(|_, links| !(links.remove(&link) && links.is_empty()));
         if self.clients.is_empty() {
             *self = Self { last_number: self.last_number, ..Self::default() };
@@ -152,7 +163,7 @@ impl Trackers {
     /// Returns the options that the connection has from now on.
     fn turn_on(
         &mut self,
-        link: LinkId,
+        (link, is_sharded): (LinkId, bool),
         mut options: Tracking,
         table: &Connections,
     ) -> Result<Tracking, String> {
@@ -162,6 +173,8 @@ impl Trackers {
         let target = target.transpose()?;
         if connection.db() != Db::STRONG {
             return Err(NO_TRACKING_HERE.into());
+        } else if is_sharded && !connection.speaks_cluster() {
+            return Err(SEVERAL_SHARDS.into());
         } else if self.prefixes.len() + options.prefixes.len() > PREFIXES_MAX {
             return Err(format!(
                 "ERR the clients of a node can track at most {PREFIXES_MAX} prefixes"
@@ -171,6 +184,7 @@ impl Trackers {
         for prefix in &options.prefixes {
             self.prefixes.entry(prefix.clone()).or_default().insert(link);
         }
+        self.of_all_slots.extend((!connection.speaks_cluster()).then_some(link));
         self.last_number += 1;
         let number = self.clients.get(&link).map_or(self.last_number, |before| before.number);
         let before =
@@ -192,7 +206,7 @@ impl Trackers {
         strong: &Engine,
         table: &mut Connections,
     ) {
-        if self.clients.is_empty() || matches!(change, Change::Layout { .. }) {
+        if self.clients.is_empty() || is_harmless_layout(change) {
             return;
         }
         let Some((db, key)) = change.key() else { return self.invalidate_all(strong, table) };
@@ -265,7 +279,13 @@ impl Trackers {
     }
 
     /// Of these keys, or of all.
-    fn tell(&self, link: LinkId, keys: Option<&[&[u8]]>, strong: &Engine, table: &mut Connections) {
+    pub(super) fn tell(
+        &self,
+        link: LinkId,
+        keys: Option<&[&[u8]]>,
+        strong: &Engine,
+        table: &mut Connections,
+    ) {
         let mut copied = Copied::new(|to: &mut ReplyWriter<'_>| push::invalidation(keys, to));
         let (to, id) = match self.clients.get(&link) {
             Some(Tracker { target: Some((to, id)), .. }) => (*to, Some(*id)),
@@ -289,6 +309,13 @@ impl Trackers {
             }
         });
     }
+}
+
+/// Slots that are released change at their next owner from then on, and keys that are missing here may come to be.
+fn is_harmless_layout(change: &Change<'_>) -> bool {
+    let Change::Layout { bytes, .. } = change else { return false };
+    Layout::decode(bytes).is_some_and(|layout| layout.holding.released.is_none())
+        || flawed(Flaw::CachesReleased)
 }
 
 fn on_broken_redirect(connection: &mut Connection, id: u64) {

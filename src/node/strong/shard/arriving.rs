@@ -4,6 +4,7 @@
 //! The log does not say that slots are arriving. If the attempt fails, their keys are left over, and are deleted.
 
 use super::{
+    backlog::Succession,
     guests::{Due, Guest, Said},
     layouts::CLEARED_PER_TURN,
     moves::Arrival,
@@ -65,7 +66,7 @@ impl Engine {
                     taken: 0,
                 });
             }
-            Step::Changes(_) | Step::Finish => {
+            Step::Changes(_) | Step::Finish(..) => {
                 if let Some(arrival) =
                     self.moves.arrivals.iter_mut().find(|arrival| is_meant(arrival))
                 {
@@ -143,6 +144,10 @@ impl Engine {
                 ..layout.clone()
             };
             self.log_layout(turn, &lifted);
+        }
+        if let Step::Finish(shard, released) = step {
+            let at = self.raft.last().index.next();
+            Succession { from: (shard, released), at }.encode(&mut self.work.changes);
         }
         let Step::Changes(changes) = step else {
             let mut layout = turn.tables.layout()?.clone();

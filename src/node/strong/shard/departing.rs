@@ -217,7 +217,8 @@ impl Engine {
             }
         }
         self.moves.departure.iter_mut().for_each(|departure| departure.stage = Stage::Finished);
-        self.send_step(self.high(turn), Step::Finish);
+        self.guests.backlog.last_release = self.applied.committed().index;
+        self.send_step(self.high(turn), Step::Finish(layout.me, self.guests.backlog.last_release));
     }
 
     fn send_step(&mut self, high: u64, step: Step) {

@@ -1,6 +1,7 @@
-//! What a leader owes its guests. All but the receipts is for one term.
+//! What a leader owes its guests. All but the receipts and the backlog is for one term.
 
 use super::{
+    backlog::Backlog,
     receipts::{GUEST, Receipts},
     transfer::Progress,
 };
@@ -38,6 +39,7 @@ pub(super) enum Due {
 #[derive(Clone, Debug, Default, Hash)]
 pub(in crate::strong) struct Guests {
     pub(in crate::strong) receipts: Receipts,
+    pub(in crate::strong) backlog: Backlog,
     /// Requests whose guest wants to know what became of them, each with an entry that was before them.
     pub(super) inquiries: Vec<(Tag, Index)>,
     owed: Vec<(Due, Guest, u64, Said)>,

@@ -20,6 +20,11 @@ impl Engine {
         self.moves.committed.as_ref().map(|(_, layout)| layout)
     }
 
+    /// Whether that layout is of one shard among several.
+    pub(crate) fn is_sharded(&self) -> bool {
+        self.committed_layout().is_some_and(|layout| layout.is_sharded())
+    }
+
     /// Logs what `change` makes of the layout, if this node leads and the last one is committed.
     pub(crate) fn change_layout(
         &mut self,
@@ -89,6 +94,15 @@ impl Engine {
     #[inline]
     pub(in crate::strong) fn settle_shards(&mut self, turn: &mut Turn<'_>) {
         self.release_owed();
+        match self.applied.committed().index {
+            last if turn.tables.layout().is_none()
+                && self.moves.committed.is_none()
+                && self.is_whole() =>
+            {
+                self.guests.backlog.pass(last)
+            }
+            last => self.guests.backlog.follow(turn.now.mono, &self.raft, last),
+        }
         let Some((version, layout)) = turn.tables.logged_layout() else {
             // The tables may be loading a snapshot.
             return self.follow_term(turn);

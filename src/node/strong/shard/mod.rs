@@ -7,6 +7,8 @@
 //! |---|---|
 //! | `transfer` | what the two shards of a move say |
 //! | `receipts` | the replies to relayed writes, which all members keep for a while |
+//! | `backlog` | the last messages, which they keep for the subscribers at other shards |
+//! | `spread` | how many members hold a write that a shard has acknowledged |
 //! | `guests` | what a leader owes its guests |
 //! | `moves` | the slots that are on their way to this shard, and from it |
 //! | `routing` | the engine's methods that hand the requests of its own clients to the router |
@@ -15,6 +17,7 @@
 //! | `layouts` | those that change the layout, and run the others in their turn |
 
 mod arriving;
+mod backlog;
 mod departing;
 mod guests;
 mod hosting;
@@ -22,11 +25,15 @@ mod layouts;
 mod moves;
 mod receipts;
 mod routing;
+mod spread;
 mod transfer;
 
+pub(super) use backlog::Backlog;
+pub(crate) use backlog::{Succession, notes_in};
 pub(super) use guests::Guests;
 pub(crate) use guests::{Guest, Said};
 pub(super) use moves::Moves;
 pub(super) use receipts::GUEST;
 pub(crate) use routing::Routed;
+pub(crate) use spread::Spread;
 pub(crate) use transfer::{Obstacle, Progress, Transfer};

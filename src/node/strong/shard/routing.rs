@@ -1,6 +1,7 @@
 //! The requests of this node's clients that are for other shards. Their session stays here. The router gets its first
 //! batch as an attempt, and ends that with replies.
 
+use super::spread::Spread;
 use crate::{
     LinkId,
     strong::{
@@ -28,6 +29,17 @@ pub(crate) struct Routed<'a> {
 }
 
 impl Engine {
+    /// Another shard has carried out a write of this client.
+    pub(crate) fn on_written_abroad(&mut self, link: LinkId, spread: Spread) {
+        let Some(session) = self.sessions.get_mut(link) else { return };
+        session.spread = Some(session.spread.unwrap_or(spread).least(spread));
+    }
+
+    /// The least of all such writes, if there were any.
+    pub(crate) fn written_abroad(&self, link: LinkId) -> Option<Spread> {
+        self.sessions.get(link)?.spread
+    }
+
     /// Hands the first batch of a client to the router, unless this shard serves it. Returns whether it did.
     #[inline]
     pub(in crate::strong) fn route(&mut self, link: LinkId, tables: &Tables) -> bool {

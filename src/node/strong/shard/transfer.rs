@@ -2,8 +2,9 @@
 
 use base::{
     record::fields::{Body, Fields},
-    shards::{Slots, decode_slots, encode_slots},
+    shards::{ShardId, Slots, decode_slots, encode_slots},
 };
+use raft::Index;
 
 /// From the shard that has the slots.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -25,8 +26,9 @@ pub(crate) enum Step {
     },
     /// A part of an image of their keys, or of the committed changes since.
     Changes(Vec<u8>),
-    /// Their release is committed, and all changes before it were sent.
-    Finish,
+    /// Their release is committed, and all changes before it were sent. The sender names itself, and an entry
+    /// behind which it has no messages of their channels.
+    Finish(ShardId, Index),
 }
 
 /// From the shard that is to get them.
@@ -59,7 +61,7 @@ impl Transfer {
                 encode_slots(slots, out.u8(1)).u32(*epoch).flag(*is_released)
             }
             Step::Changes(changes) => out.u8(2).rest(changes),
-            Step::Finish => out.u8(3),
+            Step::Finish(shard, index) => out.u8(3).u16(shard.0).u64(index.0),
         };
     }
 
@@ -73,7 +75,7 @@ impl Transfer {
                 is_released: fields.flag()?,
             },
             2 => Step::Changes(fields.rest()?.to_vec()),
-            3 => Step::Finish,
+            3 => Step::Finish(ShardId(fields.u16()?), Index(fields.u64()?)),
             _ => return None,
         };
         Some(Self { attempt, high, step })

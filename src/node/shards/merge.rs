@@ -1,0 +1,268 @@
+//! The messages of several logs on their way to this node's subscribers. Each log keeps its order, and waits for the
+//! others at two kinds of places:
+//!
+//! - Where its leader has heard of a subscription, until that is confirmed. So the subscriber gets exactly the messages
+//!   whose PUBLISH has counted it.
+//! - Where its shard has taken slots, until the last owner's messages from before are out. So a channel keeps its
+//!   order.
+//!
+//! The second kind waits only for what was committed earlier, and the first only for what has come, in or out of turn.
+//! So no two logs wait for each other.
+
+use crate::strong::Succession;
+use base::{
+    probe::{Flaw, flawed},
+    shards::ShardId,
+};
+use data::messages::Message;
+use raft::Index;
+use std::collections::{BTreeMap, VecDeque};
+
+/// Bytes that may wait. With more they are dropped, which is a gap.
+const SIZE_MAX: usize = 128 * 1024 * 1024;
+const ITEM_COST: usize = 64;
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct Merge {
+    /// That of this node's shard is among them.
+    streams: BTreeMap<ShardId, Stream>,
+    size: usize,
+    /// Messages were lost, or have come too late.
+    pub(crate) has_gap: bool,
+}
+
+#[derive(Clone, Debug, Default, Hash)]
+struct Stream {
+    items: VecDeque<Item>,
+    /// The last entry whose messages have come, and the last one whose messages are out.
+    received: Index,
+    passed: Index,
+    /// The last change of subscriptions that its leader is known to count.
+    heard: u64,
+    standing: Standing,
+    /// Later messages of another shard have not waited for those up to this entry.
+    overtaken: Index,
+}
+
+/// How long a shard has kept this node waiting.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) enum Standing {
+    #[default]
+    Prompt,
+    /// Subscriptions no longer wait for it.
+    Slow,
+    /// Nothing does.
+    Lost,
+}
+
+#[derive(Clone, Debug, Hash)]
+enum Item {
+    /// What follows waits until that shard has passed this entry.
+    After(ShardId, Index),
+    Heard(u64),
+    /// As the notes of an entry.
+    Messages(Vec<u8>),
+    Reached(Index),
+}
+
+/// What is to be done next.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Next {
+    /// The subscriptions up to this number take effect.
+    Confirm(u64),
+    Deliver(Vec<u8>),
+}
+
+/// Shards.
+impl Merge {
+    /// Whether messages have to come this way.
+    pub(crate) fn is_on(&self) -> bool {
+        self.streams.len() > 1 || self.size > 0
+    }
+
+    /// Its messages begin behind this entry, unless it is there already.
+    pub(super) fn add(&mut self, shard: ShardId, since: Index) {
+        let new = || Stream { received: since, passed: since, ..Stream::default() };
+        self.streams.entry(shard).or_insert_with(new);
+    }
+
+    /// Returns false while some of its messages wait.
+    pub(super) fn remove(&mut self, shard: ShardId) -> bool {
+        self.streams.retain(|id, stream| *id != shard || !stream.items.is_empty());
+        !self.streams.contains_key(&shard)
+    }
+
+    pub(super) fn received(&self, shard: ShardId) -> Index {
+        self.streams.get(&shard).map_or(Index(0), |stream| stream.received)
+    }
+
+    pub(super) fn heard(&self, shard: ShardId) -> u64 {
+        self.streams.get(&shard).map_or(0, |stream| stream.heard)
+    }
+
+    pub(super) fn set_standing(&mut self, shard: ShardId, standing: Standing) {
+        self.streams.entry(shard).and_modify(|stream| stream.standing = standing);
+    }
+
+    /// Drops all that waits.
+    pub(super) fn clear(&mut self) {
+        if std::mem::take(&mut self.size) > 0 {
+            for stream in self.streams.values_mut() {
+                (stream.items, stream.passed) = (VecDeque::new(), stream.received);
+            }
+        }
+    }
+}
+
+/// What the log of a shard brings, in its order.
+impl Merge {
+    pub(crate) fn on_message(&mut self, shard: ShardId, message: Message<'_>) {
+        let Some(stream) = self.streams.get_mut(&shard) else { return };
+        self.has_gap |= stream.received < stream.overtaken;
+        if !matches!(stream.items.back(), Some(Item::Messages(_))) {
+            stream.items.push_back(Item::Messages(Vec::new()));
+            self.size += ITEM_COST;
+        }
+        if let Some(Item::Messages(notes)) = stream.items.back_mut() {
+            self.size -= notes.len();
+            message.encode(notes);
+            self.size += notes.len();
+        }
+        self.keep_size();
+    }
+
+    pub(crate) fn on_succession(&mut self, shard: ShardId, Succession { from, at }: Succession) {
+        self.on_reached(shard, Index(at.0.saturating_sub(1)));
+        if !flawed(Flaw::OvertakesLastOwner) {
+            self.push(shard, Item::After(from.0, from.1));
+        }
+    }
+
+    pub(crate) fn on_heard(&mut self, shard: ShardId, number: u64) {
+        self.streams.entry(shard).and_modify(|stream| stream.heard = stream.heard.max(number));
+        self.push(shard, Item::Heard(number));
+    }
+
+    /// All messages up to this entry have come.
+    pub(crate) fn on_reached(&mut self, shard: ShardId, index: Index) {
+        let Some(stream) = self.streams.get_mut(&shard) else { return };
+        stream.received = index;
+        match stream.items.back_mut() {
+            None => stream.passed = index,
+            Some(Item::Reached(last)) => *last = index,
+            Some(_) => self.push(shard, Item::Reached(index)),
+        }
+    }
+
+    fn push(&mut self, shard: ShardId, item: Item) {
+        if let Some(stream) = self.streams.get_mut(&shard) {
+            stream.items.push_back(item);
+            self.size += ITEM_COST;
+            self.keep_size();
+        }
+    }
+
+    fn keep_size(&mut self) {
+        if self.size > SIZE_MAX {
+            self.has_gap = true;
+            self.clear();
+        }
+    }
+}
+
+/// For subscribers.
+impl Merge {
+    /// `open` is the number of the first subscription that is not confirmed.
+    pub(crate) fn next(&mut self, open: Option<u64>) -> Option<Next> {
+        while self.size > 0
+            && let Some((&shard, _)) = self.streams.iter().find(|(_, of)| self.is_free(of, open))
+        {
+            let stream = self.streams.get_mut(&shard)?;
+            self.size -= ITEM_COST;
+            match stream.items.pop_front()? {
+                Item::After(other, index) => {
+                    let late = self.streams.get_mut(&other).filter(|late| late.received < index);
+                    late.into_iter().for_each(|late| late.overtaken = late.overtaken.max(index));
+                }
+                Item::Heard(_) => {}
+                Item::Messages(notes) => {
+                    self.size -= notes.len();
+                    return Some(Next::Deliver(notes));
+                }
+                Item::Reached(index) => stream.passed = index,
+            }
+        }
+        let counts = |of: &Stream, number| of.heard >= number || of.standing != Standing::Prompt;
+        open.filter(|number| self.streams.values().all(|of| counts(of, *number))).map(Next::Confirm)
+    }
+
+    /// Whether it has an item that need not wait.
+    fn is_free(&self, stream: &Stream, open: Option<u64>) -> bool {
+        stream.items.front().is_some_and(|item| match item {
+            Item::After(other, index) => self.streams.get(other).is_none_or(|other| {
+                other.passed >= *index
+                    || (other.standing == Standing::Lost && other.items.is_empty())
+            }),
+            Item::Heard(number) => {
+                open.is_none_or(|open| *number < open) || flawed(Flaw::PassesUnconfirmed)
+            }
+            Item::Messages(_) | Item::Reached(_) => true,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::strong::notes_in;
+    use data::messages::Topic;
+
+    const A: ShardId = ShardId(0);
+    const B: ShardId = ShardId(1);
+
+    fn both() -> Merge {
+        let mut merge = Merge::default();
+        [A, B].into_iter().for_each(|shard| merge.add(shard, Index(0)));
+        merge
+    }
+
+    fn publish(merge: &mut Merge, shard: ShardId, payload: &[u8]) {
+        merge.on_message(shard, Message { topic: Topic::Channel, channel: b"c", payload });
+    }
+
+    /// The payloads that are free to go.
+    fn drain(merge: &mut Merge) -> Vec<u8> {
+        let mut out = Vec::new();
+        while let Some(Next::Deliver(notes)) = merge.next(None) {
+            out.extend(notes_in(&notes).filter_map(Message::decode).flat_map(|of| of.payload));
+        }
+        out
+    }
+
+    #[test]
+    fn a_channel_keeps_its_order_when_its_slot_goes_there_and_back() {
+        let mut merge = both();
+        publish(&mut merge, A, b"1");
+        merge.on_succession(A, Succession { from: (B, Index(7)), at: Index(20) });
+        publish(&mut merge, A, b"3");
+        merge.on_reached(A, Index(30));
+        assert_eq!(drain(&mut merge), b"1");
+        merge.on_succession(B, Succession { from: (A, Index(10)), at: Index(5) });
+        publish(&mut merge, B, b"2");
+        merge.on_reached(B, Index(7));
+        assert_eq!(drain(&mut merge), b"23");
+        assert_eq!((merge.size, merge.has_gap), (0, false));
+    }
+
+    #[test]
+    fn a_message_that_was_overtaken_is_a_gap() {
+        let mut merge = both();
+        merge.on_succession(B, Succession { from: (A, Index(10)), at: Index(5) });
+        publish(&mut merge, B, b"2");
+        assert_eq!(drain(&mut merge), b"");
+        merge.set_standing(A, Standing::Lost);
+        assert_eq!((drain(&mut merge), merge.has_gap), (b"2".to_vec(), false));
+        publish(&mut merge, A, b"1");
+        assert!(merge.has_gap);
+    }
+}

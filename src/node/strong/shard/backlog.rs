@@ -1,0 +1,167 @@
+//! The messages of the last committed entries. Each member keeps them for a while, so that any later leader can go on
+//! feeding the nodes of other shards where the last one has stopped (`docs/protocol.md#messages-between-shards`).
+//!
+//! ```text
+//!   kind 20, shard u16, its entry u64, the entry of this note u64      see [`Succession`]
+//! ```
+
+use base::{
+    probe::{Flaw, flawed},
+    record::fields::{Body, Fields},
+    shards::ShardId,
+    time::{Instant, Millis},
+};
+use data::{messages::MESSAGE_NOTE, store::strong::Change};
+use raft::{Index, Payload, Raft};
+use std::collections::VecDeque;
+
+const SUCCESSION: u8 = 20;
+/// Several times as long as a failover takes.
+const AGE_MAX: Millis = Millis(10_000);
+const SIZE_MAX: usize = 64 * 1024 * 1024;
+/// What an entry takes besides its notes.
+const ENTRY_COST: usize = 64;
+
+/// The note with which a shard takes slots. Later messages must not overtake those of the last owner.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Succession {
+    /// The last owner, and an entry of its log by which it had released the slots.
+    pub(crate) from: (ShardId, Index),
+    /// The entry that has this note.
+    pub(crate) at: Index,
+}
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct Backlog {
+    /// In the order of the log.
+    kept: VecDeque<Kept>,
+    size: usize,
+    /// It has the messages of all entries behind the first of these, up to the second.
+    pub(crate) known_after: Index,
+    pub(crate) last: Index,
+    /// The entry that this leader has last named to a next owner. Listeners hear at once that they have passed it.
+    pub(crate) last_release: Index,
+}
+
+#[derive(Clone, Debug, Hash)]
+struct Kept {
+    index: Index,
+    at: Instant,
+    /// Its messages and successions, as they are in the entry.
+    notes: Vec<u8>,
+}
+
+impl Succession {
+    pub(super) fn encode(self, changes: &mut Vec<u8>) {
+        let (Self { from: (shard, released), at }, mut bytes) = (self, Vec::new());
+        Body::of(&mut bytes).u16(shard.0).u64(released.0).u64(at.0);
+        Change::encode_note(SUCCESSION, &[&bytes], changes);
+    }
+
+    /// None if the note is of another kind.
+    pub(crate) fn decode(note: &[u8]) -> Option<Self> {
+        let mut fields = Fields::of(note.strip_prefix(&[SUCCESSION])?);
+        let from = (ShardId(fields.u16()?), Index(fields.u64()?));
+        Some(Self { from, at: Index(fields.u64()?) })
+    }
+}
+
+/// The notes among some changes.
+pub(crate) fn notes_in(changes: &[u8]) -> impl Iterator<Item = &[u8]> {
+    Change::all(changes).filter_map(|change| match change {
+        Some(Change::Note(note)) => Some(note),
+        _ => None,
+    })
+}
+
+impl Backlog {
+    /// The entries up to this one are no concern of other shards: this cluster has no layout yet.
+    #[inline]
+    pub(super) fn pass(&mut self, committed: Index) {
+        *self = Self { last: committed, ..Self::default() };
+    }
+
+    /// Takes the messages of the entries up to this one, before they leave Raft's memory. A start and a snapshot get
+    /// there without entries.
+    pub(super) fn follow(&mut self, now: Instant, raft: &Raft, committed: Index) {
+        self.trim(now);
+        let is_hasty = flawed(Flaw::FeedsUncommitted) && raft.leads().is_some();
+        let committed = if is_hasty { raft.last().index } else { committed };
+        while self.last != committed {
+            let next = self.last.next();
+            match raft.entry(next).filter(|_| next <= committed).map(|entry| &entry.payload) {
+                Some(Payload::Data(changes)) => self.add((now, next), changes),
+                Some(_) => self.last = next,
+                None => *self = Self { known_after: committed, last: committed, ..Self::default() },
+            }
+        }
+    }
+
+    /// The last entry that has any.
+    pub(crate) fn newest(&self) -> Index {
+        self.kept.back().map_or(self.known_after, |kept| kept.index)
+    }
+
+    /// Shows the notes of the entries behind `after`, up to `last` or about so many bytes. Returns how far it came.
+    pub(crate) fn read(
+        &self,
+        (after, last): (Index, Index),
+        size_max: usize,
+        mut show: impl FnMut(&[u8]),
+    ) -> Index {
+        let (first, mut size) = (self.kept.partition_point(|kept| kept.index <= after), 0);
+        for kept in self.kept.range(first..).take_while(|kept| kept.index <= last) {
+            notes_in(&kept.notes).for_each(&mut show);
+            size += ENTRY_COST + kept.notes.len();
+            if size >= size_max {
+                return kept.index;
+            }
+        }
+        last
+    }
+
+    fn add(&mut self, (at, index): (Instant, Index), changes: &[u8]) {
+        let mut notes = Vec::new();
+        notes_in(changes)
+            .filter(|note| matches!(note.first(), Some(&(MESSAGE_NOTE | SUCCESSION))))
+            .for_each(|note| Change::Note(note).encode(&mut notes));
+        if !notes.is_empty() {
+            notes.shrink_to_fit();
+            self.size += ENTRY_COST + notes.len();
+            self.kept.push_back(Kept { index, at, notes });
+        }
+        self.last = index;
+    }
+
+    fn trim(&mut self, now: Instant) {
+        while let Some(old) =
+            self.kept.pop_front_if(|old| self.size > SIZE_MAX || old.at + AGE_MAX <= now)
+        {
+            self.size -= ENTRY_COST + old.notes.len();
+            self.known_after = old.index;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use data::messages::{Message, Topic};
+
+    #[test]
+    fn only_dropped_messages_leave_a_gap() {
+        let (mut backlog, mut entry) = (Backlog::default(), Vec::new());
+        Change::encode_note(2, &[b"a reply"], &mut entry);
+        backlog.add((Instant::ZERO, Index(1)), &entry);
+        Message { topic: Topic::Channel, channel: b"news", payload: b"a" }.encode(&mut entry);
+        [2, 3].into_iter().for_each(|index| backlog.add((Instant::ZERO, Index(index)), &entry));
+        backlog.add((Instant::ZERO, Index(4)), &[]);
+        let read = |after, size_max| {
+            let mut count = 0;
+            (backlog.read((Index(after), Index(4)), size_max, |_| count += 1).0, count)
+        };
+        assert_eq!([read(0, 1000), read(0, 1), read(2, 1000)], [(4, 2), (2, 1), (4, 1)]);
+        backlog.trim(Instant::ZERO + AGE_MAX);
+        assert_eq!((backlog.known_after, backlog.last, backlog.size), (Index(3), Index(4), 0));
+    }
+}
