@@ -413,6 +413,18 @@ named! {
         AnswersInquiryEarly => "answers_inquiry_early",
         /// S4: it answers a relayed read without being confirmed.
         RelaysUnconfirmed => "relays_unconfirmed",
+        /// S8: a new leader of the first shard logs a user that an earlier one has deleted.
+        RevivesUsers => "revives_users",
+        /// S8: a node takes an older roster from a member of its shard.
+        TakesOlderRoster => "takes_older_roster",
+        /// S8: a shard gets slots before all its members have the users.
+        JoinsWithoutUsers => "joins_without_users",
+        /// S8: connections stay that the rules of the empty cluster have let in.
+        KeepsOldLogins => "keeps_old_logins",
+        /// S8: a node that starts lets clients in before it has asked the first shard for the users.
+        StartsWithOldUsers => "starts_with_old_users",
+        /// S8: a flush that a node hears of late takes a script that was loaded there since.
+        FlushesLaterLoad => "flushes_later_load",
         /// S5: a shard imports slots without deleting what it has of them.
         ImportsOverLeftovers => "imports_over_leftovers",
         /// S5: it imports slots in an epoch that it has reached already.

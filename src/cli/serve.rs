@@ -179,7 +179,13 @@ mod tests {
 
         assert!(try_line(7, &AccessOptions::default()).contains("nc localhost 7 "));
         let (files, ask_clients) = (TlsFiles::Secret("s".into()), AskClients::Required);
-        let tls = Some(TlsOptions { files, only: false, ask_clients, names: Vec::new() });
+        let tls = Some(TlsOptions {
+            files,
+            only: false,
+            ask_clients,
+            names: Vec::new(),
+            shard_hosts: Vec::new(),
+        });
         let first = try_line(7, &AccessOptions { tls, ..AccessOptions::default() });
         let shown = "--secret-file s > ca.pem && redis-cli -p 7 --tls --cacert ca.pem --cert FILE ";
         assert!(first.contains(shown), "{first}");

@@ -36,6 +36,11 @@ pub(super) struct TlsFlags {
     #[arg(long, value_name = "FILE", help_heading = HEADING, requires = "tls_cert")]
     tls_ca: Option<PathBuf>,
 
+    /// For a cluster with --tls-cert that is to become a shard: accept nodes with a certificate for one of these hosts,
+    /// the members of shard 0. Once it is a shard it knows the hosts of all
+    #[arg(long, value_name = "HOST,...", value_delimiter = ',', help_heading = HEADING, requires = "tls_cert")]
+    tls_shard_hosts: Vec<HostName>,
+
     /// Refuse clients that speak plain text, also those on this machine
     #[arg(long, help_heading = HEADING)]
     tls_only: bool,
@@ -66,6 +71,11 @@ impl TlsFlags {
                 HostName::COUNT_MAX
             )));
         }
+        if self.tls_shard_hosts.iter().any(HostName::is_wildcard) {
+            return Err(Failure::Refused(
+                "--tls-shard-hosts takes no wildcard; name each host".to_owned(),
+            ));
+        }
         let own = [&self.tls_cert, &self.tls_key, &self.tls_ca].map(Option::as_ref);
         let files = match (&self.secret_file, own) {
             (Some(secret), _) => TlsFiles::Secret(secret.clone()),
@@ -92,6 +102,7 @@ impl TlsFlags {
             only: self.tls_only,
             ask_clients,
             names: self.tls_names.clone(),
+            shard_hosts: self.tls_shard_hosts.clone(),
         }))
     }
 }

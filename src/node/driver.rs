@@ -82,6 +82,8 @@ pub enum Action {
     HangUp(LinkId),
     /// The members or their addresses have changed.
     SetMembers,
+    /// The members of other shards have changed.
+    SetShards,
     /// The directory is of the newest format from now on.
     SaveFormat(log::Format),
     /// The node goes on under a higher incarnation, which the next start must know as its own.

@@ -6,7 +6,7 @@
 //! [`turn::finish_turn`] ends each turn: it takes bytes for links, batches for the log and [`Action`]s. The
 //! same inputs in the same order always give the same outputs.
 //!
-//! A [`Node`] holds parts that own their state. It only routes between them, in seven files:
+//! A [`Node`] holds parts that own their state. It only routes between them, in these files:
 //!
 //! | file | routes |
 //! |---|---|
@@ -16,6 +16,7 @@
 //! | `dispatch` | the frames of peers ([`wire`]) |
 //! | `events` | what concerns several parts: a lost link, a new map, the loss of the vote |
 //! | `sharding` | the links to other shards |
+//! | `sharing` | the users and scripts that all shards have in common |
 //! | `steps` | timers, and the end of a turn |
 //! | `durable` | a start, the log and checkpoints |
 //!
@@ -89,6 +90,7 @@ mod serving;
 mod setup;
 mod sharding;
 mod shards;
+mod sharing;
 mod steps;
 mod strong;
 mod voting;

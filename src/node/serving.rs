@@ -135,7 +135,7 @@ impl Node {
 
     /// Whether a command has changed the default user, so that the password file does not count.
     pub fn has_stored_default_user(&self) -> bool {
-        default_user::is_stored(&self.replica.store)
+        self.clients.accounts.roster().is_some() || default_user::is_stored(&self.replica.store)
     }
 
     /// The rules of all users, as ACL LIST shows them.
@@ -278,6 +278,7 @@ impl Node {
     fn inquire(&mut self, now: Now, Inquiry { link, ticket, about }: Inquiry) {
         let place = (link, ticket);
         let text = match about {
+            About::Change(change) => return self.send_change(now, place, change),
             About::Clients(errand) => {
                 let (clients, feed, mut copies) = self.copies(now);
                 return clients.begin(place, errand, feed, &mut copies);

@@ -27,6 +27,7 @@ macro_rules! outlook {
                 + store.live(Db::EVENTUAL),
             bytes: memory::counted(store),
             memory_max: $node.admin.observer.settings.memory_max,
+            all_have_users: $node.clients.accounts.all_have_roster(&$node.peers),
             all_know_shards: $node.peers.all_know_shards,
         }
     }};
@@ -38,6 +39,18 @@ impl Node {
     #[must_use]
     pub fn address_of_route(&self, route: NodeId) -> Option<&MemberAddress> {
         self.shards.as_ref()?.address(shard_of_route(route)?)
+    }
+
+    /// All that the newest plan lists.
+    pub(crate) fn members_of_shards(&self) -> Vec<MemberAddress> {
+        self.shards.iter().flat_map(|shards| shards.members()).cloned().collect()
+    }
+
+    /// TLS has failed on a route to a shard. The cause is for the operator.
+    pub fn handle_refused(&mut self, route: NodeId, cause: String) {
+        if let Some((shards, shard)) = self.shards.as_mut().zip(shard_of_route(route)) {
+            shards.on_refused(shard, cause);
+        }
     }
 
     /// What this node's shard has committed about shards. None if the cluster was never given one.
@@ -94,7 +107,7 @@ impl Node {
 
 /// A turn.
 impl Node {
-    fn ensure_shards(&mut self) {
+    pub(crate) fn ensure_shards(&mut self) {
         if self.shards.is_none() {
             let name = self.rng.bits() ^ self.incarnation();
             self.shards = Some(Box::new(Shards::new(
@@ -110,6 +123,7 @@ impl Node {
     #[inline]
     pub(crate) fn run_strong(&mut self, now: Now) {
         if self.shards.is_some() {
+            self.log_users(now);
             self.begin_turn_of_shards(now);
         }
         self.with_strong(now, Engine::end_turn);
@@ -124,6 +138,9 @@ impl Node {
             self.peers.lacks_levels =
                 self.strong.committed_layout().is_some_and(|own| own.me != ShardId::FIRST);
             shards.end_turn(now.mono, (outlook!(self), &reached), &mut self.strong, &mut self.rng);
+        }
+        if self.shards.is_some() {
+            self.share_users(now);
         }
     }
 

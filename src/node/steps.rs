@@ -5,7 +5,7 @@
 use crate::{
     Action, Node,
     capacity::{Cache, Candidate, disk::Fullness},
-    client::{self, Bench, Clients, Input, local},
+    client::{self, Bench, Clients, Input, keeper::ROSTER, local},
     ctx::{ctx, exchange},
     peers::{OldTableShown, Service, timers::Due},
     strong::{Engine, Turn},
@@ -270,8 +270,12 @@ impl Node {
 
     pub(crate) fn read_changed_users(&mut self, now: Now) {
         if !self.replica.changed_users.is_empty() {
+            let has_roster = self.replica.changed_users.iter().any(|key| **key == *ROSTER);
             let settings = &mut self.admin.observer.settings;
             self.clients.read_changed(now, &mut self.replica, &self.peers, settings);
+            if has_roster {
+                self.read_roster(now);
+            }
             let Clients { listeners, table, .. } = &mut self.clients;
             listeners.close_forbidden(now, &mut self.strong, table);
             self.forget_closed();

@@ -34,6 +34,9 @@ pub trait Transport {
     /// From now on these are the members to dial.
     fn set_members(&mut self, _: &Members) {}
 
+    /// From now on these are the members of all shards, which may connect as guests.
+    fn set_shards(&mut self, _: Vec<MemberAddress>) {}
+
     /// The next dial with this number goes to this address. It is a node of some shard, and no member.
     fn set_route(&mut self, _route: NodeId, _: &MemberAddress) {}
 
@@ -134,6 +137,7 @@ where
             }
             Action::HangUp(link) => transport.hang_up(link),
             Action::SetMembers => transport.set_members(node.members()),
+            Action::SetShards => transport.set_shards(node.members_of_shards()),
             Action::SaveFormat(format) => storage.save_format(format),
             Action::SaveIncarnation => storage.save_incarnation(node.incarnation()),
             Action::SaveMap => storage.save_map(node.map()),

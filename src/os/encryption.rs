@@ -6,7 +6,8 @@ use tracing::{error, info, warn};
 use super::handshakes::Handshakes;
 use crate::tls::{ExpiryWarnings, Link, Tls, TlsError, TlsOptions};
 use base::{
-    members::Members,
+    members::{MemberAddress, Members},
+    record::NodeId,
     time::{Instant, Millis},
 };
 
@@ -16,6 +17,8 @@ const EXPIRY_CHECK_EVERY: Millis = Millis(3_600_000);
 pub(super) struct Encryption {
     options: TlsOptions,
     members: Members,
+    /// The members of all shards.
+    shards: Vec<MemberAddress>,
     pub(super) tls: Tls,
     pub(super) handshakes: Handshakes,
     /// What the last read of an encrypted link has brought.
@@ -35,6 +38,7 @@ impl Encryption {
             tls: Tls::read(options, members)?,
             options: options.clone(),
             members: members.clone(),
+            shards: Vec::new(),
             handshakes: Handshakes::default(),
             plain: Vec::new(),
             warnings: ExpiryWarnings::default(),
@@ -45,6 +49,15 @@ impl Encryption {
     pub(super) fn set_members(&mut self, members: &Members) {
         self.members.clone_from(members);
         self.tls.set_members(members);
+    }
+
+    pub(super) fn set_shards(&mut self, members: Vec<MemberAddress>) {
+        self.shards = members;
+        self.tls.set_guests(&self.options, &self.shards);
+    }
+
+    pub(super) fn is_member(&self, id: NodeId) -> bool {
+        self.members.ids().any(|member| member == id)
     }
 
     /// Whether it is time to look at the certificates of connected clients.
@@ -68,6 +81,7 @@ impl Encryption {
     pub(super) fn reload(&mut self) {
         match Tls::read(&self.options, &self.members) {
             Ok(tls) => {
+                tls.set_guests(&self.options, &self.shards);
                 self.tls = tls;
                 info!("read the files for TLS again; new connections use them");
             }
@@ -100,7 +114,13 @@ pub(super) mod bench {
         let mode = std::fs::Permissions::from_mode(0o600);
         std::fs::set_permissions(&path, mode).expect("it is ours");
         let (files, ask_clients) = (TlsFiles::Secret(path), AskClients::Optional);
-        let options = TlsOptions { files, only: false, ask_clients, names: Vec::new() };
+        let options = TlsOptions {
+            files,
+            only: false,
+            ask_clients,
+            names: Vec::new(),
+            shard_hosts: Vec::new(),
+        };
         Encryption::of(Some(&options), members).expect("valid").expect("there are options")
     }
 

@@ -327,6 +327,9 @@ impl Reactor {
 
     /// Hands the node the failures of writes and dials of the last turn.
     fn report_failures(&mut self, now: Now) {
+        while let Some((route, cause)) = self.sockets.pop_refusal() {
+            self.node.handle_refused(route, cause);
+        }
         while let Some(link) = self.sockets.pop_dead() {
             self.node.handle_close(now, link);
         }

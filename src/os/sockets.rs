@@ -55,6 +55,8 @@ pub(super) struct Sockets {
     dead: Vec<LinkId>,
     /// Members with a failed dial that the node does not know of yet.
     failed_dials: Vec<NodeId>,
+    /// Why TLS has failed on routes to shards, as far as the node does not know it yet.
+    refusals: BTreeMap<NodeId, String>,
     /// Closed links. Their places are freed at the end of the turn.
     closed: Vec<LinkId>,
     /// Links that are closed for the node, but not yet by the other side.
@@ -112,6 +114,7 @@ impl Sockets {
             ready: Vec::new(),
             dead: Vec::new(),
             failed_dials: Vec::new(),
+            refusals: BTreeMap::new(),
             closed: Vec::new(),
             lingering: LingeringCloses::default(),
             encryption,
@@ -293,9 +296,13 @@ impl Sockets {
         self.failed_dials.pop()
     }
 
+    pub(super) fn pop_refusal(&mut self) -> Option<(NodeId, String)> {
+        self.refusals.pop_first()
+    }
+
     /// Whether there are failures for the node, which cause no event.
     pub(super) fn has_failures(&self) -> bool {
-        !self.dead.is_empty() || !self.failed_dials.is_empty()
+        !self.dead.is_empty() || !self.failed_dials.is_empty() || !self.refusals.is_empty()
     }
 
     /// Begins a turn: dials members whose addresses were found, and drops what has come on lingering links.
@@ -426,6 +433,12 @@ impl Transport for Sockets {
     fn set_members(&mut self, members: &Members) {
         self.routes.set_members(members);
         self.encryption.iter_mut().for_each(|encryption| encryption.set_members(members));
+    }
+
+    fn set_shards(&mut self, members: Vec<MemberAddress>) {
+        if let Some(encryption) = &mut self.encryption {
+            encryption.set_shards(members);
+        }
     }
 
     fn set_route(&mut self, route: NodeId, address: &MemberAddress) {

@@ -22,6 +22,7 @@ mod demo;
 mod differential;
 mod directory;
 mod encrypted;
+mod encrypted_shards;
 mod failover;
 mod file_modes;
 mod fleet;

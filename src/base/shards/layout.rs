@@ -2,7 +2,7 @@
 
 use super::{
     owners::{Owner, Owners, ShardId},
-    plan::Plan,
+    plan::{Phase, Plan},
     slots::{SlotSet, Slots, decode_slots, encode_slots},
 };
 use crate::record::fields::{Body, Fields};
@@ -85,6 +85,12 @@ impl Layout {
     #[must_use]
     pub fn is_sharded(&self) -> bool {
         self.me != ShardId::FIRST || self.plan.has_several()
+    }
+
+    /// Whether this shard has agreed to be one, and its plan gives it no slots yet.
+    #[must_use]
+    pub fn is_joining(&self) -> bool {
+        self.plan.get(self.me).is_some_and(|own| own.phase == Phase::Joining)
     }
 
     #[inline]

@@ -5,12 +5,14 @@
 
 use super::{
     owners::{Owner, Owners, ShardId},
+    roster::Roster,
     slots::Slots,
 };
 use crate::{
     members::{MEMBERS_MAX, MemberAddress},
     record::fields::{Body, Fields},
 };
+use std::sync::Arc;
 
 /// Each node has a link to each shard.
 pub const SHARDS_MAX: usize = 1024;
@@ -36,6 +38,7 @@ pub struct Plan {
     pub targets: Owners,
     /// Why the last cluster that was to be added did not become a shard. Empty if it did.
     pub refusal: String,
+    pub roster: Arc<Roster>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -83,6 +86,7 @@ impl Plan {
             shards: vec![first],
             targets: Owners::first(slots),
             refusal: String::new(),
+            roster: Arc::default(),
         }
     }
 
@@ -212,7 +216,7 @@ impl Plan {
             encode_addresses(members, out.u16(id.0).u8(*phase as u8).u64(*token))
         };
         let out = self.shards.iter().fold(out.u16(self.shards.len() as u16), add);
-        self.targets.encode(out).long(self.refusal.as_bytes())
+        self.roster.encode(self.targets.encode(out).long(self.refusal.as_bytes()))
     }
 
     /// Nothing if the bytes are no plan that a cluster can have.
@@ -248,6 +252,7 @@ impl Plan {
             shards,
             targets,
             refusal,
+            roster: Arc::new(Roster::decode(fields)?),
         })
     }
 }

@@ -116,6 +116,12 @@ impl Users {
         self.get(DEFAULT_USER).unwrap_or(&self.initial)
     }
 
+    /// The default user as it is until a rule changes it.
+    #[must_use]
+    pub fn initial(&self) -> &User {
+        &self.initial
+    }
+
     /// By name.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &Arc<User>> {
         self.by_name.values()

@@ -6,6 +6,7 @@ use crate::{
     client::{
         executor::{Executor, NO_ROOM_TO_SAVE, Place, fail},
         inquiry::{About, Errand},
+        keeper,
         sleep::Delayed,
         wait::Wanted,
     },
@@ -22,13 +23,16 @@ use data::{
     store::RECORD_COST,
 };
 
+const NOT_ALONE: &str = "ERR with several shards, requirepass and notify-keyspace-events each need a CONFIG SET of \
+    their own; nothing changed";
+
 impl Executor<'_> {
     pub(super) fn ask(&mut self, place: Place, ask: Ask<'_>, reply: &mut ReplyWriter<'_>) -> Done {
         let Place { db, ticket, .. } = place;
         let about = match ask {
             Ask::Acl(ask) => {
                 let number = if db == Db::STRONG { place.strong_db.number() } else { db.number() };
-                return self.acl(number, ask, reply);
+                return self.acl((number, ticket), ask, reply);
             }
             Ask::ClientInfo => Errand::ClientInfo.into(),
             Ask::ClientKill(kill) => Errand::ClientKill(kill.into_owned()).into(),
@@ -117,14 +121,23 @@ impl Executor<'_> {
             Err(wrong) => return fail(wrong, reply),
         };
         let events = Some(self.observer.settings.events).filter(|new| *new != before.0.events);
-        if let Some(Err(error)) = events.map(|events| self.store_events(events)) {
+        if (events.is_some() || password.is_some()) && self.has_several_shards() {
+            (self.observer.settings, self.observer.tuning) = before;
+            return match events {
+                // The first shard may refuse its part.
+                _ if pairs.len() > 2 => fail(NOT_ALONE, reply),
+                Some(new) => self.inquire_alone(ticket, About::Change(keeper::Change::Events(new))),
+                None => self.set_password(ticket, password.unwrap_or_default(), reply),
+            };
+        }
+        if let Some(Answer::Error(error)) = events.map(|events| self.keeper().set_events(events)) {
             (self.observer.settings, self.observer.tuning) = before;
             return fail(error, reply);
         }
         self.capacity.eviction.is_asked = true;
         self.observer.slow_log.trim(&self.observer.settings);
         if let Some(password) = password {
-            return self.set_password(password, reply);
+            return self.set_password(ticket, password, reply);
         } else if events.is_some() {
             // The leader must have it before the client's next write.
             return self.inquire_alone(ticket, Errand::Replicated(Answer::Ok));

@@ -2,8 +2,14 @@
 //!
 //! Each user is a record of its own database, whose value is the user's rules. So a change reaches all
 //! nodes as a write in database 2 does, and of two changes of one user the later one wins.
+//!
+//! Outside the first shard the users are those of a [`Roster`] instead.
 
-use std::{collections::BTreeMap, net::IpAddr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    sync::Arc,
+};
 
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -17,15 +23,17 @@ use crate::{
         strangers::Strangers,
     },
     hlc_ms,
-    peers::Peers,
+    peers::{NO_PEER_MET, Peers},
 };
 use base::{
+    probe::{Flaw, flawed},
     record::{Db, Record, Version},
+    shards::Roster,
     time::{Instant, Millis, Now},
 };
 use data::{
     acl::{DEFAULT_USER, Login, PasswordHash, Passwords, User, Users},
-    command::parameters::Settings,
+    command::{op::Answer, parameters::Settings},
     store::Store,
 };
 use log::Loss;
@@ -50,6 +58,11 @@ pub(crate) struct Accounts {
     pub(super) pending: Pending,
     /// The start has found that any part of the disk may be lost.
     pub(super) is_damaged: bool,
+    /// Users have changed since the leader of the first shard last looked, or the roster was last stored.
+    pub(crate) is_stirred: bool,
+    /// Connections that wait for a change of theirs. Their logins are older than that, whatever the clocks say.
+    pub(crate) changing: BTreeSet<LinkId>,
+    roster: Option<Arc<Roster>>,
     /// By stored user: a hash of its name and version.
     hashes: BTreeMap<Box<[u8]>, u128>,
     /// The exclusive or of them.
@@ -67,6 +80,9 @@ impl Accounts {
             pending: Pending::default(),
             strangers: Strangers::default(),
             is_damaged: false,
+            is_stirred: false,
+            changing: BTreeSet::new(),
+            roster: None,
             hashes: BTreeMap::new(),
             digest: 0,
             quiet_until: Instant::ZERO,
@@ -74,8 +90,25 @@ impl Accounts {
     }
 
     /// The same at members that have the same stored users; 0 without any.
-    pub(super) const fn digest(&self) -> u128 {
-        self.digest
+    pub(super) fn digest(&self) -> u128 {
+        self.roster.as_ref().map_or(self.digest, |roster| roster.number.into())
+    }
+
+    /// The one that this node goes by. None in the first shard.
+    pub(crate) const fn roster(&self) -> Option<&Arc<Roster>> {
+        self.roster.as_ref()
+    }
+
+    /// Whether all members go by the same roster.
+    pub(crate) fn all_have_roster(&self, peers: &Peers) -> bool {
+        let has_it = |(_, digest)| digest == self.digest();
+        self.roster.is_some() && peers.iter().all(|peer| peer.users.heard.is_some_and(has_it))
+    }
+
+    /// The error if this node makes no change of users and no flush now.
+    pub(super) fn change_refusal(&self, peers: &Peers) -> Option<Answer<'static>> {
+        let unmet = || Answer::Error(NO_PEER_MET.into());
+        peers.refusal().or_else(|| self.admission.refuses_changes().then(unmet))
     }
 
     /// What a start has found. `has_formed` is whether the log says that the cluster has formed.
@@ -110,7 +143,8 @@ impl Accounts {
     pub(crate) fn set_password(&mut self, password: &[u8], store: &Store, settings: &mut Settings) {
         self.users.set_initial(Some(password));
         self.pending.password = Some(PasswordHash::of(password));
-        if !default_user::is_stored(store) {
+        self.is_stirred = true;
+        if self.roster.is_none() && !default_user::is_stored(store) {
             self.users.remove(DEFAULT_USER);
             settings.has_password = true;
         }
@@ -162,6 +196,46 @@ impl Accounts {
             }
         }
         self.check_late_logins(now, &times, table);
+        self.renew_logins(table);
+    }
+
+    /// The users of a roster replace all that this node had.
+    pub(super) fn follow(&mut self, now: Now, roster: &Arc<Roster>, table: &mut Connections) {
+        let joins =
+            self.roster.replace(Arc::clone(roster)).is_none() && !flawed(Flaw::KeepsOldLogins);
+        let listed = roster.entries.keys().map(|name| &**name).filter(|name| is_user(name));
+        let names = self.users.iter().map(|user| user.name()).chain(listed);
+        let mut times = BTreeMap::new();
+        for name in BTreeSet::from_iter(names.map(Box::<[u8]>::from)) {
+            let initial = (*name == *DEFAULT_USER).then_some(&*roster.initial);
+            let has_changed = self.set_rules(&name, roster.value(&name).or(initial));
+            // Nothing says when a password file has changed.
+            let changed_ms = roster.entries.get(&name).map(|entry| hlc_ms(entry.version.hlc()));
+            if let Some(ms) = if joins { Some(0) } else { changed_ms.filter(|_| has_changed) } {
+                times.insert(name, ms);
+            }
+        }
+        self.check_late_logins(now, &times, table);
+        if joins {
+            self.close_privileged(table);
+        }
+        self.renew_logins(table);
+        self.is_stirred = true;
+    }
+
+    /// Requests that wait, subscriptions and monitors have got their permission under the rules of the empty cluster.
+    fn close_privileged(&self, table: &mut Connections) {
+        let mut outdated = Vec::new();
+        table.change_all(|link, Client { connection, client_info, .. }| {
+            let (login, is_page) = (connection.login(), connection.serves_only_pages());
+            let has_changed = self.users.renewed(login).as_ref() != Some(login);
+            outdated.extend((has_changed && !is_page).then_some(link));
+            client_info.is_let_in = false;
+        });
+        outdated.into_iter().for_each(|link| table.close(link));
+    }
+
+    fn renew_logins(&self, table: &mut Connections) {
         let mut gone = Vec::new();
         table.change_all(|link, Client { connection, .. }| {
             match self.users.renewed(connection.login()) {
@@ -195,7 +269,8 @@ impl Accounts {
                 _ => login.name(),
             };
             let is_late = |changed_ms: &u64| facts.at_ms.is_none_or(|at_ms| at_ms > *changed_ms);
-            if !times.get(name).is_some_and(is_late) || connection.serves_only_pages() {
+            let is_exempt = connection.serves_only_pages() || self.changing.contains(&link);
+            if !times.get(name).is_some_and(is_late) || is_exempt {
                 return;
             }
             if connection.last().is_none() && facts.password.is_none() {
@@ -218,12 +293,19 @@ impl Accounts {
 
     /// Takes a user's record. Returns whether the user is another one than before.
     fn read(&mut self, name: &[u8], record: Option<Record<'_>>) -> bool {
-        let before = self.users.get(name).cloned();
         self.digest ^= self.hashes.remove(name).unwrap_or(0);
-        if let Some(Record { version, value: Some(rules), .. }) = record {
+        if let Some(Record { version, value: Some(_), .. }) = record {
             let hash = xxh3_128(&[name, &version.to_bits().to_le_bytes()].concat());
             self.hashes.insert(name.into(), hash);
             self.digest ^= hash;
+        }
+        self.set_rules(name, record.and_then(|record| record.value))
+    }
+
+    /// Without rules the user is removed. Returns whether it is another one than before.
+    fn set_rules(&mut self, name: &[u8], rules: Option<&[u8]>) -> bool {
+        let before = self.users.get(name).cloned();
+        if let Some(rules) = rules {
             self.users.put(User::with_rules(name, rules).unwrap_or_else(|wrong| {
                 let shown = String::from_utf8_lossy(name);
                 tracing::error!(user = ?shown, "user turned off: this release does not know its rules: {wrong}");
@@ -242,6 +324,11 @@ impl Accounts {
             None => *login == Login::Nobody || self.first_login(proof).name() == login.name(),
         }
     }
+}
+
+/// The other records of that database have a zero in their keys.
+pub(super) fn is_user(key: &[u8]) -> bool {
+    !key.contains(&0)
 }
 
 /// When a version was assigned, by this node's clock.

@@ -1,33 +1,37 @@
 //! ACL, and the password of the default user.
 
 use crate::{
+    capacity::disk::Fullness,
     client::{
-        executor::{Executor, fail},
+        executor::Executor,
+        inquiry::About,
+        keeper::{Change, Keeper},
         list,
     },
-    conn::{Connection, Done},
-    peers::NO_PEER_MET,
+    conn::{Connection, Done, Ticket},
 };
 use base::{
     proto::{Args, reply::ReplyWriter},
-    record::Db,
+    record::KEY_SIZE_MAX,
 };
 use data::{
-    acl::{DEFAULT_USER, Denial, User, Users},
-    command::{
-        AclAsk, CommandError, Spec,
-        op::{Action, Answer, Op},
-    },
+    acl::{DEFAULT_USER, Denial, Users},
+    command::{AclAsk, CommandError, Spec, op::Answer},
 };
 
-const LOCKS_OUT: &str = "ERR this would leave no user who can log in and run ACL SETUSER, and users outlive a \
-    restart; first create one, as in ACL SETUSER admin on >password ~* +@all";
-
 impl Executor<'_> {
-    pub(super) fn acl(&mut self, db: u8, ask: AclAsk<'_>, reply: &mut ReplyWriter<'_>) -> Done {
+    pub(super) fn acl(
+        &mut self,
+        (db, ticket): (u8, Ticket),
+        ask: AclAsk<'_>,
+        reply: &mut ReplyWriter<'_>,
+    ) -> Done {
         let users = &self.accounts.users;
         match ask {
-            AclAsk::DelUser(names) => return self.delete_users(names, reply),
+            AclAsk::DelUser(names) => {
+                let change = Change::DeleteUsers(names.iter().map(Box::from).collect());
+                return self.change_users(ticket, change, reply);
+            }
             AclAsk::DryRun { user, request } => dry_run(users, db, user, request, reply),
             AclAsk::GenPass(digits) => reply.bulk(self.accounts.passwords.next(digits).as_bytes()),
             AclAsk::GetUser(name) => match users.get(name) {
@@ -43,7 +47,14 @@ impl Executor<'_> {
                 self.observer.acl_log.clear();
                 reply.ok();
             }
-            AclAsk::SetUser { user, rules } => return self.set_user(user, rules.iter(), reply),
+            AclAsk::SetUser { user, .. } if user.len() > KEY_SIZE_MAX => {
+                reply
+                    .error(format_args!("ERR the name of a user has at most {KEY_SIZE_MAX} bytes"));
+            }
+            AclAsk::SetUser { user, rules } => {
+                let (name, rules) = (user.into(), rules.iter().map(Box::from).collect());
+                return self.change_users(ticket, Change::SetUser { name, rules }, reply);
+            }
             AclAsk::Stored => {
                 reply.ok();
                 return Done::Now(self.all_durable());
@@ -56,86 +67,53 @@ impl Executor<'_> {
         Done::Now(None)
     }
 
-    /// Creates or changes a user, and sends the result to all nodes.
-    pub(super) fn set_user<'a>(
+    pub(super) fn keeper(&mut self) -> Keeper<'_> {
+        Keeper {
+            now: self.now,
+            accounts: self.accounts,
+            scripts: self.scripts,
+            replica: self.replica,
+            peers: self.peers,
+            settings: &mut self.observer.settings,
+            stores_scripts: self.capacity.disk.space.fullness < Fullness::Full,
+        }
+    }
+
+    /// Whether the leader of the first shard makes the changes of users and scripts.
+    pub(super) fn has_several_shards(&self) -> bool {
+        self.accounts.roster().is_some() || self.replica.store.strong.sharded().is_some()
+    }
+
+    fn change_users(
         &mut self,
-        name: &[u8],
-        rules: impl IntoIterator<Item = &'a [u8]>,
+        ticket: Ticket,
+        change: Change,
         reply: &mut ReplyWriter<'_>,
     ) -> Done {
-        let held = self.accounts.users.get(name);
-        let mut user = held.map_or_else(|| User::new(name), |user| (**user).clone());
-        if let Err(wrong) = user.apply(rules) {
-            return fail(format_args!("ERR {wrong}"), reply);
+        if self.has_several_shards() {
+            return self.inquire_alone(ticket, About::Change(change));
         }
-
-        if let Some(refusal) = self.users_refusal(|other| other == name, Some(&user)) {
-            refusal.write(reply);
-            return Done::Now(None);
-        }
-        let answer = self.local(Db::USERS, &Op::set(name, &user.rules()));
-        if matches!(answer, Answer::Ok) {
-            // The next request of the connection may need the change.
-            self.accounts.users.put(user);
-            self.observer.settings.has_password = self.accounts.has_password();
-        }
+        let answer = self.keeper().carry_out(&change, usize::MAX);
         answer.write(reply);
-        Done::Now(self.all_durable())
-    }
-
-    fn delete_users(&mut self, names: Args<'_>, reply: &mut ReplyWriter<'_>) -> Done {
-        if names.iter().any(|name| name == DEFAULT_USER) {
-            return fail("ERR The 'default' user cannot be removed", reply);
-        }
-        if let Some(refusal) =
-            self.users_refusal(|name| names.iter().any(|gone| gone == name), None)
-        {
-            refusal.write(reply);
-            return Done::Now(None);
-        }
-        let mut deleted = 0;
-        // The records of scripts have a zero in their keys.
-        for name in names.iter().filter(|name| !name.contains(&0)) {
-            match self.local(Db::USERS, &Op::new(name, Action::Delete)) {
-                Answer::Integer(count) => {
-                    self.accounts.users.remove(name);
-                    deleted += count;
-                }
-                refusal => {
-                    refusal.write(reply);
-                    return Done::Now(None);
-                }
-            }
-        }
-        reply.integer(deleted);
-        Done::Now(self.all_durable())
-    }
-
-    /// The error if the users that `goes` names may not be replaced by `new`.
-    fn users_refusal(
-        &self,
-        goes: impl Fn(&[u8]) -> bool,
-        new: Option<&User>,
-    ) -> Option<Answer<'static>> {
-        let (users, by_certificate) =
-            (&self.accounts.users, self.accounts.access.asks_certificates);
-        // Who is still connected after a lock-out may do anything that leads back.
-        let locks_out = users.would_lock_out(goes, new, by_certificate)
-            && !users.would_lock_out(|_| false, None, by_certificate);
-        self.change_refusal().or_else(|| locks_out.then(|| Answer::Error(LOCKS_OUT.into())))
+        Done::Now(if matches!(answer, Answer::Error(_)) { None } else { self.all_durable() })
     }
 
     /// The error if this node makes no change of users and no flush now.
     pub(super) fn change_refusal(&self) -> Option<Answer<'static>> {
-        let unmet = || Answer::Error(NO_PEER_MET.into());
-        self.peers.refusal().or_else(|| self.accounts.admission.refuses_changes().then(unmet))
+        self.accounts.change_refusal(self.peers)
     }
 
     /// CONFIG SET requirepass: the password of the default user; none if it is empty.
-    pub(super) fn set_password(&mut self, password: &[u8], reply: &mut ReplyWriter<'_>) -> Done {
+    pub(super) fn set_password(
+        &mut self,
+        ticket: Ticket,
+        password: &[u8],
+        reply: &mut ReplyWriter<'_>,
+    ) -> Done {
         let word = [b">", password].concat();
         let rule: &[u8] = if password.is_empty() { b"nopass" } else { &word };
-        self.set_user(DEFAULT_USER, [b"resetpass", rule], reply)
+        let rules = [b"resetpass", rule].map(Box::from).into();
+        self.change_users(ticket, Change::SetUser { name: DEFAULT_USER.into(), rules }, reply)
     }
 
     pub(super) fn note_denial(&mut self, client: &Connection, denial: Denial) {

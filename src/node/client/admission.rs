@@ -80,6 +80,8 @@ pub(crate) struct Admission {
     has_users: bool,
     /// An attempt to reach a peer has ended with neither an answer nor a refusal, so the peer may be running.
     has_met_silence: bool,
+    /// This node is of another shard than the first, and has not tried yet to get the users from there.
+    awaits_first_shard: bool,
     /// How long clients wait at most.
     patience: Millis,
 }
@@ -87,7 +89,13 @@ pub(crate) struct Admission {
 impl Admission {
     pub(crate) const fn new(has_peers: bool, patience: Millis) -> Self {
         let stage = if has_peers { Stage::Waiting { until: None } } else { Stage::Current };
-        Self { stage, has_users: !has_peers, has_met_silence: false, patience }
+        Self {
+            stage,
+            has_users: !has_peers,
+            has_met_silence: false,
+            awaits_first_shard: false,
+            patience,
+        }
     }
 
     /// The users on this node's disk count if no peer is reached.
@@ -98,6 +106,15 @@ impl Admission {
     /// This node has dropped users that it had copied, so clients wait until it has compared them again.
     pub(crate) const fn begin_again(&mut self) {
         (self.stage, self.has_users) = (Stage::Waiting { until: None }, false);
+    }
+
+    /// This node has found the users of the first shard among its records. They may be outdated in all members.
+    pub(crate) const fn await_first_shard(&mut self) {
+        (self.stage, self.awaits_first_shard) = (Stage::Waiting { until: None }, true);
+    }
+
+    pub(crate) const fn on_first_shard_tried(&mut self) {
+        self.awaits_first_shard = false;
     }
 
     pub(crate) const fn on_silence(&mut self) {
@@ -183,7 +200,7 @@ impl Admission {
                 let is_late = until.is_some_and(|until| until <= now);
                 // A node that has lost data does not go by its disk against a peer's word.
                 self.has_users &= !(is_late && differs && data == Data::Lost);
-                if !is_settled && !is_late {
+                if (!is_settled || self.awaits_first_shard) && !is_late {
                     until.map_or(waiting, |_| self.stage)
                 } else if self.has_users || has_source {
                     serving

@@ -51,6 +51,25 @@ impl Pending {
         is_deleted
     }
 
+    /// Outside the first shard neither has an effect.
+    pub(super) fn give_up(&mut self, users: &Users) {
+        if std::mem::take(&mut self.reset) {
+            tracing::warn!(
+                "--reset-default-user has no effect: shard 0 keeps the users; start one of its nodes with that flag"
+            );
+        }
+        let user = users.default_user();
+        if self
+            .password
+            .take()
+            .is_some_and(|it| user.takes_any_password() || !user.accepts_hash(&it))
+        {
+            tracing::warn!(
+                "the password of --password-file has no effect: the user default is that of shard 0, and has another"
+            );
+        }
+    }
+
     pub(super) fn maybe_check_password(&mut self, admission: &Admission, users: &Users) {
         let Some(password) = self.password.take_if(|_| admission.serves() && !self.reset) else {
             return;

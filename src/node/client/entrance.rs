@@ -86,6 +86,9 @@ impl Accounts {
 
     /// Tells the peers about this node's users, and the operator about a password file without effect.
     pub(crate) fn tell(&mut self, peers: &mut Peers) {
+        if self.roster().is_some() {
+            self.pending.give_up(&self.users);
+        }
         self.pending.maybe_check_password(&self.admission, &self.users);
         let own @ (trust, digest) = (self.admission.trust(self.digest() != 0), self.digest());
         for peer in

@@ -3,14 +3,17 @@
 use std::sync::Arc;
 
 use crate::{
-    capacity::disk::Fullness,
-    client::{executor::Executor, inquiry::Errand, scripts::key_of},
+    client::{
+        executor::{Executor, fail},
+        inquiry::{About, Errand},
+        keeper::Change,
+    },
     conn::{Done, Ticket},
 };
-use base::{proto::reply::ReplyWriter, record::Db};
+use base::proto::reply::ReplyWriter;
 use data::command::{
     Eval, Script, ScriptAsk,
-    op::{Action, Answer, Op},
+    op::Answer,
     script::{self, Hash},
 };
 
@@ -26,7 +29,8 @@ impl Executor<'_> {
         let cached =
             self.scripts.get(&hash).map(|cached| (Arc::clone(&cached.text), cached.is_stored));
         if matches!(cached, Some((_, false))) {
-            self.store_script(&hash);
+            self.keeper().store_script(&hash);
+            self.scripts.unshared.extend(self.accounts.roster().map(|_| hash));
         }
         match eval.script {
             Script::Hash(_) => Ok(Some((hash, cached.ok_or(script::NO_SCRIPT)?.0))),
@@ -40,7 +44,7 @@ impl Executor<'_> {
         ask: ScriptAsk<'_>,
         reply: &mut ReplyWriter<'_>,
     ) -> Done {
-        let changed = match ask {
+        let answer = match ask {
             ScriptAsk::Exists { hashes } => {
                 reply.array(hashes.len());
                 for hash in hashes.iter().map(script::hash_of_hex) {
@@ -48,73 +52,33 @@ impl Executor<'_> {
                 }
                 return Done::Now(None);
             }
-            ScriptAsk::Flush => {
-                let hashes = self.scripts.hashes();
-                hashes.iter().try_for_each(|hash| self.forget_script(hash)).map(|()| Answer::Ok)
+            ScriptAsk::Flush if self.has_several_shards() => {
+                return self.inquire_alone(ticket, About::Change(Change::FlushScripts));
             }
-            ScriptAsk::Load { text } => self.load(text),
+            ScriptAsk::Flush => self.keeper().flush_scripts(),
+            ScriptAsk::Load { text } => {
+                self.strong.lua.begin_request();
+                match self.strong.lua.compile(text) {
+                    Ok(_) if self.has_several_shards() => {
+                        let change = Change::LoadScript(text.into());
+                        return self.inquire_alone(ticket, About::Change(change));
+                    }
+                    Ok(hash) => self.keeper().load_script(hash, text),
+                    Err(error) => return fail(error, reply),
+                }
+            }
         };
-        match changed {
-            Ok(answer) if self.stores_scripts() => {
-                return self.inquire(ticket, Errand::Replicated(answer));
-            }
-            Ok(answer) => answer.write(reply),
-            Err(error) => reply.error(error),
+        if !matches!(answer, Answer::Error(_)) && self.keeper().stores_scripts {
+            return self.inquire(ticket, Errand::Replicated(answer));
         }
+        answer.write(reply);
         Done::Now(None)
-    }
-
-    fn load(&mut self, text: &[u8]) -> Result<Answer<'static>, String> {
-        self.strong.lua.begin_request();
-        let hash = self.learn(text, true)?;
-        let cached = self.scripts.get(&hash).ok_or(script::FULL)?;
-        cached.is_stored &= std::mem::replace(&mut cached.is_loaded, true);
-        if !cached.is_stored {
-            self.store_script(&hash);
-        }
-        Ok(Answer::Bulk(script::hex(&hash).into_bytes().into()))
     }
 
     /// Checks a script, and keeps it if there is room.
     pub(super) fn learn(&mut self, text: &[u8], by_load: bool) -> Result<Hash, String> {
         let hash = self.strong.lua.compile(text)?;
-        while !self.scripts.contains(&hash) {
-            if self.scripts.has_room() {
-                self.scripts.insert(hash, text);
-            } else if self
-                .scripts
-                .evictable(by_load)
-                .is_none_or(|old| self.forget_script(&old).is_err())
-            {
-                break;
-            }
-        }
+        self.keeper().keep_script(hash, text, by_load);
         Ok(hash)
-    }
-
-    /// A full disk must not keep a client from releasing its lock.
-    fn stores_scripts(&self) -> bool {
-        self.capacity.disk.space.fullness < Fullness::Full
-    }
-
-    /// If that is not possible now, the next use of the script tries again.
-    fn store_script(&mut self, hash: &Hash) {
-        if self.stores_scripts()
-            && let Some(value) = self.scripts.get(hash).map(|cached| cached.value())
-            && self.local(Db::USERS, &Op::set(&key_of(hash), &value)) == Answer::Ok
-        {
-            self.scripts.on_changed(&self.replica.store, &key_of(hash));
-        }
-    }
-
-    fn forget_script(&mut self, hash: &Hash) -> Result<(), String> {
-        let key = key_of(hash);
-        if self.replica.store.get(Db::USERS, &key).is_some()
-            && let Answer::Error(error) = self.local(Db::USERS, &Op::new(&key, Action::Delete))
-        {
-            return Err(error.into_owned());
-        }
-        self.scripts.remove(hash);
-        Ok(())
     }
 }

@@ -3,7 +3,7 @@
 
 use crate::{
     LinkId,
-    client::{background::Job, sleep::Delayed, wait::Wanted},
+    client::{background::Job, keeper, sleep::Delayed, wait::Wanted},
     cluster::Question,
     conn::{Ticket, Tracking},
 };
@@ -20,6 +20,8 @@ pub(crate) struct Inquiry {
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) enum About {
+    /// With several shards.
+    Change(keeper::Change),
     Clients(Errand),
     Members {
         json: bool,

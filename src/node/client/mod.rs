@@ -44,6 +44,8 @@ mod executor;
 pub(crate) mod fan_out;
 pub(crate) mod flush;
 mod inquiry;
+pub(crate) mod keeper;
+pub(crate) mod library;
 mod list;
 pub(crate) mod listeners;
 pub(crate) mod local;
@@ -238,6 +240,7 @@ impl Clients {
     /// A connection is gone.
     pub(crate) fn forget(&mut self, link: LinkId) {
         self.table.remove(link);
+        self.accounts.changing.remove(&link);
         self.waits.forget(link);
         self.scripts.forget(link);
         self.locates.forget(link);
@@ -273,10 +276,11 @@ impl Clients {
         settings: &mut Settings,
     ) {
         let mut changed = std::mem::take(&mut replica.changed_users);
-        settings.events = listeners::events::stored(&replica.store);
-        changed.retain(|key| {
-            **key != *listeners::events::KEY && !self.scripts.on_changed(&replica.store, key)
-        });
+        settings.events = listeners::events::current(&self.accounts, &replica.store);
+        changed.retain(|key| !self.scripts.on_changed(&replica.store, key));
+        self.accounts.is_stirred |= !changed.is_empty();
+        // The users that a shard had before it joined don't count.
+        changed.retain(|key| accounts::is_user(key) && self.accounts.roster().is_none());
         if !changed.is_empty() {
             self.accounts.read_changed(now, changed, &replica.store, peers, &mut self.table);
             settings.has_password = self.accounts.has_password();

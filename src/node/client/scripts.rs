@@ -5,7 +5,7 @@
 //! brought it, then its text.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Arc,
 };
 
@@ -24,12 +24,19 @@ pub(super) struct Cached {
     pub(super) is_loaded: bool,
     /// Whether it has a record. Otherwise only this node knows it, until it stops.
     pub(super) is_stored: bool,
+    /// Outside the first shard, if a client of this node has loaded it: when, or 0 if the first shard has confirmed it.
+    /// No other member can take it away then, for that one may only now hear of an earlier flush.
+    pub(super) loaded_ms: Option<u64>,
     used: u64,
 }
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Scripts {
     cached: BTreeMap<Hash, Cached>,
+    /// Outside the first shard: those that clients of this node have brought, and the first shard may lack.
+    pub(crate) unshared: BTreeSet<Hash>,
+    /// A record has changed since the leader of the first shard last looked.
+    pub(crate) is_stirred: bool,
     most: usize,
     uses: u64,
     /// Clients whose next request needs the interpreter, which has had its share of a turn.
@@ -61,8 +68,17 @@ impl Scripts {
         self.cached.len()
     }
 
-    pub(super) fn contains(&self, hash: &Hash) -> bool {
+    pub(crate) fn contains(&self, hash: &Hash) -> bool {
         self.cached.contains_key(hash)
+    }
+
+    pub(super) fn peek(&self, hash: &Hash) -> Option<&Cached> {
+        self.cached.get(hash)
+    }
+
+    /// Each one, and whether SCRIPT LOAD has brought it.
+    pub(crate) fn list(&self) -> Vec<(Hash, bool)> {
+        self.cached.iter().map(|(hash, cached)| (*hash, cached.is_loaded)).collect()
     }
 
     /// Counts as a use.
@@ -79,12 +95,14 @@ impl Scripts {
             text: text.into(),
             is_loaded: false,
             is_stored: false,
+            loaded_ms: None,
             used: self.uses,
         })
     }
 
     pub(super) fn remove(&mut self, hash: &Hash) {
         self.cached.remove(hash);
+        self.unshared.remove(hash);
     }
 
     pub(super) fn hashes(&self) -> Vec<Hash> {
@@ -103,10 +121,15 @@ impl Scripts {
         match store.get(Db::USERS, key).and_then(|record| record.value?.split_first()) {
             Some((loaded, text)) => {
                 let cached = self.insert(hash, text);
-                (cached.is_loaded, cached.is_stored) = (*loaded == 1, true);
+                (cached.is_loaded, cached.is_stored) =
+                    (*loaded == 1 || cached.loaded_ms.is_some(), true);
             }
-            None => self.remove(&hash),
+            None => match self.cached.get_mut(&hash).filter(|cached| cached.loaded_ms.is_some()) {
+                Some(cached) => cached.is_stored = false,
+                None => self.remove(&hash),
+            },
         }
+        self.is_stirred = true;
         true
     }
 

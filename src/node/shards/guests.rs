@@ -48,6 +48,10 @@ impl Guests {
         self.all.len() < GUESTS_MAX
     }
 
+    pub(super) fn ids(&self) -> impl Iterator<Item = Guest> {
+        self.all.keys().copied()
+    }
+
     pub(super) fn get(&self, guest: Guest) -> Option<&Visit> {
         self.all.get(&guest)
     }

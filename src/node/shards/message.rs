@@ -1,6 +1,7 @@
 //! What a node and the shard that it has dialed say to each other, behind [`Frame::Shard`](crate::wire::Frame::Shard).
 //! Each message is its kind, u8, and then its fields in order. Integers are little-endian.
 
+use super::commons::{Query, Reply};
 use super::doors::Doors;
 use super::listening::{Wish, Word};
 use crate::strong::{
@@ -17,6 +18,8 @@ use raft::{Index, Term};
 /// What a guest says. Only the leader of the term that a question names takes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Question<'a> {
+    /// To the leader of the first shard, about users and scripts.
+    Commons(Query),
     /// A blocking command is to end now.
     EndWait {
         number: u64,
@@ -56,6 +59,7 @@ pub(super) enum Question<'a> {
 pub(super) enum Answer {
     /// It will be silent for so long, because of long work.
     Busy(Millis),
+    Commons(Reply),
     /// What its shard has committed, and the number of the plan that it goes by.
     Holding(u64, Holding),
     Listening(Word),
@@ -100,6 +104,8 @@ pub(super) struct Role {
     pub(super) is_held_up: bool,
     /// Of the writes that it acknowledges.
     pub(super) spread: Spread,
+    /// Its shard joins, and some member may still go by the users of the empty cluster (S8).
+    pub(super) lacks_users: bool,
 }
 
 impl<'a> Question<'a> {
@@ -107,6 +113,7 @@ impl<'a> Question<'a> {
         let out = Body::of(out);
         match self {
             Self::Listening(wish) => wish.encode(out),
+            Self::Commons(query) => query.encode(out),
             Self::Ping => _ = out.u8(1),
             Self::Relay { term, number, wait, requests } => {
                 let out = out.u8(2).u64(term.0).u64(*number).flag(wait.is_some());
@@ -126,6 +133,7 @@ impl<'a> Question<'a> {
         let fields = &mut Fields::of(bytes);
         let question = match fields.u8()? {
             kind @ 20..30 => Self::Listening(Wish::decode(kind, fields)?),
+            kind @ 30..=39 => Self::Commons(Query::decode(kind, fields)?),
             1 => Self::Ping,
             2 => Self::Relay {
                 term: Term(fields.u64()?),
@@ -153,6 +161,7 @@ impl Answer {
         let body = Body::of(out);
         match self {
             Self::Listening(word) => word.encode(body),
+            Self::Commons(reply) => reply.encode(body),
             Self::State(state) => state.encode(body.u8(1)),
             Self::Holding(number, holding) => _ = holding.encode(body.u8(2).u64(*number)),
             Self::Plan(plan) => _ = plan.encode(body.u8(3)),
@@ -171,6 +180,7 @@ impl Answer {
         let fields = &mut Fields::of(bytes);
         let answer = match fields.u8()? {
             kind @ 20..30 => Self::Listening(Word::decode(kind, fields)?),
+            kind @ 30..=39 => Self::Commons(Reply::decode(kind, fields)?),
             1 => Self::State(State::decode(fields)?),
             2 => Self::Holding(fields.u64()?, Holding::decode(fields)?),
             3 => Self::Plan(Plan::decode(fields)?),
@@ -191,10 +201,12 @@ impl State {
     }
 
     fn encode(&self, out: Body<'_>) {
-        let Role { cluster, shard, token, hosts, leader, is_held_up, spread } = self.role;
+        let Role { cluster, shard, token, hosts, leader, is_held_up, spread, lacks_users } =
+            self.role;
         let out = out.u64(cluster).u16(shard.0).u64(token).u64(hosts.map_or(0, |term| term.0));
         let out = out.u8(leader.unwrap_or(u8::MAX)).flag(is_held_up);
-        let out = out.u8(spread.others).flag(spread.is_synced).u64(self.committed.0);
+        let out =
+            out.u8(spread.others).flag(spread.is_synced).flag(lacks_users).u64(self.committed.0);
         let out = self.doors.encode(out);
         let out = encode_addresses(&self.members, out)
             .u64(self.keys)
@@ -216,6 +228,7 @@ impl State {
             leader: Some(fields.u8()?).filter(|at| *at < u8::MAX),
             is_held_up: fields.flag()?,
             spread: Spread { others: fields.u8()?, is_synced: fields.flag()? },
+            lacks_users: fields.flag()?,
         };
         Some(Self {
             role,

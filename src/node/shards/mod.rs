@@ -14,6 +14,7 @@
 //! | `router` | those of all clients, and their timers |
 //! | `listening`, `feeding` | what is said for the sake of subscribers; the nodes to which a leader sends messages |
 //! | `feeds`, `merge` | the shards that this node listens to; their messages until they can be delivered |
+//! | `commons`, `housekeeping` | the users and scripts of the whole cluster; their part of a turn |
 //! | `planner` | the changes of the plan that follow from what the shards tell |
 //! | `report` | what operators are told |
 //! | `state` | all of these together |
@@ -21,10 +22,12 @@
 //! | `turn` | what is done before and after the strong databases have their turn |
 
 mod channel;
+mod commons;
 mod doors;
 mod feeding;
 mod feeds;
 mod guests;
+mod housekeeping;
 mod joint;
 mod listening;
 mod merge;

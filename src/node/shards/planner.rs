@@ -3,6 +3,7 @@
 use super::{message::State, relay::Relay};
 use crate::admin::problems::size;
 use base::{
+    probe::{Flaw, flawed},
     shards::{Phase, Plan, Shard, ShardId},
     time::{Instant, Millis},
 };
@@ -13,6 +14,8 @@ const JOIN_PATIENCE: Millis = Millis(10_000);
 /// Why a cluster is refused that has not.
 pub const UNREACHED: &str = "no leader of it has answered; it must have the same secret, be reachable from all nodes, \
     and run a release with shards";
+const TOO_MANY_USERS: &str =
+    "with several shards the rules of all users may take 1 MiB; delete some users";
 
 pub(super) struct Planner<'a> {
     pub(super) now: Instant,
@@ -36,6 +39,9 @@ impl Planner<'_> {
                 listed.token = state.role.token;
             }
             match shard.phase {
+                Phase::Joining
+                    if state.is_some_and(|state| state.role.lacks_users)
+                        && !flawed(Flaw::JoinsWithoutUsers) => {}
                 Phase::Joining if state.is_some() => {
                     tracing::info!(shard = %shard.id, "a shard has joined, and gets its share of the slots");
                     next.set_phase(shard.id, Phase::Active);
@@ -80,9 +86,11 @@ impl Planner<'_> {
 
     /// Why a cluster can't become a shard, as far as that is known.
     fn objection(&self, plan: &Plan, shard: &Shard) -> Option<String> {
-        let is_late = self.relays.get(&shard.id)?.lost_for(self.now)? >= JOIN_PATIENCE;
+        let relay = self.relays.get(&shard.id)?;
+        let is_late = relay.lost_for(self.now)? >= JOIN_PATIENCE;
         let Some(state) = self.candidate(shard.id) else {
-            return is_late.then(|| UNREACHED.to_owned());
+            let refusal = relay.refusal.clone().filter(|_| is_late || relay.state.is_none());
+            return refusal.or_else(|| is_late.then(|| UNREACHED.to_owned()));
         };
         let others = plan.shards.iter().skip(1).filter(|other| other.phase != Phase::Joining);
         let bytes =
@@ -106,6 +114,7 @@ impl Planner<'_> {
                     "its share of the keys takes about {share}, and its max-memory is {most}; raise that"
                 )
             }
+            0 if plan.roster.number > 0 && !plan.roster.is_whole() => TOO_MANY_USERS.to_owned(),
             0 if is_late => UNREACHED.to_owned(),
             0 => return None,
             own if own == plan.cluster && plan.get(state.role.shard).is_some() => {

@@ -34,6 +34,8 @@ pub(super) struct Relay {
     /// What it has last told. The number is that of its plan.
     pub(super) state: Option<State>,
     pub(super) holding: Option<(u64, Holding)>,
+    /// Why TLS has failed with one of its members, since a leader was last reached.
+    pub(super) refusal: Option<String>,
     open: BTreeMap<u64, Open>,
     last_number: u64,
     events: Vec<Event>,
@@ -97,6 +99,7 @@ impl Relay {
             held_at: Instant::ZERO,
             state: None,
             holding: None,
+            refusal: None,
             open: BTreeMap::new(),
             last_number: 0,
             events: Vec::new(),
@@ -224,6 +227,7 @@ impl Relay {
         if state.role.hosts.is_some() && (is_known || joins) {
             link.until = now + timing.silence + timing.silence;
             self.search.on_found();
+            self.refusal = None;
         }
         if self.term() != hosts {
             self.lose_leader(now);

@@ -11,6 +11,8 @@ use std::collections::BTreeMap;
 
 const NO_LEADER: &str =
     "has no leader that this node reaches; start its members, or check the network";
+const LACKS_USERS: &str =
+    "gets no slots until all its members have the users of the cluster; start those that are down";
 const FULL: &str = "it has no room; raise its max-memory, or free its disk";
 const MISFIT: &str =
     "their logs contradict each other; one of them may have been set back to earlier data";
@@ -75,6 +77,15 @@ impl Report<'_> {
         for Shard { id, phase, .. } in &self.plan.shards {
             if self.leader(*id).is_none() && *phase != Phase::Joining {
                 problems.push(format!("shard {id} {NO_LEADER}"));
+                let refusal = self.relays.get(id).and_then(|relay| relay.refusal.as_ref());
+                problems.extend(
+                    refusal.map(|why| format!("TLS with a member of shard {id} fails: {why}")),
+                );
+            }
+            if self.state(*id).is_some_and(|state| state.role.lacks_users)
+                && *phase == Phase::Joining
+            {
+                problems.push(format!("shard {id} {LACKS_USERS}"));
             }
             let obstacle = self.state(*id).and_then(|state| state.obstacle);
             problems.extend(obstacle.map(|(to, obstacle)| match obstacle {

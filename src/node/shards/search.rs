@@ -53,6 +53,11 @@ impl Search {
         self.current.as_ref().map(|_| patience)
     }
 
+    /// Whether there have been as many failures as there are members.
+    pub(super) fn has_tried_all(&self) -> bool {
+        self.failures >= self.listed.len().max(1)
+    }
+
     pub(super) const fn on_found(&mut self) {
         self.failures = 0;
     }

@@ -2,6 +2,7 @@
 
 use super::{
     channel::Channel,
+    commons::Commons,
     doors::Doors,
     feeding::Feeding,
     feeds::Feeds,
@@ -52,6 +53,7 @@ pub(crate) struct Shards {
     pub(super) timing: Timing,
     pub(super) links: Table<End>,
     pub(super) guests: Guests,
+    pub(super) commons: Commons,
     pub(super) relays: BTreeMap<ShardId, Relay>,
     pub(super) router: Router,
     pub(super) feeding: Feeding,
@@ -92,6 +94,7 @@ pub(crate) struct Outlook<'a> {
     pub(crate) keys: u64,
     pub(crate) bytes: u64,
     pub(crate) memory_max: u64,
+    pub(crate) all_have_users: bool,
     pub(crate) all_know_shards: bool,
 }
 
@@ -106,6 +109,7 @@ impl Outlook<'_> {
             leader: self.members.ids().position(|member| Some(member) == leader).map(|at| at as u8),
             is_held_up: strong.holds_up(),
             spread: Spread { others: self.members.quorum() as u8 - 1, is_synced: self.is_synced },
+            lacks_users: !self.all_have_users && layout.is_some_and(|layout| layout.is_joining()),
         }
     }
 
@@ -155,6 +159,7 @@ impl Shards {
             timing,
             links: Table::default(),
             guests: Guests::default(),
+            commons: Commons::default(),
             relays: BTreeMap::new(),
             router: Router::default(),
             feeding: Feeding::default(),
@@ -219,6 +224,7 @@ impl Shards {
         due.maybe(self.feeds.due_at);
         due.now_if(self.feeding.can_go_on(&self.guests));
         due.maybe(self.guests.check_at);
+        due.maybe(self.commons.next_timer());
         due.get()
     }
 
@@ -230,6 +236,7 @@ impl Shards {
     /// A client is gone.
     pub(crate) fn forget_client(&mut self, client: LinkId) {
         self.is_stirred |= !self.router.is_empty();
+        self.commons.branch.forget(client);
         self.router.forget(client, &mut self.relays);
     }
 }
@@ -239,6 +246,10 @@ impl Shards {
     #[inline]
     pub(crate) fn has(&self, link: LinkId) -> bool {
         self.links.get(link).is_some()
+    }
+
+    pub(crate) fn members(&self) -> impl Iterator<Item = &MemberAddress> {
+        self.plan.iter().flat_map(|plan| &plan.shards).flat_map(|shard| &shard.members)
     }
 
     /// Where the next dial of a route goes.

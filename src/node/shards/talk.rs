@@ -52,6 +52,11 @@ impl Shards {
         self.is_stirred = true;
     }
 
+    pub(crate) fn on_refused(&mut self, shard: ShardId, cause: String) {
+        self.relays.entry(shard).and_modify(|relay| relay.refusal = Some(cause));
+        (self.has_news, self.is_stirred) = (true, true);
+    }
+
     /// An accepted link has begun with this frame. What is still on an earlier link of that guest must never be
     /// carried out, for the guest will be told that it was not (S4).
     pub(crate) fn on_guest(
@@ -154,6 +159,7 @@ impl Shards {
             _ if strong.committed_layout().is_none_or(|own| own.plan.cluster != cluster) => {
                 return None;
             }
+            Question::Commons(query) => self.commons.home.queries.push((guest, query)),
             Question::EndWait { number } => strong.end_relayed_wait(guest, number, tables),
             Question::Gone { number } => strong.drop_relayed(guest, number, tables),
             Question::Inquire { term, number, since } => {
@@ -199,6 +205,10 @@ impl Shards {
             }
             // An address may lead to another shard by now.
             _ if !relay.is_known() => {}
+            Answer::Commons(reply) if shard == ShardId::FIRST => {
+                self.commons.branch.replies.push(reply)
+            }
+            Answer::Commons(_) => {}
             Answer::Busy(span) => relay.on_busy(now, span),
             Answer::Holding(number, holding) if holding.owners.slots() == self.owners.slots() => {
                 self.owners.merge(&holding.owners);
@@ -225,6 +235,9 @@ impl Shards {
             self.began.take_if(|_| {
                 self.plan.as_ref().is_some_and(|own| own.targets != plan.targets || own.is_stopped)
             });
+            if self.plan.as_ref().is_none_or(|own| own.shards != plan.shards) {
+                self.actions.push_back(Action::SetShards);
+            }
             (self.plan, self.has_news, self.is_stirred) = (Some(plan.clone()), true, true);
             self.watch_moves(now);
         }

@@ -60,6 +60,7 @@ impl Shards {
         let may_join = |(id, plan): &(ShardId, Plan)| {
             own.keys == 0
                 && own.all_know_shards
+                && plan.roster.is_whole()
                 && *id != ShardId::FIRST
                 && plan.targets.slots() == slots
         };

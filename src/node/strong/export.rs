@@ -91,7 +91,7 @@ impl Engine {
                 let slots = first.into()..u32::from(last) + 1;
                 let (image, layout) = begin((&mut self.applied, &self.raft), turn.tables, slots);
                 session.export = Some(image);
-                reply.bulk(&layout.map_or_else(Vec::new, |layout| layout.encode()));
+                reply.bulk(&layout.map_or_else(Vec::new, |layout| without_users(&layout).encode()));
             }
             Ok(_) => {
                 let whole = || begin((&mut self.applied, &self.raft), turn.tables, 0..all).0;
@@ -104,6 +104,13 @@ impl Engine {
         }
         session.replies.push(out.pending());
     }
+}
+
+/// Whoever may read all keys need not be allowed to see the hashes of passwords.
+fn without_users(layout: &Layout) -> Layout {
+    let mut shown = layout.clone();
+    shown.plan.roster = Arc::default();
+    shown
 }
 
 /// An image of what is committed in these slots, and the layout of that moment.

@@ -20,6 +20,9 @@ const READS_MAX: usize = 16;
 /// For clients that speak plain text where they may not. netcat and Redis' clients show it.
 const ONLY_TLS: &[u8] =
     b"-ERR this node speaks TLS only; connect with TLS, for example: redis-cli --tls\r\n";
+/// Why a node of another shard refuses a certificate of `--tls-cert`.
+const NO_GUEST: &str = "it refuses this node's certificate; it needs the same --tls-ca and, until it is a shard, \
+    --tls-shard-hosts with the hosts of shard 0";
 
 impl Sockets {
     /// Reads from an accepted link for the first time.
@@ -129,7 +132,8 @@ impl Sockets {
     pub(super) fn begin_handshake(&mut self, link: LinkId, peer: NodeId, event: &Event) -> Change {
         let Some(encryption) = &self.encryption else { return Change::None };
         match Link::dial(&encryption.tls, self.routes.address(peer)) {
-            Ok(tls) => {
+            Ok(mut tls) => {
+                tls.route = Some(peer).filter(|peer| !encryption.is_member(*peer));
                 self.slab[key(link)].layer = Layer::Tls(Box::new(tls));
                 self.on_handshake_event(link, peer, event)
             }
@@ -210,9 +214,20 @@ impl Sockets {
     /// Tells the other side and the log why a link has failed.
     fn fail(&mut self, link: LinkId, Failed(cause): &Failed) -> Read<'static> {
         let socket = &self.slab[key(link)];
-        let line = match (&socket.state, &socket.layer) {
-            (State::Dialing(peer), _) => format!("can't connect to {peer}: {cause}"),
-            (_, Layer::Tls(tls)) if tls.is_node() => {
+        let route = if let Layer::Tls(tls) = &socket.layer { tls.route } else { None };
+        let line = match (&socket.state, &socket.layer, route) {
+            (_, Layer::Tls(tls), Some(route)) => {
+                let has_secret = self.encryption.as_ref().is_some_and(|all| all.tls.has_secret);
+                // In TLS 1.3 the other side judges this node's certificate after the handshake has ended here.
+                let cause = if tls.is_open() && !has_secret { NO_GUEST } else { cause };
+                self.refusals.insert(route, cause.to_owned());
+                format!(
+                    "can't connect to {}, of another shard: {cause}",
+                    self.routes.address(route)
+                )
+            }
+            (State::Dialing(peer), ..) => format!("can't connect to {peer}: {cause}"),
+            (_, Layer::Tls(tls), None) if tls.is_node() => {
                 format!("a node at {} is not connected: {cause}", self.far_end(link))
             }
             _ => format!("a client at {} is refused: {cause}", self.far_end(link)),

@@ -18,7 +18,7 @@ use super::{
     setup::{PEER_PROTOCOL, Tls},
     verifier::{NodeVerifier, name_of},
 };
-use base::members::MemberAddress;
+use base::{members::MemberAddress, record::NodeId};
 use node::Proof;
 
 /// The first byte of TLS: a handshake record. No request begins with it.
@@ -44,6 +44,8 @@ pub struct Link {
     /// Each reading of the files makes a new verifier, so this tells whether they were read again.
     begun_with: Weak<NodeVerifier>,
     holder: Option<Holder>,
+    /// If this node has dialed it to another shard.
+    pub(crate) route: Option<NodeId>,
 }
 
 enum State {
@@ -84,6 +86,7 @@ impl Link {
             ended: false,
             begun_with: Weak::new(),
             holder: None,
+            route: None,
         }
     }
 

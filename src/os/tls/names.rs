@@ -16,6 +16,11 @@ impl HostName {
     /// With the longest names, so many keep a certificate below the 64 KiB that clients take.
     pub const COUNT_MAX: usize = 100;
 
+    #[must_use]
+    pub fn is_wildcard(&self) -> bool {
+        self.0.starts_with('*')
+    }
+
     pub(super) fn as_str(&self) -> &str {
         &self.0
     }

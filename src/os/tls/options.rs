@@ -13,6 +13,8 @@ pub struct TlsOptions {
     pub ask_clients: AskClients,
     /// Further names for the certificate that follows from a secret.
     pub names: Vec<HostName>,
+    /// With certificates of one's own: the hosts of the cluster that this one is to become a shard of.
+    pub shard_hosts: Vec<HostName>,
 }
 
 /// Where a node's certificates come from.

@@ -6,7 +6,7 @@ use rustls::{
     ClientConfig, Error, ServerConfig,
     client::Resumption,
     crypto::{CryptoProvider, ring},
-    pki_types::{CertificateDer, UnixTime},
+    pki_types::{CertificateDer, ServerName, UnixTime},
     server::{NoServerSessionStorage, WebPkiClientVerifier, danger::ClientCertVerifier},
     sign::{CertifiedKey, SingleCertAndKey},
     version::{TLS12, TLS13},
@@ -19,9 +19,9 @@ use super::{
     options::{AskClients, TlsFiles, TlsOptions},
     own::Own,
     secret::Secret,
-    verifier::NodeVerifier,
+    verifier::{NodeVerifier, names_of},
 };
-use base::members::Members;
+use base::members::{MemberAddress, Members};
 use node::CertificateEnds;
 
 /// The protocol of links between nodes, as their first message names it (ALPN).
@@ -45,7 +45,7 @@ pub struct Tls {
     pub(super) node_verifier: Arc<NodeVerifier>,
     client_verifier: Arc<dyn ClientCertVerifier>,
     refuses_plain: bool,
-    pub(super) has_secret: bool,
+    pub(crate) has_secret: bool,
     pub ends: CertificateEnds,
 }
 
@@ -84,7 +84,7 @@ impl Tls {
         };
         let node_verifier = Arc::new(node_verifier);
         let usual = identity.usual();
-        Ok(Self {
+        let tls = Self {
             clients: clients_config(&provider, verifier.clone(), usual)?,
             client_verifier: verifier,
             nodes: Arc::new(nodes_config(&provider, node_verifier.clone(), usual)?),
@@ -94,12 +94,23 @@ impl Tls {
             identity,
             refuses_plain: options.refuses_plain(),
             has_secret: matches!(options.files, TlsFiles::Secret(_)),
-        })
+        };
+        tls.set_guests(options, &[]);
+        Ok(tls)
     }
 
     /// From now on these are the nodes that may connect.
     pub fn set_members(&self, members: &Members) {
         self.node_verifier.set_members(members);
+    }
+
+    /// From now on these members of shards may connect too, beside the hosts that the operator has named.
+    pub(crate) fn set_guests(&self, options: &TlsOptions, members: &[MemberAddress]) {
+        let named = options
+            .shard_hosts
+            .iter()
+            .flat_map(|host| ServerName::try_from(host.as_str().to_owned()));
+        self.node_verifier.set_guests(members.iter().flat_map(names_of).chain(named).collect());
     }
 
     /// Whether clients that speak plain text are refused.

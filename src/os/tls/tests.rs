@@ -38,8 +38,13 @@ fn node(port: u16, secrets: &[u8], ask_clients: AskClients) -> Tls {
     let folder = tempfile::tempdir().expect("a place for tests");
     let path = folder.path().join("secret");
     write(&path, &secrets.iter().map(|n| secret(*n).text() + "\n").collect::<String>());
-    let options =
-        TlsOptions { files: TlsFiles::Secret(path), only: false, ask_clients, names: Vec::new() };
+    let options = TlsOptions {
+        files: TlsFiles::Secret(path),
+        only: false,
+        ask_clients,
+        names: Vec::new(),
+        shard_hosts: Vec::new(),
+    };
     Tls::read(&options, &members(port)).expect("valid")
 }
 
@@ -248,8 +253,13 @@ impl Office {
         write(&path("ca"), &self.0.pem());
         let (certificate, key, authorities) = (path("cert"), path("key"), path("ca"));
         let files = TlsFiles::Own { certificate, key, authorities };
-        let options =
-            TlsOptions { files, only: false, ask_clients: AskClients::Optional, names: Vec::new() };
+        let options = TlsOptions {
+            files,
+            only: false,
+            ask_clients: AskClients::Optional,
+            names: Vec::new(),
+            shard_hosts: Vec::new(),
+        };
         Tls::read(&options, &members(port)).map_err(|error| error.to_string())
     }
 }

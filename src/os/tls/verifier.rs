@@ -54,6 +54,8 @@ pub(super) struct NodeVerifier {
     /// The hosts of all members, one of which a certificate must name. None if the authorities sign for nodes of
     /// this cluster only.
     hosts: Option<Mutex<Vec<ServerName<'static>>>>,
+    /// Those of other shards, which count too.
+    guests: Mutex<Vec<ServerName<'static>>>,
 }
 
 impl NodeVerifier {
@@ -62,7 +64,7 @@ impl NodeVerifier {
         provider: Arc<CryptoProvider>,
         authorities: RootCertStore,
     ) -> Self {
-        Self { provider, authorities, hosts: None }
+        Self { provider, authorities, hosts: None, guests: Mutex::new(Vec::new()) }
     }
 
     /// Believes authorities that sign for others, too.
@@ -72,7 +74,7 @@ impl NodeVerifier {
         members: &Members,
     ) -> Self {
         let hosts = members.addresses().flat_map(names_of).collect();
-        Self { provider, authorities, hosts: Some(Mutex::new(hosts)) }
+        Self { provider, authorities, hosts: Some(Mutex::new(hosts)), guests: Mutex::default() }
     }
 
     pub(super) fn set_members(&self, members: &Members) {
@@ -81,8 +83,16 @@ impl NodeVerifier {
         }
     }
 
+    pub(super) fn set_guests(&self, hosts: Vec<ServerName<'static>>) {
+        if let Ok(mut guests) = self.guests.lock() {
+            *guests = hosts;
+        }
+    }
+
+    /// The members come last, so that an error names one of them.
     fn hosts(&self) -> Vec<ServerName<'static>> {
-        self.hosts.as_ref().and_then(|hosts| Some(hosts.lock().ok()?.clone())).unwrap_or_default()
+        let lists = self.hosts.iter().flat_map(|hosts| [&self.guests, hosts]);
+        lists.filter_map(|list| Some(list.lock().ok()?.clone())).flatten().collect()
     }
 
     /// Fails if the authority behind a certificate that was believed before is not known any more.

@@ -1,0 +1,261 @@
+//! Changes of this node's records in the database of users: users, scripts, and the keyspace events.
+//!
+//! With one shard the client's node makes them. With several, the leader of the first shard does
+//! (`shards/commons`), and the nodes of the other shards go by the [`Roster`] that it logs.
+
+use std::{fmt, sync::Arc};
+
+use crate::{
+    client::{
+        accounts::{Accounts, is_user},
+        connections::Connections,
+        listeners::events,
+        local,
+        scripts::Scripts,
+    },
+    hlc_ms,
+    peers::Peers,
+    replica::Replica,
+};
+use base::{
+    record::{
+        Db, VALUE_SIZE_MAX, Version,
+        fields::{Body, Fields},
+    },
+    shards::Roster,
+    time::Now,
+};
+use data::{
+    acl::{DEFAULT_USER, User},
+    command::{
+        op::{Action, Answer, Op},
+        parameters::Settings,
+        script,
+    },
+    messages::Events,
+    tx::NEEDS_UPGRADE,
+};
+
+/// In the first shard: the version of this record is that of the last SCRIPT FLUSH.
+pub(crate) const FLUSHED: &[u8] = b"\0flushed ";
+/// In the other shards: the newest roster that a member has heard of.
+pub(crate) const ROSTER: &[u8] = b"\0roster ";
+
+const LOCKS_OUT: &str = "ERR this would leave no user who can log in and run ACL SETUSER, and users outlive a \
+    restart; first create one, as in ACL SETUSER admin on >password ~* +@all";
+const NO_ROOM: &str = "ERR with several shards the rules of all users may take 1 MiB; delete some users, which \
+    makes room once all members of shard 0 are up";
+
+/// What a client may change for the whole cluster.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(crate) enum Change {
+    DeleteUsers(Vec<Box<[u8]>>),
+    Events(Events),
+    FlushScripts,
+    LoadScript(Arc<[u8]>),
+    SetUser { name: Box<[u8]>, rules: Vec<Box<[u8]>> },
+}
+
+/// Rules may have passwords.
+impl fmt::Debug for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Change")
+    }
+}
+
+impl Change {
+    /// The records that a roster must have before the change is confirmed. No earlier flush may follow a script.
+    pub(crate) fn keys(&self) -> Vec<&[u8]> {
+        match self {
+            Self::DeleteUsers(names) => names.iter().map(|name| &**name).collect(),
+            Self::Events(_) => vec![events::KEY],
+            Self::FlushScripts | Self::LoadScript(_) => vec![FLUSHED],
+            Self::SetUser { name, .. } => vec![name],
+        }
+    }
+}
+
+/// The parts of a node that such changes need.
+#[derive(Debug)]
+pub(crate) struct Keeper<'a> {
+    pub(crate) now: Now,
+    pub(crate) accounts: &'a mut Accounts,
+    pub(crate) scripts: &'a mut Scripts,
+    pub(crate) replica: &'a mut Replica,
+    pub(crate) peers: &'a mut Peers,
+    pub(crate) settings: &'a mut Settings,
+    /// Not on a full disk, which must not keep a client from releasing its lock.
+    pub(crate) stores_scripts: bool,
+}
+
+/// Users and events.
+impl Keeper<'_> {
+    /// Makes a change, and sends the result to all members. The rules of a user may grow by `room` bytes.
+    pub(crate) fn carry_out(&mut self, change: &Change, room: usize) -> Answer<'static> {
+        match change {
+            Change::DeleteUsers(names) => self.delete_users(names),
+            Change::Events(events) => self.set_events(*events),
+            Change::FlushScripts => match self.flush_scripts() {
+                Answer::Ok => self.write(&Op::set(FLUSHED, b"")),
+                refusal => refusal,
+            },
+            Change::LoadScript(text) => self.load_script(script::hash(text), text),
+            Change::SetUser { name, rules } => self.set_user(name, rules, room),
+        }
+    }
+
+    pub(super) fn write(&mut self, op: &Op<'_>) -> Answer<'static> {
+        let key = self.replica.store.key(op.key);
+        local::carry_out(self.now, (self.replica, self.peers), Db::USERS, key, op)
+    }
+
+    fn set_user(&mut self, name: &[u8], rules: &[Box<[u8]>], room: usize) -> Answer<'static> {
+        let held = self.accounts.users.get(name);
+        let size_before = held.map_or(0, |user| name.len() + user.rules().len());
+        let mut user = held.map_or_else(|| User::new(name), |user| (**user).clone());
+        if let Err(wrong) = user.apply(rules.iter().map(|rule| &**rule)) {
+            return Answer::Error(format!("ERR {wrong}").into());
+        }
+        if let Some(refusal) = self.users_refusal(|other| other == name, Some(&user)) {
+            return refusal;
+        }
+        let rules = user.rules();
+        if (name.len() + rules.len()).saturating_sub(size_before) > room {
+            return Answer::Error(NO_ROOM.into());
+        }
+        let answer = self.write(&Op::set(name, &rules));
+        if matches!(answer, Answer::Ok) {
+            // The next request of the connection may need the change.
+            self.accounts.users.put(user);
+            self.settings.has_password = self.accounts.has_password();
+        }
+        answer
+    }
+
+    fn delete_users(&mut self, names: &[Box<[u8]>]) -> Answer<'static> {
+        let goes = |name: &[u8]| names.iter().any(|gone| **gone == *name);
+        if goes(DEFAULT_USER) {
+            return Answer::Error("ERR The 'default' user cannot be removed".into());
+        }
+        if let Some(refusal) = self.users_refusal(goes, None) {
+            return refusal;
+        }
+        let mut deleted = 0;
+        for name in names.iter().filter(|name| is_user(name)) {
+            match self.write(&Op::new(name, Action::Delete)) {
+                Answer::Integer(count) => {
+                    self.accounts.users.remove(name);
+                    deleted += count;
+                }
+                refusal => return refusal,
+            }
+        }
+        Answer::Integer(deleted)
+    }
+
+    /// The error if the users that `goes` names may not be replaced by `new`.
+    fn users_refusal(
+        &self,
+        goes: impl Fn(&[u8]) -> bool,
+        new: Option<&User>,
+    ) -> Option<Answer<'static>> {
+        let (users, by_certificate) =
+            (&self.accounts.users, self.accounts.access.asks_certificates);
+        // Who is still connected after a lock-out may do anything that leads back.
+        let locks_out = users.would_lock_out(goes, new, by_certificate)
+            && !users.would_lock_out(|_| false, None, by_certificate);
+        let refusal = self.accounts.change_refusal(self.peers);
+        refusal.or_else(|| locks_out.then(|| Answer::Error(LOCKS_OUT.into())))
+    }
+
+    pub(super) fn set_events(&mut self, events: Events) -> Answer<'static> {
+        let letters = events.to_string();
+        let op = match events {
+            Events::NONE => Op::new(events::KEY, Action::Delete),
+            _ if !self.peers.all_are_upgraded => return Answer::Error(NEEDS_UPGRADE.into()),
+            _ => Op::set(events::KEY, letters.as_bytes()),
+        };
+        match self.write(&op) {
+            refusal @ Answer::Error(_) => refusal,
+            _ => Answer::Ok,
+        }
+    }
+}
+
+/// In the first shard.
+impl Keeper<'_> {
+    pub(crate) fn version(&self, key: &[u8]) -> Version {
+        self.replica.store.get(Db::USERS, key).map_or(Version::NONE, |record| record.version)
+    }
+
+    /// The entries of a roster that this node's records lag behind.
+    fn lacking<'r>(&self, roster: &'r Roster) -> impl Iterator<Item = &'r [u8]> {
+        let lacks = |key: &&[u8]| match self.replica.store.get(Db::USERS, key) {
+            Some(record) => record.version < roster.version(key),
+            None => {
+                roster.value(key).is_some() && !self.replica.watermarks.is_dead(roster.version(key))
+            }
+        };
+        roster.entries.keys().map(|key| &**key).filter(lacks)
+    }
+
+    pub(crate) fn has_all_of(&self, roster: &Roster) -> bool {
+        self.lacking(roster).next().is_none()
+    }
+
+    /// For a leader: makes the changes again that an earlier leader has logged, and this node has not got.
+    pub(crate) fn redo(&mut self, roster: &Roster) {
+        for key in Vec::from_iter(self.lacking(roster)) {
+            if self.replica.is_clean()
+                && self.replica.witness(self.now, roster.version(key)).is_ok()
+            {
+                self.write(&match roster.value(key) {
+                    Some(value) => Op::set(key, value),
+                    None => Op::new(key, Action::Delete),
+                });
+            }
+        }
+    }
+
+    /// For a leader: what follows from the last roster and this node's records. It has the number of the last one.
+    pub(crate) fn roster_after(&self, last: &Roster) -> Roster {
+        let mut next = last.clone();
+        next.initial = self.accounts.users.initial().rules().into();
+        next.entries.retain(|key, entry| !self.replica.is_dead(Db::USERS, key, entry.version));
+        for record in self.replica.store.records(Db::USERS) {
+            if is_user(record.key) || [events::KEY, FLUSHED].contains(&record.key) {
+                next.merge(record.key, record.version, record.value);
+            }
+        }
+        next
+    }
+}
+
+/// In the other shards.
+impl Keeper<'_> {
+    /// Goes by a roster from now on.
+    pub(crate) fn follow(&mut self, roster: &Arc<Roster>, table: &mut Connections) {
+        let (before, flushed) = (self.accounts.roster().cloned(), roster.version(FLUSHED));
+        self.accounts.follow(self.now, roster, table);
+        self.settings.has_password = self.accounts.has_password();
+        self.settings.events = events::current(self.accounts, &self.replica.store);
+        if before.is_some_and(|before| before.version(FLUSHED) < flushed) {
+            self.flush_scripts_of(hlc_ms(flushed.hlc()));
+        }
+    }
+
+    pub(crate) fn stored_roster(&self) -> Option<Roster> {
+        Roster::decode(&mut Fields::of(self.replica.store.get(Db::USERS, ROSTER)?.value?))
+    }
+
+    /// Makes the record that of the roster in force, unless it is. So members that start or join get it with the
+    /// users. If that is not possible now, [`Accounts::is_stirred`] stays set.
+    pub(crate) fn store_roster(&mut self) {
+        let Some(roster) = self.accounts.roster().cloned() else { return };
+        let mut bytes = Vec::new();
+        roster.encode(Body::of(&mut bytes));
+        let stored = self.replica.store.get(Db::USERS, ROSTER).and_then(|record| record.value);
+        let is_due = stored != Some(&bytes) && bytes.len() <= VALUE_SIZE_MAX;
+        self.accounts.is_stirred = is_due && self.write(&Op::set(ROSTER, &bytes)) != Answer::Ok;
+    }
+}

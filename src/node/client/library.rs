@@ -1,0 +1,147 @@
+//! How scripts are kept, stored and evicted, and how they pass between shards.
+
+use std::sync::Arc;
+
+use crate::client::{keeper::Keeper, scripts::key_of};
+use base::{
+    probe::{Flaw, flawed},
+    record::Db,
+};
+use data::command::{
+    op::{Action, Answer, Op},
+    script::{self, Hash},
+};
+
+/// The bytes of scripts in one message between shards. It is far more than one script may have.
+pub(crate) const TEXTS_SIZE_MAX: usize = 1024 * 1024;
+
+/// A script on its way to another shard.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Text {
+    pub(crate) is_loaded: bool,
+    pub(crate) bytes: Arc<[u8]>,
+}
+
+/// In any cluster.
+impl Keeper<'_> {
+    /// Keeps a script if there is room.
+    pub(super) fn keep_script(&mut self, hash: Hash, text: &[u8], by_load: bool) {
+        while !self.scripts.contains(&hash) {
+            if self.scripts.has_room() {
+                self.scripts.insert(hash, text);
+            } else if self.scripts.evictable(by_load).is_none_or(|old| self.forget(&old).is_err()) {
+                break;
+            }
+        }
+    }
+
+    /// SCRIPT LOAD of a text that compiles.
+    pub(crate) fn load_script(&mut self, hash: Hash, text: &[u8]) -> Answer<'static> {
+        self.keep_script(hash, text, true);
+        let Some(cached) = self.scripts.get(&hash) else {
+            return Answer::Error(script::FULL.into());
+        };
+        cached.is_stored &= std::mem::replace(&mut cached.is_loaded, true);
+        if !cached.is_stored {
+            self.store_script(&hash);
+        }
+        Answer::Bulk(script::hex(&hash).into_bytes().into())
+    }
+
+    /// If that is not possible now, the next use of the script tries again.
+    pub(super) fn store_script(&mut self, hash: &Hash) {
+        if self.stores_scripts
+            && let Some(value) = self.scripts.get(hash).map(|cached| cached.value())
+            && self.write(&Op::set(&key_of(hash), &value)) == Answer::Ok
+        {
+            self.scripts.on_changed(&self.replica.store, &key_of(hash));
+        }
+    }
+
+    pub(crate) fn flush_scripts(&mut self) -> Answer<'static> {
+        let hashes = self.scripts.hashes();
+        hashes.iter().try_for_each(|hash| self.forget(hash)).err().unwrap_or(Answer::Ok)
+    }
+
+    fn forget(&mut self, hash: &Hash) -> Result<(), Answer<'static>> {
+        let key = key_of(hash);
+        if self.replica.store.get(Db::USERS, &key).is_some()
+            && let refusal @ Answer::Error(_) = self.write(&Op::new(&key, Action::Delete))
+        {
+            return Err(refusal);
+        }
+        self.scripts.remove(hash);
+        Ok(())
+    }
+}
+
+/// With several shards.
+impl Keeper<'_> {
+    /// The SCRIPT LOAD of a client of this node is over. `is_confirmed` says that the first shard has the script.
+    pub(crate) fn end_load(&mut self, text: &[u8], is_confirmed: bool) -> Answer<'static> {
+        let hash = script::hash(text);
+        // A flush may have come meanwhile.
+        let answer = self.load_script(hash, text);
+        if self.accounts.roster().is_some()
+            && let Some(cached) = self.scripts.get(&hash)
+        {
+            cached.loaded_ms = Some(if is_confirmed { 0 } else { self.now.wall_ms });
+            self.scripts.unshared.extend((!is_confirmed).then_some(hash));
+        }
+        answer
+    }
+
+    /// The first shard has flushed the scripts at this time. What clients have loaded here since then stays.
+    pub(super) fn flush_scripts_of(&mut self, at_ms: u64) {
+        for hash in self.scripts.hashes() {
+            let loaded_ms = self.scripts.peek(&hash).and_then(|cached| cached.loaded_ms);
+            if loaded_ms.is_some_and(|ms| ms >= at_ms) && !flawed(Flaw::FlushesLaterLoad) {
+                self.scripts.unshared.insert(hash);
+            } else if self.forget(&hash).is_err() {
+                self.scripts.remove(&hash);
+            }
+        }
+    }
+
+    /// Takes a script of another shard as if a client had brought it.
+    pub(crate) fn take_script(&mut self, Text { is_loaded, bytes }: &Text) {
+        let hash = script::hash(bytes);
+        if *is_loaded {
+            self.load_script(hash, bytes);
+        } else if !self.scripts.contains(&hash) {
+            self.keep_script(hash, bytes, false);
+            self.store_script(&hash);
+        }
+    }
+
+    /// Takes a script of the first shard. Only one of those that it lacks makes room, so that two full nodes don't
+    /// evict and fetch for ever. Returns whether there was room.
+    pub(crate) fn copy_script(&mut self, text: &Text, surplus: &mut Vec<Hash>) -> bool {
+        let is_known = self.scripts.contains(&script::hash(&text.bytes));
+        while !is_known && !self.scripts.has_room() {
+            let may_go = |hash: &Hash| {
+                let is_kept = self.scripts.peek(hash).is_some_and(|old| old.is_loaded);
+                (text.is_loaded || !is_kept) && !self.scripts.unshared.contains(hash)
+            };
+            let old = surplus.iter().rposition(may_go).map(|at| surplus.swap_remove(at));
+            if old.is_none_or(|old| self.forget(&old).is_err()) {
+                return false;
+            }
+        }
+        self.take_script(text);
+        true
+    }
+
+    /// The first of these scripts that fit into a message, with their hashes.
+    pub(crate) fn texts(&self, hashes: impl Iterator<Item = Hash>) -> (Vec<Hash>, Vec<Text>) {
+        let mut size = 0;
+        let known = hashes.filter_map(|hash| Some((hash, self.scripts.peek(&hash)?)));
+        let fitting = known.take_while(|(_, cached)| {
+            size += cached.text.len();
+            size <= TEXTS_SIZE_MAX
+        });
+        fitting
+            .map(|(hash, it)| (hash, Text { is_loaded: it.is_loaded, bytes: Arc::clone(&it.text) }))
+            .unzip()
+    }
+}

@@ -1,0 +1,201 @@
+//! A node as a guest of the first shard's leader: it sends the changes of its clients there, each once, and says when
+//! it has what that leader has. Outside the first shard it compares its scripts for that.
+
+use super::message::{Query, Reply};
+use crate::{
+    LinkId,
+    client::{
+        keeper::{Change, FLUSHED, Keeper},
+        state::Caller,
+    },
+    shards::{message::Question, relay::Relay},
+};
+use base::{
+    limits::Timing,
+    record::Version,
+    shards::Roster,
+    time::{Instant, Millis},
+};
+use data::command::{op::Answer, script::Hash};
+use raft::Term;
+use std::{collections::BTreeMap, sync::Arc};
+
+const NO_LEADER: &str = "NOREPLICAS shard 0 keeps the users and scripts of all shards, and has no leader that this \
+    node reaches; SHARDS shows its members; nothing changed";
+const IN_DOUBT: &str =
+    "INDOUBT shard 0 has not confirmed the change, which may or may not take effect; send it again";
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(in crate::shards) struct Branch {
+    /// What the leader has said in this turn.
+    pub(in crate::shards) replies: Vec<Reply>,
+    line: Option<(LinkId, Term)>,
+    /// By their numbers. A connection has one at a time.
+    changes: BTreeMap<u64, Asked>,
+    last_number: u64,
+    /// In the first shard: a round, until this node has the records of its roster or that time has come.
+    round: Option<(u64, Arc<Roster>, Instant)>,
+    /// In the others: the scripts are to be compared.
+    is_outdated: bool,
+    /// The last flush that a comparison has named.
+    flushed: Version,
+    /// While one is under way: the scripts that it has brought to the leader, and when it is given up.
+    offered: Option<(Vec<Hash>, Instant)>,
+    /// New scripts from EVAL begin none before then.
+    quiet_until: Instant,
+    is_offer_due: bool,
+}
+
+#[derive(Clone, Debug, Hash)]
+struct Asked {
+    caller: Caller,
+    change: Change,
+    stage: Stage,
+    until: Instant,
+}
+
+#[derive(Clone, Debug, Hash)]
+enum Stage {
+    Unsent,
+    Sent,
+    /// The link or the leader was lost.
+    Lost,
+    /// A member of the first shard waits for the records of this roster, which come from its peers.
+    Answered(Answer<'static>, Option<Arc<Roster>>),
+}
+
+impl Branch {
+    pub(in crate::shards) fn begin(&mut self, until: Instant, caller: Caller, change: Change) {
+        self.last_number += 1;
+        self.changes
+            .insert(self.last_number, Asked { caller, change, stage: Stage::Unsent, until });
+    }
+
+    /// A client is gone.
+    pub(in crate::shards) fn forget(&mut self, client: LinkId) {
+        self.changes.retain(|_, asked| asked.caller.0 != client);
+    }
+
+    pub(super) fn next_timer(&self) -> Option<Instant> {
+        let changes = self.changes.values().map(|asked| asked.until);
+        changes.chain(self.is_offer_due.then_some(self.quiet_until)).min()
+    }
+
+    /// `roster` is the newest one that this node has heard of. Returns the changes that are over.
+    pub(in crate::shards) fn run(
+        &mut self,
+        relay: Option<&mut Relay>,
+        (roster, timing): (Option<&Arc<Roster>>, &Timing),
+        keeper: &mut Keeper<'_>,
+    ) -> Vec<(Caller, Answer<'static>)> {
+        let (now, mut queries) = (keeper.now.mono, Vec::new());
+        let awaited = roster.filter(|_| keeper.accounts.roster().is_none());
+        for reply in std::mem::take(&mut self.replies) {
+            queries.extend(self.on_reply(reply, (awaited, timing), keeper));
+        }
+        let line = relay.as_ref().and_then(|relay| relay.link().zip(relay.term()));
+        if std::mem::replace(&mut self.line, line) != line {
+            (self.round, self.offered, self.is_outdated) = (None, None, true);
+            (self.is_offer_due, queries) = (false, Vec::new());
+            let sent = self.changes.values_mut().filter(|it| matches!(it.stage, Stage::Sent));
+            sent.for_each(|asked| asked.stage = Stage::Lost);
+        }
+        if let Some(relay) = relay.filter(|_| line.is_some()) {
+            self.send_changes(now + Millis(2 * timing.heartbeat.0), &mut queries);
+            let is_over = |(_, roster, until): &mut (_, Arc<Roster>, _)| {
+                *until <= now || keeper.has_all_of(roster)
+            };
+            queries.extend(self.round.take_if(is_over).map(|(round, ..)| Query::Synced(round)));
+            queries.extend(self.maybe_compare(timing, keeper));
+            queries.into_iter().for_each(|query| relay.ask(&Question::Commons(query)));
+        }
+        let is_over = |_: &u64, asked: &mut Asked| asked.is_over(keeper);
+        let over = Vec::from_iter(self.changes.extract_if(.., is_over));
+        over.into_iter().map(|(_, asked)| (asked.caller, asked.conclude(keeper))).collect()
+    }
+
+    fn on_reply(
+        &mut self,
+        reply: Reply,
+        (awaited, timing): (Option<&Arc<Roster>>, &Timing),
+        keeper: &mut Keeper<'_>,
+    ) -> Option<Query> {
+        match reply {
+            Reply::Changed(number, answer) => {
+                self.changes.get_mut(&number)?.stage = Stage::Answered(answer, awaited.cloned());
+            }
+            Reply::Compared { round, mut surplus, texts, has_more } => {
+                let (offered, _) = self.offered.take()?;
+                // The leader takes none from a node that has missed a flush.
+                if keeper.accounts.roster()?.version(FLUSHED) == self.flushed {
+                    offered.iter().for_each(|hash| _ = keeper.scripts.unshared.remove(hash));
+                }
+                let copied = texts.iter().filter(|text| keeper.copy_script(text, &mut surplus));
+                let goes_on = copied.count() > 0 && has_more;
+                // It answers all rounds that have begun before it.
+                self.is_outdated = goes_on;
+                return (!goes_on).then_some(Query::Synced(round));
+            }
+            Reply::Round(round) => {
+                let until = keeper.now.mono + timing.heartbeat;
+                self.round = awaited.map(|roster| (round, Arc::clone(roster), until));
+                self.is_outdated = true;
+            }
+        }
+        None
+    }
+
+    /// A script works without the first shard, so its client waits for that only until `soon`.
+    fn send_changes(&mut self, soon: Instant, queries: &mut Vec<Query>) {
+        for (number, asked) in &mut self.changes {
+            if matches!(asked.stage, Stage::Unsent) {
+                asked.stage = Stage::Sent;
+                queries.push(Query::Change(*number, asked.change.clone()));
+                if matches!(asked.change, Change::LoadScript(_)) {
+                    asked.until = asked.until.min(soon);
+                }
+            }
+        }
+    }
+
+    fn maybe_compare(&mut self, timing: &Timing, keeper: &Keeper<'_>) -> Option<Query> {
+        let (now, flushed) = (keeper.now.mono, keeper.accounts.roster()?.version(FLUSHED));
+        let is_lost = self.offered.take_if(|(_, until)| *until <= now).is_some();
+        self.is_offer_due = self.offered.is_none() && !keeper.scripts.unshared.is_empty();
+        let offers = self.is_offer_due && self.quiet_until <= now;
+        let is_due = self.is_outdated || is_lost || offers || flushed != self.flushed;
+        if self.offered.is_some() || !is_due {
+            return None;
+        }
+        let (offered, new) = keeper.texts(keeper.scripts.unshared.iter().copied());
+        (self.offered, self.flushed) = (Some((offered, now + timing.request)), flushed);
+        (self.is_outdated, self.is_offer_due) = (false, false);
+        self.quiet_until = now + timing.heartbeat;
+        Some(Query::Compare { flushed, held: keeper.scripts.list(), new })
+    }
+}
+
+impl Asked {
+    fn is_over(&self, keeper: &Keeper<'_>) -> bool {
+        self.until <= keeper.now.mono
+            || match &self.stage {
+                Stage::Unsent => matches!(self.change, Change::LoadScript(_)),
+                Stage::Sent => false,
+                Stage::Lost => true,
+                Stage::Answered(_, roster) => roster.iter().all(|roster| keeper.has_all_of(roster)),
+            }
+    }
+
+    fn conclude(self, keeper: &mut Keeper<'_>) -> Answer<'static> {
+        match (self.change, self.stage) {
+            (Change::LoadScript(text), stage) => {
+                keeper.end_load(&text, matches!(stage, Stage::Answered(Answer::Ok, _)))
+            }
+            // This node may know scripts that the leader does not.
+            (Change::FlushScripts, Stage::Answered(Answer::Ok, _)) => keeper.flush_scripts(),
+            (_, Stage::Answered(answer, _)) => answer,
+            (_, Stage::Unsent) => Answer::Error(NO_LEADER.into()),
+            (_, Stage::Sent | Stage::Lost) => Answer::Error(IN_DOUBT.into()),
+        }
+    }
+}

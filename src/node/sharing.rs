@@ -1,0 +1,119 @@
+//! Routes between this node's users and scripts, and those of the whole cluster (`shards/commons`). It owns no state.
+
+use crate::{
+    Node,
+    capacity::disk::Fullness,
+    client::{
+        Clients,
+        keeper::{Change, Keeper},
+        state::Caller,
+    },
+};
+use base::{
+    probe::{Flaw, flawed},
+    shards::{Layout, Roster, ShardId},
+    time::Now,
+};
+use std::sync::Arc;
+
+macro_rules! keeper {
+    ($node:ident, $now:ident) => {
+        Keeper {
+            now: $now,
+            accounts: &mut $node.clients.accounts,
+            scripts: &mut $node.clients.scripts,
+            replica: &mut $node.replica,
+            peers: &mut $node.peers,
+            settings: &mut $node.admin.observer.settings,
+            stores_scripts: $node.capacity.disk.space.fullness < Fullness::Full,
+        }
+    };
+}
+
+impl Node {
+    /// A client asks for a change that the leader of the first shard must make.
+    pub(crate) fn send_change(&mut self, now: Now, caller: Caller, change: Change) {
+        self.ensure_shards();
+        self.clients.accounts.changing.insert(caller.0);
+        if let Some(shards) = &mut self.shards {
+            shards.begin_change(now.mono, caller, change);
+        }
+    }
+
+    /// Before the strong databases have their turn, and before any other change of the plan: the leader of the first
+    /// shard makes changes, and logs its users.
+    pub(crate) fn log_users(&mut self, now: Now) {
+        self.read_changed_users(now);
+        let logged = self.replica.store.strong.logged_layout().map(|(_, layout)| layout);
+        let leads = |it: &&Arc<Layout>| it.me == ShardId::FIRST && self.strong.hosts().is_some();
+        let layout = logged.filter(leads).cloned();
+        let Some(shards) = &mut self.shards else { return };
+        if let Some(layout) = &layout {
+            if !shards.is_roster_due(layout, &keeper!(self, now)) {
+                return;
+            }
+            if layout.is_sharded() {
+                keeper!(self, now).redo(&layout.plan.roster);
+                self.read_changed_users(now);
+            }
+        }
+        let Some(shards) = &mut self.shards else { return };
+        let Some(roster) = shards.keep_house(layout.as_deref(), &mut keeper!(self, now)) else {
+            return;
+        };
+        self.with_strong(now, |strong, turn| {
+            strong.change_layout(turn, |last| {
+                let mut next = last.filter(|last| last.plan.number + 1 == roster.number)?.clone();
+                (next.plan.number, next.plan.roster) = (roster.number, Arc::new(roster));
+                Some(next)
+            });
+        });
+    }
+
+    /// After that turn, which may have brought a layout, and before any reply leaves.
+    pub(crate) fn share_users(&mut self, now: Now) {
+        let Some(shards) = &self.shards else { return };
+        let has_tried_first = shards.has_tried_first();
+        if let Some(roster) = shards.foreign_roster().filter(|it| self.is_news(it)).cloned() {
+            self.follow_roster(now, &roster);
+        }
+        if has_tried_first {
+            self.clients.accounts.admission.on_first_shard_tried();
+        }
+        if self.clients.accounts.is_stirred {
+            keeper!(self, now).store_roster();
+        }
+        let Some(shards) = &mut self.shards else { return };
+        for (caller, answer) in shards.run_commons(&mut keeper!(self, now)) {
+            let (clients, _, copies) = &mut self.copies(now);
+            clients.accounts.changing.remove(&caller.0);
+            clients.waits.answer_when_replicated(caller, answer, copies);
+        }
+    }
+
+    /// The record of the roster has changed: at a start, or by a member that may have heard less than this one.
+    pub(crate) fn read_roster(&mut self, now: Now) {
+        let stored = keeper!(self, now).stored_roster();
+        if let Some(roster) = stored.filter(|it| self.is_news(it) || flawed(Flaw::TakesOlderRoster))
+        {
+            let accounts = &mut self.clients.accounts;
+            if accounts.roster().is_none() && !flawed(Flaw::StartsWithOldUsers) {
+                accounts.admission.await_first_shard();
+            }
+            self.follow_roster(now, &Arc::new(roster));
+        }
+        keeper!(self, now).store_roster();
+    }
+
+    fn is_news(&self, roster: &Roster) -> bool {
+        let own = self.clients.accounts.roster();
+        own.is_none_or(|own| own.number < roster.number) && roster.is_whole()
+    }
+
+    fn follow_roster(&mut self, now: Now, roster: &Arc<Roster>) {
+        keeper!(self, now).follow(roster, &mut self.clients.table);
+        let Clients { listeners, table, .. } = &mut self.clients;
+        listeners.close_forbidden(now, &mut self.strong, table);
+        self.forget_closed();
+    }
+}
