@@ -81,6 +81,40 @@ fn a_change_at_any_node_is_at_all_nodes_when_it_is_answered() {
 }
 
 #[test]
+fn every_shard_publishes_the_events_that_any_node_was_asked_for() {
+    let mut shards = Shards::new(2);
+    let subscriber = shards.0.connect(1);
+    assert_eq!(
+        shards.say(subscriber, "SUBSCRIBE __keyevent@0__:set"),
+        "subscribe __keyevent@0__:set :1"
+    );
+    for (node, shard) in [(4, 0), (2, 1)] {
+        let key = shards.key_of(shard);
+        let set = |letters| format!("CONFIG SET notify-keyspace-events {letters}\r\nSET {key} v");
+        assert_eq!(shards.ask(node, &[set("E$"), set("\"\"")].join("\r\n")), "+OK +OK +OK +OK");
+        assert_eq!(shards.heard(subscriber, 100), format!("message __keyevent@0__:set {key}"));
+    }
+}
+
+#[test]
+fn the_default_user_is_reset_from_the_first_shard_and_changes_outlast_the_others() {
+    let mut shards = Shards::new(2);
+    assert_eq!(shards.ask(4, "ACL SETUSER ann on >a\r\nCONFIG SET requirepass lost"), "+OK +OK");
+    for (node, reply) in [(5, NO_LOGIN), (2, "+PONG")] {
+        shards.0.crash(node);
+        shards.0.restart(node);
+        shards.0.drive(node).expect("it is up").0.reset_default_user();
+        shards.0.advance(Millis(3000));
+        all_answer(&mut shards, 0..6, "PING", reply);
+    }
+    assert_eq!(shards.ask(4, "SHARDS REMOVE 1"), "+OK");
+    shards.balance();
+    // The nodes of the removed shard still relay requests.
+    assert_eq!(shards.ask(1, "ACL DELUSER ann"), ":1");
+    assert!(!(0..6).any(|node| knows(&shards, node, "ann")));
+}
+
+#[test]
 fn a_shard_that_joins_takes_the_users_and_the_password_file_of_the_first() {
     let mut shards = Shards::apart(2);
     assert_eq!(shards.ask(0, "ACL SETUSER ann on >a ~* +@all\r\nSET k v"), "+OK +OK");
