@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. Scrape each cluster as one job whose name begins with "quorate".
+# Alert rules for Prometheus. Scrape each cluster, with all its shards, as one job whose name begins with "quorate".
 groups:
   - name: quorate
     rules:
@@ -45,6 +45,23 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} reaches a majority but no leader, and refuses strong requests"
           runbook: docs/operations.md#majority-lost
+
+      # A node that is cut off itself is not ready, and does not count.
+      - alert: QuorateShardDown
+        expr: max by (job) (quorate_problem{problem="shard_down"} and on (job, instance) quorate_ready == 1) == 1
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "Nodes of {{ $labels.job }} reach no leader of a shard, and refuse requests for its slots"
+          runbook: docs/shards.md#failures
+
+      - alert: QuorateMoveStuck
+        expr: max by (job) (quorate_problem{problem="move_stuck"}) == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Slots of {{ $labels.job }} should move, and don't"
+          runbook: docs/shards.md#failures
 
       # `for` outlasts a change of the setting, node by node.
       - alert: QuorateDatabasesDiffer

@@ -159,12 +159,13 @@ impl Demo {
         };
         let (nodes, more, all) = if shards == 1 {
             let nodes = format!(
-                "Three nodes run on ports {first}, {second} and {last}. Each keeps a copy of all keys"
+                "Three nodes run on ports {first}, {second} and {last}. Each keeps a copy of all keys,\n"
             );
             (nodes, String::new(), "three ")
         } else {
             let nodes = format!(
-                "{shards} shards of three nodes run on ports {first} to {last}. Each serves all keys, and keeps its shard's"
+                "{shards} shards of three nodes run on ports {first} to {last}. Each node serves all keys,\n\
+                 and keeps those of its shard "
             );
             (
                 nodes,
@@ -173,8 +174,7 @@ impl Demo {
             )
         };
         format!(
-            "{nodes},\n\
-             {data}.\n\
+            "{nodes}{data}.\n\
              \n\
              In another terminal, write at one node and read at another:\n\
              \n\

@@ -8,6 +8,7 @@
 //! | [`messages`] | publish and subscribe, and keyspace events |
 //! | [`acl`] | users, and what each may do |
 //! | [`lua`] | scripts |
+//! | [`crossings`] | the count of requests that a second shard would refuse |
 //! | [`rdb`] | the files of Redis, and the payloads of DUMP |
 //! | [`check`] | whether a history of commands is linearizable, for `quorate check` and the simulator |
 //!
@@ -16,6 +17,7 @@
 pub mod acl;
 pub mod check;
 pub mod command;
+pub mod crossings;
 pub mod lua;
 pub mod messages;
 pub mod rdb;

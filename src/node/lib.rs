@@ -53,7 +53,6 @@ pub use crate::{
     },
     node::Node,
     replica::{checkpoint::ImagePart, hlc_ms},
-    shards::UNREACHED as SHARD_UNREACHED,
 };
 
 pub mod backup;

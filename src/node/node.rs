@@ -85,7 +85,10 @@ impl Node {
             voting: Voting::new(&members, incarnation, timing),
             membership: Membership::default(),
             clients: Clients::new(&members, &limits, &timing, access),
-            admin: Admin { observer: Observer::new(&limits, synced), stats: Stats::new(now) },
+            admin: Admin {
+                observer: Observer::new(&limits, synced),
+                stats: Stats::new(now, slots),
+            },
             capacity: Capacity::default(),
             links: Links::default(),
             checkpoint: Checkpoint::new(now),

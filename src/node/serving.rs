@@ -283,6 +283,9 @@ impl Node {
                 let (clients, feed, mut copies) = self.copies(now);
                 return clients.begin(place, errand, feed, &mut copies);
             }
+            About::CrossSlot { json, shows_keys } => {
+                self.admin.stats.cross_slot.report(now.mono, &self.crossings(), json, shows_keys)
+            }
             About::Members { json: false } => self.list_members(now),
             About::Members { json: true } => self.list_members_json(now),
             About::MembersChange(change) => return self.begin_change(now, place, change),
@@ -496,6 +499,7 @@ impl Node {
             listeners: &self.clients.listeners,
             scripts: self.clients.scripts.len(),
             role: None,
+            shards: self.shards.as_deref(),
             in_progress: self.under_way(),
         }
     }

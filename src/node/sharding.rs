@@ -13,7 +13,7 @@ use base::{
     shards::{Layout, ShardId},
     time::Now,
 };
-use data::store::strong::Tables;
+use data::{crossings::Crossings, store::strong::Tables};
 
 macro_rules! outlook {
     ($node:ident) => {{
@@ -148,6 +148,7 @@ impl Node {
         let shortage = self.capacity.shortage(&self.replica.store, &self.admin.observer.settings);
         self.strong.set_full(shortage.is_some());
         let Some(mut shards) = self.shards.take() else { return };
+        shards.tell_crossings(self.members.me(), || self.crossings());
         if shards.take_inputs(
             now.mono,
             (&mut self.strong, &self.replica.store.strong),
@@ -157,6 +158,13 @@ impl Node {
             self.with_strong(now, |strong, turn| shards.follow_news(&own, strong, turn));
         }
         self.shards = Some(shards);
+    }
+
+    /// All that this node has counted of requests that need several slots.
+    pub(crate) fn crossings(&self) -> Crossings {
+        let mut all = self.strong.crossings(self.setup.slots);
+        all.merge(&self.admin.stats.cross_slot.found);
+        all
     }
 
     /// The reply to SHARDS.

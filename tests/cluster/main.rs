@@ -53,6 +53,7 @@ mod sentinel;
 mod server;
 mod settings;
 mod shard_backups;
+mod shards_page;
 mod shorter;
 mod starts;
 mod stop;

@@ -37,10 +37,10 @@ def syncs(fast: int) -> Series:
 
 
 PROBLEMS = ["disk_low", "disk_full", "memory_low", "memory_full", "clock_wrong", "displaced", "no_leader",
-            "databases_differ", "keys_differ"]
+            "databases_differ", "keys_differ", "shard_down", "move_stuck"]
 HEALTHY = (
     one("up", 1, on="abc") | one("info", 1, on="abc", version="1") | one("peer_up", 1) | one("peer_lag_seconds", 1)
-    | one("peer_clock_offset_seconds", 0) | syncs(999) | one("elections_total", 50)
+    | one("ready", 1, on="abc") | one("peer_clock_offset_seconds", 0) | syncs(999) | one("elections_total", 50)
     | one("errors_total", 7, code="INDOUBT") | one("errors_total", 0, 9, code="OOM")
     | one("access_denied_total", 50, 1, reason="auth") | one("access_denied_total", 0, 9, reason="key")
     | one("certificate_expiry_time_seconds", 15 * DAY_S) | one("backup_time_seconds", -DAY_S)
@@ -56,6 +56,7 @@ CASES: list[tuple[str, Series]] = [
     ("MajorityLost", problem("no_majority", on="ab") | problem("stuck", on="c")),
     ("MajorityLost NoLeader", problem("no_leader", on="abc")),
     *[(name.title().replace("_", ""), problem(name)) for name in PROBLEMS],
+    ("", problem("shard_down") | one("ready", 0)),
     ("ClockOffset", one("peer_clock_offset_seconds", -2)),
     ("SlowDisk", syncs(900)),
     ("WritesInDoubt", one("errors_total", 0, 1, code="INDOUBT")),

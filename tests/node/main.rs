@@ -22,6 +22,7 @@ mod sentinel;
 mod shard_messages;
 mod sharded_levels;
 mod shards;
+mod shards_view;
 mod shared_users;
 mod three;
 mod tracking;

@@ -1,5 +1,7 @@
 //! `quorate shards`: shows the shards of a cluster, and changes them with the command SHARDS.
 
+mod cross_slot;
+mod list;
 mod watch;
 
 use std::time::Duration;
@@ -15,14 +17,19 @@ use super::{
     request::TIMEOUT,
     resp::{Target, Targets},
 };
+pub(super) use list::nodes;
 pub(super) use watch::Watch;
 
 /// How long the node of a new shard may take to accept a connection, before there is a warning.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 
+const CROSSES: &str = "requests have needed keys of several slots, and would fail with a second shard; give the keys \
+    of each the same tag in braces, or add the shard regardless with --yes";
+
 const EXAMPLES: &str = "\
 Examples:
   quorate shards localhost:9000                       show the shards, and how far their moves are
+  quorate shards cross-slot                           show the requests that a second shard would refuse
   quorate shards add db4:9000 --at db1:9000 --wait    make the empty cluster of db4 a shard
   quorate shards remove 1 --at db1:9000 --wait        move all keys off shard 1, and remove it
   quorate shards stop                                 halt the moves
@@ -68,6 +75,8 @@ enum Action {
         #[arg(long)]
         yes: bool,
     },
+    /// Shows the requests that have needed keys of several slots, and would fail with a second shard
+    CrossSlot,
     /// Moves all slots of a shard to the others, and then removes it
     Remove {
         /// Its number in the list of shards
@@ -106,8 +115,21 @@ impl Shards {
         let access = access.to(&node)?;
         let mut watch = Watch::begin(node, access)?;
         match &self.action {
-            Some(Action::Add { address, yes }) => add(&mut watch, address, *yes)?,
-            Some(Action::Remove { id, yes }) => watch.remove(*id, *yes)?,
+            Some(Action::Add { address, yes }) => {
+                self.check_requests(&watch, *yes)?;
+                add(&mut watch, address, *yes)?;
+            }
+            Some(Action::CrossSlot) => {
+                let counted = watch.cross_slot()?;
+                let shown =
+                    if self.json { format!("{}\n", counted.json()) } else { counted.text() };
+                say(format_args!("{shown}"));
+                return Ok(());
+            }
+            Some(Action::Remove { id, yes }) => match list::lack_of_room(&watch.list, *id) {
+                Some(why) if !yes => return Err(Failure::Refused(why)),
+                Some(_) | None => watch.remove(*id)?,
+            },
             Some(Action::Stop) => watch.stop()?,
             Some(Action::Balance { rate }) => watch.balance(*rate)?,
             None => {}
@@ -118,22 +140,27 @@ impl Shards {
         say(format_args!("{}\n", watch.shown(self.json)?.trim_end()));
         Ok(())
     }
+
+    /// Shows what a second shard would refuse. The nodes check that too, but can't show the keys of all members.
+    fn check_requests(&self, watch: &Watch, yes: bool) -> Result<(), Failure> {
+        if !list::has_one_shard(&watch.list) {
+            return Ok(());
+        }
+        let counted = watch.cross_slot()?;
+        if !self.json {
+            say(format_args!("{}", counted.text()));
+        }
+        (yes || counted.count == 0).then_some(()).ok_or_else(|| Failure::refused(CROSSES))
+    }
 }
 
-/// The nodes can't tell a cluster that is not there from one that does not trust them. This machine may be able to.
+/// The nodes wait some seconds for a cluster that is not there. They may reach one that this machine does not.
 fn add(watch: &mut Watch, address: &str, yes: bool) -> Result<(), Failure> {
     let new = Target::parse(address)?;
-    let is_there = new.dial(DIAL_TIMEOUT).inspect_err(|error| {
-        warn(format_args!("{}", new.unreachable(error)));
-    });
-    let is_there = is_there.is_ok();
-    watch.add(address, yes).map_err(|failure| {
-        if is_there && failure.to_string().contains(node::SHARD_UNREACHED) {
-            failure.and("a node listens there, so compare the secrets first")
-        } else {
-            failure
-        }
-    })
+    if let Err(error) = new.dial(DIAL_TIMEOUT) {
+        warn(format_args!("{}", new.unreachable(&error)));
+    }
+    watch.add(address, yes)
 }
 
 fn rate(text: &str) -> Result<u64, &'static str> {

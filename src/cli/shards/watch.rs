@@ -10,9 +10,13 @@ use std::{
 
 use serde_json::Value;
 
+use super::{
+    cross_slot::Counted,
+    list::{has_heard_of, nodes, progress, shards, state_of},
+};
 use crate::cli::{
     failure::Failure,
-    output::{count, duration, say},
+    output::say,
     request::{ask, ask_json},
     resp::{Access, Target},
 };
@@ -28,7 +32,7 @@ pub(in crate::cli) struct Watch {
     node: Target,
     access: Access,
     /// What that node, or the one before it, has last answered to SHARDS JSON.
-    list: Value,
+    pub(super) list: Value,
     failures: usize,
 }
 
@@ -38,7 +42,7 @@ impl Watch {
         Ok(Self { node, access, list, failures: 0 })
     }
 
-    pub(super) fn ask(&self, request: &[&str]) -> Result<String, Failure> {
+    fn ask(&self, request: &[&str]) -> Result<String, Failure> {
         ask(&self.node, &self.access, request)
     }
 
@@ -52,10 +56,8 @@ impl Watch {
     }
 
     /// Returns when the shard has begun to leave.
-    pub(super) fn remove(&mut self, id: u16, yes: bool) -> Result<(), Failure> {
-        let number = id.to_string();
-        let request = ["SHARDS", "REMOVE", &number].into_iter().chain(yes.then_some("YES"));
-        self.ask(&Vec::from_iter(request))?;
+    pub(super) fn remove(&mut self, id: u16) -> Result<(), Failure> {
+        self.ask(&["SHARDS", "REMOVE", &id.to_string()])?;
         self.until(|list| {
             has_heard_of(list, id) && state_of(list, id).is_none_or(|state| state == "leaving")
         })
@@ -104,10 +106,14 @@ impl Watch {
         self.ask(&["SHARDS"]).or_else(|_| self.look().and_then(|()| self.ask(&["SHARDS"])))
     }
 
-    /// The nodes of all shards.
-    pub(super) fn nodes(&self) -> Vec<Target> {
-        let members = shards(&self.list).filter_map(|shard| shard["members"].as_array()).flatten();
-        members.filter_map(|member| Target::parse(member.as_str()?).ok()).collect()
+    pub(super) fn cross_slot(&self) -> Result<Counted, Failure> {
+        Counted::ask(&self.nodes(), &self.access)
+    }
+
+    /// A node that is alone may have a name that means nothing on this machine.
+    fn nodes(&self) -> Vec<Target> {
+        let all = Vec::from_iter(nodes(&self.list).filter_map(|name| Target::parse(name).ok()));
+        if all.len() > 1 { all } else { vec![self.node.clone()] }
     }
 
     fn until(&mut self, shows: impl Fn(&Value) -> bool) -> Result<(), Failure> {
@@ -115,9 +121,10 @@ impl Watch {
         self.look()?;
         while !shows(&self.list) {
             if begun.elapsed() > SILENCE_MAX {
+                let (node, why) = (&self.node, self.list["problems"][0].as_str());
+                let why = why.unwrap_or("repeat the command at another node");
                 return Err(Failure::Remote(format!(
-                    "the change is committed, but {} does not show it; repeat the command at another node",
-                    self.node
+                    "the change has begun, but {node} does not show it yet; {why}"
                 )));
             }
             thread::sleep(ASK_EVERY);
@@ -146,32 +153,4 @@ impl Watch {
             thread::sleep(ASK_EVERY);
         }
     }
-}
-
-fn shards(list: &Value) -> impl Iterator<Item = &Value> {
-    list["shards"].as_array().into_iter().flatten()
-}
-
-/// Whether the list is of a time after that shard was listed.
-fn has_heard_of(list: &Value, id: u16) -> bool {
-    list["next_id"].as_u64() > Some(id.into())
-}
-
-fn state_of(list: &Value, id: u16) -> Option<&str> {
-    shards(list).find(|shard| shard["id"] == id)?["state"].as_str()
-}
-
-/// Lines for people who wait.
-fn progress(list: &Value) -> String {
-    let moves = &list["moves"];
-    let first = match (moves["slots_left"].as_u64().map(count), moves["seconds_left"].as_u64()) {
-        (None, _) => "waiting for the shards to agree\n".to_owned(),
-        (Some(left), None) => format!("{left} slots left\n"),
-        (Some(left), Some(seconds)) => {
-            let (percent, time) = (&moves["percent"], duration(Duration::from_secs(seconds)));
-            format!("{left} slots left, {percent} % done, about {time} to go\n")
-        }
-    };
-    let problems = list["problems"].as_array().into_iter().flatten().filter_map(Value::as_str);
-    problems.fold(first, |text, problem| text + "problem: " + problem + "\n")
 }

@@ -123,7 +123,8 @@ impl Top {
 
     /// False if the output is closed.
     fn show(&self, nodes: &Nodes, screen: Option<&Screen>) -> bool {
-        let seen: Vec<Seen<'_>> = nodes.iter().map(|(name, node)| node.seen(name)).collect();
+        let mut seen: Vec<Seen<'_>> = nodes.iter().map(|(name, node)| node.seen(name)).collect();
+        seen.sort_by_key(Seen::shard);
         let width = screen::size().map_or(usize::MAX - 1, |size| size.ws_col.into());
         match screen {
             Some(screen) => screen.show(&format!("{}\nPress q to quit.", view::text(&seen, width))),
@@ -152,7 +153,7 @@ fn look(nodes: &mut Nodes) {
     });
 }
 
-/// Gives the nodes the names that they have in the cluster, and adds the other members. True if there were any.
+/// Gives the nodes the names that they have in the cluster, and adds the other nodes. True if there were any.
 fn meet(nodes: &mut Nodes, access: &Access) -> bool {
     *nodes = std::mem::take(nodes)
         .into_iter()
@@ -162,8 +163,9 @@ fn meet(nodes: &mut Nodes, access: &Access) -> bool {
         })
         .collect();
     let samples = nodes.values().filter_map(|node| node.now.as_ref().ok());
-    let named = samples.flat_map(Sample::members).map(|member| member.name.clone());
-    let named: Vec<String> = named.collect();
+    let named = samples.clone().flat_map(Sample::members).map(|member| &member.name);
+    let named: Vec<String> =
+        named.chain(samples.flat_map(|sample| &sample.nodes_of_shards)).cloned().collect();
     let before = nodes.len();
     for name in named {
         if let Ok(target) = Target::parse(&name) {
@@ -195,7 +197,7 @@ impl Node {
             Some(connection) => self.connection.insert(connection),
             None => self.connection.insert(Connection::enter(&self.target, &self.access, TIMEOUT)?),
         };
-        Sample::take(connection)
+        Sample::take_with_shards(connection)
     }
 
     fn seen<'a>(&'a self, name: &'a str) -> Seen<'a> {

@@ -1,6 +1,9 @@
 //! The figures of one node at one moment, from its INFO and STATUS. What a node does not tell is None.
 
-use crate::cli::resp::{Connection, Value};
+use crate::cli::{
+    resp::{Connection, Value},
+    shards,
+};
 use data::store::strong::StrongDb;
 use std::{collections::BTreeMap, io, time::Instant};
 
@@ -14,6 +17,8 @@ pub(in crate::cli) struct Sample {
     pub(super) at: Instant,
     fields: BTreeMap<String, String>,
     status: Status,
+    /// The names of the nodes of all shards, if there are several.
+    pub(super) nodes_of_shards: Vec<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -22,6 +27,8 @@ struct Status {
     own: Option<String>,
     stuck: Option<String>,
     warnings: Vec<String>,
+    moves: Option<String>,
+    shard_problems: Vec<String>,
     members: Vec<Member>,
 }
 
@@ -53,10 +60,27 @@ impl Sample {
         Ok(Self::read(Instant::now(), &info, &status))
     }
 
+    /// The same with the nodes of the other shards, unless the user may not ask for them.
+    pub(super) fn take_with_shards(connection: &mut Connection) -> io::Result<Self> {
+        let mut sample = Self::take(connection)?;
+        if sample.shard().is_some() {
+            let list = connection.ask(&["SHARDS", "JSON"])?;
+            let list: serde_json::Value =
+                serde_json::from_slice(list.text().unwrap_or_default()).unwrap_or_default();
+            sample.nodes_of_shards = shards::nodes(&list).map(str::to_owned).collect();
+        }
+        Ok(sample)
+    }
+
     fn read(at: Instant, info: &str, status: &str) -> Self {
         let fields = info.lines().filter_map(|line| line.split_once(':'));
         let fields = fields.map(|(name, value)| (name.to_owned(), value.trim().to_owned()));
-        Self { at, fields: fields.collect(), status: read_status(status) }
+        Self {
+            at,
+            fields: fields.collect(),
+            status: read_status(status),
+            nodes_of_shards: Vec::new(),
+        }
     }
 
     /// A number of INFO.
@@ -109,6 +133,21 @@ impl Sample {
         &self.status.warnings
     }
 
+    /// The number of its shard, unless that is the only one.
+    pub(super) fn shard(&self) -> Option<u64> {
+        self.number("shard_id")
+    }
+
+    /// How far the moves of slots are.
+    pub(super) fn moves(&self) -> Option<&str> {
+        self.status.moves.as_deref()
+    }
+
+    /// What is wrong with other shards, or with moves.
+    pub(super) fn shard_problems(&self) -> &[String] {
+        &self.status.shard_problems
+    }
+
     /// The node's name in the cluster.
     pub(super) fn name(&self) -> Option<&str> {
         self.status.name.as_deref()
@@ -152,6 +191,8 @@ fn read_status(text: &str) -> Status {
             }
             "stuck" => status.stuck = Some(rest.to_owned()),
             "outage" | "databases" => status.warnings.push(rest.to_owned()),
+            "moves" => status.moves = Some(rest.to_owned()),
+            "shards" => status.shard_problems.push(rest.to_owned()),
             "member" => status.members.extend(read_member(rest)),
             _ => {}
         }

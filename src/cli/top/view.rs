@@ -20,6 +20,11 @@ impl Seen<'_> {
         self.now.ok()
     }
 
+    /// None with one shard, and for a node that has never answered.
+    pub(super) fn shard(&self) -> Option<u64> {
+        self.sample().or(self.before)?.shard()
+    }
+
     /// Operations per second in a database.
     fn rate(&self, db: usize) -> Option<f64> {
         self.sample()?.rate(self.before?, &format!("requests_{}", LEVELS[db]))
@@ -87,7 +92,7 @@ const fn column(title: &'static str, unit: &'static str, width: usize, rank: u8)
     Column { title, unit, width, rank }
 }
 
-const COLUMNS: [Column; 13] = [
+const COLUMNS: [Column; 14] = [
     column("node", "", 14, 0),
     column("state", "", 10, 0),
     column(LEVELS[0], "ops/s", 7, 0),
@@ -101,7 +106,10 @@ const COLUMNS: [Column; 13] = [
     column("term", "", 5, 3),
     column("memory", "", 9, 4),
     column("keys", "", 8, 6),
+    column("shard", "", 5, 0),
 ];
+/// It is left out with one shard.
+const SHARD: usize = COLUMNS.len() - 1;
 /// Columns of text. All others are numbers, aligned to the right.
 const TEXTS: usize = 2;
 /// Shown for a figure that a node does not tell.
@@ -123,7 +131,9 @@ pub(super) fn text(all: &[Seen<'_>], width: usize) -> String {
             cells.max().unwrap_or_default().max(COLUMNS[at].width)
         })
         .collect();
-    let mut shown: Vec<usize> = (0..COLUMNS.len()).collect();
+    let has_shards = all.iter().any(|seen| seen.shard().is_some());
+    let mut shown: Vec<usize> =
+        (0..COLUMNS.len()).filter(|at| *at != SHARD || has_shards).collect();
     while shown.iter().map(|at| widths[*at] + 1).sum::<usize>() > width + 1
         && let Some(last) = shown.iter().copied().max_by_key(|at| COLUMNS[*at].rank)
         && COLUMNS[last].rank > 0
@@ -140,6 +150,7 @@ pub(super) fn text(all: &[Seen<'_>], width: usize) -> String {
         // Writing to a string can't fail.
         let _ = writeln!(text, "{}", line.trim_end());
     }
+    text.extend(moves(all).map(|moves| format!("moves: {moves}\n")));
     problems(all).iter().for_each(|problem| text.push_str(&format!("! {problem}\n")));
     text
 }
@@ -147,6 +158,7 @@ pub(super) fn text(all: &[Seen<'_>], width: usize) -> String {
 fn row(all: &[Seen<'_>], seen: &Seen<'_>) -> Row {
     let mut row = Row::default();
     row[0] = seen.name.to_owned();
+    row[SHARD] = seen.shard().map(|shard| shard.to_string()).unwrap_or_default();
     let Ok(sample) = seen.now else {
         row[1] = "no answer".to_owned();
         return row;
@@ -167,7 +179,7 @@ fn row(all: &[Seen<'_>], seen: &Seen<'_>) -> Row {
         or_none(sample.number("used_memory_rss").map(size)),
         sample.keys().to_string(),
     ];
-    row[1..].clone_from_slice(&figures);
+    row[1..SHARD].clone_from_slice(&figures);
     row
 }
 
@@ -179,6 +191,10 @@ fn total(all: &[Seen<'_>]) -> Row {
         row[TEXTS + db] = whole(all.iter().filter_map(|seen| seen.rate(db)).reduce(|a, b| a + b));
     }
     row
+}
+
+fn moves<'a>(all: &'a [Seen<'_>]) -> Option<&'a str> {
+    all.iter().find_map(|seen| seen.sample()?.moves())
 }
 
 fn problems(all: &[Seen<'_>]) -> Vec<String> {
@@ -200,6 +216,12 @@ fn problems(all: &[Seen<'_>]) -> Vec<String> {
         seen.sample().into_iter().flat_map(Sample::warnings).for_each(|warning| add(warning));
         if seen.sample().is_some_and(|sample| sample.number("majority_reached") == Some(0)) {
             add(&"it reaches no majority");
+        }
+        // Most nodes tell the same of these, so only the first one is named.
+        for told in seen.sample().into_iter().flat_map(Sample::shard_problems) {
+            if !problems.iter().any(|known| known.ends_with(told)) {
+                problems.push(format!("{}: {told}", seen.name));
+            }
         }
     }
     problems
@@ -242,6 +264,7 @@ pub(super) fn json(all: &[Seen<'_>]) -> Json {
         json!({
             "node": seen.name,
             "state": sample.state(),
+            "shard": sample.shard(),
             "ops_per_second": ops,
             "latency_us": latencies,
             "sync_ms": seen.sync_ms(),
@@ -258,7 +281,7 @@ pub(super) fn json(all: &[Seen<'_>]) -> Json {
             "stuck": sample.stuck(),
         })
     };
-    json!({ "nodes": all.iter().map(node).collect::<Vec<Json>>(), "problems": problems(all) })
+    json!({ "nodes": all.iter().map(node).collect::<Vec<Json>>(), "moves": moves(all), "problems": problems(all) })
 }
 
 #[cfg(test)]

@@ -304,6 +304,9 @@ pub enum Ask<'a> {
     Shards {
         json: bool,
     },
+    ShardsCrossSlot {
+        json: bool,
+    },
     Shutdown,
     /// DEBUG SLEEP.
     Sleep(Millis),

@@ -19,7 +19,7 @@ use base::{
 
 pub(super) const ROWS: &[Spec] = &specs! {
     "shards" -1 Server [] "loading stale" ""
-        "SHARDS [ADD|REMOVE|STOP|BALANCE|JSON]" "Show the shards of the cluster, or change them"
+        "SHARDS [ADD|REMOVE|STOP|BALANCE|CROSSSLOT|JSON]" "Show the shards of the cluster, or change them"
         |_, _| Ok(Command::Ask(Ask::Shards { json: false }));
 };
 
@@ -30,14 +30,17 @@ pub(super) const SUBCOMMANDS: &[Spec] = &specs! {
     "shards|balance" -2 Server [] "admin noscript loading stale" ""
         "SHARDS BALANCE [bytes per second]" "Let slots move until each shard has its share; 0 is no limit"
         in_log => Function(balance);
+    "shards|crossslot" -2 Server [] "admin noscript loading stale" ""
+        "SHARDS CROSSSLOT [JSON]" "Show the requests at this node that a second shard would refuse"
+        |_, a| Ok(Command::Ask(Ask::ShardsCrossSlot { json: ends_with(a, 2, "json")? }));
     "shards|help" 2 Server [] "loading stale" ""
         "SHARDS HELP" "Print this help"
         |s, _| Ok(Command::Fact(Fact::SubHelp(s.title())));
     "shards|json" 2 Server [] "loading stale" ""
         "SHARDS JSON" "Show the shards and the progress of moves as JSON"
         |_, _| Ok(Command::Ask(Ask::Shards { json: true }));
-    "shards|remove" -3 Server [] "admin noscript loading stale" ""
-        "SHARDS REMOVE id [YES]" "Move all slots of a shard to the others, and then remove it"
+    "shards|remove" 3 Server [] "admin noscript loading stale" ""
+        "SHARDS REMOVE id" "Move all slots of a shard to the others, and then remove it"
         in_log => Function(remove);
     "shards|stop" 2 Server [] "admin noscript loading stale" ""
         "SHARDS STOP" "Begin no further moves until SHARDS BALANCE"
@@ -49,7 +52,7 @@ const fn in_log<'a>(_: &'static Spec, _: Args<'a>) -> Parsed<'a> {
 }
 
 fn add<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
-    let accepts = says_yes(args)?;
+    let accepts = ends_with(args, 3, "yes")?;
     let add = |plan: &mut Plan, address| {
         if !plan.has_several() {
             plan.accepts_cross_slot = accepts;
@@ -67,17 +70,18 @@ fn add<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done
 }
 
 fn remove<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
-    // The word is for the client's node, which knows whether the other shards have room.
-    says_yes(args)?;
     let id = integer(word(args, 2)).and_then(|id| u16::try_from(id).ok());
     let id = id.ok_or(Fixed("ERR a shard is named by its number; SHARDS lists them"))?;
     answer(change(tx, |plan| plan.remove(ShardId(id))), reply)
 }
 
-fn says_yes<'a>(args: Args<'a>) -> Result<bool, CommandError<'a>> {
-    match args.len() {
-        3 => Ok(false),
-        4 if word(args, 3).eq_ignore_ascii_case(b"yes") => Ok(true),
+/// Whether a request has its optional last word.
+fn ends_with<'a>(args: Args<'a>, at: usize, option: &str) -> Result<bool, CommandError<'a>> {
+    match args.get(at) {
+        None => Ok(false),
+        Some(given) if args.len() == at + 1 && given.eq_ignore_ascii_case(option.as_bytes()) => {
+            Ok(true)
+        }
         _ => Err(CommandError::Syntax),
     }
 }

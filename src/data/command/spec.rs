@@ -59,6 +59,8 @@ pub struct Spec {
     pub blocks: bool,
     /// It is a function that names a key or a channel first, and the node has nothing to do with its reply.
     pub is_plain: bool,
+    /// It is EXEC, or a function that may be atomic over keys of several slots.
+    pub is_compound: bool,
     /// The first word of the usage.
     title: &'static str,
     /// Among all commands and subcommands, from 0.
@@ -259,6 +261,7 @@ impl Spec {
             needs_types: false,
             is_about_messages: contains(flags, "pubsub"),
             is_plain: false,
+            is_compound: matches!(name.as_bytes(), b"exec"),
             title,
             number,
             subcommands,
@@ -273,7 +276,20 @@ impl Spec {
             && !self.blocks;
         let publishes = contains(self.name, "publish");
         let may_write = self.may_write || is_script || publishes || contains(self.name, "shards|");
-        Self { run, may_write, is_plain: is_plain || publishes, ..self }
+        let names_several = !matches!(self.keys, [] | [Keys { last: 0, step: 1, .. }]);
+        let is_compound = matches!(run, Run::Function(_))
+            && ((names_several && !self.is_split())
+                || matches!(self.name.as_bytes(), b"sort_ro" | b"swapdb"));
+        Self { run, may_write, is_plain: is_plain || publishes, is_compound, ..self }
+    }
+
+    /// Whether it does the same to each of its keys, so that each shard can do its part.
+    #[must_use]
+    pub const fn is_split(&self) -> bool {
+        matches!(
+            self.name.as_bytes(),
+            b"del" | b"exists" | b"mget" | b"mset" | b"touch" | b"unlink"
+        )
     }
 
     pub(super) const fn needing_types(self) -> Self {

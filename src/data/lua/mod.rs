@@ -13,6 +13,7 @@ use std::hash::{Hash, Hasher};
 use crate::{
     acl::{Denial, User},
     command::{Spec, op::Answer, script},
+    crossings::Crossings,
 };
 use base::{limits::Limits, proto::reply::error_code, time::Millis};
 
@@ -43,6 +44,8 @@ pub struct Engine {
     budget: Budget,
     denials: Vec<Denial>,
     tally: Tally,
+    /// The scripts and transactions that have needed several slots.
+    pub crossings: Crossings,
 }
 
 /// Between turns it has nothing that matters.
@@ -54,7 +57,12 @@ impl Engine {
     /// `time_max` has no effect without [`Engine::set_clock`].
     #[must_use]
     pub const fn new(limits: &Limits, time_max: Millis) -> Self {
-        Self { budget: Budget::new(limits, time_max), denials: Vec::new(), tally: Tally::new() }
+        Self {
+            budget: Budget::new(limits, time_max),
+            denials: Vec::new(),
+            tally: Tally::new(),
+            crossings: Crossings::new(),
+        }
     }
 
     pub const fn set_clock(&mut self, clock: CpuClock) {

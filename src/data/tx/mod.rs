@@ -10,6 +10,7 @@
 //! | `replies` | their replies |
 //! | `excerpt` | the part of a long reply that is written in slices |
 //! | `route` | which shard each is for |
+//! | `judge` | which of them a second shard would refuse |
 //! | `run` | carrying them out: each whole or not at all |
 //! | `script` | the commands of a script |
 //! | `waiters` | who waits for which key |
@@ -17,6 +18,7 @@
 
 mod access;
 mod excerpt;
+mod judge;
 mod listing;
 mod replies;
 mod requests;

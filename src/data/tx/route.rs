@@ -96,8 +96,8 @@ impl Requests {
                 _ => Route::Anywhere,
             },
             _ if called.changes_shards() => Route::First,
-            name => match Route::Anywhere.with_keys((called, args), slots) {
-                Route::CrossSlot if !is_direct && is_split(name) => {
+            _ => match Route::Anywhere.with_keys((called, args), slots) {
+                Route::CrossSlot if !is_direct && called.is_split() => {
                     // One that is malformed fails before it looks at a key, and must not fail only in part.
                     if Command::of(called, args).is_ok() { Route::Split } else { Route::Anywhere }
                 }
@@ -166,8 +166,4 @@ impl Requests {
             Extent::Slots(asked) => !is_held_up && layout.served().covers(asked),
         }
     }
-}
-
-fn is_split(name: &str) -> bool {
-    matches!(name, "del" | "exists" | "mget" | "mset" | "touch" | "unlink")
 }

@@ -2,6 +2,7 @@
 
 use super::{
     access::{CHANGES_SIZE_MAX, LONG_KEYS_MAX, Rights, SHORT_KEYS_MAX, Tx},
+    judge::Judge,
     replies::Replies,
     requests::Requests,
     route::{CROSS_SLOT, CROSS_SLOT_HINT, Verdict},
@@ -211,12 +212,16 @@ impl Requests {
         let may_hold = std::mem::take(&mut tx.may_hold);
         tx.may_share = false;
         lua.begin_request();
+        let mut judge = Judge::begin(self, at, tx.tables().slots(), tx.scope.is_sharded);
         let outcome = match self.called(at) {
             called if matches!(called.run, Run::Script) => {
-                self.step((called, self.args(at)), tx.changes.len(), tx, lua, reply)
+                self.step((called, self.args(at)), (tx.changes.len(), &mut judge), tx, lua, reply)
             }
-            _ => self.run_transaction(at, tx, lua, reply),
+            _ => self.run_transaction((at, &mut judge), tx, lua, reply),
         };
+        if !matches!(outcome, Err(Failure::Stop(_))) {
+            judge.end(self, at, &mut lua.crossings);
+        }
         (tx.db, tx.keys_max, tx.may_wait) = (self.context.db, usize::MAX, may_wait);
         (tx.whole_size_max, tx.may_hold, tx.subscribed) = (whole_size_max, may_hold, None);
         tx.charge(keys, bytes);
@@ -225,7 +230,7 @@ impl Requests {
 
     fn run_transaction(
         &self,
-        at: usize,
+        (at, judge): (usize, &mut Judge),
         tx: &mut Tx<'_>,
         lua: &mut Engine,
         reply: &mut ReplyWriter<'_>,
@@ -250,7 +255,7 @@ impl Requests {
         reply.array(self.commands(at).len());
         for args in self.commands(at) {
             match Spec::of(args) {
-                Ok(called) => self.step((called, args), changes, tx, lua, reply)?,
+                Ok(called) => self.step((called, args), (changes, judge), tx, lua, reply)?,
                 Err(error) => error.write(reply),
             }
             if reply.size() - size > size_max {
@@ -266,17 +271,20 @@ impl Requests {
     fn step(
         &self,
         (called, args): (&'static Spec, Args<'_>),
-        changes: usize,
+        (changes, judge): (usize, &mut Judge),
         tx: &mut Tx<'_>,
         lua: &mut Engine,
         reply: &mut ReplyWriter<'_>,
     ) -> Result<(), Failure> {
         match called.run {
             Run::Function(function) | Run::Inside(function) if called.is_nestable() => {
+                if called.is_compound {
+                    judge.on_call((called, args));
+                }
                 tx.call((called, function), args, reply).unwrap_or_else(|error| error.write(reply));
             }
             Run::Script => {
-                if script::run(self, (called, args), (tx, changes), lua, reply) {
+                if script::run(self, (called, args), (tx, changes, judge), lua, reply) {
                     return Err(TOO_MANY_CHANGES);
                 }
                 if lua.is_spent() && !lua.is_long() {

@@ -3,6 +3,7 @@
 use super::{
     access::NEEDS_UPGRADE,
     access::{CHANGES_SIZE_MAX, Tx},
+    judge::Judge,
     requests::Requests,
     route::Route,
 };
@@ -25,7 +26,7 @@ const OTHER_SLOT: &str = "CROSSSLOT with several shards, a script can use only k
 pub(super) fn run(
     requests: &Requests,
     (called, args): (&'static Spec, Args<'_>),
-    (tx, changes): (&mut Tx<'_>, usize),
+    (tx, changes, judge): (&mut Tx<'_>, usize, &mut Judge),
     lua: &mut Engine,
     reply: &mut ReplyWriter<'_>,
 ) -> bool {
@@ -53,6 +54,7 @@ pub(super) fn run(
     let (before, db) = (tx.savepoint(), tx.db);
     let mut caller = Caller {
         tx,
+        judge,
         reader: context.reader,
         changes,
         own_changes: before.changes,
@@ -71,6 +73,7 @@ pub(super) fn run(
 
 struct Caller<'t, 'a> {
     tx: &'t mut Tx<'a>,
+    judge: &'t mut Judge,
     reader: Option<u64>,
     /// Where the changes of the request begin, and those of the script.
     changes: usize,
@@ -105,6 +108,7 @@ impl Commands for Caller<'_, '_> {
                 return Err(OTHER_SLOT.to_owned());
             }
         }
+        self.judge.on_call((called, request));
         let (work, tx) = (self.tx.work, &mut *self.tx);
         self.out.clear();
         let style = if is_resp3 { Style::Resp3 } else { Style::Resp };

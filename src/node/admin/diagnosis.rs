@@ -34,7 +34,7 @@ impl View<'_> {
             behind,
             self.digest_problem(),
         ];
-        let all = all.into_iter().flatten();
+        let all = all.into_iter().flatten().chain(self.shard_problems());
         all.chain(self.shortages()).map(|(kind, text)| Problem { kind, text }).collect()
     }
 
@@ -43,20 +43,23 @@ impl View<'_> {
         if !self.members.own().stays() {
             return Some("leaving: this node is being removed from the cluster".to_owned());
         }
-        // Where disk or memory are short, all nodes are alike, and must go on serving reads.
+        // Where disk or memory are short, or another shard is down, all nodes are alike and must serve what they can.
         let keeps_away = |problem: &&Problem| match problem.kind {
             Kind::DiskFull => self.capacity.disk.is_cut_off && self.members.len() > 1,
             Kind::CatchingUp => true,
+            Kind::ShardDown => false,
             kind => kind.is_critical() && kind != Kind::MemoryFull,
         };
         let problem = problems.iter().find(keeps_away);
         problem.map(|problem| format!("{}: {}", problem.kind.name(), problem.text))
     }
 
-    /// The shortages and a missing leader. The other problems are logged where they are found.
+    /// The shortages, a missing leader and those of shards. The other problems are logged where they are found.
     pub(crate) fn problems_to_log(&self) -> impl Iterator<Item = (Kind, String)> + use<> {
         let leader = self.leader_problem().filter(|_| self.strong.founding().is_done());
-        self.shortages().chain(leader.map(|text| (Kind::NoLeader, text)))
+        self.shortages()
+            .chain(leader.map(|text| (Kind::NoLeader, text)))
+            .chain(self.shard_problems())
     }
 
     fn shortages(&self) -> impl Iterator<Item = (Kind, String)> + use<> {

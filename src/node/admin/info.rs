@@ -299,6 +299,10 @@ fn strong(view: &View<'_>, text: &mut String) {
     for id in members.ids() {
         line(text, format_args!("slots_led_by_{id}:{}", view.slots_led(id)));
     }
+    for (name, _, value) in view.shard_figures() {
+        line(text, format_args!("{name}:{value}"));
+    }
+    line(text, format_args!("cross_slot_requests:{}", view.cross_slot_requests()));
     line(text, format_args!("highest_ballot:{}", view.strong.ballot()));
     line(text, format_args!("operations:{operations}"));
     line(text, format_args!("operations_bytes:{size}"));

@@ -140,11 +140,18 @@ impl View<'_> {
             .is(raft.leader_commit().0);
         out.begin("applied_index", "The last committed entry that it has applied.")
             .is(applied.index.0);
-        out.begin("slots_led", "All slots if this node leads, else 0.")
+        out.begin("slots_led", "The slots of its shard if this node leads, else 0.")
             .is(self.slots_led(self.members.me()));
-        out.begin("slots_without_leader", "All slots if it knows no leader, else 0.")
+        out.begin("slots_without_leader", "The same if it knows no leader.")
             .is(self.slots_vacant());
         out.begin("elections_total", "Elections that it has begun.").is(elections);
+        out.begin("shard_id", "The number of this node's shard.")
+            .is(self.strong.committed_layout().map_or(0, |layout| layout.me.0));
+        self.shard_figures()
+            .into_iter()
+            .for_each(|(name, help, value)| out.begin(name, help).is(value));
+        out.begin("cross_slot_requests_total", "Requests that a second shard would refuse.")
+            .is(self.cross_slot_requests());
     }
 
     fn peer_metrics(&self, out: &mut Metrics) {

@@ -8,6 +8,7 @@ use crate::{
 use base::time::Instant;
 
 pub(crate) mod count;
+pub(crate) mod cross_slot;
 mod diagnosis;
 pub(crate) mod expiry;
 pub(crate) mod histogram;
@@ -23,6 +24,7 @@ pub(crate) mod monitor;
 pub(crate) mod observer;
 mod pages;
 pub(crate) mod problems;
+mod shards;
 pub(crate) mod slow_log;
 pub(crate) mod stats;
 mod status;

@@ -65,7 +65,7 @@ impl View<'_> {
             })
         });
         let (free, total) = self.capacity.disk.space.bytes.unzip();
-        let status = json!({
+        let mut status = json!({
             "node": self.members.name(self.members.me()),
             "version": env!("CARGO_PKG_VERSION"),
             "uptime_ms": self.now.mono.since(self.stats.started).0,
@@ -96,6 +96,9 @@ impl View<'_> {
             "disk": { "free_bytes": free, "total_bytes": total },
             "slow": self.observer.slow_log.latest().take(SLOW_SHOWN).collect::<Value>(),
         });
+        if let Some(report) = self.shard_report() {
+            status["shards"] = report.json();
+        }
         format!("{status}\n")
     }
 

@@ -23,11 +23,13 @@ pub(crate) enum Kind {
     NoLeader,
     DatabasesDiffer,
     KeysDiffer,
+    ShardDown,
+    MoveStuck,
 }
 
 impl Kind {
     /// In the order of their declaration.
-    pub(super) const NAMES: [&str; 16] = [
+    pub(super) const NAMES: [&str; 18] = [
         "stuck",
         "no_majority",
         "member_down",
@@ -44,6 +46,8 @@ impl Kind {
         "no_leader",
         "databases_differ",
         "keys_differ",
+        "shard_down",
+        "move_stuck",
     ];
 
     pub(super) const fn name(self) -> &'static str {
@@ -59,6 +63,7 @@ impl Kind {
             Self::CatchingUp | Self::KeysDiffer => Some("copy"),
             Self::NoLeader => Some("outage"),
             Self::DatabasesDiffer => Some("databases"),
+            Self::ShardDown | Self::MoveStuck => Some("shards"),
             Self::ClockWrong => Some("clock"),
             Self::DiskLow | Self::DiskFull => Some("disk"),
             Self::MemoryLow | Self::MemoryFull => Some("memory"),
@@ -79,6 +84,7 @@ impl Kind {
                 | Self::ClockWrong
                 | Self::DiskFull
                 | Self::MemoryFull
+                | Self::ShardDown
         )
     }
 }

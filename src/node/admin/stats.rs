@@ -2,7 +2,9 @@
 
 use std::hash::{Hash, Hasher};
 
-use crate::admin::{lag::Lag, load::Load, problems::ProblemLog, traffic::Traffic};
+use crate::admin::{
+    cross_slot::CrossSlot, lag::Lag, load::Load, problems::ProblemLog, traffic::Traffic,
+};
 use base::time::{Instant, Now};
 
 #[derive(Clone, Debug, Default)]
@@ -24,6 +26,7 @@ pub(crate) struct Stats {
     /// Records and flushes that were refused because their version was too far in the future.
     pub(crate) ahead: u64,
     pub(crate) load: Load,
+    pub(crate) cross_slot: CrossSlot,
     /// In the order of the peers.
     pub(super) lags: Vec<Lag>,
     /// Since when this node has a majority, but no leader that could take its requests.
@@ -37,8 +40,9 @@ impl Hash for Stats {
 }
 
 impl Stats {
-    pub(crate) fn new(now: Now) -> Self {
-        Self { started: now.mono, started_ms: now.wall_ms, ..Self::default() }
+    pub(crate) fn new(now: Now, slots: u32) -> Self {
+        let cross_slot = CrossSlot::new(now.mono, slots);
+        Self { started: now.mono, started_ms: now.wall_ms, cross_slot, ..Self::default() }
     }
 
     /// The peers have changed.

@@ -41,6 +41,26 @@ function lag({ up, leads, lag_entries, lag_bytes, lag_ms, catching_up }) {
 
 const role = ({ up, leads }) => (leads ? "leader" : up ? "follower" : NONE);
 
+function movesOf({ moves, stopped }) {
+  if (!moves) return "no slot is left to move";
+  const rest = moves.seconds_left == null ? "" : `, about ${time(moves.seconds_left * 1000)} to go`;
+  return `${count(moves.slots_left)} slots left to move, ${stopped ? "stopped" : `${moves.percent} % done${rest}`}`;
+}
+
+/** A cluster with one shard has no list. */
+function showShards(list) {
+  document.querySelector("section").hidden = !list;
+  if (!list) return;
+  fill("moves", [movesOf(list)]);
+  fill("shards", list.shards.map(({ id, state, leader, slots, keys, bytes: size }) => row([
+    [String(id), small(id === list.shard ? `${state}, this node's` : state)],
+    leader ?? NONE,
+    count(slots),
+    keys == null ? NONE : count(keys),
+    bytes(size),
+  ], leader || state === "joining" ? "" : "critical")));
+}
+
 function show(status, before) {
   const { majority, memory, disk } = status;
   document.title = `${status.problems.length ? "⚠ " : ""}${status.node} · quorate`;
@@ -57,6 +77,7 @@ function show(status, before) {
     figure("data", bytes(memory.data_bytes), `${limit}process: ${bytes(memory.resident_bytes)}`),
     figure("free disk", bytes(disk.free_bytes), `of ${bytes(disk.total_bytes)}`),
   ]);
+  showShards(status.shards);
   fill("members", status.members.map((member) => row(
     [[member.name, small(member.state)], role(member), lag(member), time(member.clock_offset_ms)],
     member.up ? "" : "critical")));

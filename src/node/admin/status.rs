@@ -77,6 +77,10 @@ impl View<'_> {
         if let Some(change) = change {
             line(format_args!("change     {change}"));
         }
+        if let Some(report) = self.shard_report() {
+            line(format_args!("shard      {}", report.place()));
+            report.moves().into_iter().for_each(|moves| line(format_args!("moves      {moves}")));
+        }
         if self.setup.access.trusts_network {
             line(format_args!(
                 "network    trusted (--trust-network): whoever reaches this node can read and change all data"

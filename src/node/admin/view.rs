@@ -11,6 +11,7 @@ use crate::{
     recovery::Recovery,
     replica::{Replica, checkpoint::Checkpoint, removal::Removal},
     setup::Setup,
+    shards::Shards,
     strong::Engine,
 };
 use base::{members::Members, record::NodeId, time::Now};
@@ -37,6 +38,8 @@ pub(crate) struct View<'a> {
     pub(crate) scripts: usize,
     /// None unless a client of the cluster port asks.
     pub(crate) role: Option<Role>,
+    /// None if the cluster was never given a shard, and for INFO, which goes by the log alone.
+    pub(crate) shards: Option<&'a Shards>,
     /// The number of operations in progress, and their bytes.
     pub(crate) in_progress: (usize, usize),
 }
@@ -57,12 +60,17 @@ impl View<'_> {
         self.strong.raft.leader().filter(|leader| self.members.ids().any(|id| id == *leader))
     }
 
-    /// For tools that count slots: the leader leads all of them.
+    /// For tools that count slots: the leader leads all that its shard has.
     pub(super) fn slots_led(&self, member: NodeId) -> u32 {
-        if self.leader() == Some(member) { self.setup.slots } else { 0 }
+        if self.leader() == Some(member) { self.own_slots() } else { 0 }
     }
 
     pub(super) fn slots_vacant(&self) -> u32 {
-        if self.leader().is_none() { self.setup.slots } else { 0 }
+        if self.leader().is_none() { self.own_slots() } else { 0 }
+    }
+
+    fn own_slots(&self) -> u32 {
+        let layout = self.strong.committed_layout();
+        layout.map_or(self.setup.slots, |layout| layout.holding.owners.slots_of(layout.me).len())
     }
 }

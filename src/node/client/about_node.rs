@@ -2,7 +2,7 @@
 //! connections, which are left to the node.
 
 use crate::{
-    admin::observer::Observer,
+    admin::{cross_slot::CrossSlot, observer::Observer},
     client::{
         executor::{Executor, NO_ROOM_TO_SAVE, Place, fail},
         inquiry::{About, Errand},
@@ -20,6 +20,7 @@ use base::{
 };
 use data::{
     command::{Ask, op::Answer, parameters::Parameters},
+    crossings::Crossings,
     store::RECORD_COST,
 };
 
@@ -87,6 +88,8 @@ impl Executor<'_> {
                 observer.reset();
                 let expired = self.strong.expired + self.removal.removed().expired;
                 self.stats.reset(expired);
+                self.stats.cross_slot = CrossSlot::new(self.now.mono, self.setup.slots);
+                self.strong.lua.crossings = Crossings::new();
                 self.capacity.eviction.evicted = 0;
                 reply.ok();
             }

@@ -350,6 +350,11 @@ impl Executor<'_> {
         let viewer = user.clone().filter(|user| !user.sees_all(db.number()));
         match *command {
             Command::Ask(Ask::Cluster(args)) => self.cluster(place, args, user.as_deref(), reply),
+            Command::Ask(Ask::ShardsCrossSlot { json }) => {
+                let sees_all = |user: &User| StrongDb::all().all(|db| user.sees_all(db.number()));
+                let shows_keys = user.as_deref().is_none_or(sees_all);
+                self.inquire_alone(ticket, About::CrossSlot { json, shows_keys })
+            }
             Command::Ask(ask) => self.ask(place, ask, reply),
             Command::DbSize => {
                 reply.integer(self.replica.store.live(db) as i64);
@@ -492,6 +497,7 @@ impl Executor<'_> {
             admission: &self.accounts.admission,
             scripts: self.scripts.len(),
             role: self.role_in_cluster(),
+            shards: None,
             in_progress: (strong.0 + quorum.0, strong.1 + quorum.1),
         };
         reply.lines(&info::render(&view, sections));

@@ -23,6 +23,10 @@ pub(crate) enum About {
     /// With several shards.
     Change(keeper::Change),
     Clients(Errand),
+    CrossSlot {
+        json: bool,
+        shows_keys: bool,
+    },
     Members {
         json: bool,
     },

@@ -246,7 +246,8 @@ fn count(
     }
 }
 
-/// Counts requests among those of the strong level, and the commands of those that are transactions.
+/// Counts requests among those of the strong level, the commands of those that are transactions, and the others if they
+/// need several slots.
 fn count_commands(
     (observer, stats): (&mut Observer, &mut Stats),
     now: Now,
@@ -254,8 +255,14 @@ fn count_commands(
     (batch, replies, some): (&Batch, &Replies, std::ops::Range<usize>),
 ) {
     let mut times = note.times;
-    let may_be_exec = matches!(note.called.run, Run::Never);
-    for at in some.take_while(|_| may_be_exec) {
+    let is_compound = note.called.is_compound;
+    for at in some.take_while(|_| is_compound) {
+        if !matches!(note.called.run, Run::Never) {
+            if note.failed != Some("CROSSSLOT") {
+                batch.requests.judge(at, stats.cross_slot.slots, &mut stats.cross_slot.found);
+            }
+            continue;
+        }
         let (reply, commands) =
             (replies.bytes(at - batch.first, at - batch.first + 1), batch.requests.commands(at));
         if !is_carried_out(reply, batch) {

@@ -4,6 +4,7 @@
 use super::commons::{Query, Reply};
 use super::doors::Doors;
 use super::listening::{Wish, Word};
+use super::survey::Count;
 use crate::strong::{
     Obstacle, Progress, Said, Spread, Transfer, Waited, decode_replies, encode_replies,
 };
@@ -20,6 +21,8 @@ use raft::{Index, Term};
 pub(super) enum Question<'a> {
     /// To the leader of the first shard, about users and scripts.
     Commons(Query),
+    /// From a member of the first shard, while a second one is to join.
+    Crossings(Count),
     /// A blocking command is to end now.
     EndWait {
         number: u64,
@@ -114,6 +117,7 @@ impl<'a> Question<'a> {
         match self {
             Self::Listening(wish) => wish.encode(out),
             Self::Commons(query) => query.encode(out),
+            Self::Crossings(count) => count.encode(out.u8(60)),
             Self::Ping => _ = out.u8(1),
             Self::Relay { term, number, wait, requests } => {
                 let out = out.u8(2).u64(term.0).u64(*number).flag(wait.is_some());
@@ -134,6 +138,7 @@ impl<'a> Question<'a> {
         let question = match fields.u8()? {
             kind @ 20..30 => Self::Listening(Wish::decode(kind, fields)?),
             kind @ 30..=39 => Self::Commons(Query::decode(kind, fields)?),
+            60 => Self::Crossings(Count::decode(fields)?),
             1 => Self::Ping,
             2 => Self::Relay {
                 term: Term(fields.u64()?),

@@ -15,6 +15,7 @@
 //! | `listening`, `feeding` | what is said for the sake of subscribers; the nodes to which a leader sends messages |
 //! | `feeds`, `merge` | the shards that this node listens to; their messages until they can be delivered |
 //! | `commons`, `housekeeping` | the users and scripts of the whole cluster; their part of a turn |
+//! | `survey` | what the members have counted of requests that a second shard would refuse |
 //! | `planner` | the changes of the plan that follow from what the shards tell |
 //! | `report` | what operators are told |
 //! | `state` | all of these together |
@@ -39,11 +40,12 @@ mod router;
 mod scatter;
 mod search;
 mod state;
+mod survey;
 mod talk;
 mod turn;
 mod ways;
 
 pub(crate) use feeds::{Feeds, Outage};
 pub(crate) use merge::{Merge, Next};
-pub use planner::UNREACHED;
+pub(crate) use report::Report;
 pub(crate) use state::{Outlook, Shards, shard_of_route};

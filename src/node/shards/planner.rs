@@ -1,8 +1,13 @@
 //! What the leader of the first shard makes of the plan, by what the shards tell (S3).
 
-use super::{message::State, relay::Relay};
+use super::{
+    message::State,
+    relay::Relay,
+    survey::{Finding, Survey},
+};
 use crate::admin::problems::size;
 use base::{
+    members::Votes,
     probe::{Flaw, flawed},
     shards::{Phase, Plan, Shard, ShardId},
     time::{Instant, Millis},
@@ -11,17 +16,21 @@ use std::collections::BTreeMap;
 
 /// How long a cluster that is to join may take to answer. It may just be electing its first leader.
 const JOIN_PATIENCE: Millis = Millis(10_000);
-/// Why a cluster is refused that has not.
-pub const UNREACHED: &str = "no leader of it has answered; it must have the same secret, be reachable from all nodes, \
+const UNREACHED: &str = "no leader of it has answered; it must have the same secret, be reachable from all nodes, \
     and run a release with shards";
 const TOO_MANY_USERS: &str =
     "with several shards the rules of all users may take 1 MiB; delete some users";
+const UNTOLD: &str = "not all members of shard 0 have told whether requests need several slots; check their network, \
+    or end SHARDS ADD with YES";
 
 pub(super) struct Planner<'a> {
     pub(super) now: Instant,
     pub(super) relays: &'a BTreeMap<ShardId, Relay>,
     /// That of this node.
     pub(super) own: &'a State,
+    pub(super) survey: &'a Survey,
+    /// The members of this shard that this node reaches, and itself.
+    pub(super) in_reach: Votes,
 }
 
 impl Planner<'_> {
@@ -72,7 +81,8 @@ impl Planner<'_> {
                 && self.objection(plan, shard).is_none()
         };
         let joining = plan.those(Phase::Joining).filter(|_| !plan.shards[0].members.is_empty());
-        joining.filter(is_fit).map(|shard| shard.id).collect()
+        let is_clear = self.survey.finding(plan, self.in_reach) == Finding::Clear;
+        joining.filter(|_| is_clear).filter(is_fit).map(|shard| shard.id).collect()
     }
 
     fn state_of_leader(&self, shard: ShardId) -> Option<&State> {
@@ -86,6 +96,9 @@ impl Planner<'_> {
 
     /// Why a cluster can't become a shard, as far as that is known.
     fn objection(&self, plan: &Plan, shard: &Shard) -> Option<String> {
+        if let Some(why) = self.loopback_among_others(shard) {
+            return Some(why);
+        }
         let relay = self.relays.get(&shard.id)?;
         let is_late = relay.lost_for(self.now)? >= JOIN_PATIENCE;
         let Some(state) = self.candidate(shard.id) else {
@@ -115,13 +128,29 @@ impl Planner<'_> {
                 )
             }
             0 if plan.roster.number > 0 && !plan.roster.is_whole() => TOO_MANY_USERS.to_owned(),
-            0 if is_late => UNREACHED.to_owned(),
-            0 => return None,
+            0 => match self.survey.finding(plan, self.in_reach) {
+                Finding::Crossed(why) => why,
+                Finding::Clear if is_late => UNREACHED.to_owned(),
+                Finding::Incomplete if is_late => UNTOLD.to_owned(),
+                Finding::Clear | Finding::Incomplete => return None,
+            },
             own if own == plan.cluster && plan.get(state.role.shard).is_some() => {
                 format!("it is shard {} already", state.role.shard)
             }
             _ => "it is or was a shard; start it with empty directories".to_owned(),
         })
+    }
+
+    /// Every node must reach every other one by its address.
+    fn loopback_among_others(&self, shard: &Shard) -> Option<String> {
+        let told = self.candidate(shard.id).into_iter().flat_map(|state| &state.members);
+        let all = || self.own.members.iter().chain(&shard.members).chain(told.clone());
+        let near = all().find(|address| address.is_loopback())?;
+        let far = all().find(|address| !address.is_loopback())?;
+        Some(format!(
+            "{far} can't reach {near}, which means another node on each machine; start that one with --listen and \
+             --advertise, and give that address"
+        ))
     }
 
     /// Whether each active shard serves all its slots, and goes by this plan. Then none will give a slot to another.

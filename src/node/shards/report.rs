@@ -1,32 +1,54 @@
 //! SHARDS: the shards, and how far their moves are, as this node has heard.
 
 use super::{message::State, relay::Relay};
-use crate::{admin::problems::size, strong::Obstacle};
+use crate::{
+    admin::problems::{Kind, size},
+    strong::Obstacle,
+};
 use base::{
     shards::{Owner, Owners, Phase, Plan, Shard, ShardId},
-    time::Instant,
+    time::{Instant, Millis},
 };
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-const NO_LEADER: &str =
-    "has no leader that this node reaches; start its members, or check the network";
+const PROBLEMS_MAX: usize = 16;
+/// Moves stand still if no slot has arrived in so many seconds, and the time of so many bytes at the plan's rate.
+const STANDSTILL_S: u64 = 60;
+const STANDSTILL_SIZE: u64 = 32 * 1024 * 1024;
+const NO_LEADER: &str = "has no leader that this node reaches, so requests for its slots fail";
 const LACKS_USERS: &str =
     "gets no slots until all its members have the users of the cluster; start those that are down";
 const FULL: &str = "it has no room; raise its max-memory, or free its disk";
 const MISFIT: &str =
     "their logs contradict each other; one of them may have been set back to earlier data";
 
-pub(super) struct Report<'a> {
+/// When this node first saw the present moves, and when it last saw one end; each with the slots that were left then.
+#[derive(Clone, Copy, Debug, Hash)]
+pub(super) struct Pace {
+    began: (Instant, u32),
+    last: (Instant, u32),
+}
+
+impl Pace {
+    pub(super) fn after(before: Option<Self>, now: Instant, left: u32) -> Self {
+        let last =
+            before.map(|pace| pace.last).filter(|(_, then)| *then == left).unwrap_or((now, left));
+        Self { began: before.map_or(last, |pace| pace.began), last }
+    }
+}
+
+pub(crate) struct Report<'a> {
     pub(super) now: Instant,
+    /// Requests wait so long for a leader, so a shorter election is no problem.
+    pub(super) patience: Millis,
     pub(super) me: ShardId,
     pub(super) plan: &'a Plan,
     pub(super) owners: &'a Owners,
     pub(super) relays: &'a BTreeMap<ShardId, Relay>,
     /// It stands in for that of this node's shard while there is no link to its leader.
-    pub(super) own: &'a State,
-    /// When this node first saw the present moves, and how many slots they had left then.
-    pub(super) began: Option<(Instant, u32)>,
+    pub(super) own: Option<&'a State>,
+    pub(super) pace: Option<Pace>,
 }
 
 /// The slots that are not where the plan wants them.
@@ -44,7 +66,7 @@ pub(super) fn slots_left(plan: &Plan, owners: &Owners) -> u32 {
 impl Report<'_> {
     fn state(&self, shard: ShardId) -> Option<&State> {
         let told = self.relays.get(&shard).and_then(|relay| relay.state.as_ref());
-        told.or_else(|| (shard == self.me).then_some(self.own))
+        told.or_else(|| self.own.filter(|_| shard == self.me))
     }
 
     /// Only one that this node reaches.
@@ -64,36 +86,87 @@ impl Report<'_> {
 
     /// The percentage that is done, and the seconds that the rest will take at the pace so far.
     fn progress(&self, left: u32) -> (u32, Option<u64>) {
-        let Some((at, all)) = self.began.filter(|(_, all)| *all > left) else { return (0, None) };
+        let began = self.pace.map(|pace| pace.began);
+        let Some((at, all)) = began.filter(|(_, all)| *all > left) else { return (0, None) };
         let seconds =
             (self.now.since(at).0 * u64::from(left) / u64::from(all - left)).div_ceil(1000);
         ((all - left) * 100 / all, Some(seconds).filter(|_| !self.plan.is_stopped))
     }
 
-    /// What keeps slots from moving, or from being served, and what to do.
-    fn problems(&self) -> Vec<String> {
-        let mut problems =
-            Vec::from_iter(Some(self.plan.refusal.clone()).filter(|refusal| !refusal.is_empty()));
-        for Shard { id, phase, .. } in &self.plan.shards {
-            if self.leader(*id).is_none() && *phase != Phase::Joining {
-                problems.push(format!("shard {id} {NO_LEADER}"));
-                let refusal = self.relays.get(id).and_then(|relay| relay.refusal.as_ref());
-                problems.extend(
-                    refusal.map(|why| format!("TLS with a member of shard {id} fails: {why}")),
-                );
-            }
-            if self.state(*id).is_some_and(|state| state.role.lacks_users)
-                && *phase == Phase::Joining
-            {
-                problems.push(format!("shard {id} {LACKS_USERS}"));
-            }
-            let obstacle = self.state(*id).and_then(|state| state.obstacle);
-            problems.extend(obstacle.map(|(to, obstacle)| match obstacle {
-                Obstacle::Full => format!("shard {to} takes no slots of shard {id}: {FULL}"),
-                _ => format!("shard {to} takes no slots of shard {id}: {MISFIT}"),
-            }));
+    /// What keeps slots from being served or from moving, and what to do. Only the list of shards names this node's own
+    /// shard for lack of a leader, and one that is still joining.
+    pub(crate) fn problems(&self, is_for_list: bool) -> Vec<(Kind, String)> {
+        let is_down = |shard: &&Shard| {
+            let lost_for = self.relays.get(&shard.id).and_then(|relay| relay.lost_for(self.now));
+            shard.phase != Phase::Joining && lost_for >= Some(self.patience)
+        };
+        let down = self.plan.shards.iter().filter(is_down);
+        let is_unexplained = down.clone().next().is_none();
+        let down = down.filter(|shard| is_for_list || shard.id != self.me).map(|shard| {
+            let (id, members) = (shard.id, self.members(shard).join(", "));
+            let advice = match self.relays.get(&id).and_then(|relay| relay.refusal.as_ref()) {
+                Some(why) => format!("TLS with a member of shard {id} fails: {why}"),
+                None => format!("start its members ({members}), or check the network"),
+            };
+            (Kind::ShardDown, format!("shard {id} {NO_LEADER}; {advice}"))
+        });
+        let obstacles = self.plan.shards.iter().filter_map(|shard| self.obstacle(shard.id));
+        let mut stuck =
+            Vec::from_iter(obstacles.filter(|_| self.pace.is_some() && !self.plan.is_stopped));
+        let lacks_users = |shard: &&Shard| {
+            is_for_list && self.state(shard.id).is_some_and(|state| state.role.lacks_users)
+        };
+        let unready = self.plan.those(Phase::Joining).filter(lacks_users);
+        stuck.extend(unready.map(|shard| format!("shard {} {LACKS_USERS}", shard.id)));
+        if stuck.is_empty() && is_unexplained {
+            stuck.extend(self.standstill());
         }
-        problems
+        down.chain(stuck.into_iter().map(|text| (Kind::MoveStuck, text)))
+            .take(PROBLEMS_MAX)
+            .collect()
+    }
+
+    /// Why a shard can't give its slots away.
+    fn obstacle(&self, id: ShardId) -> Option<String> {
+        self.state(id)?.obstacle.map(|(to, obstacle)| match obstacle {
+            Obstacle::Full => format!("shard {to} takes no slots of shard {id}: {FULL}"),
+            _ => format!("shard {to} takes no slots of shard {id}: {MISFIT}"),
+        })
+    }
+
+    fn standstill(&self) -> Option<String> {
+        let (since, _) = self.pace.filter(|_| !self.plan.is_stopped)?.last;
+        let seconds = STANDSTILL_S + STANDSTILL_SIZE.checked_div(self.plan.rate).unwrap_or(0);
+        (self.now.since(since).0 / 1000 >= seconds).then(|| {
+            format!("no slot has moved for {seconds} s; see STATUS and the logs at the leaders of the shards")
+        })
+    }
+
+    /// This node's place among the shards.
+    pub(crate) fn place(&self) -> String {
+        let (me, count) =
+            (self.me, self.plan.shards.len() - self.plan.those(Phase::Joining).count());
+        let (own, all) = (self.owners.slots_of(me).len(), self.owners.slots());
+        match self.plan.get(me).map(|shard| shard.phase.name()) {
+            Some(phase) => {
+                format!("{me}, {phase}, with {own} of {all} slots; SHARDS lists the {count} shards")
+            }
+            None => format!("{me}, removed; this node can be stopped"),
+        }
+    }
+
+    /// None unless slots are left to move.
+    pub(crate) fn moves(&self) -> Option<String> {
+        let (_, left) = self.pace?.last;
+        Some(match self.progress(left) {
+            _ if self.plan.is_stopped => {
+                format!("stopped with {left} slots left; SHARDS BALANCE goes on")
+            }
+            (percent, Some(seconds)) => {
+                format!("{left} slots left, {percent} % done, about {seconds} s to go")
+            }
+            (_, None) => format!("{left} slots left"),
+        })
     }
 
     pub(super) fn text(&self) -> String {
@@ -115,24 +188,19 @@ impl Report<'_> {
                 &self.members(shard).into_iter().map(marked).collect::<Vec<_>>().join(", "),
             ]);
         }
-        let left = slots_left(self.plan, self.owners);
-        text += &match self.progress(left) {
-            _ if left == 0 => String::new(),
-            _ if self.plan.is_stopped => {
-                format!("moves: stopped with {left} slots left; SHARDS BALANCE goes on\n")
-            }
-            (percent, Some(seconds)) => {
-                format!("moves: {left} slots left, {percent} % done, about {seconds} s to go\n")
-            }
-            (_, None) => format!("moves: {left} slots left\n"),
-        };
+        text.extend(self.moves().map(|moves| format!("moves: {moves}\n")));
         if self.plan.get(self.me).is_none() {
             text += &format!("this node's shard, {}, is removed; it can be stopped\n", self.me);
         }
-        self.problems().iter().fold(text, |text, problem| text + "problem: " + problem + "\n")
+        if !self.plan.refusal.is_empty() {
+            text += &format!("last refusal: {}\n", self.plan.refusal);
+        }
+        self.problems(true)
+            .iter()
+            .fold(text, |text, (_, problem)| text + "problem: " + problem + "\n")
     }
 
-    pub(super) fn json(&self) -> String {
+    pub(crate) fn json(&self) -> Value {
         let shards = self.plan.shards.iter().map(|shard| {
             let (state, slots) = (self.state(shard.id), self.owners.slots_of(shard.id));
             json!({
@@ -150,7 +218,7 @@ impl Report<'_> {
         let left = slots_left(self.plan, self.owners);
         let (percent, seconds_left) = self.progress(left);
         let moves = json!({ "slots_left": left, "percent": percent, "seconds_left": seconds_left });
-        let all = json!({
+        json!({
             "shard": self.me.0,
             "plan": self.plan.number,
             "next_id": self.plan.next_id().0,
@@ -159,8 +227,7 @@ impl Report<'_> {
             "shards": shards.collect::<Value>(),
             "moves": (left > 0).then_some(moves),
             "refusal": Some(&self.plan.refusal).filter(|refusal| !refusal.is_empty()),
-            "problems": self.problems(),
-        });
-        format!("{all}\n")
+            "problems": self.problems(true).into_iter().map(|(_, text)| text).collect::<Value>(),
+        })
     }
 }

@@ -9,8 +9,9 @@ use super::{
     guests::Guests,
     message::{Role, State},
     relay::Relay,
-    report::Report,
+    report::{Pace, Report},
     router::Router,
+    survey::Survey,
 };
 use crate::{
     Action, LinkId,
@@ -65,8 +66,9 @@ pub(crate) struct Shards {
     pub(super) owners: Owners,
     /// The first shard asks this node's cluster to be a shard.
     pub(super) invited: Option<(ShardId, Plan)>,
-    /// See [`Report::began`].
-    pub(super) began: Option<(Instant, u32)>,
+    pub(super) survey: Survey,
+    /// None while no slot is left to move.
+    pub(super) pace: Option<Pace>,
     /// A relay may have events or output.
     pub(super) is_stirred: bool,
     /// Something was heard that may change the layout, and the list of relays.
@@ -168,7 +170,8 @@ impl Shards {
             plan: None,
             owners: Owners::first(slots),
             invited: None,
-            began: None,
+            survey: Survey::default(),
+            pace: None,
             is_stirred: false,
             has_news: false,
             needs_list: false,
@@ -189,10 +192,28 @@ impl Shards {
         as_json: bool,
     ) -> String {
         let (own, first) = (&outlook.own_state(strong), Plan::first(0, self.owners.slots()));
-        let (plan, owners, relays) =
-            (self.plan.as_ref().unwrap_or(&first), &self.owners, &self.relays);
-        let report = Report { now, me: self.me(), plan, owners, relays, own, began: self.began };
-        if as_json { report.json() } else { report.text() }
+        let report = self.report_on(now, self.plan.as_ref().unwrap_or(&first), Some(own));
+        if as_json { format!("{}\n", report.json()) } else { report.text() }
+    }
+
+    /// For the status of a node. None with one shard.
+    pub(crate) fn overview(&self, now: Instant) -> Option<Report<'_>> {
+        let is_sharded = self.layout.as_ref()?.is_sharded();
+        self.plan.as_ref().filter(|_| is_sharded).map(|plan| self.report_on(now, plan, None))
+    }
+
+    fn report_on<'a>(&'a self, now: Instant, plan: &'a Plan, own: Option<&'a State>) -> Report<'a> {
+        let Self { owners, relays, pace, timing, .. } = self;
+        Report {
+            now,
+            patience: timing.request,
+            me: self.me(),
+            plan,
+            owners,
+            relays,
+            own,
+            pace: *pace,
+        }
     }
 
     /// Adds the other shards to a topology in which this node's has all slots. It keeps those of shards without a

@@ -3,6 +3,7 @@
 use super::{
     listening::{Wish, Word},
     message::{Answer, Question, State},
+    report::{Pace, slots_left},
     state::{End, Shards},
 };
 use crate::{
@@ -160,6 +161,10 @@ impl Shards {
                 return None;
             }
             Question::Commons(query) => self.commons.home.queries.push((guest, query)),
+            Question::Crossings(count) => {
+                self.survey.on_count(count);
+                self.has_news = true;
+            }
             Question::EndWait { number } => strong.end_relayed_wait(guest, number, tables),
             Question::Gone { number } => strong.drop_relayed(guest, number, tables),
             Question::Inquire { term, number, since } => {
@@ -201,6 +206,7 @@ impl Shards {
                 let joins = plan.get(shard).is_some_and(|listed| listed.phase == Phase::Joining);
                 let is_known = is_of(&state, plan, shard);
                 relay.on_state(now, state, (is_known, joins), &self.timing);
+                self.survey.is_owed |= shard == ShardId::FIRST;
                 self.has_news = true;
             }
             // An address may lead to another shard by now.
@@ -232,9 +238,9 @@ impl Shards {
             .as_ref()
             .is_none_or(|own| own.cluster == plan.cluster && own.number < plan.number);
         if is_newer && plan.targets.slots() == self.owners.slots() {
-            self.began.take_if(|_| {
-                self.plan.as_ref().is_some_and(|own| own.targets != plan.targets || own.is_stopped)
-            });
+            let differs =
+                |own: &Plan| own.targets != plan.targets || own.rate != plan.rate || own.is_stopped;
+            self.pace.take_if(|_| self.plan.as_ref().is_some_and(differs));
             if self.plan.as_ref().is_none_or(|own| own.shards != plan.shards) {
                 self.actions.push_back(Action::SetShards);
             }
@@ -244,9 +250,8 @@ impl Shards {
     }
 
     fn watch_moves(&mut self, now: Instant) {
-        let left =
-            self.plan.as_ref().map_or(0, |plan| super::report::slots_left(plan, &self.owners));
-        self.began = (left > 0).then(|| self.began.unwrap_or((now, left)));
+        let left = self.plan.as_ref().map_or(0, |plan| slots_left(plan, &self.owners));
+        self.pace = (left > 0).then(|| Pace::after(self.pace, now, left));
     }
 }
 

@@ -6,17 +6,20 @@ use super::{
     relay::{Event, Relay},
     router::{Bench, Reached},
     state::{Outlook, Shards, route_of},
+    survey::{self, Count},
 };
 use crate::{
     Action,
     strong::{Engine, Turn},
 };
 use base::{
+    members::Votes,
+    record::NodeId,
     rng::Rng,
     shards::{Layout, Plan, ShardId},
     time::Instant,
 };
-use data::store::strong::Tables;
+use data::{crossings::Crossings, store::strong::Tables};
 use std::sync::Arc;
 
 macro_rules! bench {
@@ -53,9 +56,29 @@ impl Shards {
         std::mem::take(&mut self.has_news) && strong.hosts().is_some()
     }
 
+    /// Tells the leader what this member has counted, if a second shard waits for that.
+    pub(crate) fn tell_crossings(&mut self, me: NodeId, found: impl FnOnce() -> Crossings) {
+        if std::mem::take(&mut self.survey.is_owed)
+            && self.me() == ShardId::FIRST
+            && let Some(occasion) = self.plan.as_ref().and_then(survey::occasion)
+            && let Some(relay) =
+                self.relays.get_mut(&ShardId::FIRST).filter(|relay| relay.term().is_some())
+        {
+            relay.ask(&Question::Crossings(Count::new(me, occasion, &found())));
+            self.is_stirred = true;
+        }
+    }
+
     /// A leader logs what follows for its layout. `own` is the state of this node.
     pub(crate) fn follow_news(&mut self, own: &State, strong: &mut Engine, turn: &mut Turn<'_>) {
-        let planner = Planner { now: turn.now.mono, relays: &self.relays, own };
+        let in_reach = strong.connected.with(Votes::from_iter(strong.raft.leader()));
+        let planner = Planner {
+            now: turn.now.mono,
+            relays: &self.relays,
+            own,
+            survey: &self.survey,
+            in_reach,
+        };
         let (slots, mut invited) = (turn.tables.slots(), Vec::new());
         let may_join = |(id, plan): &(ShardId, Plan)| {
             own.keys == 0

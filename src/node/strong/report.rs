@@ -2,6 +2,7 @@
 
 use super::engine::Engine;
 use base::record::NodeId;
+use data::crossings::Crossings;
 use raft::Index;
 
 /// What a follower lacks of the leader's log.
@@ -41,6 +42,15 @@ impl Engine {
     /// How many committed changes are only in the log, and in no checkpoint.
     pub(crate) const fn unsaved(&self) -> u64 {
         self.applied.unsaved
+    }
+
+    /// The scripts and transactions that have needed several slots, and the waits for several that have not ended.
+    pub(crate) fn crossings(&self, slots: u32) -> Crossings {
+        let mut found = self.lua.crossings.clone();
+        for batch in self.sessions.waiting().filter_map(|session| session.batches.front()) {
+            batch.requests.judge(batch.first, slots, &mut found);
+        }
+        found
     }
 
     /// Bytes of the entries in memory.

@@ -78,6 +78,11 @@ impl Sessions {
         self.all.get(link.index())?.as_deref()
     }
 
+    /// Those whose first batch is a blocking command that has begun.
+    pub(super) fn waiting(&self) -> impl Iterator<Item = &Session> {
+        self.all.iter().filter_map(Option::as_deref).filter(|session| session.patience.is_some())
+    }
+
     /// [`Sessions::update`] must follow a change of its attempt.
     #[inline]
     pub(super) fn get_mut(&mut self, link: LinkId) -> Option<&mut Session> {

@@ -8,6 +8,7 @@ mod pattern;
 mod run;
 
 use crate::command::spec::{Spec, rows};
+pub(crate) use options::patterns;
 
 pub(in crate::command) const ROWS: &[Spec] = rows! { Data
     "sort" -2 [1 0 1 Read, 2 0 1 Overwrite "STORE"] "write denyoom movablekeys" "set sortedset list dangerous"

@@ -106,6 +106,15 @@ pub(super) fn keys(args: Args<'_>) -> Vec<(usize, Access)> {
     [(1, Access::Read)].into_iter().chain(store.map(|(_, at)| (at, Access::Overwrite))).collect()
 }
 
+/// The patterns of a SORT that name keys, each with what is before its star.
+pub(crate) fn patterns(args: Args<'_>) -> impl Iterator<Item = (&[u8], &[u8])> {
+    let given = names(args).filter(|(name, _)| matches!(name, Some(Name::By | Name::Get)));
+    given.filter_map(move |(_, at)| match Pattern::of(word(args, at)) {
+        Pattern::Key { before, .. } => Some((word(args, at), before)),
+        Pattern::Element | Pattern::Nothing => None,
+    })
+}
+
 /// Each option, and the index of the word behind its name. It is none if it is unknown or lacks words.
 fn names(args: Args<'_>) -> impl Iterator<Item = (Option<Name>, usize)> {
     let mut at = 2;

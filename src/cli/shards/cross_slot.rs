@@ -1,0 +1,74 @@
+//! The requests that a second shard would refuse, as all members together have counted them.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::cli::{
+    failure::Failure,
+    output::{count, duration, plain, warn},
+    request::ask_json,
+    resp::{Access, Target},
+};
+
+pub(super) struct Counted {
+    pub(super) count: u64,
+    /// All members that have answered have counted for so long.
+    seconds: u64,
+    /// As SHARDS CROSSSLOT JSON has them, the most frequent one first.
+    kinds: Vec<Value>,
+    /// The members that have not answered.
+    missing: Vec<String>,
+}
+
+impl Counted {
+    /// Fails if none of them answers.
+    pub(super) fn ask(members: &[Target], access: &Access) -> Result<Self, Failure> {
+        let mut all = Self { count: 0, seconds: u64::MAX, kinds: Vec::new(), missing: Vec::new() };
+        for member in members {
+            match ask_json(member, access, &["SHARDS", "CROSSSLOT", "JSON"]) {
+                Ok(told) => all.add(&told),
+                Err(failure) if all.missing.len() + 1 == members.len() => return Err(failure),
+                Err(failure) => {
+                    warn(format_args!("the count lacks one member: {failure}"));
+                    all.missing.push(member.to_string());
+                }
+            }
+        }
+        all.kinds.sort_by_key(|kind| std::cmp::Reverse(number(kind, "count")));
+        Ok(all)
+    }
+
+    fn add(&mut self, told: &Value) {
+        self.count += number(told, "count");
+        self.seconds = self.seconds.min(number(told, "seconds"));
+        for kind in told["kinds"].as_array().into_iter().flatten().filter(|kind| kind.is_object()) {
+            match self.kinds.iter_mut().find(|known| known["what"] == kind["what"]) {
+                Some(known) => {
+                    known["count"] = (number(known, "count") + number(kind, "count")).into()
+                }
+                None => self.kinds.push(kind.clone()),
+            }
+        }
+    }
+
+    pub(super) fn text(&self) -> String {
+        let (all, time) = (count(self.count), duration(Duration::from_secs(self.seconds)));
+        let head =
+            format!("requests that needed several slots: {all}, counted for at least {time}\n");
+        self.kinds.iter().fold(head, |text, kind| {
+            let keys = kind["keys"].as_array().into_iter().flatten().filter_map(Value::as_str);
+            let what = kind["what"].as_str().unwrap_or_default().to_owned();
+            let example = plain(keys.fold(what, |all, key| all + " \"" + key + "\""));
+            text + &format!("{:>10}  {example}\n", count(number(kind, "count")))
+        })
+    }
+
+    pub(super) fn json(&self) -> Value {
+        json!({ "count": self.count, "seconds": self.seconds, "kinds": self.kinds, "missing": self.missing })
+    }
+}
+
+fn number(object: &Value, name: &str) -> u64 {
+    object[name].as_u64().unwrap_or_default()
+}

@@ -1,0 +1,53 @@
+//! SHARDS CROSSSLOT: the requests at this node that a second shard would refuse.
+
+use base::time::Instant;
+use data::crossings::{Crossings, Kind};
+use serde_json::{Value, json};
+
+/// The part of the count that is made when replies are delivered. Scripts and transactions count where they run.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct CrossSlot {
+    /// The start of the node, or the last CONFIG RESETSTAT.
+    since: Instant,
+    pub(crate) slots: u32,
+    pub(crate) found: Crossings,
+}
+
+impl CrossSlot {
+    pub(crate) const fn new(since: Instant, slots: u32) -> Self {
+        Self { since, slots, found: Crossings::new() }
+    }
+
+    /// `all` has the other parts of the count too.
+    pub(crate) fn report(
+        &self,
+        now: Instant,
+        all: &Crossings,
+        as_json: bool,
+        shows_keys: bool,
+    ) -> String {
+        let (count, seconds) = (all.count(), now.since(self.since).0 / 1000);
+        let keys = |kind: &Kind| if shows_keys { kind.example.keys.clone() } else { Vec::new() };
+        if as_json {
+            let kind =
+                |kind| json!({ "what": what(kind), "count": kind.count, "keys": keys(kind) });
+            let kinds: Value = all.kinds().iter().map(kind).collect();
+            return format!("{}\n", json!({ "count": count, "seconds": seconds, "kinds": kinds }));
+        }
+        let head =
+            format!("requests that needed several slots, at this node in {seconds} s: {count}\n");
+        all.kinds().iter().fold(head, |text, kind| {
+            let keys = keys(kind).iter().fold(String::new(), |all, key| all + " \"" + key + "\"");
+            text + &format!("{:>10}  {}{keys}\n", kind.count, what(kind))
+        })
+    }
+}
+
+fn what(Kind { command, is_undeclared, example, .. }: &Kind) -> String {
+    let (command, inner) = (command.to_uppercase(), example.inner.map(str::to_uppercase));
+    match inner {
+        Some(inner) if *is_undeclared => format!("{command} with {inner} of undeclared keys"),
+        Some(inner) => format!("{command} with {inner}"),
+        None => command,
+    }
+}

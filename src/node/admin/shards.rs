@@ -1,0 +1,44 @@
+//! What STATUS, INFO and metrics say of shards.
+
+use crate::{
+    admin::{problems::Kind, view::View},
+    shards::Report,
+};
+use base::shards::{Layout, Phase, Plan, ShardId};
+
+impl<'a> View<'a> {
+    /// None with one shard.
+    pub(super) fn shard_report(&self) -> Option<Report<'a>> {
+        self.shards?.overview(self.now.mono)
+    }
+
+    /// That this node's own shard has no leader is another problem.
+    pub(super) fn shard_problems(&self) -> Vec<(Kind, String)> {
+        self.shard_report().map(|report| report.problems(false)).unwrap_or_default()
+    }
+
+    /// Name, meaning and value of each, by the log of this node's shard.
+    pub(super) fn shard_figures(&self) -> [(&'static str, &'static str, u64); 5] {
+        let alone = Layout::new(ShardId::FIRST, 0, Plan::first(0, self.setup.slots));
+        let Layout { me, holding, plan, .. } =
+            self.strong.committed_layout().map_or(&alone, |layout| &**layout);
+        let (own, share) = (holding.owners.slots_of(*me), plan.targets.slots_of(*me));
+        let count = plan.shards.len() - plan.those(Phase::Joining).count();
+        [
+            ("shards", "Shards of the cluster.", count as u64),
+            ("shard_slots", "Slots that this node's shard owns.", own.len().into()),
+            (
+                "slots_leaving",
+                "Slots that it has yet to give away.",
+                own.without(&share).len().into(),
+            ),
+            ("slots_arriving", "Slots that it has yet to get.", share.without(&own).len().into()),
+            ("moves_stopped", "Whether an operator has stopped the moves.", plan.is_stopped.into()),
+        ]
+    }
+
+    /// Without the waits that have not ended.
+    pub(super) const fn cross_slot_requests(&self) -> u64 {
+        self.stats.cross_slot.found.count() + self.strong.lua.crossings.count()
+    }
+}

@@ -1,0 +1,108 @@
+//! Before there is a second shard, each member tells its leader how many requests it has seen that would fail then.
+
+use base::{
+    members::{MEMBERS_MAX, Votes},
+    record::{
+        NodeId,
+        fields::{Body, Fields},
+    },
+    shards::{Plan, ShardId},
+};
+use data::crossings::Crossings;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Names of commands in a refusal, and the bytes of those that one member tells.
+const NAMED_MAX: usize = 5;
+const NAMES_SIZE_MAX: usize = 256;
+
+/// It has no keys, for the refusal that follows from it is in the plan, which every user may read.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Count {
+    member: NodeId,
+    /// The last cluster that is listed to join.
+    occasion: ShardId,
+    requests: u64,
+    /// With spaces between them.
+    commands: String,
+}
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(super) struct Survey {
+    /// The leader has been heard, and may lack this node's count.
+    pub(super) is_owed: bool,
+    told: BTreeMap<NodeId, Count>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Finding {
+    Clear,
+    /// Why no shard is added.
+    Crossed(String),
+    Incomplete,
+}
+
+/// None unless the plan needs a survey.
+pub(super) fn occasion(plan: &Plan) -> Option<ShardId> {
+    let joining = plan.shards.last().map(|shard| shard.id).filter(|id| *id != ShardId::FIRST);
+    joining.filter(|_| !plan.accepts_cross_slot && !plan.has_several())
+}
+
+impl Count {
+    pub(super) fn new(member: NodeId, occasion: ShardId, found: &Crossings) -> Self {
+        let names = found.kinds().iter().take(NAMED_MAX).map(|kind| kind.command.to_uppercase());
+        Self {
+            member,
+            occasion,
+            requests: found.count(),
+            commands: Vec::from_iter(names).join(" "),
+        }
+    }
+
+    pub(super) fn encode(&self, out: Body<'_>) {
+        out.node(self.member)
+            .u16(self.occasion.0)
+            .u64(self.requests)
+            .long(self.commands.as_bytes());
+    }
+
+    pub(super) fn decode(fields: &mut Fields<'_>) -> Option<Self> {
+        let (member, occasion, requests) = (fields.node()?, ShardId(fields.u16()?), fields.u64()?);
+        let commands = fields.long().filter(|names| names.len() <= NAMES_SIZE_MAX)?;
+        Some(Self {
+            member,
+            occasion,
+            requests,
+            commands: str::from_utf8(commands).ok()?.to_owned(),
+        })
+    }
+}
+
+impl Survey {
+    /// A member's first count stands: a cluster that is invited must not be refused afterwards.
+    pub(super) fn on_count(&mut self, count: Count) {
+        self.told.retain(|_, earlier| earlier.occasion >= count.occasion);
+        if self.told.len() < MEMBERS_MAX {
+            self.told.entry(count.member).or_insert(count);
+        }
+    }
+
+    /// `in_reach` are the members that must have told.
+    pub(super) fn finding(&self, plan: &Plan, in_reach: Votes) -> Finding {
+        let Some(occasion) = occasion(plan) else { return Finding::Clear };
+        let told = || self.told.values().filter(|count| count.occasion == occasion);
+        if !told().map(|count| count.member).collect::<Votes>().includes(in_reach) {
+            return Finding::Incomplete;
+        }
+        let requests = told().map(|count| count.requests).fold(0, u64::saturating_add);
+        let names: BTreeSet<_> =
+            told().flat_map(|count| count.commands.split_whitespace()).collect();
+        let names = Vec::from_iter(names.into_iter().take(NAMED_MAX)).join(", ");
+        match requests {
+            0 => Finding::Clear,
+            _ => Finding::Crossed(format!(
+                "requests that need several slots would fail, and the members have counted {requests} ({names}); \
+                 SHARDS CROSSSLOT shows those of each member; to add it regardless, end SHARDS ADD with YES"
+            )),
+        }
+    }
+}
