@@ -403,8 +403,24 @@ named! {
         KeepsRefusedPasses => "keeps_refused_passes",
         /// S1: a shard serves slots that it has released.
         ServesReleased => "serves_released",
+        /// S1: a shard flushes slots that it has released.
+        FlushesReleased => "flushes_released",
+        /// S1: it flushes slots that it was not asked for.
+        FlushesUnasked => "flushes_unasked",
         /// S2: a leader tells others of owners that it has not committed.
         TellsUncommittedOwners => "tells_uncommitted_owners",
+        /// S2: a node believes the owners that it has heard last, whatever their epochs.
+        BelievesLastHint => "believes_last_hint",
+        /// S3: a shard is taken off the plan while another one goes by an earlier plan.
+        ForgetsShardEarly => "forgets_shard_early",
+        /// S3: it is taken off while another one waits for its word that slots have arrived.
+        ForgetsAwaitedShard => "forgets_awaited_shard",
+        /// S6: a round begins while batches of the last one are out.
+        OverlapsRounds => "overlaps_rounds",
+        /// S6: a shard goes on behind a request that it has refused.
+        PassesRefused => "passes_refused",
+        /// S4: a leader still takes what comes on an earlier link of a guest.
+        KeepsEarlierLink => "keeps_earlier_link",
         /// S4: a leader says that relayed writes were not carried out, although they were.
         ForgetsReceipts => "forgets_receipts",
         /// S4: it says so although it may lack their receipt.
@@ -429,6 +445,8 @@ named! {
         ImportsOverLeftovers => "imports_over_leftovers",
         /// S5: it imports slots in an epoch that it has reached already.
         ImportsOverOwned => "imports_over_owned",
+        /// S5: it takes slots back before it has dropped them.
+        ImportsOverReleased => "imports_over_released",
         /// S5: it goes on importing after a flush has taken a part of the keys.
         ImportsOverFlush => "imports_over_flush",
         /// S5: it takes the keys that it imports for leftovers.

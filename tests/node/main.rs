@@ -20,6 +20,7 @@ mod scripts;
 mod seeds;
 mod sentinel;
 mod shard_messages;
+mod shard_rules;
 mod sharded_levels;
 mod shards;
 mod shards_view;

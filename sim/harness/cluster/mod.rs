@@ -11,9 +11,11 @@ use std::{
 };
 
 mod image;
+mod steps;
 mod wires;
 
 use image::image;
+pub use steps::{Step, Wire};
 use wires::Wires;
 
 use crate::MemoryLog;

@@ -159,7 +159,9 @@ impl Requests {
 
     fn is_whole_here(&self, at: usize, layout: &Layout) -> bool {
         // A flush would take the keys of released slots along, and the next owner may still need them.
-        let is_held_up = self.may_write(at) && layout.holding.released.is_some();
+        let is_held_up = self.may_write(at)
+            && layout.holding.released.is_some()
+            && !flawed(Flaw::FlushesReleased);
         match &self.context.extent {
             Extent::Cluster => false,
             Extent::Shard => !is_held_up,

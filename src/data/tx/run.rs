@@ -184,6 +184,10 @@ impl Requests {
                 replies.end(None);
                 Ok(false)
             }
+            Verdict::Elsewhere if flawed(Flaw::PassesRefused) && !tx.may_share => {
+                replies.end(None);
+                Ok(false)
+            }
             Verdict::Elsewhere => Err(Stop::Elsewhere),
             Verdict::Here(slot) => {
                 tx.scope.slot = slot;

@@ -154,11 +154,13 @@ impl Planner<'_> {
     }
 
     /// Whether each active shard serves all its slots, and goes by this plan. Then none will give a slot to another.
+    /// None may have released slots either: only the shard that has taken them can tell it to drop them.
     fn is_balanced(&self, plan: &Plan) -> bool {
         plan.those(Phase::Active).all(|shard| {
             let told = self.relays.get(&shard.id).and_then(|relay| relay.holding.as_ref());
             told.is_some_and(|(number, holding)| {
-                *number == plan.number
+                (*number == plan.number || flawed(Flaw::ForgetsShardEarly))
+                    && (holding.released.is_none() || flawed(Flaw::ForgetsAwaitedShard))
                     && holding.served(shard.id).covers(&plan.targets.slots_of(shard.id))
             })
         })

@@ -7,6 +7,7 @@ use crate::{
 };
 use base::{
     limits::{Limits, Timing},
+    probe::{Flaw, flawed},
     proto::Style,
     rng::Rng,
     shards::{Owners, ShardId},
@@ -139,7 +140,8 @@ impl Router {
         if is_answered && reads {
             bench.strong.news.on_relayed(client);
         }
-        if errand.scatter.parts.is_empty() && errand.has_progress {
+        if (errand.scatter.parts.is_empty() || flawed(Flaw::OverlapsRounds)) && errand.has_progress
+        {
             self.runnable.push_back(client);
         } else if errand.scatter.parts.is_empty() {
             errand.retry_at = Some(now + RETRY);
@@ -168,7 +170,7 @@ impl Router {
             has_progress: false,
             retry_at: None,
         });
-        if let Some(part) = errand.scatter.parts.first() {
+        if let Some(part) = errand.scatter.parts.first().filter(|_| !flawed(Flaw::OverlapsRounds)) {
             if routed.wait.is_some_and(|wait| wait.is_over) {
                 bench
                     .relays

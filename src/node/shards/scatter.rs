@@ -11,6 +11,7 @@ use super::{
 use crate::strong::{Batch, Routed};
 use base::{
     buffer::OutBuf,
+    probe::{Flaw, flawed},
     proto::{Style, reply::ReplyWriter},
     rng::Rng,
     shards::ShardId,
@@ -224,6 +225,7 @@ impl Scatter {
             let reply = replies.bytes(reply, reply + 1);
             self.size += reply.len();
             match (&mut self.items[at - self.first], share) {
+                _ if flawed(Flaw::PassesRefused) && reply.is_empty() => {}
                 (Item::Joint(joint), Some(share)) => joint.on_reply(share, reply),
                 (item, _) => *item = Item::Done(reply.to_vec()),
             }

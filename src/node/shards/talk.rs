@@ -13,6 +13,7 @@ use crate::{
 };
 use base::{
     members::MemberAddress,
+    probe::{Flaw, flawed},
     shards::{Phase, Plan, ShardId},
     time::Instant,
 };
@@ -67,7 +68,9 @@ impl Shards {
         (strong, tables): (&mut Engine, &Tables),
     ) {
         let Frame::Shard { guest, cluster, shard, plan, address } = hello else { return };
-        self.close_guest(Guest(guest), (strong, tables));
+        if !flawed(Flaw::KeepsEarlierLink) {
+            self.close_guest(Guest(guest), (strong, tables));
+        }
         if !self.guests.has_room() {
             return self.actions.push_back(Action::Close(link));
         }

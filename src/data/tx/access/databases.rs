@@ -1,14 +1,57 @@
 //! Changes of whole databases.
 
 use super::{SLOTS_PER_KEY, Tx};
-use crate::store::strong::{Change, StrongDb};
+use crate::store::{
+    PageCursor,
+    strong::{Change, StrongDb},
+};
+use base::{
+    probe::{Flaw, flawed},
+    shards::SlotSet,
+};
 
 /// A flush deletes key by key if the database has no more bytes than so many for each slot. The undo of a flush keeps
 /// the tables of all slots, which take ten times as much.
 const DELETED_PER_SLOT: u64 = 4;
+/// About the bytes of the change that deletes a key.
+const DELETION_SIZE: usize = 32;
 
 impl Tx<'_> {
     pub(crate) fn flush(&mut self, db: StrongDb) {
+        match self.scope.asked.zip(self.tables.layout()) {
+            Some((asked, layout)) if !flawed(Flaw::FlushesUnasked) => {
+                self.flush_share(db, asked, &layout.served().without(asked))
+            }
+            _ => self.flush_whole(db),
+        }
+    }
+
+    /// A shard has gained the slots `spared` since the client's node has divided the flush, or that node asks for the
+    /// rest of it. Another share covers them, and no slot may be flushed twice. It takes the way that logs less: it
+    /// deletes the keys that it was asked for, or flushes all and puts the others back.
+    fn flush_share(&mut self, db: StrongDb, asked: &SlotSet, spared: &SlotSet) {
+        let tables = self.tables();
+        let count: usize = asked.iter().map(|slot| tables.slot(db, slot).0).sum();
+        let mut kept = Vec::new();
+        let is_whole = spared.iter().all(|slot| {
+            let rest = tables.page(db, slot, PageCursor::default(), |record| {
+                tables.unfold(db, record, |change| change.encode(&mut kept));
+                kept.len() <= count * DELETION_SIZE
+            });
+            rest.is_none()
+        });
+        let own = self.db;
+        if is_whole {
+            self.flush_whole(db);
+            Change::all(&kept).flatten().for_each(|change| _ = self.import(change));
+        } else {
+            let mut budget = usize::MAX;
+            asked.iter().for_each(|slot| _ = self.clear_slot_of(db, slot, &mut budget));
+        }
+        self.db = own;
+    }
+
+    fn flush_whole(&mut self, db: StrongDb) {
         let (counts, slots) = (self.tables().counts(db), self.tables.slots());
         if counts.keys == 0 {
             return;

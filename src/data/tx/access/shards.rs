@@ -92,17 +92,20 @@ impl Tx<'_> {
 
     /// Deletes keys of a slot in all databases, one for each unit of the budget. Returns whether none is left.
     pub fn clear_slot(&mut self, slot: u32, budget: &mut usize) -> bool {
-        StrongDb::all().all(|db| {
-            let mut keys = Vec::new();
-            if *budget > 0 && self.tables.slot(db, slot).0 > 0 {
-                self.tables.page(db, slot, PageCursor::default(), |record| {
-                    keys.push(record.key.to_vec());
-                    keys.len() < *budget
-                });
-            }
-            (self.db, *budget) = (db, *budget - keys.len());
-            keys.iter().for_each(|key| self.remove(self.tables.key(key)));
-            self.tables.slot(db, slot).0 == 0
-        })
+        StrongDb::all().all(|db| self.clear_slot_of(db, slot, budget))
+    }
+
+    /// The same for one database, which it selects.
+    pub(super) fn clear_slot_of(&mut self, db: StrongDb, slot: u32, budget: &mut usize) -> bool {
+        let mut keys = Vec::new();
+        if *budget > 0 && self.tables.slot(db, slot).0 > 0 {
+            self.tables.page(db, slot, PageCursor::default(), |record| {
+                keys.push(record.key.to_vec());
+                keys.len() < *budget
+            });
+        }
+        (self.db, *budget) = (db, *budget - keys.len());
+        keys.iter().for_each(|key| self.remove(self.tables.key(key)));
+        self.tables.slot(db, slot).0 == 0
     }
 }

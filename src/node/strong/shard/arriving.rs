@@ -6,7 +6,6 @@
 use super::{
     backlog::Succession,
     guests::{Due, Guest, Said},
-    layouts::CLEARED_PER_TURN,
     moves::Arrival,
     transfer::{Obstacle, Progress, Step, Transfer},
 };
@@ -118,7 +117,7 @@ impl Engine {
         let is_own = known().any(|owner| owner.shard == layout.me && owner.epoch < arrival.epoch);
         let is_flushed =
             tables.rearranged() != arrival.rearranged && !flawed(Flaw::ImportsOverFlush);
-        if is_own || is_flushed {
+        if (is_own && !flawed(Flaw::ImportsOverReleased)) || is_flushed {
             return Some(Progress::Refused(Obstacle::Disturbed));
         }
         let adds = arrival.waiting.front().is_some_and(|next| size_of_step(&next.step) > 0);
@@ -127,7 +126,7 @@ impl Engine {
     }
 
     fn take_slice(&mut self, turn: &mut Turn<'_>, arrival: &mut Arrival) -> Option<Progress> {
-        let mut budget = CLEARED_PER_TURN;
+        let mut budget = self.cleared_per_turn();
         while let Some(slot) = arrival.uncleared.clone().next() {
             self.with_tx(turn, |tx| tx.clear_slot(slot, &mut budget)).then_some(())?;
             arrival.uncleared.start += 1;

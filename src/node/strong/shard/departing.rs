@@ -171,13 +171,16 @@ impl Engine {
         // Requests wait for released slots, so these don't wait for the rate.
         let rate =
             Some(layout.plan.rate).filter(|rate| *rate > 0 && layout.holding.released.is_none());
+        let (sent_at, sent) = self.moves.last_sent;
+        let pause = rate.map(|rate| sent * 1_000_000 / rate);
+        let next_send = pause.map(|micros| Instant::from_micros(sent_at.as_micros() + micros));
         while let Some(departure) = &mut self.moves.departure
             && departure.sent < departure.taken.unwrap_or(0) + (WINDOW * size) as u64
         {
             let (mut changes, image) = (Vec::new(), departure.image);
             match image {
-                Some(_) if rate.is_some() && now < self.moves.next_send => {
-                    self.moves.wake_at(self.moves.next_send);
+                Some(_) if next_send.is_some_and(|at| now < at) => {
+                    next_send.into_iter().for_each(|at| self.moves.wake_at(at));
                     return false;
                 }
                 Some(image) => {
@@ -185,8 +188,7 @@ impl Engine {
                         turn.tables.end_image(image);
                         departure.image = None;
                     }
-                    let micros = rate.map_or(0, |rate| changes.len() as u64 * 1_000_000 / rate);
-                    self.moves.next_send = Instant::from_micros(now.as_micros() + micros);
+                    self.moves.last_sent = (now, changes.len() as u64);
                 }
                 None => {
                     let Some(first) = departure.tail.pop_front() else { return true };

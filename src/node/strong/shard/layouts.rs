@@ -10,8 +10,8 @@ use base::{
 use data::tx::Tx;
 use std::sync::Arc;
 
-/// Leftover keys that one turn deletes: less than a millisecond of work.
-pub(super) const CLEARED_PER_TURN: usize = 1024;
+/// Deleting a leftover key counts like so many bytes of a slice.
+const CLEARED_COST: usize = 128;
 
 impl Engine {
     /// The newest one that is known to be committed.
@@ -132,9 +132,14 @@ impl Engine {
         }
     }
 
+    /// Leftover keys that one turn deletes: less than a millisecond of work.
+    pub(super) const fn cleared_per_turn(&self) -> usize {
+        self.limits.checkpoint_slice.div_ceil(CLEARED_COST)
+    }
+
     /// Deletes the keys of slots that have moved away, or whose move has failed.
     fn clear_leftovers(&mut self, turn: &mut Turn<'_>) {
-        let mut budget = CLEARED_PER_TURN;
+        let mut budget = self.cleared_per_turn();
         while let Some(slot) = self.moves.leftovers.clone().next() {
             let is_own =
                 turn.tables.layout().is_none_or(|own| own.holding.owners.of(slot).shard == own.me);

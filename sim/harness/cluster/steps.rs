@@ -1,0 +1,102 @@
+//! For a driver that chooses what happens next, and when time passes.
+
+use super::{Cluster, End, Pipe};
+use base::time::Instant;
+use node::{Node, turn::Storage};
+
+/// One direction of one link.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Wire(End);
+
+/// Something that can happen now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// So many bytes can arrive, or with none the end of the link. A client is no node.
+    Deliver { wire: Wire, from: Option<usize>, to: Option<usize>, size: usize },
+    /// The disk of this node completes a batch or a checkpoint.
+    Disk(usize),
+    /// A timer of this node fires.
+    Timer(usize),
+}
+
+impl End {
+    const fn node(self) -> Option<usize> {
+        if let Self::Node(node, _) = self { Some(node) } else { None }
+    }
+}
+
+impl Cluster {
+    pub const fn time(&self) -> Instant {
+        self.mono
+    }
+
+    /// Lets time pass while nothing happens.
+    pub fn skip_to(&mut self, time: Instant) {
+        self.mono = self.mono.max(time);
+    }
+
+    /// When the next timer of any node is due.
+    pub fn next_timer(&self) -> Option<Instant> {
+        self.hosts.iter().filter_map(|host| host.node.as_ref()).filter_map(Node::poll_timeout).min()
+    }
+
+    /// The wires between nodes, each with its sender and its receiver.
+    pub fn wires(&self) -> impl Iterator<Item = (Wire, usize, usize)> {
+        self.pipes.iter().filter_map(|(end, pipe)| Some((Wire(*end), end.node()?, pipe.to.node()?)))
+    }
+
+    /// Breaks one link. Bytes in flight are lost.
+    pub fn cut_wire(&mut self, Wire(end): Wire) {
+        self.cut_link(end);
+    }
+
+    /// Adds all steps that are possible.
+    pub fn list_steps(&self, steps: &mut Vec<Step>) {
+        for (end, pipe) in self.pipes.iter().filter(|(end, pipe)| self.can_deliver(**end, pipe)) {
+            let (from, to, size) = (end.node(), pipe.to.node(), pipe.bytes.len());
+            steps.push(Step::Deliver { wire: Wire(*end), from, to, size });
+        }
+        for (number, host) in self.hosts.iter().enumerate() {
+            let Some(node) = &host.node else { continue };
+            if !(host.disk.stalled || (host.disk.is_idle() && host.disk.has_image_room())) {
+                steps.push(Step::Disk(number));
+            }
+            if node.poll_timeout().is_some_and(|due| due <= self.mono) {
+                steps.push(Step::Timer(number));
+            }
+        }
+    }
+
+    fn can_deliver(&self, from: End, pipe: &Pipe) -> bool {
+        match pipe.to {
+            _ if pipe.bytes.is_empty() && !pipe.finished && !pipe.closed => false,
+            End::Client(_) => true,
+            End::Node(to, link) => {
+                let reads = |node: &Node| pipe.bytes.is_empty() || node.wants_read(link);
+                from.node().is_none_or(|from| !self.stalled.contains(&(from, to)))
+                    && self.hosts[to].node.as_ref().is_some_and(reads)
+            }
+        }
+    }
+
+    /// Takes a step, unless it has become impossible. At most `piece` bytes arrive at a node.
+    pub fn take_step(&mut self, step: Step, piece: usize) {
+        match step {
+            Step::Deliver { wire: Wire(end), .. } => {
+                let usual = std::mem::replace(&mut self.setup.piece, piece);
+                self.deliver_one(end);
+                self.setup.piece = usual;
+            }
+            Step::Disk(node) => _ = self.run_disk(node),
+            Step::Timer(node) => self.wake(node),
+        }
+    }
+
+    /// Gives a node a turn, as a real driver does after the start or a signal.
+    pub fn wake(&mut self, node: usize) {
+        if let Some((at, now)) = self.drive(node) {
+            at.handle_timeout(now);
+            self.turn(node);
+        }
+    }
+}
