@@ -14,6 +14,7 @@ use sim::{
     renew::renew,
     report::{Report, explain},
     runner::{Simulator, catch_panics, run_case, run_recorded},
+    shards,
     shrink::shrink,
 };
 use std::{
@@ -94,6 +95,15 @@ struct Flags {
     /// Draw cases in which the members change. Event simulator only.
     #[arg(long, conflicts_with_all = ["replay", "mutants", "nodes", "operations", "near"])]
     members: bool,
+    /// Draw cases with several shards, between which slots move.
+    #[arg(long, conflicts_with_all = [
+        "replay", "mutants", "renew", "explore", "operations", "near", "members", "simulator",
+        "shrink", "save", "html", "shiviz"])]
+    shards: bool,
+    /// With --shards: join this many shards of --nodes nodes, and count their links and idle traffic.
+    #[arg(long, requires = "shards", conflicts_with_all = ["seed", "seeds", "minutes"],
+        value_parser = clap::value_parser!(u64).range(1..=128))]
+    idle: Option<u64>,
     /// The number of threads.
     #[arg(long, default_value_t = 1)]
     jobs: usize,
@@ -140,6 +150,13 @@ impl Flags {
             if let Bug::Retired(name) = bug {
                 eprintln!("sim: the planted bug {name} no longer exists; continuing without it");
             }
+        }
+    }
+
+    fn show_logs(&self) {
+        if self.logs {
+            let format = tracing_subscriber::fmt().without_time().with_writer(io::stderr);
+            format.with_max_level(tracing_subscriber::filter::LevelFilter::DEBUG).init();
         }
     }
 
@@ -191,6 +208,7 @@ fn main() -> ExitCode {
     plant_flaw(flags.flaw);
     let mut out = io::stdout().lock();
     let outcome = match case_of(&flags) {
+        Ok(_) if flags.shards => run_shards(&flags, &mut out),
         Ok(Some((case, command))) => run_one(&flags, &case, &command, &mut out),
         Ok(None) if flags.mutants && !cfg!(feature = "mutants") => {
             eprintln!("sim: planted bugs need a build with --features mutants");
@@ -262,10 +280,7 @@ fn case_of(flags: &Flags) -> Result<Option<(Case, String)>, String> {
 
 fn run_one(flags: &Flags, case: &Case, command: &str, out: &mut impl Write) -> io::Result<u8> {
     plant(flags.mutant());
-    if flags.logs {
-        let format = tracing_subscriber::fmt().without_time().with_writer(io::stderr);
-        format.with_max_level(tracing_subscriber::filter::LevelFilter::DEBUG).init();
-    }
+    flags.show_logs();
     writeln!(out, "{case}")?;
     let report = if flags.wants_page() {
         record(flags, case, command, out)?
@@ -302,6 +317,28 @@ fn run_one(flags: &Flags, case: &Case, command: &str, out: &mut impl Write) -> i
     }
     save(flags, &small, out)?;
     Ok(failure.kind.exit_code())
+}
+
+fn run_shards(flags: &Flags, out: &mut impl Write) -> io::Result<u8> {
+    plant(flags.mutant());
+    let nodes = flags.nodes.map(|nodes| nodes as usize);
+    if let Some(count) = flags.idle {
+        return shards::report_idle(count as usize, nodes.unwrap_or(3), out);
+    } else if let Some(seed) = flags.seed {
+        flags.show_logs();
+        return shards::describe(&shards::Case::draw(seed, nodes), flags.events || flags.logs, out);
+    }
+    let batch = shards::Batch {
+        from: flags.from,
+        count: if flags.minutes.is_some() { u64::MAX } else { flags.seeds },
+        time: flags.minutes.map(|minutes| Duration::from_secs(60 * minutes)),
+        nodes,
+        jobs: flags.jobs,
+        keep_going: flags.keep_going,
+        mutant: flags.mutant(),
+        flaw: flags.flaw,
+    };
+    batch.run(out)
 }
 
 /// Runs a case and writes the pages that were asked for.

@@ -73,22 +73,25 @@ pub fn run_case(case: &Case, simulator: Simulator, events: bool) -> Report {
     })
 }
 
+/// The result of a run, or the failure that its panic is.
+pub(crate) fn caught<T>(run: impl FnOnce() -> T) -> Result<T, Failure> {
+    let unknown = || Failure::new(Kind::Harness, "panic", "without a word");
+    catch_unwind(AssertUnwindSafe(run)).map_err(|_| PANIC.take().unwrap_or_else(unknown))
+}
+
 /// The report of a run, also if it panics.
 fn catch(run: impl FnOnce() -> Report) -> Report {
-    catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|_| {
-        let unknown = || Failure::new(Kind::Harness, "panic", "without a word");
-        Report {
-            trace: Trace::default(),
-            simulated_ms: 0,
-            settled_ms: None,
-            fired: [0; FaultClass::ALL.len()],
-            coverage: Coverage::default(),
-            history: Vec::new(),
-            queued: Vec::new(),
-            parties: Default::default(),
-            replicas: Vec::new(),
-            failure: Some(PANIC.take().unwrap_or_else(unknown)),
-        }
+    caught(run).unwrap_or_else(|failure| Report {
+        trace: Trace::default(),
+        simulated_ms: 0,
+        settled_ms: None,
+        fired: [0; FaultClass::ALL.len()],
+        coverage: Coverage::default(),
+        history: Vec::new(),
+        queued: Vec::new(),
+        parties: Default::default(),
+        replicas: Vec::new(),
+        failure: Some(failure),
     })
 }
 

@@ -5,4 +5,5 @@ mod determinism;
 mod docs;
 mod explore;
 mod page;
+mod shards;
 mod torn;

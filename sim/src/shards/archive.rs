@@ -1,0 +1,154 @@
+//! Keys that are written before the first shard is added, and never change, and the client that lists them.
+
+use super::{case::MS, clients::Doors, line::Line, net::Net};
+use crate::{
+    chance::Chance,
+    oracle::{Failure, Kind},
+};
+use data::command::op::Answer;
+use std::collections::BTreeSet;
+
+/// No other client uses it.
+const DB: u8 = 7;
+const KEYS: usize = 24;
+
+#[derive(Clone, Debug)]
+enum Task {
+    Count,
+    List,
+    Read,
+    /// The cursor, and the keys so far.
+    Scan(String, BTreeSet<String>),
+    Write,
+}
+
+#[derive(Debug)]
+pub(super) struct Archive {
+    chance: Chance,
+    line: Option<Line>,
+    /// It is repeated until it succeeds. A scan goes on at any node.
+    task: Task,
+    asked_at: Option<u64>,
+    /// When it asks next.
+    pub(super) turn: u64,
+    /// How many tasks are done.
+    pub(super) done: u64,
+}
+
+impl Archive {
+    pub(super) const fn new(seed: u64) -> Self {
+        let chance = Chance::new(seed, "shard archive", 0);
+        Self { chance, line: None, task: Task::Write, asked_at: None, turn: 0, done: 0 }
+    }
+
+    /// Slots are moving.
+    pub(super) fn stir(&mut self, now: u64) {
+        self.turn = self.turn.min(now);
+    }
+
+    /// The task that follows reads all values.
+    pub(super) fn read_next(&mut self) {
+        (self.task, self.line, self.asked_at, self.turn) = (Task::Read, None, None, 0);
+    }
+
+    pub(super) fn run(&mut self, net: &mut Net, doors: Doors<'_>) -> Result<(), Failure> {
+        if let Some(line) = &mut self.line {
+            let (node, answer, is_closed) = (line.node, line.poll(net).pop(), line.is_closed(net));
+            match (answer, self.asked_at) {
+                (Some(Answer::Error(error)), Some(start)) => {
+                    (self.asked_at, self.line) = (None, None);
+                    doors.excuse(node, start, &error)?;
+                }
+                (Some(answer), _) => {
+                    self.asked_at = None;
+                    self.on_answer(&answer).map_err(|why| {
+                        Failure::new(Kind::Safety, "scan", &format!("at n{node}: {why}"))
+                    })?;
+                }
+                (None, _) if is_closed => (self.asked_at, self.line) = (None, None),
+                (None, _) => {}
+            }
+        }
+        if self.turn <= net.now() {
+            self.turn = net.now() + 1 + self.chance.below(300 * MS);
+            if self.asked_at.is_none() && !doors.open.is_empty() {
+                self.ask(net, doors);
+            }
+        }
+        Ok(())
+    }
+
+    fn ask(&mut self, net: &mut Net, doors: Doors<'_>) {
+        let node = self.chance.pick(doors.open);
+        // Without a majority a node lists its own copy. One with a layout has all that was written before it.
+        let is_current = net.cluster.node(node).is_some_and(|node| node.layout().is_some());
+        let command = match &self.task {
+            Task::Read => names().fold("MGET".to_owned(), |words, key| words + " " + &key),
+            Task::Write => {
+                names().fold("MSET".to_owned(), |words, key| format!("{words} {key} {key}"))
+            }
+            _ if self.line.is_none() && !is_current => return,
+            Task::Count => "DBSIZE".to_owned(),
+            Task::List => "KEYS *".to_owned(),
+            Task::Scan(cursor, _) => {
+                format!("SCAN {cursor} COUNT {}", self.chance.pick(&[2, 5, 10]))
+            }
+        };
+        let line = self.line.get_or_insert_with(|| Line::open(net, node, DB));
+        net.tell(format_args!("the archivist on n{} sends {command:.24}", line.node));
+        line.send(net, &command);
+        self.asked_at = Some(net.now());
+    }
+
+    fn on_answer(&mut self, answer: &Answer<'_>) -> Result<(), String> {
+        let all = Vec::from_iter(names());
+        let is_right = match (&mut self.task, answer) {
+            (Task::Count, Answer::Integer(count)) => *count == KEYS as i64,
+            (Task::List, _) => {
+                let mut found = texts(answer);
+                found.sort();
+                found == all
+            }
+            (Task::Read, _) => texts(answer) == all,
+            (Task::Scan(cursor, found), Answer::List(pair)) if pair.len() == 2 => {
+                *cursor = texts(answer).concat();
+                found.extend(texts(&pair[1]));
+                if cursor != "0" {
+                    return Ok(());
+                }
+                found.iter().eq(&all)
+            }
+            (Task::Write, Answer::Ok) => true,
+            _ => false,
+        };
+        if !is_right {
+            return Err(format!("{:?} of {KEYS} keys ends with {:?}", self.task, texts(answer)));
+        }
+        self.task = match self.chance.below(5) {
+            0 => Task::Count,
+            1 => Task::List,
+            2 => Task::Read,
+            _ => Task::Scan("0".to_owned(), BTreeSet::new()),
+        };
+        (self.done, self.line) = (self.done + 1, None);
+        Ok(())
+    }
+}
+
+/// Each is its own value.
+fn names() -> impl Iterator<Item = String> {
+    (0..KEYS).map(|number| format!("k{number:02}"))
+}
+
+/// The strings in a list, or a number.
+fn texts(answer: &Answer<'_>) -> Vec<String> {
+    let text = |one: &Answer<'_>| match one {
+        Answer::Bulk(bytes) => Some(String::from_utf8_lossy(bytes).into_owned()),
+        Answer::Integer(number) => Some(number.to_string()),
+        _ => None,
+    };
+    match answer {
+        Answer::List(all) => all.iter().filter_map(text).collect(),
+        other => text(other).into_iter().collect(),
+    }
+}

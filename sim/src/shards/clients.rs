@@ -1,0 +1,271 @@
+//! Clients at any node. They are busiest while slots move and leaders change.
+
+use super::{
+    case::{Case, MS},
+    history::{History, Span},
+    line::Line,
+    model::Action,
+    net::Net,
+    requests::{Ending, Request, Source},
+};
+use crate::{
+    chance::Chance,
+    oracle::{Failure, Kind},
+};
+use data::command::op::Answer;
+use std::collections::VecDeque;
+
+/// Of one run.
+const REQUESTS_MAX: u64 = 1200;
+/// For so many hops after something has happened, clients hardly pause.
+const BUSY_HOPS: u64 = 10;
+
+/// Where clients may connect, and until when each node may fail their requests.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Doors<'a> {
+    pub(super) open: &'a [usize],
+    pub(super) excused_until: &'a [u64],
+}
+
+impl Doors<'_> {
+    /// A request that began at `start` has got this error.
+    pub(super) fn excuse(&self, node: usize, start: u64, error: &str) -> Result<(), Failure> {
+        if start <= self.excused_until[node] {
+            return Ok(());
+        }
+        let detail = format!("the request of {start} us at n{node} has failed: {error}");
+        Err(Failure::new(Kind::Liveness, "errors", &detail))
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Clients<'a> {
+    case: &'a Case,
+    source: Source<'a>,
+    chance: Chance,
+    /// When each of the case's clients sends again, unless it has a connection with open requests.
+    turns: Vec<u64>,
+    connections: Vec<Connection>,
+    connected: usize,
+    /// Until when they are busy, and with which tag.
+    busy: (u64, Option<usize>),
+    sent: u64,
+    pub(super) history: History,
+    pub(super) answered: u64,
+    pub(super) failed: u64,
+}
+
+#[derive(Debug)]
+struct Connection {
+    number: usize,
+    /// The client that sends more on it.
+    owner: Option<usize>,
+    db: u8,
+    line: Line,
+    open: VecDeque<Open>,
+}
+
+#[derive(Debug)]
+struct Open {
+    request: Request,
+    start: u64,
+    commands: usize,
+    answers: Vec<Answer<'static>>,
+}
+
+impl<'a> Clients<'a> {
+    pub(super) fn new(case: &'a Case) -> Self {
+        Self {
+            case,
+            source: Source::new(case),
+            chance: Chance::new(case.seed, "shard clients", 0),
+            turns: vec![0; case.workers + case.waiters],
+            connections: Vec::new(),
+            connected: 0,
+            busy: (0, None),
+            sent: 0,
+            history: History::default(),
+            answered: 0,
+            failed: 0,
+        }
+    }
+
+    /// Something has happened, perhaps to the slot of this tag.
+    pub(super) fn stir(&mut self, now: u64, tag: Option<usize>) {
+        self.busy = (now + BUSY_HOPS * self.case.pace.hop, tag.or(self.busy.1));
+        for turn in &mut self.turns {
+            *turn = (*turn).min(now + self.chance.below(BUSY_HOPS * self.case.pace.hop));
+        }
+    }
+
+    pub(super) fn next_turn(&self) -> u64 {
+        self.turns.iter().copied().min().unwrap_or(u64::MAX)
+    }
+
+    /// Lets each client send whose turn has come.
+    pub(super) fn send(&mut self, net: &mut Net, doors: Doors<'_>) {
+        for client in 0..self.turns.len() {
+            if self.turns[client] > net.now() {
+                continue;
+            }
+            let is_busy = net.now() < self.busy.0;
+            let pause = if is_busy { BUSY_HOPS * self.case.pace.hop } else { 600 * MS };
+            self.turns[client] = net.now() + 1 + self.chance.below(pause);
+            let own = self.connections.iter().position(|one| one.owner == Some(client));
+            let is_waiting = own.is_some_and(|at| !self.connections[at].open.is_empty());
+            if is_waiting && self.chance.percent(if is_busy { 2 } else { 50 }) {
+                // It has lost patience with that node, and tries another one next.
+                own.into_iter().for_each(|at| self.connections[at].owner = None);
+            }
+            // Fewer send as the requests of the run are used up.
+            if is_waiting || doors.open.is_empty() || self.chance.below(REQUESTS_MAX) < self.sent {
+                continue;
+            }
+            let at = own.unwrap_or_else(|| {
+                let (node, db) =
+                    (self.chance.pick(doors.open), self.chance.pick(&self.case.databases));
+                self.connect(net, (node, db), Some(client))
+            });
+            if self.connections[at].line.is_closed(net) {
+                continue;
+            }
+            let is_waiter = client >= self.case.workers;
+            for _ in 0..if is_waiter { 1 } else { self.chance.between(1, self.case.depth) } {
+                let hot = self.busy.1;
+                let request = if is_waiter { self.source.wait(hot) } else { self.source.any(hot) };
+                self.send_on(net, at, request);
+            }
+            if self.chance.percent(5) {
+                self.connections[at].owner = None;
+                self.connections[at].line.leave(net);
+            }
+        }
+    }
+
+    /// Sends requests on a connection of their own.
+    pub(super) fn ask(&mut self, net: &mut Net, to: (usize, u8), requests: Vec<Request>) {
+        let at = self.connect(net, to, None);
+        requests.into_iter().for_each(|request| self.send_on(net, at, request));
+    }
+
+    /// Pushes an element for each client that waits without a timeout.
+    pub(super) fn feed(&mut self, net: &mut Net, node: usize) {
+        let awaited = |one: &Connection| match one.open.front()?.request.parts[0] {
+            (tag, Action::BlockingPop(list, 0)) => Some((one.db, tag, list)),
+            _ => None,
+        };
+        for (db, tag, list) in Vec::from_iter(self.connections.iter().filter_map(awaited)) {
+            let push = self.source.push(tag, list);
+            self.ask(net, (node, db), vec![push]);
+        }
+    }
+
+    /// Requests that read all keys.
+    pub(super) fn readings(&self) -> Vec<Request> {
+        self.source.used().map(Request::reading).collect()
+    }
+
+    /// A request that has no reply yet.
+    pub(super) fn unanswered(&self) -> Option<String> {
+        let (one, open) = self.connections.iter().find_map(|one| Some((one, one.open.front()?)))?;
+        let (number, node, Open { request, start, .. }) = (one.number, one.line.node, open);
+        Some(format!("c{number} on n{node} has no reply to {request:?} of {start} us"))
+    }
+
+    fn connect(&mut self, net: &mut Net, (node, db): (usize, u8), owner: Option<usize>) -> usize {
+        let (number, line) = (self.connected, Line::open(net, node, db));
+        self.connected += 1;
+        self.connections.push(Connection { number, owner, db, line, open: VecDeque::new() });
+        self.connections.len() - 1
+    }
+
+    fn send_on(&mut self, net: &mut Net, at: usize, request: Request) {
+        let Connection { number, db, line, open, .. } = &mut self.connections[at];
+        net.tell(format_args!("c{number} on n{} in {db} sends {request:?}", line.node));
+        let commands = request.commands(self.case);
+        commands.iter().for_each(|command| line.send(net, command));
+        let (start, commands) = (net.now() + 1, commands.len());
+        open.push_back(Open { request, start, commands, answers: Vec::new() });
+        self.sent += 1;
+    }
+
+    /// Takes the replies that have come.
+    pub(super) fn receive(&mut self, net: &mut Net, doors: Doors<'_>) -> Result<(), Failure> {
+        let mut connections = std::mem::take(&mut self.connections);
+        for one in &mut connections {
+            for answer in one.line.poll(net) {
+                let Some(open) = one.open.front_mut() else {
+                    return Err(Failure::new(
+                        Kind::Safety,
+                        "replies",
+                        &format!("unasked: {answer:?}"),
+                    ));
+                };
+                open.answers.push(answer);
+                if let Some(open) =
+                    one.open.pop_front_if(|open| open.answers.len() == open.commands)
+                {
+                    self.on_answered(net, doors, one, &open)?;
+                }
+            }
+            while let Some(open) = one.open.pop_front_if(|_| one.line.is_closed(net)) {
+                net.tell(format_args!("c{} is closed", one.number));
+                self.failed += 1;
+                self.record(one.span(&open, net.now()), &open.request, &Ending::InDoubt);
+                doors.excuse(one.line.node, open.start, "its connection is closed")?;
+            }
+            if one.owner.is_none() && one.open.is_empty() && !one.line.has_left {
+                one.line.leave(net);
+            }
+        }
+        connections.retain(|one| !one.line.is_closed(net));
+        self.connections = connections;
+        Ok(())
+    }
+
+    fn record(&mut self, span: Span, request: &Request, ending: &Ending) {
+        self.history.add(span, request, ending);
+        let full = request.parts.iter().filter(|(tag, _)| self.history.is_full(span.db, *tag));
+        full.for_each(|(tag, _)| self.source.retire(*tag));
+    }
+
+    fn on_answered(
+        &mut self,
+        net: &Net,
+        doors: Doors<'_>,
+        connection: &Connection,
+        open @ Open { request, answers, .. }: &Open,
+    ) -> Result<(), Failure> {
+        let (span, number) = (connection.span(open, net.now()), connection.number);
+        let ending = request.ending(answers).map_err(|why| {
+            Failure::new(Kind::Safety, "replies", &format!("{why}: {request:?} -> {answers:?}"))
+        })?;
+        self.record(span, request, &ending);
+        if let (Ending::InDoubt | Ending::Refused, Some(Answer::Error(error))) =
+            (&ending, answers.last())
+        {
+            net.tell(format_args!("c{number} gets {error}"));
+            self.failed += 1;
+            return doors.excuse(connection.line.node, open.start, error);
+        }
+        net.tell(format_args!("c{number} gets {ending:?}"));
+        self.answered += 1;
+        if let ((tag, Action::Version(key)), Answer::Bulk(text)) = (&request.parts[0], &answers[0])
+        {
+            self.history.add_version(
+                span,
+                (*tag, *key),
+                String::from_utf8_lossy(text).into_owned(),
+            );
+        }
+        Ok(())
+    }
+}
+
+impl Connection {
+    const fn span(&self, open: &Open, end: u64) -> Span {
+        // One that is lost at once has not even begun.
+        let end = if end < open.start { open.start } else { end };
+        Span { connection: self.number, db: self.db, start: open.start, end }
+    }
+}

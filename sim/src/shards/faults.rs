@@ -1,0 +1,274 @@
+//! What strikes, and when: at random times, and at the steps of a move at one of its leaders or at both.
+
+use super::{
+    case::{Case, Fault, MS, Mood},
+    net::Net,
+    watch::{Moment, Sighting},
+};
+use crate::chance::Chance;
+use harness::cluster::{Cluster, Wire};
+use node::Node;
+use raft::Mark;
+use std::collections::BTreeMap;
+
+/// Of one run, and at one time.
+const STRIKES_MAX: u64 = 16;
+const ACTIVE_MAX: usize = 4;
+/// How long faults last, in milliseconds. Links are given up after 450, and requests after 1800.
+const SPANS: [u64; 10] = [3, 10, 30, 100, 100, 300, 500, 600, 900, 2400];
+/// The same where only leaders fail: another one is elected, and has answered for what was open.
+const LEADER_SPAN: u64 = 1200 * MS;
+/// After that a node has caught up, and has found all leaders.
+const RECOVERY: u64 = 1000 * MS;
+
+#[derive(Debug)]
+pub(super) struct Faults<'a> {
+    case: &'a Case,
+    chance: Chance,
+    active: Vec<Active>,
+    /// When the next one strikes that is not aimed.
+    next_at: u64,
+    /// Where only leaders fail, none does before then.
+    rests_until: u64,
+    /// By node: requests that it has got until then may fail.
+    pub(super) excused_until: Vec<u64>,
+    pub(super) struck: BTreeMap<Fault, u64>,
+    pub(super) aimed: BTreeMap<Moment, u64>,
+}
+
+/// A fault, and what ends with it.
+#[derive(Debug)]
+struct Active {
+    kind: Fault,
+    node: usize,
+    until: u64,
+    /// From which node to which nothing moves.
+    stalls: Vec<(usize, usize)>,
+    held: Vec<Wire>,
+    frozen: Option<Node>,
+    /// The nodes that start then.
+    down: Vec<usize>,
+    /// When a node that stops is gone.
+    exits_at: Option<u64>,
+}
+
+impl<'a> Faults<'a> {
+    pub(super) fn new(case: &'a Case) -> Self {
+        let excused = if case.mood == Mood::Rough { u64::MAX } else { 0 };
+        Self {
+            case,
+            chance: Chance::new(case.seed, "shard faults", 0),
+            active: Vec::new(),
+            next_at: 0,
+            rests_until: 0,
+            excused_until: vec![excused; case.setup.nodes * case.setup.clusters],
+            struck: BTreeMap::new(),
+            aimed: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn next_turn(&self) -> u64 {
+        self.active.iter().map(|active| active.until).fold(self.next_at, u64::min)
+    }
+
+    pub(super) const fn is_over(&self) -> bool {
+        self.active.is_empty()
+    }
+
+    /// Gives a cluster empty disks, unless a fault is in the way. Returns whether it has.
+    pub(super) fn renew(&mut self, net: &mut Net, cluster: usize) -> bool {
+        let nodes = net.cluster.fellows(cluster * self.case.setup.nodes);
+        if net.now() < self.rests_until || nodes.clone().any(|node| self.is_taken(node)) {
+            return false;
+        }
+        net.tell(format_args!("the nodes {nodes:?} start with empty disks"));
+        nodes.clone().for_each(|node| net.cluster.crash(node));
+        for node in nodes {
+            self.excuse(node, net.now() + RECOVERY);
+            net.cluster.start(node);
+            net.cluster.wake(node);
+        }
+        true
+    }
+
+    /// Perhaps strikes. Returns whether it has.
+    pub(super) fn on_sighting(&mut self, net: &mut Net, sighting: &Sighting) -> bool {
+        let Sighting { moment, leader, other, .. } = *sighting;
+        if !self.may_strike(net.now()) || !self.chance.percent(self.case.aim) {
+            return false;
+        }
+        let other = other.and_then(|node| net.cluster.leader_beside(node));
+        let victims = match (other, self.chance.below(4)) {
+            (Some(other), 0) => vec![(leader, other), (other, leader)],
+            (Some(other), 1) => vec![(other, leader)],
+            _ => vec![(leader, other.unwrap_or(0))],
+        };
+        let count = victims.into_iter().filter(|victim| self.strike(net, *victim)).count();
+        *self.aimed.entry(moment).or_default() += count as u64;
+        count > 0
+    }
+
+    /// Perhaps strikes at any node. Returns whether it has.
+    pub(super) fn strike_blindly(&mut self, net: &mut Net) -> bool {
+        if net.now() < self.next_at {
+            return false;
+        }
+        self.next_at = net.now() + 1 + self.chance.below(self.case.gap);
+        let [node, other] = [(); 2].map(|()| self.chance.below(net.cluster.len() as u64) as usize);
+        let wants_leader = self.case.mood == Mood::Leaders || self.chance.percent(50);
+        let victim = if wants_leader { net.cluster.leader_beside(node) } else { Some(node) };
+        self.may_strike(net.now()) && victim.is_some_and(|victim| self.strike(net, (victim, other)))
+    }
+
+    fn may_strike(&self, now: u64) -> bool {
+        let has_room =
+            self.active.len() < ACTIVE_MAX && self.struck.values().sum::<u64>() < STRIKES_MAX;
+        has_room && now >= self.rests_until && !self.case.faults.is_empty()
+    }
+
+    /// Whether a fault will start or wake the process of this node.
+    fn is_taken(&self, node: usize) -> bool {
+        self.active
+            .iter()
+            .any(|it| it.down.contains(&node) || (it.frozen.is_some() && it.node == node))
+    }
+
+    /// Whether all members beside this node are up, and have lost nothing.
+    fn is_sound(&self, net: &Net, node: usize) -> bool {
+        net.cluster.fellows(node).all(|member| {
+            let counts = |at: &Node| {
+                at.votes() && at.raft().promise().mark == Mark::None && at.raft_applied().is_some()
+            };
+            !self.is_taken(member) && net.cluster.node(member).is_some_and(counts)
+        })
+    }
+
+    fn excuse(&mut self, node: usize, until: u64) {
+        self.excused_until[node] = self.excused_until[node].max(until);
+    }
+
+    /// `other` is a node of the shard that it may be cut off from. Returns false if the fault can't be now.
+    fn strike(&mut self, net: &mut Net, (node, other): (usize, usize)) -> bool {
+        let (kind, is_gentle) =
+            (self.chance.pick(&self.case.faults), self.case.mood == Mood::Leaders);
+        let needs_others = is_gentle || matches!(kind, Fault::PowerLoss | Fault::Wipe);
+        if self.is_taken(node) || (needs_others && !self.is_sound(net, node)) {
+            return false;
+        }
+        let span = if is_gentle { LEADER_SPAN } else { self.chance.pick(&SPANS) * MS };
+        let until = net.now() + span;
+        net.tell(format_args!("fault {kind:?} at n{node} for {} ms", span / MS));
+        *self.struck.entry(kind).or_default() += 1;
+        if is_gentle {
+            self.rests_until = until + RECOVERY;
+            self.excuse(node, self.rests_until);
+        }
+        let (stalls, held, down) = (stalls(net, kind, (node, other)), Vec::new(), Vec::new());
+        let mut active =
+            Active { kind, node, until, stalls, held, frozen: None, down, exits_at: None };
+        self.begin(net, &mut active);
+        self.active.push(active);
+        self.set_links(net);
+        true
+    }
+
+    fn begin(&mut self, net: &mut Net, active: &mut Active) {
+        let (node, cluster) = (active.node, &mut net.cluster);
+        match active.kind {
+            Fault::Cut | Fault::Lag => {
+                let own = cluster.wires().filter(|(_, from, to)| *from == node || *to == node);
+                active.held =
+                    own.map(|(wire, ..)| wire).filter(|_| self.chance.percent(40)).collect();
+                if active.kind == Fault::Cut {
+                    active.held.drain(..).for_each(|wire| cluster.cut_wire(wire));
+                }
+            }
+            Fault::Doom => {
+                // Its guests come back, and ask what became of their requests.
+                let foreign = |to: usize| !cluster.fellows(node).contains(&to);
+                let own = cluster.wires().filter(|(_, from, to)| *from == node && foreign(*to));
+                let cut =
+                    Vec::from_iter(own.map(|(wire, ..)| wire).filter(|_| self.chance.percent(50)));
+                active.down.push(node);
+                active.stalls.iter().for_each(|(from, to)| cluster.stall(*from, *to));
+                cut.into_iter().for_each(|wire| cluster.cut_wire(wire));
+            }
+            Fault::Freeze => active.frozen = cluster.freeze(node),
+            Fault::Kill | Fault::Outage | Fault::PowerLoss | Fault::Wipe => {
+                let spared = node + self.chance.between(1, 2) as usize;
+                let along = cluster.fellows(node).filter(|at| *at != spared && !self.is_taken(*at));
+                active.down =
+                    if active.kind == Fault::Outage { along.collect() } else { vec![node] };
+                active.down.iter().for_each(|down| cluster.crash(*down));
+                if active.kind == Fault::PowerLoss {
+                    cluster.lose_power(node);
+                }
+            }
+            Fault::SlowDisk => cluster.stall_disk(node, true),
+            Fault::Stop => {
+                active.down.push(node);
+                cluster.shut_down(node);
+                cluster.wake(node);
+            }
+            Fault::Depose | Fault::Isolate | Fault::Mute | Fault::Split | Fault::Strand => {}
+        }
+    }
+
+    /// Ends those whose time is over. Returns whether there were any.
+    pub(super) fn run(&mut self, net: &mut Net) -> bool {
+        let now = net.now();
+        for active in self.active.iter_mut().filter(|active| active.kind == Fault::Stop) {
+            // The system still delivers what a process has written before its exit.
+            if net.cluster.node(active.node).is_some_and(Node::is_drained)
+                && *active.exits_at.get_or_insert(now + 20 * self.case.pace.hop) <= now
+            {
+                net.cluster.crash(active.node);
+            }
+        }
+        let ended = Vec::from_iter(self.active.extract_if(.., |active| active.until <= now));
+        let has_ended = !ended.is_empty();
+        for Active { kind, node, frozen, down, .. } in ended {
+            net.tell(format_args!("fault {kind:?} at n{node} ends"));
+            match kind {
+                Fault::Doom | Fault::Stop => net.cluster.crash(node),
+                Fault::Freeze => net.cluster.thaw(node, frozen),
+                Fault::SlowDisk => net.cluster.stall_disk(node, false),
+                _ => {}
+            }
+            for node in down {
+                let start = if kind == Fault::Wipe { Cluster::start } else { Cluster::restart };
+                start(&mut net.cluster, node);
+                net.cluster.wake(node);
+            }
+        }
+        if has_ended {
+            self.set_links(net);
+        }
+        has_ended
+    }
+
+    fn set_links(&self, net: &mut Net) {
+        net.cluster.heal();
+        let stalls = self.active.iter().flat_map(|active| &active.stalls);
+        stalls.for_each(|(from, to)| net.cluster.stall(*from, *to));
+        net.held = self.active.iter().flat_map(|active| active.held.iter().copied()).collect();
+    }
+}
+
+/// From which node to which nothing moves during a fault.
+fn stalls(net: &Net, kind: Fault, (node, other): (usize, usize)) -> Vec<(usize, usize)> {
+    let (own, others) = (net.cluster.fellows(node), net.cluster.fellows(other));
+    let is_cut_off = |from: usize, to: usize| match kind {
+        Fault::Depose | Fault::Doom => from == node && own.contains(&to),
+        Fault::Isolate | Fault::Mute => from == node,
+        Fault::Split => own.contains(&from) && others.contains(&to) && own != others,
+        Fault::Strand => from == node && !own.contains(&to),
+        _ => false,
+    };
+    let all = 0..net.cluster.len();
+    let pairs = all.clone().flat_map(|from| all.clone().map(move |to| (from, to)));
+    let stalls = |(from, to): &(usize, usize)| {
+        from != to && (is_cut_off(*from, *to) || (kind != Fault::Mute && is_cut_off(*to, *from)))
+    };
+    pairs.filter(stalls).collect()
+}

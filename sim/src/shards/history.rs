@@ -1,0 +1,143 @@
+//! What clients saw, and its oracles: the requests for each tag are linearizable, and the versions of a key only rise.
+//!
+//! Each tag is judged by itself, by the model of its database. All that clients use are strong.
+
+use super::{
+    case::{Case, MS},
+    model::{Action, NAMES, Op, Tag},
+    requests::{Ending, Request},
+};
+use crate::oracle::Failure;
+use data::check::{self, Budget, Operation, Verdict};
+use std::collections::BTreeMap;
+
+const ORACLE: &str = "linear";
+const ORACLE_VERSIONS: &str = "versions";
+
+/// A longer search counts as undecided.
+const BUDGET: Budget = Budget { visits_max: 30_000 };
+const DOUBTS_MAX: u32 = 5;
+/// Requests that are shown with a violation.
+const SHOWN_MAX: usize = 30;
+
+/// When a request was sent and answered, and by whom.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Span {
+    pub(super) connection: usize,
+    pub(super) db: u8,
+    pub(super) start: u64,
+    pub(super) end: u64,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct History {
+    /// By database and tag.
+    tags: BTreeMap<(u8, usize), Requests>,
+    /// By database, tag and key.
+    versions: BTreeMap<(u8, usize, usize), Vec<(Span, String)>>,
+}
+
+/// Those for one tag.
+#[derive(Debug, Default)]
+struct Requests {
+    operations: check::History<Tag>,
+    /// By connection: the bits of its writes in doubt, since it last had a reply.
+    doubts: BTreeMap<usize, u128>,
+    bits_given: u32,
+}
+
+impl History {
+    /// The requests of a connection must come in their order.
+    pub(super) fn add(&mut self, span: Span, request: &Request, ending: &Ending) {
+        for (at, (tag, action)) in request.parts.iter().enumerate() {
+            let requests = self.tags.entry((span.db, *tag)).or_default();
+            let Span { connection, start, .. } = span;
+            let mut op =
+                Op { action: action.clone(), start: 0, over_by: u64::MAX, bit: 0, fences: 0 };
+            let life = if let Action::Set(_, number, Some(ms)) = action {
+                Some((*number, ms * MS))
+            } else {
+                None
+            };
+            let expiry = life.map(|(number, life)| Operation {
+                // Clocks count whole milliseconds.
+                start: start - start % MS + life,
+                end: None,
+                op: Op { action: Action::Expire(number), ..op.clone() },
+                outcome: None,
+                client: None,
+            });
+            let (end, outcome) = match ending {
+                Ending::Answered(replies) => {
+                    op.fences = requests.doubts.remove(&connection).unwrap_or_default();
+                    (op.start, op.over_by) = (start, life.map_or(0, |(_, life)| span.end + life));
+                    (Some(span.end), replies[at].clone())
+                }
+                Ending::InDoubt if action.may_write() => {
+                    op.bit = 1_u128.checked_shl(requests.bits_given).unwrap_or_default();
+                    requests.bits_given += 1;
+                    let earlier = requests.doubts.entry(connection).or_default();
+                    (op.fences, *earlier) = (*earlier, *earlier | op.bit);
+                    (None, None)
+                }
+                Ending::Aborted | Ending::InDoubt | Ending::Refused => continue,
+            };
+            requests.operations.push(Operation {
+                start,
+                end,
+                op,
+                outcome,
+                client: Some(connection),
+            });
+            expiry.into_iter().for_each(|expiry| requests.operations.push(expiry));
+        }
+    }
+
+    /// Whether a tag has so many writes in doubt that more would make its history too hard to check.
+    pub(super) fn is_full(&self, db: u8, tag: usize) -> bool {
+        self.tags.get(&(db, tag)).is_some_and(|requests| requests.bits_given >= DOUBTS_MAX)
+    }
+
+    /// The texts of versions have their order.
+    pub(super) fn add_version(&mut self, span: Span, (tag, key): (usize, usize), version: String) {
+        self.versions.entry((span.db, tag, key)).or_default().push((span, version));
+    }
+
+    /// Returns how many tags were undecided.
+    pub(super) fn check(&self, case: &Case) -> Result<u64, Failure> {
+        let mut undecided = 0;
+        for ((db, tag), Requests { operations, .. }) in &self.tags {
+            match check::search::check(operations, &BUDGET) {
+                Verdict::Linearizable => {}
+                Verdict::Unknown => undecided += 1,
+                Verdict::Violation(violation) => {
+                    let all = operations.operations();
+                    let stuck = violation.operations.first().and_then(|at| all[*at].end);
+                    let detail = violation.reason + &last_before(all, stuck.unwrap_or(u64::MAX));
+                    return Err(Failure::of_key(ORACLE, *db, case.tags[*tag].as_bytes(), detail));
+                }
+            }
+        }
+        for ((db, tag, key), all) in &self.versions {
+            let pairs = all.iter().flat_map(|first| all.iter().map(move |second| (first, second)));
+            let mut falling = pairs.filter(|((a, old), (b, new))| a.end < b.start && new < old);
+            if let Some(((first, old), (second, new))) = falling.next() {
+                let name = format!("{}{}", case.tags[*tag], NAMES[*key]);
+                let detail = format!("{old} at {} us, and {new} at {} us", first.end, second.end);
+                return Err(Failure::of_key(ORACLE_VERSIONS, *db, name.as_bytes(), detail));
+            }
+        }
+        Ok(undecided)
+    }
+}
+
+/// A line for each of the last operations that have begun by then.
+fn last_before(all: &[Operation<Tag>], time: u64) -> String {
+    let mut begun = Vec::from_iter(all.iter().filter(|operation| operation.start <= time));
+    begun.sort_by_key(|operation| operation.start);
+    let line = |operation: &&Operation<Tag>| {
+        let client = operation.client.map(|client| format!("c{client} ")).unwrap_or_default();
+        format!("\n      {client}{operation}")
+    };
+    begun[begun.len().saturating_sub(SHOWN_MAX)..].iter().map(line).collect()
+}

@@ -1,0 +1,61 @@
+//! One connection of a client, in RESP.
+
+use super::net::Net;
+use data::{command::op::Answer, tx::parse_reply};
+
+#[derive(Debug)]
+pub(super) struct Line {
+    pub(super) node: usize,
+    client: usize,
+    /// The beginning of a reply.
+    input: Vec<u8>,
+    /// The reply to SELECT has not come.
+    is_selecting: bool,
+    /// The client has sent its last byte.
+    pub(super) has_left: bool,
+}
+
+impl Line {
+    pub(super) fn open(net: &mut Net, node: usize, db: u8) -> Self {
+        let client = net.cluster.connect(node);
+        let line = Self { node, client, input: Vec::new(), is_selecting: true, has_left: false };
+        line.send(net, &format!("SELECT {db}"));
+        line
+    }
+
+    /// Spaces are between the words.
+    pub(super) fn send(&self, net: &mut Net, command: &str) {
+        let mut bytes = format!("*{}\r\n", command.split(' ').count());
+        command.split(' ').for_each(|word| bytes += &format!("${}\r\n{word}\r\n", word.len()));
+        net.cluster.send(self.client, bytes.as_bytes());
+    }
+
+    pub(super) fn leave(&mut self, net: &mut Net) {
+        net.cluster.half_close(self.client);
+        self.has_left = true;
+    }
+
+    /// The replies that have come since the last call.
+    pub(super) fn poll(&mut self, net: &mut Net) -> Vec<Answer<'static>> {
+        let mut answers = Vec::new();
+        if net.cluster.peek_received(self.client) == 0 {
+            return answers;
+        }
+        let bytes = net.cluster.take_received(self.client);
+        net.add_to_hash(&bytes);
+        self.input.extend(bytes);
+        let (mut rest, mut taken) = (&self.input[..], 0);
+        while let Some(answer) = parse_reply(&mut rest) {
+            taken = self.input.len() - rest.len();
+            if !std::mem::take(&mut self.is_selecting) {
+                answers.push(answer);
+            }
+        }
+        self.input.drain(..taken);
+        answers
+    }
+
+    pub(super) fn is_closed(&self, net: &Net) -> bool {
+        net.cluster.is_closed(self.client)
+    }
+}

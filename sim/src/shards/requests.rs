@@ -1,0 +1,282 @@
+//! The requests of clients: how they are drawn and written, and how their replies are read.
+
+use super::{
+    case::Case,
+    model::{Action, COUNTER, LISTS, NAMES, PIECE_SIZE, Reply, STRINGS},
+};
+use crate::chance::Chance;
+use data::command::op::Answer;
+
+#[derive(Clone, Debug)]
+pub(super) struct Request {
+    form: Form,
+    /// What it does to each tag, by the tag's number. Each part is atomic by itself.
+    pub(super) parts: Vec<(usize, Action)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Form {
+    Del,
+    Flush,
+    MGet,
+    MSet,
+    /// It has one part.
+    Plain,
+    /// One transaction that first reads a key. Before that the key is watched, and read.
+    Watched(usize),
+}
+
+/// What a request has come to.
+#[derive(Clone, Debug)]
+pub(super) enum Ending {
+    /// The reply to each part, if the request tells it.
+    Answered(Vec<Option<Reply>>),
+    /// A watched key has changed.
+    Aborted,
+    InDoubt,
+    /// It has no effect.
+    Refused,
+}
+
+/// Draws requests.
+#[derive(Debug)]
+pub(super) struct Source<'a> {
+    case: &'a Case,
+    chance: Chance,
+    last_number: u32,
+    /// For each slot that clients use, the tag that they use now.
+    current: Vec<usize>,
+}
+
+impl<'a> Source<'a> {
+    pub(super) fn new(case: &'a Case) -> Self {
+        let chance = Chance::new(case.seed, "shard requests", 0);
+        Self { case, chance, last_number: 0, current: (0..case.used_slots).collect() }
+    }
+
+    /// Later requests use the successor of this tag, if it has one.
+    pub(super) fn retire(&mut self, tag: usize) {
+        let (slot, next) = (tag % self.case.used_slots, tag + self.case.used_slots);
+        if next < self.case.tags.len() {
+            self.current[slot] = self.current[slot].max(next);
+        }
+    }
+
+    /// All tags so far.
+    pub(super) fn used(&self) -> impl Iterator<Item = usize> {
+        (0..self.case.tags.len()).filter(|tag| *tag <= self.current[tag % self.case.used_slots])
+    }
+
+    /// Half of the requests are for the slot of the tag `hot`, if there is one.
+    pub(super) fn any(&mut self, hot: Option<usize>) -> Request {
+        let (tags, tag) = (self.case.tags.len(), self.tag(hot));
+        if self.chance.below(1000) < self.case.flushes {
+            let parts = (0..tags).map(|tag| (tag, Action::Flush)).collect();
+            return Request { form: Form::Flush, parts };
+        }
+        let key = self.chance.pick(&STRINGS);
+        let (form, action) = match self.chance.below(100) {
+            0..8 => return self.split(tag, Form::MGet),
+            8..16 => return self.split(tag, Form::MSet),
+            16..18 => return self.split(tag, Form::Del),
+            18..24 => {
+                let all = (0..self.chance.between(2, 3)).map(|_| self.action()).collect();
+                (Form::Plain, Action::Multi(all))
+            }
+            24..27 => {
+                let set = Action::Set(key, self.numbers(1).start, None);
+                (Form::Watched(key), Action::Multi(vec![Action::Get(key), set]))
+            }
+            27..30 => {
+                let life = self.chance.pick(&[3, 20, 200, 1000]);
+                (Form::Plain, Action::Set(key, self.numbers(1).start, Some(life)))
+            }
+            30..32 => (Form::Plain, Action::BlockingPop(self.chance.pick(&LISTS), 10)),
+            32..40 => (Form::Plain, Action::Version(self.chance.pick(&[key, COUNTER]))),
+            _ => (Form::Plain, self.action()),
+        };
+        Request { form, parts: vec![(tag, action)] }
+    }
+
+    pub(super) fn wait(&mut self, hot: Option<usize>) -> Request {
+        let (list, timeout) = (self.chance.pick(&LISTS), self.chance.pick(&[0, 0, 100, 2500]));
+        Request::plain(self.tag(hot), Action::BlockingPop(list, timeout))
+    }
+
+    pub(super) fn push(&mut self, tag: usize, list: usize) -> Request {
+        Request::plain(tag, Action::Push(list, self.numbers(1)))
+    }
+
+    fn tag(&mut self, hot: Option<usize>) -> usize {
+        let any = self.chance.pick(&self.current);
+        hot.filter(|_| self.chance.percent(50)).map_or(any, |hot| self.current[hot])
+    }
+
+    fn numbers(&mut self, count: u32) -> std::ops::Range<u32> {
+        self.last_number += count;
+        self.last_number - count + 1..self.last_number + 1
+    }
+
+    /// One that can be part of a transaction.
+    fn action(&mut self) -> Action {
+        let side = self.chance.below(2) as usize;
+        let (string, list) = (STRINGS[side], LISTS[side]);
+        let pair = self.chance.pick(&[STRINGS, STRINGS, LISTS]);
+        match self.chance.below(30) {
+            0..5 => Action::Get(string),
+            5..7 => Action::Get(COUNTER),
+            7..9 => Action::Set(string, self.numbers(1).start, None),
+            9..13 => Action::Append(string, self.numbers(1).start),
+            13..18 => Action::Increment,
+            18..21 => Action::Delete(self.chance.pick(&[string, string, list, COUNTER])),
+            21 => Action::Rename(pair[side], pair[1 - side]),
+            22 => Action::Copy(pair[side], pair[1 - side]),
+            23..26 => {
+                let count = self.chance.pick(&[1, 1, 2, 10]);
+                Action::Push(list, self.numbers(count))
+            }
+            26..28 => Action::Pop(list),
+            _ => Action::Range(list),
+        }
+    }
+
+    /// A request for a string of each of several tags.
+    fn split(&mut self, first: usize, form: Form) -> Request {
+        let (tags, count) = (self.case.used_slots, self.chance.between(2, 4) as usize);
+        let part = |ahead| {
+            let key = self.chance.pick(&STRINGS);
+            let action = match form {
+                Form::MGet => Action::Get(key),
+                Form::MSet => Action::Set(key, self.numbers(1).start, None),
+                _ => Action::Delete(key),
+            };
+            (self.current[(first + ahead) % tags], action)
+        };
+        Request { form, parts: (0..count.min(tags)).map(part).collect() }
+    }
+}
+
+impl Request {
+    pub(super) fn plain(tag: usize, action: Action) -> Self {
+        Self { form: Form::Plain, parts: vec![(tag, action)] }
+    }
+
+    /// It reads all keys of a tag.
+    pub(super) fn reading(tag: usize) -> Self {
+        let gets = STRINGS.into_iter().chain([COUNTER]).map(Action::Get);
+        Self::plain(tag, Action::Multi(gets.chain(LISTS.map(Action::Range)).collect()))
+    }
+
+    /// Each gets one reply.
+    pub(super) fn commands(&self, case: &Case) -> Vec<String> {
+        let written =
+            |(tag, action): &(usize, Action)| command(&case.tags[*tag], action, case.width);
+        // The arguments of a command on several keys are those of the commands on each.
+        let joined = |name: &str| {
+            let all = self.parts.iter().map(written);
+            vec![all.fold(name.to_owned(), |joint, one| joint + &one["GET".len()..])]
+        };
+        let (tag, all) = match (self.form, &self.parts[0]) {
+            (Form::Del, _) => return joined("DEL"),
+            (Form::Flush, _) => return vec!["FLUSHDB".to_owned()],
+            (Form::MGet, _) => return joined("MGET"),
+            (Form::MSet, _) => return joined("MSET"),
+            (_, (tag, Action::Multi(all))) => (&case.tags[*tag], all),
+            (_, part) => return vec![written(part)],
+        };
+        let mut commands = Vec::new();
+        if let Form::Watched(key) = self.form {
+            commands.extend(["WATCH", "GET"].map(|name| format!("{name} {tag}{}", NAMES[key])));
+        }
+        let queued = all.iter().map(|one| command(tag, one, case.width));
+        commands.extend(["MULTI".to_owned()].into_iter().chain(queued).chain(["EXEC".to_owned()]));
+        commands
+    }
+
+    /// `answers` are those to its commands. An error says why they can't be.
+    pub(super) fn ending(&self, answers: &[Answer<'_>]) -> Result<Ending, &'static str> {
+        const ODD: &str = "the reply does not fit the request";
+        let (last, first) = (answers.last().ok_or(ODD)?, &self.parts[0].1);
+        let is = |code: &str| matches!(last, Answer::Error(error) if error.starts_with(code));
+        let replies = match (self.form, last) {
+            _ if is("INDOUBT") => return Ok(Ending::InDoubt),
+            _ if is("NOREPLICAS") || is("EXECABORT") => return Ok(Ending::Refused),
+            (Form::Watched(_), Answer::Nil) => return Ok(Ending::Aborted),
+            (Form::Watched(_), Answer::List(all))
+                if !matches!(answers[1], Answer::Error(_)) && all.first() != Some(&answers[1]) =>
+            {
+                return Err(
+                    "the transaction was carried out, although its watched key had changed",
+                );
+            }
+            (Form::Del, Answer::Integer(_)) | (Form::Flush | Form::MSet, Answer::Ok) => {
+                vec![None; self.parts.len()]
+            }
+            (Form::MGet, Answer::List(all)) if all.len() == self.parts.len() => {
+                let each = all.iter().map(|answer| reply(first, answer).map(Some));
+                each.collect::<Option<_>>().ok_or(ODD)?
+            }
+            (Form::Plain | Form::Watched(_), _) => vec![Some(reply(first, last).ok_or(ODD)?)],
+            _ => return Err(ODD),
+        };
+        Ok(Ending::Answered(replies))
+    }
+}
+
+/// `width` is that of an element of a list.
+fn command(tag: &str, action: &Action, width: usize) -> String {
+    let key = |key: usize| format!("{tag}{}", NAMES[key]);
+    let piece = |number: u32, size: usize| {
+        let end = format!("{number};");
+        ".".repeat(size.saturating_sub(end.len())) + &end
+    };
+    match *action {
+        Action::Append(at, number) => format!("APPEND {} {}", key(at), piece(number, PIECE_SIZE)),
+        Action::BlockingPop(at, ms) => format!("BLPOP {} {}.{:03}", key(at), ms / 1000, ms % 1000),
+        Action::Copy(from, to) => format!("COPY {} {} REPLACE", key(from), key(to)),
+        Action::Delete(at) => format!("DEL {}", key(at)),
+        Action::Get(at) => format!("GET {}", key(at)),
+        Action::Increment => format!("INCR {}", key(COUNTER)),
+        Action::Pop(at) => format!("LPOP {}", key(at)),
+        Action::Push(at, ref numbers) => {
+            numbers.clone().fold(format!("RPUSH {}", key(at)), |words, number| {
+                words + " " + &piece(number, width)
+            })
+        }
+        Action::Range(at) => format!("LRANGE {} 0 -1", key(at)),
+        Action::Rename(from, to) => format!("RENAME {} {}", key(from), key(to)),
+        Action::Set(at, number, life) => {
+            let expiry = life.map(|ms| format!(" PX {ms}")).unwrap_or_default();
+            format!("SET {} {}{expiry}", key(at), piece(number, PIECE_SIZE))
+        }
+        Action::Version(at) => format!("VERSION {}", key(at)),
+        Action::Expire(_) | Action::Flush | Action::Multi(_) => {
+            unreachable!("it is no command on a key")
+        }
+    }
+}
+
+fn reply(action: &Action, answer: &Answer<'_>) -> Option<Reply> {
+    Some(match (action, answer) {
+        (Action::BlockingPop(..), Answer::List(pair)) => Reply::Value(numbers(pair.get(1)?)?),
+        (Action::Multi(all), Answer::List(each)) if all.len() == each.len() => Reply::Each(
+            all.iter().zip(each).map(|(one, to)| reply(one, to)).collect::<Option<_>>()?,
+        ),
+        (Action::Range(_), Answer::List(all)) if all.is_empty() => Reply::Nil,
+        (Action::Range(_), Answer::List(all)) => {
+            Reply::Value(all.iter().map(numbers).collect::<Option<Vec<_>>>()?.concat())
+        }
+        (Action::Version(_), Answer::Bulk(_)) | (_, Answer::Ok) => Reply::Ok,
+        (_, Answer::Bulk(_)) => Reply::Value(numbers(answer)?),
+        (_, Answer::Error(error)) if error.starts_with("ERR no such key") => Reply::NoSuchKey,
+        (_, Answer::Integer(number)) => Reply::Number(*number),
+        (_, Answer::Nil) => Reply::Nil,
+        _ => return None,
+    })
+}
+
+fn numbers(answer: &Answer<'_>) -> Option<Vec<u32>> {
+    let Answer::Bulk(bytes) = answer else { return None };
+    let pieces = str::from_utf8(bytes).ok()?.split_terminator(';');
+    pieces.map(|piece| piece.rsplit('.').next()?.parse().ok()).collect()
+}

@@ -1,0 +1,264 @@
+//! What the layouts of all nodes show: the steps of moves, whether two shards contradict each other (S1 to S3), and
+//! whether all is where the plan wants it.
+
+use crate::oracle::{Failure, Kind};
+use base::{
+    record::Version,
+    shards::{Layout, Phase, Plan, ShardId},
+};
+use data::store::strong::StrongDb;
+use harness::cluster::{Cluster, Setup};
+use node::Node;
+use raft::{Position, Term};
+use std::collections::BTreeMap;
+
+/// What a leader has just done. Those that it has only logged may be lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Moment {
+    Elected,
+    PlanLogged,
+    PlanCommitted,
+    /// It has the first keys of a slot that is to come.
+    Copying,
+    ReleaseLogged,
+    ReleaseCommitted,
+    OwnerLogged,
+    OwnerCommitted,
+    DropLogged,
+    DropCommitted,
+}
+
+impl Moment {
+    const LOGGED: [Self; 4] =
+        [Self::PlanLogged, Self::ReleaseLogged, Self::OwnerLogged, Self::DropLogged];
+    const COMMITTED: [Self; 4] =
+        [Self::PlanCommitted, Self::ReleaseCommitted, Self::OwnerCommitted, Self::DropCommitted];
+
+    pub(super) fn all() -> impl Iterator<Item = Self> {
+        [Self::Elected, Self::Copying].into_iter().chain(Self::LOGGED).chain(Self::COMMITTED)
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Sighting {
+    pub(super) moment: Moment,
+    pub(super) leader: usize,
+    /// One of the slots that move, and a node of the other shard of that move.
+    pub(super) slot: Option<u32>,
+    pub(super) other: Option<usize>,
+}
+
+/// What one shard has committed about one slot. Later claims are higher.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Claim {
+    epoch: u32,
+    released_to: Option<ShardId>,
+    is_own: bool,
+}
+
+/// What a node was last seen with.
+#[derive(Debug, Default)]
+struct Seen {
+    progress: (Version, Option<Position>, Option<Term>),
+    logged: Option<Layout>,
+    committed: Option<Layout>,
+    /// A slot of which it has keys, and that its shard does not own.
+    foreign: Option<u32>,
+}
+
+#[derive(Debug)]
+pub(super) struct Watch {
+    setup: Setup,
+    nodes: Vec<Seen>,
+    claims: BTreeMap<ShardId, Vec<Claim>>,
+    /// All that were committed, by their numbers.
+    plans: BTreeMap<u64, Plan>,
+    /// By cluster: the shard that it is.
+    pub(super) shards: Vec<Option<ShardId>>,
+    /// How many moves were completed.
+    pub(super) moves: u64,
+}
+
+impl Watch {
+    pub(super) fn new(setup: Setup) -> Self {
+        let first = vec![Claim { is_own: true, ..Claim::default() }; setup.slots as usize];
+        Self {
+            setup,
+            nodes: (0..setup.nodes * setup.clusters).map(|_| Seen::default()).collect(),
+            claims: BTreeMap::from([(ShardId::FIRST, first)]),
+            plans: BTreeMap::new(),
+            shards: (0..setup.clusters).map(|at| (at == 0).then_some(ShardId::FIRST)).collect(),
+            moves: 0,
+        }
+    }
+
+    /// The newest one.
+    pub(super) fn plan(&self) -> Option<&Plan> {
+        self.plans.values().next_back()
+    }
+
+    /// Whether no shard joins or leaves, and each slot is served where the plan wants it.
+    pub(super) fn is_balanced(&self) -> bool {
+        self.plan().is_none_or(|plan| {
+            let is_there = |slot| self.serves(plan.targets.of(slot).shard, slot);
+            plan.shards.iter().all(|shard| shard.phase == Phase::Active)
+                && (0..self.setup.slots).all(is_there)
+        })
+    }
+
+    fn serves(&self, shard: ShardId, slot: u32) -> bool {
+        let claim = self.claims.get(&shard).map(|claims| claims[slot as usize]);
+        claim.is_some_and(|claim| claim.is_own && claim.released_to.is_none())
+    }
+
+    /// Looks at each node that has changed.
+    pub(super) fn look(&mut self, cluster: &Cluster) -> Result<Vec<Sighting>, Failure> {
+        let (mut sightings, mut has_news) = (Vec::new(), false);
+        for number in 0..self.nodes.len() {
+            let Some(node) = cluster.node(number) else { continue };
+            let (tables, leads) = (&node.store().strong, node.raft().leads());
+            let progress = (tables.version(), node.raft_applied(), leads);
+            let seen = &mut self.nodes[number];
+            let before = std::mem::replace(&mut seen.progress, progress);
+            if before == progress {
+                continue;
+            }
+            let mut moments =
+                Vec::from_iter((before.2 != leads).then_some((Moment::Elected, None)));
+            if seen.logged.as_ref() != tables.layout() {
+                let old = std::mem::replace(&mut seen.logged, tables.layout().cloned());
+                moments.extend(change(old.as_ref(), tables.layout(), Moment::LOGGED));
+            }
+            if leads.is_some() {
+                let old = std::mem::replace(&mut seen.foreign, foreign_slot(node));
+                let is_new = moments.is_empty() && old.is_none() && seen.foreign.is_some();
+                moments.extend(is_new.then_some((Moment::Copying, seen.foreign)));
+            }
+            if seen.committed.as_ref() != node.layout() {
+                let old = std::mem::replace(&mut seen.committed, node.layout().cloned());
+                moments.extend(change(old.as_ref(), node.layout(), Moment::COMMITTED));
+                if let Some(layout) = node.layout() {
+                    has_news |= self.on_committed(number, layout)?;
+                }
+            }
+            for (moment, slot) in moments.into_iter().filter(|_| leads.is_some()) {
+                self.moves += u64::from(moment == Moment::OwnerCommitted);
+                let other = slot.and_then(|slot| self.other_party(tables.layout()?, slot));
+                sightings.push(Sighting { moment, leader: number, slot, other });
+            }
+        }
+        if has_news {
+            (0..self.setup.slots).try_for_each(|slot| self.check(slot))?;
+        }
+        Ok(sightings)
+    }
+
+    /// Returns whether no node had shown it before.
+    fn on_committed(&mut self, node: usize, layout: &Layout) -> Result<bool, Failure> {
+        let Layout { me, holding, plan, .. } = layout;
+        self.shards[node / self.setup.nodes] = Some(*me);
+        let mut is_news = !self.plans.contains_key(&plan.number);
+        if self.plans.entry(plan.number).or_insert_with(|| plan.clone()) != plan {
+            let detail = format!("n{node} has another plan {} than other nodes", plan.number);
+            return Err(Failure::new(Kind::Safety, "owners", &detail));
+        }
+        let none = || vec![Claim::default(); self.setup.slots as usize];
+        for (known, slot) in self.claims.entry(*me).or_insert_with(none).iter_mut().zip(0..) {
+            let (owner, release) = (holding.owners.of(slot), holding.released.as_ref());
+            let released_to = release.filter(|_| holding.has_released(slot)).map(|it| it.to.shard);
+            let claim = Claim { epoch: owner.epoch, released_to, is_own: owner.shard == *me };
+            is_news |= claim > *known;
+            *known = claim.max(*known);
+        }
+        Ok(is_news)
+    }
+
+    fn check(&self, slot: u32) -> Result<(), Failure> {
+        let serving = Vec::from_iter(self.claims.keys().filter(|shard| self.serves(**shard, slot)));
+        let claims = || self.claims.iter().map(|(shard, claims)| (claims[slot as usize], *shard));
+        let Some((last, owner)) = claims().filter(|(claim, _)| claim.is_own).max() else {
+            // A leader does not show a layout that it has committed if it has logged the next one before.
+            let owns = |own: &Layout| own.holding.owners.of(slot).shard == own.me;
+            let is_logged = self.nodes.iter().any(|seen| seen.logged.as_ref().is_some_and(owns));
+            let lost =
+                || Failure::new(Kind::Safety, "owners", &format!("no shard owns slot {slot}"));
+            return is_logged.then_some(()).ok_or_else(lost);
+        };
+        let is_removed =
+            |shard: &ShardId| self.plan().is_some_and(|plan| plan.get(*shard).is_none());
+        let detail = if serving.len() > 1 {
+            format!("slot {slot} is served by {serving:?}")
+        } else if let Some(shard) = [owner].into_iter().chain(last.released_to).find(is_removed) {
+            format!("shard {shard} is removed, and slot {slot} needs it")
+        } else {
+            return Ok(());
+        };
+        Err(Failure::new(Kind::Safety, "owners", &detail))
+    }
+
+    /// The first node of the shard that gives this slot to that of the layout, or takes it.
+    fn other_party(&self, own: &Layout, slot: u32) -> Option<usize> {
+        let others = self.claims.iter().filter(|(shard, _)| **shard != own.me);
+        let owners = others.map(|(shard, claims)| (claims[slot as usize], *shard));
+        let owner = owners.filter(|(claim, _)| claim.is_own).max().map(|(_, shard)| shard);
+        let release = own.holding.released.as_ref().filter(|release| release.slots.contains(&slot));
+        let shard = release.map(|release| release.to.shard).or(owner)?;
+        Some(self.shards.iter().position(|is| *is == Some(shard))? * self.setup.nodes)
+    }
+
+    /// What keeps the shards of the plan from being as they should be once faults and commands have ended.
+    pub(super) fn unsettled(&self, cluster: &Cluster) -> Option<String> {
+        let plan = self.plan()?;
+        if !self.is_balanced() {
+            return Some(format!("the plan is not reached: {plan:?}"));
+        }
+        (0..self.nodes.len()).find_map(|number| {
+            plan.get(self.shards[number / self.setup.nodes]?)?;
+            let (node, first) =
+                (cluster.node(number)?, cluster.node(cluster.fellows(number).start)?);
+            let why = match node.layout() {
+                None => "no layout".to_owned(),
+                Some(own) if own.plan != *plan => format!("plan {}", own.plan.number),
+                Some(Layout { holding, .. }) if holding.released.is_some() => {
+                    format!("not dropped {:?}", holding.released)
+                }
+                _ if let Some(slot) = foreign_slot(node) => format!("keys of slot {slot}"),
+                _ if node.store().strong.digest() != first.store().strong.digest() => {
+                    "other keys than its fellow members".to_owned()
+                }
+                Some(_) => return None,
+            };
+            Some(format!("n{number} has {why}"))
+        })
+    }
+}
+
+/// `moments` are those of a new plan, a release, a new owner and a drop.
+fn change(
+    old: Option<&Layout>,
+    new: Option<&Layout>,
+    [planned, released, owned, dropped]: [Moment; 4],
+) -> Option<(Moment, Option<u32>)> {
+    let (old, new) = match (old, new?) {
+        (Some(old), new) => (old, new),
+        (None, _) => return Some((planned, None)),
+    };
+    let gained = new.served().without(&old.served()).iter().next();
+    match (&old.holding.released, &new.holding.released) {
+        _ if gained.is_some() => Some((owned, gained)),
+        (None, Some(release)) => Some((released, Some(release.slots.start))),
+        (Some(release), None) => Some((dropped, Some(release.slots.start))),
+        _ => (old.plan != new.plan).then_some((planned, None)),
+    }
+}
+
+/// A slot of which a node has keys, and that its shard does not own.
+fn foreign_slot(node: &Node) -> Option<u32> {
+    let tables = &node.store().strong;
+    let layout = tables.layout()?;
+    let used = Vec::from_iter(StrongDb::all().filter(|db| tables.counts(*db).keys > 0));
+    let foreign = layout.holding.owners.runs().filter(|(_, owner)| owner.shard != layout.me);
+    foreign
+        .flat_map(|(run, _)| run)
+        .find(|slot| used.iter().any(|db| tables.slot(*db, *slot).0 > 0))
+}

@@ -1,0 +1,247 @@
+//! One run: the clusters form, the operator changes the shards under faults, and then all must come to rest and serve.
+
+use super::{
+    archive::Archive,
+    case::{Case, Fault, MS},
+    clients::{Clients, Doors},
+    faults::Faults,
+    line::Line,
+    model::Action,
+    net::Net,
+    operator::Operator,
+    requests::Request,
+    watch::{Moment, Watch},
+};
+use crate::{
+    oracle::{Failure, Kind},
+    runner::caught,
+};
+use std::collections::BTreeMap;
+
+/// The operator gives no command later, and no fault begins.
+const SPAN_MAX: u64 = 8000 * MS;
+/// How long each stage of the end may take. A cluster that is to join may be waited for for 10 s.
+const PATIENCE: u64 = 15_000 * MS;
+/// How often the end looks whether a stage is over.
+const LOOK: u64 = 50 * MS;
+
+#[derive(Clone, Debug, Default)]
+pub struct Outcome {
+    pub failure: Option<Failure>,
+    /// Two runs of a case have the same.
+    pub hash: u64,
+    pub(super) simulated_ms: u64,
+    pub(super) answered: u64,
+    pub(super) failed: u64,
+    pub(super) listings: u64,
+    pub(super) moves: u64,
+    /// Histories that were too long to check.
+    pub(super) undecided: u64,
+    pub(super) struck: BTreeMap<Fault, u64>,
+    pub(super) aimed: BTreeMap<Moment, u64>,
+}
+
+struct World<'a> {
+    case: &'a Case,
+    net: Net,
+    watch: Watch,
+    clients: Clients<'a>,
+    archive: Archive,
+    operator: Operator<'a>,
+    faults: Faults<'a>,
+    /// The nodes of clusters that are or were shards.
+    open: Vec<usize>,
+}
+
+/// Runs a case. With `is_loud` it prints its events on stderr.
+pub fn run(case: &Case, is_loud: bool) -> Outcome {
+    let outcome = caught(|| {
+        let mut world = World {
+            case,
+            net: Net::new(case.seed, case.setup, case.pace, is_loud),
+            watch: Watch::new(case.setup),
+            clients: Clients::new(case),
+            archive: Archive::new(case.seed),
+            operator: Operator::new(case),
+            faults: Faults::new(case),
+            open: Vec::from_iter(0..case.setup.nodes),
+        };
+        let ran = world.begin().and_then(|()| world.work()).and_then(|()| world.end());
+        // A violation of safety may be why the run did not end.
+        let checked = world.clients.history.check(case);
+        Outcome {
+            undecided: checked.as_ref().copied().unwrap_or_default(),
+            failure: checked.and(ran).err(),
+            hash: world.net.hash,
+            simulated_ms: world.net.now() / MS,
+            answered: world.clients.answered,
+            failed: world.clients.failed,
+            listings: world.archive.done,
+            moves: world.watch.moves,
+            struck: world.faults.struck,
+            aimed: world.faults.aimed,
+        }
+    });
+    outcome.unwrap_or_else(|failure| Outcome { failure: Some(failure), ..Outcome::default() })
+}
+
+macro_rules! doors {
+    ($world:ident) => {
+        Doors { open: &$world.open, excused_until: &$world.faults.excused_until }
+    };
+}
+
+impl World<'_> {
+    /// The first cluster forms, and gets the archive.
+    fn begin(&mut self) -> Result<(), Failure> {
+        self.wait_for("service", |world| {
+            let serves = |at: &usize| {
+                world.net.cluster.node(*at).is_some_and(|it| it.raft_applied().is_some())
+            };
+            (!world.open.iter().all(serves)).then(|| "the first cluster does not form".to_owned())
+        })?;
+        self.run_archive()
+    }
+
+    fn work(&mut self) -> Result<(), Failure> {
+        let end = self.net.now() + SPAN_MAX;
+        while self.net.now() < end && (self.operator.left > 0 || !self.is_at_rest()) {
+            let turns = [self.clients.next_turn(), self.archive.turn, self.operator.turn];
+            self.net.round(turns.into_iter().fold(self.faults.next_turn(), u64::min));
+            let now = self.net.now();
+            let mut has_faults = false;
+            for sighting in self.watch.look(&self.net.cluster)? {
+                self.net.tell(format_args!("{sighting:?}"));
+                let is_moving = |tag: &usize| sighting.slot == Some(self.case.slot_of(*tag));
+                let tag = (0..self.case.used_slots).find(is_moving);
+                if tag.is_some() || sighting.slot.is_none() {
+                    self.clients.stir(now, tag);
+                }
+                self.archive.stir(now);
+                has_faults |= self.faults.on_sighting(&mut self.net, &sighting);
+                self.list_open();
+            }
+            if has_faults
+                | self.faults.strike_blindly(&mut self.net)
+                | self.faults.run(&mut self.net)
+            {
+                self.clients.stir(now, None);
+            }
+            if let Some(cluster) = self.operator.used_up(now, &self.watch)
+                && self.faults.renew(&mut self.net, cluster)
+            {
+                self.watch.shards[cluster] = None;
+                self.list_open();
+            }
+            self.operator.run(&mut self.net, &self.watch, &self.open);
+            self.clients.receive(&mut self.net, doors!(self))?;
+            self.operator.check_report(&mut self.net, &self.open)?;
+            self.clients.send(&mut self.net, doors!(self));
+            self.archive.run(&mut self.net, doors!(self))?;
+        }
+        Ok(())
+    }
+
+    fn is_at_rest(&self) -> bool {
+        self.watch.plan().is_some_and(|plan| plan.is_stopped) || self.watch.is_balanced()
+    }
+
+    fn list_open(&mut self) {
+        let is_open = |node: &usize| self.watch.shards[node / self.case.setup.nodes].is_some();
+        self.open = (0..self.net.cluster.len()).filter(is_open).collect();
+    }
+
+    fn end(&mut self) -> Result<(), Failure> {
+        self.net.tell(format_args!("no more faults begin"));
+        self.wait_for("workload", |world| {
+            (!world.faults.is_over()).then(|| "a fault lasts".to_owned())
+        })?;
+        self.wait_for("service", |world| {
+            world.clients.feed(&mut world.net, 0);
+            world.clients.unanswered()
+        })?;
+        self.settle()?;
+        self.list_open();
+        self.net.tell(format_args!("all nodes must serve"));
+        for node in self.open.clone() {
+            self.wait_for("service", Self::serving(node))?;
+        }
+        self.archive.read_next();
+        self.run_archive()?;
+        // A late command of the operator may have changed the plan again.
+        self.settle()?;
+        let nodes = (0..self.net.cluster.len()).filter_map(|node| self.net.cluster.node(node));
+        nodes.for_each(|node| node.store().strong.check());
+        Ok(())
+    }
+
+    fn settle(&mut self) -> Result<(), Failure> {
+        self.wait_for("convergence", |world| {
+            if world.watch.plan().is_some_and(|plan| plan.is_stopped) {
+                Line::open(&mut world.net, 0, 0).send(&mut world.net, "SHARDS BALANCE 0");
+            }
+            world.watch.unsettled(&world.net.cluster)
+        })
+    }
+
+    /// A stage in which a node must write a key of each slot, and the first node must read all keys.
+    fn serving(node: usize) -> impl FnMut(&mut Self) -> Option<String> {
+        let mut failed_before = None;
+        move |world| {
+            let (clients, tags) = (&mut world.clients, 0..world.case.used_slots);
+            if let Some(open) = clients.unanswered() {
+                return Some(open);
+            } else if failed_before.replace(clients.failed) == Some(clients.failed) {
+                return None;
+            }
+            for db in &world.case.databases {
+                let writes = tags.clone().map(|tag| Request::plain(tag, Action::Increment));
+                let reads = if node == 0 { clients.readings() } else { Vec::new() };
+                clients.ask(&mut world.net, (node, *db), writes.chain(reads).collect());
+            }
+            Some(format!("n{node} fails requests"))
+        }
+    }
+
+    /// Until it has done its next task.
+    fn run_archive(&mut self) -> Result<(), Failure> {
+        let (done, end) = (self.archive.done, self.net.now() + PATIENCE);
+        while self.archive.done == done {
+            if self.net.now() >= end {
+                return Err(Failure::new(Kind::Liveness, "service", "the archive is not served"));
+            }
+            self.archive.run(&mut self.net, doors!(self))?;
+            self.round(self.archive.turn)?;
+        }
+        Ok(())
+    }
+
+    /// Runs until nothing is `lacking`. Otherwise this oracle fails.
+    fn wait_for(
+        &mut self,
+        oracle: &'static str,
+        mut lacking: impl FnMut(&mut Self) -> Option<String>,
+    ) -> Result<(), Failure> {
+        let end = self.net.now() + PATIENCE;
+        while let Some(detail) = lacking(self) {
+            if self.net.now() >= end {
+                return Err(Failure::new(Kind::Liveness, oracle, &detail).after(PATIENCE / MS));
+            }
+            let next = self.net.now() + LOOK;
+            while self.net.now() < next {
+                self.round(next)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// One in which nothing new begins.
+    fn round(&mut self, limit: u64) -> Result<(), Failure> {
+        self.net.round(limit);
+        for sighting in self.watch.look(&self.net.cluster)? {
+            self.net.tell(format_args!("{sighting:?}"));
+        }
+        self.faults.run(&mut self.net);
+        self.clients.receive(&mut self.net, doors!(self))
+    }
+}

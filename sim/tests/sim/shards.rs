@@ -1,0 +1,28 @@
+//! The simulator of shards: its oracles can fail, and what idle shards cost.
+
+use sim::shards::Idle;
+
+/// Any change of the nodes shuffles the runs, so it looks for a seed. One of the first few has each of these bugs.
+#[cfg(feature = "mutants")]
+#[test]
+fn the_oracles_find_planted_bugs() {
+    use base::probe::Flaw;
+    use sim::shards::{Case, run};
+    for (flaw, oracle) in [
+        (Flaw::ClearsArriving, "scan"),
+        (Flaw::KeepsOwnVersions, "versions"),
+        (Flaw::SaysOwnedEarly, "owners"),
+        (Flaw::SendsNoTail, "linear"),
+    ] {
+        sim::batch::plant_flaw(Some(flaw));
+        let mut failures = (0..100).filter_map(|seed| run(&Case::draw(seed, None), false).failure);
+        assert!(failures.any(|failure| failure.oracle == oracle), "{flaw:?}");
+    }
+}
+
+#[test]
+fn an_idle_node_has_two_links_for_each_other_shard_and_little_traffic_on_them() {
+    let [_, leader] = Idle::measure(12, 1).unwrap();
+    assert_eq!(leader.links[1], 2 * 11);
+    assert!((1..500).contains(&(leader.bytes[1] / leader.links[1])), "{leader:?}");
+}
