@@ -39,7 +39,8 @@ impl Node {
     /// The same for what its directory has lost. Only its own log tells a shard which slots it owns (S1).
     pub fn objection_to_losses(&self, report: &log::Report) -> Option<&'static str> {
         let layout = self.replica.store.strong.layout();
-        let is_shard = layout.map_or(report.format == Some(Format::Shards), Layout::is_sharded);
+        let is_shard =
+            layout.map_or_else(|| report.format == Some(Format::Shards), Layout::is_sharded);
         (is_shard && self.members.len() == 1 && report.loss == Loss::More)
             .then_some(MAY_HAVE_LOST_LAYOUT)
     }

@@ -59,10 +59,10 @@ impl Roster {
     /// The bytes of its entries.
     #[must_use]
     pub fn size(&self) -> usize {
-        let size = |(key, entry): (&Box<[u8]>, &RosterEntry)| {
+        let size = |key: &[u8], entry: &RosterEntry| {
             ENTRY_COST + key.len() + entry.value.as_ref().map_or(0, |value| value.len())
         };
-        self.entries.iter().map(size).sum()
+        self.entries.iter().map(|(key, entry)| size(key, entry)).sum()
     }
 
     pub fn encode<'o>(&self, out: Body<'o>) -> Body<'o> {

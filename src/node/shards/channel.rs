@@ -97,7 +97,12 @@ mod tests {
             let (mut receiver, mut got) = (Channel::new(Instant::ZERO), Vec::new());
             for piece in sender.out.pending().chunks(size) {
                 let mut input = receiver.receive(Instant::ZERO, piece);
-                input.each(|message| Some(got.extend([message.to_vec()]))).unwrap();
+                input
+                    .each(|message| {
+                        got.push(message.to_vec());
+                        Some(())
+                    })
+                    .unwrap();
                 receiver.keep(input);
             }
             assert_eq!(got, sent);

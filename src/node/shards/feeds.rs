@@ -167,7 +167,7 @@ impl Feeds {
             if standing == Standing::Lost {
                 self.outage.lost.push(*shard);
                 let is_alive = feed.is_alive(now, timing) && !flawed(Flaw::StaysCutOff);
-                self.outage.alive = self.outage.alive.or(is_alive.then_some(*shard));
+                self.outage.alive = self.outage.alive.or_else(|| is_alive.then_some(*shard));
             }
             if owes || feed.lost_since.is_some() || feed.ends_at.is_some() {
                 self.due_at = Some(now + timing.heartbeat.min(Timing::DEFAULT.heartbeat));
