@@ -461,6 +461,34 @@ named! {
         MovesOverFlush => "moves_over_flush",
         /// S5: it says that all is sent before the release is committed.
         FinishesUncommitted => "finishes_uncommitted",
+        /// S9: a member serves databases 1 and 2 for slots that are leaving.
+        ServesFrozen => "serves_frozen",
+        /// S9: an empty node does not believe its peers that there are shards.
+        IgnoresShardsOfPeers => "ignores_shards_of_peers",
+        /// S10: an operation for this node's shard overtakes earlier ones of its client.
+        OvertakesErrands => "overtakes_errands",
+        /// S10: a host carries out relayed writes however late they come.
+        HostsLate => "hosts_late",
+        /// S10: a relayed write is in doubt as soon as its link is lost.
+        DoubtsEarly => "doubts_early",
+        /// S10: a host gives versions below those that the guest has got from its peers.
+        IgnoresClockOfGuest => "ignores_clock_of_guest",
+        /// S11: a member tells its digest before its disk has that the move is committed.
+        ForgetsFrozen => "forgets_frozen",
+        /// S11: it tells it while operations of database 1 are in progress.
+        TellsUndrained => "tells_undrained",
+        /// S11: it tells it before its peers have its stream.
+        TellsBeforeStreams => "tells_before_streams",
+        /// S11: a leader does not wait for the digests of all members.
+        MovesWithoutAll => "moves_without_all",
+        /// S11: it says that its members have the values as soon as it has written them.
+        TakesUnchecked => "takes_unchecked",
+        /// S11: a new leader ends an open move by giving the slots away.
+        GivesUnready => "gives_unready",
+        /// S11: a shard keeps the keys of slots that have left it.
+        KeepsLeftovers => "keeps_leftovers",
+        /// S11: a member flushes a database while slots move.
+        FlushesMoving => "flushes_moving",
     }
 }
 
@@ -491,47 +519,7 @@ pub use hooks::{Passed, reached, take_reached};
 pub use mutants::{flawed, plant, plant_flaw, planted};
 
 #[cfg(feature = "hooks")]
-mod hooks {
-    use super::Hook;
-    use std::cell::Cell;
-
-    /// Hooks that were reached, and how often, in the order of [`Hook::ALL`].
-    pub type Passed = Vec<(Hook, u32)>;
-
-    const WORDS: usize = Hook::ALL.len().div_ceil(64);
-
-    thread_local! {
-        static PASSED: [Cell<u32>; Hook::ALL.len()] = const { [const { Cell::new(0) }; Hook::ALL.len()] };
-        /// A bit for each hook that was reached since the last call: most turns reach none or few.
-        static WHICH: [Cell<u64>; WORDS] = const { [const { Cell::new(0) }; WORDS] };
-    }
-
-    pub fn reached(hook: Hook) {
-        let place = hook as usize;
-        PASSED.with(|passed| passed[place].set(passed[place].get().wrapping_add(1)));
-        WHICH.with(|which| {
-            let word = &which[place / 64];
-            word.set(word.get() | 1 << (place % 64));
-        });
-    }
-
-    /// The hooks that this thread has reached since the last call, and how often.
-    pub fn take_reached() -> Passed {
-        let mut taken = Vec::new();
-        WHICH.with(|which| {
-            for (word, bits) in which.iter().enumerate() {
-                let mut bits = bits.take();
-                while bits > 0 {
-                    let hook = Hook::ALL[word * 64 + bits.trailing_zeros() as usize];
-                    let count = PASSED.with(|passed| passed[hook as usize].take());
-                    taken.push((hook, count));
-                    bits &= bits - 1;
-                }
-            }
-        });
-        taken
-    }
-}
+mod hooks;
 
 #[cfg(feature = "mutants")]
 mod mutants {

@@ -182,7 +182,7 @@ fn copy_directory(
     let slots = read.verified.owner.map_or(0, |owner| owner.slots);
     let old_table = Strong::OldTable { next_slot: read.strong.next_old_slot(), slots };
     let strong = read.strong.version(slots).map_or(old_table, Strong::Image);
-    let is_own = |key: &[u8]| read.part().is_none_or(|part| part.has(key));
+    let is_own = |db, key: &[u8]| read.part().is_none_or(|part| part.has(db, key));
     let finished = copy.finish(strong, &is_own, &mut |entry, share| {
         progress.show((share * 1e6) as u64, 1_000_000, || format!("{} records", count(written)));
         written += match entry {

@@ -4,10 +4,15 @@
 
 use std::{
     hash::{BuildHasher as _, RandomState},
-    io,
+    io, thread,
+    time::Instant,
 };
 
-use base::{record::Db, shards::ShardId, slot::SLOTS_MAX};
+use base::{
+    record::Db,
+    shards::{ShardId, SlotSet},
+    slot::{SLOTS_MAX, Slot},
+};
 use data::store::{
     Store,
     strong::{Change, StrongDb},
@@ -18,7 +23,7 @@ use node::backup::{BackupReader, BackupWriter, ClusterCopy, MalformedAnswer, Nex
 use super::{
     Failure,
     backup_output::{Output, PATIENCE},
-    backup_shards::Shards,
+    backup_shards::{PAUSE, Shards, no_backup},
     output::plain,
     resp::{Access, Connection, Target, Targets, Value},
     top::Sample,
@@ -97,9 +102,76 @@ pub(super) fn gather(
     if nodes.all_are_strong {
         (output.visit)(Entry::Strong(&BackupWriter::all_are_strong()))?;
     }
-    let sources = nodes.sources.iter().enumerate().filter(|(_, source)| !source.is_lost);
-    let sources = sources.map(|(node, _)| node).collect();
-    nodes.merge(sources, &levels, &mut output).map(|()| count)
+    match &mut shards {
+        Some(shards) => {
+            levels.iter().try_for_each(|db| copy_level(shards, *db, &access, &mut output))?
+        }
+        None if levels.is_empty() => {}
+        None => {
+            nodes.merge(nodes.left(), &levels, &mut output)?;
+            if nodes.have_become_shard() {
+                return Err(no_backup(
+                    "the cluster has got a second shard meanwhile; try again".to_owned(),
+                ));
+            }
+        }
+    }
+    Ok(count)
+}
+
+/// Copies database 1 or 2 from all shards. What a shard shows of a slot counts only if it has owned the slot in one
+/// epoch before and after that. Its flushes and tombstones mean nothing to the others, so only values are copied.
+fn copy_level(
+    shards: &mut Shards<'_>,
+    db: Db,
+    access: &Access,
+    output: &mut Output<impl FnMut(Entry<'_>) -> Result<(), Failure>>,
+) -> Result<(), Failure> {
+    let (mut missing, mut found_at) = (SlotSet::of(0..shards.slots()), Instant::now());
+    while !missing.is_empty() {
+        let (mut last, mut reasons, count) = (None, Vec::new(), missing.len());
+        while let Some(shard) = shards.shard_after(last) {
+            last = Some(shard);
+            let found = shards.owners_of_levels(shard).map_err(|why| reasons.push(why));
+            let Ok((target, before)) = found else { continue };
+            if before.slots_of(shard).among(&missing).is_empty() {
+                continue;
+            }
+            let mut nodes = Nodes::find(&target, access)?;
+            nodes.copy(nodes.left(), &[db], |copy| {
+                let Some(range) = copy.completed() else { return Ok(()) };
+                let (_, after) = shards.owners_of_levels(shard).map_err(no_backup)?;
+                let is_kept = |slot: &u32| {
+                    before.of(*slot).shard == shard && before.of(*slot) == after.of(*slot)
+                };
+                let taken = SlotSet::from_iter(range.filter(is_kept).map(|slot| slot..slot + 1))
+                    .among(&missing);
+                missing = missing.without(&taken);
+                let is_taken = |key: &[u8]| taken.contains(Slot::of(key, before.slots()).0);
+                copy.drain(|entry| match entry {
+                    Entry::Record(one) if one.value.is_some() && is_taken(one.key) => {
+                        output.copied += 1;
+                        (output.visit)(entry)
+                    }
+                    _ => Ok(()),
+                })?;
+                output.show_progress();
+                Ok(())
+            })?;
+        }
+        if missing.len() < count {
+            found_at = Instant::now();
+        } else if found_at.elapsed() > access.timeout().unwrap_or(PATIENCE) {
+            reasons.insert(
+                0,
+                format!("no shard shows database {} for {count} of the slots", db.number()),
+            );
+            return Err(no_backup(reasons.join("; ")));
+        } else {
+            thread::sleep(PAUSE);
+        }
+    }
+    Ok(())
 }
 
 impl Nodes {
@@ -195,6 +267,38 @@ impl Nodes {
         wanted: &[Db],
         output: &mut Output<impl FnMut(Entry<'_>) -> Result<(), Failure>>,
     ) -> Result<(), Failure> {
+        self.copy(sources, wanted, |copy| {
+            copy.drain(|entry| {
+                let is_key = matches!(entry, Entry::Record(one) if one.value.is_some());
+                output.copied += u64::from(is_key);
+                (output.visit)(entry)
+            })?;
+            output.show_progress();
+            Ok(())
+        })
+    }
+
+    /// The sources that have not failed.
+    fn left(&self) -> Vec<usize> {
+        (0..self.sources.len()).filter(|node| !self.sources[*node].is_lost).collect()
+    }
+
+    /// Whether keys may have left them. That takes every member, so the first one that answers knows it.
+    fn have_become_shard(&mut self) -> bool {
+        let mut left = self.sources.iter_mut().filter(|source| !source.is_lost);
+        let info = left.find_map(|source| source.connection.ask(&["INFO", "strong"]).ok());
+        info.is_some_and(|info| {
+            String::from_utf8_lossy(info.text().unwrap_or_default()).contains("\nshard_id:")
+        })
+    }
+
+    /// Asks them for all records of these databases. `drain` is called after each answer.
+    fn copy(
+        &mut self,
+        sources: Vec<usize>,
+        wanted: &[Db],
+        mut drain: impl FnMut(&mut ClusterCopy) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
         let seed = RandomState::new().hash_one(self.slots);
         let empty = Store::new(self.slots, 0, seed);
         let mut copy = ClusterCopy::new(empty, seed, (self.all, self.quorum), sources, wanted);
@@ -205,12 +309,7 @@ impl Nodes {
                         copy.lose(node);
                         self.lose(node, &error);
                     }
-                    copy.drain(|entry| {
-                        let is_key = matches!(entry, Entry::Record(one) if one.value.is_some());
-                        output.copied += u64::from(is_key);
-                        (output.visit)(entry)
-                    })?;
-                    output.show_progress();
+                    drain(&mut copy)?;
                 }
                 Next::Nodes { db, needed } => return Err(self.too_few(db, needed)),
                 Next::Nothing => return Ok(()),

@@ -13,7 +13,7 @@ use std::{
 use base::{
     members::MemberAddress,
     record::Version,
-    shards::{Layout, Phase, Plan, ShardId, SlotSet, Slots},
+    shards::{Layout, Owners, Phase, Plan, ShardId, SlotSet, Slots},
     slot::Slot,
 };
 use data::store::strong::Change;
@@ -30,7 +30,7 @@ use super::{
 /// How often the copy begins, if nodes fail in the midst of it.
 const ATTEMPTS_MAX: usize = 5;
 /// Between two rounds, if the first has found no slot.
-const PAUSE: Duration = Duration::from_millis(20);
+pub(super) const PAUSE: Duration = Duration::from_millis(20);
 /// The version of an image comes before its keys, and must be above theirs. The high half of a shard's versions rises
 /// by one with an election or a move, and that of a new shard is ahead by less than this.
 const VERSION_LEAD: u128 = 1 << 33;
@@ -76,6 +76,17 @@ impl<'a> Shards<'a> {
     pub(super) fn member_of(&mut self, shard: ShardId) -> Result<Target, Failure> {
         let (address, _) = self.open(shard, &(0..1)).map_err(no_backup)?;
         Target::parse(&address.to_string())
+    }
+
+    pub(super) fn slots(&self) -> u32 {
+        self.plan.targets.slots()
+    }
+
+    /// Such a member, and who has the keys of databases 1 and 2 by all that its shard has committed.
+    pub(super) fn owners_of_levels(&mut self, shard: ShardId) -> Result<(Target, Owners), String> {
+        let (address, image) = self.open(shard, &(0..1))?;
+        let target = Target::parse(&address.to_string()).map_err(|error| error.to_string())?;
+        Ok((target, image.layout.holding.levels.owners))
     }
 
     /// Writes one image with all slots. If an attempt fails, the next one makes it void.
@@ -150,7 +161,7 @@ impl<'a> Shards<'a> {
     }
 
     /// The list may change between two calls.
-    fn shard_after(&self, last: Option<ShardId>) -> Option<ShardId> {
+    pub(super) fn shard_after(&self, last: Option<ShardId>) -> Option<ShardId> {
         let listed = self.plan.shards.iter().filter(|shard| shard.phase != Phase::Joining);
         listed.map(|shard| shard.id).find(|id| Some(*id) > last)
     }
@@ -249,6 +260,6 @@ fn span(slots: &SlotSet) -> Option<Slots> {
     Some(slots.ranges().first()?.start..slots.ranges().last()?.end)
 }
 
-fn no_backup(why: String) -> Failure {
+pub(super) fn no_backup(why: String) -> Failure {
     Failure::Remote(format!("no backup was written: {}", plain(why)))
 }

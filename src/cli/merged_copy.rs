@@ -194,7 +194,7 @@ impl<'a> MergedCopy<'a> {
     pub(super) fn finish(
         self,
         strong: Strong,
-        is_own: &dyn Fn(&[u8]) -> bool,
+        is_own: &dyn Fn(Db, &[u8]) -> bool,
         visit: &mut Visit<'_>,
     ) -> io::Result<u64> {
         let version = if let Strong::Image(version) = strong { Some(version) } else { None };
@@ -208,9 +208,12 @@ impl<'a> MergedCopy<'a> {
         let mut image = version.map(begin).transpose()?;
         let misfits =
             self.drain(strong, (0.0, 1.0), &mut |kept, done| match (kept, &mut image) {
-                (Kept::Change(change), _) if change.key().is_some_and(|(_, key)| !is_own(key)) => {
+                (Kept::Change(change), _)
+                    if change.key().is_some_and(|(_, key)| !is_own(Db::STRONG, key)) =>
+                {
                     Ok(())
                 }
+                (Kept::Record(record), _) if !is_own(record.db, record.key) => Ok(()),
                 (Kept::Change(change), Some(image)) => {
                     image.push(change, |part| visit(Entry::Strong(part), done))
                 }
@@ -422,7 +425,7 @@ mod tests {
                 }
                 Ok(())
             };
-            copy.finish(Strong::OldTable { next_slot: 0, slots: 0 }, &|_| true, &mut tick_off)
+            copy.finish(Strong::OldTable { next_slot: 0, slots: 0 }, &|_, _| true, &mut tick_off)
                 .unwrap();
             assert_eq!(records(&store).count(), 0);
         }
@@ -477,7 +480,7 @@ mod tests {
                 }
                 Ok(())
             };
-            copy.finish(Strong::Image(version), &|_| true, &mut tick_off).unwrap();
+            copy.finish(Strong::Image(version), &|_, _| true, &mut tick_off).unwrap();
             assert_eq!((tables.keys_and_bytes(), reader.finish()), ((0, 0), Ok(())));
         }
     }
@@ -538,7 +541,7 @@ mod tests {
                 Ok(())
             };
             assert_eq!(
-                copy.finish(Strong::Image(tables.version()), &|_| true, &mut load).unwrap(),
+                copy.finish(Strong::Image(tables.version()), &|_, _| true, &mut load).unwrap(),
                 misfits
             );
             assert_eq!((restored.digest(), restored.skipped()), (tables.digest(), 0));
@@ -564,7 +567,7 @@ mod tests {
                 }
                 Ok(())
             };
-            copy.finish(Strong::OldTable { next_slot, slots: 1 }, &|_| true, &mut note).unwrap();
+            copy.finish(Strong::OldTable { next_slot, slots: 1 }, &|_, _| true, &mut note).unwrap();
             all.sort_unstable();
             assert_eq!(all, versions);
         }

@@ -5,6 +5,7 @@
 use std::fmt;
 
 use base::{
+    record::Db,
     shards::{Layout, Release},
     slot::Slot,
 };
@@ -16,8 +17,12 @@ pub(super) struct ShardPart<'a>(pub(super) &'a Layout);
 
 impl ShardPart<'_> {
     /// Released slots count, for this may be their only whole copy.
-    pub(super) fn has(self, key: &[u8]) -> bool {
-        let owners = &self.0.holding.owners;
+    pub(super) fn has(self, db: Db, key: &[u8]) -> bool {
+        let owners = match db {
+            Db::STRONG => &self.0.holding.owners,
+            Db::QUORUM | Db::EVENTUAL => &self.0.holding.levels.owners,
+            _ => return true,
+        };
         owners.of(Slot::of(key, owners.slots()).0).shard == self.0.me
     }
 

@@ -233,6 +233,11 @@ impl ClusterCopy {
         self.complete = Some((db, std::mem::replace(&mut self.range, next)));
     }
 
+    /// The slots that [`ClusterCopy::drain`] would pass on.
+    pub fn completed(&self) -> Option<Range<u32>> {
+        self.complete.as_ref().map(|(_, range)| range.clone())
+    }
+
     /// If the last answer has completed a range, passes on its entries and forgets them. To be called
     /// after each answer, or never. A flush also covers the records of earlier ranges.
     pub fn drain<E>(&mut self, mut visit: impl FnMut(Entry<'_>) -> Result<(), E>) -> Result<(), E> {

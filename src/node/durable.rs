@@ -91,6 +91,9 @@ impl Node {
         self.resume_map(now);
         let lost = found.loss != Loss::None;
         self.resume_strong(now, lost);
+        if self.replica.store.strong.sharded().is_some() {
+            self.expect_shards();
+        }
         self.voting.formation.set_directory_id(found.directory_id, found.loss);
         self.membership
             .resume_protocols(&mut exchange!(self, now), self.voting.formation.is_formed());

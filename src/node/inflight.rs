@@ -58,9 +58,13 @@ impl<T: Replicated> Inflight<T> {
         self.open.len()
     }
 
+    pub(crate) fn next_number(&self) -> Number {
+        self.first + self.open.len() as Number
+    }
+
     /// Adds a write that is not logged yet.
     pub(crate) fn open(&mut self, item: T) -> Number {
-        let number = self.first + self.open.len() as Number;
+        let number = self.next_number();
         self.open.push_back(Some(Pending { votes: Votes::default(), item }));
         number
     }

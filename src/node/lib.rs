@@ -17,6 +17,7 @@
 //! | `events` | what concerns several parts: a lost link, a new map, the loss of the vote |
 //! | `sharding` | the links to other shards |
 //! | `sharing` | the users and scripts that all shards have in common |
+//! | `sharded_levels` | databases 1 and 2 with several shards |
 //! | `steps` | timers, and the end of a turn |
 //! | `durable` | a start, the log and checkpoints |
 //!
@@ -87,6 +88,7 @@ mod reply_to;
 mod sentinel;
 mod serving;
 mod setup;
+mod sharded_levels;
 mod sharding;
 mod shards;
 mod sharing;

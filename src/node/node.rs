@@ -19,7 +19,7 @@ use crate::{
     },
     sentinel::Sentinel,
     setup::{Setup, Stopping},
-    shards::Shards,
+    shards::{Shards, levels::Levels},
     strong::Engine,
     voting::Voting,
 };
@@ -58,6 +58,8 @@ pub struct Node {
     pub(crate) cluster_port: Option<Box<ClusterPort>>,
     pub(crate) sentinel: Option<Box<Sentinel>>,
     pub(crate) shards: Option<Box<Shards>>,
+    /// It is there if `shards` is.
+    pub(crate) levels: Option<Box<Levels>>,
     pub(crate) stopping: Stopping,
     pub(crate) actions: VecDeque<Action>,
     pub(crate) rng: Rng,
@@ -102,6 +104,7 @@ impl Node {
             cluster_port: None,
             sentinel: None,
             shards: None,
+            levels: None,
             stopping: Stopping::default(),
             members,
             setup: Setup { slots, limits, timing, access },
@@ -426,7 +429,8 @@ impl Node {
     pub fn under_way(&self) -> (usize, usize) {
         let (strong, quorum, relays) =
             (self.strong.load(), self.quorum.load(), self.peers.relays.load());
-        (strong.0 + quorum.0 + relays.0, strong.1 + quorum.1 + relays.1)
+        let levels = self.levels.as_ref().map_or((0, 0), |levels| levels.load());
+        (strong.0 + quorum.0 + relays.0 + levels.0, strong.1 + quorum.1 + relays.1 + levels.1)
     }
 
     /// Bytes in the buffers of all clients.

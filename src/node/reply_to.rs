@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use crate::{LinkId, conn::Ticket};
+use base::time::Instant;
 use data::command::op::Answer;
 
 /// The answer to a write when nobody can tell whether it will last.
@@ -16,6 +17,8 @@ pub(crate) enum ReplyTo {
     Client { link: LinkId, ticket: Ticket },
     /// The eviction of so many bytes in database 1; if `volatile`, only of a value with an expiry.
     Eviction { size: u32, volatile: bool },
+    /// A task that this node [hosts](crate::shards::levels). It gets no version from `until` on.
+    Hosted { part: u32, index: u16, until: Instant },
     /// One part of a request on several keys.
     Part { fan_out: u64, index: u32 },
 }

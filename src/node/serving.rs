@@ -7,8 +7,10 @@ use crate::{
     admin::{monitor::Feed, view::View},
     capacity,
     client::{
-        self, About, Clients, Copies, Executor, Holding, Input, Inquiry, admission::Trust,
-        default_user, flush, state::Client,
+        self, About, Clients, Copies, Executor, Holding, Input, Inquiry,
+        admission::{HAS_SHARDS, Trust},
+        default_user, flush,
+        state::Client,
     },
     cluster::Asked,
     conn::{Ticket, Wait},
@@ -233,6 +235,7 @@ impl Node {
                 recovery: &self.voting.recovery,
                 strong: &mut self.strong,
                 quorum: &mut self.quorum,
+                levels: self.levels.as_deref_mut().filter(|levels| levels.is_on()),
                 fan_outs: &mut self.clients.fan_outs,
                 listeners: &mut self.clients.listeners,
                 scripts: &mut self.clients.scripts,
@@ -351,6 +354,11 @@ impl Node {
                 let table = &mut self.clients.table;
                 table.answer(now, (link, ticket), answers, stats, |to| answer.write(to));
             }
+            ReplyTo::Hosted { part, index, .. } => {
+                if let Some(levels) = &mut self.levels {
+                    levels.on_hosted(part, index, answer);
+                }
+            }
             ReplyTo::Part { fan_out, index } => {
                 self.clients.on_part(now, fan_out, index, answer, &mut self.admin)
             }
@@ -360,6 +368,9 @@ impl Node {
     /// The strong databases are flushed for a FLUSHALL.
     pub(crate) fn flush_others(&mut self, now: Now, place: (LinkId, Ticket)) {
         let Self { clients, quorum, replica, peers, rng, .. } = self;
+        if let Some(levels) = self.levels.as_deref_mut().filter(|levels| levels.is_on()) {
+            return flush::all_shards(now.mono, place, clients, (levels, self.setup.slots));
+        }
         let ctx = &mut Ctx { now, replica, peers, rng };
         if let Some(part) = flush::others(place, &mut clients.fan_outs, quorum, ctx) {
             self.deliver_answer(now, part, Answer::Ok);
@@ -413,6 +424,7 @@ impl Node {
         self.clients.listeners.forget(link, &mut self.strong);
         self.strong.forget(link, &mut self.replica.store.strong);
         self.shards.iter_mut().for_each(|shards| shards.forget_client(link));
+        self.levels.iter_mut().for_each(|levels| levels.forget(link));
         self.admin.observer.feed.forget(link);
         self.cluster_port.iter_mut().for_each(|port| port.forget(link));
     }
@@ -440,7 +452,10 @@ impl Node {
     }
 
     pub(crate) fn on_users(&mut self, from: NodeId, trust: u8, digest: u128) -> Result<(), Hangup> {
-        let trust = Trust::of(trust).ok_or(Hangup::Unexpected)?;
+        if trust & HAS_SHARDS != 0 {
+            self.expect_shards();
+        }
+        let trust = Trust::of(trust & !HAS_SHARDS).ok_or(Hangup::Unexpected)?;
         self.peers.get_mut(from).ok_or(Hangup::Unexpected)?.users.heard = Some((trust, digest));
         Ok(())
     }

@@ -10,7 +10,7 @@ use crate::{
 use base::{
     members::MemberAddress,
     record::{Db, NodeId},
-    shards::{Layout, ShardId},
+    shards::Layout,
     time::Now,
 };
 use data::{crossings::Crossings, store::strong::Tables};
@@ -28,6 +28,7 @@ macro_rules! outlook {
             bytes: memory::counted(store),
             memory_max: $node.admin.observer.settings.memory_max,
             all_have_users: $node.clients.accounts.all_have_roster(&$node.peers),
+            obstacle: $node.levels.as_ref().and_then(|levels| levels.obstacle()),
             all_know_shards: $node.peers.all_know_shards,
         }
     }};
@@ -109,6 +110,7 @@ impl Node {
 impl Node {
     pub(crate) fn ensure_shards(&mut self) {
         if self.shards.is_none() {
+            self.levels = Some(Box::default());
             let name = self.rng.bits() ^ self.incarnation();
             self.shards = Some(Box::new(Shards::new(
                 name,
@@ -135,8 +137,6 @@ impl Node {
                 |link| self.clients.table.get(link).map(|client| client.client_info.addresses);
             let reached =
                 |link| addresses(link).unwrap_or(Addresses::UNKNOWN).to.ip().to_canonical();
-            self.peers.lacks_levels =
-                self.strong.committed_layout().is_some_and(|own| own.me != ShardId::FIRST);
             shards.end_turn(now.mono, (outlook!(self), &reached), &mut self.strong, &mut self.rng);
         }
         if self.shards.is_some() {

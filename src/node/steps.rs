@@ -49,6 +49,9 @@ impl Node {
         if self.admin.observer.settings.memory_max > 0 || self.capacity.eviction.due_at.is_some() {
             self.evict(now);
         }
+        if self.levels.is_some() {
+            self.begin_turn_of_levels(now);
+        }
         self.end_turn_of_strong(now);
         self.quorum.end_turn(&mut ctx!(self, now));
         self.removal.maybe_whole(&mut ctx!(self, now));
@@ -72,6 +75,9 @@ impl Node {
         self.removal.expect_expiry(now.mono, &self.replica.store);
         for (origin, answer) in self.quorum.take_outcomes() {
             self.deliver_answer(now, origin, answer);
+        }
+        if self.levels.is_some() {
+            self.end_turn_of_levels(now);
         }
         if self.sentinel.is_some() {
             self.run_sentinel(now);
@@ -150,6 +156,7 @@ impl Node {
         due.maybe(self.stopping.draining.filter(|_| !self.stopping.overdue));
         due.maybe(self.strong.next_timer());
         due.maybe(self.shards.as_ref().and_then(|shards| shards.next_timer()));
+        due.maybe(self.levels.as_ref().and_then(|levels| levels.next_timer()));
         due.maybe(self.quorum.next_deadline());
         due.maybe(self.capacity.eviction.due_at);
         due.maybe(self.sentinel.as_ref().and_then(|sentinel| sentinel.next_timer()));
@@ -219,7 +226,13 @@ impl Node {
         let traffic = &mut self.admin.stats.traffic;
         let bench = &mut Bench { now, replica, peers, fan_outs, table, traffic };
         let Some(mut job) = background.run(bench) else { return };
+        let client = job.client();
         job.spread(|origin, db, op| match (db, self.peers.service) {
+            _ if self.levels.as_ref().is_some_and(|levels| levels.is_on()) => {
+                self.levels
+                    .iter_mut()
+                    .for_each(|levels| levels.submit(now.mono, (client, origin), db, op));
+            }
             (Db::EVENTUAL, Service::Relayed) => self.peers.relays.submit(now.mono, origin, op),
             _ => self.execute_here(now, origin, db, op),
         });
@@ -263,6 +276,7 @@ impl Node {
             quorum: self.members.quorum(),
             is_held_up: self.is_log_full() || self.capacity.disk.is_stalled(),
             takes_strong: self.strong.takes_writes(),
+            moving: self.levels.as_ref().and_then(|levels| levels.moving()),
             takes_quorum: self.votes() && !self.is_crowded(),
         };
         self.capacity.eviction.next_victim(now, &cache)

@@ -29,7 +29,7 @@
 //! | `local` | what a member has in every role |
 //! | `follower`, `candidate`, `leader` | the state of each role; `progress` is the leader's view of one follower |
 //! | `questions` | the read indexes that a follower waits for |
-//! | `raft`, `election` | the interface, and the changes between the roles |
+//! | `raft`, `election`, `writing` | the interface, the changes between the roles, and what goes to the disk |
 //!
 //! `sim/raft` has its scripted tests, a random simulation and an exhaustive search.
 
@@ -46,6 +46,7 @@ mod progress;
 mod questions;
 mod raft;
 mod voters;
+mod writing;
 
 pub use crate::{
     entry::{Entry, Index, Mark, Payload, Position, Promise, Record, Snapshot, Term},

@@ -184,6 +184,14 @@ impl Local {
         }
     }
 
+    /// See [`crate::Raft::write_commit`].
+    pub(crate) fn write_commit(&mut self, index: Index) -> bool {
+        if self.written_commit < index.min(self.log.commit()).min(self.log.written()) {
+            self.commit_due = Some(Timer(Instant::ZERO));
+        }
+        self.written_commit >= index
+    }
+
     pub(crate) fn commit_due(&self) -> Option<Instant> {
         self.commit_due.map(|due| due.0)
     }

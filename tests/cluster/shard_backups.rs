@@ -90,9 +90,13 @@ fn expect_served(at: &Nodes, table: &Table) {
 
 /// A backup of the strong databases, which stands still within the first shard's keys while something happens.
 fn backup_around(from: &Nodes, name: &str, meanwhile: impl FnOnce()) -> Table {
+    backup_of_around("0", from, name, meanwhile)
+}
+
+fn backup_of_around(db: &str, from: &Nodes, name: &str, meanwhile: impl FnOnce()) -> Table {
     let mut command = Command::new("timeout");
     command.args([&(2 * PATIENCE).as_secs().to_string(), PROGRAM]);
-    command.args(["backup", "-", "--db", "0", "--from", &address(from)]);
+    command.args(["backup", "-", "--db", db, "--from", &address(from)]);
     let mut backup = command.stdout(Stdio::piped()).spawn().expect("timeout is installed");
     let (mut pipe, mut bytes) = (backup.stdout.take().expect("it is piped"), vec![0; 4096]);
     pipe.read_exact(&mut bytes).expect("the first keys");
@@ -116,6 +120,24 @@ fn a_backup_has_each_slot_once_wherever_it_goes_meanwhile() {
         wait_for_shards(&first, 2);
     });
     expect_same(&shrunk, &table);
+}
+
+#[test]
+fn a_backup_has_each_key_of_database_2_once_although_it_leaves_the_shard_that_is_read() {
+    let ([first, second], third) = (sharded(&[]), Nodes::start(1));
+    let (mut rng, mut client) = (Rng::new(1), second.client(0));
+    let mut value = || (0..1024).map(|_| format!("{:016x}", rng.bits())).collect::<String>();
+    // The first shard has more than a backup reads at once.
+    let table: Table = (0..900).map(|number| (format!("k{number}"), value())).collect();
+    assert_eq!(client.ask("SELECT 2"), "OK");
+    let requests = Vec::from_iter(table.iter().map(|(key, value)| format!("SET {key} {value}\n")));
+    assert!(client.pipeline(&requests).iter().all(|reply| reply == "OK"));
+    expect_same(&backup_of_around("2", &second, "grown", || add(&first, &third, 3)), &table);
+    let parts = [&first, &second, &third].map(|shard| {
+        run(&["backup", &shard.directory(0).display().to_string(), &path(shard, "part")]);
+        table_of(&path(shard, "part"))
+    });
+    assert_eq!(parts.iter().map(Table::len).sum::<usize>(), table.len());
 }
 
 #[test]

@@ -13,6 +13,7 @@ mod long_reads;
 mod long_work;
 mod lua;
 mod messages;
+mod moving_levels;
 mod pipelines;
 mod queued;
 mod quorum;

@@ -93,9 +93,11 @@ fn a_message_of_any_log_reaches_the_subscribers_of_all_nodes() {
     }
     assert!(shards.say(clients[0], "UNSUBSCRIBE").ends_with(":0"));
     shards.0.half_close(by_pattern);
-    shards.0.crash(follower(&shards, 1));
+    let crashed = follower(&shards, 1);
+    shards.0.crash(crashed);
     shards.0.advance(Millis(10));
     names.iter().for_each(|name| assert_eq!(shards.ask(7, &format!("PUBLISH {name} c")), ":7"));
+    shards.0.restart(crashed);
 
     // The nodes of a removed shard go on as relays.
     assert_eq!(shards.ask(0, "SHARDS REMOVE 2"), "+OK");

@@ -291,7 +291,8 @@ fn a_shard_stays_while_another_one_waits_for_its_word() {
         stage.cluster.stall(3, 0);
         assert_eq!(stage.ask(0, "SHARDS REMOVE 2;SHARDS REMOVE 3"), "+OK +OK");
         stage.until_owned(1, 1);
-        stage.run(100);
+        // The keys of databases 1 and 2 go there only once their move to the last shard has failed.
+        stage.run(1300);
         stage.cluster.heal();
         stage.run(1000);
         let listed = stage.layout(0).map_or(0, |first| first.plan.shards.len());

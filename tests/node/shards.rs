@@ -49,7 +49,7 @@ impl Shards {
                     let served = || {
                         layout(shard.id)
                             .filter(|own| own.holding.released.is_none())
-                            .map(|own| own.served())
+                            .map(|own| own.served().among(&own.holding.levels.served(own.me)))
                     };
                     shard.phase == Phase::Active
                         && served() == Some(first.plan.targets.slots_of(shard.id))

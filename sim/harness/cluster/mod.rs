@@ -107,6 +107,8 @@ pub struct Cluster {
     pipes: BTreeMap<End, Pipe>,
     /// Pairs (from, to) between which nothing moves.
     stalled: BTreeSet<(usize, usize)>,
+    /// The sides of single links from which nothing moves.
+    held: BTreeSet<End>,
     /// Nodes to which no other node can connect, though they can connect to others.
     shielded: BTreeSet<usize>,
     mono: Instant,
@@ -130,6 +132,7 @@ impl Cluster {
             clients: Vec::new(),
             pipes: BTreeMap::new(),
             stalled: BTreeSet::new(),
+            held: BTreeSet::new(),
             shielded: BTreeSet::new(),
             mono: Instant::ZERO,
         };
@@ -258,6 +261,7 @@ impl Cluster {
 
     /// All partitions end.
     pub fn heal(&mut self) {
+        self.held.clear();
         self.shielded.clear();
         self.stalled.clear();
     }
@@ -435,7 +439,7 @@ impl Cluster {
         let Some(pipe) = self.pipes.get_mut(&from) else { return false };
         let to = pipe.to;
         if let (End::Node(a, _), End::Node(b, _)) = (from, to)
-            && self.stalled.contains(&(a, b))
+            && (self.stalled.contains(&(a, b)) || self.held.contains(&from))
         {
             return false;
         }

@@ -2,7 +2,7 @@
 
 use super::{Cluster, End, Pipe};
 use base::members::MemberAddress;
-use base::record::NodeId;
+use base::{record::NodeId, time::Millis};
 use node::{Addresses, Origin};
 use node::{LinkId, Node, turn::Transport};
 
@@ -77,6 +77,19 @@ impl Cluster {
         let mut pipes =
             self.pipes.iter_mut().filter(|(end, pipe)| is_of(**end, from) && is_of(pipe.to, to));
         pipes.nth(link).into_iter().for_each(|(_, pipe)| pipe.bytes.extend(bytes));
+    }
+
+    /// Nothing moves on one of the links from one node to another, if there are so many, until [`Cluster::heal`].
+    pub fn hold(&mut self, (from, to): (usize, usize), link: usize) {
+        let is_of = |end: End, node| matches!(end, End::Node(at, _) if at == node);
+        let mut pipes =
+            self.pipes.iter().filter(|(end, pipe)| is_of(**end, from) && is_of(pipe.to, to));
+        self.held.extend(pipes.nth(link).map(|(end, _)| *end));
+    }
+
+    /// Time passes, and nothing else happens.
+    pub fn pass(&mut self, span: Millis) {
+        self.mono = self.mono + span;
     }
 
     /// A node gets no turn until it is given back, as in long work. Its links stay open.

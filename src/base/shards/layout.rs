@@ -1,6 +1,7 @@
 //! All that the log of one shard says about shards. A cluster has none of it before a shard is added.
 
 use super::{
+    levels::Levels,
     owners::{Owner, Owners, ShardId},
     plan::{Phase, Plan},
     slots::{SlotSet, Slots, decode_slots, encode_slots},
@@ -25,6 +26,8 @@ pub struct Holding {
     /// It is certain of its own slots. Of the others it knows to whom it has given them.
     pub owners: Owners,
     pub released: Option<Release>,
+    /// The rest is about the strong databases.
+    pub levels: Levels,
 }
 
 /// Slots of one epoch that their owner no longer serves. It keeps their keys until the next owner has all of them.
@@ -58,7 +61,8 @@ impl Holding {
         let add = |out, Release { slots, to }: &Release| {
             encode_slots(slots, out).u16(to.shard.0).u32(to.epoch)
         };
-        self.released.iter().fold(self.owners.encode(out).flag(self.released.is_some()), add)
+        let out = self.owners.encode(out).flag(self.released.is_some());
+        self.levels.encode(self.released.iter().fold(out, add))
     }
 
     pub fn decode(fields: &mut Fields<'_>) -> Option<Self> {
@@ -68,7 +72,8 @@ impl Holding {
             let to = Owner { shard: ShardId(fields.u16()?), epoch: fields.u32()? };
             released = Some(Release { slots, to });
         }
-        Some(Self { owners, released })
+        let levels = Levels::decode(fields).filter(|of| of.owners.slots() == owners.slots())?;
+        Some(Self { owners, released, levels })
     }
 }
 
@@ -76,7 +81,9 @@ impl Layout {
     /// That of a shard which has never given away or taken a slot.
     #[must_use]
     pub fn new(me: ShardId, token: u64, plan: Plan) -> Self {
-        let holding = Holding { owners: Owners::first(plan.targets.slots()), released: None };
+        let (owners, levels) =
+            (Owners::first(plan.targets.slots()), Levels::first(plan.targets.slots()));
+        let holding = Holding { owners, released: None, levels };
         Self { me, token, holding, lift: 0, plan }
     }
 

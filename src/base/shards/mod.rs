@@ -8,15 +8,18 @@
 //! | `owners` | the owner and the epoch of each slot |
 //! | `plan` | the list of shards, and where each slot should be |
 //! | `roster` | the users of the whole cluster |
+//! | `levels` | which shard has the keys of databases 1 and 2 |
 //! | `layout` | all that the log of one shard says about shards |
 
 mod layout;
+mod levels;
 mod owners;
 mod plan;
 mod roster;
 mod slots;
 
 pub use layout::{Holding, Layout, Release};
+pub use levels::{Levels, Move};
 pub use owners::{Owner, Owners, ShardId};
 pub use plan::{IDS_MAX, Phase, Plan, SHARDS_MAX, Shard, decode_addresses, encode_addresses};
 pub use roster::{ROSTER_SIZE_MAX, Roster, RosterEntry};

@@ -88,6 +88,8 @@ pub(crate) struct Cache<'a> {
     pub(crate) takes_strong: bool,
     /// It votes, and has room for more operations of database 1.
     pub(crate) takes_quorum: bool,
+    /// Slots whose keys of databases 1 and 2 are on their way between shards. An eviction would end that attempt.
+    pub(crate) moving: Option<&'a base::shards::Slots>,
 }
 
 impl Eviction {
@@ -150,7 +152,8 @@ impl Eviction {
     fn sample(&mut self, now: Now, cache: &Cache<'_>) -> bool {
         let table = self.table;
         let (db, slot) = (Db::ALL[table % Db::COUNT], (table / Db::COUNT) as u32);
-        let is_ours = self.may_evict(db, cache);
+        let moves = db != Db::STRONG && cache.moving.is_some_and(|slots| slots.contains(&slot));
+        let is_ours = self.may_evict(db, cache) && !moves;
         let Self { table, strong_db, page, tables, sample, victims, looks, .. } = self;
         *looks -= 1;
         let look = |record: Record<'_>| {

@@ -9,6 +9,9 @@
 
 use base::time::{Instant, Millis};
 
+/// A member adds this to its [`Trust`] if the cluster has shards. So an empty node knows it before it takes clients.
+pub(crate) const HAS_SHARDS: u8 = 0x80;
+
 /// How far a member trusts its users. The numbers are those of the peer protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Trust {

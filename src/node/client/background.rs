@@ -237,6 +237,13 @@ impl Background {
         })
     }
 
+    /// Whether a job has yet to write to this node's copy, without asking who serves its keys.
+    pub(crate) fn writes_to_copy(&self) -> bool {
+        let writes =
+            |running: &Running| matches!(running.job, Job::Many(Many { way: Way::Copy, .. }));
+        self.queue.iter().any(writes)
+    }
+
     /// Whether a KEYS is done and waits for the log.
     fn holds_keys(&self) -> bool {
         let holds =
@@ -256,6 +263,10 @@ impl Background {
 }
 
 impl Running {
+    pub(crate) const fn client(&self) -> LinkId {
+        self.caller.0
+    }
+
     /// Hands out the operations of one slice, to be submitted to their database.
     pub(crate) fn spread(&mut self, mut submit: impl FnMut(ReplyTo, Db, &Op<'_>)) {
         if let Job::Many(many) = &mut self.job

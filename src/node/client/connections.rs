@@ -171,6 +171,16 @@ impl Connections {
         });
     }
 
+    /// Whether a client must read before more of its requests are carried out.
+    pub(crate) fn is_backed_up(&self, link: LinkId) -> bool {
+        self.get(link).is_some_and(|client| client.connection.is_backed_up(&self.limits))
+    }
+
+    /// Another node carries out a write of this client in database 1 or 2.
+    pub(crate) fn note_relayed_write(&mut self, link: LinkId) {
+        self.change(link, |client| client.wrote.is_relayed = true);
+    }
+
     /// Changes a client, if it is still connected.
     pub(super) fn change<T>(
         &mut self,

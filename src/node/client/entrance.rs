@@ -11,7 +11,7 @@ use crate::{
     admin::stats::Stats,
     client::{
         accounts::{Accounts, NOT_PROTECTED},
-        admission::{Data, PeerUsers, Stage, Trust},
+        admission::{Data, HAS_SHARDS, PeerUsers, Stage, Trust},
         connections::Connections,
     },
     peers::{Peer, Peers, formation::Formation},
@@ -91,11 +91,12 @@ impl Accounts {
         }
         self.pending.maybe_check_password(&self.admission, &self.users);
         let own @ (trust, digest) = (self.admission.trust(self.digest() != 0), self.digest());
+        let shards = if peers.has_shards { HAS_SHARDS } else { 0 };
         for peer in
             peers.iter_mut().filter(|peer| peer.inbound.is_some() && peer.users.said != Some(own))
         {
             peer.users.said = Some(own);
-            peer.say(&Frame::Users { trust: trust as u8, digest });
+            peer.say(&Frame::Users { trust: trust as u8 | shards, digest });
         }
     }
 

@@ -46,6 +46,7 @@ use crate::{
     },
     reply_to::ReplyTo,
     setup::Setup,
+    shards::levels::Levels,
     strong::Engine,
 };
 use base::{
@@ -69,9 +70,6 @@ use data::{
 pub(super) const NO_ROOM_TO_SAVE: &str =
     "ERR the disk has no room for a checkpoint; free some space";
 
-pub(super) const AT_FIRST_SHARD: &str =
-    "ERR databases 1 and 2 are at shard 0; send this to one of its nodes; nothing read or written";
-
 /// The parts of the node that requests need.
 pub(crate) struct Executor<'a> {
     pub(crate) now: Now,
@@ -79,6 +77,8 @@ pub(crate) struct Executor<'a> {
     pub(crate) recovery: &'a Recovery,
     pub(crate) strong: &'a mut Engine,
     pub(crate) quorum: &'a mut Quorum,
+    /// Only with several shards.
+    pub(crate) levels: Option<&'a mut Levels>,
     pub(crate) fan_outs: &'a mut FanOuts,
     pub(crate) listeners: &'a mut Listeners,
     pub(crate) scripts: &'a mut Scripts,
@@ -117,6 +117,7 @@ pub(super) struct Place {
     pub(super) ticket: Ticket,
     /// READONLY: this node's copy may answer its reads.
     pub(super) readonly: bool,
+    pub(super) speaks_cluster: bool,
 }
 
 impl Host for Executor<'_> {
@@ -131,17 +132,17 @@ impl Host for Executor<'_> {
             mut reply,
             ticket,
             readonly,
+            speaks_cluster,
             user,
             transaction,
         } = request;
-        let place = Place { db, strong_db, ticket, readonly };
+        let place = Place { db, strong_db, ticket, readonly, speaks_cluster };
         let reply = &mut reply;
         match command {
-            _ if self.peers.lacks_levels && db != Db::STRONG && needs_keys(command) => {
-                fail(AT_FIRST_SHARD, reply)
-            }
             Command::Op { op } => self.op(place, self.key(hashed, op), op, reply),
-            other => self.dispatch(place, other, (user, transaction), reply),
+            other => self
+                .among_shards(place, other, user.as_ref(), reply)
+                .unwrap_or_else(|| self.dispatch(place, other, (user, transaction), reply)),
         }
     }
 
@@ -526,28 +527,6 @@ impl Executor<'_> {
     pub(super) fn all_durable(&self) -> Option<Wait> {
         self.replica.group_commit.wait_for_all().map(Wait::Durable)
     }
-}
-
-/// Whether a command of database 1 or 2 reads or writes keys.
-const fn needs_keys(command: &Command<'_>) -> bool {
-    matches!(
-        command,
-        Command::Ask(Ask::MemoryUsage(_))
-            | Command::DbSize
-            | Command::Del { .. }
-            | Command::Exec
-            | Command::Exists { .. }
-            | Command::FlushDb
-            | Command::Keys { .. }
-            | Command::Lcs { .. }
-            | Command::MGet { .. }
-            | Command::MSet { .. }
-            | Command::Op { .. }
-            | Command::RandomKey
-            | Command::Records { .. }
-            | Command::Replicas { .. }
-            | Command::Scan { .. }
-    )
 }
 
 /// The error if a command does not exist in databases 1 and 2.

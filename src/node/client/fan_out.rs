@@ -27,6 +27,8 @@ use data::command::{
 };
 use log::Batch;
 
+const IN_PART: &str = "INDOUBT only a part of this write was carried out: ";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Join {
     AllOk,
@@ -205,11 +207,20 @@ impl Join {
             return answers.iter().for_each(|answer| answer.write(reply));
         }
         let errors = answers.iter().filter(|answer| matches!(answer, Answer::Error(_)));
-        let doubt = |error: &&Answer<'_>| **error == IN_DOUBT;
+        let doubt = |error: &&Answer<'_>| matches!(error, Answer::Error(text) if text.starts_with("INDOUBT"));
         if let Some(error) = errors.clone().find(doubt).or_else(|| errors.clone().next()) {
             let writes = matches!(self, Self::AllOk | Self::Sum);
             let partly = writes && errors.clone().count() < answers.len();
-            return if partly { IN_DOUBT.write(reply) } else { error.write(reply) };
+            return match error {
+                _ if !partly || doubt(&error) => error.write(reply),
+                Answer::Error(why) if why.starts_with("NOREPLICAS shard ") => {
+                    match why.strip_suffix("; not written") {
+                        Some(why) => reply.error(format_args!("{IN_PART}{why}")),
+                        None => error.write(reply),
+                    }
+                }
+                _ => IN_DOUBT.write(reply),
+            };
         }
         match self {
             Self::AllOk => reply.ok(),

@@ -2,6 +2,7 @@
 
 use crate::{
     client::{
+        Clients,
         fan_out::{FanOuts, Join, Shape},
         local,
         state::Caller,
@@ -9,8 +10,9 @@ use crate::{
     ctx::Ctx,
     quorum::Quorum,
     reply_to::ReplyTo,
+    shards::levels::{Levels, Whole},
 };
-use base::record::Db;
+use base::{record::Db, time::Instant};
 use data::command::op::Answer;
 
 /// The strong databases are flushed: flushes the others. Returns the part that is to be answered at once, if any.
@@ -31,4 +33,24 @@ pub(crate) fn others(
     };
     fan_outs.answer_when_durable(batch, part(Db::EVENTUAL));
     None
+}
+
+/// The same with several shards, of so many slots.
+pub(crate) fn all_shards(
+    now: Instant,
+    caller: Caller,
+    clients: &mut Clients,
+    (levels, slots): (&mut Levels, u32),
+) {
+    let is_direct =
+        clients.table.get(caller.0).is_some_and(|client| client.connection.speaks_cluster());
+    let fan_out = clients.fan_outs.begin(caller, Shape::Joined(Join::AllOk), Db::COUNT);
+    clients.fan_outs.on_part(fan_out, Db::STRONG.index() as u32, Answer::Ok);
+    for db in [Db::QUORUM, Db::EVENTUAL] {
+        let (part, whole) = (
+            ReplyTo::Part { fan_out, index: db.index() as u32 },
+            Whole::flush(levels.extent(is_direct, slots), is_direct),
+        );
+        levels.submit_whole(now, (caller.0, part), db, whole);
+    }
 }

@@ -67,7 +67,7 @@ pub(crate) fn delete(
     true
 }
 
-pub(super) fn flush(now: Now, (replica, peers): (&mut Replica, &mut Peers), db: Db) {
+pub(crate) fn flush(now: Now, (replica, peers): (&mut Replica, &mut Peers), db: Db) {
     let version = replica.flush(now, db);
     for peer in peers.iter_mut() {
         peer.outbox.push_flush(db, version);

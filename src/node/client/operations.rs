@@ -41,7 +41,7 @@ impl Executor<'_> {
         op: &Op<'_>,
         reply: &mut ReplyWriter<'_>,
     ) -> Done {
-        let way = self.begin_op(place, op.is_read());
+        let way = self.begin_op(place, op.is_read(), self.is_here(op.key));
         if way == Way::Majority {
             return Done::Later(self.defer(place, op));
         }
@@ -52,7 +52,13 @@ impl Executor<'_> {
     /// Whether this node alone carries out the operations of a database.
     #[inline(always)]
     pub(super) fn needs_nobody(&self, db: Db) -> bool {
-        self.peers.service == Service::Full && db == Db::EVENTUAL && !self.peers.lacks_levels
+        self.peers.service == Service::Full && db == Db::EVENTUAL && self.levels.is_none()
+    }
+
+    /// Whether this node's shard has the key, and no earlier operation of the client is with another one.
+    #[inline(always)]
+    fn is_here(&self, key: &[u8]) -> bool {
+        self.levels.as_ref().is_none_or(|levels| levels.is_here(self.link, key))
     }
 
     /// Carries out such an operation; the caller counts it. Returns the batch that the reply must wait for.
@@ -126,8 +132,11 @@ impl Executor<'_> {
         if kind == Kind::Get && self.refuses_reply(place.db, words.len(), kind.ops(words), reply) {
             return Done::Now(None);
         }
-        let way = self.begin_op(place, matches!(kind, Kind::Exists | Kind::Get));
         let is_long = words.len() > OPS_PER_SLICE;
+        // A slot may move between two slices.
+        let is_here =
+            self.levels.is_none() || (!is_long && kind.ops(words).all(|op| self.is_here(op.key)));
+        let way = self.begin_op(place, matches!(kind, Kind::Exists | Kind::Get), is_here);
         if way == Way::Majority {
             self.asked.on_begun(self.now.mono, place.ticket, place.db, kind.absence());
         }
@@ -163,13 +172,14 @@ impl Executor<'_> {
     }
 
     #[inline]
-    fn begin_op(&mut self, place: Place, reads: bool) -> Way {
+    fn begin_op(&mut self, place: Place, reads: bool, is_here: bool) -> Way {
         if !reads {
             self.wrote.note(place.db);
         }
         self.stats.load.on_begun(place.db, 1);
         if (place.db == Db::EVENTUAL || (place.readonly && reads))
             && self.peers.service == Service::Full
+            && is_here
         {
             Way::Copy
         } else {
@@ -253,8 +263,12 @@ impl Executor<'_> {
 
     /// Returns the expected size of the answer.
     fn submit_op(&mut self, place: Place, origin: ReplyTo, op: &Op<'_>) -> usize {
-        let Self { now, replica, peers, rng, .. } = self;
-        if place.db == Db::EVENTUAL {
+        let Self { now, link, replica, peers, rng, levels, .. } = self;
+        if let Some(levels) = levels
+            && (place.db == Db::EVENTUAL || !levels.is_here(*link, op.key))
+        {
+            levels.submit(now.mono, (*link, origin), place.db, op);
+        } else if place.db == Db::EVENTUAL {
             peers.relays.submit(now.mono, origin, op);
         } else {
             self.quorum.submit(&mut Ctx { now: *now, replica, peers, rng }, origin, op);

@@ -101,6 +101,8 @@ pub(crate) struct Wrote {
     pub(super) alone: bool,
     /// The others may have refused these writes, and no WAIT has told the client so.
     pub(super) is_doubted: bool,
+    /// Some writes in databases 1 and 2 were relayed. Only one other node holds those for certain.
+    pub(super) is_relayed: bool,
 }
 
 impl Wrote {

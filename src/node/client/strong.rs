@@ -82,9 +82,6 @@ impl Executor<'_> {
     #[inline(never)]
     fn submit_with_scripts(&mut self, request: Submission<'_>) -> Result<(), String> {
         if request.after == After::FlushAll {
-            if self.peers.lacks_levels {
-                return Err(super::executor::AT_FIRST_SHARD.to_owned());
-            }
             if let Some(Answer::Error(refusal)) = self.change_refusal() {
                 return Err(refusal.into_owned());
             }

@@ -102,7 +102,9 @@ enum Holds {
 
 impl Local {
     fn new(needed: bool, wrote: Wrote, Copies { members, strong, .. }: &mut Copies<'_>) -> Self {
-        let holds = if members.quorum() == members.len() || !(wrote.majority || wrote.strong) {
+        let holds = if wrote.is_relayed {
+            Holds::Perhaps
+        } else if members.quorum() == members.len() || !(wrote.majority || wrote.strong) {
             Holds::Entry(Index(0))
         } else if wrote.majority {
             Holds::Perhaps
@@ -192,11 +194,14 @@ impl Waiting {
         let of_others = |spread: Spread| {
             usize::from(if spread.is_synced || self.local.is_none() { spread.others } else { 0 })
         };
+        // How a host syncs its disk is not known.
+        let of_hosts = if self.local.is_none() { (1, 1) } else { (0, 0) };
         let levels = [
             self.abroad.map(of_others).map(|count| (count, count)),
             wrote.strong.then_some(of_log),
             wrote.majority.then_some((sure, sure)),
             wrote.alone.then_some(of_streams),
+            wrote.is_relayed.then_some(of_hosts),
         ];
         let least = levels.into_iter().flatten().map(|(count, most)| (count, most.max(count)));
         let (count, most) =

@@ -88,6 +88,8 @@ pub struct Request<'a> {
     pub ticket: Ticket,
     /// READONLY: this node's copy may answer reads.
     pub readonly: bool,
+    /// It came to the cluster port.
+    pub speaks_cluster: bool,
     /// Who asks, unless that user may do everything.
     pub user: Option<Arc<User>>,
     /// What EXEC is to carry out. None with other commands.

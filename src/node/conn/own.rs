@@ -222,6 +222,7 @@ impl Connection {
                 reply,
                 ticket,
                 readonly,
+                speaks_cluster: self.speaks_cluster,
                 user,
                 transaction,
             })

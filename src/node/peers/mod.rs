@@ -446,8 +446,8 @@ pub(crate) struct Peers {
     pub(crate) service: Service,
     /// This node is empty, and peers that may be running don't answer.
     pub(crate) refuses_writes: bool,
-    /// The keys of databases 1 and 2 are at another shard.
-    pub(crate) lacks_levels: bool,
+    /// Peers are told that the cluster has shards.
+    pub(crate) has_shards: bool,
     pub(crate) relays: Relays,
     pub(crate) logs: PeerLogs,
     pub(crate) standing: Standing,
@@ -473,7 +473,7 @@ impl Peers {
             all_know_shards: true,
             all_are_upgraded: true,
             refuses_writes: false,
-            lacks_levels: false,
+            has_shards: false,
             relays: Relays::default(),
             logs: PeerLogs::default(),
             standing: Standing::default(),

@@ -32,6 +32,9 @@ use data::command::op::{Action, Answer, Held};
 pub(super) const INVALID_RECORD: Answer<'static> = Answer::Error(Cow::Borrowed(
     "ERR a member sent an invalid record of this key; nothing written",
 ));
+/// The answer to a relayed write whose client may have been told that it is in doubt.
+const TOO_LATE: Answer<'static> =
+    Answer::Error(Cow::Borrowed("NOREPLICAS no majority answered in time; not written"));
 /// What a fetch takes of the room for moving records: the size is not known before.
 const FETCH_SIZE: usize = 1024 * 1024;
 
@@ -248,6 +251,9 @@ impl Quorum {
             return Decided::Over(INVALID_RECORD);
         }
         let Some(task) = self.tasks.get(number) else { return Decided::Queued };
+        if matches!(task.origin, ReplyTo::Hosted { until, .. } if until <= ctx.now.mono) {
+            return Decided::Over(TOO_LATE);
+        }
         let batch = ctx.replica.group_commit.gathering();
         let (db, now) = (Db::QUORUM, ctx.now);
         let (version, record, answer) = match task.op() {

@@ -128,6 +128,15 @@ impl Quorum {
         (self.tasks.span(), self.size)
     }
 
+    /// That of the next task.
+    pub(crate) fn next_number(&self) -> Number {
+        self.tasks.next_number()
+    }
+
+    pub(crate) fn has_ended_before(&self, number: Number) -> bool {
+        self.tasks.oldest().is_none_or(|oldest| oldest >= number)
+    }
+
     /// Bytes counted though nothing is in progress: 0, or the accounting is wrong.
     pub(crate) fn left_over(&self) -> usize {
         if self.tasks.span() == 0 { self.size + self.charged } else { 0 }

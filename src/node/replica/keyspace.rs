@@ -23,7 +23,12 @@ const SCANNED_MAX: u64 = 2048;
 /// Records that KEYS or RANDOMKEY look at in a turn. They take less than a millisecond.
 const SEARCHED_PER_TURN: usize = 4096;
 /// Bytes of an answer to KEYS.
-const FOUND_SIZE_MAX: usize = 64 * 1024 * 1024;
+pub(crate) const FOUND_SIZE_MAX: usize = 64 * 1024 * 1024;
+
+/// The error if more keys match.
+pub(crate) fn too_many_keys() -> String {
+    format!("ERR KEYS answers with {FOUND_SIZE_MAX} bytes at most, and more match; use SCAN")
+}
 
 /// The arguments of a SCAN.
 pub(crate) struct Scan<'a> {
@@ -37,24 +42,37 @@ pub(crate) struct Scan<'a> {
 
 impl Scan<'_> {
     pub(crate) fn run(&self, store: &Store, db: Db, wall_ms: u64, reply: &mut ReplyWriter<'_>) {
+        let (next, found) = self.page(store, (db, store.slots()), wall_ms);
+        Self::write(next, &found, reply);
+    }
+
+    /// Goes no further than the slot before `end`. Returns the next cursor, which is 0 there, and the keys.
+    pub(crate) fn page(
+        &self,
+        store: &Store,
+        (db, end): (Db, u32),
+        wall_ms: u64,
+    ) -> (u64, Vec<Vec<u8>>) {
         let most = self.count.min(SCANNED_MAX);
         let (mut found, mut seen) = (Vec::new(), 0);
         let layout = |slot| store.layout(db, Slot(slot));
-        let ScanCursor(next) =
-            ScanCursor(self.cursor).advance(store.slots(), layout, |slot, page| {
-                let rest = store.page(db, Slot(slot), page, |record| {
-                    seen += 1;
-                    let fits =
-                        self.pattern.is_none_or(|pattern| glob::matches(pattern, record.key));
-                    let fits = fits
-                        && self.user.is_none_or(|user| user.sees(record.db.number(), record.key));
-                    if fits && !self.nothing && record.visible(wall_ms).is_some() {
-                        found.push(record.key.to_vec());
-                    }
-                    seen < most
-                });
-                (rest, seen < most)
+        let ScanCursor(next) = ScanCursor(self.cursor).advance(end, layout, |slot, page| {
+            let rest = store.page(db, Slot(slot), page, |record| {
+                seen += 1;
+                let fits = self.pattern.is_none_or(|pattern| glob::matches(pattern, record.key));
+                let fits =
+                    fits && self.user.is_none_or(|user| user.sees(record.db.number(), record.key));
+                if fits && !self.nothing && record.visible(wall_ms).is_some() {
+                    found.push(record.key.to_vec());
+                }
+                seen < most
             });
+            (rest, seen < most)
+        });
+        (next, found)
+    }
+
+    pub(crate) fn write(next: u64, found: &[Vec<u8>], reply: &mut ReplyWriter<'_>) {
         reply.array(2);
         reply.bulk(next.to_string().as_bytes());
         reply.array(found.len());
@@ -176,9 +194,7 @@ impl KeySearch {
     /// Writes the answer.
     pub(crate) fn write(&self, reply: &mut ReplyWriter<'_>) {
         if self.too_much {
-            return reply.error(format_args!(
-                "ERR KEYS answers with {FOUND_SIZE_MAX} bytes at most, and more match; use SCAN"
-            ));
+            return reply.error(too_many_keys());
         }
         self.claims.told();
         reply.array_of(self.count, self.found.pending());

@@ -3,6 +3,7 @@
 
 use super::commons::{Query, Reply};
 use super::doors::Doors;
+use super::levels;
 use super::listening::{Wish, Word};
 use super::survey::Count;
 use crate::strong::{
@@ -43,6 +44,8 @@ pub(super) enum Question<'a> {
         plan: Plan,
     },
     Listening(Wish<'a>),
+    /// Any member takes it.
+    Levels(levels::Question),
     /// It is answered with the state.
     Ping,
     Relay {
@@ -66,6 +69,7 @@ pub(super) enum Answer {
     /// What its shard has committed, and the number of the plan that it goes by.
     Holding(u64, Holding),
     Listening(Word),
+    Levels(levels::Answer),
     /// From a member of the first shard.
     Plan(Plan),
     Said(u64, Said),
@@ -119,6 +123,7 @@ impl<'a> Question<'a> {
             Self::Commons(query) => query.encode(out),
             Self::Crossings(count) => count.encode(out.u8(60)),
             Self::Ping => _ = out.u8(1),
+            Self::Levels(question) => question.encode(out.u8(40)),
             Self::Relay { term, number, wait, requests } => {
                 let out = out.u8(2).u64(term.0).u64(*number).flag(wait.is_some());
                 wait.iter().fold(out, |out, wait| wait.encode(out)).rest(requests);
@@ -140,6 +145,7 @@ impl<'a> Question<'a> {
             kind @ 30..=39 => Self::Commons(Query::decode(kind, fields)?),
             60 => Self::Crossings(Count::decode(fields)?),
             1 => Self::Ping,
+            40 => Self::Levels(levels::Question::decode(fields)?),
             2 => Self::Relay {
                 term: Term(fields.u64()?),
                 number: fields.u64()?,
@@ -168,6 +174,7 @@ impl Answer {
             Self::Listening(word) => word.encode(body),
             Self::Commons(reply) => reply.encode(body),
             Self::State(state) => state.encode(body.u8(1)),
+            Self::Levels(answer) => answer.encode(body.u8(40)),
             Self::Holding(number, holding) => _ = holding.encode(body.u8(2).u64(*number)),
             Self::Plan(plan) => _ = plan.encode(body.u8(3)),
             Self::Busy(span) => _ = body.u8(4).u64(span.0),
@@ -187,6 +194,7 @@ impl Answer {
             kind @ 20..30 => Self::Listening(Word::decode(kind, fields)?),
             kind @ 30..=39 => Self::Commons(Reply::decode(kind, fields)?),
             1 => Self::State(State::decode(fields)?),
+            40 => Self::Levels(levels::Answer::decode(fields)?),
             2 => Self::Holding(fields.u64()?, Holding::decode(fields)?),
             3 => Self::Plan(Plan::decode(fields)?),
             4 => Self::Busy(Millis(fields.u64()?)),

@@ -16,6 +16,7 @@
 //! | `feeds`, `merge` | the shards that this node listens to; their messages until they can be delivered |
 //! | `commons`, `housekeeping` | the users and scripts of the whole cluster; their part of a turn |
 //! | `survey` | what the members have counted of requests that a second shard would refuse |
+//! | `levels` | all that concerns databases 1 and 2 |
 //! | `planner` | the changes of the plan that follow from what the shards tell |
 //! | `report` | what operators are told |
 //! | `state` | all of these together |
@@ -30,6 +31,7 @@ mod feeds;
 mod guests;
 mod housekeeping;
 mod joint;
+pub(crate) mod levels;
 mod listening;
 mod merge;
 mod message;

@@ -162,6 +162,7 @@ impl Planner<'_> {
                 (*number == plan.number || flawed(Flaw::ForgetsShardEarly))
                     && (holding.released.is_none() || flawed(Flaw::ForgetsAwaitedShard))
                     && holding.served(shard.id).covers(&plan.targets.slots_of(shard.id))
+                    && holding.levels.served(shard.id).covers(&plan.targets.slots_of(shard.id))
             })
         })
     }

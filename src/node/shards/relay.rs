@@ -38,6 +38,8 @@ pub(super) struct Relay {
     pub(super) refusal: Option<String>,
     open: BTreeMap<u64, Open>,
     last_number: u64,
+    /// How many links it has had.
+    opened: u64,
     events: Vec<Event>,
 }
 
@@ -102,6 +104,7 @@ impl Relay {
             refusal: None,
             open: BTreeMap::new(),
             last_number: 0,
+            opened: 0,
             events: Vec::new(),
         }
     }
@@ -124,6 +127,16 @@ impl Relay {
 
     pub(super) const fn is_known(&self) -> bool {
         matches!(self.line, Line::Open(Link { is_known: true, .. }))
+    }
+
+    /// The number of its link among all that it has had, if that leads to a member of the shard.
+    pub(super) fn line(&self) -> Option<u64> {
+        self.is_known().then_some(self.opened)
+    }
+
+    /// Whether it keeps its link until then, unless that fails or a leader is named.
+    pub(super) fn lasts(&self, until: Instant) -> bool {
+        matches!(&self.line, Line::Open(link) if self.leader.is_some() || until <= link.until)
     }
 
     pub(super) fn term(&self) -> Option<Term> {
@@ -154,6 +167,7 @@ impl Relay {
     ) -> Option<&mut Channel> {
         matches!(self.line, Line::Dialing { .. }).then_some(())?;
         let (channel, until) = (Channel::new(now), now + timing.silence + timing.silence);
+        self.opened += 1;
         self.line = Line::Open(Link {
             id,
             channel,

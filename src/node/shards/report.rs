@@ -6,7 +6,7 @@ use crate::{
     strong::Obstacle,
 };
 use base::{
-    shards::{Owner, Owners, Phase, Plan, Shard, ShardId},
+    shards::{Owner, Owners, Phase, Plan, Shard, ShardId, SlotSet},
     time::{Instant, Millis},
 };
 use serde_json::{Value, json};
@@ -20,6 +20,8 @@ const NO_LEADER: &str = "has no leader that this node reaches, so requests for i
 const LACKS_USERS: &str =
     "gets no slots until all its members have the users of the cluster; start those that are down";
 const FULL: &str = "it has no room; raise its max-memory, or free its disk";
+const INCOMPLETE: &str = "databases 1 and 2 move only while all members of both are up and have their data; \
+    start or remove the missing ones";
 const MISFIT: &str =
     "their logs contradict each other; one of them may have been set back to earlier data";
 
@@ -45,22 +47,22 @@ pub(crate) struct Report<'a> {
     pub(super) me: ShardId,
     pub(super) plan: &'a Plan,
     pub(super) owners: &'a Owners,
+    pub(super) level_owners: &'a Owners,
     pub(super) relays: &'a BTreeMap<ShardId, Relay>,
     /// It stands in for that of this node's shard while there is no link to its leader.
     pub(super) own: Option<&'a State>,
     pub(super) pace: Option<Pace>,
 }
 
-/// The slots that are not where the plan wants them.
-pub(super) fn slots_left(plan: &Plan, owners: &Owners) -> u32 {
-    let misplaced = |(slots, target): (_, Owner)| {
-        owners
-            .within(&slots)
-            .filter(|(_, owner)| owner.shard != target.shard)
-            .map(|(run, _)| run.end - run.start)
-            .sum::<u32>()
-    };
-    plan.targets.runs().map(misplaced).sum()
+/// The slots of which some database is not where the plan wants it.
+pub(super) fn slots_left(plan: &Plan, all: [&Owners; 2]) -> u32 {
+    let [strong, levels] = all.map(|owners| {
+        let placed = |(slots, target): (_, Owner)| {
+            Vec::from_iter(owners.within(&slots).filter(|(_, owner)| owner.shard == target.shard))
+        };
+        SlotSet::from_iter(plan.targets.runs().flat_map(placed).map(|(run, _)| run))
+    });
+    plan.targets.slots() - strong.among(&levels).len()
 }
 
 impl Report<'_> {
@@ -129,6 +131,9 @@ impl Report<'_> {
     /// Why a shard can't give its slots away.
     fn obstacle(&self, id: ShardId) -> Option<String> {
         self.state(id)?.obstacle.map(|(to, obstacle)| match obstacle {
+            Obstacle::Incomplete => {
+                format!("shard {to} takes no slots of shard {id}: {INCOMPLETE}")
+            }
             Obstacle::Full => format!("shard {to} takes no slots of shard {id}: {FULL}"),
             _ => format!("shard {to} takes no slots of shard {id}: {MISFIT}"),
         })
@@ -215,7 +220,7 @@ impl Report<'_> {
                 "members": self.members(shard),
             })
         });
-        let left = slots_left(self.plan, self.owners);
+        let left = slots_left(self.plan, [self.owners, self.level_owners]);
         let (percent, seconds_left) = self.progress(left);
         let moves = json!({ "slots_left": left, "percent": percent, "seconds_left": seconds_left });
         json!({

@@ -7,6 +7,7 @@ use super::{
     feeding::Feeding,
     feeds::Feeds,
     guests::Guests,
+    levels::Mail,
     message::{Role, State},
     relay::Relay,
     report::{Pace, Report},
@@ -18,7 +19,7 @@ use crate::{
     cluster::{self, Topology},
     directory::{Directory, Mode},
     links::Table,
-    strong::{Engine, Guest, Spread},
+    strong::{Engine, Guest, Obstacle, Spread},
 };
 use base::{
     limits::{Limits, Timing},
@@ -64,6 +65,9 @@ pub(crate) struct Shards {
     /// The newest plan that it has heard of, and the newest owners.
     pub(super) plan: Option<Plan>,
     pub(super) owners: Owners,
+    /// The same for databases 1 and 2, and what has come about these in this turn.
+    pub(super) level_owners: Owners,
+    pub(super) mail: Vec<Mail>,
     /// The first shard asks this node's cluster to be a shard.
     pub(super) invited: Option<(ShardId, Plan)>,
     pub(super) survey: Survey,
@@ -97,6 +101,8 @@ pub(crate) struct Outlook<'a> {
     pub(crate) bytes: u64,
     pub(crate) memory_max: u64,
     pub(crate) all_have_users: bool,
+    /// A shard that takes no keys of databases 1 and 2.
+    pub(crate) obstacle: Option<(ShardId, Obstacle)>,
     pub(crate) all_know_shards: bool,
 }
 
@@ -147,7 +153,7 @@ impl Outlook<'_> {
             memory_max: self.memory_max,
             all_are_strong: strong.all_are_strong,
             all_know_shards: self.all_know_shards,
-            obstacle: strong.obstacle(),
+            obstacle: strong.obstacle().or(self.obstacle),
         }
     }
 }
@@ -169,6 +175,8 @@ impl Shards {
             layout: None,
             plan: None,
             owners: Owners::first(slots),
+            level_owners: Owners::first(slots),
+            mail: Vec::new(),
             invited: None,
             survey: Survey::default(),
             pace: None,
@@ -210,6 +218,7 @@ impl Shards {
             me: self.me(),
             plan,
             owners,
+            level_owners: &self.level_owners,
             relays,
             own,
             pace: *pace,

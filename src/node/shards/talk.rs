@@ -1,6 +1,7 @@
 //! What follows from links between shards that come and go, and from each message on them.
 
 use super::{
+    levels::Mail,
     listening::{Wish, Word},
     message::{Answer, Question, State},
     report::{Pace, slots_left},
@@ -169,6 +170,7 @@ impl Shards {
                 self.has_news = true;
             }
             Question::EndWait { number } => strong.end_relayed_wait(guest, number, tables),
+            Question::Levels(question) => self.mail.push(Mail::Question(guest, question)),
             Question::Gone { number } => strong.drop_relayed(guest, number, tables),
             Question::Inquire { term, number, since } => {
                 strong.on_inquired((guest, term, number), since, tables)
@@ -221,12 +223,14 @@ impl Shards {
             Answer::Busy(span) => relay.on_busy(now, span),
             Answer::Holding(number, holding) if holding.owners.slots() == self.owners.slots() => {
                 self.owners.merge(&holding.owners);
+                self.level_owners.merge(&holding.levels.owners);
                 (relay.holding, self.has_news) = (Some((number, holding)), true);
                 self.router.on_news();
                 self.watch_moves(now);
             }
             Answer::Holding(..) => {}
             Answer::Listening(word) => self.feeds.on_word((now, &self.timing), shard, word),
+            Answer::Levels(answer) => self.mail.push(Mail::Answer(shard, answer)),
             Answer::Plan(plan) => self.on_plan(now, &plan),
             Answer::Said(attempt, Said::Moved(progress)) => {
                 strong.on_progress(now, (shard, attempt), progress)
@@ -253,7 +257,10 @@ impl Shards {
     }
 
     fn watch_moves(&mut self, now: Instant) {
-        let left = self.plan.as_ref().map_or(0, |plan| slots_left(plan, &self.owners));
+        let left = self
+            .plan
+            .as_ref()
+            .map_or(0, |plan| slots_left(plan, [&self.owners, &self.level_owners]));
         self.pace = (left > 0).then(|| Pace::after(self.pace, now, left));
     }
 }

@@ -150,6 +150,7 @@ impl Shards {
         {
             self.layout = Some(Arc::clone(layout));
             self.owners.merge(&layout.holding.owners);
+            self.level_owners.merge(&layout.holding.levels.owners);
             self.on_plan(now, &layout.plan);
             self.router.on_news();
             (self.is_stirred, self.has_news) = (true, true);

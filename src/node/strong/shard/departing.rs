@@ -79,7 +79,7 @@ impl Engine {
         let before = self.moves.refused.insert(to, (obstacle, now + pause));
         match obstacle {
             _ if before.is_some_and(|(before, _)| before == obstacle) => {}
-            Obstacle::Disturbed => {}
+            Obstacle::Disturbed | Obstacle::Incomplete => {}
             Obstacle::Full => {
                 tracing::warn!(shard = %to, "slots can't move: that shard has no room for them")
             }

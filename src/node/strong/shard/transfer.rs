@@ -50,6 +50,8 @@ pub(crate) enum Obstacle {
     Full,
     /// A change does not fit its key, or the two shards disagree about an epoch.
     Misfit,
+    /// Databases 1 and 2 move only with all members of both shards.
+    Incomplete,
 }
 
 impl Transfer {
@@ -103,6 +105,8 @@ impl Progress {
 
 impl Obstacle {
     pub(crate) fn decode(fields: &mut Fields<'_>) -> Option<Self> {
-        [Self::Disturbed, Self::Full, Self::Misfit].get(usize::from(fields.u8()?)).copied()
+        [Self::Disturbed, Self::Full, Self::Misfit, Self::Incomplete]
+            .get(usize::from(fields.u8()?))
+            .copied()
     }
 }

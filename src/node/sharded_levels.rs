@@ -1,0 +1,73 @@
+//! Routes between the clients, databases 1 and 2, and the links to other shards. It owns no state.
+
+use crate::{
+    Node,
+    ctx::ctx,
+    peers::Service,
+    shards::levels::{Bench, Levels},
+};
+use base::{shards::Layout, time::Now};
+
+impl Node {
+    /// This node's disk or a peer says that there are shards. It may not have the layout yet.
+    pub(crate) fn expect_shards(&mut self) {
+        self.ensure_shards();
+        self.levels.iter_mut().for_each(|levels| levels.warn());
+    }
+
+    /// Before the databases have their turn.
+    pub(crate) fn begin_turn_of_levels(&mut self, now: Now) {
+        let Some(next) = self.with_levels(now, Levels::begin_turn).flatten() else { return };
+        let Some(committed) = self.strong.committed_layout().cloned() else { return };
+        self.with_strong(now, |strong, turn| {
+            strong.change_layout(turn, |layout| {
+                let is_meant = |layout: &&Layout| layout.holding.levels == committed.holding.levels;
+                let mut layout = layout.filter(is_meant)?.clone();
+                layout.holding.levels = next;
+                Some(layout)
+            });
+        });
+    }
+
+    /// After it.
+    pub(crate) fn end_turn_of_levels(&mut self, now: Now) {
+        self.with_levels(now, Levels::end_turn);
+        let has_shards = self.levels.as_ref().is_some_and(|levels| levels.has_shards());
+        if std::mem::replace(&mut self.peers.has_shards, has_shards) != has_shards {
+            self.peers.iter_mut().for_each(|peer| peer.users.said = None);
+            self.clients.accounts.tell(&mut self.peers);
+        }
+        while let Some((origin, answer)) =
+            self.levels.as_mut().and_then(|levels| levels.poll_answer())
+        {
+            self.deliver_answer(now, origin, answer);
+        }
+    }
+
+    fn with_levels<T>(
+        &mut self,
+        now: Now,
+        work: impl FnOnce(&mut Levels, &mut Bench<'_>) -> T,
+    ) -> Option<T> {
+        let is_fit = self.votes() && self.strong.has_copy() && self.peers.service == Service::Full;
+        let ((count, size), limits) = (self.quorum.load(), &self.setup.limits);
+        let is_busy =
+            self.is_log_full() || count > limits.requests_max || size > limits.requests_size_max;
+        let levels = self.levels.as_deref_mut()?;
+        levels.follow(self.strong.committed_layout(), is_fit);
+        let bench = &mut Bench {
+            ctx: ctx!(self, now),
+            shards: self.shards.as_deref_mut()?,
+            quorum: &mut self.quorum,
+            strong: &mut self.strong,
+            clients: &mut self.clients.table,
+            has_long_write: self.clients.background.writes_to_copy(),
+            capacity: &mut self.capacity,
+            members: &self.members,
+            settings: &self.admin.observer.settings,
+            is_busy,
+            stops: self.stopping.draining.is_some(),
+        };
+        Some(work(levels, bench))
+    }
+}

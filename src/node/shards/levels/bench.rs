@@ -1,0 +1,24 @@
+//! The parts of the node that databases 1 and 2 need with several shards.
+
+use crate::{
+    capacity::Capacity, client::connections::Connections, ctx::Ctx, quorum::Quorum, shards::Shards,
+    strong::Engine,
+};
+use base::members::Members;
+use data::command::parameters::Settings;
+
+pub(crate) struct Bench<'a> {
+    pub(crate) ctx: Ctx<'a>,
+    pub(crate) shards: &'a mut Shards,
+    pub(crate) quorum: &'a mut Quorum,
+    pub(crate) strong: &'a mut Engine,
+    pub(crate) clients: &'a mut Connections,
+    pub(crate) capacity: &'a mut Capacity,
+    pub(crate) members: &'a Members,
+    pub(crate) settings: &'a Settings,
+    /// The node has as much under way as it may.
+    pub(crate) is_busy: bool,
+    pub(crate) stops: bool,
+    /// A command on many keys that began without shards has yet to write to this node's copy.
+    pub(crate) has_long_write: bool,
+}

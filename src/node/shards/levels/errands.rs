@@ -1,0 +1,434 @@
+//! The requests of this node's clients that are for other shards, or must wait.
+//!
+//! Those of one client go in rounds. A round gives each shard one *part*, and the next one begins when all parts are
+//! back. A host takes all tasks of a part for one slot or none of them, up to where it has enough. So they take effect
+//! in order, even while that slot moves.
+
+use super::{
+    bench::Bench,
+    gate::Gate,
+    hosting::{Asker, Hosting},
+    message::{Back, Outcome, Part, Question, TASKS_MAX, Task},
+    whole::Whole,
+};
+use crate::{LinkId, recovery::refusal::Refusal, reply_to::ReplyTo};
+use base::{
+    limits::REPLY_SIZE_MAX,
+    probe::{Flaw, flawed},
+    record::{Db, Version},
+    shards::ShardId,
+    slot::Slot,
+    time::{Earliest, Instant, Millis},
+};
+use data::command::op::{Answer, KeptOp};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// The pause after a round in which nothing was answered.
+const RETRY: Millis = Millis(5);
+/// How long a reading of a host's clock is used. Two clocks drift apart by about a millisecond in this time.
+const READING_AGE_MAX: Millis = Millis(10_000);
+const NO_LAYOUT: &str = "this node does not know yet which shard has the key, use another one";
+const TOO_LARGE: &str = "ERR the reply would be too large; ask for fewer values at a time";
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(super) struct Errands {
+    clients: BTreeMap<LinkId, Errand>,
+    /// The clients without a part under way, by when their next round begins.
+    due: BTreeSet<(Instant, LinkId)>,
+    parts: BTreeMap<u64, Sent>,
+    hosts: BTreeMap<ShardId, Host>,
+    last_number: u64,
+    /// Items, and their bytes.
+    pub(super) load: (usize, usize),
+    pub(super) answers: VecDeque<(ReplyTo, Answer<'static>)>,
+}
+
+#[derive(Clone, Debug, Default, Hash)]
+struct Errand {
+    queue: VecDeque<Item>,
+    /// Those of the present round that are left for the next one.
+    left: Vec<Item>,
+    /// Parts that are not back.
+    open: usize,
+    /// The next round need not pause.
+    has_progress: bool,
+    /// The last shard that it has given up on, and when. Items from before then don't wait for it anew.
+    given_up: Option<(ShardId, Instant)>,
+    due_at: Instant,
+    /// The last request on several keys that has got values, and their bytes.
+    gathered: (u64, usize),
+}
+
+#[derive(Clone, Debug, Hash)]
+struct Item {
+    /// Its place among all.
+    number: u64,
+    origin: ReplyTo,
+    db: Db,
+    job: Job,
+    since: Instant,
+    /// When it was first refused, or found no way.
+    put_off_at: Option<Instant>,
+}
+
+#[derive(Clone, Debug, Hash)]
+pub(super) enum Job {
+    Op(KeptOp),
+    Whole(Box<Whole>),
+}
+
+/// A part under way.
+#[derive(Clone, Debug, Hash)]
+struct Sent {
+    client: LinkId,
+    shard: ShardId,
+    /// None if this node is its host.
+    line: Option<u64>,
+    items: Vec<Item>,
+    at: Instant,
+    /// From then on none of them gets a version. None if the host's clock was not known, so that it takes none at all.
+    until: Option<Instant>,
+    ends_at: Instant,
+}
+
+/// What the members of a shard have said.
+#[derive(Clone, Copy, Debug, Default, Hash)]
+struct Host {
+    /// A line, the time at its other end, and this node's time when that was heard.
+    reading: Option<(u64, Instant, Instant)>,
+    /// The highest reading of their hybrid clocks.
+    clock: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Way {
+    Barred(ShardId),
+    Here,
+    Line(ShardId, u64),
+}
+
+impl Job {
+    fn size(&self) -> usize {
+        if let Self::Op(op) = self { op.size() } else { 0 }
+    }
+
+    fn is_read(&self) -> bool {
+        match self {
+            Self::Op(op) => op.op().is_read(),
+            Self::Whole(whole) => !whole.is_flush(),
+        }
+    }
+
+    fn task(&self) -> Task {
+        match self {
+            Self::Op(op) => Task::Op(op.clone()),
+            Self::Whole(whole) => whole.task(),
+        }
+    }
+
+    fn way(&self, bench: &Bench<'_>, gate: &Gate) -> Way {
+        let (owners, now) = (&bench.shards.level_owners, bench.ctx.now.mono);
+        let (slot, stays) = match self {
+            Self::Op(op) => (Slot::of(op.op().key, owners.slots()).0, false),
+            Self::Whole(whole) => (whole.slot(), whole.stays()),
+        };
+        let shard = if stays { bench.shards.me() } else { owners.of(slot).shard };
+        match bench.shards.lasting_line(now, shard) {
+            _ if gate.serves(slot) => Way::Here,
+            Some(line) => Way::Line(shard, line),
+            None => Way::Barred(shard),
+        }
+    }
+}
+
+/// Clients.
+impl Errands {
+    pub(super) fn is_empty(&self) -> bool {
+        self.clients.is_empty()
+    }
+
+    pub(super) fn has(&self, client: LinkId) -> bool {
+        self.clients.contains_key(&client)
+    }
+
+    pub(super) fn submit(&mut self, since: Instant, to: (LinkId, ReplyTo), db: Db, job: Job) {
+        let (client, origin) = to;
+        if let Job::Whole(whole) = &job
+            && let Some(answer) = whole.answer_if_over()
+        {
+            return self.answers.push_back((origin, answer));
+        }
+        self.last_number += 1;
+        self.load = (self.load.0 + 1, self.load.1 + job.size());
+        let errand = self.clients.entry(client).or_insert_with(|| {
+            self.due.insert((Instant::ZERO, client));
+            Errand::default()
+        });
+        let number = self.last_number;
+        errand.queue.push_back(Item { number, origin, db, job, since, put_off_at: None });
+    }
+
+    pub(super) fn forget(&mut self, client: LinkId) {
+        let Some(Errand { queue, left, due_at, .. }) = self.clients.remove(&client) else { return };
+        self.due.remove(&(due_at, client));
+        let sent = self.parts.extract_if(.., |_, sent| sent.client == client);
+        let sent = Vec::from_iter(sent.flat_map(|(_, sent)| sent.items));
+        for item in queue.into_iter().chain(left).chain(sent) {
+            // The answers of a request on several keys are kept until all have come.
+            self.fail(&item, Answer::Error("ERR the connection is closed".into()));
+        }
+    }
+
+    pub(super) fn next_timer(&self) -> Option<Instant> {
+        let mut due = Earliest::NONE;
+        due.now_if(!self.answers.is_empty());
+        due.maybe(self.due.first().map(|(at, _)| *at));
+        due.maybe(
+            self.parts.values().map(|sent| sent.ends_at).min().filter(|at| *at < Instant::FAR),
+        );
+        due.get()
+    }
+
+    fn answer(&mut self, item: &Item, answer: Answer<'static>) {
+        self.load = (self.load.0 - 1, self.load.1 - item.job.size());
+        self.answers.push_back((item.origin, answer));
+    }
+
+    fn fail(&mut self, item: &Item, error: Answer<'static>) {
+        match &item.job {
+            Job::Op(_) => self.answer(item, error),
+            Job::Whole(whole) => self.answer(item, whole.failure(error)),
+        }
+    }
+}
+
+/// Rounds.
+impl Errands {
+    pub(super) fn run(&mut self, bench: &mut Bench<'_>, gate: &Gate, hosting: &mut Hosting) {
+        let now = bench.ctx.now.mono;
+        let due = Vec::from_iter(self.due.extract_if(..=(now, LinkId(u32::MAX)), |_| true));
+        for (_, client) in due {
+            let Some(mut errand) = self.clients.remove(&client) else { continue };
+            errand.has_progress = false;
+            if !bench.clients.is_backed_up(client) {
+                for (way, items) in self.divide(bench, gate, &mut errand) {
+                    errand.open += 1;
+                    self.send(bench, (gate, hosting), (client, way), items);
+                }
+            }
+            self.put_back(now, client, errand);
+        }
+    }
+
+    /// Takes the items of the next round out of the queue, and ends those whose time is over.
+    fn divide(
+        &mut self,
+        bench: &Bench<'_>,
+        gate: &Gate,
+        errand: &mut Errand,
+    ) -> BTreeMap<Way, Vec<Item>> {
+        let (mut parts, mut size) = (BTreeMap::<Way, Vec<Item>>::new(), 0);
+        for _ in 0..TASKS_MAX {
+            let Some(item) = errand.queue.pop_front_if(|_| size < bench.shards.limits.output_pause)
+            else {
+                break;
+            };
+            match item.job.way(bench, gate) {
+                Way::Barred(shard) if gate.layout.is_none() => {
+                    self.put_off(bench, errand, item, (shard, |_| NO_LAYOUT.to_owned()));
+                }
+                Way::Barred(shard) => self.put_off(bench, errand, item, (shard, unreached)),
+                way => {
+                    size += item.job.size();
+                    parts.entry(way).or_default().push(item);
+                }
+            }
+        }
+        parts
+    }
+
+    /// Leaves an item for the next round, unless its time is over. It was not carried out.
+    fn put_off(
+        &mut self,
+        bench: &Bench<'_>,
+        errand: &mut Errand,
+        mut item: Item,
+        (shard, why): (ShardId, fn(ShardId) -> String),
+    ) {
+        let now = bench.ctx.now.mono;
+        if *item.put_off_at.get_or_insert(now) + bench.shards.timing.request <= now {
+            errand.given_up = Some((shard, now));
+        } else if errand.given_up.is_none_or(|(on, at)| on != shard || at <= item.since) {
+            return errand.left.push(item);
+        }
+        errand.has_progress = true;
+        self.fail(&item, Refusal::new(why(shard)).reply(item.job.is_read()));
+    }
+
+    fn send(
+        &mut self,
+        bench: &mut Bench<'_>,
+        (gate, hosting): (&Gate, &mut Hosting),
+        (client, way): (LinkId, Way),
+        items: Vec<Item>,
+    ) {
+        self.last_number += 1;
+        let (number, now, timing) = (self.last_number, bench.ctx.now.mono, bench.shards.timing);
+        let tasks = items.iter().map(|item| (item.db, item.job.task())).collect();
+        let (mut part, me) =
+            (Part { number, until: Instant::FAR, clock: 0, tasks }, bench.shards.me());
+        let Way::Line(shard, line) = way else {
+            let (until, ends_at) = (Some(Instant::FAR), Instant::FAR);
+            self.parts.insert(
+                number,
+                Sent { client, shard: me, line: None, items, at: now, until, ends_at },
+            );
+            return hosting.take(bench, gate, Asker::Own, part);
+        };
+        if !items.iter().all(|item| item.job.is_read()) {
+            bench.clients.note_relayed_write(client);
+        }
+        let (host, until) =
+            (*self.hosts.entry(shard).or_default(), now + Millis(timing.request.0 / 2));
+        let reading = host.reading.filter(|(of, _, at)| *of == line && now < *at + READING_AGE_MAX);
+        // The host's clock has gone on at least as far as this one since it was heard.
+        part.until = reading.map_or(Instant::ZERO, |(_, time, at)| time + until.since(at));
+        part.clock = host.clock.max(if shard == me { bench.ctx.replica.clock() } else { 0 });
+        bench.shards.ask_levels(shard, Question::Part(part));
+        // The host gives up first, and knows more.
+        let (until, ends_at) = (reading.map(|_| until), now + timing.request + timing.heartbeat);
+        self.parts.insert(
+            number,
+            Sent { client, shard, line: Some(line), items, at: now, until, ends_at },
+        );
+    }
+
+    /// If all its parts are back, the round is over.
+    fn put_back(&mut self, now: Instant, client: LinkId, mut errand: Errand) {
+        if errand.open == 0 {
+            errand.left.sort_unstable_by_key(|item| item.number);
+            errand.left.drain(..).rev().for_each(|item| errand.queue.push_front(item));
+            if errand.queue.is_empty() {
+                return;
+            }
+            errand.due_at = if errand.has_progress { now } else { now + RETRY };
+            self.due.insert((errand.due_at, client));
+        }
+        self.clients.insert(client, errand);
+    }
+
+    pub(super) fn on_back(&mut self, bench: &mut Bench<'_>, shard: ShardId, back: Back) {
+        let is_meant = self.parts.get(&back.number).is_some_and(|sent| sent.shard == shard);
+        let Some(sent) = is_meant.then(|| self.parts.remove(&back.number)).flatten() else {
+            return;
+        };
+        let Some(mut errand) = self.clients.remove(&sent.client) else { return };
+        let now = bench.ctx.now.mono;
+        if let Some(line) = sent.line {
+            let host = self.hosts.entry(shard).or_default();
+            (host.reading, host.clock) = (Some((line, back.now, now)), host.clock.max(back.clock));
+            if shard == bench.shards.me() {
+                _ = bench
+                    .ctx
+                    .replica
+                    .witness(bench.ctx.now, Version::at(back.clock, bench.members.me(), 0));
+            }
+        }
+        let (mut outcomes, mut is_answered) = (back.outcomes.into_iter(), false);
+        for mut item in sent.items {
+            let outcome = outcomes.next();
+            is_answered |= outcome.as_ref().is_some_and(|outcome| *outcome != Outcome::Refused);
+            match (outcome, &mut item.job) {
+                (None, _) => errand.left.push(item),
+                (Some(Outcome::Answer(Answer::Error(text))), _) if sent.line.is_some() => {
+                    self.fail(&item, Answer::Error(naming(shard, &text).into()));
+                }
+                (Some(Outcome::Answer(error @ Answer::Error(_))), _) => self.fail(&item, error),
+                (Some(Outcome::Answer(answer)), Job::Op(_)) => {
+                    self.answer(&item, errand.admit(item.origin, answer));
+                }
+                (Some(outcome @ (Outcome::Covered(..) | Outcome::Page(..))), Job::Whole(whole)) => {
+                    match whole.take(outcome, bench.ctx.rng) {
+                        Some(answer) => self.answer(&item, answer),
+                        None => errand.left.push(Item { since: now, put_off_at: None, ..item }),
+                    }
+                }
+                (Some(_), _) if sent.until.is_none() => errand.left.push(item),
+                (Some(_), _) => self.put_off(bench, &mut errand, item, (shard, does_not_serve)),
+            }
+        }
+        errand.has_progress |= is_answered || sent.until.is_none();
+        errand.open -= 1;
+        self.put_back(now, sent.client, errand);
+    }
+
+    /// Ends the parts that will get no answer. A write is in doubt only when it can't get a version any more, or it
+    /// might replace the next write of its client.
+    pub(super) fn watch_lines(&mut self, bench: &Bench<'_>) {
+        let now = bench.ctx.now.mono;
+        let may_write =
+            |sent: &Sent| sent.until.filter(|_| sent.items.iter().any(|item| !item.job.is_read()));
+        let over = self.parts.extract_if(.., |_, sent| {
+            if sent.line.is_some() && sent.line != bench.shards.line(sent.shard) {
+                let until = may_write(sent).filter(|_| !flawed(Flaw::DoubtsEarly));
+                sent.ends_at = sent.ends_at.min(until.unwrap_or(now));
+            }
+            sent.ends_at <= now
+        });
+        for (_, sent) in Vec::from_iter(over) {
+            let Some(mut errand) = self.clients.remove(&sent.client) else { continue };
+            let (shard, has_writes) = (sent.shard, may_write(&sent).is_some());
+            for item in sent.items {
+                if !has_writes {
+                    let put_off_at = item.put_off_at.or(Some(sent.at));
+                    self.put_off(bench, &mut errand, Item { put_off_at, ..item }, (shard, silent));
+                } else if item.job.is_read() {
+                    // A second try might see a write that is behind it.
+                    self.fail(&item, Refusal::new(silent(shard)).reply(true));
+                } else {
+                    self.fail(&item, Answer::Error(in_doubt(shard).into()));
+                }
+            }
+            errand.open -= 1;
+            self.put_back(now, sent.client, errand);
+        }
+    }
+}
+
+impl Errand {
+    /// The values for one reply are kept until all have come, so they have a limit.
+    fn admit(&mut self, origin: ReplyTo, answer: Answer<'static>) -> Answer<'static> {
+        let ReplyTo::Part { fan_out, .. } = origin else { return answer };
+        let before = if self.gathered.0 == fan_out { self.gathered.1 } else { 0 };
+        self.gathered = (fan_out, before + answer.size());
+        let is_over = answer.size() > 0 && self.gathered.1 > REPLY_SIZE_MAX;
+        if is_over { Answer::Error(TOO_LARGE.into()) } else { answer }
+    }
+}
+
+fn unreached(shard: ShardId) -> String {
+    format!("shard {shard} has no member that this node reaches, see SHARDS")
+}
+
+fn silent(shard: ShardId) -> String {
+    format!("shard {shard} has not answered")
+}
+
+fn does_not_serve(shard: ShardId) -> String {
+    format!("shard {shard} lacks a majority, is overloaded, or is moving these slots, see SHARDS")
+}
+
+fn in_doubt(shard: ShardId) -> String {
+    format!(
+        "INDOUBT shard {shard} has not answered; the write may or may not take effect; read before you retry"
+    )
+}
+
+/// An error about the state of a host, with the shard that it is of. Clients know some errors by their first words.
+fn naming(shard: ShardId, error: &str) -> String {
+    match error.split_once(' ') {
+        Some((code @ ("INDOUBT" | "NOREPLICAS"), rest)) => format!("{code} shard {shard}: {rest}"),
+        Some(("MISCONF" | "OOM", _)) => format!("{error} (said by a node of shard {shard})"),
+        _ => error.to_owned(),
+    }
+}

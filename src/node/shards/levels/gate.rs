@@ -1,0 +1,36 @@
+//! Which slots of databases 1 and 2 this node serves (S9).
+
+use base::{
+    probe::{Flaw, flawed},
+    shards::{Layout, Levels, ShardId, SlotSet},
+};
+use std::sync::Arc;
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(super) struct Gate {
+    /// The last one that it knows to be committed.
+    pub(super) layout: Option<Arc<Layout>>,
+    /// It has forgotten no layout, and has the data of a member.
+    pub(super) is_fit: bool,
+    /// Its disk or a peer has said that there are shards, and it has no layout yet that it could trust instead.
+    pub(super) is_warned: bool,
+}
+
+impl Gate {
+    /// Its shard, and what the log of that says, if it serves anything.
+    pub(super) fn own(&self) -> Option<(ShardId, &Levels)> {
+        let layout = self.layout.as_ref().filter(|_| self.is_fit)?;
+        Some((layout.me, &layout.holding.levels))
+    }
+
+    pub(super) fn serves(&self, slot: u32) -> bool {
+        self.own().is_some_and(|(me, levels)| {
+            levels.serves(me, slot)
+                || (flawed(Flaw::ServesFrozen) && levels.owners.of(slot).shard == me)
+        })
+    }
+
+    pub(super) fn served(&self) -> SlotSet {
+        self.own().map_or_else(SlotSet::default, |(me, levels)| levels.served(me))
+    }
+}

@@ -1,0 +1,126 @@
+//! One attempt of a leader to give slots away. Once all members have shown the same values, it sends these. The slots
+//! are the other shard's if that says in time that all its members have them.
+
+use super::{
+    bench::Bench,
+    message::{Progress, Question, Step, Value},
+    shown::Shown,
+    walk::Walk,
+};
+use crate::strong::Obstacle;
+use base::{
+    shards::Move,
+    time::{Instant, Millis},
+};
+use raft::Term;
+
+/// Messages that are sent ahead of what the other shard has logged.
+const WINDOW: usize = 4;
+
+#[derive(Clone, Debug, Hash)]
+pub(super) struct Giving {
+    pub(super) moving: Move,
+    /// It lasts for one link and one term of the other leader.
+    line: (u64, Term),
+    stage: Stage,
+    /// Bytes. The other shard has said nothing until it has deleted what it had of the slots.
+    pub(super) sent: u64,
+    taken: Option<u64>,
+    /// How long it may go without progress, and until when that is.
+    patience: Millis,
+    pub(super) until: Instant,
+}
+
+#[derive(Clone, Debug, Hash)]
+enum Stage {
+    /// The other shard must not hear of it before it is committed.
+    Unannounced,
+    Announced,
+    Sending(Walk),
+    Sent,
+    Over(Result<(), Obstacle>),
+}
+
+impl Giving {
+    pub(super) fn new(now: Instant, moving: Move, line: (u64, Term), patience: Millis) -> Self {
+        let (stage, until) = (Stage::Unannounced, now + patience);
+        Self { moving, line, stage, sent: 0, taken: None, patience, until }
+    }
+
+    pub(super) fn on_progress(&mut self, now: Instant, progress: Progress) {
+        match (progress, &self.stage) {
+            (_, Stage::Over(_) | Stage::Unannounced) => {}
+            (Progress::Ready, Stage::Sent) => self.stage = Stage::Over(Ok(())),
+            (Progress::Ready, _) => {}
+            (Progress::Refused(obstacle), _) => self.stage = Stage::Over(Err(obstacle)),
+            (Progress::Taken(size), _) => {
+                (self.taken, self.until) = (Some(size.min(self.sent)), now + self.patience);
+            }
+        }
+    }
+
+    /// Whether it has more to send at once.
+    pub(super) fn can_send(&self, bench: &Bench<'_>) -> bool {
+        let window = (WINDOW * bench.shards.limits.checkpoint_slice) as u64;
+        matches!(self.stage, Stage::Sending(_))
+            && self.taken.is_some_and(|taken| self.sent < taken + window)
+    }
+
+    /// The move is committed. Returns how it has ended, if it has.
+    pub(super) fn run(
+        &mut self,
+        bench: &mut Bench<'_>,
+        shown: &Shown,
+    ) -> Option<Result<(), Obstacle>> {
+        let to = self.moving.to.shard;
+        match self.stage {
+            Stage::Over(_) => {}
+            _ if bench.shards.line_to_leader(to) != Some(self.line) => {
+                self.stage = Stage::Over(Err(Obstacle::Disturbed));
+            }
+            _ if self.until <= bench.ctx.now.mono => {
+                self.stage = Stage::Over(Err(Obstacle::Incomplete))
+            }
+            Stage::Unannounced => {
+                self.send(bench, Step::Begin(self.moving.clone()));
+                self.stage = Stage::Announced;
+            }
+            Stage::Announced if shown.own(bench).is_some_and(|own| shown.are_all(bench, own)) => {
+                self.stage = Stage::Sending(Walk::new(self.moving.slots.clone()));
+            }
+            Stage::Announced | Stage::Sending(_) | Stage::Sent => {}
+        }
+        if self.can_send(bench) {
+            self.send_slice(bench);
+        }
+        if let Stage::Over(end) = self.stage { Some(end) } else { None }
+    }
+
+    fn send_slice(&mut self, bench: &mut Bench<'_>) {
+        let Stage::Sending(walk) = &mut self.stage else { return };
+        let (mut values, size_max) = (Vec::new(), bench.shards.limits.checkpoint_slice);
+        let is_over = walk.slice(
+            &bench.ctx.replica.store,
+            |_| true,
+            |record| {
+                if let Some(value) = record.visible(bench.ctx.now.wall_ms) {
+                    let (db, key, expires_at_ms) = (record.db, record.key, record.expires_at_ms);
+                    Value { db, key, value, expires_at_ms }.encode(&mut values);
+                }
+                values.len() < size_max
+            },
+        );
+        self.sent += values.len() as u64;
+        if !values.is_empty() {
+            self.send(bench, Step::Values(values));
+        }
+        if is_over {
+            self.send(bench, Step::End(self.sent));
+            self.stage = Stage::Sent;
+        }
+    }
+
+    fn send(&self, bench: &mut Bench<'_>, step: Step) {
+        bench.shards.ask_levels(self.moving.to.shard, Question::Move(self.moving.name(), step));
+    }
+}

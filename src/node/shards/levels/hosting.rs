@@ -1,0 +1,228 @@
+//! The parts that this node carries out. It begins all tasks of a part in one turn, as if its own client had sent them,
+//! and answers when the last one is over.
+
+use super::{
+    bench::Bench,
+    gate::Gate,
+    message::{Back, Outcome, Part, Task},
+};
+use crate::{
+    capacity, client::local, ctx::Ctx, replica::keyspace::Scan, reply_to::ReplyTo, strong::Guest,
+};
+use base::{
+    probe::{Flaw, flawed},
+    record::{Db, Version},
+    shards::SlotSet,
+    slot::Slot,
+    time::Instant,
+};
+use data::{
+    command::op::{Action, Answer, Op},
+    store::{PageCursor, ScanCursor, Store},
+};
+use log::Batch;
+use std::collections::BTreeMap;
+
+/// Records after which one count takes no further slot: about a millisecond of work.
+const COUNTED_MAX: usize = 16 * 1024;
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(super) struct Hosting {
+    open: BTreeMap<u32, Hosted>,
+    last: u32,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Asker {
+    Guest(Guest),
+    Own,
+}
+
+#[derive(Clone, Debug, Hash)]
+struct Hosted {
+    asker: Asker,
+    number: u64,
+    outcomes: Vec<Outcome>,
+    /// Answers that database 1 has yet to give.
+    missing: usize,
+    /// What the outcomes show is durable with this.
+    batch: Option<Batch>,
+    /// Bytes of the values in the outcomes, as far as this node's copy tells.
+    size: usize,
+}
+
+impl Hosting {
+    pub(super) fn take(&mut self, bench: &mut Bench<'_>, gate: &Gate, asker: Asker, part: Part) {
+        let Part { number, until, clock, tasks } = part;
+        let until =
+            if flawed(Flaw::HostsLate) && until > Instant::ZERO { Instant::FAR } else { until };
+        if !flawed(Flaw::IgnoresClockOfGuest) {
+            _ = bench.ctx.replica.witness(bench.ctx.now, Version::at(clock, bench.members.me(), 0));
+        }
+        self.last = self.last.wrapping_add(1);
+        let mut hosted =
+            Hosted { asker, number, outcomes: Vec::new(), missing: 0, batch: None, size: 0 };
+        let takes =
+            !bench.is_busy && (asker == Asker::Own || !bench.stops) && bench.ctx.now.mono < until;
+        // Another member may have a majority, and the guest's link goes there in the end.
+        let has_quorum = asker == Asker::Own || bench.ctx.peers.have_quorum();
+        for ((db, task), index) in tasks.into_iter().zip(0..) {
+            let origin = ReplyTo::Hosted { part: self.last, index, until };
+            let needs_quorum = db == Db::QUORUM && matches!(task, Task::Flush(_) | Task::Op(_));
+            let may = takes && (has_quorum || !needs_quorum);
+            let outcome = may.then(|| hosted.begin(bench, gate, (db, origin), &task)).flatten();
+            hosted.outcomes.push(outcome.unwrap_or(Outcome::Refused));
+            if hosted.size >= bench.shards.limits.output_pause {
+                break;
+            }
+        }
+        self.open.insert(self.last, hosted);
+    }
+
+    pub(super) fn on_answer(&mut self, part: u32, index: u16, answer: Answer<'static>) {
+        let Some(hosted) = self.open.get_mut(&part) else { return };
+        hosted.missing -= 1;
+        match (&mut hosted.outcomes[usize::from(index)], answer) {
+            (Outcome::Covered(..), Answer::Ok) => {}
+            (outcome, answer) => *outcome = Outcome::Answer(answer),
+        }
+    }
+
+    pub(super) fn take_finished(&mut self, ctx: &Ctx<'_>) -> Vec<(Asker, Back)> {
+        let is_durable = |batch| ctx.replica.group_commit.is_durable(batch);
+        let finished =
+            self.open.extract_if(.., |_, of| of.missing == 0 && of.batch.is_none_or(is_durable));
+        let (now, clock) = (ctx.now.mono, ctx.replica.clock());
+        let back =
+            |Hosted { asker, number, outcomes, .. }| (asker, Back { number, now, clock, outcomes });
+        finished.map(|(_, hosted)| back(hosted)).collect()
+    }
+}
+
+impl Hosted {
+    /// None if this node does not serve it.
+    fn begin(
+        &mut self,
+        bench: &mut Bench<'_>,
+        gate: &Gate,
+        (db, origin): (Db, ReplyTo),
+        task: &Task,
+    ) -> Option<Outcome> {
+        let (store, wall_ms) = (&bench.ctx.replica.store, bench.ctx.now.wall_ms);
+        let among =
+            |slots: &SlotSet| Some(gate.served().among(slots)).filter(|own| !own.is_empty());
+        let outcome = match task {
+            Task::Op(op) => {
+                let serves = gate.serves(Slot::of(op.op().key, store.slots()).0);
+                return serves
+                    .then(|| Outcome::Answer(self.operate(bench, (db, origin), &op.op())));
+            }
+            Task::Count(slots) => count(store, db, among(slots)?),
+            Task::Flush(slots) => {
+                // It would take the keys that arrive, or some of those that leave.
+                (gate.own()?.1.moving.is_none() || flawed(Flaw::FlushesMoving)).then_some(())?;
+                let covered = Outcome::Covered(among(slots)?, 0);
+                self.flush(bench, (db, origin)).map_or(covered, Outcome::Answer)
+            }
+            Task::Scan { cursor, end, count, pattern } => {
+                let first = ScanCursor(*cursor).slot();
+                let end = among(&SlotSet::of(first..*end))?
+                    .ranges()
+                    .first()
+                    .filter(|run| run.start == first)?
+                    .end;
+                let pattern = pattern.as_deref();
+                let scan =
+                    Scan { cursor: *cursor, pattern, count: *count, nothing: false, user: None };
+                let (next, keys) = scan.page(store, (db, end), wall_ms);
+                self.size += keys.iter().map(Vec::len).sum::<usize>();
+                Outcome::Page(if next == 0 { ScanCursor::at(end).0 } else { next }, keys)
+            }
+        };
+        self.batch = bench.ctx.replica.group_commit.wait_for_all();
+        Some(outcome)
+    }
+
+    /// The answer of database 1 comes later.
+    fn operate(
+        &mut self,
+        bench: &mut Bench<'_>,
+        (db, origin): (Db, ReplyTo),
+        op: &Op<'_>,
+    ) -> Answer<'static> {
+        let Bench { ctx, capacity, settings, quorum, .. } = bench;
+        let store = &ctx.replica.store;
+        if self.asker != Asker::Own {
+            if matches!(op.action, Action::Set { .. })
+                && let Some(shortage) = capacity.shortage(store, settings)
+            {
+                return Answer::Error(shortage.into());
+            }
+            if capacity::tracks_usage(settings) {
+                capacity.usage.touch(store, op.key);
+            }
+            capacity.eviction.is_asked = true;
+        }
+        let held = op.shows_value().then(|| store.get(db, op.key)?.value).flatten();
+        self.size += held.map_or(0, <[u8]>::len);
+        if db == Db::QUORUM {
+            self.missing += 1;
+            quorum.submit(ctx, origin, op);
+            return Answer::Nil;
+        }
+        let key = store.key(op.key);
+        let answer = local::carry_out(ctx.now, (ctx.replica, ctx.peers), db, key, op);
+        self.batch = self.batch.max(ctx.replica.group_commit.wait_for_key(db, op.key));
+        answer
+    }
+
+    /// Returns the error, if it is refused.
+    fn flush(
+        &mut self,
+        bench: &mut Bench<'_>,
+        (db, origin): (Db, ReplyTo),
+    ) -> Option<Answer<'static>> {
+        let Bench { ctx, quorum, .. } = bench;
+        if db == Db::QUORUM {
+            self.missing += 1;
+            quorum.flush(ctx, origin);
+            return None;
+        }
+        let refusal = ctx.peers.refusal();
+        if refusal.is_none() {
+            local::flush(ctx.now, (ctx.replica, ctx.peers), db);
+        }
+        refusal
+    }
+}
+
+/// The keys of these slots, or of the first ones. The store counts only those of all slots together.
+fn count(store: &Store, db: Db, slots: SlotSet) -> Outcome {
+    let live = |slot: u32| {
+        let mut live = 0;
+        if store.tombstones(db) == 0 {
+            return store.slot_len(db, Slot(slot)) as u64;
+        }
+        store.page(db, Slot(slot), PageCursor::default(), |record| {
+            live += u64::from(record.value.is_some());
+            true
+        });
+        live
+    };
+    let cost =
+        |slot: u32| if store.tombstones(db) == 0 { 0 } else { store.slot_len(db, Slot(slot)) };
+    let others = SlotSet::of(0..store.slots()).without(&slots);
+    if others.iter().map(cost).sum::<usize>() <= COUNTED_MAX {
+        let count = store.live(db) - others.iter().map(live).sum::<u64>();
+        return Outcome::Covered(slots, count);
+    }
+    let (mut covered, mut count, mut spent) = (SlotSet::default(), 0, 0);
+    for slot in slots.iter() {
+        covered.push(slot..slot + 1);
+        (count, spent) = (count + live(slot), spent + cost(slot));
+        if spent >= COUNTED_MAX {
+            break;
+        }
+    }
+    Outcome::Covered(covered, count)
+}

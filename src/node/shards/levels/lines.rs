@@ -1,0 +1,44 @@
+//! The links between shards, as databases 1 and 2 use them. A *line* is the number of a link among all that a relay has
+//! had, so it tells whether what was sent may have been lost.
+
+use super::message::{Answer, Question};
+use crate::{
+    shards::{Shards, message},
+    strong::Guest,
+};
+use base::{shards::ShardId, time::Instant};
+
+impl Shards {
+    /// The line to any member of a shard.
+    pub(super) fn line(&self, shard: ShardId) -> Option<u64> {
+        self.relays.get(&shard)?.line()
+    }
+
+    /// The same, unless it is about to be given up in the search for a leader.
+    pub(super) fn lasting_line(&self, now: Instant, shard: ShardId) -> Option<u64> {
+        self.relays.get(&shard).filter(|relay| relay.lasts(now + self.timing.heartbeat))?.line()
+    }
+
+    /// The line to its leader, and the term of that.
+    pub(super) fn line_to_leader(&self, shard: ShardId) -> Option<(u64, raft::Term)> {
+        self.line(shard).zip(self.relays.get(&shard)?.term())
+    }
+
+    /// Whether a shard has said that it gives or takes slots.
+    pub(super) fn is_moving_levels(&self, shard: ShardId) -> bool {
+        let told = self.relays.get(&shard).and_then(|relay| relay.holding.as_ref());
+        told.is_some_and(|(_, holding)| holding.levels.moving.is_some())
+    }
+
+    pub(super) fn ask_levels(&mut self, shard: ShardId, question: Question) {
+        if let Some(relay) = self.relays.get_mut(&shard) {
+            relay.ask(&message::Question::Levels(question));
+            relay.link().into_iter().for_each(|link| self.links.mark_dirty(link));
+        }
+    }
+
+    pub(super) fn answer_levels(&mut self, guest: Guest, answer: Answer) {
+        self.guests.say(guest, &message::Answer::Levels(answer));
+        self.guests.written.drain(..).for_each(|link| self.links.mark_dirty(link));
+    }
+}

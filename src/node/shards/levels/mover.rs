@@ -1,0 +1,346 @@
+//! What a leader does for the moves of databases 1 and 2. Its shard has one at a time.
+//!
+//! All here is for one term. The next leader of the owner gives the attempt up, and the next one of the other shard
+//! waits to hear how it has ended.
+
+use super::{
+    bench::Bench,
+    gate::Gate,
+    giving::Giving,
+    message::{Answer, Progress, Step},
+    shown::Shown,
+    taking::Taking,
+    walk::{LEVELS, Walk},
+};
+use crate::strong::{Engine, Guest, Obstacle};
+use base::{
+    probe::{Flaw, flawed},
+    shards::{Layout, Levels, Move, Owner, ShardId, Slots},
+    slot::Slot,
+    time::{Earliest, Instant, Millis},
+};
+use data::store::Store;
+use raft::Term;
+use std::collections::BTreeMap;
+
+/// Requests wait for a whole move, so it takes no more slots once they fill about so many messages.
+const MESSAGES_PER_MOVE: u64 = 8;
+/// Between two moves. A flush can begin only then.
+const REST: Millis = Millis(20);
+/// How long a shard is left alone that lacks a member, or has no room.
+const RETRY: Millis = Millis(1000);
+/// How often a leader looks at what no message announces.
+const LOOK: Millis = Millis(10);
+/// Records that the members are expected to compare in a millisecond, at least.
+const RECORDS_PER_MS: u64 = 500;
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(super) struct Mover {
+    term: Option<Term>,
+    attempt: Option<Attempt>,
+    shown: Shown,
+    /// The move that the committed layout had in the last turn.
+    open: Option<Move>,
+    /// No attempt begins before then, and none to these shards before their time.
+    rests_until: Instant,
+    spared: BTreeMap<ShardId, Instant>,
+    /// When the last attempt has ended, and the bytes that it has sent. The rate of the plan may change meanwhile.
+    last_sent: (Instant, u64),
+    /// The plan wants all slots where they are.
+    is_settled: bool,
+    /// Outside these slots no key is left over from a move.
+    leftovers: Walk,
+    /// A shard that takes no slots of this one, and why.
+    pub(super) obstacle: Option<(ShardId, Obstacle)>,
+    pub(super) due_at: Option<Instant>,
+}
+
+#[derive(Clone, Debug, Hash)]
+enum Attempt {
+    Giving(Giving),
+    Taking(Taking),
+}
+
+impl Attempt {
+    const fn moving(&self) -> &Move {
+        match self {
+            Self::Giving(Giving { moving, .. }) | Self::Taking(Taking { moving, .. }) => moving,
+        }
+    }
+}
+
+/// What the links bring.
+impl Mover {
+    pub(super) fn on_step(
+        &mut self,
+        bench: &mut Bench<'_>,
+        gate: &Gate,
+        (guest, name): (Guest, u64),
+        step: Step,
+    ) {
+        let open = gate.own().and_then(|(_, levels)| levels.moving.as_ref());
+        let attempt = self.attempt.as_mut().filter(|attempt| attempt.moving().name() == name);
+        match (step, attempt) {
+            (Step::Begin(moving), _) => match self.objection(bench, gate, &moving) {
+                Some(why) => {
+                    bench.shards.answer_levels(guest, Answer::Move(name, Progress::Refused(why)))
+                }
+                None => {
+                    let (now, moving) =
+                        (bench.ctx.now, Move { at_ms: bench.ctx.now.wall_ms, ..moving });
+                    self.begin(Attempt::Taking(Taking::new(now.mono, guest, moving)));
+                }
+            },
+            (Step::Holds(member, digest), Some(_)) => self.shown.note(bench, member, digest),
+            (Step::Values(values), Some(Attempt::Taking(taking)))
+                if open == Some(&taking.moving) =>
+            {
+                taking.on_values(bench, &values);
+            }
+            (Step::End(size), Some(Attempt::Taking(taking))) => taking.on_end(bench, size),
+            _ => {}
+        }
+    }
+
+    pub(super) fn on_progress(&mut self, now: Instant, name: u64, progress: Progress) {
+        if let Some(Attempt::Giving(giving)) = &mut self.attempt
+            && giving.moving.name() == name
+        {
+            giving.on_progress(now, progress);
+        }
+    }
+
+    /// Why this shard does not take these slots now.
+    fn objection(
+        &self,
+        bench: &Bench<'_>,
+        gate: &Gate,
+        Move { slots, to, .. }: &Move,
+    ) -> Option<Obstacle> {
+        let Some((me, levels)) = gate.own().filter(|_| self.term.is_some()) else {
+            return Some(Obstacle::Disturbed);
+        };
+        let is_known = |(_, owner): (_, Owner)| owner.shard == me || owner.epoch >= to.epoch;
+        let is_busy = self.attempt.is_some() || levels.moving.is_some() || self.open.is_some();
+        if is_busy || levels.owners.within(slots).any(is_known) {
+            Some(Obstacle::Disturbed)
+        } else if to.shard != me || slots.end > levels.owners.slots() {
+            Some(Obstacle::Misfit)
+        } else {
+            (!has_all_members(bench)).then_some(Obstacle::Incomplete)
+        }
+    }
+
+    fn begin(&mut self, attempt: Attempt) {
+        (self.attempt, self.shown) = (Some(attempt), Shown::default());
+    }
+}
+
+/// In a turn.
+impl Mover {
+    pub(super) fn is_outdated(&self, strong: &Engine) -> bool {
+        self.term != strong.hosts()
+    }
+
+    /// Comes first.
+    pub(super) fn follow(&mut self, bench: &Bench<'_>, has_news: bool) {
+        if self.is_outdated(bench.strong) {
+            // An earlier leader may have left any.
+            let leftovers = Walk::new(0..bench.ctx.replica.store.slots());
+            *self = Self { term: bench.strong.hosts(), leftovers, ..Self::default() };
+        }
+        self.is_settled &= !has_news;
+    }
+
+    /// Returns what is to be logged. It does so in each turn until that is committed.
+    pub(super) fn run(&mut self, bench: &mut Bench<'_>, gate: &Gate) -> Option<Levels> {
+        self.due_at = None;
+        let layout = gate.layout.as_deref().filter(|_| self.term.is_some() && gate.is_fit)?;
+        let levels = &layout.holding.levels;
+        if self.open != levels.moving {
+            let ended = std::mem::replace(&mut self.open, levels.moving.clone());
+            ended.into_iter().for_each(|ended| self.on_ended(bench.ctx.now.mono, &ended));
+        }
+        self.clear_leftovers(bench, layout);
+        let next = match &levels.moving {
+            Some(moving) => {
+                self.attempt.take_if(|attempt| attempt.moving() != moving);
+                let end = if moving.to.shard == layout.me {
+                    self.take(bench, moving).map(|is_own| is_own.then_some(moving.to))
+                } else {
+                    self.give(bench, layout.me, moving).map(Some)
+                };
+                end.map(|owner| {
+                    let mut owners = levels.owners.clone();
+                    owner.into_iter().for_each(|owner| owners.set(&moving.slots, owner));
+                    Levels { owners, moving: None }
+                })
+            }
+            None => self
+                .next_move(bench, layout)
+                .map(|moving| Levels { moving: Some(moving), ..levels.clone() }),
+        };
+        if next.is_some() || self.attempt.is_some() {
+            self.wake_at(bench.ctx.now.mono + LOOK);
+        }
+        next
+    }
+
+    /// Returns whether this shard owns the slots, once their last owner has committed that.
+    fn take(&mut self, bench: &mut Bench<'_>, moving: &Move) -> Option<bool> {
+        let heard = bench.shards.level_owners.of(moving.slots.start);
+        if heard.epoch >= moving.to.epoch {
+            self.attempt = None;
+            return Some(heard == moving.to);
+        }
+        if let Some(Attempt::Taking(taking)) = &mut self.attempt {
+            taking.run(bench, &self.shown);
+            self.due_at =
+                (taking.is_clearing() && !bench.is_busy).then_some(Instant::ZERO).or(self.due_at);
+        }
+        None
+    }
+
+    /// Returns the owner in the new epoch, once that is decided.
+    fn give(&mut self, bench: &mut Bench<'_>, me: ShardId, moving: &Move) -> Option<Owner> {
+        let kept = Owner { shard: me, ..moving.to };
+        let Some(Attempt::Giving(giving)) = &mut self.attempt else {
+            return Some(if flawed(Flaw::GivesUnready) { moving.to } else { kept });
+        };
+        let end = giving.run(bench, &self.shown);
+        self.due_at = giving.can_send(bench).then_some(Instant::ZERO).or(self.due_at);
+        let Err(obstacle) = end? else {
+            self.obstacle.take_if(|(shard, _)| *shard == moving.to.shard);
+            return Some(moving.to);
+        };
+        self.spare(bench, moving.to.shard, obstacle);
+        Some(kept)
+    }
+
+    fn spare(&mut self, bench: &mut Bench<'_>, shard: ShardId, obstacle: Obstacle) {
+        // Two shards that are in each other's way must not try again together.
+        let pause = if obstacle == Obstacle::Disturbed {
+            Millis(REST.0 + bench.ctx.rng.below(4 * REST.0))
+        } else {
+            RETRY
+        };
+        self.spared.insert(shard, bench.ctx.now.mono + pause);
+        if obstacle != Obstacle::Disturbed
+            && self.obstacle.replace((shard, obstacle)) != self.obstacle
+        {
+            tracing::warn!(%shard, ?obstacle, "keys of databases 1 and 2 can't move to that shard now; see SHARDS");
+        }
+    }
+
+    fn on_ended(&mut self, now: Instant, ended: &Move) {
+        let sent = match self.attempt.take_if(|attempt| attempt.moving() == ended) {
+            Some(Attempt::Giving(giving)) => giving.sent,
+            Some(Attempt::Taking(_)) | None => 0,
+        };
+        (self.rests_until, self.last_sent) = (now + REST, (now, sent));
+        let Slots { start, end } = &ended.slots;
+        let known =
+            Some(&self.leftovers.slots).filter(|left| !left.is_empty()).unwrap_or(&ended.slots);
+        self.leftovers = Walk::new(known.start.min(*start)..known.end.max(*end));
+    }
+
+    /// Deletes the keys of slots that have moved away, or have not arrived.
+    fn clear_leftovers(&mut self, bench: &mut Bench<'_>, layout: &Layout) {
+        let levels = &layout.holding.levels;
+        let is_left = |slot| levels.owners.of(slot).shard != layout.me && !levels.moves(slot);
+        if self.leftovers.slots.is_empty() || flawed(Flaw::KeepsLeftovers) {
+            return;
+        }
+        if bench.is_busy || bench.ctx.peers.refusal().is_some() {
+            self.wake_at(bench.ctx.now.mono + LOOK);
+        } else if !self.leftovers.clear(&mut bench.ctx, is_left) {
+            self.wake_at(Instant::ZERO);
+        }
+    }
+
+    /// No move is committed. Returns the one that is to be.
+    fn next_move(&mut self, bench: &mut Bench<'_>, layout: &Layout) -> Option<Move> {
+        let (now, patience) = (bench.ctx.now.mono, bench.shards.timing.request);
+        self.attempt.take_if(|attempt| match attempt {
+            Attempt::Giving(giving) => giving.until <= now,
+            Attempt::Taking(taking) => taking.since + patience <= now,
+        });
+        let is_idle = self.attempt.is_none() && !self.is_settled;
+        let (ended_at, sent) = self.last_sent;
+        let paced = Millis((sent * 1000).checked_div(layout.plan.rate).unwrap_or(0));
+        let begins_at = self.rests_until.max(ended_at + paced);
+        if is_idle && now < begins_at {
+            self.wake_at(begins_at);
+        } else if is_idle {
+            self.look_for_move(bench, layout);
+        }
+        self.attempt.as_ref().map(|attempt| attempt.moving().clone())
+    }
+
+    fn look_for_move(&mut self, bench: &mut Bench<'_>, layout: &Layout) {
+        let (now, timing) = (bench.ctx.now, bench.shards.timing);
+        let wanted = misplaced(layout);
+        self.spared.retain(|_, until| now.mono < *until);
+        self.obstacle.take_if(|(shard, _)| wanted.iter().all(|(_, to)| to.shard != *shard));
+        self.is_settled = wanted.is_empty();
+        for (slots, to) in wanted {
+            let is_free =
+                !self.spared.contains_key(&to.shard) && !bench.shards.is_moving_levels(to.shard);
+            let Some(line) = bench.shards.line_to_leader(to.shard).filter(|_| is_free) else {
+                continue;
+            };
+            if !has_all_members(bench) {
+                self.spare(bench, to.shard, Obstacle::Incomplete);
+                continue;
+            }
+            let size = MESSAGES_PER_MOVE * bench.shards.limits.checkpoint_slice as u64;
+            let (slots, records) = few(slots, &bench.ctx.replica.store, size);
+            // Requests for the slots must outlast an attempt that fails.
+            let patience = Millis(timing.request.0 / 2 + records / RECORDS_PER_MS);
+            let moving = Move { slots, to, at_ms: now.wall_ms };
+            return self.begin(Attempt::Giving(Giving::new(now.mono, moving, line, patience)));
+        }
+        if !self.is_settled {
+            self.rests_until = now.mono + REST;
+            self.wake_at(self.rests_until);
+        }
+    }
+
+    fn wake_at(&mut self, at: Instant) {
+        self.due_at = Earliest::of(self.due_at, Some(at));
+    }
+}
+
+/// Whether an attempt has a chance. One that has none would only make requests wait.
+fn has_all_members(bench: &Bench<'_>) -> bool {
+    let peers = &bench.ctx.peers;
+    peers.refusal().is_none() && peers.iter().all(|peer| peer.votes_in_reach())
+}
+
+/// The slots of this shard that should be at others, each run with its next owner.
+fn misplaced(Layout { me, holding, plan, .. }: &Layout) -> Vec<(Slots, Owner)> {
+    let mut all = Vec::new();
+    for (run, owner) in
+        holding.levels.owners.runs().filter(|(_, owner)| owner.shard == *me && !plan.is_stopped)
+    {
+        let others = plan.targets.within(&run).filter(|(_, target)| target.shard != *me);
+        all.extend(
+            others.map(|(slots, target)| (slots, Owner { epoch: owner.epoch + 1, ..target })),
+        );
+    }
+    all
+}
+
+/// The first of these slots that have about so many bytes, and how many records they have.
+fn few(slots: Slots, store: &Store, size_max: u64) -> (Slots, u64) {
+    let average = LEVELS.map(|db| store.bytes(db) / (store.live(db) + store.tombstones(db)).max(1));
+    let (mut end, mut records, mut size) = (slots.start, 0, 0);
+    while end < slots.end && size < size_max {
+        for (db, average) in LEVELS.into_iter().zip(average) {
+            let count = store.slot_len(db, Slot(end)) as u64;
+            (records, size) = (records + count, size + count * average);
+        }
+        end += 1;
+    }
+    (slots.start..end, records)
+}

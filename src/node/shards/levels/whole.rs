@@ -1,0 +1,207 @@
+//! A request on all keys of database 1 or 2. It goes through the slots, and asks whoever serves the next one. So each
+//! slot counts once, even while slots move.
+
+use super::message::{Outcome, Task};
+use crate::replica::keyspace::{FOUND_SIZE_MAX, Scan, too_many_keys};
+use base::{
+    buffer::OutBuf,
+    proto::{Style, reply::ReplyWriter},
+    record::Db,
+    rng::Rng,
+    shards::SlotSet,
+};
+use data::{acl::User, command::op::Answer, store::ScanCursor};
+use std::{collections::BTreeSet, sync::Arc};
+
+/// Records among which RANDOMKEY draws.
+const DRAWN_FROM: u64 = 256;
+const IN_PART: &str = "INDOUBT some shards have been flushed, and others may not have: ";
+
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Whole {
+    kind: Kind,
+    /// The slots that it has yet to ask for, and where in the first of them it goes on.
+    left: SlotSet,
+    cursor: u64,
+    pattern: Option<Box<[u8]>>,
+    /// Only keys that this user may see in this database.
+    viewer: Option<(Arc<User>, Db)>,
+    style: Style,
+}
+
+#[derive(Clone, Debug, Hash)]
+enum Kind {
+    Count(u64),
+    /// One that `stays` is for this node's shard alone.
+    Flush {
+        has_begun: bool,
+        stays: bool,
+    },
+    /// A page may repeat keys.
+    Keys {
+        found: BTreeSet<Vec<u8>>,
+        size: usize,
+    },
+    /// It begins at a random slot. Those before that come last.
+    Random {
+        skipped: SlotSet,
+    },
+    Scan {
+        count: u64,
+        nothing: bool,
+    },
+}
+
+/// Each is about the keys of some slots.
+impl Whole {
+    const fn new(kind: Kind, left: SlotSet, style: Style) -> Self {
+        Self { kind, left, cursor: 0, pattern: None, viewer: None, style }
+    }
+
+    pub(crate) const fn count(slots: SlotSet) -> Self {
+        Self::new(Kind::Count(0), slots, Style::Resp)
+    }
+
+    pub(crate) const fn flush(slots: SlotSet, stays: bool) -> Self {
+        Self::new(Kind::Flush { has_begun: false, stays }, slots, Style::Resp)
+    }
+
+    pub(crate) fn keys(slots: SlotSet, pattern: &[u8], style: Style) -> Self {
+        let kind = Kind::Keys { found: BTreeSet::new(), size: 0 };
+        Self { pattern: Some(pattern.into()), ..Self::new(kind, slots, style) }
+    }
+
+    pub(crate) fn random(slots: SlotSet, rng: &mut Rng, style: Style) -> Self {
+        let first = slots.iter().nth(rng.below(slots.len().max(1).into()) as usize);
+        let skipped = slots.among(&SlotSet::of(0..first.unwrap_or(0)));
+        let left = slots.without(&skipped);
+        Self::new(Kind::Random { skipped }, left, style)
+    }
+
+    pub(crate) fn scan(slots: SlotSet, scan: &Scan<'_>, style: Style) -> Self {
+        let kind = Kind::Scan { count: scan.count, nothing: scan.nothing };
+        let pattern = scan.pattern.map(Box::from);
+        let mut whole = Self { pattern, ..Self::new(kind, slots, style) };
+        whole.go_to(scan.cursor);
+        whole
+    }
+
+    pub(crate) fn only_for(self, user: Option<Arc<User>>, db: Db) -> Self {
+        Self { viewer: user.map(|user| (user, db)), ..self }
+    }
+}
+
+impl Whole {
+    pub(super) const fn is_flush(&self) -> bool {
+        matches!(self.kind, Kind::Flush { .. })
+    }
+
+    /// Whether no other shard than this node's may be asked.
+    pub(super) const fn stays(&self) -> bool {
+        matches!(self.kind, Kind::Flush { stays: true, .. })
+    }
+
+    /// The next one.
+    pub(super) fn slot(&self) -> u32 {
+        self.left.ranges().first().map_or(0, |run| run.start)
+    }
+
+    pub(super) fn task(&self) -> Task {
+        let count = match self.kind {
+            Kind::Count(_) => return Task::Count(self.left.clone()),
+            Kind::Flush { .. } => return Task::Flush(self.left.clone()),
+            Kind::Keys { .. } => u64::MAX,
+            Kind::Random { .. } => DRAWN_FROM,
+            Kind::Scan { count, .. } => count,
+        };
+        let end = self.left.ranges().first().map_or(0, |run| run.end);
+        Task::Scan { cursor: self.next_cursor(), end, count, pattern: self.pattern.clone() }
+    }
+
+    /// Returns the answer, if that is known now.
+    pub(super) fn take(&mut self, outcome: Outcome, rng: &mut Rng) -> Option<Answer<'static>> {
+        let (mut keys, mut counted) = (Vec::new(), 0);
+        match outcome {
+            Outcome::Covered(slots, count) => {
+                (self.left, counted) = (self.left.without(&slots), count)
+            }
+            Outcome::Page(cursor, found) => {
+                self.go_to(cursor);
+                keys = found;
+            }
+            Outcome::Answer(_) | Outcome::Refused => {}
+        }
+        keys.retain(|key| {
+            self.viewer.as_ref().is_none_or(|(user, db)| user.sees(db.number(), key))
+        });
+        match &mut self.kind {
+            Kind::Count(sum) => *sum = sum.saturating_add(counted),
+            Kind::Flush { stays: true, .. } => return Some(Answer::Ok),
+            Kind::Flush { has_begun, .. } => *has_begun = true,
+            Kind::Keys { found, size } => {
+                *size +=
+                    keys.iter().filter(|key| !found.contains(*key)).map(Vec::len).sum::<usize>();
+                found.extend(keys);
+                if *size > FOUND_SIZE_MAX {
+                    return Some(Answer::Error(too_many_keys().into()));
+                }
+            }
+            Kind::Random { .. } if !keys.is_empty() => {
+                let key = &keys[rng.below(keys.len() as u64) as usize];
+                return Some(self.written(|reply| reply.key(key)));
+            }
+            Kind::Random { skipped } if self.left.is_empty() => {
+                (self.left, self.cursor) = (std::mem::take(skipped), 0);
+            }
+            Kind::Random { .. } => {}
+            Kind::Scan { nothing, .. } => {
+                keys.retain(|_| !*nothing);
+                return Some(self.written(|reply| Scan::write(self.next_cursor(), &keys, reply)));
+            }
+        }
+        self.answer_if_over()
+    }
+
+    /// None while slots are left.
+    pub(super) fn answer_if_over(&self) -> Option<Answer<'static>> {
+        self.left.is_empty().then(|| match &self.kind {
+            Kind::Count(sum) => Answer::Integer(*sum as i64),
+            Kind::Flush { .. } => Answer::Ok,
+            Kind::Keys { found, .. } => self.written(|reply| {
+                reply.array(found.len());
+                found.iter().for_each(|key| reply.key(key));
+            }),
+            Kind::Random { .. } => Answer::Nil,
+            Kind::Scan { .. } => self.written(|reply| Scan::write(0, &[], reply)),
+        })
+    }
+
+    /// The answer if the next step has failed with this error.
+    pub(super) fn failure(&self, error: Answer<'static>) -> Answer<'static> {
+        match (&self.kind, error) {
+            (Kind::Flush { has_begun: true, .. }, Answer::Error(why))
+                if !why.starts_with("INDOUBT") =>
+            {
+                Answer::Error(format!("{IN_PART}{why}").into())
+            }
+            (_, error) => error,
+        }
+    }
+
+    fn go_to(&mut self, cursor: u64) {
+        self.left = self.left.without(&SlotSet::of(0..ScanCursor(cursor).slot()));
+        self.cursor = cursor;
+    }
+
+    /// 0 at the end.
+    fn next_cursor(&self) -> u64 {
+        let is_within = !self.left.is_empty() && ScanCursor(self.cursor).slot() == self.slot();
+        if is_within { self.cursor } else { ScanCursor::at(self.slot()).0 }
+    }
+
+    fn written(&self, write: impl FnOnce(&mut ReplyWriter<'_>)) -> Answer<'static> {
+        let mut out = OutBuf::new();
+        write(&mut ReplyWriter::new(&mut out, self.style));
+        Answer::Written(out.pending().to_vec().into())
+    }
+}

@@ -1,0 +1,151 @@
+//! What each member does while slots of its shard move. It takes no request for them, ends what it has begun, and then
+//! tells its leader the digest of their values, again whenever these have changed.
+
+use super::{
+    bench::Bench,
+    gate::Gate,
+    message::{Question, Step},
+    walk::{LEVELS, Walk, digest_of},
+};
+use crate::{inflight::Number, peers::Peer};
+use base::{
+    probe::{Flaw, flawed},
+    record::NodeId,
+    shards::{Move, ShardId},
+    time::{Instant, Millis},
+};
+use log::Batch;
+use raft::Index;
+
+/// How often it looks for changes, as long as requests may still be waiting for the move.
+const LOOK: Millis = Millis(2);
+
+#[derive(Clone, Debug, Hash)]
+pub(super) struct Witness {
+    moving: Move,
+    since: Instant,
+    /// The move is in the log up to here, and no operation of database 1 from this one on is for its slots.
+    entry: Index,
+    first_task: Number,
+    count: Option<Count>,
+    looks_at: Instant,
+    pub(super) due_at: Instant,
+}
+
+#[derive(Clone, Debug, Hash)]
+struct Count {
+    /// The store's own digest of the slots when it began.
+    of: u128,
+    walk: Walk,
+    digest: u128,
+    /// Once the walk is over.
+    end: Option<End>,
+}
+
+/// What must have happened before a digest is told.
+#[derive(Clone, Debug, Hash)]
+struct End {
+    batch: Option<Batch>,
+    /// For each peer its session, and the end of this node's stream.
+    streams: Vec<(NodeId, u64, u64)>,
+    /// It is told again in case it was lost.
+    tells_at: Instant,
+}
+
+impl Witness {
+    /// There is one while a move is open.
+    pub(super) fn run(witness: &mut Option<Self>, bench: &mut Bench<'_>, gate: &Gate) {
+        let Some((me, moving)) =
+            gate.own().and_then(|(me, levels)| Some((me, levels.moving.as_ref()?)))
+        else {
+            *witness = None;
+            return;
+        };
+        witness.take_if(|witness| witness.moving != *moving);
+        let (now, timing) = (bench.ctx.now.mono, bench.shards.timing);
+        let witness = witness.get_or_insert_with(|| Self {
+            moving: moving.clone(),
+            since: now,
+            entry: bench.strong.applied().index,
+            first_task: bench.quorum.next_number(),
+            count: None,
+            looks_at: now,
+            due_at: now,
+        });
+        let looks = witness.looks_at <= now;
+        if looks {
+            let is_young = now < witness.since + timing.request;
+            witness.looks_at = now + if is_young { LOOK } else { timing.heartbeat };
+        }
+        witness.due_at = witness.looks_at;
+        if witness.has_stopped(bench) {
+            witness.count(bench, looks);
+            witness.tell(bench, me);
+        }
+    }
+
+    /// Whether this node will write no more of these keys, even after a restart.
+    fn has_stopped(&self, bench: &mut Bench<'_>) -> bool {
+        let is_written = flawed(Flaw::ForgetsFrozen) || bench.strong.raft.write_commit(self.entry);
+        let is_drained =
+            bench.quorum.has_ended_before(self.first_task) || flawed(Flaw::TellsUndrained);
+        is_written && is_drained && !bench.has_long_write
+    }
+
+    fn count(&mut self, bench: &mut Bench<'_>, looks: bool) {
+        let (replica, Move { slots, at_ms, .. }) = (&mut *bench.ctx.replica, &self.moving);
+        let present = || {
+            let digests =
+                LEVELS.map(|db| replica.store.digest(db, slots.start, slots.end - slots.start));
+            digests.into_iter().fold(0, u128::wrapping_add)
+        };
+        self.count.take_if(|count| looks && count.end.is_some() && count.of != present());
+        let count = self.count.get_or_insert_with(|| Count {
+            of: present(),
+            walk: Walk::new(slots.clone()),
+            digest: 0,
+            end: None,
+        });
+        if count.end.is_some() {
+            return;
+        }
+        let is_over = count.walk.slice(
+            &replica.store,
+            |_| true,
+            |record| {
+                count.digest = count.digest.wrapping_add(digest_of(&record, *at_ms));
+                true
+            },
+        );
+        if !is_over {
+            self.due_at = Instant::ZERO;
+            return;
+        }
+        if !bench.settings.synced {
+            // The other shard deletes its copy on this node's word.
+            replica.group_commit.force_sync();
+        }
+        let stream = |peer: &Peer| (peer.id, peer.generation, peer.outbox.end());
+        let (batch, streams) =
+            (replica.group_commit.wait_for_all(), bench.ctx.peers.iter().map(stream));
+        count.end = Some(End { batch, streams: streams.collect(), tells_at: Instant::ZERO });
+    }
+
+    fn tell(&mut self, bench: &mut Bench<'_>, me: ShardId) {
+        let Some(Count { digest, end: Some(end), .. }) = &mut self.count else { return };
+        let (now, ctx) = (bench.ctx.now.mono, &bench.ctx);
+        // The digest says nothing of deletions, and one that came late could hide a later write.
+        let has_arrived = |(id, generation, end): &(NodeId, u64, u64)| {
+            let has = |peer: &Peer| peer.generation > *generation || peer.outbox.acked() >= *end;
+            ctx.peers.get(*id).is_none_or(|peer| peer.is_whole() && has(peer))
+        };
+        if end.tells_at <= now
+            && end.batch.is_none_or(|batch| ctx.replica.group_commit.is_durable(batch))
+            && (end.streams.iter().all(has_arrived) || flawed(Flaw::TellsBeforeStreams))
+        {
+            end.tells_at = now + bench.shards.timing.heartbeat;
+            let holds = Step::Holds(bench.members.me(), *digest);
+            bench.shards.ask_levels(me, Question::Move(self.moving.name(), holds));
+        }
+    }
+}
