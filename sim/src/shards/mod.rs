@@ -13,6 +13,7 @@
 //! | `history` | what clients saw, and its oracles |
 //! | `clients` | those who send these requests |
 //! | `archive` | keys that never change, and the client that lists them |
+//! | `scribe` | the client of database 1 |
 //! | `watch` | what the layouts of all nodes show, and its oracles |
 //! | `operator` | who adds and removes shards |
 //! | `faults` | what strikes, and when |
@@ -32,6 +33,7 @@ mod model;
 mod net;
 mod operator;
 mod requests;
+mod scribe;
 mod watch;
 mod world;
 

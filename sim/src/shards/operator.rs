@@ -106,9 +106,12 @@ impl<'a> Operator<'a> {
     pub(super) fn check_report(&mut self, net: &mut Net, open: &[usize]) -> Result<(), Failure> {
         if let Some(mut line) = self.reporter.take_if(|_| self.reports_at <= net.now()) {
             line.leave(net);
+            // Databases 1 and 2 wait for a member that a fault has struck.
+            let is_excused =
+                |line: &str| self.case.mood != Mood::Quiet && line.contains("all members of both");
             if let Some(Answer::Bulk(report)) = line.poll(net).pop()
                 && let report = String::from_utf8_lossy(&report)
-                && report.contains("takes no slots")
+                && report.lines().any(|line| line.contains("takes no slots") && !is_excused(line))
             {
                 return Err(Failure::new(Kind::Liveness, "errors", &report));
             }

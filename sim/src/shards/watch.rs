@@ -3,8 +3,9 @@
 
 use crate::oracle::{Failure, Kind};
 use base::{
-    record::Version,
+    record::{Db, Version},
     shards::{Layout, Phase, Plan, ShardId},
+    slot::Slot,
 };
 use data::store::strong::StrongDb;
 use harness::cluster::{Cluster, Setup};
@@ -222,6 +223,15 @@ impl Watch {
                 Some(Layout { holding, .. }) if holding.released.is_some() => {
                     format!("not dropped {:?}", holding.released)
                 }
+                Some(Layout { me, holding, .. })
+                    if holding.levels.moving.is_some()
+                        || holding.levels.served(*me) != plan.targets.slots_of(*me) =>
+                {
+                    format!("not its share of databases 1 and 2: {:?}", holding.levels)
+                }
+                Some(own) if has_foreign_value(node, own) => {
+                    "keys of database 1 that are not its own".to_owned()
+                }
                 _ if let Some(slot) = foreign_slot(node) => format!("keys of slot {slot}"),
                 _ if node.store().strong.digest() != first.store().strong.digest() => {
                     "other keys than its fellow members".to_owned()
@@ -261,4 +271,10 @@ fn foreign_slot(node: &Node) -> Option<u32> {
     foreign
         .flat_map(|(run, _)| run)
         .find(|slot| used.iter().any(|db| tables.slot(*db, *slot).0 > 0))
+}
+
+fn has_foreign_value(node: &Node, Layout { me, holding, .. }: &Layout) -> bool {
+    let (store, db) = (node.store(), Db::QUORUM);
+    let mut keys = store.records(db).filter(|record| record.value.is_some());
+    keys.any(|record| !holding.levels.serves(*me, Slot::of(record.key, store.slots()).0))
 }

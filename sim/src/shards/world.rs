@@ -10,6 +10,7 @@ use super::{
     net::Net,
     operator::Operator,
     requests::Request,
+    scribe::Scribe,
     watch::{Moment, Watch},
 };
 use crate::{
@@ -47,6 +48,7 @@ struct World<'a> {
     watch: Watch,
     clients: Clients<'a>,
     archive: Archive,
+    scribe: Scribe,
     operator: Operator<'a>,
     faults: Faults<'a>,
     /// The nodes of clusters that are or were shards.
@@ -62,6 +64,7 @@ pub fn run(case: &Case, is_loud: bool) -> Outcome {
             watch: Watch::new(case.setup),
             clients: Clients::new(case),
             archive: Archive::new(case.seed),
+            scribe: Scribe::new(case.seed),
             operator: Operator::new(case),
             faults: Faults::new(case),
             open: Vec::from_iter(0..case.setup.nodes),
@@ -106,7 +109,12 @@ impl World<'_> {
     fn work(&mut self) -> Result<(), Failure> {
         let end = self.net.now() + SPAN_MAX;
         while self.net.now() < end && (self.operator.left > 0 || !self.is_at_rest()) {
-            let turns = [self.clients.next_turn(), self.archive.turn, self.operator.turn];
+            let turns = [
+                self.clients.next_turn(),
+                self.archive.turn,
+                self.scribe.next_turn(),
+                self.operator.turn,
+            ];
             self.net.round(turns.into_iter().fold(self.faults.next_turn(), u64::min));
             let now = self.net.now();
             let mut has_faults = false;
@@ -118,6 +126,7 @@ impl World<'_> {
                     self.clients.stir(now, tag);
                 }
                 self.archive.stir(now);
+                self.scribe.stir(now);
                 has_faults |= self.faults.on_sighting(&mut self.net, &sighting);
                 self.list_open();
             }
@@ -138,6 +147,7 @@ impl World<'_> {
             self.operator.check_report(&mut self.net, &self.open)?;
             self.clients.send(&mut self.net, doors!(self));
             self.archive.run(&mut self.net, doors!(self))?;
+            self.scribe.run(&mut self.net, &self.open)?;
         }
         Ok(())
     }
@@ -166,6 +176,7 @@ impl World<'_> {
         for node in self.open.clone() {
             self.wait_for("service", Self::serving(node))?;
         }
+        self.wait_for("service", |world| world.scribe.finish())?;
         self.archive.read_next();
         self.run_archive()?;
         // A late command of the operator may have changed the plan again.
@@ -242,6 +253,7 @@ impl World<'_> {
             self.net.tell(format_args!("{sighting:?}"));
         }
         self.faults.run(&mut self.net);
+        self.scribe.look(&mut self.net, &self.open)?;
         self.clients.receive(&mut self.net, doors!(self))
     }
 }
