@@ -6,7 +6,7 @@ use std::fmt;
 
 use base::{
     record::Db,
-    shards::{Layout, Release},
+    shards::{Holding, Layout, Release, SlotSet},
     slot::Slot,
 };
 use serde_json::{Value as Json, json};
@@ -16,24 +16,31 @@ use serde_json::{Value as Json, json};
 pub(super) struct ShardPart<'a>(pub(super) &'a Layout);
 
 impl ShardPart<'_> {
-    /// Released slots count, for this may be their only whole copy.
+    /// Slots that are changing hands count, for this may be their only whole copy.
     pub(super) fn has(self, db: Db, key: &[u8]) -> bool {
-        let owners = match db {
-            Db::STRONG => &self.0.holding.owners,
-            Db::QUORUM | Db::EVENTUAL => &self.0.holding.levels.owners,
-            _ => return true,
-        };
-        owners.of(Slot::of(key, owners.slots()).0).shard == self.0.me
+        let Layout { me, holding: Holding { owners, levels, .. }, .. } = self.0;
+        let slot = Slot::of(key, owners.slots()).0;
+        if db == Db::STRONG {
+            owners.of(slot).shard == *me
+        } else {
+            levels.owners.of(slot).shard == *me || levels.moves(slot)
+        }
     }
 
     pub(super) fn json(self) -> Json {
         let Layout { me, holding, .. } = self.0;
-        let owned = holding.owners.slots_of(*me);
-        let ranges = owned.ranges().iter().map(|run| json!([run.start, run.end - 1]));
+        let [owned, of_levels] =
+            [&holding.owners, &holding.levels.owners].map(|all| all.slots_of(*me));
+        let ranges = |slots: &SlotSet| {
+            Json::from_iter(slots.ranges().iter().map(|run| json!([run.start, run.end - 1])))
+        };
         let released = holding.released.as_ref().map(|Release { slots, to }| {
             json!({ "range": [slots.start, slots.end - 1], "to": to.shard.0 })
         });
-        json!({ "id": me.0, "slots": owned.len(), "ranges": ranges.collect::<Json>(), "released": released })
+        json!({
+            "id": me.0, "slots": owned.len(), "ranges": ranges(&owned), "released": released,
+            "ranges_of_levels": ranges(&of_levels),
+        })
     }
 }
 
@@ -42,6 +49,10 @@ impl fmt::Display for ShardPart<'_> {
         let Layout { me, holding, .. } = self.0;
         let (owned, all) = (holding.owners.slots_of(*me).len(), holding.owners.slots());
         write!(f, "shard {me}, which owns {owned} of {all} slots")?;
+        let of_levels = holding.levels.owners.slots_of(*me).len();
+        if of_levels != owned {
+            write!(f, ", and {of_levels} of databases 1 and 2")?;
+        }
         holding.released.iter().try_for_each(|Release { slots, to }| {
             let (count, to) = (slots.end - slots.start, to.shard);
             write!(f, "; it was handing {count} of them to shard {to}, which may have later writes")

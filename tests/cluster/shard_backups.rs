@@ -15,7 +15,7 @@ use serde_json::{Value as Json, json};
 
 use super::{
     backups::{PROGRAM, address, json_of, path},
-    common::{Nodes, PATIENCE, Process, quorate, wait_for, wait_until},
+    common::{Client, Nodes, PATIENCE, Process, quorate, wait_for, wait_until},
     copies::run,
     directory::{expect_refusal, files},
     formats::records_of,
@@ -39,6 +39,14 @@ fn wait_for_shards(at: &Nodes, count: usize) {
     });
 }
 
+/// Waits until the directory of a shard knows that it has so many slots, of all databases.
+fn wait_for_part(shard: &Nodes, slots: u32) {
+    wait_until("a log that is up to date", || {
+        let part = &json_of(&["verify", &shard.directory(0).display().to_string()])["shard"];
+        part["slots"] == slots && part["ranges"] == part["ranges_of_levels"]
+    });
+}
+
 /// Adds the shard that makes them so many.
 fn add(first: &Nodes, shard: &Nodes, count: usize) {
     let added = first.client(0).ask(&format!("SHARDS ADD localhost:{}", shard.ports[0]));
@@ -53,17 +61,23 @@ pub(super) fn sharded<const N: usize>(flags: &[&str]) -> [Nodes; N] {
     all
 }
 
-/// Writes so many keys of 1 KiB that can't be compressed.
-fn fill(at: &Nodes, count: usize) -> Table {
-    fill_with(at, "k", count)
+fn client_of(at: &Nodes, db: u8) -> Client {
+    let mut client = at.client(0);
+    assert_eq!(client.ask(&format!("SELECT {db}")), "OK");
+    client
 }
 
-fn fill_with(at: &Nodes, prefix: &str, count: usize) -> Table {
+/// Writes so many keys of 1 KiB that can't be compressed.
+fn fill(at: &Nodes, count: usize) -> Table {
+    fill_with(at, 0, "k", count)
+}
+
+fn fill_with(at: &Nodes, db: u8, prefix: &str, count: usize) -> Table {
     let mut rng = Rng::new(1);
     let mut value = || (0..64).map(|_| format!("{:016x}", rng.bits())).collect::<String>();
     let table: Table = (0..count).map(|number| (format!("{prefix}{number}"), value())).collect();
     let requests = Vec::from_iter(table.iter().map(|(key, value)| format!("SET {key} {value}\n")));
-    assert!(at.client(0).pipeline(&requests).iter().all(|reply| reply == "OK"));
+    assert!(client_of(at, db).pipeline(&requests).iter().all(|reply| reply == "OK"));
     table
 }
 
@@ -133,7 +147,8 @@ fn a_backup_has_each_key_of_database_2_once_although_it_leaves_the_shard_that_is
     let requests = Vec::from_iter(table.iter().map(|(key, value)| format!("SET {key} {value}\n")));
     assert!(client.pipeline(&requests).iter().all(|reply| reply == "OK"));
     expect_same(&backup_of_around("2", &second, "grown", || add(&first, &third, 3)), &table);
-    let parts = [&first, &second, &third].map(|shard| {
+    let parts = [(&first, 5462), (&second, 5461), (&third, 5461)].map(|(shard, slots)| {
+        wait_for_part(shard, slots);
         run(&["backup", &shard.directory(0).display().to_string(), &path(shard, "part")]);
         table_of(&path(shard, "part"))
     });
@@ -166,11 +181,10 @@ fn a_backup_of_two_shards_is_restored_into_one_and_into_three() {
     let lists = ["list", "a{b", "a{}b", "{tag}list"];
     let pushes = lists.map(|key| vec![format!("RPUSH {key} {}\n", "x".repeat(1000)); 300]).concat();
     assert_eq!(first.client(0).pipeline(&pushes).last().unwrap(), "300");
-    let levels = ["SELECT 1\n", "SET one 1\n", "SELECT 2\n", "SET two 2\n"].map(str::to_owned);
-    assert_eq!(first.client(0).pipeline(&levels), ["OK"; 4]);
+    let levels = [1, 2].map(|db| (db, fill_with(&first, db, &format!("of{db}:"), 20)));
     let told = run(&["backup", &file, "--from", &address(&second)]).stdout;
     assert!(told.contains("of 2 shards, each slot as of its own moment"), "{told}");
-    assert_eq!(json_of(&["verify", &file])["keys"], json!([3004, 1, 1]));
+    assert_eq!(json_of(&["verify", &file])["keys"], json!([3004, 20, 20]));
     // The program of an earlier release asks like this.
     let mut old = redis::Client::open(format!("redis://{}", address(&second))).unwrap();
     let refused = redis::cmd("SNAPSHOT").exec(&mut old).unwrap_err().to_string();
@@ -195,11 +209,17 @@ fn a_backup_of_two_shards_is_restored_into_one_and_into_three() {
     // None of them could hold all keys.
     let three: [Nodes; 3] = sharded(&["--max-memory", "3mb"]);
     assert!(fs::metadata(&file).unwrap().len() > 2_900_000);
-    assert_eq!(json_of(&["restore", &file, "--to", &address(&three[2])])["written"], 3006);
+    assert_eq!(json_of(&["restore", &file, "--to", &address(&three[2])])["written"], 3044);
     for restored in [&one, &three[1]] {
         expect_served(restored, &table);
         let lengths = restored.client(0).pipeline(&lists.map(|key| format!("LLEN {key}\n")));
         assert_eq!(lengths, ["300"; 4]);
+        for (db, table) in &levels {
+            assert!(
+                client_of(restored, *db).table(table.keys()).iter().eq(table.values()),
+                "database {db}"
+            );
+        }
     }
     assert_eq!(three[0].client(0).ask("DBSIZE"), "3004");
 }
@@ -210,22 +230,26 @@ fn the_directory_of_a_shard_is_a_part_without_the_keys_that_are_on_their_way() {
     let is_first_to_move = |tag: &String| (8192..8200).contains(&Slot::of(tag.as_bytes(), SLOTS).0);
     let tag = (0..).map(|number| format!("{{{number}}}")).find(is_first_to_move).unwrap();
     let mut table = fill(&first, 1000);
-    table.extend(fill_with(&first, &tag, 1000));
+    table.extend(fill_with(&first, 0, &tag, 1000));
+    table.extend(fill_with(&first, 2, "eventual", 20));
     // The first slice of the first move arrives, and the rest would take hours.
     assert_eq!(first.client(0).ask("SHARDS BALANCE 1"), "OK");
     first.client(0).ask(&format!("SHARDS ADD localhost:{}", second.ports[0]));
     let directory = second.directory(0).display().to_string();
-    wait_until("keys on their way", || json_of(&["verify", &directory])["records"] != 0);
+    wait_until("keys on their way", || {
+        json_of(&["verify", &directory])["records"].as_u64() > Some(50)
+    });
     let told = json_of(&["backup", &directory, &path(&second, "early")]);
-    assert_eq!((&told["records"], &told["shard"]["slots"]), (&json!(0), &json!(0)));
+    assert_eq!(told["shard"]["slots"], 0);
+    assert_eq!(json_of(&["verify", &path(&second, "early")])["keys"][0], 0);
+    run(&["backup", "--from", &address(&second), &path(&second, "all")]);
+    expect_same(&table_of(&path(&second, "all")), &table);
 
     assert_eq!(first.client(0).ask("SHARDS BALANCE 0"), "OK");
     wait_for_shards(&first, 2);
     let parts = [&first, &second].map(|shard| {
         let (directory, file) = (shard.directory(0).display().to_string(), path(shard, "part"));
-        wait_until("a log that is up to date", || {
-            json_of(&["verify", &directory])["shard"]["slots"] == 8192
-        });
+        wait_for_part(shard, 8192);
         let told = run(&["backup", &directory, &file]).stdout;
         assert!(
             told.contains("only a part of the cluster: shard ") && !told.contains("complete"),
