@@ -26,8 +26,8 @@ use super::machines::{Network, PATIENCE, ask, expect, is_inside_for};
 /// Members of a shard. Those of the first one are the machines 1 to 3, and so on.
 const MEMBERS: usize = 3;
 const ALL: Range<usize> = 1..3 * MEMBERS + 1;
-/// Keys before the first move.
-const OLD_KEYS: usize = 2000;
+/// Keys before the first move, by database.
+const OLD_KEYS: [usize; 3] = [2000, 500, 500];
 /// Bytes that move in a second, so that the moves last for a while on any machine.
 const RATE: u64 = 400_000;
 /// Several times what a round takes.
@@ -36,7 +36,7 @@ const ROUND_MAX: Duration = Duration::from_secs(180);
 const PAUSE: Duration = Duration::from_millis(5);
 const ABSENT: &str = "Not Found";
 
-/// The replies that GET may give for each key.
+/// The replies that GET may give for each key of a database.
 type Ledger = BTreeMap<String, Vec<String>>;
 
 /// Whose leader is killed.
@@ -97,11 +97,7 @@ impl Round<'_> {
     fn play(&mut self) -> String {
         ALL.for_each(|machine| self.start(machine));
         ALL.for_each(|machine| expect(&ip(machine), "GET nothing", ABSENT));
-        let old =
-            (0..OLD_KEYS).map(|number| (format!("old{number}"), vec![format!("{number:0100}")]));
-        let mut ledger = Ledger::from_iter(old);
-        let writes = ledger.iter().map(|(key, value)| format!("SET {key} {}", value[0]));
-        assert!(pipeline(1, writes).iter().all(|reply| reply == "OK"));
+        let mut ledgers = [0, 1, 2].map(fill);
         expect(&ip(1), &format!("SHARDS BALANCE {RATE}"), "OK");
 
         let (is_over, program, removed) =
@@ -110,7 +106,7 @@ impl Round<'_> {
             let stop = Stop(is_over);
             // The other nodes have keys of their own until they are shards.
             let early = scope.spawn(move || check(program, 1..MEMBERS + 1, is_over));
-            let writer = scope.spawn(|| write(&mut ledger, is_over));
+            let writer = scope.spawn(|| write(&mut ledgers, is_over));
             for shard in 1..3 {
                 expect(
                     &ip(2),
@@ -130,15 +126,9 @@ impl Round<'_> {
         });
 
         let reader = ALL.start + self.rng.below(ALL.len() as u64) as usize;
-        let found = pipeline(reader, ledger.keys().map(|key| format!("GET {key}")));
-        for ((key, allowed), found) in ledger.iter().zip(found) {
-            assert!(
-                allowed.contains(&found),
-                "db{reader}: {key} is {found}, not one of {allowed:?}"
-            );
-        }
+        let keys: u64 =
+            ledgers.iter().enumerate().map(|(db, ledger)| audit(reader, db, ledger)).sum();
         // Nobody holds a key of another shard.
-        let keys: u64 = ask(&ip(reader), "DBSIZE").parse().expect("a number");
         wait_for_shards(|told| {
             list(told).iter().filter_map(|shard| shard["keys"].as_u64()).sum::<u64>() == keys
         });
@@ -148,7 +138,10 @@ impl Round<'_> {
         let mut outcomes = BTreeMap::<String, u64>::new();
         checks.into_iter().for_each(|outcome| *outcomes.entry(outcome).or_default() += 1);
         assert!(outcomes.contains_key("ok"), "{outcomes:?}");
-        format!("check had {outcomes:?}; the ledger has {} keys, {doubts} in doubt", ledger.len())
+        format!(
+            "check had {outcomes:?}; the ledgers have {:?} keys, {doubts} in doubt",
+            ledgers.map(|of| of.len())
+        )
     }
 
     fn start(&mut self, machine: usize) {
@@ -279,39 +272,63 @@ fn check(program: &str, machines: Range<usize>, is_over: &AtomicBool) -> Vec<Str
     outcomes
 }
 
+fn fill(db: usize) -> Ledger {
+    let old = |number| (format!("old{number}"), vec![format!("{number:0100}")]);
+    let ledger = Ledger::from_iter((0..OLD_KEYS[db]).map(old));
+    let writes = ledger.iter().map(|(key, value)| format!("SET {key} {}", value[0]));
+    assert!(pipeline(1, db, writes).iter().all(|reply| reply == "OK"));
+    ledger
+}
+
 /// Writes new keys and deletes every other old one, at the nodes of the first shard. Returns how many requests were
-/// not acknowledged.
-fn write(ledger: &mut Ledger, is_over: &AtomicBool) -> usize {
+/// not acknowledged. Database 2 is left alone: a node that is killed may have the only copy of a write there.
+fn write(ledgers: &mut [Ledger], is_over: &AtomicBool) -> usize {
     let mut doubts = 0;
-    for number in (0..).take_while(|_| !is_over.load(Ordering::Relaxed)) {
-        let (key, request, reply, value) = match number % 2 {
-            0 if number < OLD_KEYS => {
-                (format!("old{number}"), format!("DEL old{number}"), "1", ABSENT.to_owned())
+    for step in (0..).take_while(|_| !is_over.load(Ordering::Relaxed)) {
+        let (db, number) = (step % 2, step / 2);
+        let (old, new) = (format!("old{number}"), format!("new{number}"));
+        let (request, key, reply, value) = match db {
+            _ if number % 2 == 0 && number < OLD_KEYS[db] => {
+                (format!("DEL {old}"), old, "1", ABSENT)
             }
-            _ => (format!("new{number}"), format!("INCRBY new{number} 7"), "7", "7".to_owned()),
+            0 => (format!("INCRBY {new} 7"), new, "7", "7"),
+            _ => (format!("SET {new} 7"), new, "OK", "7"),
         };
-        let allowed = ledger.entry(key).or_insert_with(|| vec![ABSENT.to_owned()]);
-        let answer = ask(&ip(1 + number % MEMBERS), &request);
+        let allowed = ledgers[db].entry(key).or_insert_with(|| vec![ABSENT.to_owned()]);
+        let answer = ask(&ip(1 + step % MEMBERS), &format!("SELECT {db}\n{request}"));
         if answer == reply {
             allowed.clear();
         } else {
-            assert!(answer.parse::<u64>().is_err(), "{request} gives {answer}");
+            assert!(answer.parse::<u64>().is_err(), "{request} gives {answer} in database {db}");
             doubts += 1;
         }
-        allowed.push(value);
+        allowed.push(value.to_owned());
         thread::sleep(PAUSE);
     }
     doubts
 }
 
+/// Compares a database with its ledger, and returns the number of its keys.
+fn audit(machine: usize, db: usize, ledger: &Ledger) -> u64 {
+    let found = pipeline(machine, db, ledger.keys().map(|key| format!("GET {key}")));
+    for ((key, allowed), found) in ledger.iter().zip(found) {
+        assert!(
+            allowed.contains(&found),
+            "db{machine}, database {db}: {key} is {found}, not one of {allowed:?}"
+        );
+    }
+    ask(&ip(machine), &format!("SELECT {db}\nDBSIZE")).parse().expect("a number")
+}
+
 /// The replies of a node to requests with one line of reply each.
-fn pipeline(machine: usize, requests: impl Iterator<Item = String>) -> Vec<String> {
+fn pipeline(machine: usize, db: usize, requests: impl Iterator<Item = String>) -> Vec<String> {
     let stream = TcpStream::connect((ip(machine), 9000)).expect("it listens");
     stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
     let (mut lines, mut replies) = (BufReader::new(&stream).lines(), Vec::new());
-    for some in Vec::from_iter(requests).chunks(200) {
+    for some in Vec::from_iter([format!("SELECT {db}")].into_iter().chain(requests)).chunks(200) {
         (&stream).write_all((some.join("\n") + "\n").as_bytes()).expect("it reads");
         replies.extend(some.iter().map(|_| lines.next().expect("a reply").expect("in time")));
     }
+    assert_eq!(replies.remove(0), "OK");
     replies
 }
