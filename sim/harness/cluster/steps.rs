@@ -50,6 +50,11 @@ impl Cluster {
         self.cut_link(end);
     }
 
+    /// The same for the connection of a client.
+    pub fn cut_client(&mut self, client: usize) {
+        self.cut_link(End::Client(client));
+    }
+
     /// Adds all steps that are possible.
     pub fn list_steps(&self, steps: &mut Vec<Step>) {
         for (end, pipe) in self.pipes.iter().filter(|(end, pipe)| self.can_deliver(**end, pipe)) {

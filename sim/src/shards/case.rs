@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, fmt};
 /// A millisecond. Times are in microseconds.
 pub(super) const MS: u64 = 1000;
 /// The tags of one slot. Clients go on to the next one when a history has grown hard to check.
-const GENERATIONS: usize = 5;
+const GENERATIONS: usize = 8;
 
 #[derive(Clone, Debug)]
 pub struct Case {
@@ -149,7 +149,7 @@ impl Case {
             depth: chance.pick(&[1, 4, 8]),
             waiters: chance.between(0, 2) as usize,
             width: chance.pick(&[8, 200, 200, 1000]),
-            flushes: chance.pick(&[0, 10, 60]),
+            flushes: chance.pick(&[0, 10, 40]),
             commands: chance.between(4, 12),
             faults: if some.is_empty() { fitting } else { some },
             aim: chance.pick(&[3, 10, 25]),

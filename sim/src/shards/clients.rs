@@ -1,7 +1,7 @@
 //! Clients at any node. They are busiest while slots move and leaders change.
 
 use super::{
-    case::{Case, MS},
+    case::{Case, MS, Mood},
     history::{History, Span},
     line::Line,
     model::Action,
@@ -17,6 +17,8 @@ use std::collections::VecDeque;
 
 /// Of one run.
 const REQUESTS_MAX: u64 = 1200;
+/// Connections with open requests. With more, histories are too hard to check.
+const BUSY_MAX: usize = 7;
 /// For so many hops after something has happened, clients hardly pause.
 const BUSY_HOPS: u64 = 10;
 
@@ -113,12 +115,15 @@ impl<'a> Clients<'a> {
             self.turns[client] = net.now() + 1 + self.chance.below(pause);
             let own = self.connections.iter().position(|one| one.owner == Some(client));
             let is_waiting = own.is_some_and(|at| !self.connections[at].open.is_empty());
-            if is_waiting && self.chance.percent(if is_busy { 2 } else { 50 }) {
-                // It has lost patience with that node, and tries another one next.
-                own.into_iter().for_each(|at| self.connections[at].owner = None);
+            if is_waiting && self.chance.percent(if is_busy { 2 } else { 25 }) {
+                own.into_iter().for_each(|at| self.give_up(net, at));
             }
             // Fewer send as the requests of the run are used up.
             if is_waiting || doors.open.is_empty() || self.chance.below(REQUESTS_MAX) < self.sent {
+                continue;
+            }
+            let busy = self.connections.iter().filter(|one| !one.open.is_empty()).count();
+            if busy >= BUSY_MAX {
                 continue;
             }
             let at = own.unwrap_or_else(|| {
@@ -135,10 +140,32 @@ impl<'a> Clients<'a> {
                 let request = if is_waiter { self.source.wait(hot) } else { self.source.any(hot) };
                 self.send_on(net, at, request);
             }
-            if self.chance.percent(5) {
-                self.connections[at].owner = None;
-                self.connections[at].line.leave(net);
+            let Connection { owner, line, .. } = &mut self.connections[at];
+            match self.chance.below(100) {
+                0..5 => {
+                    *owner = None;
+                    line.leave(net);
+                }
+                5..8 => line.stop_reading(net, net.now() + self.chance.pick(&[5, 50, 2000]) * MS),
+                _ => {}
             }
+        }
+    }
+
+    /// A client has lost patience with its node, and tries another one next.
+    fn give_up(&mut self, net: &mut Net, at: usize) {
+        let Connection { owner, line, open, .. } = &mut self.connections[at];
+        let is_blocked =
+            open.iter().any(|open| matches!(open.request.parts[0].1, Action::BlockingPop(_, 0)));
+        *owner = None;
+        // A frozen node would never hear of it.
+        if self.case.mood == Mood::Rough
+            && net.cluster.node(line.node).is_some()
+            && self.chance.percent(20)
+        {
+            line.reset(net);
+        } else if is_blocked {
+            line.leave(net);
         }
     }
 

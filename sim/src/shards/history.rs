@@ -4,12 +4,12 @@
 
 use super::{
     case::{Case, MS},
-    model::{Action, NAMES, Op, Tag},
+    model::{Action, NAMES, Op, Reply, Tag},
     requests::{Ending, Request},
 };
 use crate::oracle::Failure;
 use data::check::{self, Budget, Operation, Verdict};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const ORACLE: &str = "linear";
 const ORACLE_VERSIONS: &str = "versions";
@@ -44,6 +44,8 @@ struct Requests {
     /// By connection: the bits of its writes in doubt, since it last had a reply.
     doubts: BTreeMap<usize, u128>,
     bits_given: u32,
+    /// Writes in doubt, without flushes: these are for all tags, so it would not help to go on to the next one.
+    doubted: u32,
 }
 
 impl History {
@@ -76,6 +78,7 @@ impl History {
                 Ending::InDoubt if action.may_write() => {
                     op.bit = 1_u128.checked_shl(requests.bits_given).unwrap_or_default();
                     requests.bits_given += 1;
+                    requests.doubted += u32::from(*action != Action::Flush);
                     let earlier = requests.doubts.entry(connection).or_default();
                     (op.fences, *earlier) = (*earlier, *earlier | op.bit);
                     (None, None)
@@ -95,7 +98,7 @@ impl History {
 
     /// Whether a tag has so many writes in doubt that more would make its history too hard to check.
     pub(super) fn is_full(&self, db: u8, tag: usize) -> bool {
-        self.tags.get(&(db, tag)).is_some_and(|requests| requests.bits_given >= DOUBTS_MAX)
+        self.tags.get(&(db, tag)).is_some_and(|requests| requests.doubted >= DOUBTS_MAX)
     }
 
     /// The texts of versions have their order.
@@ -107,7 +110,13 @@ impl History {
     pub(super) fn check(&self, case: &Case) -> Result<u64, Failure> {
         let mut undecided = 0;
         for ((db, tag), Requests { operations, .. }) in &self.tags {
-            match check::search::check(operations, &BUDGET) {
+            let verdict = match check::search::check(&without_unseen(operations), &BUDGET) {
+                Verdict::Linearizable => continue,
+                Verdict::Unknown | Verdict::Violation(_) => {
+                    check::search::check(operations, &BUDGET)
+                }
+            };
+            match verdict {
                 Verdict::Linearizable => {}
                 Verdict::Unknown => undecided += 1,
                 Verdict::Violation(violation) => {
@@ -129,6 +138,22 @@ impl History {
         }
         Ok(undecided)
     }
+}
+
+/// Leaves out the writes in doubt of whose numbers no reply has one. Most of them have had no effect, and the search
+/// is far shorter without them. An order of the rest explains the whole history.
+fn without_unseen(all: &check::History<Tag>) -> check::History<Tag> {
+    let replies = all.operations().iter().filter_map(|operation| operation.outcome.as_ref());
+    let (seen, mut rest) =
+        (BTreeSet::from_iter(replies.flat_map(Reply::numbers)), check::History::new());
+    let counts = |operation: &&Operation<Tag>| {
+        let written = operation.op.action.numbers();
+        operation.end.is_some()
+            || written.is_empty()
+            || written.iter().any(|number| seen.contains(number))
+    };
+    all.operations().iter().filter(counts).for_each(|operation| rest.push(operation.clone()));
+    rest
 }
 
 /// A line for each of the last operations that have begun by then.

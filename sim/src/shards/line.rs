@@ -13,12 +13,21 @@ pub(super) struct Line {
     is_selecting: bool,
     /// The client has sent its last byte.
     pub(super) has_left: bool,
+    /// It reads nothing until then.
+    deaf_until: Option<u64>,
 }
 
 impl Line {
     pub(super) fn open(net: &mut Net, node: usize, db: u8) -> Self {
         let client = net.cluster.connect(node);
-        let line = Self { node, client, input: Vec::new(), is_selecting: true, has_left: false };
+        let line = Self {
+            node,
+            client,
+            input: Vec::new(),
+            is_selecting: true,
+            has_left: false,
+            deaf_until: None,
+        };
         line.send(net, &format!("SELECT {db}"));
         line
     }
@@ -35,8 +44,24 @@ impl Line {
         self.has_left = true;
     }
 
+    /// What is in flight is lost.
+    pub(super) fn reset(&self, net: &mut Net) {
+        net.cluster.cut_client(self.client);
+    }
+
+    pub(super) fn stop_reading(&mut self, net: &mut Net, until: u64) {
+        net.cluster.set_room(self.client, 0);
+        self.deaf_until = Some(until);
+    }
+
     /// The replies that have come since the last call.
     pub(super) fn poll(&mut self, net: &mut Net) -> Vec<Answer<'static>> {
+        // A frozen node would not notice that there is room again.
+        let reads_again =
+            |until: &mut u64| *until <= net.now() && net.cluster.node(self.node).is_some();
+        if self.deaf_until.take_if(reads_again).is_some() {
+            net.cluster.set_room(self.client, usize::MAX);
+        }
         let mut answers = Vec::new();
         if net.cluster.peek_received(self.client) == 0 {
             return answers;

@@ -170,7 +170,28 @@ impl Keys {
     }
 }
 
+impl Reply {
+    /// Those of its values.
+    pub(super) fn numbers(&self) -> Vec<u32> {
+        match self {
+            Self::Each(all) => all.iter().flat_map(Self::numbers).collect(),
+            Self::Value(numbers) => numbers.clone(),
+            _ => Vec::new(),
+        }
+    }
+}
+
 impl Action {
+    /// Those that it writes.
+    pub(super) fn numbers(&self) -> Vec<u32> {
+        match self {
+            Self::Append(_, number) | Self::Set(_, number, _) => vec![*number],
+            Self::Multi(all) => all.iter().flat_map(Self::numbers).collect(),
+            Self::Push(_, numbers) => numbers.clone().collect(),
+            _ => Vec::new(),
+        }
+    }
+
     pub(super) fn may_write(&self) -> bool {
         match self {
             Self::Get(_) | Self::Range(_) | Self::Version(_) => false,

@@ -7,6 +7,9 @@ use super::{
 use crate::chance::Chance;
 use data::command::op::Answer;
 
+/// No counter gets so high, so its value is not taken for the number of a write.
+const COUNT_MAX: u32 = 1000;
+
 #[derive(Clone, Debug)]
 pub(super) struct Request {
     form: Form,
@@ -51,7 +54,7 @@ pub(super) struct Source<'a> {
 impl<'a> Source<'a> {
     pub(super) fn new(case: &'a Case) -> Self {
         let chance = Chance::new(case.seed, "shard requests", 0);
-        Self { case, chance, last_number: 0, current: (0..case.used_slots).collect() }
+        Self { case, chance, last_number: COUNT_MAX, current: (0..case.used_slots).collect() }
     }
 
     /// Later requests use the successor of this tag, if it has one.
