@@ -26,6 +26,7 @@ mod sharded_levels;
 mod shards;
 mod shards_view;
 mod shared_users;
+mod stage;
 mod three;
 mod tracking;
 mod waiting;

@@ -1,17 +1,12 @@
 //! The rules of shards (`docs/protocol.md#shards`). Each scene shows what clients see, and that they see something else
 //! with the planted bug of its rule.
-//!
-//! There are four slots. Shard 1 gets slot 2 and then slot 3, and shard 2 gets slot 3 of that one.
 
+use crate::stage::Stage;
 use base::{
+    limits::Limits,
     probe::{Flaw, plant_flaw},
     shards::{Layout, Phase, ShardId},
-    slot::Slot,
-    time::{Instant, Millis},
 };
-use harness::cluster::{Cluster, Setup, Step, Wire};
-
-const SLOTS: u32 = 4;
 
 #[track_caller]
 fn shows(scene: impl Fn() -> String, right: &str, flaws: &[(Flaw, &str)]) {
@@ -20,144 +15,6 @@ fn shows(scene: impl Fn() -> String, right: &str, flaws: &[(Flaw, &str)]) {
         plant_flaw(Some(*flaw));
         assert_eq!(scene(), *wrong, "{flaw:?}");
         plant_flaw(None);
-    }
-}
-
-struct Stage {
-    cluster: Cluster,
-    /// Of each cluster.
-    nodes: usize,
-    /// Nothing arrives on these.
-    held: Vec<Wire>,
-}
-
-impl Stage {
-    /// No shard is added yet. The keys `K0` to `K3` have these slots, and the value `old`.
-    fn new(clusters: usize, nodes: usize) -> Self {
-        let mut cluster = Cluster::new(Setup { nodes, clusters, slots: SLOTS, ..Setup::default() });
-        (0..cluster.len()).for_each(|node| cluster.wake(node));
-        let mut stage = Self { cluster, nodes, held: Vec::new() };
-        stage.run(1000);
-        assert_eq!(stage.ask(0, "MSET K0 old K1 old K2 old K3 old"), "+OK");
-        stage
-    }
-
-    /// All are shards, and have their slots.
-    fn balanced(clusters: usize, nodes: usize) -> Self {
-        let mut stage = Self::new(clusters, nodes);
-        for shard in 1..clusters {
-            stage.add(shard);
-            stage.run(300);
-        }
-        stage
-    }
-
-    /// Nothing happens yet.
-    fn add(&mut self, shard: usize) {
-        self.send(0, &format!("SHARDS ADD localhost:{}", 9000 + shard * self.nodes));
-    }
-
-    fn leader(&self, shard: usize) -> usize {
-        self.cluster.leader_beside(shard * self.nodes).expect("one was elected")
-    }
-
-    fn followers(&self, shard: usize) -> [usize; 2] {
-        [1, 2].map(|ahead| shard * self.nodes + (self.leader(shard) + ahead) % self.nodes)
-    }
-
-    /// What a node has committed.
-    fn layout(&self, node: usize) -> Option<&Layout> {
-        self.cluster.node(node)?.layout()
-    }
-
-    /// Takes one step after the other until it is `done`, for at most so long.
-    fn run_until(&mut self, ms: u64, done: impl Fn(&Self) -> bool) -> bool {
-        let end = self.cluster.time() + Millis(ms);
-        while self.cluster.time() < end {
-            let mut steps = Vec::new();
-            self.cluster.list_steps(&mut steps);
-            steps.retain(
-                |step| !matches!(step, Step::Deliver { wire, .. } if self.held.contains(wire)),
-            );
-            for step in &steps {
-                self.cluster.take_step(*step, usize::MAX);
-                if done(self) {
-                    return true;
-                }
-            }
-            let soon = Instant::from_micros(self.cluster.time().as_micros() + 10);
-            let due = self.cluster.next_timer().map_or(end, |due| due.min(end));
-            self.cluster.skip_to(if steps.is_empty() { due } else { soon });
-        }
-        false
-    }
-
-    fn run(&mut self, ms: u64) {
-        self.run_until(ms, |_| false);
-    }
-
-    /// Until a node has just got the keys of a slot.
-    fn until_copied(&mut self, node: usize, slot: u32) {
-        let has_key = |stage: &Self| {
-            let mut records =
-                stage.cluster.node(node).into_iter().flat_map(|at| at.store().strong.records());
-            records.any(|(_, record)| Slot::of(record.key, SLOTS).0 == slot)
-        };
-        assert!(self.run_until(2000, has_key));
-    }
-
-    fn until_released(&mut self, node: usize, slot: u32) {
-        assert!(self.run_until(2000, |stage| {
-            stage.layout(node).is_some_and(|own| own.holding.has_released(slot))
-        }));
-    }
-
-    fn until_owned(&mut self, node: usize, slot: u32) {
-        assert!(
-            self.run_until(2000, |stage| stage.layout(node).is_some_and(|own| own.serves(slot)))
-        );
-    }
-
-    /// Returns the client. `K2` stands for a tag of slot 2, and a semicolon ends a request.
-    fn send(&mut self, node: usize, requests: &str) -> usize {
-        let tag = |slot| {
-            ('a'..='z').find(|tag| Slot::of(&[*tag as u8], SLOTS).0 == slot).expect("one has it")
-        };
-        let named =
-            |text: String, slot| text.replace(&format!("K{slot}"), &format!("{{{}}}", tag(slot)));
-        let client = self.cluster.connect(node);
-        self.cluster.send(
-            client,
-            (0..SLOTS).fold(format!("{requests};").replace(';', "\r\n"), named).as_bytes(),
-        );
-        client
-    }
-
-    /// The replies that come first. Of an error only its code is left.
-    fn heard(&mut self, client: usize) -> String {
-        self.run_until(3000, |stage| stage.cluster.peek_received(client) > 0);
-        self.run(5);
-        let replies = String::from_utf8(self.cluster.take_received(client)).expect("they are text");
-        let lines = replies.lines().filter(|line| *line == "$-1" || !line.starts_with(['$', '*']));
-        lines.filter_map(|line| line.split(' ').next()).collect::<Vec<_>>().join(" ")
-    }
-
-    fn ask(&mut self, node: usize, requests: &str) -> String {
-        let client = self.send(node, requests);
-        self.heard(client)
-    }
-
-    /// Its followers hear nothing of a leader any more.
-    fn mute_leader(&mut self, shard: usize) {
-        let leader = self.leader(shard);
-        self.followers(shard).into_iter().for_each(|follower| self.cluster.stall(leader, follower));
-    }
-
-    /// A node is killed, all partitions end, and another one is elected.
-    fn kill(&mut self, node: usize) {
-        self.cluster.crash(node);
-        self.cluster.heal();
-        self.run(1000);
     }
 }
 
@@ -564,4 +421,40 @@ fn a_higher_rate_ends_the_pause_of_a_lower_one() {
     assert!(!stage.run_until(1000, |stage| stage.layout(1).is_some_and(|own| own.serves(3))));
     stage.ask(0, "SHARDS BALANCE 1000000");
     stage.until_owned(1, 3);
+}
+
+/// Returns how many of the 100 keys of slot 2 a scan finds that has begun among them before `refill`.
+fn scanned_after(mut stage: Stage, node: usize, refill: impl Fn(&mut Stage)) -> usize {
+    stage.ask(0, &(0..100).fold("MSET".to_owned(), |words, at| format!("{words} K2-{at} v")));
+    let first = stage.ask(node, "SCAN 0 COUNT 50");
+    refill(&mut stage);
+    let (mut cursor, mut found) = (first.split(' ').next().map(str::to_owned), 0);
+    while let Some(at) = cursor.filter(|at| at != "0") {
+        let page = stage.ask(node, &format!("SCAN {at} COUNT 1000"));
+        (cursor, found) =
+            (page.split(' ').next().map(str::to_owned), found + page.matches('-').count());
+    }
+    found
+}
+
+/// The keys are in other buckets than before, so it would miss some.
+#[test]
+fn a_scan_begins_a_slot_anew_that_has_come_back_or_was_in_a_snapshot() {
+    let there_and_back = |stage: &mut Stage| {
+        stage.add(1);
+        stage.until_owned(1, 3);
+        stage.ask(0, "SHARDS REMOVE 1");
+        stage.run(300);
+    };
+    assert_eq!(scanned_after(Stage::new(2, 1), 0, there_and_back), 100);
+    let stage = Stage::with(1, 3, Limits { entries_kept: 0, ..Limits::DEFAULT });
+    let (leader, [follower, _]) = (stage.leader(0), stage.followers(0));
+    let snapshot = |stage: &mut Stage| {
+        stage.cluster.stall(leader, follower);
+        stage.run(600);
+        (0..3).for_each(|_| assert_eq!(stage.ask(leader, "SET K0 new"), "+OK"));
+        stage.cluster.heal();
+        stage.run(2000);
+    };
+    assert_eq!(scanned_after(stage, follower, snapshot), 100);
 }

@@ -192,6 +192,16 @@ impl<'a> Clients<'a> {
         self.source.used().map(Request::reading).collect()
     }
 
+    /// A run has failed. What is still open may have had an effect.
+    pub(super) fn abandon(&mut self, now: u64) {
+        for one in std::mem::take(&mut self.connections) {
+            let lose = |open: &Open| {
+                self.history.add(one.span(open, now), &open.request, &Ending::InDoubt)
+            };
+            one.open.iter().for_each(lose);
+        }
+    }
+
     /// A request that has no reply yet.
     pub(super) fn unanswered(&self) -> Option<String> {
         let (one, open) = self.connections.iter().find_map(|one| Some((one, one.open.front()?)))?;

@@ -70,6 +70,7 @@ pub fn run(case: &Case, is_loud: bool) -> Outcome {
             open: Vec::from_iter(0..case.setup.nodes),
         };
         let ran = world.begin().and_then(|()| world.work()).and_then(|()| world.end());
+        world.clients.abandon(world.net.now());
         // A violation of safety may be why the run did not end.
         let checked = world.clients.history.check(case);
         Outcome {

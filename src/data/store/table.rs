@@ -134,12 +134,16 @@ impl Table {
         let Some(empty) =
             empty.filter(|empty| self.used as usize + empty <= self.buckets() / 4 * 3)
         else {
-            self.moves = self.moves.wrapping_add(1);
-            return;
+            return self.void_cursors();
         };
         way.for_each(|at| self.buckets[at] = self.buckets[at].max(REMOVED));
         self.buckets.swap(now, bucket);
         self.used += empty as u32;
+    }
+
+    /// No earlier cursor fits it any more.
+    pub(super) const fn void_cursors(&mut self) {
+        self.moves = self.moves.wrapping_add(1);
     }
 
     /// Leaves it empty.

@@ -33,7 +33,12 @@ pub(super) struct Database {
     sweep: (usize, PageCursor),
     /// How many need it: its number, undo after a flush, and images.
     pub(super) holders: u32,
+    /// How often its number was emptied, and may have got the same keys again in other buckets.
+    pub(super) refills: u32,
 }
+
+/// The tables of a refill count their moves from far elsewhere, by any number of low bits.
+const REFILL_STRIDE: u32 = 0x9e37_79b9;
 
 /// What a database holds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -238,8 +243,9 @@ impl Database {
     ) -> Handle {
         let Some(Found { bucket, handle: old }) = found else {
             if self.slots.is_empty() {
-                // Not from 0, so that a cursor of an earlier incarnation or another node does not fit.
-                self.slots = vec![Table::new(seed as u32); slots as usize];
+                // Not from 0, so that a cursor of an earlier incarnation, refill or another node does not fit.
+                let moves = (seed as u32).wrapping_add(self.refills.wrapping_mul(REFILL_STRIDE));
+                self.slots = vec![Table::new(moves); slots as usize];
                 self.ends = vec![u64::MAX; slots as usize];
             }
             let handle = self.arena.insert(record);
@@ -272,6 +278,11 @@ impl Database {
                 to,
             );
         });
+    }
+
+    /// Cursors in this slot begin anew.
+    pub(super) fn void_cursors(&mut self, slot: u32) {
+        self.slots.get_mut(slot as usize).into_iter().for_each(Table::void_cursors);
     }
 
     pub(super) fn table(&self, slot: u32) -> Option<&Table> {

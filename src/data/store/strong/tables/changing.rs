@@ -129,9 +129,11 @@ impl Tables {
         self.forget_undo(self.savepoint());
         let keeps_undo = std::mem::take(&mut self.keeps_undo);
         StrongDb::all().for_each(|db| self.flush(db, version));
-        self.bindings
-            .iter_mut()
-            .for_each(|binding| (binding.replaced, binding.lost) = (version, version));
+        for binding in &mut self.bindings {
+            (binding.replaced, binding.lost) = (version, version);
+            let refills = &mut self.databases[binding.place].refills;
+            *refills = refills.wrapping_add(1);
+        }
         (self.deletions, self.keeps_undo, self.layout) =
             (Deletions::after(version), keeps_undo, None);
     }
@@ -266,8 +268,12 @@ impl Tables {
         let old = self.bindings[db.index()];
         // The newest record may have been taken back, and its version lie in the future.
         let lost = old.lost.max(self.databases[old.place].newest.min(version));
+        let mut empty = Database::new();
+        // A shard may put back the keys of slots that the flush is not for.
+        empty.refills =
+            self.databases[old.place].refills.wrapping_add(self.layout.is_some().into());
         self.bindings[db.index()] =
-            Binding { place: self.databases.insert(Database::new()), replaced: version, lost };
+            Binding { place: self.databases.insert(empty), replaced: version, lost };
         if self.keeps_undo {
             self.undo.note_arrangement(Arrangement::Flush(db, old));
         } else {
@@ -279,6 +285,13 @@ impl Tables {
     #[cold]
     fn set_layout(&mut self, version: Version, bytes: &[u8]) {
         let layout = Layout::decode(bytes).expect("it was checked with its change");
+        // The keys of a slot that comes back are in other buckets than before.
+        let gained = self.layout().map(|old| layout.served().without(&old.served()));
+        for slot in gained.unwrap_or_default().iter() {
+            self.bindings
+                .iter()
+                .for_each(|binding| self.databases[binding.place].void_cursors(slot));
+        }
         let old = self.layout.replace((version, Arc::new(layout)));
         if self.keeps_undo {
             self.undo.keep_layout(old);

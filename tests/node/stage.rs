@@ -1,0 +1,156 @@
+//! Shards in memory that a test can halt at any step of a move.
+//!
+//! There are four slots. Shard 1 gets slot 2 and then slot 3, and shard 2 gets slot 3 of that one.
+
+use base::{
+    limits::Limits,
+    shards::Layout,
+    slot::Slot,
+    time::{Instant, Millis},
+};
+use harness::cluster::{Cluster, Setup, Step, Wire};
+
+const SLOTS: u32 = 4;
+
+pub(crate) struct Stage {
+    pub(crate) cluster: Cluster,
+    /// Of each cluster.
+    nodes: usize,
+    /// Nothing arrives on these.
+    pub(crate) held: Vec<Wire>,
+}
+
+impl Stage {
+    /// No shard is added yet. The keys `K0` to `K3` have these slots, and the value `old`.
+    pub(crate) fn new(clusters: usize, nodes: usize) -> Self {
+        Self::with(clusters, nodes, Limits::DEFAULT)
+    }
+
+    pub(crate) fn with(clusters: usize, nodes: usize, limits: Limits) -> Self {
+        let mut cluster =
+            Cluster::new(Setup { nodes, clusters, slots: SLOTS, limits, ..Setup::default() });
+        (0..cluster.len()).for_each(|node| cluster.wake(node));
+        let mut stage = Self { cluster, nodes, held: Vec::new() };
+        stage.run(1000);
+        assert_eq!(stage.ask(0, "MSET K0 old K1 old K2 old K3 old"), "+OK");
+        stage
+    }
+
+    /// All are shards, and have their slots.
+    pub(crate) fn balanced(clusters: usize, nodes: usize) -> Self {
+        let mut stage = Self::new(clusters, nodes);
+        for shard in 1..clusters {
+            stage.add(shard);
+            stage.run(300);
+        }
+        stage
+    }
+
+    /// Nothing happens yet.
+    pub(crate) fn add(&mut self, shard: usize) {
+        self.send(0, &format!("SHARDS ADD localhost:{}", 9000 + shard * self.nodes));
+    }
+
+    pub(crate) fn leader(&self, shard: usize) -> usize {
+        self.cluster.leader_beside(shard * self.nodes).expect("one was elected")
+    }
+
+    pub(crate) fn followers(&self, shard: usize) -> [usize; 2] {
+        [1, 2].map(|ahead| shard * self.nodes + (self.leader(shard) + ahead) % self.nodes)
+    }
+
+    /// What a node has committed.
+    pub(crate) fn layout(&self, node: usize) -> Option<&Layout> {
+        self.cluster.node(node)?.layout()
+    }
+
+    /// Takes one step after the other until it is `done`, for at most so long.
+    pub(crate) fn run_until(&mut self, ms: u64, done: impl Fn(&Self) -> bool) -> bool {
+        let end = self.cluster.time() + Millis(ms);
+        while self.cluster.time() < end {
+            let mut steps = Vec::new();
+            self.cluster.list_steps(&mut steps);
+            steps.retain(
+                |step| !matches!(step, Step::Deliver { wire, .. } if self.held.contains(wire)),
+            );
+            for step in &steps {
+                self.cluster.take_step(*step, usize::MAX);
+                if done(self) {
+                    return true;
+                }
+            }
+            let soon = Instant::from_micros(self.cluster.time().as_micros() + 10);
+            let due = self.cluster.next_timer().map_or(end, |due| due.min(end));
+            self.cluster.skip_to(if steps.is_empty() { due } else { soon });
+        }
+        false
+    }
+
+    pub(crate) fn run(&mut self, ms: u64) {
+        self.run_until(ms, |_| false);
+    }
+
+    /// Until a node has just got the keys of a slot.
+    pub(crate) fn until_copied(&mut self, node: usize, slot: u32) {
+        let has_key = |stage: &Self| {
+            let mut records =
+                stage.cluster.node(node).into_iter().flat_map(|at| at.store().strong.records());
+            records.any(|(_, record)| Slot::of(record.key, SLOTS).0 == slot)
+        };
+        assert!(self.run_until(2000, has_key));
+    }
+
+    pub(crate) fn until_released(&mut self, node: usize, slot: u32) {
+        assert!(self.run_until(2000, |stage| {
+            stage.layout(node).is_some_and(|own| own.holding.has_released(slot))
+        }));
+    }
+
+    pub(crate) fn until_owned(&mut self, node: usize, slot: u32) {
+        assert!(
+            self.run_until(2000, |stage| stage.layout(node).is_some_and(|own| own.serves(slot)))
+        );
+    }
+
+    /// Returns the client. `K2` stands for a tag of slot 2, and a semicolon ends a request.
+    pub(crate) fn send(&mut self, node: usize, requests: &str) -> usize {
+        let tag = |slot| {
+            ('a'..='z').find(|tag| Slot::of(&[*tag as u8], SLOTS).0 == slot).expect("one has it")
+        };
+        let named =
+            |text: String, slot| text.replace(&format!("K{slot}"), &format!("{{{}}}", tag(slot)));
+        let client = self.cluster.connect(node);
+        self.cluster.send(
+            client,
+            (0..SLOTS).fold(format!("{requests};").replace(';', "\r\n"), named).as_bytes(),
+        );
+        client
+    }
+
+    /// The replies that come first. Of an error only its code is left.
+    pub(crate) fn heard(&mut self, client: usize) -> String {
+        self.run_until(3000, |stage| stage.cluster.peek_received(client) > 0);
+        self.run(5);
+        let replies = String::from_utf8(self.cluster.take_received(client)).expect("they are text");
+        let lines = replies.lines().filter(|line| *line == "$-1" || !line.starts_with(['$', '*']));
+        lines.filter_map(|line| line.split(' ').next()).collect::<Vec<_>>().join(" ")
+    }
+
+    pub(crate) fn ask(&mut self, node: usize, requests: &str) -> String {
+        let client = self.send(node, requests);
+        self.heard(client)
+    }
+
+    /// Its followers hear nothing of a leader any more.
+    pub(crate) fn mute_leader(&mut self, shard: usize) {
+        let leader = self.leader(shard);
+        self.followers(shard).into_iter().for_each(|follower| self.cluster.stall(leader, follower));
+    }
+
+    /// A node is killed, all partitions end, and another one is elected.
+    pub(crate) fn kill(&mut self, node: usize) {
+        self.cluster.crash(node);
+        self.cluster.heal();
+        self.run(1000);
+    }
+}
