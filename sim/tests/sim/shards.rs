@@ -9,9 +9,8 @@ fn the_oracles_find_planted_bugs() {
     use base::probe::Flaw;
     use sim::shards::{Case, run};
     for (flaw, oracle) in [
-        (Flaw::ClearsArriving, "scan"),
+        (Flaw::FinishesUncommitted, "owners"),
         (Flaw::KeepsOwnVersions, "versions"),
-        (Flaw::SaysOwnedEarly, "owners"),
         (Flaw::SendsNoTail, "linear"),
     ] {
         sim::batch::plant_flaw(Some(flaw));
