@@ -2,7 +2,8 @@
 //!
 //! Each file of `fuzz/seeds/rdb` was saved by the server in its name after `redis-cli < all_types.txt`. Older
 //! servers refuse some of these commands. The folder `raft-directory` is that of a node alone which was killed after
-//! `redis-cli < all_changes.txt`, and `fuzz/seeds/backup/format-3` is its backup.
+//! `redis-cli < all_changes.txt`, and `fuzz/seeds/backup/format-3` is its backup. The folder `shard-directory` is that of
+//! a node alone, after a second shard was added and removed again. Its checkpoint is from the time between.
 
 use std::{collections::BTreeMap, fs, io, path::Path};
 
@@ -303,16 +304,22 @@ fn malformed_images_are_refused() {
     expect_refusal(&quorate(&["backup", &data, &path(&nodes, "copy")]), 2, &["is damaged"]);
 }
 
+/// Copies a folder of this test's directory to that of the first node, and returns the folder's path.
+fn lay_directory(nodes: &Nodes, name: &str) -> String {
+    let data = nodes.directory(0);
+    fs::create_dir(&data).expect("a directory");
+    let fixture = format!("{}/tests/cluster/{name}", env!("CARGO_MANIFEST_DIR"));
+    for file in fs::read_dir(&fixture).expect("a fixture").map(|file| file.expect("a file")) {
+        fs::copy(file.path(), data.join(file.file_name())).expect("a copy");
+    }
+    fixture
+}
+
 /// The fixture stays as it is, so that directories of released versions can always be opened.
 #[test]
 fn a_directory_with_a_raft_log_is_verified_copied_and_opened() {
     let mut nodes = Nodes::prepare(1, &[]);
-    let (data, file) = (nodes.directory(0), path(&nodes, "backup"));
-    fs::create_dir(&data).unwrap();
-    let fixture = format!("{}/tests/cluster/raft-directory", env!("CARGO_MANIFEST_DIR"));
-    for file in fs::read_dir(&fixture).unwrap().map(Result::unwrap) {
-        fs::copy(file.path(), data.join(file.file_name())).unwrap();
-    }
+    let (fixture, file) = (lay_directory(&nodes, "raft-directory"), path(&nodes, "backup"));
     let told = json_of(&["verify", &fixture]);
     let figures =
         ["records", "tombstones", "flushes", "term", "commit_index"].map(|name| &told[name]);
@@ -326,4 +333,27 @@ fn a_directory_with_a_raft_log_is_verified_copied_and_opened() {
     nodes.add_flag(&format!("--advertise=localhost:{}", nodes.ports[0]));
     nodes.start_all();
     assert_eq!(held(&nodes), changed_strings());
+}
+
+/// This fixture stays as it is too.
+#[test]
+fn a_directory_whose_slots_left_and_came_back_is_verified_and_opened() {
+    let mut nodes = Nodes::prepare(1, &[]);
+    let told = json_of(&["verify", &lay_directory(&nodes, "shard-directory")]);
+    assert_eq!(json!([told["records"], told["commit_index"]]), json!([8, 115]));
+    nodes.add_flag(&format!("--advertise=localhost:{}", nodes.ports[0]));
+    nodes.start_all();
+    let all = [
+        (0, "a", "moved"),
+        (0, "b", "2"),
+        (0, "c", "3"),
+        (0, "d", "5"),
+        (1, "a", "one"),
+        (2, "d", "two"),
+    ];
+    let all = all.map(|(db, key, value)| ((db, key.into()), (value.into(), None)));
+    assert_eq!(held(&nodes), Strings::from(all));
+    assert_eq!(nodes.client(0).ask("LINDEX list 2"), "z");
+    let told = json_of(&["shards", &address(&nodes)]);
+    assert_eq!(json!([told["next_id"], told["shards"][0]["slots"]]), json!([2, 16384]));
 }
