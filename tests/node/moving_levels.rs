@@ -94,7 +94,7 @@ fn afterwards() -> Shards {
     shards.0.crash(away);
     shards.begin_move();
     shards.0.advance(Millis(50));
-    assert!(shards.0.node(shards.leader(1)).unwrap().layout().unwrap().serves(1));
+    assert!(shards.0.node(shards.leader(1)).expect("a node").layout().expect("a layout").serves(1));
     shards.0.restart(away);
     shards.0.advance(Millis(900));
     shards
@@ -239,7 +239,7 @@ fn in_move() -> Shards {
     shards.begin_move();
     shards.0.advance(Millis(50));
     assert!(
-        shards.0.node(shards.leader(1)).unwrap().store().live(Db::EVENTUAL) == 1
+        shards.0.node(shards.leader(1)).expect("a node").store().live(Db::EVENTUAL) == 1
             && !shards.has_moved()
     );
     shards

@@ -94,7 +94,9 @@ impl Scribe {
 
     fn ask(&mut self, net: &mut Net, node: usize) {
         self.last_value += 1;
-        let key = self.unread.map_or(self.chance.below(KEYS as u64) as usize, |unread| unread - 1);
+        let key = self
+            .unread
+            .map_or_else(|| self.chance.below(KEYS as u64) as usize, |unread| unread - 1);
         let (task, command) = match self.chance.below(5).min(self.unread.map_or(4, |_| 0)) {
             0 | 1 => (Task::Read, format!("GET q{key}")),
             2 => (Task::Write(None), format!("DEL q{key}")),

@@ -249,10 +249,7 @@ fn change(
     new: Option<&Layout>,
     [planned, released, owned, dropped]: [Moment; 4],
 ) -> Option<(Moment, Option<u32>)> {
-    let (old, new) = match (old, new?) {
-        (Some(old), new) => (old, new),
-        (None, _) => return Some((planned, None)),
-    };
+    let (Some(old), new) = (old, new?) else { return Some((planned, None)) };
     let gained = new.served().without(&old.served()).iter().next();
     match (&old.holding.released, &new.holding.released) {
         _ if gained.is_some() => Some((owned, gained)),

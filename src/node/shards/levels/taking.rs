@@ -105,7 +105,8 @@ impl Taking {
         }
         let log = &bench.ctx.replica.group_commit;
         if matches!(self.stage, Stage::Writing) && self.told != Some(self.taken) {
-            let (batch, size) = *self.untold.get_or_insert((log.wait_for_all(), self.taken));
+            let (batch, size) =
+                *self.untold.get_or_insert_with(|| (log.wait_for_all(), self.taken));
             if batch.is_none_or(|batch| log.is_durable(batch)) {
                 (self.untold, self.told) = (None, Some(size));
                 self.say(bench, Progress::Taken(size));

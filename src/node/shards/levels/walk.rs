@@ -74,7 +74,7 @@ impl Walk {
 /// What a record adds to the digest of a move that began at `at_ms`. Members remove tombstones and free expired values
 /// at different times, so neither may change it.
 pub(super) fn digest_of(record: &Record<'_>, at_ms: u64) -> u128 {
-    if !record.expires_at_ms.map_or(record.value.is_some(), |end| end > at_ms) {
+    if !record.expires_at_ms.map_or_else(|| record.value.is_some(), |end| end > at_ms) {
         return 0;
     }
     let key = xxh3_128_with_seed(record.key, record.db.number().into());
