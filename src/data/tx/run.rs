@@ -216,7 +216,7 @@ impl Requests {
         let may_hold = std::mem::take(&mut tx.may_hold);
         tx.may_share = false;
         lua.begin_request();
-        let mut judge = Judge::begin(self, at, tx.tables().slots(), tx.scope.is_sharded);
+        let mut judge = Judge::begin(self, at, tx.slots(), tx.scope.is_sharded);
         let outcome = match self.called(at) {
             called if matches!(called.run, Run::Script) => {
                 self.step((called, self.args(at)), (tx.changes.len(), &mut judge), tx, lua, reply)

@@ -289,6 +289,10 @@ impl<'a> Tx<'a> {
         Ok(())
     }
 
+    pub(super) const fn slots(&self) -> u32 {
+        self.tables.slots()
+    }
+
     /// All keys at once.
     pub(crate) fn tables(&mut self) -> &Tables {
         self.needs_leader |= self.mode == Mode::Keyless;
