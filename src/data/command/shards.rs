@@ -19,7 +19,7 @@ use base::{
 
 pub(super) const ROWS: &[Spec] = &specs! {
     "shards" -1 Server [] "loading stale" ""
-        "SHARDS [ADD|REMOVE|STOP|BALANCE|CROSSSLOT|JSON]" "Show the shards of the cluster, or change them"
+        "SHARDS [subcommand]" "Show the shards of the cluster, or change them"
         |_, _| Ok(Command::Ask(Ask::Shards { json: false }));
 };
 
