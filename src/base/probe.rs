@@ -453,6 +453,8 @@ named! {
         ClearsArriving => "clears_arriving",
         /// S5: its versions stay below those of the last owner.
         KeepsOwnVersions => "keeps_own_versions",
+        /// S5: it takes a key that is absent from a slot that arrived for one that was never written.
+        WatchesOverMoves => "watches_over_moves",
         /// S5: it says that it owns slots before that is committed.
         SaysOwnedEarly => "says_owned_early",
         /// S5: a shard sends the keys of slots, but not the changes since.

@@ -397,6 +397,22 @@ fn slots_come_back_only_when_they_were_dropped() {
 }
 
 #[test]
+fn a_watch_sees_a_key_that_came_and_went_before_its_slot_moved() {
+    let scene = || {
+        let mut stage = Stage::new(2, 1);
+        let watcher = stage.send(0, "WATCH K2lock");
+        assert_eq!(stage.heard(watcher), "+OK");
+        assert_eq!(stage.ask(0, "SET K2lock taken;DEL K2lock"), "+OK :1");
+        stage.add(1);
+        stage.run(300);
+        stage.send_more(watcher, "MULTI;SET K2 new;EXEC");
+        stage.run(100);
+        stage.ask(0, "GET K2")
+    };
+    shows(scene, "old", &[(Flaw::WatchesOverMoves, "new")]);
+}
+
+#[test]
 fn versions_rise_on_the_way_there_and_back() {
     let scene = || {
         let mut stage = Stage::new(2, 1);

@@ -112,19 +112,24 @@ impl Stage {
         );
     }
 
-    /// Returns the client. `K2` stands for a tag of slot 2, and a semicolon ends a request.
+    /// Returns the client.
     pub(crate) fn send(&mut self, node: usize, requests: &str) -> usize {
+        let client = self.cluster.connect(node);
+        self.send_more(client, requests);
+        client
+    }
+
+    /// `K2` stands for a tag of slot 2, and a semicolon ends a request.
+    pub(crate) fn send_more(&mut self, client: usize, requests: &str) {
         let tag = |slot| {
             ('a'..='z').find(|tag| Slot::of(&[*tag as u8], SLOTS).0 == slot).expect("one has it")
         };
         let named =
             |text: String, slot| text.replace(&format!("K{slot}"), &format!("{{{}}}", tag(slot)));
-        let client = self.cluster.connect(node);
         self.cluster.send(
             client,
             (0..SLOTS).fold(format!("{requests};").replace(';', "\r\n"), named).as_bytes(),
         );
-        client
     }
 
     /// The replies that come first. Of an error only its code is left.

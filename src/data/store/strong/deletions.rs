@@ -29,9 +29,19 @@ impl Deletions {
         self.by_slot.resize(slots as usize, Version::NONE);
         self.by_slot[key.slot.index()] = self.by_slot[key.slot.index()].max(version);
         if self.recent.len() == RECENT_MAX {
-            self.forgotten = self.recent.pop_front().map_or(self.forgotten, |(version, _)| version);
+            self.forgotten = self
+                .forgotten
+                .max(self.recent.pop_front().map_or(Version::NONE, |(version, _)| version));
         }
         self.recent.push_back((version, key.hash ^ u64::from(db)));
+    }
+
+    /// Another shard had this slot until a version, and may have deleted any key there.
+    pub(super) fn note_arrival(&mut self, slot: u32, version: Version, slots: u32) {
+        self.by_slot.resize(slots as usize, Version::NONE);
+        if let Some(bound) = self.by_slot.get_mut(slot as usize) {
+            (*bound, self.forgotten) = (version.max(*bound), version.max(self.forgotten));
+        }
     }
 
     /// The key was not deleted after this version.
@@ -42,7 +52,7 @@ impl Deletions {
             .map_or(self.unknown, |version| self.unknown.max(*version))
     }
 
-    /// Whether a key may have been deleted after a version. It errs only if very many others were.
+    /// Whether a key may have been deleted after a version. It errs only if very many others were, or slots have arrived.
     pub(super) fn is_since(&self, (db, key): (u8, Key<'_>), since: Version) -> bool {
         let mut later = self.recent.iter().rev().take_while(|(version, _)| *version > since);
         self.bound(key) > since

@@ -291,6 +291,9 @@ impl Tables {
             self.bindings
                 .iter()
                 .for_each(|binding| self.databases[binding.place].void_cursors(slot));
+            if !flawed(Flaw::WatchesOverMoves) {
+                self.deletions.note_arrival(slot, version, self.slots);
+            }
         }
         let old = self.layout.replace((version, Arc::new(layout)));
         if self.keeps_undo {
