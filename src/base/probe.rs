@@ -280,7 +280,7 @@ named! {
         /// WAIT counts nodes that were sent what was written and have not acknowledged it.
         WaitCountsSent => "wait_counts_sent",
         /// A node that stops goes on leading until it is gone.
-        StopsWithoutTransfer => "stops_without_succession",
+        StopsWithoutTransfer => "stops_without_handover",
         /// The buffers of a client that is gone count for ever.
         BuffersKept => "buffers_kept",
         /// A link may speak as a member's though it has not proved that it is one.
