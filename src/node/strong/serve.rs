@@ -35,7 +35,7 @@ impl Engine {
         let mut spent = Spent::default();
         self.do_long_work(turn, &mut spent);
         let queued = self.sessions.queued().len();
-        let mut own = queued;
+        let (mut own, has_requests) = (queued, queued > 0 || !self.inbox.is_empty());
         while self.work.long.is_none() {
             if !self.serve_due_waits(turn, &mut spent) {
                 break;
@@ -63,7 +63,7 @@ impl Engine {
             own = own.saturating_sub(1);
         }
         self.sweep(turn);
-        self.serve_shards(turn);
+        self.serve_shards(turn, has_requests);
         self.propose(turn.tables);
     }
 

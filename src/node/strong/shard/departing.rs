@@ -59,6 +59,9 @@ impl Engine {
             }
             Progress::Taken(size) => {
                 departure.taken = Some(size.min(departure.sent));
+                if size >= departure.sent {
+                    self.moves.pace.on_taken(now);
+                }
                 self.moves.refused.remove(&from);
             }
         }
@@ -168,19 +171,16 @@ impl Engine {
     /// Sends a slice of the image, or the changes since. Returns whether nothing is left to send.
     fn send_changes(&mut self, turn: &mut Turn<'_>, layout: &Layout) -> bool {
         let (now, size, high) = (turn.now.mono, self.limits.checkpoint_slice, self.high(turn));
-        // Requests wait for released slots, so these don't wait for the rate.
-        let rate =
-            Some(layout.plan.rate).filter(|rate| *rate > 0 && layout.holding.released.is_none());
-        let (sent_at, sent) = self.moves.last_sent;
-        let pause = rate.map(|rate| sent * 1_000_000 / rate);
-        let next_send = pause.map(|micros| Instant::from_micros(sent_at.as_micros() + micros));
         while let Some(departure) = &mut self.moves.departure
             && departure.sent < departure.taken.unwrap_or(0) + (WINDOW * size) as u64
         {
             let (mut changes, image) = (Vec::new(), departure.image);
+            let is_taken = departure.taken.unwrap_or(0) == departure.sent;
+            let next_send = self.moves.pace.next_send(layout.plan.rate, is_taken);
             match image {
-                Some(_) if next_send.is_some_and(|at| now < at) => {
-                    next_send.into_iter().for_each(|at| self.moves.wake_at(at));
+                // Requests wait for released slots, so these are sent at once.
+                Some(_) if now < next_send && layout.holding.released.is_none() => {
+                    self.moves.wake_at(next_send);
                     return false;
                 }
                 Some(image) => {
@@ -188,7 +188,7 @@ impl Engine {
                         turn.tables.end_image(image);
                         departure.image = None;
                     }
-                    self.moves.last_sent = (now, changes.len() as u64);
+                    self.moves.pace.on_sent(now, changes.len() as u64);
                 }
                 None => {
                     let Some(first) = departure.tail.pop_front() else { return true };

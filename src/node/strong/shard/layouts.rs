@@ -75,12 +75,15 @@ impl Engine {
 
     /// Behind the requests of a turn, so that clients come first.
     #[inline]
-    pub(in crate::strong) fn serve_shards(&mut self, turn: &mut Turn<'_>) {
+    pub(in crate::strong) fn serve_shards(&mut self, turn: &mut Turn<'_>, has_requests: bool) {
         if !self.guests.inquiries.is_empty() {
             self.answer_inquiries();
         }
         if turn.tables.layout().is_some() {
             self.moves.due_at = None;
+            if has_requests {
+                self.moves.pace.on_requests(turn.now.mono);
+            }
             self.follow_term(turn);
             if self.may_move() {
                 self.take_arrivals(turn);

@@ -3,6 +3,7 @@
 
 use super::{
     guests::Guest,
+    pace::Pace,
     transfer::{Obstacle, Transfer},
 };
 use base::{
@@ -29,8 +30,7 @@ pub(in crate::strong) struct Moves {
     pub(super) in_reach: BTreeSet<ShardId>,
     /// Those that have refused the last attempt, and when there may be another one.
     pub(super) refused: BTreeMap<ShardId, (Obstacle, Instant)>,
-    /// When keys were last sent, and their bytes. The rate that the plan has now says how long the next ones wait.
-    pub(super) last_sent: (Instant, u64),
+    pub(super) pace: Pace,
     pub(super) outgoing: VecDeque<(ShardId, Transfer)>,
     pub(super) arrivals: VecDeque<Arrival>,
     /// This node has no room for more keys.

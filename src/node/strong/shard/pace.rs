@@ -1,0 +1,65 @@
+//! When the next slice of a move may be sent. The plan may limit the rate. Besides, a leader that has requests sends one
+//! slice at a time, and rests after each for as long as it took. That leaves half of the time to clients, on both shards.
+
+use base::time::{Instant, Millis};
+
+/// A leader counts as busy for so long after a request. No rest is longer.
+const BUSY: Millis = Millis(100);
+
+#[derive(Clone, Copy, Debug, Default, Hash)]
+pub(super) struct Pace {
+    sent_at: Instant,
+    /// Bytes of the last slice.
+    size: u64,
+    /// When the other shard had committed that one.
+    taken_at: Option<Instant>,
+    busy_until: Instant,
+}
+
+impl Pace {
+    pub(super) fn on_requests(&mut self, now: Instant) {
+        self.busy_until = now + BUSY;
+    }
+
+    pub(super) const fn on_sent(&mut self, now: Instant, size: u64) {
+        (self.sent_at, self.size, self.taken_at) = (now, size, None);
+    }
+
+    pub(super) fn on_taken(&mut self, now: Instant) {
+        self.taken_at.get_or_insert(now);
+    }
+
+    /// The rate is in bytes per second, and 0 is no limit. `is_taken` says that nothing is on its way.
+    pub(super) fn next_send(&self, rate: u64, is_taken: bool) -> Instant {
+        let sent = self.sent_at.as_micros();
+        let by_rate = sent + (self.size * 1_000_000).checked_div(rate).unwrap_or(0);
+        let rested = match self.taken_at {
+            Some(at) => {
+                Instant::from_micros((2 * at.as_micros()).saturating_sub(sent)).min(at + BUSY)
+            }
+            None if is_taken => Instant::ZERO,
+            None => self.busy_until,
+        };
+        Instant::from_micros(by_rate).max(rested.min(self.busy_until))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_busy_leader_rests_as_long_as_a_slice_took_and_an_idle_one_only_for_the_rate() {
+        let (at, mut pace) = (|ms: u64| Instant::from_micros(ms * 1000), Pace::default());
+        pace.on_sent(at(1000), 500);
+        assert_eq!([0, 1000].map(|rate| pace.next_send(rate, false)), [at(1000), at(1500)]);
+        pace.on_requests(at(1001));
+        assert_eq!(pace.next_send(0, false), at(1101));
+        pace.on_taken(at(1003));
+        assert_eq!([0, 1000].map(|rate| pace.next_send(rate, true)), [at(1006), at(1500)]);
+        pace.on_sent(at(2000), 500);
+        pace.on_taken(at(5000));
+        pace.on_requests(at(5050));
+        assert_eq!(pace.next_send(0, true), at(5100));
+    }
+}
