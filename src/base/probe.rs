@@ -429,17 +429,17 @@ named! {
         AnswersInquiryEarly => "answers_inquiry_early",
         /// S4: it answers a relayed read without being confirmed.
         RelaysUnconfirmed => "relays_unconfirmed",
-        /// S8: a new leader of the first shard logs a user that an earlier one has deleted.
+        /// S7: a new leader of the first shard logs a user that an earlier one has deleted.
         RevivesUsers => "revives_users",
-        /// S8: a node takes an older roster from a member of its shard.
+        /// S7: a node takes an older roster from a member of its shard.
         TakesOlderRoster => "takes_older_roster",
-        /// S8: a shard gets slots before all its members have the users.
+        /// S7: a shard gets slots before all its members have the users.
         JoinsWithoutUsers => "joins_without_users",
-        /// S8: connections stay that the rules of the empty cluster have let in.
+        /// S7: connections stay that the rules of the empty cluster have let in.
         KeepsOldLogins => "keeps_old_logins",
-        /// S8: a node that starts lets clients in before it has asked the first shard for the users.
+        /// S7: a node that starts lets clients in before it has asked the first shard for the users.
         StartsWithOldUsers => "starts_with_old_users",
-        /// S8: a flush that a node hears of late takes a script that was loaded there since.
+        /// S7: a flush that a node hears of late takes a script that was loaded there since.
         FlushesLaterLoad => "flushes_later_load",
         /// S5: a shard imports slots without deleting what it has of them.
         ImportsOverLeftovers => "imports_over_leftovers",
@@ -463,33 +463,33 @@ named! {
         MovesOverFlush => "moves_over_flush",
         /// S5: it says that all is sent before the release is committed.
         FinishesUncommitted => "finishes_uncommitted",
-        /// S9: a member serves databases 1 and 2 for slots that are leaving.
+        /// S8: a member serves databases 1 and 2 for slots that are leaving.
         ServesFrozen => "serves_frozen",
-        /// S9: an empty node does not believe its peers that there are shards.
+        /// S8: an empty node does not believe its peers that there are shards.
         IgnoresShardsOfPeers => "ignores_shards_of_peers",
-        /// S10: an operation for this node's shard overtakes earlier ones of its client.
+        /// S9: an operation for this node's shard overtakes earlier ones of its client.
         OvertakesErrands => "overtakes_errands",
-        /// S10: a host carries out relayed writes however late they come.
+        /// S9: a host carries out relayed writes however late they come.
         HostsLate => "hosts_late",
-        /// S10: a relayed write is in doubt as soon as its link is lost.
+        /// S9: a relayed write is in doubt as soon as its link is lost.
         DoubtsEarly => "doubts_early",
-        /// S10: a host gives versions below those that the guest has got from its peers.
+        /// S9: a host gives versions below those that the guest has got from its peers.
         IgnoresClockOfGuest => "ignores_clock_of_guest",
-        /// S11: a member tells its digest before its disk has that the move is committed.
+        /// S10: a member tells its digest before its disk has that the move is committed.
         ForgetsFrozen => "forgets_frozen",
-        /// S11: it tells it while operations of database 1 are in progress.
+        /// S10: it tells it while operations of database 1 are in progress.
         TellsUndrained => "tells_undrained",
-        /// S11: it tells it before its peers have its stream.
+        /// S10: it tells it before its peers have its stream.
         TellsBeforeStreams => "tells_before_streams",
-        /// S11: a leader does not wait for the digests of all members.
+        /// S10: a leader does not wait for the digests of all members.
         MovesWithoutAll => "moves_without_all",
-        /// S11: it says that its members have the values as soon as it has written them.
+        /// S10: it says that its members have the values as soon as it has written them.
         TakesUnchecked => "takes_unchecked",
-        /// S11: a new leader ends an open move by giving the slots away.
+        /// S10: a new leader ends an open move by giving the slots away.
         GivesUnready => "gives_unready",
-        /// S11: a shard keeps the keys of slots that have left it.
+        /// S10: a shard keeps the keys of slots that have left it.
         KeepsLeftovers => "keeps_leftovers",
-        /// S11: a member flushes a database while slots move.
+        /// S10: a member flushes a database while slots move.
         FlushesMoving => "flushes_moving",
     }
 }

@@ -1,4 +1,4 @@
-//! The users of a cluster with several shards, as the first shard has logged them (S8).
+//! The users of a cluster with several shards, as the first shard has logged them (S7).
 
 use crate::{
     probe::{Flaw, flawed},

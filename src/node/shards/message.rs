@@ -111,7 +111,7 @@ pub(super) struct Role {
     pub(super) is_held_up: bool,
     /// Of the writes that it acknowledges.
     pub(super) spread: Spread,
-    /// Its shard joins, and some member may still go by the users of the empty cluster (S8).
+    /// Its shard joins, and some member may still go by the users of the empty cluster (S7).
     pub(super) lacks_users: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Which slots of databases 1 and 2 this node serves (S9).
+//! Which slots of databases 1 and 2 this node serves (S8).
 
 use base::{
     probe::{Flaw, flawed},

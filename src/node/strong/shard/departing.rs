@@ -60,7 +60,7 @@ impl Engine {
             Progress::Taken(size) => {
                 departure.taken = Some(size.min(departure.sent));
                 if size >= departure.sent {
-                    self.moves.pace.on_taken(now);
+                    self.moves.throttle.on_taken(now);
                 }
                 self.moves.refused.remove(&from);
             }
@@ -176,7 +176,7 @@ impl Engine {
         {
             let (mut changes, image) = (Vec::new(), departure.image);
             let is_taken = departure.taken.unwrap_or(0) == departure.sent;
-            let next_send = self.moves.pace.next_send(layout.plan.rate, is_taken);
+            let next_send = self.moves.throttle.next_send(layout.plan.rate, is_taken);
             match image {
                 // Requests wait for released slots, so these are sent at once.
                 Some(_) if now < next_send && layout.holding.released.is_none() => {
@@ -188,7 +188,7 @@ impl Engine {
                         turn.tables.end_image(image);
                         departure.image = None;
                     }
-                    self.moves.pace.on_sent(now, changes.len() as u64);
+                    self.moves.throttle.on_sent(now, changes.len() as u64);
                 }
                 None => {
                     let Some(first) = departure.tail.pop_front() else { return true };

@@ -82,7 +82,7 @@ impl Engine {
         if turn.tables.layout().is_some() {
             self.moves.due_at = None;
             if has_requests {
-                self.moves.pace.on_requests(turn.now.mono);
+                self.moves.throttle.on_requests(turn.now.mono);
             }
             self.follow_term(turn);
             if self.may_move() {

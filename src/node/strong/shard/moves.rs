@@ -3,7 +3,7 @@
 
 use super::{
     guests::Guest,
-    pace::Pace,
+    throttle::Throttle,
     transfer::{Obstacle, Transfer},
 };
 use base::{
@@ -30,7 +30,7 @@ pub(in crate::strong) struct Moves {
     pub(super) in_reach: BTreeSet<ShardId>,
     /// Those that have refused the last attempt, and when there may be another one.
     pub(super) refused: BTreeMap<ShardId, (Obstacle, Instant)>,
-    pub(super) pace: Pace,
+    pub(super) throttle: Throttle,
     pub(super) outgoing: VecDeque<(ShardId, Transfer)>,
     pub(super) arrivals: VecDeque<Arrival>,
     /// This node has no room for more keys.

@@ -7,7 +7,7 @@ use base::time::{Instant, Millis};
 const BUSY: Millis = Millis(100);
 
 #[derive(Clone, Copy, Debug, Default, Hash)]
-pub(super) struct Pace {
+pub(super) struct Throttle {
     sent_at: Instant,
     /// Bytes of the last slice.
     size: u64,
@@ -16,7 +16,7 @@ pub(super) struct Pace {
     busy_until: Instant,
 }
 
-impl Pace {
+impl Throttle {
     pub(super) fn on_requests(&mut self, now: Instant) {
         self.busy_until = now + BUSY;
     }
@@ -50,16 +50,16 @@ mod tests {
 
     #[test]
     fn a_busy_leader_rests_as_long_as_a_slice_took_and_an_idle_one_only_for_the_rate() {
-        let (at, mut pace) = (|ms: u64| Instant::from_micros(ms * 1000), Pace::default());
-        pace.on_sent(at(1000), 500);
-        assert_eq!([0, 1000].map(|rate| pace.next_send(rate, false)), [at(1000), at(1500)]);
-        pace.on_requests(at(1001));
-        assert_eq!(pace.next_send(0, false), at(1101));
-        pace.on_taken(at(1003));
-        assert_eq!([0, 1000].map(|rate| pace.next_send(rate, true)), [at(1006), at(1500)]);
-        pace.on_sent(at(2000), 500);
-        pace.on_taken(at(5000));
-        pace.on_requests(at(5050));
-        assert_eq!(pace.next_send(0, true), at(5100));
+        let (at, mut throttle) = (|ms: u64| Instant::from_micros(ms * 1000), Throttle::default());
+        throttle.on_sent(at(1000), 500);
+        assert_eq!([0, 1000].map(|rate| throttle.next_send(rate, false)), [at(1000), at(1500)]);
+        throttle.on_requests(at(1001));
+        assert_eq!(throttle.next_send(0, false), at(1101));
+        throttle.on_taken(at(1003));
+        assert_eq!([0, 1000].map(|rate| throttle.next_send(rate, true)), [at(1006), at(1500)]);
+        throttle.on_sent(at(2000), 500);
+        throttle.on_taken(at(5000));
+        throttle.on_requests(at(5050));
+        assert_eq!(throttle.next_send(0, true), at(5100));
     }
 }
