@@ -455,6 +455,8 @@ named! {
         KeepsOwnVersions => "keeps_own_versions",
         /// S5: it takes a key that is absent from a slot that arrived for one that was never written.
         WatchesOverMoves => "watches_over_moves",
+        /// S5: with `--fsync everysec` a layout counts before it is synced.
+        LayoutNotSynced => "layout_not_synced",
         /// S5: it says that it owns slots before that is committed.
         SaysOwnedEarly => "says_owned_early",
         /// S5: a shard sends the keys of slots, but not the changes since.

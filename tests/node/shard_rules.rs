@@ -413,6 +413,26 @@ fn a_watch_sees_a_key_that_came_and_went_before_its_slot_moved() {
 }
 
 #[test]
+fn no_power_failure_takes_a_move_back() {
+    for (victim, right, wrong) in [(0, "gone", "served"), (1, "served", "gone")] {
+        let scene = || {
+            let mut stage = Stage::new(2, 1);
+            stage.add(1);
+            stage.until_owned(1, 2);
+            stage.cluster.sync(victim);
+            stage.until_owned(1, 3);
+            stage.cluster.lose_power(victim);
+            stage.cluster.crash(1 - victim);
+            stage.cluster.restart(victim);
+            stage.cluster.wake(victim);
+            stage.run(1000);
+            if stage.layout(victim).unwrap().serves(3) { "served" } else { "gone" }.to_owned()
+        };
+        shows(scene, right, &[(Flaw::LayoutNotSynced, wrong)]);
+    }
+}
+
+#[test]
 fn versions_rise_on_the_way_there_and_back() {
     let scene = || {
         let mut stage = Stage::new(2, 1);

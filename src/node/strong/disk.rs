@@ -10,14 +10,22 @@ use super::{
     stored::{Head, ImageReader, ImageWriter, Part},
 };
 use base::{
-    probe::{Hook, reached},
+    probe::{Flaw, Hook, flawed, reached},
     record::Version,
     rng::Rng,
     time::Instant,
 };
-use data::store::strong::Tables;
+use data::store::strong::{Change, Tables};
 use log::Entry;
-use raft::{Fitness, Index, Position, Record, Snapshot, Term};
+use raft::{Fitness, Index, Payload, Position, Record, Snapshot, Term};
+
+/// Other shards act on a layout, so no power failure may take it back (S5). The first one of a log moves no slot.
+#[cold]
+fn changes_layout(record: &Record) -> bool {
+    let Record::Entry { entry, .. } = record else { return false };
+    let Payload::Data(changes) = &entry.payload else { return false };
+    Change::all(changes).any(|change| matches!(change, Some(Change::Layout { .. })))
+}
 
 /// A start.
 impl Engine {
@@ -142,10 +150,13 @@ impl Engine {
         {
             Entry::encode_strong(out, |out| Part::encode_numbers(self.all_are_strong, out));
         }
-        self.raft.poll_write(room as u64, |record| {
+        let (has_shards, mut has_layout) = (self.moves.has_layout(), false);
+        let must_sync = self.raft.poll_write(room as u64, |record| {
             self.is_writing = true;
+            has_layout |= has_shards && changes_layout(record);
             Entry::encode_strong(out, |out| Part::encode_record(record, out));
-        })
+        });
+        must_sync || (has_layout && !flawed(Flaw::LayoutNotSynced))
     }
 
     /// This node stops, so its disk gets each commit index at once.

@@ -1,5 +1,6 @@
-//! When the next slice of a move may be sent. The plan may limit the rate. Besides, a leader that has requests sends one
-//! slice at a time, and rests after each for as long as it took. That leaves half of the time to clients, on both shards.
+//! When the next slice of a move may be sent. The plan may limit the rate. Besides, a leader that has requests sends
+//! one slice at a time, and rests after each for as long as it took. That leaves half of the time to the clients of
+//! both shards.
 
 use base::time::{Instant, Millis};
 
