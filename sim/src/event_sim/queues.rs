@@ -9,6 +9,8 @@ use raft::Term;
 
 #[derive(Debug, Default)]
 pub(super) struct Queues {
+    /// The last reply said that a member is not known to be upgraded.
+    pub(super) is_early: bool,
     pub(super) clients: Vec<QueueClient>,
     /// Those whose connection a node may still have.
     pub(super) connected: Vec<usize>,

@@ -66,6 +66,10 @@ impl World<'_> {
                     return Ok(());
                 };
                 if self.net.now_us > until_us {
+                    // Types need all members, and one that has stayed away since the upgrade has told no version.
+                    if self.queues.is_early && self.case.config.core.len() < self.hosts.len() {
+                        return Ok(());
+                    }
                     let detail = format!("n{node} leads, but nobody can {ask}");
                     return Err(Failure::new(Kind::Liveness, "service", &detail));
                 }

@@ -126,6 +126,7 @@ impl World<'_> {
         let reply = client.received[..size].to_vec();
         let is_early =
             self.case.config.upgraded && String::from_utf8_lossy(&reply).contains(NOT_UPGRADED);
+        self.queues.is_early = is_early;
         // In a transaction some commands may have been turned away, and others carried out.
         let is_clear = commands == 1 && answer == Answer::Refused;
         if is_early || (!is_clear && self.turns_away(client.node, &reply)) {
