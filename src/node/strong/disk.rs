@@ -19,7 +19,7 @@ use data::store::strong::{Change, Tables};
 use log::Entry;
 use raft::{Fitness, Index, Payload, Position, Record, Snapshot, Term};
 
-/// Other shards act on a layout, so no power failure may take it back (S5). The first one of a log moves no slot.
+/// Other shards act on a layout, so no power failure may take it back (S5).
 #[cold]
 fn changes_layout(record: &Record) -> bool {
     let Record::Entry { entry, .. } = record else { return false };
@@ -150,7 +150,8 @@ impl Engine {
         {
             Entry::encode_strong(out, |out| Part::encode_numbers(self.all_are_strong, out));
         }
-        let (has_shards, mut has_layout) = (self.moves.has_layout(), false);
+        // A cluster without shards is spared the search. Its first layout moves no slot, so that needs no sync.
+        let (has_shards, mut has_layout) = (self.committed_layout().is_some(), false);
         let must_sync = self.raft.poll_write(room as u64, |record| {
             self.is_writing = true;
             has_layout |= has_shards && changes_layout(record);

@@ -66,7 +66,7 @@ impl World<'_> {
                     return Ok(());
                 };
                 if self.net.now_us > until_us {
-                    // Types need all members, and one that has stayed away since the upgrade has told no version.
+                    // Lists and the other types are refused until every member is known to be upgraded.
                     if self.queues.is_early && self.case.config.core.len() < self.hosts.len() {
                         return Ok(());
                     }

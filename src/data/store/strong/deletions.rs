@@ -52,7 +52,8 @@ impl Deletions {
             .map_or(self.unknown, |version| self.unknown.max(*version))
     }
 
-    /// Whether a key may have been deleted after a version. It errs only if very many others were, or slots came.
+    /// Whether a key may have been deleted after a version. It errs only if very many others were, or if this shard
+    /// has gained slots since.
     pub(super) fn is_since(&self, (db, key): (u8, Key<'_>), since: Version) -> bool {
         let mut later = self.recent.iter().rev().take_while(|(version, _)| *version > since);
         self.bound(key) > since

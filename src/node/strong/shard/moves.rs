@@ -87,10 +87,6 @@ pub(super) struct Arrival {
 }
 
 impl Moves {
-    pub(in crate::strong) const fn has_layout(&self) -> bool {
-        self.committed.is_some()
-    }
-
     /// What has come of them is left over.
     pub(super) fn end_arrivals(&mut self, is_over: impl Fn(&Arrival) -> bool) -> Vec<Arrival> {
         let (ended, others): (Vec<_>, Vec<_>) = self.arrivals.drain(..).partition(is_over);

@@ -1,6 +1,6 @@
 //! When the next slice of a move may be sent. The plan may limit the rate. Besides, a leader that has requests sends
-//! one slice at a time, and rests after each for as long as it took. That leaves half of the time to the clients of
-//! both shards.
+//! one slice at a time, and rests after each for as long as it took. So neither shard works on the copy for more than
+//! about half of the time.
 
 use base::time::{Instant, Millis};
 
@@ -30,7 +30,7 @@ impl Throttle {
         self.taken_at.get_or_insert(now);
     }
 
-    /// The rate is in bytes per second, and 0 is no limit. `is_taken` says that nothing is on its way.
+    /// The rate is in bytes per second, and 0 is no limit. `is_taken`: the other shard has committed all that was sent.
     pub(super) fn next_send(&self, rate: u64, is_taken: bool) -> Instant {
         let sent = self.sent_at.as_micros();
         let by_rate = sent + (self.size * 1_000_000).checked_div(rate).unwrap_or(0);
