@@ -189,6 +189,8 @@ impl World<'_> {
             standings[id] = standing;
             stirs_us.push(now_us);
         }
+        // A leader that has yet to hear of its successor parks a wait too, but that gives it no place in the line.
+        let is_current = standings.iter().all(|other| other.term <= standings[id].term);
         connected.retain(|visit| {
             let client = &clients[*visit];
             let end = &self.net.ends[client.node_end];
@@ -202,7 +204,10 @@ impl World<'_> {
                 request.is_cut_short |= host.phase != Phase::Serving;
                 if !is_held {
                     request.released_us = Some(now_us);
-                } else if request.ask.wait().is_some() && node.claims().is_waiting(link) {
+                } else if is_current
+                    && request.ask.wait().is_some()
+                    && node.claims().is_waiting(link)
+                {
                     request.parked_us.get_or_insert(now_us);
                 }
             }

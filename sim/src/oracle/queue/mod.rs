@@ -24,7 +24,7 @@ pub struct Request {
     pub start_us: u64,
     pub end_us: Option<u64>,
     pub answer: Answer,
-    /// When its node first knew that the leader has its wait.
+    /// When its node first knew that the leader of the newest term has its wait.
     pub parked_us: Option<u64>,
     /// When its node was done with it: it had answered, dropped the connection, or ended.
     pub released_us: Option<u64>,
