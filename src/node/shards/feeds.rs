@@ -7,7 +7,7 @@ use super::{
     listening::{Portion, Wish, Word},
     merge::{Merge, Standing},
     message::Question,
-    relay::Relay,
+    relays::Relays,
 };
 use crate::strong::{Subscriptions, Succession, notes_in};
 use base::{
@@ -133,7 +133,7 @@ impl Feeds {
     pub(super) fn run(
         &mut self,
         (now, timing): (Instant, &Timing),
-        relays: &mut BTreeMap<ShardId, Relay>,
+        relays: &mut Relays,
         subscriptions: &mut Subscriptions,
     ) {
         if subscriptions.last_number() > 0 {
@@ -186,7 +186,7 @@ impl Feeds {
         self.merge.has_gap = false;
     }
 
-    fn follow_list(&mut self, relays: &BTreeMap<ShardId, Relay>, counts: &mut Subscriptions) {
+    fn follow_list(&mut self, relays: &Relays, counts: &mut Subscriptions) {
         for shard in &self.listed {
             // The first subscriber needs nothing old. Earlier ones need all that a new shard has ever published.
             let state = relays.get(shard).and_then(|relay| relay.state.as_ref());
@@ -207,7 +207,7 @@ impl Feeds {
         });
     }
 
-    fn ask_about_lost(&self, relays: &mut BTreeMap<ShardId, Relay>) {
+    fn ask_about_lost(&self, relays: &mut Relays) {
         for (lost, _) in self.all.iter().filter(|(_, feed)| feed.lost_since.is_some()) {
             let others = relays.values_mut().filter(|relay| relay.term().is_some());
             others.for_each(|relay| relay.ask(&Question::Listening(Wish::Reaches(*lost))));

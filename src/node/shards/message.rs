@@ -115,6 +115,14 @@ pub(super) struct Role {
     pub(super) lacks_users: bool,
 }
 
+impl State {
+    /// Whether they differ only in what each write changes.
+    pub(super) fn is_like(&self, other: &Self) -> bool {
+        let Self { committed, keys, bytes, .. } = *other;
+        Self { committed, keys, bytes, ..self.clone() } == *other
+    }
+}
+
 impl<'a> Question<'a> {
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         let out = Body::of(out);

@@ -9,6 +9,7 @@
 //! | `doors` | the cluster ports of a shard |
 //! | `guests` | the links that others have dialed |
 //! | `search`, `relay` | the link to the leader of one shard, and what is open there |
+//! | `relays` | those of all shards, and their timers |
 //! | `ways` | where a request goes |
 //! | `joint`, `scatter` | one request for several shards; the requests of one client |
 //! | `router` | those of all clients, and their timers |
@@ -37,6 +38,7 @@ mod merge;
 mod message;
 mod planner;
 mod relay;
+mod relays;
 mod report;
 mod router;
 mod scatter;

@@ -113,6 +113,10 @@ impl Relay {
         std::mem::take(&mut self.events)
     }
 
+    pub(super) const fn has_events(&self) -> bool {
+        !self.events.is_empty()
+    }
+
     pub(super) const fn link(&self) -> Option<LinkId> {
         if let Line::Open(link) = &self.line { Some(link.id) } else { None }
     }
@@ -212,7 +216,7 @@ impl Relay {
     /// Ends its link for good. Returns whether events are left to take.
     pub(super) fn retire(&mut self, now: Instant) -> bool {
         self.hang_up(now, Millis(1));
-        !self.events.is_empty()
+        self.has_events()
     }
 
     fn lose_leader(&mut self, now: Instant) {
@@ -225,6 +229,11 @@ impl Relay {
             open.since.get_or_insert(committed);
             open.may_write
         });
+    }
+
+    /// Whether a state says only what the last one on this link has said, but for its counts.
+    pub(super) fn is_repeated(&self, state: &State) -> bool {
+        self.leader.is_some() && self.state.as_ref().is_some_and(|last| last.is_like(state))
     }
 
     /// `is_known` says that it is of the shard that is meant. A cluster that `joins` is not yet.

@@ -1,6 +1,6 @@
 //! The clients whose requests are at other shards: when their next round begins, and when they give up.
 
-use super::{message::Question, relay::Relay, scatter::Scatter, ways::Ways};
+use super::{message::Question, relays::Relays, scatter::Scatter, ways::Ways};
 use crate::{
     LinkId,
     strong::{Engine, Said},
@@ -56,7 +56,7 @@ pub(super) struct Bench<'a> {
     pub(super) now: Instant,
     pub(super) me: ShardId,
     pub(super) owners: &'a Owners,
-    pub(super) relays: &'a mut BTreeMap<ShardId, Relay>,
+    pub(super) relays: &'a mut Relays,
     pub(super) strong: &'a mut Engine,
     pub(super) rng: &'a mut Rng,
     pub(super) limits: &'a Limits,
@@ -86,7 +86,7 @@ impl Router {
     }
 
     /// A client is gone. What it has under way may still take effect.
-    pub(super) fn forget(&mut self, client: LinkId, relays: &mut BTreeMap<ShardId, Relay>) {
+    pub(super) fn forget(&mut self, client: LinkId, relays: &mut Relays) {
         self.stalled.remove(&client);
         self.doubted.remove(&client);
         for part in self.errands.remove(&client).into_iter().flat_map(|errand| errand.scatter.parts)

@@ -10,6 +10,7 @@ use super::{
     levels::Mail,
     message::{Role, State},
     relay::Relay,
+    relays::Relays,
     report::{Pace, Report},
     router::Router,
     survey::Survey,
@@ -56,7 +57,7 @@ pub(crate) struct Shards {
     pub(super) links: Table<End>,
     pub(super) guests: Guests,
     pub(super) commons: Commons,
-    pub(super) relays: BTreeMap<ShardId, Relay>,
+    pub(super) relays: Relays,
     pub(super) router: Router,
     pub(super) feeding: Feeding,
     pub(super) feeds: Feeds,
@@ -78,7 +79,8 @@ pub(crate) struct Shards {
     /// Something was heard that may change the layout, and the list of relays.
     pub(super) has_news: bool,
     pub(super) needs_list: bool,
-    pub(super) relays_due_at: Option<Instant>,
+    /// From then on a state is news even if only its counts have changed.
+    pub(super) review_at: Instant,
     pub(super) actions: VecDeque<Action>,
 }
 
@@ -168,7 +170,7 @@ impl Shards {
             links: Table::default(),
             guests: Guests::default(),
             commons: Commons::default(),
-            relays: BTreeMap::new(),
+            relays: Relays::default(),
             router: Router::default(),
             feeding: Feeding::default(),
             feeds: Feeds::default(),
@@ -183,7 +185,7 @@ impl Shards {
             is_stirred: false,
             has_news: false,
             needs_list: false,
-            relays_due_at: None,
+            review_at: Instant::ZERO,
             actions: VecDeque::new(),
         }
     }
@@ -249,7 +251,7 @@ impl Shards {
     pub(crate) fn next_timer(&self) -> Option<Instant> {
         let mut due = Earliest::NONE;
         due.now_if(self.is_stirred);
-        due.maybe(self.relays_due_at);
+        due.maybe(self.relays.due_at());
         due.maybe(self.router.due_at);
         due.maybe(self.feeds.due_at);
         due.now_if(self.feeding.can_go_on(&self.guests));

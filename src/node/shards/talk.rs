@@ -210,9 +210,12 @@ impl Shards {
             Answer::State(state) => {
                 let joins = plan.get(shard).is_some_and(|listed| listed.phase == Phase::Joining);
                 let is_known = is_of(&state, plan, shard);
+                // News cost work for each shard, and each shard answers pings.
+                if !relay.is_repeated(&state) || self.review_at <= now {
+                    (self.has_news, self.review_at) = (true, now + self.timing.heartbeat);
+                }
                 relay.on_state(now, state, (is_known, joins), &self.timing);
                 self.survey.is_owed |= shard == ShardId::FIRST;
-                self.has_news = true;
             }
             // An address may lead to another shard by now.
             _ if !relay.is_known() => {}

@@ -109,26 +109,23 @@ impl Shards {
     }
 
     fn take_events(&mut self, now: Instant, strong: &mut Engine, rng: &mut Rng) {
-        let events = self.relays.iter_mut().map(|(shard, relay)| (*shard, relay.take_events()));
-        for (shard, events) in Vec::from_iter(events.filter(|(_, events)| !events.is_empty())) {
-            for event in events {
-                match event {
-                    Event::Close(link) => {
-                        self.actions.extend(self.links.remove(link).map(|_| Action::Close(link)))
-                    }
-                    Event::Dial => self.actions.push_back(Action::Dial(route_of(shard))),
-                    Event::Reach(is_in_reach) => {
-                        strong.on_reach(shard, is_in_reach);
-                        self.feeds.on_reach(shard);
-                        self.router.on_news();
-                    }
-                    Event::Said { client, number, said } => {
-                        self.router.on_said(
-                            &mut bench!(self, now, strong, rng),
-                            (client, shard, number),
-                            said,
-                        );
-                    }
+        for (shard, event) in self.relays.take_events() {
+            match event {
+                Event::Close(link) => {
+                    self.actions.extend(self.links.remove(link).map(|_| Action::Close(link)))
+                }
+                Event::Dial => self.actions.push_back(Action::Dial(route_of(shard))),
+                Event::Reach(is_in_reach) => {
+                    strong.on_reach(shard, is_in_reach);
+                    self.feeds.on_reach(shard);
+                    self.router.on_news();
+                }
+                Event::Said { client, number, said } => {
+                    self.router.on_said(
+                        &mut bench!(self, now, strong, rng),
+                        (client, shard, number),
+                        said,
+                    );
                 }
             }
         }
@@ -170,7 +167,7 @@ impl Shards {
             }
         }
         let is_due =
-            [self.relays_due_at, self.router.due_at].into_iter().flatten().any(|due| due <= now);
+            [self.relays.due_at(), self.router.due_at].into_iter().flatten().any(|due| due <= now);
         if std::mem::take(&mut self.is_stirred) || is_due || strong.has_routed() {
             self.run_relays(now, (outlook, reached), strong, rng);
         }
@@ -201,16 +198,13 @@ impl Shards {
         {
             self.list_relays(now, outlook, strong.has_routed());
         }
-        self.relays.values_mut().for_each(|relay| _ = relay.run_timers(now, &self.timing));
+        self.relays.run_timers(now, &self.timing);
         self.take_events(now, strong, rng);
         self.feeds.run((now, &self.timing), &mut self.relays, &mut strong.subscriptions);
         self.router.run(&mut bench!(self, now, strong, rng), reached);
         // A relay that has got requests pings more often.
-        self.relays_due_at =
-            self.relays.values_mut().map(|relay| relay.run_timers(now, &self.timing)).min();
-        let written =
-            self.relays.values().filter(|relay| !relay.output().is_empty()).filter_map(Relay::link);
-        written.for_each(|link| self.links.mark_dirty(link));
+        self.relays.run_timers(now, &self.timing);
+        self.relays.end_turn(|link| self.links.mark_dirty(link));
     }
 
     /// There is one for each shard of the plan, unless the first shard is alone and nothing is left to relay.
