@@ -10,7 +10,7 @@ use base::{
 use data::store::strong::{StrongDb, Tables};
 use raft::Position;
 
-/// The least time between two digests.
+/// The least time between two digests. One that has gone through `SIZE` several times is followed by as many pauses.
 const PAUSE: Millis = Millis(100);
 /// A digest takes no more slots once it has gone through so many bytes: a tenth of a millisecond of work.
 const SIZE: usize = 256 * 1024;
@@ -54,15 +54,17 @@ impl Digests {
             return None;
         }
         let (db, first) = self.next;
-        let (mut digest, mut size, mut next) = (Digest { db, first, end: first, sum: 0 }, 0, first);
+        let end = if tables.counts(db).keys == 0 { tables.slots() } else { first };
+        let (mut digest, mut size, mut next) = (Digest { db, first, end, sum: 0 }, 0, end);
         while size < SIZE && next < tables.slots() {
-            next += 1;
-            let Some((sum, more)) = tables.digest_of(db, digest.end, SLOT_SIZE_MAX) else { break };
-            (digest.sum, digest.end, size) = (digest.sum.wrapping_add(sum), next, size + more);
+            let (sum, more) = tables.digest_of(db, next, SLOT_SIZE_MAX);
+            (next, size) = (next + 1, size + more);
+            let Some(sum) = sum else { break };
+            (digest.sum, digest.end) = (digest.sum.wrapping_add(sum), next);
         }
         let after = StrongDb::new(db.number() + 1).unwrap_or_default();
-        (self.next, self.due) =
-            (if next < tables.slots() { (db, next) } else { (after, 0) }, now + PAUSE);
+        self.next = if next < tables.slots() { (db, next) } else { (after, 0) };
+        self.due = now + Millis(PAUSE.0 * (size / SIZE).max(1) as u64);
         Some(digest)
     }
 
@@ -74,15 +76,59 @@ impl Digests {
         tables: &Tables,
     ) {
         let add =
-            |own: u128, slot| Some(own.wrapping_add(tables.digest_of(db, slot, SLOT_SIZE_MAX)?.0));
+            |own: u128, slot| Some(own.wrapping_add(tables.digest_of(db, slot, SLOT_SIZE_MAX).0?));
+        let filled = if tables.counts(db).keys == 0 { 0 } else { tables.slots() };
         self.checked += 1;
-        if (first..end.min(tables.slots())).try_fold(0, add) != Some(sum) {
+        if (first..end.min(filled)).try_fold(0, add) != Some(sum) {
             self.differed += 1;
             // The same slots differ again in each pass.
             if self.differed.is_power_of_two() {
                 let (database, slots) = (db.number(), first..end);
                 tracing::error!(entry = %at, database, ?slots, "keys of this node differ from the leader's");
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use base::record::{Db, Record, Version};
+
+    /// All keys are in one slot, as those of a queue with a hash tag are.
+    fn tables(keys: usize, value: &[u8]) -> Tables {
+        let mut tables = Tables::new(4, 1);
+        for key in (0..keys).map(|at| format!("{{jobs}}{at}")) {
+            let (key, version, value) = (key.as_bytes(), Version::from_bits(1), Some(value));
+            let record = Record {
+                db: Db::STRONG,
+                key,
+                version,
+                expires_at_ms: None,
+                value,
+                is_collection: false,
+            };
+            tables.put(StrongDb::FIRST, tables.key(key), &record);
+        }
+        tables
+    }
+
+    #[test]
+    fn a_large_slot_is_followed_by_a_long_pause() {
+        for (value_size, pauses) in [(1, 1), (SIZE, 10)] {
+            let mut digests = Digests::default();
+            digests.poll(Instant::ZERO, &tables(10, &vec![0; value_size])).unwrap();
+            assert_eq!(digests.due, Instant::ZERO + Millis(pauses * PAUSE.0));
+        }
+    }
+
+    #[test]
+    fn an_empty_database_differs_from_one_with_a_key() {
+        for (leader, member) in [(0, 0), (0, 1), (1, 0), (1, 1)] {
+            let mut digests = Digests::default();
+            let digest = digests.poll(Instant::ZERO, &tables(leader, b"v")).unwrap();
+            digests.check(Position::default(), digest, &tables(member, b"v"));
+            assert_eq!(digests.differed, u64::from(leader != member));
         }
     }
 }

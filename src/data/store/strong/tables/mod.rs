@@ -346,20 +346,23 @@ impl Tables {
         StrongDb::all().flat_map(of).chain(layout).fold(self.version.to_bits(), u128::wrapping_add)
     }
 
-    /// The same for one slot, with the bytes that this has cost. None if they are more than `size_max`.
+    /// The same for one slot, unless that costs more than `size_max` bytes; and the bytes that this has cost.
     #[must_use]
-    pub fn digest_of(&self, db: StrongDb, slot: u32, size_max: usize) -> Option<(u128, usize)> {
+    pub fn digest_of(&self, db: StrongDb, slot: u32, size_max: usize) -> (Option<u128>, usize) {
         /// What a cache miss costs, in bytes that could be hashed meanwhile.
         const RECORD_COST: usize = 256;
         /// Of one collection. Its size tells of most differences in the rest.
         const ELEMENTS_MAX: usize = 128;
+        if self.slot(db, slot).0 > size_max / RECORD_COST {
+            return (None, 0);
+        }
         let (mut sum, mut size) = (0_u128, 0);
         self.database(db).page(slot, PageCursor::default(), |held| {
             let (own, bytes) = self.database(db).digest(held, 0, ELEMENTS_MAX);
             (sum, size) = (sum.wrapping_add(own), size + RECORD_COST + bytes);
             size <= size_max
         });
-        (size <= size_max).then_some((sum, size))
+        ((size <= size_max).then_some(sum), size)
     }
 
     /// # Panics
