@@ -11,11 +11,12 @@ use super::common::{
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 const KEYS: u32 = 20;
+/// A key whose slot stays at the first shard.
+const OF_THE_FIRST: &str = "b";
 
-/// Three nodes, their cluster ports, and a client that knows only these.
-fn start() -> (Nodes, Vec<u16>, ClusterClient) {
-    let (mut nodes, ports) = (Nodes::prepare(3, &[]), free_ports(3));
-    let secret = Secret::random().expect("the system has randomness");
+/// A cluster, and its cluster ports.
+fn start(count: u16, secret: &Secret) -> (Nodes, Vec<u16>) {
+    let (mut nodes, ports) = (Nodes::prepare(count, &[]), free_ports(count));
     let secret_file = private_file(nodes.data.path(), "secret", &secret.text());
     nodes.add_flag(&format!("--secret-file={secret_file}"));
     for (node, port) in ports.iter().enumerate() {
@@ -23,32 +24,45 @@ fn start() -> (Nodes, Vec<u16>, ClusterClient) {
         nodes.adopt(node, Process::start(&args));
     }
     nodes.ports.iter().for_each(|port| wait_for_strong(*port));
-    assert_eq!(nodes.client(0).ask("ACL SETUSER ann on >sesame ~* +@all"), "OK");
-    let root_cert =
-        Some(authorities(std::slice::from_ref(&secret)).expect("it signs").into_bytes());
+    (nodes, ports.to_vec())
+}
+
+/// A client that knows only these ports.
+fn client(ports: &[u16], secret: &Secret) -> ClusterClient {
+    let root_cert = Some(authorities(std::slice::from_ref(secret)).expect("it signs").into_bytes());
     let urls = ports.iter().map(|port| format!("rediss://ann:sesame@127.0.0.1:{port}"));
     let client = ClusterClient::builder(urls)
         .certs(TlsCertificates { client_tls: None, root_cert })
         .connection_timeout(TIMEOUT)
         .response_timeout(TIMEOUT)
         .build();
-    (nodes, ports.to_vec(), client.expect("valid options"))
+    client.expect("valid options")
 }
 
 #[test]
-fn a_client_goes_on_when_the_leader_is_killed() -> RedisResult<()> {
-    let (mut nodes, ports, client) = start();
+fn a_client_goes_on_when_slots_move_and_the_leader_is_killed() -> RedisResult<()> {
+    let secret = Secret::random().expect("the system has randomness");
+    let ((mut nodes, ports), (added, _)) = (start(3, &secret), start(1, &secret));
+    assert_eq!(nodes.client(0).ask("ACL SETUSER ann on >sesame ~* +@all"), "OK");
+    let client = client(&ports, &secret);
     let mut connection = wait_for("a connection", || client.get_connection().ok());
-    (0..KEYS).try_for_each(|key| connection.set::<_, _, ()>(key, key))?;
+    assert_eq!(nodes.client(0).ask(&format!("SHARDS ADD localhost:{}", added.ports[0])), "1");
+    let mut rounds = 0;
+    wait_until("the end of the move", || {
+        let is_over = added.client(0).ask("SHARDS JSON").contains(r#""slots":8192"#);
+        rounds += 1;
+        (0..KEYS).for_each(|key| assert_eq!(connection.incr(key, 1), Ok(rounds)));
+        is_over
+    });
     let is_master = |port: &u16| Client::connect(*port).ask("ROLE") == "master";
     nodes.kill(wait_for("a master", || ports.iter().position(is_master)));
     // A blocking connection asks for the slots only after MOVED, so the application takes a new one.
     let mut connection = wait_for("a write at another node", || {
         let mut next = client.get_connection().ok()?;
-        next.set::<_, _, ()>("after", 1).ok().map(|()| next)
+        next.set::<_, _, ()>(OF_THE_FIRST, 1).ok().map(|()| next)
     });
     for key in 0..KEYS {
-        assert_eq!(connection.get::<_, u32>(key)?, key);
+        assert_eq!(connection.get::<_, isize>(key)?, rounds);
     }
     Ok(())
 }
