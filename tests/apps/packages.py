@@ -13,6 +13,7 @@ ROOT = HERE.parent.parent
 INSTALLED = ROOT / "target" / "apps"
 INSTALL_SECONDS = 300
 NODE_VERSION_MIN = 20
+GO_REDIS = "github.com/redis/go-redis/v9@v9.22.0"
 
 
 class Missing(Exception):
@@ -55,6 +56,13 @@ def for_node(place: Path, *scripts: Path) -> None:
     (place / "node_modules").symlink_to(folder / "node_modules")
     for script in scripts:
         shutil.copy(script, place)
+
+
+def build_go(place: Path) -> Path:
+    """Builds the sources in a folder, with go-redis."""
+    for words in (["mod", "init", "program"], ["get", GO_REDIS], ["build"]):
+        install("go", "-C", place, *words)
+    return place / "program"
 
 
 def python() -> Path:

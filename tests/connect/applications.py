@@ -47,6 +47,7 @@ APPLICATIONS = [
     Application("redis-py", "redis-py", "writer.py", "python3"),
     Application("ioredis", "ioredis", "writer.mjs", "node"),
     Application("node-redis", "node-redis", "writer.mjs", "node"),
+    Application("go-redis", "go-redis", "writer.go", "go"),
     Application("BullMQ", "BullMQ", "jobs.mjs", "node", is_queue=True),
     Application("Celery", "Celery", "jobs.py", "python3", is_queue=True, pops=1),
     Application("Sidekiq", "Sidekiq", "jobs.rb", "sidekiq", is_queue=True, pops=1),
@@ -113,6 +114,9 @@ class Running:
             (self.home / "example.mjs").write_text(f"{code['js']}export {{ {names} }};\n")
             return self.start("node", program.name)
         shutil.copy(program, self.home)
+        if program.suffix == ".go":
+            (self.home / "example.go").write_text(f"package main\n\n{code['go']}")
+            return self.start(packages.build_go(self.home))
         if program.suffix == ".rb":
             (self.home / "example.rb").write_text(code["ruby"])
             self.start("sidekiq", "--require", f"./{program.name}", "--concurrency", "1")
