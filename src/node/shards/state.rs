@@ -29,10 +29,7 @@ use base::{
     shards::{self, Layout, Owners, Phase, Plan, ShardId, SlotSet},
     time::{Earliest, Instant},
 };
-use std::{
-    collections::{BTreeMap, VecDeque},
-    sync::Arc,
-};
+use std::{collections::VecDeque, sync::Arc};
 
 /// A driver knows the link to a shard by a number above those of all members.
 const FIRST_ROUTE: u16 = 8192;

@@ -90,21 +90,25 @@ impl Tx<'_> {
         Some(())
     }
 
-    /// Deletes keys of a slot in all databases, one for each unit of the budget. Returns whether none is left.
+    /// Deletes keys of a slot in all databases, until their bytes use up the budget. Returns whether none is left.
     pub fn clear_slot(&mut self, slot: u32, budget: &mut usize) -> bool {
         StrongDb::all().all(|db| self.clear_slot_of(db, slot, budget))
     }
 
     /// The same for one database, which it selects.
     pub(super) fn clear_slot_of(&mut self, db: StrongDb, slot: u32, budget: &mut usize) -> bool {
+        /// What a deletion costs besides, in bytes that could be copied meanwhile.
+        const KEY_COST: usize = 128;
         let mut keys = Vec::new();
         if *budget > 0 && self.tables.slot(db, slot).0 > 0 {
             self.tables.page(db, slot, PageCursor::default(), |record| {
                 keys.push(record.key.to_vec());
-                keys.len() < *budget
+                let size = record.key.len() + record.value.map_or(0, <[u8]>::len);
+                *budget = budget.saturating_sub(KEY_COST + size);
+                *budget > 0
             });
         }
-        (self.db, *budget) = (db, *budget - keys.len());
+        self.db = db;
         keys.iter().for_each(|key| self.remove(self.tables.key(key)));
         self.tables.slot(db, slot).0 == 0
     }

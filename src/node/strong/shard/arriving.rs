@@ -126,7 +126,7 @@ impl Engine {
     }
 
     fn take_slice(&mut self, turn: &mut Turn<'_>, arrival: &mut Arrival) -> Option<Progress> {
-        let mut budget = self.cleared_per_turn();
+        let mut budget = self.limits.checkpoint_slice;
         while let Some(slot) = arrival.uncleared.clone().next() {
             self.with_tx(turn, |tx| tx.clear_slot(slot, &mut budget)).then_some(())?;
             arrival.uncleared.start += 1;

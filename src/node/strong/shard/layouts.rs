@@ -5,13 +5,9 @@ use crate::strong::engine::{Engine, Turn};
 use base::{
     probe::{Flaw, flawed},
     shards::Layout,
-    time::Instant,
 };
 use data::tx::Tx;
 use std::sync::Arc;
-
-/// Deleting a leftover key counts like so many bytes of a slice.
-const CLEARED_COST: usize = 128;
 
 impl Engine {
     /// The newest one that is known to be committed.
@@ -135,14 +131,12 @@ impl Engine {
         }
     }
 
-    /// Leftover keys that one turn deletes: less than a millisecond of work.
-    pub(super) const fn cleared_per_turn(&self) -> usize {
-        self.limits.checkpoint_slice.div_ceil(CLEARED_COST)
-    }
-
     /// Deletes the keys of slots that have moved away, or whose move has failed.
     fn clear_leftovers(&mut self, turn: &mut Turn<'_>) {
-        let mut budget = self.cleared_per_turn();
+        let (now, mut budget) = (turn.now.mono, self.limits.checkpoint_slice);
+        if !self.moves.leftovers.is_empty() && now < self.moves.throttle.next_clearing() {
+            return self.moves.wake_at(self.moves.throttle.next_clearing());
+        }
         while let Some(slot) = self.moves.leftovers.clone().next() {
             let is_own =
                 turn.tables.layout().is_none_or(|own| own.holding.owners.of(slot).shard == own.me);
@@ -150,7 +144,8 @@ impl Engine {
                 self.moves.arrivals.iter().any(|arrival| arrival.slots.contains(&slot));
             let is_kept = is_own || (is_arriving && !flawed(Flaw::ClearsArriving));
             if !is_kept && !self.with_tx(turn, |tx| tx.clear_slot(slot, &mut budget)) {
-                return self.moves.wake_at(Instant::ZERO);
+                self.moves.throttle.on_cleared(now);
+                return self.moves.wake_at(self.moves.throttle.next_clearing());
             }
             self.moves.leftovers.start += 1;
         }

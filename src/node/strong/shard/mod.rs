@@ -11,7 +11,7 @@
 //! | `spread` | how many members hold a write that a shard has acknowledged |
 //! | `guests` | what a leader owes its guests |
 //! | `moves` | the slots that are on their way to this shard, and from it |
-//! | `throttle` | when the next keys of a move may be sent |
+//! | `throttle` | when the next keys of a move may be sent, or deleted |
 //! | `routing` | the engine's methods that hand the requests of its own clients to the router |
 //! | `hosting` | those that carry out what guests relay |
 //! | `departing`, `arriving` | those that give slots away, and that take them |

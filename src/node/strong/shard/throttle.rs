@@ -1,11 +1,13 @@
 //! When the next slice of a move may be sent. The plan may limit the rate. Besides, a leader that has requests sends
 //! one slice at a time, and rests after each for as long as it took. So neither shard works on the copy for more than
-//! about half of the time.
+//! about half of the time. Such a leader also pauses between the slices in which it deletes the keys that have left.
 
 use base::time::{Instant, Millis};
 
 /// A leader counts as busy for so long after a request. No rest is longer.
 const BUSY: Millis = Millis(100);
+/// From one slice of deletions to the next. That is several times as long as a slice takes.
+const CLEARING_PAUSE: Millis = Millis(2);
 
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(super) struct Throttle {
@@ -15,6 +17,7 @@ pub(super) struct Throttle {
     /// When the other shard had committed that one.
     taken_at: Option<Instant>,
     busy_until: Instant,
+    cleared_at: Instant,
 }
 
 impl Throttle {
@@ -28,6 +31,14 @@ impl Throttle {
 
     pub(super) fn on_taken(&mut self, now: Instant) {
         self.taken_at.get_or_insert(now);
+    }
+
+    pub(super) const fn on_cleared(&mut self, now: Instant) {
+        self.cleared_at = now;
+    }
+
+    pub(super) fn next_clearing(&self) -> Instant {
+        (self.cleared_at + CLEARING_PAUSE).min(self.busy_until)
     }
 
     /// The rate is in bytes per second, and 0 is no limit. `is_taken`: the other shard has committed all that was sent.
@@ -62,5 +73,14 @@ mod tests {
         throttle.on_taken(at(5000));
         throttle.on_requests(at(5050));
         assert_eq!(throttle.next_send(0, true), at(5100));
+    }
+
+    #[test]
+    fn only_a_busy_leader_pauses_between_deletions() {
+        let (now, mut throttle) = (Instant::ZERO + BUSY, Throttle::default());
+        throttle.on_cleared(now);
+        assert!(throttle.next_clearing() <= now);
+        throttle.on_requests(now);
+        assert_eq!(throttle.next_clearing(), now + CLEARING_PAUSE);
     }
 }
