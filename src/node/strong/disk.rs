@@ -21,10 +21,10 @@ use raft::{Fitness, Index, Payload, Position, Record, Snapshot, Term};
 
 /// Other shards act on a layout, so no power failure may take it back (S5).
 #[cold]
-fn changes_layout(record: &Record) -> bool {
+fn changes_layout(record: &Record, cluster: u64) -> bool {
     let Record::Entry { entry, .. } = record else { return false };
     let Payload::Data(changes) = &entry.payload else { return false };
-    Change::all(changes).any(|change| matches!(change, Some(Change::Layout { .. })))
+    Change::has_layout(changes, cluster)
 }
 
 /// A start.
@@ -151,10 +151,11 @@ impl Engine {
             Entry::encode_strong(out, |out| Part::encode_numbers(self.all_are_strong, out));
         }
         // A cluster without shards is spared the search. Its first layout moves no slot, so that needs no sync.
-        let (has_shards, mut has_layout) = (self.committed_layout().is_some(), false);
+        let cluster = self.committed_layout().map(|layout| layout.plan.cluster);
+        let mut has_layout = false;
         let must_sync = self.raft.poll_write(room as u64, |record| {
             self.is_writing = true;
-            has_layout |= has_shards && changes_layout(record);
+            has_layout |= cluster.is_some_and(|cluster| changes_layout(record, cluster));
             Entry::encode_strong(out, |out| Part::encode_record(record, out));
         });
         must_sync || (has_layout && !flawed(Flaw::LayoutNotSynced))

@@ -198,6 +198,14 @@ impl<'a> Change<'a> {
         })
     }
 
+    /// Whether one of the changes in `bytes` is a layout. All layouts of a log have the number of its `cluster`, and a
+    /// search for that is much faster than reading each change.
+    #[must_use]
+    pub fn has_layout(bytes: &'a [u8], cluster: u64) -> bool {
+        memchr::memmem::find(bytes, &cluster.to_le_bytes()).is_some()
+            && Self::all(bytes).any(|change| matches!(change, Some(Self::Layout { .. })))
+    }
+
     #[inline]
     fn split_first(bytes: &'a [u8]) -> Option<(Self, &'a [u8])> {
         let mut fields = Fields::of(bytes);
@@ -286,5 +294,24 @@ impl<'a> Change<'a> {
             Self::Put { db, record } => Some((db, record.key)),
             Self::Flush { .. } | Self::Layout { .. } | Self::Note(_) | Self::Swap { .. } => None,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use base::shards::{Plan, ShardId};
+
+    #[test]
+    fn a_layout_is_found_and_a_key_with_the_number_of_the_cluster_is_none() {
+        let (cluster, version, mut bytes) =
+            (0x0123_4567_89ab_cdef_u64, Version::from_bits(1), vec![]);
+        Change::Delete { db: StrongDb::FIRST, version, key: &cluster.to_le_bytes() }
+            .encode(&mut bytes);
+        assert!(!Change::has_layout(&bytes, cluster));
+        let layout = Layout::new(ShardId::FIRST, 0, Plan::first(cluster, 16)).encode();
+        bytes.clear();
+        Change::Layout { version, bytes: &layout }.encode(&mut bytes);
+        assert!(Change::has_layout(&bytes, cluster));
     }
 }
