@@ -4,7 +4,7 @@ use crate::{
     Addresses, LinkId, Node,
     capacity::memory,
     shards::{Outlook, Shards, shard_of_route},
-    strong::Engine,
+    strong::{Engine, Guest},
     wire::Frame,
 };
 use base::{
@@ -30,6 +30,7 @@ macro_rules! outlook {
             all_have_users: $node.clients.accounts.all_have_roster(&$node.peers),
             obstacle: $node.levels.as_ref().and_then(|levels| levels.obstacle()),
             all_know_shards: $node.peers.all_know_shards,
+            trackers: &$node.clients.listeners.trackers,
         }
     }};
 }
@@ -112,6 +113,7 @@ impl Node {
         if self.shards.is_none() {
             self.levels = Some(Box::default());
             let name = self.rng.bits() ^ self.incarnation();
+            self.strong.news.guest = Some(Guest(name));
             self.shards = Some(Box::new(Shards::new(
                 name,
                 self.setup.slots,

@@ -1,4 +1,4 @@
-//! Several shards in memory: subscribers, clients that cache keys, and WAIT.
+//! Several shards in memory: subscribers, caches on the cluster port, and WAIT.
 
 use base::{probe::Flaw, slot::Slot, time::Millis};
 use harness::cluster::{Cluster, Setup};
@@ -8,16 +8,16 @@ use crate::{shards::Shards, three::holds_but_not_with};
 const NODES: usize = 3;
 const FIRST_CLUSTER_PORT: usize = 19_000;
 
-fn members(shard: usize) -> std::ops::Range<usize> {
+pub(crate) fn members(shard: usize) -> std::ops::Range<usize> {
     shard * NODES..(shard + 1) * NODES
 }
 
-fn follower(shards: &Shards, shard: usize) -> usize {
+pub(crate) fn follower(shards: &Shards, shard: usize) -> usize {
     members(shard).find(|node| *node != shards.leader(shard)).expect("there are three")
 }
 
 /// A key or channel in one of the 16 slots. The last ones go to the shards that are added.
-fn name_in(slot: u32) -> String {
+pub(crate) fn name_in(slot: u32) -> String {
     let mut names = (0..1000).map(|number| format!("k{number}"));
     names.find(|name| Slot::of(name.as_bytes(), 16).0 == slot).expect("each slot has some")
 }
@@ -31,7 +31,7 @@ fn subscriber(shards: &mut Shards, node: usize, request: &str) -> usize {
 }
 
 /// Nothing passes between some nodes and the members of a shard.
-fn part(shards: &mut Shards, nodes: impl IntoIterator<Item = usize>, shard: usize) {
+pub(crate) fn part(shards: &mut Shards, nodes: impl IntoIterator<Item = usize>, shard: usize) {
     for node in nodes {
         for member in members(shard) {
             shards.0.stall(node, member);
@@ -40,20 +40,39 @@ fn part(shards: &mut Shards, nodes: impl IntoIterator<Item = usize>, shard: usiz
     }
 }
 
-fn take_steps(shards: &mut Shards, steps: usize) {
+pub(crate) fn take_steps(shards: &mut Shards, steps: usize) {
     for step in 0..steps {
         _ = if step % 3 == 2 { shards.0.run_disks() } else { shards.0.deliver() };
     }
 }
 
-fn with_cluster_ports() -> Shards {
+/// Takes one step after the other, and not one more.
+#[track_caller]
+pub(crate) fn step_until(shards: &mut Shards, is_done: impl Fn(&Shards) -> bool) {
+    for _ in 0..100_000 {
+        let mut steps = Vec::new();
+        shards.0.list_steps(&mut steps);
+        if steps.is_empty() {
+            shards.0.skip_to(shards.0.next_timer().expect("there are heartbeats"));
+        }
+        for step in steps {
+            shards.0.take_step(step, usize::MAX);
+            if is_done(shards) {
+                return;
+            }
+        }
+    }
+    panic!("it never happens");
+}
+
+pub(crate) fn with_cluster_ports() -> Shards {
     let mut cluster = Cluster::new(Setup { clusters: 2, ..Setup::default() });
     (0..2 * NODES).for_each(|node| crate::cluster_port::turn_on(&mut cluster, node, None));
     cluster.advance(Millis(3000));
     Shards(cluster)
 }
 
-fn cluster_client(shards: &mut Shards, node: usize) -> usize {
+pub(crate) fn cluster_client(shards: &mut Shards, node: usize) -> usize {
     shards.0.connect_to_port(node, FIRST_CLUSTER_PORT + node)
 }
 
@@ -304,13 +323,42 @@ fn a_shard_that_is_down_costs_only_those_who_hear_of_no_other() {
 }
 
 #[test]
-fn a_transaction_cannot_subscribe() {
-    let mut shards = Shards::new(2);
-    for key in [0, 1].map(|shard| shards.key_of(shard)) {
-        let requests = format!("MULTI\r\nSET {key} 1\r\nSUBSCRIBE {key}\r\nEXEC\r\nGET {key}");
-        let replies = shards.ask(1, &requests);
-        assert!(replies.contains("can't subscribe") && replies.ends_with("$-1"), "{replies}");
-    }
+fn a_script_without_keys_reaches_all_from_the_cluster_port_of_a_removed_shard() {
+    let mut shards = with_cluster_ports();
+    shards.add(1);
+    let (listener, client) =
+        (subscriber(&mut shards, 1, "SUBSCRIBE news"), cluster_client(&mut shards, 4));
+    assert_eq!(shards.ask(0, "SHARDS REMOVE 1"), "+OK");
+    shards.balance();
+    shards.0.advance(Millis(1000));
+    assert_eq!(shards.say(client, "EVAL \"return redis.call('publish', 'news', 'a')\" 0"), ":1");
+    assert_eq!(shards.heard(listener, 0), "message news a");
+    assert_eq!(shards.say(client, "PUBSUB NUMSUB news"), "news :0");
+}
+
+#[test]
+fn a_shard_that_has_not_heard_of_its_removal_publishes_nothing_in_vain() {
+    holds_but_not_with(Flaw::PublishesWhenLeaving, || {
+        let mut shards = Shards::new(2);
+        let (node, leader) = (follower(&shards, 0), shards.leader(1));
+        let listener = subscriber(&mut shards, node, "SUBSCRIBE news");
+        // Databases 1 and 2 can't move without that member, so the shard stays without the other slots.
+        let absent = follower(&shards, 1);
+        shards.0.crash(absent);
+        assert_eq!(shards.ask(0, "SHARDS REMOVE 1"), "+OK");
+        shards.0.advance(Millis(500));
+        shards.0.restart(absent);
+        let first = shards.leader(0);
+        let count = |shards: &Shards, node| Some(shards.0.node(node)?.layout()?.plan.shards.len());
+        step_until(&mut shards, |shards| count(shards, first) == Some(1));
+        shards.0.stall(first, leader);
+        shards.0.advance(Millis(200));
+        assert_eq!([first, leader].map(|node| count(&shards, node)), [Some(1), Some(2)]);
+        let client = shards.0.connect(leader);
+        shards.say(client, "EVAL \"return redis.call('publish', 'news', 'a')\" 0");
+        shards.0.heal();
+        shards.heard(listener, 1000) == "message news a"
+    });
 }
 
 #[test]
@@ -339,18 +387,6 @@ fn on_the_cluster_port_pubsub_speaks_of_one_node() {
     for client in clients {
         assert_eq!(shards.heard(client, 0), format!("smessage {name} a"));
     }
-}
-
-#[test]
-fn tracking_on_the_main_port_ends_with_the_second_shard() {
-    holds_but_not_with(Flaw::TracksAcrossShards, || {
-        let mut shards = Shards::apart(2);
-        let [early, late] = [1, 2].map(|node| shards.0.connect(node));
-        assert_eq!(tracker(&mut shards, early), "+OK");
-        shards.add(1);
-        assert!(tracker(&mut shards, late).starts_with("-ERR with several shards CLIENT TRACKING"));
-        shards.heard(early, 0) == "invalidate _" && shards.0.is_closed(early)
-    });
 }
 
 #[test]

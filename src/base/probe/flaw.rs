@@ -99,11 +99,25 @@ named! {
         DropsLastMessages => "drops_last_messages",
         /// A node keeps its subscribers although it alone can't reach a shard.
         StaysCutOff => "stays_cut_off",
-        /// A client of the main port goes on tracking keys when the second shard is added.
+        /// A shard that has given away its last slot goes on publishing what scripts without keys send.
+        PublishesWhenLeaving => "publishes_when_leaving",
+        /// A transaction that subscribes gets no message that another shard has brought before its place.
+        DropsHeldMessages => "drops_held_messages",
+        /// It gets the messages of its slot's last owner, although these came before it.
+        IgnoresRelease => "ignores_release",
+        /// A node does not tell other shards which of their keys its clients read.
         TracksAcrossShards => "tracks_across_shards",
         /// Clients that cache keys are not told that slots are released.
         CachesReleased => "caches_released",
-        /// Such a client is not told to drop what another shard has answered.
+        /// They are not told that their empty cluster has become a shard.
+        CachesEmptyCluster => "caches_empty_cluster",
+        /// They are not told that the leader of another shard is lost, and with it the list of their keys.
+        CachesOverFailover => "caches_over_failover",
+        /// They are not told that a leader has learned of their prefixes only now.
+        TrustsLatePrefixes => "trusts_late_prefixes",
+        /// A leader forgets a key that a script has read, at the word of a node that does not know of that yet.
+        ForgetsScriptReads => "forgets_script_reads",
+        /// Such a client is not told to drop a relayed reply of whose keys it will hear nothing.
         TrustsRelayedReads => "trusts_relayed_reads",
         /// WAIT counts the members of this shard for writes that went to another one.
         WaitIgnoresRelayed => "wait_ignores_relayed",

@@ -4,16 +4,21 @@
 //!   kind 9, reader u64, key
 //!   kind 10, the name of a transaction
 //!   kind 11, 1 before the changes of a flush and 0 behind them
+//!   kind 21, guest u64, reader u64 before what a relayed request leaves in the log, and nothing behind it
 //! ```
 //! The client's node has chosen the reader and the name, and only that node understands them.
 
 use super::MESSAGE_NOTE;
 use crate::store::strong::Change;
-use base::record::fields::Fields;
+use base::record::fields::{Body, Fields};
 
 const READS: u8 = MESSAGE_NOTE + 2;
 const SUBSCRIBES: u8 = MESSAGE_NOTE + 3;
 const FLUSHES: u8 = MESSAGE_NOTE + 4;
+const RELAYED: u8 = 21;
+/// A member has its number in the high half of a reader, and of the first field of a name. No member has this bit.
+const OF_GUEST: u64 = 1 << 63;
+const ONLY_WRITES: u64 = 1 << 62;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Listening<'a> {
@@ -21,17 +26,90 @@ pub enum Listening<'a> {
     Flushes(bool),
     /// The script of a client with CLIENT TRACKING has read a key.
     Reads { reader: u64, key: &'a [u8] },
+    /// The guest and its client whose requests have made the changes and notes that follow.
+    Relayed(Option<(u64, Reader)>),
     /// This transaction has come to its next SUBSCRIBE, or one of its kin.
     Subscribes(&'a [u8]),
 }
 
+/// A client with CLIENT TRACKING, as its relayed requests name it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Reader(pub u64);
+
+/// The name of a transaction whose subscriptions all shards count before it runs. It is the same in any log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Place {
+    pub guest: u64,
+    pub link: u32,
+    pub number: u64,
+}
+
+impl Reader {
+    /// The number tells it from earlier ones on that link. Without `has_scripts` it does not cache what those read.
+    #[must_use]
+    pub const fn new((link, number): (u32, u64), has_scripts: bool) -> Self {
+        let bits = OF_GUEST | ((number << 32) % ONLY_WRITES) | link as u64;
+        Self(if has_scripts { bits } else { bits | ONLY_WRITES })
+    }
+
+    #[must_use]
+    pub const fn link(self) -> u32 {
+        self.0 as u32
+    }
+
+    #[must_use]
+    pub const fn has_number(self, number: u64) -> bool {
+        Self::new((self.link(), number), self.has_scripts()).0 == self.0
+    }
+
+    #[must_use]
+    pub const fn is_relayed(self) -> bool {
+        self.0 & OF_GUEST > 0
+    }
+
+    pub(crate) const fn has_scripts(self) -> bool {
+        self.0 & ONLY_WRITES == 0
+    }
+}
+
+impl Place {
+    #[must_use]
+    pub fn encode(self) -> Vec<u8> {
+        let mut name = Vec::new();
+        Body::of(&mut name).u64(OF_GUEST | u64::from(self.link)).u64(self.guest).u64(self.number);
+        name
+    }
+
+    /// None for the name of a transaction that knows only its own shard.
+    #[must_use]
+    pub fn decode(name: &[u8]) -> Option<Self> {
+        let mut fields = Fields::of(name);
+        let link = fields.u64().filter(|bits| bits & OF_GUEST > 0)? as u32;
+        Some(Self { link, guest: fields.u64()?, number: fields.u64()? })
+    }
+
+    /// That in a note of [`Listening::Subscribes`].
+    #[must_use]
+    pub fn of_note(note: &[u8]) -> Option<Self> {
+        Self::decode(note.strip_prefix(&[SUBSCRIBES])?)
+    }
+}
+
 impl<'a> Listening<'a> {
-    pub(crate) fn encode(&self, changes: &mut Vec<u8>) {
+    pub fn encode(&self, changes: &mut Vec<u8>) {
         match *self {
             Self::Flushes(begins) => Change::encode_note(FLUSHES, &[&[begins.into()]], changes),
             Self::Reads { reader, key } => {
                 Change::encode_note(READS, &[&reader.to_le_bytes(), key], changes);
             }
+            Self::Relayed(Some((guest, Reader(reader)))) => {
+                Change::encode_note(
+                    RELAYED,
+                    &[&guest.to_le_bytes(), &reader.to_le_bytes()],
+                    changes,
+                );
+            }
+            Self::Relayed(None) => Change::encode_note(RELAYED, &[], changes),
             Self::Subscribes(name) => Change::encode_note(SUBSCRIBES, &[name], changes),
         }
     }
@@ -43,6 +121,7 @@ impl<'a> Listening<'a> {
         match fields.u8()? {
             FLUSHES => fields.flag().map(Self::Flushes),
             READS => Some(Self::Reads { reader: fields.u64()?, key: fields.rest()? }),
+            RELAYED => Some(Self::Relayed(fields.u64().zip(fields.u64().map(Reader)))),
             SUBSCRIBES => fields.rest().map(Self::Subscribes),
             _ => None,
         }

@@ -12,7 +12,7 @@
 //! | `topics` | something for each channel and pattern, and the patterns that match a channel |
 //! | `events` | the classes of keyspace events that are switched on |
 //! | `keyspace` | the events that the changes of a command stand for |
-//! | `listening` | the notes of what a script reads, where a transaction subscribes, and where a flush is |
+//! | `listening` | the notes for listening clients: of reads in scripts, subscriptions in transactions, and flushes |
 
 mod events;
 pub(crate) mod keyspace;
@@ -20,7 +20,7 @@ mod listening;
 mod topics;
 
 pub use events::Events;
-pub use listening::Listening;
+pub use listening::{Listening, Place, Reader};
 pub(crate) use topics::Counts;
 pub use topics::{Audience, Fit, Topic, Topics};
 

@@ -66,9 +66,7 @@ impl Requests {
         let mut keys = watched.chain(calls.flat_map(|call| keys_of(call, slots)));
         let first = keys.next();
         let other = keys.find(|(_, slot)| first.is_some_and(|(_, first)| first != *slot));
-        let inner = queued().find(|(called, _)| {
-            called.scope() != Scope::Named || called.name.ends_with("subscribe")
-        });
+        let inner = queued().find(|(called, _)| called.scope() != Scope::Named);
         let keys = first.into_iter().chain(other).map(|(key, _)| key);
         Example::of(inner.map(|(called, _)| called.name), keys)
     }

@@ -19,7 +19,7 @@ use std::{
 use crate::{
     acl::User,
     command::{
-        Spec,
+        Command, Spec, Subscribe,
         script::{self, HASH_SIZE},
         spec::Run,
     },
@@ -270,6 +270,26 @@ impl Requests {
     pub fn commands(&self, at: usize) -> impl ExactSizeIterator<Item = Args<'_>> {
         let end = self.list.get(at + 1).map_or(self.words.len(), |next| next.first as usize);
         (self.list[at].first as usize + 1..end).map(|index| self.words.get(index))
+    }
+
+    /// Those of them that are SUBSCRIBE or one of its kin.
+    pub(super) fn subscriptions(&self, at: usize) -> impl Iterator<Item = Subscribe<'_>> {
+        self.commands(at).filter_map(|args| {
+            let called = Spec::of(args).ok().filter(|called| matches!(called.run, Run::Never))?;
+            if let Ok(Command::Subscribe(wish)) = Command::of(called, args) {
+                Some(wish)
+            } else {
+                None
+            }
+        })
+    }
+
+    /// For requests that are relayed. A transaction that subscribes, which is alone, must not run twice.
+    #[inline]
+    pub fn count_subscriptions_as_writes(&mut self) {
+        if self.len() == 1 && self.words.len() > 1 && self.subscriptions(0).next().is_some() {
+            self.list[0].may_write = true;
+        }
     }
 
     /// What it watches. An item is none if it can't be read.

@@ -6,12 +6,13 @@
 use super::requests::{Extent, Requests};
 use crate::{
     command::{Command, Spec, spec::Scope},
+    messages::Place,
     store::ScanCursor,
 };
 use base::{
     probe::{Flaw, flawed},
     proto::Args,
-    shards::{Layout, ShardId},
+    shards::{Layout, Phase, ShardId},
     slot::Slot,
 };
 
@@ -114,10 +115,6 @@ impl Requests {
         // Its messages stay in order with those that are published alone.
         let channel = || commands().find(|(called, _)| called.name.ends_with("publish"))?.1.get(1);
         match route {
-            // No one place in one log is where the messages of all shards begin.
-            _ if commands().any(|(called, _)| called.name.ends_with("subscribe")) => {
-                Route::CrossSlot
-            }
             Route::Anywhere => {
                 channel().map_or(route, |channel| Route::Slot(Slot::of(channel, slots)))
             }
@@ -131,7 +128,8 @@ impl Requests {
     pub fn verdict(&self, at: usize, layout: &Layout) -> Verdict {
         let slots = layout.holding.owners.slots();
         let is_here = match self.route(at, slots) {
-            Route::Anywhere => layout.plan.get(layout.me).is_some() || !self.needs_audience(at),
+            _ if !self.called(at).is_plain && self.is_unannounced(at) => return Verdict::CrossSlot,
+            Route::Anywhere => has_audience(layout) || !self.needs_audience(at),
             Route::CrossSlot => return Verdict::CrossSlot,
             Route::Every => self.is_whole_here(at, layout),
             Route::First => layout.me == ShardId::FIRST,
@@ -150,11 +148,18 @@ impl Requests {
         if is_here { Verdict::Here(None) } else { Verdict::Elsewhere }
     }
 
-    /// Whether it may publish, or count subscribers. Nobody listens to a shard that was removed.
-    fn needs_audience(&self, at: usize) -> bool {
+    /// Whether it may publish, or count the subscribers of all shards.
+    #[must_use]
+    pub fn needs_audience(&self, at: usize) -> bool {
         let called = self.called(at);
-        (called.is_about_messages || called.runs_script() || called.name == "exec")
-            && self.context.extent != Extent::Shard
+        let is_own = self.context.extent == Extent::Shard && called.name.starts_with("pubsub|");
+        (called.is_about_messages || called.runs_script() || called.name == "exec") && !is_own
+    }
+
+    /// Whether it subscribes, and its node did not know of other shards. Their messages would not begin in time.
+    fn is_unannounced(&self, at: usize) -> bool {
+        let first = self.subscriptions(at).next();
+        first.is_some_and(|wish| wish.names.get(0).and_then(Place::decode).is_none())
     }
 
     fn is_whole_here(&self, at: usize, layout: &Layout) -> bool {
@@ -168,4 +173,13 @@ impl Requests {
             Extent::Slots(asked) => !is_held_up && layout.served().covers(asked),
         }
     }
+}
+
+/// Nobody listens to a shard that was removed. It may hear of that late, but it has given its slots away before.
+fn has_audience(layout: &Layout) -> bool {
+    layout.plan.get(layout.me).is_some_and(|own| {
+        own.phase != Phase::Leaving
+            || !layout.served().is_empty()
+            || flawed(Flaw::PublishesWhenLeaving)
+    })
 }

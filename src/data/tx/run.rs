@@ -254,6 +254,9 @@ impl Requests {
             reply.null_list();
             return Ok(());
         }
+        if tx.scope.is_sharded {
+            tx.discount(self.subscriptions(at));
+        }
         let (changes, size) = (tx.changes.len(), reply.size());
         let size_max = self.reply_size_max(at);
         reply.array(self.commands(at).len());

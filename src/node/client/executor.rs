@@ -52,7 +52,7 @@ use crate::{
 use base::{
     buffer::Shared,
     members::Members,
-    proto::{Args, Style, http::Get, reply::ReplyWriter},
+    proto::{Args, Stored, Style, http::Get, reply::ReplyWriter},
     record::Db,
     rng::Rng,
     time::Now,
@@ -197,8 +197,13 @@ impl Host for Executor<'_> {
         self.peers.all_are_newest
     }
 
-    fn end_transaction(&mut self) {
-        self.listeners.end_transaction(self.link, self.strong);
+    fn announce(&mut self, requests: &Stored, ticket: Ticket) -> bool {
+        let until = listeners::deadline(self.now, self.strong, &self.setup.timing);
+        self.listeners.announce(((self.link, ticket), until), requests, self.strong)
+    }
+
+    fn end_transaction(&mut self) -> Vec<u8> {
+        self.listeners.end_transaction(self.link, self.strong)
     }
 
     fn says_redis(&self) -> bool {

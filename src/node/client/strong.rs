@@ -37,8 +37,8 @@ use data::{
     tx::{self, Apart, Context, Replies, Watched},
 };
 
-const SUBSCRIBES: &str = "EXECABORT Transaction discarded because of: with several shards a transaction can't \
-    subscribe or unsubscribe; send SUBSCRIBE first, and then the other requests";
+const TOO_MANY: &str = "EXECABORT Transaction discarded because of: its subscriptions would pass the limits of a \
+    client or a node";
 
 impl Executor<'_> {
     /// See [`crate::conn::Host::submit`].
@@ -87,13 +87,14 @@ impl Executor<'_> {
             }
             Db::ALL.into_iter().for_each(|db| self.wrote.note(db));
         }
-        let queued = request.transaction.iter().flat_map(|(commands, _)| commands.iter());
-        let mut queued = queued.filter_map(|args| Spec::of(args).ok());
+        let mut queued = request.transaction.iter().flat_map(|(commands, _)| commands.iter());
+        let is_announced = self.listeners.subscribers.is_announced(self.link);
         if request.after == After::Finish
             && self.strong.is_sharded()
-            && queued.any(|called| called.name.ends_with("subscribe"))
+            && !is_announced
+            && queued.any(|args| matches!(Command::parse(args), Ok(Command::Subscribe(_))))
         {
-            return Err(SUBSCRIBES.to_owned());
+            return Err(TOO_MANY.to_owned());
         }
         self.strong.lua.begin_request();
         let (mut scripts, commands) =
@@ -139,6 +140,10 @@ impl Executor<'_> {
             .map(|(commands, watched)| (told.as_ref().unwrap_or(commands), watched));
         let request = Submission { scripts: &scripts, context, transaction, ..request };
         self.strong.submit(self.now.mono, self.link, &request);
+        if is_announced {
+            let slot = self.strong.last_slot(self.link, self.setup.slots);
+            self.listeners.subscribers.set_slot(self.link, slot);
+        }
         Ok(())
     }
 }

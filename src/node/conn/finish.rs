@@ -6,13 +6,24 @@
 //!
 //! From EXEC to the end of its reply no other request begins, and what is pushed waits.
 
-use super::{Connection, Host, finishing::Finishing};
+use super::{Connection, Done, Host, finishing::Finishing};
 use base::{buffer::OutBuf, limits::Limits, proto::Style, time::Millis};
 use data::command::{Ask, Command};
 
 const CLOSING: &str = "ERR the connection is being closed";
 
 impl Connection {
+    /// Whether EXEC must wait until the other shards know what it will subscribe to.
+    pub(super) fn awaits_shards(&mut self, style: Style, host: &mut impl Host) -> bool {
+        let announces = |requests| host.announce(requests, self.replies.next());
+        let waits = self.multi.requests().is_some_and(announces);
+        if waits {
+            self.replies.set_silent(false);
+            self.replies.answer(style, |_| Done::Later(0));
+        }
+        waits
+    }
+
     /// The transaction is on its way to the leader.
     pub(super) fn begin_finishing(&mut self, finishing: Box<Finishing>) {
         if !finishing.is_ready() {
@@ -54,8 +65,16 @@ impl Connection {
             }
         }
         if let Some(own) = self.finishing.take_if(|own| !own.has_pieces()) {
-            host.end_transaction();
             self.push_message(own.pushed.pending());
+            self.end_transaction(host);
+        }
+    }
+
+    /// EXEC has its reply.
+    pub(super) fn end_transaction(&mut self, host: &mut impl Host) {
+        let held = host.end_transaction();
+        if !held.is_empty() {
+            self.push_message(&held);
         }
     }
 

@@ -83,7 +83,8 @@ impl Finishing {
         self.size += reply.len();
         subscribes
             && !is_carried_out
-            && error_code(reply, self.style).is_some_and(|code| code != "ERR")
+            && error_code(reply, self.style)
+                .is_some_and(|code| !matches!(code, "CROSSSLOT" | "ERR" | "MOVED"))
     }
 
     pub(super) fn on_confirmed(&mut self, answer: OutBuf) {

@@ -96,7 +96,7 @@ impl Hold {
             let size = u32::from_le_bytes(size) as usize;
             let reply = rest.get(..size).unwrap_or_default();
             let line = reply.strip_suffix(b"\n").unwrap_or(reply);
-            if reader == Reader::Person || kind == Kind::Exact as u8 {
+            if reader == Reader::Person || kind == Kind::Exact as u8 || reply.is_empty() {
                 self.out.extend(reply);
             } else if line.contains(&b'\n') {
                 self.out.extend(format!("${size}\r\n").as_bytes());

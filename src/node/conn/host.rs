@@ -113,8 +113,16 @@ pub trait Host {
         false
     }
 
-    /// The reply to a transaction with [`After::Finish`] is complete.
-    fn end_transaction(&mut self) {}
+    /// These requests will be a transaction with [`After::Finish`]. Returns whether that must wait until the ticket
+    /// is answered, with no bytes or with an error that ends the connection.
+    fn announce(&mut self, _requests: &Stored, _ticket: Ticket) -> bool {
+        false
+    }
+
+    /// The reply to such a transaction is complete. Returns the messages that were held up for it.
+    fn end_transaction(&mut self) -> Vec<u8> {
+        Vec::new()
+    }
 
     /// Whether HELLO names the server `redis`.
     fn says_redis(&self) -> bool {

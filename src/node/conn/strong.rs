@@ -311,11 +311,27 @@ impl Connection {
         style: Style,
         host: &mut impl Host,
     ) -> bool {
+        let leaves_some = self.multi.leaves_some();
         // What is pushed would wait for the earlier requests too, and they may wait for a key.
-        if !self.replies.takes_runs() || (self.has_open() && self.multi.leaves_some()) {
+        if !self.replies.takes_runs()
+            || (leaves_some && (self.has_open() || self.awaits_shards(style, host)))
+        {
             self.pause_until_answered();
             return false;
         }
+        self.begin_exec((called, args), style, host);
+        if leaves_some && self.finishing.is_none() {
+            self.end_transaction(host);
+        }
+        true
+    }
+
+    fn begin_exec(
+        &mut self,
+        (called, args): (&'static Spec, Args<'_>),
+        style: Style,
+        host: &mut impl Host,
+    ) {
         if host.is_watched() {
             self.show_queued(host);
         }
@@ -331,14 +347,13 @@ impl Connection {
                 Some(denied) => format!("EXECABORT Transaction discarded because of: {denied}"),
                 None => {
                     self.submit_transaction((called, args), (&transaction, &watched), (style, selects), host);
-                    return true;
+                    return;
                 }
             },
         };
         self.begin_reply();
         host.begin(called, args, self.db_number());
         self.refuse_strong((called, args), &refusal, style, host);
-        true
     }
 
     fn submit_transaction(

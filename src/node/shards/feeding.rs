@@ -1,5 +1,6 @@
-//! How a leader feeds the nodes of other shards the messages that their clients have subscribed to. All of it is for
-//! one link and one term: a listener says anew what it wants, and from which entry on.
+//! How a leader feeds the nodes of other shards the messages that their clients have subscribed to, and the notices
+//! about cached keys. All of it is for one link and one term: a listener says anew what it wants, and from which entry
+//! on.
 
 use super::{
     guests::Guests,
@@ -13,7 +14,7 @@ use base::{
     time::Instant,
 };
 use data::{
-    messages::{Message, Topic, Topics},
+    messages::{Message, Place, Topic, Topics},
     store::strong::Change,
 };
 use raft::{Index, Round, Term};
@@ -36,6 +37,8 @@ pub(super) struct Feeding {
     owes: bool,
     /// Those that have not got all committed messages.
     behind: Vec<Guest>,
+    /// Those for which notices about cached keys wait.
+    unnotified: Vec<Guest>,
     /// When all are told next how far they are, even without a message.
     progress_at: Instant,
 }
@@ -101,7 +104,7 @@ impl Feeding {
 
     /// Whether a listener that is behind can take more.
     pub(super) fn can_go_on(&self, guests: &Guests) -> bool {
-        self.behind.iter().any(|guest| has_room(*guest, guests))
+        self.behind.iter().chain(&self.unnotified).any(|guest| has_room(*guest, guests))
     }
 
     /// At the end of a turn.
@@ -112,6 +115,7 @@ impl Feeding {
         guests: &mut Guests,
     ) {
         self.follow_term(strong);
+        self.notify(strong, guests);
         let seen = (strong.backlog().newest(), strong.backlog().last_release);
         let tells_progress = self.progress_at <= now;
         if seen == self.seen && !tells_progress && !self.owes && self.behind.is_empty() {
@@ -127,6 +131,18 @@ impl Feeding {
             }
             self.owes |= !listener.heard.is_empty();
         }
+    }
+
+    #[inline]
+    fn notify(&mut self, strong: &mut Engine, guests: &mut Guests) {
+        self.unnotified.clear();
+        self.unnotified.extend(strong.tracked().owed());
+        self.unnotified.retain(|guest| {
+            let taken = has_room(*guest, guests).then(|| strong.tracked().take(*guest));
+            let Some((serial, notices)) = taken.flatten() else { return true };
+            guests.say(*guest, &Answer::Listening(Word::Notices(serial, notices)));
+            false
+        });
     }
 
     fn follow_term(&mut self, strong: &mut Engine) {
@@ -158,7 +174,9 @@ impl Listener {
                     counts.is_some_and(|counts| covers(counts, message))
                         || (covers(&self.left, message) && !flawed(Flaw::UnsubscribesEarly))
                 };
-                if Message::decode(note).is_none_or(is_wanted) {
+                if Message::decode(note).is_none_or(is_wanted)
+                    && Place::of_note(note).is_none_or(|place| Guest(place.guest) == guest)
+                {
                     Change::Note(note).encode(&mut notes);
                 }
             });

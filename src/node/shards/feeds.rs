@@ -4,19 +4,19 @@
 //! A node does none of this before its first client subscribes.
 
 use super::{
-    listening::{Portion, Wish, Word},
+    listening::{Portion, Wish},
     merge::{Merge, Standing},
     message::Question,
     relays::Relays,
 };
-use crate::strong::{Subscriptions, Succession, notes_in};
+use crate::strong::{Released, Subscriptions, Succession, notes_in};
 use base::{
     limits::Timing,
     probe::{Flaw, flawed},
     shards::{Owners, Phase, Plan, ShardId},
     time::{Instant, Millis},
 };
-use data::messages::Message;
+use data::messages::{Listening, Message};
 use raft::Index;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -92,18 +92,18 @@ impl Feeds {
         self.all.entry(shard).and_modify(|feed| feed.is_asked = false);
     }
 
-    pub(super) fn on_word(&mut self, (now, timing): (Instant, &Timing), from: ShardId, word: Word) {
-        match word {
-            Word::Fed(portion) => self.on_fed(from, &portion),
-            Word::Reached(shard) => {
-                let Some(feed) = self.all.get_mut(&shard) else { return };
-                let since = feed.seen.filter(|(_, last)| is_recent(*last, (now, timing)));
-                feed.seen = Some((since.map_or(now, |(since, _)| since), now));
-            }
-        }
+    /// The leader of another shard reaches this one.
+    pub(super) fn on_reached(&mut self, (now, timing): (Instant, &Timing), shard: ShardId) {
+        let Some(feed) = self.all.get_mut(&shard) else { return };
+        let since = feed.seen.filter(|(_, last)| is_recent(*last, (now, timing)));
+        feed.seen = Some((since.map_or(now, |(since, _)| since), now));
     }
 
-    fn on_fed(&mut self, shard: ShardId, Portion { after, last, heard, notes }: &Portion) {
+    pub(super) fn on_fed(
+        &mut self,
+        shard: ShardId,
+        Portion { after, last, heard, notes }: &Portion,
+    ) {
         let Some(feed) = self.all.get_mut(&shard) else { return };
         self.merge.has_gap |= *after != self.merge.received(shard) && !flawed(Flaw::ListensFromNow);
         for note in notes_in(notes) {
@@ -111,6 +111,10 @@ impl Feeds {
                 self.merge.on_message(shard, message);
             } else if let Some(succession) = Succession::decode(note) {
                 self.merge.on_succession(shard, succession);
+            } else if let Some(released) = Released::decode(note) {
+                self.merge.on_released(shard, released);
+            } else if let Some(Listening::Subscribes(name)) = Listening::decode(note) {
+                self.merge.on_place(shard, name);
             }
         }
         self.merge.on_reached(shard, *last);

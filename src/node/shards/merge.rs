@@ -9,12 +9,12 @@
 //! The second kind waits only for what was committed earlier, and the first only for what has come, in or out of turn.
 //! So no two logs wait for each other.
 
-use crate::strong::Succession;
+use crate::strong::{Released, Succession};
 use base::{
     probe::{Flaw, flawed},
     shards::ShardId,
 };
-use data::messages::Message;
+use data::messages::{Listening, Message};
 use raft::Index;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -60,7 +60,7 @@ enum Item {
     /// What follows waits until that shard has passed this entry.
     After(ShardId, Index),
     Heard(u64),
-    /// As the notes of an entry.
+    /// As the notes of an entry, with those that say where a transaction subscribes, and where slots are released.
     Messages(Vec<u8>),
     Reached(Index),
 }
@@ -70,7 +70,8 @@ enum Item {
 pub(crate) enum Next {
     /// The subscriptions up to this number take effect.
     Confirm(u64),
-    Deliver(Vec<u8>),
+    /// The notes of this shard.
+    Deliver(ShardId, Vec<u8>),
 }
 
 /// Shards.
@@ -117,15 +118,33 @@ impl Merge {
 /// What the log of a shard brings, in its order.
 impl Merge {
     pub(crate) fn on_message(&mut self, shard: ShardId, message: Message<'_>) {
+        self.add_note((shard, true), |notes| message.encode(notes));
+    }
+
+    /// The transaction with this name has come to its next SUBSCRIBE, or one of its kin.
+    pub(crate) fn on_place(&mut self, shard: ShardId, name: &[u8]) {
+        self.add_note((shard, true), |notes| Listening::Subscribes(name).encode(notes));
+    }
+
+    pub(crate) fn on_released(&mut self, shard: ShardId, released: Released) {
+        self.add_note((shard, false), |notes| released.encode(notes));
+    }
+
+    /// With `is_ordered` it is a gap if the note was overtaken.
+    fn add_note(
+        &mut self,
+        (shard, is_ordered): (ShardId, bool),
+        encode: impl FnOnce(&mut Vec<u8>),
+    ) {
         let Some(stream) = self.streams.get_mut(&shard) else { return };
-        self.has_gap |= stream.received < stream.overtaken;
+        self.has_gap |= is_ordered && stream.received < stream.overtaken;
         if !matches!(stream.items.back(), Some(Item::Messages(_))) {
             stream.items.push_back(Item::Messages(Vec::new()));
             self.size += ITEM_COST;
         }
         if let Some(Item::Messages(notes)) = stream.items.back_mut() {
             self.size -= notes.len();
-            message.encode(notes);
+            encode(notes);
             self.size += notes.len();
         }
         self.keep_size();
@@ -187,7 +206,7 @@ impl Merge {
                 Item::Heard(_) => {}
                 Item::Messages(notes) => {
                     self.size -= notes.len();
-                    return Some(Next::Deliver(notes));
+                    return Some(Next::Deliver(shard, notes));
                 }
                 Item::Reached(index) => stream.passed = index,
             }
@@ -233,7 +252,7 @@ mod tests {
     /// The payloads that are free to go.
     fn drain(merge: &mut Merge) -> Vec<u8> {
         let mut out = Vec::new();
-        while let Some(Next::Deliver(notes)) = merge.next(None) {
+        while let Some(Next::Deliver(_, notes)) = merge.next(None) {
             out.extend(notes_in(&notes).filter_map(Message::decode).flat_map(|of| of.payload));
         }
         out

@@ -15,6 +15,7 @@
 //! | `router` | those of all clients, and their timers |
 //! | `listening`, `feeding` | what is said for the sake of subscribers; the nodes to which a leader sends messages |
 //! | `feeds`, `merge` | the shards that this node listens to; their messages until they can be delivered |
+//! | `caches` | what the other shards are asked to tell, for the clients that cache keys |
 //! | `commons`, `housekeeping` | the users and scripts of the whole cluster; their part of a turn |
 //! | `survey` | what the members have counted of requests that a second shard would refuse |
 //! | `levels` | all that concerns databases 1 and 2 |
@@ -24,6 +25,7 @@
 //! | `talk` | what each link and message leads to |
 //! | `turn` | what is done before and after the strong databases have their turn |
 
+mod caches;
 mod channel;
 mod commons;
 mod doors;
@@ -49,7 +51,8 @@ mod talk;
 mod turn;
 mod ways;
 
+pub(crate) use caches::{Caches, Lapse};
 pub(crate) use feeds::{Feeds, Outage};
 pub(crate) use merge::{Merge, Next};
 pub(crate) use report::Report;
-pub(crate) use state::{Outlook, Shards, shard_of_route};
+pub(crate) use state::{Abroad, Outlook, Shards, shard_of_route};

@@ -1,8 +1,9 @@
 //! The clients whose requests are at other shards: when their next round begins, and when they give up.
 
-use super::{message::Question, relays::Relays, scatter::Scatter, ways::Ways};
+use super::{caches::Caches, message::Question, relays::Relays, scatter::Scatter, ways::Ways};
 use crate::{
     LinkId,
+    client::listeners::Trackers,
     strong::{Engine, Said},
 };
 use base::{
@@ -51,12 +52,16 @@ struct Errand {
 /// The address at which a client has reached this node.
 pub(super) type Reached<'a> = &'a dyn Fn(LinkId) -> IpAddr;
 
+/// What it knows of the clients.
+type Clients<'a> = (Reached<'a>, &'a Trackers);
+
 /// What the router works with.
 pub(super) struct Bench<'a> {
     pub(super) now: Instant,
     pub(super) me: ShardId,
     pub(super) owners: &'a Owners,
     pub(super) relays: &'a mut Relays,
+    pub(super) caches: &'a mut Caches,
     pub(super) strong: &'a mut Engine,
     pub(super) rng: &'a mut Rng,
     pub(super) limits: &'a Limits,
@@ -137,7 +142,7 @@ impl Router {
                 state.map(|state| state.role.spread).unwrap_or_default(),
             );
         }
-        if is_answered && reads {
+        if is_answered && reads && !part.is_tracked {
             bench.strong.news.on_relayed(client);
         }
         if (errand.scatter.parts.is_empty() || flawed(Flaw::OverlapsRounds)) && errand.has_progress
@@ -151,16 +156,16 @@ impl Router {
     }
 
     /// Begins the rounds that can begin, and ends the attempts that have replies.
-    pub(super) fn run(&mut self, bench: &mut Bench<'_>, reached: Reached<'_>) {
+    pub(super) fn run(&mut self, bench: &mut Bench<'_>, clients: Clients<'_>) {
         if self.due_at.take_if(|due| *due <= bench.now).is_some() {
             self.run_timers(bench);
         }
         while let Some(client) = self.runnable.pop_front().or_else(|| bench.strong.poll_routed()) {
-            self.go_on(bench, client, reached);
+            self.go_on(bench, client, clients);
         }
     }
 
-    fn go_on(&mut self, bench: &mut Bench<'_>, client: LinkId, reached: Reached<'_>) {
+    fn go_on(&mut self, bench: &mut Bench<'_>, client: LinkId, (reached, trackers): Clients<'_>) {
         let Some(routed) = bench.strong.routed(client, bench.now) else { return };
         let (requests, ways) = (&routed.batch.requests, ways!(bench));
         let errand = self.errands.entry(client).or_insert_with(|| Errand {
@@ -187,12 +192,14 @@ impl Router {
         }
         let mut replies = errand.scatter.take_replies(requests, bench.rng);
         if replies.is_none() {
-            for (mut part, sent) in
+            for (mut part, mut sent) in
                 errand.scatter.next_round(requests, &ways, bench.limits.output_pause)
             {
-                let relay = bench.relays.get_mut(&part.shard);
-                if let Some(number) = relay.and_then(|relay| relay.send(client, &sent, routed.wait))
-                {
+                let Some(relay) = bench.relays.get_mut(&part.shard) else { continue };
+                let to = (part.shard, part.shard == bench.me, &mut *relay);
+                let what = (&mut sent, requests.context.reader.is_some());
+                part.is_tracked = bench.caches.before_send((client, trackers), to, what);
+                if let Some(number) = relay.send(client, &sent, routed.wait) {
                     part.number = number;
                     errand.scatter.parts.push(part);
                 }

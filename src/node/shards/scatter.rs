@@ -44,6 +44,8 @@ pub(super) struct Part {
     pub(super) shard: ShardId,
     /// Its relay gives it one.
     pub(super) number: u64,
+    /// If its client caches the replies, it will hear when they grow stale.
+    pub(super) is_tracked: bool,
     /// By their places in the batch. A share belongs to a joint request.
     pieces: Vec<(usize, Option<Share>)>,
 }
@@ -168,6 +170,9 @@ impl Scatter {
                 );
             } else {
                 sent.push_copy(requests, at);
+                if !flawed(Flaw::SubscribesAgain) {
+                    sent.count_subscriptions_as_writes();
+                }
             }
             part.pieces.push((at, share));
         }
@@ -205,6 +210,9 @@ impl Scatter {
                 },
                 Item::Open(Route::First) => pieces.push((ways.to_shard(ShardId::FIRST), at, None)),
                 Item::Open(Route::Slot(slot)) => pieces.push((ways.to_slot(slot.0), at, None)),
+                Item::Open(Route::Anywhere) if requests.needs_audience(at) => {
+                    pieces.push((ways.to_audience(), at, None))
+                }
                 Item::Open(_) => pieces.push((ways.to_any(), at, None)),
             }
         }

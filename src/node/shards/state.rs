@@ -1,6 +1,7 @@
 //! The parts for shards together, and the bytes of their links.
 
 use super::{
+    caches::Caches,
     channel::Channel,
     commons::Commons,
     doors::Doors,
@@ -17,6 +18,7 @@ use super::{
 };
 use crate::{
     Action, LinkId,
+    client::listeners::Trackers,
     cluster::{self, Topology},
     directory::{Directory, Mode},
     links::Table,
@@ -58,6 +60,7 @@ pub(crate) struct Shards {
     pub(super) router: Router,
     pub(super) feeding: Feeding,
     pub(super) feeds: Feeds,
+    pub(super) caches: Caches,
     /// The last committed layout of this node's shard.
     pub(super) layout: Option<Arc<Layout>>,
     /// The newest plan that it has heard of, and the newest owners.
@@ -103,6 +106,16 @@ pub(crate) struct Outlook<'a> {
     /// A shard that takes no keys of databases 1 and 2.
     pub(crate) obstacle: Option<(ShardId, Obstacle)>,
     pub(crate) all_know_shards: bool,
+    pub(crate) trackers: &'a Trackers,
+}
+
+/// What the subscribers of this node need, and its clients that cache keys.
+#[derive(Debug)]
+pub(crate) struct Abroad<'a> {
+    pub(crate) me: ShardId,
+    pub(crate) feeds: &'a mut Feeds,
+    pub(crate) caches: &'a mut Caches,
+    pub(crate) owners: &'a Owners,
 }
 
 impl Outlook<'_> {
@@ -171,6 +184,7 @@ impl Shards {
             router: Router::default(),
             feeding: Feeding::default(),
             feeds: Feeds::default(),
+            caches: Caches::default(),
             layout: None,
             plan: None,
             owners: Owners::first(slots),
@@ -257,15 +271,16 @@ impl Shards {
         due.get()
     }
 
-    /// What the subscribers of this node need.
-    pub(crate) const fn for_listeners(&mut self) -> (&mut Feeds, &Owners) {
-        (&mut self.feeds, &self.owners)
+    pub(crate) fn for_listeners(&mut self) -> Abroad<'_> {
+        let me = self.me();
+        Abroad { me, feeds: &mut self.feeds, caches: &mut self.caches, owners: &self.owners }
     }
 
     /// A client is gone.
     pub(crate) fn forget_client(&mut self, client: LinkId) {
         self.is_stirred |= !self.router.is_empty();
         self.commons.branch.forget(client);
+        self.caches.forget(client);
         self.router.forget(client, &mut self.relays);
     }
 }

@@ -183,6 +183,12 @@ impl Shards {
                     self.guests.say(guest, &Answer::Listening(Word::Reached(shard)));
                 }
             }
+            Question::Listening(Wish::Track(term, interest)) => {
+                strong.on_interest((guest, term), interest)
+            }
+            Question::Listening(Wish::Tracks) => {
+                self.guests.say(guest, &Answer::Listening(Word::Tracks))
+            }
             Question::Relay { term, number, wait, requests } => {
                 strong.on_relayed(now, (guest, term, number), wait, requests).then_some(())?;
             }
@@ -232,7 +238,14 @@ impl Shards {
                 self.watch_moves(now);
             }
             Answer::Holding(..) => {}
-            Answer::Listening(word) => self.feeds.on_word((now, &self.timing), shard, word),
+            Answer::Listening(Word::Fed(portion)) => self.feeds.on_fed(shard, &portion),
+            Answer::Listening(Word::Notices(serial, all)) => {
+                self.caches.on_notices(shard, serial, all)
+            }
+            Answer::Listening(Word::Reached(other)) => {
+                self.feeds.on_reached((now, &self.timing), other)
+            }
+            Answer::Listening(Word::Tracks) => self.caches.on_able(shard),
             Answer::Levels(answer) => self.mail.push(Mail::Answer(shard, answer)),
             Answer::Plan(plan) => self.on_plan(now, &plan),
             Answer::Said(attempt, Said::Moved(progress)) => {

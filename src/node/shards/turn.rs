@@ -29,6 +29,7 @@ macro_rules! bench {
             me: $shards.me(),
             owners: &$shards.owners,
             relays: &mut $shards.relays,
+            caches: &mut $shards.caches,
             strong: $strong,
             rng: $rng,
             limits: &$shards.limits,
@@ -118,6 +119,7 @@ impl Shards {
                 Event::Reach(is_in_reach) => {
                     strong.on_reach(shard, is_in_reach);
                     self.feeds.on_reach(shard);
+                    self.caches.on_reach(shard, is_in_reach);
                     self.router.on_news();
                 }
                 Event::Said { client, number, said } => {
@@ -154,6 +156,7 @@ impl Shards {
         }
         self.feeding.run((now, &self.timing), strong, &mut self.guests);
         self.is_stirred |= self.feeds.is_due(now, &strong.subscriptions);
+        self.is_stirred |= self.caches.is_due(outlook.trackers);
         if !strong.news.is_wanted() {
             self.feeds.drop_messages();
         }
@@ -201,7 +204,8 @@ impl Shards {
         self.relays.run_timers(now, &self.timing);
         self.take_events(now, strong, rng);
         self.feeds.run((now, &self.timing), &mut self.relays, &mut strong.subscriptions);
-        self.router.run(&mut bench!(self, now, strong, rng), reached);
+        self.caches.run(self.me(), &mut self.relays, outlook.trackers);
+        self.router.run(&mut bench!(self, now, strong, rng), (reached, outlook.trackers));
         // A relay that has got requests pings more often.
         self.relays.run_timers(now, &self.timing);
         self.relays.end_turn(|link| self.links.mark_dirty(link));

@@ -42,6 +42,13 @@ impl Ways<'_> {
         self.to_shard(if self.relays.contains_key(&self.me) { self.me } else { ShardId::FIRST })
     }
 
+    /// For one that may publish. A shard without slots may be about to be removed.
+    pub(super) fn to_audience(&self) -> Way {
+        let holding = self.relays.get(&self.me).and_then(|relay| relay.holding.as_ref());
+        let is_empty = holding.is_some_and(|(_, holding)| holding.served(self.me).is_empty());
+        if is_empty { self.to_shard(ShardId::FIRST) } else { self.to_any() }
+    }
+
     #[inline]
     pub(super) fn to_slot(&self, slot: u32) -> Way {
         let owner = self.owners.of(slot);

@@ -107,10 +107,14 @@ impl Inbox {
         bytes: &[u8],
     ) -> bool {
         let requests = Requests::decode(bytes, |permissions| self.user(permissions));
-        let Some(requests) = requests.filter(|requests| patience.is_none() || requests.len() == 1)
+        let Some(mut requests) =
+            requests.filter(|requests| patience.is_none() || requests.len() == 1)
         else {
             return false;
         };
+        if tag.member == super::shard::GUEST {
+            requests.count_subscriptions_as_writes();
+        }
         self.size += requests.size();
         self.waiting.push_back(Forwarded {
             tag,

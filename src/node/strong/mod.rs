@@ -69,6 +69,6 @@ pub use replay::{ChangeCounts, Replay};
 pub use saved::{BackupReader, BackupWriter, Keys, MalformedPart, Piece};
 pub(crate) use session::{Batch, Ending, Moment, Outcome};
 pub(crate) use shard::{Guest, Obstacle, Progress, Routed, Said, Transfer};
-pub(crate) use shard::{Spread, Succession, notes_in};
+pub(crate) use shard::{Interest, Notice, Released, Served, Spread, Succession, notes_in};
 pub(crate) use subscriptions::Subscriptions;
 pub(crate) use talk::Heard;

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
     notes::{Note, Tag},
-    shard::Succession,
+    shard::{Guest, Released, Succession},
 };
 use crate::LinkId;
 use base::{
@@ -15,13 +15,15 @@ use base::{
     },
 };
 use data::{
-    messages::{Listening, Message},
+    messages::{Listening, Message, Place, Reader},
     store::strong::Change,
 };
 use raft::{Index, Payload, Raft};
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct News {
+    /// How the leaders of all shards know this node, once there are any.
+    pub(crate) guest: Option<Guest>,
     /// Whether any client listens, and whether any wants to know which changes are its own.
     is_wanted: bool,
     wants_authors: bool,
@@ -43,14 +45,19 @@ pub(crate) enum Item<'a> {
     Change(Change<'a>, Option<LinkId>),
     /// See [`Listening::Flushes`].
     Flushes(bool),
+    Released(Released),
     Succession(Succession),
     /// The changes of this node's subscriptions take effect, up to this number.
     Heard(u64),
     Message(Message<'a>),
     /// The script of a client of this node has read a key.
     Reads(LinkId, &'a [u8]),
+    /// What follows comes from relayed requests of this client of this node, or no longer does.
+    Relayed(Option<Reader>),
+    /// The script of whoever has relayed it has read a key.
+    RelayedReads(&'a [u8]),
     /// The transaction of a client of this node has come to its next SUBSCRIBE, or one of its kin. See
-    /// [`Address::name_of`] for its name.
+    /// [`Address::name_of`] and [`Place`] for its name.
     Subscribes(LinkId, &'a [u8]),
 }
 
@@ -77,14 +84,22 @@ impl Address {
 
 impl<'a> Item<'a> {
     /// None if it concerns the client of another member.
-    fn of_listening(note: Listening<'a>, member: NodeId) -> Option<Self> {
+    fn of_listening(note: Listening<'a>, member: NodeId, guest: Option<Guest>) -> Option<Self> {
+        let is_own = |other: u64| guest == Some(Guest(other));
         let link = |bits: u64| (bits >> 32 == u64::from(member.0)).then_some(LinkId(bits as u32));
         match note {
             Listening::Flushes(begins) => Some(Self::Flushes(begins)),
-            Listening::Reads { reader, key } => Some(Self::Reads(link(reader)?, key)),
-            Listening::Subscribes(name) => {
-                Some(Self::Subscribes(link(Fields::of(name).u64()?)?, name))
+            Listening::Reads { reader, key } if Reader(reader).is_relayed() => {
+                Some(Self::RelayedReads(key))
             }
+            Listening::Reads { reader, key } => Some(Self::Reads(link(reader)?, key)),
+            Listening::Relayed(client) => {
+                Some(Self::Relayed(client.filter(|of| is_own(of.0)).map(|(_, reader)| reader)))
+            }
+            Listening::Subscribes(name) => match Place::decode(name) {
+                Some(at) => is_own(at.guest).then_some(Self::Subscribes(LinkId(at.link), name)),
+                None => Some(Self::Subscribes(link(Fields::of(name).u64()?)?, name)),
+            },
         }
     }
 }
@@ -93,7 +108,7 @@ impl News {
     pub(crate) fn want(&mut self, is_wanted: bool, wants_authors: bool) {
         (self.is_wanted, self.wants_authors) = (is_wanted, wants_authors);
         if !is_wanted {
-            *self = Self { last: self.last, ..Self::default() };
+            *self = Self { guest: self.guest, last: self.last, ..Self::default() };
         }
     }
 
@@ -119,7 +134,8 @@ impl News {
     pub(super) fn take(&mut self, committed: Version) -> Self {
         let later = self.authors.split_off(&Version::from_bits(committed.to_bits() + 1));
         let authors = std::mem::replace(&mut self.authors, later);
-        Self { entries: std::mem::take(&mut self.entries), authors, ..Self::default() }
+        let entries = std::mem::take(&mut self.entries);
+        Self { guest: self.guest, entries, authors, ..Self::default() }
     }
 
     /// What they say, in order, to the node with this id and incarnation.
@@ -136,8 +152,9 @@ impl News {
                 }
                 Some(_) => None,
                 None => match Listening::decode(note) {
-                    Some(note) => Item::of_listening(note, own.0),
-                    None => Succession::decode(note).map(Item::Succession),
+                    Some(note) => Item::of_listening(note, own.0, self.guest),
+                    None => (Succession::decode(note).map(Item::Succession))
+                        .or_else(|| Released::decode(note).map(Item::Released)),
                 },
             })
         })

@@ -5,7 +5,7 @@ use super::{
     news::News,
     session::{Attempt, Moment, Outcome, Session},
     settle::Spent,
-    shard::Backlog,
+    shard::{Backlog, Tracked},
 };
 use crate::LinkId;
 use base::{
@@ -47,6 +47,11 @@ impl Engine {
     /// The messages that the nodes of other shards may still want.
     pub(crate) const fn backlog(&self) -> &Backlog {
         &self.guests.backlog
+    }
+
+    /// The keys that their clients have cached.
+    pub(crate) const fn tracked(&mut self) -> &mut Tracked {
+        &mut self.guests.tracked
     }
 
     /// Answers a batch of PUBSUB by the subscriptions of this node alone. Cluster clients add up the nodes.

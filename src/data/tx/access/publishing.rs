@@ -3,7 +3,7 @@
 use super::{Mode, NEW, Tx};
 use crate::{
     command::{CommandError, Spec, Subscribe, spec::Function},
-    messages::{Counts, Events, Listening, Message, Topic, keyspace},
+    messages::{Counts, Events, Listening, Message, Reader, Topic, keyspace},
     store::{Key, strong::StrongDb},
 };
 use base::proto::{Args, reply::ReplyWriter};
@@ -65,10 +65,21 @@ impl Tx<'_> {
         }
     }
 
+    /// With several shards the new names of a transaction are counted before it runs. For its own commands they count
+    /// only from their place on.
+    pub(in crate::tx) fn discount<'w>(&mut self, wishes: impl Iterator<Item = Subscribe<'w>>) {
+        for Subscribe { topic, is_on, names } in wishes {
+            let added = self.subscribed.get_or_insert_default().of_mut(topic);
+            for name in names.iter().skip(1) {
+                added.entry(name.into()).or_insert(-i64::from(is_on));
+            }
+        }
+    }
+
     /// The script of a client with CLIENT TRACKING has called a command.
     #[cold]
     pub(in crate::tx) fn track(&mut self, reader: u64, called: &Spec, args: Args<'_>) {
-        if called.is("readonly") {
+        if called.is("readonly") && Reader(reader).has_scripts() {
             let keys = called.keys_of(args);
             keys.into_iter().for_each(|(key, _)| self.note(Listening::Reads { reader, key }));
         }

@@ -7,11 +7,15 @@
 //! |---|---|
 //! | `subscribers` | who has subscribed to what, and the requests that wait for the log to confirm that |
 //! | `queued` | the requests of a transaction that subscribe, until the log has come to them |
+//! | `announced` | the same with several shards: the messages that are held until then |
 //! | `trackers` | who may have cached which key |
-//! | `remote` | the methods for messages of other shards, and for caches of keys that are there |
+//! | `broadcasts` | who tracks the prefixes of all shards, and waits for these to know |
+//! | `remote` | the methods for what comes from other shards |
 //! | `push` | the forms of what they get |
 //! | `events` | the record that says which keyspace events the cluster publishes |
 
+mod announced;
+mod broadcasts;
 pub(super) mod events;
 mod push;
 mod queued;
@@ -19,18 +23,20 @@ mod remote;
 mod subscribers;
 mod trackers;
 
+pub(crate) use trackers::Trackers;
+
 use super::{connections::Connections, copies::Copies, state::Caller};
 use crate::{
     LinkId,
     conn::{Done, Ticket, Tracking},
-    shards::Feeds,
+    shards::{Abroad, Feeds},
     strong::{Address, Engine, Item},
 };
 use base::{
     limits::Timing,
     probe::{Flaw, flawed},
     proto::{Stored, Style, reply::ReplyWriter},
-    shards::Owners,
+    shards::ShardId,
     time::{Earliest, Instant, Now},
 };
 use data::{command::Subscribe, messages::Message};
@@ -38,7 +44,7 @@ use data::{command::Subscribe, messages::Message};
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Listeners {
     pub(crate) subscribers: subscribers::Subscribers,
-    pub(crate) trackers: trackers::Trackers,
+    pub(crate) trackers: Trackers,
     /// When this node will have been cut off for too long. Once the clients are told, it is the end of time.
     gives_up_at: Option<Instant>,
 }
@@ -62,21 +68,39 @@ impl Listeners {
         done
     }
 
-    /// A transaction may subscribe. Returns its requests as the leader needs them.
+    /// A transaction may subscribe. Returns whether it must wait until the caller is answered.
+    pub(super) fn announce(
+        &mut self,
+        caller: (Caller, Instant),
+        requests: &Stored,
+        strong: &mut Engine,
+    ) -> bool {
+        let requests = (requests, strong.is_sharded());
+        let waits = self.subscribers.announce(caller, requests, &mut strong.subscriptions);
+        self.on_changed(strong);
+        waits
+    }
+
+    /// It begins. Returns its requests as the leader needs them.
     pub(super) fn begin_transaction(
         &mut self,
         exec: (Address, u64, Ticket),
         requests: (&Stored, Style),
         strong: &mut Engine,
     ) -> Stored {
-        let told = self.subscribers.begin_transaction(exec, requests);
+        let told = self.subscribers.begin_transaction(exec, strong.news.guest, requests);
         self.on_changed(strong);
         told
     }
 
-    pub(super) fn end_transaction(&mut self, link: LinkId, strong: &mut Engine) {
-        self.subscribers.end_transaction(link);
+    /// Returns the messages that were held up for it.
+    pub(super) fn end_transaction(&mut self, link: LinkId, strong: &mut Engine) -> Vec<u8> {
+        if self.subscribers.is_announced(link) {
+            strong.on_late_subscriptions();
+        }
+        let held = self.subscribers.end_transaction(link, &mut strong.subscriptions);
         self.on_changed(strong);
+        held
     }
 
     /// CLIENT TRACKING.
@@ -113,6 +137,7 @@ impl Listeners {
 
     pub(super) fn note_timers(&self, due: &mut Earliest) {
         due.maybe(self.subscribers.next_timer());
+        due.maybe(self.trackers.broadcasts.next_timer());
         due.maybe(self.gives_up_at.filter(|at| *at < Instant::FAR));
     }
 
@@ -122,7 +147,7 @@ impl Listeners {
         copies: &mut Copies<'_>,
         table: &mut Connections,
         tracked_max: usize,
-        mut shards: Option<(&mut Feeds, &Owners)>,
+        mut shards: Option<Abroad<'_>>,
     ) {
         let (now, strong) = (copies.now, &mut *copies.strong);
         let has_gap = strong.news.poll_gap() && !flawed(Flaw::SilentGap);
@@ -135,24 +160,26 @@ impl Listeners {
             self.subscribers.close_all(now, &mut strong.subscriptions, table);
         }
         if has_gap || is_cut_off {
-            self.trackers.invalidate_all(strong, table);
+            self.trackers.on_gap(strong, table);
             self.gives_up_at =
                 self.gives_up_at.map(|at| if is_cut_off { Instant::FAR } else { at });
         }
-        if let Some((feeds, owners)) = &mut shards {
+        if let Some(Abroad { me, feeds, caches, owners }) = &mut shards {
             self.subscribers.watch_shards(now, (feeds, owners), strong, table);
-            self.trackers.watch_shards(now, strong, table);
+            self.trackers.watch_shards((now.mono, copies.timing), (*me, caches), strong, table);
         }
         self.hand_out(
             copies,
             table,
-            shards.map(|(feeds, _)| feeds).filter(|feeds| feeds.merge.is_on()),
+            shards.map(|shards| shards.feeds).filter(|feeds| feeds.merge.is_on()),
         );
         let is_due = self.subscribers.next_timer().is_some_and(|at| at <= now.mono);
         if is_due && copies.strong.is_held_up(now.mono) {
             self.subscribers.put_off(now.mono + copies.timing.request);
         }
         self.subscribers.end_overdue(now, &mut copies.strong.subscriptions, table);
+        let until = now.mono + copies.timing.request;
+        self.subscribers.watch_places((now, until), &mut copies.strong.subscriptions, table);
         self.trackers.end_turn(tracked_max, copies.strong, table);
         self.on_changed(copies.strong);
     }
@@ -166,37 +193,50 @@ impl Listeners {
     ) {
         let (now, strong) = (copies.now, &mut *copies.strong);
         let ((news, own), mut messages) = (strong.take_news(), Vec::<Message<'_>>::new());
-        let mut is_flushing = false;
+        let (mut is_flushing, mut relayed) = (false, None);
+        let me = feeds.as_ref().map_or(ShardId::FIRST, |feeds| feeds.me);
+        let until = deadline(now, strong, copies.timing);
         for item in news.items(own) {
             if feeds.as_mut().is_some_and(|feeds| remote::merge_own(item, feeds)) {
                 continue;
             }
             match item {
                 Item::Change(..) if is_flushing => {}
-                Item::Succession(_) => {}
+                Item::Released(_) | Item::Succession(_) => {}
                 Item::Flushes(true) => {
                     is_flushing = true;
                     self.trackers.invalidate_all(strong, table);
                 }
                 Item::Flushes(false) => is_flushing = false,
                 Item::Change(change, author) => {
-                    self.trackers.on_change(&change, author, strong, table)
+                    self.trackers.on_change(&change, relayed.or(author), strong, table)
                 }
                 Item::Heard(number) => {
-                    self.subscribers.deliver(now, &messages, &mut strong.subscriptions, table);
+                    let counts = &mut strong.subscriptions;
+                    self.subscribers.deliver(now, (me, &messages), counts, table);
                     messages.retain(|_| flawed(Flaw::DeliversTwice));
                     self.subscribers.confirm(number, table);
                 }
                 Item::Message(message) => messages.push(message),
                 Item::Reads(link, key) => self.trackers.track(link, key, None),
+                Item::Relayed(reader) => relayed = reader.and_then(|of| self.trackers.link_of(of)),
+                Item::RelayedReads(key) => {
+                    relayed.into_iter().for_each(|link| self.trackers.track(link, key, None))
+                }
                 Item::Subscribes(link, name) => {
-                    self.subscribers.deliver(now, &messages, &mut strong.subscriptions, table);
+                    let counts = &mut strong.subscriptions;
+                    self.subscribers.deliver(now, (me, &messages), counts, table);
                     messages.clear();
                     if let Some(feeds) = &mut feeds {
-                        self.subscribers.hand_out_merged(now, &mut feeds.merge, strong, table);
+                        self.subscribers.hand_out_merged(
+                            (now, until),
+                            &mut feeds.merge,
+                            strong,
+                            table,
+                        );
                     }
-                    let until = deadline(now, strong, copies.timing);
-                    self.subscribers.carry_out((link, name), until, &mut strong.subscriptions);
+                    let counts = &mut strong.subscriptions;
+                    self.subscribers.carry_out((link, name), (me, until), counts, table);
                     strong.on_late_subscriptions();
                 }
             }
@@ -204,10 +244,10 @@ impl Listeners {
         if flawed(Flaw::DeliversByChannel) {
             messages.sort_by_key(|message| message.channel);
         }
-        self.subscribers.deliver(now, &messages, &mut strong.subscriptions, table);
+        self.subscribers.deliver(now, (me, &messages), &mut strong.subscriptions, table);
         if let Some(Feeds { merge, me, .. }) = feeds {
             merge.on_reached(*me, strong.applied().index);
-            self.subscribers.hand_out_merged(now, merge, strong, table);
+            self.subscribers.hand_out_merged((now, until), merge, strong, table);
         }
     }
 

@@ -3,19 +3,25 @@
 //! A shard that is down publishes nothing, so it costs no subscriber a message. Only those that can expect nothing from
 //! the other shards are closed, for another node may serve them better. All are closed if this node alone is cut off.
 
-use super::{subscribers::Subscribers, trackers::Trackers};
+use super::{
+    subscribers::Subscribers,
+    trackers::{Trackers, answer},
+};
 use crate::{
+    LinkId,
     client::connections::Connections,
-    shards::{Feeds, Merge, Next, Outage},
-    strong::{Engine, Item, notes_in},
+    shards::{Caches, Feeds, Lapse, Merge, Next, Outage},
+    strong::{Engine, Item, Released, notes_in},
 };
 use base::{
+    limits::Timing,
     probe::{Flaw, flawed},
     shards::{Owners, ShardId},
     slot::Slot,
-    time::Now,
+    time::{Instant, Now},
 };
-use data::messages::{Message, Topic, Topics};
+use data::messages::{Listening, Message, Place, Topic, Topics};
+use std::collections::BTreeSet;
 
 /// Channels that begin so get their messages from the shards of keys.
 const EVENTS: &[u8] = b"__key";
@@ -46,10 +52,11 @@ impl Subscribers {
         }
     }
 
-    /// Delivers and confirms all that need not wait for another shard.
+    /// Delivers and confirms all that need not wait for another shard. A transaction that subscribes must be confirmed
+    /// by `until`.
     pub(super) fn hand_out_merged(
         &mut self,
-        now: Now,
+        (now, until): (Now, Instant),
         merge: &mut Merge,
         strong: &mut Engine,
         table: &mut Connections,
@@ -60,30 +67,62 @@ impl Subscribers {
                     self.close_all(now, &mut strong.subscriptions, table)
                 }
                 Next::Confirm(number) => self.confirm(number, table),
-                Next::Deliver(notes) => {
-                    let messages = Vec::from_iter(notes_in(&notes).filter_map(Message::decode));
-                    self.deliver(now, &messages, &mut strong.subscriptions, table);
+                Next::Deliver(shard, notes) => {
+                    self.hand_out_notes((now, until), (shard, &notes), strong, table)
                 }
             }
         }
     }
+
+    fn hand_out_notes(
+        &mut self,
+        (now, until): (Now, Instant),
+        (shard, notes): (ShardId, &[u8]),
+        strong: &mut Engine,
+        table: &mut Connections,
+    ) {
+        let mut messages = Vec::new();
+        for note in notes_in(notes) {
+            if let Some(message) = Message::decode(note) {
+                messages.push(message);
+                continue;
+            }
+            self.deliver(now, (shard, &messages), &mut strong.subscriptions, table);
+            messages.clear();
+            if let Some(released) = Released::decode(note) {
+                self.on_released(shard, released);
+            } else if let Some(Listening::Subscribes(name)) = Listening::decode(note)
+                && let Some(Place { link, .. }) = Place::decode(name)
+            {
+                let counts = &mut strong.subscriptions;
+                self.carry_out((LinkId(link), name), (shard, until), counts, table);
+                strong.on_late_subscriptions();
+            }
+        }
+        self.deliver(now, (shard, &messages), &mut strong.subscriptions, table);
+    }
 }
 
 impl Trackers {
-    /// A node sees the changes of its own shard, and no others.
-    pub(super) fn watch_shards(&mut self, now: Now, strong: &mut Engine, table: &mut Connections) {
-        for link in strong.news.take_relayed() {
-            if !flawed(Flaw::TrustsRelayedReads) {
-                self.tell(link, None, strong, table);
-            }
+    /// Hands out what the leaders of other shards have told, and what follows if they can't.
+    pub(super) fn watch_shards(
+        &mut self,
+        time: (Instant, &Timing),
+        (me, caches): (ShardId, &mut Caches),
+        strong: &mut Engine,
+        table: &mut Connections,
+    ) {
+        let mut unsure = BTreeSet::from_iter(strong.news.take_relayed());
+        unsure.retain(|_| !flawed(Flaw::TrustsRelayedReads));
+        for Lapse { clients, prefixes_after } in
+            caches.hand_out(|notice| self.on_notice(notice, strong, table))
+        {
+            unsure.extend(clients.into_iter().chain(self.broadcasts.after(prefixes_after)));
         }
-        if strong.is_sharded() && !flawed(Flaw::TracksAcrossShards) {
-            for link in self.of_all_slots() {
-                self.tell(link, None, strong, table);
-                self.forget(link);
-                table.run(now, link, |client| client.connection.shut());
-            }
-        }
+        let (confirmed, warned) = self.broadcasts.run(time, || caches.confirmed(me));
+        confirmed.into_iter().for_each(|caller| answer(caller, table));
+        unsure.extend(warned);
+        unsure.into_iter().for_each(|link| self.tell(link, None, strong, table));
     }
 }
 
@@ -91,6 +130,8 @@ impl Trackers {
 pub(super) fn merge_own(item: Item<'_>, Feeds { merge, me, .. }: &mut Feeds) -> bool {
     match item {
         Item::Succession(succession) => merge.on_succession(*me, succession),
+        Item::Released(released) => merge.on_released(*me, released),
+        Item::Subscribes(_, name) if Place::decode(name).is_some() => merge.on_place(*me, name),
         Item::Heard(number) => merge.on_heard(*me, number),
         Item::Message(message) => merge.on_message(*me, message),
         _ => return false,

@@ -6,27 +6,32 @@
 //!
 //! A follower may learn of a commit only because a read asks for it. The reply then has the new value, so a client that
 //! had not read the key before is not told.
+//!
+//! The keys of other shards are in the same table. Their leaders tell this node when they change.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use smallvec::SmallVec;
 
-use super::push::{self, Copied};
+use super::{
+    broadcasts::Broadcasts,
+    push::{self, Copied},
+};
 use crate::{
     LinkId,
     client::{connections::Connections, state::Caller},
     conn::{Connection, NO_TRACKING_HERE, Tracking},
-    strong::{Engine, Moment},
+    strong::{Engine, Moment, Notice, Served},
 };
 use base::{
     probe::{Flaw, flawed},
     proto::{Style, reply::ReplyWriter},
     record::{Db, Version},
-    shards::Layout,
 };
 use data::{
     command::{Track, TrackingMode},
-    store::strong::Change,
+    messages,
+    store::strong::{Change, StrongDb},
 };
 
 /// Bytes of tracked keys, with so many more for each client of each. Beyond that some are invalidated.
@@ -34,13 +39,13 @@ const SIZE_MAX: usize = 256 * 1024 * 1024;
 const ITEM_COST: usize = 64;
 /// Each change is compared with each prefix.
 const PREFIXES_MAX: usize = 4096;
+/// Other shards are told so many bytes of a prefix. They tell of more keys then.
+const TOLD_PREFIX_SIZE_MAX: usize = 256;
 const NO_TARGET: &str = "ERR The client ID you want redirect to does not exist";
 const OTHER_BROADCAST: &str = "ERR You can't switch BCAST mode on/off before disabling tracking for this client, and \
     then re-enabling it with a different mode.";
 const OTHER_OPTION: &str = "ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and then \
     re-enabling it with a different mode.";
-const SEVERAL_SHARDS: &str = "ERR with several shards CLIENT TRACKING needs the cluster port: a node sees only the \
-    changes of its own shard; connect a cluster client there, or turn off client-side caching";
 
 /// A key, or a prefix of keys.
 type Name = Box<[u8]>;
@@ -60,6 +65,24 @@ pub(crate) struct Trackers {
     loopless: usize,
     /// Those that have not come to the cluster port, and so expect to hear of the keys of all slots.
     of_all_slots: BTreeSet<LinkId>,
+    pub(super) broadcasts: Broadcasts,
+    /// It rises when the prefixes of those change, when the first of them comes, and when the last one goes.
+    number: u64,
+    served: Served,
+}
+
+/// What the router needs to know of a client that tracks keys.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Way {
+    pub(crate) has_all_slots: bool,
+    pub(crate) no_loop: bool,
+    name: (u32, u64),
+}
+
+impl Way {
+    pub(crate) const fn reader(self, has_scripts: bool) -> messages::Reader {
+        messages::Reader::new(self.name, has_scripts)
+    }
 }
 
 #[derive(Clone, Copy, Debug, Hash)]
@@ -78,6 +101,17 @@ struct Reader {
     number: u64,
     /// It has no value of the key from before this moment, if that is known.
     since: Option<Moment>,
+}
+
+/// Why the readers of a key are told.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Cause {
+    /// Only a change in this node's own log has a version.
+    Change {
+        spared: Option<LinkId>,
+        version: Option<Version>,
+    },
+    NoRoom,
 }
 
 impl From<Track<'_>> for Tracking {
@@ -101,21 +135,17 @@ impl Trackers {
         (self.keys.len(), self.items, self.prefixes.len())
     }
 
-    pub(super) fn of_all_slots(&self) -> Vec<LinkId> {
-        self.of_all_slots.iter().copied().collect()
-    }
-
     pub(super) const fn wants_authors(&self) -> bool {
         self.loopless > 0
     }
 
     pub(super) fn set(
         &mut self,
-        caller @ (link, _): Caller,
+        caller @ (link, ticket): Caller,
         (options, is_sharded): (Option<Tracking>, bool),
         table: &mut Connections,
     ) {
-        let turned_on = options.map(|options| self.turn_on((link, is_sharded), options, table));
+        let turned_on = options.map(|options| self.turn_on(link, options, table));
         let tracking = match turned_on.transpose() {
             Ok(tracking) => tracking,
             Err(error) => return table.reply(caller, |reply| reply.error(error)),
@@ -123,16 +153,16 @@ impl Trackers {
         if tracking.is_none() {
             self.forget(link);
         }
-        let mut is_plain = false;
-        table.reply(caller, |reply| {
-            is_plain = reply.style() == Style::Plain;
-            reply.ok();
-        });
-        table.change(link, |client| {
-            client
-                .connection
-                .change_pushes(|own| (own.tracking, own.is_plain) = (tracking, is_plain));
-        });
+        let is_broadcast = tracking.as_ref().is_some_and(|of| of.mode == TrackingMode::Broadcast);
+        table.change(link, |client| client.connection.change_pushes(|own| own.tracking = tracking));
+        if is_broadcast && self.of_all_slots.contains(&link) {
+            self.number += 1;
+            self.broadcasts.add(link, self.number, is_sharded.then_some(ticket));
+            if is_sharded {
+                return;
+            }
+        }
+        answer(caller, table);
     }
 
     /// A client reads a key, not before that moment if there is one.
@@ -153,17 +183,18 @@ impl Trackers {
     pub(super) fn forget(&mut self, link: LinkId) {
         let Some(gone) = self.clients.remove(&link) else { return };
         self.loopless -= usize::from(gone.no_loop);
-        self.of_all_slots.remove(&link);
+        let was_last = self.of_all_slots.remove(&link) && self.of_all_slots.is_empty();
+        self.number += u64::from(self.broadcasts.forget(link) || was_last);
         self.prefixes.retain(|_, links| !(links.remove(&link) && links.is_empty()));
         if self.clients.is_empty() {
-            *self = Self { last_number: self.last_number, ..Self::default() };
+            *self = Self { last_number: self.last_number, number: self.number, ..Self::default() };
         }
     }
 
     /// Returns the options that the connection has from now on.
     fn turn_on(
         &mut self,
-        (link, is_sharded): (LinkId, bool),
+        link: LinkId,
         mut options: Tracking,
         table: &Connections,
     ) -> Result<Tracking, String> {
@@ -173,8 +204,6 @@ impl Trackers {
         let target = target.transpose()?;
         if connection.db() != Db::STRONG {
             return Err(NO_TRACKING_HERE.into());
-        } else if is_sharded && !connection.speaks_cluster() {
-            return Err(SEVERAL_SHARDS.into());
         } else if self.prefixes.len() + options.prefixes.len() > PREFIXES_MAX {
             return Err(format!(
                 "ERR the clients of a node can track at most {PREFIXES_MAX} prefixes"
@@ -184,6 +213,7 @@ impl Trackers {
         for prefix in &options.prefixes {
             self.prefixes.entry(prefix.clone()).or_default().insert(link);
         }
+        self.number += u64::from(self.of_all_slots.is_empty() && !connection.speaks_cluster());
         self.of_all_slots.extend((!connection.speaks_cluster()).then_some(link));
         self.last_number += 1;
         let number = self.clients.get(&link).map_or(self.last_number, |before| before.number);
@@ -206,18 +236,36 @@ impl Trackers {
         strong: &Engine,
         table: &mut Connections,
     ) {
-        if self.clients.is_empty() || is_harmless_layout(change) {
+        if self.clients.is_empty() || !self.served.concerns_caches(change) {
             return;
         }
-        let Some((db, key)) = change.key() else { return self.invalidate_all(strong, table) };
+        let Some(key) = change.key() else { return self.invalidate_all(strong, table) };
         // A request also deletes keys that it finds to be over, and its client can't know of that.
-        let spared = author.filter(|link| {
-            !matches!(change, Change::Delete { .. })
-                && self.clients.get(link).is_some_and(|of| of.no_loop)
-        });
-        self.invalidate(key, (spared, change.version()), strong, table);
+        let author = author.filter(|_| !matches!(change, Change::Delete { .. }));
+        self.on_key(key, (author, change.version()), strong, table);
+    }
+
+    /// Entries of this node's log were skipped.
+    pub(super) fn on_gap(&mut self, strong: &Engine, table: &mut Connections) {
+        self.served = Served::default();
+        self.invalidate_all(strong, table);
+    }
+
+    /// Without a version the key is at another shard.
+    fn on_key(
+        &mut self,
+        (db, key): (StrongDb, &[u8]),
+        (author, version): (Option<LinkId>, Option<Version>),
+        strong: &Engine,
+        table: &mut Connections,
+    ) {
+        let spared = author.filter(|link| self.clients.get(link).is_some_and(|of| of.no_loop));
+        self.invalidate(key, Cause::Change { spared, version }, strong, table);
+        let is_meant = |link: &&LinkId| {
+            Some(**link) != spared && (version.is_some() || self.broadcasts.has(**link))
+        };
         for (prefix, links) in self.prefixes.iter().filter(|(prefix, _)| key.starts_with(prefix)) {
-            for link in links.iter().filter(|link| Some(**link) != spared) {
+            for link in links.iter().filter(is_meant) {
                 let user = table.get(*link).and_then(|client| client.connection.login().limited());
                 if user.is_none_or(|user| user.sees(db.number(), key)) {
                     self.changed.entry((*link, prefix.clone())).or_default().insert(key.into());
@@ -247,18 +295,16 @@ impl Trackers {
         while (self.size > SIZE_MAX || (1..self.keys.len()).contains(&keys_max))
             && let Some(key) = self.keys.keys().next().cloned()
         {
-            self.invalidate(&key, (None, None), strong, table);
+            self.invalidate(&key, Cause::NoRoom, strong, table);
         }
     }
 
-    /// After a `change` the key stays tracked for those who have open requests, or are not told.
-    fn invalidate(
-        &mut self,
-        key: &[u8],
-        (spared, change): (Option<LinkId>, Option<Version>),
-        strong: &Engine,
-        table: &mut Connections,
-    ) {
+    /// After a change the key stays tracked for those who have open requests, or are not told.
+    fn invalidate(&mut self, key: &[u8], cause: Cause, strong: &Engine, table: &mut Connections) {
+        let (spared, change) = match cause {
+            Cause::Change { spared, version } => (spared, version),
+            Cause::NoRoom => (None, None),
+        };
         let Some((key, mut readers)) = self.keys.remove_entry(key) else { return };
         let before = readers.len();
         readers.retain(|Reader { link, number, since }| {
@@ -269,7 +315,8 @@ impl Trackers {
                 self.tell(*link, Some(&[&key]), strong, table);
             }
             let is_open = table.get(*link).is_some_and(|to| to.connection.has_open());
-            tracks && change.is_some() && (is_open || (knows && !flawed(Flaw::ForgetsTheSpared)))
+            let stays = is_open || (knows && !flawed(Flaw::ForgetsTheSpared));
+            tracks && stays && cause != Cause::NoRoom
         });
         let gone = before - readers.len();
         (self.items, self.size) = (self.items - gone, self.size - gone * (key.len() + ITEM_COST));
@@ -311,11 +358,77 @@ impl Trackers {
     }
 }
 
-/// Slots that are released change at their next owner from then on, and keys that are missing here may come to be.
-fn is_harmless_layout(change: &Change<'_>) -> bool {
-    let Change::Layout { bytes, .. } = change else { return false };
-    Layout::decode(bytes).is_some_and(|layout| layout.holding.released.is_none())
-        || flawed(Flaw::CachesReleased)
+/// Other shards.
+impl Trackers {
+    pub(crate) const fn number(&self) -> u64 {
+        self.number
+    }
+
+    /// Whether any client expects to hear of the keys of all slots.
+    pub(crate) fn has_all_slots(&self) -> bool {
+        !self.of_all_slots.is_empty()
+    }
+
+    #[inline]
+    pub(crate) fn way_of(&self, link: LinkId) -> Option<Way> {
+        let Tracker { number, no_loop, .. } = *self.clients.get(&link)?;
+        let has_all_slots = self.of_all_slots.contains(&link);
+        Some(Way { has_all_slots, no_loop, name: (link.0, number) })
+    }
+
+    /// None if that client tracks no more.
+    pub(super) fn link_of(&self, reader: messages::Reader) -> Option<LinkId> {
+        let link = LinkId(reader.link());
+        self.clients.get(&link).is_some_and(|of| reader.has_number(of.number)).then_some(link)
+    }
+
+    pub(crate) fn has_key(&self, key: &[u8]) -> bool {
+        self.keys.contains_key(key)
+    }
+
+    pub(crate) fn has_read(&self, link: LinkId, key: &[u8]) -> bool {
+        self.keys.get(key).is_some_and(|all| all.binary_search_by_key(&link, |of| of.link).is_ok())
+    }
+
+    /// Without those that begin with another one.
+    pub(crate) fn prefixes_of_all_slots(&self) -> Vec<&[u8]> {
+        let is_wanted = |links: &BTreeSet<LinkId>| links.iter().any(|of| self.broadcasts.has(*of));
+        let wanted = self.prefixes.iter().filter(|(_, links)| is_wanted(links));
+        let mut all = Vec::from_iter(
+            wanted.map(|(whole, _)| whole.get(..TOLD_PREFIX_SIZE_MAX).unwrap_or(whole)),
+        );
+        all.dedup_by(|later, earlier| later.starts_with(earlier));
+        all
+    }
+
+    pub(super) fn on_notice(
+        &mut self,
+        notice: Notice<'_>,
+        strong: &Engine,
+        table: &mut Connections,
+    ) {
+        match notice {
+            Notice::Changed { db, key, author, .. } => {
+                let author = author.and_then(|reader| self.link_of(reader));
+                self.on_key((db, key), (author, None), strong, table);
+            }
+            Notice::Dropped(key) => self.invalidate(key, Cause::NoRoom, strong, table),
+            Notice::Read(reader, key) => {
+                self.link_of(reader).into_iter().for_each(|link| self.track(link, key, None))
+            }
+            Notice::All | Notice::Confirmed(_) => {}
+        }
+    }
+}
+
+/// CLIENT TRACKING has succeeded.
+pub(super) fn answer(caller @ (link, _): Caller, table: &mut Connections) {
+    let mut is_plain = false;
+    table.reply(caller, |reply| {
+        is_plain = reply.style() == Style::Plain;
+        reply.ok();
+    });
+    table.change(link, |client| client.connection.change_pushes(|own| own.is_plain = is_plain));
 }
 
 fn on_broken_redirect(connection: &mut Connection, id: u64) {

@@ -5,7 +5,8 @@
 
 use super::{
     backlog::Succession,
-    guests::{Due, Guest, Said},
+    guest::Guest,
+    guests::{Due, Said},
     moves::Arrival,
     transfer::{Obstacle, Progress, Step, Transfer},
 };

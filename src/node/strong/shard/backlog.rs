@@ -3,19 +3,24 @@
 //!
 //! ```text
 //!   kind 20, shard u16, its entry u64, the entry of this note u64      see [`Succession`]
+//!   kind 22, the first slot u32, the end u32                           see [`Released`]
 //! ```
 
 use base::{
     probe::{Flaw, flawed},
     record::fields::{Body, Fields},
-    shards::ShardId,
+    shards::{ShardId, Slots},
     time::{Instant, Millis},
 };
-use data::{messages::MESSAGE_NOTE, store::strong::Change};
+use data::{
+    messages::{MESSAGE_NOTE, Place},
+    store::strong::Change,
+};
 use raft::{Index, Payload, Raft};
 use std::collections::VecDeque;
 
 const SUCCESSION: u8 = 20;
+const RELEASED: u8 = 22;
 /// Several times as long as a failover takes.
 const AGE_MAX: Millis = Millis(10_000);
 const SIZE_MAX: usize = 64 * 1024 * 1024;
@@ -30,6 +35,11 @@ pub(crate) struct Succession {
     /// The entry that has this note.
     pub(crate) at: Index,
 }
+
+/// The note with which a shard releases slots. All that it has published until then comes before what their next owner
+/// does with them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Released(u32, u32);
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Backlog {
@@ -47,7 +57,7 @@ pub(crate) struct Backlog {
 struct Kept {
     index: Index,
     at: Instant,
-    /// Its messages and successions, as they are in the entry.
+    /// Its messages, and the notes that say where these belong, as they are in the entry.
     notes: Vec<u8>,
 }
 
@@ -63,6 +73,26 @@ impl Succession {
         let mut fields = Fields::of(note.strip_prefix(&[SUCCESSION])?);
         let from = (ShardId(fields.u16()?), Index(fields.u64()?));
         Some(Self { from, at: Index(fields.u64()?) })
+    }
+}
+
+impl Released {
+    pub(super) const fn of(slots: &Slots) -> Self {
+        Self(slots.start, slots.end)
+    }
+
+    pub(crate) const fn slots(self) -> Slots {
+        self.0..self.1
+    }
+
+    pub(crate) fn encode(self, changes: &mut Vec<u8>) {
+        Change::encode_note(RELEASED, &[&self.0.to_le_bytes(), &self.1.to_le_bytes()], changes);
+    }
+
+    /// None if the note is of another kind.
+    pub(crate) fn decode(note: &[u8]) -> Option<Self> {
+        let mut fields = Fields::of(note.strip_prefix(&[RELEASED])?);
+        Some(Self(fields.u32()?, fields.u32()?))
     }
 }
 
@@ -123,7 +153,10 @@ impl Backlog {
     fn add(&mut self, (at, index): (Instant, Index), changes: &[u8]) {
         let mut notes = Vec::new();
         notes_in(changes)
-            .filter(|note| matches!(note.first(), Some(&(MESSAGE_NOTE | SUCCESSION))))
+            .filter(|note| {
+                matches!(note.first(), Some(&(MESSAGE_NOTE | SUCCESSION | RELEASED)))
+                    || Place::of_note(note).is_some()
+            })
             .for_each(|note| Change::Note(note).encode(&mut notes));
         if !notes.is_empty() {
             notes.shrink_to_fit();

@@ -2,6 +2,7 @@
 //! has nearly all, it releases the slots and sends the rest. It drops them when the other shard owns them.
 
 use super::{
+    backlog::Released,
     moves::{Departure, Stage},
     transfer::{Obstacle, Progress, Step, Transfer},
 };
@@ -213,6 +214,7 @@ impl Engine {
         if layout.holding.released.is_none() {
             let mut next = layout.clone();
             next.holding.released = Some(departure.release.clone());
+            Released::of(&departure.release.slots).encode(&mut self.work.changes);
             self.log_layout(turn, &next);
             if !flawed(Flaw::FinishesUncommitted) {
                 return;

@@ -1,19 +1,13 @@
 //! What a leader owes its guests. All but the receipts and the backlog is for one term.
 
 use super::{
-    backlog::Backlog,
-    receipts::{GUEST, Receipts},
-    transfer::Progress,
+    backlog::Backlog, guest::Guest, receipts::Receipts, tracked::Tracked, transfer::Progress,
 };
 use crate::strong::notes::Tag;
 use base::record::Version;
 use data::tx::Replies;
 use raft::{Index, Round};
 use std::collections::VecDeque;
-
-/// Names one incarnation of a node among those of all shards. It is random.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct Guest(pub(crate) u64);
 
 /// What a guest is told of the requests, or the attempt of a move, with some number.
 #[derive(Clone, Debug, Hash)]
@@ -40,16 +34,11 @@ pub(super) enum Due {
 pub(in crate::strong) struct Guests {
     pub(in crate::strong) receipts: Receipts,
     pub(in crate::strong) backlog: Backlog,
+    pub(in crate::strong) tracked: Tracked,
     /// Requests whose guest wants to know what became of them, each with an entry that was before them.
     pub(super) inquiries: Vec<(Tag, Index)>,
     owed: Vec<(Due, Guest, u64, Said)>,
     due: VecDeque<(Guest, u64, Said)>,
-}
-
-impl Guest {
-    pub(super) const fn tag(self, number: u64) -> Tag {
-        Tag { member: GUEST, incarnation: self.0, number }
-    }
 }
 
 impl Guests {
@@ -76,6 +65,7 @@ impl Guests {
         self.inquiries.retain(|(tag, _)| tag.incarnation != guest.0);
         self.owed.retain(|(_, to, ..)| *to != guest);
         self.due.retain(|(to, ..)| *to != guest);
+        self.tracked.forget(guest);
     }
 
     /// This node begins or ends to lead. The entries behind `committed` are applied anew.
@@ -83,5 +73,6 @@ impl Guests {
         self.receipts.undo(committed);
         self.inquiries.clear();
         self.owed.clear();
+        self.tracked = Tracked::default();
     }
 }

@@ -4,7 +4,9 @@
 //! what became of them.
 
 use super::{
-    guests::{Due, Guest, Said},
+    guest::Guest,
+    guests::{Due, Said},
+    notices::Interest,
     receipts::GUEST,
 };
 use crate::strong::{
@@ -21,10 +23,12 @@ use base::{
     time::Instant,
 };
 use data::{
+    messages::{Listening, Reader},
     store::strong::Tables,
-    tx::{Mode, Replies, Stop},
+    tx::{Mode, Replies, Requests, Stop},
 };
 use raft::{Index, Position, Round, Term};
+use std::ops::Range;
 
 /// A longer reply to a read is not logged. No write may follow it then, for it may have to be read again.
 const LOGGED_READ_SIZE_MAX: usize = 16 * 1024;
@@ -64,6 +68,13 @@ impl Engine {
         if self.hosts().is_some_and(|own| term <= own) {
             self.drop_relayed(guest, number, tables);
             self.guests.inquiries.push((guest.tag(number), since));
+        }
+    }
+
+    /// What the clients of a guest cache.
+    pub(crate) fn on_interest(&mut self, (guest, term): (Guest, Term), interest: Interest<'_>) {
+        if self.hosts() == Some(term) {
+            self.guests.tracked.on_interest(guest, interest, self.applied.committed().index);
         }
     }
 
@@ -160,6 +171,7 @@ impl Engine {
                 patience.as_ref(),
             );
             tx.lookups = replies.lookups;
+            let named = name_client(tx.changes, *tag, requests);
             let stop = requests.run(
                 (replies.len(), false),
                 (tx, &mut self.lua),
@@ -176,6 +188,7 @@ impl Engine {
                     has_room && !is_long && !(is_needed && is_left_out)
                 },
             );
+            end_client(tx.changes, named);
             (replies.lookups, saw, self.expired) =
                 (tx.lookups, tx.saw().max(saw), self.expired + tx.expired);
             if replies.is_empty() {
@@ -201,5 +214,23 @@ impl Engine {
         };
         self.guests.owe(due, *tag, Said::Replies(replies));
         Ran::Done
+    }
+}
+
+/// Notes whose requests follow, if that client caches keys. Returns where the note is.
+#[inline]
+fn name_client(changes: &mut Vec<u8>, tag: Tag, requests: &Requests) -> Option<Range<usize>> {
+    let (reader, start) = (Reader(requests.context.reader?), changes.len());
+    Listening::Relayed(Some((tag.incarnation, reader))).encode(changes);
+    Some(start..changes.len())
+}
+
+/// Requests that have left nothing in the log need no note.
+#[inline]
+fn end_client(changes: &mut Vec<u8>, named: Option<Range<usize>>) {
+    match named {
+        Some(note) if note.end == changes.len() => changes.truncate(note.start),
+        Some(_) => Listening::Relayed(None).encode(changes),
+        None => {}
     }
 }

@@ -93,6 +93,7 @@ impl Engine {
     #[inline]
     pub(in crate::strong) fn settle_shards(&mut self, turn: &mut Turn<'_>) {
         self.release_owed();
+        self.guests.tracked.follow(&self.raft, self.applied.committed().index);
         match self.applied.committed().index {
             last if turn.tables.layout().is_none()
                 && self.moves.committed.is_none()

@@ -8,8 +8,10 @@
 //! | `transfer` | what the two shards of a move say |
 //! | `receipts` | the replies to relayed writes, which all members keep for a while |
 //! | `backlog` | the last messages, which they keep for the subscribers at other shards |
+//! | `tracked`, `notices` | the keys that clients at other shards have cached; what is said about them |
+//! | `served` | which changes of a log make cached values stale |
 //! | `spread` | how many members hold a write that a shard has acknowledged |
-//! | `guests` | what a leader owes its guests |
+//! | `guest`, `guests` | the name of one; what a leader owes them |
 //! | `moves` | the slots that are on their way to this shard, and from it |
 //! | `throttle` | when the next keys of a move may be sent, or deleted |
 //! | `routing` | the engine's methods that hand the requests of its own clients to the router |
@@ -20,22 +22,30 @@
 mod arriving;
 mod backlog;
 mod departing;
+mod guest;
 mod guests;
 mod hosting;
 mod layouts;
 mod moves;
+mod notices;
 mod receipts;
 mod routing;
+mod served;
 mod spread;
 mod throttle;
+mod tracked;
 mod transfer;
 
 pub(super) use backlog::Backlog;
-pub(crate) use backlog::{Succession, notes_in};
+pub(crate) use backlog::{Released, Succession, notes_in};
+pub(crate) use guest::Guest;
 pub(super) use guests::Guests;
-pub(crate) use guests::{Guest, Said};
+pub(crate) use guests::Said;
 pub(super) use moves::Moves;
+pub(crate) use notices::{Interest, Notice};
 pub(super) use receipts::GUEST;
 pub(crate) use routing::Routed;
+pub(crate) use served::Served;
 pub(crate) use spread::Spread;
+pub(super) use tracked::Tracked;
 pub(crate) use transfer::{Obstacle, Progress, Transfer};

@@ -2,7 +2,7 @@
 //! one begins anew from what its log says.
 
 use super::{
-    guests::Guest,
+    guest::Guest,
     throttle::Throttle,
     transfer::{Obstacle, Transfer},
 };

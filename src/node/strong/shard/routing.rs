@@ -10,10 +10,10 @@ use crate::{
         session::{Attempt, Batch, Outcome},
     },
 };
-use base::time::Instant;
+use base::{slot::Slot, time::Instant};
 use data::{
     store::strong::Tables,
-    tx::{Extent, Replies, Verdict},
+    tx::{Extent, Replies, Route, Verdict},
 };
 
 /// What the router has to answer.
@@ -57,6 +57,12 @@ impl Engine {
             self.routed.push_back(link);
         }
         is_routed
+    }
+
+    /// That of a client's last request, which is a batch of its own.
+    pub(crate) fn last_slot(&self, link: LinkId, slots: u32) -> Option<Slot> {
+        let route = self.sessions.get(link)?.batches.back()?.requests.route(0, slots);
+        if let Route::Slot(slot) = route { Some(slot) } else { None }
     }
 
     /// The next client whose attempt has begun, or whose wait is to end.

@@ -4,9 +4,12 @@
 //! them. It is answered there. The next one of its connection need not wait for that: Celery subscribes to a result and
 //! sends the task on another connection at once, so no later request of this node may come first in the log.
 
+mod announcing;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{
+    announced::{Announced, Held},
     push::{self, Copied},
     queued::Queued,
 };
@@ -14,17 +17,18 @@ use crate::{
     LinkId,
     client::{connections::Connections, state::Caller},
     conn::{Done, Ticket},
-    strong::{Address, Subscriptions},
+    strong::{Address, Guest, Subscriptions},
 };
 use base::{
     buffer::OutBuf,
     probe::{Flaw, flawed},
     proto::{Stored, Style, reply::ReplyWriter},
+    shards::ShardId,
     time::{Instant, Now},
 };
 use data::{
     command::Subscribe,
-    messages::{Fit, Message, Topic, Topics},
+    messages::{Fit, Message, Place, Topic, Topics},
 };
 
 /// What the subscriptions of one client may take: 500,000 short names.
@@ -49,6 +53,8 @@ pub(crate) struct Subscribers {
     receivers: Topics<BTreeSet<LinkId>>,
     /// By the number that the log will note.
     open: BTreeMap<u64, Open>,
+    /// With several shards: what the transactions that are under way will subscribe to.
+    announced: BTreeMap<LinkId, Announced>,
     /// The number of the last transaction that was given a name.
     transactions: u64,
     size: usize,
@@ -114,7 +120,9 @@ impl Subscribers {
     }
 
     pub(super) fn next_timer(&self) -> Option<Instant> {
-        self.open.values().next().map(|open| open.until).filter(|at| *at < Instant::FAR)
+        let places = self.announced.values().filter_map(|of| of.held.as_ref()?.until);
+        let first = self.open.values().next().map(|open| open.until);
+        places.chain(first).min().filter(|at| *at < Instant::FAR)
     }
 
     /// The number of the first request that is not confirmed.
@@ -155,6 +163,7 @@ impl Subscribers {
     pub(super) fn begin_transaction(
         &mut self,
         (address, incarnation, ticket): (Address, u64, Ticket),
+        guest: Option<Guest>,
         (requests, style): (&Stored, Style),
     ) -> Stored {
         let mut copy = match self.clients.get(&address.link) {
@@ -162,7 +171,12 @@ impl Subscribers {
             None => Some(Subscriber::default()),
         };
         self.transactions += 1;
-        let name = address.name_of(incarnation, self.transactions);
+        let name = match guest.filter(|_| self.begin_holding(address.link)) {
+            Some(Guest(guest)) => {
+                Place { guest, link: address.link.0, number: self.transactions }.encode()
+            }
+            None => address.name_of(incarnation, self.transactions),
+        };
         let mut queued = Box::new(Queued::new(name, ticket, style));
         let told = queued.keep(requests, |wish| {
             let change = |copy: &mut Subscriber| {
@@ -178,12 +192,13 @@ impl Subscribers {
         told
     }
 
-    /// The log has come to the next request of this transaction.
+    /// The log of a shard has come to the next request of this transaction.
     pub(super) fn carry_out(
         &mut self,
         (link, name): (LinkId, &[u8]),
-        until: Instant,
+        (shard, until): (ShardId, Instant),
         counts: &mut Subscriptions,
+        table: &mut Connections,
     ) {
         let client = self.clients.get_mut(&link);
         let Some(mut queued) =
@@ -191,6 +206,14 @@ impl Subscribers {
         else {
             return;
         };
+        if self.announced.get(&link).and_then(|of| of.held.as_ref()).is_some_and(Held::is_full) {
+            return self.clients.entry(link).or_default().queued = Some(queued);
+        }
+        if let held = self.end_holding(link, Some(shard))
+            && !held.is_empty()
+        {
+            table.push(link, |to| to.push_message(&held));
+        }
         let (caller, style, mut reply) = ((link, queued.ticket), queued.style, OutBuf::new());
         if let Some(wish @ Subscribe { topic, is_on, .. }) = queued.pop() {
             let to = &mut ReplyWriter::new(&mut reply, style);
@@ -201,6 +224,9 @@ impl Subscribers {
                 }
                 Err(error) => to.error(error),
             }
+            if queued.is_done() {
+                self.withdraw(link, counts);
+            }
             self.await_note(
                 Open { caller, until, topic, is_on, names: Vec::new(), reply, was_queued: true },
                 counts,
@@ -209,10 +235,12 @@ impl Subscribers {
         self.clients.entry(link).or_default().queued = Some(queued);
     }
 
-    /// It has its reply, whether it was carried out or not.
-    pub(super) fn end_transaction(&mut self, link: LinkId) {
+    /// It has its reply, whether it was carried out or not. Returns the messages that were held up for it.
+    pub(super) fn end_transaction(&mut self, link: LinkId, counts: &mut Subscriptions) -> Vec<u8> {
+        let held = self.withdraw(link, counts);
         self.clients.entry(link).and_modify(|client| client.queued = None);
         self.drop_if_idle(link);
+        held
     }
 
     /// The log has noted the requests up to this number.
@@ -227,6 +255,9 @@ impl Subscribers {
                     client.connection.on_confirmed(open.reply, counts);
                     true
                 });
+            } else if open.reply.is_empty() {
+                // It was announced, and EXEC goes on.
+                table.reply(open.caller, |_| {});
             } else {
                 table.reply(open.caller, |reply| reply.one_written(open.reply.pending()));
             }
@@ -252,6 +283,7 @@ impl Subscribers {
 
     pub(super) fn forget(&mut self, link: LinkId, counts: &mut Subscriptions) {
         let Some(client) = self.clients.remove(&link) else { return };
+        self.withdraw(link, counts);
         self.size -= client.size;
         for (topic, name, ()) in client.names.iter() {
             counts.count(topic, name, false);
@@ -312,7 +344,7 @@ impl Subscribers {
     fn drop_if_idle(&mut self, link: LinkId) {
         let is_idle =
             |of: &Subscriber| of.names.is_empty() && of.open.is_empty() && of.queued.is_none();
-        if self.clients.get(&link).is_some_and(is_idle) {
+        if self.clients.get(&link).is_some_and(is_idle) && !self.announced.contains_key(&link) {
             self.clients.remove(&link);
         }
     }
@@ -329,10 +361,11 @@ impl Subscribers {
 
 /// Messages, and the end of subscribers that would miss some.
 impl Subscribers {
+    /// They are from the log of this shard.
     pub(super) fn deliver(
         &mut self,
         now: Now,
-        messages: &[Message<'_>],
+        (shard, messages): (ShardId, &[Message<'_>]),
         counts: &mut Subscriptions,
         table: &mut Connections,
     ) {
@@ -353,7 +386,17 @@ impl Subscribers {
                     run.iter().for_each(|message| push::message(pattern, message, to));
                 });
                 for link in links {
-                    table.push(*link, |to| to.push_message(copied.in_style(to.push_style())));
+                    table.push(*link, |to| {
+                        let bytes = copied.in_style(to.push_style());
+                        let Some(Announced { names, held: Some(held) }) =
+                            self.announced.get_mut(link)
+                        else {
+                            return to.push_message(bytes);
+                        };
+                        let name = pattern.map_or((topic, channel), |it| (Topic::Pattern, it));
+                        let is_early = names.contains(&(name.0, name.1.into()));
+                        held.add(is_early.then_some((shard, channel)), bytes);
+                    });
                 }
             }
             failed.into_iter().for_each(|link| self.close(now, (link, COSTLY), counts, table));

@@ -1,0 +1,110 @@
+//! The subscriptions of a transaction in a cluster with several shards, until they take effect.
+//!
+//! The transaction has a place in one log only. So all shards count its names before it runs, and their messages are
+//! held here. At that place those are dropped which that log has brought, for they came before the transaction. Those
+//! of the other logs may have come later, so the client gets them.
+
+use base::{
+    probe::{Flaw, flawed},
+    shards::{ShardId, Slots},
+    slot::Slot,
+    time::Instant,
+};
+use data::messages::Topic;
+use std::collections::BTreeSet;
+
+/// As much as a subscriber may leave unread.
+const SIZE_MAX: usize = 32 * 1024 * 1024;
+const ITEM_COST: usize = 64;
+
+pub(super) type Names = BTreeSet<(Topic, Box<[u8]>)>;
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(super) struct Announced {
+    /// Those that the client does not have yet.
+    pub(super) names: Names,
+    /// From the beginning of the transaction to its first place.
+    pub(super) held: Option<Held>,
+}
+
+/// All messages for the client, so that they keep their order.
+#[derive(Clone, Debug, Default, Hash)]
+pub(super) struct Held {
+    /// That of the transaction.
+    pub(super) slot: Option<Slot>,
+    /// Once it has its reply: by when its place must come.
+    pub(super) until: Option<Instant>,
+    items: Vec<Item>,
+    size: usize,
+}
+
+#[derive(Clone, Debug, Hash)]
+struct Item {
+    /// Its log and its channel, if it is for an announced name.
+    early: Option<(ShardId, Box<[u8]>)>,
+    bytes: Box<[u8]>,
+}
+
+impl Held {
+    pub(super) const fn is_full(&self) -> bool {
+        self.size > SIZE_MAX
+    }
+
+    pub(super) fn add(&mut self, early: Option<(ShardId, &[u8])>, bytes: &[u8]) {
+        self.size += ITEM_COST + bytes.len() + early.map_or(0, |(_, channel)| channel.len());
+        if !self.is_full() {
+            let early = early.map(|(shard, channel)| (shard, channel.into()));
+            self.items.push(Item { early, bytes: bytes.into() });
+        }
+    }
+
+    /// A shard has released these slots. If one is that of the transaction, that will run later, and elsewhere.
+    pub(super) fn on_released(&mut self, shard: ShardId, slots: &Slots) {
+        if self.slot.is_some_and(|slot| slots.contains(&slot.0)) && !flawed(Flaw::IgnoresRelease) {
+            self.drop_earlier(shard);
+        }
+    }
+
+    /// What the client gets if the transaction has its place in this log, or none at all.
+    pub(super) fn release(mut self, place: Option<ShardId>) -> Vec<u8> {
+        match place.filter(|_| !flawed(Flaw::DropsHeldMessages)) {
+            Some(shard) => self.drop_earlier(shard),
+            None => self.items.retain(|item| item.early.is_none()),
+        }
+        Vec::from_iter(self.items.iter().map(|item| &*item.bytes)).concat()
+    }
+
+    /// A channel whose slot has moved must not get a hole, so nothing is dropped behind a message that stays.
+    fn drop_earlier(&mut self, shard: ShardId) {
+        let mut begun = BTreeSet::new();
+        self.items.retain(|item| {
+            let Some((from, channel)) = &item.early else { return true };
+            if *from != shard {
+                begun.insert(channel.clone());
+            }
+            begun.contains(channel)
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const A: ShardId = ShardId(0);
+    const B: ShardId = ShardId(1);
+
+    #[test]
+    fn only_what_is_certainly_earlier_is_dropped_and_no_channel_gets_a_hole() {
+        let mut held = Held { slot: Some(Slot(3)), ..Held::default() };
+        held.add(Some((A, b"moved")), b"1");
+        held.add(Some((B, b"own")), b"2");
+        held.add(None, b"3");
+        held.add(Some((B, b"moved")), b"4");
+        held.on_released(A, &(0..3));
+        assert_eq!(held.clone().release(Some(B)), b"134");
+        assert_eq!(held.clone().release(None), b"3");
+        held.on_released(A, &(3..4));
+        assert_eq!(held.release(Some(B)), b"3");
+    }
+}

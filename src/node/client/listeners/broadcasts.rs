@@ -1,0 +1,100 @@
+//! The clients of the main port that track prefixes. With several shards each leader must know these before CLIENT
+//! TRACKING is answered, for any connection may then read a key, at any node.
+
+use crate::{LinkId, client::state::Caller, conn::Ticket};
+use base::{
+    limits::Timing,
+    time::{Instant, Millis},
+};
+use std::collections::BTreeMap;
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(super) struct Broadcasts {
+    /// By client: the number of its last prefixes that were answered, or 0.
+    answered: BTreeMap<LinkId, u64>,
+    open: BTreeMap<LinkId, Open>,
+    /// When those are told next to drop all keys of whom a leader in reach does not know.
+    warns_at: Option<Instant>,
+}
+
+#[derive(Clone, Copy, Debug, Hash)]
+struct Open {
+    ticket: Ticket,
+    number: u64,
+    /// None until the other shards are asked.
+    until: Option<Instant>,
+}
+
+impl Broadcasts {
+    pub(super) fn has(&self, link: LinkId) -> bool {
+        self.answered.contains_key(&link)
+    }
+
+    /// A client has prefixes with this number. With a ticket it waits for its answer.
+    pub(super) fn add(&mut self, link: LinkId, number: u64, ticket: Option<Ticket>) {
+        let answered = self.answered.entry(link).or_default();
+        match ticket {
+            Some(ticket) => _ = self.open.insert(link, Open { ticket, number, until: None }),
+            None => *answered = number,
+        }
+    }
+
+    /// Returns whether it had prefixes.
+    pub(super) fn forget(&mut self, link: LinkId) -> bool {
+        self.open.remove(&link);
+        self.answered.remove(&link).is_some()
+    }
+
+    /// Those that rely on prefixes with a higher number.
+    pub(super) fn after(&self, number: u64) -> impl Iterator<Item = LinkId> {
+        self.answered.iter().filter(move |(_, own)| **own > number).map(|(link, _)| *link)
+    }
+
+    pub(super) fn next_timer(&self) -> Option<Instant> {
+        let open = self.open.values().map(|open| open.until.unwrap_or(Instant::ZERO));
+        open.chain(self.warns_at).min()
+    }
+
+    /// `confirmed` gives the number by which all leaders in reach go. Returns those that are answered now, and those
+    /// that must drop all keys.
+    pub(super) fn run(
+        &mut self,
+        (now, timing): (Instant, &Timing),
+        confirmed: impl FnOnce() -> u64,
+    ) -> (Vec<Caller>, Vec<LinkId>) {
+        let warns = self.warns_at.take_if(|at| *at <= now).is_some();
+        let later = now + Millis(timing.request.0 / 2);
+        self.warns_at = self.warns_at.or(Some(later)).filter(|_| !self.answered.is_empty());
+        if self.open.is_empty() && !warns {
+            return Default::default();
+        }
+        let confirmed = confirmed();
+        let warned = Vec::from_iter(self.after(confirmed).filter(|_| warns));
+        let is_over = |_: &LinkId, open: &mut Open| {
+            open.number <= confirmed || *open.until.get_or_insert(later) <= now
+        };
+        let over = self.open.extract_if(.., is_over).map(|(link, open)| {
+            self.answered.insert(link, open.number);
+            (link, open.ticket)
+        });
+        (over.collect(), warned)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_leader_that_never_confirms_makes_a_client_drop_its_keys_again_and_again() {
+        let (mut broadcasts, link, timing) = (Broadcasts::default(), LinkId(1), Timing::DEFAULT);
+        broadcasts.add(link, 5, Some(Ticket(0)));
+        let mut run = |ms, confirmed| {
+            let (over, warned) =
+                broadcasts.run((Instant::ZERO + Millis(ms), &timing), || confirmed);
+            (over.len(), warned.len())
+        };
+        assert_eq!([0, 900, 1000, 1800, 2700].map(|ms| run(ms, 0)).map(|it| it.0), [0, 1, 0, 0, 0]);
+        assert_eq!([run(3000, 0), run(3600, 0), run(4500, 5)], [(0, 0), (0, 1), (0, 0)]);
+    }
+}

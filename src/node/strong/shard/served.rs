@@ -1,0 +1,33 @@
+//! What the changes of a log mean for caches, as far as that depends on shards.
+
+use base::{
+    probe::{Flaw, flawed},
+    shards::Layout,
+    slot::Slot,
+};
+use data::store::strong::Change;
+
+/// The last layout among the changes that it has seen, without a gap since.
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct Served(Option<Box<Layout>>);
+
+impl Served {
+    /// Takes the next change. Returns false if it makes no cached value stale: a move copies keys before their slot is
+    /// served here, and deletes them afterwards. Any other change without a key is about all of them.
+    #[inline]
+    pub(crate) fn concerns_caches(&mut self, change: &Change<'_>) -> bool {
+        if let Change::Layout { bytes, .. } = change {
+            self.0 = Layout::decode(bytes).map(Box::new);
+            return self.0.as_deref().is_none_or(outdates_caches);
+        }
+        self.0.as_ref().zip(change.key()).is_none_or(|(layout, (_, key))| {
+            layout.serves(Slot::of(key, layout.holding.owners.slots()).0)
+        })
+    }
+}
+
+/// Released slots change at their next owner from then on. An empty cluster that joins has the keys of all shards.
+fn outdates_caches(layout: &Layout) -> bool {
+    (layout.holding.released.is_some() && !flawed(Flaw::CachesReleased))
+        || (layout.is_joining() && !flawed(Flaw::CachesEmptyCluster))
+}

@@ -1,0 +1,292 @@
+//! Which keys the clients at other shards may have cached (`docs/protocol.md#caches-across-shards`). Only a leader has
+//! this, for one term and one link of each guest. It looks at no entry while no guest has told it anything.
+
+use super::{
+    guest::Guest,
+    notices::{Interest, Notice},
+    served::Served,
+};
+use base::probe::{Flaw, flawed};
+use data::{
+    messages::{Listening, Reader},
+    store::strong::{Change, StrongDb},
+};
+use raft::{Index, Payload, Raft};
+use smallvec::SmallVec;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Bound,
+};
+
+/// Bytes of the listed keys, with so many more for each guest of each. Beyond that some are dropped.
+const SIZE_MAX: usize = 256 * 1024 * 1024;
+const ITEM_COST: usize = 64;
+/// Bytes of notices that wait for one guest. With more it is told that any key may have changed.
+const UNSENT_SIZE_MAX: usize = 4 * 1024 * 1024;
+
+type Name = Box<[u8]>;
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct Tracked {
+    seats: BTreeMap<Guest, Seat>,
+    /// The guests that have asked for each key, with the numbers of their seats. Those that have left stay until the
+    /// key changes.
+    keys: BTreeMap<Name, SmallVec<[(Guest, u64); 1]>>,
+    size: usize,
+    /// Those with prefixes, and those for which notices wait.
+    with_prefixes: BTreeSet<Guest>,
+    owed: BTreeSet<Guest>,
+    /// The last entry that was looked at.
+    last: Index,
+    served: Served,
+    /// Seats and sent notices have numbers that rise together.
+    serial: u64,
+}
+
+#[derive(Clone, Debug, Default, Hash)]
+struct Seat {
+    number: u64,
+    prefixes: BTreeSet<Name>,
+    unsent: Vec<u8>,
+    /// The serial number of the last notices that have a [`Notice::Read`]; the highest of all while they wait.
+    read_at: u64,
+}
+
+/// What guests say, and get.
+impl Tracked {
+    /// All that is committed behind this entry will be told.
+    pub(super) fn on_interest(&mut self, guest: Guest, interest: Interest<'_>, committed: Index) {
+        if self.seats.is_empty() {
+            self.last = committed;
+        }
+        match interest {
+            Interest::Forget(serial, keys) => {
+                // The guest may not know yet that a script has read one of them again.
+                let is_informed =
+                    |seat: &Seat| seat.read_at <= serial || flawed(Flaw::ForgetsScriptReads);
+                if self.seats.get(&guest).is_some_and(is_informed) {
+                    keys.iter().for_each(|key| self.retain(key, |(other, _)| other != guest));
+                }
+            }
+            Interest::Leave => self.forget(guest),
+            Interest::Prefixes(number, prefixes) => {
+                self.with_prefixes.remove(&guest);
+                self.with_prefixes.extend((!prefixes.is_empty()).then_some(guest));
+                self.seat(guest).prefixes = prefixes.into_iter().map(Box::from).collect();
+                self.tell(guest, Notice::Confirmed(number));
+            }
+            Interest::Reads(keys) => {
+                self.seat(guest);
+                keys.iter().for_each(|key| self.list(guest, key));
+            }
+        }
+    }
+
+    /// Its link is gone.
+    pub(super) fn forget(&mut self, guest: Guest) {
+        self.with_prefixes.remove(&guest);
+        self.owed.remove(&guest);
+        if self.seats.remove(&guest).is_some() && self.seats.is_empty() {
+            *self = Self { serial: self.serial, ..Self::default() };
+        }
+    }
+
+    /// The guests for which notices wait.
+    #[inline]
+    pub(crate) fn owed(&self) -> impl Iterator<Item = Guest> {
+        self.owed.iter().copied()
+    }
+
+    /// Those for one of them, with their serial number.
+    pub(crate) fn take(&mut self, guest: Guest) -> Option<(u64, Vec<u8>)> {
+        let seat = self.seats.get_mut(&self.owed.take(&guest)?)?;
+        self.serial += 1;
+        seat.read_at = seat.read_at.min(self.serial);
+        Some((self.serial, std::mem::take(&mut seat.unsent)))
+    }
+
+    fn seat(&mut self, guest: Guest) -> &mut Seat {
+        self.serial += 1;
+        self.seats.entry(guest).or_insert_with(|| Seat { number: self.serial, ..Seat::default() })
+    }
+
+    fn tell(&mut self, guest: Guest, notice: Notice<'_>) {
+        let Some(seat) = self.seats.get_mut(&guest) else { return };
+        if matches!(notice, Notice::Read(..)) {
+            seat.read_at = u64::MAX;
+        }
+        if seat.unsent.len() > UNSENT_SIZE_MAX {
+            let last = Notice::all(&seat.unsent).filter(|it| matches!(it, Notice::Confirmed(_)));
+            let mut brief = Vec::new();
+            last.last().into_iter().chain([Notice::All]).for_each(|it| it.encode(&mut brief));
+            seat.unsent = brief;
+        }
+        notice.encode(&mut seat.unsent);
+        self.owed.insert(guest);
+    }
+}
+
+/// The list of keys.
+impl Tracked {
+    fn list(&mut self, guest: Guest, key: &[u8]) {
+        let Some(seat) = self.seats.get(&guest) else { return };
+        let (guests, item) = (self.keys.entry(key.into()).or_default(), (guest, seat.number));
+        match guests.binary_search_by_key(&guest, |(other, _)| *other) {
+            Ok(at) => guests[at] = item,
+            Err(at) => {
+                guests.insert(at, item);
+                self.size += key.len() + ITEM_COST;
+            }
+        }
+        self.keep_size(SIZE_MAX);
+    }
+
+    fn keep_size(&mut self, size_max: usize) {
+        while self.size > size_max
+            && let Some((key, guests)) = self.keys.pop_first()
+        {
+            self.size -= guests.len() * (key.len() + ITEM_COST);
+            guests.into_iter().for_each(|(guest, _)| self.tell(guest, Notice::Dropped(&key)));
+        }
+    }
+
+    fn retain(&mut self, key: &[u8], stays: impl Fn((Guest, u64)) -> bool) {
+        let Some(guests) = self.keys.get_mut(key) else { return };
+        let before = guests.len();
+        guests.retain(|item| stays(*item));
+        self.size -= (before - guests.len()) * (key.len() + ITEM_COST);
+        if guests.is_empty() {
+            self.keys.remove(key);
+        }
+    }
+}
+
+/// The log.
+impl Tracked {
+    /// Looks at the entries up to this one, before they leave Raft's memory.
+    #[inline]
+    pub(super) fn follow(&mut self, raft: &Raft, committed: Index) {
+        while !self.seats.is_empty() && self.last < committed {
+            self.last = self.last.next();
+            match raft.entry(self.last).map(|entry| &entry.payload) {
+                Some(Payload::Data(changes)) => self.on_entry(changes),
+                Some(_) => {}
+                None => {
+                    (self.last, self.served) = (committed, Served::default());
+                    self.tell_all();
+                }
+            }
+        }
+    }
+
+    fn on_entry(&mut self, changes: &[u8]) {
+        let (mut client, mut is_flushing) = (None, false);
+        for change in Change::all(changes).flatten() {
+            let Change::Note(note) = change else {
+                match change.key() {
+                    _ if is_flushing || !self.served.concerns_caches(&change) => {}
+                    // A request also deletes keys that it finds to be over, and its client can't know of that.
+                    Some(key) if matches!(change, Change::Delete { .. }) => self.on_key(key, None),
+                    Some(key) => self.on_key(key, client),
+                    None => self.tell_all(),
+                }
+                continue;
+            };
+            match (Listening::decode(note), client) {
+                (Some(Listening::Flushes(begins)), _) => {
+                    is_flushing = begins;
+                    if begins {
+                        self.tell_all();
+                    }
+                }
+                (Some(Listening::Reads { key, .. }), Some((guest, reader))) => {
+                    self.tell(guest, Notice::Read(reader, key));
+                    self.list(guest, key);
+                }
+                (Some(Listening::Relayed(next)), _) => {
+                    client = next.map(|(guest, reader)| (Guest(guest), reader));
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// A key stays listed until its guest forgets it, for a read of it may be under way.
+    fn on_key(&mut self, (db, key): (StrongDb, &[u8]), client: Option<(Guest, Reader)>) {
+        let all = self.keys.get(key).map_or(&[][..], |all| all);
+        let is_seated =
+            |(guest, number): &&_| self.seats.get(guest).is_some_and(|of| of.number == *number);
+        let listed =
+            SmallVec::<[(Guest, u64); 4]>::from_iter(all.iter().filter(is_seated).copied());
+        if listed.len() < all.len() {
+            self.retain(key, |item| listed.contains(&item));
+        }
+        let is_broadcast = |guest: &Guest| {
+            self.seats.get(guest).is_some_and(|seat| seat.has_prefix_of(key))
+                && listed.binary_search_by_key(guest, |(other, _)| *other).is_err()
+        };
+        let others = self.with_prefixes.iter().copied().filter(is_broadcast);
+        let others = SmallVec::<[_; 4]>::from_iter(others.map(|guest| (guest, false)));
+        for (guest, is_listed) in listed.iter().map(|(guest, _)| (*guest, true)).chain(others) {
+            let author = client.filter(|(own, _)| *own == guest).map(|(_, reader)| reader);
+            self.tell(guest, Notice::Changed { db, key, author, is_listed });
+        }
+    }
+
+    fn tell_all(&mut self) {
+        let guests = Vec::from_iter(self.seats.keys().copied());
+        guests.into_iter().for_each(|guest| self.tell(guest, Notice::All));
+    }
+}
+
+impl Seat {
+    /// No prefix begins with another, so only the last one before the key can fit.
+    fn has_prefix_of(&self, key: &[u8]) -> bool {
+        let mut before = self.prefixes.range::<[u8], _>((Bound::Unbounded, Bound::Included(key)));
+        before.next_back().is_some_and(|prefix| key.starts_with(prefix))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use base::record::Version;
+
+    const GUEST: Guest = Guest(7);
+
+    fn delete(tracked: &mut Tracked, key: &[u8]) {
+        let mut entry = Vec::new();
+        Change::Delete { db: StrongDb::FIRST, version: Version::NONE, key }.encode(&mut entry);
+        tracked.on_entry(&entry);
+    }
+
+    #[test]
+    fn a_guest_is_told_what_there_is_no_room_for() {
+        let mut tracked = Tracked::default();
+        tracked.on_interest(GUEST, Interest::Reads(vec![b"a", b"b"]), Index(0));
+        tracked.keep_size(ITEM_COST + 1);
+        delete(&mut tracked, b"a");
+        let (_, notices) = tracked.take(GUEST).unwrap();
+        assert_eq!(Vec::from_iter(Notice::all(&notices)), [Notice::Dropped(b"a")]);
+
+        let long = [b'k'; 60_000];
+        tracked.on_interest(GUEST, Interest::Prefixes(5, vec![b"j", b"k"]), Index(0));
+        (0..100).for_each(|_| delete(&mut tracked, &long));
+        let (_, notices) = tracked.take(GUEST).unwrap();
+        assert!(notices.len() < UNSENT_SIZE_MAX);
+        assert!(Notice::all(&notices).take(2).eq([Notice::Confirmed(5), Notice::All]));
+    }
+
+    #[test]
+    fn nothing_is_kept_for_guests_that_have_left() {
+        let mut tracked = Tracked::default();
+        tracked.on_interest(Guest(8), Interest::Reads(vec![b"b"]), Index(0));
+        tracked.on_interest(GUEST, Interest::Reads(vec![b"a"]), Index(0));
+        tracked.on_interest(GUEST, Interest::Leave, Index(0));
+        tracked.on_interest(GUEST, Interest::Reads(Vec::new()), Index(0));
+        delete(&mut tracked, b"a");
+        assert_eq!((tracked.owed().count(), tracked.size), (0, ITEM_COST + 1));
+        [GUEST, Guest(8)].into_iter().for_each(|guest| tracked.forget(guest));
+        assert!(tracked.keys.is_empty() && tracked.size == 0);
+    }
+}
