@@ -55,6 +55,14 @@ groups:
           summary: "Nodes of {{ $labels.job }} reach no leader of a shard, and refuse requests for its slots"
           runbook: docs/shards.md#failures
 
+      - alert: QuorateShardBehind
+        expr: max by (job) (quorate_problem{problem="shard_behind"}) == 1
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "A shard of {{ $labels.job }} has gone back to older data, and requests for its slots fail"
+          runbook: docs/shards.md#older-disks
+
       - alert: QuorateMoveStuck
         expr: max by (job) (quorate_problem{problem="move_stuck"}) == 1
         for: 5m

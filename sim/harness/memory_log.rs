@@ -131,6 +131,11 @@ impl MemoryLog {
         self.loss = Loss::More;
     }
 
+    /// The same, as with a copy of the disk from that time: nothing tells the next incarnation.
+    pub fn set_back(&mut self) {
+        self.cut(self.marked);
+    }
+
     /// What a backup has of everything that is durable, for a cluster of several nodes.
     pub fn backup(&self, slots: u32) -> Vec<u8> {
         let mut backup = Vec::new();

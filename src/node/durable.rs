@@ -17,8 +17,8 @@ use log::{Batch, Entry, Format, Loss};
 use raft::Mark;
 
 const MAY_HAVE_LOST_LAYOUT: &str = "this node is the only member of a shard and has lost a part of its log, which may \
-    have said which slots it owns. If `quorate verify` of this directory shows the slots that `quorate shards` shows \
-    at another shard, start it with --cold-start. If not, save its keys with `quorate backup DIR FILE`";
+    have said which slots it owns. Save its keys with `quorate backup DIR FILE`, and start it with --cold-start: it \
+    then compares its slots with the other shards, and deletes the keys of those that they own";
 const HAS_OTHER_LEVELS: &str = "--strong-databases all would give the numbers 1 and 2 to empty databases, but \
     these have keys; start without it, move the keys or delete them with SELECT 1 or 2 and FLUSHDB, and then \
     start all nodes with it";
@@ -55,12 +55,13 @@ impl Node {
     }
 
     /// The log is replayed. A node alone asks nobody whether it may go on.
-    fn resume_strong(&mut self, now: Now, has_lost: bool) {
+    fn resume_strong(&mut self, now: Now, found: &Found) {
         self.strong.raft.learn_map(&self.map().clone());
         self.replica.old.look_again();
         if self.members.len() == 1 {
             self.strong.adopt_backup(&self.replica.store.strong);
-            if has_lost {
+            if found.loss != Loss::None {
+                self.strong.on_disaster(found.loss == Loss::Tail && !found.disaster);
                 self.mark_strong(now, Mark::Accepted);
             }
         }
@@ -90,7 +91,7 @@ impl Node {
         self.replica.group_commit.begin_at(found.next);
         self.resume_map(now);
         let lost = found.loss != Loss::None;
-        self.resume_strong(now, lost);
+        self.resume_strong(now, &found);
         if self.replica.store.strong.sharded().is_some() {
             self.expect_shards();
         }

@@ -221,6 +221,7 @@ impl Node {
             }
             // All agree to go on from the most up-to-date log.
             if !self.strong.has_recovered() {
+                self.strong.on_disaster(self.voting.recovery.all_have_what_was_synced(&self.peers));
                 self.mark_strong(now, Mark::Accepted);
             }
             self.voting.on_merged(&mut self.replica.group_commit, first);

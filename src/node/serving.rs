@@ -304,6 +304,13 @@ impl Node {
                 return self.reply(link, ticket, page);
             }
             About::Shards { json } => self.list_shards(now, json),
+            About::ShardsRecover => {
+                let done = self.recover_shard();
+                return self.reply(link, ticket, |reply| match done {
+                    Ok(()) => reply.ok(),
+                    Err(why) => reply.error(why),
+                });
+            }
             About::Shutdown => {
                 self.stopping.stops = true;
                 // As in Redis, the connection is closed without a reply.

@@ -54,7 +54,7 @@ impl Node {
         let is_busy =
             self.is_log_full() || count > limits.requests_max || size > limits.requests_size_max;
         let levels = self.levels.as_deref_mut()?;
-        levels.follow(self.strong.committed_layout(), is_fit);
+        levels.follow(self.strong.committed_layout(), is_fit, self.strong.is_held());
         let bench = &mut Bench {
             ctx: ctx!(self, now),
             shards: self.shards.as_deref_mut()?,

@@ -9,11 +9,15 @@ use crate::{
 };
 use base::{
     members::MemberAddress,
+    probe::{Flaw, flawed},
     record::{Db, NodeId},
     shards::Layout,
     time::Now,
 };
 use data::{crossings::Crossings, store::strong::Tables};
+
+const NOT_THE_LEADER: &str =
+    "ERR this node does not lead its shard; send SHARDS RECOVER to the one that does";
 
 macro_rules! outlook {
     ($node:ident) => {{
@@ -28,6 +32,8 @@ macro_rules! outlook {
             bytes: memory::counted(store),
             memory_max: $node.admin.observer.settings.memory_max,
             all_have_users: $node.clients.accounts.all_have_roster(&$node.peers),
+            all_are_here: $node.peers.iter().all(|peer| peer.votes_in_reach() && peer.is_whole())
+                || flawed(Flaw::JoinsWithoutMember),
             obstacle: $node.levels.as_ref().and_then(|levels| levels.obstacle()),
             all_know_shards: $node.peers.all_know_shards,
             trackers: &$node.clients.listeners.trackers,
@@ -151,6 +157,13 @@ impl Node {
         self.strong.set_full(shortage.is_some());
         let Some(mut shards) = self.shards.take() else { return };
         shards.tell_crossings(self.members.me(), || self.crossings());
+        let (address, layout) =
+            (self.members.address(self.members.me()), self.replica.store.strong.layout());
+        self.strong.set_forgotten(shards.is_reminded(now.mono, address, layout.is_some()));
+        if shards.is_review_due(&self.strong) {
+            let own = outlook!(self).own_state(&self.strong);
+            self.with_strong(now, |strong, turn| shards.review(&own, strong, turn));
+        }
         if shards.take_inputs(
             now.mono,
             (&mut self.strong, &self.replica.store.strong),
@@ -167,6 +180,13 @@ impl Node {
         let mut all = self.strong.crossings(self.setup.slots);
         all.merge(&self.admin.stats.cross_slot.found);
         all
+    }
+
+    /// SHARDS RECOVER: this node's shard goes on in spite of its present setback, if it has one.
+    pub(crate) fn recover_shard(&mut self) -> Result<(), &'static str> {
+        self.strong.hosts().ok_or(NOT_THE_LEADER)?;
+        self.shards.iter_mut().for_each(|shards| shards.accept(self.strong.setback()));
+        Ok(())
     }
 
     /// The reply to SHARDS.

@@ -20,7 +20,7 @@ use base::{
 };
 
 /// A disaster recovery start skips so many terms, for lost disks may have had later ones than any that is left (L12).
-const TERMS_SKIPPED: u64 = 1 << 20;
+pub const TERMS_SKIPPED: u64 = 1 << 20;
 
 impl Raft {
     /// Becomes a follower without a leader.

@@ -49,6 +49,7 @@ mod voters;
 mod writing;
 
 pub use crate::{
+    election::TERMS_SKIPPED,
     entry::{Entry, Index, Mark, Payload, Position, Promise, Record, Snapshot, Term},
     leader::Refused,
     local::Config,

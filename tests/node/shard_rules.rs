@@ -9,7 +9,7 @@ use base::{
 };
 
 #[track_caller]
-fn shows(scene: impl Fn() -> String, right: &str, flaws: &[(Flaw, &str)]) {
+pub(crate) fn shows(scene: impl Fn() -> String, right: &str, flaws: &[(Flaw, &str)]) {
     assert_eq!(scene(), right);
     for (flaw, wrong) in flaws {
         plant_flaw(Some(*flaw));
@@ -94,7 +94,7 @@ fn a_plan_that_is_lost_was_told_to_nobody() {
         let phase = |shard| Some(stage.layout(stage.leader(shard))?.plan.get(ShardId(1))?.phase);
         [0, 1].map(|shard| phase(shard).map_or("removed", Phase::name)).join(" ")
     };
-    shows(scene, "active active", &[(Flaw::TellsUncommittedOwners, "active leaving")]);
+    shows(scene, "active active", &[(Flaw::TellsUncommittedOwners, "leaving leaving")]);
 }
 
 #[test]
@@ -341,9 +341,12 @@ fn a_release_that_is_lost_gives_no_slot_away() {
         stage.mute_leader(0);
         stage.run(20);
         stage.kill(a);
-        format!("{} {}", stage.ask(b, "SET K2 new"), stage.ask(stage.leader(0), "GET K2"))
+        // It raises its versions when it finds that it has served a slot of the other shard (S11).
+        let has_served_beside = stage.layout(stage.leader(0)).is_some_and(|own| own.lift > 0);
+        let replies = [stage.ask(b, "SET K2 new"), stage.ask(stage.leader(0), "GET K2")];
+        format!("{} {has_served_beside}", replies.join(" "))
     };
-    shows(scene, "+OK new", &[(Flaw::FinishesUncommitted, "+OK old")]);
+    shows(scene, "+OK new false", &[(Flaw::FinishesUncommitted, "+OK new true")]);
 }
 
 #[test]

@@ -178,9 +178,13 @@ fn a_shard_gets_no_slots_while_a_member_lacks_the_users() {
     holds_but_not_with(Flaw::JoinsWithoutUsers, || {
         let mut shards = Shards::apart(2);
         let away = 3 + (shards.leader(1) + 1) % 3;
+        assert_eq!(shards.ask(0, "CONFIG SET requirepass w"), "+OK");
+        // Its leader agrees before it misses it.
+        shards.part(away, 3..6);
+        let request = format!("AUTH w\r\nSHARDS ADD localhost:{}", 9000 + shards.leader(1));
+        assert_eq!(shards.ask(0, &request), "+OK :1");
         shards.0.crash(away);
-        let requests = format!("SHARDS ADD localhost:{}", 9000 + shards.leader(1));
-        assert_eq!(shards.ask(0, &format!("CONFIG SET requirepass w\r\n{requests}")), "+OK :1");
+        shards.0.heal();
         shards.0.advance(Millis(12_000));
         let layout = shards.0.node(shards.leader(1)).and_then(|node| node.layout());
         let has_slots = !layout.expect("it has agreed").served().is_empty();

@@ -27,8 +27,11 @@ impl Stage {
     }
 
     pub(crate) fn with(clusters: usize, nodes: usize, limits: Limits) -> Self {
-        let mut cluster =
-            Cluster::new(Setup { nodes, clusters, slots: SLOTS, limits, ..Setup::default() });
+        Self::of(Setup { nodes, clusters, limits, ..Setup::default() })
+    }
+
+    pub(crate) fn of(setup: Setup) -> Self {
+        let (nodes, mut cluster) = (setup.nodes, Cluster::new(Setup { slots: SLOTS, ..setup }));
         (0..cluster.len()).for_each(|node| cluster.wake(node));
         let mut stage = Self { cluster, nodes, held: Vec::new() };
         stage.run(1000);
@@ -132,17 +135,35 @@ impl Stage {
         );
     }
 
-    /// The replies that come first. Of an error only its code is left.
-    pub(crate) fn heard(&mut self, client: usize) -> String {
+    /// The replies that come first.
+    pub(crate) fn heard_in_full(&mut self, client: usize) -> String {
         self.run_until(3000, |stage| stage.cluster.peek_received(client) > 0);
         self.run(5);
-        let replies = String::from_utf8(self.cluster.take_received(client)).expect("they are text");
+        String::from_utf8(self.cluster.take_received(client)).expect("they are text")
+    }
+
+    /// The same. Of an error only its code is left.
+    pub(crate) fn heard(&mut self, client: usize) -> String {
+        let replies = self.heard_in_full(client);
         let lines = replies.lines().filter(|line| *line == "$-1" || !line.starts_with(['$', '*']));
         lines.filter_map(|line| line.split(' ').next()).collect::<Vec<_>>().join(" ")
     }
 
     pub(crate) fn ask(&mut self, node: usize, requests: &str) -> String {
         let client = self.send(node, requests);
+        self.heard(client)
+    }
+
+    /// One request in a database.
+    pub(crate) fn send_in(&mut self, db: u8, node: usize, request: &str) -> usize {
+        let client = self.send(node, &format!("SELECT {db}"));
+        assert_eq!(self.heard(client), "+OK");
+        self.send_more(client, request);
+        client
+    }
+
+    pub(crate) fn ask_in(&mut self, db: u8, node: usize, request: &str) -> String {
+        let client = self.send_in(db, node, request);
         self.heard(client)
     }
 

@@ -177,6 +177,11 @@ impl Cluster {
         self.hosts[node].disk.lose();
     }
 
+    /// The same, and the node can't tell.
+    pub fn set_disk_back(&mut self, node: usize) {
+        self.hosts[node].disk.set_back();
+    }
+
     /// Starts a node that is down in a new incarnation, with its disk.
     pub fn restart(&mut self, node: usize) {
         self.restart_as(node, false);

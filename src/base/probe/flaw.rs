@@ -215,5 +215,27 @@ named! {
         KeepsLeftovers => "keeps_leftovers",
         /// S10: a member flushes a database while slots move.
         FlushesMoving => "flushes_moving",
+        /// S10: it flushes a database although it has got slots that the same request has flushed elsewhere.
+        FlushesLevelsTwice => "flushes_levels_twice",
+        /// S10: a leader lets slots move right after a flush.
+        MovesBehindFlush => "moves_behind_flush",
+        /// S8: a cluster serves databases 1 and 2 until it has committed that it is a shard.
+        WritesWhileJoining => "writes_while_joining",
+        /// S8: it agrees to be a shard while a member is away.
+        JoinsWithoutMember => "joins_without_member",
+        /// S8: it gets slots although it has taken writes while it agreed.
+        JoinsWithKeys => "joins_with_keys",
+        /// S6: a request for several shards overtakes a forwarded write that is in doubt.
+        SplitsPastFence => "splits_past_fence",
+        /// S11: a shard serves after a disaster recovery start, before it has compared its layout with the others.
+        ServesUnsure => "serves_unsure",
+        /// S11: it goes on serving although others know later owners, or a later plan.
+        IgnoresLaterOwners => "ignores_later_owners",
+        /// S11: it drops slots that no other shard has.
+        DropsUnclaimed => "drops_unclaimed",
+        /// S11: it does not say that it has lost slots.
+        HidesOrphans => "hides_orphans",
+        /// S11: a cluster without a layout serves all slots although running shards list it.
+        IgnoresReminders => "ignores_reminders",
     }
 }

@@ -100,6 +100,15 @@ impl Layout {
         self.plan.get(self.me).is_some_and(|own| own.phase == Phase::Joining)
     }
 
+    /// Whether this shard was never given a share, and none may be on its way. All keys that it has of databases 1
+    /// and 2 are those of its own clients then.
+    #[must_use]
+    pub fn is_unused(&self) -> bool {
+        let Holding { owners, levels, .. } = &self.holding;
+        self.plan.get(self.me).is_none_or(|own| own.phase == Phase::Joining)
+            && [owners, &levels.owners].into_iter().all(|all| *all == Owners::first(all.slots()))
+    }
+
     #[inline]
     #[must_use]
     pub fn serves(&self, slot: u32) -> bool {

@@ -25,8 +25,12 @@ pub(super) fn has_heard_of(list: &Value, id: u16) -> bool {
     list["next_id"].as_u64() > Some(id.into())
 }
 
+pub(super) fn shard(list: &Value, id: u16) -> Option<&Value> {
+    shards(list).find(|shard| shard["id"] == id)
+}
+
 pub(super) fn state_of(list: &Value, id: u16) -> Option<&str> {
-    shards(list).find(|shard| shard["id"] == id)?["state"].as_str()
+    shard(list, id)?["state"].as_str()
 }
 
 /// Why the others can't take the keys of a shard that is to be removed, if so.

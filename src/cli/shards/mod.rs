@@ -32,6 +32,7 @@ Examples:
   quorate shards cross-slot                           show the requests that a second shard would refuse
   quorate shards add db4:9000 --at db1:9000 --wait    make the empty cluster of db4 a shard
   quorate shards remove 1 --at db1:9000 --wait        move all keys off shard 1, and remove it
+  quorate shards recover 1                            let shard 1 go on with the older data that it has
   quorate shards stop                                 halt the moves
   quorate shards balance --rate 20mb                  go on; each shard sends at most 20 MiB a second
 
@@ -77,6 +78,11 @@ enum Action {
     },
     /// Shows the requests that have needed keys of several slots, and would fail with a second shard
     CrossSlot,
+    /// Lets a shard that has gone back to older data go on without what it has lost, as the list of shards explains
+    Recover {
+        /// Its number in the list of shards
+        id: u16,
+    },
     /// Moves all slots of a shard to the others, and then removes it
     Remove {
         /// Its number in the list of shards
@@ -130,6 +136,7 @@ impl Shards {
                 Some(why) if !yes => return Err(Failure::Refused(why)),
                 Some(_) | None => watch.remove(*id)?,
             },
+            Some(Action::Recover { id }) => watch.recover(*id)?,
             Some(Action::Stop) => watch.stop()?,
             Some(Action::Balance { rate }) => watch.balance(*rate)?,
             None => {}

@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::{
     cross_slot::Counted,
-    list::{has_heard_of, nodes, progress, shards, state_of},
+    list::{has_heard_of, nodes, progress, shard, shards, state_of},
 };
 use crate::cli::{
     failure::Failure,
@@ -61,6 +61,29 @@ impl Watch {
         self.until(|list| {
             has_heard_of(list, id) && state_of(list, id).is_none_or(|state| state == "leaving")
         })
+    }
+
+    /// Returns when the shard is past its present setback. It may have another one then.
+    pub(super) fn recover(&mut self, id: u16) -> Result<(), Failure> {
+        let unknown = || Failure::refused("there is no such shard; quorate shards lists them");
+        let listed = shard(&self.list, id).ok_or_else(unknown)?.clone();
+        if listed["behind"].is_null() {
+            return Ok(());
+        }
+        // Only the leader takes it, and the list has none for a shard that has forgotten that it is one.
+        let mut failure = unknown();
+        for member in listed["members"].as_array().into_iter().flatten().filter_map(Value::as_str) {
+            match ask(&Target::parse(member)?, &self.access, &["SHARDS", "RECOVER"]) {
+                Ok(_) => {
+                    let is_past = |now: &Value| {
+                        now["behind"] != listed["behind"] && now["behind"] != "comparing"
+                    };
+                    return self.until(|list| shard(list, id).is_none_or(is_past));
+                }
+                Err(other) => failure = other,
+            }
+        }
+        Err(failure)
     }
 
     pub(super) fn stop(&mut self) -> Result<(), Failure> {

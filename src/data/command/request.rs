@@ -307,6 +307,7 @@ pub enum Ask<'a> {
     ShardsCrossSlot {
         json: bool,
     },
+    ShardsRecover,
     Shutdown,
     /// DEBUG SLEEP.
     Sleep(Millis),

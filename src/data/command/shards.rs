@@ -1,5 +1,5 @@
 //! SHARDS. The subcommands that change the plan run at the leader of the first shard, and go through its log. They can
-//! all be repeated. The client's node answers those that only show the shards.
+//! all be repeated. The client's node answers the others.
 
 use super::{
     Ask, Command,
@@ -39,6 +39,9 @@ pub(super) const SUBCOMMANDS: &[Spec] = &specs! {
     "shards|json" 2 Server [] "loading stale" ""
         "SHARDS JSON" "Show the shards and the progress of moves as JSON"
         |_, _| Ok(Command::Ask(Ask::Shards { json: true }));
+    "shards|recover" 2 Server [] "admin noscript loading stale" ""
+        "SHARDS RECOVER" "At the leader of a shard that has gone back to older data: go on without what it has lost"
+        |_, _| Ok(Command::Ask(Ask::ShardsRecover));
     "shards|remove" 3 Server [] "admin noscript loading stale" ""
         "SHARDS REMOVE id" "Move all slots of a shard to the others, and then remove it"
         in_log => Function(remove);

@@ -47,6 +47,7 @@ impl View<'_> {
         let keeps_away = |problem: &&Problem| match problem.kind {
             Kind::DiskFull => self.capacity.disk.is_cut_off && self.members.len() > 1,
             Kind::CatchingUp => true,
+            Kind::ShardBehind => self.strong.is_forgotten(),
             Kind::ShardDown => false,
             kind => kind.is_critical() && kind != Kind::MemoryFull,
         };

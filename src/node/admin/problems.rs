@@ -25,11 +25,12 @@ pub(crate) enum Kind {
     KeysDiffer,
     ShardDown,
     MoveStuck,
+    ShardBehind,
 }
 
 impl Kind {
     /// In the order of their declaration.
-    pub(super) const NAMES: [&str; 18] = [
+    pub(super) const NAMES: [&str; 19] = [
         "stuck",
         "no_majority",
         "member_down",
@@ -48,6 +49,7 @@ impl Kind {
         "keys_differ",
         "shard_down",
         "move_stuck",
+        "shard_behind",
     ];
 
     pub(super) const fn name(self) -> &'static str {
@@ -63,7 +65,7 @@ impl Kind {
             Self::CatchingUp | Self::KeysDiffer => Some("copy"),
             Self::NoLeader => Some("outage"),
             Self::DatabasesDiffer => Some("databases"),
-            Self::ShardDown | Self::MoveStuck => Some("shards"),
+            Self::ShardDown | Self::MoveStuck | Self::ShardBehind => Some("shards"),
             Self::ClockWrong => Some("clock"),
             Self::DiskLow | Self::DiskFull => Some("disk"),
             Self::MemoryLow | Self::MemoryFull => Some("memory"),
@@ -85,6 +87,7 @@ impl Kind {
                 | Self::DiskFull
                 | Self::MemoryFull
                 | Self::ShardDown
+                | Self::ShardBehind
         )
     }
 }

@@ -3,6 +3,7 @@
 use crate::{
     admin::{problems::Kind, view::View},
     shards::Report,
+    strong::Setback,
 };
 use base::shards::{Layout, Phase, Plan, ShardId};
 
@@ -14,6 +15,9 @@ impl<'a> View<'a> {
 
     /// That this node's own shard has no leader is another problem.
     pub(super) fn shard_problems(&self) -> Vec<(Kind, String)> {
+        if self.strong.is_forgotten() {
+            return vec![(Kind::ShardBehind, Setback::OF_THIS_CLUSTER.to_owned())];
+        }
         self.shard_report().map(|report| report.problems(false)).unwrap_or_default()
     }
 

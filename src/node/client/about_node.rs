@@ -47,6 +47,7 @@ impl Executor<'_> {
             Ask::ClientTracking(track) => Errand::Tracking(track.map(Into::into)).into(),
             Ask::ConfigRewrite if self.observer.settings.has_file => Errand::ConfigRewrite.into(),
             Ask::Shards { json } => About::Shards { json },
+            Ask::ShardsRecover => About::ShardsRecover,
             Ask::Members { json } => About::Members { json },
             Ask::MembersChange(words) => {
                 let words: Vec<String> =

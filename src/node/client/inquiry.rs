@@ -37,6 +37,7 @@ pub(crate) enum About {
     Shards {
         json: bool,
     },
+    ShardsRecover,
     Shutdown,
     Status,
     StatusJson,

@@ -47,6 +47,9 @@ impl Executor<'_> {
         if self.accounts.admission.refuses() {
             return Err(NO_USERS.to_owned());
         }
+        if self.strong.is_forgotten() {
+            return Err(format!("NOREPLICAS {}", crate::strong::Setback::OF_THIS_CLUSTER));
+        }
         if !self.peers.all_are_upgraded && self.needs_upgrade(&request) {
             return Err(tx::NEEDS_UPGRADE.to_owned());
         }

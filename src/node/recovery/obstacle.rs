@@ -55,6 +55,12 @@ impl Recovery {
         reasons.iter().filter(|(member, why)| counts(*member) && blocks(*why)).map(advise).collect()
     }
 
+    /// Whether all members have said that only a power failure keeps them from voting.
+    pub(crate) fn all_have_what_was_synced(&self, peers: &Peers) -> bool {
+        let reasons = self.reasons(peers).into_iter();
+        reasons.filter(|(_, why)| *why == NotVoting::UnsyncedTail).count() == self.members.len()
+    }
+
     /// As far as members have said.
     pub(super) fn reasons(&self, peers: &Peers) -> Vec<(NodeId, NotVoting)> {
         let others = peers.iter().filter_map(|peer| Some((peer.id, peer.waits?)));

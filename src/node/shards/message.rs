@@ -7,7 +7,7 @@ use super::levels;
 use super::listening::{Wish, Word};
 use super::survey::Count;
 use crate::strong::{
-    Obstacle, Progress, Said, Spread, Transfer, Waited, decode_replies, encode_replies,
+    Obstacle, Progress, Said, Setback, Spread, Transfer, Waited, decode_replies, encode_replies,
 };
 use base::{
     members::MemberAddress,
@@ -38,7 +38,8 @@ pub(super) enum Question<'a> {
         number: u64,
         since: Index,
     },
-    /// The first shard asks an empty cluster to be the shard with this number.
+    /// The first shard asks an empty cluster to be the shard with this number. With that of the first shard it is a
+    /// [reminder](super::review).
     Invite {
         id: ShardId,
         plan: Plan,
@@ -111,8 +112,11 @@ pub(super) struct Role {
     pub(super) is_held_up: bool,
     /// Of the writes that it acknowledges.
     pub(super) spread: Spread,
-    /// Its shard joins, and some member may still go by the users of the empty cluster (S7).
+    /// Its shard joins, and some member may still go by the users of the empty cluster (S7). Before it has agreed:
+    /// some member is away, and may be taking writes (S8).
     pub(super) lacks_users: bool,
+    /// It is sent as an obstacle between the shard and itself.
+    pub(super) setback: Option<Setback>,
 }
 
 impl State {
@@ -222,8 +226,13 @@ impl State {
     }
 
     fn encode(&self, out: Body<'_>) {
-        let Role { cluster, shard, token, hosts, leader, is_held_up, spread, lacks_users } =
+        let Role { cluster, shard, token, hosts, leader, is_held_up, spread, lacks_users, setback } =
             self.role;
+        let obstacle = match setback {
+            Some(Setback::Orphans) => Some((shard, Obstacle::Misfit)),
+            Some(Setback::Unsure) => Some((shard, Obstacle::Incomplete)),
+            Some(Setback::Forgotten) | None => self.obstacle,
+        };
         let out = out.u64(cluster).u16(shard.0).u64(token).u64(hosts.map_or(0, |term| term.0));
         let out = out.u8(leader.unwrap_or(u8::MAX)).flag(is_held_up);
         let out =
@@ -233,11 +242,8 @@ impl State {
             .u64(self.keys)
             .u64(self.bytes)
             .u64(self.memory_max);
-        let out =
-            out.flag(self.all_are_strong).flag(self.all_know_shards).flag(self.obstacle.is_some());
-        self.obstacle
-            .iter()
-            .fold(out, |out, (shard, obstacle)| out.u16(shard.0).u8(*obstacle as u8));
+        let out = out.flag(self.all_are_strong).flag(self.all_know_shards).flag(obstacle.is_some());
+        obstacle.iter().fold(out, |out, (shard, obstacle)| out.u16(shard.0).u8(*obstacle as u8));
     }
 
     fn decode(fields: &mut Fields<'_>) -> Option<Self> {
@@ -250,8 +256,9 @@ impl State {
             is_held_up: fields.flag()?,
             spread: Spread { others: fields.u8()?, is_synced: fields.flag()? },
             lacks_users: fields.flag()?,
+            setback: None,
         };
-        Some(Self {
+        let mut state = Self {
             role,
             committed: Index(fields.u64()?),
             doors: Doors::decode(fields)?,
@@ -266,6 +273,12 @@ impl State {
             } else {
                 None
             },
-        })
+        };
+        let own = state.obstacle.take_if(|(shard, _)| *shard == state.role.shard);
+        state.role.setback = own.map(|(_, obstacle)| match obstacle {
+            Obstacle::Misfit => Setback::Orphans,
+            _ => Setback::Unsure,
+        });
+        Some(state)
     }
 }

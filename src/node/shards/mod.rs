@@ -20,6 +20,8 @@
 //! | `survey` | what the members have counted of requests that a second shard would refuse |
 //! | `levels` | all that concerns databases 1 and 2 |
 //! | `planner` | the changes of the plan that follow from what the shards tell |
+//! | `comparison` | the layout of a leader beside what the other shards tell |
+//! | `findings`, `review` | what is known of shards that have gone back to older data; what is done about them |
 //! | `report` | what operators are told |
 //! | `state` | all of these together |
 //! | `talk` | what each link and message leads to |
@@ -28,9 +30,11 @@
 mod caches;
 mod channel;
 mod commons;
+mod comparison;
 mod doors;
 mod feeding;
 mod feeds;
+mod findings;
 mod guests;
 mod housekeeping;
 mod joint;
@@ -42,6 +46,7 @@ mod planner;
 mod relay;
 mod relays;
 mod report;
+mod review;
 mod router;
 mod scatter;
 mod search;

@@ -18,6 +18,10 @@ use std::collections::BTreeMap;
 const JOIN_PATIENCE: Millis = Millis(10_000);
 const UNREACHED: &str = "no leader of it has answered; it must have the same secret, be reachable from all nodes, \
     and run a release with shards";
+const INCOMPLETE: &str =
+    "not all its members are up and in reach of its leader, and one may hold keys; start them";
+const WRITTEN_TO: &str = "it has taken writes while it was being added, and serves no more; `quorate backup DIR` \
+    saves those keys; then start it with empty directories";
 const TOO_MANY_USERS: &str =
     "with several shards the rules of all users may take 1 MiB; delete some users";
 const UNTOLD: &str = "not all members of shard 0 have told whether requests need several slots; check their network, \
@@ -51,12 +55,16 @@ impl Planner<'_> {
                 Phase::Joining
                     if state.is_some_and(|state| state.role.lacks_users)
                         && !flawed(Flaw::JoinsWithoutUsers) => {}
-                Phase::Joining if state.is_some() => {
+                Phase::Joining
+                    if state
+                        .is_some_and(|state| state.keys == 0 || flawed(Flaw::JoinsWithKeys)) =>
+                {
                     tracing::info!(shard = %shard.id, "a shard has joined, and gets its share of the slots");
                     next.set_phase(shard.id, Phase::Active);
                 }
                 Phase::Joining => {
-                    let Some(why) = self.objection(plan, shard) else { continue };
+                    let why = state.map(|_| WRITTEN_TO.to_owned());
+                    let Some(why) = why.or_else(|| self.objection(plan, shard)) else { continue };
                     let address =
                         shard.members.first().map(ToString::to_string).unwrap_or_default();
                     next.refusal = format!("the cluster of {address} was not added: {why}");
@@ -77,7 +85,8 @@ impl Planner<'_> {
     /// The clusters that may be asked to become a shard now. They will need the addresses of the first shard.
     pub(super) fn invited(&self, plan: &Plan) -> Vec<ShardId> {
         let is_fit = |shard: &&Shard| {
-            self.candidate(shard.id).is_some_and(|state| state.role.cluster == 0)
+            self.candidate(shard.id)
+                .is_some_and(|state| state.role.cluster == 0 && !state.role.lacks_users)
                 && self.objection(plan, shard).is_none()
         };
         let joining = plan.those(Phase::Joining).filter(|_| !plan.shards[0].members.is_empty());
@@ -115,6 +124,7 @@ impl Planner<'_> {
                 "it holds {} keys, which would be lost; start it with empty directories",
                 state.keys
             ),
+            0 if state.role.lacks_users => return is_late.then(|| INCOMPLETE.to_owned()),
             0 if !state.all_know_shards => {
                 "some of its members run a release without shards; upgrade them".to_owned()
             }

@@ -5,12 +5,13 @@
 
 use super::{
     channel::Channel,
+    findings::Finding,
     message::{Question, State},
     search::Search,
 };
 use crate::{
     LinkId, cluster,
-    strong::{Said, Waited},
+    strong::{Said, Setback, Waited},
 };
 use base::{
     limits::Timing,
@@ -36,6 +37,7 @@ pub(super) struct Relay {
     pub(super) holding: Option<(u64, Holding)>,
     /// Why TLS has failed with one of its members, since a leader was last reached.
     pub(super) refusal: Option<String>,
+    pub(super) finding: Finding,
     open: BTreeMap<u64, Open>,
     last_number: u64,
     /// How many links it has had.
@@ -102,6 +104,7 @@ impl Relay {
             state: None,
             holding: None,
             refusal: None,
+            finding: Finding::default(),
             open: BTreeMap::new(),
             last_number: 0,
             opened: 0,
@@ -145,6 +148,15 @@ impl Relay {
 
     pub(super) fn term(&self) -> Option<Term> {
         self.leader.map(|(term, _)| term)
+    }
+
+    /// What the present leader has told, and the number of its plan.
+    pub(super) fn told(&self) -> Option<&(u64, Holding)> {
+        self.holding.as_ref().filter(|_| self.leader.is_some())
+    }
+
+    pub(super) fn setback(&self, now: Instant) -> Option<Setback> {
+        self.finding.setback(now, self.leader.is_some())
     }
 
     /// What clients in cluster mode are told of the shard. None if it has no cluster port.

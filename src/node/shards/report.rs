@@ -3,7 +3,7 @@
 use super::{message::State, relay::Relay};
 use crate::{
     admin::problems::{Kind, size},
-    strong::Obstacle,
+    strong::{Obstacle, Setback},
 };
 use base::{
     shards::{Owner, Owners, Phase, Plan, Shard, ShardId, SlotSet},
@@ -78,6 +78,29 @@ impl Report<'_> {
         self.state(shard).filter(|_| is_reached)?.leader().map(ToString::to_string)
     }
 
+    fn setback(&self, shard: ShardId) -> Option<Setback> {
+        match self.relays.get(&shard) {
+            Some(relay) => relay.setback(self.now),
+            None => self.own.filter(|_| shard == self.me)?.role.setback,
+        }
+    }
+
+    /// Why a shard does not serve its slots although it has a leader, and what to do.
+    fn setback_problem(&self, id: ShardId) -> Option<(Kind, String)> {
+        let setback = self.setback(id)?;
+        let (first, then) = match setback {
+            Setback::Forgotten if id == self.me => {
+                return Some((Kind::ShardBehind, Setback::OF_THIS_CLUSTER.to_owned()));
+            }
+            Setback::Forgotten => ("start it with newer data", "makes it a shard again"),
+            Setback::Orphans => ("start it with newer data", "serves these slots empty"),
+            Setback::Unsure => ("start the shards that are down", "goes on with what is known"),
+        };
+        let text =
+            format!("{}; {first}, or `quorate shards recover {id}` {then}", setback.cause(id));
+        Some((Kind::ShardBehind, text))
+    }
+
     fn members(&self, shard: &Shard) -> Vec<String> {
         self.state(shard.id)
             .map_or(&shard.members, |state| &state.members)
@@ -100,10 +123,15 @@ impl Report<'_> {
     pub(crate) fn problems(&self, is_for_list: bool) -> Vec<(Kind, String)> {
         let is_down = |shard: &&Shard| {
             let lost_for = self.relays.get(&shard.id).and_then(|relay| relay.lost_for(self.now));
-            shard.phase != Phase::Joining && lost_for >= Some(self.patience)
+            shard.phase != Phase::Joining
+                && lost_for >= Some(self.patience)
+                && self.setback(shard.id).is_none()
         };
+        let behind = Vec::from_iter(
+            self.plan.shards.iter().filter_map(|shard| self.setback_problem(shard.id)),
+        );
         let down = self.plan.shards.iter().filter(is_down);
-        let is_unexplained = down.clone().next().is_none();
+        let is_unexplained = down.clone().next().is_none() && behind.is_empty();
         let down = down.filter(|shard| is_for_list || shard.id != self.me).map(|shard| {
             let (id, members) = (shard.id, self.members(shard).join(", "));
             let advice = match self.relays.get(&id).and_then(|relay| relay.refusal.as_ref()) {
@@ -123,7 +151,10 @@ impl Report<'_> {
         if stuck.is_empty() && is_unexplained {
             stuck.extend(self.standstill());
         }
-        down.chain(stuck.into_iter().map(|text| (Kind::MoveStuck, text)))
+        behind
+            .into_iter()
+            .chain(down)
+            .chain(stuck.into_iter().map(|text| (Kind::MoveStuck, text)))
             .take(PROBLEMS_MAX)
             .collect()
     }
@@ -217,6 +248,7 @@ impl Report<'_> {
                 "bytes": state.map(|state| state.bytes),
                 "max_memory": state.map(|state| state.memory_max),
                 "leader": self.leader(shard.id),
+                "behind": self.setback(shard.id).map(Setback::name),
                 "members": self.members(shard),
             })
         });

@@ -6,7 +6,7 @@
 
 use super::{
     joint::{Joint, Share, step},
-    ways::{Way, Ways},
+    ways::{Way, Ways, unreached},
 };
 use crate::strong::{Batch, Routed};
 use base::{
@@ -147,7 +147,7 @@ impl Scatter {
                 Way::Down(shard) => {
                     self.fail(
                         (at, share.as_ref()),
-                        &unreached(shard, requests.may_write(at)),
+                        &ways.refusal(shard, requests.may_write(at)),
                         requests,
                     );
                     continue;
@@ -260,7 +260,11 @@ impl Scatter {
         let mut pieces = self.pieces(requests, ways, self.items.len());
         pieces.retain(|(way, ..)| all || !matches!(way, Way::To(_)));
         for (Way::Barred(shard) | Way::Down(shard) | Way::To(shard), at, share) in &pieces {
-            self.fail((*at, share.as_ref()), &unreached(*shard, requests.may_write(*at)), requests);
+            self.fail(
+                (*at, share.as_ref()),
+                &ways.refusal(*shard, requests.may_write(*at)),
+                requests,
+            );
         }
         !pieces.is_empty()
     }
@@ -316,13 +320,6 @@ fn error(text: &str, requests: &Requests) -> Vec<u8> {
     let mut out = OutBuf::new();
     ReplyWriter::new(&mut out, requests.context.style).error(text);
     out.pending().to_vec()
-}
-
-fn unreached(shard: ShardId, may_write: bool) -> String {
-    let outcome = if may_write { "not written" } else { "nothing read" };
-    format!(
-        "NOREPLICAS shard {shard} has no leader that this node reaches; SHARDS shows its members; {outcome}"
-    )
 }
 
 fn in_doubt(shard: ShardId) -> String {

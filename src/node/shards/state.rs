@@ -7,6 +7,7 @@ use super::{
     doors::Doors,
     feeding::Feeding,
     feeds::Feeds,
+    findings::Review,
     guests::Guests,
     levels::Mail,
     message::{Role, State},
@@ -72,6 +73,7 @@ pub(crate) struct Shards {
     /// The first shard asks this node's cluster to be a shard.
     pub(super) invited: Option<(ShardId, Plan)>,
     pub(super) survey: Survey,
+    pub(super) review: Review,
     /// None while no slot is left to move.
     pub(super) pace: Option<Pace>,
     /// A relay may have events or output.
@@ -103,6 +105,8 @@ pub(crate) struct Outlook<'a> {
     pub(crate) bytes: u64,
     pub(crate) memory_max: u64,
     pub(crate) all_have_users: bool,
+    /// All members are in reach, and have compared their keys with this one.
+    pub(crate) all_are_here: bool,
     /// A shard that takes no keys of databases 1 and 2.
     pub(crate) obstacle: Option<(ShardId, Obstacle)>,
     pub(crate) all_know_shards: bool,
@@ -129,7 +133,9 @@ impl Outlook<'_> {
             leader: self.members.ids().position(|member| Some(member) == leader).map(|at| at as u8),
             is_held_up: strong.holds_up(),
             spread: Spread { others: self.members.quorum() as u8 - 1, is_synced: self.is_synced },
-            lacks_users: !self.all_have_users && layout.is_some_and(|layout| layout.is_joining()),
+            lacks_users: layout
+                .map_or(!self.all_are_here, |own| own.is_joining() && !self.all_have_users),
+            setback: strong.setback(),
         }
     }
 
@@ -192,6 +198,7 @@ impl Shards {
             mail: Vec::new(),
             invited: None,
             survey: Survey::default(),
+            review: Review::default(),
             pace: None,
             is_stirred: false,
             has_news: false,

@@ -158,6 +158,9 @@ impl Shards {
         let cluster = self.guests.get(guest)?.cluster;
         match question {
             Question::Ping => self.guests.on_ping(guest),
+            Question::Invite { id: ShardId::FIRST, plan } => {
+                self.on_reminder(now, plan, tables.layout())
+            }
             Question::Invite { id, plan } => {
                 (self.invited, self.has_news) = (Some((id, plan)), true)
             }
@@ -203,9 +206,14 @@ impl Shards {
         &mut self,
         now: Instant,
         (link, shard): (LinkId, ShardId),
-        answer: Answer,
+        mut answer: Answer,
         strong: &mut Engine,
     ) {
+        let is_meant = self.relays.get(&shard).is_some_and(|relay| relay.link() == Some(link));
+        let reminds = match &mut answer {
+            Answer::State(state) if is_meant => self.look_at_host(now, shard, state),
+            _ => false,
+        };
         let Some(relay) = self.relays.get_mut(&shard).filter(|relay| relay.link() == Some(link))
         else {
             return;
@@ -222,6 +230,9 @@ impl Shards {
                 }
                 relay.on_state(now, state, (is_known, joins), &self.timing);
                 self.survey.is_owed |= shard == ShardId::FIRST;
+                if reminds {
+                    self.remind(now, shard);
+                }
             }
             // An address may lead to another shard by now.
             _ if !relay.is_known() => {}
@@ -234,6 +245,7 @@ impl Shards {
                 self.owners.merge(&holding.owners);
                 self.level_owners.merge(&holding.levels.owners);
                 (relay.holding, self.has_news) = (Some((number, holding)), true);
+                self.look_at_holding(now, shard);
                 self.router.on_news();
                 self.watch_moves(now);
             }
@@ -268,6 +280,7 @@ impl Shards {
                 self.actions.push_back(Action::SetShards);
             }
             (self.plan, self.has_news, self.is_stirred) = (Some(plan.clone()), true, true);
+            self.review.is_due = true;
             self.watch_moves(now);
         }
     }

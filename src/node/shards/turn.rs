@@ -81,11 +81,11 @@ impl Shards {
             in_reach,
         };
         let (slots, mut invited) = (turn.tables.slots(), Vec::new());
-        let may_join = |(id, plan): &(ShardId, Plan)| {
+        let may_join = |(_, plan): &(ShardId, Plan)| {
             own.keys == 0
                 && own.all_know_shards
+                && !own.role.lacks_users
                 && plan.roster.is_whole()
-                && *id != ShardId::FIRST
                 && plan.targets.slots() == slots
         };
         let joined = self
@@ -152,7 +152,7 @@ impl Shards {
             self.level_owners.merge(&layout.holding.levels.owners);
             self.on_plan(now, &layout.plan);
             self.router.on_news();
-            (self.is_stirred, self.has_news) = (true, true);
+            (self.is_stirred, self.has_news, self.review.is_due) = (true, true, true);
         }
         self.feeding.run((now, &self.timing), strong, &mut self.guests);
         self.is_stirred |= self.feeds.is_due(now, &strong.subscriptions);

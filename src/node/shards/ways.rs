@@ -37,6 +37,15 @@ impl Ways<'_> {
         }
     }
 
+    /// The error for a request that a shard has not carried out.
+    pub(super) fn refusal(&self, shard: ShardId, may_write: bool) -> String {
+        let outcome = if may_write { "not written" } else { "nothing read" };
+        match excuse(self.now, self.relays, shard) {
+            Some(cause) => format!("NOREPLICAS {cause}; SHARDS says what to do; {outcome}"),
+            None => unreached(shard, may_write),
+        }
+    }
+
     /// For a request without keys. This node's shard may have been removed.
     pub(super) fn to_any(&self) -> Way {
         self.to_shard(if self.relays.contains_key(&self.me) { self.me } else { ShardId::FIRST })
@@ -78,4 +87,23 @@ impl Ways<'_> {
         }
         shares
     }
+}
+
+/// What a client is told whose request a shard does not serve, if a setback explains that.
+pub(super) fn excuse(
+    now: Instant,
+    relays: &BTreeMap<ShardId, Relay>,
+    shard: ShardId,
+) -> Option<String> {
+    // The last known owner of an orphan may have been removed.
+    let is_meant = |id: &ShardId| *id == shard || !relays.contains_key(&shard);
+    let mut all = relays.iter().filter(|(id, _)| is_meant(id));
+    all.find_map(|(id, relay)| Some(relay.setback(now)?.cause(*id)))
+}
+
+pub(super) fn unreached(shard: ShardId, may_write: bool) -> String {
+    let outcome = if may_write { "not written" } else { "nothing read" };
+    format!(
+        "NOREPLICAS shard {shard} has no leader that this node reaches; SHARDS shows its members; {outcome}"
+    )
 }

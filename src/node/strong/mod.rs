@@ -68,6 +68,7 @@ pub(crate) use news::{Address, Item};
 pub use replay::{ChangeCounts, Replay};
 pub use saved::{BackupReader, BackupWriter, Keys, MalformedPart, Piece};
 pub(crate) use session::{Batch, Ending, Moment, Outcome};
+pub(crate) use shard::{Certainty, Setback, unsure};
 pub(crate) use shard::{Guest, Obstacle, Progress, Routed, Said, Transfer};
 pub(crate) use shard::{Interest, Notice, Released, Served, Spread, Succession, notes_in};
 pub(crate) use subscriptions::Subscriptions;

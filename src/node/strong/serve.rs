@@ -40,7 +40,8 @@ impl Engine {
             if !self.serve_due_waits(turn, &mut spent) {
                 break;
             }
-            let forwarded = !self.inbox.is_empty() && self.takes_writes();
+            let forwarded =
+                !self.inbox.is_empty() && self.takes_writes() && !self.is_unsure(turn.tables);
             if own == 0 && !forwarded {
                 break;
             } else if spent.is_enough(&self.lua) {

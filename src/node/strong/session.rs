@@ -346,10 +346,10 @@ impl Session {
         (self.attempt, self.is_hidden) = (Attempt::Waiting, false);
     }
 
-    /// This shard does not serve the first request, and has carried out none.
+    /// The leader has logged that this shard does not serve the first request, and has carried out none.
     pub(super) fn on_refused(&mut self) {
         self.restart();
-        self.is_routed = true;
+        (self.is_routed, self.is_fenced) = (true, false);
     }
 
     /// Whether all its replies since that moment, and those to come, certainly show a change that is committed here.

@@ -11,7 +11,7 @@ use super::{
     message::{Back, Outcome, Part, Question, TASKS_MAX, Task},
     whole::Whole,
 };
-use crate::{LinkId, recovery::refusal::Refusal, reply_to::ReplyTo};
+use crate::{LinkId, recovery::refusal::Refusal, reply_to::ReplyTo, strong::Setback};
 use base::{
     limits::REPLY_SIZE_MAX,
     probe::{Flaw, flawed},
@@ -262,7 +262,9 @@ impl Errands {
             return errand.left.push(item);
         }
         errand.has_progress = true;
-        self.fail(&item, Refusal::new(why(shard)).reply(item.job.is_read()));
+        let own = bench.strong.is_forgotten().then(|| Setback::OF_THIS_CLUSTER.to_owned());
+        let why = own.or_else(|| bench.shards.excuse(now, shard)).unwrap_or_else(|| why(shard));
+        self.fail(&item, Refusal::new(why).reply(item.job.is_read()));
     }
 
     fn send(

@@ -14,6 +14,8 @@ pub(super) struct Gate {
     pub(super) is_fit: bool,
     /// Its disk or a peer has said that there are shards, and it has no layout yet that it could trust instead.
     pub(super) is_warned: bool,
+    /// Its shard serves nothing for now, even if it seems to be the only one (S11).
+    pub(super) is_held: bool,
 }
 
 impl Gate {

@@ -25,6 +25,7 @@ use std::collections::BTreeMap;
 
 /// Records after which one count takes no further slot: about a millisecond of work.
 const COUNTED_MAX: usize = 16 * 1024;
+const HAVE_MOVED: &str = "TRYAGAIN slots have moved while the flush went from shard to shard";
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Hosting {
@@ -122,6 +123,10 @@ impl Hosted {
                 // It would take the keys that arrive, or some of those that leave.
                 (gate.own()?.1.moving.is_none() || flawed(Flaw::FlushesMoving)).then_some(())?;
                 let covered = Outcome::Covered(among(slots)?, 0);
+                // It would take what was written to the other slots since they were flushed.
+                if !slots.covers(&gate.served()) && !flawed(Flaw::FlushesLevelsTwice) {
+                    return Some(Outcome::Answer(Answer::Error(HAVE_MOVED.into())));
+                }
                 self.flush(bench, (db, origin)).map_or(covered, Outcome::Answer)
             }
             Task::Scan { cursor, end, count, pattern } => {

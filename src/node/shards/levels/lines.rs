@@ -3,7 +3,7 @@
 
 use super::message::{Answer, Question};
 use crate::{
-    shards::{Shards, message},
+    shards::{Shards, message, ways::excuse},
     strong::Guest,
 };
 use base::{shards::ShardId, time::Instant};
@@ -28,6 +28,11 @@ impl Shards {
     pub(super) fn is_moving_levels(&self, shard: ShardId) -> bool {
         let told = self.relays.get(&shard).and_then(|relay| relay.holding.as_ref());
         told.is_some_and(|(_, holding)| holding.levels.moving.is_some())
+    }
+
+    /// Why a shard serves no slots, if it has gone back to older data.
+    pub(super) fn excuse(&self, now: Instant, shard: ShardId) -> Option<String> {
+        excuse(now, &self.relays, shard).map(|cause| cause + ", see SHARDS")
     }
 
     pub(super) fn ask_levels(&mut self, shard: ShardId, question: Question) {

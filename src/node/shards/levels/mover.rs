@@ -15,6 +15,7 @@ use super::{
 use crate::strong::{Engine, Guest, Obstacle};
 use base::{
     probe::{Flaw, flawed},
+    record::Version,
     shards::{Layout, Levels, Move, Owner, ShardId, Slots},
     slot::Slot,
     time::{Earliest, Instant, Millis},
@@ -44,6 +45,8 @@ pub(super) struct Mover {
     /// No attempt begins before then, and none to these shards before their time.
     rests_until: Instant,
     spared: BTreeMap<ShardId, Instant>,
+    /// The last flushes of this shard, and until when no slot comes or goes, so that these can reach the other shards.
+    flushed: (Option<[Version; 2]>, Instant),
     /// When the last attempt has ended, and the bytes that it has sent. The rate of the plan may change meanwhile.
     last_sent: (Instant, u64),
     /// The plan wants all slots where they are.
@@ -78,6 +81,7 @@ impl Mover {
         (guest, name): (Guest, u64),
         step: Step,
     ) {
+        self.watch_flushes(bench);
         let open = gate.own().and_then(|(_, levels)| levels.moving.as_ref());
         let attempt = self.attempt.as_mut().filter(|attempt| attempt.moving().name() == name);
         match (step, attempt) {
@@ -122,12 +126,24 @@ impl Mover {
         };
         let is_known = |(_, owner): (_, Owner)| owner.shard == me || owner.epoch >= to.epoch;
         let is_busy = self.attempt.is_some() || levels.moving.is_some() || self.open.is_some();
-        if is_busy || levels.owners.within(slots).any(is_known) {
+        if is_busy
+            || bench.ctx.now.mono < self.flushed.1
+            || levels.owners.within(slots).any(is_known)
+        {
             Some(Obstacle::Disturbed)
         } else if to.shard != me || slots.end > levels.owners.slots() {
             Some(Obstacle::Misfit)
         } else {
             (!has_all_members(bench)).then_some(Obstacle::Incomplete)
+        }
+    }
+
+    fn watch_flushes(&mut self, bench: &Bench<'_>) {
+        let last = LEVELS.map(|db| bench.ctx.replica.store.flushed(db));
+        if self.flushed.0.replace(last).is_some_and(|before| before != last)
+            && !flawed(Flaw::MovesBehindFlush)
+        {
+            self.flushed.1 = bench.ctx.now.mono + Millis(bench.shards.timing.request.0 / 2);
         }
     }
 
@@ -144,7 +160,7 @@ impl Mover {
 
     /// Comes first.
     pub(super) fn follow(&mut self, bench: &Bench<'_>, has_news: bool) {
-        if self.is_outdated(bench.strong) {
+        if self.is_outdated(bench.strong) || bench.strong.is_held() {
             // An earlier leader may have left any.
             let leftovers = Walk::new(0..bench.ctx.replica.store.slots());
             *self = Self { term: bench.strong.hosts(), leftovers, ..Self::default() };
@@ -155,6 +171,7 @@ impl Mover {
     /// Returns what is to be logged. It does so in each turn until that is committed.
     pub(super) fn run(&mut self, bench: &mut Bench<'_>, gate: &Gate) -> Option<Levels> {
         self.due_at = None;
+        self.watch_flushes(bench);
         let layout = gate.layout.as_deref().filter(|_| self.term.is_some() && gate.is_fit)?;
         let levels = &layout.holding.levels;
         if self.open != levels.moving {
@@ -248,7 +265,7 @@ impl Mover {
     fn clear_leftovers(&mut self, bench: &mut Bench<'_>, layout: &Layout) {
         let levels = &layout.holding.levels;
         let is_left = |slot| levels.owners.of(slot).shard != layout.me && !levels.moves(slot);
-        if self.leftovers.slots.is_empty() || flawed(Flaw::KeepsLeftovers) {
+        if self.leftovers.slots.is_empty() || layout.is_unused() || flawed(Flaw::KeepsLeftovers) {
             return;
         }
         if bench.is_busy || bench.ctx.peers.refusal().is_some() {
@@ -268,7 +285,7 @@ impl Mover {
         let is_idle = self.attempt.is_none() && !self.is_settled;
         let (ended_at, sent) = self.last_sent;
         let paced = Millis((sent * 1000).checked_div(layout.plan.rate).unwrap_or(0));
-        let begins_at = self.rests_until.max(ended_at + paced);
+        let begins_at = self.rests_until.max(ended_at + paced).max(self.flushed.1);
         if is_idle && now < begins_at {
             self.wake_at(begins_at);
         } else if is_idle {

@@ -36,7 +36,7 @@ pub(crate) struct Levels {
 impl Levels {
     /// Whether a request must ask [`Levels::is_here`] first.
     pub(crate) fn is_on(&self) -> bool {
-        self.has_shards() || self.gate.is_warned || !self.errands.is_empty()
+        self.has_shards() || self.gate.is_warned || self.gate.is_held || !self.errands.is_empty()
     }
 
     /// Whether an operation of this client may be carried out at once, as in a cluster without shards.
@@ -100,8 +100,9 @@ impl Levels {
     }
 
     /// Takes the committed layout, and whether this node may serve by it.
-    pub(crate) fn follow(&mut self, layout: Option<&Arc<Layout>>, is_fit: bool) {
-        let gate = &mut self.gate;
+    pub(crate) fn follow(&mut self, layout: Option<&Arc<Layout>>, is_fit: bool, is_held: bool) {
+        let (gate, is_fit) = (&mut self.gate, is_fit && !is_held);
+        gate.is_held = is_held;
         if layout.map(Arc::as_ptr) != gate.layout.as_ref().map(Arc::as_ptr) || is_fit != gate.is_fit
         {
             (gate.layout, gate.is_fit, self.has_news) = (layout.cloned(), is_fit, true);

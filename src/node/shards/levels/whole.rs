@@ -9,6 +9,7 @@ use base::{
     record::Db,
     rng::Rng,
     shards::SlotSet,
+    slot::SLOTS_MAX,
 };
 use data::{acl::User, command::op::Answer, store::ScanCursor};
 use std::{collections::BTreeSet, sync::Arc};
@@ -109,6 +110,8 @@ impl Whole {
     pub(super) fn task(&self) -> Task {
         let count = match self.kind {
             Kind::Count(_) => return Task::Count(self.left.clone()),
+            // It is done once, whatever slots the shard has by then.
+            Kind::Flush { stays: true, .. } => return Task::Flush(SlotSet::of(0..SLOTS_MAX)),
             Kind::Flush { .. } => return Task::Flush(self.left.clone()),
             Kind::Keys { .. } => u64::MAX,
             Kind::Random { .. } => DRAWN_FROM,

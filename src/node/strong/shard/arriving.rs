@@ -143,7 +143,8 @@ impl Engine {
                 lift: layout.lift.saturating_add(short).saturating_add(1),
                 ..layout.clone()
             };
-            self.log_layout(turn, &lifted);
+            // Only the second one has a lifted version. Without that the layout would be unsure (S11).
+            (0..2).for_each(|_| self.log_layout(turn, &lifted));
         }
         if let Step::Finish(shard, released) = step {
             let at = self.raft.last().index.next();

@@ -50,7 +50,7 @@ impl Engine {
     ) -> bool {
         if self.hosts() != Some(term) {
             return true;
-        } else if self.inbox.is_full() {
+        } else if self.inbox.is_full() || self.is_held() {
             self.guests.owe(Due::Now, guest.tag(number), Said::Replies(Replies::default()));
             return true;
         }

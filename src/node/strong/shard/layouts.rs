@@ -41,6 +41,11 @@ impl Engine {
     }
 
     pub(super) fn may_change_layout(&self, turn: &Turn<'_>) -> bool {
+        self.has_committed_layout(turn) && !self.is_unsure(turn.tables)
+    }
+
+    /// Whether this node leads, and its log has no other layout than the committed one.
+    pub(super) fn has_committed_layout(&self, turn: &Turn<'_>) -> bool {
         let logged = turn.tables.logged_layout();
         self.may_move()
             && logged.is_none_or(|(version, _)| *version <= self.applied.committed_version())
@@ -81,7 +86,7 @@ impl Engine {
                 self.moves.throttle.on_requests(turn.now.mono);
             }
             self.follow_term(turn);
-            if self.may_move() {
+            if self.may_move() && !self.is_unsure(turn.tables) {
                 self.take_arrivals(turn);
                 self.depart(turn);
                 self.clear_leftovers(turn);
@@ -105,6 +110,7 @@ impl Engine {
         }
         let Some((version, layout)) = turn.tables.logged_layout() else {
             // The tables may be loading a snapshot.
+            self.settle_doubts(turn.tables);
             return self.follow_term(turn);
         };
         // The tables of a follower have only what is committed.
@@ -115,6 +121,7 @@ impl Engine {
             self.moves.committed = Some((*version, Arc::clone(layout)));
             self.work.is_left = true;
         }
+        self.settle_doubts(turn.tables);
         self.follow_term(turn);
         self.scan_entries(turn.tables);
     }

@@ -14,14 +14,17 @@
 //! | `guest`, `guests` | the name of one; what a leader owes them |
 //! | `moves` | the slots that are on their way to this shard, and from it |
 //! | `throttle` | when the next keys of a move may be sent, or deleted |
+//! | `doubts` | whether the log may have gone back to an earlier state |
 //! | `routing` | the engine's methods that hand the requests of its own clients to the router |
 //! | `hosting` | those that carry out what guests relay |
 //! | `departing`, `arriving` | those that give slots away, and that take them |
+//! | `setback` | those that keep a shard from serving while its log may be behind |
 //! | `layouts` | those that change the layout, and run the others in their turn |
 
 mod arriving;
 mod backlog;
 mod departing;
+mod doubts;
 mod guest;
 mod guests;
 mod hosting;
@@ -31,6 +34,7 @@ mod notices;
 mod receipts;
 mod routing;
 mod served;
+mod setback;
 mod spread;
 mod throttle;
 mod tracked;
@@ -38,6 +42,7 @@ mod transfer;
 
 pub(super) use backlog::Backlog;
 pub(crate) use backlog::{Released, Succession, notes_in};
+pub(crate) use doubts::{Certainty, Setback};
 pub(crate) use guest::Guest;
 pub(super) use guests::Guests;
 pub(crate) use guests::Said;
@@ -46,6 +51,7 @@ pub(crate) use notices::{Interest, Notice};
 pub(super) use receipts::GUEST;
 pub(crate) use routing::Routed;
 pub(crate) use served::Served;
+pub(crate) use setback::unsure;
 pub(crate) use spread::Spread;
 pub(super) use tracked::Tracked;
 pub(crate) use transfer::{Obstacle, Progress, Transfer};

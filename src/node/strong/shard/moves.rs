@@ -2,6 +2,7 @@
 //! one begins anew from what its log says.
 
 use super::{
+    doubts::Doubts,
     guest::Guest,
     throttle::Throttle,
     transfer::{Obstacle, Transfer},
@@ -22,6 +23,7 @@ use std::{
 pub(in crate::strong) struct Moves {
     /// The last layout that is known to be committed, with its version. Others may be told only this one (S2).
     pub(super) committed: Option<(Version, Arc<Layout>)>,
+    pub(super) doubts: Doubts,
     /// The term that the rest is for.
     pub(super) term: Option<Term>,
     pub(super) departure: Option<Departure>,

@@ -7,10 +7,14 @@ use crate::{
     strong::{
         engine::Engine,
         message::Waited,
-        session::{Attempt, Batch, Outcome},
+        session::{Attempt, Batch, Class, Outcome},
     },
 };
-use base::{slot::Slot, time::Instant};
+use base::{
+    probe::{Flaw, flawed},
+    slot::Slot,
+    time::Instant,
+};
 use data::{
     store::strong::Tables,
     tx::{Extent, Replies, Route, Verdict},
@@ -40,10 +44,25 @@ impl Engine {
         self.sessions.get(link)?.spread
     }
 
-    /// Hands the first batch of a client to the router, unless this shard serves it. Returns whether it did.
+    /// Hands the first batch of a client to the router, unless this shard serves it. Returns false if it runs here.
     #[inline]
     pub(in crate::strong) fn route(&mut self, link: LinkId, tables: &Tables) -> bool {
+        let (is_unsure, leads) = (self.is_unsure(tables), self.raft.leads().is_some());
         let Some(session) = self.sessions.get_mut(link) else { return false };
+        match session.batches.front().filter(|_| !session.is_routed) {
+            // No other node could answer it.
+            Some(batch) if is_unsure && batch.class == Class::Export => return true,
+            // The router has another link to the leader, so the leader must first refuse it on this one (L7).
+            Some(batch)
+                if session.is_fenced
+                    && !leads
+                    && batch.class != Class::Copy
+                    && (is_unsure || has_share_here(batch, tables)) =>
+            {
+                return false;
+            }
+            Some(_) | None => {}
+        }
         let is_elsewhere = |Batch { requests, first, .. }: &Batch| {
             let Some(layout) = tables.sharded() else { return false };
             // What follows a request that is here begins anew when this shard stops before it.
@@ -51,7 +70,8 @@ impl Engine {
             let end = if is_in_order { first + 1 } else { requests.len() };
             (*first..end).any(|at| requests.verdict(at, layout) == Verdict::Elsewhere)
         };
-        let is_routed = session.is_routed || session.batches.front().is_some_and(is_elsewhere);
+        let is_routed =
+            session.is_routed || is_unsure || session.batches.front().is_some_and(is_elsewhere);
         if is_routed {
             session.attempt = Attempt::Routed;
             self.routed.push_back(link);
@@ -107,5 +127,21 @@ impl Engine {
             }
             None => self.sessions.unpark(link, now),
         }
+    }
+}
+
+/// Whether the first request is for several shards, and this is one of them.
+#[cold]
+fn has_share_here(Batch { requests, first, .. }: &Batch, tables: &Tables) -> bool {
+    let Some(layout) = tables.sharded().filter(|_| !flawed(Flaw::SplitsPastFence)) else {
+        return false;
+    };
+    match requests.route(*first, tables.slots()) {
+        Route::Every => true,
+        Route::Split => {
+            let keys = requests.called(*first).keys_of(requests.args(*first));
+            keys.iter().any(|(key, _)| layout.serves(Slot::of(key, tables.slots()).0))
+        }
+        Route::Anywhere | Route::CrossSlot | Route::First | Route::Slot(_) => false,
     }
 }

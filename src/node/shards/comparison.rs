@@ -1,0 +1,155 @@
+//! The layout of a leader beside all that the other shards have told it (S11). Unless a log has gone back to an earlier
+//! state, nobody knows a later owner of a slot than the shard that serves it, or a later plan than the first shard.
+
+use base::{
+    probe::{Flaw, flawed},
+    shards::{Holding, Layout, Owner, Owners, Plan, ShardId, SlotSet, Slots},
+};
+use std::collections::BTreeMap;
+
+#[derive(Debug)]
+pub(super) struct Comparison<'a> {
+    pub(super) layout: &'a Layout,
+    /// The newest plan, and the newest owners for each [`Half`].
+    pub(super) plan: &'a Plan,
+    pub(super) known: [&'a Owners; 2],
+    /// By the leaders of other shards.
+    pub(super) told: BTreeMap<ShardId, &'a Holding>,
+    /// All shards of the plan have told, and none goes by a later one.
+    pub(super) is_complete: bool,
+}
+
+/// The databases that have owners of their own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Half {
+    Strong,
+    Levels,
+}
+
+/// Slots of which the log says that they are its shard's in this epoch, and their later owner.
+type Overtaken = (Slots, u32, Owner);
+
+impl Half {
+    const BOTH: [Self; 2] = [Self::Strong, Self::Levels];
+
+    const fn of(self, holding: &Holding) -> &Owners {
+        match self {
+            Self::Strong => &holding.owners,
+            Self::Levels => &holding.levels.owners,
+        }
+    }
+
+    /// A release or a move of these slots is over with that.
+    fn set(self, holding: &mut Holding, slots: &Slots, owner: Owner) {
+        let overlaps = |other: &Slots| other.start < slots.end && slots.start < other.end;
+        match self {
+            Self::Strong => {
+                holding.released.take_if(|release| overlaps(&release.slots));
+                holding.owners.set(slots, owner);
+            }
+            Self::Levels => {
+                holding.levels.moving.take_if(|moving| overlaps(&moving.slots));
+                holding.levels.owners.set(slots, owner);
+            }
+        }
+    }
+}
+
+impl Comparison<'_> {
+    /// Whether the log lacks something that this shard has committed once.
+    pub(super) fn is_behind(&self) -> bool {
+        let Layout { me, holding, plan, .. } = self.layout;
+        let is_served = |(slots, ..): &Overtaken| !slots.clone().all(|at| holding.has_released(at));
+        let has_old_slots = self.overtaken(Half::Strong).iter().any(is_served)
+            || !self.overtaken(Half::Levels).is_empty();
+        let has_old_plan = *me == ShardId::FIRST && plan.number < self.plan.number;
+        (has_old_slots || has_old_plan) && !flawed(Flaw::IgnoresLaterOwners)
+    }
+
+    /// The layout without the slots that other shards own by now. None while one of them may yet claim a slot, or
+    /// if none has a slot that this one has given away, unless an operator `accepts` that.
+    pub(super) fn corrected(&self, accepts: bool) -> Option<Layout> {
+        (self.is_complete || accepts).then_some(())?;
+        let mut next = Layout { plan: self.plan.clone(), ..self.layout.clone() };
+        for half in Half::BOTH {
+            for (slots, epoch, later) in self.overtaken(half) {
+                half.set(&mut next.holding, &slots, later);
+                let is_silent =
+                    self.plan.get(later.shard).is_some() && !self.told.contains_key(&later.shard);
+                if later.shard == next.me || is_silent || flawed(Flaw::DropsUnclaimed) {
+                    continue;
+                }
+                // These are the only keys that are left of them.
+                for kept in self.unclaimed(half, slots, epoch).ranges() {
+                    accepts.then_some(())?;
+                    half.set(&mut next.holding, kept, after(later, next.me));
+                }
+            }
+        }
+        Some(next)
+    }
+
+    /// The layout with the slots that this shard has taken and forgotten, if there are any. It also gets those of its
+    /// share whose last known owner was removed.
+    pub(super) fn with_orphans(&self) -> Option<Layout> {
+        let (Layout { me, holding, .. }, mut next) = (self.layout, None::<Layout>);
+        let is_removed = |shard| shard < self.plan.next_id() && self.plan.get(shard).is_none();
+        for half in Half::BOTH {
+            for (run, last) in self.known[half as usize].runs() {
+                let (slots, owner) = match last.shard {
+                    shard if shard == *me => (SlotSet::of(run), last),
+                    shard if self.is_complete && is_removed(shard) => {
+                        let share = self.plan.targets.slots_of(*me);
+                        (share.among(&SlotSet::of(run)), after(last, *me))
+                    }
+                    _ => continue,
+                };
+                let moving = holding.levels.moving.iter().filter(|_| half == Half::Levels);
+                let had = slots.ranges().iter().flat_map(|run| half.of(holding).within(run));
+                let had = had.filter(|(_, own)| own.shard == *me || own.epoch > last.epoch);
+                let lacking = slots.without(&had.map(|(run, _)| run).collect());
+                let lacking = lacking.without(&moving.map(|moving| moving.slots.clone()).collect());
+                for run in lacking.ranges() {
+                    for orphans in self.unclaimed(half, run.clone(), 0).ranges() {
+                        let next = next.get_or_insert_with(|| self.layout.clone());
+                        half.set(&mut next.holding, orphans, owner);
+                    }
+                }
+            }
+        }
+        next
+    }
+
+    fn overtaken(&self, half: Half) -> Vec<Overtaken> {
+        let (Layout { me, holding, .. }, mut all) = (self.layout, Vec::new());
+        for (run, own) in half.of(holding).runs().filter(|(_, own)| own.shard == *me) {
+            for (slots, known) in self.known[half as usize].within(&run) {
+                if known.epoch > own.epoch {
+                    all.push((slots, own.epoch, known));
+                    continue;
+                }
+                // This shard has given up a move that it had completed, so both have the slots in one epoch.
+                for (slots, Owner { shard, .. }) in self.plan.targets.within(&slots) {
+                    let told = self.told.get(&shard).map(|told| half.of(told).within(&slots));
+                    let same =
+                        told.into_iter().flatten().filter(|(_, of)| *of == Owner { shard, ..own });
+                    all.extend(same.map(|(slots, of)| (slots, own.epoch, after(of, shard))));
+                }
+            }
+        }
+        all
+    }
+
+    /// Those of these slots that no other shard owns in this epoch or a later one, by its own word.
+    fn unclaimed(&self, half: Half, slots: Slots, epoch: u32) -> SlotSet {
+        self.told.iter().fold(SlotSet::of(slots.clone()), |left, (shard, holding)| {
+            let all = half.of(holding).within(&slots);
+            let claimed = all.filter(|(_, owner)| owner.shard == *shard && owner.epoch >= epoch);
+            left.without(&claimed.map(|(run, _)| run).collect())
+        })
+    }
+}
+
+const fn after(last: Owner, shard: ShardId) -> Owner {
+    Owner { shard, epoch: last.epoch + 1 }
+}

@@ -1,0 +1,189 @@
+//! What a node does about a shard that has gone back to older data, its own or another one (S11).
+//!
+//! A leader [compares](super::comparison) its layout whenever it hears of owners or of a plan. A guest *reminds* a host
+//! that has forgotten the plan: it sends that in an invitation to be the first shard, which no cluster follows.
+
+use super::{
+    comparison::Comparison,
+    findings::REMINDER_LIFE,
+    message::{Question, State},
+    relay::Relay,
+    state::Shards,
+};
+use crate::strong::{Certainty, Engine, Setback, Turn, unsure};
+use base::{
+    members::MemberAddress,
+    probe::{Flaw, flawed},
+    shards::{Layout, Owners, Phase, Plan, Shard, ShardId},
+    time::Instant,
+};
+use std::collections::BTreeMap;
+
+/// As a guest.
+impl Shards {
+    /// Before the relay gets a state. Returns whether to remind its sender then.
+    pub(super) fn look_at_host(&mut self, now: Instant, shard: ShardId, state: &mut State) -> bool {
+        let (me, Some(plan)) = (self.me(), &self.plan) else { return false };
+        // By an outdated plan it might take a new cluster for a shard that was removed.
+        let is_current = shard == ShardId::FIRST
+            || self.relays.get(&ShardId::FIRST).is_some_and(|first| first.told().is_some());
+        let Some(relay) = self.relays.get_mut(&shard) else { return false };
+        let has_forgotten = state.role.cluster == 0
+            && is_current
+            && plan.get(me).is_some_and(|own| own.id != shard)
+            && plan.get(shard).is_some_and(|listed| is_listed(listed, &state.members))
+            && relay.lost_for(now) >= Some(self.timing.request);
+        if state.role.hosts.is_some() {
+            relay.finding.setback =
+                has_forgotten.then_some(Setback::Forgotten).or(state.role.setback);
+        }
+        if !has_forgotten || relay.finding.setback != Some(Setback::Forgotten) {
+            return false;
+        }
+        // Each member must hear it, so the link stays with a follower too.
+        state.role.leader = None;
+        relay.finding.reminded_at + self.timing.silence <= now
+    }
+
+    pub(super) fn remind(&mut self, now: Instant, shard: ShardId) {
+        if let Some((relay, plan)) = self.relays.get_mut(&shard).zip(self.plan.clone()) {
+            relay.finding.reminded_at = now;
+            relay.ask(&Question::Invite { id: ShardId::FIRST, plan });
+        }
+    }
+
+    /// A shard has just told its holding.
+    pub(super) fn look_at_holding(&mut self, now: Instant, shard: ShardId) {
+        self.review.is_due = true;
+        let Some((number, told)) = self.relays.get(&shard).and_then(Relay::told) else { return };
+        let has_old_plan = self.plan.as_ref().is_some_and(|plan| *number < plan.number);
+        let is_ahead = |known: &Owners, told: &Owners| {
+            let mut own = known.runs().filter(|(_, owner)| owner.shard == shard);
+            own.any(|(run, owner)| told.within(&run).any(|(_, of)| of.epoch < owner.epoch))
+        };
+        // It may give those epochs again, and hints that no log has any more would win over them.
+        if is_ahead(&self.owners, &told.owners) || is_ahead(&self.level_owners, &told.levels.owners)
+        {
+            let first = Owners::first(self.owners.slots());
+            (self.owners, self.level_owners) = (first.clone(), first);
+            let told = self.relays.values().filter_map(|relay| Some(&relay.holding.as_ref()?.1));
+            for holding in told.chain(self.layout.as_ref().map(|own| &own.holding)) {
+                self.owners.merge(&holding.owners);
+                self.level_owners.merge(&holding.levels.owners);
+            }
+        }
+        if shard == ShardId::FIRST && has_old_plan {
+            self.remind(now, shard);
+        }
+    }
+}
+
+/// As a host.
+impl Shards {
+    /// `own` is the last layout in this node's log.
+    pub(super) fn on_reminder(&mut self, now: Instant, plan: Plan, own: Option<&Layout>) {
+        match own {
+            Some(own) if own.plan.cluster == plan.cluster => self.on_plan(now, &plan),
+            None if plan.targets.slots() == self.owners.slots() => {
+                self.review.reminder = Some((now, plan));
+            }
+            Some(_) | None => {}
+        }
+    }
+
+    /// Whether running shards list the node at this address as one of theirs, although its log has no layout.
+    pub(crate) fn is_reminded(
+        &mut self,
+        now: Instant,
+        own: &MemberAddress,
+        has_layout: bool,
+    ) -> bool {
+        self.review.reminder.take_if(|(at, _)| has_layout || *at + REMINDER_LIFE <= now);
+        let mut listed = self.review.reminder.iter().flat_map(|(_, plan)| &plan.shards);
+        listed.any(|shard| shard.members.contains(own)) && !flawed(Flaw::IgnoresReminders)
+    }
+
+    /// SHARDS RECOVER, at the leader.
+    pub(crate) fn accept(&mut self, setback: Option<Setback>) {
+        (self.review.accepted, self.review.is_due, self.is_stirred) = (setback, true, true);
+    }
+
+    pub(crate) fn is_review_due(&mut self, strong: &Engine) -> bool {
+        self.review.accepted.take_if(|accepted| Some(*accepted) != strong.setback());
+        strong.hosts().is_some()
+            && (self.review.is_due || strong.setback() == Some(Setback::Unsure))
+    }
+
+    /// A leader logs what follows from the comparison. `own` is the state of this node.
+    pub(crate) fn review(&mut self, own: &State, strong: &mut Engine, turn: &mut Turn<'_>) {
+        let (now, mut has_orphans) = (turn.now.mono, None);
+        strong.review_layout(turn, |layout, certainty| {
+            let accepted = self.review.accepted.take();
+            self.review.is_due = false;
+            let Some(layout) = layout else {
+                return self.as_reminded(own).filter(|_| accepted == Some(Setback::Forgotten));
+            };
+            let comparison = self.comparison(now, layout);
+            let orphans = comparison.with_orphans().filter(|_| !flawed(Flaw::HidesOrphans));
+            has_orphans = Some(orphans.is_some());
+            match certainty {
+                Certainty::Sure if comparison.is_behind() => {
+                    tracing::error!(
+                        "this shard has gone back to older data: others know later owners or plans"
+                    );
+                    Some(unsure(layout.clone()))
+                }
+                Certainty::Sure => {
+                    orphans.filter(|_| accepted == Some(Setback::Orphans)).inspect(|_| {
+                        tracing::warn!(
+                            "this shard serves the slots that it has lost, without their keys"
+                        );
+                    })
+                }
+                Certainty::Synced if !comparison.is_behind() => Some(layout.clone()),
+                Certainty::Synced | Certainty::Unsure => {
+                    let next = comparison.corrected(accepted == Some(Setback::Unsure))?;
+                    let given_up = layout.served().without(&next.served()).len();
+                    tracing::info!(
+                        given_up,
+                        "this shard has compared its slots with the others, and serves"
+                    );
+                    Some(next)
+                }
+            }
+        });
+        has_orphans.into_iter().for_each(|has_orphans| strong.set_orphans(has_orphans));
+    }
+
+    /// The first layout of a cluster that has forgotten that it is a shard.
+    fn as_reminded(&self, own: &State) -> Option<Layout> {
+        let (_, plan) = self.review.reminder.as_ref().filter(|_| own.all_know_shards)?;
+        let listed = plan.shards.iter().find(|listed| is_listed(listed, &own.members))?;
+        Some(unsure(Layout::new(listed.id, listed.token, plan.clone())))
+    }
+
+    fn comparison<'a>(&'a self, now: Instant, layout: &'a Layout) -> Comparison<'a> {
+        let newer = self.plan.as_ref().filter(|heard| heard.number > layout.plan.number);
+        let plan = newer.unwrap_or(&layout.plan);
+        let (mut told, mut is_complete) = (BTreeMap::new(), true);
+        for shard in plan.shards.iter().filter(|shard| shard.id != layout.me) {
+            let relay = self.relays.get(&shard.id);
+            if let Some((number, holding)) = relay.and_then(Relay::told) {
+                told.insert(shard.id, holding);
+                is_complete &= *number <= plan.number;
+            } else {
+                // It may never have agreed to be a shard.
+                is_complete &= shard.phase == Phase::Joining
+                    && relay.and_then(|relay| relay.lost_for(now)) >= Some(self.timing.request);
+            }
+        }
+        Comparison { layout, plan, known: [&self.owners, &self.level_owners], told, is_complete }
+    }
+}
+
+/// Whether a shard has joined with just these members.
+fn is_listed(shard: &Shard, members: &[MemberAddress]) -> bool {
+    shard.phase != Phase::Joining
+        && shard.members.len() == members.len()
+        && members.iter().all(|member| shard.members.contains(member))
+}

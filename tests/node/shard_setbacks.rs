@@ -1,0 +1,256 @@
+//! Shards whose members all go back to older disks (S11).
+
+use crate::{shard_rules::shows, stage::Stage};
+use base::{probe::Flaw, shards::Layout};
+use harness::cluster::Setup;
+use serde_json::Value;
+use std::ops::Range;
+
+impl Stage {
+    fn members(&self, shard: usize) -> Range<usize> {
+        let count = self.cluster.fellows(0).len();
+        shard * count..(shard + 1) * count
+    }
+
+    /// The disks of a shard can go back to what they have now.
+    fn copy_disks(&mut self, shard: usize) {
+        self.members(shard).for_each(|node| self.cluster.mark_disk(node));
+    }
+
+    fn stop(&mut self, shard: usize) {
+        self.members(shard).for_each(|node| self.cluster.crash(node));
+    }
+
+    fn start(&mut self, shard: usize) {
+        for node in self.members(shard) {
+            self.cluster.restart(node);
+            self.cluster.wake(node);
+        }
+    }
+
+    /// With `is_cold` by a disaster recovery start. Otherwise nothing tells its nodes.
+    fn go_back(&mut self, shard: usize, is_cold: bool) {
+        self.stop(shard);
+        for node in self.members(shard) {
+            if is_cold {
+                self.cluster.lose_tail(node);
+                self.cluster.restart_cold(node);
+            } else {
+                self.cluster.set_disk_back(node);
+                self.cluster.restart(node);
+            }
+            self.cluster.wake(node);
+        }
+    }
+
+    /// A key of a strong database, and one of database 2.
+    fn read(&mut self, node: usize, key: &str) -> String {
+        [0, 2].map(|db| self.ask_in(db, node, &format!("GET {key}"))).join(" ")
+    }
+
+    fn write(&mut self, node: usize, pairs: &str) {
+        for db in [0, 2] {
+            assert_eq!(self.ask_in(db, node, &format!("MSET {pairs}")), "+OK");
+        }
+    }
+
+    fn json(&mut self, node: usize, request: &str) -> Value {
+        let client = self.send(node, request);
+        let reply = self.heard_in_full(client);
+        serde_json::from_str(reply.split_once('\n').expect("a bulk string").1).expect("JSON")
+    }
+
+    /// What a node lists as the setback of a shard. Its status has that problem as well.
+    fn behind(&mut self, node: usize, shard: usize) -> String {
+        let listed = self.json(node, "SHARDS JSON")["shards"][shard]["behind"].clone();
+        let status = self.json(node, "STATUSJSON")["problems"].to_string();
+        assert!(listed.is_null() || status.contains("shard_behind"), "{status}");
+        listed.as_str().unwrap_or("-").to_owned()
+    }
+
+    fn recover(&mut self, shard: usize) {
+        assert_eq!(self.ask(self.leader(shard), "SHARDS RECOVER"), "+OK");
+        self.run(2000);
+    }
+}
+
+/// The disks of both shards were copied before slots 2 and 3 moved. All keys were `old` then, and K2 is `new` now. A
+/// third cluster is at hand.
+fn after_move(nodes: usize) -> Stage {
+    let mut stage = Stage::new(3, nodes);
+    stage.write(0, "K0 old K2 old");
+    stage.ask(0, "SHARDS STOP");
+    stage.add(1);
+    stage.run(500);
+    (0..2).for_each(|shard| stage.copy_disks(shard));
+    stage.ask(0, "SHARDS BALANCE");
+    stage.run(500);
+    stage.write(0, "K2 new");
+    stage
+}
+
+#[test]
+fn after_a_disaster_recovery_start_a_shard_serves_only_when_it_has_compared_its_slots() {
+    for nodes in [1, 3] {
+        let scene = || {
+            let mut stage = after_move(nodes);
+            stage.stop(1);
+            stage.go_back(0, true);
+            stage.run(3000);
+            // A restart does not end that.
+            stage.stop(0);
+            stage.start(0);
+            stage.run(3000);
+            let early = format!("{} {}", stage.read(nodes - 1, "K2"), stage.behind(0, 0));
+            stage.start(1);
+            stage.run(3000);
+            format!("{early}, {} {}", stage.read(0, "K2"), stage.read(nodes, "K0"))
+        };
+        let flaws = [(Flaw::ServesUnsure, "old old -, new new old old")];
+        shows(scene, "-NOREPLICAS -NOREPLICAS comparing, new new old old", &flaws);
+    }
+}
+
+#[test]
+fn a_shard_that_hears_of_later_owners_gives_its_slots_up_and_takes_the_later_plan() {
+    for nodes in [1, 3] {
+        let scene = || {
+            let mut stage = after_move(nodes);
+            stage.go_back(0, false);
+            stage.run(3000);
+            let is_stopped = stage.layout(0).is_some_and(|own| own.plan.is_stopped);
+            let keys = stage.json(0, "SHARDS JSON")["shards"][0]["keys"].clone();
+            format!("{} {keys} {is_stopped} {}", stage.read(0, "K2"), stage.behind(0, 0))
+        };
+        shows(scene, "new new 3 false -", &[(Flaw::IgnoresLaterOwners, "old old 6 true -")]);
+    }
+}
+
+#[test]
+fn slots_that_a_shard_has_lost_are_reported_and_an_operator_gets_them_back_empty() {
+    for (nodes, is_cold) in [(1, false), (3, true)] {
+        let scene = || {
+            let mut stage = after_move(nodes);
+            stage.go_back(1, is_cold);
+            stage.run(3000);
+            let says_why = [0, 2].map(|db| {
+                let client = stage.send_in(db, 0, "SET K2 last");
+                stage
+                    .heard_in_full(client)
+                    .starts_with("-NOREPLICAS shard 1 has gone back to older data")
+            });
+            let told = format!("{says_why:?} {} {}", stage.behind(0, 1), stage.read(nodes, "K0"));
+            stage.recover(1);
+            format!("{told}, {} {}", stage.behind(0, 1), stage.read(0, "K2"))
+        };
+        let flaws = [(Flaw::HidesOrphans, "[false, false] - old old, - -NOREPLICAS -NOREPLICAS")];
+        shows(scene, "[true, true] lost_slots old old, - $-1 $-1", &flaws);
+    }
+}
+
+/// Slot 3 has gone over the second shard to the third one. Only the second one remembers that.
+#[test]
+fn keys_of_slots_that_no_other_shard_has_are_kept() {
+    let scene = || {
+        let mut stage = after_move(1);
+        stage.ask(0, "SHARDS STOP");
+        stage.add(2);
+        stage.run(300);
+        stage.copy_disks(2);
+        stage.ask(0, "SHARDS BALANCE");
+        stage.run(500);
+        stage.stop(2);
+        stage.go_back(0, true);
+        stage.go_back(2, true);
+        stage.run(3000);
+        let behind = stage.behind(0, 0);
+        stage.recover(0);
+        format!("{behind} {}", stage.ask(0, "GET K2;GET K3"))
+    };
+    shows(scene, "comparing new old", &[(Flaw::DropsUnclaimed, "- new")]);
+}
+
+#[test]
+fn an_operator_lets_a_shard_go_on_while_another_one_is_down() {
+    let mut stage = after_move(3);
+    stage.stop(1);
+    stage.go_back(0, true);
+    stage.run(3000);
+    assert_eq!(stage.ask(stage.followers(0)[0], "SHARDS RECOVER"), "-ERR");
+    stage.recover(0);
+    assert_eq!(stage.read(1, "K0"), "old old");
+    stage.start(1);
+    stage.run(3000);
+    assert_eq!(stage.read(1, "K2"), "new new");
+}
+
+#[test]
+fn after_a_power_failure_a_shard_waits_for_no_other() {
+    for nodes in [1, 3] {
+        let mut stage = Stage::of(Setup { clusters: 2, nodes, synced: false, ..Setup::default() });
+        stage.write(0, "K0 old");
+        stage.add(1);
+        stage.run(500);
+        (0..2 * nodes).for_each(|node| stage.cluster.lose_power(node));
+        stage.start(0);
+        stage.run(3000);
+        assert_eq!(stage.read(0, "K0"), "old old");
+    }
+}
+
+#[test]
+fn a_move_of_database_2_that_is_given_up_after_it_has_ended_stays_ended() {
+    let mut stage = Stage::new(2, 1);
+    stage.write(0, "K2 old");
+    stage.add(1);
+    let is_moving = |own: &Layout| own.holding.levels.moving.is_some();
+    assert!(stage.run_until(2000, |stage| stage.layout(0).is_some_and(is_moving)));
+    stage.copy_disks(0);
+    stage.run(500);
+    stage.write(0, "K2 new");
+    stage.stop(1);
+    stage.go_back(0, false);
+    stage.run(1000);
+    stage.start(1);
+    stage.run(3000);
+    assert_eq!([0, 1].map(|node| stage.read(node, "K2")), ["new new"; 2]);
+}
+
+#[test]
+fn a_cluster_that_has_forgotten_that_it_is_a_shard_serves_nothing_until_it_is_one_again() {
+    let scene = || {
+        let mut stage = Stage::new(2, 3);
+        stage.write(0, "K0 old K2 old");
+        stage.run(500);
+        stage.copy_disks(0);
+        stage.add(1);
+        stage.run(500);
+        stage.write(0, "K2 new");
+        stage.go_back(0, true);
+        stage.run(8000);
+        let early = format!(
+            "{} {}",
+            [0, 1, 2].map(|node| stage.read(node, "K2")).join(" "),
+            stage.behind(3, 0)
+        );
+        stage.recover(0);
+        format!("{early}, {} {}", stage.read(0, "K2"), stage.read(1, "K0"))
+    };
+    let right = format!("{}forgotten, new new old old", "-NOREPLICAS ".repeat(6));
+    let wrong = format!("{}forgotten, old old old old", "old ".repeat(6));
+    shows(scene, &right, &[(Flaw::IgnoresReminders, &wrong)]);
+}
+
+#[test]
+fn a_shard_that_has_lost_all_its_disks_can_begin_empty() {
+    let mut stage = after_move(1);
+    stage.stop(1);
+    stage.cluster.start(1);
+    stage.cluster.wake(1);
+    stage.run(4000);
+    for behind in ["forgotten", "lost_slots"] {
+        assert_eq!(stage.behind(0, 1), behind);
+        stage.recover(1);
+    }
+    assert_eq!(format!("{} {}", stage.read(0, "K2"), stage.read(1, "K0")), "$-1 $-1 old old");
+}
