@@ -50,7 +50,8 @@ of its own moment, also while slots move.
 
 With DIR, the file has the data of this one node, which may lack writes that the cluster has
 acknowledged. The strong databases go as far as its log knows them to be committed. The output says
-how much it may lack. Of a node of one of several shards, the file has only the slots of that shard.
+how much it may lack. Of a node of one of several shards, the file has only the slots of that shard,
+and says so.
 
 The backup is compressed. It gets its name only when it is complete.
 The default --timeout is 10 seconds, and 5 to connect.";
@@ -95,13 +96,19 @@ impl Backup {
         let (begun, mut contents) = (Instant::now(), Contents::default());
         let mut output = OutputFile::create(&self.file)?;
         let failed = |error| output.failure(&error);
-        let mut writer = Writer::new(&output.file, now_ms()).map_err(failed)?;
+        let begun_ms = now_ms();
+        let copied = self.dir.as_deref().map(|dir| read_copy(dir, &output)).transpose()?;
+        let part = copied.as_ref().and_then(|(_, read)| read.part()).map(ShardPart::encode);
+        let mut writer =
+            Writer::of_part(&output.file, begun_ms, part.as_deref()).map_err(failed)?;
         let mut push = |entry: Entry<'_>| {
             contents.note(entry)?;
             writer.push(entry)
         };
-        let (origin, complete, frame, part) = if let Some(dir) = &self.dir {
-            let read = copy_directory(dir, &output, push)?;
+        let (origin, complete, frame, part) = if let Some((dir, (copy, read))) =
+            self.dir.as_ref().zip(copied)
+        {
+            write_copy(dir, (copy, &read), &output, push)?;
             let origin = format!("{}\n{}", moment(&read), completeness(dir, &read));
             let complete = read.is_alone() && !read.has_lost() && read.part().is_none();
             (origin, complete, Some(read.verified.last.0), read.part().map(ShardPart::json))
@@ -154,11 +161,10 @@ impl Backup {
     }
 }
 
-fn copy_directory(
+fn read_copy<'a>(
     dir: &Path,
-    output: &OutputFile,
-    mut push: impl FnMut(Entry<'_>) -> io::Result<()>,
-) -> Result<DirectoryRead, Failure> {
+    output: &'a OutputFile,
+) -> Result<(MergedCopy<'a>, DirectoryRead), Failure> {
     let (mut copy, mut taken) = (MergedCopy::new(&output.folder, MEMORY_MAX), Ok(()));
     let read = read_directory(dir, &mut |item| match item {
         _ if taken.is_err() => {}
@@ -178,6 +184,16 @@ fn copy_directory(
              from its peers, or use --from HOST:PORT"
         )));
     }
+    Ok((copy, read))
+}
+
+fn write_copy(
+    dir: &Path,
+    (copy, read): (MergedCopy<'_>, &DirectoryRead),
+    output: &OutputFile,
+    mut push: impl FnMut(Entry<'_>) -> io::Result<()>,
+) -> Result<(), Failure> {
+    let shown = dir.display();
     let (mut progress, mut written) = (Progress::new("writing"), 0);
     let slots = read.verified.owner.map_or(0, |owner| owner.slots);
     let old_table = Strong::OldTable { next_slot: read.strong.next_old_slot(), slots };
@@ -202,7 +218,7 @@ fn copy_directory(
     if read.strong.all_are_strong() {
         push(Entry::Strong(&BackupWriter::all_are_strong())).map_err(|e| output.failure(&e))?;
     }
-    Ok(read)
+    Ok(())
 }
 
 /// How complete the copy of one node is, as far as its files tell.

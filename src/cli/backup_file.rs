@@ -7,7 +7,10 @@ use std::{
     path::Path,
 };
 
-use base::record::{Db, Record, Version};
+use base::{
+    record::{Db, Record, Version},
+    shards::Layout,
+};
 use data::store::strong::StrongDb;
 use log::{
     Disk, DiskError, Entry, Owner,
@@ -16,7 +19,7 @@ use log::{
 use node::backup::{BackupReader, Piece};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::{failure::Failure, input_file::InputFile, progress::Progress};
+use super::{failure::Failure, input_file::InputFile, progress::Progress, shard_part::ShardPart};
 
 /// A backup in format 1 is the checkpoint of this name, and begins with these bytes.
 const NAME: &str = "checkpoint-0000000000000001";
@@ -134,9 +137,16 @@ fn invalid(why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Erro
 pub(super) struct BackupFile {
     pub(super) input: InputFile,
     pub(super) contents: Contents,
+    pub(super) header: Header,
+}
+
+#[derive(Debug)]
+pub(super) struct Header {
     pub(super) format: u16,
     /// None in format 1.
     pub(super) begun_ms: Option<u64>,
+    /// If it is the backup of one of several shards.
+    layout: Option<Layout>,
 }
 
 impl BackupFile {
@@ -146,10 +156,14 @@ impl BackupFile {
         let (mut contents, mut progress) = (Contents::default(), Progress::new("checking"));
         let malformed = |error| Failure::Refused(format!("{}: {error}", input.name));
         let mut note = |entry: Entry<'_>| contents.note(entry).map_err(malformed);
-        let (format, begun_ms) =
-            read(&input, &mut note, &mut |offset| progress.bytes(offset, input.size))?;
+        let header = read(&input, &mut note, &mut |offset| progress.bytes(offset, input.size))?;
         contents.finish().map_err(malformed)?;
-        Ok(Self { input, contents, format, begun_ms })
+        Ok(Self { input, contents, header })
+    }
+
+    /// None if it has a whole cluster, or is too old to say.
+    pub(super) fn part(&self) -> Option<ShardPart<'_>> {
+        self.header.layout.as_ref().map(ShardPart)
     }
 
     /// Calls `visit` with every entry that counts, and `progress` now and then with the bytes that were read.
@@ -170,14 +184,14 @@ impl BackupFile {
     }
 }
 
-/// Returns the format, and when the backup was begun if it tells.
 fn read(
     input: &InputFile,
     visit: &mut Visit<'_>,
     progress: &mut dyn FnMut(u64),
-) -> Result<(u16, Option<u64>), Failure> {
+) -> Result<Header, Failure> {
     if input.start == CHECKPOINT_MAGIC {
-        return Checkpoint(input).walk(visit, progress).map(|()| (1, None));
+        let header = Header { format: 1, begun_ms: None, layout: None };
+        return Checkpoint(input).walk(visit, progress).map(|()| header);
     }
     let failed = |error| input.failure(&error);
     let mut reader = Reader::new(input.rewound()?).map_err(failed)?;
@@ -185,7 +199,10 @@ fn read(
         block.into_iter().try_for_each(&mut *visit)?;
         progress(reader.offset);
     }
-    Ok((reader.format, Some(reader.begun_ms)))
+    let unreadable = || failed(invalid("it does not say which part of a cluster it has"));
+    let layout =
+        reader.part.map(|part| Layout::decode(&part).ok_or_else(unreadable)).transpose()?;
+    Ok(Header { format: reader.format, begun_ms: Some(reader.begun_ms), layout })
 }
 
 /// A backup in format 1 as a read-only [`Disk`], for the code that reads data directories.

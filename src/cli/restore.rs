@@ -26,10 +26,11 @@ use super::{
     image_values::ImageValues,
     loader::{Loader, ResumeFlags},
     login::Login,
-    output::{keys, now_ms, plain, say},
+    output::{keys, now_ms, plain, say, warn},
     pipeline::Content,
     progress::Progress,
     resp::Targets,
+    shard_part::ShardPart,
 };
 
 /// The name of the copy until it is complete. A node removes such a file at its start.
@@ -133,7 +134,15 @@ impl Restore {
     }
 
     fn check(&self) -> Result<BackupFile, Failure> {
-        BackupFile::check(&self.file).map_err(|failure| failure.and("nothing was restored"))
+        let backup =
+            BackupFile::check(&self.file).map_err(|failure| failure.and("nothing was restored"))?;
+        if let Some(part) = backup.part() {
+            let name = &backup.input.name;
+            warn(format_args!(
+                "{name} has only a part of its cluster: {part}; restore the other parts with --to"
+            ));
+        }
+        Ok(backup)
     }
 
     fn fill_directory(&self, data: &Path) -> Result<(), Failure> {
@@ -159,6 +168,7 @@ impl Restore {
             let told = json!({
                 "directory": data.to_string_lossy(), "records": records, "tombstones": tombstones,
                 "bytes": saved.bytes, "seconds": begun.elapsed().as_secs_f64(),
+                "shard": backup.part().map(ShardPart::json),
             });
             say(format_args!("{told}\n"));
         } else {
@@ -214,6 +224,7 @@ impl Restore {
                 "to": to.to_string(), "complete": outcome.is_ok(), "written": written,
                 "written_before": before, "refused": loader.pipeline.refused, "deleted": deleted,
                 "expired": expired, "seconds": begun.elapsed().as_secs_f64(),
+                "shard": backup.part().map(ShardPart::json),
             });
             say(format_args!("{told}\n"));
             return outcome;

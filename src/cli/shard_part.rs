@@ -1,8 +1,8 @@
-//! What the directory of one of several shards has of the whole cluster, for `backup` and `verify`.
+//! What the directory of one of several shards, or its backup, has of the whole cluster.
 //!
 //! Its log also has keys of slots that have left, or that never arrived in full. These are not its own.
 
-use std::fmt;
+use std::{fmt, sync::Arc};
 
 use base::{
     record::Db,
@@ -23,8 +23,15 @@ impl ShardPart<'_> {
         if db == Db::STRONG {
             owners.of(slot).shard == *me
         } else {
-            levels.owners.of(slot).shard == *me || levels.moves(slot)
+            levels.owners.of(slot).shard == *me || levels.moves(slot) || self.0.is_unused()
         }
+    }
+
+    /// For the header of a backup, which has no users.
+    pub(super) fn encode(self) -> Vec<u8> {
+        let mut layout = self.0.clone();
+        layout.plan.roster = Arc::default();
+        layout.encode()
     }
 
     pub(super) fn json(self) -> Json {

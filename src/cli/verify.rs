@@ -18,7 +18,7 @@ use os::Directory;
 use serde_json::{Value as Json, json};
 
 use super::{
-    backup_file::BackupFile,
+    backup_file::{BackupFile, Header},
     failure::Failure,
     input_file::STANDARD,
     misfits::Misfits,
@@ -284,7 +284,7 @@ fn to_json(directory: &str, read: &DirectoryRead, flushes: u64) -> Json {
 }
 
 fn describe_backup(backup: &BackupFile, json: bool) -> String {
-    let BackupFile { input, contents, format, begun_ms } = backup;
+    let BackupFile { input, contents, header: Header { format, begun_ms, .. } } = backup;
     let strong = contents.strong_keys();
     if json {
         let told = json!({
@@ -292,11 +292,13 @@ fn describe_backup(backup: &BackupFile, json: bool) -> String {
             "begun_unix_ms": begun_ms, "keys": Db::ALL.map(|db| contents.keys(db)),
             "strong_keys": strong, "records": contents.records(), "tombstones": contents.tombstones,
             "version": contents.image.map(|version| format!("{:032x}", version.to_bits())),
+            "shard": backup.part().map(ShardPart::json),
         });
         return told.to_string();
     }
     let mut lines =
         vec![format!("backup      {}, {} in format {format}", input.name, size(input.size))];
+    lines.extend(backup.part().map(|part| format!("part        {part}")));
     let age = begun_ms.map(|ms| Duration::from_millis(now_ms().saturating_sub(ms)));
     lines.extend(age.map(|age| format!("begun       {} ago", duration(age))));
     lines.extend(contents.image.map(|version| format!("version     {:032x}", version.to_bits())));

@@ -4,6 +4,8 @@
 //! header   0  magic     8 bytes  "quorabak"
 //!          8  version   u16
 //!         10  begun     u64      Unix milliseconds
+//!         18  size      u32      only in format 5: bytes of what follows
+//!         22  part               which part of its cluster the backup has
 //! block    0  size      u32      bytes of its entries; 0 in the last block, and only there
 //!          4  packed    u32      bytes of the payload
 //!          8  payload            whole entries as in the log, in LZ4's block format
@@ -16,6 +18,7 @@
 //! 2. These blocks. Database 0 is in records, like the others.
 //! 3. The strong databases may be an image instead, in entries [`Entry::Strong`].
 //! 4. The image may have collections, and a block has room for the largest element of one.
+//! 5. The header says that it is only a part of a cluster. A whole one is still written in format 4.
 
 use std::{
     fmt::Display,
@@ -32,9 +35,12 @@ use base::record::{
 };
 
 pub const MAGIC: &[u8] = b"quorabak";
-/// The format that is written.
-pub const FORMAT: u16 = 4;
+const FORMAT: u16 = 4;
+const FORMAT_OF_PART: u16 = 5;
+/// Far more than the layout of the largest cluster takes.
+const PART_SIZE_MAX: usize = 16 * 1024 * 1024;
 const FORMAT_WITHOUT_IMAGE: u16 = 2;
+const DAMAGED: &str = "damaged: not the bytes that were written";
 const HEADER_SIZE: usize = 18;
 const HEAD_SIZE: usize = 8;
 const CHECKSUM_SIZE: usize = 8;
@@ -60,11 +66,17 @@ pub struct Writer<W> {
 }
 
 impl<W: Write> Writer<W> {
-    pub fn new(mut out: W, begun_ms: u64) -> io::Result<Self> {
-        let mut header = Vec::new();
-        Body::of(&mut header).rest(MAGIC).u16(FORMAT).u64(begun_ms);
+    pub fn new(out: W, begun_ms: u64) -> io::Result<Self> {
+        Self::of_part(out, begun_ms, None)
+    }
+
+    /// See [`Reader::part`].
+    pub fn of_part(mut out: W, begun_ms: u64, part: Option<&[u8]>) -> io::Result<Self> {
+        let (mut header, format) = (Vec::new(), part.map_or(FORMAT, |_| FORMAT_OF_PART));
+        let fixed = Body::of(&mut header).rest(MAGIC).u16(format).u64(begun_ms);
+        part.into_iter().fold(fixed, Body::long);
         out.write_all(&header)?;
-        let sizes = Sizes { written: HEADER_SIZE as u64, uncompressed: 0 };
+        let sizes = Sizes { written: header.len() as u64, uncompressed: 0 };
         Ok(Self { out, entries: Vec::new(), checksum: xxh3_64(&header), sizes })
     }
 
@@ -117,6 +129,8 @@ pub struct Reader<R> {
     pub offset: u64,
     pub format: u16,
     pub begun_ms: u64,
+    /// Which part of its cluster the backup has, unless it has all. The first block shows whether this is intact.
+    pub part: Option<Vec<u8>>,
     checksum: u64,
     block: Vec<u8>,
     entries: Vec<u8>,
@@ -125,24 +139,41 @@ pub struct Reader<R> {
 impl<R: Read> Reader<R> {
     pub fn new(input: R) -> io::Result<Self> {
         let (block, entries) = (Vec::new(), Vec::new());
-        let mut reader =
-            Self { input, offset: 0, format: 0, begun_ms: 0, checksum: 0, block, entries };
+        let mut reader = Self {
+            input,
+            offset: 0,
+            format: 0,
+            begun_ms: 0,
+            part: None,
+            checksum: 0,
+            block,
+            entries,
+        };
         reader.fill(HEADER_SIZE)?;
         let mut fields = Fields::of(reader.block.strip_prefix(MAGIC).unwrap_or_default());
         let (format, begun_ms) =
             fields.u16().zip(fields.u64()).ok_or_else(|| invalid(0, "it is no backup"))?;
-        if !(FORMAT_WITHOUT_IMAGE..=FORMAT).contains(&format) {
-            let known = format!("this version of quorate reads formats 1 to {FORMAT}");
+        if !(FORMAT_WITHOUT_IMAGE..=FORMAT_OF_PART).contains(&format) {
+            let known = format!("this version of quorate reads formats 1 to {FORMAT_OF_PART}");
             return Err(invalid(0, format_args!("in format {format}; {known}")));
         }
-        let checksum = xxh3_64(&reader.block);
-        Ok(Self { offset: HEADER_SIZE as u64, format, begun_ms, checksum, ..reader })
+        let part = (format == FORMAT_OF_PART).then(|| reader.read_part()).transpose()?;
+        let (offset, checksum) = (reader.block.len() as u64, xxh3_64(&reader.block));
+        Ok(Self { offset, format, begun_ms, part, checksum, ..reader })
+    }
+
+    fn read_part(&mut self) -> io::Result<Vec<u8>> {
+        self.fill(size_of::<u32>())?;
+        let (start, size) = (self.block.len(), Fields::of(&self.block[HEADER_SIZE..]).u32());
+        let size = size.map(|size| size as usize).filter(|size| *size <= PART_SIZE_MAX);
+        self.fill(size.ok_or_else(|| invalid(HEADER_SIZE as u64, DAMAGED))?)?;
+        Ok(self.block[start..].to_vec())
     }
 
     /// The entries of the next block. None says that the backup was complete and intact.
     pub fn next_block(&mut self) -> io::Result<Option<Vec<Entry<'_>>>> {
         let at = self.offset;
-        let damaged = || invalid(at, "damaged: not the bytes that were written");
+        let damaged = || invalid(at, DAMAGED);
         self.block.clear();
         self.fill(HEAD_SIZE)?;
         let mut head = Fields::of(&self.block);

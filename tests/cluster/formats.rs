@@ -4,6 +4,7 @@
 //! servers refuse some of these commands. The folder `raft-directory` is that of a node alone which was killed after
 //! `redis-cli < all_changes.txt`, and `fuzz/seeds/backup/format-3` is its backup. The folder `shard-directory`
 //! is that of a node alone, after a second shard was added and removed again. Its checkpoint is from the time between.
+//! `fuzz/seeds/backup/format-5` is the backup of the second of two shards, after `MSET a 1 b 2`.
 
 use std::{collections::BTreeMap, fs, io, path::Path};
 
@@ -237,6 +238,25 @@ fn backups_are_read_back_and_any_damage_is_noticed() {
             assert!(read_backup(&damaged(&file, &mut rng), |_| {}).is_err(), "{count}, {round}");
         }
     }
+}
+
+#[test]
+fn the_backup_of_one_shard_says_that_it_is_a_part() {
+    let (file, nodes) = (fixture("backup/format-5"), Nodes::start(1));
+    let part = "shard 1, which owns 8192 of 16384 slots";
+    assert!(run(&["verify", &file]).stdout.contains(&format!("part        {part}")));
+    for (flag, target) in [("--data", path(&nodes, "new")), ("--to", address(&nodes))] {
+        let told = run(&["restore", &file, flag, &target, "--json"]);
+        assert!(
+            told.stderr.contains(&format!("has only a part of its cluster: {part}")),
+            "{}",
+            told.stderr
+        );
+        assert!(told.stdout.contains(r#""ranges":[[8192,16383]]"#), "{}", told.stdout);
+    }
+    assert_eq!(["GET a", "DBSIZE"].map(|request| nodes.client(0).ask(request)), ["1", "1"]);
+    let (bytes, mut rng) = (fs::read(file).expect("a fixture"), Rng::new(3));
+    assert!((0..500).all(|_| read_backup(&damaged(&bytes, &mut rng), |_| {}).is_err()));
 }
 
 #[test]

@@ -255,8 +255,11 @@ fn the_directory_of_a_shard_is_a_part_without_the_keys_that_are_on_their_way() {
             told.contains("only a part of the cluster: shard ") && !told.contains("complete"),
             "{told}"
         );
+        assert_eq!(json_of(&["verify", &file])["shard"]["slots"], 8192);
         table_of(&file)
     });
+    let whole = json_of(&["verify", &path(&second, "all")]);
+    assert_eq!((&whole["format"], &whole["shard"]), (&json!(4), &Json::Null));
     assert_eq!(parts[0].len() + parts[1].len(), table.len());
     expect_same(&parts.into_iter().flatten().collect(), &table);
     assert!(
@@ -284,6 +287,29 @@ fn the_directory_of_a_shard_is_a_part_without_the_keys_that_are_on_their_way() {
     let kept =
         wait_for("a shard that serves", || first.client(0).ask("DBSIZE").parse::<usize>().ok());
     assert!((1000..=2000).contains(&kept), "{kept}");
+}
+
+/// It has forgotten that it is a shard, and then lacks its slots.
+#[test]
+fn a_shard_with_an_empty_directory_is_recovered_without_its_keys() {
+    let (first, mut second) = (Nodes::start(1), Nodes::start(1));
+    first.client(0).ask(&format!("SHARDS ADD localhost:{}", second.ports[0]));
+    wait_for_shards(&first, 2);
+    fill_with(&first, 0, "k", 100);
+    second.kill(0);
+    fs::remove_dir_all(second.directory(0)).unwrap();
+    let process = Process::start(&second.args(0));
+    second.adopt(0, process);
+    for behind in ["forgotten", "lost_slots"] {
+        wait_until(behind, || {
+            json_of(&["shards", &address(&first)])["shards"][1]["behind"] == behind
+        });
+        assert!(run(&["shards", &address(&first)]).stdout.contains("`quorate shards recover 1`"));
+        run(&["shards", "recover", "1", "--at", &address(&first)]);
+    }
+    let left =
+        wait_for("a shard that serves", || first.client(0).ask("DBSIZE").parse::<usize>().ok());
+    assert!((1..100).contains(&left), "{left}");
 }
 
 #[test]
