@@ -249,6 +249,51 @@ fn a_channel_keeps_its_order_and_its_last_messages_when_its_shard_is_removed() {
 }
 
 #[test]
+fn a_node_that_has_missed_a_whole_shard_closes_its_subscribers() {
+    holds_but_not_with(Flaw::SkipsUnknownOwner, || {
+        let (mut shards, name) = (Shards::apart(2), name_in(15));
+        let node = if shards.leader(0) == 2 { 0 } else { 2 };
+        let client = subscriber(&mut shards, node, &format!("SUBSCRIBE {name}"));
+        // Of its leader's entries it gets none for now, and so it knows of no shard.
+        let (leader, operator) = (shards.leader(0), shards.0.connect(1));
+        shards.0.stall(leader, node);
+        shards.0.send(operator, b"SHARDS ADD localhost:9004\r\n");
+        let owns = |shards: &Shards, node: usize| {
+            shards.0.node(node).and_then(|at| at.layout()).is_some_and(|own| own.serves(15))
+        };
+        step_until(&mut shards, |shards| owns(shards, shards.leader(1)));
+        assert_eq!(shards.ask(leader, &format!("PUBLISH {name} a\r\nSHARDS REMOVE 1")), ":0 +OK");
+        step_until(&mut shards, |shards| {
+            shards.0.node(leader).and_then(|at| at.layout()).is_some_and(|own| !own.is_sharded())
+        });
+        shards.0.heal();
+        shards.heard(client, 3000).is_empty() && shards.0.is_closed(client)
+    });
+}
+
+#[test]
+fn a_subscription_that_has_not_waited_for_a_shard_misses_none_of_its_messages() {
+    holds_but_not_with(Flaw::TakesEarlyPortions, || {
+        let mut shards = Shards::new(2);
+        let (name, node, leader) = (shards.key_of(1), follower(&shards, 0), shards.leader(1));
+        subscriber(&mut shards, node, "SUBSCRIBE first");
+        // That leader can commit nothing, so it confirms no subscription.
+        members(1).for_each(|member| shards.0.stall_disk(member, true));
+        shards.ask(leader, &format!("SET {name} 1"));
+        let [early, late] = [0; 2].map(|_| shards.0.connect(node));
+        shards.0.send(early, b"SUBSCRIBE second\r\n");
+        shards.0.advance(Millis(1100));
+        shards.0.stall(node, leader);
+        assert!(shards.say(late, &format!("SUBSCRIBE {name}")).starts_with("subscribe"));
+        assert_eq!(shards.ask(leader, &format!("PUBLISH {name} a")), "");
+        members(1).for_each(|member| shards.0.stall_disk(member, false));
+        shards.0.advance(Millis(20));
+        shards.0.heal();
+        shards.heard(late, 1000) == format!("message {name} a")
+    });
+}
+
+#[test]
 fn nothing_is_missed_whenever_a_leader_dies_in_a_move() {
     for (steps, dying) in (0..12).map(|round| (round / 2 * 7, round % 2)) {
         let (mut shards, name) = (Shards::new(2), name_in(8));
@@ -338,7 +383,7 @@ fn a_script_without_keys_reaches_all_from_the_cluster_port_of_a_removed_shard() 
 
 #[test]
 fn a_shard_that_has_not_heard_of_its_removal_publishes_nothing_in_vain() {
-    holds_but_not_with(Flaw::PublishesWhenLeaving, || {
+    holds_but_not_with(Flaw::PublishesWithoutSlots, || {
         let mut shards = Shards::new(2);
         let (node, leader) = (follower(&shards, 0), shards.leader(1));
         let listener = subscriber(&mut shards, node, "SUBSCRIBE news");

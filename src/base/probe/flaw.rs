@@ -99,8 +99,12 @@ named! {
         DropsLastMessages => "drops_last_messages",
         /// A node keeps its subscribers although it alone can't reach a shard.
         StaysCutOff => "stays_cut_off",
-        /// A shard that has given away its last slot goes on publishing what scripts without keys send.
-        PublishesWhenLeaving => "publishes_when_leaving",
+        /// A node goes on behind slots that have come from a shard to which it has never listened.
+        SkipsUnknownOwner => "skips_unknown_owner",
+        /// It takes portions that a leader has made without a subscription which is confirmed already.
+        TakesEarlyPortions => "takes_early_portions",
+        /// A shard without slots publishes what scripts without keys send.
+        PublishesWithoutSlots => "publishes_without_slots",
         /// A transaction that subscribes gets no message that another shard has brought before its place.
         DropsHeldMessages => "drops_held_messages",
         /// It gets the messages of its slot's last owner, although these came before it.

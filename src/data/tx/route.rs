@@ -12,7 +12,7 @@ use crate::{
 use base::{
     probe::{Flaw, flawed},
     proto::Args,
-    shards::{Layout, Phase, ShardId},
+    shards::{Layout, ShardId, Slots},
     slot::Slot,
 };
 
@@ -129,7 +129,7 @@ impl Requests {
         let slots = layout.holding.owners.slots();
         let is_here = match self.route(at, slots) {
             _ if !self.called(at).is_plain && self.is_unannounced(at) => return Verdict::CrossSlot,
-            Route::Anywhere => has_audience(layout) || !self.needs_audience(at),
+            Route::Anywhere => !self.needs_audience(at) || has_audience(layout),
             Route::CrossSlot => return Verdict::CrossSlot,
             Route::Every => self.is_whole_here(at, layout),
             Route::First => layout.me == ShardId::FIRST,
@@ -175,11 +175,10 @@ impl Requests {
     }
 }
 
-/// Nobody listens to a shard that was removed. It may hear of that late, but it has given its slots away before.
-fn has_audience(layout: &Layout) -> bool {
-    layout.plan.get(layout.me).is_some_and(|own| {
-        own.phase != Phase::Leaving
-            || !layout.served().is_empty()
-            || flawed(Flaw::PublishesWhenLeaving)
-    })
+/// Nobody listens to a shard that has not joined, or was removed. It may hear of that late, but it has no slots then.
+fn has_audience(Layout { me, holding, plan, .. }: &Layout) -> bool {
+    let is_released = |run: &Slots| holding.released.as_ref().is_some_and(|of| of.slots == *run);
+    *me == ShardId::FIRST
+        || holding.owners.runs().any(|(run, owner)| owner.shard == *me && !is_released(&run))
+        || (flawed(Flaw::PublishesWithoutSlots) && plan.get(*me).is_some())
 }

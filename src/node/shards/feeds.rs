@@ -32,6 +32,7 @@ pub(crate) struct Feeds {
     pub(crate) me: ShardId,
     listed: BTreeSet<ShardId>,
     all: BTreeMap<ShardId, Feed>,
+    past: Past,
     /// The number of the last change of subscriptions when it last ran.
     number: Option<u64>,
     recent: Recent,
@@ -39,6 +40,16 @@ pub(crate) struct Feeds {
     /// When the leaders in reach may be asked again about those that are not.
     asks_at: Instant,
     pub(super) due_at: Option<Instant>,
+}
+
+/// The shards that will publish nothing which this node lacks.
+#[derive(Clone, Debug, Default, Hash)]
+struct Past {
+    /// The last plan before its first subscriber had numbers below this one, and had still listed these.
+    before: ShardId,
+    listed: BTreeSet<ShardId>,
+    /// It has listened to these until their end.
+    ended: BTreeSet<ShardId>,
 }
 
 /// The changes of counts that may not be confirmed yet. A new leader is told them before the present counts, so that it
@@ -64,6 +75,10 @@ pub(crate) struct Outage {
 struct Feed {
     /// The present leader has all counts.
     is_asked: bool,
+    /// The number of the counts with which it has begun.
+    began_with: u64,
+    /// It may have passed over messages that a subscriber must get. It is asked anew on another link.
+    is_spoiled: bool,
     lost_since: Option<Instant>,
     /// Since when a change of subscriptions has not been confirmed.
     owes_since: Option<Instant>,
@@ -76,7 +91,16 @@ struct Feed {
 /// What comes.
 impl Feeds {
     /// Hints about owners may name a shard before the plan does.
-    pub(super) fn list(&mut self, me: ShardId, plan: &Plan, owners: &Owners) {
+    pub(super) fn list(
+        &mut self,
+        me: ShardId,
+        (plan, owners): (&Plan, &Owners),
+        counts: &Subscriptions,
+    ) {
+        if counts.last_number() == 0 {
+            self.past.before = plan.next_id();
+            self.past.listed = plan.shards.iter().map(|shard| shard.id).collect();
+        }
         let joined = plan.shards.iter().filter(|shard| shard.phase != Phase::Joining);
         let all = joined.map(|shard| shard.id).chain(owners.runs().map(|(_, owner)| owner.shard));
         (self.me, self.listed) = (me, all.filter(|shard| *shard != me).collect());
@@ -89,7 +113,7 @@ impl Feeds {
 
     /// The link to the leader of a shard is new, or is gone.
     pub(super) fn on_reach(&mut self, shard: ShardId) {
-        self.all.entry(shard).and_modify(|feed| feed.is_asked = false);
+        self.all.entry(shard).and_modify(|feed| (feed.is_asked, feed.is_spoiled) = (false, false));
     }
 
     /// The leader of another shard reaches this one.
@@ -105,12 +129,19 @@ impl Feeds {
         Portion { after, last, heard, notes }: &Portion,
     ) {
         let Some(feed) = self.all.get_mut(&shard) else { return };
+        // Subscriptions have taken effect without this leader, which may have made the portion before it knew them.
+        let is_left_out = self.merge.confirmed > self.merge.heard(shard).max(feed.began_with);
+        feed.is_spoiled |= is_left_out && after < last && !flawed(Flaw::TakesEarlyPortions);
+        if feed.is_spoiled {
+            return;
+        }
+        feed.owes_since.take_if(|_| *heard > 0);
         self.merge.has_gap |= *after != self.merge.received(shard) && !flawed(Flaw::ListensFromNow);
         for note in notes_in(notes) {
             if let Some(message) = Message::decode(note) {
                 self.merge.on_message(shard, message);
             } else if let Some(succession) = Succession::decode(note) {
-                self.merge.on_succession(shard, succession);
+                self.on_succession(shard, succession);
             } else if let Some(released) = Released::decode(note) {
                 self.merge.on_released(shard, released);
             } else if let Some(Listening::Subscribes(name)) = Listening::decode(note) {
@@ -120,8 +151,21 @@ impl Feeds {
         self.merge.on_reached(shard, *last);
         if *heard > 0 {
             self.merge.on_heard(shard, *heard);
-            feed.owes_since = None;
         }
+    }
+
+    /// A shard has taken slots. Their last owner may have come and gone while this node has heard nothing. It is waited
+    /// for like one that is removed, and unless a plan still names it, its messages are lost.
+    pub(crate) fn on_succession(&mut self, shard: ShardId, succession: Succession) {
+        let (Past { before, listed, ended }, (from, _)) = (&self.past, succession.from);
+        let is_past = ended.contains(&from) || (from < *before && !listed.contains(&from));
+        let is_known = is_past || from == self.me || self.all.contains_key(&from);
+        if !is_known && self.number > Some(0) && !flawed(Flaw::SkipsUnknownOwner) {
+            [self.me, from].into_iter().for_each(|shard| self.merge.add(shard, Index(0)));
+            self.all.insert(from, Feed::default());
+            self.due_at = Some(Instant::ZERO);
+        }
+        self.merge.on_succession(shard, succession);
     }
 }
 
@@ -151,13 +195,18 @@ impl Feeds {
         self.due_at = None;
         self.outage.lost.clear();
         for (shard, feed) in &mut self.all {
-            let leader = relays.get_mut(shard).and_then(|relay| Some((relay.term()?, relay)));
+            let mut relay = relays.get_mut(shard);
+            if let Some(relay) = relay.as_mut().filter(|of| feed.is_spoiled && of.term().is_some())
+            {
+                relay.hang_up(now, Millis(1));
+            }
+            let leader = relay.and_then(|relay| Some((relay.term()?, relay)));
             feed.lost_since = leader.is_none().then(|| feed.lost_since.unwrap_or(now));
             feed.seen = feed.seen.filter(|_| leader.is_none());
             let owes = self.merge.heard(*shard) < number;
             feed.owes_since = owes.then(|| feed.owes_since.unwrap_or(now));
             if let Some((term, relay)) = leader.filter(|_| has_changed || !feed.is_asked) {
-                let is_new = !std::mem::replace(&mut feed.is_asked, true);
+                let is_new = feed.begin((now, timing), number);
                 let since = match &relay.state {
                     Some(state) if flawed(Flaw::ListensFromNow) => state.committed,
                     _ => self.merge.received(*shard),
@@ -169,6 +218,9 @@ impl Feeds {
             let standing = feed.standing(now, timing);
             self.merge.set_standing(*shard, standing);
             if standing == Standing::Lost {
+                // What waits for the last messages of a removed shard must not pass before the gap is known.
+                let is_cut_short = feed.ends_at.is_some_and(|end| self.merge.heard(*shard) < end);
+                self.merge.has_gap |= is_cut_short && !flawed(Flaw::DropsLastMessages);
                 self.outage.lost.push(*shard);
                 let is_alive = feed.is_alive(now, timing) && !flawed(Flaw::StaysCutOff);
                 self.outage.alive = self.outage.alive.or_else(|| is_alive.then_some(*shard));
@@ -207,6 +259,7 @@ impl Feeds {
                 self.merge.heard(*shard) >= *feed.ends_at.get_or_insert_with(|| counts.number());
             let ends = (is_whole || self.outage.lost.contains(shard)) && self.merge.remove(*shard);
             self.merge.has_gap |= ends && !is_whole && !flawed(Flaw::DropsLastMessages);
+            self.past.ended.extend(ends.then_some(*shard));
             !ends
         });
     }
@@ -238,6 +291,16 @@ impl Recent {
 }
 
 impl Feed {
+    /// Returns whether the leader is new. Subscriptions wait for a new one, even if they no longer did for the last.
+    fn begin(&mut self, (now, timing): (Instant, &Timing), number: u64) -> bool {
+        let is_new = !std::mem::replace(&mut self.is_asked, true);
+        if is_new && self.standing(now, timing) != Standing::Prompt {
+            self.owes_since = self.owes_since.map(|_| now);
+        }
+        self.began_with = if is_new { number } else { self.began_with };
+        is_new
+    }
+
     /// A subscription waits for half of its time, so that it is confirmed before its deadline.
     fn standing(&self, now: Instant, timing: &Timing) -> Standing {
         let has_passed = |since: Option<Instant>, span| since.is_some_and(|at| at + span <= now);

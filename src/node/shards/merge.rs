@@ -29,6 +29,8 @@ pub(crate) struct Merge {
     size: usize,
     /// Messages were lost, or have come too late.
     pub(crate) has_gap: bool,
+    /// The number of the last change of subscriptions that has taken effect.
+    pub(super) confirmed: u64,
 }
 
 #[derive(Clone, Debug, Default, Hash)]
@@ -150,7 +152,7 @@ impl Merge {
         self.keep_size();
     }
 
-    pub(crate) fn on_succession(&mut self, shard: ShardId, Succession { from, at }: Succession) {
+    pub(super) fn on_succession(&mut self, shard: ShardId, Succession { from, at }: Succession) {
         self.on_reached(shard, Index(at.0.saturating_sub(1)));
         if !flawed(Flaw::OvertakesLastOwner) {
             self.push(shard, Item::After(from.0, from.1));
@@ -212,7 +214,9 @@ impl Merge {
             }
         }
         let counts = |of: &Stream, number| of.heard >= number || of.standing != Standing::Prompt;
-        open.filter(|number| self.streams.values().all(|of| counts(of, *number))).map(Next::Confirm)
+        self.confirmed =
+            open.filter(|number| self.streams.values().all(|of| counts(of, *number)))?;
+        Some(Next::Confirm(self.confirmed))
     }
 
     /// Whether it has an item that need not wait.

@@ -199,7 +199,7 @@ impl Shards {
             || self.has_news
             || (self.relays.is_empty() && strong.has_routed())
         {
-            self.list_relays(now, outlook, strong.has_routed());
+            self.list_relays(now, outlook, strong);
         }
         self.relays.run_timers(now, &self.timing);
         self.take_events(now, strong, rng);
@@ -212,9 +212,10 @@ impl Shards {
     }
 
     /// There is one for each shard of the plan, unless the first shard is alone and nothing is left to relay.
-    fn list_relays(&mut self, now: Instant, outlook: Outlook<'_>, has_routed: bool) {
+    fn list_relays(&mut self, now: Instant, outlook: Outlook<'_>, strong: &Engine) {
+        let has_routed = strong.has_routed();
         let (me, Some(plan)) = (self.me(), &self.plan) else { return };
-        self.feeds.list(me, plan, &self.owners);
+        self.feeds.list(me, (plan, &self.owners), &strong.subscriptions);
         let is_needed =
             plan.shards.len() > 1 || me != ShardId::FIRST || has_routed || !self.router.is_empty();
         for shard in plan.shards.iter().filter(|_| is_needed) {

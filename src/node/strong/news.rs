@@ -73,6 +73,11 @@ impl Address {
         u64::from(self.member.0) << 32 | u64::from(self.link.0)
     }
 
+    /// That of the client in such a name, or in that of a [`Place`].
+    pub(crate) fn link_in(name: &[u8]) -> Option<LinkId> {
+        Fields::of(name).u32().map(LinkId)
+    }
+
     /// How it names a transaction of that client. No other one of its node has this incarnation and number.
     pub(crate) fn name_of(self, incarnation: u64, number: u64) -> Vec<u8> {
         let mut name = Vec::new();

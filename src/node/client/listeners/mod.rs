@@ -168,11 +168,7 @@ impl Listeners {
             self.subscribers.watch_shards(now, (feeds, owners), strong, table);
             self.trackers.watch_shards((now.mono, copies.timing), (*me, caches), strong, table);
         }
-        self.hand_out(
-            copies,
-            table,
-            shards.map(|shards| shards.feeds).filter(|feeds| feeds.merge.is_on()),
-        );
+        self.hand_out(copies, table, shards.map(|shards| shards.feeds));
         let is_due = self.subscribers.next_timer().is_some_and(|at| at <= now.mono);
         if is_due && copies.strong.is_held_up(now.mono) {
             self.subscribers.put_off(now.mono + copies.timing.request);
@@ -184,7 +180,7 @@ impl Listeners {
         self.on_changed(copies.strong);
     }
 
-    /// With `feeds` the messages of this node's log take their turn among those of other shards.
+    /// While it listens to other shards, the messages of this node's log take their turn among those of other shards.
     fn hand_out(
         &mut self,
         copies: &mut Copies<'_>,
@@ -227,14 +223,6 @@ impl Listeners {
                     let counts = &mut strong.subscriptions;
                     self.subscribers.deliver(now, (me, &messages), counts, table);
                     messages.clear();
-                    if let Some(feeds) = &mut feeds {
-                        self.subscribers.hand_out_merged(
-                            (now, until),
-                            &mut feeds.merge,
-                            strong,
-                            table,
-                        );
-                    }
                     let counts = &mut strong.subscriptions;
                     self.subscribers.carry_out((link, name), (me, until), counts, table);
                     strong.on_late_subscriptions();
@@ -245,7 +233,7 @@ impl Listeners {
             messages.sort_by_key(|message| message.channel);
         }
         self.subscribers.deliver(now, (me, &messages), &mut strong.subscriptions, table);
-        if let Some(Feeds { merge, me, .. }) = feeds {
+        if let Some(Feeds { merge, me, .. }) = feeds.filter(|feeds| feeds.merge.is_on()) {
             merge.on_reached(*me, strong.applied().index);
             self.subscribers.hand_out_merged((now, until), merge, strong, table);
         }

@@ -8,10 +8,9 @@ use super::{
     trackers::{Trackers, answer},
 };
 use crate::{
-    LinkId,
     client::connections::Connections,
     shards::{Caches, Feeds, Lapse, Merge, Next, Outage},
-    strong::{Engine, Item, Released, notes_in},
+    strong::{Address, Engine, Item, Released, notes_in},
 };
 use base::{
     limits::Timing,
@@ -20,7 +19,7 @@ use base::{
     slot::Slot,
     time::{Instant, Now},
 };
-use data::messages::{Listening, Message, Place, Topic, Topics};
+use data::messages::{Listening, Message, Topic, Topics};
 use std::collections::BTreeSet;
 
 /// Channels that begin so get their messages from the shards of keys.
@@ -92,10 +91,10 @@ impl Subscribers {
             if let Some(released) = Released::decode(note) {
                 self.on_released(shard, released);
             } else if let Some(Listening::Subscribes(name)) = Listening::decode(note)
-                && let Some(Place { link, .. }) = Place::decode(name)
+                && let Some(link) = Address::link_in(name)
             {
                 let counts = &mut strong.subscriptions;
-                self.carry_out((LinkId(link), name), (shard, until), counts, table);
+                self.carry_out((link, name), (shard, until), counts, table);
                 strong.on_late_subscriptions();
             }
         }
@@ -127,11 +126,13 @@ impl Trackers {
 }
 
 /// Takes what this node's own log has for subscribers. Returns false for any other item.
-pub(super) fn merge_own(item: Item<'_>, Feeds { merge, me, .. }: &mut Feeds) -> bool {
+pub(super) fn merge_own(item: Item<'_>, feeds: &mut Feeds) -> bool {
+    let Feeds { merge, me, .. } = feeds;
     match item {
-        Item::Succession(succession) => merge.on_succession(*me, succession),
+        Item::Succession(succession) => feeds.on_succession(feeds.me, succession),
+        _ if !merge.is_on() => return false,
         Item::Released(released) => merge.on_released(*me, released),
-        Item::Subscribes(_, name) if Place::decode(name).is_some() => merge.on_place(*me, name),
+        Item::Subscribes(_, name) => merge.on_place(*me, name),
         Item::Heard(number) => merge.on_heard(*me, number),
         Item::Message(message) => merge.on_message(*me, message),
         _ => return false,
