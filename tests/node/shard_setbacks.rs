@@ -254,3 +254,22 @@ fn a_shard_that_has_lost_all_its_disks_can_begin_empty() {
     }
     assert_eq!(format!("{} {}", stage.read(0, "K2"), stage.read(1, "K0")), "$-1 $-1 old old");
 }
+
+#[test]
+fn an_empty_member_that_meets_no_other_hears_of_shards_from_a_guest() {
+    let scene = || {
+        let mut stage = after_move(3);
+        stage.stop(1);
+        stage.cluster.start(3);
+        stage.cluster.wake(3);
+        stage.run(4000);
+        let written = stage.ask_in(2, 3, "SET K0 new");
+        for node in [4, 5] {
+            stage.cluster.restart(node);
+            stage.cluster.wake(node);
+        }
+        stage.run(3000);
+        format!("{written} {} {}", stage.read(3, "K0"), stage.behind(3, 1))
+    };
+    shows(scene, "-NOREPLICAS old old -", &[(Flaw::IgnoresReminders, "+OK old old -")]);
+}

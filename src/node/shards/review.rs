@@ -37,7 +37,10 @@ impl Shards {
             relay.finding.setback =
                 has_forgotten.then_some(Setback::Forgotten).or(state.role.setback);
         }
-        if !has_forgotten || relay.finding.setback != Some(Setback::Forgotten) {
+        // A member without a leader may have no peer either, from which it could hear of shards (S8).
+        let is_untold =
+            state.role.leader.is_none() || relay.finding.setback == Some(Setback::Forgotten);
+        if !has_forgotten || !is_untold {
             return false;
         }
         // Each member must hear it, so the link stays with a follower too.

@@ -36,9 +36,9 @@ pub(in crate::strong) struct Doubts {
 
 impl Setback {
     /// What a member of a shard that is [`Setback::Forgotten`] says of itself.
-    pub(crate) const OF_THIS_CLUSTER: &str = "running shards list this cluster as one of them, and its data says \
-        nothing of that, so it serves nothing; start it with newer data, or stop those shards, or send SHARDS RECOVER \
-        to its leader, which deletes the keys of their slots here";
+    pub(crate) const OF_THIS_CLUSTER: &str = "running shards list this cluster as one of them, and this node's data \
+        says nothing of that, so it serves nothing; start members with newer data, or stop those shards, or send \
+        SHARDS RECOVER to its leader, which deletes the keys of their slots here";
 
     pub(crate) const fn name(self) -> &'static str {
         match self {
