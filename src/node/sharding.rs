@@ -154,7 +154,7 @@ impl Node {
 
     fn begin_turn_of_shards(&mut self, now: Now) {
         let shortage = self.capacity.shortage(&self.replica.store, &self.admin.observer.settings);
-        self.strong.set_full(shortage.is_some());
+        self.strong.set_shortage(shortage);
         let Some(mut shards) = self.shards.take() else { return };
         shards.tell_crossings(self.members.me(), || self.crossings());
         let (address, layout) =

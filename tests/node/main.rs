@@ -7,6 +7,7 @@ mod dialogues;
 mod direct;
 mod eviction;
 mod full_log;
+mod full_shards;
 mod leading;
 mod load;
 mod long_reads;

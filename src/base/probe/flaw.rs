@@ -141,6 +141,8 @@ named! {
         ForgetsShardEarly => "forgets_shard_early",
         /// S3: it is taken off while another one waits for its word that slots have arrived.
         ForgetsAwaitedShard => "forgets_awaited_shard",
+        /// S3: the plan keeps the members that a shard had when it joined.
+        PlansOldMembers => "plans_old_members",
         /// S6: a round begins while batches of the last one are out.
         OverlapsRounds => "overlaps_rounds",
         /// S6: a shard goes on behind a request that it has refused.
@@ -155,8 +157,12 @@ named! {
         AnswersInquiryEarly => "answers_inquiry_early",
         /// S4: it answers a relayed read without being confirmed.
         RelaysUnconfirmed => "relays_unconfirmed",
+        /// S4: it carries out relayed writes that add data, although it has no room.
+        HostsWhenFull => "hosts_when_full",
         /// S7: a new leader of the first shard logs a user that an earlier one has deleted.
         RevivesUsers => "revives_users",
+        /// S7: a change of users or scripts is confirmed before the other nodes have it.
+        ConfirmsBeforeRound => "confirms_before_round",
         /// S7: a node takes an older roster from a member of its shard.
         TakesOlderRoster => "takes_older_roster",
         /// S7: a shard gets slots before all its members have the users.
@@ -175,6 +181,8 @@ named! {
         ImportsOverReleased => "imports_over_released",
         /// S5: it goes on importing after a flush has taken a part of the keys.
         ImportsOverFlush => "imports_over_flush",
+        /// S5: it imports slots although it has no room.
+        ImportsWhenFull => "imports_when_full",
         /// S5: it takes the keys that it imports for leftovers.
         ClearsArriving => "clears_arriving",
         /// S5: its versions stay below those of the last owner.
@@ -215,6 +223,8 @@ named! {
         TakesUnchecked => "takes_unchecked",
         /// S10: a new leader ends an open move by giving the slots away.
         GivesUnready => "gives_unready",
+        /// S10: values lose their expiry when they move.
+        MovesWithoutExpiry => "moves_without_expiry",
         /// S10: a shard keeps the keys of slots that have left it.
         KeepsLeftovers => "keeps_leftovers",
         /// S10: a member flushes a database while slots move.

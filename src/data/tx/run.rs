@@ -114,7 +114,7 @@ impl Requests {
         lua: &mut Engine,
         replies: &mut Replies,
     ) -> Result<(), Stop> {
-        if tx.scope.is_sharded && !self.admit(at, tx, replies)? {
+        if tx.scope.is_guarded && !self.admit(at, tx, replies)? {
             return Ok(());
         }
         let (before, lookups, style) = (tx.savepoint(), tx.lookups, self.context.style);
@@ -174,10 +174,11 @@ impl Requests {
         }
     }
 
-    /// For a shard that is one of several. Returns false if it has answered the request with an error.
+    /// For a shard that is one of several, or has guests. Returns false if it has answered the request with an error.
     #[inline(never)]
     fn admit(&self, at: usize, tx: &mut Tx<'_>, replies: &mut Replies) -> Result<bool, Stop> {
-        match tx.layout().map_or(Verdict::Here(None), |layout| self.verdict(at, layout)) {
+        let layout = tx.layout().filter(|_| tx.scope.is_sharded);
+        match layout.map_or(Verdict::Here(None), |layout| self.verdict(at, layout)) {
             Verdict::CrossSlot => {
                 let reply = &mut ReplyWriter::new(&mut replies.bytes, self.context.style);
                 reply.error_with_hint(CROSS_SLOT, CROSS_SLOT_HINT);
@@ -191,9 +192,27 @@ impl Requests {
             Verdict::Elsewhere => Err(Stop::Elsewhere),
             Verdict::Here(slot) => {
                 tx.scope.slot = slot;
-                Ok(true)
+                let Some(error) = tx.scope.shortage.filter(|_| self.adds_data(at)) else {
+                    return Ok(true);
+                };
+                let is_transaction = self.called(at).name == "exec";
+                let head = if is_transaction {
+                    "EXECABORT Transaction discarded because of: "
+                } else {
+                    ""
+                };
+                ReplyWriter::new(&mut replies.bytes, self.context.style)
+                    .error(format_args!("{head}{error}"));
+                replies.end(None);
+                Ok(false)
             }
         }
+    }
+
+    /// Whether it does so, or is a transaction with such a command. A script finds out when it runs.
+    fn adds_data(&self, at: usize) -> bool {
+        let commands = self.commands(at).filter_map(|args| Spec::of(args).ok());
+        commands.chain([self.called(at)]).any(|called| called.is("denyoom"))
     }
 
     fn reply_size_max(&self, at: usize) -> usize {

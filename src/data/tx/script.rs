@@ -49,7 +49,8 @@ pub(super) fn run(
         return false;
     };
     let (context, (keys, arguments)) = (&requests.context, eval.operands());
-    let (style, read_only, shortage) = (context.style, eval.read_only, context.shortage.as_deref());
+    let (style, read_only) = (context.style, eval.read_only);
+    let shortage = context.shortage.as_deref().or(tx.scope.shortage);
     let call = Call { text, hash, keys, arguments, style, read_only, shortage };
     let (before, db) = (tx.savepoint(), tx.db);
     let mut caller = Caller {

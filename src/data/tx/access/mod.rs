@@ -142,7 +142,7 @@ impl<'a> Tx<'a> {
             mode: mode.under(tables.layout()),
             // What a request may do depends on the layout, so its reply waits until that is committed (S1).
             saw: tables.logged_layout().map_or(Version::NONE, |(version, _)| *version),
-            scope: ShardScope { is_sharded: tables.sharded().is_some(), slot: None, asked: None },
+            scope: ShardScope::new(tables.sharded().is_some()),
             knows_shards: false,
             tables,
             changes,

@@ -18,6 +18,11 @@ impl Tx<'_> {
         self.tables.layout()
     }
 
+    /// Requests that add data get this error, and so do such commands of scripts.
+    pub const fn refuse_growth(&mut self, error: &'static str) {
+        (self.scope.shortage, self.scope.is_guarded) = (Some(error), true);
+    }
+
     /// The slots that a command on all keys is about. None if these are all.
     pub(crate) fn shown_slots(&self) -> Option<SlotSet> {
         self.scope.asked.cloned().or_else(|| self.tables.sharded().map(Layout::served))

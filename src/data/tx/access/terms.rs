@@ -44,10 +44,21 @@ pub struct Lookups {
 pub(crate) struct ShardScope<'a> {
     /// This shard is one of several.
     pub(crate) is_sharded: bool,
+    /// The error for requests that add data, if they are of a node that can't see how full this shard is.
+    pub(crate) shortage: Option<&'static str>,
+    /// Each request must be admitted, for one of these two reasons.
+    pub(crate) is_guarded: bool,
     /// That of the keys which the request has named.
     pub(crate) slot: Option<Slot>,
     /// The slots that a command on all keys was asked for.
     pub(crate) asked: Option<&'a SlotSet>,
+}
+
+impl ShardScope<'_> {
+    #[inline]
+    pub(crate) const fn new(is_sharded: bool) -> Self {
+        Self { is_sharded, shortage: None, is_guarded: is_sharded, slot: None, asked: None }
+    }
 }
 
 impl Mode {

@@ -25,9 +25,9 @@ use std::collections::VecDeque;
 const WAITING_SIZE_MAX: usize = 128 * 1024 * 1024;
 
 impl Engine {
-    /// Whether this node lacks the room for more keys.
-    pub(crate) const fn set_full(&mut self, is_full: bool) {
-        self.moves.is_full = is_full;
+    /// The error for writes that add data, if this node lacks the room for more keys.
+    pub(crate) const fn set_shortage(&mut self, shortage: Option<&'static str>) {
+        self.moves.shortage = shortage;
     }
 
     pub(crate) fn on_transfer(
@@ -122,8 +122,8 @@ impl Engine {
             return Some(Progress::Refused(Obstacle::Disturbed));
         }
         let adds = arrival.waiting.front().is_some_and(|next| size_of_step(&next.step) > 0);
-        (self.moves.is_full && adds && !arrival.is_released)
-            .then_some(Progress::Refused(Obstacle::Full))
+        let is_full = self.moves.shortage.is_some() && !flawed(Flaw::ImportsWhenFull);
+        (is_full && adds && !arrival.is_released).then_some(Progress::Refused(Obstacle::Full))
     }
 
     fn take_slice(&mut self, turn: &mut Turn<'_>, arrival: &mut Arrival) -> Option<Progress> {

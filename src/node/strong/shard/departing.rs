@@ -142,8 +142,14 @@ impl Engine {
             moves.in_reach.contains(&shard)
                 && moves.refused.get(&shard).is_none_or(|(_, at)| *at <= now)
         };
+        // Requests wait for released slots, and a shard takes these even if it is full.
+        let is_only_full = |shard| {
+            moves.in_reach.contains(&shard)
+                && matches!(moves.refused.get(&shard), Some((Obstacle::Full, _)))
+        };
         let release = match &layout.holding.released {
-            Some(release) => Some(release.clone()).filter(|release| can_take(release.to.shard)),
+            Some(release) => Some(release.clone())
+                .filter(|release| can_take(release.to.shard) || is_only_full(release.to.shard)),
             None => next_release(layout, turn.tables, can_take),
         };
         let Some(release) = release else { return };

@@ -172,6 +172,9 @@ impl Engine {
             );
             tx.lookups = replies.lookups;
             let named = name_client(tx.changes, *tag, requests);
+            if let Some(error) = self.moves.shortage.filter(|_| !flawed(Flaw::HostsWhenFull)) {
+                tx.refuse_growth(error);
+            }
             let stop = requests.run(
                 (replies.len(), false),
                 (tx, &mut self.lua),

@@ -35,8 +35,8 @@ pub(in crate::strong) struct Moves {
     pub(super) throttle: Throttle,
     pub(super) outgoing: VecDeque<(ShardId, Transfer)>,
     pub(super) arrivals: VecDeque<Arrival>,
-    /// This node has no room for more keys.
-    pub(super) is_full: bool,
+    /// The error for writes that add data, if this node has no room for more keys.
+    pub(super) shortage: Option<&'static str>,
     /// Outside these slots no key is left over from a move.
     pub(super) leftovers: Slots,
     /// When there is work that no message or commit will bring about.

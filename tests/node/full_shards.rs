@@ -1,0 +1,53 @@
+//! A shard that has reached its `max-memory`.
+
+use crate::{stage::Stage, three::holds_but_not_with};
+use base::probe::Flaw;
+
+#[test]
+fn the_clients_of_other_shards_add_no_data_to_it() {
+    holds_but_not_with(Flaw::HostsWhenFull, || {
+        let mut stage = Stage::balanced(2, 1);
+        assert_eq!(stage.ask(1, "CONFIG SET maxmemory 1"), "+OK");
+        let script = "EVAL \"return redis.call('APPEND', KEYS[1], 'er')\" 1 K2";
+        let refused = [
+            ("SET K2 new", "-OOM"),
+            ("MULTI;DEL K2;SET K2 new;EXEC", "+OK +QUEUED +QUEUED -EXECABORT"),
+            (script, "-OOM"),
+            ("MSET K0 new K2 new", "-INDOUBT"),
+            ("MGET K0 K2 K3", "new old old"),
+            ("DEL K3", ":1"),
+        ];
+        let refuses = refused.into_iter().all(|(request, reply)| stage.ask(0, request) == reply);
+        assert_eq!(stage.ask(1, "CONFIG SET maxmemory 0"), "+OK");
+        assert_eq!(stage.ask(0, "SET K2 new"), "+OK");
+        refuses
+    });
+}
+
+#[test]
+fn nor_do_those_of_a_removed_shard_to_the_only_one() {
+    let mut stage = Stage::balanced(2, 1);
+    assert_eq!(stage.ask(0, "SHARDS REMOVE 1"), "+OK");
+    stage.run(1000);
+    assert!(stage.layout(0).is_some_and(|own| !own.is_sharded()));
+    assert_eq!(stage.ask(0, "CONFIG SET maxmemory 1"), "+OK");
+    assert_eq!(stage.ask(1, "SET K2 new;GET K2"), "-OOM old");
+}
+
+#[test]
+fn slots_that_were_released_to_it_arrive_without_a_pause() {
+    let mut stage = Stage::new(2, 1);
+    stage.add(1);
+    stage.until_copied(1, 2);
+    // A write is on its way behind the image when the shard becomes full.
+    stage.cluster.stall(0, 1);
+    stage.cluster.stall(1, 0);
+    assert_eq!(stage.ask(0, "SET K2 new"), "+OK");
+    assert_eq!(stage.ask(1, "CONFIG SET maxmemory 1"), "+OK");
+    stage.cluster.heal();
+    stage.cluster.stall(0, 1);
+    stage.until_released(0, 2);
+    stage.cluster.heal();
+    assert!(stage.run_until(100, |stage| stage.layout(1).is_some_and(|own| own.serves(2))));
+    assert_eq!(stage.ask(0, "GET K2"), "new");
+}
