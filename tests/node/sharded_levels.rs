@@ -179,6 +179,22 @@ fn a_write_in_doubt_does_not_replace_a_later_one() {
 }
 
 #[test]
+fn a_write_is_not_in_doubt_because_its_host_hands_over_the_lead() {
+    let mut shards = Shards::new(2);
+    let (key, host) = (shards.key_of(1), shards.leader(1));
+    let client = shards.connect_to(2, 1);
+    assert_eq!(shards.await_reply(client, &format!("SET {key} first")), "+OK");
+    shards.0.stall_disk(host, true);
+    assert_eq!(shards.say(client, &format!("SET {key} last")), "");
+    shards.0.shut_down(host);
+    shards.0.wake(host);
+    shards.0.advance(Millis(20));
+    assert_ne!(shards.leader(1), host);
+    shards.0.stall_disk(host, false);
+    assert_eq!(shards.heard(client, 50), "+OK");
+}
+
+#[test]
 fn a_write_wins_over_earlier_ones_of_its_node_at_another_host() {
     holds_but_not_with(Flaw::IgnoresClockOfGuest, || {
         let mut shards = Shards::new(2);

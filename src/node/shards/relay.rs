@@ -65,6 +65,10 @@ struct Link {
     has_state: bool,
     /// By its last state it leads to the shard that is meant.
     is_known: bool,
+    /// Parts for databases 1 and 2 that are not back.
+    parts: usize,
+    /// Its member has named another one as the leader. It ends when these parts are back.
+    is_given_up: bool,
 }
 
 #[derive(Clone, Copy, Debug, Hash)]
@@ -192,6 +196,8 @@ impl Relay {
             until,
             has_state: false,
             is_known: false,
+            parts: 0,
+            is_given_up: false,
         });
         self.channel()
     }
@@ -260,7 +266,7 @@ impl Relay {
         (link.awaits_since, link.has_state, link.is_known) = (None, true, is_known);
         let hosts = state.role.hosts.filter(|_| is_known);
         if state.role.hosts.is_some() && (is_known || joins) {
-            link.until = now + timing.silence + timing.silence;
+            (link.until, link.is_given_up) = (now + timing.silence + timing.silence, false);
             self.search.on_found();
             self.refusal = None;
         }
@@ -278,12 +284,20 @@ impl Relay {
         }
         if state.role.hosts.is_none()
             && state.leader().is_some_and(|leader| self.search.on_named(now, leader))
+            && let Line::Open(link) = &mut self.line
         {
-            self.hang_up(now, Millis(1));
+            (link.until, link.is_given_up) = (link.until.min(now + timing.heartbeat), true);
+            self.hang_up_if_given_up(now);
         }
         if is_known || joins {
             self.search.told.clone_from(&state.members);
             self.state = Some(state);
+        }
+    }
+
+    fn hang_up_if_given_up(&mut self, now: Instant) {
+        if matches!(self.line, Line::Open(Link { parts: 0, is_given_up: true, .. })) {
+            self.hang_up(now, Millis(1));
         }
     }
 
@@ -338,7 +352,21 @@ impl Relay {
 /// Requests.
 impl Relay {
     pub(super) fn is_idle(&self) -> bool {
-        self.open.is_empty()
+        self.open.is_empty() && !matches!(self.line, Line::Open(Link { parts: 1.., .. }))
+    }
+
+    /// A part for databases 1 and 2 is sent. It keeps its link for that, or its writes would be in doubt.
+    pub(super) const fn on_part_sent(&mut self) {
+        if let Line::Open(link) = &mut self.line {
+            link.parts += 1;
+        }
+    }
+
+    pub(super) fn on_part_back(&mut self, now: Instant) {
+        if let Line::Open(link) = &mut self.line {
+            link.parts = link.parts.saturating_sub(1);
+            self.hang_up_if_given_up(now);
+        }
     }
 
     pub(super) fn ask(&mut self, question: &Question<'_>) {

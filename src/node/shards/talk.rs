@@ -1,7 +1,7 @@
 //! What follows from links between shards that come and go, and from each message on them.
 
 use super::{
-    levels::Mail,
+    levels::{self, Mail},
     listening::{Wish, Word},
     message::{Answer, Question, State},
     report::{Pace, slots_left},
@@ -258,7 +258,12 @@ impl Shards {
                 self.feeds.on_reached((now, &self.timing), other)
             }
             Answer::Listening(Word::Tracks) => self.caches.on_able(shard),
-            Answer::Levels(answer) => self.mail.push(Mail::Answer(shard, answer)),
+            Answer::Levels(answer) => {
+                if matches!(answer, levels::Answer::Part(_)) {
+                    relay.on_part_back(now);
+                }
+                self.mail.push(Mail::Answer(shard, answer));
+            }
             Answer::Plan(plan) => self.on_plan(now, &plan),
             Answer::Said(attempt, Said::Moved(progress)) => {
                 strong.on_progress(now, (shard, attempt), progress)

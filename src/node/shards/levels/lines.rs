@@ -37,6 +37,9 @@ impl Shards {
 
     pub(super) fn ask_levels(&mut self, shard: ShardId, question: Question) {
         if let Some(relay) = self.relays.get_mut(&shard) {
+            if matches!(question, Question::Part(_)) {
+                relay.on_part_sent();
+            }
             relay.ask(&message::Question::Levels(question));
             relay.link().into_iter().for_each(|link| self.links.mark_dirty(link));
         }
