@@ -9,7 +9,7 @@ use base::{
 };
 use harness::cluster::{Cluster, Setup};
 
-use crate::{shards::Shards, three::holds_but_not_with};
+use crate::{shards::Shards, stage::Stage, three::holds_but_not_with};
 
 /// Its slot is among those that the second shard is to get.
 const KEY: &str = "{a}";
@@ -334,4 +334,60 @@ fn a_deletion_that_comes_late_does_not_hide_a_write_after_the_slot_has_returned(
             !has_moved || shards.ask_in(2, leader, &format!("GET {KEY}gone")) == "new"
         })
     });
+}
+
+#[test]
+fn a_value_that_has_expired_only_for_the_leader_does_not_return_with_its_slot() {
+    for db in [1, 2] {
+        let mut shards = before_move();
+        let [follower, _] = shards.followers(0);
+        assert_eq!(shards.ask_in(db, follower, &format!("SET {KEY}gone old PX 20000")), "+OK");
+        shards.0.set_clock(shards.leader(0), 30_000);
+        shards.begin_move();
+        shards.balance();
+        assert_eq!(shards.ask_in(db, follower, &format!("DEL {KEY}gone")), ":0");
+        assert_eq!(shards.ask(0, "SHARDS REMOVE 1"), "+OK");
+        shards.balance();
+        assert_eq!(shards.ask_in(db, follower, &format!("MGET {KEY} {KEY}gone")), "old $-1");
+    }
+}
+
+#[test]
+fn a_write_for_a_slot_that_returns_outlasts_the_removal_of_the_last_other_shard() {
+    let mut stage = Stage::balanced(2, 3);
+    let (giver, taker, [follower, _]) = (stage.leader(1), stage.leader(0), stage.followers(0));
+    stage.send(taker, "SHARDS REMOVE 1");
+    let has_given = |of: &Levels| of.owners.slots_of(ShardId(1)).is_empty();
+    assert!(stage.run_until(2000, |it| levels(&it.cluster, giver).is_some_and(has_given)));
+    // The follower hears of that first, and relays to its own leader.
+    stage.cluster.stall(giver, taker);
+    let client = stage.send(follower, "SELECT 2");
+    assert_eq!(stage.heard(client), "+OK");
+    stage.send_more(client, "SET K2 new");
+    stage.run(20);
+    stage.cluster.stall(follower, taker);
+    stage.run(20);
+    stage.cluster.heal();
+    stage.cluster.stall(follower, taker);
+    assert!(stage.run_until(200, |it| it.layout(follower).is_some_and(|own| !own.is_sharded())));
+    stage.run(5);
+    stage.cluster.heal();
+    assert_eq!(stage.heard(client), "+OK");
+}
+
+#[test]
+fn values_that_only_a_deposed_leader_has_taken_are_deleted_too() {
+    let mut stage = Stage::new(2, 3);
+    let live = |it: &Stage, node| it.cluster.node(node).map(|at| at.store().live(Db::EVENTUAL));
+    assert_eq!(stage.ask(0, "SELECT 2;SET K2 old"), "+OK +OK");
+    let taker = stage.leader(1);
+    stage.add(1);
+    assert!(stage.run_until(2000, |it| live(it, taker) == Some(1)));
+    stage.mute_leader(1);
+    assert_eq!(stage.ask(0, "SHARDS STOP"), "+OK");
+    stage.run(3000);
+    assert_ne!(stage.leader(1), taker);
+    stage.cluster.heal();
+    stage.run(12_000);
+    assert_eq!([0, 3, 4, 5].map(|node| live(&stage, node)), [1, 0, 0, 0].map(Some));
 }

@@ -224,10 +224,21 @@ impl Replica {
     }
 
     /// Deletes a key and returns the tombstone's bytes, or nothing if there is no value to delete.
+    #[inline]
     pub(crate) fn delete(&mut self, now: Now, db: Db, key: &[u8]) -> Option<&[u8]> {
+        self.delete_if(now, (db, key), |held| held.visible(now.wall_ms).is_some())
+    }
+
+    /// The same for any record that is `meant`.
+    #[inline]
+    pub(crate) fn delete_if(
+        &mut self,
+        now: Now,
+        (db, key): (Db, &[u8]),
+        meant: impl Fn(&Record<'_>) -> bool,
+    ) -> Option<&[u8]> {
         let decide = |held: Option<Record<'_>>| {
-            let held = held?;
-            held.visible(now.wall_ms)?;
+            let held = held.filter(&meant)?;
             reached(Hook::TombstoneAssigned);
             let version = self.clock.assign(now, Some(held.version));
             Some(Record {

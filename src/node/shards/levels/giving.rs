@@ -9,6 +9,7 @@ use super::{
 };
 use crate::strong::Obstacle;
 use base::{
+    probe::{Flaw, flawed},
     shards::Move,
     time::{Instant, Millis},
 };
@@ -104,7 +105,8 @@ impl Giving {
             |_| true,
             |record| {
                 if let Some(value) = record.visible(bench.ctx.now.wall_ms) {
-                    let (db, key, expires_at_ms) = (record.db, record.key, record.expires_at_ms);
+                    let (db, key, end) = (record.db, record.key, record.expires_at_ms);
+                    let expires_at_ms = end.filter(|_| !flawed(Flaw::MovesWithoutExpiry));
                     Value { db, key, value, expires_at_ms }.encode(&mut values);
                 }
                 values.len() < size_max

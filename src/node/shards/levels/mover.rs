@@ -53,6 +53,8 @@ pub(super) struct Mover {
     is_settled: bool,
     /// Outside these slots no key is left over from a move.
     leftovers: Walk,
+    /// When it next looks at all slots. What an earlier leader has taken may reach this one at any time.
+    sweeps_at: Instant,
     /// A shard that takes no slots of this one, and why.
     pub(super) obstacle: Option<(ShardId, Obstacle)>,
     pub(super) due_at: Option<Instant>,
@@ -161,9 +163,7 @@ impl Mover {
     /// Comes first.
     pub(super) fn follow(&mut self, bench: &Bench<'_>, has_news: bool) {
         if self.is_outdated(bench.strong) || bench.strong.is_held() {
-            // An earlier leader may have left any.
-            let leftovers = Walk::new(0..bench.ctx.replica.store.slots());
-            *self = Self { term: bench.strong.hosts(), leftovers, ..Self::default() };
+            *self = Self { term: bench.strong.hosts(), ..Self::default() };
         }
         self.is_settled &= !has_news;
     }
@@ -263,8 +263,12 @@ impl Mover {
 
     /// Deletes the keys of slots that have moved away, or have not arrived.
     fn clear_leftovers(&mut self, bench: &mut Bench<'_>, layout: &Layout) {
-        let levels = &layout.holding.levels;
+        let (levels, now) = (&layout.holding.levels, bench.ctx.now.mono);
         let is_left = |slot| levels.owners.of(slot).shard != layout.me && !levels.moves(slot);
+        if self.sweeps_at <= now && self.leftovers.slots.is_empty() && layout.is_sharded() {
+            self.sweeps_at = now + bench.shards.timing.repair;
+            self.leftovers = Walk::new(0..levels.owners.slots());
+        }
         if self.leftovers.slots.is_empty() || layout.is_unused() || flawed(Flaw::KeepsLeftovers) {
             return;
         }

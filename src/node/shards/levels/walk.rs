@@ -1,6 +1,6 @@
 //! A look at all records that databases 1 and 2 have in some slots, a slice in each turn.
 
-use crate::{client::local, ctx::Ctx};
+use crate::ctx::Ctx;
 use base::{
     record::{Db, Record},
     shards::Slots,
@@ -57,18 +57,26 @@ impl Walk {
         self.slots.is_empty()
     }
 
-    /// Deletes the keys of the next slice as a client would, so the other members delete them too.
+    /// Deletes the keys of the next slice as a client would, so the other members delete them too. That includes
+    /// values that have expired here: a member with a slower clock would show them when their slot returns.
     pub(super) fn clear(&mut self, ctx: &mut Ctx<'_>, wanted: impl Fn(u32) -> bool) -> bool {
         let mut keys = Vec::new();
         let is_over = self.slice(&ctx.replica.store, wanted, |record| {
-            keys.extend(record.value.map(|_| (record.db, record.key.to_vec())));
+            keys.extend(is_no_tombstone(&record).then(|| (record.db, record.key.to_vec())));
             keys.len() < DELETED_PER_TURN
         });
         for (db, key) in keys {
-            local::delete(ctx.now, (ctx.replica, ctx.peers), db, &key);
+            if let Some(record) = ctx.replica.delete_if(ctx.now, (db, &key), is_no_tombstone) {
+                ctx.peers.iter_mut().for_each(|peer| _ = peer.outbox.push_record(record));
+            }
         }
         is_over
     }
+}
+
+/// Another member may still have a value that has expired and is freed here.
+const fn is_no_tombstone(record: &Record<'_>) -> bool {
+    record.value.is_some() || record.expires_at_ms.is_some()
 }
 
 /// What a record adds to the digest of a move that began at `at_ms`. Members remove tombstones and free expired values
