@@ -219,6 +219,17 @@ fn without_the_first_shard_changes_are_refused_and_logins_and_scripts_work() {
 }
 
 #[test]
+fn a_script_reaches_the_first_shard_although_its_node_has_stopped_before() {
+    let mut shards = Shards::new(2);
+    crash(&mut shards, FIRST);
+    let hash = load(&mut shards, 5, 1);
+    shards.0.crash(5);
+    restart(&mut shards, FIRST);
+    shards.0.advance(Millis(3000));
+    all_answer(&mut shards, 0..5, &format!("SCRIPT EXISTS {hash}"), ":1");
+}
+
+#[test]
 fn a_shard_that_was_away_lets_no_deleted_user_in() {
     holds_but_not_with(Flaw::StartsWithOldUsers, || {
         let mut shards = Shards::new(2);

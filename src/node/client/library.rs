@@ -2,10 +2,14 @@
 
 use std::sync::Arc;
 
-use crate::client::{keeper::Keeper, scripts::key_of};
+use crate::{
+    client::{keeper::Keeper, scripts::key_of},
+    hlc_ms,
+};
 use base::{
     probe::{Flaw, flawed},
-    record::Db,
+    record::{Db, Version},
+    time::Millis,
 };
 use data::command::{
     op::{Action, Answer, Op},
@@ -99,6 +103,22 @@ impl Keeper<'_> {
                 self.scripts.unshared.insert(hash);
             } else if self.forget(&hash).is_err() {
                 self.scripts.remove(&hash);
+            }
+        }
+    }
+
+    /// The first shard lacks these scripts, and the node that was to bring them there may have stopped. This one does
+    /// so for those that are later than the last flush by any clock, unless they may have been evicted there.
+    pub(crate) fn adopt_scripts<'h>(
+        &mut self,
+        hashes: impl Iterator<Item = &'h Hash>,
+        (flushed, skew_max): (Version, Millis),
+    ) {
+        let after_ms = hlc_ms(flushed.hlc()) + skew_max.0;
+        for hash in hashes {
+            let is_later = hlc_ms(self.version(&key_of(hash)).hlc()) > after_ms;
+            if is_later && self.scripts.contains(hash) && self.scripts.has_room() {
+                self.scripts.unshared.insert(*hash);
             }
         }
     }

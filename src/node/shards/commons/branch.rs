@@ -129,6 +129,8 @@ impl Branch {
                 // The leader takes none from a node that has missed a flush.
                 if keeper.accounts.roster()?.version(FLUSHED) == self.flushed {
                     offered.iter().for_each(|hash| _ = keeper.scripts.unshared.remove(hash));
+                    let unoffered = surplus.iter().filter(|hash| !offered.contains(hash));
+                    keeper.adopt_scripts(unoffered, (self.flushed, timing.skew_max));
                 }
                 let copied = texts.iter().filter(|text| keeper.copy_script(text, &mut surplus));
                 let goes_on = copied.count() > 0 && has_more;
