@@ -98,7 +98,7 @@ struct Flags {
     /// Draw cases with several shards, between which slots move.
     #[arg(long, conflicts_with_all = [
         "replay", "mutants", "renew", "explore", "operations", "near", "members", "simulator",
-        "shrink", "save", "html", "shiviz"])]
+        "save", "html", "shiviz"])]
     shards: bool,
     /// With --shards: join this many shards of --nodes nodes, and count their links and idle traffic.
     #[arg(long, requires = "shards", conflicts_with_all = ["seed", "seeds", "minutes"],
@@ -326,7 +326,9 @@ fn run_shards(flags: &Flags, out: &mut impl Write) -> io::Result<u8> {
         return shards::report_idle(count as usize, nodes.unwrap_or(3), out);
     } else if let Some(seed) = flags.seed {
         flags.show_logs();
-        return shards::describe(&shards::Case::draw(seed, nodes), flags.events || flags.logs, out);
+        let (case, is_loud) = (shards::Case::draw(seed, nodes), flags.events || flags.logs);
+        let describe = if flags.shrink { shards::describe_shrunk } else { shards::describe };
+        return describe(&case, is_loud, out);
     }
     let batch = shards::Batch {
         from: flags.from,

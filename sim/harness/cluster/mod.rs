@@ -10,24 +10,28 @@ use std::{
     net::{Ipv4Addr, SocketAddr},
 };
 
+mod clocks;
 mod image;
+mod places;
 mod steps;
 mod wires;
 
+use clocks::Clocks;
 use image::image;
+pub use places::FIRST_CLUSTER_PORT;
+use places::Place;
 pub use steps::{Step, Wire};
 use wires::Wires;
 
 use crate::MemoryLog;
 use base::{
     limits::{Limits, Timing},
-    members::Members,
     time::{Instant, Millis, Now},
 };
-use node::{Access, Addresses, LinkId, Node, NodeConfig, Origin, turn::finish_turn};
+use node::{
+    Access, Addresses, ClusterOptions, LinkId, Node, NodeConfig, Origin, turn::finish_turn,
+};
 
-/// The wall clock when a cluster begins.
-const EPOCH_MS: u64 = 1_700_000_000_000;
 /// The most turns without time passing. A cluster that needs more never comes to rest.
 const TURNS_MAX: usize = 1_000_000;
 
@@ -64,7 +68,8 @@ struct Host {
     disk: MemoryLog,
     next_link: u32,
     incarnation: u64,
-    wall_offset_ms: i64,
+    clocks: Clocks,
+    place: Place,
 }
 
 /// A client's side of its connection.
@@ -74,7 +79,7 @@ struct Client {
     closed: bool,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Setup {
     /// Of each cluster.
     pub nodes: usize,
@@ -87,12 +92,22 @@ pub struct Setup {
     pub piece: usize,
     /// Nodes are told that durable data is synced.
     pub synced: bool,
+    /// Each node has one, from [`FIRST_CLUSTER_PORT`] on.
+    pub has_cluster_ports: bool,
 }
 
 impl Default for Setup {
     fn default() -> Self {
-        let (limits, timing) = (Limits::DEFAULT, Timing::DEFAULT);
-        Self { nodes: 3, clusters: 1, slots: 16, limits, timing, piece: usize::MAX, synced: true }
+        Self {
+            nodes: 3,
+            clusters: 1,
+            slots: 16,
+            limits: Limits::DEFAULT,
+            timing: Timing::DEFAULT,
+            piece: usize::MAX,
+            synced: true,
+            has_cluster_ports: false,
+        }
     }
 }
 
@@ -100,7 +115,6 @@ impl Default for Setup {
 #[derive(Debug)]
 pub struct Cluster {
     setup: Setup,
-    names: Vec<String>,
     hosts: Vec<Host>,
     clients: Vec<Client>,
     /// By the side that sends.
@@ -116,18 +130,16 @@ pub struct Cluster {
 
 impl Cluster {
     pub fn new(setup: Setup) -> Self {
-        let names =
-            (0..setup.nodes * setup.clusters).map(|n| format!("localhost:{}", 9000 + n)).collect();
-        let host = |_| Host {
+        let host = |node| Host {
             node: None,
             disk: MemoryLog::default(),
             next_link: 0,
             incarnation: 0,
-            wall_offset_ms: 0,
+            clocks: Clocks::default(),
+            place: Place::of_founder(node),
         };
         let mut cluster = Self {
             setup,
-            names,
             hosts: (0..setup.nodes * setup.clusters).map(host).collect(),
             clients: Vec::new(),
             pipes: BTreeMap::new(),
@@ -193,9 +205,7 @@ impl Cluster {
     }
 
     fn restart_as(&mut self, node: usize, disaster: bool) {
-        let now = self.now(node);
-        let peers = &self.names[self.fellows(node)];
-        let members = Members::form(&self.names[node], peers).expect("names of a test cluster");
+        let (now, members) = (self.now(node), self.members_at_start(node));
         let host = &mut self.hosts[node];
         assert!(host.node.is_none(), "node {node} is up");
         host.incarnation = (host.incarnation + 1).max(now.wall_ms);
@@ -209,7 +219,10 @@ impl Cluster {
             synced: self.setup.synced,
             seed: node as u64,
         };
-        let mut node = Node::new(config, now);
+        let (port, mut node) = ((FIRST_CLUSTER_PORT + node) as u16, Node::new(config, now));
+        if self.setup.has_cluster_ports {
+            node.set_cluster_port(ClusterOptions { port, advertise: None });
+        }
         host.disk.recover(&mut node, now, host.incarnation, disaster);
         host.node = Some(node);
     }
@@ -280,10 +293,6 @@ impl Cluster {
         let ends = self.pipes.iter().filter(|(end, pipe)| between(end, pipe));
         let ends: Vec<End> = ends.map(|(end, _)| *end).collect();
         ends.into_iter().for_each(|end| self.cut_link(end));
-    }
-
-    pub fn set_clock(&mut self, node: usize, offset_ms: i64) {
-        self.hosts[node].wall_offset_ms = offset_ms;
     }
 
     /// A node that is up, and its time, for inputs that only a real driver has.
@@ -383,9 +392,7 @@ impl Cluster {
         let end = self.mono + span;
         self.settle();
         for _ in 0..TURNS_MAX {
-            let nodes = self.hosts.iter().filter_map(|host| host.node.as_ref());
-            let next = nodes.filter_map(Node::poll_timeout).min();
-            match next {
+            match self.next_timer() {
                 Some(next) if next < end => self.mono = next.max(self.mono),
                 Some(_) | None => break,
             }
@@ -413,14 +420,6 @@ impl Cluster {
         let mut images = self.hosts.iter().filter_map(|host| host.node.as_ref()).map(image);
         let Some(first) = images.next() else { return true };
         images.all(|image| image == first)
-    }
-
-    fn now(&self, node: usize) -> Now {
-        let wall_ms = EPOCH_MS + self.mono.as_micros() / 1000;
-        Now {
-            mono: self.mono,
-            wall_ms: wall_ms.saturating_add_signed(self.hosts[node].wall_offset_ms),
-        }
     }
 
     fn new_link(&mut self, node: usize) -> LinkId {
@@ -554,7 +553,7 @@ impl Cluster {
             at.handle_shutdown(now);
         }
         finish_turn(&mut at, now, &mut wires, &mut disk);
-        let dials = wires.dials;
+        let dials = wires.take_dials(at.members());
         self.hosts[node].node = Some(at);
         self.hosts[node].disk = disk;
         for (route, to) in dials {

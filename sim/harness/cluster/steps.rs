@@ -1,6 +1,6 @@
 //! For a driver that chooses what happens next, and when time passes.
 
-use super::{Cluster, End, Pipe};
+use super::{Cluster, End, Host, Pipe};
 use base::time::Instant;
 use node::{Node, turn::Storage};
 
@@ -37,7 +37,8 @@ impl Cluster {
 
     /// When the next timer of any node is due.
     pub fn next_timer(&self) -> Option<Instant> {
-        self.hosts.iter().filter_map(|host| host.node.as_ref()).filter_map(Node::poll_timeout).min()
+        let due = |host: &Host| Some(host.clocks.time_of(host.node.as_ref()?.poll_timeout()?));
+        self.hosts.iter().filter_map(due).min()
     }
 
     /// The wires between nodes, each with its sender and its receiver.
@@ -66,7 +67,7 @@ impl Cluster {
             if !(host.disk.stalled || (host.disk.is_idle() && host.disk.has_image_room())) {
                 steps.push(Step::Disk(number));
             }
-            if node.poll_timeout().is_some_and(|due| due <= self.mono) {
+            if node.poll_timeout().is_some_and(|due| due <= host.clocks.read(self.mono).mono) {
                 steps.push(Step::Timer(number));
             }
         }

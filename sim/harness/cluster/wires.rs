@@ -1,7 +1,7 @@
 //! What a node's turn sees of the network in memory.
 
 use super::{Cluster, End, Pipe};
-use base::members::MemberAddress;
+use base::members::{MemberAddress, Members};
 use base::{record::NodeId, time::Millis};
 use node::{Addresses, Origin};
 use node::{LinkId, Node, turn::Transport};
@@ -10,9 +10,21 @@ use node::{LinkId, Node, turn::Transport};
 pub(super) struct Wires<'a> {
     pub(super) cluster: &'a mut Cluster,
     pub(super) node: usize,
-    pub(super) dials: Vec<(NodeId, usize)>,
-    /// The node that the next dial is for, if that is no member.
-    pub(super) route: Option<usize>,
+    /// Each with its port, if it is for no member.
+    pub(super) dials: Vec<(NodeId, Option<u16>)>,
+    /// That of the next dial.
+    pub(super) route: Option<u16>,
+}
+
+impl Wires<'_> {
+    /// Each with the node that listens there, or with a number above all nodes.
+    pub(super) fn take_dials(self, members: &Members) -> Vec<(NodeId, usize)> {
+        let find = |(peer, route): (NodeId, Option<u16>)| {
+            let port = route.or_else(|| members.map().get(peer).map(|it| it.address.port()));
+            (peer, port.and_then(|port| self.cluster.listener_at(port)).unwrap_or(usize::MAX))
+        };
+        self.dials.into_iter().map(find).collect()
+    }
 }
 
 impl Cluster {
@@ -113,12 +125,11 @@ impl Cluster {
 
 impl Transport for Wires<'_> {
     fn dial(&mut self, peer: NodeId) {
-        let member = self.cluster.fellows(self.node).start + peer.index();
-        self.dials.push((peer, self.route.take().unwrap_or(member)));
+        self.dials.push((peer, self.route.take()));
     }
 
     fn set_route(&mut self, _: NodeId, address: &MemberAddress) {
-        self.route = Some(usize::from(address.port()).wrapping_sub(9000));
+        self.route = Some(address.port());
     }
 
     fn send(&mut self, link: LinkId, bytes: &[u8]) -> usize {

@@ -86,7 +86,7 @@ pub fn model(data: &[u8]) {
         limits,
         timing: Timing::DEFAULT,
         piece: 1 + usize::from(draw()),
-        synced: true,
+        ..Setup::default()
     };
     let mut model = Model {
         cluster: Cluster::new(setup),

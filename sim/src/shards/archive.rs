@@ -5,6 +5,7 @@ use crate::{
     chance::Chance,
     oracle::{Failure, Kind},
 };
+use base::slot::Slot;
 use data::command::op::Answer;
 use std::collections::BTreeSet;
 
@@ -133,6 +134,11 @@ impl Archive {
         (self.done, self.line) = (self.done + 1, None);
         Ok(())
     }
+}
+
+/// `slots` is the number of all.
+pub(super) fn has_key_in(slot: u32, slots: u32) -> bool {
+    names().any(|name| Slot::of(name.as_bytes(), slots).0 == slot)
 }
 
 /// Each is its own value.

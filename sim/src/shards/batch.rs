@@ -2,6 +2,7 @@
 
 use super::{
     case::{Case, Fault},
+    shrink::shrink,
     watch::Moment,
     world::{Outcome, run},
 };
@@ -51,6 +52,14 @@ pub fn describe(case: &Case, is_loud: bool, out: &mut impl Write) -> io::Result<
         Some(failure) => writeln!(out, "  FAILED    {failure}").map(|()| failure.kind.exit_code()),
         None => writeln!(out, "  outcome   ok").map(|()| 0),
     }
+}
+
+/// The same for the smallest case found that fails by the same oracle, if this one fails.
+pub fn describe_shrunk(case: &Case, is_loud: bool, out: &mut impl Write) -> io::Result<u8> {
+    let Some(failure) = run(case, false).failure else { return describe(case, is_loud, out) };
+    let (small, runs) = shrink(case, failure.oracle);
+    writeln!(out, "shrunk in {runs} runs to")?;
+    describe(&small, is_loud, out)
 }
 
 impl Batch {
@@ -142,6 +151,7 @@ impl Outcome {
         self.listings += other.listings;
         self.moves += other.moves;
         self.undecided += other.undecided;
+        other.seen.iter().for_each(|(what, count)| *self.seen.entry(what).or_default() += count);
         other
             .struck
             .iter()
@@ -157,8 +167,10 @@ impl Outcome {
         let kind = Fault::ALL.into_iter().find(|kind| !self.struck.contains_key(kind));
         let moment =
             || Moment::all().find(|moment| self.aimed.get(moment).is_none_or(|count| *count == 0));
+        let unseen = || self.seen.iter().find(|(_, count)| **count == 0);
         kind.map(|kind| format!("the fault {kind:?} never struck"))
             .or_else(|| moment().map(|moment| format!("no fault struck at {moment:?}")))
+            .or_else(|| unseen().map(|(what, _)| format!("there were no {what}")))
     }
 
     fn report(&self, out: &mut impl Write) -> io::Result<()> {
@@ -166,6 +178,8 @@ impl Outcome {
         writeln!(out, "  struck    {struck:?}")?;
         writeln!(out, "  aimed     {aimed:?}")?;
         writeln!(out, "  done      {moves} moves, {listings} listings of the archive")?;
+        let seen = self.seen.iter().map(|(what, count)| format!("{count} {what}"));
+        writeln!(out, "  seen      {}", Vec::from_iter(seen).join(", "))?;
         writeln!(out, "  requests  {answered} answered, {failed} failed or lost")?;
         writeln!(out, "  histories {undecided} too long to check")
     }

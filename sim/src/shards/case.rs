@@ -9,8 +9,12 @@ use std::{collections::BTreeMap, fmt};
 pub(super) const MS: u64 = 1000;
 /// The tags of one slot. Clients go on to the next one when a history has grown hard to check.
 const GENERATIONS: usize = 8;
+/// Of one run.
+const STRIKES_MAX: u64 = 16;
+/// No two clocks drift further apart in a run.
+const DRIFT_MAX: u64 = 10 * MS;
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Case {
     pub(super) seed: u64,
     pub(super) mood: Mood,
@@ -36,6 +40,21 @@ pub struct Case {
     pub(super) aim: u64,
     /// The longest time between faults that are not aimed.
     pub(super) gap: u64,
+    /// At most so many faults strike, so many members are replaced, and so often a shard is full.
+    pub(super) strikes: u64,
+    pub(super) replacements: u64,
+    pub(super) shortages: u64,
+    /// None if all nodes have the same clocks.
+    pub(super) skew: Option<Skew>,
+    /// Clients run scripts, and the warden is at work.
+    pub(super) has_scripts: bool,
+}
+
+/// How far the wall clocks are set apart, at most: those of one shard, and the shards among each other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Skew {
+    pub(super) within_ms: u64,
+    pub(super) between_ms: u64,
 }
 
 /// How much goes wrong.
@@ -49,7 +68,7 @@ pub(super) enum Mood {
 }
 
 /// How the network and the disks behave without a fault.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Pace {
     /// The time of a round, in which a message can take one hop.
     pub(super) hop: u64,
@@ -133,10 +152,12 @@ impl Case {
         let share = chance.pick(&[20, 40, 100]);
         let some = Vec::from_iter(fitting.iter().copied().filter(|_| chance.percent(share)));
         let used_slots = slots.min(6) as usize;
+        let twist = &mut Chance::new(seed, "shard twists", 0);
+        let has_cluster_ports = twist.percent(40);
         Self {
             seed,
             mood,
-            setup: Setup { nodes, clusters, slots, limits, ..Setup::default() },
+            setup: Setup { nodes, clusters, slots, limits, has_cluster_ports, ..Setup::default() },
             pace: Pace {
                 hop: chance.pick(&[200, 500, 1000]),
                 late: chance.pick(&[0, 20, 50]),
@@ -154,7 +175,25 @@ impl Case {
             faults: if some.is_empty() { fitting } else { some },
             aim: chance.pick(&[3, 10, 25]),
             gap: chance.pick(&[300, 1000, 5000]) * MS,
+            strikes: STRIKES_MAX,
+            replacements: twist.pick(&[0, 0, 0, 1, 3]) * u64::from(nodes >= 3),
+            shortages: twist.pick(&[0, 0, 0, 3]),
+            skew: twist.percent(40).then(|| Skew {
+                within_ms: twist.pick(&[0, 5, 50, 400, 20_000]),
+                between_ms: twist.pick(&[0, 50, 400, 3_600_000]),
+            }),
+            has_scripts: twist.percent(40),
         }
+    }
+
+    /// The most by which two wall clocks ever differ.
+    pub(super) fn clocks_apart(&self) -> u64 {
+        self.skew.map_or(0, |skew| (skew.within_ms + skew.between_ms) * MS + DRIFT_MAX)
+    }
+
+    /// Whether the client with this number is in cluster mode.
+    pub(super) const fn is_direct(&self, client: usize) -> bool {
+        self.setup.has_cluster_ports && client.is_multiple_of(2)
     }
 
     /// That of the tag with this number.
@@ -206,6 +245,17 @@ impl fmt::Display for Case {
         let tags =
             Vec::from_iter(tags.map(|(at, tag)| format!("{tag} (slot {})", self.slot_of(at))));
         writeln!(f, "  keys      databases {databases:?}, tags {}", tags.join(", "))?;
-        write!(f, "  faults    {mood:?}: {:?}", self.faults)
+        let Self { has_scripts, commands, replacements, shortages, strikes, .. } = self;
+        let ports = setup.has_cluster_ports;
+        writeln!(f, "  uses      cluster ports: {ports}; scripts and users: {has_scripts}")?;
+        write!(f, "  operator  {commands} commands, up to {replacements} new members ")?;
+        writeln!(f, "and {shortages} full shards")?;
+        if let Some(Skew { within_ms, between_ms }) = self.skew {
+            writeln!(
+                f,
+                "  clocks    {within_ms} ms apart in a shard, {between_ms} ms between them"
+            )?;
+        }
+        write!(f, "  faults    {mood:?}, up to {strikes}: {:?}", self.faults)
     }
 }

@@ -2,11 +2,14 @@
 
 use super::{
     case::{Case, MS, Mood},
+    compass::{self, Maps, Moved, REDIRECTS_MAX},
     history::{History, Span},
     line::Line,
     model::Action,
     net::Net,
+    quota::Quota,
     requests::{Ending, Request, Source},
+    watch::Watch,
 };
 use crate::{
     chance::Chance,
@@ -22,17 +25,24 @@ const BUSY_MAX: usize = 7;
 /// For so many hops after something has happened, clients hardly pause.
 const BUSY_HOPS: u64 = 10;
 
-/// Where clients may connect, and until when each node may fail their requests.
+/// Where clients may connect, until when each node may fail their requests, and what else their oracles must know.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Doors<'a> {
     pub(super) open: &'a [usize],
     pub(super) excused_until: &'a [u64],
+    /// From then on no fault has had an effect.
+    pub(super) calm_from: u64,
+    /// How many disks are lost.
+    pub(super) losses: u64,
+    pub(super) quota: &'a Quota<'a>,
+    pub(super) watch: &'a Watch,
 }
 
 impl Doors<'_> {
     /// A request that began at `start` has got this error.
     pub(super) fn excuse(&self, node: usize, start: u64, error: &str) -> Result<(), Failure> {
-        if start <= self.excused_until[node] {
+        let lacks_room = error.contains("OOM") || error.starts_with("EXECABORT");
+        if start <= self.excused_until[node] || (lacks_room && self.quota.excuses(start)) {
             return Ok(());
         }
         let detail = format!("the request of {start} us at n{node} has failed: {error}");
@@ -52,6 +62,8 @@ pub(super) struct Clients<'a> {
     /// Until when they are busy, and with which tag.
     busy: (u64, Option<usize>),
     sent: u64,
+    maps: Maps,
+    pub(super) redirected: u64,
     pub(super) history: History,
     pub(super) answered: u64,
     pub(super) failed: u64,
@@ -63,6 +75,8 @@ struct Connection {
     /// The client that sends more on it.
     owner: Option<usize>,
     db: u8,
+    /// It leads to a cluster port.
+    is_direct: bool,
     line: Line,
     open: VecDeque<Open>,
 }
@@ -73,6 +87,18 @@ struct Open {
     start: u64,
     commands: usize,
     answers: Vec<Answer<'static>>,
+    /// How often it was sent on before, and how often by nodes without an excuse.
+    redirects: (u32, u32),
+}
+
+/// A request that a node has answered with `MOVED`, and what its connection had.
+#[derive(Debug)]
+struct SentOn {
+    moved: Moved,
+    from: usize,
+    db: u8,
+    owner: Option<usize>,
+    open: Open,
 }
 
 impl<'a> Clients<'a> {
@@ -86,7 +112,9 @@ impl<'a> Clients<'a> {
             connected: 0,
             busy: (0, None),
             sent: 0,
-            history: History::default(),
+            maps: Maps::new(),
+            redirected: 0,
+            history: History::new(case),
             answered: 0,
             failed: 0,
         }
@@ -126,20 +154,12 @@ impl<'a> Clients<'a> {
             if busy >= BUSY_MAX {
                 continue;
             }
-            let at = own.unwrap_or_else(|| {
-                let (node, db) =
-                    (self.chance.pick(doors.open), self.chance.pick(&self.case.databases));
-                self.connect(net, (node, db), Some(client))
-            });
+            let requests = self.draw(client);
+            let at = self.connection_for(net, doors, (client, own), &requests[0]);
             if self.connections[at].line.is_closed(net) {
                 continue;
             }
-            let is_waiter = client >= self.case.workers;
-            for _ in 0..if is_waiter { 1 } else { self.chance.between(1, self.case.depth) } {
-                let hot = self.busy.1;
-                let request = if is_waiter { self.source.wait(hot) } else { self.source.any(hot) };
-                self.send_on(net, at, request);
-            }
+            requests.into_iter().for_each(|request| self.send_on(net, at, request));
             let Connection { owner, line, .. } = &mut self.connections[at];
             match self.chance.below(100) {
                 0..5 => {
@@ -150,6 +170,36 @@ impl<'a> Clients<'a> {
                 _ => {}
             }
         }
+    }
+
+    fn draw(&mut self, client: usize) -> Vec<Request> {
+        let hot = self.busy.1;
+        if client >= self.case.workers {
+            return vec![self.source.wait(hot)];
+        }
+        let draw = if self.case.is_direct(client) { Source::of_one_slot } else { Source::any };
+        (0..self.chance.between(1, self.case.depth)).map(|_| draw(&mut self.source, hot)).collect()
+    }
+
+    /// A client in cluster mode goes where its map has the first request of its pipeline. Others keep their `own` one.
+    fn connection_for(
+        &mut self,
+        net: &mut Net,
+        doors: Doors<'_>,
+        (client, own): (usize, Option<usize>),
+        first: &Request,
+    ) -> usize {
+        let known = self.maps.get(&(client, self.case.slot_of(first.parts[0].0))).copied();
+        let known = known.filter(|node| doors.open.contains(node) && self.chance.percent(80));
+        match own {
+            Some(at) if known.is_none_or(|node| node == self.connections[at].line.node) => {
+                return at;
+            }
+            Some(at) => self.connections[at].owner = None,
+            None => {}
+        }
+        let (any, db) = (self.chance.pick(doors.open), self.chance.pick(&self.case.databases));
+        self.connect(net, (known.unwrap_or(any), db), (Some(client), self.case.is_direct(client)))
     }
 
     /// A client has lost patience with its node, and tries another one next.
@@ -171,7 +221,7 @@ impl<'a> Clients<'a> {
 
     /// Sends requests on a connection of their own.
     pub(super) fn ask(&mut self, net: &mut Net, to: (usize, u8), requests: Vec<Request>) {
-        let at = self.connect(net, to, None);
+        let at = self.connect(net, to, (None, false));
         requests.into_iter().for_each(|request| self.send_on(net, at, request));
     }
 
@@ -209,10 +259,17 @@ impl<'a> Clients<'a> {
         Some(format!("c{number} on n{node} has no reply to {request:?} of {start} us"))
     }
 
-    fn connect(&mut self, net: &mut Net, (node, db): (usize, u8), owner: Option<usize>) -> usize {
-        let (number, line) = (self.connected, Line::open(net, node, db));
+    fn connect(
+        &mut self,
+        net: &mut Net,
+        (node, db): (usize, u8),
+        (owner, is_direct): (Option<usize>, bool),
+    ) -> usize {
+        let line =
+            if is_direct { Line::open_direct(net, node, db) } else { Line::open(net, node, db) };
+        let (number, open) = (self.connected, VecDeque::new());
         self.connected += 1;
-        self.connections.push(Connection { number, owner, db, line, open: VecDeque::new() });
+        self.connections.push(Connection { number, owner, db, is_direct, line, open });
         self.connections.len() - 1
     }
 
@@ -222,41 +279,82 @@ impl<'a> Clients<'a> {
         let commands = request.commands(self.case);
         commands.iter().for_each(|command| line.send(net, command));
         let (start, commands) = (net.now() + 1, commands.len());
-        open.push_back(Open { request, start, commands, answers: Vec::new() });
+        open.push_back(Open { request, start, commands, answers: Vec::new(), redirects: (0, 0) });
         self.sent += 1;
     }
 
     /// Takes the replies that have come.
     pub(super) fn receive(&mut self, net: &mut Net, doors: Doors<'_>) -> Result<(), Failure> {
-        let mut connections = std::mem::take(&mut self.connections);
-        for one in &mut connections {
-            for answer in one.line.poll(net) {
-                let Some(open) = one.open.front_mut() else {
-                    return Err(Failure::new(
-                        Kind::Safety,
-                        "replies",
-                        &format!("unasked: {answer:?}"),
-                    ));
-                };
-                open.answers.push(answer);
-                if let Some(open) =
-                    one.open.pop_front_if(|open| open.answers.len() == open.commands)
-                {
-                    self.on_answered(net, doors, one, &open)?;
+        let (mut connections, mut sent_on) = (std::mem::take(&mut self.connections), Vec::new());
+        let mut each = connections.iter_mut();
+        let taken = each.try_for_each(|one| self.receive_on(net, doors, one, &mut sent_on));
+        // After a failure the history needs what is still open.
+        connections.retain(|one| !one.line.is_closed(net) || !one.open.is_empty());
+        self.connections = connections;
+        taken?;
+        sent_on.into_iter().try_for_each(|one| self.follow(net, doors, one))
+    }
+
+    fn receive_on(
+        &mut self,
+        net: &mut Net,
+        doors: Doors<'_>,
+        one: &mut Connection,
+        sent_on: &mut Vec<SentOn>,
+    ) -> Result<(), Failure> {
+        for answer in one.line.poll(net) {
+            let Some(open) = one.open.front_mut() else {
+                let detail = format!("unasked: {answer:?}");
+                return Err(Failure::new(Kind::Safety, "replies", &detail));
+            };
+            open.answers.push(answer);
+            if let Some(open) = one.open.pop_front_if(|open| open.answers.len() == open.commands) {
+                match open.moved().filter(|_| one.is_direct) {
+                    Some(moved) => {
+                        let (from, db, owner) = (one.line.node, one.db, one.owner);
+                        sent_on.push(SentOn { moved, from, db, owner, open });
+                    }
+                    None => self.on_answered(net, doors, one, &open)?,
                 }
             }
-            while let Some(open) = one.open.pop_front_if(|_| one.line.is_closed(net)) {
-                net.tell(format_args!("c{} is closed", one.number));
-                self.failed += 1;
-                self.record(one.span(&open, net.now()), &open.request, &Ending::InDoubt);
-                doors.excuse(one.line.node, open.start, "its connection is closed")?;
-            }
-            if one.owner.is_none() && one.open.is_empty() && !one.line.has_left {
-                one.line.leave(net);
-            }
         }
-        connections.retain(|one| !one.line.is_closed(net));
-        self.connections = connections;
+        while let Some(open) = one.open.pop_front_if(|_| one.line.is_closed(net)) {
+            net.tell(format_args!("c{} is closed", one.number));
+            self.failed += 1;
+            self.record(one.span(&open, net.now()), &open.request, &Ending::InDoubt);
+            doors.excuse(one.line.node, open.start, "its connection is closed")?;
+        }
+        if one.owner.is_none() && one.open.is_empty() && !one.line.has_left {
+            one.line.leave(net);
+        }
+        Ok(())
+    }
+
+    /// Sends a request again where a node has said. It has had no effect there.
+    fn follow(
+        &mut self,
+        net: &mut Net,
+        doors: Doors<'_>,
+        SentOn { moved, from, db, owner, open }: SentOn,
+    ) -> Result<(), Failure> {
+        let Open { request, start, redirects: (all, unexcused), .. } = open;
+        net.tell(format_args!("n{from} says {moved:?} to {request:?}"));
+        moved.check((from, self.case.slot_of(request.parts[0].0)), doors.watch)?;
+        let redirects = (all + 1, unexcused + u32::from(start > doors.excused_until[from]));
+        self.redirected += 1;
+        if let Some(client) = owner.filter(|_| self.chance.percent(50)) {
+            self.maps.insert((client, moved.slot), moved.node);
+        }
+        if redirects.1 >= REDIRECTS_MAX {
+            return Err(compass::circle(start, moved.slot));
+        }
+        // A cluster that has got empty disks would take the keys for its own.
+        let busy = self.connections.iter().filter(|one| !one.open.is_empty()).count();
+        if redirects.0 < REDIRECTS_MAX && busy <= BUSY_MAX && doors.open.contains(&moved.node) {
+            let at = self.connect(net, (moved.node, db), (None, true));
+            self.send_on(net, at, request);
+            self.connections[at].open[0].redirects = redirects;
+        }
         Ok(())
     }
 
@@ -275,6 +373,7 @@ impl<'a> Clients<'a> {
     ) -> Result<(), Failure> {
         let (span, number) = (connection.span(open, net.now()), connection.number);
         let ending = request.ending(answers).map_err(|why| {
+            self.record(span, request, &Ending::InDoubt);
             Failure::new(Kind::Safety, "replies", &format!("{why}: {request:?} -> {answers:?}"))
         })?;
         self.record(span, request, &ending);
@@ -282,11 +381,16 @@ impl<'a> Clients<'a> {
             (&ending, answers.last())
         {
             net.tell(format_args!("c{number} gets {error}"));
+            if error.starts_with("NOSCRIPT") {
+                return Ok(());
+            }
             self.failed += 1;
             return doors.excuse(connection.line.node, open.start, error);
         }
         net.tell(format_args!("c{number} gets {ending:?}"));
         self.answered += 1;
+        let mut grown = request.growing().filter(|_| matches!(ending, Ending::Answered(_)));
+        grown.try_for_each(|tag| doors.quota.on_added(open.start, self.case.slot_of(tag)))?;
         if let ((tag, Action::Version(key)), Answer::Bulk(text)) = (&request.parts[0], &answers[0])
         {
             self.history.add_version(
@@ -296,6 +400,15 @@ impl<'a> Clients<'a> {
             );
         }
         Ok(())
+    }
+}
+
+impl Open {
+    /// Where it is sent on. A transaction is discarded if one of its commands is.
+    fn moved(&self) -> Option<Moved> {
+        let Some(Answer::Error(last)) = self.answers.last() else { return None };
+        let has_no_effect = last.starts_with("MOVED") || last.starts_with("EXECABORT");
+        self.answers.iter().rev().find_map(Moved::of).filter(|_| has_no_effect)
     }
 }
 

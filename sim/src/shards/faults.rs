@@ -11,8 +11,7 @@ use node::Node;
 use raft::Mark;
 use std::collections::BTreeMap;
 
-/// Of one run, and at one time.
-const STRIKES_MAX: u64 = 16;
+/// At one time.
 const ACTIVE_MAX: usize = 4;
 /// How long faults last, in milliseconds. Links are given up after 450, and requests after 1800.
 const SPANS: [u64; 10] = [3, 10, 30, 100, 100, 300, 500, 600, 900, 2400];
@@ -20,6 +19,8 @@ const SPANS: [u64; 10] = [3, 10, 30, 100, 100, 300, 500, 600, 900, 2400];
 const LEADER_SPAN: u64 = 1200 * MS;
 /// After that a node has caught up, and has found all leaders.
 const RECOVERY: u64 = 1000 * MS;
+/// After that the dials that a fault has swallowed are given up, and new ones have succeeded.
+const AFTERMATH: u64 = 2500 * MS;
 
 #[derive(Debug)]
 pub(super) struct Faults<'a> {
@@ -32,6 +33,12 @@ pub(super) struct Faults<'a> {
     rests_until: u64,
     /// By node: requests that it has got until then may fail.
     pub(super) excused_until: Vec<u64>,
+    /// A member that the steward replaces, and whether its place is empty.
+    replaced: Option<(usize, bool)>,
+    /// When the last fault or change of members has ended.
+    ended_at: Option<u64>,
+    /// How many disks are lost.
+    pub(super) losses: u64,
     pub(super) struck: BTreeMap<Fault, u64>,
     pub(super) aimed: BTreeMap<Moment, u64>,
 }
@@ -62,6 +69,9 @@ impl<'a> Faults<'a> {
             next_at: 0,
             rests_until: 0,
             excused_until: vec![excused; case.setup.nodes * case.setup.clusters],
+            replaced: None,
+            ended_at: None,
+            losses: 0,
             struck: BTreeMap::new(),
             aimed: BTreeMap::new(),
         }
@@ -75,20 +85,62 @@ impl<'a> Faults<'a> {
         self.active.is_empty()
     }
 
+    /// From then on no fault and no change of members has had an effect, as far as is known now.
+    pub(super) fn calm_from(&self) -> u64 {
+        let is_calm = self.is_over() && self.replaced.is_none();
+        if is_calm { self.ended_at.map_or(0, |at| at + AFTERMATH) } else { u64::MAX }
+    }
+
     /// Gives a cluster empty disks, unless a fault is in the way. Returns whether it has.
     pub(super) fn renew(&mut self, net: &mut Net, cluster: usize) -> bool {
         let nodes = net.cluster.fellows(cluster * self.case.setup.nodes);
-        if net.now() < self.rests_until || nodes.clone().any(|node| self.is_taken(node)) {
+        let is_in_use = |node: usize| self.is_taken(node) || self.is_replaced(node);
+        if net.now() < self.rests_until || nodes.clone().any(is_in_use) {
             return false;
         }
         net.tell(format_args!("the nodes {nodes:?} start with empty disks"));
         nodes.clone().for_each(|node| net.cluster.crash(node));
         for node in nodes {
             self.excuse(node, net.now() + RECOVERY);
-            net.cluster.start(node);
+            net.cluster.found(node);
             net.cluster.wake(node);
         }
         true
+    }
+
+    /// The steward wants to replace a member. Returns whether it may.
+    pub(super) fn begin_change(&mut self, net: &Net, node: usize) -> bool {
+        let may = net.now() >= self.rests_until && self.is_sound(net, node);
+        if may {
+            (self.replaced, self.excused_until[node]) = (Some((node, false)), u64::MAX);
+        }
+        may
+    }
+
+    /// Turns that member off, unless a fault is in the way. Returns whether it has.
+    pub(super) fn vacate(&mut self, net: &mut Net, node: usize, is_dead: bool) -> bool {
+        if self.is_taken(node) {
+            return false;
+        }
+        net.cluster.crash(node);
+        (self.replaced, self.losses) = (Some((node, true)), self.losses + u64::from(is_dead));
+        true
+    }
+
+    /// Its successor runs.
+    pub(super) fn on_joined(&mut self) {
+        self.replaced = self.replaced.map(|(node, _)| (node, false));
+    }
+
+    pub(super) fn end_change(&mut self, now: u64) {
+        self.ended_at = Some(now);
+        if let Some((node, _)) = self.replaced.take().filter(|_| self.case.mood != Mood::Rough) {
+            self.excused_until[node] = now + RECOVERY;
+        }
+    }
+
+    fn is_replaced(&self, node: usize) -> bool {
+        self.replaced.is_some_and(|(replaced, _)| replaced == node)
     }
 
     /// Perhaps strikes. Returns whether it has.
@@ -98,11 +150,16 @@ impl<'a> Faults<'a> {
             return false;
         }
         let other = other.and_then(|node| net.cluster.leader_beside(node));
-        let victims = match (other, self.chance.below(4)) {
+        let mut victims = match (other, self.chance.below(4)) {
             (Some(other), 0) => vec![(leader, other), (other, leader)],
             (Some(other), 1) => vec![(other, leader)],
             _ => vec![(leader, other.unwrap_or(0))],
         };
+        // All members have a part in a move of databases 1 and 2.
+        if moment.is_of_levels() && self.case.mood == Mood::Rough && self.chance.percent(50) {
+            let fellows = Vec::from_iter(net.cluster.fellows(victims[0].0));
+            victims[0].0 = self.chance.pick(&fellows);
+        }
         let count = victims.into_iter().filter(|victim| self.strike(net, *victim)).count();
         *self.aimed.entry(moment).or_default() += count as u64;
         count > 0
@@ -122,24 +179,28 @@ impl<'a> Faults<'a> {
 
     fn may_strike(&self, now: u64) -> bool {
         let has_room =
-            self.active.len() < ACTIVE_MAX && self.struck.values().sum::<u64>() < STRIKES_MAX;
+            self.active.len() < ACTIVE_MAX && self.struck.values().sum::<u64>() < self.case.strikes;
         has_room && now >= self.rests_until && !self.case.faults.is_empty()
     }
 
-    /// Whether a fault will start or wake the process of this node.
+    /// Whether a fault or the steward will start or wake the process of this node.
     fn is_taken(&self, node: usize) -> bool {
-        self.active
-            .iter()
-            .any(|it| it.down.contains(&node) || (it.frozen.is_some() && it.node == node))
+        self.replaced == Some((node, true))
+            || self
+                .active
+                .iter()
+                .any(|it| it.down.contains(&node) || (it.frozen.is_some() && it.node == node))
     }
 
-    /// Whether all members beside this node are up, and have lost nothing.
+    /// Whether all members beside this node are up, have lost nothing, and stay.
     fn is_sound(&self, net: &Net, node: usize) -> bool {
         net.cluster.fellows(node).all(|member| {
             let counts = |at: &Node| {
                 at.votes() && at.raft().promise().mark == Mark::None && at.raft_applied().is_some()
             };
-            !self.is_taken(member) && net.cluster.node(member).is_some_and(counts)
+            !self.is_taken(member)
+                && !self.is_replaced(member)
+                && net.cluster.node(member).is_some_and(counts)
         })
     }
 
@@ -159,6 +220,7 @@ impl<'a> Faults<'a> {
         let until = net.now() + span;
         net.tell(format_args!("fault {kind:?} at n{node} for {} ms", span / MS));
         *self.struck.entry(kind).or_default() += 1;
+        self.losses += u64::from(kind == Fault::Wipe);
         if is_gentle {
             self.rests_until = until + RECOVERY;
             self.excuse(node, self.rests_until);
@@ -242,6 +304,7 @@ impl<'a> Faults<'a> {
             }
         }
         if has_ended {
+            self.ended_at = Some(now);
             self.set_links(net);
         }
         has_ended

@@ -31,6 +31,8 @@ pub(super) struct Span {
 
 #[derive(Debug, Default)]
 pub(super) struct History {
+    /// See [`Case::clocks_apart`].
+    apart: u64,
     /// By database and tag.
     tags: BTreeMap<(u8, usize), Requests>,
     /// By database, tag and key.
@@ -49,6 +51,10 @@ struct Requests {
 }
 
 impl History {
+    pub(super) fn new(case: &Case) -> Self {
+        Self { apart: case.clocks_apart(), ..Self::default() }
+    }
+
     /// The requests of a connection must come in their order.
     pub(super) fn add(&mut self, span: Span, request: &Request, ending: &Ending) {
         for (at, (tag, action)) in request.parts.iter().enumerate() {
@@ -63,7 +69,7 @@ impl History {
             };
             let expiry = life.map(|(number, life)| Operation {
                 // Clocks count whole milliseconds.
-                start: start - start % MS + life,
+                start: (start - start % MS + life).saturating_sub(self.apart).max(start),
                 end: None,
                 op: Op { action: Action::Expire(number), ..op.clone() },
                 outcome: None,
@@ -72,7 +78,8 @@ impl History {
             let (end, outcome) = match ending {
                 Ending::Answered(replies) => {
                     op.fences = requests.doubts.remove(&connection).unwrap_or_default();
-                    (op.start, op.over_by) = (start, life.map_or(0, |(_, life)| span.end + life));
+                    op.over_by = life.map_or(0, |(_, life)| span.end + life + self.apart);
+                    op.start = start;
                     (Some(span.end), replies[at].clone())
                 }
                 Ending::InDoubt if action.may_write() => {

@@ -2,6 +2,7 @@
 
 use super::net::Net;
 use data::{command::op::Answer, tx::parse_reply};
+use harness::cluster::FIRST_CLUSTER_PORT;
 
 #[derive(Debug)]
 pub(super) struct Line {
@@ -20,6 +21,16 @@ pub(super) struct Line {
 impl Line {
     pub(super) fn open(net: &mut Net, node: usize, db: u8) -> Self {
         let client = net.cluster.connect(node);
+        Self::select(net, (node, client), db)
+    }
+
+    /// To the cluster port.
+    pub(super) fn open_direct(net: &mut Net, node: usize, db: u8) -> Self {
+        let client = net.cluster.connect_to_port(node, FIRST_CLUSTER_PORT + node);
+        Self::select(net, (node, client), db)
+    }
+
+    fn select(net: &mut Net, (node, client): (usize, usize), db: u8) -> Self {
         let line = Self {
             node,
             client,

@@ -192,6 +192,19 @@ impl Action {
         }
     }
 
+    /// Whether a full shard refuses it.
+    pub(super) fn adds_data(&self) -> bool {
+        match self {
+            Self::Append(..)
+            | Self::Copy(..)
+            | Self::Increment
+            | Self::Push(..)
+            | Self::Set(..) => true,
+            Self::Multi(all) => all.iter().any(Self::adds_data),
+            _ => false,
+        }
+    }
+
     pub(super) fn may_write(&self) -> bool {
         match self {
             Self::Get(_) | Self::Range(_) | Self::Version(_) => false,

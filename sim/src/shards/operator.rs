@@ -106,9 +106,12 @@ impl<'a> Operator<'a> {
     pub(super) fn check_report(&mut self, net: &mut Net, open: &[usize]) -> Result<(), Failure> {
         if let Some(mut line) = self.reporter.take_if(|_| self.reports_at <= net.now()) {
             line.leave(net);
-            // Databases 1 and 2 wait for a member that a fault has struck.
-            let is_excused =
-                |line: &str| self.case.mood != Mood::Quiet && line.contains("all members of both");
+            // Databases 1 and 2 wait for a member that a fault has struck, or that joins.
+            let may_lack_members = self.case.mood != Mood::Quiet || self.case.replacements > 0;
+            let is_excused = |line: &str| {
+                (may_lack_members && line.contains("all members of both"))
+                    || (self.case.shortages > 0 && line.contains("it has no room"))
+            };
             if let Some(Answer::Bulk(report)) = line.poll(net).pop()
                 && let report = String::from_utf8_lossy(&report)
                 && report.lines().any(|line| line.contains("takes no slots") && !is_excused(line))

@@ -5,10 +5,23 @@ use super::{
     model::{Action, COUNTER, LISTS, NAMES, PIECE_SIZE, Reply, STRINGS},
 };
 use crate::chance::Chance;
-use data::command::op::Answer;
+use data::command::{op::Answer, script};
 
 /// No counter gets so high, so its value is not taken for the number of a write.
 const COUNT_MAX: u32 = 1000;
+/// It runs the commands in its arguments, each of which ends with a semicolon of its own. Tabs stand for spaces.
+const SCRIPT: &str = "local\treplies,words={},{}\t\
+    for\t_,word\tin\tipairs(ARGV)\tdo\t\
+        if\tword~=';'\tthen\twords[#words+1]=word\telse\t\
+            local\treply=redis.pcall(unpack(words))\t\
+            local\terr=type(reply)=='table'\tand\treply.err\t\
+            if\terr\tand\tnot\terr:find('no.such.key')\tthen\terror(reply)\tend\t\
+            replies[#replies+1],words=reply,{}\t\
+        end\t\
+    end\t\
+    return\treplies";
+/// Errors after which a request has had no effect.
+const REFUSALS: [&str; 6] = ["EXECABORT", "LOADING", "MOVED", "NOREPLICAS", "NOSCRIPT", "OOM"];
 
 #[derive(Clone, Debug)]
 pub(super) struct Request {
@@ -20,6 +33,9 @@ pub(super) struct Request {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Form {
     Del,
+    /// What would be a transaction, as a script with its text or its hash.
+    Eval,
+    EvalSha,
     Flush,
     MGet,
     MSet,
@@ -96,9 +112,19 @@ impl<'a> Source<'a> {
             }
             30..32 => (Form::Plain, Action::BlockingPop(self.chance.pick(&LISTS), 10)),
             32..40 => (Form::Plain, Action::Version(self.chance.pick(&[key, COUNTER]))),
+            40..55 if self.case.has_scripts => {
+                let all = (0..self.chance.between(1, 3)).map(|_| self.action()).collect();
+                (self.chance.pick(&[Form::Eval, Form::EvalSha]), Action::Multi(all))
+            }
             _ => (Form::Plain, self.action()),
         };
         Request { form, parts: vec![(tag, action)] }
+    }
+
+    /// The same for a client in cluster mode.
+    pub(super) fn of_one_slot(&mut self, hot: Option<usize>) -> Request {
+        let mut drawn = std::iter::repeat_with(|| self.any(hot));
+        drawn.find(|request| request.parts.len() == 1).expect("most have one part")
     }
 
     pub(super) fn wait(&mut self, hot: Option<usize>) -> Request {
@@ -170,6 +196,12 @@ impl Request {
         Self::plain(tag, Action::Multi(gets.chain(LISTS.map(Action::Range)).collect()))
     }
 
+    /// The tags for which it needs room.
+    pub(super) fn growing(&self) -> impl Iterator<Item = usize> {
+        let parts = self.parts.iter().filter(|(_, action)| action.adds_data());
+        parts.map(|(tag, _)| *tag)
+    }
+
     /// Each gets one reply.
     pub(super) fn commands(&self, case: &Case) -> Vec<String> {
         let written =
@@ -187,6 +219,15 @@ impl Request {
             (_, (tag, Action::Multi(all))) => (&case.tags[*tag], all),
             (_, part) => return vec![written(part)],
         };
+        if matches!(self.form, Form::Eval | Form::EvalSha) {
+            let head = match self.form {
+                Form::Eval => format!("EVAL {SCRIPT}"),
+                _ => format!("EVALSHA {}", script::hex(&script::hash(SCRIPT.as_bytes()))),
+            };
+            let keys = NAMES.map(|name| format!("{tag}{name}")).join(" ");
+            let add = |words, one| format!("{words} {} ;", command(tag, one, case.width));
+            return vec![all.iter().fold(format!("{head} {} {keys}", NAMES.len()), add)];
+        }
         let mut commands = Vec::new();
         if let Form::Watched(key) = self.form {
             commands.extend(["WATCH", "GET"].map(|name| format!("{name} {tag}{}", NAMES[key])));
@@ -203,7 +244,7 @@ impl Request {
         let is = |code: &str| matches!(last, Answer::Error(error) if error.starts_with(code));
         let replies = match (self.form, last) {
             _ if is("INDOUBT") => return Ok(Ending::InDoubt),
-            _ if is("NOREPLICAS") || is("EXECABORT") => return Ok(Ending::Refused),
+            _ if REFUSALS.into_iter().any(is) => return Ok(Ending::Refused),
             (Form::Watched(_), Answer::Nil) => return Ok(Ending::Aborted),
             (Form::Watched(_), Answer::List(all))
                 if !matches!(answers[1], Answer::Error(_)) && all.first() != Some(&answers[1]) =>
@@ -219,7 +260,9 @@ impl Request {
                 let each = all.iter().map(|answer| reply(first, answer).map(Some));
                 each.collect::<Option<_>>().ok_or(ODD)?
             }
-            (Form::Plain | Form::Watched(_), _) => vec![Some(reply(first, last).ok_or(ODD)?)],
+            (Form::Eval | Form::EvalSha | Form::Plain | Form::Watched(_), _) => {
+                vec![Some(reply(first, last).ok_or(ODD)?)]
+            }
             _ => return Err(ODD),
         };
         Ok(Ending::Answered(replies))

@@ -1,140 +1,318 @@
-//! The only client of database 1. It sends one request at a time to any node, so it knows what each key may hold.
+//! The only client of database 1, or of database 2. It has at most one connection for each key, to any node, so it knows
+//! what each key may hold.
 
-use super::{case::MS, line::Line, net::Net};
-use crate::{
-    chance::Chance,
-    oracle::{Failure, Kind},
+use super::{
+    case::{Case, MS, Mood},
+    clients::Doors,
+    line::Line,
+    net::Net,
+    register::{Register, Shown, Value},
+};
+use crate::{chance::Chance, oracle::Failure};
+use base::{
+    record::{Db, Record},
+    shards::Layout,
+    slot::Slot,
 };
 use data::command::op::Answer;
+use harness::cluster::Cluster;
+use node::Node;
+use std::{collections::VecDeque, ops::Range};
 
+const ORACLE: &str = "levels";
 const KEYS: usize = 8;
-
-/// The number of a SET, or none for a deleted key.
-type Value = Option<u64>;
+/// For so many hops after a step of a move of its keys, it hardly pauses.
+const BUSY_HOPS: u64 = 16;
 
 #[derive(Clone, Copy, Debug)]
 enum Task {
+    Delete,
+    Flush,
     Read,
-    Write(Value),
+    /// Its number, and after how many milliseconds it expires.
+    Set(u64, Option<u64>),
 }
 
-#[derive(Clone, Debug, Default)]
-struct Key {
-    acknowledged: Value,
-    /// Each of these may take effect at any time.
-    in_doubt: Vec<Value>,
+/// A connection, and its open requests.
+#[derive(Debug)]
+struct Visit {
+    number: u64,
+    line: Line,
+    /// One, or all for a flush.
+    keys: Range<usize>,
+    tasks: VecDeque<Task>,
+    start: u64,
+    /// Its node may lack data. With one shard it serves database 2 all the same.
+    is_at_learner: bool,
+    /// The disks that were lost before it.
+    losses: u64,
 }
 
 #[derive(Debug)]
-pub(super) struct Scribe {
+pub(super) struct Scribe<'a> {
+    case: &'a Case,
+    db: Db,
     chance: Chance,
-    keys: [Key; KEYS],
-    /// The request under way, with its key.
-    open: Option<(Line, usize, Task)>,
-    last_value: u64,
-    /// Once it writes no more: how many keys it has yet to read.
-    unread: Option<usize>,
+    keys: [Register; KEYS],
+    visits: Vec<Visit>,
+    last_number: u64,
+    /// Once it writes no more: the keys that it has yet to read.
+    unread: Option<Vec<usize>>,
+    busy_until: u64,
     /// When it asks next.
-    turn: u64,
+    pub(super) turn: u64,
+    /// The disks that it knows to be lost.
+    losses: u64,
+    /// Requests with a reply, and how often the members have come to agree on a key.
+    pub(super) answered: u64,
+    pub(super) agreed: u64,
 }
 
-impl Scribe {
-    pub(super) fn new(seed: u64) -> Self {
-        let (chance, keys) = (Chance::new(seed, "shard scribe", 0), Default::default());
-        Self { chance, keys, open: None, last_value: 0, unread: None, turn: 0 }
+impl<'a> Scribe<'a> {
+    pub(super) fn new(case: &'a Case, db: Db) -> Self {
+        Self {
+            case,
+            db,
+            chance: Chance::new(case.seed, "shard scribe", db.number().into()),
+            keys: Default::default(),
+            visits: Vec::new(),
+            last_number: 0,
+            unread: None,
+            busy_until: 0,
+            turn: 0,
+            losses: 0,
+            answered: 0,
+            agreed: 0,
+        }
     }
 
-    pub(super) const fn next_turn(&self) -> u64 {
-        if self.open.is_some() { u64::MAX } else { self.turn }
+    /// Slots of its database are moving, or are about to.
+    pub(super) const fn stir(&mut self, now: u64) {
+        (self.turn, self.busy_until) = (now, now + BUSY_HOPS * self.case.pace.hop);
     }
 
-    /// Slots are moving.
-    pub(super) fn stir(&mut self, now: u64) {
-        self.turn = self.turn.min(now);
-    }
-
-    /// From now on it only reads each key once. Returns what is left of that.
+    /// From now on it only reads each key once, when the members agree on it. Returns what is left of that.
     pub(super) fn finish(&mut self) -> Option<String> {
         self.turn = 0;
-        let unread = *self.unread.get_or_insert(KEYS);
-        (unread > 0).then(|| format!("{unread} keys of database 1 can't be read"))
+        let (unread, db) = (self.unread.get_or_insert_with(|| (0..KEYS).collect()), self.db);
+        (!unread.is_empty()).then(|| format!("the keys {unread:?} of {db:?} differ, or fail"))
     }
 
     /// The same as [`Scribe::run`], but it begins nothing unless it finishes.
-    pub(super) fn look(&mut self, net: &mut Net, nodes: &[usize]) -> Result<(), Failure> {
-        self.run(net, if self.unread.is_some() { nodes } else { &[] })
+    pub(super) fn look(&mut self, net: &mut Net, doors: Doors<'_>) -> Result<(), Failure> {
+        self.run(net, if self.unread.is_some() { doors } else { Doors { open: &[], ..doors } })
     }
 
-    /// `nodes` are those of clusters that are or were shards.
-    pub(super) fn run(&mut self, net: &mut Net, nodes: &[usize]) -> Result<(), Failure> {
-        if let Some((line, key, task)) = &mut self.open {
-            let (answer, asked) = (line.poll(net).pop(), (*key, *task));
-            if answer.is_none() && !line.is_closed(net) {
-                return Ok(());
-            }
-            let node = line.node;
-            line.leave(net);
-            self.open = None;
-            let wrong =
-                |why: String| Failure::new(Kind::Safety, "levels", &format!("at n{node}: {why}"));
-            self.on_answer(asked, answer).map_err(wrong)?;
+    pub(super) fn run(&mut self, net: &mut Net, doors: Doors<'_>) -> Result<(), Failure> {
+        if std::mem::replace(&mut self.losses, doors.losses) != doors.losses {
+            let unsure = self.keys.iter_mut().filter(|_| self.db == Db::EVENTUAL);
+            unsure.for_each(Register::on_loss);
         }
-        if self.turn <= net.now() && self.unread != Some(0) && !nodes.is_empty() {
-            let pause = if self.unread.is_some() { 0 } else { self.chance.below(100 * MS) };
-            self.turn = net.now() + 1 + pause;
-            let node = self.chance.pick(nodes);
-            // A member that has not heard that its cluster has joined is still a cluster of its own.
-            let has_joined = net.cluster.node(node).is_some_and(|at| at.layout().is_some());
-            if has_joined || net.cluster.fellows(node).contains(&0) {
-                self.ask(net, node);
-            }
+        let mut visits = std::mem::take(&mut self.visits);
+        visits.iter_mut().try_for_each(|visit| self.receive(net, doors, visit))?;
+        visits.retain(|visit| !visit.tasks.is_empty());
+        self.visits = visits;
+        if self.turn > net.now() || doors.open.is_empty() {
+            return Ok(());
+        }
+        let is_busy = net.now() < self.busy_until || self.unread.is_some();
+        let pause = if is_busy { 6 * self.case.pace.hop } else { 100 * MS };
+        self.turn = net.now() + 1 + self.chance.below(pause);
+        let is_idle = |key: &usize| self.visits.iter().all(|visit| !visit.keys.contains(key));
+        let mut idle = Vec::from_iter((0..KEYS).filter(is_idle));
+        idle.iter().try_for_each(|key| self.compare_members(net, *key))?;
+        if let Some(unread) = &self.unread {
+            let is_ready = |key: usize| self.db == Db::QUORUM || self.keys[key].is_agreed();
+            idle.retain(|key| unread.contains(key) && is_ready(*key));
+        }
+        let node = self.chance.pick(doors.open);
+        // A member that has not heard that its cluster has joined is still a cluster of its own.
+        let is_of_first = |at: &Node| at.votes() && net.cluster.fellows(node).contains(&0);
+        let has_joined = |at: &Node| at.layout().is_some() || is_of_first(at);
+        if !idle.is_empty() && net.cluster.node(node).is_some_and(has_joined) {
+            self.ask(net, node, &idle);
         }
         Ok(())
     }
 
-    fn ask(&mut self, net: &mut Net, node: usize) {
-        self.last_value += 1;
-        let key = self
-            .unread
-            .map_or_else(|| self.chance.below(KEYS as u64) as usize, |unread| unread - 1);
-        let (task, command) = match self.chance.below(5).min(self.unread.map_or(4, |_| 0)) {
-            0 | 1 => (Task::Read, format!("GET q{key}")),
-            2 => (Task::Write(None), format!("DEL q{key}")),
-            _ => (Task::Write(Some(self.last_value)), format!("SET q{key} {}", self.last_value)),
+    fn ask(&mut self, net: &mut Net, node: usize, idle: &[usize]) {
+        let key = self.chance.pick(idle);
+        let flushes = idle.len() == KEYS && self.chance.below(1000) < self.case.flushes;
+        let (keys, tasks) = match self.unread {
+            Some(_) => (key..key + 1, VecDeque::from([Task::Read])),
+            None if flushes => (0..KEYS, VecDeque::from([Task::Flush])),
+            None => {
+                let count = self.chance.pick(&[1, 1, 2, 4]);
+                (key..key + 1, (0..count).map(|_| self.task()).collect())
+            }
         };
-        let line = Line::open(net, node, 1);
-        net.tell(format_args!("the scribe on n{node} sends {command}"));
-        line.send(net, &command);
-        self.open = Some((line, key, task));
+        let (line, db) = (Line::open(net, node, self.db.number()), self.db.number());
+        for task in &tasks {
+            let command = match task {
+                Task::Delete => format!("DEL q{key}"),
+                Task::Flush => "FLUSHDB".to_owned(),
+                Task::Read => format!("GET q{key}"),
+                Task::Set(number, None) => format!("SET q{key} {number}"),
+                Task::Set(number, Some(life)) => format!("SET q{key} {number} PX {life}"),
+            };
+            net.tell(format_args!("scribe {db} on n{node} sends {command}"));
+            line.send(net, &command);
+        }
+        self.last_number += 1;
+        let (number, start) = (self.last_number, net.now());
+        let is_at_learner = !net.cluster.node(node).is_some_and(Node::votes);
+        self.visits.push(Visit {
+            number,
+            line,
+            keys,
+            tasks,
+            start,
+            is_at_learner,
+            losses: self.losses,
+        });
     }
 
-    /// There is none if the connection has broken.
+    fn task(&mut self) -> Task {
+        self.last_number += 1;
+        match self.chance.below(10) {
+            0..4 => Task::Read,
+            4..6 => Task::Delete,
+            6 => Task::Set(self.last_number, Some(self.chance.pick(&[20, 200, 200, 1000]))),
+            _ => Task::Set(self.last_number, None),
+        }
+    }
+
+    fn receive(
+        &mut self,
+        net: &mut Net,
+        doors: Doors<'_>,
+        visit: &mut Visit,
+    ) -> Result<(), Failure> {
+        let mut answers = visit.line.poll(net).into_iter();
+        let (node, is_closed) = (visit.line.node, visit.line.is_closed(net));
+        while let Some(task) = visit.tasks.pop_front_if(|_| answers.len() > 0 || is_closed) {
+            let (answer, db) = (answers.next(), self.db.number());
+            net.tell(format_args!("scribe {db} on n{node} gets {answer:?} for {task:?}"));
+            // A write that was on its way to a leader that fails is in doubt.
+            if let (Some(Answer::Error(error)), Mood::Quiet) = (&answer, self.case.mood) {
+                doors.excuse(node, visit.start, error)?;
+            }
+            for key in visit.keys.clone() {
+                self.on_answer(net, (visit, key), task, answer.as_ref()).map_err(|why| {
+                    let detail = format!("{task:?} at n{node} is answered {answer:?}: {why}");
+                    self.failure(key, &detail)
+                })?;
+            }
+        }
+        if visit.tasks.is_empty() {
+            visit.line.leave(net);
+        }
+        Ok(())
+    }
+
+    /// There is no answer if the connection has broken.
     fn on_answer(
         &mut self,
-        (number, task): (usize, Task),
-        answer: Option<Answer<'_>>,
-    ) -> Result<(), String> {
-        let key = &mut self.keys[number];
-        let begins = |code| matches!(&answer, Some(Answer::Error(text)) if text.starts_with(code));
-        let shown = match (task, &answer) {
-            _ if begins("LOADING") || begins("NOREPLICAS") => return Ok(()),
+        net: &Net,
+        (visit, key): (&Visit, usize),
+        task: Task,
+        answer: Option<&Answer<'_>>,
+    ) -> Result<(), &'static str> {
+        let begins = |code| matches!(answer, Some(Answer::Error(text)) if text.starts_with(code));
+        let (span, is_quorum) = ((visit.start, net.now()), self.db == Db::QUORUM);
+        let (value, register) = (self.value_of(task, span), &mut self.keys[key]);
+        let shown = match (task, answer) {
+            _ if ["LOADING", "NOREPLICAS", "OOM"].into_iter().any(begins) => return Ok(()),
             (Task::Read, None) => return Ok(()),
-            (Task::Read, Some(Answer::Nil)) => None,
-            (Task::Read, Some(Answer::Bulk(value))) => String::from_utf8_lossy(value).parse().ok(),
-            (Task::Write(value), Some(Answer::Ok | Answer::Integer(_))) => {
-                key.acknowledged = value;
+            (Task::Read, Some(Answer::Nil)) | (Task::Delete, Some(Answer::Integer(0))) => {
+                Some(Shown::Absent)
+            }
+            (Task::Read, Some(Answer::Bulk(text))) => {
+                Some(Shown::Number(String::from_utf8_lossy(text).parse().map_err(|_| "no number")?))
+            }
+            (Task::Delete, Some(Answer::Integer(1))) => Some(Shown::Present),
+            (Task::Flush | Task::Set(..), Some(Answer::Ok)) => None,
+            (Task::Delete | Task::Flush | Task::Set(..), _)
+                if answer.is_none() || begins("INDOUBT") =>
+            {
+                register.add_in_doubt(Value { ends: u64::MAX, ..value });
                 return Ok(());
             }
-            (Task::Write(value), _) if answer.is_none() || begins("INDOUBT") => {
-                key.in_doubt.push(value);
-                return Ok(());
-            }
-            _ => return Err(format!("{task:?} of q{number} is answered {answer:?}")),
+            _ => return Err("that does not fit"),
         };
-        if shown != key.acknowledged && !key.in_doubt.contains(&shown) {
-            return Err(format!("q{number} shows {shown:?} after {key:?}"));
+        let layout = net.cluster.node(visit.line.node).and_then(Node::layout);
+        let may_lag = !is_quorum && visit.is_at_learner && !layout.is_some_and(Layout::is_sharded);
+        if !may_lag && shown.is_some_and(|shown| !register.allows(shown, span)) {
+            return Err("no write explains it");
         }
-        self.unread = self.unread.map(|unread| if unread == number + 1 { number } else { unread });
+        match (task, shown) {
+            (Task::Read, _) => self.unread.iter_mut().for_each(|all| all.retain(|it| *it != key)),
+            // A member deletes only a value that it has, and that has not expired by its clock.
+            (_, Some(Shown::Absent)) if !is_quorum || register.may_have_expired(span.1) => {}
+            _ if is_quorum => register.add_of_quorum(value),
+            _ if may_lag || visit.losses != self.losses => register.add_in_doubt(value),
+            _ => register.add_eventual(value, visit.number),
+        }
+        self.answered += 1;
         Ok(())
     }
+
+    /// What a task writes that has run at some time from `start` to `end`.
+    fn value_of(&self, task: Task, (start, end): (u64, u64)) -> Value {
+        // Clocks count whole milliseconds.
+        let apart = self.case.clocks_apart() + MS;
+        match task {
+            Task::Set(number, Some(life)) => Value {
+                number: Some(number),
+                lasts: (start + life * MS).saturating_sub(apart),
+                ends: end + life * MS + apart,
+            },
+            Task::Set(number, None) => Value::lasting(Some(number)),
+            Task::Delete | Task::Flush | Task::Read => Value::ABSENT,
+        }
+    }
+
+    /// For a key without open requests.
+    fn compare_members(&mut self, net: &Net, key: usize) -> Result<(), Failure> {
+        let firsts = (0..net.cluster.len()).step_by(self.case.setup.nodes);
+        let mut firsts = firsts.filter(|_| self.db == Db::EVENTUAL);
+        let name = format!("q{key}");
+        let Some(record) = firsts.find_map(|first| agreed(&net.cluster, first, name.as_bytes()))
+        else {
+            return Ok(());
+        };
+        let value = record.and_then(|record| record.value);
+        let is_freed = value.is_none() && record.is_some_and(|it| it.expires_at_ms.is_some());
+        let number = value.and_then(|text| String::from_utf8_lossy(text).parse().ok());
+        if !self.keys[key].is_agreed() {
+            net.tell(format_args!("the members agree that {name} is {number:?}"));
+            self.agreed += 1;
+        }
+        let (register, now) = (&mut self.keys[key], net.now());
+        let may =
+            if is_freed { register.agree_on_expired(now) } else { register.agree(number, now) };
+        may.then_some(()).ok_or_else(|| self.failure(key, &format!("all members have {number:?}")))
+    }
+
+    fn failure(&self, key: usize, what: &str) -> Failure {
+        let detail = format!("{what}; it may hold {:?}", self.keys[key]);
+        Failure::of_key(ORACLE, self.db.number(), format!("q{key}").as_bytes(), detail)
+    }
+}
+
+/// The record of a key in database 2, if the cluster of this node serves it, and all its members have it on disk.
+fn agreed<'c>(cluster: &'c Cluster, first: usize, key: &[u8]) -> Option<Option<Record<'c>>> {
+    let copy = |number: usize| {
+        let node = cluster.node(number)?;
+        let (store, map) = (node.store(), node.map());
+        let serves = match node.layout() {
+            Some(own) => own.holding.levels.serves(own.me, Slot::of(key, store.slots()).0),
+            None => first == 0 && store.strong.layout().is_none(),
+        };
+        let is_member = node.votes() && !node.is_removed() && !map.is_changing();
+        let copy = (store.get(Db::EVENTUAL, key), store.flushed(Db::EVENTUAL));
+        (serves && is_member && node.is_durable()).then_some(copy)
+    };
+    let own = copy(first)?;
+    cluster.fellows(first).all(|other| copy(other) == Some(own)).then_some(own.0)
 }

@@ -4,14 +4,14 @@
 use crate::oracle::{Failure, Kind};
 use base::{
     record::{Db, Version},
-    shards::{Layout, Phase, Plan, ShardId},
+    shards::{Layout, Phase, Plan, ShardId, SlotSet},
     slot::Slot,
 };
 use data::store::strong::StrongDb;
 use harness::cluster::{Cluster, Setup};
 use node::Node;
 use raft::{Position, Term};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// What a leader has just done. Those that it has only logged may be lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,6 +27,10 @@ pub(super) enum Moment {
     OwnerCommitted,
     DropLogged,
     DropCommitted,
+    /// A move of databases 1 and 2 has begun, and its members stop serving the slots.
+    FreezeCommitted,
+    /// Who has them is decided.
+    VerdictLogged,
 }
 
 impl Moment {
@@ -36,7 +40,12 @@ impl Moment {
         [Self::PlanCommitted, Self::ReleaseCommitted, Self::OwnerCommitted, Self::DropCommitted];
 
     pub(super) fn all() -> impl Iterator<Item = Self> {
-        [Self::Elected, Self::Copying].into_iter().chain(Self::LOGGED).chain(Self::COMMITTED)
+        let others = [Self::Elected, Self::Copying, Self::FreezeCommitted, Self::VerdictLogged];
+        others.into_iter().chain(Self::LOGGED).chain(Self::COMMITTED)
+    }
+
+    pub(super) const fn is_of_levels(self) -> bool {
+        matches!(self, Self::FreezeCommitted | Self::VerdictLogged)
     }
 }
 
@@ -74,6 +83,9 @@ pub(super) struct Watch {
     claims: BTreeMap<ShardId, Vec<Claim>>,
     /// All that were committed, by their numbers.
     plans: BTreeMap<u64, Plan>,
+    /// Each shard with the cluster that it is or was, and with the slots that any committed layout has given it.
+    homes: BTreeMap<ShardId, usize>,
+    named: BTreeSet<(ShardId, u32)>,
     /// By cluster: the shard that it is.
     pub(super) shards: Vec<Option<ShardId>>,
     /// How many moves were completed.
@@ -88,6 +100,8 @@ impl Watch {
             nodes: (0..setup.nodes * setup.clusters).map(|_| Seen::default()).collect(),
             claims: BTreeMap::from([(ShardId::FIRST, first)]),
             plans: BTreeMap::new(),
+            homes: BTreeMap::from([(ShardId::FIRST, 0)]),
+            named: BTreeSet::new(),
             shards: (0..setup.clusters).map(|at| (at == 0).then_some(ShardId::FIRST)).collect(),
             moves: 0,
         }
@@ -112,6 +126,24 @@ impl Watch {
         claim.is_some_and(|claim| claim.is_own && claim.released_to.is_none())
     }
 
+    /// The slots that a shard has committed to own, also those that it has released.
+    pub(super) fn owned(&self, shard: ShardId) -> SlotSet {
+        let claims = self.claims.get(&shard).into_iter().flatten().zip(0..);
+        claims.filter(|(claim, _)| claim.is_own).map(|(_, slot)| slot..slot + 1).collect()
+    }
+
+    /// The first node of the shard that serves a slot.
+    pub(super) fn owner(&self, slot: u32) -> Option<usize> {
+        let (_, cluster) = self.homes.iter().find(|(shard, _)| self.serves(**shard, slot))?;
+        Some(cluster * self.setup.nodes)
+    }
+
+    /// Whether the cluster of this node has ever had a slot.
+    pub(super) fn has_owned(&self, node: usize, slot: u32) -> bool {
+        let mut shards = self.homes.iter().filter(|(_, at)| **at == node / self.setup.nodes);
+        shards.any(|(shard, _)| self.named.contains(&(*shard, slot)))
+    }
+
     /// Looks at each node that has changed.
     pub(super) fn look(&mut self, cluster: &Cluster) -> Result<Vec<Sighting>, Failure> {
         let (mut sightings, mut has_news) = (Vec::new(), false);
@@ -129,6 +161,8 @@ impl Watch {
             if seen.logged.as_ref() != tables.layout() {
                 let old = std::mem::replace(&mut seen.logged, tables.layout().cloned());
                 moments.extend(change(old.as_ref(), tables.layout(), Moment::LOGGED));
+                let ended = moving(old.as_ref()).filter(|_| moving(tables.layout()).is_none());
+                moments.extend(ended.map(|slot| (Moment::VerdictLogged, Some(slot))));
             }
             if leads.is_some() {
                 let old = std::mem::replace(&mut seen.foreign, foreign_slot(node));
@@ -138,6 +172,8 @@ impl Watch {
             if seen.committed.as_ref() != node.layout() {
                 let old = std::mem::replace(&mut seen.committed, node.layout().cloned());
                 moments.extend(change(old.as_ref(), node.layout(), Moment::COMMITTED));
+                let begun = moving(node.layout()).filter(|_| moving(old.as_ref()).is_none());
+                moments.extend(begun.map(|slot| (Moment::FreezeCommitted, Some(slot))));
                 if let Some(layout) = node.layout() {
                     has_news |= self.on_committed(number, layout)?;
                 }
@@ -158,6 +194,8 @@ impl Watch {
     fn on_committed(&mut self, node: usize, layout: &Layout) -> Result<bool, Failure> {
         let Layout { me, holding, plan, .. } = layout;
         self.shards[node / self.setup.nodes] = Some(*me);
+        self.homes.insert(*me, node / self.setup.nodes);
+        self.named.extend((0..self.setup.slots).map(|slot| (holding.owners.of(slot).shard, slot)));
         let mut is_news = !self.plans.contains_key(&plan.number);
         if self.plans.entry(plan.number).or_insert_with(|| plan.clone()) != plan {
             let detail = format!("n{node} has another plan {} than other nodes", plan.number);
@@ -203,7 +241,9 @@ impl Watch {
         let owners = others.map(|(shard, claims)| (claims[slot as usize], *shard));
         let owner = owners.filter(|(claim, _)| claim.is_own).max().map(|(_, shard)| shard);
         let release = own.holding.released.as_ref().filter(|release| release.slots.contains(&slot));
-        let shard = release.map(|release| release.to.shard).or(owner)?;
+        let moving = own.holding.levels.moving.as_ref().filter(|it| it.slots.contains(&slot));
+        let taker = moving.map(|moving| moving.to.shard).filter(|shard| *shard != own.me);
+        let shard = release.map(|release| release.to.shard).or(taker).or(owner)?;
         Some(self.shards.iter().position(|is| *is == Some(shard))? * self.setup.nodes)
     }
 
@@ -214,7 +254,7 @@ impl Watch {
             return Some(format!("the plan is not reached: {plan:?}"));
         }
         (0..self.nodes.len()).find_map(|number| {
-            plan.get(self.shards[number / self.setup.nodes]?)?;
+            let listed = plan.get(self.shards[number / self.setup.nodes]?)?;
             let (node, first) =
                 (cluster.node(number)?, cluster.node(cluster.fellows(number).start)?);
             let why = match node.layout() {
@@ -230,7 +270,10 @@ impl Watch {
                     format!("not its share of databases 1 and 2: {:?}", holding.levels)
                 }
                 Some(own) if has_foreign_value(node, own) => {
-                    "keys of database 1 that are not its own".to_owned()
+                    "keys of database 1 or 2 that are not its own".to_owned()
+                }
+                _ if plan.has_several() && !node.members().addresses().eq(&listed.members) => {
+                    format!("other members than the plan lists, {:?}", listed.members)
                 }
                 _ if let Some(slot) = foreign_slot(node) => format!("keys of slot {slot}"),
                 _ if node.store().strong.digest() != first.store().strong.digest() => {
@@ -259,6 +302,11 @@ fn change(
     }
 }
 
+/// The first slot of the open move of databases 1 and 2.
+fn moving(layout: Option<&Layout>) -> Option<u32> {
+    Some(layout?.holding.levels.moving.as_ref()?.slots.start)
+}
+
 /// A slot of which a node has keys, and that its shard does not own.
 fn foreign_slot(node: &Node) -> Option<u32> {
     let tables = &node.store().strong;
@@ -271,7 +319,8 @@ fn foreign_slot(node: &Node) -> Option<u32> {
 }
 
 fn has_foreign_value(node: &Node, Layout { me, holding, .. }: &Layout) -> bool {
-    let (store, db) = (node.store(), Db::QUORUM);
-    let mut keys = store.records(db).filter(|record| record.value.is_some());
+    let store = node.store();
+    let records = store.records(Db::QUORUM).chain(store.records(Db::EVENTUAL));
+    let mut keys = records.filter(|record| record.value.is_some());
     keys.any(|record| !holding.levels.serves(*me, Slot::of(record.key, store.slots()).0))
 }

@@ -4,19 +4,25 @@ use super::{
     archive::Archive,
     case::{Case, Fault, MS},
     clients::{Clients, Doors},
+    clocks::Clocks,
+    compass::Survey,
     faults::Faults,
     line::Line,
     model::Action,
     net::Net,
     operator::Operator,
+    quota::Quota,
     requests::Request,
     scribe::Scribe,
-    watch::{Moment, Watch},
+    steward::Steward,
+    warden::Warden,
+    watch::{Moment, Sighting, Watch},
 };
 use crate::{
     oracle::{Failure, Kind},
     runner::caught,
 };
+use base::record::Db;
 use std::collections::BTreeMap;
 
 /// The operator gives no command later, and no fault begins.
@@ -36,6 +42,8 @@ pub struct Outcome {
     pub(super) failed: u64,
     pub(super) listings: u64,
     pub(super) moves: u64,
+    /// How often each thing has happened that only some cases have.
+    pub(super) seen: BTreeMap<&'static str, u64>,
     /// Histories that were too long to check.
     pub(super) undecided: u64,
     pub(super) struck: BTreeMap<Fault, u64>,
@@ -48,8 +56,12 @@ struct World<'a> {
     watch: Watch,
     clients: Clients<'a>,
     archive: Archive,
-    scribe: Scribe,
+    scribes: [Scribe<'a>; 2],
+    warden: Warden<'a>,
     operator: Operator<'a>,
+    steward: Steward<'a>,
+    quota: Quota<'a>,
+    clocks: Clocks,
     faults: Faults<'a>,
     /// The nodes of clusters that are or were shards.
     open: Vec<usize>,
@@ -58,14 +70,19 @@ struct World<'a> {
 /// Runs a case. With `is_loud` it prints its events on stderr.
 pub fn run(case: &Case, is_loud: bool) -> Outcome {
     let outcome = caught(|| {
+        let mut net = Net::new(case.seed, case.setup, case.pace, is_loud);
         let mut world = World {
             case,
-            net: Net::new(case.seed, case.setup, case.pace, is_loud),
+            clocks: Clocks::new(case, &mut net),
+            net,
             watch: Watch::new(case.setup),
             clients: Clients::new(case),
             archive: Archive::new(case.seed),
-            scribe: Scribe::new(case.seed),
+            scribes: [Db::QUORUM, Db::EVENTUAL].map(|db| Scribe::new(case, db)),
+            warden: Warden::new(case),
             operator: Operator::new(case),
+            steward: Steward::new(case),
+            quota: Quota::new(case),
             faults: Faults::new(case),
             open: Vec::from_iter(0..case.setup.nodes),
         };
@@ -82,6 +99,15 @@ pub fn run(case: &Case, is_loud: bool) -> Outcome {
             failed: world.clients.failed,
             listings: world.archive.done,
             moves: world.watch.moves,
+            seen: BTreeMap::from([
+                ("agreements in database 2", world.scribes[1].agreed),
+                ("checks of users and scripts", world.warden.checked),
+                ("full shards", world.quota.times),
+                ("members replaced", world.steward.done),
+                ("redirects", world.clients.redirected),
+                ("replies in database 1", world.scribes[0].answered),
+                ("replies in database 2", world.scribes[1].answered),
+            ]),
             struck: world.faults.struck,
             aimed: world.faults.aimed,
         }
@@ -91,7 +117,14 @@ pub fn run(case: &Case, is_loud: bool) -> Outcome {
 
 macro_rules! doors {
     ($world:ident) => {
-        Doors { open: &$world.open, excused_until: &$world.faults.excused_until }
+        Doors {
+            open: &$world.open,
+            excused_until: &$world.faults.excused_until,
+            calm_from: $world.faults.calm_from(),
+            losses: $world.faults.losses,
+            quota: &$world.quota,
+            watch: &$world.watch,
+        }
     };
 }
 
@@ -113,21 +146,18 @@ impl World<'_> {
             let turns = [
                 self.clients.next_turn(),
                 self.archive.turn,
-                self.scribe.next_turn(),
+                self.scribes[0].turn,
+                self.scribes[1].turn,
+                self.warden.next_turn(),
                 self.operator.turn,
+                self.steward.next_turn(),
+                self.quota.next_turn(),
             ];
             self.net.round(turns.into_iter().fold(self.faults.next_turn(), u64::min));
             let now = self.net.now();
             let mut has_faults = false;
             for sighting in self.watch.look(&self.net.cluster)? {
-                self.net.tell(format_args!("{sighting:?}"));
-                let is_moving = |tag: &usize| sighting.slot == Some(self.case.slot_of(*tag));
-                let tag = (0..self.case.used_slots).find(is_moving);
-                if tag.is_some() || sighting.slot.is_none() {
-                    self.clients.stir(now, tag);
-                }
-                self.archive.stir(now);
-                self.scribe.stir(now);
+                self.on_sighting(&sighting);
                 has_faults |= self.faults.on_sighting(&mut self.net, &sighting);
                 self.list_open();
             }
@@ -143,14 +173,37 @@ impl World<'_> {
                 self.watch.shards[cluster] = None;
                 self.list_open();
             }
+            self.clocks.run(&mut self.net);
+            self.steward.run(&mut self.net, &mut self.faults);
+            self.quota.run(&mut self.net, &self.watch)?;
             self.operator.run(&mut self.net, &self.watch, &self.open);
             self.clients.receive(&mut self.net, doors!(self))?;
             self.operator.check_report(&mut self.net, &self.open)?;
             self.clients.send(&mut self.net, doors!(self));
             self.archive.run(&mut self.net, doors!(self))?;
-            self.scribe.run(&mut self.net, &self.open)?;
+            for scribe in &mut self.scribes {
+                scribe.run(&mut self.net, doors!(self))?;
+            }
+            self.warden.run(&mut self.net, doors!(self))?;
         }
         Ok(())
+    }
+
+    fn on_sighting(&mut self, sighting @ Sighting { moment, leader, slot, .. }: &Sighting) {
+        self.net.tell(format_args!("{sighting:?}"));
+        let now = self.net.now();
+        if moment.is_of_levels() || *moment == Moment::PlanCommitted {
+            self.scribes.iter_mut().for_each(|scribe| scribe.stir(now));
+        }
+        if !moment.is_of_levels() {
+            let tag = (0..self.case.used_slots).find(|tag| *slot == Some(self.case.slot_of(*tag)));
+            if tag.is_some() || slot.is_none() {
+                self.clients.stir(now, tag);
+            }
+            self.archive.stir(now);
+        }
+        self.steward.on_sighting(&mut self.net, &mut self.faults, *leader);
+        self.quota.on_sighting(&self.net, &self.watch, *leader);
     }
 
     fn is_at_rest(&self) -> bool {
@@ -165,8 +218,9 @@ impl World<'_> {
     fn end(&mut self) -> Result<(), Failure> {
         self.net.tell(format_args!("no more faults begin"));
         self.wait_for("workload", |world| {
-            (!world.faults.is_over()).then(|| "a fault lasts".to_owned())
+            (!world.faults.is_over() || !world.quota.is_over()).then(|| "a fault lasts".to_owned())
         })?;
+        self.wait_for("completion", |world| world.steward.unfinished())?;
         self.wait_for("service", |world| {
             world.clients.feed(&mut world.net, 0);
             world.clients.unanswered()
@@ -177,11 +231,22 @@ impl World<'_> {
         for node in self.open.clone() {
             self.wait_for("service", Self::serving(node))?;
         }
-        self.wait_for("service", |world| world.scribe.finish())?;
+        self.wait_for("service", |world| {
+            world.scribes.iter_mut().filter_map(Scribe::finish).last()
+        })?;
         self.archive.read_next();
         self.run_archive()?;
         // A late command of the operator may have changed the plan again.
         self.settle()?;
+        self.list_open();
+        for node in self.open.clone().into_iter().filter(|_| self.case.setup.has_cluster_ports) {
+            self.wait_for("moved", Self::surveyed(node))?;
+        }
+        for node in self.warden.members() {
+            self.wait_for("commons", |world| {
+                world.warden.audit(&mut world.net, doors!(world), node)
+            })?;
+        }
         let nodes = (0..self.net.cluster.len()).filter_map(|node| self.net.cluster.node(node));
         nodes.for_each(|node| node.store().strong.check());
         Ok(())
@@ -212,6 +277,19 @@ impl World<'_> {
                 clients.ask(&mut world.net, (node, *db), writes.chain(reads).collect());
             }
             Some(format!("n{node} fails requests"))
+        }
+    }
+
+    /// A stage in which the cluster port of a node must send clients to the leaders of the owners.
+    fn surveyed(node: usize) -> impl FnMut(&mut Self) -> Option<String> {
+        let (mut open, mut why) = (None::<Survey>, format!("n{node} does not answer"));
+        move |world| {
+            let (net, case) = (&mut world.net, world.case);
+            if let Some(result) = open.as_mut().and_then(|it| it.poll(net, case, &world.watch)) {
+                (why, open) = (result.err()?, None);
+            }
+            open.get_or_insert_with(|| Survey::begin(net, case, node));
+            Some(why.clone())
         }
     }
 
@@ -254,7 +332,11 @@ impl World<'_> {
             self.net.tell(format_args!("{sighting:?}"));
         }
         self.faults.run(&mut self.net);
-        self.scribe.look(&mut self.net, &self.open)?;
+        self.steward.run(&mut self.net, &mut self.faults);
+        self.quota.run(&mut self.net, &self.watch)?;
+        for scribe in &mut self.scribes {
+            scribe.look(&mut self.net, doors!(self))?;
+        }
         self.clients.receive(&mut self.net, doors!(self))
     }
 }

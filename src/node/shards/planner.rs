@@ -48,7 +48,12 @@ impl Planner<'_> {
                 self.state_of_leader(shard.id)
             };
             if let Some((listed, state)) = next.get_mut(shard.id).zip(state) {
-                listed.members.clone_from(&state.members);
+                if shard.phase == Phase::Joining
+                    || listed.members.is_empty()
+                    || !flawed(Flaw::PlansOldMembers)
+                {
+                    listed.members.clone_from(&state.members);
+                }
                 listed.token = state.role.token;
             }
             match shard.phase {

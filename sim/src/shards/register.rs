@@ -1,0 +1,163 @@
+//! What one key of database 1 or 2 may hold, by the writes of its only client.
+//!
+//! In database 1 an acknowledged write replaces all earlier ones but those in doubt. In database 2 a read may show any
+//! write since the members last *agreed*: they all had one record of the key on disk. They must next agree on a write
+//! that no other one has replaced. A write replaces what they had agreed on, and the earlier ones of its connection.
+
+/// A SET or a deletion.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Value {
+    /// None for a deletion.
+    pub(super) number: Option<u64>,
+    /// It has expired by no clock before the first time, and by all after the second one.
+    pub(super) lasts: u64,
+    pub(super) ends: u64,
+}
+
+impl Value {
+    pub(super) const ABSENT: Self = Self::lasting(None);
+
+    pub(super) const fn lasting(number: Option<u64>) -> Self {
+        Self { number, lasts: u64::MAX, ends: u64::MAX }
+    }
+
+    const fn may_be_absent(&self, at: u64) -> bool {
+        self.number.is_none() || self.lasts <= at
+    }
+}
+
+/// What a reply tells of a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Shown {
+    Absent,
+    Number(u64),
+    /// DEL has counted it.
+    Present,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Standing {
+    /// On the connection with this number.
+    Acknowledged(u64),
+    Agreed,
+    InDoubt,
+    Replaced,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Register {
+    values: Vec<(Value, Standing)>,
+}
+
+impl Default for Register {
+    fn default() -> Self {
+        Self { values: vec![(Value::ABSENT, Standing::Agreed)] }
+    }
+}
+
+impl Register {
+    /// Whether a request from `start` to `end` may be told this.
+    pub(super) fn allows(&self, shown: Shown, (start, end): (u64, u64)) -> bool {
+        self.values.iter().any(|(value, _)| match shown {
+            Shown::Absent => value.may_be_absent(end),
+            Shown::Number(number) => value.number == Some(number) && start <= value.ends,
+            Shown::Present => value.number.is_some() && start <= value.ends,
+        })
+    }
+
+    pub(super) fn may_have_expired(&self, at: u64) -> bool {
+        self.values.iter().any(|(value, _)| value.lasts <= at)
+    }
+
+    pub(super) fn is_agreed(&self) -> bool {
+        self.values.iter().all(|(_, standing)| *standing == Standing::Agreed)
+    }
+
+    pub(super) fn add_in_doubt(&mut self, value: Value) {
+        self.values.push((value, Standing::InDoubt));
+    }
+
+    /// A majority has it.
+    pub(super) fn add_of_quorum(&mut self, value: Value) {
+        self.values.retain(|(_, standing)| *standing == Standing::InDoubt);
+        self.values.push((value, Standing::Agreed));
+    }
+
+    /// One member has it.
+    pub(super) fn add_eventual(&mut self, value: Value, connection: u64) {
+        let own = Standing::Acknowledged(connection);
+        for (_, standing) in &mut self.values {
+            if [Standing::Agreed, own].contains(standing) {
+                *standing = Standing::Replaced;
+            }
+        }
+        self.values.push((value, own));
+    }
+
+    /// A disk is lost, and perhaps the only copy of a write.
+    pub(super) fn on_loss(&mut self) {
+        let unsure = self.values.iter_mut().filter(|(_, standing)| *standing != Standing::Agreed);
+        unsure.for_each(|(_, standing)| *standing = Standing::InDoubt);
+    }
+
+    /// The members agree on a value that they have freed, because it has expired. Returns whether they may. A restart
+    /// brings it back from the disk.
+    pub(super) fn agree_on_expired(&mut self, now: u64) -> bool {
+        let fits = |(value, standing): &&(Value, Standing)| {
+            *standing != Standing::Replaced && value.lasts <= now
+        };
+        let left = self.values.iter().filter(fits).map(|(value, _)| (*value, Standing::Agreed));
+        let left = Some(Vec::from_iter(left)).filter(|left| !left.is_empty());
+        left.map(|left| self.values = left).is_some()
+    }
+
+    /// The members agree on this. Returns whether they may.
+    pub(super) fn agree(&mut self, number: Option<u64>, now: u64) -> bool {
+        let mut left = self.values.iter().filter(|(_, standing)| *standing != Standing::Replaced);
+        let found = left.find_map(|(value, _)| match number {
+            Some(_) => (value.number == number).then_some(*value),
+            None => value.may_be_absent(now).then_some(Value::ABSENT),
+        });
+        found.map(|value| self.values = vec![(value, Standing::Agreed)]).is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const fn set(number: u64) -> Value {
+        Value::lasting(Some(number))
+    }
+
+    #[test]
+    fn a_deleted_value_may_be_read_only_until_the_members_agree() {
+        let mut key = Register::default();
+        key.add_eventual(set(1), 1);
+        assert!(!key.clone().agree(None, 0) && key.agree(Some(1), 0));
+        key.add_eventual(Value::ABSENT, 2);
+        assert!(key.allows(Shown::Number(1), (0, 0)));
+        assert!(!key.clone().agree(Some(1), 0) && key.agree(None, 0));
+        assert!(!key.allows(Shown::Present, (0, 0)) && !key.agree(Some(1), 0));
+    }
+
+    #[test]
+    fn the_last_write_of_any_connection_may_win_and_after_a_loss_any_write() {
+        let mut key = Register::default();
+        for (number, connection) in [(1, 1), (2, 1), (3, 2)] {
+            key.add_eventual(set(number), connection);
+        }
+        let winners = |key: &Register| [1, 2, 3, 4].map(|it| key.clone().agree(Some(it), 0));
+        assert_eq!(winners(&key), [false, true, true, false]);
+        key.on_loss();
+        assert_eq!(winners(&key), [true, true, true, false]);
+    }
+
+    #[test]
+    fn a_value_expires_between_the_fastest_clock_and_the_slowest() {
+        let mut key = Register::default();
+        key.add_of_quorum(Value { number: Some(1), lasts: 10, ends: 20 });
+        let may = |at| [Shown::Number(1), Shown::Absent].map(|shown| key.allows(shown, (at, at)));
+        assert_eq!([9, 15, 21].map(may), [[true, false], [true, true], [false, true]]);
+    }
+}

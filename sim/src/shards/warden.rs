@@ -1,0 +1,356 @@
+//! Who makes users and loads scripts at one node, and uses them at others, one connection at a time.
+//!
+//! Each user is made once and deleted once, and each script is loaded once. A node must show a change once it can be
+//! expected to have it: at once if all was calm, and otherwise when it has been calm for a while.
+
+use super::{
+    case::{Case, MS},
+    clients::Doors,
+    line::Line,
+    net::Net,
+};
+use crate::{
+    chance::Chance,
+    oracle::{Failure, Kind},
+};
+use base::shards::{Layout, Phase};
+use data::command::{op::Answer, script};
+use node::Node;
+
+const ORACLE: &str = "commons";
+/// Users and scripts of one run.
+const ITEMS_MAX: usize = 40;
+/// Without a fault a change reaches all nodes in this time, and so does a node that has joined reach the first shard.
+const SPREAD: u64 = 300 * MS;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Sort {
+    Script,
+    User,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Item {
+    sort: Sort,
+    /// Whether it exists. None if a change of it may have been lost, or may yet come.
+    exists: Option<bool>,
+    /// When its last change was sent, and when that was answered.
+    changed: (u64, u64),
+    /// That change was made while all was calm, and there were several shards.
+    is_confirmed: bool,
+    /// The cluster of the node that has taken it.
+    cluster: usize,
+}
+
+/// Those with a number are about that item.
+#[derive(Clone, Copy, Debug)]
+enum Task {
+    Add(usize),
+    DeleteUser(usize),
+    FlushScripts,
+    /// It asks which users and scripts there are.
+    List,
+    Use(usize),
+}
+
+#[derive(Debug)]
+struct Visit {
+    line: Line,
+    task: Task,
+    start: u64,
+    commands: usize,
+    answers: Vec<Answer<'static>>,
+    /// The disks that were lost before it.
+    losses: u64,
+}
+
+#[derive(Debug)]
+pub(super) struct Warden<'a> {
+    case: &'a Case,
+    chance: Chance,
+    items: Vec<Item>,
+    visit: Option<Visit>,
+    /// The item that it has just changed.
+    fresh: Option<usize>,
+    /// By node: the shard that it is a member of, whether there are several, and since when both are so.
+    standing: Vec<Option<(u16, bool, u64)>>,
+    /// A flush may reach a node after a later script.
+    has_loose_flush: bool,
+    losses: u64,
+    /// When it asks next.
+    turn: u64,
+    /// How often a node has shown what it had to.
+    pub(super) checked: u64,
+}
+
+fn text(number: usize) -> String {
+    format!("return({number})")
+}
+
+fn hash(number: usize) -> String {
+    script::hex(&script::hash(text(number).as_bytes()))
+}
+
+impl<'a> Warden<'a> {
+    pub(super) fn new(case: &'a Case) -> Self {
+        Self {
+            case,
+            chance: Chance::new(case.seed, "shard warden", 0),
+            items: Vec::new(),
+            visit: None,
+            fresh: None,
+            standing: vec![None; case.setup.nodes * case.setup.clusters],
+            has_loose_flush: false,
+            losses: 0,
+            turn: if case.has_scripts { 0 } else { u64::MAX },
+            checked: 0,
+        }
+    }
+
+    pub(super) const fn next_turn(&self) -> u64 {
+        if self.visit.is_some() { u64::MAX } else { self.turn }
+    }
+
+    /// Takes the replies, and begins its next task.
+    pub(super) fn run(&mut self, net: &mut Net, doors: Doors<'_>) -> Result<(), Failure> {
+        self.receive(net, doors)?;
+        if self.visit.is_some() || self.turn > net.now() {
+            return Ok(());
+        }
+        let nodes = self.members();
+        if nodes.is_empty() {
+            self.turn = net.now() + SPREAD;
+        } else {
+            let (node, task) = (self.chance.pick(&nodes), self.task());
+            self.ask(net, node, task);
+        }
+        Ok(())
+    }
+
+    /// The nodes of the shards that are not removed.
+    pub(super) fn members(&self) -> Vec<usize> {
+        (0..self.standing.len()).filter(|node| self.standing[*node].is_some()).collect()
+    }
+
+    fn task(&mut self) -> Task {
+        let any = self.chance.below(self.items.len().max(1) as u64) as usize;
+        let is_user = self.items.get(any).is_some_and(|item| item.sort == Sort::User);
+        match (self.fresh.take(), self.chance.below(20)) {
+            (Some(fresh), 0..10) => Task::Use(fresh),
+            (Some(_), _) => Task::List,
+            (None, 0..8) if self.items.len() < ITEMS_MAX => {
+                let sort = self.chance.pick(&[Sort::Script, Sort::User]);
+                let (exists, changed) = (None, (0, 0));
+                self.items.push(Item { sort, exists, changed, is_confirmed: false, cluster: 0 });
+                Task::Add(self.items.len() - 1)
+            }
+            (None, 8..14) if is_user && self.items[any].exists == Some(true) => {
+                Task::DeleteUser(any)
+            }
+            (None, 14) if self.case.flushes > 0 => Task::FlushScripts,
+            (None, 15..18) if any < self.items.len() => Task::Use(any),
+            (None, _) => Task::List,
+        }
+    }
+
+    fn ask(&mut self, net: &mut Net, node: usize, task: Task) {
+        let is_script = |number: usize| self.items[number].sort == Sort::Script;
+        let commands = match task {
+            Task::Add(n) if is_script(n) => vec![format!("SCRIPT LOAD {}", text(n))],
+            Task::Add(n) => vec![format!("ACL SETUSER u{n} on >p{n} ~u{n}:* +@all")],
+            Task::DeleteUser(n) => vec![format!("ACL DELUSER u{n}")],
+            Task::FlushScripts => vec!["SCRIPT FLUSH".to_owned()],
+            Task::List => {
+                let hashes = Vec::from_iter((0..=self.items.len()).map(hash));
+                vec!["ACL USERS".to_owned(), format!("SCRIPT EXISTS {}", hashes.join(" "))]
+            }
+            Task::Use(n) if is_script(n) => vec![format!("EVALSHA {} 1 u{n}", hash(n))],
+            Task::Use(n) => {
+                vec![format!("AUTH u{n} p{n}"), format!("GET u{n}:a"), "GET other".to_owned()]
+            }
+        };
+        let line = Line::open(net, node, 0);
+        net.tell(format_args!("the warden on n{node} sends {:.40}", commands[0]));
+        commands.iter().for_each(|command| line.send(net, command));
+        let (start, commands, losses) = (net.now(), commands.len(), self.losses);
+        self.visit = Some(Visit { line, task, start, commands, answers: Vec::new(), losses });
+    }
+
+    fn receive(&mut self, net: &mut Net, doors: Doors<'_>) -> Result<(), Failure> {
+        let Some(visit) = self.poll(net, doors) else { return Ok(()) };
+        let pause = if self.fresh.is_some() { 0 } else { self.chance.below(100 * MS) };
+        self.turn = net.now() + pause;
+        let wrong = |why: String| Failure::new(Kind::Safety, ORACLE, &why);
+        for (number, exists) in self.shown(&visit).map_err(wrong)? {
+            if self.is_due(&self.items[number], &visit, doors) {
+                self.compare(&visit, number, exists).map_err(wrong)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// For the end of a run. Returns what keeps a node from being known to have all changes.
+    pub(super) fn audit(&mut self, net: &mut Net, doors: Doors<'_>, node: usize) -> Option<String> {
+        let is_meant = |it: &Visit| it.line.node == node && matches!(it.task, Task::List);
+        let mut why = format!("n{node} lists no users");
+        if let Some(visit) = self.poll(net, doors).filter(is_meant)
+            && let Ok(shown) = self.shown(&visit)
+            && shown.len() == self.items.len()
+        {
+            let mut shown = shown.into_iter();
+            why = shown.try_for_each(|(at, exists)| self.compare(&visit, at, exists)).err()?;
+        }
+        if self.visit.is_none() {
+            self.ask(net, node, Task::List);
+        }
+        Some(why)
+    }
+
+    /// Returns the visit that is over, if any, and notes its change.
+    fn poll(&mut self, net: &mut Net, doors: Doors<'_>) -> Option<Visit> {
+        self.case.has_scripts.then_some(())?;
+        self.follow(net, doors);
+        let mut visit = self.visit.take_if(|visit| {
+            visit.answers.extend(visit.line.poll(net));
+            visit.answers.len() >= visit.commands || visit.line.is_closed(net)
+        })?;
+        visit.line.leave(net);
+        net.tell(format_args!("the warden gets {:?}", visit.answers));
+        self.note_change(net, &visit, doors);
+        Some(visit)
+    }
+
+    /// Notes which nodes are members of shards, and what a lost disk may have taken.
+    fn follow(&mut self, net: &Net, doors: Doors<'_>) {
+        for (number, known) in self.standing.iter_mut().enumerate() {
+            let is_listed = |own: &&Layout| {
+                let listed = doors.watch.plan().and_then(|plan| plan.get(own.me));
+                listed.is_some_and(|shard| shard.phase != Phase::Joining)
+            };
+            let present = net.cluster.node(number).filter(|it| it.votes()).and_then(|node| {
+                match node.layout() {
+                    None => (number < self.case.setup.nodes).then_some((0, false)),
+                    own => own.filter(is_listed).map(|own| (own.me.0, own.plan.has_several())),
+                }
+            });
+            if present != known.map(|(shard, has_several, _)| (shard, has_several)) {
+                *known = present.map(|(shard, has_several)| (shard, has_several, net.now()));
+            }
+        }
+        let has_lost = std::mem::replace(&mut self.losses, doors.losses) != doors.losses;
+        let is_gone =
+            |it: &Item| it.sort == Sort::Script && doors.watch.shards[it.cluster].is_none();
+        let unsure =
+            self.items.iter_mut().filter(|it| !it.is_confirmed && (has_lost || is_gone(it)));
+        unsure.for_each(|item| item.exists = None);
+    }
+
+    /// Whether a node has been one of several shards for a while at this time, and no fault has come since.
+    fn is_calm(&self, node: usize, time: u64, doors: Doors<'_>) -> bool {
+        let is_settled =
+            |(_, has_several, since): (u16, bool, u64)| has_several && since + SPREAD <= time;
+        doors.calm_from <= time && self.standing[node].is_some_and(is_settled)
+    }
+
+    fn note_change(&mut self, net: &Net, visit: &Visit, doors: Doors<'_>) {
+        let (answer, changed) = (visit.answers.first(), (visit.start, net.now()));
+        // A member that leaves keeps a script to itself.
+        let stays = |node: &Node| !node.is_removed() && node.members().own().stays();
+        let is_kept =
+            visit.losses == doors.losses && net.cluster.node(visit.line.node).is_some_and(stays);
+        let cluster = visit.line.node / self.case.setup.nodes;
+        let is_done = matches!(answer, Some(Answer::Bulk(_) | Answer::Integer(1) | Answer::Ok));
+        let is_refused = matches!(answer, Some(Answer::Error(it)) if !it.starts_with("INDOUBT"));
+        let nodes = (0..self.case.setup.nodes).chain([visit.line.node]);
+        let is_confirmed =
+            is_done && nodes.into_iter().all(|at| self.is_calm(at, changed.0, doors));
+        let change = |item: &mut Item, exists: bool, is_sure: bool| {
+            let exists = (is_sure && is_kept).then_some(exists);
+            *item = Item { exists, changed, is_confirmed, cluster, ..*item };
+        };
+        match visit.task {
+            Task::List | Task::Use(_) => {}
+            Task::Add(number) => {
+                let item = &mut self.items[number];
+                let is_loose = item.sort == Sort::Script && self.has_loose_flush && !is_confirmed;
+                change(item, is_done, is_refused || (is_done && !is_loose));
+                self.fresh = Some(number);
+            }
+            _ if is_refused => {}
+            Task::DeleteUser(number) => {
+                change(&mut self.items[number], false, is_done);
+                self.fresh = Some(number);
+            }
+            Task::FlushScripts => {
+                self.has_loose_flush = true;
+                for item in self.items.iter_mut().filter(|item| item.sort == Sort::Script) {
+                    change(item, false, is_confirmed && item.is_confirmed && item.exists.is_some());
+                }
+            }
+        }
+    }
+
+    /// The items of which the replies tell whether they exist.
+    fn shown(
+        &self,
+        Visit { task, answers, line, .. }: &Visit,
+    ) -> Result<Vec<(usize, bool)>, String> {
+        let begins = |answer: &Answer<'_>, code: &str| matches!(answer, Answer::Error(it) if it.starts_with(code));
+        let has_failed = |answer: &Answer<'_>| {
+            ["INDOUBT", "LOADING", "NOREPLICAS", "OOM"].iter().any(|code| begins(answer, code))
+        };
+        Ok(match (*task, &answers[..]) {
+            (Task::List, [Answer::List(users), Answer::List(scripts)]) => {
+                let exists = |(number, item): (usize, &Item)| {
+                    let name = Answer::Bulk(format!("u{number}").into_bytes().into());
+                    let is_loaded = scripts.get(number) == Some(&Answer::Integer(1));
+                    (
+                        number,
+                        if item.sort == Sort::User { users.contains(&name) } else { is_loaded },
+                    )
+                };
+                self.items.iter().enumerate().map(exists).collect()
+            }
+            (Task::Use(number), [Answer::Integer(own)]) if *own == number as i64 => {
+                vec![(number, true)]
+            }
+            (Task::Use(number), [Answer::Ok, own, other]) => {
+                if !(*own == Answer::Nil || has_failed(own)) || !begins(other, "NOPERM") {
+                    return Err(format!(
+                        "u{number} has other rules at n{}: {answers:?}",
+                        line.node
+                    ));
+                }
+                vec![(number, true)]
+            }
+            (Task::Use(number), [first, ..])
+                if begins(first, "NOSCRIPT") || begins(first, "WRONGPASS") =>
+            {
+                vec![(number, false)]
+            }
+            (Task::Use(_), [first, ..]) if *first != Answer::Ok && !has_failed(first) => {
+                return Err(format!("{task:?} at n{} is answered {answers:?}", line.node));
+            }
+            _ => Vec::new(),
+        })
+    }
+
+    /// Whether the node of a visit had to have the last change of an item.
+    fn is_due(&self, item: &Item, visit: &Visit, doors: Doors<'_>) -> bool {
+        let (node, (sent, answered)) = (visit.line.node, item.changed);
+        let has_settled =
+            |(.., since): (u16, bool, u64)| since.max(answered) + SPREAD <= visit.start;
+        (item.is_confirmed && self.is_calm(node, sent, doors))
+            || (doors.calm_from <= visit.start && self.standing[node].is_some_and(has_settled))
+    }
+
+    fn compare(&mut self, visit: &Visit, number: usize, exists: bool) -> Result<(), String> {
+        let item = &self.items[number];
+        if item.exists == Some(!exists) {
+            let (node, verb) = (visit.line.node, if exists { "has" } else { "lacks" });
+            return Err(format!("at {} us n{node} {verb} item {number}: {item:?}", visit.start));
+        }
+        self.checked += u64::from(item.exists.is_some());
+        Ok(())
+    }
+}
