@@ -12,9 +12,10 @@ fn the_oracles_find_planted_bugs() {
         (Flaw::FinishesUncommitted, "owners"),
         (Flaw::KeepsOwnVersions, "versions"),
         (Flaw::SendsNoTail, "linear"),
-        (Flaw::ConfirmsBeforeRound, "commons"),
+        (Flaw::IgnoresRounds, "commons"),
         (Flaw::HostsWhenFull, "room"),
         (Flaw::MovesWithoutExpiry, "levels"),
+        (Flaw::RedirectsToFirst, "moved"),
     ] {
         sim::batch::plant_flaw(Some(flaw));
         let mut failures = (0..100).filter_map(|seed| run(&Case::draw(seed, None), false).failure);

@@ -137,6 +137,8 @@ named! {
         TellsUncommittedOwners => "tells_uncommitted_owners",
         /// S2: a node believes the owners that it has heard last, whatever their epochs.
         BelievesLastHint => "believes_last_hint",
+        /// S2: `MOVED` names the first shard, whichever has the slot.
+        RedirectsToFirst => "redirects_to_first",
         /// S3: a shard is taken off the plan while another one goes by an earlier plan.
         ForgetsShardEarly => "forgets_shard_early",
         /// S3: it is taken off while another one waits for its word that slots have arrived.
@@ -161,8 +163,8 @@ named! {
         HostsWhenFull => "hosts_when_full",
         /// S7: a new leader of the first shard logs a user that an earlier one has deleted.
         RevivesUsers => "revives_users",
-        /// S7: a change of users or scripts is confirmed before the other nodes have it.
-        ConfirmsBeforeRound => "confirms_before_round",
+        /// S7: a node outside the first shard fetches scripts only on a new link.
+        IgnoresRounds => "ignores_rounds",
         /// S7: a node takes an older roster from a member of its shard.
         TakesOlderRoster => "takes_older_roster",
         /// S7: a shard gets slots before all its members have the users.

@@ -269,6 +269,7 @@ impl Router {
 /// The error that sends a client of the cluster port to another shard. Without one this node relays the request.
 fn moved(slot: Slot, ways: &Ways<'_>, reached: IpAddr) -> Option<String> {
     let owner = Some(ways.owners.of(slot.0).shard).filter(|owner| *owner != ways.me)?;
+    let owner = if flawed(Flaw::RedirectsToFirst) { ShardId::FIRST } else { owner };
     let shard = ways.relays.get(&owner)?.for_clients()?;
     let contact = &shard.master()?.contact;
     Some(format!("MOVED {} {}:{}", slot.0, contact.host(reached), contact.address.port()))

@@ -12,6 +12,7 @@ use crate::{
 };
 use base::{
     limits::Timing,
+    probe::{Flaw, flawed},
     record::Version,
     shards::Roster,
     time::{Instant, Millis},
@@ -141,7 +142,7 @@ impl Branch {
             Reply::Round(round) => {
                 let until = keeper.now.mono + timing.heartbeat;
                 self.round = awaited.map(|roster| (round, Arc::clone(roster), until));
-                self.is_outdated = true;
+                self.is_outdated |= !flawed(Flaw::IgnoresRounds);
             }
         }
         None

@@ -14,7 +14,6 @@ use crate::{
 };
 use base::{
     limits::Timing,
-    probe::{Flaw, flawed},
     record::Version,
     shards::{Plan, ROSTER_SIZE_MAX, Roster},
     time::{Instant, Millis},
@@ -192,8 +191,7 @@ impl Home {
             return;
         }
         let synced = guests.ids().map(|guest| self.synced.get(&guest).copied().unwrap_or(0));
-        let synced = synced.min().filter(|_| !flawed(Flaw::ConfirmsBeforeRound));
-        let synced = synced.unwrap_or(self.round);
+        let synced = synced.min().unwrap_or(self.round);
         let is_over =
             |made: &mut Made| made.until <= now || made.round.is_some_and(|it| it <= synced);
         for made in self.changes.extract_if(.., is_over).filter(|made| made.round.is_some()) {
