@@ -19,7 +19,7 @@ use node::Node;
 
 const ORACLE: &str = "commons";
 /// Users and scripts of one run.
-const ITEMS_MAX: usize = 40;
+const ITEMS_MAX: usize = 60;
 /// Without a fault a change reaches all nodes in this time, and so does a node that has joined reach the first shard.
 const SPREAD: u64 = 300 * MS;
 

@@ -22,7 +22,7 @@ use crate::{
     oracle::{Failure, Kind},
     runner::caught,
 };
-use base::record::Db;
+use base::{record::Db, shards::Plan};
 use std::collections::BTreeMap;
 
 /// The operator gives no command later, and no fault begins.
@@ -31,6 +31,8 @@ const SPAN_MAX: u64 = 8000 * MS;
 const PATIENCE: u64 = 15_000 * MS;
 /// How often the end looks whether a stage is over.
 const LOOK: u64 = 50 * MS;
+/// How long the warden works in the end.
+const CALM_SPAN: u64 = 600 * MS;
 
 #[derive(Clone, Debug, Default)]
 pub struct Outcome {
@@ -242,6 +244,7 @@ impl World<'_> {
         for node in self.open.clone().into_iter().filter(|_| self.case.setup.has_cluster_ports) {
             self.wait_for("moved", Self::surveyed(node))?;
         }
+        self.run_warden()?;
         for node in self.warden.members() {
             self.wait_for("commons", |world| {
                 world.warden.audit(&mut world.net, doors!(world), node)
@@ -291,6 +294,21 @@ impl World<'_> {
             open.get_or_insert_with(|| Survey::begin(net, case, node));
             Some(why.clone())
         }
+    }
+
+    /// It works on for a while when all is calm, for only then must each change show at once.
+    fn run_warden(&mut self) -> Result<(), Failure> {
+        if !self.case.has_scripts || !self.watch.plan().is_some_and(Plan::has_several) {
+            return Ok(());
+        }
+        let begin = self.faults.calm_from().max(self.net.now());
+        while self.net.now() < begin + CALM_SPAN {
+            if self.net.now() >= begin {
+                self.warden.run(&mut self.net, doors!(self))?;
+            }
+            self.round(self.warden.next_turn().clamp(begin, begin + CALM_SPAN))?;
+        }
+        Ok(())
     }
 
     /// Until it has done its next task.
