@@ -1,6 +1,5 @@
 //! The clocks of each node. They show the time of the cluster unless they are set.
 
-use super::Cluster;
 use base::time::{Instant, Now};
 
 /// The wall clock when a cluster begins.
@@ -10,10 +9,10 @@ const MILLION: u64 = 1_000_000;
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Clocks {
     /// What the monotonic clock shows when the cluster begins.
-    origin_us: u64,
+    pub(super) origin_us: u64,
     /// Both run faster than the time of the cluster by so many millionths.
-    gain_ppm: u64,
-    wall_offset_ms: i64,
+    pub(super) gain_ppm: u64,
+    pub(super) wall_offset_ms: i64,
 }
 
 impl Clocks {
@@ -30,22 +29,5 @@ impl Clocks {
         let passed = mono.as_micros().saturating_sub(self.origin_us);
         let gained = passed.saturating_mul(self.gain_ppm) / (MILLION + self.gain_ppm);
         Instant::from_micros(passed - gained)
-    }
-}
-
-impl Cluster {
-    pub fn set_clock(&mut self, node: usize, offset_ms: i64) {
-        self.hosts[node].clocks.wall_offset_ms = offset_ms;
-    }
-
-    /// Gives the monotonic clock of a node that is down another origin, and lets both its clocks gain.
-    pub fn set_drift(&mut self, node: usize, origin_us: u64, gain_ppm: u64) {
-        let host = &mut self.hosts[node];
-        assert!(host.node.is_none(), "node {node} is up");
-        host.clocks = Clocks { origin_us, gain_ppm, ..host.clocks };
-    }
-
-    pub(super) fn now(&self, node: usize) -> Now {
-        self.hosts[node].clocks.read(self.mono)
     }
 }

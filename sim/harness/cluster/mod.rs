@@ -12,6 +12,7 @@ use std::{
 
 mod clocks;
 mod image;
+mod machines;
 mod places;
 mod steps;
 mod wires;

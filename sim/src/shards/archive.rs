@@ -136,9 +136,9 @@ impl Archive {
     }
 }
 
-/// `slots` is the number of all.
-pub(super) fn has_key_in(slot: u32, slots: u32) -> bool {
-    names().any(|name| Slot::of(name.as_bytes(), slots).0 == slot)
+/// Those of its keys, among so many.
+pub(super) fn slots(count: u32) -> Vec<u32> {
+    names().map(|name| Slot::of(name.as_bytes(), count).0).collect()
 }
 
 /// Each is its own value.

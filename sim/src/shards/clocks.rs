@@ -1,4 +1,5 @@
-//! Clocks that differ: between the members of a shard, and by more between shards. They drift, and are set now and then.
+//! Clocks that differ: between the members of a shard, and by more between shards. They drift, and are set now and
+//! then.
 
 use super::{
     case::{Case, MS, Skew},

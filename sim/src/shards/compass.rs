@@ -1,5 +1,5 @@
-//! What clients in cluster mode know about the slots, and the oracles of `MOVED`. They learn only from that reply, and not
-//! always, so their maps are stale.
+//! What clients in cluster mode know about the slots, and the oracles of `MOVED`. They learn only from that reply,
+//! and not always, so their maps are stale.
 
 use super::{case::Case, line::Line, net::Net, watch::Watch};
 use crate::oracle::{Failure, Kind};
@@ -61,7 +61,8 @@ impl Survey {
         Self { line, answers: Vec::new() }
     }
 
-    /// None until all is answered. The node must name the leader of each slot's owner, and serve only its shard's slots.
+    /// None until all is answered. The node must name the leader of each slot's owner, and serve only its shard's
+    /// slots.
     pub(super) fn poll(
         &mut self,
         net: &mut Net,

@@ -1,8 +1,7 @@
-//! Shards that are full for a while. All members of one get a low `max-memory`, and must then take no more data: neither
-//! of clients at any node, nor with slots.
+//! Shards that are full for a while. All members of one get a low `max-memory`, and must then take no more data:
+//! neither of clients at any node, nor with slots.
 
 use super::{
-    archive,
     case::{Case, MS},
     net::Net,
     watch::Watch,
@@ -40,6 +39,8 @@ struct Full {
 pub(super) struct Quota<'a> {
     case: &'a Case,
     chance: Chance,
+    /// Slots that always have keys.
+    filled: Vec<u32>,
     full: Option<Full>,
     /// The nodes that have a limit.
     limited: Vec<usize>,
@@ -50,9 +51,9 @@ pub(super) struct Quota<'a> {
 }
 
 impl<'a> Quota<'a> {
-    pub(super) const fn new(case: &'a Case) -> Self {
+    pub(super) const fn new(case: &'a Case, filled: Vec<u32>) -> Self {
         let chance = Chance::new(case.seed, "shard quota", 0);
-        Self { case, chance, full: None, limited: Vec::new(), full_until: None, times: 0 }
+        Self { case, chance, filled, full: None, limited: Vec::new(), full_until: None, times: 0 }
     }
 
     pub(super) fn next_turn(&self) -> u64 {
@@ -128,7 +129,7 @@ impl<'a> Quota<'a> {
     fn check(&self, full: &Full, watch: &Watch) -> Result<(), Failure> {
         let (slots, others) = (self.case.setup.slots, self.case.setup.clusters - 1);
         let gained = watch.owned(full.shard).without(&full.owned);
-        let with_keys = Vec::from_iter(gained.iter().filter(|it| archive::has_key_in(*it, slots)));
+        let with_keys = Vec::from_iter(gained.iter().filter(|it| self.filled.contains(it)));
         if with_keys.len() <= others * slots.div_ceil(SLOTS_SHARE) as usize {
             return Ok(());
         }

@@ -1,5 +1,5 @@
-//! The only client of database 1, or of database 2. It has at most one connection for each key, to any node, so it knows
-//! what each key may hold.
+//! The only client of database 1, or of database 2. It has at most one connection for each key, to any node, so it
+//! knows what each key may hold.
 
 use super::{
     case::{Case, MS, Mood},

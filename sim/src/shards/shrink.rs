@@ -1,8 +1,8 @@
 //! Finds a smaller case that fails by the same oracle.
 //!
-//! Clients, operator and faults react to the run, so a case has no list of what they do. It has their numbers and kinds,
-//! and these are lowered one at a time. Fewer faults or commands leave the beginning of a run as it was. Any other change
-//! gives another run, so it is kept only where the bug is easy to meet.
+//! Clients, operator and faults react to the run, so a case has no list of what they do. It has their numbers and
+//! kinds, and these are lowered one at a time. Fewer faults or commands leave the beginning of a run as it was. Any
+//! other change gives another run, so it is kept only where the bug is easy to meet.
 
 use super::{
     case::{Case, Mood},

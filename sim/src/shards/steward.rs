@@ -1,4 +1,5 @@
-//! Who replaces members of shards, one at a time, and most of them while slots move. The new member has another address.
+//! Who replaces members of shards, one at a time, and most of them while slots move. The new member has another
+//! address.
 
 use super::{
     case::{Case, MS, Mood},

@@ -1,7 +1,7 @@
 //! One run: the clusters form, the operator changes the shards under faults, and then all must come to rest and serve.
 
 use super::{
-    archive::Archive,
+    archive::{self, Archive},
     case::{Case, Fault, MS},
     clients::{Clients, Doors},
     clocks::Clocks,
@@ -84,7 +84,7 @@ pub fn run(case: &Case, is_loud: bool) -> Outcome {
             warden: Warden::new(case),
             operator: Operator::new(case),
             steward: Steward::new(case),
-            quota: Quota::new(case),
+            quota: Quota::new(case, archive::slots(case.setup.slots)),
             faults: Faults::new(case),
             open: Vec::from_iter(0..case.setup.nodes),
         };

@@ -164,12 +164,8 @@ impl Engine {
             (Replies::default(), Replies::default(), Default::default());
         loop {
             let parts = (&mut self.work.changes, &mut self.work.granted, mode);
-            let tx = &mut begin(
-                turn,
-                parts,
-                (&mut self.waits.queues, &self.subscriptions.audience),
-                patience.as_ref(),
-            );
+            let others = (&mut self.waits.queues, &self.subscriptions.audience);
+            let tx = &mut begin(turn, parts, others, patience.as_ref());
             tx.lookups = replies.lookups;
             let named = name_client(tx.changes, *tag, requests);
             if let Some(error) = self.moves.shortage.filter(|_| !flawed(Flaw::HostsWhenFull)) {

@@ -1,0 +1,60 @@
+//! Sets the clocks of a node, and lets it make way for one that joins at another port.
+
+use super::{Cluster, places::Place};
+use base::{
+    members::{Map, MemberAddress, Members},
+    time::Now,
+};
+
+/// Clocks.
+impl Cluster {
+    pub fn set_clock(&mut self, node: usize, offset_ms: i64) {
+        self.hosts[node].clocks.wall_offset_ms = offset_ms;
+    }
+
+    /// Gives the monotonic clock of a node that is down another origin, and lets both its clocks gain.
+    pub fn set_drift(&mut self, node: usize, origin_us: u64, gain_ppm: u64) {
+        let host = &mut self.hosts[node];
+        assert!(host.node.is_none(), "node {node} is up");
+        (host.clocks.origin_us, host.clocks.gain_ppm) = (origin_us, gain_ppm);
+    }
+
+    pub(super) fn now(&self, node: usize) -> Now {
+        self.hosts[node].clocks.read(self.mono)
+    }
+}
+
+/// Places.
+impl Cluster {
+    /// A node that is down is gone for good. Returns the address of the one that is to take its place.
+    pub fn make_way(&mut self, node: usize) -> MemberAddress {
+        let host = &mut self.hosts[node];
+        assert!(host.node.is_none(), "node {node} is up");
+        host.place = host.place.successor();
+        MemberAddress::parse(&host.place.name()).expect("a name of a test cluster")
+    }
+
+    /// Starts that one with an empty disk, and with a map that lists its address.
+    pub fn join(&mut self, node: usize, map: Map, address: &MemberAddress) {
+        self.hosts[node].place.joined = Some(Members::joining(map, address).expect("it is listed"));
+        self.start(node);
+    }
+
+    /// Starts a node that is down with an empty disk, as the founder that was first in its place.
+    pub fn found(&mut self, node: usize) {
+        self.hosts[node].place = Place::of_founder(node);
+        self.start(node);
+    }
+
+    pub(super) fn listener_at(&self, port: u16) -> Option<usize> {
+        self.hosts.iter().position(|host| host.place.port == port)
+    }
+
+    pub(super) fn members_at_start(&self, node: usize) -> Members {
+        self.hosts[node].place.joined.clone().unwrap_or_else(|| {
+            let founder = |at| Place::of_founder(at).name();
+            let peers = Vec::from_iter(self.fellows(node).map(founder));
+            Members::form(&founder(node), &peers).expect("names of a test cluster")
+        })
+    }
+}
