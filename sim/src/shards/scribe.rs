@@ -194,7 +194,10 @@ impl<'a> Scribe<'a> {
             let (answer, db) = (answers.next(), self.db.number());
             net.tell(format_args!("scribe {db} on n{node} gets {answer:?} for {task:?}"));
             // A write that was on its way to a leader that fails is in doubt.
-            if let (Some(Answer::Error(error)), Mood::Quiet) = (&answer, self.case.mood) {
+            // So is a flush that a move has overtaken, as it may if the flush is slow.
+            if let (Some(Answer::Error(error)), Mood::Quiet) = (&answer, self.case.mood)
+                && !(matches!(task, Task::Flush) && error.contains("slots have moved"))
+            {
                 doors.excuse(node, visit.start, error)?;
             }
             for key in visit.keys.clone() {
