@@ -2,7 +2,7 @@
 
 use crate::{
     Addresses, LinkId, Node,
-    capacity::memory,
+    capacity::{memory, tracks_usage},
     shards::{Outlook, Shards, shard_of_route},
     strong::{Engine, Guest},
     wire::Frame,
@@ -149,6 +149,10 @@ impl Node {
         }
         if self.shards.is_some() {
             self.share_users(now);
+            let is_wanted = tracks_usage(&self.admin.observer.settings);
+            if let Some(used) = self.strong.take_used_by_guests(is_wanted) {
+                self.capacity.usage.on_told(&self.replica.store, &used);
+            }
         }
     }
 

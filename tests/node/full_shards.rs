@@ -51,3 +51,19 @@ fn slots_that_were_released_to_it_arrive_without_a_pause() {
     assert!(stage.run_until(100, |stage| stage.layout(1).is_some_and(|own| own.serves(2))));
     assert_eq!(stage.ask(0, "GET K2"), "new");
 }
+
+#[test]
+fn it_evicts_by_what_the_clients_of_other_shards_use() {
+    let mut stage = Stage::balanced(2, 1);
+    let cache = "CONFIG SET maxmemory 40000 maxmemory-policy allkeys-lru maxmemory-databases 0";
+    assert_eq!(stage.ask(1, cache), "+OK");
+    let (hot, value) =
+        (String::from_iter((0..20).map(|at| format!(" K2hot{at}"))), "v".repeat(100));
+    let fill = |name: &str| String::from_iter((0..20).map(|at| format!(" K2{name}{at} {value}")));
+    assert_eq!(stage.ask(0, &format!("MSET{}", fill("hot"))), "+OK");
+    for round in 0..40 {
+        let requests = format!("MSET{};EXISTS{hot}", fill(&format!("cold{round}.")));
+        assert_eq!(stage.ask(0, &requests), "+OK :20", "in round {round}");
+    }
+    assert_eq!(stage.ask(0, "EXISTS K2cold0.0 K2cold39.0"), ":1");
+}

@@ -5,9 +5,13 @@ use super::{
 };
 use crate::strong::notes::Tag;
 use base::record::Version;
-use data::tx::Replies;
+use data::{
+    command::Spec,
+    tx::{Replies, Requests},
+};
 use raft::{Index, Round};
 use std::collections::VecDeque;
+use xxhash_rust::xxh3::xxh3_64;
 
 /// What a guest is told of the requests, or the attempt of a move, with some number.
 #[derive(Clone, Debug, Hash)]
@@ -37,11 +41,24 @@ pub(in crate::strong) struct Guests {
     pub(in crate::strong) tracked: Tracked,
     /// Requests whose guest wants to know what became of them, each with an entry that was before them.
     pub(super) inquiries: Vec<(Tag, Index)>,
+    /// The hashes of the keys that they have used in this turn, if eviction goes by that.
+    pub(super) used: Option<Vec<u8>>,
     owed: Vec<(Due, Guest, u64, Said)>,
     due: VecDeque<(Guest, u64, Said)>,
 }
 
 impl Guests {
+    #[inline]
+    pub(super) fn note_use(&mut self, requests: &Requests) {
+        let Some(used) = &mut self.used else { return };
+        for args in
+            (0..requests.len()).flat_map(|at| requests.commands(at).chain([requests.args(at)]))
+        {
+            let keys = Spec::of(args).map(|called| called.keys_of(args)).unwrap_or_default();
+            used.extend(keys.iter().flat_map(|(key, _)| xxh3_64(key).to_le_bytes()));
+        }
+    }
+
     pub(super) fn owe(&mut self, due: Due, tag: Tag, said: Said) {
         self.owed.push((due, Guest(tag.incarnation), tag.number, said));
     }

@@ -103,6 +103,11 @@ impl Engine {
         self.work.is_left = true;
     }
 
+    /// The hashes of the keys that guests have used since the last call, and whether to go on noting them.
+    pub(crate) fn take_used_by_guests(&mut self, is_wanted: bool) -> Option<Vec<u8>> {
+        std::mem::replace(&mut self.guests.used, is_wanted.then(Vec::new))
+    }
+
     /// The next thing that a guest is to be told.
     pub(crate) fn poll_said(&mut self) -> Option<(Guest, u64, Said)> {
         self.guests.poll()
@@ -152,6 +157,7 @@ impl Engine {
         (mode, at): (Mode, Position),
         spent: &mut Spent,
     ) -> Ran {
+        self.guests.note_use(requests);
         let last_write = (0..requests.len()).rev().find(|at| requests.may_write(*at));
         let (before, size_max, is_long) =
             (self.work.changes.len(), self.limits.output_pause, self.lua.is_long());
