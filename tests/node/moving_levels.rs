@@ -391,3 +391,29 @@ fn values_that_only_a_deposed_leader_has_taken_are_deleted_too() {
     stage.run(12_000);
     assert_eq!([0, 3, 4, 5].map(|node| live(&stage, node)), [1, 0, 0, 0].map(Some));
 }
+
+#[test]
+fn a_flush_that_meets_the_beginning_of_a_move_is_carried_out() {
+    // The first shard gives the slots, or takes them back.
+    for is_back in [false, true] {
+        let mut stage = if is_back { Stage::balanced(2, 1) } else { Stage::new(2, 1) };
+        assert_eq!(stage.ask(0, "SELECT 2;MSET K0 old K2 old"), "+OK +OK");
+        let client = stage.send(0, "SELECT 2");
+        assert_eq!(stage.heard(client), "+OK");
+        stage.send(0, if is_back { "SHARDS REMOVE 1" } else { "SHARDS ADD localhost:9001" });
+        let has_logged = |it: &Stage| {
+            let logged = it.cluster.node(0).and_then(|node| node.store().strong.layout());
+            logged.is_some_and(|own| own.holding.levels.moving.is_some())
+        };
+        assert!(stage.run_until(2000, has_logged));
+        stage.cluster.stall_disk(0, true);
+        stage.send_more(client, "FLUSHDB");
+        stage.run(1);
+        stage.cluster.stall_disk(0, false);
+        assert_eq!(stage.heard(client), "+OK");
+        stage.run(2000);
+        assert_eq!(stage.ask(0, "SELECT 2;MGET K0 K2"), "+OK $-1 $-1");
+        let served = levels(&stage.cluster, 0).map(|of| of.served(ShardId::FIRST).len());
+        assert_eq!(served, Some(if is_back { 4 } else { 2 }));
+    }
+}

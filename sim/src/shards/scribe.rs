@@ -23,6 +23,8 @@ const ORACLE: &str = "levels";
 const KEYS: usize = 8;
 /// For so many hops after a step of a move of its keys, it hardly pauses.
 const BUSY_HOPS: u64 = 16;
+/// For so long after a flush no slots move, by any clock.
+const FLUSH_HOLD: u64 = 899 * MS;
 
 #[derive(Clone, Copy, Debug)]
 enum Task {
@@ -194,9 +196,11 @@ impl<'a> Scribe<'a> {
             let (answer, db) = (answers.next(), self.db.number());
             net.tell(format_args!("scribe {db} on n{node} gets {answer:?} for {task:?}"));
             // A write that was on its way to a leader that fails is in doubt.
-            // So is a flush that a move has overtaken, as it may if the flush is slow.
+            // So is a slow flush that a move has overtaken.
+            let is_slow_flush =
+                matches!(task, Task::Flush) && visit.start + FLUSH_HOLD <= net.now();
             if let (Some(Answer::Error(error)), Mood::Quiet) = (&answer, self.case.mood)
-                && !(matches!(task, Task::Flush) && error.contains("slots have moved"))
+                && !(is_slow_flush && error.contains("slots have moved"))
             {
                 doors.excuse(node, visit.start, error)?;
             }

@@ -149,6 +149,11 @@ impl Mover {
         }
     }
 
+    /// Whether a flush has come since the attempt began: a member takes one until it knows that the move is committed.
+    fn is_flushed(&self, bench: &Bench<'_>) -> bool {
+        bench.ctx.now.mono < self.flushed.1 && !flawed(Flaw::FlushesMoving)
+    }
+
     fn begin(&mut self, attempt: Attempt) {
         (self.attempt, self.shown) = (Some(attempt), Shown::default());
     }
@@ -210,7 +215,11 @@ impl Mover {
             self.attempt = None;
             return Some(heard == moving.to);
         }
+        let is_flushed = self.is_flushed(bench);
         if let Some(Attempt::Taking(taking)) = &mut self.attempt {
+            if is_flushed {
+                taking.give_up(bench);
+            }
             taking.run(bench, &self.shown);
             self.due_at =
                 (taking.is_clearing() && !bench.is_busy).then_some(Instant::ZERO).or(self.due_at);
@@ -220,10 +229,13 @@ impl Mover {
 
     /// Returns the owner in the new epoch, once that is decided.
     fn give(&mut self, bench: &mut Bench<'_>, me: ShardId, moving: &Move) -> Option<Owner> {
-        let kept = Owner { shard: me, ..moving.to };
+        let (kept, is_flushed) = (Owner { shard: me, ..moving.to }, self.is_flushed(bench));
         let Some(Attempt::Giving(giving)) = &mut self.attempt else {
             return Some(if flawed(Flaw::GivesUnready) { moving.to } else { kept });
         };
+        if is_flushed {
+            giving.on_progress(bench.ctx.now.mono, Progress::Refused(Obstacle::Disturbed));
+        }
         let end = giving.run(bench, &self.shown);
         self.due_at = giving.can_send(bench).then_some(Instant::ZERO).or(self.due_at);
         let Err(obstacle) = end? else {

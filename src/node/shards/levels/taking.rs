@@ -114,6 +114,12 @@ impl Taking {
         }
     }
 
+    pub(super) fn give_up(&mut self, bench: &mut Bench<'_>) {
+        if !matches!(self.stage, Stage::Over) {
+            self.end(bench, Progress::Refused(Obstacle::Disturbed));
+        }
+    }
+
     fn end(&mut self, bench: &mut Bench<'_>, progress: Progress) {
         self.stage = Stage::Over;
         self.say(bench, progress);
