@@ -294,6 +294,25 @@ fn a_subscription_that_has_not_waited_for_a_shard_misses_none_of_its_messages() 
 }
 
 #[test]
+fn the_first_subscriber_of_a_node_gets_no_old_message_behind_a_newer_one() {
+    let (mut shards, name) = (Shards::new(2), name_in(15));
+    let (node, leader) = (follower(&shards, 0), shards.leader(0));
+    part(&mut shards, [node], 1);
+    assert_eq!(shards.ask(leader, &format!("PUBLISH {name} old")), ":0");
+    // Databases 1 and 2 can't move without that member, so the shard stays.
+    shards.0.crash(follower(&shards, 1));
+    assert_eq!(shards.ask(leader, "SHARDS REMOVE 1"), "+OK");
+    shards.0.advance(Millis(1000));
+    let client = shards.0.connect(node);
+    assert_eq!(shards.say(client, &format!("SUBSCRIBE {name}")), "");
+    assert_eq!(shards.heard(client, 1000), format!("subscribe {name} :1"));
+    assert_eq!(shards.ask(leader, &format!("PUBLISH {name} new")), ":1");
+    shards.0.heal();
+    assert_eq!(shards.heard(client, 2000), format!("message {name} new"));
+    assert!(shards.0.is_closed(client));
+}
+
+#[test]
 fn nothing_is_missed_whenever_a_leader_dies_in_a_move() {
     for (steps, dying) in (0..12).map(|round| (round / 2 * 7, round % 2)) {
         let (mut shards, name) = (Shards::new(2), name_in(8));

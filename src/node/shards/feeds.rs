@@ -75,6 +75,8 @@ pub(crate) struct Outage {
 struct Feed {
     /// The present leader has all counts.
     is_asked: bool,
+    /// It came with the node's first subscriber, so its first portions may have messages from long before.
+    is_first: bool,
     /// The number of the counts with which it has begun.
     began_with: u64,
     /// It may have passed over messages that a subscriber must get. It is asked anew on another link.
@@ -136,9 +138,12 @@ impl Feeds {
             return;
         }
         feed.owes_since.take_if(|_| *heard > 0);
+        // Later messages of their channels may be out already, if the slots have moved since.
+        let may_be_old = feed.is_first && self.merge.confirmed > 0 && self.merge.heard(shard) == 0;
         self.merge.has_gap |= *after != self.merge.received(shard) && !flawed(Flaw::ListensFromNow);
         for note in notes_in(notes) {
             if let Some(message) = Message::decode(note) {
+                self.merge.has_gap |= may_be_old;
                 self.merge.on_message(shard, message);
             } else if let Some(succession) = Succession::decode(note) {
                 self.on_succession(shard, succession);
@@ -249,7 +254,8 @@ impl Feeds {
             let since = state.filter(|_| self.number == Some(0)).map(|state| state.committed);
             self.merge.add(*shard, since.unwrap_or_default());
             self.merge.add(self.me, Index(0));
-            self.all.entry(*shard).or_default().ends_at = None;
+            let new = || Feed { is_first: self.merge.confirmed == 0, ..Feed::default() };
+            self.all.entry(*shard).or_insert_with(new).ends_at = None;
         }
         self.all.retain(|shard, feed| {
             if self.listed.contains(shard) {
