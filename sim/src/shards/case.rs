@@ -48,6 +48,8 @@ pub struct Case {
     pub(super) skew: Option<Skew>,
     /// Clients run scripts, and the warden is at work.
     pub(super) has_scripts: bool,
+    /// There are subscribers, and clients that cache keys.
+    pub(super) has_listeners: bool,
 }
 
 /// How far the wall clocks are set apart, at most: those of one shard, and the shards among each other.
@@ -183,6 +185,7 @@ impl Case {
                 between_ms: twist.pick(&[0, 50, 400, 3_600_000]),
             }),
             has_scripts: twist.percent(40),
+            has_listeners: Chance::new(seed, "shard listeners", 1).percent(50),
         }
     }
 
@@ -247,7 +250,8 @@ impl fmt::Display for Case {
         writeln!(f, "  keys      databases {databases:?}, tags {}", tags.join(", "))?;
         let Self { has_scripts, commands, replacements, shortages, strikes, .. } = self;
         let ports = setup.has_cluster_ports;
-        writeln!(f, "  uses      cluster ports: {ports}; scripts and users: {has_scripts}")?;
+        write!(f, "  uses      cluster ports: {ports}; scripts and users: {has_scripts}; ")?;
+        writeln!(f, "messages and caches: {}", self.has_listeners)?;
         write!(f, "  operator  {commands} commands, up to {replacements} new members ")?;
         writeln!(f, "and {shortages} full shards")?;
         if let Some(Skew { within_ms, between_ms }) = self.skew {

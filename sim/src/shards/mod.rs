@@ -18,6 +18,7 @@
 //! | `register` | what one key of database 1 or 2 may hold |
 //! | `scribe` | the client of such a database |
 //! | `warden` | the client that makes users and loads scripts |
+//! | `listeners` | subscribers, and clients that cache keys |
 //! | `watch` | what the layouts of all nodes show, and its oracles |
 //! | `operator` | who adds and removes shards |
 //! | `steward` | who replaces their members |
@@ -38,6 +39,7 @@ mod faults;
 mod history;
 mod idle;
 mod line;
+mod listeners;
 mod model;
 mod net;
 mod operator;

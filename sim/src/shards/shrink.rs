@@ -13,7 +13,7 @@ use super::{
 const RUNS_MAX: u32 = 200;
 
 /// Each takes something out of a case, and may be applied again.
-const STEPS: [fn(&mut Case); 17] = [
+const STEPS: [fn(&mut Case); 18] = [
     |case| case.strikes /= 2,
     |case| case.strikes = case.strikes.saturating_sub(1),
     |case| case.commands = case.commands.div_ceil(2),
@@ -22,6 +22,7 @@ const STEPS: [fn(&mut Case); 17] = [
     |case| case.shortages = case.shortages.saturating_sub(1),
     |case| case.skew = None,
     |case| case.has_scripts = false,
+    |case| case.has_listeners = false,
     |case| case.setup.has_cluster_ports = false,
     |case| case.flushes = 0,
     |case| case.waiters = 0,

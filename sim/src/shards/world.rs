@@ -8,6 +8,7 @@ use super::{
     compass::Survey,
     faults::Faults,
     line::Line,
+    listeners::Listeners,
     model::Action,
     net::Net,
     operator::Operator,
@@ -60,6 +61,7 @@ struct World<'a> {
     archive: Archive,
     scribes: [Scribe<'a>; 2],
     warden: Warden<'a>,
+    listeners: Listeners<'a>,
     operator: Operator<'a>,
     steward: Steward<'a>,
     quota: Quota<'a>,
@@ -82,6 +84,7 @@ pub fn run(case: &Case, is_loud: bool) -> Outcome {
             archive: Archive::new(case.seed),
             scribes: [Db::QUORUM, Db::EVENTUAL].map(|db| Scribe::new(case, db)),
             warden: Warden::new(case),
+            listeners: Listeners::new(case),
             operator: Operator::new(case),
             steward: Steward::new(case),
             quota: Quota::new(case, archive::slots(case.setup.slots)),
@@ -105,6 +108,9 @@ pub fn run(case: &Case, is_loud: bool) -> Outcome {
                 ("agreements in database 2", world.scribes[1].agreed),
                 ("checks of users and scripts", world.warden.checked),
                 ("full shards", world.quota.times),
+                ("invalidations", world.listeners.caches.invalidations),
+                ("messages", world.listeners.subscribers.messages),
+                ("subscriptions in transactions", world.listeners.subscribers.transactions),
                 ("members replaced", world.steward.done),
                 ("redirects", world.clients.redirected),
                 ("replies in database 1", world.scribes[0].answered),
@@ -151,6 +157,7 @@ impl World<'_> {
                 self.scribes[0].turn,
                 self.scribes[1].turn,
                 self.warden.next_turn(),
+                self.listeners.turn,
                 self.operator.turn,
                 self.steward.next_turn(),
                 self.quota.next_turn(),
@@ -187,6 +194,7 @@ impl World<'_> {
                 scribe.run(&mut self.net, doors!(self))?;
             }
             self.warden.run(&mut self.net, doors!(self))?;
+            self.listeners.run(&mut self.net, doors!(self))?;
         }
         Ok(())
     }
@@ -203,6 +211,7 @@ impl World<'_> {
                 self.clients.stir(now, tag);
             }
             self.archive.stir(now);
+            self.listeners.stir(now);
         }
         self.steward.on_sighting(&mut self.net, &mut self.faults, *leader);
         self.quota.on_sighting(&self.net, &self.watch, *leader);
@@ -236,6 +245,7 @@ impl World<'_> {
         self.wait_for("service", |world| {
             world.scribes.iter_mut().filter_map(Scribe::finish).last()
         })?;
+        self.wait_for("listeners", |world| world.listeners.finish(&mut world.net))?;
         self.archive.read_next();
         self.run_archive()?;
         // A late command of the operator may have changed the plan again.
@@ -355,6 +365,7 @@ impl World<'_> {
         for scribe in &mut self.scribes {
             scribe.look(&mut self.net, doors!(self))?;
         }
+        self.listeners.receive(&mut self.net, doors!(self))?;
         self.clients.receive(&mut self.net, doors!(self))
     }
 }

@@ -16,6 +16,8 @@ fn the_oracles_find_planted_bugs() {
         (Flaw::HostsWhenFull, "room"),
         (Flaw::MovesWithoutExpiry, "levels"),
         (Flaw::RedirectsToFirst, "moved"),
+        (Flaw::TracksAcrossShards, "caches"),
+        (Flaw::ListensFromNow, "listeners"),
     ] {
         sim::batch::plant_flaw(Some(flaw));
         let mut failures = (0..100).filter_map(|seed| run(&Case::draw(seed, None), false).failure);

@@ -1,0 +1,240 @@
+//! Clients that cache counters, and one that raises them.
+
+use super::ear::{Ear, Value};
+use crate::{
+    chance::Chance,
+    oracle::{Failure, Kind},
+    shards::{
+        case::{Case, MS},
+        clients::Doors,
+        net::Net,
+    },
+};
+use std::collections::{BTreeMap, VecDeque};
+
+const CLIENTS_MAX: usize = 4;
+/// Without a fault an invalidation comes in this time, even behind requests that wait for a move.
+const DELAY_MAX: u64 = 300 * MS;
+
+#[derive(Debug)]
+pub(crate) struct Caches {
+    keys: Vec<String>,
+    /// By key: the counts that were acknowledged, with the times of that.
+    counts: Vec<BTreeMap<u64, u64>>,
+    /// Requests on connections of their own: for which key, and for which client if it is a read.
+    errands: Vec<(Ear, usize, Option<u64>)>,
+    clients: Vec<Client>,
+    last_number: u64,
+    /// Invalidations of single keys that were cached.
+    pub(crate) invalidations: u64,
+}
+
+#[derive(Debug)]
+struct Client {
+    number: u64,
+    ear: Ear,
+    options: &'static str,
+    is_on: bool,
+    /// What each of the next replies is.
+    awaited: VecDeque<Awaited>,
+    values: BTreeMap<usize, u64>,
+    /// The key that another connection reads for it, unless that was invalidated since.
+    borrowed: Option<usize>,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Awaited {
+    Nothing,
+    On,
+    /// The value of a key, or a list with the values of both.
+    Read(usize, Option<usize>),
+    Write(usize),
+}
+
+impl Caches {
+    pub(super) fn new(case: &Case) -> Self {
+        let keys =
+            Vec::from_iter(case.tags.iter().take(case.used_slots).map(|tag| format!("v{tag}")));
+        Self {
+            counts: vec![BTreeMap::new(); keys.len()],
+            keys,
+            errands: Vec::new(),
+            clients: Vec::new(),
+            last_number: 0,
+            invalidations: 0,
+        }
+    }
+
+    /// Connects, reads, writes or leaves.
+    pub(super) fn act(&mut self, net: &mut Net, chance: &mut Chance, node: usize) {
+        let [key, other] = [(); 2].map(|()| chance.below(self.keys.len() as u64) as usize);
+        let (at, name) = (chance.below(CLIENTS_MAX as u64) as usize, self.keys[key].clone());
+        let Some(client) = self.clients.get_mut(at) else { return self.connect(net, chance, node) };
+        let (commands, last) = match chance.below(40) {
+            0 => return self.clients.remove(at).ear.leave(net),
+            1..10 => return self.send_errand(net, (node, key), None),
+            _ if !client.is_on || client.awaited.len() > 8 => return,
+            10..14 => (format!("INCR {name}"), Awaited::Write(key)),
+            14..26 if client.options.contains("BCAST") => {
+                let number = client.number;
+                if self.errands.iter().all(|(.., of)| *of != Some(number)) {
+                    client.borrowed = Some(key);
+                    self.send_errand(net, (node, key), Some(number));
+                }
+                return;
+            }
+            14..20 => {
+                (format!("MGET {name} {}", self.keys[other]), Awaited::Read(key, Some(other)))
+            }
+            20..26 => {
+                let script = format!("EVAL_RO return\tredis.call('get','{name}') 1 {name}:other");
+                (script, Awaited::Read(key, None))
+            }
+            26..30 => {
+                (format!("MULTI;GET {name};INCR {name}:other;EXEC"), Awaited::Read(key, None))
+            }
+            _ => (format!("GET {name}"), Awaited::Read(key, None)),
+        };
+        let chooses = if client.options.contains("OPTIN") { "CLIENT CACHING YES;" } else { "" };
+        client.send(net, &format!("{chooses}{commands}"), last);
+    }
+
+    fn connect(&mut self, net: &mut Net, chance: &mut Chance, node: usize) {
+        let all =
+            ["", "", " NOLOOP", " OPTIN", " OPTOUT NOLOOP", " BCAST", " BCAST PREFIX v NOLOOP"];
+        self.last_number += 1;
+        let mut client = Client {
+            number: self.last_number,
+            ear: Ear::open(net, node),
+            options: chance.pick(&all),
+            is_on: false,
+            awaited: VecDeque::new(),
+            values: BTreeMap::new(),
+            borrowed: None,
+        };
+        client.send(net, &format!("CLIENT TRACKING ON{}", client.options), Awaited::On);
+        self.clients.push(client);
+    }
+
+    fn send_errand(&mut self, net: &mut Net, (node, key): (usize, usize), client: Option<u64>) {
+        if client.is_some() || self.errands.len() < 2 * self.keys.len() {
+            let command =
+                format!("{} {}", if client.is_some() { "GET" } else { "INCR" }, self.keys[key]);
+            net.tell(format_args!(
+                "a connection on n{node} sends {command} for the cache {client:?}"
+            ));
+            let ear = Ear::open(net, node);
+            ear.send(net, &command);
+            self.errands.push((ear, key, client));
+        }
+    }
+
+    /// For the end of a run: this node changes all keys.
+    pub(super) fn write_all(&mut self, net: &mut Net, node: usize) {
+        (0..self.keys.len()).for_each(|key| self.send_errand(net, (node, key), None));
+    }
+
+    pub(super) fn receive(&mut self, net: &mut Net, doors: Doors<'_>) -> Result<(), Failure> {
+        let now = net.now();
+        for mut client in std::mem::take(&mut self.clients) {
+            for value in client.ear.poll(net) {
+                net.tell(format_args!("the cache {} gets {value:?}", client.number));
+                self.take(&mut client, &value, now);
+            }
+            if !client.ear.is_closed(net) {
+                self.check(&client, now, doors)?;
+                self.clients.push(client);
+            }
+        }
+        for (mut ear, key, reader) in std::mem::take(&mut self.errands) {
+            let reply = ear.poll(net).pop();
+            if reply.is_none() && !ear.is_closed(net) {
+                self.errands.push((ear, key, reader));
+                continue;
+            }
+            net.tell(format_args!(
+                "the connection for {} and {reader:?} gets {reply:?}",
+                self.keys[key]
+            ));
+            ear.leave(net);
+            let Some(count) = reply.and_then(|reply| reply.count()) else { continue };
+            self.counts[key].entry(count).or_insert(now);
+            let client = self.clients.iter_mut().find(|client| Some(client.number) == reader);
+            if let Some(client) = client.filter(|client| client.borrowed == Some(key)) {
+                client.values.insert(key, count);
+            }
+        }
+        Ok(())
+    }
+
+    fn take(&mut self, client: &mut Client, value: &Value, now: u64) {
+        if let Value::Push(words) = value {
+            let is_meant = |key: usize| match &words[1] {
+                Value::List(keys) => keys.iter().any(|name| name.text() == self.keys[key]),
+                _ => true,
+            };
+            let before = client.values.len();
+            client.values.retain(|key, _| !is_meant(*key));
+            client.borrowed.take_if(|key| is_meant(*key));
+            self.invalidations +=
+                u64::from(words[1] != Value::Null && client.values.len() < before);
+            return;
+        }
+        let values =
+            if let Value::List(all) = value { &all[..] } else { std::slice::from_ref(value) };
+        match client.awaited.pop_front() {
+            Some(Awaited::On) => client.is_on = value.text() == "OK",
+            Some(Awaited::Read(key, other)) => {
+                let read = [key].into_iter().chain(other).zip(values);
+                client.values.extend(read.filter_map(|(key, value)| Some((key, value.count()?))));
+            }
+            Some(Awaited::Write(key)) => {
+                client.borrowed.take_if(|other| *other == key);
+                // With NOLOOP it is not told of this change, and keeps the key.
+                if let Some((count, _)) = value.count().zip(client.values.remove(&key)) {
+                    client.values.insert(key, count);
+                }
+                value
+                    .count()
+                    .into_iter()
+                    .for_each(|it| _ = self.counts[key].entry(it).or_insert(now));
+            }
+            Some(Awaited::Nothing) | None => {}
+        }
+    }
+
+    fn check(&self, client: &Client, now: u64, doors: Doors<'_>) -> Result<(), Failure> {
+        for (key, count) in &client.values {
+            let Some((newer, at)) = self.counts[*key].range(count + 1..).next() else { continue };
+            if doors.calm_from.max(*at).saturating_add(DELAY_MAX) < now {
+                let (Client { number, options, ear, .. }, key) = (client, &self.keys[*key]);
+                let who = format!("the cache {number}{options} on n{}", ear.node);
+                let detail = format!("{who} has {count} of {key}, which is {newer} since {at} us");
+                return Err(Failure::new(Kind::Safety, "caches", &detail));
+            }
+        }
+        Ok(())
+    }
+
+    /// What has yet to come.
+    pub(super) fn lacking(&self) -> Option<String> {
+        let waiting = self.clients.iter().filter(|client| !client.awaited.is_empty());
+        let mut ears = waiting.map(|client| &client.ear).chain(self.errands.iter().map(|of| &of.0));
+        ears.next().map(|ear| format!("a request for a cached key on n{} has no reply", ear.node))
+    }
+
+    /// Whether a client has a value that is known to be stale.
+    pub(super) fn has_stale(&self) -> bool {
+        let mut values = self.clients.iter().flat_map(|client| &client.values);
+        values.any(|(key, count)| self.counts[*key].range(count + 1..).next().is_some())
+    }
+}
+
+impl Client {
+    /// Only the reply to the last command matters.
+    fn send(&mut self, net: &mut Net, commands: &str, last: Awaited) {
+        net.tell(format_args!("the cache {} on n{} sends {commands}", self.number, self.ear.node));
+        self.ear.send(net, commands);
+        self.awaited.extend(commands.matches(';').map(|_| Awaited::Nothing).chain([last]));
+    }
+}

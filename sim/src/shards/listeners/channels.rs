@@ -1,0 +1,121 @@
+//! What was published, and what one subscriber must get of that.
+
+use std::collections::BTreeSet;
+
+/// How the messages of a channel are sent. Each has a number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Sort {
+    /// A script raises a counter, and publishes it. So the numbers have no gap, whatever was in doubt.
+    Counted,
+    /// By a script without keys, in the log of any shard. So they have no order.
+    Loose,
+    /// By PUBLISH, each after the reply to the last one.
+    Plain,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fate {
+    /// It was sent at this time.
+    Acknowledged(u64),
+    Refused,
+    Unknown,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Channel {
+    pub(super) name: String,
+    pub(super) sort: Sort,
+    /// By number, from 1 on.
+    pub(super) fates: Vec<Fate>,
+}
+
+/// What a subscriber has got of one channel.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Heard {
+    /// The counter that its transaction has read.
+    pub(super) read: Option<u64>,
+    numbers: Vec<u64>,
+}
+
+impl Channel {
+    pub(super) fn set(&mut self, number: u64, fate: Fate) {
+        self.fates.resize(self.fates.len().max(number as usize), Fate::Unknown);
+        self.fates[number as usize - 1] = fate;
+    }
+
+    fn fate(&self, number: u64) -> Option<Fate> {
+        self.fates.get((number as usize).checked_sub(1)?).copied()
+    }
+
+    /// Those that were sent after this time, and acknowledged.
+    fn due(&self, since: u64) -> impl Iterator<Item = u64> {
+        let is_due = move |fate: &Fate| matches!(fate, Fate::Acknowledged(at) if *at > since);
+        (1..).zip(&self.fates).filter(move |(_, fate)| is_due(fate)).map(|(number, _)| number)
+    }
+}
+
+impl Heard {
+    pub(super) fn add(&mut self, number: u64) {
+        self.numbers.push(number);
+    }
+
+    /// This holds whether or not the subscriber is closed in the end.
+    pub(super) fn check(&self, channel: &Channel) -> Result<(), String> {
+        let (Self { read, numbers }, mut seen) = (self, BTreeSet::new());
+        if let Some(twice) = numbers.iter().find(|number| !seen.insert(**number)) {
+            return Err(format!("{twice} has come twice"));
+        } else if let Some(void) =
+            numbers.iter().find(|it| channel.fate(**it) == Some(Fate::Refused))
+        {
+            return Err(format!("{void} has come although it was refused"));
+        }
+        // One in doubt may take effect after the next one, which has another connection.
+        let is_sure = |number: &u64| {
+            channel.sort == Sort::Counted
+                || matches!(channel.fate(*number), Some(Fate::Acknowledged(_)))
+        };
+        let sure = Vec::from_iter(read.iter().chain(numbers).copied().filter(is_sure));
+        match sure.windows(2).find(|pair| channel.sort != Sort::Loose && pair[0] >= pair[1]) {
+            Some([a, b]) => Err(format!("{b} follows {a}, after the read of {read:?}")),
+            _ => Ok(()),
+        }
+    }
+
+    /// The first one that a later one has overtaken. A node may notice that late, but must then close the subscriber.
+    pub(super) fn hole(&self, channel: &Channel, since: u64) -> Option<u64> {
+        let counts = Vec::from_iter(self.read.iter().chain(&self.numbers).copied());
+        let skips = |pair: &&[u64]| channel.sort == Sort::Counted && pair[0] + 1 != pair[1];
+        let last = self.numbers.iter().max().filter(|_| channel.sort != Sort::Loose);
+        let missed = || self.lacks(channel, since).filter(|missed| Some(missed) < last);
+        counts.windows(2).find(skips).map(|pair| pair[0] + 1).or_else(missed)
+    }
+
+    /// The first one that must yet come, for a subscription that was confirmed at this time.
+    pub(super) fn lacks(&self, channel: &Channel, since: u64) -> Option<u64> {
+        let mut due = channel.due(if self.read.is_some() { 0 } else { since });
+        due.find(|number| Some(*number) > self.read && !self.numbers.contains(number))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn holds(sort: Sort, read: Option<u64>, numbers: &[u64]) -> bool {
+        let sent = Fate::Acknowledged;
+        let fates = vec![sent(1), sent(20), Fate::Unknown, sent(40), sent(50), Fate::Refused];
+        let heard = Heard { read, numbers: numbers.to_vec() };
+        let channel = &Channel { name: String::new(), sort, fates };
+        heard.check(channel).is_ok() && heard.hole(channel, 10).is_none()
+    }
+
+    #[test]
+    fn each_kind_of_wrong_delivery_is_found() {
+        assert!([&[][..], &[1, 2], &[2, 4, 3, 5]].iter().all(|it| holds(Sort::Plain, None, it)));
+        let wrong = [&[2, 2][..], &[4], &[2, 5], &[2, 1], &[2, 4, 5, 6]];
+        assert!(wrong.iter().all(|numbers| !holds(Sort::Plain, None, numbers)));
+        assert!(holds(Sort::Loose, None, &[5, 2]) && !holds(Sort::Loose, None, &[5, 5]));
+        assert!(holds(Sort::Counted, Some(3), &[4, 5]));
+        assert!([&[3, 4][..], &[5]].iter().all(|it| !holds(Sort::Counted, Some(3), it)));
+    }
+}
