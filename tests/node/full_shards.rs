@@ -25,6 +25,23 @@ fn the_clients_of_other_shards_add_no_data_to_it() {
 }
 
 #[test]
+fn its_own_clients_still_write_to_other_shards() {
+    let mut stage = Stage::balanced(2, 1);
+    assert_eq!(stage.ask(1, "CONFIG SET maxmemory 1"), "+OK");
+    let script = |key| format!("EVAL \"return redis.call('APPEND', KEYS[1], 'er')\" 1 {key}");
+    for (request, reply) in [
+        ("MULTI;SET K0 new;EXEC", "+OK +QUEUED +OK"),
+        (&script("K0"), ":5"),
+        (&script("K2"), "-OOM"),
+        ("SET K1 new;SET K2 new;MSET K0 lost K2 lost", "+OK -OOM -OOM"),
+        ("MGET K0 K1 K2", "newer new old"),
+        ("SELECT 1;SET K0 new;SET K2 new", "+OK +OK -OOM"),
+    ] {
+        assert_eq!(stage.ask(1, request), reply, "{request}");
+    }
+}
+
+#[test]
 fn nor_do_those_of_a_removed_shard_to_the_only_one() {
     let mut stage = Stage::balanced(2, 1);
     assert_eq!(stage.ask(0, "SHARDS REMOVE 1"), "+OK");

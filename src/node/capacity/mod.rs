@@ -4,7 +4,7 @@
 
 use std::hash::{Hash, Hasher};
 
-use base::proto::Args;
+use base::{proto::Args, shards::Layout, slot::Slot};
 use data::{
     command::{Spec, eviction::Order, parameters::Settings},
     store::{RECORD_COST, Store},
@@ -75,6 +75,7 @@ impl Capacity {
         if let Some(error) = self.shortage(store, settings)
             && (called.is("denyoom")
                 || self.disk.is_stalled() && (called.may_write || called.runs_script()))
+            && !is_for_other_shards(store, called, args)
         {
             return Err(error);
         }
@@ -121,6 +122,15 @@ impl Capacity {
 
 pub(crate) const fn tracks_usage(settings: &Settings) -> bool {
     settings.memory_max > 0 && matches!(settings.policy.order, Some(Order::Lru | Order::Lfu))
+}
+
+/// Whether other shards own all its keys, in every database. It is for them to say whether they have room.
+fn is_for_other_shards(store: &Store, called: &Spec, args: Args<'_>) -> bool {
+    let Some(Layout { me, holding, .. }) = store.strong.sharded() else { return false };
+    let (keys, all_owners) = (called.keys_of(args), [&holding.owners, &holding.levels.owners]);
+    let is_own =
+        |key| all_owners.iter().any(|all| all.of(Slot::of(key, all.slots()).0).shard == *me);
+    !keys.is_empty() && !keys.iter().any(|(key, _)| is_own(key))
 }
 
 #[cfg(test)]

@@ -157,7 +157,7 @@ impl Scatter {
             let new = || {
                 (
                     Part { shard, ..Part::default() },
-                    Requests::new(context(requests, share.as_ref())),
+                    Requests::new(context(requests, share.as_ref(), shard == ways.me)),
                 )
             };
             let (part, sent) = parts.entry(shard).or_insert_with(new);
@@ -304,9 +304,10 @@ fn is_alone(route: Route, context: &Context) -> bool {
 }
 
 /// That of a part which begins with this share. Replies that are to be joined must be in RESP.
-fn context(requests: &Requests, share: Option<&Share>) -> Context {
+fn context(requests: &Requests, share: Option<&Share>, is_own_shard: bool) -> Context {
     // Another shard would take the client for one of its own.
     let mut context = Context { reader: None, ..requests.context.clone() };
+    context.shortage.take_if(|_| !is_own_shard);
     if share.is_some() && context.style == Style::Plain {
         context.style = Style::Resp;
     }
