@@ -164,10 +164,11 @@ impl<R: Read> Reader<R> {
 
     fn read_part(&mut self) -> io::Result<Vec<u8>> {
         self.fill(size_of::<u32>())?;
-        let (start, size) = (self.block.len(), Fields::of(&self.block[HEADER_SIZE..]).u32());
+        let start = self.block.len();
+        let size = self.block.get(HEADER_SIZE..).and_then(|rest| Fields::of(rest).u32());
         let size = size.map(|size| size as usize).filter(|size| *size <= PART_SIZE_MAX);
         self.fill(size.ok_or_else(|| invalid(HEADER_SIZE as u64, DAMAGED))?)?;
-        Ok(self.block[start..].to_vec())
+        Ok(self.block.get(start..).unwrap_or_default().to_vec())
     }
 
     /// The entries of the next block. None says that the backup was complete and intact.

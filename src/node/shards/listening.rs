@@ -52,12 +52,12 @@ impl<'a> Wish<'a> {
         match self {
             Self::Listen { term, since, number, counts } => {
                 let out = out.u8(20).u64(term.0).u64(*number).flag(since.is_some());
-                since.iter().fold(out, |out, since| out.u64(since.0)).rest(counts)
+                since.iter().fold(out, |out, since| out.u64(since.0)).rest(counts);
             }
-            Self::Reaches(shard) => out.u8(21).u16(shard.0),
-            Self::Track(term, interest) => return interest.encode(out.u8(22).u64(term.0)),
-            Self::Tracks => out.u8(21).u16(NO_SHARD.0),
-        };
+            Self::Reaches(shard) => _ = out.u8(21).u16(shard.0),
+            Self::Track(term, interest) => interest.encode(out.u8(22).u64(term.0)),
+            Self::Tracks => _ = out.u8(21).u16(NO_SHARD.0),
+        }
     }
 
     pub(super) fn decode(kind: u8, fields: &mut Fields<'a>) -> Option<Self> {

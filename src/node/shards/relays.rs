@@ -108,7 +108,8 @@ mod tests {
             relays.end_turn(|_| unreachable!("there is no link"));
             (run, Vec::from_iter(events.into_iter().map(|(shard, _)| shard.0)))
         };
-        (0..100).for_each(|shard| _ = relays.entry(ShardId(shard)).or_insert(Relay::new(now)));
+        (0..100)
+            .for_each(|shard| _ = relays.entry(ShardId(shard)).or_insert_with(|| Relay::new(now)));
         assert_eq!([turn(&mut relays, now), turn(&mut relays, now)], [(100, vec![]), (0, vec![])]);
 
         // The others look for an address again after a heartbeat. This one has one, and dials it.

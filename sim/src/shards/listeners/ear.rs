@@ -8,9 +8,9 @@ const DB: u8 = 5;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Value {
     Error(String),
-    List(Vec<Value>),
+    List(Vec<Self>),
     Null,
-    Push(Vec<Value>),
+    Push(Vec<Self>),
     /// A string or a number.
     Text(String),
 }

@@ -71,7 +71,7 @@ impl Tx<'_> {
         for Subscribe { topic, is_on, names } in wishes {
             let added = self.subscribed.get_or_insert_default().of_mut(topic);
             for name in names.iter().skip(1) {
-                added.entry(name.into()).or_insert(-i64::from(is_on));
+                added.entry(name.into()).or_insert_with(|| -i64::from(is_on));
             }
         }
     }

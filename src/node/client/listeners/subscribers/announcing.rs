@@ -74,7 +74,7 @@ impl Subscribers {
         for (link, Announced { held, .. }) in &mut self.announced {
             let Some(held) = held else { continue };
             let has_reply = table.get(*link).is_none_or(|to| !to.connection.has_open());
-            held.until = held.until.or(has_reply.then_some(until));
+            held.until = held.until.or_else(|| has_reply.then_some(until));
             if held.is_full() || held.until.is_some_and(|until| until <= now.mono) {
                 lost.push(*link);
             }
