@@ -295,8 +295,16 @@ fn a_subscription_that_has_not_waited_for_a_shard_misses_none_of_its_messages() 
 
 #[test]
 fn the_first_subscriber_of_a_node_gets_no_old_message_behind_a_newer_one() {
+    [false, true].into_iter().for_each(subscribe_while_the_last_owner_is_away);
+}
+
+fn subscribe_while_the_last_owner_is_away(has_listened: bool) {
     let (mut shards, name) = (Shards::new(2), name_in(15));
     let (node, leader) = (follower(&shards, 0), shards.leader(0));
+    if has_listened {
+        let earlier = subscriber(&mut shards, node, "SUBSCRIBE other");
+        shards.say(earlier, "QUIT");
+    }
     part(&mut shards, [node], 1);
     assert_eq!(shards.ask(leader, &format!("PUBLISH {name} old")), ":0");
     // Databases 1 and 2 can't move without that member, so the shard stays.
@@ -304,11 +312,11 @@ fn the_first_subscriber_of_a_node_gets_no_old_message_behind_a_newer_one() {
     assert_eq!(shards.ask(leader, "SHARDS REMOVE 1"), "+OK");
     shards.0.advance(Millis(1000));
     let client = shards.0.connect(node);
-    assert_eq!(shards.say(client, &format!("SUBSCRIBE {name}")), "");
-    assert_eq!(shards.heard(client, 1000), format!("subscribe {name} :1"));
+    shards.0.send(client, format!("PSUBSCRIBE {name}\r\n").as_bytes());
+    assert_eq!(shards.heard(client, 1000), format!("psubscribe {name} :1"));
     assert_eq!(shards.ask(leader, &format!("PUBLISH {name} new")), ":1");
     shards.0.heal();
-    assert_eq!(shards.heard(client, 2000), format!("message {name} new"));
+    assert_eq!(shards.heard(client, 2000), format!("pmessage {name} {name} new"));
     assert!(shards.0.is_closed(client));
 }
 

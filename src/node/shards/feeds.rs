@@ -35,6 +35,8 @@ pub(crate) struct Feeds {
     past: Past,
     /// The number of the last change of subscriptions when it last ran.
     number: Option<u64>,
+    /// The same when no client last listened. The moves until then were not followed.
+    idle_at: u64,
     recent: Recent,
     pub(crate) outage: Outage,
     /// When the leaders in reach may be asked again about those that are not.
@@ -75,8 +77,8 @@ pub(crate) struct Outage {
 struct Feed {
     /// The present leader has all counts.
     is_asked: bool,
-    /// It came with the node's first subscriber, so its first portions may have messages from long before.
-    is_first: bool,
+    /// The number of the last change that had taken effect when it was added.
+    added_after: u64,
     /// The number of the counts with which it has begun.
     began_with: u64,
     /// It may have passed over messages that a subscriber must get. It is asked anew on another link.
@@ -139,7 +141,8 @@ impl Feeds {
         }
         feed.owes_since.take_if(|_| *heard > 0);
         // Later messages of their channels may be out already, if the slots have moved since.
-        let may_be_old = feed.is_first && self.merge.confirmed > 0 && self.merge.heard(shard) == 0;
+        let may_be_old = feed.added_after.max(self.merge.heard(shard)) <= self.idle_at
+            && self.idle_at < self.merge.confirmed;
         self.merge.has_gap |= *after != self.merge.received(shard) && !flawed(Flaw::ListensFromNow);
         for note in notes_in(notes) {
             if let Some(message) = Message::decode(note) {
@@ -242,7 +245,8 @@ impl Feeds {
     }
 
     /// No client listens.
-    pub(super) fn drop_messages(&mut self) {
+    pub(super) fn drop_messages(&mut self, subscriptions: &Subscriptions) {
+        self.idle_at = subscriptions.last_number();
         self.merge.clear();
         self.merge.has_gap = false;
     }
@@ -254,7 +258,7 @@ impl Feeds {
             let since = state.filter(|_| self.number == Some(0)).map(|state| state.committed);
             self.merge.add(*shard, since.unwrap_or_default());
             self.merge.add(self.me, Index(0));
-            let new = || Feed { is_first: self.merge.confirmed == 0, ..Feed::default() };
+            let new = || Feed { added_after: self.merge.confirmed, ..Feed::default() };
             self.all.entry(*shard).or_insert_with(new).ends_at = None;
         }
         self.all.retain(|shard, feed| {

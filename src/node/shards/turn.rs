@@ -158,7 +158,7 @@ impl Shards {
         self.is_stirred |= self.feeds.is_due(now, &strong.subscriptions);
         self.is_stirred |= self.caches.is_due(outlook.trackers);
         if !strong.news.is_wanted() {
-            self.feeds.drop_messages();
+            self.feeds.drop_messages(&strong.subscriptions);
         }
         self.answer_guests(outlook, strong);
         while let Some((shard, transfer)) = strong.poll_transfer() {
