@@ -242,7 +242,9 @@ impl World<'_> {
         for node in self.open.clone() {
             self.wait_for("service", Self::serving(node))?;
         }
-        self.wait_for("service", |world| {
+        // Members differ in a value until the slowest clock of their shard says that it has expired.
+        let lag = self.case.skew.map_or(0, |skew| skew.within_ms * MS);
+        self.wait_longer_for(("service", lag), |world| {
             world.scribes.iter_mut().filter_map(Scribe::finish).last()
         })?;
         self.wait_for("listeners", |world| world.listeners.finish(&mut world.net))?;
@@ -338,12 +340,20 @@ impl World<'_> {
     fn wait_for(
         &mut self,
         oracle: &'static str,
+        lacking: impl FnMut(&mut Self) -> Option<String>,
+    ) -> Result<(), Failure> {
+        self.wait_longer_for((oracle, 0), lacking)
+    }
+
+    fn wait_longer_for(
+        &mut self,
+        (oracle, more): (&'static str, u64),
         mut lacking: impl FnMut(&mut Self) -> Option<String>,
     ) -> Result<(), Failure> {
-        let end = self.net.now() + PATIENCE;
+        let (end, waited_ms) = (self.net.now() + PATIENCE + more, (PATIENCE + more) / MS);
         while let Some(detail) = lacking(self) {
             if self.net.now() >= end {
-                return Err(Failure::new(Kind::Liveness, oracle, &detail).after(PATIENCE / MS));
+                return Err(Failure::new(Kind::Liveness, oracle, &detail).after(waited_ms));
             }
             let next = self.net.now() + LOOK;
             while self.net.now() < next {
