@@ -92,6 +92,18 @@ fn noloop_spares_a_client_its_own_changes_and_no_others() {
 }
 
 #[test]
+fn noloop_does_not_hide_the_change_of_a_wait_that_a_client_ends() {
+    for (node, other) in [(0, 0), (0, 1), (1, 0), (1, 1), (1, 2), (2, 0), (2, 1)] {
+        let mut three = Three::new();
+        let client = tracker(&mut three, node, "BCAST PREFIX taken NOLOOP");
+        three.wait(other, "BLMOVE queue taken LEFT LEFT 0");
+        three.cluster.send(client, b"RPUSH queue x\r\nSET b x\r\n");
+        let heard = three.heard(client, 20);
+        assert!(heard.contains("invalidate taken"), "{node} and {other}: {heard}");
+    }
+}
+
+#[test]
 fn an_invalidation_comes_behind_the_replies_to_earlier_requests() {
     holds_but_not_with(Flaw::InvalidatesEarly, || {
         let mut three = Three::new();

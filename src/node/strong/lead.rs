@@ -223,6 +223,10 @@ impl Engine {
             } else if stop != Stop::Ready || !self.serves_waits(turn, spent) {
                 break;
             }
+            // Or the follower takes the changes of the waits for those of the next request, and NOLOOP hides them.
+            if replies.len() < requests.len() {
+                Note::Served.encode(&mut self.work.changes);
+            }
         }
         spent.add(replies, self.work.changes.len() - before);
         replies.failures.iter().for_each(|call| Note::Failed(*call).encode(&mut self.work.changes));

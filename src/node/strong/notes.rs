@@ -5,6 +5,7 @@
 //!   reply   the bytes of the next reply
 //!   read    nothing: the follower runs the next request itself, at this place among the changes (L8)
 //!   failed  a command of a script: see [`FailedCall::encode`]
+//!   served  nothing: the changes since the last note are those of waits
 //!   end     hits u32, misses u32
 //!   founding  the next slot u32, the base of versions u64: see [`super::founding`]
 //!   digest  database u8, first slot u32, end u32, digest u128: see [`super::digests`]
@@ -12,7 +13,8 @@
 //!   heard   member u16, incarnation u64, number u64: see [`super::subscriptions`]
 //! ```
 //! Each has its kind before it, u8. The leader may carry out only the first of the requests. Between two
-//! of them may come the notes of a wait that the earlier one has ended, from `begin` to `end`.
+//! of them may come the notes of a wait that the earlier one has ended, from `begin` to `end`. A wait of the leader's own
+//! client has none, so `served` follows.
 
 use super::{digests::Digest, founding::Founding};
 use base::record::{
@@ -25,6 +27,7 @@ const FOUNDING: u8 = 5;
 const DIGEST: u8 = 6;
 const HEARD: u8 = MESSAGE_NOTE + 1;
 const FAILED: u8 = 12;
+const SERVED: u8 = 13;
 /// A longer reply to a read is not worth its place in the log of every member.
 pub(super) const READ_REPLY_SIZE_MAX: usize = 32;
 
@@ -46,6 +49,7 @@ pub(super) enum Note<'a> {
     Heard(Tag),
     Read,
     Reply(&'a [u8]),
+    Served,
 }
 
 impl Tag {
@@ -86,6 +90,7 @@ impl<'a> Note<'a> {
             }
             Self::Reply(reply) => Change::encode_note(2, &[reply], changes),
             Self::Read => Change::encode_note(3, &[], changes),
+            Self::Served => Change::encode_note(SERVED, &[], changes),
             Self::End(Lookups { hits, misses }) => {
                 Body::of(&mut bytes).u32(hits).u32(misses);
                 Change::encode_note(4, &[&bytes], changes);
@@ -101,6 +106,7 @@ impl<'a> Note<'a> {
             HEARD => Self::Heard(Tag::decode(&mut fields)?),
             2 => Self::Reply(fields.rest()?),
             3 => Self::Read,
+            SERVED => Self::Served,
             DIGEST => Self::Digest(Digest::decode(&mut fields)?),
             FAILED => Self::Failed(FailedCall::decode(&mut fields)?),
             FOUNDING => Self::Founding(Founding::decode(&mut fields)?),
