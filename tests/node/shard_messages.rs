@@ -1,6 +1,6 @@
 //! Several shards in memory: subscribers, caches on the cluster port, and WAIT.
 
-use base::{probe::Flaw, slot::Slot, time::Millis};
+use base::{limits::Limits, probe::Flaw, slot::Slot, time::Millis};
 use harness::cluster::{Cluster, Setup};
 
 use crate::{shards::Shards, three::holds_but_not_with};
@@ -290,6 +290,31 @@ fn a_subscription_that_has_not_waited_for_a_shard_misses_none_of_its_messages() 
         shards.0.advance(Millis(20));
         shards.0.heal();
         shards.heard(late, 1000) == format!("message {name} a")
+    });
+}
+
+#[test]
+fn a_subscription_that_waits_for_a_shard_does_not_span_a_snapshot() {
+    holds_but_not_with(Flaw::ConfirmsBehindGap, || {
+        let limits = Limits { entries_kept: 0, ..Limits::DEFAULT };
+        let setup = Setup { nodes: NODES, clusters: 2, slots: 16, limits, ..Setup::default() };
+        let mut shards = Shards(Cluster::new(setup));
+        shards.0.advance(Millis(3000));
+        shards.add(1);
+        let (name, node, leader) = (shards.key_of(0), follower(&shards, 0), shards.leader(0));
+        part(&mut shards, [node], 1);
+        let client = shards.0.connect(node);
+        assert_eq!(shards.say(client, &format!("SUBSCRIBE {name}")), "");
+        shards.ask(leader, &format!("PUBLISH {name} 1"));
+        shards.0.stall(leader, node);
+        shards.ask(leader, &format!("PUBLISH {name} 2"));
+        shards.0.cut(leader, node);
+        shards.ask(leader, &format!("PUBLISH {name} 3"));
+        shards.0.heal();
+        part(&mut shards, [node], 1);
+        shards.0.advance(Millis(200));
+        shards.0.heal();
+        shards.heard(client, 100).starts_with("-NOREPLICAS")
     });
 }
 

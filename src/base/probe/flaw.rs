@@ -103,6 +103,8 @@ named! {
         SkipsUnknownOwner => "skips_unknown_owner",
         /// It takes portions that a leader has made without a subscription which is confirmed already.
         TakesEarlyPortions => "takes_early_portions",
+        /// After a gap it confirms a subscription for which earlier messages have waited.
+        ConfirmsBehindGap => "confirms_behind_gap",
         /// A shard without slots publishes what scripts without keys send.
         PublishesWithoutSlots => "publishes_without_slots",
         /// A transaction that subscribes gets no message that another shard has brought before its place.

@@ -165,6 +165,7 @@ impl Listeners {
                 self.gives_up_at.map(|at| if is_cut_off { Instant::FAR } else { at });
         }
         if let Some(Abroad { me, feeds, caches, owners }) = &mut shards {
+            feeds.merge.has_gap |= has_gap && feeds.merge.is_on();
             self.subscribers.watch_shards(now, (feeds, owners), strong, table);
             self.trackers.watch_shards((now.mono, copies.timing), (*me, caches), strong, table);
         }

@@ -37,7 +37,7 @@ impl Subscribers {
         let (counts, looks_at_all) =
             (&mut strong.subscriptions, std::mem::take(&mut feeds.outage.is_due));
         if std::mem::take(&mut feeds.merge.has_gap) {
-            self.close_all(now, counts, table);
+            self.close_all_merged(now, counts, table);
         }
         if !feeds.outage.lost.is_empty() {
             let why = |names: &Topics<()>| {
@@ -63,7 +63,7 @@ impl Subscribers {
         while let Some(next) = merge.next(self.first_open()) {
             match next {
                 _ if std::mem::take(&mut merge.has_gap) => {
-                    self.close_all(now, &mut strong.subscriptions, table)
+                    self.close_all_merged(now, &mut strong.subscriptions, table)
                 }
                 Next::Confirm(number) => self.confirm(number, table),
                 Next::Deliver(shard, notes) => {

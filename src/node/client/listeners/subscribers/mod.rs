@@ -421,6 +421,20 @@ impl Subscribers {
         links.into_iter().for_each(|link| self.close(now, (link, GAP), counts, table));
     }
 
+    /// For a gap while messages are merged. Those that wait for their first confirmation go too: they could get what
+    /// has waited in the merge since before the gap.
+    pub(super) fn close_all_merged(
+        &mut self,
+        now: Now,
+        counts: &mut Subscriptions,
+        table: &mut Connections,
+    ) {
+        self.close_all(now, counts, table);
+        if !flawed(Flaw::ConfirmsBehindGap) {
+            self.close_those(now, (false, |_: &Topics<()>| Some(GAP.to_owned())), counts, table);
+        }
+    }
+
     /// Closes those for whose subscriptions there is a reason: of all clients, or of those with an open request.
     pub(super) fn close_those(
         &mut self,
