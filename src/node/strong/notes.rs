@@ -12,9 +12,9 @@
 //!   message, listening  see [`data::messages`]
 //!   heard   member u16, incarnation u64, number u64: see [`super::subscriptions`]
 //! ```
-//! Each has its kind before it, u8. The leader may carry out only the first of the requests. Between two
-//! of them may come the notes of a wait that the earlier one has ended, from `begin` to `end`. A wait of the leader's own
-//! client has none, so `served` follows.
+//! Each has its kind before it, u8. The leader may carry out only the first of the requests. Between two of them may
+//! come the notes of a wait that the earlier one has ended, from `begin` to `end`. A wait of the leader's own client
+//! has none, so `served` follows.
 
 use super::{digests::Digest, founding::Founding};
 use base::record::{
