@@ -1,11 +1,14 @@
 //! When the next slice of a move may be sent. The plan may limit the rate. Besides, a leader that has requests sends
-//! one slice at a time, and rests after each for as long as it took. So neither shard works on the copy for more than
-//! about half of the time. Such a leader also pauses between the slices in which it deletes the keys that have left.
+//! one slice at a time, and rests after each for twice as long as it took. So neither shard works on the copy for more
+//! than about a third of the time. Such a leader also pauses between the slices in which it deletes the keys that have
+//! left.
 
 use base::time::{Instant, Millis};
 
 /// A leader counts as busy for so long after a request. No rest is longer.
 const BUSY: Millis = Millis(100);
+/// How many times as long as its slice a rest is. With 1, clients keep less than half of their throughput.
+const REST_FACTOR: u64 = 2;
 /// From one slice of deletions to the next. That is several times as long as a slice takes.
 const CLEARING_PAUSE: Millis = Millis(2);
 
@@ -47,7 +50,8 @@ impl Throttle {
         let by_rate = sent + (self.size * 1_000_000).checked_div(rate).unwrap_or(0);
         let rested = match self.taken_at {
             Some(at) => {
-                Instant::from_micros((2 * at.as_micros()).saturating_sub(sent)).min(at + BUSY)
+                let rest = REST_FACTOR * at.as_micros().saturating_sub(sent);
+                Instant::from_micros(at.as_micros() + rest).min(at + BUSY)
             }
             None if is_taken => Instant::ZERO,
             None => self.busy_until,
@@ -61,14 +65,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_busy_leader_rests_as_long_as_a_slice_took_and_an_idle_one_only_for_the_rate() {
+    fn a_busy_leader_rests_twice_as_long_as_a_slice_took_and_an_idle_one_only_for_the_rate() {
         let (at, mut throttle) = (|ms: u64| Instant::from_micros(ms * 1000), Throttle::default());
         throttle.on_sent(at(1000), 500);
         assert_eq!([0, 1000].map(|rate| throttle.next_send(rate, false)), [at(1000), at(1500)]);
         throttle.on_requests(at(1001));
         assert_eq!(throttle.next_send(0, false), at(1101));
         throttle.on_taken(at(1003));
-        assert_eq!([0, 1000].map(|rate| throttle.next_send(rate, true)), [at(1006), at(1500)]);
+        assert_eq!([0, 1000].map(|rate| throttle.next_send(rate, true)), [at(1009), at(1500)]);
         throttle.on_sent(at(2000), 500);
         throttle.on_taken(at(5000));
         throttle.on_requests(at(5050));
