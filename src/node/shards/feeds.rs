@@ -50,8 +50,8 @@ struct Past {
     /// The last plan before its first subscriber had numbers below this one, and had still listed these.
     before: ShardId,
     listed: BTreeSet<ShardId>,
-    /// It has listened to these until their end.
-    ended: BTreeSet<ShardId>,
+    /// It has listened to these up to this entry. A node whose plan is outdated may list one of them again.
+    ended: BTreeMap<ShardId, Index>,
 }
 
 /// The changes of counts that may not be confirmed yet. A new leader is told them before the present counts, so that it
@@ -165,11 +165,12 @@ impl Feeds {
     /// A shard has taken slots. Their last owner may have come and gone while this node has heard nothing. It is waited
     /// for like one that is removed, and unless a plan still names it, its messages are lost.
     pub(crate) fn on_succession(&mut self, shard: ShardId, succession: Succession) {
-        let (Past { before, listed, ended }, (from, _)) = (&self.past, succession.from);
-        let is_past = ended.contains(&from) || (from < *before && !listed.contains(&from));
-        let is_known = is_past || from == self.me || self.all.contains_key(&from);
+        let (from, last) = succession.from;
+        let is_known =
+            self.past.covers(from, last) || from == self.me || self.all.contains_key(&from);
         if !is_known && self.number > Some(0) && !flawed(Flaw::SkipsUnknownOwner) {
-            [self.me, from].into_iter().for_each(|shard| self.merge.add(shard, Index(0)));
+            self.merge.add(self.me, Index(0));
+            self.merge.add(from, self.past.received(from));
             self.all.insert(from, Feed::default());
             self.due_at = Some(Instant::ZERO);
         }
@@ -256,7 +257,7 @@ impl Feeds {
             // The first subscriber needs nothing old. Earlier ones need all that a new shard has ever published.
             let state = relays.get(shard).and_then(|relay| relay.state.as_ref());
             let since = state.filter(|_| self.number == Some(0)).map(|state| state.committed);
-            self.merge.add(*shard, since.unwrap_or_default());
+            self.merge.add(*shard, since.unwrap_or_else(|| self.past.received(*shard)));
             self.merge.add(self.me, Index(0));
             let new = || Feed { added_after: self.merge.confirmed, ..Feed::default() };
             self.all.entry(*shard).or_insert_with(new).ends_at = None;
@@ -267,9 +268,10 @@ impl Feeds {
             }
             let is_whole =
                 self.merge.heard(*shard) >= *feed.ends_at.get_or_insert_with(|| counts.number());
+            let received = self.merge.received(*shard);
             let ends = (is_whole || self.outage.lost.contains(shard)) && self.merge.remove(*shard);
             self.merge.has_gap |= ends && !is_whole && !flawed(Flaw::DropsLastMessages);
-            self.past.ended.extend(ends.then_some(*shard));
+            self.past.ended.extend(ends.then_some((*shard, received)));
             !ends
         });
     }
@@ -279,6 +281,21 @@ impl Feeds {
             let others = relays.values_mut().filter(|relay| relay.term().is_some());
             others.for_each(|relay| relay.ask(&Question::Listening(Wish::Reaches(*lost))));
         }
+    }
+}
+
+impl Past {
+    /// Whether this node lacks no message of a shard up to this entry.
+    fn covers(&self, shard: ShardId, last: Index) -> bool {
+        match self.ended.get(&shard) {
+            Some(received) => *received >= last,
+            None => shard < self.before && !self.listed.contains(&shard),
+        }
+    }
+
+    /// The last entry whose messages have come, of a shard to which this node does not listen now.
+    fn received(&self, shard: ShardId) -> Index {
+        self.ended.get(&shard).copied().unwrap_or_default()
     }
 }
 
@@ -342,4 +359,44 @@ fn patience(timing: &Timing) -> Millis {
 /// Whether an answer of that time was one to the last question, or the one before.
 fn is_recent(at: Instant, (now, timing): (Instant, &Timing)) -> bool {
     now <= at + timing.silence + timing.silence
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const OTHER: ShardId = ShardId(1);
+
+    /// Has got the messages of the other shard up to entry 7, and has then taken it for removed.
+    fn after_an_end(counts: &mut Subscriptions) -> Feeds {
+        let mut feeds = Feeds { number: Some(1), listed: [OTHER].into(), ..Feeds::default() };
+        feeds.follow_list(&Relays::default(), counts);
+        feeds.merge.on_reached(OTHER, Index(7));
+        feeds.listed.clear();
+        feeds.follow_list(&Relays::default(), counts);
+        feeds.merge.on_heard(OTHER, counts.last_number());
+        assert_eq!(feeds.merge.next(None), None);
+        feeds.follow_list(&Relays::default(), counts);
+        assert!(!feeds.needs(OTHER) && !feeds.merge.has_gap);
+        feeds
+    }
+
+    #[test]
+    fn a_shard_that_is_listed_again_is_asked_only_for_what_is_new() {
+        let mut counts = Subscriptions::default();
+        let mut feeds = after_an_end(&mut counts);
+        feeds.listed.insert(OTHER);
+        feeds.follow_list(&Relays::default(), &mut counts);
+        assert_eq!((feeds.needs(OTHER), feeds.merge.received(OTHER)), (true, Index(7)));
+    }
+
+    #[test]
+    fn a_shard_that_has_owned_slots_after_its_end_is_listened_to_again() {
+        let mut feeds = after_an_end(&mut Subscriptions::default());
+        let given_at = |last| Succession { from: (OTHER, Index(last)), at: Index(20) };
+        feeds.on_succession(ShardId::FIRST, given_at(7));
+        assert!(!feeds.needs(OTHER));
+        feeds.on_succession(ShardId::FIRST, given_at(8));
+        assert_eq!((feeds.needs(OTHER), feeds.merge.received(OTHER)), (true, Index(7)));
+    }
 }
