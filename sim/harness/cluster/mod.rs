@@ -218,7 +218,8 @@ impl Cluster {
             timing: self.setup.timing,
             access: Access::default(),
             synced: self.setup.synced,
-            seed: node as u64,
+            // As in a real process, each start has another one. A cursor of SCAN relies on that.
+            seed: self.mono.as_micros() << 16 | node as u64,
         };
         let (port, mut node) = ((FIRST_CLUSTER_PORT + node) as u16, Node::new(config, now));
         if self.setup.has_cluster_ports {
