@@ -6,8 +6,9 @@
 //! - Where its shard has taken slots, until the last owner's messages from before are out. So a channel keeps its
 //!   order.
 //!
-//! The second kind waits only for what was committed earlier, and the first only for what has come, in or out of turn.
-//! So no two logs wait for each other.
+//! A subscription is confirmed when all earlier messages are out, for these may have holes where no one had subscribed.
+//! If one of them waits for a log that stands at the first kind of place, that log goes on. The second kind waits only
+//! for what was committed earlier. So no two logs wait for each other.
 
 use crate::strong::{Released, Succession};
 use base::{
@@ -41,6 +42,8 @@ struct Stream {
     passed: Index,
     /// The last change of subscriptions that its leader is known to count.
     heard: u64,
+    /// The last one whose place in this log is behind the messages that are out.
+    heard_passed: u64,
     standing: Standing,
     /// Later messages of another shard have not waited for those up to this entry.
     overtaken: Index,
@@ -112,6 +115,7 @@ impl Merge {
         if std::mem::take(&mut self.size) > 0 {
             for stream in self.streams.values_mut() {
                 (stream.items, stream.passed) = (VecDeque::new(), stream.received);
+                stream.heard_passed = stream.heard;
             }
         }
     }
@@ -196,7 +200,8 @@ impl Merge {
     /// `open` is the number of the first subscription that is not confirmed.
     pub(crate) fn next(&mut self, open: Option<u64>) -> Option<Next> {
         while self.size > 0
-            && let Some((&shard, _)) = self.streams.iter().find(|(_, of)| self.is_free(of, open))
+            && let Some((&shard, _)) =
+                self.streams.iter().find(|(id, of)| self.is_free((**id, of), open))
         {
             let stream = self.streams.get_mut(&shard)?;
             self.size -= ITEM_COST;
@@ -205,7 +210,7 @@ impl Merge {
                     let late = self.streams.get_mut(&other).filter(|late| late.received < index);
                     late.into_iter().for_each(|late| late.overtaken = late.overtaken.max(index));
                 }
-                Item::Heard(_) => {}
+                Item::Heard(number) => stream.heard_passed = stream.heard_passed.max(number),
                 Item::Messages(notes) => {
                     self.size -= notes.len();
                     return Some(Next::Deliver(shard, notes));
@@ -213,24 +218,42 @@ impl Merge {
                 Item::Reached(index) => stream.passed = index,
             }
         }
-        let counts = |of: &Stream, number| of.heard >= number || of.standing != Standing::Prompt;
+        let is_left_out = |of: &Stream| of.standing != Standing::Prompt && of.items.is_empty();
+        let is_ready = |of: &Stream, number| of.has_come_to(number) || is_left_out(of);
         self.confirmed =
-            open.filter(|number| self.streams.values().all(|of| counts(of, *number)))?;
+            open.filter(|number| self.streams.values().all(|of| is_ready(of, *number)))?;
         Some(Next::Confirm(self.confirmed))
     }
 
     /// Whether it has an item that need not wait.
-    fn is_free(&self, stream: &Stream, open: Option<u64>) -> bool {
+    fn is_free(&self, (shard, stream): (ShardId, &Stream), open: Option<u64>) -> bool {
         stream.items.front().is_some_and(|item| match item {
             Item::After(other, index) => self.streams.get(other).is_none_or(|other| {
                 other.passed >= *index
                     || (other.standing == Standing::Lost && other.items.is_empty())
             }),
             Item::Heard(number) => {
-                open.is_none_or(|open| *number < open) || flawed(Flaw::PassesUnconfirmed)
+                let is_awaited =
+                    |open| self.streams.values().any(|of| of.awaits((shard, stream.passed), open));
+                open.is_none_or(|open| *number < open || is_awaited(open))
+                    || flawed(Flaw::PassesUnconfirmed)
             }
             Item::Messages(_) | Item::Reached(_) => true,
         })
+    }
+}
+
+impl Stream {
+    /// Whether all its messages from before this change of subscriptions are out.
+    fn has_come_to(&self, number: u64) -> bool {
+        self.heard_passed >= number
+            || matches!(self.items.front(), Some(Item::Heard(next)) if *next >= number)
+    }
+
+    /// Whether it can come to this change only when a shard has got beyond this entry.
+    fn awaits(&self, (shard, passed): (ShardId, Index), number: u64) -> bool {
+        let is_behind = |item: &Item| matches!(item, Item::After(other, index) if *other == shard && passed < *index);
+        self.items.front().is_some_and(is_behind) && !self.has_come_to(number)
     }
 }
 
@@ -275,6 +298,48 @@ mod tests {
         merge.on_reached(B, Index(7));
         assert_eq!(drain(&mut merge), b"23");
         assert_eq!((merge.size, merge.has_gap), (0, false));
+    }
+
+    /// The payloads that are free to go, and `!` where the first subscription is confirmed.
+    fn drain_around_confirmation(merge: &mut Merge) -> Vec<u8> {
+        let mut out = Vec::new();
+        while let Some(next) = merge.next((merge.confirmed == 0).then_some(1)) {
+            match next {
+                Next::Confirm(_) => out.push(b'!'),
+                Next::Deliver(_, notes) => {
+                    out.extend(
+                        notes_in(&notes).filter_map(Message::decode).flat_map(|of| of.payload),
+                    );
+                }
+            }
+        }
+        out
+    }
+
+    #[test]
+    fn a_subscription_waits_for_earlier_messages_that_wait_for_their_last_owner() {
+        let mut merge = both();
+        merge.set_standing(A, Standing::Slow);
+        merge.on_succession(B, Succession { from: (A, Index(10)), at: Index(5) });
+        publish(&mut merge, B, b"2");
+        merge.on_heard(B, 1);
+        publish(&mut merge, B, b"4");
+        assert_eq!(drain_around_confirmation(&mut merge), b"");
+        publish(&mut merge, A, b"1");
+        merge.on_reached(A, Index(10));
+        assert_eq!(drain_around_confirmation(&mut merge), b"12!4");
+    }
+
+    #[test]
+    fn a_subscription_begins_at_the_new_owner_if_that_has_heard_of_it_after_the_move() {
+        let mut merge = both();
+        merge.on_heard(A, 1);
+        publish(&mut merge, A, b"1");
+        merge.on_reached(A, Index(10));
+        merge.on_succession(B, Succession { from: (A, Index(10)), at: Index(5) });
+        merge.on_heard(B, 1);
+        publish(&mut merge, B, b"3");
+        assert_eq!(drain_around_confirmation(&mut merge), b"1!3");
     }
 
     #[test]
