@@ -252,6 +252,8 @@ fn backed_up() -> (Nodes, String) {
         let info = client.info("replication");
         ["quorum", "eventual"].iter().all(|name| info.contains(&format!("tombstones_{name}:0")))
     });
+    // The removals are on disk once a later write is.
+    assert_eq!(client.ask("SET k0 2.0"), "OK");
     let file = nodes.data.path().join("one.backup").display().to_string();
     let made = run(&["backup", &nodes.directory(0).display().to_string(), &file]);
     let told = format!("{file}: 297 records, 0 of them tombstones, ");
