@@ -225,6 +225,21 @@ impl Merge {
         Some(Next::Confirm(self.confirmed))
     }
 
+    /// Whether a log can come to this change of subscriptions only if this shard goes on, perhaps by way of others.
+    fn is_awaited(&self, shard: ShardId, number: u64) -> bool {
+        let awaited_by = |id: &ShardId| match self.streams.get(id)?.items.front()? {
+            Item::After(other, index) => {
+                (self.streams.get(other)?.passed < *index).then_some(*other)
+            }
+            _ => None,
+        };
+        let mut behind = self.streams.iter().filter(|(_, of)| !of.has_come_to(number));
+        behind.any(|(id, _)| {
+            let chain = std::iter::successors(awaited_by(id), awaited_by);
+            chain.take(self.streams.len()).any(|other| other == shard)
+        })
+    }
+
     /// Whether it has an item that need not wait.
     fn is_free(&self, (shard, stream): (ShardId, &Stream), open: Option<u64>) -> bool {
         stream.items.front().is_some_and(|item| match item {
@@ -233,9 +248,7 @@ impl Merge {
                     || (other.standing == Standing::Lost && other.items.is_empty())
             }),
             Item::Heard(number) => {
-                let is_awaited =
-                    |open| self.streams.values().any(|of| of.awaits((shard, stream.passed), open));
-                open.is_none_or(|open| *number < open || is_awaited(open))
+                open.is_none_or(|open| *number < open || self.is_awaited(shard, open))
                     || flawed(Flaw::PassesUnconfirmed)
             }
             Item::Messages(_) | Item::Reached(_) => true,
@@ -248,12 +261,6 @@ impl Stream {
     fn has_come_to(&self, number: u64) -> bool {
         self.heard_passed >= number
             || matches!(self.items.front(), Some(Item::Heard(next)) if *next >= number)
-    }
-
-    /// Whether it can come to this change only when a shard has got beyond this entry.
-    fn awaits(&self, (shard, passed): (ShardId, Index), number: u64) -> bool {
-        let is_behind = |item: &Item| matches!(item, Item::After(other, index) if *other == shard && passed < *index);
-        self.items.front().is_some_and(is_behind) && !self.has_come_to(number)
     }
 }
 
@@ -339,6 +346,22 @@ mod tests {
         merge.on_succession(B, Succession { from: (A, Index(10)), at: Index(5) });
         merge.on_heard(B, 1);
         publish(&mut merge, B, b"3");
+        assert_eq!(drain_around_confirmation(&mut merge), b"1!3");
+    }
+
+    #[test]
+    fn a_subscription_is_confirmed_when_a_slot_has_gone_through_three_shards() {
+        let (mut merge, last) = (both(), ShardId(2));
+        merge.add(last, Index(0));
+        merge.on_heard(A, 1);
+        merge.on_reached(A, Index(10));
+        merge.on_heard(B, 1);
+        merge.on_succession(B, Succession { from: (A, Index(10)), at: Index(5) });
+        publish(&mut merge, B, b"1");
+        merge.on_reached(B, Index(7));
+        merge.on_succession(last, Succession { from: (B, Index(7)), at: Index(3) });
+        merge.on_heard(last, 1);
+        publish(&mut merge, last, b"3");
         assert_eq!(drain_around_confirmation(&mut merge), b"1!3");
     }
 
