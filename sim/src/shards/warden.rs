@@ -60,7 +60,7 @@ struct Visit {
     start: u64,
     commands: usize,
     answers: Vec<Answer<'static>>,
-    /// The disks that were lost before it.
+    /// The disks that were lost before it, and the power failures.
     losses: u64,
 }
 
@@ -220,7 +220,7 @@ impl<'a> Warden<'a> {
         Some(visit)
     }
 
-    /// Notes which nodes are members of shards, and what a lost disk may have taken.
+    /// Notes which nodes are members of shards, and what a lost disk or a power failure may have taken.
     fn follow(&mut self, net: &Net, doors: Doors<'_>) {
         for (number, known) in self.standing.iter_mut().enumerate() {
             let is_listed = |own: &&Layout| {
@@ -237,7 +237,8 @@ impl<'a> Warden<'a> {
                 *known = present.map(|(shard, has_several)| (shard, has_several, net.now()));
             }
         }
-        let has_lost = std::mem::replace(&mut self.losses, doors.losses) != doors.losses;
+        let losses = doors.losses + doors.power_losses;
+        let has_lost = std::mem::replace(&mut self.losses, losses) != losses;
         let is_gone =
             |it: &Item| it.sort == Sort::Script && doors.watch.shards[it.cluster].is_none();
         let unsure =
@@ -257,7 +258,7 @@ impl<'a> Warden<'a> {
         // A member that leaves keeps a script to itself.
         let stays = |node: &Node| !node.is_removed() && node.members().own().stays();
         let is_kept =
-            visit.losses == doors.losses && net.cluster.node(visit.line.node).is_some_and(stays);
+            visit.losses == self.losses && net.cluster.node(visit.line.node).is_some_and(stays);
         let cluster = visit.line.node / self.case.setup.nodes;
         let is_done = matches!(answer, Some(Answer::Bulk(_) | Answer::Integer(1) | Answer::Ok));
         let is_refused = matches!(answer, Some(Answer::Error(it)) if !it.starts_with("INDOUBT"));
