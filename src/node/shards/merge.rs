@@ -6,9 +6,9 @@
 //! - Where its shard has taken slots, until the last owner's messages from before are out. So a channel keeps its
 //!   order.
 //!
-//! A subscription is confirmed when all earlier messages are out, for these may have holes where no one had subscribed.
-//! If one of them waits for a log that stands at the first kind of place, that log goes on. The second kind waits only
-//! for what was committed earlier. So no two logs wait for each other.
+//! A subscription is confirmed only when all earlier messages are out. Leaders leave out what no client has subscribed
+//! to, so a new subscriber would get those messages with holes. If they wait for a last owner, and that waits for the
+//! confirmation, the last owner goes on without it. So no two logs wait for each other.
 
 use crate::strong::{Released, Succession};
 use base::{
@@ -42,7 +42,7 @@ struct Stream {
     passed: Index,
     /// The last change of subscriptions that its leader is known to count.
     heard: u64,
-    /// The last one whose place in this log is behind the messages that are out.
+    /// The last change of subscriptions that the delivery of this log has passed.
     heard_passed: u64,
     standing: Standing,
     /// Later messages of another shard have not waited for those up to this entry.

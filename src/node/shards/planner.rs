@@ -37,8 +37,8 @@ pub(super) struct Planner<'a> {
     pub(super) in_reach: Votes,
 }
 
-/// A joining shard that was added by another member of one that has joined, and the number of that. It must go at once:
-/// a node's two links to that cluster would close each other, and leave writes to databases 1 and 2 in doubt.
+/// A joining shard whose address is a member of a shard that has joined, and the number of the latter. Each node would
+/// have two links to that cluster. These close each other, and leave writes to databases 1 and 2 in doubt.
 fn twin_in(plan: &Plan) -> Option<(Shard, ShardId)> {
     plan.those(Phase::Joining).find_map(|twin| {
         let mut joined = plan.shards.iter().filter(|shard| shard.phase != Phase::Joining);
