@@ -22,6 +22,7 @@ mod scripts;
 mod seeds;
 mod sentinel;
 mod shard_caches;
+mod shard_links;
 mod shard_messages;
 mod shard_order;
 mod shard_queued;

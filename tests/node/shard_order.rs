@@ -1,10 +1,10 @@
 //! Writes that were acknowledged stay: beside a write in doubt, a flush on its way, and a cluster that becomes a shard.
 
-use crate::{shard_messages::step_until, shard_rules::shows, shards::Shards, stage::Stage};
+use crate::{shard_rules::shows, stage::Stage};
 use base::{
     limits::Timing,
     probe::Flaw,
-    shards::{Layout, Phase, Plan, ShardId},
+    shards::{Layout, ShardId},
     time::Millis,
 };
 use harness::cluster::Setup;
@@ -152,18 +152,4 @@ fn a_cluster_that_takes_a_write_while_it_agrees_is_refused_and_keeps_it() {
         format!("{written} {is_listed} {kept}")
     };
     shows(scene, "+OK false 1", &[(Flaw::JoinsWithKeys, "+OK true 0")]);
-}
-
-#[test]
-fn a_cluster_that_is_added_by_two_of_its_members_is_listed_once_when_it_joins() {
-    let mut shards = Shards::apart(2);
-    let leader = shards.leader(0);
-    let operator = shards.0.connect(leader);
-    shards.0.send(operator, b"SHARDS ADD localhost:9003\r\nSHARDS ADD localhost:9004\r\n");
-    let plan = |shards: &Shards| Some(shards.0.node(leader)?.layout()?.plan.clone());
-    let has_joined = |plan: Plan| plan.those(Phase::Active).count() == 2;
-    step_until(&mut shards, |shards| plan(shards).is_some_and(has_joined));
-    let Plan { shards, refusal, .. } = plan(&shards).unwrap();
-    assert_eq!(shards.len(), 2, "{shards:?}");
-    assert!(refusal.ends_with(&format!("it is shard {} already", shards[1].id)), "{refusal}");
 }

@@ -153,6 +153,10 @@ named! {
         PassesRefused => "passes_refused",
         /// S4: a leader still takes what comes on an earlier link of a guest.
         KeepsEarlierLink => "keeps_earlier_link",
+        /// A node gives its name to a cluster that is to join, which may be a shard already.
+        NamesItselfEarly => "names_itself_early",
+        /// A node goes on with a slow search for a shard although it has got new addresses.
+        KeepsStaleDial => "keeps_stale_dial",
         /// S4: a leader says that relayed writes were not carried out, although they were.
         ForgetsReceipts => "forgets_receipts",
         /// S4: it says so although it may lack their receipt.

@@ -37,28 +37,6 @@ pub(super) struct Planner<'a> {
     pub(super) in_reach: Votes,
 }
 
-/// A joining shard whose address is a member of a shard that has joined, and the number of the latter. Each node would
-/// have two links to that cluster. These close each other, and leave writes to databases 1 and 2 in doubt.
-fn twin_in(plan: &Plan) -> Option<(Shard, ShardId)> {
-    plan.those(Phase::Joining).find_map(|twin| {
-        let mut joined = plan.shards.iter().filter(|shard| shard.phase != Phase::Joining);
-        let listed =
-            joined.find(|shard| twin.members.iter().any(|it| shard.members.contains(it)))?;
-        Some((twin.clone(), listed.id))
-    })
-}
-
-fn already(shard: ShardId) -> String {
-    format!("it is shard {shard} already")
-}
-
-fn refuse(plan: &mut Plan, shard: &Shard, why: &str) {
-    let address = shard.members.first().map(ToString::to_string).unwrap_or_default();
-    plan.refusal = format!("the cluster of {address} was not added: {why}");
-    tracing::warn!("{}", plan.refusal);
-    plan.forget(shard.id);
-}
-
 impl Planner<'_> {
     /// The next plan, if there is a reason for one.
     pub(super) fn next(&self, plan: &Plan) -> Option<Plan> {
@@ -91,9 +69,12 @@ impl Planner<'_> {
                 }
                 Phase::Joining => {
                     let why = state.map(|_| WRITTEN_TO.to_owned());
-                    if let Some(why) = why.or_else(|| self.objection(plan, shard)) {
-                        refuse(&mut next, shard, &why);
-                    }
+                    let Some(why) = why.or_else(|| self.objection(plan, shard)) else { continue };
+                    let address =
+                        shard.members.first().map(ToString::to_string).unwrap_or_default();
+                    next.refusal = format!("the cluster of {address} was not added: {why}");
+                    tracing::warn!("{}", next.refusal);
+                    next.forget(shard.id);
                 }
                 Phase::Leaving if self.is_balanced(plan) => {
                     tracing::info!(shard = %shard.id, "a shard has no slots any more, and is removed");
@@ -101,9 +82,6 @@ impl Planner<'_> {
                 }
                 Phase::Active | Phase::Leaving => {}
             }
-        }
-        while let Some((twin, listed)) = twin_in(&next) {
-            refuse(&mut next, &twin, &already(listed));
         }
         next.number += u64::from(next != *plan);
         (next.number > plan.number).then_some(next)
@@ -171,8 +149,12 @@ impl Planner<'_> {
                 Finding::Incomplete if is_late => UNTOLD.to_owned(),
                 Finding::Clear | Finding::Incomplete => return None,
             },
+            // It has agreed, and the link to its leader has ended since.
+            own if own == plan.cluster && state.role.shard == shard.id => {
+                return is_late.then(|| UNREACHED.to_owned());
+            }
             own if own == plan.cluster && plan.get(state.role.shard).is_some() => {
-                already(state.role.shard)
+                format!("it is shard {} already", state.role.shard)
             }
             _ => "it is or was a shard; start it with empty directories".to_owned(),
         })

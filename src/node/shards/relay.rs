@@ -15,6 +15,8 @@ use crate::{
 };
 use base::{
     limits::Timing,
+    members::MemberAddress,
+    probe::{Flaw, flawed},
     shards::Holding,
     time::{Instant, Millis},
 };
@@ -65,6 +67,8 @@ struct Link {
     has_state: bool,
     /// By its last state it leads to the shard that is meant.
     is_known: bool,
+    /// This node has not given its real name on it. It ends when it turns out to lead to that shard.
+    is_probe: bool,
     /// Parts for databases 1 and 2 that are not back.
     parts: usize,
     /// Its member has named another one as the leader. It ends when these parts are back.
@@ -178,11 +182,25 @@ impl Relay {
         self.held_at
     }
 
+    /// The members of the shard. If they are new, a search that has become slow begins again.
+    pub(super) fn list(&mut self, now: Instant, members: &[MemberAddress]) {
+        if self.search.listed == members {
+            return;
+        }
+        if self.search.has_tried_all() && !flawed(Flaw::KeepsStaleDial) {
+            self.search.start_over();
+            if self.link().is_none() {
+                self.line = Line::Idle { until: now };
+            }
+        }
+        self.search.listed = members.to_vec();
+    }
+
     /// Returns the channel, unless no dial is under way.
     pub(super) fn on_opened(
         &mut self,
         now: Instant,
-        id: LinkId,
+        (id, is_probe): (LinkId, bool),
         timing: &Timing,
     ) -> Option<&mut Channel> {
         matches!(self.line, Line::Dialing { .. }).then_some(())?;
@@ -196,6 +214,7 @@ impl Relay {
             until,
             has_state: false,
             is_known: false,
+            is_probe,
             parts: 0,
             is_given_up: false,
         });
@@ -263,6 +282,11 @@ impl Relay {
         timing: &Timing,
     ) {
         let Line::Open(link) = &mut self.line else { return };
+        if is_known && link.is_probe {
+            self.state = Some(state);
+            self.search.try_again();
+            return self.hang_up(now, Millis(0));
+        }
         (link.awaits_since, link.has_state, link.is_known) = (None, true, is_known);
         let hosts = state.role.hosts.filter(|_| is_known);
         if state.role.hosts.is_some() && (is_known || joins) {

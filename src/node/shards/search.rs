@@ -62,6 +62,11 @@ impl Search {
         self.failures = 0;
     }
 
+    /// What has failed so far no longer counts.
+    pub(super) fn start_over(&mut self) {
+        (self.failures, self.failed) = (0, None);
+    }
+
     /// The link to the leader has broken, which need not be its fault.
     pub(super) fn try_again(&mut self) {
         self.next.clone_from(&self.current);

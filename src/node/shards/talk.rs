@@ -30,13 +30,17 @@ impl Shards {
         own: &MemberAddress,
     ) {
         let (me, relay) = (self.me(), self.relays.get_mut(&shard));
-        let Some((channel, plan)) = relay
-            .and_then(|relay| relay.on_opened(now, link, &self.timing))
-            .zip(self.plan.as_ref())
-        else {
+        let Some((relay, plan)) = relay.zip(self.plan.as_ref()) else {
             return self.actions.push_back(Action::Close(link));
         };
-        let (guest, address) = (self.name.0, own.to_string());
+        // A cluster that is to join may be a shard already. Two links to it under one name would close each other.
+        let has_joined = relay.state.as_ref().is_some_and(|state| is_of(state, plan, shard));
+        let is_probe = joins(plan, shard) && !has_joined && !flawed(Flaw::NamesItselfEarly);
+        let Some(channel) = relay.on_opened(now, (link, is_probe), &self.timing) else {
+            return self.actions.push_back(Action::Close(link));
+        };
+        let guest = if is_probe { self.name.0 ^ u64::from(shard.0) } else { self.name.0 };
+        let address = own.to_string();
         let hello = Frame::Shard {
             guest,
             cluster: plan.cluster,
@@ -222,13 +226,12 @@ impl Shards {
         self.is_stirred = true;
         match answer {
             Answer::State(state) => {
-                let joins = plan.get(shard).is_some_and(|listed| listed.phase == Phase::Joining);
                 let is_known = is_of(&state, plan, shard);
                 // News cost work for each shard, and each shard answers pings.
                 if !relay.is_repeated(&state) || self.review_at <= now {
                     (self.has_news, self.review_at) = (true, now + self.timing.heartbeat);
                 }
-                relay.on_state(now, state, (is_known, joins), &self.timing);
+                relay.on_state(now, state, (is_known, joins(plan, shard)), &self.timing);
                 self.survey.is_owed |= shard == ShardId::FIRST;
                 if reminds {
                     self.remind(now, shard);
@@ -299,10 +302,12 @@ impl Shards {
     }
 }
 
+fn joins(plan: &Plan, shard: ShardId) -> bool {
+    plan.get(shard).is_some_and(|listed| listed.phase == Phase::Joining)
+}
+
 /// Whether a node is of the shard that the plan lists under this number, or has listed.
 fn is_of(State { role, .. }: &State, plan: &Plan, shard: ShardId) -> bool {
-    let has_token = plan
-        .get(shard)
-        .is_none_or(|listed| listed.phase == Phase::Joining || listed.token == role.token);
+    let has_token = joins(plan, shard) || plan.get(shard).is_none_or(|it| it.token == role.token);
     (role.cluster, role.shard) == (plan.cluster, shard) && has_token
 }

@@ -219,12 +219,11 @@ impl Shards {
         let is_needed =
             plan.shards.len() > 1 || me != ShardId::FIRST || has_routed || !self.router.is_empty();
         for shard in plan.shards.iter().filter(|_| is_needed) {
-            let listed =
-                &mut self.relays.entry(shard.id).or_insert_with(|| Relay::new(now)).search.listed;
+            let relay = self.relays.entry(shard.id).or_insert_with(|| Relay::new(now));
             if shard.id == me {
-                *listed = outlook.members.addresses().cloned().collect();
-            } else if *listed != shard.members {
-                listed.clone_from(&shard.members);
+                relay.list(now, &Vec::from_iter(outlook.members.addresses().cloned()));
+            } else {
+                relay.list(now, &shard.members);
             }
         }
         self.relays.retain(|shard, relay| {
