@@ -34,8 +34,8 @@ pub(super) struct Doors<'a> {
     pub(super) calm_from: u64,
     /// How many disks are lost.
     pub(super) losses: u64,
-    /// How often the power has failed at a node, and taken what was not synced.
-    pub(super) power_losses: u64,
+    /// By node: how often its power has failed, and taken what was not synced.
+    pub(super) power_losses: &'a [u64],
     pub(super) quota: &'a Quota<'a>,
     pub(super) watch: &'a Watch,
 }

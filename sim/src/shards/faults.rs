@@ -39,7 +39,8 @@ pub(super) struct Faults<'a> {
     ended_at: Option<u64>,
     /// How many disks are lost.
     pub(super) losses: u64,
-    pub(super) power_losses: u64,
+    /// By node.
+    pub(super) power_losses: Vec<u64>,
     pub(super) struck: BTreeMap<Fault, u64>,
     pub(super) aimed: BTreeMap<Moment, u64>,
 }
@@ -73,7 +74,7 @@ impl<'a> Faults<'a> {
             replaced: None,
             ended_at: None,
             losses: 0,
-            power_losses: 0,
+            power_losses: vec![0; case.setup.nodes * case.setup.clusters],
             struck: BTreeMap::new(),
             aimed: BTreeMap::new(),
         }
@@ -223,7 +224,7 @@ impl<'a> Faults<'a> {
         net.tell(format_args!("fault {kind:?} at n{node} for {} ms", span / MS));
         *self.struck.entry(kind).or_default() += 1;
         self.losses += u64::from(kind == Fault::Wipe);
-        self.power_losses += u64::from(kind == Fault::PowerLoss);
+        self.power_losses[node] += u64::from(kind == Fault::PowerLoss);
         if is_gentle {
             self.rests_until = until + RECOVERY;
             self.excuse(node, self.rests_until);

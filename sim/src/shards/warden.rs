@@ -38,8 +38,8 @@ struct Item {
     changed: (u64, u64),
     /// That change was made while all was calm, and there were several shards.
     is_confirmed: bool,
-    /// The cluster of the node that has taken it.
-    cluster: usize,
+    /// The node that has taken it.
+    node: usize,
 }
 
 /// Those with a number are about that item.
@@ -60,7 +60,7 @@ struct Visit {
     start: u64,
     commands: usize,
     answers: Vec<Answer<'static>>,
-    /// The disks that were lost before it, and the power failures.
+    /// How often before it a fault may have taken a change of its node.
     losses: u64,
 }
 
@@ -76,7 +76,8 @@ pub(super) struct Warden<'a> {
     standing: Vec<Option<(u16, bool, u64)>>,
     /// A flush may reach a node after a later script.
     has_loose_flush: bool,
-    losses: u64,
+    /// By node: the disks that were lost anywhere, and its own power failures.
+    losses: Vec<u64>,
     /// When it asks next.
     turn: u64,
     /// How often a node has shown what it had to.
@@ -101,7 +102,7 @@ impl<'a> Warden<'a> {
             fresh: None,
             standing: vec![None; case.setup.nodes * case.setup.clusters],
             has_loose_flush: false,
-            losses: 0,
+            losses: vec![0; case.setup.nodes * case.setup.clusters],
             turn: if case.has_scripts { 0 } else { u64::MAX },
             checked: 0,
         }
@@ -141,7 +142,7 @@ impl<'a> Warden<'a> {
             (None, 0..8) if self.items.len() < ITEMS_MAX => {
                 let sort = self.chance.pick(&[Sort::Script, Sort::User]);
                 let (exists, changed) = (None, (0, 0));
-                self.items.push(Item { sort, exists, changed, is_confirmed: false, cluster: 0 });
+                self.items.push(Item { sort, exists, changed, is_confirmed: false, node: 0 });
                 Task::Add(self.items.len() - 1)
             }
             (None, 8..14) if is_user && self.items[any].exists == Some(true) => {
@@ -172,7 +173,7 @@ impl<'a> Warden<'a> {
         let line = Line::open(net, node, 0);
         net.tell(format_args!("the warden on n{node} sends {:.40}", commands[0]));
         commands.iter().for_each(|command| line.send(net, command));
-        let (start, commands, losses) = (net.now(), commands.len(), self.losses);
+        let (start, commands, losses) = (net.now(), commands.len(), self.losses[node]);
         self.visit = Some(Visit { line, task, start, commands, answers: Vec::new(), losses });
     }
 
@@ -237,13 +238,15 @@ impl<'a> Warden<'a> {
                 *known = present.map(|(shard, has_several)| (shard, has_several, net.now()));
             }
         }
-        let losses = doors.losses + doors.power_losses;
-        let has_lost = std::mem::replace(&mut self.losses, losses) != losses;
-        let is_gone =
-            |it: &Item| it.sort == Sort::Script && doors.watch.shards[it.cluster].is_none();
-        let unsure =
-            self.items.iter_mut().filter(|it| !it.is_confirmed && (has_lost || is_gone(it)));
-        unsure.for_each(|item| item.exists = None);
+        let losses = |node: usize| doors.losses + doors.power_losses[node];
+        for item in self.items.iter_mut().filter(|it| !it.is_confirmed) {
+            let is_gone = doors.watch.shards[item.node / self.case.setup.nodes].is_none();
+            if self.losses[item.node] != losses(item.node) || (item.sort == Sort::Script && is_gone)
+            {
+                item.exists = None;
+            }
+        }
+        self.losses.iter_mut().enumerate().for_each(|(node, known)| *known = losses(node));
     }
 
     /// Whether a node has been one of several shards for a while at this time, and no fault has come since.
@@ -257,17 +260,17 @@ impl<'a> Warden<'a> {
         let (answer, changed) = (visit.answers.first(), (visit.start, net.now()));
         // A member that leaves keeps a script to itself.
         let stays = |node: &Node| !node.is_removed() && node.members().own().stays();
+        let node = visit.line.node;
         let is_kept =
-            visit.losses == self.losses && net.cluster.node(visit.line.node).is_some_and(stays);
-        let cluster = visit.line.node / self.case.setup.nodes;
+            visit.losses == self.losses[node] && net.cluster.node(node).is_some_and(stays);
         let is_done = matches!(answer, Some(Answer::Bulk(_) | Answer::Integer(1) | Answer::Ok));
         let is_refused = matches!(answer, Some(Answer::Error(it)) if !it.starts_with("INDOUBT"));
-        let nodes = (0..self.case.setup.nodes).chain([visit.line.node]);
+        let nodes = (0..self.case.setup.nodes).chain([node]);
         let is_confirmed =
             is_done && nodes.into_iter().all(|at| self.is_calm(at, changed.0, doors));
         let change = |item: &mut Item, exists: bool, is_sure: bool| {
             let exists = (is_sure && is_kept).then_some(exists);
-            *item = Item { exists, changed, is_confirmed, cluster, ..*item };
+            *item = Item { exists, changed, is_confirmed, node, ..*item };
         };
         match visit.task {
             Task::List | Task::Use(_) => {}

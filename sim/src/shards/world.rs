@@ -130,7 +130,7 @@ macro_rules! doors {
             excused_until: &$world.faults.excused_until,
             calm_from: $world.faults.calm_from(),
             losses: $world.faults.losses,
-            power_losses: $world.faults.power_losses,
+            power_losses: &$world.faults.power_losses,
             quota: &$world.quota,
             watch: &$world.watch,
         }
