@@ -1,4 +1,4 @@
-//! How nodes find the leaders of other shards (`docs/protocol.md#links-between-shards`).
+//! How nodes find the leaders of other shards, and the plan (`docs/protocol.md#links-between-shards`).
 
 use crate::{shard_rules::shows, stage::Stage};
 use base::probe::Flaw;
@@ -43,4 +43,21 @@ fn a_node_that_learns_the_members_of_a_new_shard_dials_them_at_once() {
         format!("{is_prompt} {}", stage.heard(reader))
     };
     shows(scene, "true old", &[(Flaw::KeepsStaleDial, "false old")]);
+}
+
+#[test]
+fn a_shard_that_misses_a_plan_gets_it_from_the_one_that_gives_it_slots() {
+    let scene = || {
+        let mut stage = Stage::balanced(3, 1);
+        let epoch = |stage: &Stage| stage.layout(1).unwrap().holding.owners.of(3).epoch;
+        let before = epoch(&stage);
+        stage.cluster.stall(0, 1);
+        assert_eq!(stage.ask(0, "SHARDS REMOVE 2"), "+OK");
+        stage.run(100);
+        match epoch(&stage) - before {
+            moves @ ..10 => format!("{moves} move"),
+            _ => "no end".to_owned(),
+        }
+    };
+    shows(scene, "1 move", &[(Flaw::KeepsPlanToItself, "no end")]);
 }

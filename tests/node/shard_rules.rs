@@ -118,11 +118,11 @@ fn a_shard_stays_while_another_one_may_give_it_slots() {
         stage.add(2);
         let is_to_move = |own: &Layout| own.plan.targets.of(3).shard == ShardId(2);
         assert!(stage.run_until(2000, |stage| stage.layout(1).is_some_and(is_to_move)));
-        [(0, 1), (1, 2)].into_iter().for_each(|(from, to)| stage.cluster.stall(from, to));
+        [(0, 1), (0, 2), (1, 2)].into_iter().for_each(|(from, to)| stage.cluster.stall(from, to));
         assert_eq!(stage.ask(0, "SHARDS REMOVE 2"), "+OK");
         stage.run(20);
         stage.cluster.heal();
-        stage.cluster.stall(0, 1);
+        [1, 2].into_iter().for_each(|unaware| stage.cluster.stall(0, unaware));
         stage.until_released(1, 3);
         if stage.layout(0).is_some_and(|first| first.plan.get(ShardId(2)).is_none()) {
             stage.cluster.crash(2);

@@ -91,6 +91,13 @@ impl<'a> Operator<'a> {
                 format!("SHARDS BALANCE {}", self.chance.pick(&[0, 0, 50_000]))
             }
             1 if !listed.is_empty() => "SHARDS STOP".to_owned(),
+            // It may be a shard already, which the plan can't see by this address.
+            2 if self.chance.percent(30) => {
+                format!(
+                    "SHARDS ADD 127.0.0.2:{}",
+                    9000 + self.chance.below((watch.shards.len() * nodes) as u64)
+                )
+            }
             drawn if !spare.is_empty() && (drawn < 7 || listed.is_empty()) => {
                 let node =
                     self.chance.pick(&spare) * nodes + self.chance.below(nodes as u64) as usize;

@@ -143,7 +143,9 @@ named! {
         RedirectsToFirst => "redirects_to_first",
         /// S3: a shard is taken off the plan while another one goes by an earlier plan.
         ForgetsShardEarly => "forgets_shard_early",
-        /// S3: it is taken off while another one waits for its word that slots have arrived.
+        /// S3: a leader does not tell its plan to a shard that goes by an earlier one.
+        KeepsPlanToItself => "keeps_plan_to_itself",
+        /// S3: a shard is taken off while another one waits for its word that slots have arrived.
         ForgetsAwaitedShard => "forgets_awaited_shard",
         /// S3: the plan keeps the members that a shard had when it joined.
         PlansOldMembers => "plans_old_members",

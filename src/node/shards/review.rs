@@ -1,7 +1,7 @@
 //! What a node does about a shard that has gone back to older data, its own or another one (S11).
 //!
 //! A leader [compares](super::comparison) its layout whenever it hears of owners or of a plan. A guest *reminds* a host
-//! that has forgotten the plan: it sends that in an invitation to be the first shard, which no cluster follows.
+//! that lacks the plan: it sends that in an invitation to be the first shard, which no cluster follows.
 
 use super::{
     comparison::Comparison,
@@ -55,8 +55,8 @@ impl Shards {
         }
     }
 
-    /// A shard has just told its holding.
-    pub(super) fn look_at_holding(&mut self, now: Instant, shard: ShardId) {
+    /// A shard has just told its holding. `leads` says that this node leads its own.
+    pub(super) fn look_at_holding(&mut self, now: Instant, shard: ShardId, leads: bool) {
         self.review.is_due = true;
         let Some((number, told)) = self.relays.get(&shard).and_then(Relay::told) else { return };
         let has_old_plan = self.plan.as_ref().is_some_and(|plan| *number < plan.number);
@@ -75,7 +75,9 @@ impl Shards {
                 self.level_owners.merge(&holding.levels.owners);
             }
         }
-        if shard == ShardId::FIRST && has_old_plan {
+        // Two shards that go by different plans would hand slots back and forth.
+        let passes_on = leads && !flawed(Flaw::KeepsPlanToItself);
+        if has_old_plan && (shard == ShardId::FIRST || passes_on) {
             self.remind(now, shard);
         }
     }

@@ -248,7 +248,7 @@ impl Shards {
                 self.owners.merge(&holding.owners);
                 self.level_owners.merge(&holding.levels.owners);
                 (relay.holding, self.has_news) = (Some((number, holding)), true);
-                self.look_at_holding(now, shard);
+                self.look_at_holding(now, shard, strong.hosts().is_some());
                 self.router.on_news();
                 self.watch_moves(now);
             }
