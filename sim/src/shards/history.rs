@@ -4,7 +4,7 @@
 
 use super::{
     case::{Case, MS},
-    model::{Action, NAMES, Op, Reply, Tag},
+    model::{Action, NAMES, Op, Reply, STRINGS, Tag},
     requests::{Ending, Request},
 };
 use crate::oracle::Failure;
@@ -71,7 +71,7 @@ impl History {
                 // Clocks count whole milliseconds.
                 start: (start - start % MS + life).saturating_sub(self.apart).max(start),
                 end: None,
-                op: Op { action: Action::Expire(number), ..op.clone() },
+                op: Op { action: Action::Expire(number, None), ..op.clone() },
                 outcome: None,
                 client: None,
             });
@@ -113,17 +113,27 @@ impl History {
         self.versions.entry((span.db, tag, key)).or_default().push((span, version));
     }
 
+    fn judge(&self, all: &check::History<Tag>) -> Verdict {
+        let search = |operations: &check::History<Tag>| check::search::check(operations, &BUDGET);
+        let is_explained = |operations| matches!(search(&operations), Verdict::Linearizable);
+        if is_explained(without_unseen(all)) {
+            return Verdict::Linearizable;
+        }
+        match search(all) {
+            Verdict::Violation(_)
+                if self.apart > 0 && is_explained(with_lone_expiries(&without_unseen(all))) =>
+            {
+                Verdict::Linearizable
+            }
+            verdict => verdict,
+        }
+    }
+
     /// Returns how many tags were undecided.
     pub(super) fn check(&self, case: &Case) -> Result<u64, Failure> {
         let mut undecided = 0;
         for ((db, tag), Requests { operations, .. }) in &self.tags {
-            let verdict = match check::search::check(&without_unseen(operations), &BUDGET) {
-                Verdict::Linearizable => continue,
-                Verdict::Unknown | Verdict::Violation(_) => {
-                    check::search::check(operations, &BUDGET)
-                }
-            };
-            match verdict {
+            match self.judge(operations) {
                 Verdict::Linearizable => {}
                 Verdict::Unknown => undecided += 1,
                 Verdict::Violation(violation) => {
@@ -163,6 +173,22 @@ fn without_unseen(all: &check::History<Tag>) -> check::History<Tag> {
     rest
 }
 
+/// Lets a value and its copy expire one after the other. Each key expires by a deletion of its own (L9), and the clock
+/// may be set back between the two.
+fn with_lone_expiries(all: &check::History<Tag>) -> check::History<Tag> {
+    let mut more = check::History::new();
+    for operation in all.operations() {
+        more.push(operation.clone());
+        if let Action::Expire(number, None) = operation.op.action {
+            for key in STRINGS {
+                let op = Op { action: Action::Expire(number, Some(key)), ..operation.op.clone() };
+                more.push(Operation { op, ..operation.clone() });
+            }
+        }
+    }
+    more
+}
+
 /// A line for each of the last operations that have begun by then.
 fn last_before(all: &[Operation<Tag>], time: u64) -> String {
     let mut begun = Vec::from_iter(all.iter().filter(|operation| operation.start <= time));
@@ -172,4 +198,33 @@ fn last_before(all: &[Operation<Tag>], time: u64) -> String {
         format!("\n      {client}{operation}")
     };
     begun[begun.len().saturating_sub(SHOWN_MAX)..].iter().map(line).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shards::requests::Form;
+
+    /// A value is copied, the copy is found expired, and then this key shows the value.
+    fn is_allowed(apart: u64, key: usize) -> bool {
+        let mut history = History { apart, ..History::default() };
+        let steps = [
+            (0, Action::Set(0, 7, Some(3)), Reply::Ok),
+            (1, Action::Copy(0, 1), Reply::Number(1)),
+            (3100, Action::Get(1), Reply::Nil),
+            (3200, Action::Get(key), Reply::Value(vec![7])),
+        ];
+        for (connection, (start, action, reply)) in steps.into_iter().enumerate() {
+            let end = if start == 0 { MS } else { start + 10 };
+            let request = Request { form: Form::Plain, parts: vec![(0, action)] };
+            let span = Span { connection, db: 0, start, end };
+            history.add(span, &request, &Ending::Answered(vec![Some(reply)]));
+        }
+        matches!(history.judge(&history.tags[&(0, 0)].operations), Verdict::Linearizable)
+    }
+
+    #[test]
+    fn a_value_outlives_its_copy_only_if_clocks_differ_and_an_expired_key_never_returns() {
+        assert_eq!([is_allowed(0, 0), is_allowed(MS, 0), is_allowed(MS, 1)], [false, true, false]);
+    }
 }

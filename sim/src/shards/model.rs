@@ -21,8 +21,8 @@ pub(super) enum Action {
     BlockingPop(usize, u64),
     Copy(usize, usize),
     Delete(usize),
-    /// No request: the values that stem from the SET with this number are over.
-    Expire(u32),
+    /// No request: the values that stem from the SET with this number are over, or only that of one key.
+    Expire(u32, Option<usize>),
     Flush,
     Get(usize),
     Increment,
@@ -129,9 +129,10 @@ impl Keys {
                 Reply::Number(1)
             }
             Action::Delete(key) => Reply::Number(self.at(key, op).take().is_some().into()),
-            Action::Expire(number) => {
+            Action::Expire(number, only) => {
                 let is_over = |value: &mut Value| value.expiry.is_some_and(|(of, _)| of == number);
-                self.values.iter_mut().for_each(|value| _ = value.take_if(is_over));
+                let keys = only.map_or(0..NAMES.len(), |key| key..key + 1);
+                self.values[keys].iter_mut().for_each(|value| _ = value.take_if(is_over));
                 Reply::Ok
             }
             Action::Flush => {

@@ -25,13 +25,13 @@ const REFUSALS: [&str; 6] = ["EXECABORT", "LOADING", "MOVED", "NOREPLICAS", "NOS
 
 #[derive(Clone, Debug)]
 pub(super) struct Request {
-    form: Form,
+    pub(super) form: Form,
     /// What it does to each tag, by the tag's number. Each part is atomic by itself.
     pub(super) parts: Vec<(usize, Action)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Form {
+pub(super) enum Form {
     Del,
     /// What would be a transaction, as a script with its text or its hash.
     Eval,
@@ -296,7 +296,7 @@ fn command(tag: &str, action: &Action, width: usize) -> String {
             format!("SET {} {}{expiry}", key(at), piece(number, PIECE_SIZE))
         }
         Action::Version(at) => format!("VERSION {}", key(at)),
-        Action::Expire(_) | Action::Flush | Action::Multi(_) => {
+        Action::Expire(..) | Action::Flush | Action::Multi(_) => {
             unreachable!("it is no command on a key")
         }
     }
