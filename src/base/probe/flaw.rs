@@ -91,6 +91,10 @@ named! {
         ConfirmsByOwnLog => "confirms_by_own_log",
         /// The messages of a shard that counts a subscription are handed out before that is confirmed.
         PassesUnconfirmed => "passes_unconfirmed",
+        /// A subscription is confirmed while earlier messages still wait for their last owner.
+        ConfirmsBeforeEarlier => "confirms_before_earlier",
+        /// A node that lists a shard again asks for all its messages.
+        ListensAgainFromStart => "listens_again_from_start",
         /// A leader sends no more messages of a channel once it hears of UNSUBSCRIBE, not even earlier ones.
         UnsubscribesEarly => "unsubscribes_early",
         /// The messages of a slot's new owner don't wait for those of the last one.

@@ -295,7 +295,8 @@ impl Past {
 
     /// The last entry whose messages have come, of a shard to which this node does not listen now.
     fn received(&self, shard: ShardId) -> Index {
-        self.ended.get(&shard).copied().unwrap_or_default()
+        let ended = self.ended.get(&shard).filter(|_| !flawed(Flaw::ListensAgainFromStart));
+        ended.copied().unwrap_or_default()
     }
 }
 
@@ -383,11 +384,14 @@ mod tests {
 
     #[test]
     fn a_shard_that_is_listed_again_is_asked_only_for_what_is_new() {
-        let mut counts = Subscriptions::default();
-        let mut feeds = after_an_end(&mut counts);
-        feeds.listed.insert(OTHER);
-        feeds.follow_list(&Relays::default(), &mut counts);
-        assert_eq!((feeds.needs(OTHER), feeds.merge.received(OTHER)), (true, Index(7)));
+        for (flaw, since) in [(None, 7), (Some(Flaw::ListensAgainFromStart), 0)] {
+            base::probe::plant_flaw(flaw);
+            let mut counts = Subscriptions::default();
+            let mut feeds = after_an_end(&mut counts);
+            feeds.listed.insert(OTHER);
+            feeds.follow_list(&Relays::default(), &mut counts);
+            assert_eq!((feeds.needs(OTHER), feeds.merge.received(OTHER)), (true, Index(since)));
+        }
     }
 
     #[test]

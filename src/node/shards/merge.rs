@@ -219,7 +219,11 @@ impl Merge {
             }
         }
         let is_left_out = |of: &Stream| of.standing != Standing::Prompt && of.items.is_empty();
-        let is_ready = |of: &Stream, number| of.has_come_to(number) || is_left_out(of);
+        let is_ready = |of: &Stream, number| {
+            of.has_come_to(number)
+                || is_left_out(of)
+                || (of.heard >= number && flawed(Flaw::ConfirmsBeforeEarlier))
+        };
         self.confirmed =
             open.filter(|number| self.streams.values().all(|of| is_ready(of, *number)))?;
         Some(Next::Confirm(self.confirmed))
@@ -323,18 +327,24 @@ mod tests {
         out
     }
 
-    #[test]
-    fn a_subscription_waits_for_earlier_messages_that_wait_for_their_last_owner() {
+    fn around_a_slow_last_owner() -> Vec<u8> {
         let mut merge = both();
         merge.set_standing(A, Standing::Slow);
         merge.on_succession(B, Succession { from: (A, Index(10)), at: Index(5) });
         publish(&mut merge, B, b"2");
         merge.on_heard(B, 1);
         publish(&mut merge, B, b"4");
-        assert_eq!(drain_around_confirmation(&mut merge), b"");
+        let early = drain_around_confirmation(&mut merge);
         publish(&mut merge, A, b"1");
         merge.on_reached(A, Index(10));
-        assert_eq!(drain_around_confirmation(&mut merge), b"12!4");
+        [early, b" ".to_vec(), drain_around_confirmation(&mut merge)].concat()
+    }
+
+    #[test]
+    fn a_subscription_waits_for_earlier_messages_that_wait_for_their_last_owner() {
+        assert_eq!(around_a_slow_last_owner(), b" 12!4");
+        base::probe::plant_flaw(Some(Flaw::ConfirmsBeforeEarlier));
+        assert_eq!(around_a_slow_last_owner(), b"! 124");
     }
 
     #[test]
