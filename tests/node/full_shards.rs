@@ -84,3 +84,23 @@ fn it_evicts_by_what_the_clients_of_other_shards_use() {
     }
     assert_eq!(stage.ask(0, "EXISTS K2cold0.0 K2cold39.0"), ":1");
 }
+
+#[test]
+fn it_takes_no_other_slots_until_it_has_room() {
+    holds_but_not_with(Flaw::ImportsWhenFull, || {
+        let mut stage = Stage::new(2, 1);
+        stage.add(1);
+        stage.until_owned(1, 2);
+        assert_eq!(stage.ask(0, "SHARDS STOP"), "+OK");
+        stage.run(100);
+        let has_slot = |stage: &Stage| stage.layout(1).is_some_and(|own| own.serves(3));
+        assert!(!has_slot(&stage));
+        assert_eq!(stage.ask(1, "CONFIG SET maxmemory 1"), "+OK");
+        assert_eq!(stage.ask(0, "SHARDS BALANCE"), "+OK");
+        let waits = !stage.run_until(500, has_slot);
+        assert_eq!(stage.ask(1, "CONFIG SET maxmemory 0"), "+OK");
+        stage.run(1100);
+        assert!(has_slot(&stage));
+        waits
+    });
+}
