@@ -25,6 +25,17 @@ fn the_clients_of_other_shards_add_no_data_to_it() {
 }
 
 #[test]
+fn nor_do_those_of_a_member_that_has_let_the_write_pass() {
+    holds_but_not_with(Flaw::LeadsWhenFull, || {
+        let mut stage = Stage::balanced(2, 3);
+        let (leader, [follower, _]) = (stage.leader(1), stage.followers(1));
+        assert_eq!(stage.ask(leader, "CONFIG SET maxmemory 1"), "+OK");
+        assert_eq!(stage.ask(follower, "SET K0 new;DEL K3"), "+OK :1");
+        stage.ask(follower, "SET K2 new;GET K2") == "-OOM old"
+    });
+}
+
+#[test]
 fn its_own_clients_still_write_to_other_shards() {
     let mut stage = Stage::balanced(2, 1);
     assert_eq!(stage.ask(1, "CONFIG SET maxmemory 1"), "+OK");
@@ -42,7 +53,7 @@ fn its_own_clients_still_write_to_other_shards() {
 }
 
 #[test]
-fn nor_do_those_of_a_removed_shard_to_the_only_one() {
+fn the_clients_of_a_removed_shard_add_no_data_to_the_only_one() {
     let mut stage = Stage::balanced(2, 1);
     assert_eq!(stage.ask(0, "SHARDS REMOVE 1"), "+OK");
     stage.run(1000);

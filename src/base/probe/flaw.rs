@@ -173,6 +173,8 @@ named! {
         RelaysUnconfirmed => "relays_unconfirmed",
         /// S4: it carries out relayed writes that add data, although it has no room.
         HostsWhenFull => "hosts_when_full",
+        /// The leader of one of several shards has no room, and takes the writes of its members.
+        LeadsWhenFull => "leads_when_full",
         /// S7: a new leader of the first shard logs a user that an earlier one has deleted.
         RevivesUsers => "revives_users",
         /// S7: a node outside the first shard fetches scripts only on a new link.

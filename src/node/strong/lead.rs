@@ -137,6 +137,7 @@ impl Engine {
                 (&mut self.waits.queues, &self.subscriptions.audience),
                 patience.as_ref(),
             );
+            self.moves.refuse_growth(tx);
             let goes_on = |tx: &mut Tx<'_>, replies: &Replies, _| {
                 replies.size() < size_max && tx.changes.len() < ENTRY_SIZE_MAX && !is_long
             };
@@ -196,6 +197,7 @@ impl Engine {
                 (&mut self.waits.queues, &self.subscriptions.audience),
                 patience.as_ref(),
             );
+            self.moves.refuse_growth(tx);
             tx.lookups = replies.lookups;
             if !is_behind {
                 // The follower makes such a reply again, so the leader never writes it.

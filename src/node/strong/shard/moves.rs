@@ -8,11 +8,12 @@ use super::{
     transfer::{Obstacle, Transfer},
 };
 use base::{
+    probe::{Flaw, flawed},
     record::Version,
     shards::{Layout, Release, ShardId, Slots},
     time::Instant,
 };
-use data::store::strong::ImageId;
+use data::{store::strong::ImageId, tx::Tx};
 use raft::{Index, Term};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -95,6 +96,18 @@ impl Moves {
         self.arrivals = others.into();
         ended.iter().for_each(|arrival| self.leave_over(&arrival.slots));
         ended
+    }
+
+    /// For the requests of this shard's members. These let a write pass unchecked while they take its slot for that of
+    /// another shard.
+    #[inline]
+    pub(in crate::strong) fn refuse_growth(&self, tx: &mut Tx<'_>) {
+        if let Some(error) = self.shortage
+            && self.committed.as_ref().is_some_and(|(_, layout)| layout.is_sharded())
+            && !flawed(Flaw::LeadsWhenFull)
+        {
+            tx.refuse_growth(error);
+        }
     }
 
     pub(super) fn leave_over(&mut self, slots: &Slots) {
