@@ -98,8 +98,8 @@ impl Moves {
         ended
     }
 
-    /// For the requests of this shard's members. These let a write pass unchecked while they take its slot for that of
-    /// another shard.
+    /// A full leader of one of several shards refuses its members' writes too. A member does not check for room if it
+    /// believes that another shard owns the key.
     #[inline]
     pub(in crate::strong) fn refuse_growth(&self, tx: &mut Tx<'_>) {
         if let Some(error) = self.shortage
