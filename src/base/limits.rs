@@ -2,7 +2,7 @@
 //! values and records are part of the format, and are in [`crate::record`].
 
 use crate::{
-    record::{RECORD_SIZE_MAX, VALUE_SIZE_MAX},
+    record::{RECORD_SIZE_MAX, STRONG_VALUE_SIZE_MAX, VALUE_SIZE_MAX},
     time::Millis,
 };
 
@@ -176,6 +176,33 @@ impl Default for Limits {
     }
 }
 
+/// What one request in the strong databases may do. The node that runs the request applies its own settings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct RequestLimits {
+    /// Bytes of a string, or of an element of a collection: the setting `proto-max-bulk-len`.
+    pub value_size_max: usize,
+    /// Bytes of the reply: the setting `max-reply-size`.
+    pub reply_size_max: usize,
+    /// Bytes of the changes that the request logs.
+    pub changes_size_max: usize,
+    /// How long a script or a transaction may run before it is undone: the setting `script-timeout`.
+    pub time_max: Millis,
+}
+
+impl RequestLimits {
+    /// The highest value that `reply_size_max` can be given. Sizes in messages between nodes have 32 bits.
+    pub const REPLY_SIZE_CEILING: usize = 3 << 30;
+    /// The limits of a production node.
+    pub const DEFAULT: Self = Self {
+        value_size_max: STRONG_VALUE_SIZE_MAX,
+        // The largest request read back, with room for the framing of a million replies.
+        reply_size_max: (1024 + 64) * 1024 * 1024,
+        // Twice the largest request, since each change is logged with its key and its version.
+        changes_size_max: 2 << 30,
+        time_max: Millis(30_000),
+    };
+}
+
 /// How long things take, or may take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Timing {
@@ -198,6 +225,9 @@ pub struct Timing {
     /// nothing was written, otherwise INDOUBT. Clients give up after 2 or 3 seconds and know
     /// neither; electing a leader takes less than one.
     pub request: Millis,
+    /// How long a request of the strong databases waits while there is a leader with a majority, but nothing is
+    /// replicated or committed: the setting `progress-timeout`.
+    pub progress: Millis,
     /// How long a stopping node waits for peers and clients to read what it owes them.
     pub drain: Millis,
 }
@@ -213,6 +243,7 @@ impl Timing {
         repair: Millis(10_000),
         skew_max: Millis(60_000),
         request: Millis(1800),
+        progress: Millis(10_000),
         drain: Millis(5000),
     };
 }

@@ -82,3 +82,27 @@ pub struct Now {
     /// Milliseconds since the Unix epoch.
     pub wall_ms: u64,
 }
+
+/// Reads a monotonic clock, in microseconds. A driver provides one so that long requests can be cut short. Simulations
+/// provide none, and stay deterministic.
+pub type Clock = fn() -> u64;
+
+/// The time by which a running request must end.
+#[derive(Clone, Copy, Debug)]
+pub struct Deadline(Option<(Clock, u64)>);
+
+impl Deadline {
+    pub const NEVER: Self = Self(None);
+
+    /// The deadline `span` from now. Without a clock it never passes.
+    #[must_use]
+    pub fn after(clock: Option<Clock>, span: Millis) -> Self {
+        Self(clock.map(|clock| (clock, clock().saturating_add(span.0.saturating_mul(1000)))))
+    }
+
+    /// Reads the clock, which costs about as much as looking up a key.
+    #[must_use]
+    pub fn has_passed(self) -> bool {
+        self.0.is_some_and(|(clock, at)| clock() > at)
+    }
+}

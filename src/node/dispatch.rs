@@ -524,6 +524,10 @@ impl Node {
             self.membership.on_standing_changed(&mut exchange!(self, now), &self.voting);
         }
         self.quorum.on_live(&mut ctx!(self, now), to, is_resumed);
+        // If the peer's hello has not come yet, the peer finds this node's version known, and dials instead.
+        if self.membership.has_keepalive(to) {
+            self.actions.push_back(Action::DialKeepalive(link, to));
+        }
         Ok(())
     }
 

@@ -77,6 +77,9 @@ pub enum Action {
     Close(LinkId),
     /// Connect to this member, or by this route to a shard: see [`crate::turn::Transport::set_route`].
     Dial(NodeId),
+    /// The node at the other end of this dialed link sends and takes [`crate::Busy`] frames: see
+    /// [`crate::turn::Transport::dial_keepalive`].
+    DialKeepalive(LinkId, NodeId),
     /// Close this link for writing. The other side may still be sending, and must be able to read the
     /// last replies.
     HangUp(LinkId),

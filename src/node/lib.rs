@@ -12,6 +12,7 @@
 //! |---|---|
 //! | `node` | the inputs and outputs of a driver |
 //! | `serving` | the bytes of clients |
+//! | `busy` | long turns, of this node and of others |
 //! | `discovery` | the questions of clients that look for a node |
 //! | `dispatch` | the frames of peers ([`wire`]) |
 //! | `events` | what concerns several parts: a lost link, a new map, the loss of the vote |
@@ -45,6 +46,7 @@ pub use crate::{
         histogram::Histogram,
         load::Measured,
     },
+    busy::{Busy, RequestId, RequestWatcher},
     capacity::disk::{Fullness, Space},
     claims::Claims,
     client::state::Connected,
@@ -62,6 +64,7 @@ pub mod turn;
 pub mod wire;
 
 mod admin;
+mod busy;
 mod capacity;
 mod chains;
 mod claims;

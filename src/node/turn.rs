@@ -40,6 +40,10 @@ pub trait Transport {
     /// The next dial with this number goes to this address. It is a node of some shard, and no member.
     fn set_route(&mut self, _route: NodeId, _: &MemberAddress) {}
 
+    /// Opens a second connection to the node that `link` was dialed to under the number `route`, and keeps one open
+    /// for as long as `link` is. It carries only [`crate::Busy`] frames, in both directions.
+    fn dial_keepalive(&mut self, _link: LinkId, _route: NodeId) {}
+
     /// Closes a link. [`Node::handle_close`] is not called for it.
     fn close(&mut self, link: LinkId);
 
@@ -135,6 +139,7 @@ where
                     .for_each(|address| transport.set_route(peer, address));
                 transport.dial(peer);
             }
+            Action::DialKeepalive(link, route) => transport.dial_keepalive(link, route),
             Action::HangUp(link) => transport.hang_up(link),
             Action::SetMembers => transport.set_members(node.members()),
             Action::SetShards => transport.set_shards(node.members_of_shards()),

@@ -28,9 +28,11 @@ pub use version::{Ballot, NodeId, Version};
 
 /// The longest key, in bytes, for its size has 16 bits. Redis allows 512 MiB, which nobody uses.
 pub const KEY_SIZE_MAX: usize = u16::MAX as usize;
-/// The longest value, in bytes. A node has a value in memory several times while it sends it.
+/// The longest value in databases 1 and 2, in bytes. Their records are sent and logged whole.
 pub const VALUE_SIZE_MAX: usize = 16 * 1024 * 1024;
-/// The longest encoded record, in bytes.
+/// The longest string or element in the strong databases, in bytes, as in Redis.
+pub const STRONG_VALUE_SIZE_MAX: usize = 512 * 1024 * 1024;
+/// The longest encoded record of databases 1 and 2, in bytes.
 pub const RECORD_SIZE_MAX: usize = HEAD_SIZE + EXPIRY_SIZE + KEY_SIZE_MAX + VALUE_SIZE_MAX;
 
 const HEAD_SIZE: usize = 23;
@@ -76,6 +78,11 @@ impl Db {
         self.0 as usize
     }
 
+    /// The longest value that a record of this database can have, in bytes.
+    pub const fn value_size_max(self) -> usize {
+        if self.0 == Self::STRONG.0 { STRONG_VALUE_SIZE_MAX } else { VALUE_SIZE_MAX }
+    }
+
     pub const fn name(self) -> &'static str {
         match self.0 {
             0 => "strong",
@@ -95,7 +102,7 @@ pub struct Record<'a> {
     pub version: Version,
     /// In Unix milliseconds. From then on the key reads as absent.
     pub expires_at_ms: Option<u64>,
-    /// `None` is a tombstone. At most [`VALUE_SIZE_MAX`] bytes.
+    /// `None` is a tombstone. At most [`Db::value_size_max`] bytes.
     pub value: Option<&'a [u8]>,
     /// The value is no string. Only the strong databases have such records.
     pub is_collection: bool,
@@ -170,7 +177,7 @@ impl<'a> Record<'a> {
     fn write(&self, mut put: impl FnMut(&[u8])) {
         debug_assert!(self.key.len() <= KEY_SIZE_MAX);
         let value = self.value.unwrap_or_default();
-        debug_assert!(value.len() <= VALUE_SIZE_MAX);
+        debug_assert!(value.len() <= self.db.value_size_max());
         let mut flags = self.db.0 << DB_SHIFT | if self.is_collection { COLLECTION } else { 0 };
         if self.value.is_none() {
             flags |= TOMBSTONE;
@@ -209,7 +216,7 @@ impl<'a> Record<'a> {
         if flags & !known != 0 {
             return Err(RecordError::Flags(flags));
         }
-        if value_size > VALUE_SIZE_MAX {
+        if value_size > Db((flags & DB_MASK) >> DB_SHIFT).value_size_max() {
             return Err(RecordError::ValueSize(value_size));
         }
         if bytes.len() != encoded.size() || (flags & TOMBSTONE != 0 && value_size > 0) {

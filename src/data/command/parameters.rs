@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{messages::Events, store::strong::StrongDb};
 use base::{
-    limits::Limits,
+    limits::{Limits, RequestLimits},
     proto::{Args, integer, reply::ReplyWriter},
     time::Millis,
 };
@@ -53,6 +53,7 @@ pub struct Settings {
     pub events: Events,
     /// The most keys that CLIENT TRACKING remembers; zero leaves only the limit on their memory.
     pub tracked_max: usize,
+    pub requests: RequestLimits,
     /// HELLO names the server `redis`.
     pub says_redis: bool,
     /// By Redis' name. The driver applies it.
@@ -80,6 +81,7 @@ impl Settings {
             caches: Caches::DEFAULT,
             events: Events::NONE,
             tracked_max: 1_000_000,
+            requests: RequestLimits::DEFAULT,
             says_redis: false,
             log_level: "notice",
             has_file: false,

@@ -13,8 +13,8 @@ use crate::{
     ctx::Exchange,
     replica::group_commit::GroupCommit,
     wire::{
-        PROTOCOL, PROTOCOL_OLDEST, PROTOCOL_WITH_LISTENING, PROTOCOL_WITH_MESSAGES,
-        PROTOCOL_WITH_SHARDS, PROTOCOL_WITH_TYPES,
+        PROTOCOL, PROTOCOL_OLDEST, PROTOCOL_WITH_KEEPALIVE, PROTOCOL_WITH_LISTENING,
+        PROTOCOL_WITH_MESSAGES, PROTOCOL_WITH_SHARDS, PROTOCOL_WITH_TYPES,
     },
 };
 use base::{
@@ -140,6 +140,14 @@ impl Membership {
         ctx.peers.all_are_upgraded = oldest >= PROTOCOL_WITH_MESSAGES.into();
         ctx.peers.all_are_newest = oldest >= PROTOCOL_WITH_LISTENING.into();
         ctx.peers.all_know_shards = oldest >= PROTOCOL_WITH_SHARDS.into();
+        ctx.peers.all_have_keepalive = oldest >= PROTOCOL_WITH_KEEPALIVE.into();
+    }
+
+    /// Whether a member sends and takes [`crate::Busy`] frames, according to its last hello.
+    pub(crate) fn has_keepalive(&self, member: NodeId) -> bool {
+        self.protocols
+            .get(&member)
+            .is_some_and(|version| *version >= PROTOCOL_WITH_KEEPALIVE.into())
     }
 
     /// A client asks for a change, and waits for so long.

@@ -438,6 +438,8 @@ pub(crate) struct Peers {
     pub(crate) all_are_newest: bool,
     /// The same for [`crate::wire::PROTOCOL_WITH_SHARDS`].
     pub(crate) all_know_shards: bool,
+    /// The same for [`crate::wire::PROTOCOL_WITH_KEEPALIVE`].
+    pub(crate) all_have_keepalive: bool,
     all: Vec<Peer>,
     me: NodeId,
     pub(crate) clock: Clock,
@@ -471,6 +473,7 @@ impl Peers {
             all_know_types: true,
             all_are_newest: true,
             all_know_shards: true,
+            all_have_keepalive: true,
             all_are_upgraded: true,
             refuses_writes: false,
             has_shards: false,

@@ -53,6 +53,7 @@ const SILENCES_UNTIL_STUCK: u64 = 4;
 pub(crate) struct Engine {
     pub(crate) raft: Raft,
     pub(crate) lua: lua::Engine,
+    pub(crate) watcher: Watcher,
     /// The numbers 1 and 2 name strong databases too.
     pub(crate) all_are_strong: bool,
     /// Keys that this node has deleted because they were over.
@@ -103,6 +104,14 @@ pub(crate) struct Engine {
     leaderless_since: Option<Instant>,
     /// The disk gets what is due by this time: that of the last turn, or the end of time if this node stops.
     pub(super) writes_due: Instant,
+}
+
+/// Tells the driver which request is running. It is no part of the node's state.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Watcher(pub(crate) Option<crate::RequestWatcher>);
+
+impl std::hash::Hash for Watcher {
+    fn hash<H: std::hash::Hasher>(&self, _: &mut H) {}
 }
 
 /// What a checkpoint has yet to get.
@@ -172,6 +181,7 @@ impl Engine {
         Self {
             raft: Raft::new(members.me(), members.map(), config),
             lua: lua::Engine::new(&limits, timing.heartbeat.min(SHORT_WORK_MAX)),
+            watcher: Watcher(None),
             all_are_strong: false,
             expired: 0,
             elections: Default::default(),

@@ -61,7 +61,7 @@ mod telling;
 mod waits;
 mod waking;
 
-pub(crate) use engine::{Engine, Turn};
+pub(crate) use engine::{Engine, Turn, Watcher};
 pub use message::name_of_message;
 pub(crate) use message::{Waited, decode_replies, encode_replies};
 pub(crate) use news::{Address, Item};

@@ -28,7 +28,9 @@ pub const PROTOCOL_WITH_LISTENING: u16 = 16;
 pub const PROTOCOL_WITH_SENTINELS: u16 = 17;
 /// This one adds shards, which are used only once all members speak it, and [`super::Frame::ClusterPort`].
 pub const PROTOCOL_WITH_SHARDS: u16 = 18;
-pub const PROTOCOL_NEWEST: u16 = PROTOCOL_WITH_SHARDS;
+/// This one adds [`crate::Busy`] frames, entries in pieces, and values above 16 MiB.
+pub const PROTOCOL_WITH_KEEPALIVE: u16 = 19;
+pub const PROTOCOL_NEWEST: u16 = PROTOCOL_WITH_KEEPALIVE;
 /// The version of the first release.
 pub const PROTOCOL_OLDEST: u16 = 9;
 const PROTOCOL_WITH_MAPS: u16 = 10;

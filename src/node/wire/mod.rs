@@ -31,8 +31,9 @@ pub(crate) use frames::{
     answers, horizon, identities, membership, notices, opening, questions, stream,
 };
 pub use greeting::{
-    Greeting, PROTOCOL, PROTOCOL_NEWEST, PROTOCOL_OLDEST, PROTOCOL_WITH_LISTENING,
-    PROTOCOL_WITH_MESSAGES, PROTOCOL_WITH_SENTINELS, PROTOCOL_WITH_SHARDS, PROTOCOL_WITH_TYPES,
+    Greeting, PROTOCOL, PROTOCOL_NEWEST, PROTOCOL_OLDEST, PROTOCOL_WITH_KEEPALIVE,
+    PROTOCOL_WITH_LISTENING, PROTOCOL_WITH_MESSAGES, PROTOCOL_WITH_SENTINELS, PROTOCOL_WITH_SHARDS,
+    PROTOCOL_WITH_TYPES,
 };
 pub use lists::{
     bit, directory_ids, incarnations, keys, marks, offers, push_directory_id, push_incarnation,

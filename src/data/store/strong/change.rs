@@ -17,7 +17,7 @@
 use super::collection::is_portable;
 use crate::store::sequence::Steps;
 use base::record::{
-    Record, VALUE_SIZE_MAX, Version,
+    Record, STRONG_VALUE_SIZE_MAX, Version,
     fields::{Body, Fields},
 };
 use base::shards::Layout;
@@ -229,7 +229,7 @@ impl<'a> Change<'a> {
             },
             SPLICE => {
                 let (key, offset, bytes) = (fields.sized()?, fields.u32()?, fields.long()?);
-                (offset as usize + bytes.len() <= VALUE_SIZE_MAX).then_some(())?;
+                (offset as usize + bytes.len() <= STRONG_VALUE_SIZE_MAX).then_some(())?;
                 Self::Splice { db, version, key, offset, bytes }
             }
             EDIT => {

@@ -18,9 +18,11 @@ use crate::{
 };
 use base::{
     buffer::Shared,
+    limits::RequestLimits,
     probe::{Flaw, flawed},
     record::{Db, Record, Version},
     rng::Rng,
+    time::{Clock, Deadline},
 };
 
 mod collections;
@@ -86,6 +88,12 @@ pub struct Tx<'a> {
     pub lookups: Lookups,
     /// Keys that it has deleted because they were over.
     pub expired: u64,
+    pub limits: RequestLimits,
+    pub clock: Option<Clock>,
+    /// The deadline of the running request. A single command gets one when it first asks for it.
+    pub(super) deadline: Option<Deadline>,
+    /// The running request has passed its deadline. It is undone, and its reply is replaced by an error.
+    pub(super) is_overdue: bool,
     /// Keys and bytes that it has gone through.
     pub(super) work: (usize, usize),
     /// A request that goes through more keys is undone.
@@ -154,6 +162,10 @@ impl<'a> Tx<'a> {
             hint: None,
             lookups: Lookups::default(),
             expired: 0,
+            limits: RequestLimits::DEFAULT,
+            clock: None,
+            deadline: None,
+            is_overdue: false,
             work: (0, 0),
             keys_max: usize::MAX,
             needs_leader: false,
@@ -308,6 +320,19 @@ impl<'a> Tx<'a> {
     /// A command has gone through so many keys and bytes.
     pub(crate) const fn charge(&mut self, keys: usize, bytes: usize) {
         self.work = (self.work.0 + keys, self.work.1 + bytes);
+    }
+
+    /// The deadline of the running request, for work whose time does not follow from the size of the data, such as
+    /// matching patterns. A command that stops at the deadline must call [`Tx::check_time`].
+    pub(crate) fn deadline(&mut self) -> Deadline {
+        *self.deadline.get_or_insert_with(|| Deadline::after(self.clock, self.limits.time_max))
+    }
+
+    /// Reads the clock. Returns false if the request has passed its deadline: it is then undone, and answered with an
+    /// error in place of whatever the command writes.
+    pub(crate) fn check_time(&mut self) -> bool {
+        self.is_overdue |= self.deadline().has_passed();
+        !self.is_overdue
     }
 
     /// Whether it has gone through too many keys. Then the request is undone, and its reply means nothing.

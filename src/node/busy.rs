@@ -1,0 +1,72 @@
+//! How a busy node is told from a dead one (`docs/protocol.md#busy-nodes`).
+//!
+//! A turn of the event loop lasts as long as the request that it runs, and the node sends nothing meanwhile. So the
+//! driver sends [`Busy`] frames for it, on connections of their own. They delay elections and deadlines at the nodes
+//! that receive them. They confirm no read and commit nothing, so safety never depends on them.
+
+use crate::Node;
+use base::{
+    record::NodeId,
+    time::{Millis, Now},
+};
+
+/// Says that its sender is alive, and in the middle of a long turn.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Busy {
+    /// The hash of the founders of the sender's shard.
+    pub cluster: u64,
+    pub member: NodeId,
+    pub incarnation: u64,
+    /// The name under which the sender dials other shards, or 0 if it knows of none.
+    pub guest: u64,
+    /// The request of another node that the sender has been running for at least a heartbeat.
+    pub request: Option<RequestId>,
+}
+
+/// Names a batch of requests that one node has sent to a leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct RequestId {
+    /// The member that has forwarded the batch, or `NodeId(u16::MAX)` for a node of another shard.
+    pub member: NodeId,
+    /// The incarnation of that member, or the name of the node of another shard.
+    pub origin: u64,
+    /// Never 0.
+    pub number: u64,
+}
+
+/// Is called before a leader runs requests of another node, and with `None` afterwards.
+pub type RequestWatcher = fn(Option<RequestId>);
+
+impl Node {
+    /// The frame that the driver is to send if the next turn is long, without its request.
+    #[must_use]
+    pub fn busy_frame(&self) -> Busy {
+        Busy {
+            cluster: self.members.cluster_id(),
+            member: self.members.me(),
+            incarnation: self.incarnation(),
+            guest: self.strong.news.guest.map_or(0, |guest| guest.0),
+            request: None,
+        }
+    }
+
+    /// For how long the driver sends [`Busy`] frames during one turn. A node that needs longer counts as dead.
+    #[must_use]
+    pub fn busy_max(&self) -> Millis {
+        /// The time for one command on whole collections, which no setting limits.
+        const COMMAND_MAX: Millis = Millis(260_000);
+        // A request that reaches its time limit may need as long again to be undone.
+        Millis(COMMAND_MAX.0 + self.settings().requests.time_max.0.saturating_mul(2))
+    }
+
+    /// Lets the driver learn which request is running, for [`Busy::request`].
+    pub fn set_request_watcher(&mut self, watcher: RequestWatcher) {
+        self.strong.watcher = crate::strong::Watcher(Some(watcher));
+    }
+
+    /// A [`Busy`] frame has come. `route` is what was dialed, if this node has dialed the connection.
+    pub fn handle_busy(&mut self, _now: Now, _route: Option<NodeId>, _busy: &Busy) {}
+
+    /// The turn that has just ended took longer than a heartbeat. The driver calls this first in the next turn.
+    pub fn handle_long_turn(&mut self, _now: Now) {}
+}
