@@ -21,7 +21,8 @@ x-node: &node
   depends_on:
     secrets: { condition: service_completed_successfully }
   restart: unless-stopped
-  stop_grace_period: 30s
+  # A node finishes its running request before it stops. That takes at most 260 s plus twice script-timeout.
+  stop_grace_period: 360s
   networks:
     # One name with the addresses of all nodes that run.
     default: { aliases: [quorate] }

@@ -58,7 +58,8 @@ spec:
       automountServiceAccountToken: false
       # The variables of services would begin with QUORATE_, as settings do.
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 30
+      # A node finishes its running request before it stops. That takes at most 260 s plus twice script-timeout.
+      terminationGracePeriodSeconds: 360
       securityContext:
         runAsNonRoot: true
         runAsUser: 10001
@@ -109,11 +110,13 @@ spec:
             - { name: sentinel, containerPort: 26379 }
             - { name: http, containerPort: 9121 }
           # It answers while the node reads its data, so no startup probe is needed.
+          # It does not answer during a long request, so the failures must outlast the longest one.
           livenessProbe:
             httpGet: { path: /healthz, port: http }
             periodSeconds: 10
             timeoutSeconds: 5
-            failureThreshold: 6
+            failureThreshold: 36
+          # During a long request new connections go to the other nodes. Open connections stay.
           readinessProbe:
             httpGet: { path: /readyz, port: http }
             periodSeconds: 2
