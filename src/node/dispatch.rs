@@ -104,6 +104,7 @@ impl Node {
             (Side::Accepted { from: None, .. }, Frame::Shard { .. }) => {
                 self.accept_guest(now, link, frame)
             }
+            (Side::Accepted { from: None, .. }, Frame::Keepalive) => self.pass_to_driver(link),
             (Side::Accepted { from: None, .. }, Frame::Join { add, address }) => {
                 let address = MemberAddress::decode(address).ok_or(Hangup::Unexpected)?;
                 let planned = self.survey().plan_join(add, address);

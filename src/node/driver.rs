@@ -74,6 +74,8 @@ pub struct ClusterOptions {
 /// What the node wants its driver to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Action {
+    /// This accepted link is a keepalive connection: see [`crate::turn::Transport::accept_keepalive`].
+    AcceptKeepalive(LinkId),
     Close(LinkId),
     /// Connect to this member, or by this route to a shard: see [`crate::turn::Transport::set_route`].
     Dial(NodeId),

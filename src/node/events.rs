@@ -34,6 +34,12 @@ impl Node {
         self.read_frames(now, link, bytes);
     }
 
+    /// An accepted link is a keepalive connection. The driver owns it from now on, and it counts toward no limit here.
+    pub(crate) fn pass_to_driver(&mut self, link: LinkId) {
+        self.links.remove(link);
+        self.actions.push_back(Action::AcceptKeepalive(link));
+    }
+
     /// A link that this node dialed is open: it says hello.
     pub(crate) fn open_dialed(&mut self, now: Now, link: LinkId, to: NodeId) {
         let is_member = !self.is_removed() && !self.peers.standing.is_copy();

@@ -44,6 +44,12 @@ pub trait Transport {
     /// for as long as `link` is. It carries only [`crate::Busy`] frames, in both directions.
     fn dial_keepalive(&mut self, _link: LinkId, _route: NodeId) {}
 
+    /// Takes over an accepted link that the other side has opened with [`Transport::dial_keepalive`]. The node has
+    /// forgotten the link, and gets only its frames, by [`Node::handle_busy`].
+    fn accept_keepalive(&mut self, link: LinkId) {
+        self.close(link);
+    }
+
     /// Closes a link. [`Node::handle_close`] is not called for it.
     fn close(&mut self, link: LinkId);
 
@@ -132,6 +138,7 @@ where
     }
     while let Some(action) = node.poll_action() {
         match action {
+            Action::AcceptKeepalive(link) => transport.accept_keepalive(link),
             Action::Close(link) => transport.close(link),
             Action::Dial(peer) => {
                 node.address_of_route(peer)

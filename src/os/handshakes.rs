@@ -50,6 +50,11 @@ impl Handshakes {
         self.steps = 0;
     }
 
+    /// Gives all handshakes under way this much more time.
+    pub(super) fn postpone(&mut self, span: Millis) {
+        self.begun.iter_mut().for_each(|(until, _)| *until = *until + span);
+    }
+
     /// Removes a link whose handshake has taken too long.
     pub(super) fn pop_late(&mut self, now: Instant) -> Option<LinkId> {
         self.begun.pop_front_if(|(until, _)| *until <= now).map(|(_, link)| link)
@@ -80,6 +85,8 @@ mod tests {
         let late = std::iter::from_fn(|| handshakes.pop_late(start + WITHIN));
         assert_eq!(late.count(), HANDSHAKES_MAX - 1);
         assert_eq!(handshakes.due_at(), Some(start + Millis(1) + WITHIN));
+        handshakes.postpone(Millis(30_000));
+        assert_eq!(handshakes.due_at(), Some(start + Millis(30_001) + WITHIN));
     }
 
     #[test]

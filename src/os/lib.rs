@@ -3,7 +3,8 @@
 //! settings ([`config`]), and files that people write ([`text_file`]). It knows nothing of the command line.
 //!
 //! One thread runs one [`Reactor`]. It hands the node what arrived, carries out the node's output
-//! ([`node::turn::finish_turn`]), and sleeps. Two more threads write to its disk and send it messages.
+//! ([`node::turn::finish_turn`]), and sleeps. Two more threads write to its disk and send it messages,
+//! and a third tells other nodes that it is alive during a long turn (`keepalive`).
 //! There is no async runtime, no thread pool, and no lock around the node's data.
 
 pub mod config;
@@ -21,6 +22,7 @@ mod encryption;
 mod handshakes;
 mod inbox;
 mod join;
+mod keepalive;
 mod lingering;
 mod listener;
 mod loading;

@@ -73,6 +73,13 @@ impl LingeringCloses {
         over
     }
 
+    /// Gives all links this much more time.
+    pub(super) fn postpone(&mut self, span: Millis) {
+        for lingering in &mut self.0 {
+            (lingering.end, lingering.silent) = (lingering.end + span, lingering.silent + span);
+        }
+    }
+
     /// When the next link is over if nothing comes.
     pub(super) fn due_at(&self) -> Option<Instant> {
         self.0.iter().map(|lingering| lingering.end.min(lingering.silent)).min()

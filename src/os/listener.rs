@@ -31,7 +31,7 @@ const WARNING_PAUSE: Millis = Millis(1000);
 const BACKLOG: i32 = 128;
 /// When the system asks a silent client on another machine whether it is still there, then how often and how many
 /// times. These are Redis' values.
-const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
+pub(crate) const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_time(Duration::from_secs(300))
     .with_interval(Duration::from_secs(100))
     .with_retries(3);

@@ -8,15 +8,19 @@ use tracing::{info, warn};
 use base::{
     limits::Limits,
     members::{MEMBERS_MAX, Members},
+    shards::SHARDS_MAX,
 };
 
-/// Links of a node with as many clients as its limits allow.
-const LINKS_WANTED: u64 = (Limits::DEFAULT.clients_max + 4 * MEMBERS_MAX + SPARE) as u64;
+/// Keepalive connections of a node: two with each member, and one to and three from each shard.
+const KEEPALIVES_WANTED: usize = 2 * MEMBERS_MAX + 4 * SHARDS_MAX;
+/// Links of a node with as many clients as its limits allow, including its keepalive connections.
+const LINKS_WANTED: u64 =
+    (Limits::DEFAULT.clients_max + 4 * MEMBERS_MAX + KEEPALIVES_WANTED + SPARE) as u64;
 /// Room for fewer clients than this is worth a warning.
 const CLIENTS_FEW: usize = 1000;
 /// Links for clients over the limit, which get an error before they are closed.
 const SPARE: usize = 4;
-/// Other descriptors of a reactor, with room to spare: listeners, event queue, waker, signals, files,
+/// Other descriptors of a reactor, with room to spare: listeners, event queues, wakers, signals, files,
 /// standard streams.
 const OTHERS: u64 = 32;
 /// The limit that we assume if the system does not tell it.
@@ -42,7 +46,9 @@ pub fn links_max(reactors: u64) -> usize {
 /// How many clients fit into so many links. Logs if they are fewer than usual.
 pub(super) fn clients_max(links_max: usize, members: &Members) -> usize {
     let usual = Limits::DEFAULT.clients_max;
-    let clients = links_max.saturating_sub(members.links_reserved() + SPARE).clamp(1, usual);
+    let keepalives = 2 * members.peers().count();
+    let reserved = members.links_reserved() + keepalives + SPARE;
+    let clients = links_max.saturating_sub(reserved).clamp(1, usual);
     let why =
         "because the system allows few open files; raise the limit (ulimit -n) to serve up to";
     match clients {
@@ -70,7 +76,7 @@ mod tests {
         let others: Vec<String> = (2..8).map(|port| format!("localhost:{port}")).collect();
         let seven = Members::form("localhost:1", &others).expect("valid");
         assert_eq!(clients_max(32, &alone), 24);
-        assert_eq!(clients_max(100, &seven), 68);
+        assert_eq!(clients_max(100, &seven), 56);
         assert_eq!(clients_max(5, &seven), 1, "whatever comes of it");
         let most = usize::try_from(LINKS_WANTED).expect("a small number");
         assert_eq!(clients_max(most, &seven), Limits::DEFAULT.clients_max);

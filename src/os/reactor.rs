@@ -3,6 +3,7 @@
 //! A turn: sleep until something is ready, read the clocks once, hand the node what the disk has done,
 //! failures and events, accept, read ready links once, run timers, [`finish_turn`], free closed links.
 //! Every step is bounded, so no client can starve others; the rest is done next turn without sleeping.
+//! One request may still take long. Meanwhile the [keepalive thread](keepalive) tells other nodes that this one is alive.
 //!
 //! SIGTERM, SIGINT or a [`Stopper`] close the listeners and shut the node down. Turns go on until the
 //! node has sent what its clients and peers wait for; then the log is closed. A second SIGTERM or SIGINT stops
@@ -22,6 +23,7 @@ use super::{
     early_clients::{EarlyClients, EarlyLinks},
     encryption::Encryption,
     inbox::Inbox,
+    keepalive::{self, Keepalive},
     listener::{ACCEPTS_MAX, Listeners, refuse},
     loading::Loading,
     memory,
@@ -72,6 +74,10 @@ pub struct Reactor {
     sockets: Sockets,
     inbox: Inbox,
     disk: DiskThreads,
+    keepalive: Keepalive,
+    heartbeat: Millis,
+    /// How long the last turn took, if that was longer than a heartbeat.
+    long_turn: Option<Millis>,
     recovered: Recovered,
     /// None once the reactor stops.
     listeners: Option<Listeners>,
@@ -150,6 +156,8 @@ impl Reactor {
         sockets.set_members(node.members());
         early.hand_over(&mut node, clock.now());
         let disk = DiskThreads::start(&opened.directory, opened.appender, options.fsync, &stopper)?;
+        let keepalive = Keepalive::start(clock, timing, &stopper)?;
+        sockets.set_keepalive(keepalive.orders());
         Ok(Self {
             poll,
             clock,
@@ -157,6 +165,9 @@ impl Reactor {
             sockets,
             inbox: Inbox::default(),
             disk,
+            keepalive,
+            heartbeat: timing.heartbeat,
+            long_turn: None,
             recovered: opened.recovered,
             listeners: Some(listeners),
             links_max,
@@ -209,6 +220,8 @@ impl Reactor {
         // A long recovery has allowed them.
         memory::avoid_huge_pages();
         self.node.set_cpu_clock(clock::cpu_micros);
+        self.keepalive.watch_this_thread();
+        self.node.set_request_watcher(keepalive::watch_request);
         let mut events = Events::with_capacity(EVENTS_MAX);
         // A new node may have output already, for which there is no event.
         self.turn(self.clock.now(), &events)?;
@@ -239,6 +252,7 @@ impl Reactor {
     }
 
     fn turn(&mut self, now: Now, events: &Events) -> Result<(), NodeError> {
+        self.begin_turn(now);
         while let Some(done) = self.disk.poll()? {
             match done {
                 Done::Durable(batch) => self.node.handle_durable(now, batch),
@@ -283,11 +297,30 @@ impl Reactor {
         }
         finish_turn(&mut self.node, now, &mut self.sockets, &mut self.disk);
         self.sockets.reap();
-        let took = self.clock.mono().since(now.mono);
+        self.end_turn(now);
+        Ok(())
+    }
+
+    /// Publishes the turn to the keepalive thread, and tells the node who has been busy, before any timer runs.
+    fn begin_turn(&mut self, now: Now) {
+        self.keepalive.begin_turn(now.mono);
+        self.keepalive.set_frame(self.node.busy_frame(), self.node.busy_max());
+        if let Some(took) = self.long_turn.take() {
+            self.sockets.postpone(took);
+            self.node.handle_long_turn(now);
+        }
+        self.keepalive.take_frames(|route, busy| self.node.handle_busy(now, route, busy));
+    }
+
+    fn end_turn(&mut self, began: Now) {
+        self.keepalive.end_turn();
+        let took = self.clock.mono().since(began.mono);
+        if took > self.heartbeat {
+            self.long_turn = Some(took);
+        }
         if took > SLOW_TURN {
             debug!("a turn of the event loop took {} ms", took.0);
         }
-        Ok(())
     }
 
     /// Hands the node figures of the system every [`MEASURE_EVERY`], and when the disk fills up.
@@ -355,7 +388,8 @@ impl Reactor {
         }
         for _ in 0..ACCEPTS_MAX {
             let Some(stream) = listeners.accept(now.mono) else { return };
-            if self.sockets.len() >= self.links_max && !self.sockets.close_oldest_lingering() {
+            let open = self.sockets.len() + self.keepalive.connections();
+            if open >= self.links_max && !self.sockets.close_oldest_lingering() {
                 refuse(&stream);
                 continue;
             }
@@ -434,7 +468,7 @@ impl Reactor {
 
     fn sleep_time(&self) -> Duration {
         let unread = self.sockets.all_ready().iter().any(|link| self.node.wants_read(*link));
-        if unread || self.sockets.has_failures() {
+        if unread || self.sockets.has_failures() || self.long_turn.is_some() {
             return Duration::ZERO;
         }
         let accept_at = self.listeners.as_ref().and_then(Listeners::due_at);

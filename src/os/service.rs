@@ -27,8 +27,30 @@ pub trait Configuration: Send {
 
 pub(super) struct Service {
     pub(super) configuration: Box<dyn Configuration>,
-    /// How often systemd hears that the loop runs, if it wants to, and when next.
-    watchdog: Option<(Millis, Instant)>,
+    watchdog: Option<Watchdog>,
+}
+
+/// systemd's watchdog, which restarts a process that it no longer hears from.
+pub(super) struct Watchdog {
+    /// How often systemd is notified, and when next.
+    every: Millis,
+    due_at: Instant,
+}
+
+impl Watchdog {
+    /// None unless systemd watches this process.
+    pub(super) fn of_process() -> Option<Self> {
+        let limit = sd_notify::watchdog_enabled()?;
+        Some(Self { every: Millis(limit.as_millis() as u64 / 4), due_at: Instant::ZERO })
+    }
+
+    /// Tells systemd that the node is alive, unless that was done recently.
+    pub(super) fn feed(&mut self, now: Instant) {
+        if self.due_at <= now {
+            self.due_at = now + self.every;
+            notify(NotifyState::Watchdog);
+        }
+    }
 }
 
 impl Service {
@@ -36,16 +58,12 @@ impl Service {
     /// one after the other would wait for each other.
     pub(super) fn begin(configuration: Box<dyn Configuration>) -> Self {
         notify(NotifyState::Ready);
-        let every = sd_notify::watchdog_enabled().map(|limit| Millis(limit.as_millis() as u64 / 4));
-        Self { configuration, watchdog: every.map(|every| (every, Instant::ZERO)) }
+        Self { configuration, watchdog: Watchdog::of_process() }
     }
 
     pub(super) fn tick(&mut self, now: Instant, settings: &Settings) {
         self.configuration.follow(settings);
-        if let Some((every, at)) = self.watchdog.as_mut().filter(|(_, at)| *at <= now) {
-            *at = now + *every;
-            notify(NotifyState::Watchdog);
-        }
+        self.watchdog.iter_mut().for_each(|watchdog| watchdog.feed(now));
     }
 
     pub(super) fn on_stop(&self) {

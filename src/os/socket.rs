@@ -5,6 +5,7 @@
 //! or a short write until a write succeeds in full.
 
 use std::io::{self, Read as _, Write as _};
+use std::sync::Arc;
 
 use mio::{Interest, Registry, Token, event::Event, net::TcpStream};
 
@@ -25,6 +26,7 @@ pub(super) struct Socket {
     pub(super) stream: TcpStream,
     pub(super) state: State,
     pub(super) layer: Layer,
+    pub(super) keepalive: Keepalive,
     /// The system may hold bytes or an end of stream that we have not read.
     pub(super) unread: bool,
     /// There is an urgent mark among the unread bytes.
@@ -59,6 +61,17 @@ pub(super) enum Layer {
     Unknown,
 }
 
+/// What a socket has to do with the keepalive thread.
+pub(super) enum Keepalive {
+    /// The socket is a keepalive connection. The thread gets it when its link is freed.
+    Accepted,
+    /// The thread keeps a connection to the same node until this is dropped.
+    Dialed {
+        _lease: Arc<()>,
+    },
+    None,
+}
+
 /// The result of one read.
 #[derive(Debug)]
 pub(super) enum Got {
@@ -77,6 +90,7 @@ impl Socket {
             stream,
             state,
             layer,
+            keepalive: Keepalive::None,
             unread: false,
             marked: false,
             hung_up: false,

@@ -17,22 +17,24 @@ use slab::Slab;
 use tracing::debug;
 
 mod encrypted;
+mod keepalive;
 #[cfg(test)]
 mod tests;
 
 use super::{
     encryption::Encryption,
+    keepalive::Orders,
     lingering::LingeringCloses,
     notices::Notices,
     routes::Routes,
-    socket::{BOTH, Got, Layer, READS, Socket, State},
+    socket::{BOTH, Got, Keepalive, Layer, READS, Socket, State},
     stop::Stopper,
 };
 use crate::tls::TLS_BYTE;
 use base::{
     members::{MemberAddress, Members},
     record::NodeId,
-    time::Instant,
+    time::{Instant, Millis},
 };
 use node::{Addresses, CertificateEnds, LinkId, Proof, turn::Transport};
 
@@ -63,6 +65,8 @@ pub(super) struct Sockets {
     lingering: LingeringCloses,
     /// None if this node has no TLS.
     encryption: Option<Box<Encryption>>,
+    /// None until the keepalive thread runs.
+    keepalive: Option<Orders>,
     notices: Notices,
     /// Connections to it are never encrypted.
     pub(super) http_port: Option<u16>,
@@ -118,6 +122,7 @@ impl Sockets {
             closed: Vec::new(),
             lingering: LingeringCloses::default(),
             encryption,
+            keepalive: None,
             notices: Notices::default(),
             http_port: None,
             now: Instant::ZERO,
@@ -321,6 +326,12 @@ impl Sockets {
         over.into_iter().for_each(|link| self.retire(link));
     }
 
+    /// The last turn took this long. That time does not count against handshakes and lingering links.
+    pub(super) fn postpone(&mut self, span: Millis) {
+        self.encryption.iter_mut().for_each(|encryption| encryption.handshakes.postpone(span));
+        self.lingering.postpone(span);
+    }
+
     /// Closes the oldest lingering link to make room for another. False if there is none.
     pub(super) fn close_oldest_lingering(&mut self) -> bool {
         let oldest = self.lingering.pop();
@@ -362,6 +373,7 @@ impl Sockets {
             // Dropping the socket ends the registration in any case.
             debug!("can't deregister link {}: {error}", link.0);
         }
+        self.maybe_pass_on(socket);
     }
 
     fn insert(
@@ -452,6 +464,17 @@ impl Transport for Sockets {
         self.failed_dials.retain(|failed| *failed != peer);
         self.routes.begin(self.now, peer);
         self.dial_on(peer);
+    }
+
+    fn dial_keepalive(&mut self, link: LinkId, route: NodeId) {
+        self.order_dial(link, route);
+    }
+
+    fn accept_keepalive(&mut self, link: LinkId) {
+        let socket = self.slab.get_mut(key(link)).filter(|socket| socket.state == State::Open);
+        let Some(socket) = socket else { return self.close(link) };
+        socket.keepalive = Keepalive::Accepted;
+        self.retire(link);
     }
 
     fn send(&mut self, link: LinkId, bytes: &[u8]) -> usize {

@@ -128,6 +128,13 @@ frames! {
         /// Instead of a hello: a node wants to talk to this one's shard. It has a random name, and this plan. All that
         /// follows on the link is a message between shards.
         90 Shard { guest: u64, cluster: u64, shard: u16, plan: u64, address: rest }
+        /// Instead of a hello, and as the answer to that: the connection carries only `Busy` frames from now on.
+        91 Keepalive
+        /// Only after a `Keepalive`: the fields of [`crate::Busy`]. The last three name its request, unless `number`
+        /// is 0.
+        92 Busy {
+            cluster: u64, member: node, incarnation: u64, guest: u64, forwarder: node, origin: u64, number: u64
+        }
         /// To a `Join`, unless that is refused. `delay` is why the node can't be added yet, in plain text.
         59 Joined { from: node, address: sized, delay: sized, map: rest }
     }

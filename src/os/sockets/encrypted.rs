@@ -183,6 +183,7 @@ impl Sockets {
                 self.dead.extend(link_of(Token(key)));
             }
         }
+        self.share_tls();
     }
 
     /// Looks at the certificates of connected clients now and then: a connection can outlast its certificate.

@@ -7,7 +7,7 @@ use std::{
 };
 
 use rustls::{
-    ClientConnection, Connection, Error, HandshakeKind,
+    Connection, Error, HandshakeKind,
     pki_types::UnixTime,
     server::{Accepted, AcceptedAlert, Acceptor, ClientHello},
 };
@@ -15,8 +15,9 @@ use rustls::{
 use super::{
     cause::{self, Side},
     holder::Holder,
+    nodes::{Failed, NodeTls},
     setup::{PEER_PROTOCOL, Tls},
-    verifier::{NodeVerifier, name_of},
+    verifier::NodeVerifier,
 };
 use base::{members::MemberAddress, record::NodeId};
 use node::Proof;
@@ -55,10 +56,6 @@ enum State {
     Refused(AcceptedAlert),
 }
 
-/// Why a link has failed, for the operator.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Failed(pub String);
-
 impl Link {
     /// The encryption of an accepted link to the address `local`.
     #[must_use]
@@ -68,11 +65,7 @@ impl Link {
 
     /// The encryption of a link to a member.
     pub fn dial(tls: &Tls, member: &MemberAddress) -> Result<Self, Failed> {
-        let name =
-            name_of(member).ok_or_else(|| Failed("no certificate can name it".to_owned()))?;
-        let connection = ClientConnection::new(tls.dials.clone(), name)
-            .map_err(|error| Failed(error.to_string()))?;
-        let link = Self::new(State::Begun(connection.into()));
+        let link = Self::new(State::Begun(NodeTls::of(tls).dial(member)?));
         Ok(Self { is_node: true, begun_with: Arc::downgrade(&tls.node_verifier), ..link })
     }
 
@@ -274,6 +267,14 @@ impl Link {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
             }
+        }
+    }
+
+    /// The encryption of an open link with another node, for a new owner of its socket.
+    pub(crate) fn into_node_connection(self) -> Option<Connection> {
+        match self.state {
+            State::Begun(connection) if self.is_open && self.is_node => Some(connection),
+            State::New(..) | State::Begun(_) | State::Refused(_) => None,
         }
     }
 

@@ -1,0 +1,57 @@
+//! What the reactor and its sockets ask of the keepalive thread.
+
+use std::{
+    net::SocketAddr,
+    sync::{Arc, Weak, mpsc::SyncSender},
+};
+
+use mio::{Waker, net::TcpStream};
+use tracing::error;
+
+use crate::tls::NodeTls;
+use base::{members::MemberAddress, record::NodeId, time::Millis};
+use node::Busy;
+
+pub(crate) enum Order {
+    /// Take over an accepted connection whose opening frame has been read, with its encryption if it has any.
+    Adopt(TcpStream, Option<Box<rustls::Connection>>),
+    Dial(Dial),
+    /// See [`super::Keepalive::set_frame`].
+    SetFrame(Busy, Millis),
+    /// Dial with these certificates from now on, and close the connections of nodes that they refuse.
+    SetTls(NodeTls),
+    Stop,
+}
+
+/// A connection that the thread keeps open for as long as a link of the reactor is open.
+pub(crate) struct Dial {
+    pub(crate) route: NodeId,
+    /// The address that the link has reached.
+    pub(crate) address: SocketAddr,
+    /// The name that the other side's certificate must have.
+    pub(crate) name: MemberAddress,
+    /// The link's socket holds the only strong reference.
+    pub(crate) link: Weak<()>,
+}
+
+/// Sends orders to the thread, and wakes it.
+#[derive(Clone)]
+pub(crate) struct Orders {
+    sender: SyncSender<Order>,
+    waker: Arc<Waker>,
+}
+
+impl Orders {
+    pub(super) fn new(sender: SyncSender<Order>, waker: Waker) -> Self {
+        Self { sender, waker: Arc::new(waker) }
+    }
+
+    /// An order for a thread that has ended is dropped.
+    pub(crate) fn give(&self, order: Order) {
+        if self.sender.send(order).is_ok()
+            && let Err(error) = self.waker.wake()
+        {
+            error!("can't wake the keepalive thread: {error}");
+        }
+    }
+}

@@ -1,0 +1,160 @@
+//! The reactor's current turn as the keepalive thread sees it, and when that calls for a Busy frame.
+
+use std::{
+    cell::RefCell,
+    fs::File,
+    os::unix::fs::FileExt as _,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicU16, AtomicU64, Ordering::Relaxed},
+    },
+};
+
+use base::{
+    record::NodeId,
+    time::{Instant, Millis},
+};
+use node::RequestId;
+
+/// Enough for the fields of a thread's `stat` file that are read here, which are among the first fifteen.
+const STAT_SIZE_MAX: usize = 512;
+
+thread_local! {
+    /// Where the reactor of this thread publishes its request. One process may run several reactors.
+    static RUNNING: RefCell<Option<Arc<Running>>> = const { RefCell::new(None) };
+}
+
+/// The [`node::RequestWatcher`] of a reactor.
+pub(crate) fn watch_request(request: Option<RequestId>) {
+    RUNNING.with_borrow(|running| running.iter().for_each(|running| running.set(request)));
+}
+
+/// What the reactor publishes about its turn, without a lock or a system call.
+#[derive(Default)]
+pub(super) struct Turn {
+    /// One more than the microsecond at which the turn began, or 0 between turns.
+    began: AtomicU64,
+    running: Arc<Running>,
+    /// The kernel's statistics of the reactor's thread. Systems other than Linux have no such file.
+    stat: OnceLock<File>,
+}
+
+/// The running request. A reader may see parts of two requests, but not the same mixture at two looks.
+#[derive(Default)]
+struct Running {
+    member: AtomicU16,
+    origin: AtomicU64,
+    /// 0 while no request runs.
+    number: AtomicU64,
+}
+
+/// What the system says about the reactor's thread.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Activity {
+    /// The thread runs, or waits only for a processor.
+    pub(super) is_runnable: bool,
+    /// Its processor time, in clock ticks.
+    pub(super) ticks: u64,
+}
+
+impl Running {
+    fn set(&self, request: Option<RequestId>) {
+        let Some(request) = request else { return self.number.store(0, Relaxed) };
+        self.member.store(request.member.0, Relaxed);
+        self.origin.store(request.origin, Relaxed);
+        self.number.store(request.number, Relaxed);
+    }
+}
+
+impl Turn {
+    pub(super) fn attach_this_thread(&self) {
+        RUNNING.set(Some(Arc::clone(&self.running)));
+        if let Ok(file) = File::open("/proc/thread-self/stat") {
+            self.stat.get_or_init(|| file);
+        }
+    }
+
+    pub(super) fn begin(&self, now: Instant) {
+        self.began.store(now.as_micros() + 1, Relaxed);
+    }
+
+    pub(super) fn end(&self) {
+        self.began.store(0, Relaxed);
+    }
+
+    /// When the current turn began. None between turns.
+    pub(super) fn began(&self) -> Option<Instant> {
+        self.began.load(Relaxed).checked_sub(1).map(Instant::from_micros)
+    }
+
+    pub(super) fn request(&self) -> Option<RequestId> {
+        let Running { member, origin, number } = &*self.running;
+        let (member, origin) = (NodeId(member.load(Relaxed)), origin.load(Relaxed));
+        Some(RequestId { member, origin, number: number.load(Relaxed) })
+            .filter(|request| request.number != 0)
+    }
+
+    /// None if the system does not tell.
+    pub(super) fn activity(&self) -> Option<Activity> {
+        let mut bytes = [0; STAT_SIZE_MAX];
+        let size = self.stat.get()?.read_at(&mut bytes, 0).ok()?;
+        Activity::parse(&String::from_utf8_lossy(&bytes[..size]))
+    }
+}
+
+impl Activity {
+    /// Reads the fields `state`, `utime` and `stime`, as in proc_pid_stat(5).
+    pub(super) fn parse(stat: &str) -> Option<Self> {
+        // The thread's name comes before them, in parentheses, and may contain any character.
+        let mut fields = stat.rsplit_once(')')?.1.split_ascii_whitespace();
+        let is_runnable = fields.next()? == "R";
+        let user: u64 = fields.nth(10)?.parse().ok()?;
+        let system: u64 = fields.next()?.parse().ok()?;
+        Some(Self { is_runnable, ticks: user.saturating_add(system) })
+    }
+}
+
+/// What the thread remembers from its earlier looks at one turn.
+#[derive(Debug)]
+pub(super) struct Observation {
+    pub(super) began: Instant,
+    /// The reactor's processor time at the last look.
+    ticks: Option<u64>,
+    /// The request that ran at the last look.
+    request: Option<RequestId>,
+}
+
+/// The outcome of a look at a long turn.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// Send a frame that names this request.
+    Busy(Option<RequestId>),
+    /// The reactor is blocked, or its turn takes longer than any request may. Others should take it for dead.
+    Silent,
+}
+
+impl Observation {
+    pub(super) const fn new(began: Instant) -> Self {
+        Self { began, ticks: None, request: None }
+    }
+
+    /// Judges the turn. Looks are a heartbeat apart, and the first comes a heartbeat after the turn began.
+    /// Where the system tells no `activity`, the reactor counts as working until `busy_max` is over.
+    pub(super) fn look(
+        &mut self,
+        (now, busy_max): (Instant, Millis),
+        activity: Option<Activity>,
+        request: Option<RequestId>,
+    ) -> Verdict {
+        let before = std::mem::replace(&mut self.ticks, activity.map(|activity| activity.ticks));
+        let is_working = activity.is_none_or(|Activity { is_runnable, ticks }| {
+            is_runnable || before.is_some_and(|before| before < ticks)
+        });
+        let is_same = std::mem::replace(&mut self.request, request) == request;
+        if is_working && now.since(self.began) < busy_max {
+            Verdict::Busy(request.filter(|_| is_same))
+        } else {
+            Verdict::Silent
+        }
+    }
+}
