@@ -20,6 +20,16 @@ const LARGE: usize = 64 * 1024 * 1024;
 /// The room that it keeps, so that short replies behind a long one do not move it.
 const SPARE_WHEN_LARGE: usize = 1024 * 1024;
 
+/// A vector with more bytes grows by [`make_room`]'s rules, and an input buffer is shrunk when it is mostly unused.
+const PLANNED_SIZE_MIN: usize = 1024 * 1024;
+/// The most bytes by which a vector grows ahead of its need. Doubling a larger one would count against the limit on
+/// the buffers of all clients with memory that is never used.
+const GROWTH_MAX: usize = 256 * 1024 * 1024;
+/// Room behind a large value, so that the few words that follow it do not move it.
+const SPARE_BEHIND_VALUE: usize = 64 * 1024;
+/// A sender gets the memory for all that it has announced once this fraction of it has arrived.
+const ANNOUNCED_PER_RECEIVED: usize = 16;
+
 /// Bytes that need no allocation if they are as few as those of a usual key.
 pub type ShortBytes = smallvec::SmallVec<[u8; 32]>;
 
@@ -64,6 +74,24 @@ pub fn move_bytes(from: &mut Vec<u8>, to: &mut Vec<u8>) {
     }
 }
 
+/// Like [`Vec::reserve`], for a vector that may grow to the size of the largest request.
+#[inline]
+pub fn make_room<T>(items: &mut Vec<T>, more: usize) {
+    if items.capacity() - items.len() < more {
+        grow(items, more);
+    }
+}
+
+#[inline(never)]
+fn grow<T>(items: &mut Vec<T>, more: usize) {
+    let count = |bytes: usize| bytes / size_of::<T>();
+    if items.len() + more < count(PLANNED_SIZE_MIN) {
+        return items.reserve(more);
+    }
+    let doubled = items.len().min(count(GROWTH_MAX));
+    items.reserve_exact(doubled.max(more + count(SPARE_BEHIND_VALUE)));
+}
+
 #[derive(Clone, Debug, Default, Hash)]
 pub struct OutBuf {
     bytes: Vec<u8>,
@@ -92,6 +120,26 @@ impl OutBuf {
     #[inline]
     pub fn extend(&mut self, more: &[u8]) {
         self.bytes.extend_from_slice(more);
+    }
+
+    /// Appends input, of which `announced` pending bytes are expected in all. A large value is moved only while it is
+    /// still small, and an announcement alone allocates nothing.
+    pub fn extend_input(&mut self, more: &[u8], announced: usize) {
+        let received = self.len() + more.len();
+        if self.capacity() - self.bytes.len() < more.len() {
+            let is_credible = announced / ANNOUNCED_PER_RECEIVED <= received;
+            let room = if is_credible { announced.max(received) } else { received } - self.len();
+            grow(&mut self.bytes, room);
+        }
+        self.extend(more);
+    }
+
+    /// Frees the memory of a large input that was consumed, when little is left behind it.
+    #[inline]
+    pub fn shrink_input(&mut self) {
+        if self.capacity() > PLANNED_SIZE_MIN && self.len() < self.capacity() / 4 {
+            *self = Self { bytes: self.pending().to_vec(), head: 0 };
+        }
     }
 
     pub fn push(&mut self, byte: u8) {
@@ -182,6 +230,25 @@ mod tests {
         queue.extend(&vec![1; 1 << 20]);
         queue.consume(1 << 20);
         assert!(queue.capacity() <= KEPT_WHEN_DRAINED);
+    }
+
+    #[test]
+    fn input_gets_its_announced_size_only_after_a_part_has_arrived() {
+        let (mut input, announced, piece) = (OutBuf::new(), 5 << 20, [0; 16 * 1024]);
+        let mut capacities = Vec::new();
+        while input.len() < announced {
+            input.extend_input(&piece, announced);
+            assert!(input.capacity() <= ANNOUNCED_PER_RECEIVED * input.len());
+            capacities.push(input.capacity());
+        }
+        input.extend_input(b"EX 60", 0);
+        capacities.retain(|capacity| *capacity > 1 << 20);
+        capacities.dedup();
+        assert_eq!(capacities, [announced + SPARE_BEHIND_VALUE]);
+        assert_eq!(input.capacity(), capacities[0]);
+        input.consume(announced);
+        input.shrink_input();
+        assert_eq!((input.pending(), input.capacity()), (&b"EX 60"[..], 5));
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //! values and records are part of the format, and are in [`crate::record`].
 
 use crate::{
-    record::{RECORD_SIZE_MAX, STRONG_VALUE_SIZE_MAX, VALUE_SIZE_MAX},
+    record::{RECORD_SIZE_MAX, STRONG_VALUE_SIZE_MAX},
     time::Millis,
 };
 
@@ -14,19 +14,23 @@ pub const REPLY_SIZE_MAX: usize = 500 * 1024 * 1024;
 /// reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Limits {
-    /// Arguments of one request. Redis allows 2^20; a DEL of this many keys already takes
-    /// milliseconds.
+    /// Arguments of one request. Their positions take 8 bytes each, so at most half as much memory as the largest
+    /// request.
     pub args_max: usize,
+    /// Bytes of one argument, except the payload of RESTORE: the setting `proto-max-bulk-len`.
+    pub bulk_size_max: usize,
     /// Bytes of one text line: Redis' limit for inline requests.
     pub line_size_max: usize,
     /// Bytes of a longer line that are skipped while its end is looked for. A client that sends
     /// more is disconnected, as Redis does at once.
     pub line_dropped_max: usize,
-    /// Bytes of one RESP request: twice the largest value, for requests with several.
+    /// Bytes of one RESP request, and of a transaction with its watched keys: the setting
+    /// `client-query-buffer-limit`. At most [`Limits::REQUEST_SIZE_CEILING`].
     pub request_size_max: usize,
+    /// Bytes of one reply: the setting `max-reply-size`.
+    pub reply_size_max: usize,
     /// Bytes of a RESP request over a limit that are skipped, so that its sender reads the error
-    /// and goes on: the longest argument that Redis takes. A client that declares more is
-    /// disconnected.
+    /// and goes on. A client that declares more is disconnected.
     pub request_skipped_max: usize,
     /// Bytes of replies that a client has not read, before its next requests wait. One reply may
     /// exceed this. The node still reads requests while there is room for them
@@ -38,17 +42,12 @@ pub struct Limits {
     /// Requests of one client in progress, with those answered behind them, before its next ones
     /// wait: more than any pipeline in use has, and few enough to take a few hundred KiB.
     pub requests_open_max: usize,
-    /// Requests between MULTI and EXEC: more than clients put into one pipeline by themselves. With
-    /// more, EXEC is refused.
-    pub queue_max: usize,
-    /// Bytes of these requests: with what they write they must fit into one frame.
-    pub queue_size_max: usize,
-    /// Keys that a connection watches.
-    pub watched_max: usize,
     /// Scripts that are known by their hashes: a client has a handful. Beyond this the least
     /// recently used one is evicted.
     pub scripts_max: usize,
-    /// Bytes of a script: a hundred times those of lock libraries, and compiled in milliseconds.
+    /// Bytes of all these scripts.
+    pub scripts_size_max: usize,
+    /// Bytes of a script: as many as a value may have.
     pub script_size_max: usize,
     /// Instructions of the scripts of one request, with the work of the functions that they call:
     /// some 40 ms, during which all other clients wait. They also end after [`Timing::heartbeat`].
@@ -67,7 +66,8 @@ pub struct Limits {
     /// Bytes in the buffers of all clients. Many clients send all their requests before they read.
     /// So the node goes on reading from a client that does not read, while that takes a small part
     /// of what is free. If the limit is reached all the same, the client with the largest buffers
-    /// is disconnected.
+    /// is disconnected. The default admits the largest request and its reply; the setting
+    /// `max-memory-clients` replaces it.
     pub buffers_total: usize,
     /// Open client connections: Redis' default.
     pub clients_max: usize,
@@ -108,27 +108,30 @@ pub struct Limits {
 }
 
 impl Limits {
+    /// The highest value that `request_size_max` can be given. Positions within a request have 32 bits.
+    pub const REQUEST_SIZE_CEILING: usize = 1 << 30;
+
     /// Of a production node.
     pub const DEFAULT: Self = Self {
-        args_max: 65_536,
+        args_max: 64 * 1024 * 1024,
+        bulk_size_max: RequestLimits::DEFAULT.value_size_max,
         line_size_max: 64 * 1024,
         line_dropped_max: 1024 * 1024,
-        request_size_max: 2 * VALUE_SIZE_MAX,
-        request_skipped_max: 512 * 1024 * 1024,
+        request_size_max: Self::REQUEST_SIZE_CEILING,
+        reply_size_max: RequestLimits::DEFAULT.reply_size_max,
+        request_skipped_max: Self::REQUEST_SIZE_CEILING + STRONG_VALUE_SIZE_MAX,
         output_pause: 1024 * 1024,
         held_max: 0,
         requests_open_max: 1024,
-        queue_max: 16_384,
-        queue_size_max: VALUE_SIZE_MAX / 2,
-        watched_max: 1024,
         scripts_max: 1024,
-        script_size_max: 128 * 1024,
+        scripts_size_max: 256 * 1024 * 1024,
+        script_size_max: STRONG_VALUE_SIZE_MAX,
         script_steps_max: 5_000_000,
-        script_memory_max: 4 * VALUE_SIZE_MAX,
+        script_memory_max: 4 << 30,
         requests_max: 65_536,
         requests_size_max: 64 * 1024 * 1024,
         output_stall: Millis(60_000),
-        buffers_total: 512 * 1024 * 1024,
+        buffers_total: 3 << 30,
         clients_max: 10_000,
         outbox_size_max: 4 * RECORD_SIZE_MAX,
         link_output: 256 * 1024,
@@ -255,12 +258,23 @@ impl Timing {
     pub const SILENCE_MAX: Millis = Millis(60_000);
     /// Heartbeats in the time of `silence`.
     const HEARTBEATS: u64 = 5;
+    /// `request` is at least so many times `silence`, which leaves time for an election.
+    const SILENCES_PER_REQUEST: u64 = 4;
 
     /// The timing of a production node with this `silence`. None if that is out of bounds.
     pub fn with_silence(silence: Millis) -> Option<Self> {
         let heartbeat = Millis(silence.0 / Self::HEARTBEATS);
         let fits = (Self::SILENCE_MIN..=Self::SILENCE_MAX).contains(&silence);
-        fits.then_some(Self { heartbeat, silence, ..Self::DEFAULT })
+        let request = Millis(silence.0.saturating_mul(Self::SILENCES_PER_REQUEST));
+        let request = request.max(Self::DEFAULT.request);
+        let timing = Self { heartbeat, silence, request, ..Self::DEFAULT };
+        fits.then(|| timing.with_progress(timing.progress))
+    }
+
+    /// The same timing with this `progress`, which is raised to `request` if it is shorter.
+    #[must_use]
+    pub fn with_progress(self, progress: Millis) -> Self {
+        Self { progress: progress.max(self.request), ..self }
     }
 }
 
@@ -280,5 +294,14 @@ mod tests {
         assert_eq!(Timing::with_silence(Timing::DEFAULT.silence), Some(Timing::DEFAULT));
         assert_eq!([100, 60_000].map(heartbeat), [Some(20), Some(12_000)]);
         assert_eq!([0, 99, 60_001].map(heartbeat), [None; 3]);
+    }
+
+    #[test]
+    fn requests_outlast_an_election_whatever_the_settings() {
+        let waits = |timing: Timing| (timing.request.0, timing.progress.0);
+        let with_silence = |ms| Timing::with_silence(Millis(ms)).map(waits);
+        let expected = [(1800, 10_000), (4000, 10_000), (20_000, 20_000)];
+        assert_eq!([100, 1000, 5000].map(with_silence), expected.map(Some));
+        assert_eq!(waits(Timing::DEFAULT.with_progress(Millis(1))), (1800, 1800));
     }
 }

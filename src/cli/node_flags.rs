@@ -42,6 +42,12 @@ pub(super) struct NodeFlags {
     #[arg(value_parser = clap::value_parser!(u64).range(SUSPECT_MS))]
     suspect_timeout: u64,
 
+    /// Fail requests when a leader with a majority commits nothing for this many milliseconds; it is at least
+    /// 1800, and four times the suspect timeout
+    #[arg(long, value_name = "MS", default_value_t = Timing::DEFAULT.progress.0)]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..=PROGRESS_MS_MAX))]
+    progress_timeout: u64,
+
     /// Set damaged files aside, start with the intact data, and recover the rest from the peers
     #[arg(long)]
     repair: bool,
@@ -58,6 +64,8 @@ pub(super) struct NodeFlags {
 }
 
 const SUSPECT_MS: std::ops::RangeInclusive<u64> = Timing::SILENCE_MIN.0..=Timing::SILENCE_MAX.0;
+/// A day.
+const PROGRESS_MS_MAX: u64 = 24 * 3_600_000;
 
 /// [`Fsync`] as a flag.
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -103,7 +111,8 @@ impl NodeFlags {
     }
 
     pub(super) fn timing(&self) -> Timing {
-        Timing::with_silence(Millis(self.suspect_timeout)).unwrap_or_default()
+        let timing = Timing::with_silence(Millis(self.suspect_timeout)).unwrap_or_default();
+        timing.with_progress(Millis(self.progress_timeout))
     }
 }
 

@@ -97,4 +97,5 @@ mod shards;
 mod sharing;
 mod steps;
 mod strong;
+mod upgrade;
 mod voting;

@@ -107,6 +107,7 @@ impl Node {
         // The events are the cluster's.
         self.admin.observer.settings = Settings { events: self.settings().events, ..settings };
         self.admin.observer.slow_log.trim(&settings);
+        self.clients.table.follow(&settings, &self.setup.limits);
         self.capacity.eviction.is_asked = true;
     }
 
@@ -220,7 +221,8 @@ impl Node {
             return;
         }
         let mut sent_first_line = false;
-        table.run(now, link, |Client { connection, wrote, asked, client_info, proof, .. }| {
+        table.run(now, link, |client, limits| {
+            let Client { connection, wrote, asked, client_info, proof, .. } = client;
             if let Input::Bytes(bytes) = input {
                 client_info.heard = now.mono;
                 self.admin.stats.traffic.on_received(bytes.len());
@@ -259,7 +261,7 @@ impl Node {
                 timed: None,
             };
             let was_undecided = connection.is_undecided();
-            input.give(connection, &self.setup.limits, &mut self.clients.workspace, &mut executor);
+            input.give(connection, limits, &mut self.clients.workspace, &mut executor);
             client_info.login = executor.client_info.login;
             sent_first_line = !was_undecided && connection.is_undecided();
         });
@@ -296,6 +298,10 @@ impl Node {
             About::MemoryStats => {
                 let account = self.view(now).account();
                 return self.reply(link, ticket, |reply| account.write(reply));
+            }
+            About::NewLimits => {
+                let settings = &self.admin.observer.settings;
+                return self.clients.table.follow(settings, &self.setup.limits);
             }
             About::Page(get) => {
                 let client = self.clients.table.get(link);

@@ -223,8 +223,7 @@ impl Node {
         }
         let Clients { background, fan_outs, table, .. } = &mut self.clients;
         let (replica, peers) = (&mut self.replica, &mut self.peers);
-        let traffic = &mut self.admin.stats.traffic;
-        let bench = &mut Bench { now, replica, peers, fan_outs, table, traffic };
+        let bench = &mut Bench { now, replica, peers, fan_outs, table, admin: &mut self.admin };
         let Some(mut job) = background.run(bench) else { return };
         let client = job.client();
         job.spread(|origin, db, op| match (db, self.peers.service) {

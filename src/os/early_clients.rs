@@ -37,6 +37,15 @@ use node::{
 /// Clients get no reply before this: most recoveries are shorter.
 const GRACE: Duration = Duration::from_millis(100);
 const EVENTS_MAX: usize = 256;
+/// Bytes of an unfinished request that are read before the node runs. Only the node knows its settings, and whether
+/// the client must log in.
+const UNPARSED_MAX: usize = 1024 * 1024;
+/// Bytes in the buffers of all clients until then.
+const BUFFERS_MAX: usize = 512 * 1024 * 1024;
+
+fn takes_more(connection: &Connection) -> bool {
+    connection.wants_read() && connection.unparsed() < UNPARSED_MAX
+}
 
 /// What the replying thread uses until the recovery is over.
 pub(super) struct EarlyClients<'a> {
@@ -218,7 +227,7 @@ impl EarlyClients<'_> {
             }
             connection
         });
-        if !connection.wants_read() {
+        if !takes_more(connection) {
             return;
         }
         let (before, limits, mut host) = (connection.buffered(), &self.limits, self.loading);
@@ -230,7 +239,7 @@ impl EarlyClients<'_> {
             Read::Encrypted(_) | Read::Nothing => {}
         }
         self.links.buffered = self.links.buffered + connection.buffered() - before;
-        if self.links.buffered > limits.buffers_total {
+        if self.links.buffered > limits.buffers_total.min(BUFFERS_MAX) {
             return self.close(link);
         }
         self.write(link);
@@ -283,7 +292,7 @@ impl EarlyClients<'_> {
         let wants_read = |link: &LinkId| {
             let early = self.links.open.get(link);
             early.is_some_and(|early| match &early.connection {
-                Some(connection) => connection.wants_read(),
+                Some(connection) => takes_more(connection),
                 None => !early.is_member,
             })
         };

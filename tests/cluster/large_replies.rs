@@ -9,7 +9,8 @@ const MIB: u64 = 1024 * 1024;
 
 #[test]
 fn a_large_reply_arrives_whole_and_one_beyond_the_limit_is_an_error() {
-    let nodes = Nodes::start(1);
+    let nodes =
+        Nodes::start_with(1, &["--max-reply-size", "500mb", "--max-memory-clients", "512mb"]);
     let client = Client::connect(nodes.ports[0]);
     let mut replies = BufReader::new(client.stream());
     let mut line = |skipped_first: u64| {
@@ -34,7 +35,7 @@ fn a_large_reply_arrives_whole_and_one_beyond_the_limit_is_an_error() {
         }
         assert_eq!(line(0), "+PONG\r\n");
         client.send(format!("MGET{}\r\n", " k".repeat(2 * count)).as_bytes());
-        assert!(line(0).starts_with("-ERR the reply would have more than 500 MiB"));
+        assert!(line(0).starts_with("-ERR the reply would have more than "));
     }
     client.send(format!("MULTI\r\nDEL other\r\n{}EXEC\r\n", "GET k\r\n".repeat(64)).as_bytes());
     let last = (0..67).map(|_| line(0)).last();

@@ -112,7 +112,7 @@ fn invalid_requests_close_the_connection_like_in_redis() {
         let [ours, theirs] = [ours, theirs].map(|replies| {
             let text = String::from_utf8_lossy(&replies.concat()).into_owned();
             // Errors about lower limits name the limit.
-            text.replace("; a request has at most 33554432 bytes", "")
+            text.replace("; a request has at most 1073741824 bytes (client-query-buffer-limit)", "")
         });
         assert_eq!((ours, ended), (theirs, ended_there), "{bytes:?}");
     }

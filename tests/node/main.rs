@@ -8,6 +8,7 @@ mod direct;
 mod eviction;
 mod full_log;
 mod full_shards;
+mod large_requests;
 mod leading;
 mod load;
 mod long_reads;

@@ -30,11 +30,11 @@ pub(super) struct LimitsShape {
     requests_open_max: usize,
     /// Not varied by cases, nor are the next five.
     #[serde(skip)]
-    queue_max: usize,
+    bulk_size_max: usize,
     #[serde(skip)]
-    queue_size_max: usize,
+    reply_size_max: usize,
     #[serde(skip)]
-    watched_max: usize,
+    scripts_size_max: usize,
     #[serde(skip)]
     scripts_max: usize,
     #[serde(skip)]

@@ -18,6 +18,11 @@ pub enum RequestError {
     BulkLength,
     /// An element of a request is not a bulk string but starts with this byte.
     BulkSigil(u8),
+    /// A bulk string is declared with `size` bytes, which is more than `max`.
+    BulkSize {
+        size: usize,
+        max: usize,
+    },
     /// A comment goes on after a CR. It is probably a file with CR line ends, which would be skipped whole.
     CrInComment,
     /// What browsers send when a web page makes them talk to this port.
@@ -43,6 +48,10 @@ pub enum RequestError {
         max: usize,
     },
     Tls,
+    /// A transaction with its watched keys would have more than `max` bytes.
+    TransactionSize {
+        max: usize,
+    },
     /// A client that has not logged in sends too much: an array or a string.
     Unauthenticated(&'static str),
     /// Text in UTF-16, as some programs of Windows write it.
@@ -55,7 +64,7 @@ impl RequestError {
     pub const fn before_login(self) -> Self {
         match self {
             Self::MultibulkCount { .. } => Self::Unauthenticated("multibulk"),
-            Self::RequestSize { .. } => Self::Unauthenticated("bulk"),
+            Self::BulkSize { .. } | Self::RequestSize { .. } => Self::Unauthenticated("bulk"),
             other => other,
         }
     }
@@ -85,7 +94,8 @@ impl RequestError {
 
 impl fmt::Display for RequestError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("ERR Protocol error: ")?;
+        let is_malformed = !matches!(self, Self::TransactionSize { .. });
+        f.write_str(if is_malformed { "ERR Protocol error: " } else { "ERR " })?;
         match *self {
             Self::ArgumentCount { max } => {
                 write!(f, "too many arguments; a request has at most {max}")
@@ -96,6 +106,12 @@ impl fmt::Display for RequestError {
             // Like Redis, which shows the end of a line as a space.
             Self::BulkSigil(b'\r' | b'\n') => f.write_str("expected '$', got ' '"),
             Self::BulkSigil(got) => write!(f, "expected '$', got '{}'", got.escape_ascii()),
+            Self::BulkSize { max, .. } => {
+                write!(
+                    f,
+                    "invalid bulk length; an argument has at most {max} bytes (proto-max-bulk-len)"
+                )
+            }
             Self::CrInComment => f.write_str("a comment goes on after a CR"),
             Self::Http => f.write_str("this looks like an HTTP request"),
             Self::LineSize { max } => {
@@ -109,9 +125,18 @@ impl fmt::Display for RequestError {
             Self::MultibulkLength => f.write_str("invalid multibulk length"),
             Self::Quotes => f.write_str("unbalanced quotes in request"),
             Self::RequestSize { max } => {
-                write!(f, "invalid bulk length; a request has at most {max} bytes")
+                write!(
+                    f,
+                    "invalid bulk length; a request has at most {max} bytes (client-query-buffer-limit)"
+                )
             }
             Self::Tls => f.write_str("TLS is not offered on this port"),
+            Self::TransactionSize { max } => {
+                write!(
+                    f,
+                    "a transaction with its watched keys has at most {max} bytes (client-query-buffer-limit)"
+                )
+            }
             Self::Unauthenticated(what) => write!(f, "unauthenticated {what} length"),
             Self::Utf16 => f.write_str("this is text in UTF-16"),
         }

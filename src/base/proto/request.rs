@@ -110,7 +110,8 @@ impl<'a> Args<'a> {
     #[inline]
     #[must_use]
     pub fn size(self) -> usize {
-        self.spans.first().zip(self.spans.last()).map_or(0, |(first, last)| last.end - first.start)
+        let ends = self.spans.first().zip(self.spans.last());
+        ends.map_or(0, |(first, last)| (last.end - first.start) as usize)
     }
 
     /// The arguments in pairs, without a single last one.
@@ -145,16 +146,22 @@ impl fmt::Debug for Escaped<'_> {
     }
 }
 
-/// The position of an argument.
+/// The position of an argument. A transaction keeps millions of them, so they are small.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Span {
-    pub(super) start: usize,
-    pub(super) end: usize,
+    pub(super) start: u32,
+    pub(super) end: u32,
 }
 
 impl Span {
+    /// The limits on requests keep every buffer with arguments below 4 GiB.
+    #[inline(always)]
+    pub(super) const fn new(start: usize, end: usize) -> Self {
+        Self { start: start as u32, end: end as u32 }
+    }
+
     pub(super) fn of(self, buf: &[u8]) -> &[u8] {
-        let bytes = buf.get(self.start..self.end);
+        let bytes = buf.get(self.start as usize..self.end as usize);
         debug_assert!(bytes.is_some(), "an argument lies within its buffer");
         bytes.unwrap_or_default()
     }
@@ -183,7 +190,7 @@ impl Workspace {
     pub fn push(&mut self, argument: &[u8]) -> usize {
         let start = self.unescaped.len();
         self.unescaped.extend_from_slice(argument);
-        self.spans.push(Span { start, end: self.unescaped.len() });
+        self.spans.push(Span::new(start, self.unescaped.len()));
         self.unescaped.len()
     }
 

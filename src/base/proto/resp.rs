@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! *2\r\n      count, at most `args_max`; 0 and less is a request to skip
-//! $3\r\n      length
+//! $3\r\n      length, at most `bulk_size_max` unless the command is RESTORE
 //! GET\r\n     that many bytes of anything, and CRLF
 //! $4\r\n
 //! name\r\n
@@ -30,6 +30,8 @@ use crate::limits::Limits;
 
 /// A pipeline takes no further request once it has so many arguments.
 const PIPELINE_ARGS_MAX: usize = 256;
+/// A pipeline has only requests within so many bytes. Larger ones are taken one at a time.
+const PIPELINE_SIZE_MAX: usize = 1024 * 1024;
 
 /// Parses up to `most` arrays at the start of `buf`, and returns each with its size. It stops before
 /// anything else than a complete and valid one, which is left to [`super::next_request`].
@@ -41,6 +43,7 @@ pub fn pipeline<'a>(
     workspace: &'a mut Workspace,
 ) -> impl ExactSizeIterator<Item = (Args<'a>, usize)> + Clone + use<'a> {
     workspace.clear();
+    let buf = buf.get(..PIPELINE_SIZE_MAX.min(limits.bulk_size_max)).unwrap_or(buf);
     let (Workspace { spans, requests, .. }, mut start) = (workspace, 0);
     'requests: while requests.len() < most
         && spans.len() < PIPELINE_ARGS_MAX
@@ -49,7 +52,7 @@ pub fn pipeline<'a>(
     {
         for _ in 0..count {
             let Some(span) = argument(buf, end) else { break 'requests };
-            end = span.end + 2;
+            end = span.end as usize + 2;
             spans.push(span);
         }
         if end - start > limits.request_size_max {
@@ -69,7 +72,15 @@ pub fn pipeline<'a>(
 /// The argument after the command's name, if `buf` begins with an array that has one.
 pub fn first_argument(buf: &[u8]) -> Option<&[u8]> {
     let (2.., pos) = header(buf, 0, b'*')? else { return None };
-    Some(argument(buf, argument(buf, pos)?.end + 2)?.of(buf))
+    Some(argument(buf, argument(buf, pos)?.end as usize + 2)?.of(buf))
+}
+
+/// Whether the array at the start of `buf` calls RESTORE. The DUMP of a value is larger than the value, so only the
+/// limit on the whole request applies to it.
+#[cold]
+fn is_restore(buf: &[u8]) -> bool {
+    let name = header(buf, 0, b'*').and_then(|(_, pos)| argument(buf, pos));
+    name.is_some_and(|name| name.of(buf).eq_ignore_ascii_case(b"restore"))
 }
 
 /// The bulk string at `pos`, if it is complete and valid.
@@ -77,7 +88,7 @@ pub fn first_argument(buf: &[u8]) -> Option<&[u8]> {
 fn argument(buf: &[u8], pos: usize) -> Option<Span> {
     let (size, start) = header(buf, pos, b'$')?;
     let end = start.checked_add(size)?;
-    (buf.get(end..)?.first_chunk() == Some(b"\r\n")).then_some(Span { start, end })
+    (buf.get(end..)?.first_chunk() == Some(b"\r\n")).then_some(Span::new(start, end))
 }
 
 /// The count or length at `pos`, and where its line ends. No whole array or bulk string is shorter than the bytes
@@ -140,6 +151,10 @@ pub(super) fn next_frame<'a>(
             Ok(count) => Progress { pos: next, missing: count },
         },
     };
+    if resumed.missing > 0 {
+        // All elements have arrived.
+        workspace.spans.reserve(start.missing);
+    }
     match elements(buf, start, limits, |span| workspace.spans.push(span)) {
         Elements::Broken(error) => broken(error),
         Elements::TooLarge { reached, error } => too_large(error, reached),
@@ -188,13 +203,18 @@ fn elements(buf: &[u8], from: Progress, limits: &Limits, mut keep: impl FnMut(Sp
             let error = RequestError::RequestSize { max: limits.request_size_max };
             return Elements::TooLarge { reached: Progress { pos, missing }, error };
         }
+        // The name is looked for only before `pos`, so that the result does not depend on how much has arrived.
+        if size > limits.bulk_size_max && !buf.get(..pos).is_some_and(is_restore) {
+            let error = RequestError::BulkSize { size, max: limits.bulk_size_max };
+            return Elements::TooLarge { reached: Progress { pos, missing }, error };
+        }
         let end = start + size;
         match buf.get(end..end + 2) {
             Some(b"\r\n") => {}
             Some(_) => return Elements::Broken(RequestError::BulkEnd),
             None => return more(end + 2),
         }
-        keep(Span { start, end });
+        keep(Span::new(start, end));
         pos = end + 2;
         missing -= 1;
     }
@@ -301,15 +321,15 @@ mod tests {
             ("*1\r\n$91\r\n", "need 102"),
             (
                 "*1\r\n$999\r\n",
-                "ERR Protocol error: invalid bulk length; a request has at most 102 bytes",
+                "ERR Protocol error: invalid bulk length; a request has at most 102 bytes (client-query-buffer-limit)",
             ),
             (
                 "*2\r\n$91\r\n",
-                "ERR Protocol error: invalid bulk length; a request has at most 102 bytes",
+                "ERR Protocol error: invalid bulk length; a request has at most 102 bytes (client-query-buffer-limit)",
             ),
             (
                 "*1\r\n$9223372036854775807\r\n",
-                "ERR Protocol error: invalid bulk length; a request has at most 102 bytes",
+                "ERR Protocol error: invalid bulk length; a request has at most 102 bytes (client-query-buffer-limit)",
             ),
         ];
         let limits = Limits { args_max: 4, request_size_max: 102, ..Limits::DEFAULT };
@@ -317,6 +337,22 @@ mod tests {
             let limits = if input.contains("100") { &Limits::DEFAULT } else { &limits };
             assert_eq!(step(input.as_bytes(), limits), *expected, "{input:?}");
             assert_eq!(dribble(input.as_bytes(), limits).0, *expected, "{input:?} byte by byte");
+        }
+    }
+
+    #[test]
+    fn only_restore_may_have_an_argument_over_the_limit() {
+        let limits = Limits { bulk_size_max: 20, request_size_max: 100, ..Limits::DEFAULT };
+        for (name, size, expected) in [
+            ("SET", 20, "[SET, "),
+            ("SET", 21, "an argument has at most 20 bytes (proto-max-bulk-len)"),
+            ("Restore", 21, "[Restore, "),
+            ("RESTORE", 90, "a request has at most 100 bytes (client-query-buffer-limit)"),
+        ] {
+            let frame = encode(&[name.into(), vec![b'v'; size]]);
+            assert!(step(&frame, &limits).contains(expected), "{name} {size}");
+            assert!(dribble(&frame, &limits).0.contains(expected), "{name} {size}");
+            assert!(size <= 20 || pipeline(&frame, 1, &limits, &mut Workspace::new()).len() == 0);
         }
     }
 

@@ -3,7 +3,10 @@
 use std::hash::{Hash, Hasher};
 
 use super::request::{Args, Span};
-use crate::record::fields::{Body, Fields};
+use crate::{
+    buffer::make_room,
+    record::fields::{Body, Fields},
+};
 
 #[derive(Clone, Debug, Default)]
 pub struct Stored {
@@ -11,7 +14,7 @@ pub struct Stored {
     /// Of all arguments.
     spans: Vec<Span>,
     /// By request: the number of arguments up to its end.
-    ends: Vec<usize>,
+    ends: Vec<u32>,
 }
 
 /// Hashes what tells one from another: the bytes, and where arguments and requests end.
@@ -25,8 +28,19 @@ impl Hash for Stored {
 
 impl Stored {
     pub fn push(&mut self, args: Args<'_>) {
+        make_room(&mut self.bytes, args.size());
+        make_room(&mut self.spans, args.len());
         args.iter().for_each(|arg| self.push_word(arg));
-        self.ends.push(self.spans.len());
+        self.end_request();
+    }
+
+    /// Adds all requests of `other`, and allocates at most once for each part.
+    pub fn append(&mut self, other: &Self) {
+        let (bytes, spans) = (self.bytes.len() as u32, self.spans.len() as u32);
+        let shifted = |span: &Span| Span { start: span.start + bytes, end: span.end + bytes };
+        self.bytes.extend_from_slice(&other.bytes);
+        self.spans.extend(other.spans.iter().map(shifted));
+        self.ends.extend(other.ends.iter().map(|end| end + spans));
     }
 
     pub const fn len(&self) -> usize {
@@ -42,10 +56,15 @@ impl Stored {
         self.bytes.len()
     }
 
+    /// The number of arguments of all requests.
+    pub const fn arguments(&self) -> usize {
+        self.spans.len()
+    }
+
     /// Memory held, in bytes.
     pub const fn memory(&self) -> usize {
         let spans = self.spans.capacity() * size_of::<Span>();
-        self.bytes.capacity() + spans + self.ends.capacity() * size_of::<usize>()
+        self.bytes.capacity() + spans + self.ends.capacity() * size_of::<u32>()
     }
 
     pub fn iter(&self) -> impl Iterator<Item = Args<'_>> {
@@ -59,7 +78,8 @@ impl Stored {
     pub fn get(&self, index: usize) -> Args<'_> {
         let start =
             index.checked_sub(1).and_then(|before| self.ends.get(before)).copied().unwrap_or(0);
-        let spans = self.ends.get(index).and_then(|end| self.spans.get(start..*end));
+        let spans =
+            self.ends.get(index).and_then(|end| self.spans.get(start as usize..*end as usize));
         Args { buf: &self.bytes, spans: spans.expect("a stored request") }
     }
 
@@ -68,7 +88,7 @@ impl Stored {
     #[inline]
     pub fn push_as_read<'a>(&mut self, first: Args<'a>, more: impl Iterator<Item = Args<'a>>) {
         let start = first.spans.first().map_or(0, |span| span.start);
-        let (shift, mut last) = (self.bytes.len().wrapping_sub(start), first);
+        let (shift, mut last) = ((self.bytes.len() as u32).wrapping_sub(start), first);
         let mut push = |args: Args<'a>| {
             debug_assert!(
                 std::ptr::eq(args.buf, first.buf) && args.spans.is_sorted_by_key(|span| span.start)
@@ -78,25 +98,26 @@ impl Stored {
                 self.spans
                     .push(Span { start: start.wrapping_add(shift), end: end.wrapping_add(shift) });
             }
-            self.ends.push(self.spans.len());
+            self.ends.push(self.spans.len() as u32);
             last = args;
         };
         push(first);
         more.for_each(push);
         let end = last.spans.last().map_or(0, |span| span.end);
-        self.bytes.extend_from_slice(first.buf.get(start..end).unwrap_or_default());
+        self.bytes
+            .extend_from_slice(first.buf.get(start as usize..end as usize).unwrap_or_default());
     }
 
     /// Adds an argument to the request that [`Stored::end_request`] completes.
     pub fn push_word(&mut self, word: &[u8]) {
         let start = self.bytes.len();
         self.bytes.extend_from_slice(word);
-        self.spans.push(Span { start, end: self.bytes.len() });
+        self.spans.push(Span::new(start, self.bytes.len()));
     }
 
     #[inline]
     pub fn end_request(&mut self) {
-        self.ends.push(self.spans.len());
+        self.ends.push(self.spans.len() as u32);
     }
 
     pub fn clear(&mut self) {
@@ -107,6 +128,9 @@ impl Stored {
 
     /// Encodes the requests from `first` on: of each the number of arguments u32, then each after its size u32.
     pub fn encode(&self, first: usize, out: &mut Vec<u8>) {
+        if first == 0 {
+            make_room(out, self.bytes.len() + 4 * (self.spans.len() + self.ends.len()));
+        }
         for args in (first..self.len()).map(|index| self.get(index)) {
             args.iter().fold(Body::of(out).u32(args.len() as u32), Body::long);
         }
@@ -114,6 +138,7 @@ impl Stored {
 
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
+        u32::try_from(bytes.len()).ok()?;
         let (mut stored, mut fields, mut end) =
             (Self { bytes: bytes.to_vec(), ..Self::default() }, Fields::of(bytes), 0);
         while !fields.is_empty() {
@@ -121,7 +146,7 @@ impl Stored {
             for _ in 0..fields.u32().filter(|count| *count > 0)? {
                 let start = end + 4;
                 end = start + fields.long()?.len();
-                stored.spans.push(Span { start, end });
+                stored.spans.push(Span::new(start, end));
             }
             stored.end_request();
         }

@@ -115,7 +115,7 @@ fn split_words(line: &[u8], max: usize, spans: &mut Vec<Span>) -> Result<(), Req
             }
             (None, false) => start = Some(at),
             (Some(from), true) => {
-                spans.push(Span { start: from, end: at });
+                spans.push(Span::new(from, at));
                 start = None;
             }
             (None, true) | (Some(_), false) => {}
@@ -155,7 +155,7 @@ fn split_quoted(
             return Err(RequestError::Lookalike(found));
         }
         rest = take_word(rest, unescaped).ok_or(RequestError::Quotes)?;
-        spans.push(Span { start, end: unescaped.len() });
+        spans.push(Span::new(start, unescaped.len()));
     }
 }
 

@@ -2,12 +2,15 @@
 
 use base::limits::Limits;
 use clap::Arg;
-use data::command::parameters::{NOT_A_SIZE, Settings};
+use data::command::{
+    parameters::{NOT_A_SIZE, Settings},
+    tuning::NO_MEMORY_VALUE,
+};
 
 pub(super) const DEFAULTS: Settings = Settings::new(&Limits::DEFAULT, true);
 
 /// The flag, its name for CONFIG, the name of its value, and its help.
-pub(super) const PARAMETERS: [[&str; 4]; 10] = [
+pub(super) const PARAMETERS: [[&str; 4]; 15] = [
     [
         "max-memory",
         "maxmemory",
@@ -27,6 +30,31 @@ pub(super) const PARAMETERS: [[&str; 4]; 10] = [
         "Evict keys of these databases only: 0 is all strong ones, 1 is quorum, and 2 is eventual",
     ],
     ["max-clients", "maxclients", "N", "Refuse more connections than this"],
+    [
+        "max-memory-clients",
+        "maxmemory-clients",
+        "SIZE",
+        "Close the largest client when the buffers of all take more, like 1gb, or 10% of max-memory; 0 is 3gb",
+    ],
+    [
+        "proto-max-bulk-len",
+        "proto-max-bulk-len",
+        "SIZE",
+        "Refuse larger values and elements, 1mb to 512mb; in databases 1 and 2 they have at most 16mb",
+    ],
+    [
+        "client-query-buffer-limit",
+        "client-query-buffer-limit",
+        "SIZE",
+        "Refuse larger requests and transactions, 1mb to 1gb",
+    ],
+    ["max-reply-size", "max-reply-size", "SIZE", "Refuse requests with a larger reply, 1mb to 3gb"],
+    [
+        "script-timeout",
+        "script-timeout",
+        "MS",
+        "Undo a script or a transaction that runs for more milliseconds",
+    ],
     [
         "slowlog-log-slower-than",
         "slowlog-log-slower-than",
@@ -59,8 +87,9 @@ pub(super) fn flags() -> [Arg; PARAMETERS.len()] {
     PARAMETERS.map(|[flag, parameter, value, help]| {
         let check = move |text: &str| {
             let checked = { DEFAULTS }.set_named(parameter, text);
-            checked
-                .map_err(|why| if value == "SIZE" { NOT_A_SIZE.into() } else { why.into_owned() })
+            checked.map_err(|why| {
+                if why == NO_MEMORY_VALUE { NOT_A_SIZE.into() } else { why.into_owned() }
+            })
         };
         Arg::new(flag)
             .long(flag)

@@ -26,6 +26,9 @@ pub(super) fn instead(name: &str) -> Option<Instead> {
             Setting("fsync", ": every write is logged, and checkpoints are automatic")
         }
         "bind" | "host" => Setting("listen", ""),
+        "busy-reply-threshold" | "lua-time-limit" => {
+            Setting("script-timeout", ", after which a script is undone")
+        }
         "cluster-announce-ip" | "replica-announce-ip" => Setting("advertise", ""),
         "cluster-announce-hostname" | "cluster-announce-port" => Setting("cluster-advertise", ""),
         "cluster-enabled" => Setting("peers", ", with the nodes of the cluster"),

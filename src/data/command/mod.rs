@@ -6,6 +6,7 @@
 //! answers what concerns a connection alone.
 
 pub mod about;
+pub mod client_memory;
 pub mod cluster;
 pub mod eviction;
 pub mod facts;

@@ -7,6 +7,7 @@
 use std::{fmt, net::SocketAddr};
 
 use super::{
+    client_memory::ClientMemory,
     eviction::{Caches, Policy},
     glob,
     tuning::{self, Knob, NOT_AN_INTEGER, Reason, Tuning, within},
@@ -15,6 +16,7 @@ use crate::{messages::Events, store::strong::StrongDb};
 use base::{
     limits::{Limits, RequestLimits},
     proto::{Args, integer, reply::ReplyWriter},
+    record::STRONG_VALUE_SIZE_MAX,
     time::Millis,
 };
 
@@ -23,8 +25,10 @@ pub const NOT_A_SIZE: &str =
     "argument must be a memory value: a whole number with a unit, like 2gb, or 1536mb for 1.5gb";
 /// The most slow requests that are kept. Each takes up to 600 bytes.
 pub const SLOW_LOG_MAX: usize = 10_000;
-/// [`base::record::VALUE_SIZE_MAX`] as a text.
-const BULK_SIZE_MAX: &str = "16777216";
+/// The lowest limit on the size of a value, a request or a reply, as in Redis.
+const SIZE_LIMIT_MIN: i64 = 1024 * 1024;
+/// The longest `script-timeout` in milliseconds: a day.
+const SCRIPT_TIMEOUT_MAX: i64 = 24 * 3_600_000;
 const IMMUTABLE: &str = "can't set immutable config";
 
 /// What CONFIG GET shows in place of a password. Set again, it changes nothing.
@@ -54,6 +58,9 @@ pub struct Settings {
     /// The most keys that CLIENT TRACKING remembers; zero leaves only the limit on their memory.
     pub tracked_max: usize,
     pub requests: RequestLimits,
+    /// Bytes of a request or a transaction: client-query-buffer-limit.
+    pub request_size_max: usize,
+    pub client_memory: ClientMemory,
     /// HELLO names the server `redis`.
     pub says_redis: bool,
     /// By Redis' name. The driver applies it.
@@ -81,12 +88,33 @@ impl Settings {
             caches: Caches::DEFAULT,
             events: Events::NONE,
             tracked_max: 1_000_000,
-            requests: RequestLimits::DEFAULT,
+            requests: RequestLimits {
+                value_size_max: limits.bulk_size_max,
+                reply_size_max: limits.reply_size_max,
+                ..RequestLimits::DEFAULT
+            },
+            request_size_max: limits.request_size_max,
+            client_memory: ClientMemory::Bytes(0),
             says_redis: false,
             log_level: "notice",
             has_file: false,
             has_password: false,
             synced,
+        }
+    }
+
+    /// The limits of connections, from those that the node was started with.
+    #[must_use]
+    pub fn applied_to(&self, initial: &Limits) -> Limits {
+        let RequestLimits { value_size_max, reply_size_max, .. } = self.requests;
+        // The default must admit the largest reply.
+        let usual = initial.buffers_total + reply_size_max.saturating_sub(initial.reply_size_max);
+        Limits {
+            bulk_size_max: value_size_max,
+            request_size_max: self.request_size_max,
+            reply_size_max,
+            buffers_total: self.client_memory.limit(self.memory_max).unwrap_or(usual),
+            ..*initial
         }
     }
 
@@ -106,7 +134,22 @@ impl Settings {
             let number = integer(value).ok_or(NOT_AN_INTEGER)?;
             within(number, least, most).map(|()| number)
         };
+        let size = |most: usize| {
+            tuning::size(value, SIZE_LIMIT_MIN, most as i64).map(|size| size as usize)
+        };
         match parameter {
+            Parameter::BulkSize => self.requests.value_size_max = size(STRONG_VALUE_SIZE_MAX)?,
+            Parameter::ClientMemory => self.client_memory = ClientMemory::parse(value)?,
+            Parameter::ReplySize => {
+                self.requests.reply_size_max = size(RequestLimits::REPLY_SIZE_CEILING)?;
+            }
+            // Configurations for Redis have higher values, and earlier releases accept them.
+            Parameter::RequestSize => {
+                self.request_size_max = size(i64::MAX as usize)?.min(Limits::REQUEST_SIZE_CEILING);
+            }
+            Parameter::ScriptTimeout => {
+                self.requests.time_max = Millis(number(1, SCRIPT_TIMEOUT_MAX)? as u64);
+            }
             Parameter::AclLogMaxLen => self.acl_log_len = number(0, i64::MAX)? as usize,
             Parameter::LatencyMonitorThreshold => {
                 self.latency_threshold = Millis(number(0, i64::MAX)? as u64);
@@ -121,7 +164,7 @@ impl Settings {
             Parameter::MaxMemory => {
                 // Redis' words, unless the value is nearly right.
                 let is_decimal = value.iter().any(|byte| matches!(byte, b'.' | b','));
-                let why = if is_decimal { NOT_A_SIZE } else { "argument must be a memory value" };
+                let why = if is_decimal { NOT_A_SIZE } else { tuning::NO_MEMORY_VALUE };
                 self.memory_max = tuning::bytes(value).ok_or(why)? as u64;
             }
             Parameter::Policy => self.policy = String::from_utf8_lossy(value).parse()?,
@@ -156,6 +199,11 @@ impl Settings {
             Parameter::AppendFsync if self.synced => "always".to_owned(),
             Parameter::AppendFsync => "everysec".to_owned(),
             Parameter::Bind => address.ip().to_string(),
+            Parameter::BulkSize => self.requests.value_size_max.to_string(),
+            Parameter::ClientMemory => self.client_memory.to_string(),
+            Parameter::ReplySize => self.requests.reply_size_max.to_string(),
+            Parameter::RequestSize => self.request_size_max.to_string(),
+            Parameter::ScriptTimeout => self.requests.time_max.0.to_string(),
             Parameter::Databases => StrongDb::COUNT.to_string(),
             Parameter::LatencyMonitorThreshold => self.latency_threshold.0.to_string(),
             Parameter::MaxClients => self.clients_max.to_string(),
@@ -256,7 +304,9 @@ enum Parameter {
     AclLogMaxLen,
     AppendFsync,
     Bind,
+    BulkSize,
     Caches,
+    ClientMemory,
     Databases,
     Events,
     LatencyMonitorThreshold,
@@ -269,7 +319,10 @@ enum Parameter {
     Password,
     Policy,
     Port,
+    ReplySize,
+    RequestSize,
     SaysRedis,
+    ScriptTimeout,
     /// Redis could change it at runtime, a node can't.
     Set(&'static str),
     SlowLogLogSlowerThan,
@@ -283,12 +336,13 @@ impl Parameter {
     }
 }
 
-static TABLE: [(&str, Parameter); 29] = [
+static TABLE: [(&str, Parameter); 33] = [
     ("acllog-max-len", Parameter::AclLogMaxLen),
     ("activedefrag", Parameter::Set("no")),
     ("appendfsync", Parameter::AppendFsync),
     ("appendonly", Parameter::Set("yes")),
     ("bind", Parameter::Bind),
+    ("client-query-buffer-limit", Parameter::RequestSize),
     ("cluster-enabled", Parameter::Never("no")),
     ("daemonize", Parameter::Never("no")),
     ("databases", Parameter::Databases),
@@ -297,16 +351,19 @@ static TABLE: [(&str, Parameter); 29] = [
     ("latency-monitor-threshold", Parameter::LatencyMonitorThreshold),
     ("latency-tracking", Parameter::Set("no")),
     ("loglevel", Parameter::LogLevel),
+    ("max-reply-size", Parameter::ReplySize),
     ("maxclients", Parameter::MaxClients),
     ("maxmemory", Parameter::MaxMemory),
+    ("maxmemory-clients", Parameter::ClientMemory),
     ("maxmemory-databases", Parameter::Caches),
     ("maxmemory-policy", Parameter::Policy),
     ("min-replicas-to-write", Parameter::Set("0")),
     ("notify-keyspace-events", Parameter::Events),
     ("port", Parameter::Port),
-    ("proto-max-bulk-len", Parameter::Set(BULK_SIZE_MAX)),
+    ("proto-max-bulk-len", Parameter::BulkSize),
     ("replicaof", Parameter::Never("")),
     ("requirepass", Parameter::Password),
+    ("script-timeout", Parameter::ScriptTimeout),
     ("slaveof", Parameter::Never("")),
     ("slowlog-log-slower-than", Parameter::SlowLogLogSlowerThan),
     ("slowlog-max-len", Parameter::SlowLogMaxLen),
@@ -334,6 +391,11 @@ pub fn parameters() -> impl Iterator<Item = (&'static str, &'static str)> {
             Entry::Own(
                 Parameter::AclLogMaxLen
                 | Parameter::LatencyMonitorThreshold
+                | Parameter::BulkSize
+                | Parameter::ClientMemory
+                | Parameter::ReplySize
+                | Parameter::RequestSize
+                | Parameter::ScriptTimeout
                 | Parameter::Caches
                 | Parameter::Events
                 | Parameter::SaysRedis
@@ -384,10 +446,7 @@ impl fmt::Display for Wrong<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use base::{
-        proto::{Dialect, Progress, Step, Workspace, next_request},
-        record::VALUE_SIZE_MAX,
-    };
+    use base::proto::{Dialect, Progress, Step, Workspace, next_request};
 
     fn set(parameters: &mut Parameters<'_>, line: &str) -> Result<(), String> {
         let (mut workspace, mut progress) = (Workspace::new(), Progress::default());
@@ -421,6 +480,15 @@ mod tests {
             ("hz 30 latency-monitor-threshold 1.5", "couldn't be parsed into an integer"),
             ("maxclients 0", "argument must be between 1 and 10000 inclusive"),
             ("maxclients 10001", "argument must be between 1 and 10000 inclusive"),
+            (
+                "proto-max-bulk-len 513mb",
+                "argument must be between 1048576 and 536870912 inclusive",
+            ),
+            ("client-query-buffer-limit 1kb", "argument must be between 1048576 and"),
+            ("max-reply-size 4gb", "argument must be between 1048576 and 3221225472 inclusive"),
+            ("script-timeout 0", "argument must be between 1 and"),
+            ("maxmemory-clients 200%", "percentage argument must be less or equal to 100"),
+            ("maxmemory-clients x", "argument must be a memory or percent value"),
             ("save 60", "Invalid save parameters"),
             ("appendonly no", "can't set immutable config"),
             ("maxmemory 1 maxmemory 2", "'maxmemory') - duplicate parameter"),
@@ -444,12 +512,30 @@ mod tests {
     }
 
     #[test]
+    fn settings_change_the_limits_of_connections() {
+        let mut settings = Settings::new(&Limits::DEFAULT, true);
+        assert_eq!(settings.applied_to(&Limits::DEFAULT), Limits::DEFAULT);
+        let mut set = |name, value| {
+            assert_eq!(settings.set_named(name, value), Ok(()));
+            settings.applied_to(&Limits::DEFAULT)
+        };
+        assert_eq!(set("proto-max-bulk-len", "16777216").bulk_size_max, 16 << 20);
+        assert_eq!(set("client-query-buffer-limit", "2mb").request_size_max, 2 << 20);
+        assert_eq!(set("client-query-buffer-limit", "4gb").request_size_max, 1 << 30);
+        assert_eq!(set("maxmemory-clients", "1kb").buffers_total, 128 * 1024);
+        assert_eq!(set("maxmemory-clients", "5%").buffers_total, Limits::DEFAULT.buffers_total);
+        assert_eq!(set("maxmemory", "100m").buffers_total, 5_000_000);
+        set("maxmemory-clients", "0");
+        let limits = set("max-reply-size", "3gb");
+        assert!(limits.buffers_total > limits.request_size_max + limits.reply_size_max);
+    }
+
+    #[test]
     fn each_parameter_is_there_once() {
         let mut names: Vec<&str> = all().map(|(name, _)| name).collect();
         let count = names.len();
         names.sort_unstable();
         names.dedup();
         assert_eq!(names.len(), count);
-        assert_eq!(BULK_SIZE_MAX, VALUE_SIZE_MAX.to_string());
     }
 }

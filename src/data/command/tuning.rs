@@ -11,8 +11,9 @@ use base::proto::integer;
 /// Why a parameter does not take a value, in Redis' words.
 pub type Reason = Cow<'static, str>;
 
+/// Redis' words for a value that is no size.
+pub const NO_MEMORY_VALUE: &str = "argument must be a memory value";
 pub(super) const NOT_AN_INTEGER: &str = "argument couldn't be parsed into an integer";
-const NOT_A_SHARE: &str = "argument must be a memory or percent value";
 
 /// Values that were set, by the first name of the parameter.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -37,8 +38,6 @@ enum Takes {
     Rate(i64, i64),
     /// Pairs of seconds and changes after which Redis writes a snapshot.
     Schedule,
-    /// Bytes, or a percentage of all memory.
-    Share,
     /// `yes` or `no`.
     Switch,
 }
@@ -53,7 +52,7 @@ macro_rules! knobs {
     };
 }
 
-static KNOBS: [Knob; 56] = knobs! {
+static KNOBS: [Knob; 54] = knobs! {
     "active-defrag-cycle-max" Takes::Number(1, 99), "25"
     "active-defrag-cycle-min" Takes::Number(1, 99), "1"
     "active-defrag-ignore-bytes" Takes::Bytes(1), "104857600"
@@ -67,7 +66,6 @@ static KNOBS: [Knob; 56] = knobs! {
     "auto-aof-rewrite-min-size" Takes::Bytes(0), "67108864"
     "auto-aof-rewrite-percentage" ANY, "100"
     "busy-reply-threshold" / "lua-time-limit" SIZE, "5000"
-    "client-query-buffer-limit" Takes::Bytes(1 << 20), "1073741824"
     "dynamic-hz" Takes::Switch, "yes"
     "hash-max-listpack-entries" / "hash-max-ziplist-entries" SIZE, "512"
     "hash-max-listpack-value" / "hash-max-ziplist-value" Takes::Bytes(0), "64"
@@ -83,7 +81,6 @@ static KNOBS: [Knob; 56] = knobs! {
     "lfu-log-factor" ANY, "10"
     "list-compress-depth" ANY, "0"
     "list-max-listpack-size" / "list-max-ziplist-size" Takes::Number(i32::MIN as i64, INT_MAX), "-2"
-    "maxmemory-clients" Takes::Share, "0"
     "maxmemory-eviction-tenacity" Takes::Number(0, 100), "10"
     "maxmemory-samples" Takes::Number(1, 64), "5"
     "no-appendfsync-on-rewrite" Takes::Switch, "no"
@@ -132,23 +129,11 @@ impl Tuning {
             let number = integer(value).ok_or(NOT_AN_INTEGER)?;
             within(number, least, most).map(|()| number)
         };
-        let memory = |error: &'static str, least| {
-            let bytes = bytes(value).ok_or(error)?;
-            within(bytes, least, i64::MAX).map(|()| bytes.to_string())
-        };
         let value = match knob.takes {
-            Takes::Bytes(least) => memory("argument must be a memory value", least)?,
+            Takes::Bytes(least) => size(value, least, i64::MAX)?.to_string(),
             Takes::Number(least, most) => number(least, most)?.to_string(),
             Takes::Rate(least, most) => number(0, INT_MAX)?.clamp(least, most).to_string(),
             Takes::Schedule => schedule(value).ok_or("Invalid save parameters")?,
-            Takes::Share => match value.strip_suffix(b"%").map(integer) {
-                None => memory(NOT_A_SHARE, 0)?,
-                Some(Some(percent @ 0..=100)) => format!("{percent}%"),
-                Some(Some(101..)) => {
-                    return Err("percentage argument must be less or equal to 100".into());
-                }
-                Some(_) => return Err(NOT_A_SHARE.into()),
-            },
             Takes::Switch => match &value.to_ascii_lowercase()[..] {
                 b"yes" => "yes".to_owned(),
                 b"no" => "no".to_owned(),
@@ -165,6 +150,12 @@ pub(super) fn within(number: i64, least: i64, most: i64) -> Result<(), Reason> {
         return Ok(());
     }
     Err(format!("argument must be between {least} and {most} inclusive").into())
+}
+
+/// The bytes that a value names, if they are within these bounds.
+pub(super) fn size(value: &[u8], least: i64, most: i64) -> Result<i64, Reason> {
+    let bytes = bytes(value).ok_or(NO_MEMORY_VALUE)?;
+    within(bytes, least, most).map(|()| bytes)
 }
 
 /// A number of bytes with a unit of Redis, or a binary one.
@@ -218,8 +209,6 @@ mod tests {
             ("activerehashing", "NO", "no"),
             ("save", "3600 1  60 0", "3600 1 60 0"),
             ("save", "", ""),
-            ("maxmemory-clients", "5%", "5%"),
-            ("maxmemory-clients", "1kb", "1024"),
         ];
         for (name, value, wanted) in kept {
             assert_eq!(set(name, value).as_deref(), Ok(wanted), "{name} {value}");
@@ -237,8 +226,6 @@ mod tests {
             ("activerehashing", "1", "argument must be 'yes' or 'no'"),
             ("save", "3600", "Invalid save parameters"),
             ("save", "0 1", "Invalid save parameters"),
-            ("maxmemory-clients", "200%", "percentage argument must be less or equal to 100"),
-            ("maxmemory-clients", "x", NOT_A_SHARE),
         ];
         for (name, value, wanted) in refused {
             assert_eq!(set(name, value), Err(wanted.into()), "{name} {value}");

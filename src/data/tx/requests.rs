@@ -12,6 +12,7 @@
 
 use std::{
     borrow::Cow,
+    collections::BTreeMap,
     hash::{Hash, Hasher},
     sync::Arc,
 };
@@ -77,7 +78,7 @@ pub struct Requests {
     words: Stored,
     list: Vec<Request>,
     /// The texts for EVALSHA: the leader may not know them.
-    scripts: Vec<(script::Hash, Arc<[u8]>)>,
+    scripts: BTreeMap<script::Hash, Arc<[u8]>>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -132,14 +133,16 @@ impl Watch {
 impl Requests {
     #[must_use]
     pub fn new(context: Context) -> Self {
-        Self { context, words: Stored::default(), list: Vec::new(), scripts: Vec::new() }
+        Self { context, words: Stored::default(), list: Vec::new(), scripts: BTreeMap::new() }
     }
 
     /// Drops the requests, and keeps their memory.
     pub fn clear(&mut self) {
         self.words.clear();
         self.list.clear();
-        self.scripts.clear();
+        if !self.scripts.is_empty() {
+            self.scripts.clear();
+        }
     }
 
     #[must_use]
@@ -202,7 +205,7 @@ impl Requests {
                 .for_each(|word| self.words.push_word(word));
         }
         self.words.end_request();
-        commands.iter().for_each(|args| self.words.push_as_read(args, std::iter::empty()));
+        self.words.append(commands);
     }
 
     /// Adds one of some other requests.
@@ -228,15 +231,13 @@ impl Requests {
     }
 
     pub fn add_script(&mut self, hash: script::Hash, text: &Arc<[u8]>) {
-        if self.script(&hash).is_none() {
-            self.scripts.push((hash, Arc::clone(text)));
-        }
+        self.scripts.entry(hash).or_insert_with(|| Arc::clone(text));
     }
 
     /// Bytes of the scripts.
     #[must_use]
     pub fn scripts_size(&self) -> usize {
-        self.scripts.iter().map(|(_, text)| text.len()).sum()
+        self.scripts.values().map(|text| text.len()).sum()
     }
 
     #[inline]
@@ -308,7 +309,7 @@ impl Requests {
     }
 
     pub(super) fn script(&self, hash: &script::Hash) -> Option<&[u8]> {
-        self.scripts.iter().find(|(known, _)| known == hash).map(|(_, text)| &**text)
+        self.scripts.get(hash).map(|text| &**text)
     }
 
     /// Encodes the requests from `first` on.
@@ -351,9 +352,8 @@ impl Requests {
         let mut requests =
             Self::new(Context { db, style, all_are_strong, user, shortage, reader, extent });
         for _ in 0..fields.u32()? {
-            requests
-                .scripts
-                .push((fields.bytes(HASH_SIZE)?.try_into().ok()?, fields.long()?.into()));
+            let hash = fields.bytes(HASH_SIZE)?.try_into().ok()?;
+            requests.scripts.insert(hash, fields.long()?.into());
         }
         requests.words = Stored::decode(fields.rest()?)?;
         let mut first = 0;

@@ -12,6 +12,8 @@ const WORDS_MAX: usize = 64;
 const WORD_SIZE_MAX: usize = 1024;
 /// Monitors at a time. Each makes every request slower.
 const MONITORS_MAX: usize = 16;
+/// Bytes of the lines of one turn, as of a large transaction. Monitors that get so many are closed as too slow.
+const LINES_SIZE_MAX: usize = 4 * 1024 * 1024;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Feed {
@@ -54,7 +56,7 @@ impl Feed {
         called: &'static Spec,
         args: Args<'_>,
     ) {
-        if called.is_of(b"admin") {
+        if called.is_of(b"admin") || self.lines.len() > LINES_SIZE_MAX {
             return;
         }
         let (seconds, micros) = (now.wall_ms / 1000, now.wall_ms % 1000 * 1000);

@@ -4,7 +4,11 @@
 
 use std::hash::{Hash, Hasher};
 
-use base::{proto::Args, shards::Layout, slot::Slot};
+use base::{
+    proto::{Args, Stored},
+    shards::Layout,
+    slot::Slot,
+};
 use data::{
     command::{Spec, eviction::Order, parameters::Settings},
     store::{RECORD_COST, Store},
@@ -72,7 +76,8 @@ impl Capacity {
         called: &Spec,
         args: Args<'_>,
     ) -> Result<(), &'static str> {
-        if let Some(error) = self.shortage(store, settings)
+        let shortage = self.shortage(store, settings);
+        if let Some(error) = shortage.or_else(|| shortage_for(store, settings, args.size()))
             && (called.is("denyoom")
                 || self.disk.is_stalled() && (called.may_write || called.runs_script()))
             && !is_for_other_shards(store, called, args)
@@ -118,6 +123,37 @@ impl Capacity {
         let fits_no_key = (1..RECORD_COST as u64).contains(&settings.memory_max);
         is_over || fits_no_key || has_too_many_tombstones(store, settings)
     }
+}
+
+/// The error for a write of so many bytes, if it would take the data far beyond the limit. A write of at most
+/// [`EXCESS_MIN`] bytes is refused only when the limit is already passed.
+pub(crate) fn shortage_for(
+    store: &Store,
+    settings: &Settings,
+    size: usize,
+) -> Option<&'static str> {
+    let (size, limit) = (size as u64, settings.memory_max);
+    if size <= EXCESS_MIN || limit == 0 {
+        return None;
+    }
+    let kept = if eviction::has_candidates(store, settings) { 0 } else { counted(store) };
+    (kept + size > limit).then_some(NO_MEMORY)
+}
+
+/// The same for all writes of a transaction.
+pub(crate) fn shortage_for_all(
+    store: &Store,
+    settings: &Settings,
+    requests: &Stored,
+) -> Option<&'static str> {
+    if settings.memory_max == 0 {
+        return None;
+    }
+    let adds_data = |args: &Args<'_>| {
+        Spec::of(*args)
+            .is_ok_and(|called| called.is("denyoom") && !is_for_other_shards(store, called, *args))
+    };
+    shortage_for(store, settings, requests.iter().filter(adds_data).map(Args::size).sum())
 }
 
 pub(crate) const fn tracks_usage(settings: &Settings) -> bool {

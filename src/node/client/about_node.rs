@@ -17,9 +17,14 @@ use base::{
     members::Change,
     proto::{Args, integer, reply::ReplyWriter},
     record::Db,
+    time::Millis,
 };
 use data::{
-    command::{Ask, op::Answer, parameters::Parameters},
+    command::{
+        Ask,
+        op::Answer,
+        parameters::{Parameters, Settings},
+    },
     crossings::Crossings,
     store::RECORD_COST,
 };
@@ -140,11 +145,19 @@ impl Executor<'_> {
         }
         self.capacity.eviction.is_asked = true;
         self.observer.slow_log.trim(&self.observer.settings);
+        let limits = |settings: &Settings| settings.applied_to(&self.setup.limits);
+        let has_new_limits = limits(&self.observer.settings) != limits(&before.0);
+        if has_new_limits {
+            self.inquire(ticket, About::NewLimits);
+        }
         if let Some(password) = password {
             return self.set_password(ticket, password, reply);
         } else if events.is_some() {
             // The leader must have it before the client's next write.
             return self.inquire_alone(ticket, Errand::Replicated(Answer::Ok));
+        } else if has_new_limits {
+            // The client's next request waits, so that the new limits apply to it.
+            return self.inquire_alone(ticket, Errand::Sleep(Millis(0), Delayed::Ok));
         }
         reply.ok();
         Done::Now(None)

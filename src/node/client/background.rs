@@ -1,5 +1,5 @@
 //! Background jobs: requests that take more time than a turn should. KEYS, RANDOMKEY where keys are rare, and
-//! commands on many keys.
+//! large commands and transactions in databases 1 and 2.
 //!
 //! A turn does one slice of one job, so that other clients are served in between. The jobs take turns. The
 //! client of a job gets no other reply before it is done. A KEYS holds all names that it has found until its
@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 
 use crate::{
     LinkId,
-    admin::traffic::Traffic,
+    admin::Admin,
     client::{
         connections::Connections,
         fan_out::{FanOuts, Join, Shape},
@@ -24,11 +24,13 @@ use crate::{
     reply_to::ReplyTo,
 };
 use base::{proto::Args, record::Db, time::Now};
-use data::command::op::{Absence, Action, Op};
+use data::command::op::{Absence, Action, KeptOp, Op};
 use log::Batch;
 
 /// Operations in a slice of a command on many keys: about a millisecond of work.
 pub(crate) const OPS_PER_SLICE: usize = 256;
+/// A slice takes no further operation once it has so many bytes. What it writes goes into one batch of the log.
+pub(crate) const SLICE_SIZE: usize = 8 * 1024 * 1024;
 
 /// The jobs of all clients.
 #[derive(Clone, Debug, Default, Hash)]
@@ -51,19 +53,20 @@ pub(crate) enum Job {
     Random(Box<RandomSearch>),
 }
 
-/// A command on many keys. A fan-out collects the answers.
+/// A command on many keys, or a transaction. A fan-out collects the answers.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Many {
     db: Db,
-    kind: Kind,
     way: Way,
-    /// Each word, after its size.
-    words: Box<[u8]>,
-    /// The position of the next operation in `words`, its number, and how many there are.
-    at: usize,
+    /// The operations that have not begun, and their bytes.
+    ops: VecDeque<KeptOp>,
+    size: usize,
+    /// The number of the next operation.
     index: u32,
-    count: u32,
-    /// Set by the first slice.
+    /// How the answers say that a key does not exist, if the command looks keys up.
+    absence: Option<Absence>,
+    /// The form of the reply, until the first slice begins the fan-out.
+    shape: Option<Box<Shape>>,
     fan_out: Option<u64>,
 }
 
@@ -120,45 +123,27 @@ impl Kind {
 }
 
 impl Many {
-    /// `words` are those of the request, without the command.
-    pub(crate) fn new(db: Db, kind: Kind, way: Way, words: Args<'_>) -> Self {
-        let mut bytes = Vec::with_capacity(words.iter().map(|word| word.len() + 4).sum());
-        for word in words.iter() {
-            bytes.extend_from_slice(&(word.len() as u32).to_le_bytes());
-            bytes.extend_from_slice(word);
-        }
-        Self {
-            db,
-            kind,
-            way,
-            words: bytes.into_boxed_slice(),
-            at: 0,
-            index: 0,
-            count: (words.len() / kind.words()) as u32,
-            fan_out: None,
-        }
+    pub(crate) fn new<'o>(
+        db: Db,
+        way: Way,
+        (shape, absence): (Shape, Option<Absence>),
+        ops: impl Iterator<Item = Op<'o>>,
+    ) -> Self {
+        let ops: VecDeque<KeptOp> = ops.map(|op| op.kept()).collect();
+        let size = ops.iter().map(KeptOp::size).sum();
+        Self { db, way, ops, size, index: 0, absence, shape: Some(Box::new(shape)), fan_out: None }
     }
 
     /// Hands out the operations of one slice, each with its number.
     fn take_slice(&mut self, mut take: impl FnMut(u32, &Op<'_>)) {
-        for index in (self.index..).take(OPS_PER_SLICE) {
-            let Some(op) = self.next() else { break };
-            take(index, &op);
+        let before = self.size;
+        for _ in 0..OPS_PER_SLICE {
+            let Some(op) = self.ops.pop_front_if(|_| before - self.size < SLICE_SIZE) else {
+                break;
+            };
+            take(self.index, &op.op());
+            (self.index, self.size) = (self.index + 1, self.size - op.size());
         }
-    }
-
-    fn next(&mut self) -> Option<Op<'_>> {
-        let Self { words, at, kind, .. } = self;
-        let mut word = || {
-            let (size, rest) = words.get(*at..)?.split_first_chunk::<4>()?;
-            let size = u32::from_le_bytes(*size) as usize;
-            *at += 4 + size;
-            rest.get(..size)
-        };
-        let key = word()?;
-        let value = if *kind == Kind::Set { word()? } else { &[] };
-        self.index += 1;
-        Some(kind.op(key, value))
     }
 }
 
@@ -178,7 +163,7 @@ pub(crate) struct Bench<'a> {
     pub(crate) peers: &'a mut Peers,
     pub(crate) fan_outs: &'a mut FanOuts,
     pub(crate) table: &'a mut Connections,
-    pub(crate) traffic: &'a mut Traffic,
+    pub(crate) admin: &'a mut Admin,
 }
 
 impl Background {
@@ -218,13 +203,18 @@ impl Background {
 
     /// Takes a job back that was spread, unless others answer all the rest.
     pub(crate) fn put_back(&mut self, running: Running) {
-        if matches!(&running.job, Job::Many(many) if many.index < many.count) {
+        if matches!(&running.job, Job::Many(many) if !many.ops.is_empty()) {
             self.queue.push_back(running);
         }
     }
 
     /// A connection is gone.
-    pub(crate) fn forget(&mut self, link: LinkId) {
+    pub(crate) fn forget(&mut self, link: LinkId, fan_outs: &mut FanOuts) {
+        for running in self.queue.iter().filter(|running| running.caller.0 == link) {
+            if let Job::Many(Many { fan_out: Some(fan_out), .. }) = running.job {
+                fan_outs.end(fan_out);
+            }
+        }
         self.queue.retain(|running| running.caller.0 != link);
     }
 
@@ -255,7 +245,7 @@ impl Background {
     pub(crate) fn load(&self) -> (usize, usize) {
         let size = |running: &Running| match &running.job {
             Job::Keys(search) => search.size(),
-            Job::Many(many) => many.words.len(),
+            Job::Many(many) => many.size,
             Job::Random(_) => 0,
         };
         (self.queue.len(), self.queue.iter().map(size).sum())
@@ -277,22 +267,21 @@ impl Running {
     }
 
     fn slice(&mut self, bench: &mut Bench<'_>) -> Slice {
-        let Bench { now, replica, peers, fan_outs, table, traffic } = bench;
+        let Bench { now, replica, peers, fan_outs, table, admin } = bench;
         let Self { caller, job, unsynced } = self;
         if unsynced.is_none() {
             let is_through = match job {
                 Job::Keys(search) => search.step(&replica.store, now.wall_ms),
                 Job::Random(search) => search.step(&replica.store, now.wall_ms),
                 Job::Many(many) => {
-                    // On this node's copy one more part stands for the log, which must have all of them.
-                    let count = many.count as usize + usize::from(many.way == Way::Copy);
-                    let (db, join) = (many.db, many.kind.join());
-                    let fan_out = *many
-                        .fan_out
-                        .get_or_insert_with(|| fan_outs.begin(*caller, Shape::Joined(join), count));
-                    if many.way == Way::Majority {
-                        return Slice::Spreads;
+                    if let Some(shape) = many.shape.take() {
+                        // On this node's copy one more part stands for the log, which must have all of them.
+                        let count = many.ops.len() + usize::from(many.way == Way::Copy);
+                        many.fan_out = Some(fan_outs.begin(*caller, *shape, count));
                     }
+                    let Many { db, way: Way::Copy, fan_out: Some(fan_out), .. } = *many else {
+                        return Slice::Spreads;
+                    };
                     many.take_slice(|index, op| {
                         let key = replica.store.key(op.key);
                         let answer = local::carry_out(*now, (replica, peers), db, key, op);
@@ -302,7 +291,7 @@ impl Running {
                             "it is complete when the log has all parts"
                         );
                     });
-                    many.index >= many.count
+                    many.ops.is_empty()
                 }
             };
             if !is_through {
@@ -318,7 +307,9 @@ impl Running {
             Job::Random(search) => table.reply(*caller, |writer| search.write(writer)),
             Job::Many(many) => {
                 if let Some(joined) = many.fan_out.and_then(|fan_out| fan_outs.end(fan_out)) {
-                    traffic.on_answers(many.kind.absence(), &joined.answers);
+                    let Admin { observer, stats } = admin;
+                    stats.traffic.on_answers(many.absence, &joined.answers);
+                    joined.shape.count(now.mono, &joined.answers, stats, observer);
                     table.reply(*caller, |writer| joined.shape.write(&joined.answers, writer));
                 }
             }
@@ -343,9 +334,8 @@ mod tests {
         background.queue[0].unsynced = Some(Batch(7));
         assert!(!background.is_ready(|_| false), "one holds names, so the other must not begin");
         assert!(background.is_ready(|batch| batch == Batch(7)), "the first can reply");
-        let (db, kind, way) = (Db::EVENTUAL, Kind::Get, Way::Copy);
-        let none =
-            Many { db, kind, way, words: Box::default(), at: 0, index: 0, count: 0, fan_out: None };
+        let form = (Shape::Joined(Join::List), None);
+        let none = Many::new(Db::EVENTUAL, Way::Copy, form, std::iter::empty());
         background.begin((LinkId(3), Ticket(1)), Job::Many(none));
         assert!(background.is_ready(|_| false), "a job that holds nothing need not wait");
     }

@@ -19,7 +19,10 @@ use base::{
     proto::reply::ReplyWriter,
     time::{Instant, Millis, Now},
 };
-use data::{command::op::Answer, tx::Excerpt};
+use data::{
+    command::{op::Answer, parameters::Settings},
+    tx::Excerpt,
+};
 
 /// Connections to the port for HTTP, each of which lasts for one request.
 const FOR_PAGES_MAX: usize = 32;
@@ -76,6 +79,11 @@ struct Overfull {
 impl Connections {
     pub(super) fn new(limits: Limits) -> Self {
         Self { limits, ..Self::default() }
+    }
+
+    /// Takes the limits that the settings change. `initial` are those that the node was started with.
+    pub(crate) fn follow(&mut self, settings: &Settings, initial: &Limits) {
+        self.limits = settings.applied_to(initial);
     }
 
     #[inline]
@@ -204,14 +212,17 @@ impl Connections {
 
     /// A change that carries out requests.
     #[inline]
-    pub(crate) fn run(&mut self, now: Now, link: LinkId, run: impl FnOnce(&mut Client)) {
+    pub(crate) fn run(&mut self, now: Now, link: LinkId, run: impl FnOnce(&mut Client, &Limits)) {
         let Some(client) = self.table.get_mut(link) else { return };
         let before = self.buffered;
-        counting(&mut self.buffered, client, run);
+        counting(&mut self.buffered, client, |client| run(client, &self.limits));
         if client.connection.awaits_disk() && !std::mem::replace(&mut client.waits, true) {
             self.held.push(link);
         }
         let (has_grown, stalls) = (self.buffered > before, client.connection.may_stall());
+        if stalls && client.connection.take_yielded() {
+            self.resumable.push_back(link);
+        }
         if client.connection.is_finished() {
             self.close(link);
         } else if !client.connection.output().is_empty() {
@@ -457,7 +468,7 @@ impl Connections {
             tracing::warn!(
                 link = link.0,
                 bytes,
-                "client closed: the buffers of all clients are full, and it holds most of them"
+                "client closed: the buffers of all clients are full (max-memory-clients), and it holds most of them"
             );
             self.close(link);
         }
@@ -528,7 +539,7 @@ mod tests {
                 wait.iter().for_each(|_| request.reply.ok());
                 wait.map_or(Done::Later(0), |wait| Done::Now(Some(wait)))
             };
-            all.run(now, link, |Client { connection, .. }| {
+            all.run(now, link, |Client { connection, .. }, _| {
                 connection.handle_bytes(b"SAVE\r\n", &limits, &mut Workspace::new(), host);
                 assert!(connection.is_held());
             });

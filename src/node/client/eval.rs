@@ -7,8 +7,10 @@ use crate::{
         executor::{Executor, fail},
         inquiry::{About, Errand},
         keeper::Change,
+        scripts::KEPT_SIZE_MAX,
     },
     conn::{Done, Ticket},
+    upgrade,
 };
 use base::proto::reply::ReplyWriter;
 use data::command::{
@@ -56,7 +58,18 @@ impl Executor<'_> {
                 return self.inquire_alone(ticket, About::Change(Change::FlushScripts));
             }
             ScriptAsk::Flush => self.keeper().flush_scripts(),
+            ScriptAsk::Load { text } if text.len() > KEPT_SIZE_MAX => {
+                let error = format_args!(
+                    "ERR SCRIPT LOAD takes at most {KEPT_SIZE_MAX} bytes; run a larger script with EVAL"
+                );
+                return fail(error, reply);
+            }
             ScriptAsk::Load { text } => {
+                if !self.peers.all_have_keepalive
+                    && let Err(error) = upgrade::check_script(text)
+                {
+                    return fail(error, reply);
+                }
                 self.strong.lua.begin_request();
                 match self.strong.lua.compile(text) {
                     Ok(_) if self.has_several_shards() => {

@@ -1,20 +1,32 @@
 //! Transactions and LCS in databases 1 and 2. Their operations are carried out one by one, in order and each at the
 //! level of its database, and the reply waits for all of them. What must be atomic is refused.
 
+use std::collections::BTreeMap;
+
 use crate::{
     client::{
-        background::Kind,
+        background::{Job, Kind, Many},
         executor::{Executor, Place, needs_strong},
         fan_out::{Element, Join, Shape, Tally},
+        inquiry::Errand,
+        local::Way,
     },
     conn::{Done, Transaction, Wait},
 };
-use base::proto::{Args, Style, reply::ReplyWriter};
+use base::{
+    proto::{Args, Style, reply::ReplyWriter},
+    record::Db,
+};
 use data::command::{
     Command, Spec,
     lcs::LcsAsk,
     op::{Absence, Action, Answer, Op},
 };
+
+/// The most operations, and bytes of their keys and values, that begin in one turn. A larger transaction becomes a
+/// background job, because it could overflow a batch of the log or keep its own operations waiting for too long.
+const AT_ONCE_MAX: usize = 65_536;
+const AT_ONCE_SIZE_MAX: usize = 8 * 1024 * 1024;
 
 /// What a transaction does, and how its reply is put together.
 #[derive(Default)]
@@ -115,14 +127,23 @@ impl Executor<'_> {
             shape.count(self.now.mono, &[], self.stats, self.observer);
             return Done::Now(None);
         }
-        if self.refuses_reply(place.db, parts.len(), parts.iter(), reply) {
+        if self.refuses_reply(parts.len(), self.answer_sizes(place.db, parts), reply) {
             return Done::Now(None);
         }
         if !parts.iter().all(Op::is_read) {
             self.wrote.note(place.db);
         }
         self.stats.load.on_begun(place.db, 1);
-        if self.needs_nobody(place.db) {
+        let way = if self.needs_nobody(place.db) { Way::Copy } else { Way::Majority };
+        if way == Way::Majority {
+            self.asked.on_begun(self.now.mono, place.ticket, place.db, None);
+        }
+        let size: usize = parts.iter().map(|op| op.key.len() + op.value.len()).sum();
+        if parts.len() > AT_ONCE_MAX || size > AT_ONCE_SIZE_MAX {
+            let many = Many::new(place.db, way, (shape, None), parts.iter().copied());
+            return self.inquire_alone(place.ticket, Errand::Job(Job::Many(many)));
+        }
+        if way == Way::Copy {
             let (mut answers, mut batch) = (Vec::new(), None);
             for op in parts {
                 answers.push(self.local(place.db, op));
@@ -132,8 +153,20 @@ impl Executor<'_> {
             shape.count(self.now.mono, &answers, self.stats, self.observer);
             return Done::Now(batch.map(Wait::Durable));
         }
-        self.asked.on_begun(self.now.mono, place.ticket, place.db, None);
         self.fan_out(place, shape, parts.iter())
+    }
+
+    /// The expected size of each answer. A read shows what an earlier part has written to its key.
+    fn answer_sizes(&self, db: Db, parts: &[Op<'_>]) -> impl Iterator<Item = usize> {
+        let mut written = BTreeMap::new();
+        let reads = parts.iter().rposition(Op::shows_value).map_or(0, |last| last + 1);
+        parts.iter().take(reads).map(move |op| {
+            if !op.is_read() {
+                written.insert(op.key, op.value.len());
+            }
+            let own = written.get(op.key).copied().filter(|_| op.shows_value());
+            own.unwrap_or_else(|| self.expected(db, op))
+        })
     }
 }
 

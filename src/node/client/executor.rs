@@ -13,7 +13,7 @@ use crate::{
         stats::Stats,
         view::{Census, View},
     },
-    capacity::Capacity,
+    capacity::{Capacity, shortage_for_all},
     client::{
         accounts::{Accounts, GUESS_PAUSE},
         background::{Job, Kind},
@@ -279,6 +279,10 @@ impl Host for Executor<'_> {
             self.peers.service.admit(called)?;
         }
         self.capacity.admit((&self.replica.store, &self.observer.settings), called, args)
+    }
+
+    fn shortage_for(&self, requests: &Stored) -> Option<&'static str> {
+        shortage_for_all(&self.replica.store, &self.observer.settings, requests)
     }
 
     fn defers_script(&mut self) -> bool {

@@ -33,6 +33,8 @@ pub(crate) enum About {
     MembersChange(Change),
     MemoryDoctor,
     MemoryStats,
+    /// CONFIG SET has changed the limits of connections. This gives no reply.
+    NewLimits,
     Page(Get),
     Shards {
         json: bool,

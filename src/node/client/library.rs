@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use crate::{
-    client::{keeper::Keeper, scripts::key_of},
+    client::{
+        keeper::Keeper,
+        scripts::{KEPT_SIZE_MAX, key_of},
+    },
     hlc_ms,
 };
 use base::{
@@ -16,8 +19,11 @@ use data::command::{
     script::{self, Hash},
 };
 
-/// The bytes of scripts in one message between shards. It is far more than one script may have.
-pub(crate) const TEXTS_SIZE_MAX: usize = 1024 * 1024;
+/// The bytes of scripts in one message between shards. A larger script is sent alone.
+const TEXTS_SIZE_MAX: usize = 1024 * 1024;
+/// No script is stored while the next batch of the log has so many bytes. One transaction may bring more scripts than
+/// a batch can hold.
+const GATHERED_MAX: usize = log::PAYLOAD_SIZE_MAX / 16 * 11;
 
 /// A script on its way to another shard.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -30,8 +36,8 @@ pub(crate) struct Text {
 impl Keeper<'_> {
     /// Keeps a script if there is room.
     pub(super) fn keep_script(&mut self, hash: Hash, text: &[u8], by_load: bool) {
-        while !self.scripts.contains(&hash) {
-            if self.scripts.has_room() {
+        while text.len() <= KEPT_SIZE_MAX && !self.scripts.contains(&hash) {
+            if self.scripts.has_room(text.len()) {
                 self.scripts.insert(hash, text);
             } else if self.scripts.evictable(by_load).is_none_or(|old| self.forget(&old).is_err()) {
                 break;
@@ -55,6 +61,7 @@ impl Keeper<'_> {
     /// If that is not possible now, the next use of the script tries again.
     pub(super) fn store_script(&mut self, hash: &Hash) {
         if self.stores_scripts
+            && self.replica.group_commit.gathered() < GATHERED_MAX
             && let Some(value) = self.scripts.get(hash).map(|cached| cached.value())
             && self.write(&Op::set(&key_of(hash), &value)) == Answer::Ok
         {
@@ -117,7 +124,7 @@ impl Keeper<'_> {
         let after_ms = hlc_ms(flushed.hlc()) + skew_max.0;
         for hash in hashes {
             let is_later = hlc_ms(self.version(&key_of(hash)).hlc()) > after_ms;
-            if is_later && self.scripts.contains(hash) && self.scripts.has_room() {
+            if is_later && self.scripts.contains(hash) && self.scripts.has_room(0) {
                 self.scripts.unshared.insert(*hash);
             }
         }
@@ -138,7 +145,7 @@ impl Keeper<'_> {
     /// evict and fetch for ever. Returns whether there was room.
     pub(crate) fn copy_script(&mut self, text: &Text, surplus: &mut Vec<Hash>) -> bool {
         let is_known = self.scripts.contains(&script::hash(&text.bytes));
-        while !is_known && !self.scripts.has_room() {
+        while !is_known && !self.scripts.has_room(text.bytes.len()) {
             let may_go = |hash: &Hash| {
                 let is_kept = self.scripts.peek(hash).is_some_and(|old| old.is_loaded);
                 (text.is_loaded || !is_kept) && !self.scripts.unshared.contains(hash)
@@ -157,8 +164,9 @@ impl Keeper<'_> {
         let mut size = 0;
         let known = hashes.filter_map(|hash| Some((hash, self.scripts.peek(&hash)?)));
         let fitting = known.take_while(|(_, cached)| {
+            let is_first = size == 0;
             size += cached.text.len();
-            size <= TEXTS_SIZE_MAX
+            is_first || size <= TEXTS_SIZE_MAX
         });
         fitting
             .map(|(hash, it)| (hash, Text { is_loaded: it.is_loaded, bytes: Arc::clone(&it.text) }))

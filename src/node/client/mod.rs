@@ -53,7 +53,7 @@ mod locate;
 mod named;
 mod operations;
 mod pause;
-mod scripts;
+pub(crate) mod scripts;
 mod sharded;
 mod sleep;
 pub(crate) mod state;
@@ -92,7 +92,7 @@ impl Clients {
         Self {
             table: Connections::new(*limits),
             accounts: Accounts::new(Admission::new(members.len() > 1, timing.request), access),
-            scripts: scripts::Scripts::new(limits.scripts_max),
+            scripts: scripts::Scripts::new(limits.scripts_max, limits.scripts_size_max),
             fan_outs: Default::default(),
             inquiries: Vec::new(),
             waits: Default::default(),
@@ -246,7 +246,7 @@ impl Clients {
         self.scripts.forget(link);
         self.locates.forget(link);
         self.named.forget(link);
-        self.background.forget(link);
+        self.background.forget(link, &mut self.fan_outs);
         self.sleeps.forget(link);
         self.unblocks.forget(link);
     }

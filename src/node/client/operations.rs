@@ -5,7 +5,7 @@ use std::borrow::Borrow;
 
 use crate::{
     client::{
-        background::{Job, Kind, Many, OPS_PER_SLICE},
+        background::{Job, Kind, Many, OPS_PER_SLICE, SLICE_SIZE},
         executor::{Executor, Place},
         fan_out::Shape,
         inquiry::Errand,
@@ -18,7 +18,6 @@ use crate::{
 };
 use base::{
     buffer::Shared,
-    limits::REPLY_SIZE_MAX,
     proto::{Args, reply::ReplyWriter},
     record::{Db, VALUE_SIZE_MAX},
 };
@@ -129,10 +128,11 @@ impl Executor<'_> {
         words: Args<'_>,
         reply: &mut ReplyWriter<'_>,
     ) -> Done {
-        if kind == Kind::Get && self.refuses_reply(place.db, words.len(), kind.ops(words), reply) {
+        let sizes = kind.ops(words).map(|op| self.expected(place.db, &op));
+        if kind == Kind::Get && self.refuses_reply(words.len(), sizes, reply) {
             return Done::Now(None);
         }
-        let is_long = words.len() > OPS_PER_SLICE;
+        let is_long = words.len() > OPS_PER_SLICE || words.size() > SLICE_SIZE;
         // A slot may move between two slices.
         let is_here =
             self.levels.is_none() || (!is_long && kind.ops(words).all(|op| self.is_here(op.key)));
@@ -141,7 +141,12 @@ impl Executor<'_> {
             self.asked.on_begun(self.now.mono, place.ticket, place.db, kind.absence());
         }
         if is_long {
-            let many = Many::new(place.db, kind, way, words);
+            let many = Many::new(
+                place.db,
+                way,
+                (Shape::Joined(kind.join()), kind.absence()),
+                kind.ops(words),
+            );
             return self.inquire_alone(place.ticket, Errand::Job(Job::Many(many)));
         }
         let ops = kind.ops(words);
@@ -219,20 +224,20 @@ impl Executor<'_> {
         Done::Now(batch.map(Wait::Durable))
     }
 
-    /// Refuses `count` operations whose values are too many for one reply, before memory is taken for them.
-    pub(super) fn refuses_reply<'o>(
+    /// Refuses `count` operations whose answers, of these sizes, are too large for one reply, before memory is taken
+    /// for them.
+    pub(super) fn refuses_reply(
         &self,
-        db: Db,
         count: usize,
-        ops: impl Iterator<Item = impl Borrow<Op<'o>>>,
+        sizes: impl Iterator<Item = usize>,
         reply: &mut ReplyWriter<'_>,
     ) -> bool {
-        let refuses = count > REPLY_SIZE_MAX / VALUE_SIZE_MAX
-            && ops.map(|op| self.expected(db, op.borrow())).sum::<usize>() > REPLY_SIZE_MAX;
+        let size_max = self.observer.settings.requests.reply_size_max;
+        let refuses = count > size_max / VALUE_SIZE_MAX && sizes.sum::<usize>() > size_max;
         if refuses {
             reply.error(format_args!(
-                "ERR the reply would have more than {} MiB; ask for fewer values at a time; nothing written",
-                REPLY_SIZE_MAX >> 20
+                "ERR the reply would have more than {size_max} bytes (max-reply-size); ask for fewer values at a \
+                 time; nothing written"
             ));
         }
         refuses

@@ -10,8 +10,11 @@ use std::{
 };
 
 use crate::LinkId;
-use base::record::Db;
+use base::record::{Db, VALUE_SIZE_MAX};
 use data::{command::script::Hash, store::Store};
+
+/// Bytes of the largest script that is kept: what fits into the value of a record. A larger one runs by EVAL only.
+pub(crate) const KEPT_SIZE_MAX: usize = VALUE_SIZE_MAX - 1;
 
 /// Before the hash in the key of a record.
 const PREFIX: &[u8] = b"\0script ";
@@ -38,6 +41,9 @@ pub(crate) struct Scripts {
     /// A record has changed since the leader of the first shard last looked.
     pub(crate) is_stirred: bool,
     most: usize,
+    /// Bytes of all texts, and their limit.
+    size: usize,
+    size_max: usize,
     uses: u64,
     /// Clients whose next request needs the interpreter, which has had its share of a turn.
     waiting: VecDeque<LinkId>,
@@ -56,12 +62,13 @@ impl Cached {
 }
 
 impl Scripts {
-    pub(crate) fn new(most: usize) -> Self {
-        Self { most, ..Self::default() }
+    pub(crate) fn new(most: usize, size_max: usize) -> Self {
+        Self { most, size_max, ..Self::default() }
     }
 
-    pub(super) fn has_room(&self) -> bool {
-        self.len() < self.most
+    /// Whether a further script of so many bytes fits.
+    pub(super) fn has_room(&self, size: usize) -> bool {
+        self.len() < self.most && self.size + size <= self.size_max
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -91,17 +98,15 @@ impl Scripts {
 
     pub(super) fn insert(&mut self, hash: Hash, text: &[u8]) -> &mut Cached {
         self.uses += 1;
-        self.cached.entry(hash).or_insert_with(|| Cached {
-            text: text.into(),
-            is_loaded: false,
-            is_stored: false,
-            loaded_ms: None,
-            used: self.uses,
+        self.cached.entry(hash).or_insert_with(|| {
+            self.size += text.len();
+            let (text, used) = (text.into(), self.uses);
+            Cached { text, is_loaded: false, is_stored: false, loaded_ms: None, used }
         })
     }
 
     pub(super) fn remove(&mut self, hash: &Hash) {
-        self.cached.remove(hash);
+        self.size -= self.cached.remove(hash).map_or(0, |cached| cached.text.len());
         self.unshared.remove(hash);
     }
 

@@ -11,6 +11,7 @@ use crate::{
         slow_log::{self, Asker},
         stats::Stats,
     },
+    capacity::shortage_for,
     client::{
         connections::Connections,
         state::{Client, ClientInfo},
@@ -19,6 +20,7 @@ use crate::{
     recovery::refusal::Refusal,
     reply_to::IN_DOUBT,
     strong::{Address, Batch, Engine, Outcome},
+    upgrade,
 };
 use base::{
     buffer::OutBuf,
@@ -57,6 +59,9 @@ impl Executor<'_> {
             && (request.called.changes_shards() || request.context.extent != tx::Extent::Cluster)
         {
             return Err(tx::NEEDS_UPGRADE.to_owned());
+        }
+        if !self.peers.all_have_keepalive {
+            upgrade::check_request(&request)?;
         }
         if request.may_write || request.transaction.is_some() {
             self.wrote.note(Db::STRONG);
@@ -126,8 +131,10 @@ impl Executor<'_> {
                 Err(_) => {}
             }
         }
-        let shortage =
-            self.capacity.shortage(&self.replica.store, &self.observer.settings).map(Cow::Borrowed);
+        let (store, settings) = (&self.replica.store, &self.observer.settings);
+        let shortage = self.capacity.shortage(store, settings);
+        let shortage = shortage.or_else(|| shortage_for(store, settings, request.args.size()));
+        let shortage = shortage.map(Cow::Borrowed);
         let address = Address { member: self.members.me(), link: self.link };
         let reader = (request.is_tracked && self.peers.all_are_newest).then(|| address.to_bits());
         let context = &Context { shortage, reader, ..request.context.clone() };

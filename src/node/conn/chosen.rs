@@ -32,9 +32,13 @@ impl Default for Chosen {
 }
 
 impl Chosen {
+    /// The memory that these keys take while they are watched.
+    pub(super) fn size_of<'k>(keys: impl Iterator<Item = &'k [u8]>) -> usize {
+        keys.map(|key| size_of::<Watched>() + key.len()).sum()
+    }
+
     pub(super) fn watch(&mut self, more: Vec<Watched>) {
-        self.watched_size +=
-            more.iter().map(|watched| size_of::<Watched>() + watched.key.len()).sum::<usize>();
+        self.watched_size += Self::size_of(more.iter().map(|watched| &*watched.key));
         self.watched.extend(more);
     }
 

@@ -227,6 +227,11 @@ pub trait Host {
         Ok(())
     }
 
+    /// The error for a transaction whose writes together have no room, if so.
+    fn shortage_for(&self, _requests: &Stored) -> Option<&'static str> {
+        None
+    }
+
     /// Whether a request that runs or compiles a script must wait. The owner calls
     /// [`Connection::resume`] later then.
     fn defers_script(&mut self) -> bool {

@@ -29,7 +29,8 @@ impl Connection {
 
     /// Its owner says who it is: at its beginning, and when users have changed.
     pub fn set_login(&mut self, login: Login) {
-        self.login = login;
+        // An unfinished request is checked against the limits of the new login.
+        (self.login, self.need) = (login, 0);
     }
 
     /// No request begins until [`Connection::resume`].
@@ -146,7 +147,7 @@ impl Connection {
             }
             db = self.selected_by(called, args).unwrap_or(db);
         }
-        None
+        host.shortage_for(&transaction.requests).map(str::to_owned)
     }
 
     /// AUTH.

@@ -11,6 +11,8 @@
 //! - While paused it parses nothing. So replies exceed their limit by one at most, and no more than
 //!   [`Limits::requests_open_max`] are deferred. It may still read ahead
 //!   ([`Connection::reads_ahead`]), because a client may send everything before it reads.
+//! - Between MULTI and EXEC unread replies cause no pause. They are shorter than their requests,
+//!   and most clients send a whole transaction before they read.
 //! - After QUIT or a broken frame, further input is ignored. At the end of input every request
 //!   before it is still answered. In both cases the connection is finished when the last reply is
 //!   known and all output was sent.
@@ -69,9 +71,16 @@ mod pipeline;
 mod pushes;
 mod replies;
 mod request;
+mod sizes;
 mod spliced;
 mod strong;
 mod view;
+
+/// An unfinished request of so many bytes takes all input that arrives, instead of one element at a time.
+const LARGE_REQUEST: usize = 64 * 1024;
+/// Bytes of requests that begin in one call, before the connection lets others go first. What they write to databases
+/// 1 and 2 goes into one batch of the log, which has a limit.
+const PARSED_AT_ONCE_MAX: usize = 8 * 1024 * 1024;
 
 /// A command that the connection can't answer by itself.
 #[derive(Debug)]
@@ -150,6 +159,8 @@ pub struct Connection {
     dropping: Option<Dropping>,
     replies: Replies,
     paused: Option<Pause>,
+    /// It has paused only to let others go first, and its owner does not know yet.
+    has_yielded: bool,
     /// No input will follow.
     eof: bool,
     /// No request will be answered any more. Then the tail is empty.
@@ -197,6 +208,7 @@ impl Connection {
             dropping: None,
             replies: Replies::new(first),
             paused: None,
+            has_yielded: false,
             eof: false,
             closing: false,
         }
@@ -217,7 +229,7 @@ impl Connection {
         let mut rest = bytes;
         while !rest.is_empty() && !self.tail.is_empty() && self.parses() {
             let (more, after) = rest.split_at(self.lacking(rest));
-            self.tail.extend(more);
+            self.tail.extend_input(more, self.need);
             rest = after;
             if self.tail.len() >= self.need {
                 self.parse_tail(limits, workspace, host);
@@ -227,8 +239,8 @@ impl Connection {
             let consumed = self.parse(rest, limits, workspace, host);
             rest = rest.split_at(consumed).1;
         }
-        if !self.closing {
-            self.tail.extend(rest);
+        if !self.closing && !rest.is_empty() {
+            self.tail.extend_input(rest, self.need);
         }
     }
 
@@ -336,6 +348,12 @@ impl Connection {
         })
     }
 
+    /// Whether it has paused only to let others go first since this was last asked. No reply or write will then cause
+    /// its owner to resume it.
+    pub(crate) const fn take_yielded(&mut self) -> bool {
+        std::mem::replace(&mut self.has_yielded, false)
+    }
+
     /// Whether nothing is left to send. Then the owner closes the link.
     pub fn is_finished(&self) -> bool {
         self.closing && self.replies.is_empty()
@@ -385,7 +403,9 @@ impl Connection {
     /// How many bytes of `rest` the request in the tail needs at least. Between 1 and all of them.
     fn lacking(&self, rest: &[u8]) -> usize {
         let is_frame = self.tail.pending().first() == Some(&b'*');
-        let lacking = if is_frame && self.dialect != Dialect::Text {
+        let lacking = if self.tail.len() >= LARGE_REQUEST {
+            rest.len()
+        } else if is_frame && self.dialect != Dialect::Text {
             self.need.saturating_sub(self.tail.len())
         } else {
             memchr(b'\n', rest).map_or(rest.len(), |at| at + 1)
@@ -396,7 +416,11 @@ impl Connection {
     fn parse_tail(&mut self, limits: &Limits, workspace: &mut Workspace, host: &mut impl Host) {
         let mut tail = std::mem::take(&mut self.tail);
         let consumed = self.parse(tail.pending(), limits, workspace, host);
-        tail.consume(consumed);
+        if consumed > 0 {
+            tail.consume(consumed);
+            tail.shrink_input();
+            workspace.clear();
+        }
         self.tail = tail;
         // Only now is it known that an overlong line has no end.
         if self.eof
@@ -417,7 +441,13 @@ impl Connection {
     ) -> usize {
         let mut rest = bytes;
         self.need = 0;
+        self.replies.size_max = limits.reply_size_max;
         while !rest.is_empty() && self.parses() {
+            if bytes.len() - rest.len() >= PARSED_AT_ONCE_MAX {
+                self.defer();
+                self.has_yielded = true;
+                break;
+            }
             let mut consumed = self.take_pipeline(rest, limits, workspace, host);
             if consumed == 0 && self.parses() {
                 let limits = self.limits(limits);
@@ -454,13 +484,15 @@ impl Connection {
             return self.take_http(bytes, host);
         }
         let (dialect, eof) = (self.dialect, self.eof);
-        let step = next_request(bytes, dialect, eof, limits, workspace, &mut self.progress);
+        let lower = self.lower_limits(limits);
+        let parser_limits = lower.as_ref().unwrap_or(limits);
+        let step = next_request(bytes, dialect, eof, parser_limits, workspace, &mut self.progress);
         if dialect == Dialect::Detect {
             self.detect_reader(&step, bytes.first() == Some(&b'*'), limits);
         }
         Some(match step {
             Step::Broken { error, style } => {
-                self.refuse(error, self.spoken(style));
+                self.refuse_size(error, self.spoken(style), limits);
                 self.shut();
                 bytes.len()
             }
@@ -491,7 +523,7 @@ impl Connection {
             }
             Step::Skip { consumed } => consumed,
             Step::TooLarge { error, consumed, skip, style } => {
-                self.refuse(error, self.spoken(style));
+                self.refuse_size(error, self.spoken(style), limits);
                 self.dropping = Some(Dropping::Array(skip));
                 consumed
             }
@@ -508,7 +540,8 @@ impl Connection {
             return;
         }
         let (size, places) = (limits.output_pause, limits.requests_open_max);
-        if self.replies.size() > size || self.replies.places() >= places {
+        let is_backed_up = self.replies.size() > size && !self.multi.is_queuing();
+        if is_backed_up || self.replies.places() >= places {
             self.paused = Some(Pause { size: size / 2, places: places / 2 });
         }
     }

@@ -5,11 +5,13 @@
 //! refused if a WATCH failed, because the requests would be carried out unwatched.
 
 use base::{
-    limits::Limits,
     proto::{Args, Stored},
     record::Db,
 };
 use data::command::{Ask, ClientAsk, Command, CommandError};
+
+/// What an argument counts for in the size of a transaction, besides its bytes: the least framing that it has in RESP.
+const ARGUMENT_COST: usize = 6;
 
 /// What EXEC is to carry out.
 #[derive(Clone, Debug, Default, Hash)]
@@ -35,7 +37,7 @@ pub(super) struct Multi {
 pub(super) enum NotQueued {
     /// Redis does not allow it in a transaction.
     Forbidden,
-    /// There are too many, or too many bytes.
+    /// The transaction would have too many bytes.
     Full,
     /// The leader may be of a release that would refuse it.
     NeedsUpgrade,
@@ -61,15 +63,26 @@ impl Multi {
         self.broken |= self.open;
     }
 
+    /// Whether requests are being queued for an EXEC that will not be refused.
+    pub(super) const fn is_queuing(&self) -> bool {
+        self.open && !self.broken
+    }
+
+    /// What the queued requests count for in the size of the transaction.
+    pub(super) const fn size(&self) -> usize {
+        let requests = &self.transaction.requests;
+        requests.size() + requests.arguments() * ARGUMENT_COST
+    }
+
+    /// Queues a request, if it is allowed and counts for at most `room` bytes.
     pub(super) fn queue(
         &mut self,
         args: Args<'_>,
         allowed: Result<(), NotQueued>,
-        limits: &Limits,
+        room: usize,
     ) -> Result<(), NotQueued> {
         let requests = &mut self.transaction.requests;
-        let size = requests.size() + args.iter().map(<[u8]>::len).sum::<usize>();
-        let fits = requests.len() < limits.queue_max && size <= limits.queue_size_max;
+        let fits = args.iter().map(|word| word.len() + ARGUMENT_COST).sum::<usize>() <= room;
         let outcome = match allowed {
             Ok(()) if fits => {
                 requests.push(args);
@@ -108,7 +121,7 @@ impl Multi {
 
     /// What EXEC will carry out, if it is not refused.
     pub(super) fn requests(&self) -> Option<&Stored> {
-        (self.open && !self.broken).then_some(&self.transaction.requests)
+        self.is_queuing().then_some(&self.transaction.requests)
     }
 
     /// The number of queued requests. None outside of a transaction.

@@ -7,7 +7,7 @@ use super::{
 };
 use base::{
     limits::Limits,
-    proto::{Args, Style},
+    proto::{Args, RequestError, Style},
     record::Db,
 };
 use data::{
@@ -265,17 +265,14 @@ impl Connection {
             }
             multi::may_queue(&command, self.db)
         });
-        let queued = self.multi.queue(args, allowed, limits);
+        let queued = self.multi.queue(args, allowed, self.transaction_room(limits));
         self.replies.say(style, |reply| match queued {
             Ok(()) => reply.simple("QUEUED"),
             Err(NotQueued::Forbidden) => {
                 reply.error("ERR Command not allowed inside a transaction");
             }
             Err(NotQueued::Full) => {
-                let (most, bytes) = (limits.queue_max, limits.queue_size_max);
-                reply.error(format_args!(
-                    "ERR a transaction has at most {most} requests and {bytes} bytes"
-                ));
+                reply.error(RequestError::TransactionSize { max: limits.request_size_max });
             }
             Err(NotQueued::NeedsUpgrade) => reply.error(NEEDS_UPGRADE),
             Err(NotQueued::NotOffered) => {

@@ -6,6 +6,7 @@ use smallvec::SmallVec;
 
 use super::{
     After, Connection, Host, Submission, Ticket,
+    chosen::Chosen,
     finishing::Finishing,
     multi::{NotQueued, Transaction},
     own::{ABORTED, ReplyMode},
@@ -14,7 +15,7 @@ use super::{
 use base::{
     buffer::Shared,
     limits::Limits,
-    proto::{Args, Style},
+    proto::{Args, RequestError, Style},
     record::Db,
 };
 use data::{
@@ -76,6 +77,7 @@ impl Connection {
     pub fn end_place(&mut self, is_complete: bool, limits: &Limits) {
         self.replies.end_run(is_complete);
         if self.replies.size() > limits.output_pause && !self.closing {
+            self.replies.trim();
             self.maybe_pause(limits);
         }
     }
@@ -229,11 +231,10 @@ impl Connection {
             _ if self.db != Db::STRONG || matches!(called.run, Run::Inside(_) | Run::Never) => {
                 return None;
             }
-            "watch" if watched + args.len() - 1 > limits.watched_max => {
+            "watch" if Chosen::size_of(args.from(1).iter()) > self.transaction_room(limits) => {
                 self.multi.on_refused();
                 self.begin_reply();
-                let error =
-                    format_args!("ERR at most {} keys are watched at a time", limits.watched_max);
+                let error = RequestError::TransactionSize { max: limits.request_size_max };
                 self.replies.say(style, |reply| reply.error(error));
                 host.end(called, args, self.replies.last().failed);
                 return Some(true);

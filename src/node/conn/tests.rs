@@ -212,7 +212,10 @@ fn a_stream_that_cannot_be_trusted_ends() {
         ("*2\r\n$3\r\nGET\r\n:1\r\n", "expected '$', got ':'"),
         ("*x\r\n", "invalid multibulk length"),
         ("*1\r\n$-5\r\n", "invalid bulk length"),
-        ("*1\r\n$5000\r\n", "invalid bulk length; a request has at most 3000 bytes"),
+        (
+            "*1\r\n$5000\r\n",
+            "invalid bulk length; a request has at most 3000 bytes (client-query-buffer-limit)",
+        ),
         ("Host: here\r\n", "this looks like an HTTP request"),
     ] {
         let input = format!("{ping}{broken}{ping}");

@@ -7,7 +7,7 @@ use super::{
 };
 
 /// A read, which is known by its answer for a key that does not exist. Some answer the same for an empty value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Absence(Action);
 
 impl Op<'_> {

@@ -18,7 +18,7 @@ use super::{
 };
 use base::{
     buffer::{OutBuf, Shared},
-    limits::REPLY_SIZE_MAX,
+    limits::Limits,
     probe::{Mutant, planted},
     proto::{
         Style, append_header,
@@ -68,6 +68,8 @@ pub(super) struct Replies {
     /// What became of the last reply.
     last: Answered,
     notes: Notes,
+    /// [`Limits::reply_size_max`], as it was when the last request began.
+    pub(super) size_max: usize,
 }
 
 /// What became of a reply.
@@ -112,7 +114,7 @@ struct Place {
 
 impl Replies {
     pub(super) fn new(first: Ticket) -> Self {
-        Self { first: first.0, ..Self::default() }
+        Self { first: first.0, size_max: Limits::DEFAULT.reply_size_max, ..Self::default() }
     }
 
     /// Writes a reply that waits for nothing.
@@ -141,7 +143,7 @@ impl Replies {
         let before = out.len();
         let done = write(ReplyWriter::new(out, style));
         if out.is_large() {
-            limit_reply(out, before, style);
+            limit_reply(out, before, style, self.size_max);
         }
         let reply = out.pending().get(before..).unwrap_or_default();
         let failed = error_code(reply, style);
@@ -297,7 +299,7 @@ impl Replies {
         let before = out.len();
         write(&mut ReplyWriter::new(out, style));
         if out.is_large() {
-            limit_reply(out, before, style);
+            limit_reply(out, before, style, self.size_max);
         }
         if let Some(note) = &place.note {
             self.notes
@@ -421,6 +423,11 @@ impl Replies {
             None => 0,
         };
         self.output.len() + self.spliced.size() + self.behind + self.expected + held
+    }
+
+    /// Frees the capacity that a large output does not use.
+    pub(super) fn trim(&mut self) {
+        self.output.trim();
     }
 
     /// Memory held, in bytes.
@@ -566,14 +573,14 @@ impl Replies {
 
 /// Replaces the reply behind the first `before` bytes by an error if it is too large, and frees unused memory.
 #[cold]
-fn limit_reply(out: &mut OutBuf, before: usize, style: Style) {
+fn limit_reply(out: &mut OutBuf, before: usize, style: Style, size_max: usize) {
     let size = out.len() - before;
-    if size > REPLY_SIZE_MAX {
+    if size > size_max {
         let bytes = out.tail();
         bytes.truncate(bytes.len() - size);
         ReplyWriter::new(out, style).error(format_args!(
-            "ERR the request was carried out, but its reply has more than {} MiB; ask for fewer values at a time",
-            REPLY_SIZE_MAX >> 20
+            "ERR the request was carried out, but its reply has more than {size_max} bytes (max-reply-size); \
+             ask for fewer values at a time"
         ));
     }
     out.trim();

@@ -2,7 +2,7 @@
 
 use super::{Replies, limit_reply};
 use crate::conn::hold::{Reader, begin_frame, end_frame};
-use base::{buffer::OutBuf, limits::REPLY_SIZE_MAX, proto::Style};
+use base::{buffer::OutBuf, proto::Style};
 use data::tx::Excerpt;
 
 impl Replies {
@@ -20,7 +20,7 @@ impl Replies {
         let is_for_tool = self.hold.as_ref().is_some_and(|hold| hold.reader == Some(Reader::Tool));
         if is_for_tool && style == Style::Plain {
             // It gets the size of a plain reply first.
-            return self.extend_run(joined(reply, excerpts).pending());
+            return self.extend_run(joined(reply, excerpts, self.size_max).pending());
         }
         let mut given = 0;
         for (place, excerpt) in excerpts {
@@ -59,14 +59,14 @@ impl Replies {
 }
 
 /// A plain reply with all its elements.
-fn joined(reply: &[u8], excerpts: &[(usize, Excerpt)]) -> OutBuf {
+fn joined(reply: &[u8], excerpts: &[(usize, Excerpt)], size_max: usize) -> OutBuf {
     let (mut whole, mut given) = (OutBuf::new(), 0);
     for (place, excerpt) in excerpts {
         whole.extend(&reply[given..*place]);
-        excerpt.clone().write(REPLY_SIZE_MAX.saturating_sub(whole.len()), &mut whole);
+        excerpt.clone().write(size_max.saturating_sub(whole.len()), &mut whole);
         given = *place;
     }
     whole.extend(&reply[given..]);
-    limit_reply(&mut whole, 0, Style::Plain);
+    limit_reply(&mut whole, 0, Style::Plain, size_max);
     whole
 }

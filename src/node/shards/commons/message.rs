@@ -1,9 +1,6 @@
 //! What a node and the leader of the first shard say about users and scripts. The kinds are 30 to 39.
 
-use crate::client::{
-    keeper::Change,
-    library::{TEXTS_SIZE_MAX, Text},
-};
+use crate::client::{keeper::Change, library::Text, scripts::KEPT_SIZE_MAX};
 use base::{
     proto::{Style, reply::error_code},
     record::{
@@ -161,7 +158,7 @@ fn decode_text(fields: &mut Fields<'_>) -> Option<Text> {
 }
 
 fn decode_script(fields: &mut Fields<'_>) -> Option<Arc<[u8]>> {
-    fields.long().filter(|text| text.len() <= TEXTS_SIZE_MAX).map(Arc::from)
+    fields.long().filter(|text| text.len() <= KEPT_SIZE_MAX).map(Arc::from)
 }
 
 fn decode_hash(fields: &mut Fields<'_>) -> Option<Hash> {
