@@ -197,6 +197,7 @@ impl Setup {
             redial_max: Millis(0),
             repair: Millis(40_000_000_000),
             request: Millis(30_000_000),
+            progress: Millis(30_000_000),
             ..Timing::DEFAULT
         }
     }

@@ -33,7 +33,7 @@ impl Checker {
     pub(crate) fn map(&self) -> Option<&Map> {
         self.committed.iter().rev().find_map(|(entry, _)| match &entry.payload {
             Payload::Map(map) => Some(&**map),
-            Payload::Data(_) | Payload::Empty | Payload::Name { .. } => None,
+            Payload::Data(_) | Payload::Piece(_) | Payload::Empty | Payload::Name { .. } => None,
         })
     }
 

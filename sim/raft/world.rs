@@ -131,7 +131,7 @@ impl World {
             Event::Timeout => host.pass(Millis(3 * self.config.silence.0)),
             Event::Write => {
                 self.writes += 1;
-                host.raft.propose(self.writes.to_le_bytes().to_vec());
+                host.raft.propose(self.writes.to_le_bytes().to_vec(), usize::MAX);
             }
             Event::Written => drop(host.on_written(rng)),
         }

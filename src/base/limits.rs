@@ -49,8 +49,8 @@ pub struct Limits {
     pub scripts_size_max: usize,
     /// Bytes of a script: as many as a value may have.
     pub script_size_max: usize,
-    /// Instructions of the scripts of one request, with the work of the functions that they call:
-    /// some 40 ms, during which all other clients wait. They also end after [`Timing::heartbeat`].
+    /// Instructions of scripts that take some 40 ms. No more scripts begin in a turn after an eighth of them. Where
+    /// the driver provides no clock, a request ends after twenty times as many.
     pub script_steps_max: u64,
     /// Bytes that a script holds: enough to read the largest value and compute another.
     pub script_memory_max: usize,
@@ -99,6 +99,8 @@ pub struct Limits {
     pub checkpoint_rest: Millis,
     /// Bytes of a checkpoint that are encoded at a time: some 200 microseconds of work.
     pub checkpoint_slice: usize,
+    /// Bytes of one piece of a large request in the log. Changes of up to four times this size are one entry.
+    pub entry_piece: usize,
     /// Bytes of entries that a follower is sent ahead of its acknowledgements: what a fast disk takes during a sync.
     pub entries_window: u64,
     /// Bytes of entries that stay in memory for a member that lacks them. One that lacks more gets a snapshot.
@@ -143,6 +145,7 @@ impl Limits {
         checkpoint_log_min: 64 * 1024 * 1024,
         checkpoint_rest: Millis(30_000),
         checkpoint_slice: 128 * 1024,
+        entry_piece: 1024 * 1024,
         entries_window: 8 * 1024 * 1024,
         entries_kept: 64 * 1024 * 1024,
         entries_kept_for_snapshot: 1024 * 1024 * 1024,

@@ -20,6 +20,12 @@ impl Instant {
         self.0
     }
 
+    /// The instant `span` earlier, or the beginning of time.
+    #[must_use]
+    pub const fn before(self, span: Millis) -> Self {
+        Self(self.0.saturating_sub(span.0.saturating_mul(1000)))
+    }
+
     /// The time since `earlier`, or 0 if that is later.
     pub const fn since(self, earlier: Self) -> Millis {
         Millis((self.0.saturating_sub(earlier.0)) / 1000)
@@ -98,6 +104,17 @@ impl Deadline {
     #[must_use]
     pub fn after(clock: Option<Clock>, span: Millis) -> Self {
         Self(clock.map(|clock| (clock, clock().saturating_add(span.0.saturating_mul(1000)))))
+    }
+
+    /// The deadline `span` from now, by the same clock.
+    #[must_use]
+    pub fn renewed(self, span: Millis) -> Self {
+        Self::after(self.0.map(|(clock, _)| clock), span)
+    }
+
+    #[must_use]
+    pub const fn can_pass(self) -> bool {
+        self.0.is_some()
     }
 
     /// Reads the clock, which costs about as much as looking up a key.

@@ -21,16 +21,13 @@ use base::{
     record::{Db, RECORD_SIZE_MAX, Record, Version},
     slot::Slot,
 };
-use data::{
-    store::{
-        Store,
-        strong::{Change, StrongDb, Tables},
-    },
-    tx::CHANGES_SIZE_MAX,
+use data::store::{
+    Store,
+    strong::{Change, StrongDb, Tables},
 };
 use log::{
     Entry,
-    archive::{ENTRY_SIZE_MAX, Reader, Writer},
+    archive::{Reader, Writer},
 };
 use node::backup::BackupWriter;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -41,7 +38,6 @@ use super::families::Families;
 pub(super) const MEMORY_MAX: u64 = RECORD_SIZE_MAX as u64;
 /// Temporary files of one level. Each level takes this many times more data.
 const PARTS: usize = 64;
-const _: () = assert!(CHANGES_SIZE_MAX < ENTRY_SIZE_MAX, "each change fits into a file");
 
 /// Takes an entry, and the share of the work that is done, from 0 to 1.
 type Visit<'a> = dyn FnMut(Entry<'_>, f64) -> io::Result<()> + 'a;

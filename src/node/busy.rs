@@ -4,10 +4,11 @@
 //! driver sends [`Busy`] frames for it, on connections of their own. They delay elections and deadlines at the nodes
 //! that receive them. They confirm no read and commit nothing, so safety never depends on them.
 
-use crate::Node;
+use crate::{Node, shards::shard_of_route, strong::Engine};
 use base::{
+    members::Votes,
     record::NodeId,
-    time::{Millis, Now},
+    time::{Clock, Millis, Now},
 };
 
 /// Says that its sender is alive, and in the middle of a long turn.
@@ -61,12 +62,52 @@ impl Node {
 
     /// Lets the driver learn which request is running, for [`Busy::request`].
     pub fn set_request_watcher(&mut self, watcher: RequestWatcher) {
-        self.strong.watcher = crate::strong::Watcher(Some(watcher));
+        self.strong.hooks.watcher = Some(watcher);
+    }
+
+    /// Limits scripts and transactions by this clock. Without one, scripts are limited by their instructions, and a run
+    /// can be repeated exactly.
+    pub fn set_clock(&mut self, clock: Clock) {
+        self.strong.hooks.clock = Some(clock);
     }
 
     /// A [`Busy`] frame has come. `route` is what was dialed, if this node has dialed the connection.
-    pub fn handle_busy(&mut self, _now: Now, _route: Option<NodeId>, _busy: &Busy) {}
+    pub fn handle_busy(&mut self, now: Now, route: Option<NodeId>, busy: &Busy) {
+        let now = self.peers.clock.read(now);
+        let is_member = busy.cluster == self.members.cluster_id()
+            && self
+                .peers
+                .get(busy.member)
+                .is_some_and(|peer| peer.cursor.incarnation == busy.incarnation);
+        if is_member {
+            self.be_patient(now.mono, Votes::from_iter([busy.member]));
+            self.with_strong(now, |strong, turn| strong.on_busy(turn, busy.member, busy.request));
+        }
+        let is_of_shard = self
+            .shards
+            .as_mut()
+            .is_some_and(|shards| shards.on_busy(now.mono, route.and_then(shard_of_route), busy));
+        if is_member || is_of_shard {
+            self.postpone_deadlines(now);
+        }
+    }
 
     /// The turn that has just ended took longer than a heartbeat. The driver calls this first in the next turn.
-    pub fn handle_long_turn(&mut self, _now: Now) {}
+    pub fn handle_long_turn(&mut self, now: Now) {
+        let now = self.peers.clock.read(now);
+        let until = self.with_strong(now, Engine::on_long_turn);
+        self.be_patient(until, self.members.peers().collect());
+        if let Some(shards) = &mut self.shards {
+            shards.on_long_turn(now.mono);
+        }
+        self.postpone_deadlines(now);
+    }
+
+    /// This node, or one that it may be waiting for, has been busy until now. That time counts toward no deadline.
+    fn postpone_deadlines(&mut self, now: Now) {
+        self.strong.postpone(now.mono);
+        if let Some(shards) = &mut self.shards {
+            shards.postpone_requests(now.mono);
+        }
+    }
 }

@@ -28,7 +28,7 @@ use base::{
     time::Now,
 };
 use data::command::op::Answer;
-use data::{acl::Passwords, command::parameters::Settings, lua::CpuClock, store::strong::StrongDb};
+use data::{acl::Passwords, command::parameters::Settings, store::strong::StrongDb};
 
 /// Connections to the sentinel port, where nobody logs in, may take one in so many places for clients.
 const SENTINEL_SHARE: usize = 4;
@@ -109,12 +109,6 @@ impl Node {
         self.admin.observer.slow_log.trim(&settings);
         self.clients.table.follow(&settings, &self.setup.limits);
         self.capacity.eviction.is_asked = true;
-    }
-
-    /// Limits scripts by time too. Without a clock only their steps and memory are, and a run can be
-    /// repeated exactly.
-    pub fn set_cpu_clock(&mut self, clock: CpuClock) {
-        self.strong.lua.set_clock(clock);
     }
 
     /// [`Node::set_password`], and the seed of passwords for ACL GENPASS. This comes before the log is replayed.

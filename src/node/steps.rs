@@ -8,7 +8,7 @@ use crate::{
     client::{self, Bench, Clients, Input, keeper::ROSTER, local},
     ctx::{ctx, exchange},
     peers::{OldTableShown, Service, timers::Due},
-    strong::{Engine, Turn},
+    strong::{Engine, Turn, limits_while_mixed},
     wire::Frame,
 };
 use base::{
@@ -359,9 +359,7 @@ impl Node {
         if self.strong.needs_checkpoint() {
             self.checkpoint.want();
         }
-        if let Some(span) = self.strong.silence_ahead() {
-            self.be_patient(now.mono + span, self.members.peers().collect());
-        }
+
         if self.can_drop_old_records()
             && self.replica.old.drop_before(
                 &mut self.replica.store,
@@ -426,8 +424,14 @@ impl Node {
             || (self.strong.raft.leads().is_some() && !self.is_dialed_by_quorum());
         let has_types =
             self.peers.all_know_types || self.replica.store.strong.has_had_collections();
+        let is_mixed = !self.peers.all_have_keepalive
+            || self.shards.as_ref().is_some_and(|shards| shards.has_old_guests());
+        let limits = self.admin.observer.settings.requests;
         let turn = &mut Turn {
             now,
+            is_mixed,
+            limits: if is_mixed { limits_while_mixed(limits) } else { limits },
+            clock: self.strong.hooks.clock,
             tables: &mut self.replica.store.strong,
             rng: &mut self.rng,
             is_reluctant,
@@ -460,7 +464,7 @@ impl Node {
         }
     }
 
-    /// The links with these members stay open through long work.
+    /// The silence on the links with these members counts from `until`.
     pub(crate) fn be_patient(&mut self, until: Instant, members: Votes) {
         let peers = self.peers.iter().filter(|peer| members.contains(peer.id));
         for link in peers.flat_map(|peer| [peer.inbound, peer.link()]).flatten() {

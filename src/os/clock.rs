@@ -1,8 +1,8 @@
 //! The system's clocks and randomness, as the integers that a node takes as arguments. Nothing else in
 //! the library reads them.
 
+use std::io;
 use std::time::{Instant as StdInstant, SystemTime, UNIX_EPOCH};
-use std::{cell::Cell, io};
 
 use rand::{TryRng as _, rngs::SysRng};
 use rustix::time::{ClockId, clock_gettime};
@@ -31,21 +31,10 @@ impl Clock {
     }
 }
 
-/// The processor time of this thread, which stands still while the machine runs others. For long work it goes at least
-/// half as fast as real time. Reading it is a system call, so that is done at most once in a millisecond.
-pub(super) fn cpu_micros(is_long: bool) -> u64 {
-    // Real time and processor time at the last reading, and what was answered for long work.
-    thread_local!(static LAST: Cell<[u64; 3]> = const { Cell::new([0; 3]) });
-    let micros = |clock| {
-        let time = clock_gettime(clock);
-        time.tv_sec as u64 * 1_000_000 + time.tv_nsec as u64 / 1000
-    };
-    let (now, [before, used_before, long]) = (micros(ClockId::Monotonic), LAST.get());
-    if now >= before + 1000 {
-        let used = micros(ClockId::ThreadCPUTime);
-        LAST.set([now, used, long + (used - used_before).max((now - before) / 2)]);
-    }
-    LAST.get()[1 + usize::from(is_long)]
+/// The monotonic clock that limits long requests, in microseconds.
+pub(super) fn micros() -> u64 {
+    let time = clock_gettime(ClockId::Monotonic);
+    time.tv_sec as u64 * 1_000_000 + time.tv_nsec as u64 / 1000
 }
 
 /// A seed that clients can't guess.

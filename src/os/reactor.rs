@@ -219,9 +219,10 @@ impl Reactor {
     pub fn run(mut self) -> Result<(), NodeError> {
         // A long recovery has allowed them.
         memory::avoid_huge_pages();
-        self.node.set_cpu_clock(clock::cpu_micros);
+        self.node.set_clock(clock::micros);
         self.keepalive.watch_this_thread();
         self.node.set_request_watcher(keepalive::watch_request);
+
         let mut events = Events::with_capacity(EVENTS_MAX);
         // A new node may have output already, for which there is no event.
         self.turn(self.clock.now(), &events)?;

@@ -10,8 +10,6 @@
 //!   message   term u64, incarnation u64, kind u8, then its fields in the order of their declaration
 //! ```
 
-use std::sync::Arc;
-
 use crate::{
     entry::{Entry, Index, Mark, Payload, Position, Promise, Record, Snapshot, Term},
     message::{Ack, Append, Body, Campaign, Fitness, Message, Round, Vote},
@@ -156,7 +154,8 @@ fn put_entry<'v>(out: Out<'v>, entry: &Entry) -> Out<'v> {
     let out = out.u64(entry.term.0);
     match &entry.payload {
         Payload::Empty => out.u8(0).long(&[]),
-        Payload::Data(bytes) => out.u8(1).long(bytes),
+        Payload::Data(bytes) => out.u8(1).long(bytes.own()),
+        Payload::Piece(bytes) => out.u8(4).long(bytes.own()),
         Payload::Map(map) => out.u8(2).long(&map.encode()),
         Payload::Name { member, incarnation } => out.u8(3).u32(10).node(*member).u64(*incarnation),
     }
@@ -166,7 +165,8 @@ fn entry(fields: &mut Fields<'_>) -> Option<Entry> {
     let (term, kind, mut body) = (term(fields)?, fields.u8()?, Fields::of(fields.long()?));
     let payload = match kind {
         0 => Payload::Empty,
-        1 => Payload::Data(Arc::new(body.rest()?.to_vec())),
+        1 => Payload::Data(body.rest()?.to_vec().into()),
+        4 => Payload::Piece(body.rest()?.to_vec().into()),
         2 => Payload::Map(Map::decode(body.rest()?)?.into()),
         3 => Payload::Name { member: body.node()?, incarnation: body.u64()? },
         _ => return None,

@@ -2,6 +2,8 @@
 
 use std::{fmt, sync::Arc};
 
+use crate::bytes::Bytes;
+
 use base::{members::Map, record::NodeId};
 
 /// A term has at most one leader.
@@ -47,8 +49,10 @@ pub struct Entry {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Payload {
-    /// Bytes of the owner.
-    Data(Arc<Vec<u8>>),
+    /// Bytes of the owner: a whole proposal, or the end of one that began in the pieces before this entry.
+    Data(Bytes),
+    /// A part of a large proposal, other than the last. Pieces that no `Data` of their term follows are void.
+    Piece(Bytes),
     /// The first entry of a leader. Its commit also commits all that earlier leaders left.
     Empty,
     /// The members from this entry on, whether or not it is committed.
@@ -58,12 +62,17 @@ pub enum Payload {
 }
 
 impl Entry {
+    #[must_use]
+    pub const fn is_piece(&self) -> bool {
+        matches!(self.payload, Payload::Piece(_))
+    }
+
     /// About the bytes of memory that it takes.
     #[must_use]
     pub fn size(&self) -> u64 {
         const OVERHEAD: u64 = 96;
         match &self.payload {
-            Payload::Data(bytes) => OVERHEAD + bytes.len() as u64,
+            Payload::Data(bytes) | Payload::Piece(bytes) => OVERHEAD + bytes.own().len() as u64,
             Payload::Empty | Payload::Map(_) | Payload::Name { .. } => OVERHEAD,
         }
     }

@@ -128,9 +128,17 @@ impl Leader {
         self.peers.iter().map(|peer| peer.matched).fold(local.log.durable(), Index::min)
     }
 
-    /// The index after which followers need the entries that are to follow their snapshots.
-    pub(crate) fn pinned(&self) -> Option<Index> {
-        self.peers.iter().filter_map(|peer| peer.pinned).min()
+    /// The index after which followers need entries beyond the usual limit: those that are to follow a snapshot, and
+    /// the pieces of a large proposal, which a healthy follower may lack only because it is slower than the quorum.
+    pub(crate) fn pinned(&self, local: &Local) -> Option<Index> {
+        let lacks_pieces = |peer: &&Progress| {
+            peer.matched < local.log.last_piece()
+                && peer.matched >= local.log.base().index
+                && peer.is_replicating()
+                && local.connected.contains(peer.id)
+        };
+        let behind = self.peers.iter().filter(lacks_pieces).map(|peer| peer.matched);
+        self.peers.iter().filter_map(|peer| peer.pinned).chain(behind).min()
     }
 
     pub(crate) fn propose_map(&mut self, local: &mut Local, map: &Map) -> Result<Index, Refused> {

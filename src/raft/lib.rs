@@ -33,6 +33,7 @@
 //!
 //! `sim/raft` has its scripted tests, a random simulation and an exhaustive search.
 
+mod bytes;
 mod candidate;
 mod codec;
 mod election;
@@ -49,6 +50,7 @@ mod voters;
 mod writing;
 
 pub use crate::{
+    bytes::Bytes,
     election::TERMS_SKIPPED,
     entry::{Entry, Index, Mark, Payload, Position, Promise, Record, Snapshot, Term},
     leader::Refused,

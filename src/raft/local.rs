@@ -179,14 +179,15 @@ impl Local {
     /// The commit index goes to the disk with the next entries, or after a heartbeat. Only a start and a backup
     /// need it.
     pub(crate) fn plan_commit(&mut self, now: Instant) {
-        if self.written_commit < self.log.commit().min(self.log.written()) {
+        if self.written_commit < self.log.before_pieces(self.log.commit().min(self.log.written())) {
             self.commit_due.get_or_insert(Timer(now + self.config.heartbeat));
         }
     }
 
     /// See [`crate::Raft::write_commit`].
     pub(crate) fn write_commit(&mut self, index: Index) -> bool {
-        if self.written_commit < index.min(self.log.commit()).min(self.log.written()) {
+        let known = index.min(self.log.commit()).min(self.log.written());
+        if self.written_commit < self.log.before_pieces(known) {
             self.commit_due = Some(Timer(Instant::ZERO));
         }
         self.written_commit >= index
@@ -222,6 +223,7 @@ impl Local {
         self.log.on_writing(last.index);
         let commits = commits && last.term == self.promise.term;
         let commit = if commits { last.index } else { self.log.commit().min(last.index) };
+        let commit = self.log.before_pieces(commit);
         if let Some(position) = self.log.position(commit).filter(|_| commit > self.written_commit) {
             self.written_commit = commit;
             show(&Record::Commit(position));

@@ -5,12 +5,16 @@
 //!    | on the disk  | being written | only in memory |
 //! ```
 //! Entries up to `base` are dropped: they are committed and applied. `commit` is between `base` and `last`. It may
-//! be above `durable`, for the disks of other members can be a quorum.
+//! be above `durable`, for the disks of other members can be a quorum. It is never on a piece of a large proposal, so
+//! whatever follows the commit index (applying, snapshots, reads) sees a proposal whole or not at all.
 
 use std::{collections::VecDeque, sync::Arc};
 
 use crate::entry::{Entry, Index, Payload, Position, Snapshot, Term};
-use base::members::Map;
+use base::{
+    members::Map,
+    probe::{Mutant, planted},
+};
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Log {
@@ -21,6 +25,8 @@ pub(crate) struct Log {
     dropped: u64,
     /// The maps among the entries, oldest first.
     maps: Vec<(Index, Arc<Map>)>,
+    /// The index of the last piece that was appended. It may have been removed since.
+    last_piece: Index,
     commit: Index,
     written: Index,
     durable: Index,
@@ -34,6 +40,7 @@ impl Log {
             entries: VecDeque::new(),
             dropped: 0,
             maps: Vec::new(),
+            last_piece: Index(0),
             commit: at,
             written: at,
             durable: at,
@@ -95,14 +102,42 @@ impl Log {
         sum(last).saturating_sub(sum(after))
     }
 
+    /// The size of the whole proposal that the first entry is a piece of, or 0 if it is no piece.
+    pub(crate) fn first_proposal_size(&self) -> u64 {
+        match self.entries.front() {
+            Some((Entry { payload: Payload::Piece(bytes), .. }, _)) => bytes.whole().len() as u64,
+            _ => 0,
+        }
+    }
+
     /// The newest map up to an index, and the index of its entry.
     pub(crate) fn map_at(&self, index: Index) -> (Index, &Arc<Map>) {
         let newest = self.maps.iter().rev().find(|(at, _)| *at <= index);
         newest.map_or((self.base.last.index, &self.base.map), |(at, map)| (*at, map))
     }
 
-    pub(crate) fn push(&mut self, entry: Entry) -> Index {
+    pub(crate) const fn last_piece(&self) -> Index {
+        self.last_piece
+    }
+
+    /// The highest index up to `index` that is not on a piece.
+    pub(crate) fn before_pieces(&self, mut index: Index) -> Index {
+        while index <= self.last_piece
+            && self.entry(index).is_some_and(Entry::is_piece)
+            && !planted(Mutant::CommitsPiece)
+        {
+            index = index.previous();
+        }
+        index
+    }
+
+    pub(crate) fn push(&mut self, mut entry: Entry) -> Index {
         let index = self.last().index.next();
+        if entry.is_piece() {
+            self.last_piece = self.last_piece.max(index);
+        } else if index.previous() <= self.last_piece {
+            entry.join_pieces(self.entries.iter_mut().rev().map(|(entry, _)| entry));
+        }
         if let Payload::Map(map) = &entry.payload {
             self.maps.push((index, Arc::clone(map)));
         }
@@ -121,7 +156,9 @@ impl Log {
 
     pub(crate) fn commit_to(&mut self, index: Index) {
         debug_assert!(index <= self.last().index, "only an entry of the log is committed");
-        self.commit = self.commit.max(index);
+        if index > self.commit {
+            self.commit = self.commit.max(self.before_pieces(index));
+        }
     }
 
     /// The disk has been given the entries up to an index.

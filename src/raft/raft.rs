@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::{
+    bytes::Bytes,
     candidate::Candidate,
     entry::{Entry, Index, Mark, Payload, Position, Promise, Record, Snapshot, Term},
     follower::Follower,
@@ -165,7 +166,13 @@ impl Raft {
         }
     }
 
-    /// The same, but it replaces what was said before: the patience may end sooner.
+    /// This member has been too busy to read its messages, so the silence of the others counts from `now`.
+    pub fn on_long_turn(&mut self, now: Instant, rng: &mut Rng) {
+        let peers: Vec<NodeId> = self.local.peers().collect();
+        peers.into_iter().for_each(|peer| self.on_sign_of_life(now, peer, rng));
+    }
+
+    /// Like [`Raft::on_sign_of_life`], but it replaces what was said before, so the patience may end sooner.
     pub fn expect_at(&mut self, at: Instant, member: NodeId, rng: &mut Rng) {
         match &mut self.role {
             Role::Follower(follower) if follower.leader == Some(member) => {
@@ -309,16 +316,21 @@ impl Raft {
         let (shared, pinned) = match &self.role {
             Role::Candidate { .. } => (Index(0), None),
             Role::Follower(follower) => (follower.shared(), None),
-            Role::Leader(leader) => (leader.shared(&self.local), leader.pinned()),
+            Role::Leader(leader) => (leader.shared(&self.local), leader.pinned(&self.local)),
         };
         let Local { log, config, .. } = &mut self.local;
         let last = applied.min(log.commit()).min(log.durable());
         while log.base().index < last {
-            let (base, size) = (log.base().index, log.size(log.base().index, last));
-            let is_pinned = pinned.is_some_and(|pinned| base >= pinned);
-            if base >= shared
-                && size <= if is_pinned { config.kept_for_snapshot } else { config.kept }
-            {
+            let base = log.base().index;
+            let (size, most) = match pinned {
+                // The proposal at the front does not count, for it alone may exceed the limit.
+                Some(pinned) if base >= pinned => {
+                    let size = log.size(base, last).saturating_sub(log.first_proposal_size());
+                    (size, config.kept_for_snapshot)
+                }
+                _ => (log.size(base, last), config.kept),
+            };
+            if base >= shared && size <= most {
                 break;
             }
             log.pop();
@@ -328,10 +340,15 @@ impl Raft {
 
 /// What the owner asks of a leader, and of a follower.
 impl Raft {
-    /// Appends an entry, if this member [leads](Raft::leads).
-    pub fn propose(&mut self, data: Vec<u8>) -> Option<Position> {
+    /// Appends a proposal in entries of at most `piece_size` bytes, if this member [leads](Raft::leads). Returns the
+    /// position of the last one, with which the proposal is committed.
+    pub fn propose(&mut self, data: Vec<u8>, piece_size: usize) -> Option<Position> {
         self.leads()?;
-        self.local.append(Payload::Data(Arc::new(data)));
+        let mut bytes = Bytes::from(data);
+        while let Some(piece) = bytes.split_off_piece(piece_size) {
+            self.local.append(Payload::Piece(piece));
+        }
+        self.local.append(Payload::Data(bytes));
         Some(self.local.log.last())
     }
 
@@ -485,6 +502,47 @@ impl Raft {
     #[must_use]
     pub const fn durable(&self) -> Index {
         self.local.log.durable()
+    }
+
+    /// The index of the last entry of the proposal that begins at `first`. None if the entries in memory don't have
+    /// that proposal whole.
+    #[inline]
+    #[must_use]
+    pub fn end_of_proposal(&self, first: Position) -> Option<Index> {
+        let mut index = first.index;
+        while self.entry(index).filter(|entry| entry.term == first.term)?.is_piece() {
+            index = index.next();
+        }
+        Some(index)
+    }
+
+    /// A number that changes whenever more is committed, or a disk has more pieces of a large proposal.
+    #[must_use]
+    pub fn progress(&self) -> u64 {
+        let last_piece = self.local.log.last_piece();
+        if !self.has_open_pieces() {
+            return self.commit().0;
+        }
+        let disks = self.followers().map(|(_, matched, _)| matched).chain([self.durable()]);
+        disks.fold(self.commit().0, |sum, index| sum.wrapping_add(index.min(last_piece).0))
+    }
+
+    /// Whether the pieces of a large proposal wait for their commit.
+    #[must_use]
+    pub fn has_open_pieces(&self) -> bool {
+        self.local.log.last_piece() > self.commit()
+    }
+
+    /// Whether the log has had a piece since it was last replaced.
+    #[must_use]
+    pub const fn has_had_pieces(&self) -> bool {
+        self.local.log.last_piece().0 > 0
+    }
+
+    /// Whether no message can leave, because the disk has not synced the term or the vote yet (L1).
+    #[must_use]
+    pub fn holds_messages(&self) -> bool {
+        self.local.holds_messages()
     }
 
     /// An entry that is in memory.

@@ -1,168 +1,220 @@
-//! Commands on whole collections: the leader may be silent for long, and their results may be of any size.
+//! Large and slow requests: entries in pieces, busy nodes, and when a waiting request fails.
 
-use base::time::Millis;
-use data::store::strong::StrongDb;
-use harness::cluster::{Cluster, Setup};
+use std::cell::Cell;
 
-/// The members of `big` have 40 MiB, more than one entry takes.
-const MEMBERS: usize = 640;
-const FILL: &str =
-    "EVAL \"for n = ARGV[1], 640, 4 do redis.call('sadd', 'big', n .. ('x'):rep(65536)) end\" 0";
+use base::{
+    limits::{Limits, Timing},
+    probe::{Mutant, plant},
+    time::Millis,
+};
+use harness::cluster::Setup;
+use node::{Busy, RequestId};
 
-struct Three {
-    cluster: Cluster,
-    /// The leader first.
-    nodes: [usize; 3],
+use crate::three::Three;
+
+/// A script that sets 200 keys, and so logs some twenty pieces.
+const FILL: &str = "EVAL \"for n = 1, 200 do redis.call('set', n, ('x'):rep(60)) end return redis.call('incr', KEYS[1])\" 1 runs";
+
+/// Three nodes with small pieces, of which a follower is sent four ahead of its disk.
+fn with_small_pieces() -> Three {
+    let limits =
+        Limits { entry_piece: 1000, entries_window: 4000, entries_kept: 2000, ..Limits::DEFAULT };
+    Three::on(Setup { limits, ..Setup::default() })
+}
+
+fn holds_but_not_with(bug: Mutant, is_kept: impl Fn() -> bool) {
+    assert!(is_kept());
+    plant(Some(bug));
+    let is_kept = is_kept();
+    plant(None);
+    assert!(!is_kept, "{bug:?} was not noticed");
 }
 
 impl Three {
-    fn new() -> Self {
-        let mut cluster = Cluster::new(Setup::default());
-        cluster.advance(Millis(3000));
-        let leader = cluster.leader().expect("one was elected");
-        Self { cluster, nodes: [0, 1, 2].map(|ahead| (leader + ahead) % 3) }
+    fn raft(&self, node: usize) -> &raft::Raft {
+        self.cluster.node(self.nodes[node]).expect("it runs").raft()
     }
 
-    fn with_big_set() -> Self {
-        let mut three = Self::new();
-        (1..=4).for_each(|first| assert_eq!(three.ask(0, &format!("{FILL} {first}")), "$-1"));
-        assert_eq!(three.ask(0, "SET target old EX 1000"), "+OK");
-        three
+    fn stall_disks(&mut self, nodes: &[usize], is_stalled: bool) {
+        nodes.iter().for_each(|node| self.cluster.stall_disk(self.nodes[*node], is_stalled));
     }
 
-    fn send(&mut self, node: usize, requests: &str) -> usize {
-        let client = self.cluster.connect(self.nodes[node]);
-        self.cluster.send(client, format!("{requests}\r\n").as_bytes());
-        client
-    }
-
-    fn heard(&mut self, client: usize, ms: u64) -> String {
-        self.cluster.advance(Millis(ms));
-        let text = String::from_utf8(self.cluster.take_received(client)).expect("text");
-        text.lines().collect::<Vec<_>>().join(" ")
-    }
-
-    fn ask(&mut self, node: usize, requests: &str) -> String {
-        let client = self.send(node, requests);
-        self.heard(client, 20)
-    }
-
-    fn keys(&self, node: usize) -> u64 {
-        let node = self.cluster.node(self.nodes[node]).expect("it runs");
-        node.store().strong.counts(StrongDb::FIRST).keys
-    }
-
-    /// The term and the index of the last entry at the first leader.
-    fn log(&self) -> (u64, u64) {
-        let last = self.cluster.node(self.nodes[0]).expect("it runs").raft().last();
-        (last.term.0, last.index.0)
-    }
-
-    fn stall_followers(&mut self, is_stalled: bool) {
-        self.nodes[1..].iter().for_each(|follower| self.cluster.stall_disk(*follower, is_stalled));
-    }
-
-    /// Begins SUNIONSTORE, and stops it halfway: the followers' disks take nothing.
-    fn stage_a_part(&mut self, node: usize) -> usize {
-        let client = self.send(node, "SUNIONSTORE target big");
+    /// Lets the disks of the followers take one window of entries.
+    fn write_once(&mut self) {
+        for follower in [1, 2] {
+            self.cluster.stall(self.nodes[0], self.nodes[follower]);
+        }
+        self.stall_disks(&[1, 2], false);
         self.cluster.settle();
-        self.stall_followers(true);
-        assert_eq!(self.heard(client, 10), "");
-        assert_eq!(self.keys(0), 3, "a part is built");
-        client
+        self.stall_disks(&[1, 2], true);
+        self.cluster.heal();
+    }
+
+    fn tell_busy(&mut self, busy: &Busy) {
+        for node in self.nodes {
+            if let Some((node, now)) = self.cluster.drive(node) {
+                node.handle_busy(now, None, busy);
+            }
+        }
+    }
+
+    /// Some nodes take no turn for this long, and their drivers tell the others that they are busy.
+    fn be_busy(&mut self, nodes: &[usize], span: Millis) {
+        let frozen =
+            Vec::from_iter(nodes.iter().map(|node| self.cluster.freeze(self.nodes[*node])));
+        let heartbeat = Timing::DEFAULT.heartbeat;
+        for _ in 0..span.0 / heartbeat.0 {
+            self.cluster.advance(heartbeat);
+            frozen.iter().flatten().for_each(|node| self.tell_busy(&node.busy_frame()));
+        }
+        for (node, frozen) in nodes.iter().zip(frozen) {
+            self.cluster.thaw(self.nodes[*node], frozen);
+            let (node, now) = self.cluster.drive(self.nodes[*node]).expect("it runs");
+            node.handle_long_turn(now);
+        }
     }
 }
 
 #[test]
-fn a_result_that_no_entry_could_hold_is_logged_in_pieces_and_takes_effect_at_once() {
-    let mut three = Three::with_big_set();
+fn a_large_request_is_logged_in_pieces_and_survives_restarts() {
+    let mut three = with_small_pieces();
     for node in 0..2 {
-        let before = three.log();
-        let requests = "SUNIONSTORE target big\r\nSCARD target\r\nTTL target\r\nDBSIZE";
-        assert_eq!(three.ask(node, requests), format!(":{MEMBERS} :{MEMBERS} :-1 :2"));
-        assert!(three.log().0 == before.0 && three.log().1 > before.1 + 100);
+        let before = three.raft(0).last().index.0;
+        assert_eq!(three.ask(node, FILL), format!(":{}", node + 1));
+        assert!(three.raft(0).last().index.0 > before + 15);
     }
-    let waiter = three.send(2, "BLMOVE sorted other LEFT LEFT 0\r\nSTRLEN none");
-    assert_eq!(three.ask(1, "SORT big ALPHA LIMIT 0 100 STORE sorted\r\nLLEN sorted"), ":100 :99");
-    assert!(three.heard(waiter, 0).starts_with("$65539 100xxx"));
-    assert!(three.cluster.agrees());
-    let refused = three.ask(0, "MULTI\r\nSUNIONSTORE again big\r\nEXEC");
-    assert!(refused.contains("can write at most 35651584 bytes"), "{refused}");
-}
-
-#[test]
-fn a_large_removal_is_logged_in_pieces_and_keeps_the_expiry() {
-    let mut three = Three::new();
-    let push = format!("RPUSH list{}", " a b".repeat(15_000));
-    (0..32).for_each(|_| assert!(three.ask(0, &push).starts_with(':')));
-    let before = three.log().1;
-    let requests =
-        "EXPIRE list 1000\r\nLREM list 0 a\r\nLLEN list\r\nLPOS list a\r\nPERSIST list\r\nDBSIZE";
-    assert_eq!(three.ask(1, requests), ":1 :480000 :480000 $-1 :1 :1");
-    assert!(three.log().1 > before + 8 && three.cluster.agrees());
-}
-
-#[test]
-fn a_failover_in_the_middle_leaves_no_part_and_the_request_is_run_again() {
-    let mut three = Three::with_big_set();
-    let client = three.stage_a_part(1);
-    let reader = three.send(2, "READONLY\r\nGET target");
-    assert_eq!(three.heard(reader, 0), "+OK $3 old");
-    three.cluster.crash(three.nodes[0]);
-    three.stall_followers(false);
-    assert_eq!(three.heard(client, 1000), format!(":{MEMBERS}"));
-    three.cluster.restart(three.nodes[0]);
+    three.cluster.advance(Millis(200));
+    (0..3).for_each(|node| three.restart(node));
     three.cluster.advance(Millis(3000));
-    assert_eq!([0, 1, 2].map(|node| three.keys(node)), [2; 3]);
+    assert_eq!(three.ask(2, "DBSIZE\r\nGET runs"), ":201 2");
     assert!(three.cluster.agrees());
 }
 
 #[test]
-fn a_request_that_is_overdue_in_the_middle_never_takes_effect() {
-    let mut three = Three::with_big_set();
-    let client = three.stage_a_part(0);
-    three.cluster.send(client, b"SET target new\r\n");
-    let errors = three.heard(client, 2000);
-    assert_eq!(errors.matches("-NOREPLICAS").count(), 2, "{errors}");
-    three.stall_followers(false);
-    three.cluster.send(client, b"GET target\r\n");
-    assert_eq!(three.heard(client, 1500), "$3 old");
-    assert_eq!(three.keys(0), 2);
-}
-
-/// The leader expects millions of lookups. They end early, so the test lets the time pass instead.
-fn announce_long_silence(three: &mut Three) -> usize {
-    let fill =
-        "for n = 1, 3000 do redis.call('zadd', 'a', n, n) redis.call('zadd', 'b', n, -n) end";
-    three.ask(0, &format!("EVAL \"{fill}\" 0"));
-    let client = three.send(1, &format!("ZINTERSTORE target 10001 a{}", " b".repeat(10_000)));
-    three.cluster.settle();
-    client
+fn a_failover_between_two_pieces_leaves_no_part_of_the_request() {
+    holds_but_not_with(Mutant::AppliesPiece, || {
+        let mut three = with_small_pieces();
+        three.stall_disks(&[1, 2], true);
+        three.wait(0, FILL);
+        three.cluster.crash(three.nodes[0]);
+        three.stall_disks(&[1, 2], false);
+        three.cluster.advance(Millis(1000));
+        three.ask(1, "DBSIZE") == ":0"
+    });
 }
 
 #[test]
-fn the_followers_and_their_requests_wait_for_as_long_as_the_leader_has_said() {
+fn a_request_whose_last_piece_is_lost_is_run_again_once() {
+    let mut three = with_small_pieces();
+    three.stall_disks(&[1, 2], true);
+    let client = three.wait(0, FILL);
+    three.isolate(0);
+    three.stall_disks(&[1, 2], false);
+    assert_eq!(three.heard(client, 800), "");
+    three.cluster.heal();
+    assert_eq!(three.heard(client, 900), ":1");
+    assert_eq!(three.ask(1, "DBSIZE\r\nGET runs"), ":201 1");
+}
+
+#[test]
+fn the_commit_index_never_rests_on_a_piece() {
+    holds_but_not_with(Mutant::CommitsPiece, || {
+        let mut three = with_small_pieces();
+        let before = three.raft(0).commit();
+        three.stall_disks(&[1, 2], true);
+        let client = three.wait(0, FILL);
+        three.write_once();
+        assert_eq!(three.heard(client, 10), "");
+        assert!(three.raft(1).durable() > before);
+        three.raft(0).commit() == before
+    });
+}
+
+#[test]
+fn a_slower_follower_gets_the_pieces_and_no_snapshot() {
+    let mut three = with_small_pieces();
+    three.stall_disks(&[2], true);
+    assert_eq!(three.ask(0, FILL), ":1");
+    assert!(three.raft(0).entry(three.raft(2).durable().next()).is_some());
+}
+
+#[test]
+fn a_request_waits_as_long_as_its_pieces_get_further() {
+    for node in 0..2 {
+        let mut three = with_small_pieces();
+        three.stall_disks(&[1, 2], true);
+        let client = three.wait(node, FILL);
+        for _ in 0..3 {
+            assert_eq!(three.heard(client, 8000), "");
+            three.write_once();
+        }
+        three.stall_disks(&[1, 2], false);
+        assert_eq!(three.heard(client, 100), ":1");
+    }
+}
+
+#[test]
+fn a_write_is_in_doubt_when_nothing_is_committed_for_the_progress_timeout() {
     let mut three = Three::new();
-    let (term, client) = (three.log().0, announce_long_silence(&mut three));
-    let others = [three.send(2, "INCR n"), three.send(2, "GET none")];
-    let leader = three.cluster.freeze(three.nodes[0]);
-    assert_eq!(three.heard(client, 20_000), "");
-    three.cluster.thaw(three.nodes[0], leader);
-    assert_eq!(three.heard(client, 100), ":0");
-    assert_eq!(others.map(|other| three.heard(other, 0)), [":1", "$-1"]);
-    assert_eq!(three.log().0, term);
-    // The rest of the notice is void.
+    three.stall_disks(&[0, 1, 2], true);
+    let clients = [0, 1].map(|node| three.wait(node, "SET k v"));
+    assert_eq!(three.heard(clients[0], 9900), "");
+    assert!(three.heard(clients[0], 300).starts_with("-INDOUBT"));
+    assert!(three.heard(clients[1], 0).starts_with("-INDOUBT"));
+}
+
+#[test]
+fn a_leader_whose_disk_hangs_hands_over_and_goes_on_serving_its_clients() {
+    let mut three = Three::new();
+    three.stall_disks(&[0], true);
+    let client = three.client(0, "INCR n", ":1");
+    for n in 2..60 {
+        three.cluster.send(client, b"INCR n\r\n");
+        assert_eq!(three.heard(client, 50), format!(":{n}"));
+        three.cluster.send(client, b"GET n\r\n");
+        assert_eq!(three.heard(client, 50), n.to_string());
+    }
+    assert_ne!(three.cluster.leader(), Some(three.nodes[0]));
+}
+
+#[test]
+fn busy_nodes_cause_no_election_and_no_error() {
+    for busy in [&[0][..], &[1, 2]] {
+        let mut three = Three::new();
+        let (term, idle) = (three.raft(0).term(), usize::from(busy == [0]));
+        busy.iter().for_each(|node| three.cluster.stall(three.nodes[idle], three.nodes[*node]));
+        let clients = ["INCR n", "GET none"].map(|request| three.wait(idle, request));
+        three.be_busy(busy, Millis(40_000));
+        three.cluster.heal();
+        assert_eq!(clients.map(|client| three.heard(client, 20)), [":1", "$-1"]);
+        assert_eq!([0, 1, 2].map(|node| three.raft(node).term()), [term; 3]);
+    }
+}
+
+#[test]
+fn a_leader_that_freezes_while_it_is_busy_is_replaced_as_quickly_as_ever() {
+    let mut three = Three::new();
+    three.cluster.stall(three.nodes[1], three.nodes[0]);
+    let client = three.wait(1, "INCR n");
+    three.be_busy(&[0], Millis(20_000));
     three.cluster.freeze(three.nodes[0]);
-    assert!(three.cluster.advance_until(Millis(1000), |cluster| cluster.leader().is_some()));
+    assert_eq!(three.heard(client, 600), ":1");
 }
 
 #[test]
-fn a_leader_that_dies_in_its_silence_is_replaced_at_once_and_no_request_fails() {
-    let mut three = Three::new();
-    let client = announce_long_silence(&mut three);
-    let leader = three.cluster.freeze(three.nodes[0]);
-    assert_eq!(three.heard(client, 10_000), "");
-    three.cluster.thaw(three.nodes[0], leader);
-    three.cluster.crash(three.nodes[0]);
-    assert_eq!(three.heard(client, 300), ":0");
+fn a_request_that_was_running_when_its_leader_stopped_is_not_retried() {
+    thread_local!(static RUNNING: Cell<Option<RequestId>> = const { Cell::new(None) });
+    holds_but_not_with(Mutant::RetriesSuspect, || {
+        let mut three = Three::new();
+        let (leader, _) = three.cluster.drive(three.nodes[0]).expect("it runs");
+        leader.set_request_watcher(|request| RUNNING.set(request.or(RUNNING.get())));
+        let busy = leader.busy_frame();
+        [1, 2].iter().for_each(|node| three.cluster.stall(three.nodes[0], three.nodes[*node]));
+        let [other, suspect] = ["INCR other", "INCR suspect"].map(|request| three.wait(1, request));
+        three.tell_busy(&Busy { request: RUNNING.take(), ..busy });
+        three.cluster.freeze(three.nodes[0]);
+        assert_eq!(three.heard(other, 1000), ":1");
+        three.heard(suspect, 0).starts_with("-ERR the leader stopped while")
+            && three.ask(2, "EXISTS suspect") == ":0"
+    });
 }

@@ -2,7 +2,10 @@
 
 use std::cell::Cell;
 
-use base::{limits::Limits, time::Millis};
+use base::{
+    limits::Limits,
+    time::{Clock, Millis},
+};
 use data::lua::Engine;
 use harness::{
     cluster::{Cluster, Setup},
@@ -12,7 +15,7 @@ use proptest::prelude::proptest;
 
 use crate::three::Three;
 
-/// Long work has twenty times the steps, and ten times the time.
+/// A request ends after 300,000 instructions.
 const SMALL: Limits =
     Limits { script_steps_max: 15_000, script_memory_max: 2 << 20, ..Limits::DEFAULT };
 
@@ -20,8 +23,14 @@ fn eval(engine: &mut Engine, script: &str) -> String {
     String::from_utf8_lossy(&fuzzing::eval(engine, script.as_bytes(), &[])).into_owned()
 }
 
+fn eval_by(clock: Clock, script: &str) -> String {
+    let engine = &mut Engine::new(&Limits::DEFAULT);
+    String::from_utf8_lossy(&fuzzing::eval_by(Some(clock), engine, script.as_bytes(), &[]))
+        .into_owned()
+}
+
 fn run(script: &str) -> String {
-    eval(&mut Engine::new(&SMALL, Millis(0)), script)
+    eval(&mut Engine::new(&SMALL), script)
 }
 
 /// Each line is a script.
@@ -154,7 +163,7 @@ fn a_script_sees_nothing_of_earlier_ones() {
 
 #[test]
 fn a_turn_has_a_share_of_the_budget() {
-    let mut engine = Engine::new(&SMALL, Millis(0));
+    let mut engine = Engine::new(&SMALL);
     assert_eq!(eval(&mut engine, "return 1"), ":1\r\n");
     assert!(!engine.is_busy());
     assert_eq!(eval(&mut engine, "for i = 1, 1e4 do end return 1"), ":1\r\n");
@@ -181,17 +190,18 @@ fn the_scripts_of_a_transaction_share_one_budget() {
     assert_eq!(ask(&long.repeat(2)), "1\n1\n");
 }
 
-/// With this clock each reading takes a millisecond.
+/// With this clock each reading takes a second.
 #[test]
 fn the_clock_is_read_more_often_when_strings_are_large() {
     thread_local!(static MICROS: Cell<u64> = const { Cell::new(0) });
     let compare = |size: &str| {
-        let mut engine = Engine::new(&Limits::DEFAULT, Millis(5));
-        engine.set_clock(|_| MICROS.replace(MICROS.get() + 1000));
-        eval(&mut engine, &format!("local s = ('a'):rep({size}) for i = 1, 99 do end return 1"))
+        eval_by(
+            || MICROS.replace(MICROS.get() + 1_000_000),
+            &format!("local s = ('a'):rep({size}) for i = 1, 99 do end return 1"),
+        )
     };
     assert_eq!(compare("100"), ":1\r\n");
-    assert!(compare("9e6").contains("50 ms of processor time; nothing written"));
+    assert!(compare("9e6").contains("30000 ms (script-timeout); nothing written"));
 }
 
 #[test]
@@ -220,15 +230,14 @@ proptest! {
 fn the_clock_is_read_more_often_once_a_script_may_have_a_long_string() {
     thread_local!(static READINGS: Cell<u32> = const { Cell::new(0) });
     let readings = |string: &str| {
-        let mut engine = Engine::new(&SMALL, Millis(90));
-        engine.set_clock(|_| {
+        let clock = || {
             READINGS.set(READINGS.get() + 1);
             0
-        });
+        };
         let script = format!(
             "local a = ('a'):rep(5e3) local s = {string} for i = 1, 102400 do end return 1"
         );
-        assert_eq!(eval(&mut engine, &script), ":1\r\n", "{string}");
+        assert_eq!(eval_by(clock, &script), ":1\r\n", "{string}");
         READINGS.take()
     };
     assert!(readings("a") < 200);

@@ -7,7 +7,6 @@ use base::{
     limits::Limits,
     proto::Workspace,
     record::{Db, Version},
-    time::Millis,
 };
 use data::{
     command::{
@@ -61,7 +60,7 @@ fn talk(input: &[u8], piece: usize) -> Vec<u8> {
     let mut connection = Connection::new();
     let mut workspace = Workspace::default();
     let limits = Limits { script_steps_max: 5000, script_memory_max: 1 << 20, ..Limits::DEFAULT };
-    let (tables, lua) = (Tables::new(1, 0), Engine::new(&limits, Millis(0)));
+    let (tables, lua) = (Tables::new(1, 0), Engine::new(&limits));
     let mut store = Store { tables, lua, map: BTreeMap::new(), runs: VecDeque::new() };
     let mut replies = Vec::new();
     for bytes in input.chunks(piece) {

@@ -5,7 +5,7 @@ use base::{
     proto::{Style, Workspace},
     record::Version,
     rng::Rng,
-    time::Millis,
+    time::Clock,
 };
 use data::{
     command::Spec,
@@ -53,8 +53,7 @@ const PATTERNS: &str = "local pattern, text = ... local all = ''
 pub fn lua(data: &[u8]) {
     let Some((choice, rest)) = data.split_first() else { return };
     let limits = Limits { script_steps_max: 2_500, script_memory_max: 1 << 20, ..Limits::DEFAULT };
-    let run =
-        |text: &[u8], words: &[&[u8]]| eval(&mut Engine::new(&limits, Millis(0)), text, words);
+    let run = |text: &[u8], words: &[&[u8]]| eval(&mut Engine::new(&limits), text, words);
     let mut lines = rest.splitn(2, |byte| *byte == b'\n');
     let two = [(); 2].map(|()| lines.next().unwrap_or_default());
     let is_over = |reply: &[u8]| reply.starts_with(b"-ERR the script exceeded");
@@ -84,6 +83,16 @@ pub fn lua(data: &[u8]) {
 
 /// The reply in RESP3 to a script whose one key is `k`, and does not exist.
 pub fn eval(engine: &mut Engine, text: &[u8], arguments: &[&[u8]]) -> Vec<u8> {
+    eval_by(None, engine, text, arguments)
+}
+
+/// Like [`eval`], with the default time limit by a clock.
+pub fn eval_by(
+    clock: Option<Clock>,
+    engine: &mut Engine,
+    text: &[u8],
+    arguments: &[&[u8]],
+) -> Vec<u8> {
     let mut words = Workspace::new();
     for word in [b"EVAL", text, b"1", b"k"].iter().chain(arguments) {
         words.push(word);
@@ -100,7 +109,11 @@ pub fn eval(engine: &mut Engine, text: &[u8], arguments: &[&[u8]]) -> Vec<u8> {
     });
     requests.push(Spec::named(b"eval").expect("a command"), words.pushed());
     let mut replies = Replies::default();
-    carry_out(&requests, (&mut Tables::new(1, 0), engine), &mut replies);
+    let (tables, changes, rng) = (&mut Tables::new(1, 0), &mut Vec::new(), &mut Rng::new(0));
+    tables.keep_undo(true);
+    let tx = &mut Tx::new(tables, changes, rng, Mode::Leader { floor: Version::NONE }, 0);
+    tx.clock = clock;
+    assert_eq!(requests.run((0, false), (tx, engine), &mut replies, |_, _, _| false), Stop::Done);
     replies.bytes(0, 1).to_vec()
 }
 
@@ -118,8 +131,7 @@ pub(super) fn carry_out(
             Tx::new(tables, &mut changes, &mut rng, Mode::Leader { floor: Version::NONE }, 0);
         let stop =
             requests.run((replies.len() - before, false), (&mut tx, lua), replies, |_, _, _| false);
-        assert!(stop == Stop::Done || stop == Stop::Long && !lua.is_long(), "{stop:?}");
-        lua.set_long(stop == Stop::Long);
+        assert_eq!(stop, Stop::Done);
     }
     changes
 }

@@ -78,8 +78,7 @@ fn requests(bytes: &[u8]) -> bool {
     assert_eq!(decode(&again).map(|again| again.len()), Some(requests.len()));
     let ([mut leader, mut follower], mut replies) =
         ([1, 2].map(|seed| Tables::new(4, seed)), Replies::default());
-    let changes =
-        carry_out(&requests, (&mut leader, &mut Engine::new(&LIMITS, Millis(0))), &mut replies);
+    let changes = carry_out(&requests, (&mut leader, &mut Engine::new(&LIMITS)), &mut replies);
     assert_eq!(replies.len(), requests.len());
     assert!(follower.apply_all(&changes, |_, _| {}));
     leader.check();

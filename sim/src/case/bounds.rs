@@ -61,6 +61,7 @@ pub(super) struct LimitsShape {
     #[serde(skip)]
     checkpoint_rest: Millis,
     checkpoint_slice: usize,
+    entry_piece: usize,
     entries_window: u64,
     entries_kept: u64,
     entries_kept_for_snapshot: u64,
@@ -85,6 +86,12 @@ pub(super) struct TimingShape {
     skew_max: Millis,
     #[serde(with = "MillisShape")]
     request: Millis,
+    #[serde(with = "MillisShape", default = "default_progress")]
+    progress: Millis,
     #[serde(with = "MillisShape")]
     drain: Millis,
+}
+
+const fn default_progress() -> Millis {
+    Timing::DEFAULT.progress
 }

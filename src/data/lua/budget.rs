@@ -1,9 +1,8 @@
-//! Bounds the steps, time and memory of scripts.
+//! Limits the time and the memory of scripts.
 //!
-//! A step is an instruction of the interpreter, or about as much work in a library. Steps are the same
-//! on every machine, but one instruction can compare or copy megabytes. So the driver's clock is read
-//! too, and the more often the larger a script's objects are. Checks are rare only while a script has no
-//! long string, and can't make one without a library, which charges for it.
+//! A step is an instruction of the interpreter, or about as much work in a library. Steps decide how often the clock
+//! is read and when a turn has run enough scripts. One instruction can compare or copy megabytes, so the clock is read
+//! more often the larger a script's objects are. Simulations have no clock, and limit the steps instead.
 //!
 //! The garbage collector runs only when it is called: then the growth of memory bounds the size of a
 //! new object, and weak tables don't depend on earlier scripts.
@@ -12,11 +11,10 @@ use std::cell::RefCell;
 
 use mlua::{Error, HookTriggers, Lua, Result, VmState};
 
-use base::{limits::Limits, time::Millis};
-
-/// The processor time of this thread, in microseconds. It is read very often. For long work it must go at least half as
-/// fast as real time, by which the followers wait.
-pub type CpuClock = fn(is_long: bool) -> u64;
+use base::{
+    limits::{Limits, RequestLimits},
+    time::Deadline,
+};
 
 /// Instructions between two checks, while all strings are known to be short.
 const INTERVAL_MAX: usize = 1024;
@@ -30,8 +28,16 @@ const UNTIMED_MAX: usize = 256;
 const SMALL_MAX: usize = INTERVAL_BYTES / UNTIMED_MAX;
 /// Bytes that are copied in the time of a step.
 const BYTES_PER_STEP: usize = 32;
-/// No more scripts begin in a turn that has used one part in so many of a request's budget.
+/// No more scripts begin in a turn that has used this fraction of [`Limits::script_steps_max`].
 const TURN_SHARE: u64 = 8;
+/// Without a clock, a request ends after this multiple of [`Limits::script_steps_max`].
+const UNTIMED_FACTOR: u64 = 20;
+/// A script may hold this many of the largest values, so that it can read one and compute another.
+const VALUES_HELD: usize = 4;
+/// The memory that a script may hold however small `proto-max-bulk-len` is.
+const MEMORY_MIN: usize = 64 << 20;
+/// Garbage is collected when the heap has doubled, but not before it has grown by this many bytes.
+const GROWTH_MIN: usize = 32 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Exceeded {
@@ -41,70 +47,71 @@ pub(super) enum Exceeded {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Cost {
-    steps: u64,
-    micros: u64,
-}
-
-const NOTHING: Cost = Cost { steps: 0, micros: 0 };
-/// So many times the usual budget is that of long work.
-const LONG: Cost = Cost { steps: 20, micros: 10 };
-
-#[derive(Clone, Copy, Debug)]
 pub(super) struct Budget {
-    pub(super) clock: Option<CpuClock>,
-    most: Cost,
-    /// `most` is that of long work.
-    pub(super) is_long: bool,
-    memory_max: usize,
+    /// [`Limits::script_steps_max`] and [`Limits::script_memory_max`].
+    steps_unit: u64,
+    memory_ceiling: usize,
     text_max: usize,
-    /// Since the turn began.
-    used: Cost,
-    /// What was used when the request began.
-    before: Cost,
+    /// The limits of the running request.
+    limits: RequestLimits,
+    deadline: Deadline,
+    steps_max: u64,
+    memory_max: usize,
+    pub(super) has_timed_out: bool,
+    /// Steps since the turn began.
+    used: u64,
+    /// The value of `used` when the request began.
+    before: u64,
 }
 
 impl Budget {
-    pub(super) const fn new(limits: &Limits, time_max: Millis) -> Self {
+    pub(super) const fn new(limits: &Limits) -> Self {
         Self {
-            clock: None,
-            is_long: false,
-            most: Cost { steps: limits.script_steps_max, micros: time_max.0 * 1000 },
-            memory_max: limits.script_memory_max,
+            steps_unit: limits.script_steps_max,
+            memory_ceiling: limits.script_memory_max,
             text_max: limits.script_size_max,
-            used: NOTHING,
-            before: NOTHING,
+            limits: RequestLimits::DEFAULT,
+            deadline: Deadline::NEVER,
+            steps_max: limits.script_steps_max.saturating_mul(UNTIMED_FACTOR),
+            memory_max: limits.script_memory_max,
+            has_timed_out: false,
+            used: 0,
+            before: 0,
         }
     }
 
-    pub(super) const fn set_long(&mut self, is_long: bool) {
-        let Cost { steps, micros } = self.most;
-        self.most = match (self.is_long, is_long) {
-            (false, true) => Cost { steps: steps * LONG.steps, micros: micros * LONG.micros },
-            (true, false) => Cost { steps: steps / LONG.steps, micros: micros / LONG.micros },
-            (false, false) | (true, true) => self.most,
+    pub(super) fn begin_request(&mut self, limits: RequestLimits, deadline: Deadline) {
+        self.limits = limits;
+        self.deadline = deadline;
+        self.steps_max = if deadline.can_pass() {
+            u64::MAX
+        } else {
+            self.steps_unit.saturating_mul(UNTIMED_FACTOR)
         };
-        self.is_long = is_long;
-    }
-
-    pub(super) const fn begin_request(&mut self) {
+        self.memory_max =
+            (VALUES_HELD * limits.value_size_max).max(MEMORY_MIN).min(self.memory_ceiling);
+        self.has_timed_out = false;
         self.before = self.used;
     }
 
+    /// The deadline of a request that would begin now.
+    pub(super) fn next_deadline(&self) -> Deadline {
+        self.deadline.renewed(self.limits.time_max)
+    }
+
     pub(super) const fn end_turn(&mut self) {
-        (self.used, self.before) = (NOTHING, NOTHING);
+        (self.used, self.before) = (0, 0);
     }
 
     pub(super) const fn is_turn_spent(&self) -> bool {
-        self.used.steps > self.most.steps / TURN_SHARE
-            || self.used.micros > self.most.micros / TURN_SHARE
+        self.used > self.steps_unit / TURN_SHARE
     }
 
-    pub(super) const fn exceeded(&self) -> Option<Exceeded> {
-        if self.used.steps - self.before.steps > self.most.steps {
-            Some(Exceeded::Steps)
-        } else if self.used.micros - self.before.micros > self.most.micros {
+    const fn exceeded(&self) -> Option<Exceeded> {
+        if self.has_timed_out {
             Some(Exceeded::Time)
+        } else if self.used - self.before > self.steps_max {
+            Some(Exceeded::Steps)
         } else {
             None
         }
@@ -116,7 +123,7 @@ struct Meter {
     budget: Budget,
     /// Once it is set, every check fails, so a script can't catch it.
     exceeded: Option<Exceeded>,
-    clock_read: u64,
+
     /// Steps since the last check.
     unchecked: usize,
     interval: usize,
@@ -133,7 +140,7 @@ struct Meter {
 
 thread_local! {
     static METER: RefCell<Meter> =
-        const { RefCell::new(Meter::new(Budget::new(&Limits::DEFAULT, Millis(0)))) };
+        const { RefCell::new(Meter::new(Budget::new(&Limits::DEFAULT))) };
 }
 
 impl Meter {
@@ -141,7 +148,7 @@ impl Meter {
         Self {
             budget,
             exceeded: budget.exceeded(),
-            clock_read: 0,
+
             unchecked: 0,
             untimed: 0,
             is_small: true,
@@ -159,36 +166,33 @@ impl Meter {
     }
 
     fn account(&mut self) {
-        // No single charge counts for more than it takes to end the request.
-        let steps = (std::mem::take(&mut self.unchecked) as u64).min(self.budget.most.steps + 1);
-        self.budget.used.steps += steps;
-        self.untimed += steps as usize;
+        // The cap keeps the sum from overflowing.
+        let steps = std::mem::take(&mut self.unchecked).min(u32::MAX as usize);
+        self.budget.used += steps as u64;
+        self.untimed = self.untimed.saturating_add(steps);
     }
 
     fn read_clock(&mut self) {
         self.untimed = 0;
-        if let Some(clock) = self.budget.clock {
-            let before = std::mem::replace(&mut self.clock_read, clock(self.budget.is_long));
-            self.budget.used.micros += self.clock_read.saturating_sub(before);
-        }
+        self.budget.has_timed_out |= self.budget.deadline.has_passed();
     }
 
-    /// Halfway to the limit, but not so soon that a full heap is collected over and over.
+    /// Plans the next collection for when the heap has doubled or is halfway to its limit, but not so soon that a full
+    /// heap is collected over and over.
     fn plan_collection(&mut self, memory: usize) {
         let room = self.memory_limit.saturating_sub(memory);
-        self.collect_at = memory + (room / 2).max(self.budget.memory_max / 16);
+        let growth = (room / 2).max(self.budget.memory_max / 16).min(memory.max(GROWTH_MIN));
+        self.collect_at = memory + growth;
         self.memory = memory;
     }
 }
 
 /// Does work at the expense of a budget.
 pub(super) fn spend<T>(budget: &mut Budget, work: impl FnOnce() -> T) -> T {
-    let clock_read = budget.clock.map_or(0, |clock| clock(budget.is_long));
-    METER.set(Meter { clock_read, ..Meter::new(*budget) });
+    METER.set(Meter::new(*budget));
     let result = work();
     METER.with_borrow_mut(|meter| {
         meter.account();
-        meter.read_clock();
         *budget = meter.budget;
     });
     result
@@ -278,7 +282,7 @@ pub(super) fn check(lua: &Lua) -> Result<()> {
         }
         let mut interval =
             if meter.is_wary { WARY_INTERVAL.min(meter.interval) } else { meter.interval };
-        if meter.budget.clock.is_some() && growth * interval > INTERVAL_BYTES {
+        if meter.budget.deadline.can_pass() && growth * interval > INTERVAL_BYTES {
             interval = (INTERVAL_BYTES / growth).max(1);
         }
         let exceeded = meter.exceeded.or_else(|| meter.budget.exceeded());
@@ -315,9 +319,11 @@ pub(super) fn exceed(what: Exceeded) -> Error {
 pub(super) fn error() -> Option<String> {
     METER.with_borrow(|Meter { budget, exceeded, .. }| {
         let limit = match (*exceeded)? {
-            Exceeded::Memory => format!("{} bytes of memory", budget.memory_max),
-            Exceeded::Steps => format!("{} instructions", budget.most.steps),
-            Exceeded::Time => format!("{} ms of processor time", budget.most.micros / 1000),
+            Exceeded::Memory => {
+                format!("{} bytes of memory (four times proto-max-bulk-len)", budget.memory_max)
+            }
+            Exceeded::Steps => format!("{} instructions", budget.steps_max),
+            Exceeded::Time => format!("{} ms (script-timeout)", budget.limits.time_max.0),
         };
         Some(format!("ERR the script exceeded the limit of {limit}; nothing written"))
     })
@@ -327,9 +333,13 @@ pub(super) fn text_max() -> usize {
     METER.with_borrow(|meter| meter.budget.text_max)
 }
 
-/// If not, the next check ends the script.
+pub(super) fn reply_size_max() -> usize {
+    METER.with_borrow(|meter| meter.budget.limits.reply_size_max)
+}
+
+/// Whether the script has steps left. If not, the next check ends it.
 pub(super) fn has_steps() -> bool {
     METER.with_borrow(|Meter { budget, unchecked, .. }| {
-        budget.used.steps - budget.before.steps + *unchecked as u64 <= budget.most.steps
+        (budget.used - budget.before).saturating_add(*unchecked as u64) <= budget.steps_max
     })
 }

@@ -15,7 +15,11 @@ use crate::{
     command::{Spec, op::Answer, script},
     crossings::Crossings,
 };
-use base::{limits::Limits, proto::reply::error_code, time::Millis};
+use base::{
+    limits::{Limits, RequestLimits},
+    proto::reply::error_code,
+    time::Deadline,
+};
 
 mod budget;
 mod call;
@@ -26,14 +30,16 @@ mod native;
 mod reply;
 mod source;
 mod tally;
+mod timed_out;
 
 use budget::Budget;
-pub use budget::CpuClock;
+
 pub use call::Call;
 use commands::Session;
 pub use commands::{Commands, abort, charge};
 pub use tally::FailedCall;
 use tally::Tally;
+use timed_out::TimedOut;
 
 /// Denials that are kept for ACL LOG in one turn.
 const DENIALS_MAX: usize = 16;
@@ -44,6 +50,7 @@ pub struct Engine {
     budget: Budget,
     denials: Vec<Denial>,
     tally: Tally,
+    timed_out: TimedOut,
     /// The scripts and transactions that have needed several slots.
     pub crossings: Crossings,
 }
@@ -54,24 +61,20 @@ impl Hash for Engine {
 }
 
 impl Engine {
-    /// `time_max` has no effect without [`Engine::set_clock`].
     #[must_use]
-    pub const fn new(limits: &Limits, time_max: Millis) -> Self {
+    pub const fn new(limits: &Limits) -> Self {
         Self {
-            budget: Budget::new(limits, time_max),
+            budget: Budget::new(limits),
+            timed_out: TimedOut::new(),
             denials: Vec::new(),
             tally: Tally::new(),
             crossings: Crossings::new(),
         }
     }
 
-    pub const fn set_clock(&mut self, clock: CpuClock) {
-        self.budget.clock = Some(clock);
-    }
-
     /// The scripts that follow share one budget, as those of a transaction do.
-    pub const fn begin_request(&mut self) {
-        self.budget.begin_request();
+    pub fn begin_request(&mut self, limits: RequestLimits, deadline: Deadline) {
+        self.budget.begin_request(limits, deadline);
     }
 
     /// Adds the commands that have failed in these scripts. Without a list none of their commands counts.
@@ -103,23 +106,14 @@ impl Engine {
     /// # Errors
     /// If it is not Lua, or too large.
     pub fn compile(&mut self, text: &[u8]) -> Result<script::Hash, String> {
+        self.budget.begin_request(RequestLimits::DEFAULT, Deadline::NEVER);
         interpreter::with(&mut self.budget, |lua| Ok(lua.compile(text, None)?.hash))
     }
 
-    /// The scripts that follow get the large budget of long work, or the usual one again.
-    pub const fn set_long(&mut self, is_long: bool) {
-        self.budget.set_long(is_long);
-    }
-
+    /// Whether a script of the running request has reached the time limit.
     #[must_use]
-    pub const fn is_long(&self) -> bool {
-        self.budget.is_long
-    }
-
-    /// Whether the scripts of this request have used up their steps or their time.
-    #[must_use]
-    pub const fn is_spent(&self) -> bool {
-        self.budget.exceeded().is_some()
+    pub const fn has_timed_out(&self) -> bool {
+        self.budget.has_timed_out
     }
 
     /// Runs a script as this user, or as one who may do everything.
@@ -132,6 +126,11 @@ impl Engine {
         user: Option<&User>,
         commands: &mut dyn Commands,
     ) -> Result<Answer<'static>, Answer<'static>> {
+        if self.timed_out.contains(call) {
+            self.tally.on_error_reply();
+            return Err(reply::error(timed_out::REFUSED.to_owned(), call.style));
+        }
+        let had_timed_out = self.budget.has_timed_out;
         let result = interpreter::with(&mut self.budget, |lua| {
             let compiled = lua.compile(call.text, call.hash.as_ref())?;
             let call = compiled.flags.applied_to(*call)?;
@@ -141,6 +140,9 @@ impl Engine {
                 &mut Session::new(&call, commands, user, (&mut self.denials, &mut self.tally)),
             )
         });
+        if self.budget.has_timed_out && !had_timed_out {
+            self.timed_out.insert(call, self.budget.next_deadline());
+        }
         let is_error = match &result {
             Ok(Answer::Written(reply)) => error_code(reply, call.style).is_some(),
             other => other.is_err(),

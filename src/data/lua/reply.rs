@@ -16,7 +16,6 @@ use base::{
         Style,
         reply::{ReplyWriter, starts_with_code},
     },
-    record::VALUE_SIZE_MAX,
 };
 
 /// How deep tables may nest in a reply. One that contains itself ends here.
@@ -32,7 +31,7 @@ pub(super) fn of(
     Ok(match value {
         Value::Nil => Answer::Nil,
         Value::Integer(number) => Answer::Integer(*number),
-        Value::String(text) if text.as_bytes().len() <= VALUE_SIZE_MAX => {
+        Value::String(text) if text.as_bytes().len() <= budget::reply_size_max() => {
             Answer::Bulk(text.as_bytes().to_vec().into())
         }
         _ => {
@@ -234,8 +233,9 @@ impl Writer<'_> {
 }
 
 fn check_size(size: usize) -> Result<()> {
-    if size > VALUE_SIZE_MAX {
-        return Err(too_large(format_args!("{VALUE_SIZE_MAX} bytes")));
+    let most = budget::reply_size_max();
+    if size > most {
+        return Err(too_large(format_args!("{most} bytes (max-reply-size)")));
     }
     Ok(())
 }

@@ -5,8 +5,8 @@ use mlua::{Error, Function, Lua, Table, chunk::ChunkMode};
 use super::{budget, call::Call};
 
 /// Words of a text that add to a list of jumps. The compiler can't be interrupted, and takes time with
-/// the square of such a list's length: some 20 ms for this one.
-const BRANCHES_MAX: usize = 4096;
+/// the square of such a list's length: about 20 seconds for this one.
+const BRANCHES_MAX: usize = 131_072;
 
 /// What a first line such as `#!lua flags=no-writes` declares.
 #[derive(Clone, Copy, Debug, Default)]

@@ -5,7 +5,7 @@
 //!
 //! | module | what it owns |
 //! |---|---|
-//! | `access` | [`Tx`]: the keys as a command sees them, and the changes that it makes, at once or in pieces |
+//! | `access` | [`Tx`]: the keys as a command sees them, and the changes that it makes |
 //! | `requests` | some requests of one client, as they are queued and forwarded |
 //! | `replies` | their replies |
 //! | `excerpt` | the part of a long reply that is written in slices |
@@ -28,14 +28,14 @@ mod script;
 mod waiters;
 
 pub(crate) use access::SLOTS_PER_KEY;
-pub use access::{CHANGES_SIZE_MAX, Lookups, Mode, NEEDS_UPGRADE, Rights, Staged, Tx};
+pub use access::{Lookups, Mode, NEEDS_UPGRADE, Rights, Tx};
 pub use excerpt::Excerpt;
 pub(crate) use excerpt::Slice;
 pub use listing::Listing;
 pub use replies::{Apart, Replies};
 pub use requests::{Context, Extent, Requests, Watched};
 pub use route::{CROSS_SLOT, Route, Verdict};
-pub use run::{REPLY_SIZE_MAX, Stop};
+pub use run::Stop;
 pub use script::parse_reply;
 pub use waiters::{Wait, Waiters};
 

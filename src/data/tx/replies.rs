@@ -110,11 +110,6 @@ impl Replies {
         self.apart.push((self.ends.len(), Apart::Excerpts(std::mem::take(excerpts))));
     }
 
-    /// What was written since the last reply.
-    pub(super) fn unfinished(&self) -> &[u8] {
-        &self.bytes.pending()[self.ends.last().copied().unwrap_or(0)..]
-    }
-
     /// Drops what was written since the last reply.
     pub(super) fn retract(&mut self) {
         let end = self.ends.last().copied().unwrap_or(0);

@@ -1,7 +1,7 @@
 //! Carries out requests. Each takes effect whole or not at all: one that passes a limit is undone.
 
 use super::{
-    access::{CHANGES_SIZE_MAX, LONG_KEYS_MAX, Rights, SHORT_KEYS_MAX, Tx},
+    access::{Rights, TURN_KEYS, Tx},
     judge::Judge,
     replies::Replies,
     requests::Requests,
@@ -14,18 +14,13 @@ use crate::{
     store::strong::Prefetched,
 };
 use base::{
+    limits::RequestLimits,
     probe::{Flaw, flawed},
     proto::{Args, Style, reply::ReplyWriter},
 };
 
-/// Bytes of the reply of a request that may write. It may have to travel in the log.
-pub const REPLY_SIZE_MAX: usize = 24 * 1024 * 1024;
-/// Bytes of values that a transaction may go through: some dozen milliseconds of work.
-const WORK_SIZE_MAX: usize = 256 * 1024 * 1024;
-/// No more requests begin once those before have gone through so many keys, or bytes. A few bytes of a request can ask
-/// for megabytes of work, so neither replies nor changes show it.
-const ENOUGH: (usize, usize) = (SHORT_KEYS_MAX / 4, WORK_SIZE_MAX / 8);
-const TOO_MANY_CHANGES: Failure = Failure::Limit("write", CHANGES_SIZE_MAX, "bytes");
+/// A transaction reads the clock after each command once it has run this many, or has done much work.
+const UNTIMED_COMMANDS: usize = 16;
 /// A longer first argument is seldom a key, and takes longer to hash than to find.
 const PREFETCHED_SIZE_MAX: usize = 256;
 
@@ -36,9 +31,7 @@ pub enum Stop {
     Done,
     /// This shard does not serve its slots now.
     Elsewhere,
-    /// It takes long, and was undone. It is to be run again after [`Engine::set_long`]. If it has left
-    /// [`Tx::staged`], that is to be built first.
-    Long,
+
     /// It can't be carried out in this mode.
     NeedsLeader,
     /// The one before it has changed a key that somebody waits for, who must be served first.
@@ -49,9 +42,10 @@ pub enum Stop {
 
 /// Why a request is undone.
 pub(super) enum Failure {
-    /// What it did too much, the most, and of what.
-    Limit(&'static str, usize, &'static str),
+    Changes,
+    Reply,
     Stop(Stop),
+    Time,
 }
 
 impl Requests {
@@ -66,15 +60,9 @@ impl Requests {
     ) -> Stop {
         let context = &self.context;
         tx.rights = context.user.as_deref().map(|user| user as &dyn Rights);
-        (tx.db, tx.all_are_strong, tx.is_long) =
-            (context.db, context.all_are_strong, lua.is_long());
+        (tx.db, tx.all_are_strong) = (context.db, context.all_are_strong);
         tx.scope.asked = context.extent.asked();
-        if let Some(staged) = tx.staged.take() {
-            staged.finish(tx, (self.called(first), self.args(first)));
-            replies.push(&staged.reply);
-            goes_on(tx, replies, first);
-            return Stop::Done;
-        }
+
         let may_share = may_share && context.style != Style::Plain;
         let (keys, mut at) = (&mut Prefetched::new(), first);
         while at < self.len() {
@@ -84,9 +72,7 @@ impl Requests {
                 if let Err(stop) = self.run_one(at, tx, lua, replies) {
                     return stop;
                 }
-                let is_enough = tx.work.0 > ENOUGH.0 || tx.work.1 > ENOUGH.1;
-                let has_run_scripts = || !self.called(at).is_plain && lua.is_busy();
-                if !goes_on(tx, replies, at) || is_enough || has_run_scripts() {
+                if !goes_on(tx, replies, at) || tx.has_done_enough() {
                     return Stop::Done;
                 }
                 at += 1;
@@ -119,29 +105,28 @@ impl Requests {
         }
         let (before, lookups, style) = (tx.savepoint(), tx.lookups, self.context.style);
         let reply = &mut ReplyWriter::new(&mut replies.bytes, style);
+        let size = reply.size();
         let outcome = match self.called(at).run {
             Run::Function(function) => {
-                let size = reply.size();
                 tx.call((self.called(at), function), self.args(at), reply)
                     .unwrap_or_else(|error| error.write(reply));
                 if tx.wait.is_some() && !tx.needs_leader {
                     tx.lookups = lookups;
                     return Err(Stop::Waits);
-                } else if reply.size() - size > REPLY_SIZE_MAX
-                    && reply.size() - size > self.reply_size_max(at)
-                {
-                    Err(Failure::Limit("return", self.reply_size_max(at), "bytes"))
-                } else {
-                    check(tx, before.changes)
                 }
+                self.check(at, tx, before.changes, reply.size() - size)
             }
             _ => {
                 let outcome = self.run_several(at, tx, lua, reply);
+                if lua.is_busy() {
+                    tx.charge(TURN_KEYS + 1, 0);
+                }
                 let counts = !matches!(outcome, Err(Failure::Stop(_))) && !tx.is_on_copy();
                 lua.end_request(counts.then_some(&mut replies.failures));
                 outcome
             }
         };
+        tx.deadline = None;
         let Err(failure) = outcome else {
             if !tx.excerpts.is_empty() {
                 replies.add_excerpts(&mut tx.excerpts);
@@ -149,29 +134,28 @@ impl Requests {
             replies.end(tx.shared.take());
             return Ok(());
         };
-        if let Some(staged) = &mut tx.staged {
-            // It has only deleted keys that were over, and its result depends on that (L9).
-            (staged.reply, staged.lookups) = (replies.unfinished().to_vec(), tx.lookups);
-        } else if !flawed(Flaw::HalfARequest) {
+        if !flawed(Flaw::HalfARequest) {
             tx.undo_to(before);
         }
         replies.retract();
         tx.excerpts.clear();
-        match failure {
-            Failure::Limit(what, most, unit) => {
-                let error = format_args!(
-                    "ERR an atomic request can {what} at most {most} {unit}; nothing written"
-                );
-                ReplyWriter::new(&mut replies.bytes, style).error(error);
-                replies.end(None);
-                Ok(())
+        (tx.is_overdue, tx.shared) = (false, None);
+        let RequestLimits { reply_size_max, changes_size_max, time_max, .. } = tx.limits;
+        let exceeded = match failure {
+            Failure::Changes => {
+                format!("write at most {changes_size_max} bytes (twice client-query-buffer-limit)")
             }
+            Failure::Reply => format!("return at most {reply_size_max} bytes (max-reply-size)"),
+            Failure::Time => format!("run for at most {} ms (script-timeout)", time_max.0),
             Failure::Stop(stop) => {
-                (tx.lookups, tx.needs_leader, tx.needs_time, tx.shared, tx.wait) =
-                    (lookups, false, false, None, None);
-                Err(if tx.leads() { stop } else { Stop::NeedsLeader })
+                (tx.lookups, tx.needs_leader, tx.wait) = (lookups, false, None);
+                return Err(if tx.leads() { stop } else { Stop::NeedsLeader });
             }
-        }
+        };
+        ReplyWriter::new(&mut replies.bytes, style)
+            .error(format_args!("ERR an atomic request can {exceeded}; nothing written"));
+        replies.end(None);
+        Ok(())
     }
 
     /// For a shard that is one of several, or has guests. Returns false if it has answered the request with an error.
@@ -215,8 +199,28 @@ impl Requests {
         commands.chain([self.called(at)]).any(|called| called.is("denyoom"))
     }
 
-    fn reply_size_max(&self, at: usize) -> usize {
-        if self.may_write(at) { REPLY_SIZE_MAX } else { base::limits::REPLY_SIZE_MAX }
+    /// Whether a request may stand after one of its commands. Its changes begin at byte `changes` of the entry.
+    #[inline(always)]
+    fn check(
+        &self,
+        at: usize,
+        tx: &Tx<'_>,
+        changes: usize,
+        reply_size: usize,
+    ) -> Result<(), Failure> {
+        // The reply to a write may be logged with its changes.
+        let size = tx.changes.len() - changes + reply_size;
+        if tx.needs_leader {
+            Err(Failure::Stop(Stop::NeedsLeader))
+        } else if tx.is_overdue {
+            Err(Failure::Time)
+        } else if reply_size > tx.limits.reply_size_max {
+            Err(Failure::Reply)
+        } else if size > tx.limits.changes_size_max && self.may_write(at) {
+            Err(Failure::Changes)
+        } else {
+            Ok(())
+        }
     }
 
     /// A script or a transaction.
@@ -228,26 +232,24 @@ impl Requests {
         lua: &mut Engine,
         reply: &mut ReplyWriter<'_>,
     ) -> Result<(), Failure> {
-        let (keys, bytes) = std::mem::take(&mut tx.work);
-        tx.keys_max = if lua.is_long() { LONG_KEYS_MAX } else { SHORT_KEYS_MAX };
+        let (changes, size) = (tx.changes.len(), reply.size());
         let may_wait = std::mem::take(&mut tx.may_wait);
         let whole_size_max = std::mem::replace(&mut tx.whole_size_max, usize::MAX);
-        let may_hold = std::mem::take(&mut tx.may_hold);
+
         tx.may_share = false;
-        lua.begin_request();
+        lua.begin_request(tx.limits, tx.deadline());
         let mut judge = Judge::begin(self, at, tx.slots(), tx.scope.is_sharded);
         let outcome = match self.called(at) {
-            called if matches!(called.run, Run::Script) => {
-                self.step((called, self.args(at)), (tx.changes.len(), &mut judge), tx, lua, reply)
-            }
+            called if matches!(called.run, Run::Script) => self
+                .step((called, self.args(at)), (changes, &mut judge), tx, lua, reply)
+                .and_then(|()| self.check(at, tx, changes, reply.size() - size)),
             _ => self.run_transaction((at, &mut judge), tx, lua, reply),
         };
         if !matches!(outcome, Err(Failure::Stop(_))) {
             judge.end(self, at, &mut lua.crossings);
         }
-        (tx.db, tx.keys_max, tx.may_wait) = (self.context.db, usize::MAX, may_wait);
-        (tx.whole_size_max, tx.may_hold, tx.subscribed) = (whole_size_max, may_hold, None);
-        tx.charge(keys, bytes);
+        (tx.db, tx.may_wait) = (self.context.db, may_wait);
+        (tx.whole_size_max, tx.subscribed) = (whole_size_max, None);
         outcome
     }
 
@@ -277,18 +279,17 @@ impl Requests {
             tx.discount(self.subscriptions(at));
         }
         let (changes, size) = (tx.changes.len(), reply.size());
-        let size_max = self.reply_size_max(at);
+
         reply.array(self.commands(at).len());
-        for args in self.commands(at) {
+        for (count, args) in self.commands(at).enumerate() {
             match Spec::of(args) {
                 Ok(called) => self.step((called, args), (changes, judge), tx, lua, reply)?,
                 Err(error) => error.write(reply),
             }
-            if reply.size() - size > size_max {
-                return Err(Failure::Limit("return", size_max, "bytes"));
-            } else if tx.work.1 > WORK_SIZE_MAX.max(size_max) {
-                return Err(Failure::Limit("read", WORK_SIZE_MAX.max(size_max), "bytes"));
+            if count >= UNTIMED_COMMANDS || tx.has_done_enough() || lua.has_timed_out() {
+                tx.check_time();
             }
+            self.check(at, tx, changes, reply.size() - size)?;
         }
         Ok(())
     }
@@ -311,20 +312,13 @@ impl Requests {
             }
             Run::Script => {
                 if script::run(self, (called, args), (tx, changes, judge), lua, reply) {
-                    return Err(TOO_MANY_CHANGES);
-                }
-                if lua.is_spent() && !lua.is_long() {
-                    return Err(Failure::Stop(Stop::Long));
+                    return Err(Failure::Changes);
                 }
             }
             Run::Never => leave_to_node((called, args), tx, reply),
             _ => reply.error("ERR Command not allowed inside a transaction"),
         }
-        match (tx.is_spent(), lua.is_long()) {
-            (false, _) => check(tx, changes),
-            (true, false) => Err(Failure::Stop(Stop::Long)),
-            (true, true) => Err(Failure::Limit("go through", LONG_KEYS_MAX, "keys")),
-        }
+        Ok(())
     }
 }
 
@@ -341,18 +335,4 @@ fn leave_to_node(
         Err(error) => return error.write(reply),
     }
     reply.simple("QUEUED");
-}
-
-/// Whether a request may stand after a command. Its changes begin at byte `changes`.
-#[inline(always)]
-const fn check(tx: &Tx<'_>, changes: usize) -> Result<(), Failure> {
-    if tx.needs_leader {
-        Err(Failure::Stop(Stop::NeedsLeader))
-    } else if tx.needs_time {
-        Err(Failure::Stop(Stop::Long))
-    } else if tx.changes.len() - changes > CHANGES_SIZE_MAX {
-        Err(TOO_MANY_CHANGES)
-    } else {
-        Ok(())
-    }
 }

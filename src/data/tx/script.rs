@@ -1,8 +1,7 @@
 //! A script calls the same functions as a client does, on any key that its user may use.
 
 use super::{
-    access::NEEDS_UPGRADE,
-    access::{CHANGES_SIZE_MAX, Tx},
+    access::{NEEDS_UPGRADE, Tx},
     judge::Judge,
     requests::Requests,
     route::Route,
@@ -62,7 +61,7 @@ pub(super) fn run(
         out: OutBuf::new(),
     };
     let result = lua.run(&call, context.user.as_deref(), &mut caller);
-    let is_too_large = tx.changes.len() - changes > CHANGES_SIZE_MAX;
+    let is_too_large = tx.has_too_many_changes(changes);
     tx.select(db);
     let before = if flawed(Flaw::HalfARequest) { tx.savepoint() } else { before };
     result
@@ -118,15 +117,11 @@ impl Commands for Caller<'_, '_> {
         if let Some(reader) = self.reader {
             tx.track(reader, called, request);
         }
-        if tx.needs_leader
-            || tx.needs_time
-            || tx.is_spent()
-            || tx.changes.len() - self.changes > CHANGES_SIZE_MAX
-        {
+        if tx.needs_leader || tx.is_overdue || tx.has_too_many_changes(self.changes) {
             // The whole request is undone, so the script must not catch this.
             return Err(lua::abort());
         }
-        // Scripts have a budget of their own.
+        // The work of a script counts as its steps.
         let (keys, bytes) = std::mem::replace(&mut tx.work, work);
         lua::charge(keys - work.0, bytes - work.1)?;
         outcome.map_err(|error| error.to_string())?;

@@ -70,7 +70,6 @@ impl Executor<'_> {
                 {
                     return fail(error, reply);
                 }
-                self.strong.lua.begin_request();
                 match self.strong.lua.compile(text) {
                     Ok(_) if self.has_several_shards() => {
                         let change = Change::LoadScript(text.into());

@@ -104,7 +104,7 @@ impl Executor<'_> {
         {
             return Err(TOO_MANY.to_owned());
         }
-        self.strong.lua.begin_request();
+
         let (mut scripts, commands) =
             (Vec::new(), request.transaction.map(|(commands, _)| commands));
         for args in commands.into_iter().flat_map(|commands| commands.iter()).chain([request.args])

@@ -1,9 +1,11 @@
 //! The bytes of one link between shards. Each message has its size before it, u32.
 
-use base::{buffer::OutBuf, limits::REPLY_SIZE_MAX, record::fields::Fields, time::Instant};
+use base::{buffer::OutBuf, limits::RequestLimits, record::fields::Fields, time::Instant};
 
 /// The longest message is one with the largest reply.
-const MESSAGE_SIZE_MAX: usize = REPLY_SIZE_MAX + 16 * 1024 * 1024;
+const MESSAGE_SIZE_MAX: usize = RequestLimits::REPLY_SIZE_CEILING + 16 * 1024 * 1024;
+/// On a slow link a longer message takes more than a heartbeat.
+const LONG_SIZE: usize = 64 * 1024;
 /// What the input keeps allocated: enough for the requests of a turn.
 const KEPT_SIZE_MAX: usize = 256 * 1024;
 
@@ -53,6 +55,20 @@ impl Channel {
             self.heard = self.heard.max(now);
         }
         self.heard
+    }
+
+    /// The other side is known to be alive, or this node was too busy to hear it.
+    pub(super) fn on_alive(&mut self, now: Instant) {
+        self.heard = self.heard.max(now);
+    }
+
+    /// Whether a long message is on its way, in either direction.
+    pub(super) const fn has_long_message(&self) -> bool {
+        self.has_long_input() || self.out.len() > LONG_SIZE
+    }
+
+    pub(super) const fn has_long_input(&self) -> bool {
+        self.input.len() > LONG_SIZE
     }
 
     /// [`Channel::keep`] must follow, unless the link is closed.

@@ -11,7 +11,10 @@ use base::{
     shards::{Layout, SHARDS_MAX, ShardId},
     time::{Instant, Millis},
 };
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 /// One for each node of the largest cluster.
 const GUESTS_MAX: usize = SHARDS_MAX * MEMBERS_MAX;
@@ -28,6 +31,8 @@ pub(super) struct Guests {
     layout: Option<Arc<Layout>>,
     /// Those that have got output since this was last taken.
     pub(super) written: Vec<LinkId>,
+    /// Those that run protocol 18.
+    old: BTreeSet<Guest>,
     /// When to look for silent ones.
     pub(super) check_at: Option<Instant>,
 }
@@ -41,6 +46,8 @@ pub(super) struct Visit {
     /// The number of the newest plan that it has.
     plan: u64,
     has_holding: bool,
+    /// It has sent [`Question::Keepalive`](super::message::Question::Keepalive).
+    has_keepalive: bool,
 }
 
 impl Guests {
@@ -69,14 +76,45 @@ impl Guests {
     ) {
         self.all.insert(
             guest,
-            Visit { link, channel: Channel::new(now), cluster, plan, has_holding: false },
+            Visit {
+                link,
+                channel: Channel::new(now),
+                cluster,
+                plan,
+                has_holding: false,
+                has_keepalive: false,
+            },
         );
         self.pinged.push(guest);
         self.check_at.get_or_insert(now);
     }
 
     pub(super) fn remove(&mut self, guest: Guest) -> Option<LinkId> {
+        self.old.remove(&guest);
         self.all.remove(&guest).map(|visit| visit.link)
+    }
+
+    /// A guest of this cluster has asked something. One of protocol 19 says that first of all.
+    #[inline]
+    pub(super) fn on_question(&mut self, guest: Guest, is_keepalive: bool) {
+        let Some(visit) = self.all.get_mut(&guest).filter(|visit| !visit.has_keepalive) else {
+            return;
+        };
+        visit.has_keepalive = is_keepalive;
+        if is_keepalive {
+            self.old.remove(&guest);
+        } else {
+            self.old.insert(guest);
+        }
+    }
+
+    pub(super) fn has_old(&self) -> bool {
+        !self.old.is_empty()
+    }
+
+    /// This node was too busy to hear its guests.
+    pub(super) fn on_long_turn(&mut self, now: Instant) {
+        self.all.values_mut().for_each(|visit| visit.channel.on_alive(now));
     }
 
     pub(super) fn on_ping(&mut self, guest: Guest) {

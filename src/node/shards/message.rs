@@ -47,6 +47,8 @@ pub(super) enum Question<'a> {
     Listening(Wish<'a>),
     /// Any member takes it.
     Levels(levels::Question),
+    /// The guest speaks protocol 19. To a host of protocol 18 this is a `Gone` for requests that were never sent.
+    Keepalive,
     /// It is answered with the state.
     Ping,
     Relay {
@@ -64,8 +66,10 @@ pub(super) enum Question<'a> {
 /// What its host says.
 #[derive(Clone, Debug)]
 pub(super) enum Answer {
-    /// It will be silent for so long, because of long work.
+    /// The host may be silent for so long. It is for rolling upgrades: see `strong::upgrade`.
     Busy(Millis),
+    /// To [`Question::Keepalive`]: the host speaks protocol 19 too.
+    Keepalive,
     Commons(Reply),
     /// What its shard has committed, and the number of the plan that it goes by.
     Holding(u64, Holding),
@@ -108,7 +112,7 @@ pub(super) struct Role {
     pub(super) hosts: Option<Term>,
     /// The place of the leader among the members.
     pub(super) leader: Option<u8>,
-    /// One request holds up all others. That time counts for no deadline.
+    /// The shard is making progress with a large request, although it commits nothing.
     pub(super) is_held_up: bool,
     /// Of the writes that it acknowledges.
     pub(super) spread: Spread,
@@ -135,6 +139,7 @@ impl<'a> Question<'a> {
             Self::Commons(query) => query.encode(out),
             Self::Crossings(count) => count.encode(out.u8(60)),
             Self::Ping => _ = out.u8(1),
+            Self::Keepalive => _ = out.u8(5).u64(u64::MAX),
             Self::Levels(question) => question.encode(out.u8(40)),
             Self::Relay { term, number, wait, requests } => {
                 let out = out.u8(2).u64(term.0).u64(*number).flag(wait.is_some());
@@ -170,7 +175,10 @@ impl<'a> Question<'a> {
                 since: Index(fields.u64()?),
             },
             4 => Self::EndWait { number: fields.u64()? },
-            5 => Self::Gone { number: fields.u64()? },
+            5 => match fields.u64()? {
+                u64::MAX => Self::Keepalive,
+                number => Self::Gone { number },
+            },
             6 => Self::Transfer { term: Term(fields.u64()?), transfer: Transfer::decode(fields)? },
             7 => Self::Invite { id: ShardId(fields.u16()?), plan: Plan::decode(fields)? },
             _ => return None,
@@ -190,6 +198,7 @@ impl Answer {
             Self::Holding(number, holding) => _ = holding.encode(body.u8(2).u64(*number)),
             Self::Plan(plan) => _ = plan.encode(body.u8(3)),
             Self::Busy(span) => _ = body.u8(4).u64(span.0),
+            Self::Keepalive => _ = body.u8(9),
             Self::Said(number, Said::Replies(replies)) => {
                 body.u8(5).u64(*number);
                 encode_replies(replies, out);
@@ -210,6 +219,7 @@ impl Answer {
             2 => Self::Holding(fields.u64()?, Holding::decode(fields)?),
             3 => Self::Plan(Plan::decode(fields)?),
             4 => Self::Busy(Millis(fields.u64()?)),
+            9 => Self::Keepalive,
             5 => Self::Said(fields.u64()?, Said::Replies(decode_replies(fields.rest()?)?)),
             6 => Self::Said(fields.u64()?, Said::Unknown),
             7 => Self::Said(fields.u64()?, Said::Waits(fields.rest()?.to_vec())),

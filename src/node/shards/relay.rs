@@ -11,12 +11,13 @@ use super::{
 };
 use crate::{
     LinkId, cluster,
-    strong::{Said, Setback, Waited},
+    strong::{Deadlines, Said, Setback, Waited, suspect_replies},
 };
 use base::{
     limits::Timing,
     members::MemberAddress,
-    probe::{Flaw, flawed},
+    probe::{Flaw, Mutant, flawed, planted},
+    proto::Style,
     shards::Holding,
     time::{Instant, Millis},
 };
@@ -32,8 +33,9 @@ pub(super) struct Relay {
     leader: Option<(Term, Index)>,
     /// Since when there is none.
     lost_at: Instant,
-    /// The last time at which the shard is known to have held up all requests.
-    held_at: Instant,
+    /// Until when its leader has said that it may be silent.
+    notice_until: Instant,
+    pub(super) deadlines: Deadlines,
     /// What it has last told. The number is that of its plan.
     pub(super) state: Option<State>,
     pub(super) holding: Option<(u64, Holding)>,
@@ -82,6 +84,19 @@ struct Open {
     may_write: bool,
     /// Once its leader is lost: it is in no entry up to this one.
     since: Option<Index>,
+    /// The number of requests, and the style of their replies.
+    count: usize,
+    style: Style,
+    /// The leader was seen to run the requests for a long time (L14).
+    is_suspect: bool,
+}
+
+impl Open {
+    /// What the client gets if the requests were not carried out. Without replies they are sent again.
+    fn without_effect(&self) -> Replies {
+        let is_retried = !self.is_suspect || planted(Mutant::RetriesSuspect);
+        if is_retried { Replies::default() } else { suspect_replies(self.count, self.style) }
+    }
 }
 
 /// What the owner of a relay must act on, in this order.
@@ -108,7 +123,8 @@ impl Relay {
             line: Line::Idle { until: now },
             leader: None,
             lost_at: now,
-            held_at: Instant::ZERO,
+            notice_until: Instant::ZERO,
+            deadlines: Deadlines::default(),
             state: None,
             holding: None,
             refusal: None,
@@ -176,10 +192,6 @@ impl Relay {
     /// For how long it has had no leader.
     pub(super) fn lost_for(&self, now: Instant) -> Option<Millis> {
         self.leader.is_none().then(|| now.since(self.lost_at))
-    }
-
-    pub(super) const fn held_at(&self) -> Instant {
-        self.held_at
     }
 
     /// The members of the shard. If they are new, a search that has become slow begins again.
@@ -258,10 +270,11 @@ impl Relay {
 
     fn lose_leader(&mut self, now: Instant) {
         let Some((_, committed)) = self.leader.take() else { return };
-        (self.lost_at, self.held_at) = (now, self.held_at.min(now));
+        (self.lost_at, self.notice_until) = (now, Instant::ZERO);
+        self.deadlines.observe(now, false, committed.0);
         self.events.push(Event::Reach(false));
         self.open.retain(|number, open| {
-            let said = (!open.may_write).then(|| Said::Replies(Replies::default()));
+            let said = (!open.may_write).then(|| Said::Replies(open.without_effect()));
             self.events.push(Event::Said { client: open.client, number: *number, said });
             open.since.get_or_insert(committed);
             open.may_write
@@ -287,6 +300,9 @@ impl Relay {
             self.search.try_again();
             return self.hang_up(now, Millis(0));
         }
+        if is_known && !link.is_known {
+            link.channel.send(|out| Question::Keepalive.encode(out));
+        }
         (link.awaits_since, link.has_state, link.is_known) = (None, true, is_known);
         let hosts = state.role.hosts.filter(|_| is_known);
         if state.role.hosts.is_some() && (is_known || joins) {
@@ -297,7 +313,13 @@ impl Relay {
         if self.term() != hosts {
             self.lose_leader(now);
         }
-        self.held_at = if state.role.is_held_up { now } else { self.held_at.min(now) };
+        self.notice_until = Instant::ZERO;
+        if hosts.is_some() {
+            self.deadlines.observe(now, true, state.committed.0);
+        }
+        if state.role.is_held_up {
+            self.deadlines.on_progress(now);
+        }
         let is_new = std::mem::replace(&mut self.leader, hosts.map(|term| (term, state.committed)))
             .is_none();
         if hosts.is_some() && is_new {
@@ -325,9 +347,19 @@ impl Relay {
         }
     }
 
-    /// The leader will be silent for so long.
-    pub(super) fn on_busy(&mut self, now: Instant, span: Millis) {
-        self.held_at = now + span;
+    /// The leader has said that it may be silent for `span`.
+    pub(super) fn on_notice(&mut self, now: Instant, span: Millis) {
+        self.notice_until = now + span;
+        self.deadlines.expect_progress_at(now + span);
+    }
+
+    /// One end of the link has been busy until now. `running` numbers the requests that the leader is running.
+    pub(super) fn on_busy(&mut self, now: Instant, running: Option<u64>) {
+        self.channel().into_iter().for_each(|channel| channel.on_alive(now));
+        self.deadlines.on_progress(now);
+        if let Some(open) = running.and_then(|number| self.open.get_mut(&number)) {
+            open.is_suspect = true;
+        }
     }
 
     /// Returns when it must be called again.
@@ -352,7 +384,10 @@ impl Relay {
                     link.pinged_at = now;
                     link.awaits_since.get_or_insert(now);
                 }
-                let heard = link.channel.last_sign(now).max(self.held_at);
+                if link.channel.has_long_message() {
+                    self.deadlines.on_progress(link.channel.last_sign(now));
+                }
+                let heard = link.channel.last_sign(now).max(self.notice_until);
                 let silent_at = link
                     .awaits_since
                     .map_or(Instant::FAR, |since| since.max(heard) + timing.silence);
@@ -412,7 +447,11 @@ impl Relay {
             requests.encode(0, out);
         });
         let may_write = (0..requests.len()).any(|at| requests.may_write(at));
-        self.open.insert(number, Open { client, term, may_write, since: None });
+        let (count, style) = (requests.len(), requests.context.style);
+        self.open.insert(
+            number,
+            Open { client, term, may_write, since: None, count, style, is_suspect: false },
+        );
         self.last_number = number;
         Some(number)
     }
@@ -430,10 +469,14 @@ impl Relay {
             Said::Waits(_) => self.open.get(&number).copied().filter(|open| open.since.is_none()),
             _ => self.open.remove(&number),
         };
-        self.events.extend(open.map(|Open { client, .. }| Event::Said {
-            client,
-            number,
-            said: Some(said),
-        }));
+        let Some(open) = open else { return };
+        let said = match said {
+            // The next leader has found the requests in no entry.
+            Said::Replies(replies) if replies.is_empty() && open.since.is_some() => {
+                Said::Replies(open.without_effect())
+            }
+            other => other,
+        };
+        self.events.push(Event::Said { client: open.client, number, said: Some(said) });
     }
 }

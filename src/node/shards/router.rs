@@ -34,6 +34,8 @@ pub(super) struct Router {
     /// Clients with a write in doubt on the link to this node's own shard. Their later requests take that link too, so
     /// that it can't overtake them.
     doubted: BTreeSet<LinkId>,
+    /// The last time at which a node was busy. Requests that no shard has taken wait from then on.
+    busy_at: Instant,
     /// No errand has a timer before then.
     pub(super) due_at: Option<Instant>,
 }
@@ -44,6 +46,8 @@ struct Errand {
     /// Since when it has had no reply. None between attempts, and while a leader has its wait.
     since: Option<Instant>,
     is_parked: bool,
+    /// When the present round began.
+    sent_at: Instant,
     /// A shard has answered a request in this round.
     has_progress: bool,
     retry_at: Option<Instant>,
@@ -83,6 +87,10 @@ macro_rules! ways {
 impl Router {
     pub(super) fn is_empty(&self) -> bool {
         self.errands.is_empty()
+    }
+
+    pub(super) const fn postpone(&mut self, now: Instant) {
+        self.busy_at = now;
     }
 
     /// There are new hints, or a leader is found.
@@ -134,6 +142,9 @@ impl Router {
         };
         if is_answered {
             (errand.since, errand.has_progress) = (Some(now), true);
+        } else if errand.sent_at + bench.timing.silence < now {
+            // The requests have waited for a leader that is lost now. The search for the next one gets its full time.
+            errand.since = errand.since.max(Some(now.before(bench.timing.silence)));
         }
         if is_answered && writes && shard != bench.me {
             let state = bench.relays.get(&shard).and_then(|relay| relay.state.as_ref());
@@ -172,6 +183,7 @@ impl Router {
             scatter: Scatter::new(&routed, &ways),
             since: Some(routed.since),
             is_parked: false,
+            sent_at: bench.now,
             has_progress: false,
             retry_at: None,
         });
@@ -185,7 +197,7 @@ impl Router {
             return;
         }
         let since = *errand.since.get_or_insert(bench.now);
-        (errand.has_progress, errand.retry_at) = (false, None);
+        (errand.has_progress, errand.retry_at, errand.sent_at) = (false, None, bench.now);
         // A person at netcat could not follow it.
         if requests.context.extent == Extent::Shard && requests.context.style != Style::Plain {
             errand.scatter.redirect(requests, |slot| moved(slot, &ways, reached(client)));
@@ -238,13 +250,16 @@ impl Router {
             };
             let relays =
                 errand.scatter.parts.iter().filter_map(|part| bench.relays.get(&part.shard));
-            let deadline = relays.map(|relay| relay.held_at().min(now)).fold(since, Instant::max)
-                + bench.timing.request;
+            let earliest = since.max(self.busy_at) + bench.timing.request;
+            let deadline = relays
+                .map(|relay| relay.deadlines.of(since, bench.timing))
+                .fold(earliest, Instant::max);
             if errand.retry_at.take_if(|at| *at <= now).is_some() && self.stalled.remove(client) {
                 self.runnable.push_back(*client);
             }
             if now < deadline {
-                due.add(deadline);
+                // The deadline comes sooner if a leader is lost.
+                due.add(deadline.min(earliest.max(now + bench.timing.heartbeat)));
                 due.maybe(errand.retry_at);
                 continue;
             }

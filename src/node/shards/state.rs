@@ -131,7 +131,7 @@ impl Outlook<'_> {
             token: layout.map_or(0, |layout| layout.token),
             hosts: strong.hosts(),
             leader: self.members.ids().position(|member| Some(member) == leader).map(|at| at as u8),
-            is_held_up: strong.holds_up(),
+            is_held_up: strong.replicates_pieces(),
             spread: Spread { others: self.members.quorum() as u8 - 1, is_synced: self.is_synced },
             lacks_users: layout
                 .map_or(!self.all_are_here, |own| own.is_joining() && !self.all_have_users),

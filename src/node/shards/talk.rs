@@ -5,10 +5,10 @@ use super::{
     listening::{Wish, Word},
     message::{Answer, Question, State},
     report::{Pace, slots_left},
-    state::{End, Shards},
+    state::{End, Shards, route_of},
 };
 use crate::{
-    Action, LinkId,
+    Action, Busy, LinkId,
     strong::{Engine, Guest, Said},
     wire::{Frame, PEER_BYTE},
 };
@@ -143,9 +143,43 @@ impl Shards {
             );
             self.on_gone(now, (link, true), (strong, tables));
         }
-        if let Some(channel) = self.channel(link) {
-            channel.keep(input);
+        let Some(channel) = self.channel(link) else { return };
+        channel.keep(input);
+        // The pings of a guest wait behind its long message, so it is answered without one.
+        if let (End::Guest(guest), true) = (end, channel.has_long_input()) {
+            self.guests.on_ping(guest);
         }
+    }
+}
+
+/// Busy nodes.
+impl Shards {
+    /// A node is busy. `dialed` is the shard to which this node has dialed the connection. Returns whether the sender
+    /// has a link with this node.
+    pub(crate) fn on_busy(&mut self, now: Instant, dialed: Option<ShardId>, busy: &Busy) -> bool {
+        let visit = self.guests.get_mut(Guest(busy.guest));
+        let is_guest = visit.map(|visit| visit.channel.on_alive(now)).is_some();
+        let Some(relay) = dialed.and_then(|shard| self.relays.get_mut(&shard)) else {
+            return is_guest;
+        };
+        let own = busy.request.filter(|request| request.origin == self.name.0);
+        relay.on_busy(now, own.map(|request| request.number));
+        self.is_stirred = true;
+        true
+    }
+
+    pub(crate) fn on_long_turn(&mut self, now: Instant) {
+        self.guests.on_long_turn(now);
+        self.relays.values_mut().for_each(|relay| relay.on_busy(now, None));
+        self.is_stirred = true;
+    }
+
+    pub(crate) const fn postpone_requests(&mut self, now: Instant) {
+        self.router.postpone(now);
+    }
+
+    pub(crate) fn has_old_guests(&self) -> bool {
+        self.guests.has_old()
     }
 }
 
@@ -160,7 +194,13 @@ impl Shards {
         (strong, tables): (&mut Engine, &Tables),
     ) -> Option<()> {
         let cluster = self.guests.get(guest)?.cluster;
+        let is_own = strong.committed_layout().is_some_and(|own| own.plan.cluster == cluster);
+        // A guest says nothing of its version before it knows that this node is of the shard that it wants.
+        if is_own && !matches!(question, Question::Ping | Question::Invite { .. }) {
+            self.guests.on_question(guest, question == Question::Keepalive);
+        }
         match question {
+            Question::Keepalive => self.guests.say(guest, &Answer::Keepalive),
             Question::Ping => self.guests.on_ping(guest),
             Question::Invite { id: ShardId::FIRST, plan } => {
                 self.on_reminder(now, plan, tables.layout())
@@ -168,9 +208,7 @@ impl Shards {
             Question::Invite { id, plan } => {
                 (self.invited, self.has_news) = (Some((id, plan)), true)
             }
-            _ if strong.committed_layout().is_none_or(|own| own.plan.cluster != cluster) => {
-                return None;
-            }
+            _ if !is_own => return None,
             Question::Commons(query) => self.commons.home.queries.push((guest, query)),
             Question::Crossings(count) => {
                 self.survey.on_count(count);
@@ -243,7 +281,10 @@ impl Shards {
                 self.commons.branch.replies.push(reply)
             }
             Answer::Commons(_) => {}
-            Answer::Busy(span) => relay.on_busy(now, span),
+            Answer::Busy(span) => relay.on_notice(now, span),
+            Answer::Keepalive => {
+                self.actions.push_back(Action::DialKeepalive(link, route_of(shard)))
+            }
             Answer::Holding(number, holding) if holding.owners.slots() == self.owners.slots() => {
                 self.owners.merge(&holding.owners);
                 self.level_owners.merge(&holding.levels.owners);

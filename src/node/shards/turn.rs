@@ -182,7 +182,7 @@ impl Shards {
         }
         self.guests
             .tell(outlook.role(strong), self.layout.as_ref(), |role| outlook.state(role, strong));
-        if let Some(span) = strong.silence_ahead() {
+        if let Some(span) = strong.take_announced() {
             self.guests.say_to_all(&Answer::Busy(span));
         }
         self.guests.written.drain(..).for_each(|link| self.links.mark_dirty(link));

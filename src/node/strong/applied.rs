@@ -78,10 +78,16 @@ impl Applied {
                 Some(Note::Founding(founding)) => self.founding = founding,
                 note => note.into_iter().for_each(|note| on_note(tables, at, note)),
             };
+            // A large request takes effect with its last entry, which has the changes of all its pieces (L13).
             if let Payload::Data(changes) = &entry.payload
-                && !tables.apply_all(changes, on_note)
+                && !tables.apply_all(changes.whole(), on_note)
             {
                 return Err(Unreadable(at));
+            }
+            if let Payload::Piece(piece) = &entry.payload
+                && planted(Mutant::AppliesPiece)
+            {
+                tables.apply_all(piece.own(), |_, _| {});
             }
             if was_done {
                 self.open.push_back((at, tables.savepoint()));
@@ -99,7 +105,7 @@ impl Applied {
 
     /// The leader has made an entry of the changes since the last one.
     pub(super) fn on_proposed(&mut self, at: Position, tables: &Tables) {
-        debug_assert_eq!(at.index, self.last().next());
+        debug_assert!(at.index > self.last());
         self.open.push_back((at, tables.savepoint()));
     }
 

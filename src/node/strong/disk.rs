@@ -19,12 +19,15 @@ use data::store::strong::{Change, Tables};
 use log::Entry;
 use raft::{Fitness, Index, Payload, Position, Record, Snapshot, Term};
 
+/// Bytes of entries that the disk is given at a time, unless one entry is larger. They are copied for that.
+const WRITE_SIZE_MAX: u64 = 16 * 1024 * 1024;
+
 /// Other shards act on a layout, so no power failure may take it back (S5).
 #[cold]
 fn changes_layout(record: &Record, cluster: u64) -> bool {
     let Record::Entry { entry, .. } = record else { return false };
     let Payload::Data(changes) = &entry.payload else { return false };
-    Change::has_layout(changes, cluster)
+    Change::has_layout(changes.whole(), cluster)
 }
 
 /// A start.
@@ -135,6 +138,11 @@ impl Engine {
             || self.must_write()
     }
 
+    /// Whether the log has entries that releases before protocol 19 can't read.
+    pub(crate) const fn has_logged_pieces(&self) -> bool {
+        self.raft.has_had_pieces()
+    }
+
     /// Before its start it writes only what must not be forgotten.
     fn must_write(&self) -> bool {
         self.adopts || (self.backup.is_none() && self.raft.has_unwritten(Instant::ZERO))
@@ -153,7 +161,9 @@ impl Engine {
         // A cluster without shards is spared the search. Its first layout moves no slot, so that needs no sync.
         let cluster = self.committed_layout().map(|layout| layout.plan.cluster);
         let mut has_layout = false;
-        let must_sync = self.raft.poll_write(room as u64, |record| {
+        let first = self.raft.entry(self.raft.durable().next()).map_or(0, raft::Entry::size);
+        let room = (room as u64).min(first.max(WRITE_SIZE_MAX));
+        let must_sync = self.raft.poll_write(room, |record| {
             self.is_writing = true;
             has_layout |= cluster.is_some_and(|cluster| changes_layout(record, cluster));
             Entry::encode_strong(out, |out| Part::encode_record(record, out));

@@ -5,10 +5,10 @@ use std::collections::VecDeque;
 use super::{
     applied::{Applied, Unreadable},
     copies::{Content, Copies},
+    deadlines::Deadlines,
     digests::Digests,
     founding::{BASES, Founding, Place},
-    inbox::{Inbox, Job, Owner},
-    long::{Held, Long, Needs},
+    inbox::{Inbox, Owner},
     message::Message,
     news::News,
     notes::Note,
@@ -18,16 +18,17 @@ use super::{
     shard::{Guests, Moves},
     stored::{Head, ImageWriter},
     subscriptions::Subscriptions,
+    upgrade::Notice,
     waits::Waits,
 };
 use crate::{LinkId, admin::count::Count, conn::Submission};
 use base::{
-    limits::{Limits, Timing},
+    limits::{Limits, RequestLimits, Timing},
     members::{Members, Quorums, Votes},
     probe::{Hook, reached},
     record::{NodeId, Version},
     rng::Rng,
-    time::{Earliest, Instant, Millis, Now},
+    time::{Clock, Earliest, Instant, Millis, Now},
 };
 use data::{
     lua,
@@ -39,10 +40,7 @@ use raft::{Body, Campaign, Config, Fitness, Index, Mark, Raft, Record, Term, Vot
 
 /// Each member waits so much longer than the one before it until it stands.
 const STAGGER: Millis = Millis(20);
-/// How long a leader may be silent for one long request. Its budget ends before that.
-pub(super) const LONG_WORK: Millis = Millis(2000);
-/// A long script may take ten times as long, and must end well within [`LONG_WORK`] however rare heartbeats are.
-const SHORT_WORK_MAX: Millis = Millis(LONG_WORK.0 / 20);
+
 /// A member whose disk has taken no entry for so long should not lead: its entries pile up in memory, and then writes
 /// have to wait although a majority could take them.
 const SLOW_DISK: Millis = Millis(2000);
@@ -53,7 +51,8 @@ const SILENCES_UNTIL_STUCK: u64 = 4;
 pub(crate) struct Engine {
     pub(crate) raft: Raft,
     pub(crate) lua: lua::Engine,
-    pub(crate) watcher: Watcher,
+    pub(crate) hooks: Hooks,
+    pub(super) deadlines: Deadlines,
     /// The numbers 1 and 2 name strong databases too.
     pub(crate) all_are_strong: bool,
     /// Keys that this node has deleted because they were over.
@@ -98,7 +97,7 @@ pub(crate) struct Engine {
     pub(super) were_all_strong: bool,
     /// The time of the last turn.
     pub(super) now: Instant,
-    /// The durable index, and since when later entries wait for the disk.
+    /// The durable index, and since when later entries, or the term and the vote, wait for the disk.
     pub(super) unwritten_since: Option<(Index, Instant)>,
     /// Since when this node knows no leader, although it reaches a quorum of the committed map.
     leaderless_since: Option<Instant>,
@@ -106,11 +105,14 @@ pub(crate) struct Engine {
     pub(super) writes_due: Instant,
 }
 
-/// Tells the driver which request is running. It is no part of the node's state.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Watcher(pub(crate) Option<crate::RequestWatcher>);
+/// What a driver provides for long requests. It is no part of the node's state.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Hooks {
+    pub(crate) clock: Option<Clock>,
+    pub(crate) watcher: Option<crate::RequestWatcher>,
+}
 
-impl std::hash::Hash for Watcher {
+impl std::hash::Hash for Hooks {
     fn hash<H: std::hash::Hasher>(&self, _: &mut H) {}
 }
 
@@ -133,9 +135,13 @@ pub(crate) struct Turn<'a> {
     pub(crate) is_reluctant: bool,
     /// No member runs a release that knows only strings.
     pub(crate) has_types: bool,
-    /// All members understand [`Message::Holds`] and [`Message::Subscriptions`].
+    /// All members understand [`Message::Subscriptions`].
     pub(crate) all_are_upgraded: bool,
     pub(crate) all_know_shards: bool,
+    /// A member, or a node of another shard, runs protocol 18: see [`super::upgrade`].
+    pub(crate) is_mixed: bool,
+    pub(crate) limits: RequestLimits,
+    pub(crate) clock: Option<Clock>,
     pub(crate) events: Events,
 }
 
@@ -146,10 +152,10 @@ pub(super) struct Work {
     pub(super) changes: Vec<u8>,
     /// The followers whose requests are in that entry.
     pub(super) awaiting: Votes,
-    /// Long work that the followers were told of, and what its request gets while it runs.
-    pub(super) long: Option<Long>,
-    pub(super) granted: Needs,
-    pub(super) held: Held,
+    pub(super) notice: Option<Notice>,
+    pub(super) announced: Option<Millis>,
+    /// [`Turn::is_mixed`] of the last turn.
+    pub(super) is_mixed: bool,
     /// The last turn has left something that can go on at once.
     pub(super) is_left: bool,
     /// No request is overdue before this time.
@@ -180,8 +186,9 @@ impl Engine {
         };
         Self {
             raft: Raft::new(members.me(), members.map(), config),
-            lua: lua::Engine::new(&limits, timing.heartbeat.min(SHORT_WORK_MAX)),
-            watcher: Watcher(None),
+            lua: lua::Engine::new(&limits),
+            hooks: Hooks::default(),
+            deadlines: Deadlines::default(),
             all_are_strong: false,
             expired: 0,
             elections: Default::default(),
@@ -356,7 +363,7 @@ impl Engine {
                 (place.version_base(self.raft.term().0, rng.below(BASES)), u32::MAX);
         }
         Note::Founding(founding).encode(&mut changes);
-        self.raft.propose(changes);
+        self.raft.propose(changes, usize::MAX);
     }
 }
 
@@ -370,11 +377,10 @@ impl Engine {
 
     /// A connection is gone.
     pub(crate) fn forget(&mut self, link: LinkId, tables: &mut Tables) {
-        self.work.is_left |= self.is_waiting(link) || self.work.long.is_some();
+        self.work.is_left |= self.is_waiting(link);
         self.work.is_left |= self.subscriptions.has_untold();
         self.waits.remove(Owner::Own(link), tables);
         self.sessions.remove(link, tables);
-        self.work.long.take_if(|long| long.job.owner() == Owner::Own(link));
     }
 
     /// The next requests whose attempt is over. [`Engine::on_delivered`] must follow.
@@ -384,9 +390,6 @@ impl Engine {
 
     /// `is_blocked` says that the client must read before it gets more.
     pub(crate) fn on_delivered(&mut self, now: Instant, link: LinkId, is_blocked: bool) {
-        // A request that was overdue must not take effect any more.
-        let was_long = self.work.long.take_if(|long| long.job.owner() == Owner::Own(link));
-        self.work.is_left |= was_long.is_some();
         self.sessions.on_delivered(now, link, is_blocked);
         if let Some(since) = self.sessions.get(link).and_then(Session::waits_since) {
             self.work.is_left = true;
@@ -423,6 +426,7 @@ impl Engine {
 impl Engine {
     pub(crate) fn end_turn(&mut self, turn: &mut Turn<'_>) {
         (self.now, self.work.is_left) = (turn.now.mono, false);
+        self.work.is_mixed = turn.is_mixed;
         self.writes_due = self.writes_due.max(turn.now.mono);
         self.watch_disk();
         self.raft.set_fitness(self.fitness(turn));
@@ -436,6 +440,7 @@ impl Engine {
         self.raft.end_turn(turn.now.mono, turn.rng);
         self.follow_log(turn);
         self.watch_elections();
+        self.deadlines.observe(turn.now.mono, self.is_serving(), self.raft.progress());
         // Nothing else may happen that would bring the turn for this work.
         self.work.is_left |=
             (self.founds() && !was_founding) || (self.is_serving() && !was_serving);
@@ -465,12 +470,10 @@ impl Engine {
     pub(crate) fn next_timer(&self) -> Option<Instant> {
         let mut due = Earliest::NONE;
         due.now_if(self.work.is_left);
-        due.maybe(self.long_due());
+        due.maybe(self.notice_due());
         due.maybe(self.work.deadline.filter(|_| self.sessions.busy() > 0));
         due.maybe(self.work.sweep_at);
-        due.maybe(
-            self.waits.next_timer().filter(|_| self.work.long.is_none() && self.takes_writes()),
-        );
+        due.maybe(self.waits.next_timer().filter(|_| self.takes_writes()));
         due.maybe(self.copies.next_timer());
         due.maybe(self.moves.due_at);
         due.maybe(self.raft.next_timer());
@@ -501,8 +504,13 @@ impl Engine {
     fn watch_disk(&mut self) {
         let durable = self.raft.durable();
         let earlier = self.unwritten_since.filter(|(before, _)| *before == durable);
-        self.unwritten_since =
-            (durable < self.raft.last().index).then(|| earlier.unwrap_or((durable, self.now)));
+        let waits = durable < self.raft.last().index || self.raft.holds_messages();
+        self.unwritten_since = waits.then(|| earlier.unwrap_or((durable, self.now)));
+    }
+
+    /// Whether this node's disk has taken nothing for `span`, although something waits for it.
+    pub(super) fn is_disk_stuck_for(&self, span: Millis) -> bool {
+        self.unwritten_since.is_some_and(|(_, since)| since + span <= self.now)
     }
 
     fn watch_elections(&mut self) {
@@ -514,7 +522,7 @@ impl Engine {
     }
 
     fn fitness(&self, turn: &Turn<'_>) -> Fitness {
-        let is_slow = self.unwritten_since.is_some_and(|(_, since)| since + SLOW_DISK <= self.now);
+        let is_slow = self.is_disk_stuck_for(SLOW_DISK);
         match (self.content.is_whole(), turn.is_reluctant || is_slow) {
             (false, _) => Fitness::Void,
             (true, true) => Fitness::Reluctant,
@@ -553,9 +561,7 @@ impl Engine {
         self.subscriptions.on_new_term();
         self.news.on_new_term();
         self.guests.on_new_term(self.applied.committed().index);
-        if let Some(Job::Own(link)) = self.work.long.take().map(|long| long.job) {
-            self.sessions.update(link);
-        }
+
         (self.work.sweep_at, self.work.swept) = (None, None);
         (self.work.founding, self.work.is_left) = (None, true);
     }

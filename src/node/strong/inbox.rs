@@ -15,8 +15,11 @@ use base::{
 use data::{acl::User, tx::Requests};
 use raft::Index;
 
-/// Bytes that wait: what four followers can have under way. More are dropped, and end in doubt.
-const SIZE_MAX: usize = 256 * 1024 * 1024;
+/// Bytes that wait before nodes of other shards are told to send their requests again later.
+const CROWDED_SIZE: usize = 256 * 1024 * 1024;
+/// Bytes that wait before the link of a follower is closed, so that it sends its requests again: the largest request
+/// from each of four followers. A follower stops reading from its clients long before that.
+const SIZE_MAX: usize = 4 << 30;
 /// Users whose permissions stay parsed.
 const USERS_MAX: usize = 16;
 
@@ -81,22 +84,22 @@ impl Inbox {
         (tag.incarnation, tag.number) > last || planted(Mutant::ForwardedTwice)
     }
 
-    /// Takes a new number. Returns false if the bytes are no requests.
+    /// Takes a new number. Returns false if the bytes are no requests, or there is no room for them.
     pub(super) fn take(
         &mut self,
         tag: Tag,
         (is_behind, patience): (bool, Option<Patience>),
         bytes: &[u8],
     ) -> bool {
-        if self.is_full() {
-            return true;
+        if self.size > SIZE_MAX {
+            return false;
         }
         self.taken.insert(tag.member, (tag.incarnation, tag.number));
         self.push(tag, (is_behind, patience), bytes)
     }
 
     pub(super) const fn is_full(&self) -> bool {
-        self.size > SIZE_MAX
+        self.size > CROWDED_SIZE
     }
 
     /// The same for requests that come only once.
@@ -126,10 +129,8 @@ impl Inbox {
         true
     }
 
-    /// It is the next one.
-    pub(super) fn put_back(&mut self, forwarded: Forwarded) {
-        self.size += forwarded.requests.size();
-        self.waiting.push_front(forwarded);
+    pub(super) fn requests(&self) -> impl Iterator<Item = &Requests> {
+        self.waiting.iter().map(|forwarded| &forwarded.requests)
     }
 
     pub(super) fn find(&mut self, tag: Tag) -> Option<&mut Forwarded> {

@@ -3,14 +3,13 @@
 use super::{
     engine::{Engine, Turn},
     inbox::{Forwarded, Job},
-    long::Needs,
     message::{Message, encode_replies},
-    notes::{Note, READ_REPLY_SIZE_MAX},
+    notes::{Note, READ_REPLY_SIZE_MAX, Tag},
     session::{Attempt, Confirmation, Patience, Session},
     settle::Spent,
     shard::GUEST,
 };
-use crate::LinkId;
+use crate::{LinkId, RequestId};
 use base::{
     probe::{Flaw, Mutant, flawed, planted},
     record::Version,
@@ -18,12 +17,15 @@ use base::{
 };
 use data::{
     messages::Audience,
-    tx::{Mode, REPLY_SIZE_MAX, Replies, Stop, Tx, Wait, Waiters},
+    tx::{Mode, Replies, Stop, Tx, Wait, Waiters},
 };
 use raft::{Position, Round};
 
 /// An entry takes no more requests once it has so many bytes.
 pub(super) const ENTRY_SIZE_MAX: usize = 1024 * 1024;
+
+/// A longer reply to a forwarded read is never logged. The follower makes it again.
+const LOGGED_REPLY_SIZE_MAX: usize = 24 * 1024 * 1024;
 
 /// What became of the first request of a job.
 #[derive(Debug)]
@@ -32,7 +34,7 @@ pub(super) enum Ran {
     Done,
     /// This shard does not serve it. Its node will know that.
     Elsewhere,
-    Long(Needs),
+
     Waits(Wait),
 }
 
@@ -41,9 +43,7 @@ impl Ran {
     pub(super) fn without_reply(stop: Stop, tx: &mut Tx<'_>) -> Self {
         match tx.wait.take() {
             Some(wait) => Self::Waits(wait),
-            None if stop == Stop::Long => {
-                Self::Long(Needs { keys: tx.keys_wanted, staged: tx.staged.take() })
-            }
+
             None if stop == Stop::Elsewhere => Self::Elsewhere,
             None => Self::Done,
         }
@@ -53,7 +53,7 @@ impl Ran {
 #[inline]
 pub(super) fn begin<'a>(
     turn: &'a mut Turn<'_>,
-    (changes, granted, mode): (&'a mut Vec<u8>, &mut Needs, Mode),
+    (changes, mode): (&'a mut Vec<u8>, Mode),
     (waiters, audience): (&'a mut Waiters, &'a Audience),
     patience: Option<&'a Patience>,
 ) -> Tx<'a> {
@@ -61,8 +61,7 @@ pub(super) fn begin<'a>(
     (tx.audience, tx.events) = (Some(audience), turn.events);
     (tx.waiters, tx.has_types) =
         (Some(waiters).filter(|waiters| !waiters.is_empty()), turn.has_types);
-    (tx.may_hold, tx.keys_announced, tx.staged) =
-        (turn.all_are_upgraded, granted.keys, granted.staged.take());
+    (tx.limits, tx.clock) = (turn.limits, turn.clock);
     tx.knows_shards = turn.all_know_shards;
     // Without patience it was forwarded by a member that knows no waits.
     tx.may_wait = patience.is_some_and(|patience| !patience.is_over);
@@ -75,7 +74,7 @@ impl Engine {
         match self.run_requests(turn, &job, spent) {
             Ran::Done => {}
             Ran::Elsewhere => self.work.is_left = true,
-            Ran::Long(needs) => self.put_off(turn, job, needs),
+
             Ran::Waits(wait) => self.park(job, wait, turn.tables),
         }
         if self.work.changes.len() >= ENTRY_SIZE_MAX {
@@ -92,13 +91,20 @@ impl Engine {
     ) -> Ran {
         let Some(mode) = self.leader_mode() else { return Ran::Done };
         let at = Position { term: self.raft.term(), index: self.raft.last().index.next() };
-        match job {
-            Job::Forwarded(relayed) if relayed.tag.member == GUEST => {
-                self.run_relayed(turn, relayed, (mode, at), spent)
-            }
-            Job::Forwarded(forwarded) => self.run_forwarded(turn, forwarded, (mode, at), spent),
-            Job::Own(link) => self.run_own(turn, *link, (mode, at), spent),
-        }
+        let forwarded = match job {
+            Job::Forwarded(forwarded) => forwarded,
+            Job::Own(link) => return self.run_own(turn, *link, (mode, at), spent),
+        };
+        let Tag { member, incarnation, number } = forwarded.tag;
+        let watcher = self.hooks.watcher.unwrap_or(|_| {});
+        watcher(Some(RequestId { member, origin: incarnation, number }));
+        let ran = if member == GUEST {
+            self.run_relayed(turn, forwarded, (mode, at), spent)
+        } else {
+            self.run_forwarded(turn, forwarded, (mode, at), spent)
+        };
+        watcher(None);
+        ran
     }
 
     /// Whether the requests behind one that has made a key ready can go on: all who waited for it are served.
@@ -113,8 +119,7 @@ impl Engine {
         (mode, at): (Mode, Position),
         spent: &mut Spent,
     ) -> Ran {
-        let (before, size_max, is_long) =
-            (self.work.changes.len(), self.limits.output_pause, self.lua.is_long());
+        let (before, size_max) = (self.work.changes.len(), self.limits.output_pause);
         let mut saw = Version::NONE;
         self.work.changes.reserve(self.work.size_hint.saturating_sub(before));
         loop {
@@ -133,13 +138,13 @@ impl Engine {
             let version = turn.tables.version();
             let tx = &mut begin(
                 turn,
-                (&mut self.work.changes, &mut self.work.granted, mode),
+                (&mut self.work.changes, mode),
                 (&mut self.waits.queues, &self.subscriptions.audience),
                 patience.as_ref(),
             );
             self.moves.refuse_growth(tx);
             let goes_on = |tx: &mut Tx<'_>, replies: &Replies, _| {
-                replies.size() < size_max && tx.changes.len() < ENTRY_SIZE_MAX && !is_long
+                replies.size() < size_max && tx.changes.len() < ENTRY_SIZE_MAX
             };
             (tx.lookups, tx.whole_size_max) = (replies.lookups, self.limits.reply_slice());
             let stop = batch.requests.run(
@@ -150,6 +155,7 @@ impl Engine {
             );
             (replies.lookups, saw, self.expired) =
                 (tx.lookups, saw.max(tx.saw()), self.expired + tx.expired);
+            spent.add_work(tx);
             self.news.on_changed(link, (version, tx.saw()));
             if replies.is_empty() {
                 *is_routed |= stop == Stop::Elsewhere;
@@ -182,18 +188,15 @@ impl Engine {
     ) -> Ran {
         let (Forwarded { tag, is_behind, requests, patience, .. }, replies) =
             (forwarded, &mut Replies::default());
-        let (before, size_max, is_long) =
-            (self.work.changes.len(), self.limits.output_pause, self.lua.is_long());
+        let (before, size_max) = (self.work.changes.len(), self.limits.output_pause);
         self.work.changes.reserve(self.work.size_hint.saturating_sub(before));
         Note::Begin { tag: *tag, wall_ms: turn.now.wall_ms }.encode(&mut self.work.changes);
         let note = before..self.work.changes.len();
-        // What the follower would not find, or not as fast, is worth its place in the log unless it is huge.
-        let logged_max =
-            if is_long || patience.is_some() { REPLY_SIZE_MAX } else { READ_REPLY_SIZE_MAX };
+
         loop {
             let tx = &mut begin(
                 turn,
-                (&mut self.work.changes, &mut self.work.granted, mode),
+                (&mut self.work.changes, mode),
                 (&mut self.waits.queues, &self.subscriptions.audience),
                 patience.as_ref(),
             );
@@ -210,14 +213,18 @@ impl Engine {
                 |tx, replies, at| {
                     let reply = replies.bytes(at, at + 1);
                     let is_leaders = std::mem::take(&mut tx.has_seen_audience);
-                    let logged_max = if is_leaders { REPLY_SIZE_MAX } else { logged_max };
+                    // The follower would not find the same, or would be held up for as long as the leader was.
+                    let is_worth_it = is_leaders || patience.is_some() || tx.has_done_enough();
+                    let logged_max =
+                        if is_worth_it { LOGGED_REPLY_SIZE_MAX } else { READ_REPLY_SIZE_MAX };
                     let is_left_out = (reply.len() > logged_max && !requests.may_write(at))
                         || replies.apart().last().is_some_and(|(last, _)| *last == at);
                     if is_left_out { Note::Read } else { Note::Reply(reply) }.encode(tx.changes);
-                    replies.size() < size_max && tx.changes.len() < ENTRY_SIZE_MAX && !is_long
+                    replies.size() < size_max && tx.changes.len() < ENTRY_SIZE_MAX
                 },
             );
             (replies.lookups, self.expired) = (tx.lookups, self.expired + tx.expired);
+            spent.add_work(tx);
             // Notes without a reply tell the follower that this shard does not serve the request.
             if replies.is_empty() && stop != Stop::Elsewhere {
                 tx.changes.drain(note);

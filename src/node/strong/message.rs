@@ -28,10 +28,12 @@ pub(super) enum Message<'a> {
     Gone { incarnation: u64, number: u64 },
     /// What became of them, for a member that is behind: see [`encode_replies`].
     Replies { incarnation: u64, number: u64, replies: &'a [u8] },
-    /// The leader will be silent for a while, because of long work.
+    /// A leader of protocol 18 will be silent for a while: see [`super::upgrade`].
     Busy { term: Term },
-    /// The leader has held up all requests until now, and may be silent for so much longer. It came with version 15.
+    /// The leader may be silent for `span`. This replaces its earlier notices: see [`super::upgrade`].
     Holds { term: Term, span: Millis },
+    /// The leader is receiving a long message, behind which the heartbeats of its sender wait. It came with version 19.
+    Receiving,
     /// A map that the leader should append.
     Suggest(&'a [u8]),
     /// The next part of the leader's snapshot with this number, as a checkpoint has it.
@@ -75,7 +77,7 @@ impl<'a> Waited<'a> {
 impl<'a> Message<'a> {
     /// Whether it goes back on the link that the receiver has dialed. Such messages are short.
     pub(super) const fn is_answer(&self) -> bool {
-        matches!(self, Self::Copied { .. } | Self::Declined { .. })
+        matches!(self, Self::Copied { .. } | Self::Declined { .. } | Self::Receiving)
     }
 
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
@@ -100,6 +102,7 @@ impl<'a> Message<'a> {
             }
             Self::Busy { term } => out.u8(4).u64(term.0),
             Self::Holds { term, span } => out.u8(13).u64(term.0).u64(span.0),
+            Self::Receiving => out.u8(16),
             Self::Suggest(map) => out.u8(5).rest(map),
             Self::Copy { term, number, part } => out.u8(6).u64(term.0).u64(number).rest(part),
             Self::Copied { number, size } => out.u8(7).u64(number).u64(size),
@@ -158,6 +161,7 @@ impl<'a> Message<'a> {
                 size: fields.u64()?,
                 policy: str::from_utf8(fields.rest()?).ok()?.parse().ok()?,
             },
+            16 => Self::Receiving,
             _ => return None,
         };
         fields.is_empty().then_some(message)
@@ -188,6 +192,7 @@ pub fn name_of_message(bytes: &[u8]) -> Option<&'static str> {
         Message::Gone { .. } => "Gone",
         Message::Busy { .. } => "Busy",
         Message::Holds { .. } => "Holds",
+        Message::Receiving => "Receiving",
         Message::Suggest(_) => "Suggest",
         Message::Copy { .. } => "Snapshot",
         Message::Copied { .. } => "SnapshotAck",

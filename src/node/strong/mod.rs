@@ -13,7 +13,8 @@
 //! | `notes` | the replies in an entry, by which a follower learns what became of its requests |
 //! | `inbox` | the requests that followers have forwarded to a leader |
 //! | `waits` | the blocking commands that wait at a leader |
-//! | `long` | the request that holds up all others |
+//! | `deadlines` | how long a request waits, and which requests are not retried |
+//! | `upgrade` | the limits and notices that nodes of the last release need |
 //! | `subscriptions` | how many clients of each member have subscribed to what |
 //! | `news` | committed entries on their way to subscribers, and to clients that cache keys |
 //! | `copies` | snapshots for followers that are far behind |
@@ -27,21 +28,21 @@
 //! | `engine` | all of these together |
 //! | `serve`, `settle` | the engine's methods that begin attempts, and that end them |
 //! | `lead`, `waking` | those that carry out requests at a leader, and that begin and end waits |
-//! | `holding` | those for a request that keeps the leader silent, or whose result fills many entries |
 //! | `telling` | those that tell of subscriptions, and hand out the news |
 //! | `talk`, `disk`, `export` | those that take messages, replay and write the log, and serve backups |
 
 mod applied;
 mod copies;
+mod deadlines;
 mod digests;
 mod disk;
 mod engine;
 mod export;
 mod founding;
-mod holding;
+
 mod inbox;
 mod lead;
-mod long;
+
 mod message;
 mod news;
 mod notes;
@@ -58,10 +59,12 @@ mod stored;
 mod subscriptions;
 mod talk;
 mod telling;
+mod upgrade;
 mod waits;
 mod waking;
 
-pub(crate) use engine::{Engine, Turn, Watcher};
+pub(crate) use deadlines::{Deadlines, suspect_replies};
+pub(crate) use engine::{Engine, Turn};
 pub use message::name_of_message;
 pub(crate) use message::{Waited, decode_replies, encode_replies};
 pub(crate) use news::{Address, Item};
@@ -73,3 +76,4 @@ pub(crate) use shard::{Guest, Obstacle, Progress, Routed, Said, Transfer};
 pub(crate) use shard::{Interest, Notice, Released, Served, Spread, Succession, notes_in};
 pub(crate) use subscriptions::Subscriptions;
 pub(crate) use talk::Heard;
+pub(crate) use upgrade::limits_while_mixed;

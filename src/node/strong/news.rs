@@ -174,7 +174,7 @@ impl News {
         while self.is_wanted && self.last < committed {
             self.last = self.last.next();
             match raft.entry(self.last).map(|entry| &entry.payload) {
-                Some(Payload::Data(changes)) => self.entries.push(Arc::clone(changes)),
+                Some(Payload::Data(changes)) => self.entries.push(Arc::clone(changes.whole())),
                 Some(_) => {}
                 None => return self.skip_to(committed),
             }

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use super::message::Message;
-use crate::wire::Frame;
-use base::{limits::REPLY_SIZE_MAX, record::NodeId};
+use crate::wire::{FRAME_HEAD, Frame};
+use base::{limits::RequestLimits, record::NodeId};
 
 /// Bytes of a message in one frame: what a slow link carries well within a heartbeat.
 const PART_SIZE_MAX: usize = 64 * 1024;
 /// The longest message is one with the largest reply.
-const MESSAGE_SIZE_MAX: usize = REPLY_SIZE_MAX + 16 * 1024 * 1024;
+const MESSAGE_SIZE_MAX: usize = RequestLimits::REPLY_SIZE_CEILING + 16 * 1024 * 1024;
 /// What the buffers keep allocated: enough for the writes of a turn.
 const KEPT_SIZE_MAX: usize = 2 * 1024 * 1024;
 
@@ -49,6 +49,7 @@ impl Post {
         encode(&mut self.encoded);
         let (frames, mut parts) =
             (self.frames.entry((to, is_answer)).or_default(), self.encoded.chunks(PART_SIZE_MAX));
+        frames.reserve(self.encoded.len() + parts.len() * (FRAME_HEAD + 1));
         while let Some(part) = parts.next() {
             Frame::Strong { is_last: parts.len() == 0, part }.encode(frames);
         }

@@ -174,13 +174,15 @@ impl Replay {
             Record::Entry { previous, .. } if previous.index.0 == u64::MAX => {
                 return Err(MalformedPart("an entry has no index"));
             }
-            Record::Entry { previous, entry } => {
+            Record::Entry { previous, mut entry } => {
                 if self.is_alone && !self.has(previous) {
                     self.commit(self.last().index, visit)?;
+                    self.open.clear();
                     (self.committed, self.has_gap) = (previous, true);
                 }
                 if self.has(previous) {
                     self.open.truncate((previous.index.0 - self.committed.index.0) as usize);
+                    entry.join_pieces(self.open.iter_mut().rev());
                     self.open.push_back(entry);
                 }
             }
@@ -205,12 +207,16 @@ impl Replay {
     }
 
     fn commit(&mut self, index: Index, visit: Visit<'_>) -> Result<(), MalformedPart> {
+        // Pieces at the end stay open, for the entry that completes them may follow.
+        let count = index.0.saturating_sub(self.committed.index.0) as usize;
+        let pieces = self.open.iter().take(count).rev().take_while(|entry| entry.is_piece());
+        let index = Index(index.0 - pieces.count() as u64);
         while self.committed.index < index
             && let Some(Entry { term, payload }) = self.open.pop_front()
         {
             self.committed = Position { term, index: self.committed.index.next() };
             if let Payload::Data(changes) = payload {
-                self.apply(&changes, visit)?;
+                self.apply(changes.whole(), visit)?;
             }
         }
         Ok(())

@@ -33,13 +33,10 @@ impl Engine {
     /// Begins the attempts that can begin.
     pub(super) fn serve(&mut self, turn: &mut Turn<'_>) {
         let mut spent = Spent::default();
-        self.do_long_work(turn, &mut spent);
+        let may_run = !(turn.is_mixed || self.work.notice.is_some()) || self.has_given_notice(turn);
         let queued = self.sessions.queued().len();
         let (mut own, has_requests) = (queued, queued > 0 || !self.inbox.is_empty());
-        while self.work.long.is_none() {
-            if !self.serve_due_waits(turn, &mut spent) {
-                break;
-            }
+        while may_run && self.serve_due_waits(turn, &mut spent) {
             let forwarded =
                 !self.inbox.is_empty() && self.takes_writes() && !self.is_unsure(turn.tables);
             if own == 0 && !forwarded {
@@ -51,7 +48,7 @@ impl Engine {
             if let Some(forwarded) = forwarded.then(|| self.inbox.pop()).flatten() {
                 self.run_job(turn, Job::Forwarded(Box::new(forwarded)), &mut spent);
             }
-            if self.work.long.is_some() || (forwarded && !self.serve_due_waits(turn, &mut spent)) {
+            if forwarded && !self.serve_due_waits(turn, &mut spent) {
                 break;
             }
             if own > 1 && (queued - own).is_multiple_of(PREFETCH_MAX) {
@@ -98,9 +95,9 @@ impl Engine {
         existed
     }
 
-    /// Whether this node leads, builds no result, and is not too far ahead of the commit index or its disk.
+    /// Whether this node leads, and is not too far ahead of the commit index or its disk.
     pub(crate) fn takes_writes(&self) -> bool {
-        self.raft.leads().is_some() && self.is_serving() && self.has_room() && !self.is_staging()
+        self.raft.leads().is_some() && self.is_serving() && self.has_room()
     }
 
     fn has_room(&self) -> bool {
@@ -135,9 +132,10 @@ impl Engine {
     fn begin_attempt(&mut self, turn: &mut Turn<'_>, link: LinkId, spent: &mut Spent) {
         let (is_serving, leads) = (self.is_serving(), self.raft.leads().is_some());
         let is_full = leads && !self.has_room();
-        // It can't wait for its own log.
         let has_copy = self.has_copy();
-        let is_behind = !has_copy || self.raft.leader_commit() > self.raft.commit();
+        // This node can't wait for its own log.
+        let is_behind =
+            !has_copy || self.raft.leader_commit() > self.raft.commit() || self.is_held_by_disk();
         let has_majority = self.raft.leader().is_some() || self.raft.reaches_quorum();
         let Some(session) = self.sessions.get_mut(link) else { return };
         session.progress_at = session.progress_at.min(turn.now.mono);
@@ -183,8 +181,14 @@ impl Engine {
                     .into_iter()
                     .for_each(|session| session.attempt = Attempt::Asked(question));
             }
-            _ => self.forward(link, is_behind),
+            _ => self.forward(link, is_behind || self.is_disk_stuck_for(self.timing.silence)),
         }
+    }
+
+    /// Whether a follower's disk keeps it from asking for a read index, or from getting the entries up to one.
+    pub(super) fn is_held_by_disk(&self) -> bool {
+        self.is_disk_stuck_for(self.timing.silence)
+            && (self.raft.holds_messages() || self.raft.leader_commit() > self.raft.commit())
     }
 
     /// Carries out requests without a change, on what this node has.
@@ -250,10 +254,14 @@ impl Engine {
             Note::Digest(digest).encode(&mut changes);
         }
         self.work.size_hint = changes.len().min(ENTRY_SIZE_MAX);
-        // It may stay in memory for a while, and counts by its length.
-        changes.shrink_to(changes.len() + changes.len() / 4);
+        let is_whole = changes.len() <= 4 * self.limits.entry_piece || self.work.is_mixed;
+        let piece_size = if is_whole { usize::MAX } else { self.limits.entry_piece };
+        if is_whole {
+            // The entry may stay in memory for a while, and counts by its length.
+            changes.shrink_to(changes.len() + changes.len() / 4);
+        }
         let awaiting = std::mem::take(&mut self.work.awaiting).with(self.listening_to(&changes));
-        let at = self.raft.propose(changes).expect("only a leader makes changes");
+        let at = self.raft.propose(changes, piece_size).expect("only a leader makes changes");
         self.applied.on_proposed(at, tables);
         if awaiting.count() > 0 {
             let followers: Vec<NodeId> = self.raft.followers().map(|(member, ..)| member).collect();
@@ -284,7 +292,7 @@ impl Engine {
         let links = self.sessions.sent.values().copied();
         let links = links.filter(|link| !(planted(Mutant::WaitsNotResent) && waits(*link)));
         for link in links.collect::<Vec<_>>() {
-            self.send_attempt(leader, link, !self.content.is_whole());
+            self.send_attempt(leader, link, !self.content.is_whole() || self.is_held_by_disk());
         }
     }
 

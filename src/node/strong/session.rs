@@ -127,7 +127,7 @@ pub(super) enum Attempt {
     Confirming(Confirmation),
     /// KEYS goes through an image. At a leader the reply waits afterwards.
     Listing(Box<Listing>, Option<Confirmation>),
-    /// Its changes are in this entry, which may never be committed.
+    /// Its changes are in the proposal that begins with this entry, which may never be committed.
     Logged(Position),
     /// It waits for a key at this node, which leads.
     Parked,
@@ -168,6 +168,8 @@ pub(super) struct Session {
     pub(super) dropped: Vec<Excerpt>,
     /// A snapshot may hide the entry that has the attempt, so it must not be run again (L7).
     pub(super) is_hidden: bool,
+    /// The leader was seen to run the attempt for a long time. If that leader is lost, it is not run again (L14).
+    pub(super) is_suspect: bool,
     /// A write is in doubt. The next batch goes through the log, so that this write can't overtake it (L7).
     pub(super) is_fenced: bool,
     /// The next attempt is the router's: this shard has refused the first batch, or the router has begun with it.
@@ -343,7 +345,7 @@ impl Session {
     pub(super) fn restart(&mut self) {
         self.replies.take_excerpts(&mut self.dropped);
         self.replies.clear();
-        (self.attempt, self.is_hidden) = (Attempt::Waiting, false);
+        (self.attempt, self.is_hidden, self.is_suspect) = (Attempt::Waiting, false, false);
     }
 
     /// The leader has logged that this shard does not serve the first request, and has carried out none.

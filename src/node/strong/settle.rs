@@ -4,16 +4,19 @@ use smallvec::SmallVec;
 
 use super::{
     applied::Unreadable,
+    deadlines::suspect_replies,
     engine::{Engine, Turn},
     notes::Note,
     session::{Attempt, Class, Confirmation, Outcome, Session},
+    upgrade::OLD_NOTICE,
 };
-use crate::LinkId;
+use crate::{LinkId, RequestId};
 use base::probe::{Hook, reached};
 use base::{
     limits::Limits,
     probe::{Flaw, Mutant, flawed, planted},
-    time::Instant,
+    record::NodeId,
+    time::{Instant, Millis},
 };
 use data::{
     lua,
@@ -37,6 +40,14 @@ impl Spent {
     pub(super) fn add(&mut self, replies: &Replies, changes: usize) {
         (self.requests, self.size) =
             (self.requests + replies.len(), self.size + replies.size() + changes);
+    }
+
+    /// Ends the turn if the requests of `tx` have done enough work for one.
+    #[inline]
+    pub(super) const fn add_work(&mut self, tx: &Tx<'_>) {
+        if tx.has_done_enough() {
+            self.size += SIZE_PER_TURN;
+        }
     }
 
     pub(super) const fn add_request(&mut self) {
@@ -100,12 +111,10 @@ impl Engine {
                     let tx = &mut Tx::new(tables, changes, turn.rng, Mode::Copy, wall_ms);
                     (tx.may_wait, tx.memo) =
                         (false, patience.as_ref().and_then(|patience| patience.memo.as_deref()));
-                    (tx.whole_size_max, tx.may_hold) = (limits.reply_slice(), true);
+                    (tx.whole_size_max, tx.limits) = (limits.reply_slice(), turn.limits);
                     tx.audience = Some(audience);
-                    // The leader has found it short, but by another processor.
-                    lua.set_long(true);
+                    // The leader has finished the request, so no clock limits it here.
                     batch.requests.run((next, true), (tx, lua), replies, |_, _, _| false);
-                    lua.set_long(false);
                 }
                 (Note::Failed(call), _) => replies.failures.push(call),
                 (Note::End(lookups), _) if !replies.is_empty() => {
@@ -122,6 +131,7 @@ impl Engine {
 
     /// Goes on with each attempt, and ends those that are overdue.
     pub(super) fn end_attempts(&mut self, turn: &mut Turn<'_>) {
+        let is_held_by_disk = self.is_held_by_disk();
         let Self { sessions, raft, applied, content, lua, limits, work, .. } = self;
         let (committed, version, mut spent) =
             (applied.committed(), applied.committed_version(), Spent::default());
@@ -131,7 +141,12 @@ impl Engine {
                     session.restart()
                 }
                 Attempt::Asked(question)
-                    if *question > raft.readable() && !planted(Mutant::ReadsWithoutIndex) => {}
+                    if *question > raft.readable() && !planted(Mutant::ReadsWithoutIndex) =>
+                {
+                    if is_held_by_disk {
+                        session.restart();
+                    }
+                }
                 Attempt::Asked(_)
                     if session
                         .batches
@@ -217,15 +232,16 @@ impl Engine {
 
     /// A node that is its own majority waits for its disk without a deadline.
     fn end_overdue(&mut self, now: Instant) {
-        if self.is_held_up(now) {
-            self.work.deadline = Some(now + self.timing.heartbeat);
-            return;
-        }
-        let patience = self.timing.request;
+        let (deadlines, timing, patience) = (self.deadlines, self.timing, self.timing.request);
         let end = |session: &mut Session| {
             session.progress_at = session.progress_at.min(now);
-            if session.waits_since().is_some_and(|since| since + patience <= now) {
-                give_up(session, |since| since + patience <= now);
+            // The log may go on for ever without showing an attempt that a snapshot hides.
+            let is_hidden = session.is_hidden;
+            let is_overdue = |since| {
+                now >= if is_hidden { since + patience } else { deadlines.of(since, &timing) }
+            };
+            if session.waits_since().is_some_and(is_overdue) {
+                give_up(session, is_overdue);
             }
         };
         if self.raft.is_sole_voter() && self.is_started() && self.content.is_whole() {
@@ -235,7 +251,55 @@ impl Engine {
         self.sessions.look_at_queued(end);
         self.sessions.look_at_attempts(|_, session| end(session));
         self.work.is_left = true;
-        self.work.deadline = self.sessions.oldest().map(|since| since.min(now) + patience);
+        // An old request fails soon after the leader is lost, so it is looked at with each heartbeat.
+        self.work.deadline = self.sessions.oldest().map(|since| {
+            let soon = deadlines.of(since, &timing).min(now + timing.heartbeat);
+            soon.max(since.min(now) + patience)
+        });
+    }
+
+    /// Whether the cluster is making progress, so that whatever waits for the log should go on waiting.
+    pub(crate) fn is_progressing(&self, now: Instant) -> bool {
+        self.deadlines.is_progressing(now, &self.timing)
+    }
+
+    /// Whether a large request is on its way to a majority, and has got further lately.
+    pub(crate) fn replicates_pieces(&self) -> bool {
+        self.raft.has_open_pieces() && self.is_progressing(self.now)
+    }
+
+    /// This node, or one that it may be waiting for, has been busy until now.
+    pub(crate) fn postpone(&mut self, now: Instant) {
+        self.deadlines.postpone(now);
+        self.guests.receipts.postpone(now);
+    }
+
+    /// This node's last turn was long. Returns until when the other members may be silent.
+    pub(crate) fn on_long_turn(&mut self, turn: &mut Turn<'_>) -> Instant {
+        // The disk could not report meanwhile.
+        self.unwritten_since = None;
+        // A follower of the last release is silent while it applies what took this leader so long.
+        let is_awaited = turn.is_mixed && self.raft.leads().is_some();
+        let until = turn.now.mono + if is_awaited { OLD_NOTICE } else { Millis(0) };
+        self.raft.on_long_turn(until, turn.rng);
+        until
+    }
+
+    /// A member is in the middle of a long turn, in which it runs this request, if any.
+    pub(crate) fn on_busy(
+        &mut self,
+        turn: &mut Turn<'_>,
+        member: NodeId,
+        request: Option<RequestId>,
+    ) {
+        self.raft.on_sign_of_life(turn.now.mono, member, turn.rng);
+        if let Some(request) = request
+            && (request.member, request.origin) == (self.me, self.incarnation)
+            && let Some(link) = self.sessions.sent.get(&request.number).copied()
+            && let Some(session) = self.sessions.get_mut(link)
+        {
+            session.is_suspect = true;
+        }
     }
 }
 
@@ -258,7 +322,7 @@ pub(super) fn read<'s>(
     let (changes, requests): (_, &Requests) = (&mut Vec::new(), &batch.requests);
     let tx = &mut Tx::new(turn.tables, changes, turn.rng, mode, turn.now.wall_ms);
     (tx.has_types, tx.whole_size_max) = (turn.has_types, limits.reply_slice());
-    (tx.may_hold, tx.events) = (turn.all_are_upgraded, turn.events);
+    (tx.limits, tx.clock, tx.events) = (turn.limits, turn.clock, turn.events);
     tx.memo = session.patience.as_ref().and_then(|patience| patience.memo.as_deref());
     let stop =
         requests.run((batch.first, true), (tx, lua), &mut session.replies, |_, replies, _| {
@@ -292,9 +356,10 @@ fn list(tables: &mut Tables, session: &mut Session) {
     }
 }
 
-/// Whether this very entry is committed, as far as the entries in memory show.
+/// Whether the proposal that begins with this very entry is committed whole, as far as the entries in memory show.
 fn is_committed(raft: &Raft, at: Position, committed: Position) -> bool {
-    at.index <= committed.index && raft.entry(at.index).is_some_and(|entry| entry.term == at.term)
+    at.index <= committed.index
+        && raft.end_of_proposal(at).is_some_and(|end| end <= committed.index)
 }
 
 /// An entry of a later term is committed, and the attempt was in none before it: so it never will be in one (L7).
@@ -305,6 +370,11 @@ fn on_term_over(session: &mut Session) {
     if session.is_hidden && has_effect && !planted(Mutant::RetriesHidden) {
         session.attempt =
             Attempt::Over(Outcome::Failed { end: batch.requests.len(), is_in_doubt: true });
+    } else if session.is_suspect && !planted(Mutant::RetriesSuspect) {
+        let (count, style) = (batch.requests.len() - batch.first, batch.requests.context.style);
+        session.restart();
+        session.replies = suspect_replies(count, style);
+        session.attempt = Attempt::Over(Outcome::Answered);
     } else {
         reached(Hook::RunAgain);
         session.restart();

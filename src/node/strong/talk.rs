@@ -2,12 +2,13 @@
 
 use super::{
     copies::Content,
-    engine::{Engine, LONG_WORK, Turn},
+    engine::{Engine, Turn},
     inbox::Owner,
     message::{Message, decode_replies},
     notes::Tag,
     session::{Attempt, Outcome, Patience},
     stored::{ImageReader, Part},
+    upgrade::OLD_NOTICE,
 };
 use base::probe::{Flaw, Hook, flawed, reached};
 use base::{
@@ -106,6 +107,11 @@ impl Engine {
     ) -> Result<Heard, &'static str> {
         if !is_last {
             self.raft.on_sign_of_life(turn.now.mono, from, turn.rng);
+            if self.raft.leader() == Some(from) {
+                self.deadlines.on_progress(turn.now.mono);
+            } else if !turn.is_mixed {
+                self.post.send(from, &Message::Receiving);
+            }
             return (!is_answer && self.post.on_part(from, part))
                 .then_some(Heard::Nothing)
                 .ok_or(MALFORMED);
@@ -162,12 +168,12 @@ impl Engine {
                 self.on_replies(number, replies).ok_or(MALFORMED)?;
             }
             Message::Busy { term } if term == self.raft.term() => {
-                self.raft.on_sign_of_life(now + LONG_WORK, from, turn.rng);
-                return Ok(Heard::Busy(LONG_WORK));
+                return Ok(Heard::Busy(self.on_notice(turn, from, OLD_NOTICE)));
             }
             Message::Holds { term, span } if term == self.raft.term() => {
-                return Ok(Heard::Busy(self.on_holds(turn, from, span)));
+                return Ok(Heard::Busy(self.on_notice(turn, from, span)));
             }
+            Message::Receiving => self.deadlines.on_progress(now),
             Message::Suggest(map) => self.propose_map(&Map::decode(map).ok_or(MALFORMED)?),
             Message::Limit { size, policy } => return Ok(Heard::Limit(size, policy)),
             Message::Used(keys) => return Ok(Heard::Used(keys.to_vec())),

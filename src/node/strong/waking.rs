@@ -156,16 +156,11 @@ impl Engine {
             }
             reached(Hook::WaitEnded);
             self.waits.remove(job.owner(), turn.tables);
-            match job {
-                Job::Own(link) => self.sessions.unpark(link, turn.now.mono),
-                // It is taken again as long work.
-                Job::Forwarded(forwarded) if matches!(ran, Ran::Long(_)) => {
-                    self.inbox.put_back(*forwarded)
-                }
-                Job::Forwarded(_) => {}
+            if let Job::Own(link) = job {
+                self.sessions.unpark(link, turn.now.mono);
             }
             self.work.deadline.get_or_insert(turn.now.mono + self.timing.request);
-            self.work.is_left |= matches!(ran, Ran::Long(_) | Ran::Elsewhere);
+            self.work.is_left |= matches!(ran, Ran::Elsewhere);
         }
         false
     }
@@ -174,9 +169,6 @@ impl Engine {
     pub(super) fn suspend_waits(&mut self, member: NodeId) {
         self.waits.on_silenced(member);
         self.inbox.on_silenced(member);
-        if let Some(Job::Forwarded(forwarded)) = self.work.long.as_mut().map(|long| &mut long.job) {
-            forwarded.on_silenced(member);
-        }
     }
 
     /// A member forwards something new. On a new link it has first named all waits that it still has.
@@ -198,13 +190,7 @@ impl Engine {
     ) {
         let parked = self.waits.renew(Owner::Member(tag), again.is_over, tables);
         let is_parked = parked.is_some();
-        let forwarded = match parked.or_else(|| {
-            self.work
-                .long
-                .as_mut()
-                .map(|long| &mut long.job)
-                .filter(|job| job.owner() == Owner::Member(tag))
-        }) {
+        let forwarded = match parked {
             Some(Job::Forwarded(forwarded)) => Some(&mut **forwarded),
             Some(Job::Own(_)) | None => self.inbox.find(tag),
         };

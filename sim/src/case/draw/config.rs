@@ -189,7 +189,8 @@ fn draw_timing(
     let compares = if brief { (1000, 3000) } else { (1500, 6000) };
     let (redial_max, repair) =
         (chance.between(redials.0, redials.1), chance.between(compares.0, compares.1));
-    Timing {
+    let timing = Timing {
+        progress: Timing::DEFAULT.progress,
         heartbeat: Millis(heartbeat),
         silence: Millis(silence),
         dial: Millis(chance.between(4 * slowest_ms.max(100), 4 * slowest_ms.max(100) + 1000)),
@@ -202,7 +203,8 @@ fn draw_timing(
         skew_max: Millis(chance.pick(&[6000, 60_000])),
         request: Millis(least + chance.pick(&[200, 500, 2000])),
         drain: Millis(2000),
-    }
+    };
+    Timing { progress: timing.request, ..timing }
 }
 
 /// Real clocks are off by tens of parts per million. Larger drift finds more bugs.

@@ -175,7 +175,7 @@ pub(crate) fn keys<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
     let (is_shown, db, pattern) = (viewer(tx), tx.db, word(args, 1));
     let (keys, slots) = (tx.tables().counts(db).keys as usize, tx.tables().slots() as usize);
     tx.charge(keys + slots / SLOTS_PER_KEY, 0);
-    if tx.is_spent() {
+    if !tx.check_time() {
         return Ok(());
     }
     let (has_slot, tables, mut found, mut count) = (shown_slots(tx), tx.tables(), OutBuf::new(), 0);

@@ -1,6 +1,6 @@
 //! Collections as a command sees them: it reads their elements, and changes them by edits.
 
-use super::{LONG_KEYS_MAX, Mode, SHORT_KEYS_MAX, Tx, WRONG_TYPE};
+use super::{Tx, WRONG_TYPE};
 use crate::{
     command::CommandError::{self, Fixed},
     store::{
@@ -13,21 +13,11 @@ use crate::{
         waiters::Wait,
     },
 };
-use base::{limits::REPLY_SIZE_MAX, proto::reply::ReplyWriter};
+use base::proto::reply::ReplyWriter;
 
 /// So many elements, or bytes, are gone through in the time of one lookup.
 const ELEMENTS_PER_KEY: usize = 4;
 const BYTES_PER_KEY: usize = 256;
-const TOO_MUCH_WORK: &str = "ERR this would keep the node busy for more than a second; one command goes through \
-    at most 12,000,000 elements or 500 MiB, or looks up 3,000,000, or sorts, draws or combines about 1,500,000, or \
-    changes about 400,000 pending entries; nothing written";
-/// The most for a command on whole collections: about 40 seconds, and memory like that of what it reads.
-const HELD_KEYS_MAX: usize = 64_000_000;
-const HELD_SIZE_MAX: usize = 4 << 30;
-const TOO_MUCH_TO_HOLD: &str = "ERR this would keep the cluster busy for too long; one command sorts or combines at \
-    most about 32,000,000 elements or 4 GiB; nothing written";
-const _: () =
-    assert!(LONG_KEYS_MAX * ELEMENTS_PER_KEY == 12_000_000 && REPLY_SIZE_MAX == 500 << 20);
 
 type Checked<T> = Result<T, CommandError<'static>>;
 
@@ -65,42 +55,18 @@ impl<'a> Tx<'a> {
         self.tables.collection(self.db, self.tables.find(self.db, key).filter(is_open)?)
     }
 
-    /// A command is about to go through so many elements and bytes. One that it sorts, hashes or writes counts several
-    /// times. It must not have changed anything yet.
-    ///
-    /// # Errors
-    /// If that is too much, or so much that the leader must first tell the others. The command passes the error on, and
-    /// is run again then.
+    /// A command is about to go through so many elements and bytes.
     #[inline]
     pub(crate) fn take_on(&mut self, elements: usize, bytes: usize) -> Checked<()> {
-        let keys = (elements / ELEMENTS_PER_KEY).max(bytes / BYTES_PER_KEY);
-        if keys > LONG_KEYS_MAX || bytes > REPLY_SIZE_MAX {
-            return Err(Fixed(TOO_MUCH_WORK));
+        if bytes > self.limits.reply_size_max || elements > self.limits.reply_size_max {
+            return Err(Fixed("ERR the reply would exceed max-reply-size"));
         }
-        self.charge(keys, 0);
-        self.needs_time = keys > SHORT_KEYS_MAX && self.leads() && !self.is_long;
-        if self.needs_time { Err(Fixed(TOO_MUCH_WORK)) } else { Ok(()) }
+        self.charge((elements / ELEMENTS_PER_KEY).max(bytes / BYTES_PER_KEY), 0);
+        Ok(())
     }
 
-    /// The same for a command that must look at whole collections at once. Outside transactions and scripts it may take
-    /// much longer.
     pub(crate) fn take_on_whole(&mut self, elements: usize, bytes: usize) -> Checked<()> {
-        let keys = (elements / ELEMENTS_PER_KEY).max(bytes / BYTES_PER_KEY);
-        let is_usual = match self.mode {
-            Mode::Leader { .. } => keys <= SHORT_KEYS_MAX,
-            Mode::Follower => keys <= LONG_KEYS_MAX && bytes <= REPLY_SIZE_MAX,
-            // It is long if the leader has carried it out, and has left the reply to this node.
-            Mode::Copy | Mode::Keyless => !self.is_long,
-        };
-        if is_usual || !self.may_hold {
-            return self.take_on(elements, bytes);
-        } else if keys > HELD_KEYS_MAX || bytes > HELD_SIZE_MAX {
-            return Err(Fixed(TOO_MUCH_TO_HOLD));
-        }
-        self.charge(keys, 0);
-        self.needs_time = keys > self.keys_announced && self.mode != Mode::Copy;
-        self.keys_wanted = if self.needs_time { keys } else { 0 };
-        if self.needs_time { Err(Fixed(TOO_MUCH_TO_HOLD)) } else { Ok(()) }
+        self.take_on(elements, bytes)
     }
 
     /// Answers the elements of the list that `reply` has just begun, from a collection that this command has looked up.

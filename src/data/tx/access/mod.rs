@@ -29,24 +29,21 @@ mod collections;
 mod databases;
 mod publishing;
 mod shards;
-mod staged;
+
 mod terms;
 
-pub use staged::Staged;
 pub(super) use terms::ShardScope;
 pub use terms::{Lookups, Mode, NEEDS_UPGRADE, Rights};
 
-/// Bytes of the changes of one request. The largest request that can be sent fits.
-pub const CHANGES_SIZE_MAX: usize = 34 * 1024 * 1024;
 /// A value of this size is sent from the table. Copying a shorter one takes less than the system call of its own that
 /// it would need in a pipeline.
 const SHARED_SIZE_MIN: usize = 48 * 1024;
 /// So many slots are passed in the time of one lookup.
 pub(crate) const SLOTS_PER_KEY: usize = 32;
-/// A transaction that goes through more keys takes longer than a heartbeat, and is long work.
-pub(super) const SHORT_KEYS_MAX: usize = 300_000;
-/// The most for long work, which has ten times as long.
-pub(super) const LONG_KEYS_MAX: usize = 10 * SHORT_KEYS_MAX;
+/// Going through this many keys, or bytes, takes some milliseconds. A few bytes of a request can ask for that much
+/// work, and neither its reply nor its changes would show it.
+pub(super) const TURN_KEYS: usize = 75_000;
+const TURN_BYTES: usize = 32 * 1024 * 1024;
 const WRONG_TYPE: CommandError<'static> =
     CommandError::Fixed("WRONGTYPE Operation against a key holding the wrong kind of value");
 
@@ -96,20 +93,10 @@ pub struct Tx<'a> {
     pub(super) is_overdue: bool,
     /// Keys and bytes that it has gone through.
     pub(super) work: (usize, usize),
-    /// A request that goes through more keys is undone.
-    pub(super) keys_max: usize,
+
     /// The request can't be carried out in this mode. Its reply means nothing.
     pub(super) needs_leader: bool,
-    /// The request is long work, and must be run again as that. Its reply means nothing.
-    pub(super) needs_time: bool,
-    pub(super) is_long: bool,
-    /// Whether a request may hold up all others for as long as whole collections need. Its leader has announced work
-    /// on so many keys, and it wants to go through so many.
-    pub may_hold: bool,
-    pub keys_announced: usize,
-    pub keys_wanted: usize,
-    /// What a request that is stopped as long work has left to build; or what is built, for the first request.
-    pub staged: Option<Box<Staged>>,
+
     /// Whether a blocking command may wait, what it waits for, and what it noted when it began to.
     pub may_wait: bool,
     pub wait: Option<Wait>,
@@ -167,14 +154,9 @@ impl<'a> Tx<'a> {
             deadline: None,
             is_overdue: false,
             work: (0, 0),
-            keys_max: usize::MAX,
+
             needs_leader: false,
-            needs_time: false,
-            is_long: false,
-            may_hold: false,
-            keys_announced: 0,
-            keys_wanted: 0,
-            staged: None,
+
             may_wait: true,
             wait: None,
             memo: None,
@@ -319,7 +301,7 @@ impl<'a> Tx<'a> {
 
     /// A command has gone through so many keys and bytes.
     pub(crate) const fn charge(&mut self, keys: usize, bytes: usize) {
-        self.work = (self.work.0 + keys, self.work.1 + bytes);
+        self.work = (self.work.0.saturating_add(keys), self.work.1.saturating_add(bytes));
     }
 
     /// The deadline of the running request, for work whose time does not follow from the size of the data, such as
@@ -335,9 +317,17 @@ impl<'a> Tx<'a> {
         !self.is_overdue
     }
 
-    /// Whether it has gone through too many keys. Then the request is undone, and its reply means nothing.
-    pub(crate) const fn is_spent(&self) -> bool {
-        self.work.0 > self.keys_max
+    /// Whether the requests so far have done enough work for one turn.
+    #[inline]
+    #[must_use]
+    pub const fn has_done_enough(&self) -> bool {
+        self.work.0 > TURN_KEYS || self.work.1 > TURN_BYTES
+    }
+
+    /// Whether the changes from byte `start` of the entry on are more than one request may make.
+    #[inline]
+    pub(super) const fn has_too_many_changes(&self, start: usize) -> bool {
+        self.changes.len() - start > self.limits.changes_size_max
     }
 
     #[inline(always)]

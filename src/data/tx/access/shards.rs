@@ -3,7 +3,7 @@
 
 use super::Tx;
 use crate::store::{
-    Key, PageCursor,
+    PageCursor,
     strong::{Change, StrongDb},
 };
 use base::{
@@ -32,20 +32,6 @@ impl Tx<'_> {
     pub(crate) fn reaches_all_with(&self, prefix: &[u8]) -> bool {
         let slot = Slot::of_tag(prefix, self.tables.slots());
         !self.scope.is_sharded || (slot.is_some() && slot == self.scope.slot)
-    }
-
-    /// A random name that has the slot of a key, if slots can move.
-    pub(super) fn stage_name(&mut self, target: Key<'_>) -> String {
-        let name = format!("staged:{:016x}{:016x}", self.rng.bits(), self.rng.bits());
-        if !self.scope.is_sharded {
-            return name;
-        }
-        // The numbers below 110,000 have all of 16,384 slots.
-        let mut digits = itoa::Buffer::new();
-        let fits = |tag: &u32| {
-            Slot::of(digits.format(*tag).as_bytes(), self.tables.slots()) == target.slot
-        };
-        format!("{name}{{{}}}", (0..u32::MAX).find(fits).unwrap_or_default())
     }
 }
 

@@ -8,11 +8,11 @@ use crate::{
 };
 use base::{
     buffer::OutBuf,
-    limits::Limits,
+    limits::{Limits, RequestLimits},
     proto::{Stored, Style, reply::ReplyWriter},
     record::Version,
     rng::Rng,
-    time::Millis,
+    time::Clock,
 };
 
 pub(crate) type Words = Vec<Vec<u8>>;
@@ -29,6 +29,8 @@ pub(crate) enum Ask {
 pub(crate) struct Host {
     pub(crate) tables: Tables,
     pub(crate) lua: Engine,
+    pub(crate) limits: RequestLimits,
+    pub(crate) clock: Option<Clock>,
     pub(crate) rng: Rng,
     pub(crate) wall_ms: u64,
     pub(crate) context: Context,
@@ -58,20 +60,20 @@ impl Host {
             reader: None,
             extent: Default::default(),
         };
-        let lua = Engine::new(&Limits::DEFAULT, Millis(90));
-        Self { tables, lua, rng: Rng::new(seed), wall_ms: 1_700_000_000_000, context }
+        let lua = Engine::new(&Limits::DEFAULT);
+        Self {
+            tables,
+            lua,
+            limits: RequestLimits::DEFAULT,
+            clock: None,
+            rng: Rng::new(seed),
+            wall_ms: 1_700_000_000_000,
+            context,
+        }
     }
 
-    /// Runs a request as a leader does: again as long work if it turns out to be that.
     pub(crate) fn lead(&mut self, ask: &Ask) -> Ran {
-        let ran = self.run(LEADER, ask);
-        if ran.stop != Stop::Long {
-            return ran;
-        }
-        self.lua.set_long(true);
-        let ran = self.run(LEADER, ask);
-        self.lua.set_long(false);
-        ran
+        self.run(LEADER, ask)
     }
 
     /// The request is encoded and decoded, as if it were forwarded.
@@ -104,6 +106,7 @@ impl Host {
         requests.encode(0, &mut encoded);
         let requests = Requests::decode(&encoded, |_| self.context.user.clone()).expect("requests");
         let mut tx = Tx::new(&mut self.tables, &mut changes, &mut self.rng, mode, self.wall_ms);
+        (tx.limits, tx.clock) = (self.limits, self.clock);
         let stop = requests.run((0, false), (&mut tx, &mut self.lua), &mut replies, |_, _, _| true);
         let (saw, expired) = (tx.saw(), tx.expired);
         self.lua.end_turn();

@@ -1,4 +1,6 @@
-//! Long work, limits, and what a request costs.
+//! The limits of a request, and what it costs.
+
+use std::cell::Cell;
 
 use super::{
     assert_caught, eval,
@@ -8,26 +10,34 @@ use super::{
 use crate::{
     command::Spec,
     store::strong::Tables,
-    tx::{Listing, Mode, Replies, Requests, Stop, Tx},
+    tx::{Listing, Replies, Requests, Stop, Tx},
 };
-use base::{probe::Flaw, proto::Stored, slot::SLOTS};
+use base::{probe::Flaw, proto::Stored, slot::SLOTS, time::Millis};
 
-/// Whether a request ends in this way, and leaves nothing.
-fn is_undone(host: &mut Host, ask: &Ask, (stop, reply): (Stop, &str)) -> bool {
+/// Whether a request gets the error for this limit, and leaves nothing.
+fn is_refused(host: &mut Host, ask: &Ask, limit: &str) -> bool {
     let before = (host.tables.digest(), host.tables.savepoint());
-    let ran = if stop == Stop::Long { host.run(LEADER, ask) } else { host.lead(ask) };
-    assert_eq!((ran.stop, &ran.text()[..]), (stop, reply));
+    let ran = host.lead(ask);
+    assert_eq!((ran.stop, ran.text()), (Stop::Done, format!("-ERR {limit}; nothing written")));
     host.tables.check();
     ran.changes.is_empty() && before == (host.tables.digest(), host.tables.savepoint())
 }
 
-fn is_refused(host: &mut Host, ask: &Ask, limit: &str) -> bool {
-    is_undone(host, ask, (Stop::Done, &format!("-ERR {limit}; nothing written")))
+thread_local!(static MICROS: Cell<u64> = const { Cell::new(0) });
+
+/// A host with a time limit of 100 ms, by a clock that advances a millisecond with each reading.
+fn with_clock() -> Host {
+    let mut host = with_large();
+    host.limits.time_max = Millis(100);
+    host.clock = Some(|| MICROS.replace(MICROS.get() + 1000));
+    host
 }
 
-/// It has a value of a mebibyte.
+/// A host with a value of a mebibyte, at which a request may write 30 MB and return 20 MB.
 fn with_large() -> Host {
     let mut host = Host::new(4, 1);
+    host.limits.changes_size_max = 30_000_000;
+    host.limits.reply_size_max = 20_000_000;
     assert_eq!(host.tell("SETRANGE large 1048575 x"), ":1048576");
     host.tables.forget_undo(host.tables.savepoint());
     host
@@ -59,39 +69,46 @@ fn run_all(host: &mut Host, lines: &[&str]) -> Replies {
 fn a_request_past_a_limit_leaves_nothing() {
     let caught = "for n = 1, 40 do pcall(redis.pcall, 'COPY', 'large', n) end return 1";
     for (ask, limit) in [
-        (repeated("COPY large other REPLACE", 40), "write at most 35651584 bytes"),
-        (eval(caught), "write at most 35651584 bytes"),
-        (repeated("GET large", 30), "return at most 25165824 bytes"),
-        (repeated("DIGEST large", 300), "read at most 268435456 bytes"),
+        (
+            repeated("COPY large other REPLACE", 40),
+            "write at most 30000000 bytes (twice client-query-buffer-limit)",
+        ),
+        (eval(caught), "write at most 30000000 bytes (twice client-query-buffer-limit)"),
+        (repeated("GET large", 30), "return at most 20000000 bytes (max-reply-size)"),
     ] {
         let limit = format!("an atomic request can {limit}");
         assert!(is_refused(&mut with_large(), &ask, &limit), "{limit}");
     }
-    let (ask, limit) =
-        (repeated("GET large", 30), "an atomic request can return at most 25165824 bytes");
+    let (ask, limit) = (
+        repeated("GET large", 30),
+        "an atomic request can return at most 20000000 bytes (max-reply-size)",
+    );
     assert_caught(Flaw::HalfARequest, || is_refused(&mut with_large(), &ask, limit));
 }
 
 #[test]
 fn a_single_command_has_limits_too() {
     let mut host = with_large();
-    let reply = host.tell(&format!("MGET{}", " large".repeat(501)));
-    assert!(reply.starts_with("-ERR the reply would have more than 500 MiB"));
+    assert!(host.tell(&format!("MGET{}", " large".repeat(20))).contains("max-reply-size"));
     // Each key is in two changes: its expiry, and its new value.
     let keys: Vec<_> = (0..300).map(|n| n.to_string() + &"k".repeat(60_000)).collect();
     keys.iter().for_each(|key| drop(host.tell(&format!("SET {key} 1 PX 1"))));
     host.wall_ms += 1;
     let ask = one(&format!("MSETNX {} 2", keys.join(" 2 ")));
-    assert!(is_refused(&mut host, &ask, "an atomic request can write at most 35651584 bytes"));
+    assert!(is_refused(
+        &mut host,
+        &ask,
+        "an atomic request can write at most 30000000 bytes (twice client-query-buffer-limit)"
+    ));
 }
 
 #[test]
-fn a_script_over_30_000_keys_is_long_work() {
+fn a_script_changes_30_000_keys() {
     let mut host = Host::new(SLOTS, 1);
     let ask = eval(
         "for n = 1, 30000 do redis.call('INCR', 'k' .. n) redis.call('EXPIRE', 'k' .. n, 9) end return 1",
     );
-    assert!(is_undone(&mut host, &ask, (Stop::Long, "")));
+
     let (ran, mut follower) = (host.lead(&ask), Tables::new(SLOTS, 2));
     assert_eq!(
         [ran.text(), host.tell("DBSIZE"), host.tell("MGET k1 k30000")],
@@ -110,15 +127,16 @@ fn a_script_decodes_and_encodes_3_mb_of_json() {
     host.lead(&Ask::One(vec!["SET".into(), "doc".into(), json.clone().into()]));
     let script = "local doc = cjson.decode(redis.call('GET', 'doc')) doc[1].id = 1234
         redis.call('SET', 'doc', cjson.encode(doc)) return #doc";
-    assert!(is_undone(&mut host, &eval(script), (Stop::Long, "")));
+
     assert_eq!(host.lead(&eval(script)).text(), ":48000");
     assert_eq!(host.tell("STRLEN doc"), format!(":{}", json.len() + 3));
     assert!(host.tell("GETRANGE doc 0 60").contains(r#""id":1234"#));
 }
 
 #[test]
-fn a_script_past_the_limits_of_long_work_is_undone() {
+fn a_script_past_its_instructions_or_its_memory_is_undone() {
     let mut host = with_large();
+    host.limits.value_size_max = 16 << 20;
     let endless = "redis.call('DEL', 'large') while true do pcall(string.rep, 'x', 1e5) end";
     assert!(is_refused(
         &mut host,
@@ -129,20 +147,28 @@ fn a_script_past_the_limits_of_long_work_is_undone() {
     assert!(is_refused(
         &mut host,
         &eval(greedy),
-        "the script exceeded the limit of 67108864 bytes of memory"
+        "the script exceeded the limit of 67108864 bytes of memory (four times proto-max-bulk-len)"
     ));
 }
 
 #[test]
-fn looks_at_all_keys_are_long_work_and_have_a_limit() {
-    let mut host = Host::new(SLOTS, 1);
-    host.lead(&eval("for n = 1, 20000 do redis.call('SET', n, 1) end"));
-    assert!(is_undone(&mut host, &repeated("KEYS none", 16), (Stop::Long, "")));
-    let reads = multi(&["KEYS none"; 16]);
-    assert_eq!(host.run(Mode::Follower, &reads).stop, Stop::NeedsLeader);
-    assert_eq!(host.lead(&reads).text(), format!("*16{}", " *0".repeat(16)));
-    let limit = "an atomic request can go through at most 3000000 keys";
-    assert!(is_refused(&mut host, &repeated("KEYS none", 150), limit));
+fn a_transaction_past_the_time_limit_is_undone() {
+    let mut host = with_clock();
+    let limit = "an atomic request can run for at most 100 ms (script-timeout)";
+    assert!(is_refused(&mut host, &repeated("INCR n", 200), limit));
+    assert!(host.lead(&repeated("INCR n", 50)).text().ends_with(":50"));
+}
+
+#[test]
+fn a_script_past_the_time_limit_is_undone_and_then_refused_for_as_long() {
+    let mut host = with_clock();
+    let endless = eval("redis.call('DEL', 'large') while true do pcall(string.rep, 'x', 9) end");
+    let limit = "the script exceeded the limit of 100 ms (script-timeout)";
+    assert!(is_refused(&mut host, &endless, limit));
+    assert!(host.lead(&endless).text().contains("has just exceeded script-timeout"));
+    assert_eq!(host.lead(&eval("return 1")).text(), ":1");
+    MICROS.set(MICROS.get() + 100_000);
+    assert!(is_refused(&mut host, &endless, limit));
 }
 
 #[test]
@@ -190,7 +216,7 @@ fn a_pipeline_of_costly_requests_pauses() {
 fn too_many_draws_get_an_error_with_their_own_limit() {
     let mut host = Host::new(4, 1);
     assert_eq!(host.tell("SADD set member"), ":1");
-    assert!(host.tell("SRANDMEMBER set -1600000").contains("draws or combines about 1,500,000"));
+    assert!(host.tell("SRANDMEMBER set -9000000000").contains("max-reply-size"));
 }
 
 #[test]

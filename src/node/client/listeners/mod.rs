@@ -171,7 +171,7 @@ impl Listeners {
         }
         self.hand_out(copies, table, shards.map(|shards| shards.feeds));
         let is_due = self.subscribers.next_timer().is_some_and(|at| at <= now.mono);
-        if is_due && copies.strong.is_held_up(now.mono) {
+        if is_due && copies.strong.is_progressing(now.mono) {
             self.subscribers.put_off(now.mono + copies.timing.request);
         }
         self.subscribers.end_overdue(now, &mut copies.strong.subscriptions, table);

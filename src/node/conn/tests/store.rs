@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::super::*;
-use base::{record::Version, rng::Rng, time::Millis};
+use base::{record::Version, rng::Rng};
 use data::{
     command::op::{Action, Held},
     lua::Engine,
@@ -63,7 +63,7 @@ impl Host for Store {
         let (mut changes, mut rng, mode) =
             (Vec::new(), Rng::new(1), Mode::Leader { floor: Version::NONE });
         let mut tx = Tx::new(&mut self.tables, &mut changes, &mut rng, mode, 0);
-        let mut lua = Engine::new(&Limits::DEFAULT, Millis(0));
+        let mut lua = Engine::new(&Limits::DEFAULT);
         requests.run((0, false), (&mut tx, &mut lua), replies, |_, _, _| true);
         Ok(())
     }

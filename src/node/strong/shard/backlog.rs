@@ -120,7 +120,7 @@ impl Backlog {
         while self.last != committed {
             let next = self.last.next();
             match raft.entry(next).filter(|_| next <= committed).map(|entry| &entry.payload) {
-                Some(Payload::Data(changes)) => self.add((now, next), changes),
+                Some(Payload::Data(changes)) => self.add((now, next), changes.whole()),
                 Some(_) => self.last = next,
                 None => *self = Self { known_after: committed, last: committed, ..Self::default() },
             }

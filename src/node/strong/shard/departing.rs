@@ -259,7 +259,7 @@ impl Engine {
             departure.scanned = departure.scanned.next();
             let is_whole = match self.raft.entry(departure.scanned).map(|entry| &entry.payload) {
                 Some(Payload::Data(changes)) => {
-                    departure.take(changes, tables.slots(), self.limits.checkpoint_slice)
+                    departure.take(changes.whole(), tables.slots(), self.limits.checkpoint_slice)
                 }
                 other => other.is_some(),
             };

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::strong::{
     engine::{Engine, Turn},
-    inbox::{Forwarded, Job, Owner},
+    inbox::{Forwarded, Owner},
     lead::{ENTRY_SIZE_MAX, Ran, begin},
     message::Waited,
     notes::{Note, Tag},
@@ -89,7 +89,6 @@ impl Engine {
         let tag = guest.tag(number);
         self.inbox.remove(tag);
         self.waits.remove(Owner::Member(tag), tables);
-        self.work.long.take_if(|long| long.job.owner() == Owner::Member(tag));
     }
 
     /// Its link is gone, and perhaps its clients.
@@ -97,7 +96,7 @@ impl Engine {
         let is_own = |tag: Tag| tag.member == GUEST && tag.incarnation == guest.0;
         self.inbox.remove_those(|of| is_own(of.tag));
         self.waits.remove_all(guest.tag(0)..=guest.tag(u64::MAX), tables);
-        self.work.long.take_if(|long| matches!(&long.job, Job::Forwarded(of) if is_own(of.tag)));
+
         self.guests.forget(guest);
         self.moves.end_arrivals(|arrival| arrival.guest == guest);
         self.work.is_left = true;
@@ -159,8 +158,7 @@ impl Engine {
     ) -> Ran {
         self.guests.note_use(requests);
         let last_write = (0..requests.len()).rev().find(|at| requests.may_write(*at));
-        let (before, size_max, is_long) =
-            (self.work.changes.len(), self.limits.output_pause, self.lua.is_long());
+        let (before, size_max) = (self.work.changes.len(), self.limits.output_pause);
         if last_write.is_some() {
             self.work.changes.reserve(self.work.size_hint.saturating_sub(before));
             Note::Begin { tag: *tag, wall_ms: turn.now.wall_ms }.encode(&mut self.work.changes);
@@ -169,7 +167,7 @@ impl Engine {
         let (mut replies, mut logged, mut saw) =
             (Replies::default(), Replies::default(), Default::default());
         loop {
-            let parts = (&mut self.work.changes, &mut self.work.granted, mode);
+            let parts = (&mut self.work.changes, mode);
             let others = (&mut self.waits.queues, &self.subscriptions.audience);
             let tx = &mut begin(turn, parts, others, patience.as_ref());
             tx.lookups = replies.lookups;
@@ -190,10 +188,11 @@ impl Engine {
                         logged.push(reply);
                     }
                     let has_room = replies.size() < size_max && tx.changes.len() < ENTRY_SIZE_MAX;
-                    has_room && !is_long && !(is_needed && is_left_out)
+                    has_room && !(is_needed && is_left_out)
                 },
             );
             end_client(tx.changes, named);
+            spent.add_work(tx);
             (replies.lookups, saw, self.expired) =
                 (tx.lookups, tx.saw().max(saw), self.expired + tx.expired);
             if replies.is_empty() {

@@ -37,7 +37,7 @@ impl Engine {
     }
 
     fn may_move(&self) -> bool {
-        self.leader_mode().is_some() && self.takes_writes() && self.work.long.is_none()
+        self.leader_mode().is_some() && self.takes_writes()
     }
 
     pub(super) fn may_change_layout(&self, turn: &Turn<'_>) -> bool {

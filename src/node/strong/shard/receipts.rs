@@ -29,6 +29,8 @@ pub(in crate::strong) struct Receipts {
     known_after: Index,
     /// The last committed entry that it has looked at.
     seen: Index,
+    /// The last time at which a node was busy. No receipt is older than that, as far as [`AGE_MAX`] goes.
+    busy_at: Instant,
     /// Those whose notes have begun. The notes of a wait may be among those of other requests.
     begun: Vec<Option<(Tag, Replies)>>,
 }
@@ -88,12 +90,17 @@ impl Receipts {
     #[inline]
     pub(in crate::strong) fn after_entries(&mut self, now: Instant, committed: Index) {
         self.seen = committed;
-        while let Some(old) =
-            self.kept.pop_front_if(|old| self.size > SIZE_MAX || old.at + AGE_MAX <= now)
+        while let Some(old) = self
+            .kept
+            .pop_front_if(|old| self.size > SIZE_MAX || old.at.max(self.busy_at) + AGE_MAX <= now)
         {
             self.size -= RECEIPT_COST + old.replies.size();
             self.known_after = self.known_after.max(old.index);
         }
+    }
+
+    pub(in crate::strong) const fn postpone(&mut self, now: Instant) {
+        self.busy_at = now;
     }
 
     /// A leader's entries behind this one are undone.

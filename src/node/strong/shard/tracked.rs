@@ -169,7 +169,7 @@ impl Tracked {
         while !self.seats.is_empty() && self.last < committed {
             self.last = self.last.next();
             match raft.entry(self.last).map(|entry| &entry.payload) {
-                Some(Payload::Data(changes)) => self.on_entry(changes),
+                Some(Payload::Data(changes)) => self.on_entry(changes.whole()),
                 Some(_) => {}
                 None => {
                     (self.last, self.served) = (committed, Served::default());

@@ -59,7 +59,7 @@ pub(super) fn store<'a, const HOW: u8>(
     let pairs = result::<HOW>(&sets, usize::MAX).map(|member| (member, &[][..]));
     let (head, edit) = members::build(seed, Set, pairs);
     let len = edit.steps().iter().count();
-    tx.put_result(target, head, edit);
+    tx.put_collection(target, (head, None), &edit);
     count(len, reply)
 }
 

@@ -156,6 +156,6 @@ fn answer<'a, 'v>(
     };
     let mut edit = Edit::new();
     values.for_each(|value| edit.push(&[value.unwrap_or_default()]));
-    tx.put_result(target, Head::plain(Kind::List), edit);
+    tx.put_collection(target, (Head::plain(Kind::List), None), &edit);
     count(len, reply)
 }

@@ -198,7 +198,7 @@ pub(crate) fn store<'a>(
     (len, (head, edit)): (usize, (Head, Edit)),
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
-    tx.put_result(key, head, edit);
+    tx.put_collection(key, (head, None), &edit);
     count(len, reply)
 }
 

@@ -153,6 +153,6 @@ pub(super) fn zremrange<'a, const BY: By>(
         tx.take_on_whole(some.len() * WRITE_COST, size)?;
     }
     remove_range(SortedSet::again(tx, key), some.clone(), &mut edit);
-    tx.edit_last(key, head, edit);
+    tx.edit(key, head, &edit);
     count(some.len(), reply)
 }

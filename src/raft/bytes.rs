@@ -1,0 +1,100 @@
+//! The bytes of a proposal, shared by all entries that carry a part of it.
+//!
+//! A large proposal is sent and stored in pieces, so that no message and no write to the disk is large, and so that its
+//! progress shows. In memory it is one allocation, at the leader from the start, and at a follower once the last entry
+//! has come.
+
+use std::{
+    hash::{Hash, Hasher},
+    ops::Range,
+    sync::Arc,
+};
+
+use crate::entry::{Entry, Payload};
+
+/// One entry's part of a proposal. Entries are compared, sent and stored by that part alone.
+#[derive(Clone, Debug)]
+pub struct Bytes {
+    whole: Arc<Vec<u8>>,
+    own: Range<usize>,
+}
+
+impl Bytes {
+    #[inline]
+    #[must_use]
+    pub fn own(&self) -> &[u8] {
+        &self.whole[self.own.clone()]
+    }
+
+    /// The whole proposal, if these are the bytes of a [`Payload::Data`] in a log.
+    #[inline]
+    #[must_use]
+    pub const fn whole(&self) -> &Arc<Vec<u8>> {
+        &self.whole
+    }
+
+    /// Splits off pieces of `size` bytes at the front, until at most as many are left.
+    pub(crate) fn split_off_piece(&mut self, size: usize) -> Option<Self> {
+        (self.own.len() > size).then(|| {
+            let own = self.own.start..self.own.start + size;
+            self.own.start = own.end;
+            Self { whole: Arc::clone(&self.whole), own }
+        })
+    }
+}
+
+impl From<Vec<u8>> for Bytes {
+    fn from(bytes: Vec<u8>) -> Self {
+        Self { own: 0..bytes.len(), whole: Arc::new(bytes) }
+    }
+}
+
+impl PartialEq for Bytes {
+    fn eq(&self, other: &Self) -> bool {
+        self.own() == other.own()
+    }
+}
+
+impl Eq for Bytes {}
+
+impl Hash for Bytes {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.own().hash(state);
+    }
+}
+
+impl Entry {
+    /// If this entry ends a proposal that began in pieces, moves all its parts into one allocation. `before` are the
+    /// entries before this one, the newest first.
+    #[inline]
+    pub fn join_pieces<'a>(&mut self, before: impl Iterator<Item = &'a mut Self>) {
+        let term = self.term;
+        let Payload::Data(last) = &mut self.payload else { return };
+        let pieces = before.map_while(|entry| match &mut entry.payload {
+            Payload::Piece(bytes) if entry.term == term => Some(bytes),
+            _ => None,
+        });
+        let mut parts: Vec<&mut Bytes> = pieces.collect();
+        // At the leader the parts were never apart.
+        if parts.iter().all(|piece| Arc::ptr_eq(&piece.whole, &last.whole)) {
+            return;
+        }
+        parts.reverse();
+        parts.push(last);
+        join(&mut parts);
+    }
+}
+
+#[cold]
+fn join(parts: &mut [&mut Bytes]) {
+    let mut whole = Vec::with_capacity(parts.iter().map(|part| part.own.len()).sum());
+    let released = Arc::default();
+    for part in parts.iter_mut() {
+        let start = whole.len();
+        whole.extend_from_slice(part.own());
+        // Each part is freed at once, so that the proposal is not in memory twice.
+        **part = Bytes { whole: Arc::clone(&released), own: start..whole.len() };
+    }
+    let whole = Arc::new(whole);
+    parts.iter_mut().for_each(|part| part.whole = Arc::clone(&whole));
+}
