@@ -6,11 +6,10 @@
 //! back to the allocator in whatever order keys are deleted. Large records are left to the
 //! allocator, and replies may share them.
 
-use std::sync::Arc;
-
 use prefetch_index::prefetch_index;
 use slab::Slab;
 
+use super::large::Large;
 use base::record::{Encoded, Record};
 
 /// Sizes of cells are multiples of this.
@@ -51,7 +50,7 @@ impl Handle {
 pub(super) struct Arena {
     /// The length of each is the end of its last cell.
     chunks: Slab<Vec<u8>>,
-    large: Slab<Arc<Vec<u8>>>,
+    large: Slab<Large>,
     /// By size class.
     pools: Vec<Pool>,
 }
@@ -75,14 +74,14 @@ impl Arena {
         Encoded::at_start_of(self.bytes_from(handle))
     }
 
-    /// The allocation of a large record, which is exactly its encoding.
-    pub(super) fn large(&self, handle: Handle) -> Option<&Arc<Vec<u8>>> {
+    /// None for a record in a pool.
+    #[inline]
+    pub(super) fn large(&self, handle: Handle) -> Option<&Large> {
         self.large.get(handle.large()?)
     }
 
-    /// The same, to be changed into the encoding of another large record.
-    pub(super) fn large_mut(&mut self, handle: Handle) -> Option<&mut Vec<u8>> {
-        self.large.get_mut(handle.large()?).map(Arc::make_mut)
+    pub(super) fn large_mut(&mut self, handle: Handle) -> Option<&mut Large> {
+        self.large.get_mut(handle.large()?)
     }
 
     /// Has the processor load the beginning of a record, without waiting for it.
@@ -94,9 +93,7 @@ impl Arena {
 
     pub(super) fn insert(&mut self, record: &Record<'_>) -> Handle {
         let Some(class) = class_of(record.encoded_size()) else {
-            let mut bytes = Vec::with_capacity(record.encoded_size());
-            record.encode(&mut bytes);
-            return self.insert_large(bytes.into());
+            return self.insert_large(Large::new(record, 0));
         };
         if self.pools.len() <= class {
             self.pools.resize_with(class + 1, Pool::default);
@@ -115,11 +112,11 @@ impl Arena {
         }
     }
 
-    /// Replaces a record in its place, if the new one needs as much room. Returns whether it did.
+    /// Replaces a record in its cell, if the new one is of the same size class. Returns whether it did.
     #[inline]
     pub(super) fn overwrite(&mut self, handle: Handle, record: &Record<'_>) -> bool {
         let (old, new) = (self.get(handle).bytes().len(), record.encoded_size());
-        let fits = old == new || class_of(old).is_some_and(|class| class_of(new) == Some(class));
+        let fits = class_of(old).is_some_and(|class| class_of(new) == Some(class));
         if fits {
             record.encode_into(self.bytes_from_mut(handle));
         }
@@ -166,15 +163,15 @@ impl Arena {
         self.large.len() + self.pools.iter().map(|pool| pool.records).sum::<usize>()
     }
 
-    pub(super) fn into_allocations(self) -> impl Iterator<Item = Vec<u8>> {
-        let large = self.large.into_iter().filter_map(|(_, bytes)| Arc::into_inner(bytes));
-        self.chunks.into_iter().map(|(_, bytes)| bytes).chain(large)
+    /// Ends the arena. The caller frees its chunks and its large records.
+    pub(super) fn into_allocations(self) -> (Slab<Vec<u8>>, Slab<Large>) {
+        (self.chunks, self.large)
     }
 
     #[inline]
     fn bytes_from(&self, handle: Handle) -> &[u8] {
         match (handle.large(), handle.cell()) {
-            (Some(number), _) => &self.large[number],
+            (Some(number), _) => self.large[number].bytes(),
             (None, (chunk, offset)) => &self.chunks[chunk][offset..],
         }
     }
@@ -182,13 +179,13 @@ impl Arena {
     #[inline(always)]
     pub(super) fn bytes_from_mut(&mut self, handle: Handle) -> &mut [u8] {
         match (handle.large(), handle.cell()) {
-            (Some(number), _) => Arc::make_mut(&mut self.large[number]).as_mut_slice(),
+            (Some(number), _) => self.large[number].bytes_mut(),
             (None, (chunk, offset)) => &mut self.chunks[chunk][offset..],
         }
     }
 
-    fn insert_large(&mut self, bytes: Arc<Vec<u8>>) -> Handle {
-        Handle(Handle::LARGE + self.large.insert(bytes) as u64)
+    pub(super) fn insert_large(&mut self, record: Large) -> Handle {
+        Handle(Handle::LARGE + self.large.insert(record) as u64)
     }
 
     /// A pool's first chunk grows as it is filled, so that a few records take little memory.

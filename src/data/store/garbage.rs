@@ -1,9 +1,12 @@
-//! The memory of flushed records, which is freed in parts.
+//! The memory of flushed records, which is freed in parts. Setting it aside takes the same time for any number of records.
 
 use std::hash::{Hash, Hasher};
 
+use slab::Slab;
+
 use super::{
     arena::Arena,
+    large::Large,
     sequence::{Pruned, Tree},
     table::Table,
 };
@@ -12,16 +15,21 @@ use super::{
 const FREED_MIN: usize = 32;
 /// The same as a fraction of all that wait, so that a client that fills and flushes without end
 /// can't be faster.
-const FREED_PART: usize = 256;
+const FREED_PART: usize = 1024;
 
 /// The memory of dead records, to be freed.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Garbage {
     tables: Vec<Table>,
-    records: Vec<Vec<u8>>,
-    pub(super) trees: Vec<Tree>,
+    chunks: Dead<Vec<u8>>,
+    large: Dead<Large>,
+    trees: Dead<Tree>,
     pub(super) pruned: Pruned,
 }
+
+/// Whole slabs whose items wait to be freed. None of them is empty.
+#[derive(Debug)]
+struct Dead<T>(Vec<slab::IntoIter<T>>);
 
 /// It is no part of the state.
 impl Hash for Garbage {
@@ -31,28 +39,64 @@ impl Hash for Garbage {
 impl Garbage {
     pub(super) fn add(&mut self, tables: impl IntoIterator<Item = Table>, arena: Arena) {
         self.tables.extend(tables);
-        self.records.extend(arena.into_allocations());
+        let (chunks, large) = arena.into_allocations();
+        self.chunks.add(chunks);
+        self.large.add(large);
+    }
+
+    pub(super) fn add_trees(&mut self, trees: Slab<Tree>) {
+        self.trees.add(trees);
     }
 
     pub(super) const fn is_empty(&self) -> bool {
         self.tables.is_empty()
-            && self.records.is_empty()
-            && self.trees.is_empty()
+            && self.chunks.0.is_empty()
+            && self.large.0.is_empty()
+            && self.trees.0.is_empty()
             && self.pruned.is_empty()
     }
 
     pub(super) fn free_some(&mut self) {
-        free_some(&mut self.tables, drop);
-        free_some(&mut self.records, drop);
-        free_some(&mut self.trees, |tree| self.pruned.add(tree));
+        self.tables.truncate(self.tables.len().saturating_sub(part_of(self.tables.len())));
+        if self.tables.is_empty() {
+            self.tables = Vec::new();
+        }
+        self.chunks.free_some(drop);
+        self.large.free_some(drop);
+        self.trees.free_some(|tree| self.pruned.add(tree));
         self.pruned.free_some();
     }
 }
 
-fn free_some<T>(dead: &mut Vec<T>, free: impl FnMut(T)) {
-    dead.drain(dead.len().saturating_sub(FREED_MIN.max(dead.len() / FREED_PART))..).for_each(free);
-    if dead.is_empty() {
-        *dead = Vec::new();
+/// How many allocations are freed at a time while so many wait.
+fn part_of(waiting: usize) -> usize {
+    FREED_MIN.max(waiting / FREED_PART)
+}
+
+impl<T> Dead<T> {
+    fn add(&mut self, slab: Slab<T>) {
+        if !slab.is_empty() {
+            self.0.push(slab.into_iter());
+        }
+    }
+
+    fn free_some(&mut self, free: impl FnMut(T)) {
+        let count = part_of(self.0.iter().map(ExactSizeIterator::len).sum());
+        self.0.iter_mut().flatten().take(count).map(|(_, item)| item).for_each(free);
+        self.0.retain(|items| items.len() > 0);
+    }
+}
+
+impl<T> Default for Dead<T> {
+    fn default() -> Self {
+        Self(Vec::new())
+    }
+}
+
+/// A copy of a store has no use for copies of dead records.
+impl<T> Clone for Dead<T> {
+    fn clone(&self) -> Self {
+        Self::default()
     }
 }
 
@@ -91,7 +135,21 @@ mod tests {
         while store.has_garbage() {
             store.free_garbage();
         }
-        assert_eq!((store.live(db), store.garbage.records.len()), (6, 0));
+        assert_eq!(store.live(db), 6);
         store.check();
+    }
+
+    #[test]
+    fn each_step_frees_a_bounded_part_of_several_slabs() {
+        let (mut dead, mut freed) = (Dead::default(), Vec::new());
+        for count in [FREED_MIN + 1, 0, FREED_MIN + 2] {
+            dead.add((0..count).enumerate().collect());
+        }
+        while !dead.0.is_empty() {
+            let mut count = 0;
+            dead.free_some(|_| count += 1);
+            freed.push(count);
+        }
+        assert_eq!(freed, [FREED_MIN, FREED_MIN, 3]);
     }
 }

@@ -27,6 +27,7 @@ mod cursor;
 mod flush;
 mod garbage;
 mod key;
+mod large;
 mod page;
 pub mod sequence;
 pub mod strong;
@@ -210,8 +211,8 @@ impl Store {
 
     /// The value of that record without a copy, if it is large. Later writes don't change it.
     pub fn share(&self, db: Db, key: Key<'_>) -> Option<Shared> {
-        let (_, handle, held) = self.database(db).find(key)?;
-        Some(Shared::end_of(self.database(db).arena.large(handle)?, held.record().value?.len()))
+        let (_, handle, _) = self.database(db).find(key)?;
+        self.database(db).arena.large(handle)?.share_value()
     }
 
     /// The newest record of `key`, encoded.

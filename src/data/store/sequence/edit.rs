@@ -21,6 +21,9 @@ const REPLACE: u8 = 2;
 const REMOVE: u8 = 3;
 /// Bytes that are enough for the edit of a usual command.
 const USUAL_SIZE: usize = 256;
+/// The inverse of a step holds at most so many elements, each of at most so many bytes.
+pub(in crate::store) const INVERTED_MAX: usize = 64;
+const INVERTED_SIZE_MAX: usize = 16 * 1024;
 
 /// Steps that a command puts together. An element is given in parts, which are joined.
 #[derive(Clone, Debug, Default)]
@@ -191,19 +194,32 @@ impl Step<'_> {
         }
     }
 
-    /// Appends the encoded steps that take this one back, if they are applied in reverse order.
+    /// Appends the encoded steps that take this one back, if they are applied in reverse order. Returns false, and
+    /// appends nothing, if they would have to hold many elements or a large one.
     #[inline]
-    pub fn invert(&self, before: Sequence<'_>, out: &mut Vec<u8>) {
+    #[must_use]
+    pub fn invert(&self, before: Sequence<'_>, out: &mut Vec<u8>) -> bool {
         let (kind, at, count) = match self {
-            Self::Insert(at, _) => return write_removal(*at..at + 1, out),
-            Self::Push(_) => return write_removal(before.len()..before.len() + 1, out),
+            Self::Insert(at, _) => (REMOVE, *at, 1),
+            Self::Push(_) => (REMOVE, before.len(), 1),
+            Self::Remove(some) if some.len() > INVERTED_MAX => return false,
             Self::Remove(some) => (INSERT, some.start, some.len()),
             Self::Replace(at, _) => (REPLACE, *at, 1),
         };
+        if kind == REMOVE {
+            write_removal(at..at + count, out);
+            return true;
+        }
+        let start = out.len();
         for old in before.range(at..at + count) {
+            if old.len() > INVERTED_SIZE_MAX {
+                out.truncate(start);
+                return false;
+            }
             write_start(kind, at, out);
             write_element(&[old], out);
         }
+        true
     }
 }
 

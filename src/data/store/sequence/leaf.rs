@@ -142,11 +142,11 @@ impl Leaf {
         leaves
     }
 
-    /// Returns false if the old element has another size.
+    /// Returns false if the old element has another size, or is large and would have to be copied first.
     #[inline]
     pub(super) fn overwrite(&mut self, at: usize, element: &[u8]) -> bool {
         let span = self.pack().span(at..at + 1);
-        (span.len() == element.len())
+        (span.len() == element.len() && !self.is_large_and_shared())
             .then(|| self.bytes_mut()[span].copy_from_slice(element))
             .is_some()
     }
@@ -154,12 +154,21 @@ impl Leaf {
     /// Returns the bytes that it has lost.
     #[inline]
     pub(super) fn remove(&mut self, some: Range<usize>) -> usize {
+        if self.size > LEAF_SIZE && some.len() == self.pack().len() {
+            // Removing a large element in place would first copy it if it is shared.
+            return std::mem::take(self).size;
+        }
         let lost = pack::remove(self.bytes_mut(), some);
         self.size -= lost;
         if self.room.len() > 2 * self.size.max(ROOM_MIN) {
             self.move_to(self.size);
         }
         lost
+    }
+
+    #[inline(always)]
+    fn is_large_and_shared(&self) -> bool {
+        self.size > LEAF_SIZE && Arc::strong_count(&self.room) > 1
     }
 
     #[inline(always)]

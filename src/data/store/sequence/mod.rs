@@ -19,6 +19,7 @@ mod search;
 mod tree;
 mod view;
 
+pub(super) use edit::INVERTED_MAX;
 pub use edit::{Edit, Effect, Step, Steps, split_varint, write_varint};
 pub use pack::Pack;
 pub use tree::{Pruned, Tree};

@@ -58,6 +58,8 @@ fn edits_and_their_inverses_do_what_a_vector_does_and_leave_copies_alone() {
         let (mut tree, mut pruned) = (Tree::default(), Pruned::default());
         for _ in 0..60 {
             let (copy, before, mut inverse) = (tree.clone(), model.clone(), Vec::new());
+            // The tree before the first step that has no inverse.
+            let mut last_inverted = None;
             for _ in 0..20 {
                 let edit = drawn(&mut rng, &mut model, sizes);
                 assert!(
@@ -68,13 +70,17 @@ fn edits_and_their_inverses_do_what_a_vector_does_and_leave_copies_alone() {
                             .is_some_and(|effect| effect.len == model.len())
                 );
                 for step in edit.steps().iter() {
-                    step.invert(Sequence::Tree(&tree), &mut inverse);
+                    if last_inverted.is_none() && !step.invert(Sequence::Tree(&tree), &mut inverse)
+                    {
+                        last_inverted = Some(tree.clone());
+                    }
                     step.apply(&mut tree, &mut pruned);
                 }
             }
             pruned.free_some();
             assert_same(&tree, &model);
-            let (mut undone, steps) = (tree.clone(), Vec::from_iter(Steps(&inverse).iter()));
+            let mut undone = last_inverted.unwrap_or_else(|| tree.clone());
+            let steps = Vec::from_iter(Steps(&inverse).iter());
             steps.into_iter().rev().for_each(|step| step.apply(&mut undone, &mut pruned));
             assert_same(&undone, &before);
             assert_same(&copy, &before);

@@ -26,14 +26,13 @@ const FREED_MIN: usize = 512;
 pub struct Tree {
     root: Node,
     len: usize,
-    /// Bytes of all leaves.
-    size: usize,
 }
 
 /// All leaves have the same depth. Only the root can be empty.
 #[derive(Clone, Debug)]
 enum Node {
-    Branch(Arc<Vec<Child>>),
+    /// Its children, and the bytes of all leaves below it. With those a subtree is removed without being visited.
+    Branch(Arc<Vec<Child>>, usize),
     Leaf(Leaf),
 }
 
@@ -72,7 +71,7 @@ impl Tree {
     /// Bytes of its elements, as if they were in one pack.
     #[must_use]
     pub const fn size(&self) -> usize {
-        self.size
+        self.root.size()
     }
 
     /// Its elements, if they are one pack.
@@ -88,7 +87,7 @@ impl Tree {
         loop {
             match node {
                 Node::Leaf(leaf) => return (leaf.pack(), first),
-                Node::Branch(children) => {
+                Node::Branch(children, _) => {
                     let at = holder(children, rank - first);
                     (node, first) = (&children[at].node, first + start(children, at));
                 }
@@ -103,7 +102,7 @@ impl Tree {
         loop {
             let guess = probe.guess(&prefixes);
             let children = match node {
-                Node::Branch(children) => &children[..],
+                Node::Branch(children, _) => &children[..],
                 Node::Leaf(leaf) => {
                     let own = leaf.rank_of(probe, (guess, ranks.len()));
                     return ((leaf.pack(), ranks.start), own);
@@ -127,7 +126,7 @@ impl Tree {
     pub(super) fn memory(&self) -> usize {
         fn of(node: &Node) -> usize {
             match node {
-                Node::Branch(children) => {
+                Node::Branch(children, _) => {
                     children.capacity() * size_of::<Child>()
                         + children.iter().map(|child| of(&child.node)).sum::<usize>()
                 }
@@ -141,7 +140,7 @@ impl Tree {
     /// If a count, a size or a prefix is wrong, or the tree is not balanced.
     pub fn check(&self) {
         self.root.depth();
-        assert_eq!((self.len, self.size), (self.root.len(), self.root.size()));
+        assert_eq!(self.len, self.root.len());
     }
 }
 
@@ -149,19 +148,19 @@ impl Tree {
 impl Tree {
     /// Replaces all elements by those of a pack, and keeps its memory.
     pub fn load(&mut self, pack: &[u8]) {
-        if matches!(self.root, Node::Branch(_)) {
+        if matches!(self.root, Node::Branch(..)) {
             self.root = Node::default();
         }
         if let Node::Leaf(leaf) = &mut self.root {
             leaf.load(pack);
         }
-        (self.len, self.size) = (Pack::of(pack).len(), pack.len());
+        self.len = Pack::of(pack).len();
     }
 
     #[inline]
     pub(super) fn insert(&mut self, at: usize, element: &[u8]) {
         let is_at_an_end = at == 0 || at == self.len();
-        (self.len, self.size) = (self.len + 1, self.size + element.len() + ELEMENT_COST);
+        self.len += 1;
         let more = self.root.insert(at, element, is_at_an_end);
         if !more.is_empty() {
             let all = [std::mem::take(&mut self.root)].into_iter().chain(more);
@@ -178,8 +177,8 @@ impl Tree {
 
     pub(super) fn remove(&mut self, some: Range<usize>, pruned: &mut Pruned) {
         self.len -= some.len();
-        self.size -= self.root.remove(some, pruned);
-        while let Node::Branch(children) = &self.root
+        self.root.remove(some, pruned);
+        while let Node::Branch(children, _) = &self.root
             && children.len() <= 1
         {
             self.root = children.first().map(|only| only.node.clone()).unwrap_or_default();
@@ -190,20 +189,21 @@ impl Tree {
 impl Node {
     fn branch(mut children: Vec<Child>) -> Self {
         recount(&mut children);
-        Self::Branch(Arc::new(children))
+        let size = children.iter().map(|child| child.node.size()).sum();
+        Self::Branch(Arc::new(children), size)
     }
 
     #[inline(always)]
     fn len(&self) -> usize {
         match self {
-            Self::Branch(children) => children.last().map_or(0, |last| last.end),
+            Self::Branch(children, _) => children.last().map_or(0, |last| last.end),
             Self::Leaf(leaf) => leaf.pack().len(),
         }
     }
 
     fn first(&self) -> &[u8] {
         match self {
-            Self::Branch(children) => children[0].node.first(),
+            Self::Branch(children, _) => children[0].node.first(),
             Self::Leaf(leaf) => leaf.pack().get(0),
         }
     }
@@ -211,15 +211,16 @@ impl Node {
     #[inline]
     fn prefix(&self) -> u64 {
         match self {
-            Self::Branch(children) => children[0].prefix,
+            Self::Branch(children, _) => children[0].prefix,
             Self::Leaf(leaf) => prefix(leaf.pack().get(0)),
         }
     }
 
-    /// Bytes of its leaves. It visits each of them.
-    fn size(&self) -> usize {
+    /// Bytes of its leaves.
+    #[inline]
+    const fn size(&self) -> usize {
         match self {
-            Self::Branch(children) => children.iter().map(|child| child.node.size()).sum(),
+            Self::Branch(_, size) => *size,
             Self::Leaf(leaf) => leaf.size(),
         }
     }
@@ -228,7 +229,7 @@ impl Node {
     #[inline]
     fn fill(&self) -> usize {
         match self {
-            Self::Branch(children) => children.len() * (LEAF_SIZE / CHILDREN_MAX),
+            Self::Branch(children, _) => children.len() * (LEAF_SIZE / CHILDREN_MAX),
             Self::Leaf(leaf) => leaf.size(),
         }
     }
@@ -239,20 +240,21 @@ impl Node {
     }
 
     fn depth(&self) -> usize {
-        let Self::Branch(children) = self else { return 0 };
+        let Self::Branch(children, _) = self else { return 0 };
         let depths: Vec<_> = children.iter().map(|child| child.node.depth()).collect();
         assert!(children.len() <= CHILDREN_MAX && depths.iter().all(|depth| *depth == depths[0]));
         for (at, child) in children.iter().enumerate() {
             assert_eq!(child.end, start(children, at) + child.node.len());
             assert_eq!(child.prefix, prefix(child.node.first()));
         }
+        assert_eq!(self.size(), children.iter().map(|child| child.node.size()).sum::<usize>());
         depths[0] + 1
     }
 
     /// Returns the nodes that follow this one if it was split.
     fn insert(&mut self, at: usize, element: &[u8], is_at_an_end: bool) -> Vec<Self> {
-        let children = match self {
-            Self::Branch(children) => Arc::make_mut(children),
+        let (children, size) = match self {
+            Self::Branch(children, size) => (Arc::make_mut(children), size),
             Self::Leaf(leaf) => {
                 if leaf.insert(at, element, is_at_an_end) {
                     return Vec::new();
@@ -260,6 +262,7 @@ impl Node {
                 return leaf.split(at, element, is_at_an_end).into_iter().map(Self::Leaf).collect();
             }
         };
+        *size += element.len() + ELEMENT_COST;
         let place = holder(children, at.saturating_sub(1));
         let (own, child) = (at - start(children, place), &mut children[place]);
         let more = child.node.insert(own, element, is_at_an_end);
@@ -270,13 +273,15 @@ impl Node {
         if more.is_empty() {
             return more;
         }
-        adopt(children, place, more, is_at_an_end.then_some(at == 0))
+        let rest = adopt(children, place, more, is_at_an_end.then_some(at == 0));
+        *size -= rest.iter().map(Self::size).sum::<usize>();
+        rest
     }
 
-    /// Returns false if the old element has another size.
+    /// Returns false if the old element must be removed instead, as when it has another size.
     fn overwrite(&mut self, at: usize, element: &[u8]) -> bool {
         match self {
-            Self::Branch(children) => {
+            Self::Branch(children, _) => {
                 let children = Arc::make_mut(children);
                 let place = holder(children, at);
                 let (own, child) = (at - start(children, place), &mut children[place]);
@@ -292,8 +297,8 @@ impl Node {
 
     /// Returns the bytes that its leaves have lost.
     fn remove(&mut self, mut some: Range<usize>, pruned: &mut Pruned) -> usize {
-        let children = match self {
-            Self::Branch(children) => Arc::make_mut(children),
+        let (children, whole) = match self {
+            Self::Branch(children, size) => (Arc::make_mut(children), size),
             Self::Leaf(leaf) => return leaf.remove(some),
         };
         let mut size = 0;
@@ -317,6 +322,7 @@ impl Node {
                 merge_if_possible(children, place);
             }
         }
+        *whole -= size;
         size
     }
 }
@@ -412,7 +418,8 @@ fn merge(children: &mut Vec<Child>, left: usize) {
         (Node::Leaf(own), Node::Leaf(more)) => {
             *own = Leaf::joined(&[own.pack(), more.pack()].map(|pack| (pack, 0..pack.len())), 0);
         }
-        (Node::Branch(own), Node::Branch(more)) => {
+        (Node::Branch(own, size), Node::Branch(more, more_size)) => {
+            *size += more_size;
             let own = Arc::make_mut(own);
             own.extend(more.iter().cloned());
             recount(own);
@@ -428,7 +435,7 @@ impl Pruned {
 
     /// Frees a node, but not its children.
     fn add_children(&mut self, node: Node) {
-        if let Node::Branch(children) = node
+        if let Node::Branch(children, _) = node
             && let Some(children) = Arc::into_inner(children)
         {
             self.0.extend(children.into_iter().map(|child| child.node));
@@ -440,7 +447,7 @@ impl Pruned {
     fn take(&mut self, children: &mut Vec<Child>, at: usize) -> usize {
         let node = children.remove(at).node;
         let size = node.size();
-        self.0.extend(matches!(node, Node::Branch(_)).then_some(node));
+        self.0.extend(matches!(node, Node::Branch(..)).then_some(node));
         size
     }
 

@@ -12,6 +12,7 @@ use crate::store::{
     cursor::PageCursor,
     garbage::Garbage,
     key::Key,
+    large::Large,
     sequence::{Pack, Sequence, Tree},
     table::Table,
 };
@@ -107,17 +108,22 @@ impl Database {
         Some(Collection { head, elements })
     }
 
-    /// The digest of a record, whatever form a collection has, and the bytes that this has cost. Of a collection it
-    /// takes the size, and at most `elements_max` elements.
-    pub(super) fn digest(
-        &self,
-        held: Encoded<'_>,
-        seed: u64,
-        elements_max: usize,
-    ) -> (u128, usize) {
+    /// The bytes that [`Database::digest`] goes through.
+    pub(super) fn digest_cost(&self, held: Encoded<'_>, elements_max: usize) -> usize {
+        match self.collection(&held.record()) {
+            Some(Collection { elements, .. }) => {
+                elements.range(0..elements_max).map(<[u8]>::len).sum()
+            }
+            None => held.bytes().len(),
+        }
+    }
+
+    /// The digest of a record, whatever form a collection has. Of a collection it takes the size, and at most
+    /// `elements_max` elements.
+    pub(super) fn digest(&self, held: Encoded<'_>, seed: u64, elements_max: usize) -> u128 {
         let record = held.record();
         let Some(Collection { head, elements }) = self.collection(&record) else {
-            return (xxh3_128_with_seed(held.bytes(), seed), held.bytes().len());
+            return xxh3_128_with_seed(held.bytes(), seed);
         };
         let numbers = [
             seed,
@@ -127,19 +133,15 @@ impl Database {
             elements.size() as u64,
         ];
         let first = xxh3_64(numbers.map(u64::to_le_bytes).as_flattened());
-        let add = |(sum, size), element: &[u8]| {
-            (xxh3_128_with_seed(element, sum as u64), size + element.len())
-        };
-        elements
-            .range(0..elements_max)
-            .fold((xxh3_128_with_seed(held.version_and_key(), first), 0), add)
+        let add = |sum, element: &[u8]| xxh3_128_with_seed(element, sum as u64);
+        elements.range(0..elements_max).fold(xxh3_128_with_seed(held.version_and_key(), first), add)
     }
 
     pub(super) fn has_large(&self) -> bool {
         self.arena.has_large()
     }
 
-    pub(super) fn large(&self, found: Found) -> Option<&std::sync::Arc<Vec<u8>>> {
+    pub(super) fn large(&self, found: Found) -> Option<&Large> {
         self.arena.large(found.handle)
     }
 
@@ -176,7 +178,8 @@ impl Database {
     ) -> &[u8] {
         let handle = match found {
             Some(Found { handle, .. })
-                if record.is_shaped_like(&self.arena.get(handle).record()) =>
+                if record.is_shaped_like(&self.arena.get(handle).record())
+                    && !self.arena.large(handle).is_some_and(Large::is_shared) =>
             {
                 self.counts.change(&self.arena.get(handle).record(), -1);
                 record.encode_over(&mut self.arena.bytes_from_mut(handle)[..record.encoded_size()]);
@@ -186,6 +189,22 @@ impl Database {
         };
         self.count_in(key, record);
         self.arena.get(handle).bytes()
+    }
+
+    /// [`Database::put`] for a record that has its allocation already.
+    pub(super) fn put_large(
+        &mut self,
+        key: Key<'_>,
+        found: Option<Found>,
+        record: &Large,
+        hashing: (u32, u64),
+    ) {
+        if let Some(Found { handle, .. }) = found {
+            self.counts.change(&self.arena.get(handle).record(), -1);
+        }
+        let handle = self.arena.insert_large(record.clone());
+        self.link(key, found, handle, hashing);
+        self.count_in(key, &record.record());
     }
 
     /// A tree has changed from one size to another, and its record gets this version.
@@ -205,10 +224,8 @@ impl Database {
 
     /// The record is large, and stays so.
     pub(super) fn patch(&mut self, key: Key<'_>, Found { handle, .. }: Found, patch: &Patch<'_>) {
-        let held = self.arena.get(handle).record();
-        let old_size = held.value.map_or(0, <[u8]>::len);
-        self.counts.change(&held, -1);
-        patch.apply_to_record(self.arena.large_mut(handle).expect("a large record"), old_size);
+        self.counts.change(&self.arena.get(handle).record(), -1);
+        patch.apply_to(self.arena.large_mut(handle).expect("a large record"));
         self.count_in(key, &patch.part);
         self.counts.bytes += (patch.encoded_size() - patch.part.encoded_size()) as u64;
     }
@@ -239,28 +256,40 @@ impl Database {
         key: Key<'_>,
         found: Option<Found>,
         record: &Record<'_>,
-        (slots, seed): (u32, u64),
+        hashing: (u32, u64),
     ) -> Handle {
-        let Some(Found { bucket, handle: old }) = found else {
-            if self.slots.is_empty() {
-                // Not from 0, so that a cursor of an earlier incarnation, refill or another node does not fit.
-                let moves = (seed as u32).wrapping_add(self.refills.wrapping_mul(REFILL_STRIDE));
-                self.slots = vec![Table::new(moves); slots as usize];
-                self.ends = vec![u64::MAX; slots as usize];
+        if let Some(Found { handle: old, .. }) = found {
+            self.counts.change(&self.arena.get(old).record(), -1);
+            if self.arena.overwrite(old, record) {
+                return old;
             }
-            let handle = self.arena.insert(record);
-            self.slots[key.slot.index()].insert(key.hash, handle);
-            return handle;
-        };
-        self.counts.change(&self.arena.get(old).record(), -1);
-        if self.arena.overwrite(old, record) {
-            return old;
         }
-        // Of another size class, so it is not among those that may move.
         let handle = self.arena.insert(record);
-        self.slots[key.slot.index()].set(bucket, handle);
-        self.free(old, seed);
+        self.link(key, found, handle, hashing);
         handle
+    }
+
+    /// Enters a new record in its table, and frees the one that it replaces. The two must not be in the same pool,
+    /// because freeing a record may move others of its pool.
+    #[inline(always)]
+    fn link(
+        &mut self,
+        key: Key<'_>,
+        found: Option<Found>,
+        handle: Handle,
+        (slots, seed): (u32, u64),
+    ) {
+        if let Some(Found { bucket, handle: old }) = found {
+            self.slots[key.slot.index()].set(bucket, handle);
+            return self.free(old, seed);
+        }
+        if self.slots.is_empty() {
+            // Not from 0, so that a cursor of an earlier incarnation, refill or another node does not fit.
+            let moves = (seed as u32).wrapping_add(self.refills.wrapping_mul(REFILL_STRIDE));
+            self.slots = vec![Table::new(moves); slots as usize];
+            self.ends = vec![u64::MAX; slots as usize];
+        }
+        self.slots[key.slot.index()].insert(key.hash, handle);
     }
 
     pub(super) fn remove(&mut self, key: Key<'_>, found: Found, seed: u64) {
@@ -341,7 +370,7 @@ impl Database {
     }
 
     pub(super) fn discard(self, garbage: &mut Garbage) {
-        garbage.trees.extend(self.trees.into_iter().map(|(_, tree)| tree));
+        garbage.add_trees(self.trees);
         garbage.add(self.slots.into_iter().filter(|table| table.len() > 0), self.arena);
     }
 

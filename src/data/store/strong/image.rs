@@ -12,15 +12,15 @@ use slab::Slab;
 use super::{
     change::{Change, StrongDb},
     collection::tree_of,
-    database::Database,
+    database::{Database, Found},
     undo::Logged,
     unfold::Unfolding,
 };
-use crate::store::{cursor::PageCursor, sequence::Pruned};
+use crate::store::{cursor::PageCursor, large::Large, sequence::Pruned};
 use base::{
     buffer::OutBuf,
     probe::{Mutant, planted},
-    record::{Encoded, Version},
+    record::Version,
     shards::Slots,
 };
 
@@ -43,8 +43,11 @@ pub(super) struct Image {
     /// How far the reader is: database, slot and bucket.
     at: (usize, u32),
     cursor: PageCursor,
-    /// Puts of the records that were handed over.
+    /// Puts of the small records that were handed over.
     handed: OutBuf,
+    /// The large records that were handed over, which are not copied, and the sum of their sizes.
+    kept: VecDeque<(StrongDb, Large)>,
+    kept_size: usize,
     /// Trees that were met or handed over.
     pub(super) trees: VecDeque<Unfolding>,
 }
@@ -63,6 +66,8 @@ impl Image {
             at: (0, 0),
             cursor: PageCursor::default(),
             handed: OutBuf::new(),
+            kept: VecDeque::new(),
+            kept_size: 0,
             trees: VecDeque::new(),
         }
     }
@@ -74,7 +79,7 @@ impl Image {
     }
 
     pub(super) const fn memory(&self) -> usize {
-        self.handed.capacity()
+        self.handed.capacity() + self.kept_size
     }
 
     /// A record is about to change.
@@ -82,20 +87,25 @@ impl Image {
         &mut self,
         (place, slot): (usize, u32),
         database: &Database,
-        held: Encoded<'_>,
+        found: Found,
     ) {
+        let held = database.encoded(found);
         let db = StrongDb::all()
             .find(|db| self.places[db.index()] == place && self.slots.contains(&slot));
         if let Some(db) =
             db.filter(|db| (db.index(), slot) >= self.at && held.record().version <= self.version)
         {
-            match tree_of(&held.record()) {
-                Some(number) => self.trees.push_back(Unfolding::new(
+            match (tree_of(&held.record()), database.large(found)) {
+                (Some(number), _) => self.trees.push_back(Unfolding::new(
                     db,
                     &held.record(),
                     database.trees[number].clone(),
                 )),
-                None => Change::encode_put(db, held.bytes(), self.handed.tail()),
+                (None, Some(large)) => {
+                    self.kept.push_back((db, large.clone()));
+                    self.kept_size += large.bytes().len();
+                }
+                (None, None) => Change::encode_put(db, held.bytes(), self.handed.tail()),
             }
         }
     }
@@ -119,6 +129,13 @@ impl Image {
             show(Change::Put { db, record });
         }
         self.handed.consume(taken);
+        while taken < budget
+            && let Some((db, large)) = self.kept.pop_front()
+        {
+            taken += large.bytes().len();
+            self.kept_size -= large.bytes().len();
+            show(Change::Put { db, record: large.record() });
+        }
         while taken < budget
             && let Some(first) = self.trees.front_mut()
         {
@@ -159,6 +176,9 @@ impl Image {
                 };
             }
         }
-        self.at.0 == StrongDb::COUNT && self.handed.is_empty() && self.trees.is_empty()
+        self.at.0 == StrongDb::COUNT
+            && self.handed.is_empty()
+            && self.kept.is_empty()
+            && self.trees.is_empty()
     }
 }

@@ -34,4 +34,6 @@ pub(crate) use tables::Edited;
 pub use tables::{Prefetched, Savepoint, Tables, Watch};
 
 #[cfg(test)]
+mod large_tests;
+#[cfg(test)]
 mod tests;

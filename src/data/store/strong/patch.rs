@@ -1,13 +1,7 @@
 //! A change of a part of a record. A large record takes it in its place, so that it costs what it changes.
 
-use std::ops::Range;
-
+use crate::store::large::Large;
 use base::record::{Encoded, Record, fields::Fields};
-
-/// Where an encoded record has the size of its value.
-const VALUE_SIZE: Range<usize> = 3..7;
-/// A value that grows gets room for one part in so many more, so that a run of appends seldom moves it.
-const SPARE_PART: usize = 8;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Patch<'a> {
@@ -36,27 +30,24 @@ impl<'a> Patch<'a> {
         }
     }
 
-    /// Applies it to the value that is the end of `bytes`, from `start` on.
-    pub(super) fn apply_to_value(&self, bytes: &mut Vec<u8>, start: usize) {
-        bytes.resize(start + self.size, 0);
-        bytes[start + self.offset..][..self.bytes().len()].copy_from_slice(self.bytes());
+    /// The value that it makes of `old`.
+    pub(super) fn value_after(&self, old: &[u8]) -> Vec<u8> {
+        let mut value = old.to_vec();
+        value.resize(self.size, 0);
+        self.write_to(&mut value);
+        value
     }
 
-    /// Applies it to an encoded record whose value has `old_size` bytes.
-    pub(super) fn apply_to_record(&self, bytes: &mut Vec<u8>, old_size: usize) {
-        let mut head = Vec::new();
-        Record { value: Some(&[]), ..self.part }.encode(&mut head);
-        head[VALUE_SIZE].copy_from_slice(&(self.size as u32).to_le_bytes());
-        let (start, most) = (head.len(), head.len() + self.size.max(old_size));
-        if most > bytes.capacity() {
-            let spare = if self.size > old_size { old_size / SPARE_PART } else { 0 };
-            bytes.reserve_exact(most + spare - bytes.len());
-        }
-        bytes.splice(..bytes.len() - old_size, head);
-        self.apply_to_value(bytes, start);
-        if self.size < old_size {
-            bytes.shrink_to(bytes.len() + self.size / SPARE_PART);
-        }
+    /// The large record that it makes of the value `old`, which it must not shorten.
+    pub(super) fn record_after(&self, old: &[u8]) -> Large {
+        let mut record =
+            Large::new(&Record { value: Some(old), ..self.part }, self.size - old.len());
+        self.apply_to(&mut record);
+        record
+    }
+
+    pub(super) fn apply_to(&self, record: &mut Large) {
+        self.write_to(record.reshape(&self.part, self.size));
     }
 
     /// For undo, which never leaves the memory of its node.
@@ -70,6 +61,10 @@ impl<'a> Patch<'a> {
         let (offset, size) = (fields.u32()? as usize, fields.u32()? as usize);
         let part = Encoded::at_start_of(fields.rest()?).record();
         Some(Self { part, offset, size })
+    }
+
+    fn write_to(&self, value: &mut [u8]) {
+        value[self.offset..][..self.bytes().len()].copy_from_slice(self.bytes());
     }
 
     fn bytes(&self) -> &'a [u8] {

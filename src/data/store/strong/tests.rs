@@ -37,7 +37,8 @@ fn any_key(rng: &mut Rng) -> Vec<u8> {
 fn any_change(rng: &mut Rng, model: &mut Model, last: Version) -> Vec<u8> {
     let (db, key, version) =
         (any_db(rng), &any_key(rng)[..], Version::from_bits(last.to_bits() + 1));
-    let bytes = &vec![rng.bits() as u8; [0, 3, 3, 40, 3000][rng.below(5) as usize]][..];
+    let bytes =
+        &vec![rng.bits() as u8; [0, 3, 3, 40, 3000, 3008, 20_000][rng.below(7) as usize]][..];
     let (at_ms, place) = ((rng.below(3) == 0).then(|| 1 + rng.below(100)), (db, key.to_vec()));
     let change = match (rng.below(100), model.get_mut(&place)) {
         (0, _) => {

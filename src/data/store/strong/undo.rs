@@ -4,7 +4,7 @@
 use std::{collections::VecDeque, sync::Arc};
 
 use super::{change::StrongDb, patch::Patch};
-use crate::store::sequence::Tree;
+use crate::store::{large::Large, sequence::Tree};
 use base::{
     buffer::OutBuf,
     record::{
@@ -25,6 +25,9 @@ const EDIT: u8 = 6;
 const RESTORE_TREE: u8 = 7;
 const RESTORE_LAYOUT: u8 = 8;
 const TRAILER_SIZE: usize = 6;
+/// A buffer with more capacity shrinks when less than one part in [`SPARSE_PART`] of it is in use.
+const SHRUNK_SIZE_MIN: usize = 1024 * 1024;
+const SPARSE_PART: usize = 16;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Undo {
@@ -34,7 +37,7 @@ pub(super) struct Undo {
     /// Flushes and swaps, each with the position of its step.
     arrangements: VecDeque<(u64, Arrangement)>,
     /// The same for large records, and the sum of their sizes.
-    kept: VecDeque<(u64, Arc<Vec<u8>>)>,
+    kept: VecDeque<(u64, Large)>,
     kept_size: usize,
     /// The same for trees.
     trees: VecDeque<(u64, Tree)>,
@@ -76,8 +79,9 @@ pub(super) enum Step {
     /// The key did not exist.
     Remove(StrongDb, Vec<u8>),
     /// An encoded record.
-    Restore(StrongDb, Arc<Vec<u8>>),
-    /// The same, and the tree that it stood for.
+    Restore(StrongDb, Vec<u8>),
+    RestoreLarge(StrongDb, Large),
+    /// An encoded record, and the tree that it stood for.
     RestoreTree(StrongDb, Vec<u8>, Tree),
     RestoreLayout(Option<Logged>),
 }
@@ -99,9 +103,9 @@ impl Undo {
     }
 
     /// The same for a large record that is about to leave its place.
-    pub(super) fn keep(&mut self, db: StrongDb, held: &Arc<Vec<u8>>) {
-        self.kept.push_back((self.end(), Arc::clone(held)));
-        self.kept_size += held.len();
+    pub(super) fn keep(&mut self, db: StrongDb, held: &Large) {
+        self.kept.push_back((self.end(), held.clone()));
+        self.kept_size += held.bytes().len();
         self.push(&[], db, RESTORE_KEPT);
     }
 
@@ -166,11 +170,11 @@ impl Undo {
         all.truncate(all.len() - TRAILER_SIZE);
         let bytes = all.split_off(all.len() - u32::from_le_bytes([a, b, c, d]) as usize);
         Some(match kind {
-            RESTORE => Step::Restore(db, bytes.into()),
+            RESTORE => Step::Restore(db, bytes),
             RESTORE_KEPT => {
                 let (_, held) = self.kept.pop_back()?;
-                self.kept_size -= held.len();
-                Step::Restore(db, held)
+                self.kept_size -= held.bytes().len();
+                Step::RestoreLarge(db, held)
             }
             RESTORE_TREE => Step::RestoreTree(db, bytes, self.trees.pop_back()?.1),
             EDIT => {
@@ -200,10 +204,11 @@ impl Undo {
     /// Drops the steps before a position. `release` gets the places of flushed databases among them.
     pub(super) fn forget(&mut self, until: u64, mut release: impl FnMut(usize)) {
         let count = until.saturating_sub(self.forgotten);
+        let was_large = self.steps.capacity() > SHRUNK_SIZE_MIN;
         self.steps.consume_of_peer(count as usize);
         self.forgotten += count;
         while let Some((_, held)) = self.kept.pop_front_if(|(at, _)| *at < until) {
-            self.kept_size -= held.len();
+            self.kept_size -= held.bytes().len();
         }
         while self.layouts.pop_front_if(|(at, _)| *at < until).is_some() {}
         while let Some((_, arrangement)) = self.arrangements.pop_front_if(|(at, _)| *at < until) {
@@ -211,5 +216,34 @@ impl Undo {
                 release(place);
             }
         }
+        if was_large && self.steps.len() <= self.steps.capacity() / SPARSE_PART {
+            self.shrink();
+        }
+    }
+
+    /// Frees the room that a large request has left. A busy leader always has some steps, so it is not enough to do that
+    /// when none is left.
+    #[cold]
+    fn shrink(&mut self) {
+        self.steps.tail().shrink_to_fit();
+        self.kept.shrink_to_fit();
+        self.trees.shrink_to_fit();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_room_of_a_large_request_is_freed_while_later_steps_remain() {
+        let mut undo = Undo::default();
+        (0..200_000).for_each(|_| undo.note(StrongDb::FIRST, b"12345678", None));
+        assert_eq!(undo.size(), 200_000 * (8 + TRAILER_SIZE));
+        let committed = undo.end();
+        undo.note(StrongDb::FIRST, b"later", None);
+        undo.forget(committed, |_| {});
+        assert!(undo.steps.capacity() < 1000, "{}", undo.steps.capacity());
+        assert!(matches!(undo.pop(), Some(Step::Remove(_, key)) if key == b"later"));
     }
 }

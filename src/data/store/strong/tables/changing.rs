@@ -8,6 +8,7 @@ use crate::store::{
     arena::CELL_SIZE_MAX,
     garbage::Garbage,
     key::{Key, PREFETCH_MAX},
+    large::Large,
     sequence::Steps,
     strong::{
         change::{Change, StrongDb},
@@ -25,6 +26,9 @@ use base::{
     shards::{Layout, Slots},
 };
 use std::sync::Arc;
+
+/// Undo copies a smaller record, so that a value of the same size is still written in its place.
+const KEPT_SIZE_MIN: usize = 16 * 1024;
 
 /// Changing.
 impl Tables {
@@ -107,6 +111,14 @@ impl Tables {
         )
     }
 
+    /// [`Tables::put_at`] for a string that has its allocation already, and is not copied.
+    fn put_large(&mut self, db: StrongDb, key: Key<'_>, found: Option<Found>, record: &Large) {
+        self.save(db, key, found, record.bytes().len());
+        self.count_in(record.record().version, record.bytes().len() as u64);
+        let database = &mut self.databases[self.bindings[db.index()].place];
+        database.put_large(key, found, record, (self.slots, self.seed));
+    }
+
     /// Looks at about `budget` records for values that are over, in the slots that this shard serves. The caller must
     /// delete them. Returns whether it has looked at all that may be.
     pub fn find_expired(
@@ -164,7 +176,8 @@ impl Tables {
             return self.retire_tree(db, found);
         }
         if self.keeps_undo {
-            match found.and_then(|found| database.large(found)).filter(|held| held.len() != size) {
+            let is_kept = |held: &&Large| held.bytes().len() != size || size >= KEPT_SIZE_MIN;
+            match found.and_then(|found| database.large(found)).filter(is_kept) {
                 Some(held) => self.undo.keep(db, held),
                 None => self.undo.note(
                     db,
@@ -192,9 +205,9 @@ impl Tables {
         if !self.images.is_empty() && !flawed(Flaw::FuzzyImage) {
             let place = self.bindings[db.index()].place;
             let database = &self.databases[place];
-            self.images.iter_mut().for_each(|(_, image)| {
-                image.on_change((place, key.slot.0), database, database.encoded(found))
-            });
+            self.images
+                .iter_mut()
+                .for_each(|(_, image)| image.on_change((place, key.slot.0), database, found));
         }
     }
 
@@ -257,8 +270,11 @@ impl Tables {
                 self.databases[place].patch(key, found, patch);
             }
             Some(_) | None => {
-                let mut value = held.and_then(|held| held.value).unwrap_or_default().to_vec();
-                patch.apply_to_value(&mut value, 0);
+                let old = held.and_then(|held| held.value).unwrap_or_default();
+                if patch.encoded_size() > CELL_SIZE_MAX && patch.size >= old.len() {
+                    return self.put_large(db, key, found, &patch.record_after(old));
+                }
+                let value = patch.value_after(old);
                 self.put_at(db, key, found, &Record { value: Some(&value), ..patch.part });
             }
         }
@@ -367,6 +383,10 @@ impl Tables {
                         tree,
                     );
                 }
+                Step::RestoreLarge(db, record) => {
+                    let key = self.key(record.record().key);
+                    self.put_large(db, key, self.find(db, key), &record);
+                }
                 Step::RestoreLayout(old) => self.layout = old,
                 Step::Remove(db, key) => self.remove(db, self.key(&key)),
                 Step::Restore(db, bytes) => {
@@ -436,7 +456,7 @@ impl Tables {
 
     pub fn end_image(&mut self, image: ImageId) {
         let Image { places, trees, .. } = self.images.remove(image.0);
-        self.garbage.trees.extend(trees.into_iter().map(|left| left.tree));
+        self.garbage.add_trees(trees.into_iter().map(|left| left.tree).enumerate().collect());
         for place in places {
             release(&mut self.databases, &mut self.garbage, place);
         }

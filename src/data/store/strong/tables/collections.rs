@@ -5,7 +5,7 @@ use smallvec::SmallVec;
 use super::Tables;
 use crate::store::{
     key::Key,
-    sequence::{Pack, Sequence, Step, Steps, Tree},
+    sequence::{INVERTED_MAX, Pack, Sequence, Step, Steps, Tree},
     strong::{
         change::{Base, StrongDb},
         collection::{Form, Head, PACKED_SIZE_MAX, tree_of},
@@ -14,8 +14,10 @@ use crate::store::{
 };
 use base::record::{Db, Record, Version};
 
-/// An edit that removes more elements is undone by a copy of the tree, which costs only the nodes on its way.
-const INVERTED_MAX: usize = 64;
+/// An edit that removes more than one in so many elements is undone by a copy of the tree, for it changes most leaves.
+const COPIED_PART: usize = 8;
+/// The inverse of one edit takes no more steps once it has so many bytes, because undo has 32 bits for its size.
+const INVERSE_SIZE_MAX: usize = 1 << 30;
 
 /// The value of a record that holds its elements.
 type Packed = SmallVec<[u8; 2048]>;
@@ -106,60 +108,61 @@ impl Tables {
         stamp: Stamp,
         (steps, removed): (impl Iterator<Item = Step<'s>>, usize),
     ) {
+        if let Some(number) = held.tree {
+            return self.edit_tree((db, key), (held, number), stamp, (steps, removed));
+        }
         let database = &self.databases[self.bindings[db.index()].place];
-        let pruned = &mut self.garbage.pruned;
-        let tree = match held.tree {
-            Some(number) if self.keeps_undo && removed > INVERTED_MAX => {
-                let mut tree = database.trees[number].clone();
-                steps.for_each(|step| step.apply(&mut tree, pruned));
-                tree
-            }
-            Some(number) => return self.edit_tree((db, key), (held, number), stamp, steps),
-            None => {
-                let Some((_, Form::Packed(pack))) =
-                    Head::of(&database.encoded(held.found).record())
-                else {
-                    unreachable!("a collection without a tree has a pack")
-                };
-                self.scratch.load(pack);
-                steps.for_each(|step| step.apply(&mut self.scratch, pruned));
-                if let Some(pack) =
-                    self.scratch.as_pack().filter(|pack| pack.len() <= PACKED_SIZE_MAX)
-                {
-                    let value = &mut Packed::new();
-                    held.head.value(Form::Packed(pack), value);
-                    self.put_at(db, key, Some(held.found), &record(key, stamp, value));
-                    return;
-                }
-                std::mem::take(&mut self.scratch)
-            }
+        let Some((_, Form::Packed(pack))) = Head::of(&database.encoded(held.found).record()) else {
+            unreachable!("a collection without a tree has a pack")
         };
-        self.put_tree((db, key), held.head, stamp, tree);
+        self.scratch.load(pack);
+        steps.for_each(|step| step.apply(&mut self.scratch, &mut self.garbage.pruned));
+        if let Some(pack) = self.scratch.as_pack().filter(|pack| pack.len() <= PACKED_SIZE_MAX) {
+            let value = &mut Packed::new();
+            held.head.value(Form::Packed(pack), value);
+            self.put_at(db, key, Some(held.found), &record(key, stamp, value));
+        } else {
+            let tree = std::mem::take(&mut self.scratch);
+            self.put_tree((db, key), held.head, stamp, tree);
+        }
     }
 
+    /// Undo gets the inverse of each step. From the first step on whose inverse would be long, it gets a copy of the
+    /// tree instead, which costs only the nodes that change afterwards.
     #[inline(always)]
     fn edit_tree<'s>(
         &mut self,
         (db, key): (StrongDb, Key<'_>),
         (held, number): (Edited, usize),
         stamp: Stamp,
-        steps: impl Iterator<Item = Step<'s>>,
+        (mut steps, removed): (impl Iterator<Item = Step<'s>>, usize),
     ) {
         self.show_to_images(db, key, held.found);
         let database = &mut self.databases[self.bindings[db.index()].place];
         let (tree, pruned) = (&mut database.trees[number], &mut self.garbage.pruned);
         let (old, others) = (tree.size() as u64, self.keys_and_bytes.1 - database.counts.bytes);
+        let mut copy = None;
         if self.keeps_undo {
+            let removes_many = removed > INVERTED_MAX && removed > held.len / COPIED_PART;
             self.undo.note_edit(db, (key.bytes, held.stamp), |inverse| {
-                for step in steps {
-                    step.invert(Sequence::Tree(tree), inverse);
+                let end = if removes_many { 0 } else { inverse.len() + INVERSE_SIZE_MAX };
+                for step in &mut steps {
+                    if inverse.len() >= end || !step.invert(Sequence::Tree(tree), inverse) {
+                        copy = Some((tree.clone(), step));
+                        break;
+                    }
                     step.apply(tree, pruned);
                 }
             });
         } else {
-            steps.for_each(|step| step.apply(tree, pruned));
+            steps.by_ref().for_each(|step| step.apply(tree, pruned));
         }
-        let size = tree.size() as u64;
+        let mut size = tree.size() as u64;
+        if let Some((copy, step)) = copy {
+            std::iter::once(step).chain(steps).for_each(|step| step.apply(tree, pruned));
+            size = tree.size() as u64;
+            self.undo.keep_tree(db, database.encoded(held.found).bytes(), copy);
+        }
         if stamp.1 == held.stamp.1 {
             database.renew(held.found, stamp.0, (old, size));
         } else {

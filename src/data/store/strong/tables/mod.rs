@@ -26,7 +26,7 @@ use crate::store::{
 use base::{
     buffer::Shared,
     probe::{Flaw, flawed},
-    record::{Encoded, Record, VALUE_SIZE_MAX, Version},
+    record::{Encoded, Record, STRONG_VALUE_SIZE_MAX, Version},
     shards::Layout,
 };
 use std::sync::Arc;
@@ -220,7 +220,7 @@ impl Tables {
     /// A value without a copy, if it is large. Later changes don't affect it.
     #[must_use]
     pub fn share(&self, db: StrongDb, found: Found) -> Option<Shared> {
-        Some(Shared::end_of(self.database(db).large(found)?, self.record(db, found).value?.len()))
+        self.database(db).large(found)?.share_value()
     }
 
     /// The last change that can have affected a key whose record has this version, or that is absent.
@@ -293,7 +293,7 @@ impl Tables {
 
     /// No value of a database is longer.
     pub(crate) fn value_size_max(&self, db: StrongDb) -> usize {
-        if self.database(db).has_large() { VALUE_SIZE_MAX } else { CELL_SIZE_MAX }
+        if self.database(db).has_large() { STRONG_VALUE_SIZE_MAX } else { CELL_SIZE_MAX }
     }
 
     /// Whether any key expires.
@@ -340,7 +340,7 @@ impl Tables {
         let of = |db: StrongDb| {
             self.database(db)
                 .records()
-                .map(move |held| self.database(db).digest(held, db.number().into(), usize::MAX).0)
+                .map(move |held| self.database(db).digest(held, db.number().into(), usize::MAX))
         };
         let layout = self.layout().map(|layout| xxh3_128(&layout.encode()));
         StrongDb::all().flat_map(of).chain(layout).fold(self.version.to_bits(), u128::wrapping_add)
@@ -356,13 +356,18 @@ impl Tables {
         if self.slot(db, slot).0 > size_max / RECORD_COST {
             return (None, 0);
         }
-        let (mut sum, mut size) = (0_u128, 0);
-        self.database(db).page(slot, PageCursor::default(), |held| {
-            let (own, bytes) = self.database(db).digest(held, 0, ELEMENTS_MAX);
-            (sum, size) = (sum.wrapping_add(own), size + RECORD_COST + bytes);
-            size <= size_max
+        let (database, mut sum, mut size) = (self.database(db), Some(0_u128), 0);
+        database.page(slot, PageCursor::default(), |held| {
+            let cost = RECORD_COST + database.digest_cost(held, ELEMENTS_MAX);
+            if size + cost > size_max {
+                sum = None;
+                return false;
+            }
+            sum = sum.map(|sum| sum.wrapping_add(database.digest(held, 0, ELEMENTS_MAX)));
+            size += cost;
+            true
         });
-        ((size <= size_max).then_some(sum), size)
+        (sum, size)
     }
 
     /// # Panics

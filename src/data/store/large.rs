@@ -1,0 +1,89 @@
+//! A record that has an allocation of its own. Replies, undo and images share it instead of copying it.
+//!
+//! The allocation always has room for an expiry: a record without one begins that many bytes later. So the key and the
+//! value stay in their place when the record gains or loses its expiry.
+
+use std::{ops::Range, sync::Arc};
+
+use base::{
+    buffer::Shared,
+    record::{Encoded, Record},
+};
+
+/// Where an encoded record has the size of its value.
+const VALUE_SIZE: Range<usize> = 3..7;
+/// A value that grows gets room for one part in so many more, so that a run of appends seldom moves it.
+const SPARE_PART: usize = 8;
+
+#[derive(Clone, Debug)]
+pub(super) struct Large {
+    /// Unused bytes up to `start`, and then exactly the encoded record.
+    allocation: Arc<Vec<u8>>,
+    start: usize,
+}
+
+/// Where a record begins in its allocation.
+const fn start_of(record: &Record<'_>) -> usize {
+    if record.expires_at_ms.is_some() { 0 } else { size_of::<u64>() }
+}
+
+impl Large {
+    /// A copy of a record, whose value can grow by `room` bytes without moving.
+    pub(super) fn new(record: &Record<'_>, room: usize) -> Self {
+        let start = start_of(record);
+        let mut allocation = Vec::with_capacity(start + record.encoded_size() + room);
+        allocation.resize(start, 0);
+        record.encode(&mut allocation);
+        Self { allocation: allocation.into(), start }
+    }
+
+    /// The encoded record.
+    #[inline]
+    pub(super) fn bytes(&self) -> &[u8] {
+        &self.allocation[self.start..]
+    }
+
+    /// The encoded record, for a change that keeps the sizes of its parts. A shared record is copied first.
+    pub(super) fn bytes_mut(&mut self) -> &mut [u8] {
+        &mut Arc::make_mut(&mut self.allocation)[self.start..]
+    }
+
+    pub(super) fn record(&self) -> Record<'_> {
+        Encoded::at_start_of(self.bytes()).record()
+    }
+
+    /// The value without a copy. None for a tombstone.
+    pub(super) fn share_value(&self) -> Option<Shared> {
+        Some(Shared::end_of(&self.allocation, self.record().value?.len()))
+    }
+
+    pub(super) fn is_shared(&self) -> bool {
+        Arc::strong_count(&self.allocation) > 1
+    }
+
+    #[cfg(test)]
+    pub(super) fn capacity(&self) -> usize {
+        self.allocation.capacity()
+    }
+
+    /// Gives the record the version and the expiry of `head`, which has the same key, and cuts its value to `size`
+    /// bytes or extends it with zeros. Returns the value, which moves only if it is shared or outgrows its allocation.
+    pub(super) fn reshape(&mut self, head: &Record<'_>, size: usize) -> &mut [u8] {
+        let old = self.record().value.unwrap_or_default();
+        let (old_size, value_at) = (old.len(), self.allocation.len() - old.len());
+        if self.is_shared() || value_at + size > self.allocation.capacity() {
+            let room = if size > old_size { size - old_size + old_size / SPARE_PART } else { 0 };
+            *self = Self::new(&Record { value: Some(&old[..size.min(old_size)]), ..*head }, room);
+        }
+        self.start = start_of(head);
+        let allocation = Arc::make_mut(&mut self.allocation);
+        allocation.resize(value_at + size, 0);
+        if size < old_size {
+            allocation.shrink_to(allocation.len() + size / SPARE_PART);
+        }
+        let bytes = &mut allocation[self.start..];
+        Record { value: Some(&[]), ..*head }.encode_into(bytes);
+        bytes[VALUE_SIZE].copy_from_slice(&(size as u32).to_le_bytes());
+        &mut allocation[value_at..]
+    }
+}
