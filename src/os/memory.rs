@@ -1,11 +1,52 @@
-//! Memory and processor time of this process, where the system tells them.
+//! Memory and processor time of this process, where the system tells them, and the return of free memory.
 
-use std::{fs, hint::black_box};
+use std::{
+    fs,
+    hint::black_box,
+    io,
+    sync::mpsc::{self, RecvTimeoutError, Sender},
+    thread,
+    time::{Duration, Instant},
+};
 
 use super::cgroup;
 
-/// A block that the allocator takes from its reserve and returns to it at once.
-const UNPOOLED_SIZE: usize = 1 << 20;
+/// How often free memory is returned to the system. It must be well below mimalloc's own delay of one second.
+const PURGE_EVERY: Duration = Duration::from_millis(500);
+/// More bytes than any address space has.
+const IMPOSSIBLE_SIZE: usize = usize::MAX / 4;
+
+/// A thread that returns free memory to the system, until this is dropped.
+///
+/// Freeing a block is quick, but returning its pages takes about 200 ms for each GiB. mimalloc does that a second after
+/// the block was freed, in whichever thread calls it then, and that would be the event loop. This thread does it
+/// earlier, so the event loop finds nothing to return. It also serves an idle node, which does not call the allocator.
+pub(super) struct Purger {
+    _stop: Sender<()>,
+}
+
+impl Purger {
+    pub(super) fn start() -> io::Result<Self> {
+        let (stop, stopped) = mpsc::channel();
+        thread::Builder::new().name("memory".to_owned()).spawn(move || {
+            let mut pause = PURGE_EVERY;
+            while stopped.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
+                let began = Instant::now();
+                purge();
+                pause = PURGE_EVERY.saturating_sub(began.elapsed());
+            }
+        })?;
+        Ok(Self { _stop: stop })
+    }
+}
+
+/// Makes mimalloc return the free pages of all threads now. It does that before it lets an allocation fail, and a
+/// direct call of `mi_collect` would need unsafe code.
+fn purge() {
+    let mut block = Vec::<u8>::new();
+    drop(block.try_reserve_exact(IMPOSSIBLE_SIZE));
+    black_box(block);
+}
 
 /// Keeps new memory out of transparent huge pages, unless the allocator's variable decides that. The first access to
 /// one takes milliseconds in a virtual machine, or where the system must compact its memory, and nobody is served
@@ -37,12 +78,6 @@ fn is_free_to_choose() -> bool {
         std::env::var_os("MIMALLOC_ALLOW_THP").is_none()
             && rustix::thread::transparent_huge_pages_are_disabled() != Ok(true)
     })
-}
-
-/// Lets the allocator return to the system what has been free for a while. It looks for that only when a block goes
-/// back to its reserve, so a node that has become idle would keep the memory of deleted keys and of old copies.
-pub(super) fn give_back() {
-    drop(black_box(Vec::<u8>::with_capacity(UNPOOLED_SIZE)));
 }
 
 /// Resident bytes now, and at most so far.

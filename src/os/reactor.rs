@@ -219,6 +219,7 @@ impl Reactor {
     pub fn run(mut self) -> Result<(), NodeError> {
         // A long recovery has allowed them.
         memory::avoid_huge_pages();
+        let _purger = memory::Purger::start()?;
         self.node.set_clock(clock::micros);
         self.keepalive.watch_this_thread();
         self.node.set_request_watcher(keepalive::watch_request);
@@ -343,7 +344,6 @@ impl Reactor {
             self.disk.measure(&mut measured);
             self.node.handle_measured(now, measured);
             self.measure_at = now.mono + MEASURE_EVERY;
-            memory::give_back();
             if let Some(service) = &mut self.service {
                 service.tick(now.mono, self.node.settings());
             }

@@ -148,8 +148,17 @@ impl Process {
 
     /// Its highest resident memory so far, in bytes.
     pub(crate) fn memory_peak(&self) -> u64 {
+        self.memory_figure("VmHWM:")
+    }
+
+    /// Its resident memory now, in bytes.
+    pub(crate) fn memory(&self) -> u64 {
+        self.memory_figure("VmRSS:")
+    }
+
+    fn memory_figure(&self, name: &str) -> u64 {
         let status = self.proc_file("status");
-        let line = status.lines().find(|line| line.starts_with("VmHWM:")).expect("a VmHWM line");
+        let line = status.lines().find(|line| line.starts_with(name)).expect("such a line");
         let kib = line.split_whitespace().nth(1).expect("a number of KiB");
         kib.parse::<u64>().expect("a number") * 1024
     }

@@ -117,6 +117,24 @@ fn a_serving_node_takes_no_huge_pages_unless_it_is_told_to() {
     }
 }
 
+/// The allocator's own delay is an hour here, so only the node's thread for that can return the memory.
+#[test]
+#[cfg(target_os = "linux")]
+fn freed_memory_returns_to_the_system_before_the_allocator_would_return_it() {
+    let mut nodes = Nodes::prepare(1, &[]);
+    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+    command.args(nodes.args(0)).env("MIMALLOC_PURGE_DELAY", "3600000");
+    nodes.adopt(0, Process::spawn(command));
+    let mut client = nodes.client(0);
+    client.wait_for("SET k 1", "OK");
+    for key in 0..4 {
+        assert_eq!(client.ask(&format!("SETRANGE large{key} 15999999 x")), "16000000");
+    }
+    let full = nodes.process(0).memory();
+    assert_eq!(client.ask("FLUSHALL"), "OK");
+    wait_until("the memory is returned", || nodes.process(0).memory() < full - 48_000_000);
+}
+
 /// Not a benchmark: it only tells an idle node from one that spins.
 #[test]
 fn an_idle_node_does_nothing() {
