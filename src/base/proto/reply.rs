@@ -45,6 +45,13 @@ pub struct ReplyWriter<'a> {
     depth: usize,
 }
 
+/// A place in a reply, to which its writer can go back.
+#[derive(Clone, Copy, Debug)]
+pub struct Mark {
+    size: usize,
+    depth: usize,
+}
+
 impl<'a> ReplyWriter<'a> {
     pub const fn new(out: &'a mut OutBuf, style: Style) -> Self {
         Self { out, style, missing: [0; DEPTH_MAX], depth: 0 }
@@ -63,6 +70,21 @@ impl<'a> ReplyWriter<'a> {
     #[must_use]
     pub const fn size(&self) -> usize {
         self.out.len()
+    }
+
+    /// The place at which the next list will begin.
+    #[inline]
+    #[must_use]
+    pub const fn mark(&self) -> Mark {
+        Mark { size: self.size(), depth: self.depth }
+    }
+
+    /// Takes back the list that was begun at `mark`. That list must be incomplete.
+    #[cold]
+    pub fn rewind(&mut self, mark: Mark) {
+        let kept = self.out.tail().len() - (self.size() - mark.size);
+        self.out.tail().truncate(kept);
+        self.depth = mark.depth;
     }
 
     /// Bytes of another protocol.

@@ -7,7 +7,7 @@ use super::op::errors::TOO_LONG;
 use base::proto::{Style, reply::ReplyWriter};
 use base::{
     proto::{Args, typed},
-    record::{Db, KEY_SIZE_MAX, VALUE_SIZE_MAX},
+    record::{Db, KEY_SIZE_MAX},
 };
 
 /// Bytes of a client's own words that an error repeats, as in Redis.
@@ -22,6 +22,10 @@ pub enum CommandError<'a> {
         name: &'static str,
         usage: &'static str,
     },
+    /// The result of the command would be larger than the changes of a request may be.
+    ChangesSize {
+        limit: usize,
+    },
     /// SELECT of a database that does not exist. The text is the error.
     Database(&'static str),
     /// An expiry that is out of range, or not above zero where it must be.
@@ -34,6 +38,10 @@ pub enum CommandError<'a> {
     },
     /// A longitude and a latitude, of which one is out of range.
     OffTheMap(f64, f64),
+    /// The reply would be larger than the setting `max-reply-size` allows.
+    ReplySize {
+        limit: usize,
+    },
     /// An unknown option of SET, or options that exclude each other.
     SetSyntax,
     /// Too many arguments for a subcommand. Redis finds that out when it carries the request out.
@@ -54,6 +62,7 @@ pub enum CommandError<'a> {
     },
     ValueSize {
         size: usize,
+        limit: usize,
     },
     /// An error that repeats a word of the request between two texts.
     Word(&'static str, &'a [u8], &'static str),
@@ -87,6 +96,13 @@ impl fmt::Display for CommandError<'_> {
                 let code = if name == "exec" { exec } else { "ERR" };
                 write!(f, "{code} wrong number of arguments for '{name}' command")
             }
+            Self::ChangesSize { limit } => {
+                write!(
+                    f,
+                    "ERR an atomic request can write at most {limit} bytes (twice client-query-buffer-limit); \
+ nothing written"
+                )
+            }
             Self::Database(text) | Self::Fixed(text) => f.write_str(text),
             Self::ExpireTime { name } => write!(f, "ERR invalid expire time in '{name}' command"),
             Self::KeySize { size } => {
@@ -95,6 +111,11 @@ impl fmt::Display for CommandError<'_> {
             Self::OffTheMap(longitude, latitude) => {
                 write!(f, "ERR invalid longitude,latitude pair {longitude:.6},{latitude:.6}")
             }
+            Self::ReplySize { limit } => write!(
+                f,
+                "ERR the reply would have more than {limit} bytes (max-reply-size); ask for less at a time; \
+                 nothing written"
+            ),
             Self::SetSyntax | Self::Syntax => f.write_str("ERR syntax error"),
             Self::SubcommandForm { command, subcommand } => {
                 let text = "unknown subcommand or wrong number of arguments for";
@@ -104,8 +125,8 @@ impl fmt::Display for CommandError<'_> {
             Self::UnknownSubcommand { command, subcommand } => {
                 write!(f, "ERR unknown subcommand '{}'. Try {command} HELP.", quoted(subcommand))
             }
-            Self::ValueSize { size } => {
-                write!(f, "{TOO_LONG}: it has {size} bytes, the limit is {VALUE_SIZE_MAX}")
+            Self::ValueSize { size, limit } => {
+                write!(f, "{TOO_LONG}: it has {size} bytes, the limit is {limit}")
             }
             Self::Word(before, word, after) => write!(f, "{before}{}{after}", quoted(word)),
             Self::Words([before, between, after], first, second) => {

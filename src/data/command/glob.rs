@@ -3,17 +3,34 @@
 //! `*` matches any bytes, `?` one byte, `[abc]`, `[a-z]` and `[^a]` one of a set, and `\\` escapes the next byte. The
 //! time is at most proportional to the size of the pattern times that of the text.
 
+use super::time_limit::TimeLimit;
+
 const SET_BYTES_PER_STEP: usize = 16;
 
 /// Whether `pattern` matches all of `text`.
 #[must_use]
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
-    matches_within(pattern, text, &mut { usize::MAX }) == Some(true)
+    matches_while(pattern, text, |_| true) == Some(true)
 }
 
 /// The same in at most so many steps, which it counts down. None if they are not enough.
 #[inline]
 pub fn matches_within(pattern: &[u8], text: &[u8], steps: &mut usize) -> Option<bool> {
+    matches_while(pattern, text, |cost| steps.checked_sub(cost).map(|left| *steps = left).is_some())
+}
+
+/// Whether `pattern` matches all of `text`. Once the time limit has passed, nothing matches.
+pub(crate) fn matches_in_time(pattern: &[u8], text: &[u8], limit: &mut TimeLimit) -> bool {
+    matches_while(pattern, text, |cost| limit.allows(cost)) == Some(true)
+}
+
+/// Asks `allows` before each step, with the cost of that step. Returns None if it refuses.
+#[inline(always)]
+fn matches_while(
+    pattern: &[u8],
+    text: &[u8],
+    mut allows: impl FnMut(usize) -> bool,
+) -> Option<bool> {
     let (mut pattern, mut text) = (pattern, text);
     // The pattern after the last star, and the text that the star does not cover yet.
     let mut star: Option<(&[u8], &[u8])> = None;
@@ -21,7 +38,7 @@ pub fn matches_within(pattern: &[u8], text: &[u8], steps: &mut usize) -> Option<
         // A set may be as long as the pattern.
         let cost =
             if pattern.first() == Some(&b'[') { 1 + pattern.len() / SET_BYTES_PER_STEP } else { 1 };
-        *steps = steps.checked_sub(cost)?;
+        allows(cost).then_some(())?;
         if let Some((b'*', rest)) = pattern.split_first() {
             star = Some((rest, text));
             pattern = rest;

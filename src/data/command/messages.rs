@@ -10,6 +10,7 @@ use super::{
     request::{Command, Fact, Subscribe},
     run::words::Done,
     spec::{Group, Parsed, Run::Function, Spec, specs},
+    time_limit::TimeLimit,
 };
 use crate::{
     messages::{CHANNEL_SIZE_MAX, Message, PATTERN_SIZE_MAX, Topic},
@@ -20,8 +21,6 @@ use base::proto::{Args, reply::ReplyWriter};
 const LONG_CHANNEL: &str = "ERR a channel has at most 131072 bytes";
 const LONG_PATTERN: &str = "ERR a pattern has at most 4096 bytes";
 const _: () = assert!(CHANNEL_SIZE_MAX == 131_072 && PATTERN_SIZE_MAX == 4096);
-/// Steps that PUBSUB CHANNELS may take for its pattern: about a tenth of a second.
-const STEPS_MAX: usize = 32_000_000;
 
 pub(super) const ROWS: &[Spec] = &specs! {
     "subscribe" -2 Messages [] "pubsub noscript loading stale" "pubsub"
@@ -128,19 +127,21 @@ fn channels<'a>(
     reply: &mut ReplyWriter<'_>,
 ) -> Done<'a> {
     let pattern = of_subcommand(Spec::of(args)?, args)?.unwrap_or(b"*");
+    let mut limit = TimeLimit::of(tx, true);
     let all = tx.audience().into_iter().flat_map(|audience| audience.names(topic));
-    let (mut found, mut steps) = (Vec::new(), STEPS_MAX);
+    let (mut found, mut seen) = (Vec::new(), 0);
     for name in all {
-        let too_costly = Fixed("ERR this pattern takes too long to match; give a simpler one");
-        let matches =
-            pattern == b"*" || glob::matches_within(pattern, name, &mut steps).ok_or(too_costly)?;
-        found.extend(matches.then_some(name));
+        seen += 1;
+        found.extend(
+            (pattern == b"*" || glob::matches_in_time(pattern, name, &mut limit)).then_some(name),
+        );
     }
-    let count = found.len();
-    reply.array(count);
-    found.into_iter().for_each(|name| reply.key(name));
-    tx.charge(count, STEPS_MAX - steps);
-    Ok(())
+    if !limit.has_passed() {
+        reply.array(found.len());
+        found.into_iter().for_each(|name| reply.key(name));
+    }
+    tx.charge(seen, 0);
+    limit.finish(tx)
 }
 
 fn patterns<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {

@@ -25,9 +25,11 @@ mod lookup;
 mod messages;
 mod parse;
 mod request;
+mod room;
 pub(crate) mod run;
 mod shards;
 mod subcommands;
+pub(crate) mod time_limit;
 pub(crate) mod types;
 
 pub use self::{

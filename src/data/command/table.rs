@@ -22,7 +22,10 @@ use super::{
     subcommands::{self, NO_FUNCTIONS},
     types,
 };
-use base::proto::Args;
+use base::{
+    proto::Args,
+    record::{STRONG_VALUE_SIZE_MAX, VALUE_SIZE_MAX},
+};
 
 const BETWEEN_LEVELS: CommandError<'static> = CommandError::Fixed(
     "ERR this needs two strong databases; use 0 or 3 to 15, or start all nodes with --strong-databases all",
@@ -78,10 +81,10 @@ const ROWS: &[Spec] = &specs! {
         |_, a| Ok(Command::MGet { keys: keys(a)? }) => Function(run::strings::mget);
     "mset" -3 Data [1 -1 2 Overwrite] "write denyoom" "string"
         "MSET key value [key value ...]" "Set several keys; atomically in a strong database"
-        |_, a| Ok(Command::MSet { pairs: strings::pairs(a)? }) => Function(run::strings::mset);
+        |_, a| Ok(Command::MSet { pairs: strings::pairs(a, VALUE_SIZE_MAX)? }) => Function(run::strings::mset);
     "msetnx" -3 Data [1 -1 2 Insert] "write denyoom" "string"
         "MSETNX key value [key value ...]" "Set several keys atomically if none of them exists; 1 if set, else 0"
-        |s, a| strong(s, a, strings::pairs(a)?) => Function(run::strings::msetnx);
+        |s, a| strong(s, a, strings::pairs(a, VALUE_SIZE_MAX)?) => Function(run::strings::msetnx);
     "incr" 2 Data [1 0 1 Update] "write denyoom fast" "string"
         "INCR key" "Add 1 to a number and return the sum"
         |s, a| strong(s, a, ()) => Function(run::strings::incr);
@@ -120,7 +123,7 @@ const ROWS: &[Spec] = &specs! {
         => Function(|t, a, r| read(t, a, strings::get_bit(a)?, r));
     "setbit" 4 Data [1 0 1 Update] "write denyoom" "bitmap"
         "SETBIT key offset 0|1" "Set or clear one bit and return its old value"
-        |s, a| strong(s, a, strings::set_bit_options(a)?) => Function(run::bits::setbit);
+        |s, a| strong(s, a, strings::set_bit_options(a, VALUE_SIZE_MAX)?) => Function(run::bits::setbit);
     "bitcount" -2 Data [1 0 1 Read] "readonly" "bitmap"
         "BITCOUNT key [start end [BYTE|BIT]]" "Count the bits that are set"
         |s, a| key(s, a, strings::bit_count(a)?) => Function(|t, a, r| read(t, a, strings::bit_count(a)?, r));
@@ -499,6 +502,15 @@ impl<'a> Command<'a> {
     /// If it does not take such arguments.
     pub fn of(spec: &'static Spec, args: Args<'a>) -> Parsed<'a> {
         (spec.parse)(spec, args)
+    }
+
+    /// Whether the strong databases take the arguments of a command that is split among shards. Unlike
+    /// [`Command::of`], this allows values that are too long for databases 1 and 2.
+    pub(crate) fn is_fit_to_split(spec: &'static Spec, args: Args<'a>) -> bool {
+        match spec.name {
+            "mset" => strings::pairs(args, STRONG_VALUE_SIZE_MAX).is_ok(),
+            _ => Self::of(spec, args).is_ok(),
+        }
     }
 }
 

@@ -154,10 +154,6 @@ impl Arena {
         self.chunks.iter().map(|(_, bytes)| bytes.capacity()).chain(large).sum()
     }
 
-    pub(super) fn has_large(&self) -> bool {
-        !self.large.is_empty()
-    }
-
     /// The number of records.
     pub(super) fn len(&self) -> usize {
         self.large.len() + self.pools.iter().map(|pool| pool.records).sum::<usize>()

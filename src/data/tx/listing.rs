@@ -5,10 +5,13 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::{replies::Replies, requests::Requests};
 use crate::{
-    command::{glob, run::keys::write_keys},
+    command::{
+        CommandError, glob,
+        time_limit::{OVERDUE, TimeLimit},
+    },
     store::strong::{ImageId, Tables},
 };
-use base::{buffer::OutBuf, proto::reply::ReplyWriter};
+use base::{buffer::OutBuf, proto::reply::ReplyWriter, time::Deadline};
 
 /// Bytes of records that a turn looks at. They take less than a millisecond.
 const SLICE_SIZE: usize = 256 * 1024;
@@ -35,18 +38,21 @@ impl Listing {
         Self { image, wall_ms, seen: HashTable::new(), found: OutBuf::new() }
     }
 
-    /// Does a slice of the first of the requests. Returns whether its reply was added.
+    /// Does a slice of the first of the requests. Returns whether its reply was added. The request fails if the
+    /// slice passes `deadline`, or if the reply grows beyond `reply_size_max` bytes.
     pub fn step(
         &mut self,
         tables: &mut Tables,
         requests: &Requests,
         replies: &mut Replies,
+        (deadline, reply_size_max): (Deadline, usize),
     ) -> bool {
+        let mut limit = TimeLimit::new(deadline);
         let (context, pattern) = (&requests.context, requests.args(0).get(1).unwrap_or_default());
         let is_done = tables.list_image(self.image, SLICE_SIZE, |db, record| {
             let is_shown = db == context.db
                 && record.visible(self.wall_ms).is_some()
-                && glob::matches(pattern, record.key)
+                && glob::matches_in_time(pattern, record.key, &mut limit)
                 && context.user.as_ref().is_none_or(|user| user.sees(db.number(), record.key));
             let Some(hash) = is_shown.then(|| xxh3_128(record.key)) else { return };
             if self.seen.find(hash as u64, |seen| *seen == hash).is_none() {
@@ -55,10 +61,16 @@ impl Listing {
             }
         });
         let reply = &mut ReplyWriter::new(&mut replies.bytes, context.style);
-        let is_written = write_keys((self.seen.len(), self.found.pending()), is_done, reply);
-        if is_written {
-            replies.end(None);
+        if limit.has_passed() {
+            OVERDUE.write(reply);
+        } else if self.found.len() > reply_size_max {
+            CommandError::ReplySize { limit: reply_size_max }.write(reply);
+        } else if is_done {
+            reply.array_of(self.seen.len(), self.found.pending());
+        } else {
+            return false;
         }
-        is_written
+        replies.end(None);
+        true
     }
 }

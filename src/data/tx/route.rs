@@ -100,7 +100,11 @@ impl Requests {
             _ => match Route::Anywhere.with_keys((called, args), slots) {
                 Route::CrossSlot if !is_direct && called.is_split() => {
                     // One that is malformed fails before it looks at a key, and must not fail only in part.
-                    if Command::of(called, args).is_ok() { Route::Split } else { Route::Anywhere }
+                    if Command::is_fit_to_split(called, args) {
+                        Route::Split
+                    } else {
+                        Route::Anywhere
+                    }
                 }
                 route => route,
             },

@@ -123,7 +123,7 @@ impl Commands for Caller<'_, '_> {
         }
         // The work of a script counts as its steps.
         let (keys, bytes) = std::mem::replace(&mut tx.work, work);
-        lua::charge(keys - work.0, bytes - work.1)?;
+        lua::charge(keys - work.0, bytes - work.1 + self.out.len())?;
         outcome.map_err(|error| error.to_string())?;
         if is_resp3 && !self.out.pending().starts_with(b"-") {
             return Ok(Answer::Written(self.out.pending().to_vec().into()));

@@ -49,7 +49,7 @@ impl Connection {
             RequestError::BulkSize { size, max } if max < limits.bulk_size_max => {
                 self.multi.mark_broken();
                 self.begin_reply();
-                self.say_error(CommandError::ValueSize { size }, style);
+                self.say_error(CommandError::ValueSize { size, limit: VALUE_SIZE_MAX }, style);
             }
             _ => self.refuse(error, style),
         }

@@ -16,11 +16,10 @@ use base::{
     limits::Limits,
     probe::{Flaw, Mutant, flawed, planted},
     record::NodeId,
-    time::{Instant, Millis},
+    time::{Deadline, Instant, Millis},
 };
 use data::{
     lua,
-    store::strong::Tables,
     tx::{Listing, Mode, Replies, Requests, Stop, Tx},
 };
 use raft::{Position, Raft, Term};
@@ -177,7 +176,7 @@ impl Engine {
                 Attempt::Listing(..) if spent.is_enough(lua) => {}
                 Attempt::Listing(..) => {
                     spent.size += SIZE_PER_TURN / 4;
-                    list(turn.tables, session);
+                    list(turn, session);
                     work.is_left = true;
                 }
                 Attempt::Logged(at) if is_committed(raft, *at, committed) => {
@@ -344,14 +343,15 @@ pub(super) fn read<'s>(
 }
 
 /// Does a slice of KEYS.
-fn list(tables: &mut Tables, session: &mut Session) {
+fn list(turn: &mut Turn<'_>, session: &mut Session) {
     let (Attempt::Listing(listing, wait), Some(batch)) =
         (&mut session.attempt, session.batches.front())
     else {
         return;
     };
-    if listing.step(tables, &batch.requests, &mut session.replies) {
-        tables.end_image(listing.image);
+    let limits = (Deadline::after(turn.clock, turn.limits.time_max), turn.limits.reply_size_max);
+    if listing.step(turn.tables, &batch.requests, &mut session.replies, limits) {
+        turn.tables.end_image(listing.image);
         session.attempt = wait.map_or(Attempt::Over(Outcome::Answered), Attempt::Confirming);
     }
 }

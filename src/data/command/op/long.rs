@@ -22,7 +22,7 @@ pub(super) struct Long(X87DoubleExtended);
 impl Long {
     /// Reads a decimal or hexadecimal number. `None` if it overflows, or underflows to zero.
     pub(super) fn parse(text: &[u8]) -> Option<Self> {
-        let text = str::from_utf8(text).ok().filter(|text| text.len() <= TEXT_SIZE_MAX)?;
+        let text = str::from_utf8(Some(text).filter(|text| text.len() <= TEXT_SIZE_MAX)?).ok()?;
         let digits = text.strip_prefix(['+', '-']).unwrap_or(text);
         if ["inf", "infinity"].iter().any(|word| digits.eq_ignore_ascii_case(word)) {
             let infinity = X87DoubleExtended::INFINITY;

@@ -27,7 +27,7 @@ pub(super) use {
     bits::mask,
     expiry::End,
     number::{float_sum, is_float},
-    options::{BIT_OFFSET_MAX, When},
+    options::When,
 };
 
 #[cfg(test)]

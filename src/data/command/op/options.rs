@@ -3,10 +3,6 @@
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::held::Held;
-use base::record::VALUE_SIZE_MAX;
-
-/// The last bit that a value can have.
-pub(in crate::command) const BIT_OFFSET_MAX: u32 = (VALUE_SIZE_MAX * 8 - 1) as u32;
 
 /// Why there is no answer about a key that exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -51,9 +51,10 @@ pub(super) fn keys(args: Args<'_>) -> Checked<'_, Args<'_>> {
     Ok(keys)
 }
 
+/// The word at `index`, as a value of database 1 or 2. The strong databases have a limit of their own.
 #[inline]
 pub(super) fn value(args: Args<'_>, index: usize) -> Checked<'_, &[u8]> {
-    checked_value(word(args, index))
+    checked_value(word(args, index), VALUE_SIZE_MAX)
 }
 
 pub(super) const fn checked_key(key: &[u8]) -> Checked<'_, &[u8]> {
@@ -63,9 +64,9 @@ pub(super) const fn checked_key(key: &[u8]) -> Checked<'_, &[u8]> {
     Ok(key)
 }
 
-pub(super) const fn checked_value(value: &[u8]) -> Checked<'_, &[u8]> {
-    if value.len() > VALUE_SIZE_MAX {
-        return Err(CommandError::ValueSize { size: value.len() });
+pub(super) const fn checked_value(value: &[u8], limit: usize) -> Checked<'_, &[u8]> {
+    if value.len() > limit {
+        return Err(CommandError::ValueSize { size: value.len(), limit });
     }
     Ok(value)
 }

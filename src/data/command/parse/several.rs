@@ -1,6 +1,6 @@
 //! Commands on several keys, and scripts.
 
-use super::{Checked, checked_key, checked_value, number, strong, word};
+use super::{Checked, checked_key, number, strong, word};
 use crate::command::{
     error::CommandError,
     lcs::LcsAsk,
@@ -104,6 +104,5 @@ pub(in crate::command) fn eval<'a>(
     let count = count.map_err(|_| CommandError::Fixed("ERR Number of keys can't be negative"))?;
     let keys = operands.first(count);
     keys.iter().try_for_each(|key| checked_key(key).map(drop))?;
-    operands.from(count).iter().try_for_each(|value| checked_value(value).map(drop))?;
     Ok(Command::Eval(Eval { script, operands, key_count: count, read_only }))
 }

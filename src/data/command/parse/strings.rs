@@ -1,4 +1,6 @@
 //! Commands on one string: SET with its options, DELEX, and those on parts of a value.
+//!
+//! A parameter `size_max` is the size of the longest value in the database that the command is for.
 
 use super::{
     Checked, checked_key, checked_value,
@@ -8,7 +10,7 @@ use super::{
 use crate::command::{
     error::CommandError,
     op::{
-        Action, BIT_OFFSET_MAX, Condition, Expiry, Op, SetReply, Unit,
+        Action, Condition, Expiry, Op, SetReply, Unit,
         errors::{NOT_A_FLOAT, TOO_LONG},
         is_float,
     },
@@ -40,6 +42,7 @@ fn plain_set<'a>(args: Args<'a>, value: &'a [u8], expiry: Expiry) -> Parsed<'a> 
 /// twice counts once.
 pub(in crate::command) fn set_options(
     args: Args<'_>,
+    size_max: usize,
 ) -> Checked<'_, (Condition<'_>, SetReply, Expiry)> {
     let (mut condition, mut reply, mut end) = (Condition::Always, SetReply::Outcome, None);
     let mut options = args.from(3).iter();
@@ -60,7 +63,7 @@ pub(in crate::command) fn set_options(
         } else if is("xx") {
             Condition::Present
         } else {
-            compared(option, operand)?.ok_or(CommandError::SetSyntax)?
+            compared(option, operand, size_max)?.ok_or(CommandError::SetSyntax)?
         };
         if condition != Condition::Always && condition != wanted {
             return Err(CommandError::SetSyntax);
@@ -72,7 +75,7 @@ pub(in crate::command) fn set_options(
 }
 
 pub(in crate::command) fn set<'a>(spec: &'static Spec, args: Args<'a>) -> Parsed<'a> {
-    match (set_options(args)?, value(args, 2)?) {
+    match (set_options(args, VALUE_SIZE_MAX)?, value(args, 2)?) {
         ((Condition::Always, SetReply::Outcome, expiry), value) if expiry != Expiry::Keep => {
             plain_set(args, value, expiry)
         }
@@ -84,12 +87,13 @@ pub(in crate::command) fn set<'a>(spec: &'static Spec, args: Args<'a>) -> Parsed
 fn compared<'a>(
     option: &[u8],
     mut operand: impl FnMut() -> Checked<'a, &'a [u8]>,
+    size_max: usize,
 ) -> Checked<'a, Option<Condition<'a>>> {
     let is = |name: &str| option.eq_ignore_ascii_case(name.as_bytes());
     Ok(Some(if is("ifeq") {
-        Condition::Equal(checked_value(operand()?)?)
+        Condition::Equal(checked_value(operand()?, size_max)?)
     } else if is("ifne") {
-        Condition::Different(checked_value(operand()?)?)
+        Condition::Different(checked_value(operand()?, size_max)?)
     } else if is("ifdeq") {
         Condition::DigestEqual(digest(operand()?)?)
     } else if is("ifdne") {
@@ -109,29 +113,32 @@ fn digest<'a>(text: &[u8]) -> Checked<'a, u64> {
 }
 
 pub(in crate::command) fn del_ex<'a>(spec: &'static Spec, args: Args<'a>) -> Parsed<'a> {
-    match del_ex_condition(args)? {
+    match del_ex_condition(args, VALUE_SIZE_MAX)? {
         Condition::Always => key(spec, args, Action::Delete),
         condition => strong(spec, args, condition),
     }
 }
 
-pub(in crate::command) fn del_ex_condition(args: Args<'_>) -> Checked<'_, Condition<'_>> {
+pub(in crate::command) fn del_ex_condition(
+    args: Args<'_>,
+    size_max: usize,
+) -> Checked<'_, Condition<'_>> {
     match args.len() {
         2 => Ok(Condition::Always),
-        4 => compared(word(args, 2), || Ok(word(args, 3)))?.ok_or(CommandError::Syntax),
+        4 => compared(word(args, 2), || Ok(word(args, 3)), size_max)?.ok_or(CommandError::Syntax),
         _ => Err(wrong_count(args)),
     }
 }
 
 /// The keys and values of MSET and MSETNX.
-pub(in crate::command) fn pairs(args: Args<'_>) -> Checked<'_, Args<'_>> {
+pub(in crate::command) fn pairs(args: Args<'_>, size_max: usize) -> Checked<'_, Args<'_>> {
     let pairs = args.from(1);
     if !pairs.len().is_multiple_of(2) {
         return Err(wrong_count(args));
     }
     for (key, value) in pairs.pairs() {
         checked_key(key)?;
-        checked_value(value)?;
+        checked_value(value, size_max)?;
     }
     Ok(pairs)
 }
@@ -152,24 +159,27 @@ pub(in crate::command) fn float(args: Args<'_>) -> Checked<'_, &[u8]> {
 }
 
 /// The offset and the bytes of SETRANGE. Without bytes nothing is written, whatever the offset.
-pub(in crate::command) fn overwritten(args: Args<'_>) -> Checked<'_, (usize, &[u8])> {
+pub(in crate::command) fn overwritten(
+    args: Args<'_>,
+    size_max: usize,
+) -> Checked<'_, (usize, &[u8])> {
     let offset = usize::try_from(number(args, 2)?);
     let offset = offset.map_err(|_| CommandError::Fixed("ERR offset is out of range"))?;
-    let part = value(args, 3)?;
-    if !part.is_empty() && offset > VALUE_SIZE_MAX - part.len() {
+    let part = checked_value(word(args, 3), size_max)?;
+    if !part.is_empty() && offset > size_max - part.len() {
         return Err(CommandError::Fixed(TOO_LONG));
     }
     Ok((offset, part))
 }
 
 pub(in crate::command) fn set_range<'a>(spec: &'static Spec, args: Args<'a>) -> Parsed<'a> {
-    match overwritten(args)? {
+    match overwritten(args, VALUE_SIZE_MAX)? {
         (_, []) => key(spec, args, Action::Strlen),
         options => strong(spec, args, options),
     }
 }
 
-/// A bit that a value can have in Redis, where values may be longer than here.
+/// The offset of a bit in a value of at most 512 MiB.
 fn bit_offset<'a>(args: Args<'_>) -> Checked<'a, u32> {
     let offset = integer(word(args, 2)).and_then(|offset| u32::try_from(offset).ok());
     offset.ok_or(CommandError::Fixed("ERR bit offset is not an integer or out of range"))
@@ -179,10 +189,13 @@ pub(in crate::command) fn get_bit(args: Args<'_>) -> Checked<'_, Action> {
     Ok(Action::GetBit { offset: bit_offset(args)? })
 }
 
-pub(in crate::command) fn set_bit_options(args: Args<'_>) -> Checked<'_, (u32, bool)> {
+pub(in crate::command) fn set_bit_options(
+    args: Args<'_>,
+    size_max: usize,
+) -> Checked<'_, (u32, bool)> {
     let offset = bit_offset(args)?;
     match integer(word(args, 3)) {
-        Some(0 | 1) if offset > BIT_OFFSET_MAX => Err(CommandError::Fixed(TOO_LONG)),
+        Some(0 | 1) if offset as usize / 8 >= size_max => Err(CommandError::Fixed(TOO_LONG)),
         Some(bit @ (0 | 1)) => Ok((offset, bit == 1)),
         _ => Err(CommandError::Fixed("ERR bit is not an integer or out of range")),
     }

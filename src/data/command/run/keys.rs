@@ -10,6 +10,7 @@ use crate::{
         glob,
         op::{Action, Op},
         parse::{self, admin, number, server, word},
+        time_limit::TimeLimit,
         types,
     },
     store::{
@@ -29,8 +30,6 @@ type Reply<'r, 'o> = &'r mut ReplyWriter<'o>;
 const SAME: &str = "ERR source and destination objects are the same";
 /// Records that one SCAN looks at, whatever COUNT says. They take one or two milliseconds.
 const SCANNED_MAX: u64 = 2048;
-/// Bytes of an answer to KEYS.
-const FOUND_SIZE_MAX: usize = 64 * 1024 * 1024;
 /// Records that RANDOMKEY looks at for one that is not over and that its user may see.
 const TRIED_MAX: usize = 1 << 20;
 
@@ -68,10 +67,7 @@ pub(crate) fn read<'a>(
     if let (Action::Refused(why), Some(_)) = (action, held) {
         return Err(Fixed(why.text()));
     }
-    let answer = Op::new(key.bytes, action).answer(held, wall_ms);
-    answer.write(reply);
-    let size = answer.size();
-    tx.charge(0, size);
+    Op::new(key.bytes, action).answer(held, wall_ms).write(reply);
     Ok(())
 }
 
@@ -175,38 +171,23 @@ pub(crate) fn keys<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
     let (is_shown, db, pattern) = (viewer(tx), tx.db, word(args, 1));
     let (keys, slots) = (tx.tables().counts(db).keys as usize, tx.tables().slots() as usize);
     tx.charge(keys + slots / SLOTS_PER_KEY, 0);
-    if !tx.check_time() {
-        return Ok(());
-    }
+    let (mut limit, size_max) = (TimeLimit::of(tx, true), tx.limits.reply_size_max);
     let (has_slot, tables, mut found, mut count) = (shown_slots(tx), tx.tables(), OutBuf::new(), 0);
     for slot in (0..tables.slots()).filter(|slot| has_slot(*slot)) {
         tables.page(db, slot, PageCursor::default(), |record| {
-            if is_shown(&record) && glob::matches(pattern, record.key) {
+            if is_shown(&record) && glob::matches_in_time(pattern, record.key, &mut limit) {
                 ReplyWriter::new(&mut found, reply.style()).key(record.key);
                 count += 1;
             }
-            found.len() <= FOUND_SIZE_MAX
+            found.len() <= size_max && !limit.has_passed()
         });
+        if found.len() > size_max {
+            return Err(CommandError::ReplySize { limit: size_max });
+        }
     }
-    tx.charge(0, found.len());
-    write_keys((count, found.pending()), true, reply);
+    limit.finish(tx)?;
+    reply.array_of(count, found.pending());
     Ok(())
-}
-
-/// Writes the reply to KEYS if all keys are found, or too many. Returns whether it did.
-pub(crate) fn write_keys(
-    (count, found): (usize, &[u8]),
-    is_done: bool,
-    reply: Reply<'_, '_>,
-) -> bool {
-    if found.len() > FOUND_SIZE_MAX {
-        reply.error(format_args!(
-            "ERR KEYS answers with {FOUND_SIZE_MAX} bytes at most, and more match; use SCAN"
-        ));
-    } else if is_done {
-        reply.array_of(count, found);
-    }
-    is_done || found.len() > FOUND_SIZE_MAX
 }
 
 pub(crate) fn scan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
@@ -214,6 +195,7 @@ pub(crate) fn scan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
     let (is_shown, db, most) = (viewer(tx), tx.db, count.min(SCANNED_MAX));
     // If the cursor has brought the request here, it brings the next one to the shard that has the next slot.
     let (has_slot, follows_cursor) = (shown_slots(tx), tx.scope.slot.is_some());
+    let mut limit = TimeLimit::of(tx, pattern.is_some());
     let (tables, mut found, mut seen, mut slots) = (tx.tables(), Vec::new(), 0, 0);
     let next = ScanCursor(cursor).advance(
         tables.slots(),
@@ -228,7 +210,9 @@ pub(crate) fn scan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
                 if kind.is_none_or(|kind| {
                     kind.eq_ignore_ascii_case(Kind::name(Kind::of(&record)).as_bytes())
                 }) && is_shown(&record)
-                    && pattern.is_none_or(|pattern| glob::matches(pattern, record.key))
+                    && pattern.is_none_or(|pattern| {
+                        glob::matches_in_time(pattern, record.key, &mut limit)
+                    })
                 {
                     found.push(record.key.to_vec());
                 }
@@ -237,7 +221,8 @@ pub(crate) fn scan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
             (rest, seen < most && (!follows_cursor || has_slot(slot + 1)))
         },
     );
-    tx.charge(seen as usize + slots / SLOTS_PER_KEY, found.iter().map(Vec::len).sum());
+    tx.charge(seen as usize + slots / SLOTS_PER_KEY, 0);
+    limit.finish(tx)?;
     reply.array(2);
     reply.bulk(next.0.to_string().as_bytes());
     reply.array(found.len());

@@ -2,7 +2,7 @@
 
 use super::{
     expiry::apply_end,
-    words::{Done, count, key, value_or_null},
+    words::{Done, count, key, value, value_or_null},
 };
 use crate::{
     command::{
@@ -13,22 +13,17 @@ use crate::{
             errors::{NOT_AN_INTEGER, OVERFLOW, TOO_LONG},
             float_sum,
         },
-        parse::{expiry, keys, number, several, strings, value, word},
+        parse::{expiry, keys, number, several, strings, word},
     },
     store::strong::Prefetched,
     tx::Tx,
 };
-use base::{
-    limits::REPLY_SIZE_MAX,
-    proto::{Args, integer, reply::ReplyWriter},
-    record::VALUE_SIZE_MAX,
-};
+use base::proto::{Args, integer, reply::ReplyWriter};
 
 type Reply<'r, 'o> = &'r mut ReplyWriter<'o>;
 
-const REPLY_TOO_LARGE: &str =
-    "ERR the reply would have more than 500 MiB; ask for fewer values at a time; nothing written";
-const _: () = assert!(REPLY_SIZE_MAX == 500 << 20);
+/// MGET copies this many bytes of values before it checks the size of its whole reply.
+const UNCHECKED_SIZE_MAX: usize = 1024 * 1024;
 
 pub(crate) fn get<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     tx.read_as_reply(key(tx, args, 1)?, |value| value_or_null(value, reply))
@@ -36,9 +31,9 @@ pub(crate) fn get<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> 
 
 pub(crate) fn set<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     if args.len() > 3 {
-        return set_if(tx, (args, 2), strings::set_options(args)?, reply);
+        return set_if(tx, (args, 2), strings::set_options(args, tx.limits.value_size_max)?, reply);
     }
-    let value = value(args, 2)?;
+    let value = value(tx, args, 2)?;
     tx.put(key(tx, args, 1)?, value, None);
     reply.ok();
     Ok(())
@@ -69,7 +64,7 @@ fn set_if<'a>(
     (condition, answer, expiry): (Condition<'a>, SetReply, Expiry),
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
-    let (value, key, wall_ms) = (value(args, at)?, key(tx, args, 1)?, tx.wall_ms);
+    let (value, key, wall_ms) = (value(tx, args, at)?, key(tx, args, 1)?, tx.wall_ms);
     let (held, place) = tx.get_to_put(key, answer == SetReply::Held);
     let held = match held {
         Err(_) if answer != SetReply::Held && !condition.compares() => {
@@ -116,37 +111,52 @@ pub(crate) fn getex<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
 }
 
 pub(crate) fn delex<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let (condition, key) = (strings::del_ex_condition(args)?, key(tx, args, 1)?);
+    let (condition, key) =
+        (strings::del_ex_condition(args, tx.limits.value_size_max)?, key(tx, args, 1)?);
     count((!condition.compares() || condition.is_met(tx.get(key)?)) && tx.delete(key), reply)
 }
 
 pub(crate) fn mget<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let mut keys = keys(args)?;
-    let may_be_large = keys.len() > REPLY_SIZE_MAX / tx.value_size_max();
-    let mut size = |key| tx.meet(tx.key(key)).map_or(0, |(_, held)| held.value.len());
-    if may_be_large && keys.iter().map(&mut size).sum::<usize>() > REPLY_SIZE_MAX {
-        return Err(Fixed(REPLY_TOO_LARGE));
-    }
+    let all = keys(args)?;
+    let (mut keys, mut unchecked, start) = (all, UNCHECKED_SIZE_MAX, reply.mark());
     reply.array(keys.len());
     let some = &mut Prefetched::new();
     while !keys.is_empty() {
         tx.prefetch(keys.iter(), some);
-        some.iter().for_each(|key| {
-            value_or_null(tx.read(*key).ok().flatten().map(|held| held.value), reply)
-        });
+        for key in some.iter() {
+            match tx.read(*key).ok().flatten() {
+                None => reply.null(),
+                Some(held) if held.value.len() <= unchecked => {
+                    unchecked -= held.value.len();
+                    reply.bulk(held.value);
+                }
+                Some(_) => {
+                    check_reply_size(tx, all).inspect_err(|_| reply.rewind(start))?;
+                    unchecked = usize::MAX;
+                    value_or_null(tx.peek_string(*key), reply);
+                }
+            }
+        }
         keys = keys.from(some.len());
     }
     Ok(())
 }
 
+/// Checks that the values of these keys fit into one reply.
+#[cold]
+fn check_reply_size(tx: &Tx<'_>, keys: Args<'_>) -> Done<'static> {
+    let values = keys.iter().filter_map(|key| tx.peek_string(tx.key(key)));
+    tx.reply_room().take_all(values.map(<[u8]>::len))
+}
+
 pub(crate) fn mset<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    put_all(tx, strings::pairs(args)?);
+    put_all(tx, strings::pairs(args, tx.limits.value_size_max)?);
     reply.ok();
     Ok(())
 }
 
 pub(crate) fn msetnx<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let pairs = strings::pairs(args)?;
+    let pairs = strings::pairs(args, tx.limits.value_size_max)?;
     let is_free = pairs.pairs().all(|(key, _)| tx.meet(tx.key(key)).is_none());
     if is_free {
         put_all(tx, pairs);
@@ -202,9 +212,9 @@ pub(crate) fn incrbyfloat<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, 
 }
 
 pub(crate) fn append<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let (more, key) = (value(args, 2)?, key(tx, args, 1)?);
+    let (more, key) = (value(tx, args, 2)?, key(tx, args, 1)?);
     let size = tx.get_part(key)?.map_or(0, |held| held.value.len());
-    if size + more.len() > VALUE_SIZE_MAX {
+    if size + more.len() > tx.limits.value_size_max {
         return Err(Fixed(TOO_LONG));
     }
     tx.splice((key, size), size, more);
@@ -212,7 +222,8 @@ pub(crate) fn append<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
 }
 
 pub(crate) fn setrange<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let ((offset, part), key) = (strings::overwritten(args)?, key(tx, args, 1)?);
+    let ((offset, part), key) =
+        (strings::overwritten(args, tx.limits.value_size_max)?, key(tx, args, 1)?);
     let size = tx.get_part(key)?.map_or(0, |held| held.value.len());
     if part.is_empty() {
         return count(size, reply);
@@ -224,13 +235,12 @@ pub(crate) fn setrange<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>
 pub(crate) fn lcs<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let ask = several::lcs_options(args)?;
     let not_strings = |_| Fixed("ERR The specified keys must contain string values");
-    let first = tx
-        .read(key(tx, args, 1)?)
-        .map_err(not_strings)?
-        .map_or_else(Vec::new, |held| held.value.to_vec());
-    let second =
-        tx.read(key(tx, args, 2)?).map_err(not_strings)?.map_or(&[][..], |held| held.value);
-    lcs::write(ask, &first, second, reply);
+    let keys = [key(tx, args, 1)?, key(tx, args, 2)?];
+    for key in keys {
+        tx.read(key).map_err(not_strings)?;
+    }
+    let [first, second] = keys.map(|key| tx.peek_string(key).unwrap_or_default());
+    lcs::write(ask, first, second, reply);
     // About the time of a lookup for each thousand cells.
     let cells = first.len().saturating_mul(second.len()).min(lcs::CELLS_MAX);
     tx.charge(cells / 1000, 0);

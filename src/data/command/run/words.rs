@@ -3,7 +3,7 @@
 use crate::{
     command::{
         error::CommandError,
-        parse::{checked_key, word},
+        parse::{checked_key, checked_value, word},
     },
     store::Key,
     tx::Tx,
@@ -20,6 +20,16 @@ pub(in crate::command) fn key<'a>(
     index: usize,
 ) -> Result<Key<'a>, CommandError<'a>> {
     checked_key(word(args, index)).map(|key| tx.key(key))
+}
+
+/// The word at `index`, as a string or an element of the strong databases.
+#[inline(always)]
+pub(in crate::command) fn value<'a>(
+    tx: &Tx<'_>,
+    args: Args<'a>,
+    index: usize,
+) -> Result<&'a [u8], CommandError<'a>> {
+    checked_value(word(args, index), tx.limits.value_size_max)
 }
 
 #[inline(always)]

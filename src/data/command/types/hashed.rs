@@ -7,8 +7,15 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::words::{Checked, is, number, word};
 use crate::{
-    command::{error::CommandError, glob, parse::server::cursor},
+    command::{
+        error::CommandError,
+        glob,
+        parse::server::cursor,
+        room::{FRAMING_SIZE, Room},
+        time_limit::TimeLimit,
+    },
     store::sequence::Elements,
+    tx::Tx,
 };
 use base::{proto::Args, rng::Rng};
 
@@ -50,8 +57,13 @@ impl<'a> Scan<'a> {
         Ok(self)
     }
 
-    pub(super) fn matches(&self, member: &[u8]) -> bool {
-        self.pattern.is_none_or(|pattern| glob::matches(pattern, member))
+    /// The time limit for [`Scan::matches`]. The clock is read only for a request that may have a pattern.
+    pub(super) fn time_limit(tx: &mut Tx<'_>, args: Args<'_>) -> TimeLimit {
+        TimeLimit::of(tx, args.len() > 3)
+    }
+
+    pub(super) fn matches(&self, member: &[u8], limit: &mut TimeLimit) -> bool {
+        self.pattern.is_none_or(|pattern| glob::matches_in_time(pattern, member, limit))
     }
 
     /// The hash at which it goes on.
@@ -78,6 +90,60 @@ impl<'a> Scan<'a> {
             page.push(element);
         }
         (page, 0)
+    }
+}
+
+/// The ranks of the members that SRANDMEMBER, HRANDFIELD or ZRANDMEMBER answer.
+pub(super) enum RandomRanks {
+    Distinct(Vec<usize>),
+    /// Ranks that may repeat are not stored, because they may be billions. Each pass draws them again from `seed`.
+    Repeating {
+        seed: u64,
+        len: usize,
+        count: usize,
+    },
+}
+
+impl RandomRanks {
+    /// Draws `count` ranks below `len`. With a negative count they may repeat.
+    pub(super) fn draw(rng: &mut Rng, len: usize, count: i64) -> Self {
+        let wanted = count.unsigned_abs() as usize;
+        if count < 0 && len > 0 {
+            Self::Repeating { seed: rng.bits(), len, count: wanted }
+        } else {
+            Self::Distinct(distinct_ranks(rng, len, wanted))
+        }
+    }
+
+    pub(super) const fn len(&self) -> usize {
+        match self {
+            Self::Distinct(ranks) => ranks.len(),
+            Self::Repeating { count, .. } => *count,
+        }
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = usize> {
+        let (stored, (seed, len, count)) = match *self {
+            Self::Distinct(ref ranks) => (&ranks[..], (0, 0, 0)),
+            Self::Repeating { seed, len, count } => (&[][..], (seed, len, count)),
+        };
+        let mut rng = Rng::new(seed);
+        stored.iter().copied().chain((0..count).map(move |_| rng.below(len as u64) as usize))
+    }
+
+    /// Checks that the members fit into a reply. Their collection has `total` bytes.
+    pub(super) fn check(
+        &self,
+        room: Room,
+        total: usize,
+        size_at: impl Fn(usize) -> usize,
+    ) -> Checked<'static, ()> {
+        room.check_count(self.len(), 0)?;
+        let bound = match self {
+            Self::Distinct(_) => total,
+            Self::Repeating { count, .. } => count.saturating_mul(total + FRAMING_SIZE),
+        };
+        room.check(bound, self.iter().map(size_at))
     }
 }
 

@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 pub(super) use crate::command::{
-    parse::{Checked, checked_key, number, value, word},
-    run::words::{Done, count, key, value_or_null},
+    parse::{Checked, checked_key, checked_value, number, word},
+    run::words::{Done, count, key, value, value_or_null},
 };
 use crate::{
     command::{

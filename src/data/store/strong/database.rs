@@ -137,10 +137,6 @@ impl Database {
         elements.range(0..elements_max).fold(xxh3_128_with_seed(held.version_and_key(), first), add)
     }
 
-    pub(super) fn has_large(&self) -> bool {
-        self.arena.has_large()
-    }
-
     pub(super) fn large(&self, found: Found) -> Option<&Large> {
         self.arena.large(found.handle)
     }

@@ -2,7 +2,7 @@
 
 use super::{Tx, WRONG_TYPE};
 use crate::{
-    command::CommandError::{self, Fixed},
+    command::CommandError,
     store::{
         Key,
         sequence::{Edit, Steps},
@@ -14,10 +14,6 @@ use crate::{
     },
 };
 use base::proto::reply::ReplyWriter;
-
-/// So many elements, or bytes, are gone through in the time of one lookup.
-const ELEMENTS_PER_KEY: usize = 4;
-const BYTES_PER_KEY: usize = 256;
 
 type Checked<T> = Result<T, CommandError<'static>>;
 
@@ -55,18 +51,10 @@ impl<'a> Tx<'a> {
         self.tables.collection(self.db, self.tables.find(self.db, key).filter(is_open)?)
     }
 
-    /// A command is about to go through so many elements and bytes.
-    #[inline]
-    pub(crate) fn take_on(&mut self, elements: usize, bytes: usize) -> Checked<()> {
-        if bytes > self.limits.reply_size_max || elements > self.limits.reply_size_max {
-            return Err(Fixed("ERR the reply would exceed max-reply-size"));
-        }
-        self.charge((elements / ELEMENTS_PER_KEY).max(bytes / BYTES_PER_KEY), 0);
-        Ok(())
-    }
-
-    pub(crate) fn take_on_whole(&mut self, elements: usize, bytes: usize) -> Checked<()> {
-        self.take_on(elements, bytes)
+    /// The string of a key, without the effects of a lookup. Several can be held at once.
+    pub(crate) fn peek_string(&self, key: Key<'_>) -> Option<&[u8]> {
+        let record = self.tables.record_of(self.db, key).filter(|record| !record.is_collection)?;
+        record.visible(self.wall_ms)
     }
 
     /// Answers the elements of the list that `reply` has just begun, from a collection that this command has looked up.

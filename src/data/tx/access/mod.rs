@@ -294,11 +294,6 @@ impl<'a> Tx<'a> {
         self.tables
     }
 
-    /// No value of the database is longer.
-    pub(crate) fn value_size_max(&self) -> usize {
-        self.tables.value_size_max(self.db)
-    }
-
     /// A command has gone through so many keys and bytes.
     pub(crate) const fn charge(&mut self, keys: usize, bytes: usize) {
         self.work = (self.work.0.saturating_add(keys), self.work.1.saturating_add(bytes));

@@ -12,7 +12,12 @@ use crate::{
     store::strong::Tables,
     tx::{Listing, Replies, Requests, Stop, Tx},
 };
-use base::{probe::Flaw, proto::Stored, slot::SLOTS, time::Millis};
+use base::{
+    probe::Flaw,
+    proto::Stored,
+    slot::SLOTS,
+    time::{Deadline, Millis},
+};
 
 /// Whether a request gets the error for this limit, and leaves nothing.
 fn is_refused(host: &mut Host, ask: &Ask, limit: &str) -> bool {
@@ -234,7 +239,7 @@ fn keys_in_slices_shows_each_key_of_one_moment_once() {
     host.lead(&eval("for n = 1, 3000 do redis.call('SET', n, ('x'):rep(300)) end"));
     let (requests, mut replies) = (pipeline(&host, &["KEYS *"]), Replies::default());
     let (mut listing, mut slices) = (Listing::new(host.tables.begin_image(), host.wall_ms), 1);
-    while !listing.step(&mut host.tables, &requests, &mut replies) {
+    while !listing.step(&mut host.tables, &requests, &mut replies, (Deadline::NEVER, usize::MAX)) {
         let script =
             format!("for n = {slices}, 3000, 9 do redis.pcall('RENAME', n, 'new' .. n) end");
         host.lead(&eval(&script));
@@ -246,4 +251,23 @@ fn keys_in_slices_shows_each_key_of_one_moment_once() {
     keys.sort_unstable();
     assert!(slices > 2 && reply.starts_with("*3000\r\n") && keys.into_iter().eq(1..=3000));
     assert_eq!(host.lead(&one("DBSIZE")).text(), ":3000");
+}
+
+#[test]
+fn keys_in_slices_ends_at_the_limits_of_time_and_size() {
+    let mut host = Host::new(1, 1);
+    host.tell(&format!("SET {} v", "a".repeat(2000)));
+    let mut list = |pattern: &str, limits| {
+        let (requests, mut replies) =
+            (pipeline(&host, &[&format!("KEYS {pattern}")]), Replies::default());
+        let mut listing = Listing::new(host.tables.begin_image(), host.wall_ms);
+        while !listing.step(&mut host.tables, &requests, &mut replies, limits) {}
+        String::from_utf8_lossy(replies.bytes(0, 1)).into_owned()
+    };
+    thread_local!(static NOW_US: Cell<u64> = const { Cell::new(0) });
+    let passed = Deadline::after(Some(|| NOW_US.replace(u64::MAX)), Millis(1));
+    let slow = format!("*{}b", "a".repeat(1000));
+    assert!(list(&slow, (passed, usize::MAX)).contains("script-timeout"));
+    assert_eq!(list(&slow, (Deadline::NEVER, usize::MAX)), "*0\r\n");
+    assert!(list("*", (Deadline::NEVER, 2000)).contains("max-reply-size"));
 }

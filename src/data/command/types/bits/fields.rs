@@ -15,10 +15,7 @@ use crate::{
     },
     tx::Tx,
 };
-use base::{
-    proto::{Args, integer},
-    record::VALUE_SIZE_MAX,
-};
+use base::proto::{Args, integer};
 
 const BAD_TYPE: &str = "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 \
     is.";
@@ -61,7 +58,7 @@ pub(super) fn bitfield<'a, const MAY_WRITE: bool>(
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
     let (operations, key) = (parse(args)?, key(tx, args, 1)?);
-    let end = written_end(&operations);
+    let (end, size_max) = (written_end(&operations), tx.limits.value_size_max);
     let held = match end {
         Some(_) if !MAY_WRITE => {
             return Err(Fixed("ERR BITFIELD_RO only supports the GET subcommand"));
@@ -69,7 +66,7 @@ pub(super) fn bitfield<'a, const MAY_WRITE: bool>(
         Some(_) => tx.get_part(key)?,
         None => tx.read_part(key)?,
     };
-    if end > Some(VALUE_SIZE_MAX) {
+    if end > Some(size_max) {
         return Err(Fixed(TOO_LONG));
     }
     let mut draft = Draft { old: held.map_or(&[], |held| held.value), new: BTreeMap::new() };
@@ -88,7 +85,6 @@ pub(super) fn bitfield<'a, const MAY_WRITE: bool>(
         tx.splice((key, size), at, &bytes);
         size = size.max(at + bytes.len());
     }
-    tx.charge(args.len() / 4, 0);
     Ok(())
 }
 

@@ -1,6 +1,6 @@
 //! The commands that go through whole strings: BITOP and BITPOS.
 
-use std::ops::Range;
+use std::{collections::BTreeMap, ops::Range};
 
 use crate::{
     command::{
@@ -28,16 +28,19 @@ pub(super) fn bitop<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
     if operator == Operator::Not && args.len() > 4 {
         return Err(Fixed("ERR BITOP NOT must be called with a single source key."));
     }
-    let (target, mut size, mut total) = (key(tx, args, 2)?, 0, 0_usize);
+    let (target, mut size, mut sources) = (key(tx, args, 2)?, 0, BTreeMap::new());
     for at in 3..args.len() {
-        let own = tx.read_part(key(tx, args, at)?)?.map_or(0, |held| held.value.len());
-        (size, total) = (size.max(own), total.saturating_add(own));
+        let source = key(tx, args, at)?;
+        size = size.max(tx.read_part(source)?.map_or(0, |held| held.value.len()));
+        // Each source is read at most once: a repeat changes nothing in AND and OR, and cancels the source in XOR.
+        let counts: &mut bool = sources.entry(source.bytes).or_default();
+        *counts = !*counts || operator != Operator::Xor;
     }
-    tx.take_on(0, total)?;
+    sources.retain(|_, counts| *counts);
     let mut result = Vec::with_capacity(size);
-    for at in 3..args.len() {
-        let source = tx.get(key(tx, args, at)?)?.map_or(&[][..], |held| held.value);
-        operator.combine(&mut result, source, at == 3);
+    for (at, source) in sources.into_keys().enumerate() {
+        let source = tx.get(tx.key(source))?.map_or(&[][..], |held| held.value);
+        operator.combine(&mut result, source, at == 0);
     }
     result.resize(size, 0);
     store(tx, target, &result);

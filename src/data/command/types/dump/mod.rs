@@ -4,27 +4,25 @@
 
 pub(crate) mod convert;
 
-use super::words::{Checked, Done, Reply, is, key, number, word};
+use super::{
+    sorted_sets, streams,
+    words::{Checked, Done, Reply, is, key, number, value_or_null, word},
+};
 use crate::{
     command::{
         error::CommandError::{self, Fixed},
+        room::Room,
         spec::{Spec, rows},
     },
     rdb::{self, BadPayload, Unfit, Value},
+    store::strong::{Collection, Kind},
     tx::Tx,
 };
-use base::{proto::Args, record::VALUE_SIZE_MAX};
-
-/// Bytes that a payload may expand to: about what one request can change.
-const RESTORED_SIZE_MAX: u64 = 2 * VALUE_SIZE_MAX as u64;
-/// An element that is sorted counts as so many that are only copied.
-const SORTING_COST: usize = 8;
-/// A byte of a payload may be a whole element, or stand for dozens of bytes.
-const PAYLOAD_COST: usize = 12;
+use base::proto::Args;
 
 const MALFORMED: &str = "ERR Bad data format";
-const TOO_LARGE: &str = "ERR the payload has a string over 16 MiB, a name over 65,535 bytes, or over 32 MiB in all; \
-    quorate import copies larger collections";
+const TOO_LARGE: &str = "ERR the payload has a string over proto-max-bulk-len, a name over 65,535 bytes, or more than \
+    one request can write; quorate import copies larger collections";
 const EXPIRING_FIELDS: &str =
     "ERR the payload is a hash whose fields expire; here only whole keys do";
 const OTHER_TYPE: &str =
@@ -46,20 +44,29 @@ fn dump<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
         None => None,
         Some((None, held)) => Some(Value::String(held.value.to_vec())),
         Some((Some(_), _)) => {
-            let all = tx.peek(key).map(|held| held.elements).unwrap_or_default();
-            let (len, size) = (all.len(), all.size());
-            tx.take_on(2 * len, size)?;
-            tx.peek(key).map(convert::value_of)
+            let held = tx.peek(key);
+            held.map_or(Ok(()), |held| check_size(tx.reply_room(), held))?;
+            held.map(convert::value_of)
         }
     };
-    match value.as_ref().map(rdb::dump) {
-        Some(payload) => {
-            tx.charge(0, payload.len());
-            reply.bulk(&payload);
-        }
-        None => reply.null(),
-    }
+    // The copy of the value is freed before the reply is written.
+    value_or_null(value.map(|value| rdb::dump(&value)).as_deref(), reply);
     Ok(())
+}
+
+/// Checks that the payload of a collection fits into a reply.
+fn check_size(mut room: Room, held: Collection<'_>) -> Done<'static> {
+    let total = held.elements.size();
+    match held.head.kind {
+        Kind::Hash | Kind::List | Kind::Set => {
+            room.check(total, held.elements.iter().map(<[u8]>::len))
+        }
+        // A sorted set may store a member twice, and a stream stores the names of its fields only once.
+        Kind::SortedSet => {
+            room.check(total, sorted_sets::members(held).map(|(member, _)| member.len()))
+        }
+        Kind::Stream => room.take_all(streams::entry_sizes(held)),
+    }
 }
 
 fn restore<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
@@ -71,23 +78,21 @@ fn restore<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a
     let ms = u64::try_from(ms).map_err(|_| Fixed("ERR Invalid TTL value, must be >= 0"))?;
     let since_ms = if options.is_absolute { 0 } else { tx.wall_ms };
     let end = (ms > 0).then(|| since_ms.saturating_add(ms).min(i64::MAX as u64));
-    let value = load(tx, word(args, 3))?;
-    let built = match &value {
+    let built = match load(tx, word(args, 3))? {
         Value::String(string) => Err(string),
-        _ => Ok(convert::build(tx.rng, &value).ok_or(Fixed(MALFORMED))?),
+        value => Ok(convert::build(tx.rng, &value).ok_or(Fixed(MALFORMED))?),
     };
     match built {
         _ if end.is_some_and(|end| end <= tx.wall_ms) => drop(tx.delete(key)),
         Ok((head, edit)) => tx.put_collection(key, (head, end), &edit),
-        Err(string) => tx.put(key, string, end),
+        Err(string) => tx.put(key, &string, end),
     }
     reply.ok();
     Ok(())
 }
 
 fn load<'a>(tx: &mut Tx<'_>, payload: &[u8]) -> Checked<'a, Value> {
-    tx.take_on(0, PAYLOAD_COST * payload.len())?;
-    let value = match rdb::load(payload, RESTORED_SIZE_MAX) {
+    let value = match rdb::load(payload, tx.limits.changes_size_max as u64) {
         Ok(Ok(value)) => value,
         Ok(Err(Unfit::Empty)) | Err(BadPayload::Malformed) => return Err(Fixed(MALFORMED)),
         Ok(Err(Unfit::ExpiringFields)) => return Err(Fixed(EXPIRING_FIELDS)),
@@ -97,16 +102,17 @@ fn load<'a>(tx: &mut Tx<'_>, payload: &[u8]) -> Checked<'a, Value> {
             return Err(Fixed("ERR DUMP payload version or checksum are wrong"));
         }
     };
-    let elements = match &value {
-        Value::List(_) | Value::String(_) => 2 * value.count(),
-        Value::Hash(_) | Value::Set(_) | Value::SortedSet(..) => SORTING_COST * value.count(),
-        Value::Stream(stream) => {
-            let parts =
-                stream.groups.iter().map(|group| 1 + group.consumers.len() + group.pending.len());
-            stream.fields.len() + SORTING_COST * parts.sum::<usize>()
+    tx.charge(0, value.size());
+    let longest = match &value {
+        Value::Hash(all) | Value::List(all) | Value::Set(all) | Value::SortedSet(all, _) => {
+            all.iter().map(<[u8]>::len).max()
         }
+        Value::Stream(stream) => stream.fields.iter().map(<[u8]>::len).max(),
+        Value::String(string) => Some(string.len()),
     };
-    tx.take_on(elements, 2 * value.size())?;
+    if longest > Some(tx.limits.value_size_max) {
+        return Err(Fixed(TOO_LARGE));
+    }
     if value.has_duplicates() { Err(Fixed(MALFORMED)) } else { Ok(value) }
 }
 

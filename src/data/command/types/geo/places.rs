@@ -7,7 +7,7 @@ use crate::{
     command::{
         error::CommandError::{self, Fixed},
         types::{
-            sorted_sets::{LOOKUP_COST, NOT_A_FLOAT, Options, SortedSet, add},
+            sorted_sets::{NOT_A_FLOAT, Options, SortedSet, add},
             words::{Checked, Done, Reply, float, is, key, value, word},
         },
     },
@@ -35,7 +35,7 @@ pub(super) fn geoadd<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
     }
     let mut members = SmallVec::<[_; 4]>::new();
     for at in (first..args.len()).step_by(3) {
-        members.push((value(args, at + 2)?, point(args.from(at))?.score()));
+        members.push((value(tx, args, at + 2)?, point(args.from(at))?.score()));
     }
     add(tx, key(tx, args, 1)?, options, &mut members, reply)
 }
@@ -75,7 +75,6 @@ fn write_each<'a>(
     write: fn(Option<Point>, Reply<'_, '_>),
 ) -> Done<'a> {
     let members = args.from(2);
-    tx.take_on(members.len() * 2 * LOOKUP_COST, 0)?;
     let set = SortedSet::read(tx, key(tx, args, 1)?)?;
     reply.array(members.len());
     members.iter().for_each(|member| write(set.score(member).map(Point::of), reply));

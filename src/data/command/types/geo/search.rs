@@ -12,18 +12,13 @@ use super::{
 };
 use crate::{
     command::types::{
-        sorted_sets::{SortedSet, WRITE_COST, build_distinct, store},
-        words::{Checked, Done, Reply, key},
+        sorted_sets::{SortedSet, build_distinct, store},
+        words::{Done, Reply, key},
     },
     store::Key,
     tx::Tx,
 };
 use base::proto::Args;
-
-/// For [`Tx::take_on`]: so many elements are answered in the time in which the distance of a place is found.
-const MEASURE_COST: usize = 2;
-/// Places that a search with ANY tries in the hope of finding enough, before it asks for the time to try all.
-const HOPEFUL_PLACES: usize = 16 * 1024;
 
 /// A place in the area.
 #[derive(Clone, Copy, Debug)]
@@ -41,10 +36,8 @@ pub(super) fn search<'a>(
     let source = key(tx, args, form.source())?;
     let (query, area) = Query::parse(form, args, SortedSet::read(tx, source)?)?;
     let target = query.target.map(|at| key(tx, args, at)).transpose()?;
-    let mut hits = find(tx, source, area, query.count.filter(|_| query.takes_any))?;
+    let mut hits = find(tx, source, area, query.count.filter(|_| query.takes_any));
     let len = hits.len().min(query.count.unwrap_or(usize::MAX));
-    let size = SortedSet::again(tx, source).size_of(len);
-    tx.take_on(hits.len() + len * WRITE_COST, size)?;
     if let Some(order) = query.order {
         keep_first(&mut hits, len, order);
     }
@@ -58,6 +51,7 @@ pub(super) fn search<'a>(
         return store(tx, target, (len, built), reply);
     }
     let set = SortedSet::again(tx, source);
+    set.check_reply(tx.reply_room(), hits.iter().map(|hit| hit.rank))?;
     reply.array(len);
     for hit in hits {
         let (member, score) = set.at(hit.rank);
@@ -79,32 +73,19 @@ pub(super) fn search<'a>(
 }
 
 /// The places in the area, cell by cell. It stops once it has `enough`.
-fn find(
-    tx: &mut Tx<'_>,
-    key: Key<'_>,
-    area: Area,
-    enough: Option<usize>,
-) -> Checked<'static, Vec<Hit>> {
+fn find(tx: &mut Tx<'_>, key: Key<'_>, area: Area, enough: Option<usize>) -> Vec<Hit> {
     let (set, enough) = (SortedSet::again(tx, key), enough.unwrap_or(usize::MAX));
     let ranks = |scores: Range<f64>| set.below(scores.start)..set.below(scores.end);
     let ranges: SmallVec<[_; 9]> = area.cells().iter().map(|cell| ranks(cell.scores())).collect();
-    let among = |tx: &mut Tx<'_>, tried: usize| {
-        tx.take_on(tried * MEASURE_COST, 0)?;
-        let set = SortedSet::again(tx, key);
-        let places = ranges.iter().flat_map(|some| some.clone().zip(set.range(some.clone())));
-        let hits = places.take(tried).filter_map(|(rank, (_, score))| {
-            Some(Hit { rank, distance_m: area.distance_m(Point::of(score))? })
-        });
-        Ok(Vec::from_iter(hits.take(enough)))
-    };
-    let all = ranges.iter().map(Range::len).sum();
-    if enough <= HOPEFUL_PLACES && HOPEFUL_PLACES < all {
-        let hits = among(tx, HOPEFUL_PLACES)?;
-        if hits.len() == enough {
-            return Ok(hits);
-        }
-    }
-    among(tx, all)
+    let places = ranges.iter().flat_map(|some| some.clone().zip(set.range(some.clone())));
+    let mut tried = 0;
+    let hits = places.filter_map(|(rank, (_, score))| {
+        tried += 1;
+        Some(Hit { rank, distance_m: area.distance_m(Point::of(score))? })
+    });
+    let hits = Vec::from_iter(hits.take(enough));
+    tx.charge(tried, 0);
+    hits
 }
 
 /// Sorts only those that are kept. Places that are equally far stay in the order of the set.

@@ -22,11 +22,6 @@ use crate::{
 };
 use base::proto::{Args, integer};
 
-/// To find a field takes as long as to go through so many.
-const FIND_COST: usize = 4;
-/// HMGET copies so many bytes without announcing them first.
-const SHORT_REPLY_SIZE_MAX: usize = 1024 * 1024;
-
 pub(super) fn hset<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     count(set_all(tx, args)?, reply)
 }
@@ -81,30 +76,17 @@ pub(super) fn hdel<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
 }
 
 pub(super) fn hget<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let value = value_to_read(tx, args)?;
-    let size = value.map_or(0, <[u8]>::len);
-    value_or_null(value, reply);
-    tx.charge(0, size);
+    value_or_null(value_to_read(tx, args)?, reply);
     Ok(())
 }
 
 pub(super) fn hmget<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let (key, fields) = (key(tx, args, 1)?, args.from(2));
-    tx.take_on(fields.len() * FIND_COST, 0)?;
+    let (key, fields, mut room) = (key(tx, args, 1)?, args.from(2), tx.reply_room());
     let held = Members::of(tx.read_collection(key, Hash)?, Hash);
-    let mut values: SmallVec<[_; 16]> = fields.iter().map(|field| held.value(field)).collect();
-    let size = values.iter().flatten().map(|value| value.len()).sum();
-    // A short request can name one large value many times.
-    let is_short = size <= SHORT_REPLY_SIZE_MAX;
-    if !is_short {
-        drop(values);
-        tx.take_on(0, size)?;
-        let held = Members::of(tx.peek(key), Hash);
-        values = fields.iter().map(|field| held.value(field)).collect();
-    }
+    let values: SmallVec<[_; 16]> = fields.iter().map(|field| held.value(field)).collect();
+    room.take_all(values.iter().flatten().map(|value| value.len()))?;
     reply.array(values.len());
     values.into_iter().for_each(|value| value_or_null(value, reply));
-    tx.charge(0, if is_short { size } else { 0 });
     Ok(())
 }
 

@@ -1,5 +1,7 @@
 //! PFADD, PFCOUNT, PFMERGE, and the two commands for tests.
 
+use std::collections::BTreeSet;
+
 use smallvec::SmallVec;
 
 use super::{
@@ -18,14 +20,9 @@ use base::proto::Args;
 
 /// If more registers of a dense string change, all of it is logged.
 const PATCHES_MAX: usize = 64;
-/// To hash an element and sort it in takes as long as to go through so many.
-const ELEMENT_COST: usize = 4;
-/// To merge or count the registers of a key takes as long as to go through so many elements.
-const KEY_COST: usize = 256;
 
 pub(super) fn pfadd<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let key = key(tx, args, 1)?;
-    tx.take_on(args.len() * ELEMENT_COST, args.size())?;
     let held = tx.get_part(key)?;
     let sketch = held.map_or(Ok(Sketch::EMPTY), |held| Sketch::of(held.value))?;
     let (is_new, end) = (held.is_none(), held.and_then(|held| held.expires_at_ms));
@@ -37,7 +34,7 @@ pub(super) fn pfadd<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
         is_new.then(|| sketch.bytes().to_vec())
     } else if !sketch.is_dense() {
         let (bytes, size) = (sketch.raised(&wanted)?, sketch.bytes().len());
-        tx.charge(size / KEY_COST, size);
+        tx.charge(0, size);
         bytes
     } else if wanted.len() > PATCHES_MAX {
         let registers = &mut [0; REGISTERS];
@@ -67,8 +64,8 @@ fn patch<'a>(tx: &mut Tx<'_>, key: Key<'_>, wanted: &[(usize, u8)]) -> Done<'a> 
 }
 
 pub(super) fn pfcount<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    tx.take_on((args.len() - 1) * KEY_COST, 0)?;
     let estimate = if args.len() == 2 {
+        tx.charge(0, REGISTERS);
         let key = key(tx, args, 1)?;
         tx.read_part(key)?.map_or(Ok(0), |held| Sketch::of(held.value)?.count())?
     } else {
@@ -83,7 +80,6 @@ pub(super) fn pfcount<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>)
 
 pub(super) fn pfmerge<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (target, registers) = (key(tx, args, 1)?, &mut [0; REGISTERS]);
-    tx.take_on(args.len() * KEY_COST, 0)?;
     let is_dense = merge(tx, args.from(1), registers)?;
     let held = tx.get_part(target)?;
     let sketch = held.map_or(Ok(Sketch::EMPTY), |held| Sketch::of(held.value))?;
@@ -101,9 +97,12 @@ pub(super) fn pfmerge<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>)
 
 /// Raises the registers to those of each key. Returns whether one of them is dense.
 fn merge<'a>(tx: &mut Tx<'_>, keys: Args<'a>, registers: &mut Registers) -> Checked<'a, bool> {
-    let mut is_dense = false;
+    let (mut is_dense, mut met) = (false, BTreeSet::new());
+    tx.charge(0, keys.len() * REGISTERS);
     for key in keys.iter() {
-        if let Some(held) = tx.read_part(tx.key(checked_key(key)?))? {
+        if let Some(held) = tx.read_part(tx.key(checked_key(key)?))?
+            && met.insert(key)
+        {
             let sketch = Sketch::of(held.value)?;
             sketch.merge_into(registers)?;
             is_dense |= sketch.is_dense();
@@ -114,7 +113,7 @@ fn merge<'a>(tx: &mut Tx<'_>, keys: Args<'a>, registers: &mut Registers) -> Chec
 
 pub(super) fn pfdebug<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (what, key) = (word(args, 1), key(tx, args, 2)?);
-    tx.take_on(if is(what, "encoding") { 0 } else { REGISTERS }, 0)?;
+    tx.charge(0, REGISTERS);
     let held = tx.get_part(key)?.ok_or(Fixed("ERR The specified key does not exist"))?;
     let (sketch, end) = (Sketch::of(held.value)?, held.expires_at_ms);
     let is_dense = sketch.is_dense();
@@ -150,7 +149,7 @@ pub(super) fn pfdebug<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>)
 
 pub(super) fn pfselftest<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     const LEN: i64 = 1000;
-    tx.take_on(REGISTERS, 0)?;
+    tx.charge(LEN as usize, 0);
     let mut wanted =
         Vec::from_iter((0..LEN).map(|number| estimate::observe(&number.to_le_bytes())));
     wanted.sort_unstable();

@@ -5,10 +5,10 @@ use smallvec::SmallVec;
 use crate::{
     command::{
         error::CommandError,
-        parse::{checked_value, wrong_count},
+        parse::wrong_count,
         types::words::{
-            Checked, Done, NOT_POSITIVE, Reply, at_least, checked_key, count, is, key,
-            several_to_pop, share_of, timeout, word,
+            Checked, Done, NOT_POSITIVE, Reply, at_least, checked_key, checked_value, count, is,
+            key, several_to_pop, timeout, word,
         },
     },
     store::{
@@ -35,7 +35,7 @@ pub(super) fn push<'a, const IS_LEFT: bool, const CREATES: bool>(
         return count(len, reply);
     }
     for element in args.from(2).iter() {
-        add(IS_LEFT, checked_value(element)?, edit);
+        add(IS_LEFT, checked_value(element, tx.limits.value_size_max)?, edit);
     }
     tx.edit(key, LIST, edit);
     count(len + args.len() - 2, reply)
@@ -72,21 +72,20 @@ fn take<'a>(
     most: Option<usize>,
     reply: Reply<'_, '_>,
 ) -> Checked<'a, bool> {
-    if let Some(most @ 2..) = most {
-        let all = tx.collection(key, Kind::List)?.map(|list| list.elements).unwrap_or_default();
-        let (taken, size) = (most.min(all.len()), share_of(all, most.min(all.len())));
-        tx.take_on(taken, size)?;
-    }
+    let room = tx.reply_room();
     let Some(all) = tx.collection(key, Kind::List)?.map(|list| list.elements) else {
         return Ok(false);
     };
     let (taken, edit) = (most.unwrap_or(1).min(all.len()), &mut Edit::new());
+    let some = if is_left { 0..taken } else { all.len() - taken..all.len() };
+    if most.is_some() {
+        room.check(all.size(), all.range(some.clone()).map(<[u8]>::len))?;
+    }
     if is_named {
         reply.array(2);
         reply.bulk(key.bytes);
     }
     most.iter().for_each(|_| reply.array(taken));
-    let some = if is_left { 0..taken } else { all.len() - taken..all.len() };
     if is_left {
         all.range(some.clone()).for_each(|element| reply.bulk(element));
     } else {

@@ -22,8 +22,6 @@ const RANK_IS_ZERO: &str = "ERR RANK can't be zero: use 1 to start from the firs
     negative to start from the end of the list";
 const RANK_OUT_OF_RANGE: &str =
     "ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807";
-/// So many elements are compared in the time in which one is answered.
-const COMPARED_PER_ELEMENT: usize = 8;
 
 /// An absent list has no elements.
 fn read<'a, 't>(tx: &'t mut Tx<'_>, key: Key<'_>) -> Checked<'a, Sequence<'t>> {
@@ -47,19 +45,20 @@ fn rank(index: i64, len: usize) -> Option<usize> {
 
 /// The ranks of the elements that equal `wanted`, among the first `most` from one end. It takes at most `count`, after
 /// `skipped`.
-fn search<'a>(
+fn search(
     tx: &mut Tx<'_>,
     (key, wanted): (Key<'_>, &[u8]),
     (is_backwards, most): (bool, usize),
     (skipped, count): (usize, usize),
-) -> Checked<'a, Vec<usize>> {
+) -> Vec<usize> {
     let (mut all, mut compared) = (again(tx, key).iter().enumerate(), 0);
     let each = std::iter::from_fn(|| if is_backwards { all.next_back() } else { all.next() });
     let equal =
         each.take(most).inspect(|_| compared += 1).filter(|(_, element)| *element == wanted);
     let found: Vec<_> = equal.map(|(rank, _)| rank).skip(skipped).take(count).collect();
-    tx.take_on_whole(found.len() + compared / COMPARED_PER_ELEMENT, 0)?;
-    Ok(found)
+    // Each comparison reads about as much as a few bytes of a string.
+    tx.charge(0, compared * 16);
+    found
 }
 
 pub(super) fn llen<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
@@ -68,18 +67,18 @@ pub(super) fn llen<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
 
 pub(super) fn lrange<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (start, stop, key) = (number(args, 2)?, number(args, 3)?, key(tx, args, 1)?);
+    let (room, whole_size_max) = (tx.reply_room(), tx.whole_size_max);
     let all = read(tx, key)?;
     let some = ranks(start, stop, all.len());
-    let size = share_of(all, some.len());
-    if size > tx.whole_size_max {
+    if share_of(all, some.len()) > whole_size_max {
         reply.array(some.len());
         return tx.answer_in_slices((key, (some, false)), reply, |_, slice| {
             slice.each(|element, reply| reply.bulk(element));
         });
     }
-    tx.take_on(some.len(), size)?;
+    room.check(all.size(), all.range(some.clone()).map(<[u8]>::len))?;
     reply.array(some.len());
-    again(tx, key).range(some).for_each(|element| reply.bulk(element));
+    all.range(some).for_each(|element| reply.bulk(element));
     Ok(())
 }
 
@@ -115,7 +114,7 @@ pub(super) fn lpos<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
         (key(tx, args, 1)?, |most: usize| if most == 0 { usize::MAX } else { most });
     read(tx, key)?;
     let taken = (nth.unsigned_abs() as usize - 1, wanted.map_or(1, all_if_zero));
-    let found = search(tx, (key, word(args, 2)), (nth < 0, all_if_zero(most)), taken)?;
+    let found = search(tx, (key, word(args, 2)), (nth < 0, all_if_zero(most)), taken);
     match wanted {
         Some(_) => reply.array(found.len()),
         None if found.is_empty() => reply.null(),
@@ -125,7 +124,7 @@ pub(super) fn lpos<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
 }
 
 pub(super) fn lset<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let (key, element, edit) = (key(tx, args, 1)?, value(args, 3)?, &mut Edit::new());
+    let (key, element, edit) = (key(tx, args, 1)?, value(tx, args, 3)?, &mut Edit::new());
     let len =
         Some(to_change(tx, key)?.len()).filter(|len| *len > 0).ok_or(Fixed("ERR no such key"))?;
     edit.replace(rank(number(args, 2)?, len).ok_or(Fixed("ERR index out of range"))?, &[element]);
@@ -139,9 +138,9 @@ pub(super) fn linsert<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>)
         .iter()
         .position(|side| is(word(args, 2), side))
         .ok_or(CommandError::Syntax)?;
-    let (key, element, edit) = (key(tx, args, 1)?, value(args, 4)?, &mut Edit::new());
+    let (key, element, edit) = (key(tx, args, 1)?, value(tx, args, 4)?, &mut Edit::new());
     let len = to_change(tx, key)?.len();
-    let Some(pivot) = search(tx, (key, word(args, 3)), (false, len), (0, 1))?.pop() else {
+    let Some(pivot) = search(tx, (key, word(args, 3)), (false, len), (0, 1)).pop() else {
         reply.integer(if len == 0 { 0 } else { -1 });
         return Ok(());
     };
@@ -154,7 +153,7 @@ pub(super) fn lrem<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
     let (most, key, mut edit) = (number(args, 2)?, key(tx, args, 1)?, Edit::new());
     let len = to_change(tx, key)?.len();
     let taken = (0, if most == 0 { len } else { most.unsigned_abs() as usize });
-    let mut found = search(tx, (key, word(args, 3)), (most < 0, len), taken)?;
+    let mut found = search(tx, (key, word(args, 3)), (most < 0, len), taken);
     found.sort_unstable();
     // From the right, so that the other ranks stay.
     for run in found.chunk_by(|a, b| a + 1 == *b).rev() {

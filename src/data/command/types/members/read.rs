@@ -5,7 +5,7 @@ use crate::{
     command::{
         error::CommandError::Fixed,
         types::{
-            hashed::{Scan, distinct_ranks},
+            hashed::{RandomRanks, Scan},
             words::{Checked, Done, Reply, count, key, number},
         },
     },
@@ -13,9 +13,6 @@ use crate::{
     tx::Tx,
 };
 use base::proto::{Args, Style};
-
-/// To find an element by its rank, for its size and for the reply, takes as long as to go through so many.
-const PICK_COST: usize = 8;
 
 /// SCARD and HLEN.
 pub(in crate::command::types) fn card<'a>(
@@ -34,29 +31,23 @@ pub(in crate::command::types) fn all<'a, const MEMBERS: bool, const VALUES: bool
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
     let key = key(tx, args, 1)?;
-    let all = Members::of(tx.read_collection(key, kind)?, kind).elements;
-    let (len, size) = (all.len(), all.size());
+    let (room, whole_size_max) = (tx.reply_room(), tx.whole_size_max);
+    let held = Members::of(tx.read_collection(key, kind)?, kind);
+    let (len, size) = (held.len(), held.elements.size());
     let begin = |reply: Reply<'_, '_>| match kind {
         Kind::Set => reply.set(len),
         _ if MEMBERS && VALUES => reply.map(len),
         _ => reply.array(len),
     };
-    if size > tx.whole_size_max {
+    if size > whole_size_max {
         begin(reply);
         return tx.answer_in_slices((key, (0..len, false)), reply, |held, slice| {
             slice.each(|element, reply| show::<MEMBERS, VALUES>(split(held.head, element), reply));
         });
     }
-    if kind == Kind::Hash && !VALUES {
-        tx.take_on(len, 0)?;
-        let size =
-            Members::of(tx.peek(key), kind).pairs().map(|pair| reply_size(pair, false)).sum();
-        tx.take_on(0, size)?;
-    } else {
-        tx.take_on(len, size)?;
-    }
+    room.check(size, held.pairs().map(|pair| reply_size(pair, MEMBERS, VALUES)))?;
     begin(reply);
-    Members::of(tx.peek(key), kind).pairs().for_each(|pair| show::<MEMBERS, VALUES>(pair, reply));
+    held.pairs().for_each(|pair| show::<MEMBERS, VALUES>(pair, reply));
     Ok(())
 }
 
@@ -81,10 +72,7 @@ pub(in crate::command::types) fn random_one<'a>(
         reply.null();
         return Ok(());
     };
-    let (member, _) = held.at(held.rank_by(bits));
-    let size = member.len();
-    reply.bulk(member);
-    tx.charge(0, size);
+    reply.bulk(held.at(held.rank_by(bits)).0);
     Ok(())
 }
 
@@ -102,19 +90,14 @@ pub(in crate::command::types) fn random<'a>(
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
     let len = Members::of(tx.read_collection(key, kind)?, kind).len();
-    let wanted = count.unsigned_abs() as usize;
-    let wanted = if count < 0 && len > 0 { wanted } else { wanted.min(len) };
-    tx.take_on(wanted.saturating_mul(PICK_COST), 0)?;
-    let ranks = match count {
-        0.. => distinct_ranks(tx.rng, len, wanted),
-        _ => (0..wanted).map(|_| tx.rng.below(len as u64) as usize).collect(),
-    };
-    let held = Members::of(tx.peek(key), kind);
-    let size = ranks.iter().map(|rank| reply_size(held.at(*rank), with_values)).sum();
-    tx.take_on(0, size)?;
+    let ranks = RandomRanks::draw(tx.rng, len, count);
     let (held, is_nested) = (Members::of(tx.peek(key), kind), reply.style() == Style::Resp3);
+    ranks.check(tx.reply_room(), held.elements.size(), |rank| {
+        reply_size(held.at(rank), true, with_values)
+    })?;
+    let wanted = ranks.len();
     reply.array(if with_values && !is_nested { 2 * wanted } else { wanted });
-    for rank in ranks {
+    for rank in ranks.iter() {
         if with_values && is_nested {
             reply.array(2);
         }
@@ -130,31 +113,32 @@ pub(in crate::command::types) fn scan<'a>(
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
     let (mut scan, key) = (Scan::new(args)?, key(tx, args, 1)?);
+    let (mut limit, mut room) = (Scan::time_limit(tx, args), tx.reply_room());
     let held = Members::of(tx.read_collection(key, kind)?, kind);
     if held.len() > 0 {
         scan = scan.with_options(args)?;
     }
-    let (first, (page, cursor)) = match held.head.seed {
-        Some(_) => {
-            let rest = held.elements.seek(&scan.start());
-            (rest.rank(), scan.page(rest, 0))
-        }
-        None => (0, (held.elements.iter().collect(), 0)),
+    let (page, cursor) = match held.head.seed {
+        Some(_) => scan.page(held.elements.seek(&scan.start()), 0),
+        None => (held.elements.iter().collect(), 0),
     };
-    let (len, size) = (page.len(), page.iter().map(|element| element.len()).sum());
-    tx.take_on(len, size)?;
-    let (held, with_values) = (Members::of(tx.peek(key), kind), kind == Kind::Hash);
-    let page = held.elements.range(first..first + len).map(|element| split(held.head, element));
-    let page = Vec::from_iter(page.filter(|(member, _)| scan.matches(member)));
-    reply.array(2);
-    reply.bulk(itoa::Buffer::new().format(cursor).as_bytes());
-    reply.array(page.len() * (1 + usize::from(with_values)));
-    page.into_iter().for_each(|pair| write(pair, with_values, reply));
-    Ok(())
+    let (seen, size) = (page.len(), page.iter().map(|element| element.len()).sum());
+    let (page, with_values) =
+        (page.into_iter().map(|element| split(held.head, element)), kind == Kind::Hash);
+    let page = Vec::from_iter(page.filter(|(member, _)| scan.matches(member, &mut limit)));
+    if !limit.has_passed() {
+        room.take_all(page.iter().map(|pair| reply_size(*pair, true, with_values)))?;
+        reply.array(2);
+        reply.bulk(itoa::Buffer::new().format(cursor).as_bytes());
+        reply.array(page.len() * (1 + usize::from(with_values)));
+        page.into_iter().for_each(|pair| write(pair, with_values, reply));
+    }
+    tx.charge(seen, size);
+    limit.finish(tx)
 }
 
-const fn reply_size((member, value): Pair<'_>, with_value: bool) -> usize {
-    member.len() + if with_value { value.len() } else { 0 }
+fn reply_size((member, value): Pair<'_>, with_member: bool, with_value: bool) -> usize {
+    usize::from(with_member) * member.len() + usize::from(with_value) * value.len()
 }
 
 fn write((member, value): Pair<'_>, with_value: bool, reply: Reply<'_, '_>) {

@@ -15,17 +15,12 @@ use crate::{
     },
     tx::Tx,
 };
-use base::{
-    proto::{Args, integer},
-    record::VALUE_SIZE_MAX,
-};
+use base::proto::{Args, integer};
 
 /// The limits of the small layout: members, bytes of a member or value, and members of a set of integers.
 const SMALL_LEN_MAX: usize = 128;
 const SMALL_SIZE_MAX: usize = 64;
 const INTEGERS_MAX: usize = 512;
-/// To hash, sort, find and write a member takes as long as to go through so many.
-const WRITE_COST: usize = 8;
 
 /// A member that is to be written.
 #[derive(Clone, Copy, Debug)]
@@ -49,10 +44,8 @@ pub(in crate::command::types) fn put<'a, 'p>(
     pairs: impl ExactSizeIterator<Item = Pair<'p>> + Clone,
 ) -> Checked<'a, usize> {
     let longest = pairs.clone().fold(0, |most, pair| pair.0.len().max(pair.1.len()).max(most));
-    if longest > VALUE_SIZE_MAX {
-        return Err(CommandError::ValueSize { size: longest });
-    } else if pairs.len() > 1 {
-        tx.take_on(pairs.len() * WRITE_COST, 0)?;
+    if longest > tx.limits.value_size_max {
+        return Err(CommandError::ValueSize { size: longest, limit: tx.limits.value_size_max });
     }
     let held = Members::of(tx.collection(key, kind)?, kind);
     let (head, len, edit) = (held.head, held.len(), &mut Edit::new());
@@ -104,9 +97,8 @@ fn rewrite<'p>(
     all.extend(held.pairs());
     pairs.for_each(|pair| all.push(pair));
     let (head, all) = laid_out(kind, seed, all.into_iter());
-    let (len, added, edit) = (held.len(), all.len() - held.len(), pushes(head, &all));
+    let (added, edit) = (all.len() - held.len(), pushes(head, &all));
     drop(all);
-    tx.charge(len, 0);
     // A set that has all these members already is not changed, as WATCH sees it.
     if added > 0 || kind == Kind::Hash {
         tx.put_collection(key, (head, end), &edit);
@@ -139,9 +131,6 @@ pub(in crate::command::types) fn remove<'a>(
     (key, kind): (Key<'_>, Kind),
     members: Args<'_>,
 ) -> Checked<'a, usize> {
-    if members.len() > 1 {
-        tx.take_on(members.len() * WRITE_COST, 0)?;
-    }
     let held = Members::of(tx.collection(key, kind)?, kind);
     let spots = members.iter().map(|member| held.find(hash_in(held.head, member), member));
     let mut ranks: SmallVec<[usize; 16]> =

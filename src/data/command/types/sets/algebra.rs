@@ -1,7 +1,7 @@
 //! Intersection, union and difference. A key that does not exist is an empty set.
 //!
 //! An intersection goes through the smallest set and a difference through the first one, and each looks those members
-//! up in the others. A union sorts all members.
+//! up in the others. A difference with many small sets sorts their members instead. A union sorts all members.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use crate::{
         error::CommandError::{self, Fixed},
         types::{
             members::{self, Members},
-            words::{Checked, Done, Reply, at_least, checked_key, count, is, key, share_of, word},
+            words::{Done, Reply, at_least, checked_key, count, is, key, word},
         },
     },
     store::strong::Kind::Set,
@@ -22,11 +22,6 @@ pub(super) const INTERSECTION: u8 = 0;
 pub(super) const UNION: u8 = 1;
 pub(super) const DIFFERENCE: u8 = 2;
 
-/// To look a member up, or to sort it in, takes as long as to go through so many.
-const MEMBER_COST: usize = 4;
-/// SINTERCARD first tries to reach its limit with so many members for each one that it needs.
-const TRIED_PER_WANTED: usize = 64;
-
 /// SINTER, SUNION and SDIFF.
 pub(super) fn show<'a, const HOW: u8>(
     tx: &mut Tx<'_>,
@@ -35,12 +30,12 @@ pub(super) fn show<'a, const HOW: u8>(
 ) -> Done<'a> {
     let (keys, seed) = (args.from(1), tx.rng.bits());
     look_up(tx, keys)?;
-    take_on::<HOW>(tx, keys, usize::MAX, false)?;
     let sets = operands::<HOW>(tx, keys);
-    let mut all = Vec::from_iter(result::<HOW>(&sets, usize::MAX));
+    let mut all = Vec::from_iter(result::<HOW>(&sets));
     if HOW == UNION {
         all = members::distinct(seed, all.into_iter());
     }
+    tx.reply_room().take_all(all.iter().map(|member| member.len()))?;
     reply.set(all.len());
     all.into_iter().for_each(|member| reply.bulk(member));
     Ok(())
@@ -54,9 +49,8 @@ pub(super) fn store<'a, const HOW: u8>(
 ) -> Done<'a> {
     let (target, keys, seed) = (key(tx, args, 1)?, args.from(2), tx.rng.bits());
     look_up(tx, keys)?;
-    take_on::<HOW>(tx, keys, usize::MAX, true)?;
     let sets = operands::<HOW>(tx, keys);
-    let pairs = result::<HOW>(&sets, usize::MAX).map(|member| (member, &[][..]));
+    let pairs = result::<HOW>(&sets).map(|member| (member, &[][..]));
     let (head, edit) = members::build(seed, Set, pairs);
     let len = edit.steps().iter().count();
     tx.put_collection(target, (head, None), &edit);
@@ -77,21 +71,14 @@ pub(super) fn sintercard<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
     }
     let limit = if limit == 0 { usize::MAX } else { limit };
     look_up(tx, keys)?;
-    let mut tried = limit.saturating_mul(TRIED_PER_WANTED);
-    loop {
-        take_on::<INTERSECTION>(tx, keys, tried, false)?;
-        let sets = operands::<INTERSECTION>(tx, keys);
-        let found = result::<INTERSECTION>(&sets, tried).take(limit).count();
-        if found == limit || sets.first().is_none_or(|smallest| smallest.len() <= tried) {
-            return count(found, reply);
-        }
-        tried = usize::MAX;
-    }
+    count(result::<INTERSECTION>(&operands::<INTERSECTION>(tx, keys)).take(limit).count(), reply)
 }
 
 fn look_up<'a>(tx: &mut Tx<'_>, keys: Args<'a>) -> Done<'a> {
     for key in keys.iter() {
-        tx.read_collection(tx.key(checked_key(key)?), Set)?;
+        let all = Members::of(tx.read_collection(tx.key(checked_key(key)?), Set)?, Set).elements;
+        let (len, size) = (all.len(), all.size());
+        tx.charge(len, size);
     }
     Ok(())
 }
@@ -110,35 +97,31 @@ fn operands<'t, const HOW: u8>(tx: &'t Tx<'_>, keys: Args<'_>) -> Vec<Members<'t
     sets
 }
 
-/// Announces the work of [`result`], and that of storing it.
-fn take_on<'a, const HOW: u8>(
-    tx: &mut Tx<'_>,
-    keys: Args<'_>,
-    tried: usize,
-    stores: bool,
-) -> Checked<'a, ()> {
-    let sets = operands::<HOW>(tx, keys);
-    let (len, size, passes) = match sets.split_first() {
-        Some((first, others)) if HOW != UNION => {
-            let len = first.len().min(tried);
-            let size = share_of(first.elements, len.max(2)).min(first.elements.size());
-            (len, size, others.len().max(1))
-        }
-        _ => {
-            let size = sets.iter().map(|set| set.elements.size()).sum();
-            (sets.iter().map(|set| set.len()).sum(), size, 1)
-        }
-    };
-    let elements = len.saturating_mul((passes + usize::from(stores)) * MEMBER_COST);
-    tx.take_on_whole(elements, size.saturating_mul(passes))
+/// The members of the result. Those of a union may repeat.
+fn result<'t, const HOW: u8>(sets: &[Members<'t>]) -> impl Iterator<Item = &'t [u8]> {
+    let members = |set: &Members<'t>| set.pairs().map(|(member, _)| member);
+    let (sources, mut others) =
+        sets.split_at(if HOW == UNION { sets.len() } else { sets.len().min(1) });
+    let mut subtracted = Vec::new();
+    if HOW == DIFFERENCE
+        && has_few_to_subtract(sets.iter().map(|set| (set.len(), set.elements.size())))
+    {
+        subtracted.extend(std::mem::take(&mut others).iter().flat_map(members));
+        subtracted.sort_unstable();
+    }
+    sources.iter().flat_map(members).filter(move |member| {
+        subtracted.binary_search(member).is_err()
+            && others.iter().all(|set| set.value(member).is_some() == (HOW == INTERSECTION))
+    })
 }
 
-/// The members of the result among the first `tried` of a set. Those of a union may repeat.
-fn result<'t, const HOW: u8>(sets: &[Members<'t>], tried: usize) -> impl Iterator<Item = &'t [u8]> {
-    let (sources, others) =
-        sets.split_at(if HOW == UNION { sets.len() } else { sets.len().min(1) });
-    let all = sources.iter().flat_map(move |set| set.pairs().take(tried)).map(|(member, _)| member);
-    all.filter(move |member| {
-        others.iter().all(|set| set.value(member).is_some() == (HOW == INTERSECTION))
-    })
+/// Whether sorting the members of the other sets of a difference is less work than looking each member of the first set
+/// up in each of them. The items are the length and the bytes of each set.
+pub(in crate::command::types) fn has_few_to_subtract(
+    mut sets: impl ExactSizeIterator<Item = (usize, usize)>,
+) -> bool {
+    let (len, size) = sets.next().unwrap_or_default();
+    let passes = sets.len().saturating_sub(1);
+    let others = sets.fold((0, 0), |sum, (len, size)| (sum.0 + len, sum.1 + size));
+    others.0 < len.saturating_mul(passes) || others.1 < size.saturating_mul(passes)
 }

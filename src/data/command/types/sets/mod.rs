@@ -8,6 +8,8 @@
 mod algebra;
 mod single;
 
+pub(super) use algebra::has_few_to_subtract;
+
 use super::members::{self, Members};
 use crate::{
     command::spec::{Spec, rows},

@@ -8,16 +8,13 @@ use crate::{
         types::{
             hashed::distinct_ranks,
             members::{self, Members},
-            words::{Done, NOT_POSITIVE, Reply, at_least, count, key, share_of, word},
+            words::{Done, NOT_POSITIVE, Reply, at_least, count, key, word},
         },
     },
     store::{Key, strong::Kind::Set},
     tx::Tx,
 };
 use base::proto::Args;
-
-/// To find a member takes as long as to go through so many, and to remove it as long again.
-const FIND_COST: usize = 4;
 
 pub(super) fn sadd<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (key, pairs) = (key(tx, args, 1)?, args.from(2).iter().map(|member| (member, &[][..])));
@@ -50,11 +47,10 @@ pub(super) fn spop<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
         _ => return Err(CommandError::Syntax),
     };
     let key = key(tx, args, 1)?;
-    let all = Members::of(tx.collection(key, Set)?, Set).elements;
-    let (len, size) = (all.len(), share_of(all, most.min(all.len())));
-    tx.take_on(most.min(len) * 2 * FIND_COST, size)?;
+    let len = Members::of(tx.collection(key, Set)?, Set).len();
     let ranks = distinct_ranks(tx.rng, len, most);
     let held = Members::of(tx.peek(key), Set);
+    tx.reply_room().check(held.elements.size(), ranks.iter().map(|rank| held.at(*rank).0.len()))?;
     reply.set(ranks.len());
     ranks.iter().for_each(|rank| reply.bulk(held.at(*rank).0));
     members::remove_ranks(tx, (key, Set), &ranks);
@@ -84,7 +80,6 @@ pub(super) fn sismember<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_
 
 pub(super) fn smismember<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (key, wanted) = (key(tx, args, 1)?, args.from(2));
-    tx.take_on(wanted.len() * FIND_COST, 0)?;
     let held = Members::of(tx.read_collection(key, Set)?, Set);
     reply.array(wanted.len());
     wanted.iter().for_each(|member| reply.integer(held.value(member).is_some().into()));

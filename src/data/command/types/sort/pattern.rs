@@ -1,16 +1,23 @@
-//! The patterns of BY and GET, and copies of the values that they name.
+//! The patterns of BY and GET, and the values that they name.
 //!
-//! A lookup may delete a key that is over, so no value can be held across one. That is why they are copied.
+//! A lookup may delete a key that is over, so no value can be held across one. So all keys are looked up first, which
+//! also shows whether their values are too large, and the values are read in a second pass.
 
 use crate::{
-    command::types::{hashes, words::Checked},
-    store::strong::Kind,
+    command::{
+        room::Room,
+        time_limit::TimeLimit,
+        types::{hashes, words::Done},
+    },
+    store::{Key, strong::Kind},
     tx::Tx,
 };
 use base::record::KEY_SIZE_MAX;
 
-/// Copied bytes are announced each time that they have grown by so many.
-const ANNOUNCED_STEP: usize = 64 * 1024 * 1024;
+/// For the time limit: the steps of a lookup, besides one for each byte that it hashes.
+const LOOKUP_STEPS: usize = 64;
+/// Patterns that take no more steps than this for each element have no time limit: about a dozen usual ones.
+const UNTIMED_STEPS_MAX: usize = 1024;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Pattern<'a> {
@@ -44,58 +51,94 @@ impl<'a> Pattern<'a> {
         }
     }
 
-    /// What it names for an element. A key of another type counts as missing. `name` is left as the key.
-    fn value<'v>(
+    /// The key that the pattern names for an element, which is put together in `name`, and the field of that key.
+    fn key<'n>(
+        self,
+        tx: &Tx<'_>,
+        element: &[u8],
+        name: &'n mut Vec<u8>,
+    ) -> Option<(Key<'n>, Option<&'a [u8]>)> {
+        let Self::Key { before, after, field } = self else { return None };
+        if before.len() + element.len() + after.len() > KEY_SIZE_MAX {
+            return None;
+        }
+        name.clear();
+        [before, element, after].iter().for_each(|part| name.extend_from_slice(part));
+        Some((tx.key(name), field))
+    }
+
+    /// Looks up what the pattern names for an element. A key of another type counts as missing.
+    fn look_up<'v>(
         self,
         tx: &'v mut Tx<'_>,
         element: &'v [u8],
         name: &mut Vec<u8>,
     ) -> Option<&'v [u8]> {
-        name.clear();
-        let (parts, field) = match self {
-            Self::Element => return Some(element),
-            Self::Key { before, after, field } => ([before, element, after], field),
-            Self::Nothing => return None,
-        };
-        if parts.iter().map(|part| part.len()).sum::<usize>() > KEY_SIZE_MAX {
-            return None;
+        if matches!(self, Self::Element) {
+            return Some(element);
         }
-        parts.iter().for_each(|part| name.extend_from_slice(part));
-        let key = tx.key(name);
-        match field {
-            Some(field) => hashes::field(tx.read_collection(key, Kind::Hash).ok()??, field),
-            None => tx.read_part(key).ok()?.map(|held| held.value),
+        match self.key(tx, element, name)? {
+            (key, Some(field)) => hashes::field(tx.read_collection(key, Kind::Hash).ok()??, field),
+            (key, None) => tx.read(key).ok()?.map(|held| held.value),
         }
     }
 
-    const fn field_size(self) -> usize {
-        if let Self::Key { field: Some(field), .. } = self { field.len() } else { 0 }
+    /// The value that [`Pattern::look_up`] has found.
+    fn value<'v>(self, tx: &'v Tx<'_>, element: &'v [u8], name: &mut Vec<u8>) -> Option<&'v [u8]> {
+        if matches!(self, Self::Element) {
+            return Some(element);
+        }
+        match self.key(tx, element, name)? {
+            (key, Some(field)) => {
+                hashes::field(tx.peek(key).filter(|held| held.head.kind == Kind::Hash)?, field)
+            }
+            (key, None) => tx.peek_string(key),
+        }
+    }
+
+    /// The bytes that a lookup hashes besides those of the element.
+    fn hashed_size(self) -> usize {
+        let Self::Key { before, after, field } = self else { return 0 };
+        before.len() + after.len() + field.map_or(0, <[u8]>::len)
     }
 }
 
-impl Values {
-    /// What each of the patterns names for the first element, then for the second one, and so on.
-    pub(super) fn named<'a, 'e>(
-        tx: &mut Tx<'_>,
-        patterns: &[Pattern<'_>],
-        elements: impl Iterator<Item = &'e [u8]>,
-    ) -> Checked<'a, Self> {
-        let (mut values, name) = (Self::default(), &mut Vec::new());
-        let (mut hashed, mut announced) = (0, 0);
-        for element in elements {
-            for pattern in patterns {
-                values.push(pattern.value(tx, element, name));
-                hashed += name.len() + pattern.field_size();
-                if hashed + values.size() > announced + ANNOUNCED_STEP {
-                    announced = hashed + values.size();
-                    tx.take_on(0, announced)?;
-                }
+/// Looks up what each pattern names for each element, and checks that the values fit into `room`.
+///
+/// Many or long patterns multiply the work, so then it ends at the time limit.
+pub(super) fn look_up_all<'e>(
+    tx: &mut Tx<'_>,
+    patterns: &[Pattern<'_>],
+    elements: impl Iterator<Item = &'e [u8]>,
+    mut room: Room,
+) -> Done<'static> {
+    let steps = |pattern: &Pattern<'_>| LOOKUP_STEPS + pattern.hashed_size();
+    let mut limit =
+        TimeLimit::of(tx, patterns.iter().map(steps).sum::<usize>() > UNTIMED_STEPS_MAX);
+    let name = &mut Vec::new();
+    for element in elements {
+        for pattern in patterns {
+            if !limit.allows(steps(pattern) + element.len()) {
+                return limit.finish(tx);
             }
+            room.take(pattern.look_up(tx, element, name).map_or(0, <[u8]>::len))?;
         }
-        tx.charge(0, hashed + values.size());
-        Ok(values)
     }
+    Ok(())
+}
 
+/// After [`look_up_all`]: what each of the patterns names for the first element, then for the second one, and so on.
+pub(super) fn values<'v>(
+    tx: &'v Tx<'_>,
+    patterns: &[Pattern<'_>],
+    elements: impl Iterator<Item = &'v [u8]>,
+) -> impl Iterator<Item = Option<&'v [u8]>> {
+    let mut name = Vec::new();
+    let pairs = elements.flat_map(|element| patterns.iter().map(move |pattern| (pattern, element)));
+    pairs.map(move |(pattern, element)| pattern.value(tx, element, &mut name))
+}
+
+impl Values {
     pub(super) fn push(&mut self, value: Option<&[u8]>) {
         self.bytes.extend_from_slice(value.unwrap_or_default());
         self.ends.push((self.bytes.len(), value.is_some()));
@@ -113,9 +156,5 @@ impl Values {
 
     pub(super) fn iter(&self) -> impl Iterator<Item = Option<&[u8]>> {
         (0..self.len()).map(|at| self.get(at))
-    }
-
-    const fn size(&self) -> usize {
-        self.bytes.len()
     }
 }

@@ -2,13 +2,16 @@
 
 use std::{cmp::Ordering, ops::Range};
 
-use super::{options::Options, pattern::Values};
+use super::{
+    options::Options,
+    pattern::{self, Pattern, Values},
+};
 use crate::{
     command::{
         error::CommandError::Fixed,
         types::{
             sets, sorted_sets,
-            words::{Checked, Done, Reply, count, float, key, share_of, value_or_null},
+            words::{Checked, Done, Reply, count, float, key, value_or_null},
         },
     },
     store::{
@@ -19,11 +22,6 @@ use crate::{
     tx::Tx,
 };
 use base::proto::Args;
-
-/// To sort an element in, or to look a pattern up, takes as long as to go through so many.
-const SORT_COST: usize = 8;
-const LOOKUP_COST: usize = 4;
-const FEW_PATTERNS: usize = 4;
 
 pub(super) fn sort<'a, const MAY_STORE: bool>(
     tx: &mut Tx<'_>,
@@ -49,17 +47,27 @@ pub(super) fn sort<'a, const MAY_STORE: bool>(
     } else {
         sorted(tx, &elements, &options, window)?
     };
-    let chosen = order.iter().map(|at| elements.get(*at));
+    let chosen = || order.iter().filter_map(|at| elements.get(*at));
     let target = options.store.map(|target| tx.key(target));
-    if options.gets.is_empty() {
-        return answer(tx, target, (order.len(), chosen), reply);
-    }
-    let named = Values::named(tx, &options.gets, chosen.flatten())?;
-    answer(tx, target, (named.len(), named.iter()), reply)
+    let room = if target.is_some() { tx.changes_room() } else { tx.reply_room() };
+    let gets = if options.gets.is_empty() { &[Pattern::Element] } else { &options.gets[..] };
+    let len = order.len().saturating_mul(gets.len());
+    room.check_count(len, 0)?;
+    pattern::look_up_all(tx, gets, chosen(), room)?;
+    let values = pattern::values(tx, gets, chosen());
+    let Some(target) = target else {
+        reply.array(len);
+        values.for_each(|value| value_or_null(value, reply));
+        return Ok(());
+    };
+    let mut edit = Edit::new();
+    values.for_each(|value| edit.push(&[value.unwrap_or_default()]));
+    tx.put_collection(target, (Head::plain(Kind::List), None), &edit);
+    count(len, reply)
 }
 
-/// Announces the work, and copies the elements: all, or only those within LIMIT if they are not to be sorted. Returns
-/// them and the places in the result that LIMIT leaves.
+/// Copies the elements: all, or only those within LIMIT if they are not to be sorted. Returns them and the places in
+/// the result that LIMIT leaves.
 fn load<'a>(
     tx: &mut Tx<'_>,
     (key, kind): (Key<'_>, Kind),
@@ -71,25 +79,14 @@ fn load<'a>(
         Kind::Hash | Kind::List | Kind::Set | Kind::Stream => held.elements.len(),
     };
     let window = options.window(len);
-    let (needed, cost) = match options.keeps_order {
-        false => (0..len, SORT_COST + options.by.map_or(0, |_| LOOKUP_COST)),
-        true if options.is_descending && kind != Kind::Set => {
-            (len - window.end..len - window.start, 1)
-        }
-        true => (window.clone(), 1),
+    let needed = match options.keeps_order {
+        false => 0..len,
+        true if options.is_descending && kind != Kind::Set => len - window.end..len - window.start,
+        true => window.clone(),
     };
-    let passed = if kind == Kind::List { needed.len() } else { needed.end };
-    let lookups = window.len().saturating_mul(options.gets.len() * LOOKUP_COST);
-    let size = share_of(held.elements, needed.len());
-    let work = lookups.saturating_add(passed * cost);
-    // Many patterns would make a result of any size from a small collection.
-    if options.gets.len() > FEW_PATTERNS {
-        tx.take_on(work, size)
-    } else {
-        tx.take_on_whole(work, size)
-    }?;
     let mut elements = Values::default();
-    tx.peek(key).into_iter().for_each(|held| copy(held, needed.clone(), &mut elements));
+    copy(held, needed.clone(), &mut elements);
+    tx.charge(needed.end, 0);
     Ok((elements, window))
 }
 
@@ -113,8 +110,14 @@ fn sorted<'a>(
     options: &Options<'_>,
     window: Range<usize>,
 ) -> Checked<'a, Vec<usize>> {
-    let named =
-        options.by.map(|by| Values::named(tx, &[by], elements.iter().flatten())).transpose()?;
+    let mut named = None;
+    if let Some(by) = options.by {
+        // The weights are copied, and many elements can name the same large value.
+        pattern::look_up_all(tx, &[by], elements.iter().flatten(), tx.reply_room())?;
+        let copies = named.insert(Values::default());
+        pattern::values(tx, &[by], elements.iter().flatten())
+            .for_each(|weight| copies.push(weight));
+    }
     let weights = named.as_ref().unwrap_or(elements);
     let scores =
         weights.iter().map(|weight| if options.is_alpha { Some(0.0) } else { score(weight) });
@@ -141,21 +144,4 @@ fn score(weight: Option<&[u8]>) -> Option<f64> {
         [] => Some(0.0),
         text => float(text.trim_ascii_start()),
     }
-}
-
-fn answer<'a, 'v>(
-    tx: &mut Tx<'_>,
-    target: Option<Key<'_>>,
-    (len, values): (usize, impl Iterator<Item = Option<&'v [u8]>>),
-    reply: Reply<'_, '_>,
-) -> Done<'a> {
-    let Some(target) = target else {
-        reply.array(len);
-        values.for_each(|value| value_or_null(value, reply));
-        return Ok(());
-    };
-    let mut edit = Edit::new();
-    values.for_each(|value| edit.push(&[value.unwrap_or_default()]));
-    tx.put_collection(target, (Head::plain(Kind::List), None), &edit);
-    count(len, reply)
 }

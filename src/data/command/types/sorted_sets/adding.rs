@@ -2,11 +2,7 @@
 
 use smallvec::SmallVec;
 
-use super::{
-    edits::{Batch, WRITE_COST},
-    score,
-    view::SortedSet,
-};
+use super::{edits::Batch, score, view::SortedSet};
 use crate::{
     command::{
         error::CommandError::{self, Fixed},
@@ -89,7 +85,7 @@ pub(super) fn zadd<'a, const INCREMENTS: bool>(
     let mut members = SmallVec::<[_; 4]>::new();
     for (text, member) in rest.pairs() {
         let score = integer(text).map(|whole| whole as f64).or_else(|| float(text));
-        members.push((checked_value(member)?, score.ok_or(NOT_A_FLOAT)?));
+        members.push((checked_value(member, tx.limits.value_size_max)?, score.ok_or(NOT_A_FLOAT)?));
     }
     add(tx, key(tx, args, 1)?, options, &mut members, reply)
 }
@@ -102,7 +98,6 @@ pub(crate) fn add<'a>(
     members: &mut [(&[u8], f64)],
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
-    tx.take_on(members.len() * WRITE_COST, 0)?;
     members.sort_by_key(|(member, _)| *member);
     let (set, batch) = (SortedSet::to_change(tx, key)?, &mut Batch::default());
     let (mut counted, mut last) = (0_usize, None);
@@ -141,7 +136,6 @@ pub(crate) fn add<'a>(
 pub(super) fn zrem<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (key, mut members) =
         (key(tx, args, 1)?, SmallVec::<[_; 4]>::from_iter(args.from(2).iter()));
-    tx.take_on(members.len() * WRITE_COST, 0)?;
     members.sort_unstable();
     members.dedup();
     let (set, batch, mut removed) =

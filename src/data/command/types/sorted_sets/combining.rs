@@ -1,7 +1,12 @@
 //! Unions, intersections and differences. Their sources may be plain sets, whose members have the score 1.
+//!
+//! With distinct keys the work follows from the size of the data. A key that is named again changes the scores of a
+//! union or an intersection, so its members are gone through again. Such a request ends at the time limit.
+
+use std::collections::BTreeSet;
 
 use super::{
-    edits::{LOOKUP_COST, WRITE_COST, build_distinct, store},
+    edits::{build_distinct, store},
     score::{self, write_members},
     view::SortedSet,
 };
@@ -9,6 +14,7 @@ use crate::{
     command::{
         error::CommandError::{self, Fixed},
         spec::Spec,
+        time_limit::TimeLimit,
         types::{
             sets,
             words::{Checked, Done, Reply, at_least, count, float, is, key, number, word},
@@ -22,8 +28,10 @@ use crate::{
 };
 use base::proto::Args;
 
-/// Lookups that ZINTERCARD makes in the hope of reaching its limit, before it asks for the time to go through all.
-const HOPEFUL_LOOKUPS: usize = 16 * 1024;
+/// For the time limit: the steps that it takes to look up or sort a member, besides one for each of its bytes.
+const MEMBER_STEPS: usize = 64;
+/// A union gathers at least this many bytes of members before it merges the equal ones.
+const GATHERED_SIZE_MIN: usize = 1024 * 1024;
 
 type Scored<'t> = (&'t [u8], f64);
 
@@ -71,6 +79,8 @@ struct Request<'a> {
 #[derive(Clone, Copy, Debug)]
 struct Input<'t> {
     collection: Option<Collection<'t>>,
+    /// Whether it has the key of the first source.
+    is_first: bool,
     weight: f64,
 }
 
@@ -82,27 +92,41 @@ pub(super) fn combine<'a>(
 ) -> Done<'a> {
     let target = (output == Output::Store).then(|| key(tx, args, 1)).transpose()?;
     let mut request = Request::parse(tx, args, (operation, output))?;
-    // Redis goes from the smallest source to the largest, and sums are rounded in that order.
-    if operation != Operation::Difference {
-        request.sources.sort_by_key(|source| source.len);
+    let (sources, mut met) = (&mut request.sources, BTreeSet::new());
+    if operation == Operation::Difference {
+        // To subtract a set again changes nothing.
+        let others = sources.split_off(1);
+        sources.extend(others.into_iter().filter(|source| met.insert(source.key.bytes)));
+    } else {
+        // Redis goes from the smallest source to the largest, and sums are rounded in that order.
+        sources.sort_by_key(|source| source.len);
     }
-    if output == Output::Count {
-        return count(request.count_common(tx)?, reply);
-    }
-    let (elements, bytes) = request.work(operation);
-    tx.take_on_whole(elements.saturating_add(request.sources[0].len * WRITE_COST), bytes)?;
-    let seed = target.map(|_| tx.rng.bits());
+    let has_repeats = operation != Operation::Difference
+        && sources.len() > 2
+        && !sources.iter().all(|source| met.insert(source.key.bytes));
+    sources.iter().for_each(|source| tx.charge(source.len, source.size));
+    let (mut limit, seed) = (TimeLimit::of(tx, has_repeats), target.map(|_| tx.rng.bits()));
     let inputs = request.inputs(tx);
+    if output == Output::Count {
+        let common = intersect(&inputs, request.aggregate, &mut limit);
+        let common = common.take(request.limit.unwrap_or(usize::MAX)).count();
+        limit.finish(tx)?;
+        return count(common, reply);
+    }
+    let sizes = request.sources.iter().map(|source| (source.len, source.size));
     let mut members = match operation {
-        Operation::Difference if request.has_few_to_subtract() => subtract_sorted(&inputs),
+        Operation::Difference if sets::has_few_to_subtract(sizes) => subtract_sorted(&inputs),
         Operation::Difference => subtract(&inputs),
-        Operation::Intersection => intersect(&inputs, request.aggregate, usize::MAX).collect(),
-        Operation::Union => unite(&inputs, request.aggregate),
+        Operation::Intersection => intersect(&inputs, request.aggregate, &mut limit).collect(),
+        Operation::Union => unite(&inputs, request.aggregate, &mut limit),
     };
-    if let Some((target, seed)) = target.zip(seed) {
+    if limit.has_passed() {
+        return limit.finish(tx);
+    } else if let Some((target, seed)) = target.zip(seed) {
         let built = (members.len(), build_distinct(seed, members.into_iter()));
         return store(tx, target, built, reply);
     }
+    tx.reply_room().take_all(members.iter().map(|(member, _)| member.len()))?;
     members.sort_unstable_by_key(|(member, score)| (score::encode(*score), *member));
     write_members((members.len(), request.with_scores), members.into_iter(), reply);
     Ok(())
@@ -155,50 +179,13 @@ impl<'a> Request<'a> {
         Ok(request)
     }
 
-    /// The elements and bytes that it takes to find the members of the result.
-    fn work(&self, operation: Operation) -> (usize, usize) {
-        let (first, all) = (self.sources[0], self.sources.iter());
-        let through_all =
-            all.fold((0, 0), |(len, size), source| (len + source.len, size + source.size));
-        match operation {
-            Operation::Union => (through_all.0 * WRITE_COST, through_all.1),
-            Operation::Difference if self.has_few_to_subtract() => {
-                (through_all.0 * LOOKUP_COST, through_all.1)
-            }
-            Operation::Difference | Operation::Intersection => (
-                first.len.saturating_mul((self.sources.len() - 1) * LOOKUP_COST + 1),
-                first.size.saturating_mul(self.sources.len()),
-            ),
-        }
-    }
-
-    /// Whether sorting the members of the other sources is less work than asking each for each member of the first.
-    fn has_few_to_subtract(&self) -> bool {
-        let others: usize = self.sources[1..].iter().map(|source| source.len).sum();
-        others < self.sources[0].len.saturating_mul(self.sources.len().saturating_sub(2))
-    }
-
     fn inputs<'t>(&self, tx: &'t Tx<'_>) -> Vec<Input<'t>> {
-        let input =
-            |source: &Source<'_>| Input { collection: tx.peek(source.key), weight: source.weight };
-        self.sources.iter().map(input).collect()
-    }
-
-    fn count_common(&self, tx: &mut Tx<'_>) -> Checked<'a, usize> {
-        let limit = self.limit.unwrap_or(usize::MAX);
-        let among = |tx: &Tx<'_>, tried| {
-            intersect(&self.inputs(tx), self.aggregate, tried).take(limit).count()
+        let input = |source: &Source<'_>| Input {
+            collection: tx.peek(source.key),
+            is_first: source.key.bytes == self.sources[0].key.bytes,
+            weight: source.weight,
         };
-        let ((elements, bytes), len) = (self.work(Operation::Intersection), self.sources[0].len);
-        let hopeful = HOPEFUL_LOOKUPS / self.sources.len();
-        if limit <= hopeful && hopeful < len {
-            tx.take_on(elements / len * hopeful, bytes / len * hopeful)?;
-            if among(tx, hopeful) == limit {
-                return Ok(limit);
-            }
-        }
-        tx.take_on_whole(elements, bytes)?;
-        Ok(among(tx, usize::MAX))
+        self.sources.iter().map(input).collect()
     }
 }
 
@@ -220,12 +207,16 @@ impl<'t> Input<'t> {
         (of(Kind::Set), SortedSet::of(of(Kind::SortedSet)))
     }
 
-    /// With their weighted scores.
-    fn members(self) -> impl Iterator<Item = Scored<'t>> {
+    /// The members with the scores that they have in the collection.
+    fn unweighted(self) -> impl Iterator<Item = Scored<'t>> {
         let (plain, sorted) = self.split();
         let plain = plain.into_iter().flat_map(sets::members).map(|member| (member, 1.0));
-        let all = plain.chain(sorted.range(0..sorted.len()));
-        all.map(move |(member, score)| (member, zero_if_nan(score * self.weight)))
+        plain.chain(sorted.range(0..sorted.len()))
+    }
+
+    /// The members with their weighted scores.
+    fn members(self) -> impl Iterator<Item = Scored<'t>> {
+        self.unweighted().map(move |(member, score)| (member, zero_if_nan(score * self.weight)))
     }
 
     /// The weighted score, which may be NaN.
@@ -258,27 +249,55 @@ const fn zero_if_nan(score: f64) -> f64 {
     if score.is_nan() { 0.0 } else { score }
 }
 
-fn unite<'t>(inputs: &[Input<'t>], aggregate: Aggregate) -> Vec<Scored<'t>> {
-    let mut all = Vec::from_iter(inputs.iter().flat_map(|input| input.members()));
-    all.sort_by_key(|(member, _)| *member);
-    all.dedup_by(|next, kept| {
-        if next.0 == kept.0 {
-            kept.1 = aggregate.of(kept.1, next.1);
+/// Equal members are merged whenever the gathered ones have doubled, so the memory follows from the size of the result
+/// and of the largest input, however many inputs there are.
+fn unite<'t>(inputs: &[Input<'t>], aggregate: Aggregate, limit: &mut TimeLimit) -> Vec<Scored<'t>> {
+    let size_of = |some: &[Scored<'_>]| {
+        some.iter().map(|(member, _)| member.len() + MEMBER_STEPS).sum::<usize>()
+    };
+    let (mut all, mut merged_size, mut gathered_size) = (Vec::new(), 0, 0);
+    for input in inputs {
+        if gathered_size > merged_size.max(GATHERED_SIZE_MIN) {
+            merge_equal(&mut all, aggregate);
+            if !limit.allows(std::mem::take(&mut gathered_size)) {
+                break;
+            }
+            merged_size = size_of(&all);
         }
-        next.0 == kept.0
-    });
+        let before = all.len();
+        all.extend(input.members());
+        gathered_size += size_of(&all[before..]);
+    }
+    merge_equal(&mut all, aggregate);
     all
 }
 
-/// It looks at no more than `tried` members of the first input.
+/// Leaves each member once. Its scores are aggregated in the order in which they were added.
+fn merge_equal(all: &mut Vec<Scored<'_>>, aggregate: Aggregate) {
+    all.sort_by_key(|(member, _)| *member);
+    all.dedup_by(|next, kept| {
+        let is_same = next.0 == kept.0;
+        if is_same {
+            kept.1 = aggregate.of(kept.1, next.1);
+        }
+        is_same
+    });
+}
+
 fn intersect<'t>(
     inputs: &[Input<'t>],
     aggregate: Aggregate,
-    tried: usize,
+    limit: &mut TimeLimit,
 ) -> impl Iterator<Item = Scored<'t>> {
-    inputs[0].members().take(tried).filter_map(move |(member, score)| {
-        let next = |so_far, input: &Input<'_>| Some(aggregate.of(so_far, input.score(member)?));
-        Some((member, inputs[1..].iter().try_fold(score, next)?))
+    inputs[0].unweighted().filter_map(move |(member, own)| {
+        let next = |so_far, input: &Input<'_>| {
+            limit
+                .allows(if input.is_first { 1 } else { MEMBER_STEPS + member.len() })
+                .then_some(())?;
+            let score = if input.is_first { own * input.weight } else { input.score(member)? };
+            Some(aggregate.of(so_far, score))
+        };
+        Some((member, inputs[1..].iter().try_fold(zero_if_nan(own * inputs[0].weight), next)?))
     })
 }
 

@@ -18,10 +18,6 @@ use base::rng::Rng;
 /// What a small set can hold. These are the defaults of Redis.
 const SMALL_LEN_MAX: usize = 128;
 const SMALL_MEMBER_SIZE_MAX: usize = 64;
-/// For [`Tx::take_on`]: so many elements are answered in the time in which a member is looked up, and in which one is
-/// sorted and written.
-pub(crate) const LOOKUP_COST: usize = 4;
-pub(crate) const WRITE_COST: usize = 8;
 
 /// Members to remove from one set and to add to it. A member whose score changes is in both.
 #[derive(Debug, Default)]

@@ -29,7 +29,7 @@ mod reading;
 pub(crate) use edits::build;
 pub(super) use {
     adding::{NOT_A_FLOAT, Options, add},
-    edits::{LOOKUP_COST, WRITE_COST, build_distinct, store},
+    edits::{build_distinct, store},
     view::SortedSet,
 };
 

@@ -1,10 +1,6 @@
 //! The commands that take the members with the lowest or highest scores, and those that wait for some.
 
-use super::{
-    edits::{WRITE_COST, remove_range},
-    score,
-    view::SortedSet,
-};
+use super::{edits::remove_range, score, view::SortedSet};
 use crate::{
     command::{
         error::CommandError,
@@ -104,16 +100,13 @@ fn take<'a>(
     (is_min, most, form): (bool, usize, Form),
     reply: Reply<'_, '_>,
 ) -> Checked<'a, bool> {
-    let mut set = SortedSet::to_change(tx, key)?;
+    let (room, set) = (tx.reply_room(), SortedSet::to_change(tx, key)?);
     let (len, taken) = (set.len(), most.min(set.len()));
     if len == 0 {
         return Ok(false);
     }
-    if taken > 1 {
-        let size = set.size_of(taken);
-        tx.take_on(taken * WRITE_COST, size)?;
-        set = SortedSet::again(tx, key);
-    }
+    let some = if is_min { 0..taken } else { len - taken..len };
+    set.check_reply(room, some.clone())?;
     if matches!(form, Form::NamedOne | Form::NamedPairs) {
         reply.array(if form == Form::NamedOne { 3 } else { 2 });
         reply.bulk(key.bytes);
@@ -130,7 +123,6 @@ fn take<'a>(
         reply.bulk(member);
         score::write(score, reply);
     };
-    let some = if is_min { 0..taken } else { len - taken..len };
     let members = set.range(some.clone());
     if is_min {
         members.for_each(write)

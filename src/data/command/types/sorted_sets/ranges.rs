@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use super::{
     bounds::{Bounds, By, LEX, RANK, SCORE},
-    edits::{WRITE_COST, build_distinct, remove_range, store},
+    edits::{build_distinct, remove_range, store},
     score::{begin_members, write_member, write_members},
     view::SortedSet,
 };
@@ -21,8 +21,6 @@ use base::proto::Args;
 const LIMIT_BY_RANK: &str =
     "ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX";
 const SCORES_BY_LEX: &str = "ERR syntax error, WITHSCORES not supported in combination with BYLEX";
-/// So many members are answered without asking whether there is time for it.
-const FEW: usize = 16;
 
 /// What ZRANGE and its kin ask for.
 #[derive(Clone, Copy, Debug)]
@@ -79,18 +77,16 @@ impl<'a> Query<'a> {
     #[inline]
     fn answer(self, tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
         let key = key(tx, args, 1)?;
-        let mut set = SortedSet::read(tx, key)?;
+        let (room, whole_size_max) = (tx.reply_room(), tx.whole_size_max);
+        let set = SortedSet::read(tx, key)?;
         let some = self.ranks(set);
-        let (len, size) = (some.len(), set.size_of(some.len()));
-        if len > FEW || size > FEW * 1024 {
-            if size > tx.whole_size_max {
-                begin_members((len, self.with_scores), reply);
-                let show = if self.with_scores { show::<true> } else { show::<false> };
-                return tx.answer_in_slices((key, (some, self.is_reverse)), reply, show);
-            }
-            tx.take_on(len * (1 + usize::from(self.with_scores)), size)?;
-            set = SortedSet::again(tx, key);
+        let len = some.len();
+        if set.size_of(len) > whole_size_max {
+            begin_members((len, self.with_scores), reply);
+            let show = if self.with_scores { show::<true> } else { show::<false> };
+            return tx.answer_in_slices((key, (some, self.is_reverse)), reply, show);
         }
+        set.check_reply(room, some.clone())?;
         if self.is_reverse {
             write_members((len, self.with_scores), set.range(some).rev(), reply);
         } else {
@@ -123,8 +119,7 @@ pub(super) fn zrangestore<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, 
     let (target, source) = (key(tx, args, 1)?, key(tx, args, 2)?);
     let set = SortedSet::read(tx, source)?;
     let some = query.ranks(set);
-    let (len, size) = (some.len(), set.size_of(some.len()));
-    tx.take_on_whole(len * WRITE_COST, size)?;
+    let len = some.len();
     let built = build_distinct(tx.rng.bits(), SortedSet::again(tx, source).range(some));
     store(tx, target, (len, built), reply)
 }
@@ -147,12 +142,8 @@ pub(super) fn zremrange<'a, const BY: By>(
     let (bounds, key) = (Bounds::parse(BY, args.from(2), false)?, key(tx, args, 1)?);
     let set = SortedSet::to_change(tx, key)?;
     let (some, head, mut edit) = (bounds.within(set), set.head(), Edit::new());
-    // To remove all members is to delete the key, which goes through none of them.
-    if some.len() < set.len() {
-        let size = set.size_of(some.len());
-        tx.take_on_whole(some.len() * WRITE_COST, size)?;
-    }
-    remove_range(SortedSet::again(tx, key), some.clone(), &mut edit);
+    remove_range(set, some.clone(), &mut edit);
+    tx.charge(some.len(), 0);
     tx.edit(key, head, &edit);
     count(some.len(), reply)
 }

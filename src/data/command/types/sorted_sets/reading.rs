@@ -1,7 +1,6 @@
 //! The commands that read members by name, by chance, or with a cursor.
 
 use super::{
-    edits::LOOKUP_COST,
     score,
     view::{INDEX, SortedSet},
 };
@@ -9,8 +8,9 @@ use crate::{
     command::{
         error::CommandError::{self, Fixed},
         parse::wrong_count,
+        room::FRAMING_SIZE,
         types::{
-            hashed::{Scan, distinct_ranks},
+            hashed::{RandomRanks, Scan},
             words::{Checked, Done, Reply, count, is, key, number, value_or_null, word},
         },
     },
@@ -32,7 +32,6 @@ pub(super) fn zscore<'a, const IS_LIST: bool>(
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
     let members = args.from(2);
-    tx.take_on(members.len() * LOOKUP_COST, 0)?;
     let set = SortedSet::read(tx, key(tx, args, 1)?)?;
     if IS_LIST {
         reply.array(members.len());
@@ -89,24 +88,20 @@ pub(super) fn zrandmember<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, 
     if with_scores && most > i64::MAX / 2 {
         return Err(Fixed("ERR value is out of range"));
     }
-    let (set, may_repeat) = (SortedSet::read(tx, key)?, wanted < 0);
-    let len = set.len();
-    let taken = if may_repeat && len > 0 { most as usize } else { len.min(most as usize) };
-    let size = set.size_of(taken);
-    tx.take_on(taken.saturating_mul(LOOKUP_COST), size)?;
-    let ranks = if may_repeat {
-        (0..taken).map(|_| tx.rng.below(len as u64) as usize).collect()
-    } else {
-        distinct_ranks(tx.rng, len, taken)
-    };
-    let set = SortedSet::again(tx, key);
-    score::write_members((taken, with_scores), ranks.into_iter().map(|rank| set.at(rank)), reply);
+    let len = SortedSet::read(tx, key)?.len();
+    let (ranks, set) = (RandomRanks::draw(tx.rng, len, wanted), SortedSet::again(tx, key));
+    // A score takes at least as much room as an empty member and one digit.
+    let score_size = usize::from(with_scores) * (FRAMING_SIZE + 1);
+    tx.reply_room().check_count(ranks.len(), score_size)?;
+    ranks.check(tx.reply_room(), set.all.size(), |rank| set.at(rank).0.len() + score_size)?;
+    score::write_members((ranks.len(), with_scores), ranks.iter().map(|rank| set.at(rank)), reply);
     Ok(())
 }
 
 /// A small set is one page.
 pub(super) fn zscan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (scan, key) = (Scan::new(args)?, key(tx, args, 1)?);
+    let (mut limit, mut room) = (Scan::time_limit(tx, args), tx.reply_room());
     let set = SortedSet::read(tx, key)?;
     let scan = if set.is_empty() { scan } else { scan.with_options(args)? };
     let (ranks, cursor) = if set.seed.is_some() {
@@ -120,19 +115,21 @@ pub(super) fn zscan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
     } else {
         (Vec::from_iter(0..set.len()), 0)
     };
-    let size = set.size_of(ranks.len());
-    tx.take_on(ranks.len() * LOOKUP_COST, size)?;
-    let set = SortedSet::again(tx, key);
+    let (seen, size) = (ranks.len(), set.size_of(ranks.len()));
     let page = ranks.into_iter().map(|rank| set.at(rank));
-    let page = Vec::from_iter(page.filter(|(member, _)| scan.matches(member)));
-    reply.array(2);
-    reply.bulk(itoa::Buffer::new().format(cursor).as_bytes());
-    reply.array(2 * page.len());
-    for (member, score) in page {
-        reply.bulk(member);
-        score::with_text(score, |text| reply.bulk(text));
+    let page = Vec::from_iter(page.filter(|(member, _)| scan.matches(member, &mut limit)));
+    if !limit.has_passed() {
+        room.take_all(page.iter().map(|(member, _)| member.len()))?;
+        reply.array(2);
+        reply.bulk(itoa::Buffer::new().format(cursor).as_bytes());
+        reply.array(2 * page.len());
+        for (member, score) in page {
+            reply.bulk(member);
+            score::with_text(score, |text| reply.bulk(text));
+        }
     }
-    Ok(())
+    tx.charge(seen, size);
+    limit.finish(tx)
 }
 
 /// Whether the request has this option as its fourth word. Nothing else may follow the third.

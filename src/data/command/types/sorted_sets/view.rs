@@ -4,9 +4,12 @@ use std::ops::Range;
 
 use super::score::{self, SCORE_SIZE, Score};
 use crate::{
-    command::types::{
-        hashed::{HASH_SIZE, hash},
-        words::{Checked, share_of},
+    command::{
+        room::Room,
+        types::{
+            hashed::{HASH_SIZE, hash},
+            words::{Checked, share_of},
+        },
     },
     store::{
         Key,
@@ -79,6 +82,16 @@ impl<'a> SortedSet<'a> {
     #[inline]
     pub(crate) fn size_of(self, count: usize) -> usize {
         if count <= 1 { 0 } else { share_of(self.all, count.saturating_mul(1 + self.tag().len())) }
+    }
+
+    /// Checks that the members with these ranks fit into a reply.
+    #[inline]
+    pub(in crate::command) fn check_reply(
+        self,
+        room: Room,
+        ranks: impl Iterator<Item = usize>,
+    ) -> Checked<'static, ()> {
+        room.check(self.all.size(), ranks.map(|rank| self.at(rank).0.len()))
     }
 
     /// The members with these ranks, as far as they exist, and their scores.

@@ -11,7 +11,6 @@ use super::{
     layout::{Consumer, Group, Pending, STREAM},
     stream::Stream,
     words::{name, no_key_or_group},
-    work::{CHANGED, FOUND, Work},
 };
 use crate::{
     command::{
@@ -55,7 +54,6 @@ struct Claims {
     changed: BTreeMap<Id, (Option<Pending>, Option<Pending>)>,
     claimed: Vec<Id>,
     dropped: Vec<Id>,
-    work: Work,
 }
 
 pub(super) fn xclaim<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
@@ -92,14 +90,17 @@ pub(super) fn xautoclaim<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
     let consumer = stream.visitor(group, name(args, 3)?, terms.wall_ms);
     let mut claims = Claims::new(terms, group, consumer);
     let mut rest = stream.pending_in(group, None, start..=Id::MAX);
+    let mut tried = 0;
     for pending in rest.by_ref().take(most * TRIES_PER_CLAIM) {
+        tried += 1;
         claims.consider(stream, pending.id, Some(pending));
-        if claims.claimed.len() + claims.dropped.len() == most || claims.work.is_too_much() {
+        if claims.claimed.len() + claims.dropped.len() == most {
             break;
         }
     }
     let cursor = rest.next().map_or(Id::MIN, |pending| pending.id);
     drop(rest);
+    tx.charge(tried, 0);
     claims.apply(tx, key, args)?;
     reply.array(3);
     cursor.write(reply);
@@ -147,8 +148,8 @@ impl Terms {
 
 impl Claims {
     fn new(terms: Terms, group: Group, consumer: Consumer) -> Self {
-        let (changed, claimed, dropped, work) = Default::default();
-        Self { terms, group, consumer, changed, claimed, dropped, work }
+        let (changed, claimed, dropped) = Default::default();
+        Self { terms, group, consumer, changed, claimed, dropped }
     }
 
     /// `stored` is what the stream has pending for this id.
@@ -156,35 +157,34 @@ impl Claims {
         let Terms { wall_ms, idle_min_ms, delivered_ms, .. } = self.terms;
         // XCLAIM may name an id twice.
         let current = self.changed.get(&id).map_or(stored, |(_, new)| *new);
-        self.work.add(2 * FOUND, 0);
         let new = match (stream.entry(id), current) {
             (None, Some(_)) => {
                 self.dropped.push(id);
                 None
             }
-            (Some(entry), _)
+            (Some(_), _)
                 if current
                     .map_or(self.terms.is_forced, |old| old.idle_ms(wall_ms) >= idle_min_ms) =>
             {
                 let before = current.map_or(1, |old| old.deliveries);
                 let counted = before.saturating_add(u64::from(!self.terms.wants_ids));
                 let deliveries = self.terms.deliveries.unwrap_or(counted);
-                if !self.terms.wants_ids {
-                    stream.shapes().weigh([entry].into_iter(), &mut self.work);
-                }
                 self.consumer.active_ms = Some(wall_ms);
                 self.claimed.push(id);
                 Some(Pending { id, owner: self.consumer.number, delivered_ms, deliveries })
             }
             _ => return,
         };
-        self.work.add(CHANGED, 0);
         self.changed.insert(id, (stored, new));
     }
 
     /// The names of the group and the consumer are in `args`.
     fn apply<'a>(&self, tx: &mut Tx<'_>, key: Key<'_>, args: Args<'a>) -> Done<'a> {
-        self.work.take_on(tx)?;
+        if !self.terms.wants_ids {
+            let stream = Stream::again(tx, key);
+            let entries = self.claimed.iter().filter_map(|id| stream.entry(*id));
+            stream.shapes().take_room(entries, &mut tx.reply_room())?;
+        }
         let (group, mut changes) = (self.group, Changes::default());
         let last_id = group.last_id.max(self.terms.last_id);
         changes.put_group(word(args, 2), Group { last_id, ..group });

@@ -1,9 +1,9 @@
-//! XREADGROUP. It checks and weighs all streams, then changes one after the other, and then answers.
+//! XREADGROUP. It checks all streams and the size of its reply, then changes one after the other, and then answers.
 //!
 //! Its first run notes that the consumer was seen. A later run, during a wait, changes nothing unless it delivers: each
 //! change of a key runs those who wait for it again.
 
-use std::{collections::BTreeSet, ops::Range};
+use std::{collections::BTreeMap, ops::Range};
 
 use smallvec::SmallVec;
 
@@ -14,11 +14,11 @@ use super::{
     layout::{Consumer, Group, Pending, STREAM},
     request::{Request, begin_reply, begin_stream},
     stream::Stream,
-    work::{CHANGED, Work},
 };
 use crate::{
     command::{
         error::CommandError::{self, Fixed},
+        room::Room,
         types::words::{Checked, Done, Reply, key},
     },
     messages::Events,
@@ -97,7 +97,10 @@ pub(super) fn notify_of_visitor(tx: &mut Tx<'_>, key: Key<'_>, (group, name): (&
 
 impl<'a> Delivery<'a> {
     fn check(self, tx: &mut Tx<'_>, request: Request<'a>) -> Checked<'a, Asked<'a>> {
-        let (mut asked, mut work, mut met) = (SmallVec::new(), Work::default(), BTreeSet::new());
+        // The changes of each stream may have the name of the group, and that of the consumer twice.
+        tx.changes_room()
+            .check_count(request.keys.len(), self.group.len() + 2 * self.consumer.len())?;
+        let (mut asked, mut room, mut counts) = (SmallVec::new(), tx.reply_room(), BTreeMap::new());
         for (at, id) in request.ids.iter().enumerate() {
             let key = key(tx, request.keys, at)?;
             let stream = Stream::read(tx, key)?;
@@ -109,35 +112,36 @@ impl<'a> Delivery<'a> {
                 // Redis takes the greatest id for `>`.
                 id => Some(Id::parse(id)?).filter(|id| *id != Id::MAX),
             };
-            if request.keys.len() > 1 && !met.insert(key.bytes) {
-                // What a stream answers the second time depends on the first, so any entry may be in it.
-                work.add(stream.all.len().min(self.most).saturating_mul(CHANGED), 0);
-                stream.shapes().weigh(stream.all.range(stream.entries()), &mut work);
-            } else {
-                self.weigh((stream, group), behind, &mut work);
-            }
-            work.add(CHANGED, self.group.len() + 2 * self.consumer.len());
+            let delivered =
+                if request.keys.len() > 1 { counts.entry(key.bytes).or_default() } else { &mut 0 };
+            self.take_room((stream, group), (behind, delivered), &mut room)?;
             asked.push((key, behind));
-            if work.is_too_much() {
-                break;
-            }
         }
-        work.take_on(tx)?;
         Ok(asked)
     }
 
-    fn weigh(self, (stream, group): (Stream<'_>, Group), behind: Option<Id>, work: &mut Work) {
-        let shapes = stream.shapes();
-        if let Some(behind) = behind {
-            let consumer = stream.visitor(group, self.consumer, self.wall_ms);
-            let pending = self.history((stream, group), consumer, behind);
-            work.add(pending.len() * CHANGED, 0);
-            shapes.weigh(pending.filter_map(|pending| stream.entry(pending.id)), work);
-        } else {
-            let some = stream.entries_behind(group.last_id, self.most);
-            work.add(if self.needs_ack { some.len() * CHANGED } else { 0 }, 0);
-            shapes.weigh(stream.all.range(some), work);
-        }
+    /// Takes the room for what one stream answers. A request may name a stream several times, so `delivered` counts the
+    /// new entries that it has delivered from this stream before.
+    fn take_room(
+        self,
+        (stream, group): (Stream<'_>, Group),
+        (behind, delivered): (Option<Id>, &mut usize),
+        room: &mut Room,
+    ) -> Done<'static> {
+        let (shapes, new) = (stream.shapes(), stream.entries_behind(group.last_id, usize::MAX));
+        let next = new.start + *delivered;
+        let Some(behind) = behind else {
+            let len = (new.end - next).min(self.most);
+            *delivered += len;
+            return shapes.take_room(stream.all.range(next..next + len), room);
+        };
+        let consumer = stream.visitor(group, self.consumer, self.wall_ms);
+        let pending = self.history((stream, group), consumer, behind);
+        shapes
+            .take_room(pending.map(|pending| stream.entry(pending.id).unwrap_or_default()), room)?;
+        // The entries that this request has delivered are pending by now.
+        let first = stream.entries_behind(behind, usize::MAX).start.clamp(new.start, next);
+        shapes.take_room(stream.all.range(first..next).take(self.most), room)
     }
 
     /// The pending entries of the consumer that it asks for.

@@ -9,10 +9,12 @@ use super::{
     fields::{Reader, Writer},
     id::Id,
     layout::SHAPE,
-    work::Work,
 };
 use crate::{
-    command::types::words::Reply,
+    command::{
+        room::{FRAMING_SIZE, Room},
+        types::words::{Done, Reply},
+    },
     store::sequence::{Edit, Sequence},
 };
 
@@ -88,13 +90,15 @@ impl<'a> Shapes<'a> {
         }
     }
 
-    /// Adds the work of answering these entries.
+    /// Takes the room that these entries need in a reply.
     #[inline]
-    pub(super) fn weigh(&self, elements: impl Iterator<Item = &'a [u8]>, work: &mut Work) {
-        work.add_each(elements, |work, element| {
-            let Entry { len, names, .. } = self.entry(element);
-            work.add(1 + 2 * len, element.len() + names.map_or(0, |names| names.0.len()));
-        });
+    pub(super) fn take_room(
+        &self,
+        elements: impl Iterator<Item = &'a [u8]>,
+        room: &mut Room,
+    ) -> Done<'static> {
+        let entries = elements.map(|element| self.entry(element));
+        room.take_all(entries.map(|entry| entry.size() + (2 + 2 * entry.len) * (FRAMING_SIZE - 1)))
     }
 
     /// Answers a list of entries.
@@ -110,6 +114,12 @@ impl<'a> Shapes<'a> {
 }
 
 impl<'a> Entry<'a> {
+    /// The bytes of its names and values, and about one more for each.
+    #[inline]
+    pub(super) fn size(self) -> usize {
+        self.values.0.len() + self.names.map_or(0, |names| names.0.len())
+    }
+
     /// Names and values.
     #[inline(always)]
     pub(super) fn fields(mut self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> {

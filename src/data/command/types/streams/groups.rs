@@ -6,7 +6,6 @@ use super::{
     layout::{Facts, Group, STREAM},
     stream::Stream,
     words::{name, no_group},
-    work::{CHANGED, FOUND},
 };
 use crate::{
     command::{
@@ -93,11 +92,11 @@ pub(super) fn delete_consumer<'a>(
     let group = stream.group(name(args, 3)?).ok_or_else(|| no_group(args))?;
     let Some(consumer) = stream.consumer(group, consumer_name) else { return count(false, reply) };
     let pending = stream.pending_count(group, Some(consumer));
-    tx.take_on(pending * (FOUND + CHANGED / 2), 0)?;
-    let (stream, mut changes) = (Stream::again(tx, key), Changes::default());
+    let mut changes = Changes::default();
     changes.remove_consumer((stream, group), consumer_name, consumer);
     let edit = changes.edit(stream);
     tx.edit(key, STREAM, &edit);
+    tx.charge(pending, 0);
     count(pending, reply)
 }
 

@@ -9,7 +9,6 @@ use super::{
     progress::Summary,
     stream::{ALL_IDS, Stream},
     words::{NO_KEY, name, no_group},
-    work::{FOUND, Work},
 };
 use crate::{
     command::{
@@ -23,19 +22,19 @@ use base::proto::Args;
 
 /// The length of each list in XINFO STREAM FULL.
 const DEFAULT_COUNT: usize = 10;
-/// The work of describing one group or consumer.
-const DESCRIBED: usize = 8 * FOUND;
 
 pub(super) fn stream<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let (key, mut work) = (key(tx, args, 2)?, Work::default());
+    let (key, mut room) = (key(tx, args, 2)?, tx.reply_room());
     let stream = existing(tx, key)?;
     let (full, entries) = (full_count(args)?, stream.entries());
     if let Some(most) = full {
-        stream.shapes().weigh(stream.all.range(entries.clone()).take(most), &mut work);
-        weigh_groups(stream, most, &mut work);
+        stream.shapes().take_room(stream.all.range(entries.clone()).take(most), &mut room)?;
+        // Each pending entry of a group repeats the name of its consumer.
+        for (_, group) in stream.groups() {
+            let listed = stream.pending_in(group, None, ALL_IDS).take(most);
+            room.take_all(listed.map(|pending| stream.owner_name(group, pending).len()))?;
+        }
     }
-    work.take_on(tx)?;
-    let stream = Stream::again(tx, key);
     let (summary, shapes, entries) = (stream.summary(), stream.shapes(), stream.all.range(entries));
     let nodes = entries.len().div_ceil(NODE_LEN_MAX);
     reply.map(if full.is_some() { 9 } else { 10 });
@@ -73,10 +72,7 @@ pub(super) fn stream<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
 }
 
 pub(super) fn groups<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let (key, mut work) = (key(tx, args, 2)?, Work::default());
-    work.add_each(existing(tx, key)?.groups(), |work, (name, _)| work.add(DESCRIBED, name.len()));
-    work.take_on(tx)?;
-    let stream = Stream::again(tx, key);
+    let stream = existing(tx, key(tx, args, 2)?)?;
     let summary = stream.summary();
     reply.array(stream.groups().len());
     for (name, group) in stream.groups() {
@@ -90,12 +86,10 @@ pub(super) fn groups<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
 }
 
 pub(super) fn consumers<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let (key, mut work) = (key(tx, args, 2)?, Work::default());
+    let (key, wall_ms) = (key(tx, args, 2)?, tx.wall_ms);
     let stream = existing(tx, key)?;
     let group = stream.group(name(args, 3)?).ok_or_else(|| no_group(args))?;
-    work.add_each(stream.consumers(group), |work, (name, _)| work.add(DESCRIBED, name.len()));
-    work.take_on(tx)?;
-    let (stream, since) = (Stream::again(tx, key), |ms| tx.wall_ms.saturating_sub(ms) as i64);
+    let since = |ms| wall_ms.saturating_sub(ms) as i64;
     reply.array(stream.consumers(group).len());
     for (name, consumer) in stream.consumers(group) {
         reply.map(4);
@@ -122,19 +116,6 @@ fn full_count(args: Args<'_>) -> Checked<'_, Option<usize>> {
         }
         _ => Err(CommandError::SubcommandForm { command: "XINFO", subcommand: word(args, 1) }),
     }
-}
-
-fn weigh_groups(stream: Stream<'_>, most: usize, work: &mut Work) {
-    work.add_each(stream.groups(), |work, (name, group)| {
-        work.add(DESCRIBED, name.len());
-        work.add_each(stream.pending_in(group, None, ALL_IDS).take(most), |work, pending| {
-            work.add(2 * FOUND, stream.owner_name(group, pending).len());
-        });
-        work.add_each(stream.consumers(group), |work, (name, consumer)| {
-            let listed = stream.pending_count(group, Some(consumer)).min(most);
-            work.add(DESCRIBED + listed * 2 * FOUND, name.len());
-        });
-    });
 }
 
 fn put_consumers((stream, group): (Stream<'_>, Group), most: usize, reply: Reply<'_, '_>) {

@@ -26,7 +26,6 @@ mod progress;
 mod stream;
 mod whole;
 mod words;
-mod work;
 
 mod claiming;
 mod delivering;
@@ -38,7 +37,9 @@ mod request;
 mod writing;
 
 pub(crate) use id::Id;
-pub(crate) use whole::{Whole, WholeConsumer, WholeEntry, WholeGroup, WholePending, build, whole};
+pub(crate) use whole::{
+    Whole, WholeConsumer, WholeEntry, WholeGroup, WholePending, build, entry_sizes, whole,
+};
 
 use crate::command::{
     request::{Command, Fact},

@@ -8,7 +8,6 @@ use super::{
     layout::{Group, STREAM},
     stream::{ALL_IDS, Stream},
     words::{name, no_key_or_group, not_negative},
-    work::{FOUND, Work},
 };
 use crate::{
     command::{
@@ -18,7 +17,7 @@ use crate::{
     store::Key,
     tx::Tx,
 };
-use base::proto::Args;
+use base::{proto::Args, record::KEY_SIZE_MAX};
 
 /// Which pending entries XPENDING lists.
 #[derive(Clone, Debug)]
@@ -39,7 +38,6 @@ pub(super) fn xack<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
         }
     }
     let edit = changes.edit(stream);
-    tx.charge(args.len() + 2 * acknowledged, 0);
     tx.edit(key, STREAM, &edit);
     count(acknowledged, reply)
 }
@@ -56,9 +54,8 @@ pub(super) fn xpending<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>
 }
 
 fn sum_up<'a>(tx: &mut Tx<'_>, (key, group): (Key<'_>, Group), reply: Reply<'_, '_>) -> Done<'a> {
-    let (stream, mut work) = (Stream::again(tx, key), Work::default());
-    work.add_each(stream.consumers(group), |work, (name, _)| work.add(4 * FOUND, name.len()));
-    work.take_on(tx)?;
+    let consumers = Stream::again(tx, key).consumers(group).len();
+    tx.charge(consumers, 0);
     let stream = Stream::again(tx, key);
     let mut all = stream.pending_in(group, None, ALL_IDS);
     reply.array(4);
@@ -89,21 +86,16 @@ fn list<'a>(
     filter: Filter<'_>,
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
-    let (stream, mut work, mut found) = (Stream::again(tx, key), Work::default(), Vec::new());
+    let (stream, mut tried) = (Stream::again(tx, key), 0);
     let owner = filter.consumer.and_then(|name| stream.consumer(group, name));
     let most = if filter.consumer.is_some() && owner.is_none() { 0 } else { filter.most };
-    for pending in stream.pending_in(group, owner, filter.ids) {
-        if found.len() == most || work.is_too_much() {
-            break;
-        }
-        work.add(if owner.is_some() { FOUND } else { 1 }, 0);
-        if pending.idle_ms(tx.wall_ms) >= filter.idle_min_ms {
-            work.add(2 * FOUND, stream.owner_name(group, pending).len());
-            found.push(pending);
-        }
-    }
-    work.take_on(tx)?;
-    let stream = Stream::again(tx, key);
+    let all = stream.pending_in(group, owner, filter.ids).inspect(|_| tried += 1);
+    let found = Vec::from_iter(
+        all.filter(|pending| pending.idle_ms(tx.wall_ms) >= filter.idle_min_ms).take(most),
+    );
+    // Each pending entry repeats the name of its consumer.
+    let names = found.iter().map(|pending| stream.owner_name(group, *pending).len());
+    tx.reply_room().check(found.len() * KEY_SIZE_MAX, names)?;
     reply.array(found.len());
     for pending in found {
         reply.array(4);
@@ -112,6 +104,7 @@ fn list<'a>(
         reply.integer(pending.idle_ms(tx.wall_ms) as i64);
         reply.integer(pending.deliveries as i64);
     }
+    tx.charge(tried, 0);
     Ok(())
 }
 

@@ -9,7 +9,6 @@ use super::{
     request::{Request, begin_reply, begin_stream},
     stream::Stream,
     words::not_negative,
-    work::Work,
 };
 use crate::{
     command::{
@@ -42,7 +41,7 @@ pub(super) fn xrange<'a, const IS_REVERSED: bool>(
         }
         most = not_negative(args, at + 1)?;
     }
-    let (key, mut work) = (key(tx, args, 1)?, Work::default());
+    let (key, mut room) = (key(tx, args, 1)?, tx.reply_room());
     let (whole_size_max, stream) = (tx.whole_size_max, Stream::read(tx, key)?);
     if most == 0 && stream.exists() {
         reply.null_list();
@@ -55,13 +54,12 @@ pub(super) fn xrange<'a, const IS_REVERSED: bool>(
         reply.array(len);
         return tx.answer_in_slices((key, (some, IS_REVERSED)), reply, show);
     }
-    stream.shapes().weigh(stream.all.range(some.clone()), &mut work);
-    work.take_on(tx)?;
-    let stream = Stream::again(tx, key);
+    let (shapes, entries) = (stream.shapes(), stream.all.range(some));
+    shapes.take_room(entries.clone(), &mut room)?;
     if IS_REVERSED {
-        stream.shapes().write(stream.all.range(some).rev(), reply);
+        shapes.write(entries.rev(), reply);
     } else {
-        stream.shapes().write(stream.all.range(some), reply);
+        shapes.write(entries, reply);
     }
     Ok(())
 }
@@ -73,7 +71,7 @@ fn show<'a>(held: Collection<'a>, slice: &mut Slice<'a, '_, '_>) {
 
 /// While it waits, its memo has the id that each `$` stood for.
 pub(super) fn xread<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let (request, mut work) = (Request::parse(tx, args, false)?, Work::default());
+    let (request, mut room) = (Request::parse(tx, args, false)?, tx.reply_room());
     let (mut resolved, mut memo) = (tx.memo().map(Reader), Writer::new());
     let (mut found, whole_size_max) = (SmallVec::<[_; 2]>::new(), tx.whole_size_max);
     for (at, id) in request.ids.iter().enumerate() {
@@ -94,9 +92,11 @@ pub(super) fn xread<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
         };
         let some = stream.entries_behind(last, request.most);
         if share_of(stream.all, some.len()) > whole_size_max {
+            // The last entry of a reply in slices is written at once.
+            stream.shapes().take_room(stream.all.range(some.end - 1..some.end), &mut room)?;
             found.push((key, some, false));
         } else if !some.is_empty() {
-            stream.shapes().weigh(stream.all.range(some.clone()), &mut work);
+            stream.shapes().take_room(stream.all.range(some.clone()), &mut room)?;
             found.push((key, some, true));
         }
     }
@@ -108,7 +108,6 @@ pub(super) fn xread<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
         }
         return Ok(());
     }
-    work.take_on(tx)?;
     begin_reply(found.len(), reply);
     for (key, some, is_whole) in found {
         begin_stream(key.bytes, reply);

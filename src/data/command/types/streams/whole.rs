@@ -89,6 +89,13 @@ pub(crate) fn whole(collection: Collection<'_>) -> Whole {
     }
 }
 
+/// About how many bytes each entry has, with the names of its fields.
+pub(crate) fn entry_sizes(collection: Collection<'_>) -> impl Iterator<Item = usize> {
+    let stream = Stream { all: collection.elements };
+    let shapes = stream.shapes();
+    stream.all.range(stream.entries()).map(move |element| shapes.entry(element).size())
+}
+
 /// The edit that makes this stream of no elements. Only its entries must be in order.
 ///
 /// None if no commands could have made it: entries are out of order, without fields, beyond the last id or more than

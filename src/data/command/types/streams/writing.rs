@@ -25,6 +25,8 @@ const DEFAULT_LIMIT: usize = 100 * NODE_LEN_MAX;
 /// prime number, because applications trim with every second or third entry too.
 const STRIDE: usize = 7;
 const SHORT_LEN_MAX: usize = 2 * NODE_LEN_MAX;
+/// Bytes of all names and values of an entry, as in Redis. Only a script can put a larger entry together.
+const ENTRY_SIZE_MAX: usize = 1 << 30;
 
 const TWO_RULES: &str =
     "ERR syntax error, MAXLEN and MINID options at the same time are not compatible";
@@ -78,7 +80,13 @@ pub(super) fn xadd<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
     } else if matches!(options.id, NewId::Exactly(Id::MIN)) {
         return Err(Fixed("ERR The ID specified in XADD must be greater than 0-0"));
     }
-    fields.iter().try_for_each(|word| checked_value(word).map(drop))?;
+    let mut size = 0;
+    for word in fields.iter() {
+        size += checked_value(word, tx.limits.value_size_max)?.len();
+    }
+    if size > ENTRY_SIZE_MAX {
+        return Err(Fixed("ERR Elements are too large to be stored"));
+    }
     let (key, wall_ms, edit) = (key(tx, args, 1)?, tx.wall_ms, &mut Edit::new());
     let stream = Stream::to_change(tx, key)?;
     if !stream.exists() {
@@ -140,7 +148,6 @@ pub(super) fn xdel<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
         changes.put_facts(facts);
     }
     let edit = changes.edit(stream);
-    tx.charge(args.len(), 0);
     tx.edit(key, STREAM, &edit);
     count(deleted, reply)
 }

@@ -16,7 +16,6 @@ use super::{
     unfold::Unfolding,
 };
 use crate::store::{
-    arena::CELL_SIZE_MAX,
     cursor::PageCursor,
     garbage::Garbage,
     key::{Key, PREFETCH_MAX},
@@ -26,7 +25,7 @@ use crate::store::{
 use base::{
     buffer::Shared,
     probe::{Flaw, flawed},
-    record::{Encoded, Record, STRONG_VALUE_SIZE_MAX, Version},
+    record::{Encoded, Record, Version},
     shards::Layout,
 };
 use std::sync::Arc;
@@ -289,11 +288,6 @@ impl Tables {
     #[must_use]
     pub const fn keys_and_bytes(&self) -> (u64, u64) {
         self.keys_and_bytes
-    }
-
-    /// No value of a database is longer.
-    pub(crate) fn value_size_max(&self, db: StrongDb) -> usize {
-        if self.database(db).has_large() { STRONG_VALUE_SIZE_MAX } else { CELL_SIZE_MAX }
     }
 
     /// Whether any key expires.

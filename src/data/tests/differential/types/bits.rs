@@ -53,6 +53,7 @@ fn bits_are_those_of_redis() {
 #[test]
 fn bits_log_what_changes_and_stay_within_the_size_of_a_string() {
     let mut host = Host::new(4, 1);
+    host.limits.value_size_max = 16 << 20;
     let mut run = |line: &str| {
         let ran = host.lead(&Ask::One(words(line)));
         (String::from_utf8(ran.reply).expect("text"), ran.changes.len())
@@ -64,5 +65,6 @@ fn bits_log_what_changes_and_stay_within_the_size_of_a_string() {
     run("SETBIT b 9000 1");
     assert!(run("BITOP OR a a b").1 < 200);
     assert_eq!(run("BITPOS a 1 1").0, ":9000\r\n");
-    assert!(run(&format!("BITOP XOR b{}", " a".repeat(40))).0.starts_with("-ERR this would keep"));
+    assert_eq!(run(&format!("BITOP XOR c b{}", " a".repeat(40_000))).0, ":16777216\r\n");
+    assert_eq!(run("BITPOS c 1").0, ":9000\r\n");
 }

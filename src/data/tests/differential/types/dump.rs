@@ -233,8 +233,9 @@ fn what_expands_too_far_or_does_not_exist_here_is_refused() {
     assert!(rdb::load(&list(3), 1 << 20).is_ok_and(|value| value.is_ok()));
     assert_eq!(rdb::load(&list(4), 1 << 20), Ok(Err(Unfit::TooLarge)));
     let host = &mut Host::new(4, 1);
+    host.limits.changes_size_max = 32 << 20;
     for (payload, why) in [
-        (list(200), "over 32 MiB"),
+        (list(200), "more than one request can write"),
         (rdb::seal(b"\x16\x01\x05\x01f\x01v".to_vec(), 12), "fields expire"),
         (rdb::seal(b"\x16\x01\x01f\x01v\x01\0\0\0\0\0\0\0".to_vec(), 80), "fields expire"),
         (rdb::seal(b"\x07\x01\x00".to_vec(), 12), "module"),

@@ -9,6 +9,7 @@ mod dump;
 mod geo;
 mod hashes;
 mod hyperloglog;
+mod limits;
 mod lists;
 mod sets;
 mod sort;

@@ -171,6 +171,7 @@ fn a_scan_misses_and_repeats_nothing_while_members_come_and_go() {
 #[test]
 fn replies_without_bounds_are_refused() {
     let host = &mut Host::new(4, 4);
+    host.limits.reply_size_max = 500 << 20;
     ask(host, "SADD s a");
     ask(host, &format!("HSET h f {}", "v".repeat(1 << 20)));
     for line in [
@@ -179,7 +180,7 @@ fn replies_without_bounds_are_refused() {
         "HRANDFIELD h -1000 WITHVALUES",
         &format!("HMGET h {}", each(0..1000, "f")),
     ] {
-        assert!(ask(host, line).starts_with("-ERR this would keep"), "{line:.50}");
+        assert!(ask(host, line).starts_with("-ERR the reply would"), "{line:.50}");
     }
     assert!(ask(host, "SRANDMEMBER none -9223372036854775807").starts_with("*0"));
     assert_eq!(ask(host, "HRANDFIELD h -1000").items.len(), 1000);

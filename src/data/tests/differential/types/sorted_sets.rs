@@ -190,7 +190,7 @@ fn random_members_are_fair_and_repeat_only_if_asked_to() {
             times.keys().eq(all.keys()) && times.values().all(|times| (55..145).contains(times))
         );
         assert!(all.contains_key(text(&ask(host, "ZRANDMEMBER k"))));
-        for huge in ["-9223372036854775807", "-4000000", "-9223372036854770000 WITHSCORES"] {
+        for huge in ["-9223372036854775807", "-400000000", "-9223372036854770000 WITHSCORES"] {
             assert!(ask(host, &format!("ZRANDMEMBER k {huge}")).starts_with("-ERR"));
         }
         assert!(ask(host, "ZRANDMEMBER absent").starts_with("$-1"));

@@ -321,6 +321,7 @@ fn streams_name_the_keys_that_they_read() {
 #[test]
 fn streams_refuse_a_reply_that_repeats_a_large_entry_too_often() {
     let host = &mut Host::new(4, 1);
+    host.limits.reply_size_max = 500 << 20;
     run(host, &format!("XADD a 1 f {};XGROUP CREATE a g 0", "v".repeat(1 << 20)));
     let [keys, zeros, ones] = [" a", " 0", " 1"].map(|word| word.repeat(600));
     for line in [
@@ -328,7 +329,7 @@ fn streams_refuse_a_reply_that_repeats_a_large_entry_too_often() {
         format!("XREADGROUP GROUP g c STREAMS a{keys} >{zeros}"),
         format!("XCLAIM a g c 0{ones} FORCE"),
     ] {
-        assert!(run(host, &line).starts_with("-ERR this would keep"), "{line:.20}");
+        assert!(run(host, &line).starts_with("-ERR the reply would"), "{line:.20}");
     }
     assert_eq!(run(host, "XINFO CONSUMERS a g"), "");
 }
