@@ -2,7 +2,7 @@
 //! values and records are part of the format, and are in [`crate::record`].
 
 use crate::{
-    record::{RECORD_SIZE_MAX, STRONG_VALUE_SIZE_MAX},
+    record::{RECORD_SIZE_MAX, STRONG_VALUE_SIZE_MAX, VALUE_SIZE_MAX},
     time::Millis,
 };
 
@@ -101,6 +101,9 @@ pub struct Limits {
     pub checkpoint_slice: usize,
     /// Bytes of one piece of a large request in the log. Changes of up to four times this size are one entry.
     pub entry_piece: usize,
+    /// Bytes of the longest string that a checkpoint, a snapshot or a slot move takes whole. A longer one goes in
+    /// pieces. Releases before protocol 19 read no pieces, and take strings up to this size.
+    pub whole_value_max: usize,
     /// Bytes of entries that a follower is sent ahead of its acknowledgements: what a fast disk takes during a sync.
     pub entries_window: u64,
     /// Bytes of entries that stay in memory for a member that lacks them. One that lacks more gets a snapshot.
@@ -146,6 +149,7 @@ impl Limits {
         checkpoint_rest: Millis(30_000),
         checkpoint_slice: 128 * 1024,
         entry_piece: 1024 * 1024,
+        whole_value_max: VALUE_SIZE_MAX,
         entries_window: 8 * 1024 * 1024,
         entries_kept: 64 * 1024 * 1024,
         entries_kept_for_snapshot: 1024 * 1024 * 1024,

@@ -22,7 +22,7 @@ use super::{
 use clap::Args;
 use log::{
     Entry,
-    archive::{Sizes, Writer},
+    archive::{self, Sizes, Writer},
 };
 use node::{
     backup::{BackupWriter, Keys, MalformedPart},
@@ -31,6 +31,7 @@ use node::{
 use serde_json::json;
 use std::{
     io::{self, Write as _},
+    os::unix::fs::FileExt as _,
     path::{Path, PathBuf},
     time::{Instant, SystemTime},
 };
@@ -132,6 +133,10 @@ impl Backup {
         };
         contents.finish().map_err(failed)?;
         let (_, Sizes { written, uncompressed }) = writer.finish().map_err(failed)?;
+        if contents.has_pieces() && output.path.is_some() {
+            let format = archive::format_with_pieces(part.is_some());
+            output.file.write_all_at(&format, archive::FORMAT_OFFSET).map_err(failed)?;
+        }
         output.publish()?;
         let (records, tombstones, took) =
             (contents.records(), contents.tombstones, begun.elapsed());

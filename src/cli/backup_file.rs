@@ -62,7 +62,7 @@ impl Contents {
                 self.tombstones += u64::from(record.value.is_none());
                 self.keys[record.db.index()] += u64::from(record.value.is_some());
                 self.has_old_table |= record.db == Db::STRONG;
-                self.add_to_digest(&record);
+                self.digest = digest_with(self.digest, &record);
             }
             Entry::Flush { db, version } => {
                 self.flushed[db.index()] = self.flushed[db.index()].max(Some(version));
@@ -79,6 +79,11 @@ impl Contents {
             return Err(invalid("it has database 0 twice, as records and as an image"));
         }
         self.reader.finish().map_err(invalid)
+    }
+
+    /// Whether some values are in pieces, which earlier releases can't read.
+    pub(super) const fn has_pieces(&self) -> bool {
+        self.reader.has_pieces()
     }
 
     pub(super) fn records(&self) -> u64 {
@@ -113,19 +118,17 @@ impl Contents {
             Piece::End => {}
             Piece::Keys(keys) => keys.iter().for_each(|(db, record)| {
                 self.image_keys[usize::from(db.number())] += 1;
-                self.digest ^= u64::from(db.number());
-                self.add_to_digest(&record);
+                self.digest = digest_with(self.digest ^ u64::from(db.number()), &record);
             }),
         }
         self.parts += 1;
         Ok(())
     }
+}
 
-    fn add_to_digest(&mut self, record: &Record<'_>) {
-        for part in [record.key, &record.version.to_bits().to_le_bytes()] {
-            self.digest = xxh3_64_with_seed(part, self.digest);
-        }
-    }
+fn digest_with(digest: u64, record: &Record<'_>) -> u64 {
+    let parts = [record.key, &record.version.to_bits().to_le_bytes()];
+    parts.iter().fold(digest, |digest, part| xxh3_64_with_seed(part, digest))
 }
 
 fn invalid(why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
@@ -158,6 +161,12 @@ impl BackupFile {
         let mut note = |entry: Entry<'_>| contents.note(entry).map_err(malformed);
         let header = read(&input, &mut note, &mut |offset| progress.bytes(offset, input.size))?;
         contents.finish().map_err(malformed)?;
+        // No checksum tells the formats with pieces from those without.
+        if archive::has_pieces(header.format) && !contents.has_pieces() {
+            return Err(malformed(invalid(
+                "damaged: its content is not of the format that it names",
+            )));
+        }
         Ok(Self { input, contents, header })
     }
 

@@ -29,7 +29,7 @@ use log::{
     Entry,
     archive::{Reader, Writer},
 };
-use node::backup::BackupWriter;
+use node::backup::{BackupWriter, CHANGE_SIZE_MAX};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::families::Families;
@@ -232,8 +232,11 @@ impl<'a> MergedCopy<'a> {
     }
 
     fn spill(&mut self) -> io::Result<()> {
-        let part = |_| Writer::new(tempfile::tempfile_in(self.folder)?, 0);
-        self.parts = (0..PARTS).map(part).collect::<Result<_, _>>()?;
+        let part = |_| {
+            Ok(Writer::new(tempfile::tempfile_in(self.folder)?, 0)?
+                .with_entry_size_max(CHANGE_SIZE_MAX))
+        };
+        self.parts = (0..PARTS).map(part).collect::<io::Result<_>>()?;
         let store = std::mem::replace(&mut self.store, Store::new(1, 0, self.seed));
         records(&store).try_for_each(|record| self.take(Entry::Record(record)))?;
         let tables = std::mem::replace(&mut self.tables, Tables::new(1, self.seed));
@@ -346,7 +349,7 @@ fn is_in_all_files(change: Change<'_>) -> bool {
 
 fn reopen(mut file: &File) -> io::Result<Reader<&File>> {
     file.rewind()?;
-    Reader::new(file)
+    Ok(Reader::new(file)?.with_entry_size_max(CHANGE_SIZE_MAX))
 }
 
 fn decode(encoded: &[u8]) -> io::Result<Change<'_>> {

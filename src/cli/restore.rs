@@ -15,7 +15,7 @@ use base::record::{Db, Record};
 use clap::{Args, ValueEnum};
 use data::rdb::Value;
 use log::{CheckpointWriter, Disk as _, Entry, OpenError, Owner, Seq};
-use node::backup::Keys;
+use node::backup::{BackupReader, Piece};
 use os::{Directory, NodeError};
 use serde_json::json;
 
@@ -245,14 +245,19 @@ fn walk_keys(
     visit: &mut impl FnMut(Destination, Record<'_>, Option<&Value>) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let (by_name, mut image) = (backup.contents.are_all_strong(), ImageValues::new());
+    let mut reader = BackupReader::default();
     let mut take = |entry: Entry<'_>| match entry {
         Entry::Record(record) if by_name && record.db != Db::STRONG => {
             visit(Destination::Level(record.db), record, None)
         }
         Entry::Record(record) => visit(Destination::Numbered(record.db.number()), record, None),
-        Entry::Strong(part) => {
-            Keys::of(part).changes().try_for_each(|change| image.take(change, visit))
-        }
+        Entry::Strong(part) => match reader.take(part) {
+            Ok(Piece::Keys(keys)) => {
+                keys.changes().try_for_each(|change| image.take(change, visit))
+            }
+            Ok(_) => Ok(()),
+            Err(error) => Err(Failure::Refused(format!("{}: {error}", backup.input.name))),
+        },
         _ => Ok(()),
     };
     backup.walk(&mut take, &mut |_| {})?;

@@ -19,6 +19,12 @@
 //! 3. The strong databases may be an image instead, in entries [`Entry::Strong`].
 //! 4. The image may have collections, and a block has room for the largest element of one.
 //! 5. The header says that it is only a part of a cluster. A whole one is still written in format 4.
+//! 6. Format 4 with values in pieces.
+//! 7. Format 5 with values in pieces.
+//!
+//! A writer learns only on its way whether a backup has pieces. So it writes format 4 or 5, and the number is
+//! [raised](format_with_pieces) afterwards where the output allows that. The checksums always cover the lower number.
+//! A backup that went through a pipe keeps that number, and earlier releases refuse it at its first piece.
 
 use std::{
     fmt::Display,
@@ -37,6 +43,10 @@ use base::record::{
 pub const MAGIC: &[u8] = b"quorabak";
 const FORMAT: u16 = 4;
 const FORMAT_OF_PART: u16 = 5;
+/// What pieces add to the number of either format.
+const RAISE_FOR_PIECES: u16 = 2;
+/// Where the header has the number of the format.
+pub const FORMAT_OFFSET: u64 = MAGIC.len() as u64;
 /// Far more than the layout of the largest cluster takes.
 const PART_SIZE_MAX: usize = 16 * 1024 * 1024;
 const FORMAT_WITHOUT_IMAGE: u16 = 2;
@@ -46,9 +56,20 @@ const HEAD_SIZE: usize = 8;
 const CHECKSUM_SIZE: usize = 8;
 /// A block ends with the entry that takes it to this size. LZ4 looks no further back.
 const BLOCK_SIZE: usize = 64 * 1024;
-/// An element of a collection may have two strings of the largest size, and one request may change a little more.
-pub const ENTRY_SIZE_MAX: usize = 2 * RECORD_SIZE_MAX + 4 * 1024 * 1024;
-const BLOCK_SIZE_MAX: usize = BLOCK_SIZE + ENTRY_SIZE_MAX;
+/// An element that is not cut into pieces may have two strings of 16 MiB, and a little more.
+const ENTRY_SIZE_MAX: usize = 2 * RECORD_SIZE_MAX + 4 * 1024 * 1024;
+
+/// The bytes to write at [`FORMAT_OFFSET`] of a backup that has pieces. `is_part`: it is of a part of its cluster.
+#[must_use]
+pub const fn format_with_pieces(is_part: bool) -> [u8; 2] {
+    (RAISE_FOR_PIECES + if is_part { FORMAT_OF_PART } else { FORMAT }).to_le_bytes()
+}
+
+/// Whether a backup in this format must have pieces.
+#[must_use]
+pub const fn has_pieces(format: u16) -> bool {
+    format > FORMAT_OF_PART
+}
 
 /// Bytes of a backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,6 +84,7 @@ pub struct Writer<W> {
     entries: Vec<u8>,
     checksum: u64,
     sizes: Sizes,
+    entry_size_max: usize,
 }
 
 impl<W: Write> Writer<W> {
@@ -77,14 +99,26 @@ impl<W: Write> Writer<W> {
         part.into_iter().fold(fixed, Body::long);
         out.write_all(&header)?;
         let sizes = Sizes { written: header.len() as u64, uncompressed: 0 };
-        Ok(Self { out, entries: Vec::new(), checksum: xxh3_64(&header), sizes })
+        Ok(Self {
+            out,
+            entries: Vec::new(),
+            checksum: xxh3_64(&header),
+            sizes,
+            entry_size_max: ENTRY_SIZE_MAX,
+        })
     }
 
-    /// Fails for an entry that its block has no room for. One of up to [`ENTRY_SIZE_MAX`] bytes always fits.
+    /// Allows longer entries than a backup may have, for a temporary file. Its reader must allow the same.
+    #[must_use]
+    pub fn with_entry_size_max(self, entry_size_max: usize) -> Self {
+        Self { entry_size_max, ..self }
+    }
+
+    /// Fails for an entry that its block has no room for. One within the limit for entries always fits.
     pub fn push(&mut self, entry: Entry<'_>) -> io::Result<()> {
         let start = self.entries.len();
         entry.encode(&mut self.entries);
-        if self.entries.len() > BLOCK_SIZE_MAX {
+        if self.entries.len() > BLOCK_SIZE + self.entry_size_max {
             self.entries.truncate(start);
             return Err(io::Error::new(
                 ErrorKind::InvalidInput,
@@ -134,6 +168,7 @@ pub struct Reader<R> {
     checksum: u64,
     block: Vec<u8>,
     entries: Vec<u8>,
+    entry_size_max: usize,
 }
 
 impl<R: Read> Reader<R> {
@@ -148,18 +183,28 @@ impl<R: Read> Reader<R> {
             checksum: 0,
             block,
             entries,
+            entry_size_max: ENTRY_SIZE_MAX,
         };
         reader.fill(HEADER_SIZE)?;
         let mut fields = Fields::of(reader.block.strip_prefix(MAGIC).unwrap_or_default());
         let (format, begun_ms) =
             fields.u16().zip(fields.u64()).ok_or_else(|| invalid(0, "it is no backup"))?;
-        if !(FORMAT_WITHOUT_IMAGE..=FORMAT_OF_PART).contains(&format) {
-            let known = format!("this version of quorate reads formats 1 to {FORMAT_OF_PART}");
+        let newest = FORMAT_OF_PART + RAISE_FOR_PIECES;
+        if !(FORMAT_WITHOUT_IMAGE..=newest).contains(&format) {
+            let known = format!("this version of quorate reads formats 1 to {newest}");
             return Err(invalid(0, format_args!("in format {format}; {known}")));
         }
-        let part = (format == FORMAT_OF_PART).then(|| reader.read_part()).transpose()?;
+        let written = if has_pieces(format) { format - RAISE_FOR_PIECES } else { format };
+        reader.block[MAGIC.len()..][..size_of::<u16>()].copy_from_slice(&written.to_le_bytes());
+        let part = (written == FORMAT_OF_PART).then(|| reader.read_part()).transpose()?;
         let (offset, checksum) = (reader.block.len() as u64, xxh3_64(&reader.block));
         Ok(Self { offset, format, begun_ms, part, checksum, ..reader })
+    }
+
+    /// See [`Writer::with_entry_size_max`].
+    #[must_use]
+    pub fn with_entry_size_max(self, entry_size_max: usize) -> Self {
+        Self { entry_size_max, ..self }
     }
 
     fn read_part(&mut self) -> io::Result<Vec<u8>> {
@@ -180,7 +225,7 @@ impl<R: Read> Reader<R> {
         let mut head = Fields::of(&self.block);
         let (size, packed) = head.u32().zip(head.u32()).ok_or_else(damaged)?;
         let (size, packed) = (size as usize, packed as usize);
-        if size > BLOCK_SIZE_MAX || packed > get_maximum_output_size(size) {
+        if size > BLOCK_SIZE + self.entry_size_max || packed > get_maximum_output_size(size) {
             return Err(damaged());
         }
         self.fill(packed + CHECKSUM_SIZE)?;

@@ -74,9 +74,12 @@ impl<D: Disk> CheckpointWriter<D> {
     /// Adds whole entries.
     ///
     /// # Panics
-    /// If `payload` does not consist of entries, or is longer than half of [`PAYLOAD_SIZE_MAX`].
+    /// If `payload` does not consist of entries, or does not fit into a frame behind the entries that were gathered.
     pub fn write(&mut self, disk: &mut D, payload: &[u8]) -> Result<(), DiskError> {
-        assert!(payload.len() <= PAYLOAD_SIZE_MAX / 2, "parts of a checkpoint have a limit");
+        assert!(
+            payload.len() <= PAYLOAD_SIZE_MAX - FRAME_SIZE,
+            "parts of a checkpoint have a limit"
+        );
         self.entries += count(payload).expect("a checkpoint consists of entries");
         if self.gathered.is_empty() && payload.len() >= FRAME_SIZE {
             return self.write_frame(disk, payload);

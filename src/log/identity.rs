@@ -32,7 +32,8 @@
 //! - `members` are the founders. Once the members have changed, the format is 3, and a line `map` follows
 //!   with the map in Base64. The log may have a later one.
 //! - The format is 4, with or without a map, once the log has records of Raft, 5 once it has had a collection,
-//!   and 6 once the cluster was given a shard.
+//!   and 6 once the cluster was given a shard. It is 7 once the log has had an entry in pieces or a value above 16 MiB.
+//!   A line `shards yes` after the history then says what format 6 says.
 //! - `checksum` is the xxh3 of the lines before it.
 //!
 //! The file is replaced as a whole: written under another name, synced and renamed.
@@ -64,11 +65,46 @@ const WITH_MAP: u16 = 3;
 /// What a directory has that earlier releases can't read, by the format of its identity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Format {
-    Raft = 4,
+    Raft,
     /// Keys of other types than strings.
-    Collections = 5,
+    Collections,
     /// What a shard knows about shards.
-    Shards = 6,
+    Shards,
+    /// Entries or values in pieces, or values above 16 MiB.
+    Pieces {
+        /// The directory also has what [`Format::Shards`] stands for.
+        has_shards: bool,
+    },
+}
+
+impl Format {
+    const NEWEST: u16 = 7;
+
+    const fn number(self) -> u16 {
+        match self {
+            Self::Raft => 4,
+            Self::Collections => 5,
+            Self::Shards => 6,
+            Self::Pieces { .. } => Self::NEWEST,
+        }
+    }
+
+    /// Whether the cluster of the directory was ever given a shard.
+    #[must_use]
+    pub const fn has_shards(self) -> bool {
+        matches!(self, Self::Shards | Self::Pieces { has_shards: true })
+    }
+
+    /// The format of a directory that has the content of both formats.
+    #[must_use]
+    pub fn with(self, other: Self) -> Self {
+        match self.max(other) {
+            Self::Pieces { .. } => {
+                Self::Pieces { has_shards: self.has_shards() || other.has_shards() }
+            }
+            newer => newer,
+        }
+    }
 }
 
 const TITLE: &str = "quorate identity";
@@ -192,10 +228,11 @@ pub fn recovered<D: Disk>(disk: &mut D) -> Result<(), DiskError> {
 
 /// Records what the log has, so that earlier releases refuse the directory by its format.
 pub fn upgraded<D: Disk>(disk: &mut D, format: Format) -> Result<(), DiskError> {
-    if Identity::load(disk)?.is_ok_and(|identity| identity.format >= Some(format)) {
+    let raised = |identity: &Identity| Some(identity.format.map_or(format, |old| old.with(format)));
+    if Identity::load(disk)?.is_ok_and(|identity| identity.format == raised(&identity)) {
         return Ok(());
     }
-    Identity::change(disk, |identity| Identity { format: Some(format), ..identity })
+    Identity::change(disk, |identity| Identity { format: raised(&identity), ..identity })
 }
 
 /// Records that the node goes on under a higher number: see [`History::renumber`].
@@ -283,7 +320,7 @@ impl Identity {
     fn text(&self) -> String {
         let Home { cluster, node, slots, members, map } = &self.home;
         let format = match (self.format, map) {
-            (Some(format), _) => format as u16,
+            (Some(format), _) => format.number(),
             (None, Some(_)) => WITH_MAP,
             (None, None) => FORMAT,
         };
@@ -295,10 +332,12 @@ impl Identity {
         let fsync = if self.run_info.everysec { EVERYSEC } else { ALWAYS };
         let boot = if self.run_info.boot.is_empty() { NO_BOOT } else { &self.run_info.boot };
         let ended = self.ended.map(|last| format!("ended {last}\n")).unwrap_or_default();
+        let has_shards = self.format == Some(Format::Pieces { has_shards: true });
+        let shards = if has_shards { "shards yes\n" } else { "" };
         let text = format!(
             "{TITLE} {format}\ncluster {cluster:016x}\nnode {}\nslots {slots}\n\
              incarnation {incarnation}\nbirth {directory_id}\nlost {lost}\nbegun {}\nfsync {fsync}\n\
-             boot {boot}\nmembers {members}\n{map}{ended}history {}\n",
+             boot {boot}\nmembers {members}\n{map}{ended}history {}\n{shards}",
             node.0, self.begun, self.history
         );
         let checksum = xxh3_64(text.as_bytes());
@@ -313,8 +352,8 @@ impl Identity {
         };
         let title = value(TITLE).and_then(|format| format.parse::<u16>().ok());
         let format = match title {
-            Some(format) if (FORMAT_OLDEST..=Format::Shards as u16).contains(&format) => format,
-            Some(found) => return Err(Fault::Format { found, known: Format::Shards as u16 }),
+            Some(format) if (FORMAT_OLDEST..=Format::NEWEST).contains(&format) => format,
+            Some(found) => return Err(Fault::Format { found, known: Format::NEWEST }),
             None => return Err(Fault::Identity),
         };
         let mut read = || {
@@ -347,6 +386,7 @@ impl Identity {
                 Some(history) => History::parse(history)?,
                 None => History::of_earlier_release(unheard, incarnation),
             };
+            let pieces = Format::Pieces { has_shards: value("shards").is_some() };
             Some(Self {
                 home,
                 incarnation,
@@ -356,9 +396,9 @@ impl Identity {
                 run_info,
                 ended,
                 history,
-                format: [Format::Raft, Format::Collections, Format::Shards]
+                format: [Format::Raft, Format::Collections, Format::Shards, pieces]
                     .into_iter()
-                    .find(|known| *known as u16 == format),
+                    .find(|known| known.number() == format),
             })
         };
         read().ok_or(Fault::Identity)

@@ -24,7 +24,7 @@ use std::{collections::VecDeque, fmt, ops::Range};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 pub use crate::strong::{
-    BackupReader, BackupWriter, ChangeCounts, Keys, MalformedPart, Piece, Replay,
+    BackupReader, BackupWriter, CHANGE_SIZE_MAX, ChangeCounts, Keys, MalformedPart, Piece, Replay,
 };
 use base::{
     probe::{Mutant, planted},

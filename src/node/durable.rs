@@ -39,8 +39,8 @@ impl Node {
     /// The same for what its directory has lost. Only its own log tells a shard which slots it owns (S1).
     pub fn objection_to_losses(&self, report: &log::Report) -> Option<&'static str> {
         let layout = self.replica.store.strong.layout();
-        let is_shard =
-            layout.map_or_else(|| report.format == Some(Format::Shards), Layout::is_sharded);
+        let is_shard = layout
+            .map_or_else(|| report.format.is_some_and(Format::has_shards), Layout::is_sharded);
         (is_shard && self.members.len() == 1 && report.loss == Loss::More)
             .then_some(MAY_HAVE_LOST_LAYOUT)
     }
@@ -195,7 +195,9 @@ impl Node {
     /// The directory is about to get what earlier releases can't read.
     fn supersede(&mut self) {
         let tables = &self.replica.store.strong;
+        let has_pieces = self.strong.has_logged_pieces() || tables.has_had_large_values();
         let format = Some(match (tables.has_had_layout(), tables.has_had_collections()) {
+            (has_shards, _) if has_pieces => Format::Pieces { has_shards },
             (true, _) => Format::Shards,
             (false, true) => Format::Collections,
             (false, false) => Format::Raft,

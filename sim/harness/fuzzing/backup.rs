@@ -34,7 +34,9 @@ fn strong_parts(mut entries: &[u8]) {
         let Entry::Strong(part) = entry else { continue };
         let replayed = replays.each_mut().map(|replay| replay.take(part, &mut |_| {}));
         if let Ok(Piece::Keys(keys)) = reader.take(part) {
-            assert_eq!((keys, replayed), (Keys::of(part), [Ok(()); 2]));
+            // The keys of a piece are those of the change that it completes.
+            assert!(keys == Keys::of(part) || Keys::of(part).changes().next().is_none());
+            assert_eq!(replayed, [Ok(()); 2]);
         }
     }
 }

@@ -62,6 +62,7 @@ pub(super) struct LimitsShape {
     checkpoint_rest: Millis,
     checkpoint_slice: usize,
     entry_piece: usize,
+    whole_value_max: usize,
     entries_window: u64,
     entries_kept: u64,
     entries_kept_for_snapshot: u64,

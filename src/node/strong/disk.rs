@@ -7,7 +7,8 @@ use super::{
     copies::Content,
     engine::{Checkpoint, Engine},
     founding::Founding,
-    stored::{Head, ImageReader, ImageWriter, Part},
+    pieces::Slices,
+    stored::{Head, ImageReader, ImageWriter, Part, load_keys},
 };
 use base::{
     probe::{Flaw, Hook, flawed, reached},
@@ -57,17 +58,21 @@ impl Engine {
                 self.backup = Some(version);
             }
             (Some(Part::Begin(head)), _) => self.begin_loading(head, tables),
-            (Some(Part::Keys(puts)), Content::Loading { reader, .. }) => {
-                _ = reader.on_keys(puts, tables)
+            (Some(part @ (Part::Keys(_) | Part::Piece(_))), Content::Loading { reader, .. }) => {
+                _ = reader.on_keys(&part, tables)
             }
-            (Some(Part::Keys(puts)), _) if is_alone => _ = tables.apply_all(puts, |_, _| {}),
+            (Some(part @ (Part::Keys(_) | Part::Piece(_))), _) if is_alone => {
+                _ = load_keys(&part, &mut self.joiner, tables)
+            }
             (Some(Part::End { parts }), Content::Loading { reader, .. })
                 if reader.is_whole(parts) =>
             {
                 self.content = Content::Whole;
             }
             _ if is_alone => {}
-            (Some(Part::End { .. } | Part::Keys(_)) | None, _) => self.content = Content::Missing,
+            (Some(Part::End { .. } | Part::Keys(_) | Part::Piece(_)) | None, _) => {
+                self.content = Content::Missing
+            }
         }
     }
 
@@ -206,7 +211,8 @@ impl Engine {
     pub(crate) fn begin_checkpoint(&mut self, tables: &mut Tables) {
         let mut records = VecDeque::from([Record::Promise(self.raft.promise())]);
         let image = if let Content::Loaded(head) = &self.content {
-            ImageWriter::new(head.clone(), tables.begin_image())
+            let image = tables.begin_image();
+            ImageWriter::new(head.clone(), Slices::new(image, self.limits.whole_value_max, tables))
         } else {
             let (image, mut previous) = (self.begin_image(tables), self.applied.committed());
             while let Some(entry) = self.raft.entry(previous.index.next()).cloned() {

@@ -12,6 +12,7 @@ use super::{
     message::Message,
     news::News,
     notes::Note,
+    pieces::{Joiner, Slices},
     post::Post,
     session::{Batch, Outcome, Session},
     sessions::Sessions,
@@ -103,6 +104,8 @@ pub(crate) struct Engine {
     leaderless_since: Option<Instant>,
     /// The disk gets what is due by this time: that of the last turn, or the end of time if this node stops.
     pub(super) writes_due: Instant,
+    /// Joins the large changes of the checkpoint while a node without peers starts.
+    pub(super) joiner: Joiner,
 }
 
 /// What a driver provides for long requests. It is no part of the node's state.
@@ -189,6 +192,7 @@ impl Engine {
             lua: lua::Engine::new(&limits),
             hooks: Hooks::default(),
             deadlines: Deadlines::default(),
+            joiner: Joiner::default(),
             all_are_strong: false,
             expired: 0,
             elections: Default::default(),
@@ -603,6 +607,7 @@ impl Engine {
             founding: self.applied.founding,
             snapshot,
         };
-        ImageWriter::new(head, self.applied.begin_image(&self.raft, tables))
+        let image = self.applied.begin_image(&self.raft, tables);
+        ImageWriter::new(head, Slices::new(image, self.limits.whole_value_max, tables))
     }
 }

@@ -10,6 +10,7 @@
 use super::{
     applied::Applied,
     engine::{Engine, Turn},
+    pieces::Slices,
     session::{Attempt, Confirmation, Outcome},
     stored::ImageWriter,
 };
@@ -54,6 +55,7 @@ impl Engine {
         self.propose(turn.tables);
         let has_room = self.sessions.exports() < IMAGES_MAX;
         let (is_sharded, all) = (turn.tables.sharded().is_some(), turn.tables.slots());
+        let whole_value_max = self.limits.whole_value_max;
         let Some(session) = self.sessions.get_mut(link) else { return };
         let Some(batch) = session.batches.front() else { return };
         let (context, mut out) = (&batch.requests.context, OutBuf::new());
@@ -89,12 +91,15 @@ impl Engine {
             }
             Ok(Command::Snapshot { slots: Some([first, last]) }) if session.export.is_none() => {
                 let slots = first.into()..u32::from(last) + 1;
-                let (image, layout) = begin((&mut self.applied, &self.raft), turn.tables, slots);
+                let (image, layout) =
+                    begin((&mut self.applied, &self.raft), turn.tables, (slots, whole_value_max));
                 session.export = Some(image);
                 reply.bulk(&layout.map_or_else(Vec::new, |layout| without_users(&layout).encode()));
             }
             Ok(_) => {
-                let whole = || begin((&mut self.applied, &self.raft), turn.tables, 0..all).0;
+                let whole = || {
+                    begin((&mut self.applied, &self.raft), turn.tables, (0..all, whole_value_max)).0
+                };
                 let image = session.export.get_or_insert_with(whole);
                 let mut part = Vec::new();
                 image.write(turn.tables, PART_SIZE, &mut part);
@@ -117,9 +122,9 @@ fn without_users(layout: &Layout) -> Layout {
 fn begin(
     (applied, raft): (&mut Applied, &Raft),
     tables: &mut Tables,
-    slots: Slots,
+    (slots, whole_value_max): (Slots, usize),
 ) -> (ImageWriter, Option<Arc<Layout>>) {
     let version = applied.committed_version().max(applied.floor(applied.committed().term));
     let (image, layout) = applied.begin_image_of(slots, raft, tables);
-    (ImageWriter::for_backup(version, image), layout)
+    (ImageWriter::for_backup(version, Slices::new(image, whole_value_max, tables)), layout)
 }

@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 
-use super::{founding::Founding, notes::Note, saved::MalformedPart, stored::Part};
+use super::{founding::Founding, notes::Note, pieces::Joiner, saved::MalformedPart, stored::Part};
 use base::{
     record::{Db, Version},
     shards::Layout,
@@ -29,6 +29,8 @@ pub struct Replay {
     founding: Founding,
     /// The parts with keys so far, while an image has not ended.
     loading: Option<u64>,
+    /// Joins the pieces of the large changes of an image.
+    joiner: Joiner,
     /// The keys are of a backup that no cluster has adopted.
     is_backup: bool,
     /// Some keys are not of an old table.
@@ -69,13 +71,19 @@ impl Replay {
                 (self.is_backup, self.has_own_keys) = (true, true);
             }
             Part::Begin(head) => self.begin(head.version, head.snapshot.last, head.founding, visit),
-            Part::End { parts } => self.has_gap |= self.loading.take() != Some(parts),
+            Part::End { parts } => {
+                self.has_gap |= self.loading.take() != Some(parts) || !self.joiner.is_empty()
+            }
             Part::Keys(puts) => {
-                match &mut self.loading {
-                    Some(parts) => *parts += 1,
-                    None => (self.has_gap, self.has_own_keys) = (true, true),
-                }
+                self.count_part();
                 self.apply(puts, visit)?;
+            }
+            Part::Piece(piece) => {
+                self.count_part();
+                match self.joiner.take(piece) {
+                    Ok(change) => self.apply(&change.unwrap_or_default(), visit)?,
+                    Err(_) => self.has_gap = true,
+                }
             }
             Part::Numbers { all_are_strong } => self.all_are_strong = all_are_strong,
             Part::Raft(record) => {
@@ -145,6 +153,14 @@ impl Replay {
     #[must_use]
     pub const fn counts(&self) -> ChangeCounts {
         self.counts
+    }
+
+    /// Counts a part with keys or with a piece.
+    const fn count_part(&mut self) {
+        match &mut self.loading {
+            Some(parts) => *parts += 1,
+            None => (self.has_gap, self.has_own_keys) = (true, true),
+        }
     }
 
     /// An image begins, in place of all earlier keys.

@@ -5,22 +5,26 @@
 //!
 //! A string or a small collection is one put. A large collection is the put of an empty one, and edits that push its
 //! elements. Other puts may come between these, but the next large collection begins only after the last of them.
+//! A put or an edit with a large value comes in [pieces](super::pieces).
 
 use std::fmt;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::stored::{END, KEYS, Part};
-use base::record::{Db, RECORD_SIZE_MAX, Record, Version, fields::Body};
+use super::{
+    pieces::{Joiner, Splitter},
+    stored::{END, KEYS, PIECE, Part},
+};
+use base::record::{Db, RECORD_SIZE_MAX, Record, VALUE_SIZE_MAX, Version, fields::Body};
 use data::store::{
     sequence::Step,
     strong::{Base, Change, StrongDb, is_empty_collection},
 };
 
-/// Bytes of a part that [`BackupWriter`] makes, unless one key takes more.
+/// Bytes of a part that [`BackupWriter`] makes, unless one whole change takes more.
 const PART_SIZE: usize = 32 * 1024;
-/// An answer to SNAPSHOT may have the largest element and the largest record besides small ones.
-const PART_SIZE_MAX: usize = 4 * RECORD_SIZE_MAX;
+/// An answer to SNAPSHOT may have the largest whole element and two of the largest whole records, besides small ones.
+const PART_SIZE_MAX: usize = 5 * RECORD_SIZE_MAX;
 
 /// What a part of a backup says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +36,7 @@ pub enum Piece<'a> {
     Begin(Version),
     /// The image is whole.
     End,
-    /// A key may come again, with the same content.
+    /// A key may come again, with the same content. Of the pieces of a large change only the last one has keys.
     Keys(Keys<'a>),
 }
 
@@ -41,7 +45,7 @@ pub enum Piece<'a> {
 pub struct Keys<'a>(&'a [u8]);
 
 impl<'a> Keys<'a> {
-    /// Those of a part that a [`BackupReader`] has accepted. Other parts than keys have none.
+    /// Those of a part that a [`BackupReader`] has accepted. Other parts, pieces included, have none.
     #[must_use]
     pub fn of(part: &'a [u8]) -> Self {
         Self(part.strip_prefix(&[KEYS]).unwrap_or_default())
@@ -81,9 +85,15 @@ impl fmt::Display for MalformedPart {
 
 impl std::error::Error for MalformedPart {}
 
-/// Checks the parts of a backup, or the answers to SNAPSHOT, in their order. It keeps no keys.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct BackupReader(Stage);
+/// Checks the parts of a backup, or the answers to SNAPSHOT, in their order. It keeps one large change at most.
+#[derive(Clone, Debug, Default)]
+pub struct BackupReader {
+    stage: Stage,
+    joiner: Joiner,
+    /// The change that the last part has completed.
+    joined: Vec<u8>,
+    has_pieces: bool,
+}
 
 #[derive(Clone, Copy, Debug, Default)]
 enum Stage {
@@ -103,11 +113,13 @@ impl BackupReader {
     ///
     /// # Errors
     /// If it is malformed, or can't come here.
-    pub fn take<'a>(&mut self, part: &'a [u8]) -> Result<Piece<'a>, MalformedPart> {
+    pub fn take<'a>(&'a mut self, part: &'a [u8]) -> Result<Piece<'a>, MalformedPart> {
         let decoded = Part::decode(part).filter(|_| part.len() <= PART_SIZE_MAX);
-        match (decoded.ok_or(MalformedPart::UNREADABLE)?, &mut self.0) {
+        self.joined = Vec::new();
+        match (decoded.ok_or(MalformedPart::UNREADABLE)?, &mut self.stage) {
             (Part::Backup(version), Stage::Before | Stage::Within { .. }) => {
-                self.0 = Stage::Within { version, parts: 0, open: None };
+                self.stage = Stage::Within { version, parts: 0, open: None };
+                self.joiner = Joiner::default();
                 Ok(Piece::Begin(version))
             }
             (Part::Keys(puts), Stage::Within { version, parts, open }) => {
@@ -115,9 +127,18 @@ impl BackupReader {
                 *parts += 1;
                 Ok(Piece::Keys(Keys(puts)))
             }
+            (Part::Piece(piece), Stage::Within { version, parts, open }) => {
+                let joined = self.joiner.take(piece).map_err(|_| MalformedPart::MISSING)?;
+                (self.joined, self.has_pieces) = (joined.unwrap_or_default(), true);
+                Change::all(&self.joined).try_for_each(|change| check(change, *version, open))?;
+                *parts += 1;
+                Ok(Piece::Keys(Keys(&self.joined)))
+            }
             (Part::End { parts: all }, Stage::Within { parts, .. }) => {
-                (all == *parts).then_some(()).ok_or(MalformedPart::MISSING)?;
-                self.0 = Stage::After;
+                (all == *parts && self.joiner.is_empty())
+                    .then_some(())
+                    .ok_or(MalformedPart::MISSING)?;
+                self.stage = Stage::After;
                 Ok(Piece::End)
             }
             (Part::Numbers { all_are_strong }, Stage::Before | Stage::After) => {
@@ -127,12 +148,22 @@ impl BackupReader {
         }
     }
 
+    /// Whether a part so far was a piece, which releases before protocol 19 can't read.
+    #[must_use]
+    pub const fn has_pieces(&self) -> bool {
+        self.has_pieces
+    }
+
     /// There are no more parts.
     ///
     /// # Errors
     /// If an image has begun and not ended.
     pub const fn finish(&self) -> Result<(), MalformedPart> {
-        if matches!(self.0, Stage::Within { .. }) { Err(MalformedPart::MISSING) } else { Ok(()) }
+        if matches!(self.stage, Stage::Within { .. }) {
+            Err(MalformedPart::MISSING)
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -186,8 +217,11 @@ impl BackupWriter {
     pub fn push<E>(
         &mut self,
         change: Change<'_>,
-        write: impl FnOnce(&[u8]) -> Result<(), E>,
+        mut write: impl FnMut(&[u8]) -> Result<(), E>,
     ) -> Result<(), E> {
+        if change.is_large(VALUE_SIZE_MAX) {
+            return self.push_in_pieces(change, PART_SIZE, write);
+        }
         let before = self.part.len();
         change.encode(&mut self.part);
         if self.part.len() > PART_SIZE && before > 1 {
@@ -199,11 +233,34 @@ impl BackupWriter {
         Ok(())
     }
 
-    pub fn finish<E>(&mut self, mut write: impl FnMut(&[u8]) -> Result<(), E>) -> Result<(), E> {
-        if self.part != [KEYS] {
+    /// Adds a change in pieces of `size` bytes. [`BackupWriter::push`] does so if the change needs it.
+    pub fn push_in_pieces<E>(
+        &mut self,
+        change: Change<'_>,
+        size: usize,
+        mut write: impl FnMut(&[u8]) -> Result<(), E>,
+    ) -> Result<(), E> {
+        self.end_part(&mut write)?;
+        let mut splitter = Splitter::copy_of(&change);
+        while splitter.left() > 0 {
+            let mut part = vec![PIECE];
+            splitter.write(size, &mut part);
             self.parts += 1;
-            write(&std::mem::replace(&mut self.part, vec![KEYS]))?;
+            write(&part)?;
         }
+        Ok(())
+    }
+
+    fn end_part<E>(&mut self, write: impl FnOnce(&[u8]) -> Result<(), E>) -> Result<(), E> {
+        if self.part == [KEYS] {
+            return Ok(());
+        }
+        self.parts += 1;
+        write(&std::mem::replace(&mut self.part, vec![KEYS]))
+    }
+
+    pub fn finish<E>(&mut self, mut write: impl FnMut(&[u8]) -> Result<(), E>) -> Result<(), E> {
+        self.end_part(&mut write)?;
         let mut part = Vec::new();
         Body::of(&mut part).u8(END).u64(self.parts);
         write(&part)
@@ -237,7 +294,7 @@ mod tests {
         }
     }
 
-    /// An image with one key in each database.
+    /// An image with one key in each database. That of database 5 is in pieces.
     fn image(version: Version) -> Vec<Vec<u8>> {
         let mut parts = Vec::new();
         let mut write = |part: &[u8]| {
@@ -246,18 +303,23 @@ mod tests {
         };
         let mut writer = BackupWriter::begin(version, &mut write).unwrap();
         for db in StrongDb::all() {
-            writer.push(Change::Put { db, record: record(b"k") }, &mut write).unwrap();
+            let put = Change::Put { db, record: record(b"k") };
+            match db.number() {
+                5 => writer.push_in_pieces(put, 3000, &mut write).unwrap(),
+                _ => writer.push(put, &mut write).unwrap(),
+            }
         }
         writer.finish(write).unwrap();
         parts
     }
 
-    fn read(parts: &[Vec<u8>]) -> Result<Vec<(StrongDb, Record<'_>)>, MalformedPart> {
+    fn read(parts: &[Vec<u8>]) -> Result<Vec<StrongDb>, MalformedPart> {
         let (mut reader, mut all) = (BackupReader::default(), Vec::new());
         for part in parts {
             match reader.take(part)? {
                 Piece::Begin(_) => all.clear(),
-                Piece::Keys(keys) => all.extend(keys.iter()),
+                Piece::Keys(keys) => all
+                    .extend(keys.iter().filter(|(_, one)| *one == record(b"k")).map(|(db, _)| db)),
                 Piece::AllAreStrong(_) | Piece::End => {}
             }
         }
@@ -266,9 +328,9 @@ mod tests {
 
     #[test]
     fn an_image_is_read_back_also_after_one_that_broke_off() {
-        let (parts, all) = (image(VERSION), StrongDb::all().map(|db| (db, record(b"k"))).collect());
+        let (parts, all) = (image(VERSION), StrongDb::all().collect());
         assert!(parts.len() > 4 && parts.iter().all(|part| part.len() <= PART_SIZE));
-        let again = [&parts[..3], &parts, &[BackupWriter::all_are_strong()]].concat();
+        let again = [&parts[..4], &parts, &[BackupWriter::all_are_strong()]].concat();
         assert_eq!(read(&again), Ok(all));
         assert_eq!(read(&parts), read(&again));
     }

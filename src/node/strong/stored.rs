@@ -4,10 +4,11 @@
 //!   kind u8, then  1 raft   a record of Raft
 //!                  2 begin  the version of the tables u128, the founding, a snapshot record of Raft
 //!                  3 keys   puts and edits, as changes are encoded
-//!                  4 end    the number of parts with keys, u64
+//!                  4 end    the number of parts with keys or pieces, u64
 //!                  5 numbers  whether all databases are strong, u8
 //!                  6 backup   a version u128, at least that of each key
 //!                  7 adopted  nothing
+//!                  8 piece    a piece of a large put or edit, as the module `pieces` has it
 //! ```
 //! The log has records of Raft, and `numbers`. A checkpoint has an image, from `begin` to `end`, and then the promise
 //! and the entries after the image. A follower that is far behind is sent an image in the same parts.
@@ -15,12 +16,15 @@
 //! A backup has an image that begins with `backup` instead. In a restored directory that image counts only if `adopted`
 //! follows before any record of Raft: the node may as well replace a lost disk in a cluster that runs.
 
-use super::founding::Founding;
+use super::{
+    founding::Founding,
+    pieces::{ChangePiece, Joiner, SliceKind, Slices},
+};
 use base::record::{
     Version,
     fields::{Body, Fields},
 };
-use data::store::strong::{ImageId, Tables};
+use data::store::strong::Tables;
 use raft::{Record, Snapshot};
 
 const RAFT: u8 = 1;
@@ -30,6 +34,7 @@ pub(super) const END: u8 = 4;
 const NUMBERS: u8 = 5;
 const BACKUP: u8 = 6;
 const ADOPTED: u8 = 7;
+pub(super) const PIECE: u8 = 8;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Part<'a> {
@@ -45,6 +50,7 @@ pub(super) enum Part<'a> {
     Numbers {
         all_are_strong: bool,
     },
+    Piece(ChangePiece<'a>),
     Raft(Record),
 }
 
@@ -93,6 +99,7 @@ impl<'a> Part<'a> {
             ADOPTED => Self::Adopted,
             BACKUP => Self::Backup(fields.version()?),
             KEYS => Self::Keys(fields.rest()?),
+            PIECE => Self::Piece(ChangePiece::decode(fields.rest()?)?),
             END => Self::End { parts: fields.u64()? },
             NUMBERS => Self::Numbers { all_are_strong: fields.flag()? },
             _ => return None,
@@ -106,23 +113,22 @@ impl<'a> Part<'a> {
 pub(super) struct ImageWriter {
     /// The first part, until it is written.
     first: Vec<u8>,
-    /// Until all its keys are.
-    image: Option<ImageId>,
+    slices: Slices,
     parts: u64,
     is_done: bool,
 }
 
 impl ImageWriter {
-    pub(super) fn new(head: Head, image: ImageId) -> Self {
+    pub(super) fn new(head: Head, slices: Slices) -> Self {
         let mut first = Vec::new();
         Part::encode_begin(head, &mut first);
-        Self { first, image: Some(image), parts: 0, is_done: false }
+        Self { first, slices, parts: 0, is_done: false }
     }
 
-    pub(super) fn for_backup(version: Version, image: ImageId) -> Self {
+    pub(super) fn for_backup(version: Version, slices: Slices) -> Self {
         let mut first = Vec::new();
         Part::encode_backup(version, &mut first);
-        Self { first, image: Some(image), parts: 0, is_done: false }
+        Self { first, slices, parts: 0, is_done: false }
     }
 
     pub(super) const fn is_done(&self) -> bool {
@@ -133,12 +139,13 @@ impl ImageWriter {
     pub(super) fn write(&mut self, tables: &mut Tables, size: usize, out: &mut Vec<u8>) {
         if !self.first.is_empty() {
             out.append(&mut self.first);
-        } else if let Some(image) = self.image {
-            out.push(KEYS);
+        } else if !self.slices.is_done() {
+            out.push(match self.slices.next_kind() {
+                SliceKind::Changes => KEYS,
+                SliceKind::Piece => PIECE,
+            });
             self.parts += 1;
-            if tables.read_image(image, size, |change| change.encode(out)) {
-                self.abandon(tables);
-            }
+            self.slices.write(tables, size, out);
         } else {
             Body::of(out).u8(END).u64(self.parts);
             self.is_done = true;
@@ -147,7 +154,7 @@ impl ImageWriter {
 
     /// Frees what the image holds.
     pub(super) fn abandon(&mut self, tables: &mut Tables) {
-        self.image.take().into_iter().for_each(|image| tables.end_image(image));
+        self.slices.abandon(tables);
     }
 }
 
@@ -156,6 +163,7 @@ impl ImageWriter {
 pub(super) struct ImageReader {
     pub(super) head: Head,
     parts: u64,
+    joiner: Joiner,
 }
 
 impl ImageReader {
@@ -163,18 +171,34 @@ impl ImageReader {
     pub(super) fn begin(head: Head, tables: &mut Tables) -> Self {
         tables.keep_undo(false);
         tables.reset(head.version);
-        Self { head, parts: 0 }
+        Self { head, parts: 0, joiner: Joiner::default() }
     }
 
-    /// Returns false if they can't be read.
-    pub(super) fn on_keys(&mut self, puts: &[u8], tables: &mut Tables) -> bool {
-        let is_read = tables.apply_all(puts, |_, _| {});
+    /// See [`load_keys`].
+    pub(super) fn on_keys(&mut self, part: &Part<'_>, tables: &mut Tables) -> bool {
+        let is_read = load_keys(part, &mut self.joiner, tables);
         self.parts += u64::from(is_read);
         is_read
     }
 
     /// Whether no part is missing.
     pub(super) const fn is_whole(&self, parts: u64) -> bool {
-        self.parts == parts
+        self.parts == parts && self.joiner.is_empty()
+    }
+}
+
+/// Applies a part with keys, or the change that a piece completes. Returns false if the changes can't be read, or the
+/// piece is out of place.
+pub(super) fn load_keys(part: &Part<'_>, joiner: &mut Joiner, tables: &mut Tables) -> bool {
+    match *part {
+        Part::Keys(puts) => tables.apply_all(puts, |_, _| {}),
+        Part::Piece(piece) => {
+            tables.note_large_value();
+            let joined = joiner.take(piece);
+            joined.is_ok_and(|change| {
+                change.is_none_or(|change| tables.apply_all(&change, |_, _| {}))
+            })
+        }
+        _ => false,
     }
 }

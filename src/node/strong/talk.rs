@@ -268,10 +268,10 @@ impl Engine {
                 self.content =
                     Content::Loading { from: (leader, number), size: bytes.len() as u64, reader };
             }
-            (Part::Keys(puts), Content::Loading { from, size, reader })
+            (part @ (Part::Keys(_) | Part::Piece(_)), Content::Loading { from, size, reader })
                 if *from == (leader, number) =>
             {
-                reader.on_keys(puts, turn.tables).then_some(()).ok_or(MALFORMED)?;
+                reader.on_keys(&part, turn.tables).then_some(()).ok_or(MALFORMED)?;
                 *size += bytes.len() as u64;
                 self.post.send(leader, &Message::Copied { number, size: *size });
             }
@@ -281,7 +281,7 @@ impl Engine {
                 reader.is_whole(parts).then_some(()).ok_or(MALFORMED)?;
                 self.content = Content::Loaded(reader.head.clone());
             }
-            (Part::Begin(_) | Part::End { .. } | Part::Keys(_), _) => {
+            (Part::Begin(_) | Part::End { .. } | Part::Keys(_) | Part::Piece(_), _) => {
                 self.post.send(leader, &Message::Declined { number })
             }
             (Part::Adopted | Part::Backup(_) | Part::Numbers { .. } | Part::Raft(_), _) => {

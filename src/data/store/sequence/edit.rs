@@ -112,6 +112,12 @@ fn write_element(parts: &[&[u8]], out: &mut Vec<u8>) {
     }
 }
 
+/// Writes the step that pushes an element of `size` bytes, without the element.
+pub(in crate::store) fn write_push_head(size: usize, out: &mut Vec<u8>) {
+    out.push(PUSH);
+    write_varint(size as u64, |byte| out.push(byte));
+}
+
 #[inline(always)]
 fn write_removal(some: Range<usize>, out: &mut Vec<u8>) {
     write_start(REMOVE, some.start, out);

@@ -69,6 +69,11 @@ impl Leaf {
         Pack::of(self.bytes())
     }
 
+    /// Its memory, and where in that an element is.
+    pub(super) fn share(&self, at: usize) -> (Arc<[u8]>, Range<usize>) {
+        (Arc::clone(&self.room), self.pack().span(at..at + 1))
+    }
+
     /// How many of its `len` elements are less than the probe.
     #[inline(always)]
     pub(super) fn rank_of(&self, probe: Probe<'_>, (guess, len): (Guess, usize)) -> usize {

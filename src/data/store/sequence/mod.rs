@@ -19,8 +19,8 @@ mod search;
 mod tree;
 mod view;
 
-pub(super) use edit::INVERTED_MAX;
 pub use edit::{Edit, Effect, Step, Steps, split_varint, write_varint};
+pub(super) use edit::{INVERTED_MAX, write_push_head};
 pub use pack::Pack;
 pub use tree::{Pruned, Tree};
 pub use view::{Elements, Sequence};

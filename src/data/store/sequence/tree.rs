@@ -83,10 +83,22 @@ impl Tree {
     /// The leaf that has a rank, and the rank of its first element.
     #[inline]
     pub(super) fn leaf(&self, rank: usize) -> (Pack<'_>, usize) {
+        let (leaf, first) = self.find_leaf(rank);
+        (leaf.pack(), first)
+    }
+
+    /// An element without a copy: the memory of its leaf, and where in that it is. Later changes don't affect it.
+    pub(in crate::store) fn share(&self, rank: usize) -> (Arc<[u8]>, Range<usize>) {
+        let (leaf, first) = self.find_leaf(rank);
+        leaf.share(rank - first)
+    }
+
+    #[inline(always)]
+    fn find_leaf(&self, rank: usize) -> (&Leaf, usize) {
         let (mut node, mut first) = (&self.root, 0);
         loop {
             match node {
-                Node::Leaf(leaf) => return (leaf.pack(), first),
+                Node::Leaf(leaf) => return (leaf, first),
                 Node::Branch(children, _) => {
                     let at = holder(children, rank - first);
                     (node, first) = (&children[at].node, first + start(children, at));

@@ -13,6 +13,7 @@ use super::{
     change::{Change, StrongDb},
     collection::tree_of,
     database::{Database, Found},
+    large::{LargeChange, SetAside},
     undo::Logged,
     unfold::Unfolding,
 };
@@ -50,6 +51,7 @@ pub(super) struct Image {
     kept_size: usize,
     /// Trees that were met or handed over.
     pub(super) trees: VecDeque<Unfolding>,
+    pub(super) aside: SetAside,
 }
 
 impl Image {
@@ -69,6 +71,7 @@ impl Image {
             kept: VecDeque::new(),
             kept_size: 0,
             trees: VecDeque::new(),
+            aside: SetAside::nothing(),
         }
     }
 
@@ -134,12 +137,16 @@ impl Image {
         {
             taken += large.bytes().len();
             self.kept_size -= large.bytes().len();
-            show(Change::Put { db, record: large.record() });
+            if self.aside.wants(&large.record()) {
+                self.aside.changes.push_back(LargeChange::putting(db, &large));
+            } else {
+                show(Change::Put { db, record: large.record() });
+            }
         }
         while taken < budget
             && let Some(first) = self.trees.front_mut()
         {
-            taken += first.step(budget - taken, &mut show);
+            taken += first.step(budget - taken, &mut self.aside, &mut show);
             if let Some(done) = self.trees.pop_front_if(|first| first.is_done() || !has_edits) {
                 pruned.add(done.tree);
             }
@@ -163,6 +170,9 @@ impl Image {
                         &record,
                         database.trees[number].clone(),
                     )),
+                    (record, None) if self.aside.wants(&record) => {
+                        self.aside.add_record(db, database, held)
+                    }
                     (record, None) => show(Change::Put { db, record }),
                 }
                 budget > 0

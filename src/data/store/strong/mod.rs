@@ -21,6 +21,7 @@ mod collection;
 mod database;
 mod deletions;
 mod image;
+mod large;
 mod patch;
 mod tables;
 mod undo;
@@ -30,6 +31,7 @@ pub use change::{Base, Change, StrongDb};
 pub use collection::{Collection, Head, Kind, is_empty_collection, stored_size};
 pub use database::{Counts, Found};
 pub use image::ImageId;
+pub use large::LargeChange;
 pub(crate) use tables::Edited;
 pub use tables::{Prefetched, Savepoint, Tables, Watch};
 

@@ -5,8 +5,9 @@ use smallvec::SmallVec;
 use super::{
     change::{Base, Change, StrongDb},
     collection::{Form, Head},
+    large::{LargeChange, SetAside},
 };
-use crate::store::sequence::{Edit, Sequence, Tree};
+use crate::store::sequence::{Edit, Sequence, Steps, Tree};
 use base::record::{Encoded, Record};
 
 /// Bytes of one edit, unless an element is larger.
@@ -37,8 +38,14 @@ impl Unfolding {
         self.next == Some(self.tree.len())
     }
 
-    /// Shows the next change, of about `size` bytes at most. Returns its size.
-    pub(super) fn step(&mut self, size: usize, show: impl FnOnce(Change<'_>)) -> usize {
+    /// Shows the next change, of about `size` bytes at most, and returns its size. The push of a large element is set
+    /// `aside` instead, and counts as all of `size`.
+    pub(super) fn step(
+        &mut self,
+        size: usize,
+        aside: &mut SetAside,
+        show: impl FnOnce(Change<'_>),
+    ) -> usize {
         let (db, record) = (self.db, Encoded::at_start_of(&self.empty).record());
         let Some(next) = &mut self.next else {
             show(Change::Put { db, record });
@@ -47,15 +54,32 @@ impl Unfolding {
         };
         let (mut edit, mut left) =
             (Edit::new(), Sequence::Tree(&self.tree).range(*next..usize::MAX));
+        let Record { key, version, expires_at_ms, .. } = record;
+        let change = |steps| Change::Edit {
+            db,
+            version,
+            key,
+            expires_at_ms,
+            base: Base::of(version),
+            steps,
+        };
         // The key is repeated in each edit.
         while edit.steps().0.len() < size.min(EDIT_SIZE).max(self.empty.len())
             && let Some(element) = left.next()
         {
-            edit.push(&[element]);
+            if element.len() <= aside.element_size_max() {
+                edit.push(&[element]);
+                *next += 1;
+            } else if edit.is_empty() {
+                let element = self.tree.share(*next);
+                aside.changes.push_back(LargeChange::pushing(&change(Steps::default()), element));
+                *next += 1;
+                return size;
+            } else {
+                break;
+            }
         }
-        let (Record { key, version, expires_at_ms, .. }, steps) = (record, edit.steps());
-        show(Change::Edit { db, version, key, expires_at_ms, base: Base::of(version), steps });
-        *next = left.rank();
-        self.empty.len() + steps.0.len()
+        show(change(edit.steps()));
+        self.empty.len() + edit.steps().0.len()
     }
 }

@@ -16,13 +16,14 @@ use crate::store::{
         database::{Database, Found},
         deletions::Deletions,
         image::{Image, ImageId},
+        large::LargeChange,
         patch::Patch,
         undo::{Arrangement, Binding, Step},
     },
 };
 use base::{
     probe::{Flaw, Mutant, flawed, planted},
-    record::{Db, Encoded, Record, Version},
+    record::{Db, Encoded, Record, VALUE_SIZE_MAX, Version},
     shards::{Layout, Slots},
 };
 use std::sync::Arc;
@@ -244,6 +245,7 @@ impl Tables {
         let expires_at_ms = end(held.and_then(|held| held.expires_at_ms));
         let size =
             held.and_then(|held| held.value).map_or(0, <[u8]>::len).max(offset + bytes.len());
+        self.has_had_large_values |= size > VALUE_SIZE_MAX;
         let part = Record {
             db: Db::STRONG,
             key: key.bytes,
@@ -423,6 +425,17 @@ impl Tables {
     /// changed since it began.
     pub fn narrow_image(&mut self, image: ImageId, slots: Slots) -> Option<Arc<Layout>> {
         self.images[image.0].narrow(slots).map(|(_, layout)| layout)
+    }
+
+    /// From now on an image does not show the changes that are [large](Change::is_large) for `value_size_max`. Its
+    /// reader must get them from [`Tables::take_large_change`] after each call of [`Tables::read_image`].
+    pub fn set_large_changes_aside(&mut self, image: ImageId, value_size_max: usize) {
+        let aside = &mut self.images[image.0].aside;
+        (aside.value_size_max, aside.hashing) = (value_size_max, (self.slots, self.seed));
+    }
+
+    pub fn take_large_change(&mut self, image: ImageId) -> Option<LargeChange> {
+        self.images[image.0].aside.changes.pop_front()
     }
 
     /// Shows about `size` more bytes of the changes that make its keys: puts, and edits of large collections. Returns

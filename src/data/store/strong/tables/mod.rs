@@ -12,6 +12,7 @@ use super::{
     database::{Counts, Database, Found},
     deletions::Deletions,
     image::Image,
+    large::SetAside,
     undo::{Binding, Undo},
     unfold::Unfolding,
 };
@@ -55,6 +56,7 @@ pub struct Tables {
     /// Changes of collections that did not fit.
     skipped: u64,
     has_had_collections: bool,
+    has_had_large_values: bool,
     /// None until a shard is added to the cluster.
     layout: Option<Logged>,
     has_had_layout: bool,
@@ -104,6 +106,7 @@ impl Tables {
             scratch: Tree::default(),
             skipped: 0,
             has_had_collections: false,
+            has_had_large_values: false,
             layout: None,
             has_had_layout: false,
             slots,
@@ -157,8 +160,19 @@ impl Tables {
         let Some(number) = tree_of(&record) else { return show(Change::Put { db, record }) };
         let mut unfolding = Unfolding::new(db, &record, self.database(db).trees[number].clone());
         while !unfolding.is_done() {
-            unfolding.step(usize::MAX, &mut show);
+            unfolding.step(usize::MAX, &mut SetAside::nothing(), &mut show);
         }
+    }
+
+    /// Whether a splice has made a string longer than [`VALUE_SIZE_MAX`] since these tables were made, or
+    /// [`Tables::note_large_value`] was called. A put of such a string is not noticed here, to keep puts cheap.
+    #[must_use]
+    pub const fn has_had_large_values(&self) -> bool {
+        self.has_had_large_values
+    }
+
+    pub const fn note_large_value(&mut self) {
+        self.has_had_large_values = true;
     }
 
     /// Whether a key has been a collection since these tables were made.
