@@ -9,6 +9,7 @@ mod eviction;
 mod full_log;
 mod full_shards;
 mod large_requests;
+mod large_values;
 mod leading;
 mod load;
 mod long_reads;

@@ -10,18 +10,24 @@ use super::{
     moves::Arrival,
     transfer::{Obstacle, Progress, Step, Transfer},
 };
-use crate::strong::engine::{Engine, Turn};
+use crate::strong::{
+    engine::{Engine, Turn},
+    pieces::{ChangePiece, Joiner},
+};
 use base::{
     probe::{Flaw, flawed},
-    shards::{Layout, Owner},
+    shards::{Layout, Owner, Slots},
     slot::Slot,
     time::Instant,
 };
-use data::store::strong::{Change, Tables};
+use data::{
+    store::strong::{Change, Tables},
+    tx::Tx,
+};
 use raft::Term;
 use std::collections::VecDeque;
 
-/// Bytes of changes that wait for their turn: far more than the window of their sender and the largest change.
+/// Bytes of changes that wait for their turn: far more than the window of their sender and the largest whole changes.
 const WAITING_SIZE_MAX: usize = 128 * 1024 * 1024;
 
 impl Engine {
@@ -63,6 +69,7 @@ impl Engine {
                     rearranged: tables.rearranged(),
                     waiting: VecDeque::new(),
                     waiting_size: 0,
+                    joiner: Joiner::default(),
                     taken: 0,
                 });
             }
@@ -147,6 +154,9 @@ impl Engine {
             (0..2).for_each(|_| self.log_layout(turn, &lifted));
         }
         if let Step::Finish(shard, released) = step {
+            if !arrival.joiner.is_empty() {
+                return Some(Progress::Refused(Obstacle::Misfit));
+            }
             let at = self.raft.last().index.next();
             Succession { from: (shard, released), at }.encode(&mut self.work.changes);
         }
@@ -159,14 +169,19 @@ impl Engine {
             self.log_layout(turn, &layout);
             return Some(Progress::Owned);
         };
-        let slots = turn.tables.slots();
-        let is_meant = |change: &Change<'_>| {
-            change.key().is_some_and(|(_, key)| arrival.slots.contains(&Slot::of(key, slots).0))
+        let slots = (&arrival.slots, turn.tables.slots());
+        let fits = match Change::all(&changes).next().flatten() {
+            // A node that runs an earlier release could not take the change.
+            Some(Change::Note(_)) if turn.is_mixed => false,
+            Some(Change::Note(piece)) => {
+                match ChangePiece::decode(piece).map(|piece| arrival.joiner.take(piece)) {
+                    Some(Ok(Some(change))) => self.with_tx(turn, |tx| import(tx, &change, slots)),
+                    Some(Ok(None)) => true,
+                    Some(Err(_)) | None => false,
+                }
+            }
+            _ => self.with_tx(turn, |tx| import(tx, &changes, slots)),
         };
-        let fits = self.with_tx(turn, |tx| {
-            Change::all(&changes)
-                .all(|change| change.filter(is_meant).is_some_and(|change| tx.import(change)))
-        });
         arrival.taken += changes.len() as u64;
         Some(if fits {
             Progress::Taken(arrival.taken)
@@ -183,6 +198,15 @@ impl Engine {
         };
         self.guests.owe(due, arrival.guest.tag(arrival.attempt), Said::Moved(progress));
     }
+}
+
+/// Repeats changes of the arriving slots, of so many slots in all. Returns false at the first one that does not fit.
+fn import(tx: &mut Tx<'_>, changes: &[u8], (arriving, all): (&Slots, u32)) -> bool {
+    let is_meant = |change: &Change<'_>| {
+        change.key().is_some_and(|(_, key)| arriving.contains(&Slot::of(key, all).0))
+    };
+    Change::all(changes)
+        .all(|change| change.filter(is_meant).is_some_and(|change| tx.import(change)))
 }
 
 const fn size_of_step(step: &Step) -> usize {

@@ -3,18 +3,22 @@
 
 use super::{
     backlog::Released,
-    moves::{Departure, Stage},
+    moves::{Departure, Stage, Unsent},
     transfer::{Obstacle, Progress, Step, Transfer},
 };
-use crate::strong::engine::{Engine, Turn};
+use crate::strong::{
+    engine::{Engine, Turn},
+    pieces::{SliceKind, Slices, Splitter},
+};
 use base::{
+    limits::Limits,
     probe::{Flaw, flawed},
     shards::{Layout, Owner, Release, ShardId, Slots},
     slot::Slot,
     time::{Instant, Millis},
 };
 use data::store::strong::{Change, StrongDb, Tables};
-use raft::Payload;
+use raft::{Index, Payload};
 use std::collections::VecDeque;
 
 /// One move takes at most one in so many slots, and no more slots once they have about so many bytes.
@@ -22,7 +26,8 @@ const SLOTS_SHARE: u32 = 64;
 const MOVE_SIZE: u64 = 16 * 1024 * 1024;
 /// Messages that are sent ahead of what the other shard has committed. Requests wait for as many after the release.
 const WINDOW: usize = 8;
-/// Bytes of changes that wait to be sent. With more the other shard can't keep up, and the move begins anew.
+/// Bytes of changes that wait to be sent, besides those of the largest entry. With more the other shard can't keep up,
+/// and the move begins anew.
 const TAIL_SIZE_MAX: usize = 256 * 1024 * 1024;
 /// How long a shard is left alone that has no room, or disagrees.
 const RETRY: Millis = Millis(1000);
@@ -56,7 +61,8 @@ impl Engine {
             Progress::Owned => departure.stage = Stage::Owned,
             Progress::Refused(obstacle) => {
                 departure.stage = Stage::Broken;
-                self.put_off_move(now, from, obstacle);
+                let has_pieces = departure.pieces_end.is_some();
+                self.put_off_move(now, from, (obstacle, has_pieces));
             }
             Progress::Taken(size) => {
                 departure.taken = Some(size.min(departure.sent));
@@ -78,7 +84,13 @@ impl Engine {
         all.find(|(_, obstacle)| *obstacle != Obstacle::Disturbed)
     }
 
-    fn put_off_move(&mut self, now: Instant, to: ShardId, obstacle: Obstacle) {
+    /// `has_pieces`: the attempt has sent a piece of a large change.
+    fn put_off_move(
+        &mut self,
+        now: Instant,
+        to: ShardId,
+        (obstacle, has_pieces): (Obstacle, bool),
+    ) {
         let pause = if obstacle == Obstacle::Disturbed { self.timing.redial_min } else { RETRY };
         let before = self.moves.refused.insert(to, (obstacle, now + pause));
         match obstacle {
@@ -86,6 +98,9 @@ impl Engine {
             Obstacle::Disturbed | Obstacle::Incomplete => {}
             Obstacle::Full => {
                 tracing::warn!(shard = %to, "slots can't move: that shard has no room for them")
+            }
+            Obstacle::Misfit if has_pieces => {
+                tracing::warn!(shard = %to, "slots with a value above 16 MiB can't move until all nodes are upgraded")
             }
             Obstacle::Misfit => {
                 tracing::error!(shard = %to, "slots can't move: that shard's log contradicts this one's")
@@ -117,7 +132,7 @@ impl Engine {
                 // It can't own what was never released, unless one of the two has gone back to an earlier state.
                 let to = release.to.shard;
                 *stage = Stage::Broken;
-                self.put_off_move(turn.now.mono, to, Obstacle::Misfit);
+                self.put_off_move(turn.now.mono, to, (Obstacle::Misfit, false));
             }
             Some(departure) if released.is_none() && !is_planned(&layout, &departure.release) => {
                 departure.stage = Stage::Broken;
@@ -161,12 +176,14 @@ impl Engine {
         self.moves.departure = Some(Departure {
             release,
             attempt: self.moves.last_attempt,
-            image: Some(image),
+            image: Slices::new(image, self.limits.whole_value_max, turn.tables),
             tail: VecDeque::new(),
             tail_size: 0,
+            largest_entry: 0,
             scanned: self.applied.committed().index,
             sent: 0,
             taken: None,
+            pieces_end: None,
             stage: Stage::Copying,
         });
         self.send_step(
@@ -181,30 +198,30 @@ impl Engine {
         while let Some(departure) = &mut self.moves.departure
             && departure.sent < departure.taken.unwrap_or(0) + (WINDOW * size) as u64
         {
-            let (mut changes, image) = (Vec::new(), departure.image);
+            let (mut changes, is_image) = (Vec::new(), !departure.image.is_done());
             let is_taken = departure.taken.unwrap_or(0) == departure.sent;
             let next_send = self.moves.throttle.next_send(layout.plan.rate, is_taken);
-            match image {
-                // Requests wait for released slots, so these are sent at once.
-                Some(_) if now < next_send && layout.holding.released.is_none() => {
-                    self.moves.wake_at(next_send);
-                    return false;
-                }
-                Some(image) => {
-                    if turn.tables.read_image(image, size, |change| change.encode(&mut changes)) {
-                        turn.tables.end_image(image);
-                        departure.image = None;
-                    }
-                    self.moves.throttle.on_sent(now, changes.len() as u64);
-                }
-                None => {
-                    let Some(first) = departure.tail.pop_front() else { return true };
-                    (departure.tail_size, changes) = (departure.tail_size - first.len(), first);
-                }
+            // Requests wait for released slots, so these are sent at once.
+            if is_image && now < next_send && layout.holding.released.is_none() {
+                self.moves.wake_at(next_send);
+                return false;
+            }
+            let kind = if is_image {
+                let kind = departure.image.next_kind();
+                departure.image.write(turn.tables, size, &mut changes);
+                self.moves.throttle.on_sent(now, changes.len() as u64);
+                kind
+            } else {
+                let Some(kind) = departure.write_tail(size, &mut changes) else { return true };
+                kind
+            };
+            if kind == SliceKind::Piece {
+                Change::Note(&std::mem::take(&mut changes)).encode(&mut changes);
+                departure.pieces_end = Some(departure.sent + changes.len() as u64);
             }
             departure.sent += changes.len() as u64;
             self.send_step(high, Step::Changes(changes));
-            if image.is_some() {
+            if is_image {
                 self.moves.wake_at(Instant::ZERO);
                 return false;
             }
@@ -214,10 +231,16 @@ impl Engine {
 
     /// All committed changes are sent, and the layout is committed.
     fn release(&mut self, turn: &mut Turn<'_>, layout: &Layout) {
-        let Some(departure) = self.moves.departure.as_mut().filter(|of| of.taken.is_some()) else {
+        let Some(departure) = self.moves.departure.as_ref().filter(|of| of.taken.is_some()) else {
             return;
         };
         if layout.holding.released.is_none() {
+            // Requests wait for released slots. A large value takes long to send, and the other shard may refuse it.
+            if departure.taken < departure.pieces_end
+                || self.has_large_change_ahead(departure, turn.tables)
+            {
+                return;
+            }
             let mut next = layout.clone();
             next.holding.released = Some(departure.release.clone());
             Released::of(&departure.release.slots).encode(&mut self.work.changes);
@@ -229,6 +252,23 @@ impl Engine {
         self.moves.departure.iter_mut().for_each(|departure| departure.stage = Stage::Finished);
         self.guests.backlog.last_release = self.applied.committed().index;
         self.send_step(self.high(turn), Step::Finish(layout.me, self.guests.backlog.last_release));
+    }
+
+    /// Whether a change of the departing slots that is not committed yet will have to be sent in pieces.
+    fn has_large_change_ahead(&self, departure: &Departure, tables: &Tables) -> bool {
+        let open =
+            (departure.scanned.next().0..=self.raft.last().index.0).filter_map(|index| match &self
+                .raft
+                .entry(Index(index))?
+                .payload
+            {
+                Payload::Data(changes) => Some(&changes.whole()[..]),
+                _ => None,
+            });
+        open.chain([&self.work.changes[..]]).flat_map(Change::all).flatten().any(|change| {
+            change.is_large(self.limits.whole_value_max)
+                && departure.has_key_of(&change, tables.slots())
+        })
     }
 
     fn send_step(&mut self, high: u64, step: Step) {
@@ -243,8 +283,8 @@ impl Engine {
         if self.moves.departure.as_ref().is_some_and(|departure| departure.stage == Stage::Broken) {
             self.send_step(0, Step::Abandon);
         }
-        if let Some(departure) = self.moves.departure.take() {
-            departure.image.into_iter().for_each(|image| tables.end_image(image));
+        if let Some(mut departure) = self.moves.departure.take() {
+            departure.image.abandon(tables);
             self.work.is_left = true;
         }
     }
@@ -259,11 +299,11 @@ impl Engine {
             departure.scanned = departure.scanned.next();
             let is_whole = match self.raft.entry(departure.scanned).map(|entry| &entry.payload) {
                 Some(Payload::Data(changes)) => {
-                    departure.take(changes.whole(), tables.slots(), self.limits.checkpoint_slice)
+                    departure.take(changes.whole(), tables.slots(), &self.limits)
                 }
                 other => other.is_some(),
             };
-            if !is_whole || departure.tail_size > TAIL_SIZE_MAX {
+            if !is_whole || departure.tail_size > TAIL_SIZE_MAX + departure.largest_entry {
                 departure.stage = Stage::Broken;
             }
             self.work.is_left |= departure.tail_size > 0 || !is_whole;
@@ -273,21 +313,58 @@ impl Engine {
 
 impl Departure {
     /// Returns false if a whole database has changed, which no change of single keys can tell.
-    fn take(&mut self, changes: &[u8], slots: u32, size: usize) -> bool {
-        Change::all(changes).flatten().all(|change| {
-            let Some((_, key)) = change.key() else {
-                return !matches!(change, Change::Flush { .. } | Change::Swap { .. })
-                    || flawed(Flaw::MovesOverFlush);
-            };
-            if self.release.slots.contains(&Slot::of(key, slots).0) && !flawed(Flaw::SendsNoTail) {
-                let mut last = self.tail.pop_back_if(|last| last.len() < size).unwrap_or_default();
-                self.tail_size -= last.len();
-                change.encode(&mut last);
-                self.tail_size += last.len();
-                self.tail.push_back(last);
+    fn take(&mut self, changes: &[u8], slots: u32, limits: &Limits) -> bool {
+        let size_before = self.tail_size;
+        let is_whole = Change::all(changes).flatten().all(|change| {
+            if self.has_key_of(&change, slots) && !flawed(Flaw::SendsNoTail) {
+                self.push_tail(&change, limits);
             }
-            true
-        })
+            !matches!(change, Change::Flush { .. } | Change::Swap { .. })
+                || flawed(Flaw::MovesOverFlush)
+        });
+        self.largest_entry = self.largest_entry.max(self.tail_size - size_before);
+        is_whole
+    }
+
+    /// Whether a change is about a key in the departing slots. The tables have so many `slots`.
+    fn has_key_of(&self, change: &Change<'_>, slots: u32) -> bool {
+        change.key().is_some_and(|(_, key)| self.release.slots.contains(&Slot::of(key, slots).0))
+    }
+
+    fn push_tail(&mut self, change: &Change<'_>, limits: &Limits) {
+        if change.is_large(limits.whole_value_max) {
+            let large = Splitter::copy_of(change);
+            self.tail_size += large.left();
+            return self.tail.push_back(Unsent::Large(large));
+        }
+        if !matches!(self.tail.back(), Some(Unsent::Changes(last)) if last.len() < limits.checkpoint_slice)
+        {
+            self.tail.push_back(Unsent::Changes(Vec::new()));
+        }
+        if let Some(Unsent::Changes(last)) = self.tail.back_mut() {
+            self.tail_size -= last.len();
+            change.encode(last);
+            self.tail_size += last.len();
+        }
+    }
+
+    /// Moves the next slice of the tail into `out`, which is empty. Returns None if the tail is empty.
+    fn write_tail(&mut self, size: usize, out: &mut Vec<u8>) -> Option<SliceKind> {
+        match self.tail.pop_front()? {
+            Unsent::Changes(changes) => {
+                (self.tail_size, *out) = (self.tail_size - changes.len(), changes);
+                Some(SliceKind::Changes)
+            }
+            Unsent::Large(mut large) => {
+                self.tail_size -= large.left();
+                large.write(size, out);
+                self.tail_size += large.left();
+                if large.left() > 0 {
+                    self.tail.push_front(Unsent::Large(large));
+                }
+                Some(SliceKind::Piece)
+            }
+        }
     }
 }
 

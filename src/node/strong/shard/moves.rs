@@ -7,13 +7,14 @@ use super::{
     throttle::Throttle,
     transfer::{Obstacle, Transfer},
 };
+use crate::strong::pieces::{Joiner, Slices, Splitter};
 use base::{
     probe::{Flaw, flawed},
     record::Version,
     shards::{Layout, Release, ShardId, Slots},
     time::Instant,
 };
-use data::{store::strong::ImageId, tx::Tx};
+use data::tx::Tx;
 use raft::{Index, Term};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -48,16 +49,26 @@ pub(in crate::strong) struct Moves {
 pub(super) struct Departure {
     pub(super) release: Release,
     pub(super) attempt: u64,
-    /// Until all its keys are sent.
-    pub(super) image: Option<ImageId>,
+    pub(super) image: Slices,
     /// The changes of these slots in the entries behind the image, up to `scanned`, as far as they are not sent.
-    pub(super) tail: VecDeque<Vec<u8>>,
+    pub(super) tail: VecDeque<Unsent>,
     pub(super) tail_size: usize,
+    /// The most bytes that one entry has added to the tail.
+    pub(super) largest_entry: usize,
     pub(super) scanned: Index,
     /// Bytes. The other shard has said nothing until it has made room for the slots.
     pub(super) sent: u64,
     pub(super) taken: Option<u64>,
+    /// What `sent` was after the last piece of a large change, if there has been one.
+    pub(super) pieces_end: Option<u64>,
     pub(super) stage: Stage,
+}
+
+/// Committed changes of slots that depart.
+#[derive(Clone, Debug, Hash)]
+pub(super) enum Unsent {
+    Changes(Vec<u8>),
+    Large(Splitter),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -85,6 +96,7 @@ pub(super) struct Arrival {
     pub(super) rearranged: Version,
     pub(super) waiting: VecDeque<Transfer>,
     pub(super) waiting_size: usize,
+    pub(super) joiner: Joiner,
     /// Bytes.
     pub(super) taken: u64,
 }

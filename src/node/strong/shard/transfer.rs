@@ -24,7 +24,9 @@ pub(crate) enum Step {
         epoch: u32,
         is_released: bool,
     },
-    /// A part of an image of their keys, or of the committed changes since.
+    /// A part of an image of their keys, or of the committed changes since. A note, alone, is a piece of a large change
+    /// ([`crate::strong::pieces`]). A leader that runs a release before protocol 19 answers a note with
+    /// [`Obstacle::Misfit`], and keeps the link.
     Changes(Vec<u8>),
     /// Their release is committed, and all changes before it were sent. The sender names itself, and an entry
     /// behind which it has no messages of their channels.
@@ -48,7 +50,8 @@ pub(crate) enum Obstacle {
     Disturbed,
     /// It has no room in memory or on disk.
     Full,
-    /// A change does not fit its key, or the two shards disagree about an epoch.
+    /// A change does not fit its key, or the two shards disagree about an epoch. It is also the answer to a large value
+    /// while the receiver knows of a node that runs a release before protocol 19.
     Misfit,
     /// Databases 1 and 2 move only with all members of both shards.
     Incomplete,
