@@ -55,7 +55,7 @@ how much it may lack. Of a node of one of several shards, the file has only the 
 and says so.
 
 The backup is compressed. It gets its name only when it is complete.
-The default --timeout is 10 seconds, and 5 to connect.";
+The default --timeout is 60 seconds, and 5 to connect.";
 
 /// What to copy, and where to.
 #[derive(Debug, Args)]

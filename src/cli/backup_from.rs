@@ -22,10 +22,10 @@ use node::backup::{BackupReader, BackupWriter, ClusterCopy, MalformedAnswer, Nex
 
 use super::{
     Failure,
-    backup_output::{Output, PATIENCE},
+    backup_output::Output,
     backup_shards::{PAUSE, Shards, no_backup},
     output::plain,
-    resp::{Access, Connection, Target, Targets, Value},
+    resp::{Access, BUSY_TIMEOUT, Connection, Target, Targets, Value},
     top::Sample,
 };
 
@@ -74,14 +74,15 @@ pub(super) fn gather(
     wanted: &[Db],
     visit: impl FnMut(Entry<'_>) -> Result<(), Failure>,
 ) -> Result<usize, Failure> {
-    let access = access.to_all(from)?;
-    let (target, _) = from.enter(&access, PATIENCE)?;
+    let access = access.to_all(from)?.needed(true);
+    let (target, _) = from.enter(&access, BUSY_TIMEOUT)?;
     // The others will want the same.
     let access = access.to(&target)?;
-    let mut nodes = Nodes::find(&target, &access)?;
+    let needs_all = wanted.contains(&Db::EVENTUAL);
+    let mut nodes = Nodes::find(&target, &access, needs_all)?;
     let mut shards = nodes.is_shard.then(|| Shards::find(&target, &access)).transpose()?;
     if let Some(shards) = &mut shards {
-        nodes = Nodes::find(&shards.member_of(ShardId::FIRST)?, &access)?;
+        nodes = Nodes::find(&shards.member_of(ShardId::FIRST)?, &access, needs_all)?;
     }
     let levels: Vec<Db> = wanted.iter().copied().filter(|db| *db != Db::STRONG).collect();
     // Rather now than after the other databases are copied.
@@ -137,7 +138,7 @@ fn copy_level(
             if before.slots_of(shard).among(&missing).is_empty() {
                 continue;
             }
-            let mut nodes = Nodes::find(&target, access)?;
+            let mut nodes = Nodes::find(&target, access, db == Db::EVENTUAL)?;
             nodes.copy(nodes.left(), &[db], |copy| {
                 let Some(range) = copy.completed() else { return Ok(()) };
                 let (_, after) = shards.owners_of_levels(shard).map_err(no_backup)?;
@@ -161,7 +162,7 @@ fn copy_level(
         }
         if missing.len() < count {
             found_at = Instant::now();
-        } else if found_at.elapsed() > access.timeout().unwrap_or(PATIENCE) {
+        } else if found_at.elapsed() > access.timeout().unwrap_or(BUSY_TIMEOUT) {
             reasons.insert(
                 0,
                 format!("no shard shows database {} for {count} of the slots", db.number()),
@@ -175,8 +176,9 @@ fn copy_level(
 }
 
 impl Nodes {
-    /// Connects to all nodes that one knows of.
-    fn find(target: &Target, access: &Access) -> Result<Self, Failure> {
+    /// Connects to all nodes that one knows of. It waits for a busy node if the copy needs all nodes, or if the others
+    /// can no longer make a majority.
+    fn find(target: &Target, access: &Access, needs_all: bool) -> Result<Self, Failure> {
         let failed = |error| Failure::Remote(format!("can't talk to {target}: {error}"));
         let (mut connection, sample) = meet(target, access).map_err(failed)?;
         let figure = |name| {
@@ -206,7 +208,10 @@ impl Nodes {
         for member in sample.members() {
             let name = member.name.clone();
             let met = Target::parse(&name).map_err(|error| io::Error::other(error.to_string()));
-            let met = met.and_then(|target| meet(&target, access));
+            // One missing node too many ends the backup, so it is no use to wait for those after it.
+            let spare = if needs_all { 0 } else { all.saturating_sub(quorum) };
+            let met =
+                met.and_then(|target| meet(&target, &access.needed(nodes.missing.len() == spare)));
             match met {
                 Ok((connection, sample)) if sample.state() == Some("voting") => {
                     nodes.sources.push(Source { name, connection, db: Db::STRONG, is_lost: false });
@@ -354,7 +359,7 @@ impl Nodes {
 }
 
 fn meet(target: &Target, access: &Access) -> io::Result<(Connection, Sample)> {
-    let mut connection = Connection::enter(target, access, PATIENCE)?;
+    let mut connection = Connection::enter(target, access, BUSY_TIMEOUT)?;
     let sample = Sample::take(&mut connection)?;
     Ok((connection, sample))
 }

@@ -1,11 +1,6 @@
-//! Where `quorate backup --from` puts what the nodes show, and how long it waits for them.
-
-use std::time::Duration;
+//! Where `quorate backup --from` puts what the nodes show.
 
 use super::{output::keys, progress::Progress};
-
-/// How long a node may take to answer.
-pub(super) const PATIENCE: Duration = Duration::from_secs(10);
 
 pub(super) struct Output<V> {
     /// Takes each entry.

@@ -22,9 +22,9 @@ use node::backup::{BackupReader, BackupWriter, Piece};
 
 use super::{
     Failure,
-    backup_output::{Output, PATIENCE},
+    backup_output::Output,
     output::{now_ms, plain},
-    resp::{Access, Connection, Target, Value},
+    resp::{Access, BUSY_TIMEOUT, Connection, Target, Value},
 };
 
 /// How often the copy begins, if nodes fail in the midst of it.
@@ -131,7 +131,7 @@ impl<'a> Shards<'a> {
                     (missing, found_at) = (missing.without(&taken), Instant::now());
                 }
             }
-            if found_at.elapsed() > self.access.timeout().unwrap_or(PATIENCE) {
+            if found_at.elapsed() > self.access.timeout().unwrap_or(BUSY_TIMEOUT) {
                 reasons.insert(0, format!("no shard serves {} of the slots", missing.len()));
                 return Err(Broken::Backup(no_backup(reasons.join("; "))));
             } else if missing.len() == before {
@@ -171,9 +171,10 @@ impl<'a> Shards<'a> {
         let mut members = self.plan.get(shard).map_or_else(Vec::new, |of| of.members.clone());
         members.sort_by_key(|address| self.failed.contains(address));
         let mut reasons = Vec::new();
-        for address in members {
+        let count = members.len();
+        for (at, address) in members.into_iter().enumerate() {
             let target = Target::parse(&address.to_string()).map_err(|error| error.to_string())?;
-            match Image::open(&target, self.access, slots) {
+            match Image::open(&target, &self.access.needed(at + 1 == count), slots) {
                 Ok(image)
                     if (image.layout.plan.cluster, image.layout.me)
                         == (self.plan.cluster, shard) =>
@@ -194,7 +195,7 @@ impl<'a> Shards<'a> {
 
 impl Image {
     fn open(target: &Target, access: &Access, slots: &Slots) -> io::Result<Self> {
-        let mut connection = Connection::enter(target, access, PATIENCE)?;
+        let mut connection = Connection::enter(target, access, BUSY_TIMEOUT)?;
         let request = ["SNAPSHOT".to_owned(), slots.start.to_string(), (slots.end - 1).to_string()];
         let layout = Layout::decode(&next_part(&mut connection, &request)?);
         let layout = layout.ok_or_else(|| io::Error::other("it is no member of a shard"))?;

@@ -4,7 +4,7 @@
 //! A string is one SET, and a small collection one RESTORE. A large one is filled [in pieces](super::pieces) under
 //! another name, counted, and then renamed. So no client sees a part of it, and a run that is repeated doubles nothing.
 
-use std::{collections::VecDeque, io, time::Duration};
+use std::{collections::VecDeque, io};
 
 use base::{
     record::KEY_SIZE_MAX,
@@ -18,15 +18,13 @@ use super::{
     failure::Failure,
     output::{KEY_SHOWN_MAX, plain, shown_key},
     pieces,
-    resp::{Access, Connection, Target, Targets, Value, append_request},
+    resp::{Access, BUSY_TIMEOUT, Connection, Target, Targets, Value, append_request},
 };
 
 /// The most requests without a reply.
 const WINDOW: usize = 1024;
 /// Requests are sent when they have this many bytes.
 const SEND_SIZE: usize = 64 * 1024;
-/// How long a node may take to answer or to read.
-const TIMEOUT: Duration = Duration::from_secs(30);
 /// Refusals beyond this many are only counted.
 const REFUSALS_MAX: usize = 10;
 /// Errors that are about the cluster and not the key. After a window of them in a row it is no use to go on.
@@ -85,7 +83,7 @@ struct Asked {
 
 impl Pipeline {
     pub(super) fn connect(targets: &Targets, access: &Access) -> Result<Self, Failure> {
-        let (node, connection) = targets.enter(access, TIMEOUT)?;
+        let (node, connection) = targets.enter(&access.needed(true), BUSY_TIMEOUT)?;
         Ok(Self {
             node,
             connection,
@@ -268,6 +266,8 @@ impl Pipeline {
     fn send(&mut self) -> io::Result<()> {
         self.connection.send(&self.out)?;
         self.out.clear();
+        // The memory of one large value is not kept.
+        self.out.shrink_to(2 * pieces::SIZE);
         Ok(())
     }
 

@@ -59,7 +59,7 @@ use --to.
 
 With --to, each key of the backup goes to the database of its number, and overwrites the key of the
 same name. Deleted and expired keys are left out.
-The default --timeout is 30 seconds, and 5 to connect.";
+The default --timeout is 60 seconds, and 5 to connect.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]

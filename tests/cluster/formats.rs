@@ -9,7 +9,7 @@
 use std::{collections::BTreeMap, fs, io, path::Path};
 
 use base::{
-    record::{Db, KEY_SIZE_MAX, NodeId, Record, VALUE_SIZE_MAX, Version},
+    record::{Db, KEY_SIZE_MAX, NodeId, Record, STRONG_VALUE_SIZE_MAX, VALUE_SIZE_MAX, Version},
     rng::Rng,
 };
 use data::{
@@ -209,20 +209,22 @@ fn rdb_files_are_read_and_any_damage_is_noticed() {
 }
 
 #[test]
-fn strings_of_an_rdb_file_may_be_as_large_as_those_of_a_record() {
+fn strings_of_an_rdb_file_may_be_larger_than_those_of_databases_1_and_2() {
     let text =
         |byte, size: usize| [&[0x80][..], &(size as u32).to_be_bytes(), &vec![byte; size]].concat();
     let key = |name, key_size, size| [vec![0], text(name, key_size), text(0, size)].concat();
+    // A compressed string that says that it is longer than the limit is not unpacked to its end.
+    let over = (STRONG_VALUE_SIZE_MAX as u32 + 1).to_be_bytes();
     let keys = [
         key(b'a', KEY_SIZE_MAX + 1, 1),
-        key(b'b', 1, VALUE_SIZE_MAX + 1),
-        key(b'c', KEY_SIZE_MAX, VALUE_SIZE_MAX),
+        [&[0, 1, b'b', 0xc3, 2, 0x80][..], &over, &[0, 0]].concat(),
+        key(b'c', KEY_SIZE_MAX, VALUE_SIZE_MAX + 1),
     ];
     let (strings, others) = read_rdb(&[b"REDIS0004", &keys.concat()[..], &[255]].concat()).unwrap();
     assert_eq!(others, ["aaaaaa", "b"].map(|name| ("large".to_owned(), name.to_owned())));
     let sizes: Vec<_> =
         strings.iter().map(|((_, key), (value, _))| (key.len(), value.len())).collect();
-    assert_eq!(sizes, [(KEY_SIZE_MAX, VALUE_SIZE_MAX)]);
+    assert_eq!(sizes, [(KEY_SIZE_MAX, VALUE_SIZE_MAX + 1)]);
 }
 
 #[test]

@@ -14,6 +14,7 @@ use std::{
     time::Instant,
 };
 
+use base::record::VALUE_SIZE_MAX;
 use clap::Args;
 use data::{
     rdb::{self, Key, Unfit, Value},
@@ -60,7 +61,7 @@ that is not in sync with its primary, or a Redis Cluster that is moving slots.
 
 The flags for login are for the cluster. The source has its password in the URL or in
 --source-password-file. It uses TLS, with the flags for that, if its URL begins with rediss://.
---timeout is for both; the default is 30 seconds, and 5 to connect.";
+--timeout is for both; the default is 60 seconds, and 5 to connect.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -391,6 +392,9 @@ impl Run {
             (_, Err(Unfit::TooLarge)) => "too large".to_owned(),
             (_, Err(Unfit::Type(name))) => format!("type {name}"),
             (Some(db), Ok(value)) => match (value, db.is_strong().or(self.all_are_strong)) {
+                (Value::String(string), Some(false)) if string.len() > VALUE_SIZE_MAX => {
+                    "too large".to_owned()
+                }
                 (Value::String(string), _) => {
                     return self.write(*db, &key, Content::String(string));
                 }

@@ -4,20 +4,18 @@
 //! The user needs SCAN, GET and PTTL, and DUMP for other types than strings; other commands are used if they are
 //! allowed. SCAN also names keys that the user may not read, which are passed on as denied.
 
-use std::{fmt::Display, time::Duration};
+use std::fmt::Display;
 
-use base::record::{KEY_SIZE_MAX, VALUE_SIZE_MAX};
+use base::record::{KEY_SIZE_MAX, STRONG_VALUE_SIZE_MAX};
 use data::rdb::{self, BadPayload, Decoded, Key, Unfit};
 
 use super::source_state::SourceState;
 use crate::cli::{
     failure::Failure,
     output::{now_ms, plain, shown_key},
-    resp::{Access, Connection, Target, Value, append_request},
+    resp::{Access, BUSY_TIMEOUT, Connection, Target, Value, append_request},
 };
 
-/// How long the server may take to answer.
-const TIMEOUT: Duration = Duration::from_secs(30);
 /// Keys asked for at a time.
 const SCAN_COUNT: &[u8] = b"1000";
 /// Values are fetched when they add up to this many bytes, which the server must hold for us.
@@ -64,7 +62,7 @@ pub(super) struct Server {
 
 impl Server {
     pub(super) fn connect(target: &Target, access: &Access) -> Result<Self, Failure> {
-        let connection = Connection::open(target, access, false, TIMEOUT);
+        let connection = Connection::open(target, access, false, BUSY_TIMEOUT);
         let connection = connection.map_err(|error| target.unreachable(&error))?;
         let name = target.to_string();
         let mut server = Self {
@@ -180,7 +178,7 @@ impl Server {
             let Value::Simple(kind) = &kind else { return Err(self.unexpected(&kind)) };
             match (kind.as_str(), &size) {
                 ("none", _) => {}
-                ("string", Value::Integer(size)) if *size as usize <= VALUE_SIZE_MAX => {
+                ("string", Value::Integer(size)) if *size as usize <= STRONG_VALUE_SIZE_MAX => {
                     wanted.strings.push((name, *size as usize));
                 }
                 ("string", Value::Integer(_)) => visit(self.key(name, None, Err(Unfit::TooLarge)))?,
@@ -224,7 +222,7 @@ impl Server {
                 Value::Bulk(payload) if command == "DUMP" => {
                     visit(self.key(name, end, self.load(name, payload)?))?
                 }
-                Value::Bulk(value) if value.len() <= VALUE_SIZE_MAX => {
+                Value::Bulk(value) if value.len() <= STRONG_VALUE_SIZE_MAX => {
                     visit(self.key(name, end, Ok(rdb::Value::String(value))))?;
                 }
                 Value::Bulk(_) => visit(self.key(name, end, Err(Unfit::TooLarge)))?,

@@ -18,6 +18,8 @@ pub(in crate::cli) struct Access {
     tls: Option<Tls>,
     /// From `--timeout`. It replaces the default of each command.
     timeout: Option<Duration>,
+    /// No other server can take this one's place. So if it accepts the connection and is silent, it is taken to be busy.
+    is_needed: bool,
 }
 
 impl Access {
@@ -40,6 +42,15 @@ impl Access {
 
     pub(in crate::cli) fn with_timeout(self, timeout: Option<Duration>) -> Self {
         Self { timeout, ..self }
+    }
+
+    /// The same for a server that the command can't do without, or for one that it can.
+    pub(in crate::cli) fn needed(&self, is_needed: bool) -> Self {
+        Self { is_needed, ..self.clone() }
+    }
+
+    pub(in crate::cli) const fn is_needed(&self) -> bool {
+        self.is_needed
     }
 
     /// What it takes to connect with the nodes of a cluster: what one URL says counts for those without a URL.
@@ -65,6 +76,7 @@ impl Access {
             by_default: wanted,
             tls,
             timeout: self.timeout,
+            is_needed: self.is_needed,
         })
     }
 

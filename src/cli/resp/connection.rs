@@ -17,6 +17,7 @@ use super::{
     timeout::{in_words, is_timeout, no_answer},
     value::Value,
 };
+use crate::cli::output::warn;
 
 /// How long a server may take to accept a connection and to answer the login, unless `--timeout` says otherwise.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -35,7 +36,8 @@ pub(in crate::cli) struct Connection {
 }
 
 impl Connection {
-    /// Connects and logs in. `patience` bounds each later read and write, unless `access` has a timeout.
+    /// Connects and logs in. `patience` bounds each later read and write, unless `access` has a timeout. It also
+    /// bounds the login at a server that is [needed](Access::needed).
     pub(in crate::cli) fn open(
         target: &Target,
         access: &Access,
@@ -43,7 +45,30 @@ impl Connection {
         patience: Duration,
     ) -> io::Result<Self> {
         let first = access.timeout().unwrap_or_else(|| patience.min(CONNECT_TIMEOUT));
-        let mut connection = Self::dial(target, access, first)?;
+        let socket = target.dial(first)?;
+        let mut connection = match Self::log_in(socket, target, (access, resp3), first) {
+            Err(error)
+                if is_timeout(&error) && access.is_needed() && access.timeout().is_none() =>
+            {
+                let seconds = patience.as_secs();
+                warn(format_args!(
+                    "{target}: {error}; it may be busy, so waiting for up to {seconds} s"
+                ));
+                Self::log_in(target.dial(first)?, target, (access, resp3), patience)?
+            }
+            connection => connection?,
+        };
+        connection.wait_at_most(access.timeout().unwrap_or(patience))?;
+        Ok(connection)
+    }
+
+    fn log_in(
+        socket: TcpStream,
+        target: &Target,
+        (access, resp3): (&Access, bool),
+        timeout: Duration,
+    ) -> io::Result<Self> {
+        let mut connection = Self::shake_hands(socket, target, access, timeout)?;
         connection.introduce(access, resp3).map_err(|error| match error.kind() {
             io::ErrorKind::ConnectionReset | io::ErrorKind::UnexpectedEof
                 if access.tls().is_none() =>
@@ -53,7 +78,6 @@ impl Connection {
             }
             _ => error,
         })?;
-        connection.wait_at_most(access.timeout().unwrap_or(patience))?;
         Ok(connection)
     }
 
@@ -67,8 +91,13 @@ impl Connection {
         connection.refusal.take().map_or(Ok(connection), |refusal| Err(io::Error::other(refusal)))
     }
 
-    fn dial(target: &Target, access: &Access, timeout: Duration) -> io::Result<Self> {
-        let stream = Stream::new(target.dial(timeout)?, &target.host, access.tls())?;
+    fn shake_hands(
+        socket: TcpStream,
+        target: &Target,
+        access: &Access,
+        timeout: Duration,
+    ) -> io::Result<Self> {
+        let stream = Stream::new(socket, &target.host, access.tls())?;
         let reader = BufReader::new(stream);
         let mut connection = Self { reader, timeout, server: None, refusal: None };
         connection.wait_at_most(timeout)?;

@@ -16,6 +16,6 @@ pub(super) use json::to_json;
 pub(super) use stream::Stream;
 pub(super) use target::Target;
 pub(super) use targets::Targets;
-pub(super) use timeout::TimeoutFlag;
+pub(super) use timeout::{BUSY_TIMEOUT, TimeoutFlag};
 pub(super) use tls::TlsFlags;
 pub(super) use value::{BULK_SIZE_MAX, Value};

@@ -72,7 +72,8 @@ impl Targets {
         let (mut chosen, mut failures) = (None, Vec::new());
         for (at, target) in self.iter().enumerate() {
             let has_rival = chosen.is_some() || at + 1 < self.0.len();
-            let opened = open(target, &access.to(target)?).and_then(|mut connection| {
+            let access = access.to(target)?.needed(access.is_needed() && !has_rival);
+            let opened = open(target, &access).and_then(|mut connection| {
                 Ok((!has_rival || serves(&mut connection)?, connection))
             });
             match opened {

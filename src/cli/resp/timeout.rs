@@ -4,6 +4,9 @@ use std::{io, time::Duration};
 
 use clap::Args;
 
+/// How long commands that must outlast a busy node wait by default. A node answers nobody while it runs a script, which
+/// may take 30 seconds by default, and as long again to be undone.
+pub(in crate::cli) const BUSY_TIMEOUT: Duration = Duration::from_secs(60);
 /// What `--timeout 0` means, and the longest timeout.
 const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 /// Sockets take a shorter timeout for none at all.

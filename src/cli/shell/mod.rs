@@ -51,8 +51,8 @@ Examples:
 At a terminal, replies are shown with their types; elsewhere each is a bare line. Errors go to stderr
 with their line of the file. A file is checked first, and sent only if all lines are valid.
 
-Without --timeout a node has 5 seconds to accept the connection, and a command may take as long as the
-node still answers a second connection. A command without an answer is never sent again.
+Without --timeout a node has 5 seconds to accept the connection, and a command may take 60 seconds, or as
+long as the node still answers a second connection. A command without an answer is never sent again.
 
 Exit code 0: all commands succeeded. 1: a command failed, or the node did not answer. 2: a line is
 invalid.

@@ -6,18 +6,15 @@
 //! A command such as WAIT or MONITOR may be silent for any time. So without `--timeout` the session asks a silent node
 //! on a second connection whether it is alive, and gives up only if it is not.
 
-use std::{io, time::Duration};
+use std::io;
 
 use crate::cli::{
     failure::Failure,
-    resp::{Access, Connection, Target, Targets, Value, append_request},
+    resp::{Access, BUSY_TIMEOUT, Connection, Target, Targets, Value, append_request},
 };
 
 /// Requests sent at once: enough to be fast, few enough for the buffers of both sides.
 pub(super) const WINDOW: usize = 128;
-
-/// How long a node may be silent before it is asked whether it is alive, and how long it may take to answer that.
-const PATIENCE: Duration = Duration::from_secs(5);
 
 /// The name of the server in its answer to HELLO.
 const OURS: &str = "quorate";
@@ -96,8 +93,8 @@ impl Session {
         if self.connection.is_some() {
             return Ok(None);
         }
-        let chosen = self.targets.choose(&self.access, |target, access| {
-            Connection::open(target, access, self.resp3, PATIENCE)
+        let chosen = self.targets.choose(&self.access.needed(true), |target, access| {
+            Connection::open(target, access, self.resp3, BUSY_TIMEOUT)
         });
         let (target, mut connection) = chosen.map_err(|failure| failure.to_string())?;
         let failed = |error: io::Error| target.unreachable(&error).to_string();
@@ -277,7 +274,7 @@ impl Session {
 /// Whether a node reacts to a new connection. A refusal is a reaction too.
 fn is_alive(target: &Target, access: &Access) -> bool {
     use io::ErrorKind::{HostUnreachable, NetworkUnreachable, TimedOut};
-    let open = |access| Connection::open(target, &access, false, PATIENCE).err();
+    let open = |access| Connection::open(target, &access, false, BUSY_TIMEOUT).err();
     let error = access.to(target).ok().and_then(open);
     !error.is_some_and(|error| {
         matches!(error.kind(), HostUnreachable | NetworkUnreachable | TimedOut)

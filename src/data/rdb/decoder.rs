@@ -10,13 +10,13 @@ use super::{
     packed::{Item, Items, Packing},
     value::{STRING_COST, Strings},
 };
-use base::record::{KEY_SIZE_MAX, VALUE_SIZE_MAX};
+use base::record::{KEY_SIZE_MAX, STRONG_VALUE_SIZE_MAX};
 
 /// A value may take this many times the bytes of its encoding. Compression gives less than 100, and the rest is for
 /// streams, which write the names of fields once for many entries.
 const EXPANSION_MAX: u64 = 1000;
 /// Values up to this size may have any expansion.
-const SMALL_SIZE: u64 = 2 * VALUE_SIZE_MAX as u64;
+const SMALL_SIZE: u64 = 32 * 1024 * 1024;
 /// Redis puts no more into one listpack or ziplist.
 const PACKED_SIZE_MAX: u64 = 1 << 30;
 
@@ -79,7 +79,8 @@ impl<'i, R: BufRead> Decoder<'i, R> {
 
     /// Reads a string. It is empty if the value is no longer kept.
     pub(super) fn string(&mut self) -> io::Result<&[u8]> {
-        let limit = if self.unfit.is_some() { 0 } else { VALUE_SIZE_MAX };
+        let room = self.size_max.saturating_sub(self.size).min(STRONG_VALUE_SIZE_MAX as u64);
+        let limit = if self.unfit.is_some() { 0 } else { room as usize };
         let is_whole = self.input.string(limit, &mut self.string)?;
         let is_kept = self.require(is_whole) && self.grow(self.string.len() + STRING_COST);
         Ok(if is_kept { &self.string } else { &[] })
@@ -104,7 +105,8 @@ impl<'i, R: BufRead> Decoder<'i, R> {
     pub(super) fn add_item(&mut self, item: Item<'_>, all: &mut Strings) {
         let digits = &mut itoa::Buffer::new();
         let text = item.text(digits);
-        if self.require(text.len() <= VALUE_SIZE_MAX) && self.grow(text.len() + STRING_COST) {
+        if self.require(text.len() <= STRONG_VALUE_SIZE_MAX) && self.grow(text.len() + STRING_COST)
+        {
             all.push(text);
         }
     }
