@@ -97,5 +97,4 @@ mod shards;
 mod sharing;
 mod steps;
 mod strong;
-mod upgrade;
 mod voting;

@@ -16,8 +16,12 @@ use proptest::prelude::proptest;
 use crate::three::Three;
 
 /// A request ends after 300,000 instructions.
-const SMALL: Limits =
-    Limits { script_steps_max: 15_000, script_memory_max: 2 << 20, ..Limits::DEFAULT };
+const SMALL: Limits = Limits {
+    script_size_max: 131_072,
+    script_steps_max: 15_000,
+    script_memory_max: 2 << 20,
+    ..Limits::DEFAULT
+};
 
 fn eval(engine: &mut Engine, script: &str) -> String {
     String::from_utf8_lossy(&fuzzing::eval(engine, script.as_bytes(), &[])).into_owned()

@@ -10,7 +10,7 @@ use crate::{
         scripts::KEPT_SIZE_MAX,
     },
     conn::{Done, Ticket},
-    upgrade,
+    strong::while_mixed,
 };
 use base::proto::reply::ReplyWriter;
 use data::command::{
@@ -66,7 +66,7 @@ impl Executor<'_> {
             }
             ScriptAsk::Load { text } => {
                 if !self.peers.all_have_keepalive
-                    && let Err(error) = upgrade::check_script(text)
+                    && let Err(error) = while_mixed::check_script(text)
                 {
                     return fail(error, reply);
                 }

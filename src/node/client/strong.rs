@@ -19,8 +19,7 @@ use crate::{
     conn::{After, Connection, Note, Submission, Ticket},
     recovery::refusal::Refusal,
     reply_to::IN_DOUBT,
-    strong::{Address, Batch, Engine, Outcome},
-    upgrade,
+    strong::{Address, Batch, Engine, Outcome, while_mixed},
 };
 use base::{
     buffer::OutBuf,
@@ -61,7 +60,7 @@ impl Executor<'_> {
             return Err(tx::NEEDS_UPGRADE.to_owned());
         }
         if !self.peers.all_have_keepalive {
-            upgrade::check_request(&request)?;
+            while_mixed::check_request(&request)?;
         }
         if request.may_write || request.transaction.is_some() {
             self.wrote.note(Db::STRONG);

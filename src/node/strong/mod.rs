@@ -78,4 +78,4 @@ pub(crate) use shard::{Guest, Obstacle, Progress, Routed, Said, Transfer};
 pub(crate) use shard::{Interest, Notice, Released, Served, Spread, Succession, notes_in};
 pub(crate) use subscriptions::Subscriptions;
 pub(crate) use talk::Heard;
-pub(crate) use upgrade::limits_while_mixed;
+pub(crate) use upgrade::{limits_while_mixed, requests as while_mixed};

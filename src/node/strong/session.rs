@@ -27,6 +27,8 @@ const BATCH_SIZE_MAX: usize = 1024 * 1024;
 /// An idle session keeps a batch of at most so much memory: enough for a short pipeline, and little enough for 10,000
 /// connections.
 const KEPT_SIZE_MAX: usize = 32 * 1024;
+/// A session with further requests keeps a batch of at most so much memory: enough for a full one of small requests.
+const REUSED_SIZE_MAX: usize = 8 * BATCH_SIZE_MAX;
 /// A longer timeout of a wait counts as this one, a hundred years.
 const TIMEOUT_MAX: Millis = Millis(100 * 365 * 24 * 3_600_000);
 
@@ -413,8 +415,8 @@ impl Session {
         self.size -= size;
         done.requests.clear();
         done.first = 0;
-        self.spare = Some(done)
-            .filter(|done| done.requests.memory() <= KEPT_SIZE_MAX || !self.batches.is_empty());
+        let kept_max = if self.batches.is_empty() { KEPT_SIZE_MAX } else { REUSED_SIZE_MAX };
+        self.spare = Some(done).filter(|done| done.requests.memory() <= kept_max);
         size
     }
 }

@@ -5,6 +5,8 @@
 //! leader sends a notice before every request that could be long. It renews the notice while more such requests come,
 //! and withdraws it when they stop. The notices of a leader of protocol 18 are honoured.
 
+pub(crate) mod requests;
+
 use super::{
     engine::{Engine, Turn},
     message::Message,

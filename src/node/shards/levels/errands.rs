@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{LinkId, recovery::refusal::Refusal, reply_to::ReplyTo, strong::Setback};
 use base::{
-    limits::REPLY_SIZE_MAX,
+    limits::RequestLimits,
     probe::{Flaw, flawed},
     record::{Db, Version},
     shards::ShardId,
@@ -403,7 +403,7 @@ impl Errand {
         let ReplyTo::Part { fan_out, .. } = origin else { return answer };
         let before = if self.gathered.0 == fan_out { self.gathered.1 } else { 0 };
         self.gathered = (fan_out, before + answer.size());
-        let is_over = answer.size() > 0 && self.gathered.1 > REPLY_SIZE_MAX;
+        let is_over = answer.size() > 0 && self.gathered.1 > RequestLimits::DEFAULT.reply_size_max;
         if is_over { Answer::Error(TOO_LARGE.into()) } else { answer }
     }
 }
