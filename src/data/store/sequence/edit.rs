@@ -21,6 +21,8 @@ const REPLACE: u8 = 2;
 const REMOVE: u8 = 3;
 /// Bytes that are enough for the edit of a usual command.
 const USUAL_SIZE: usize = 256;
+/// Bytes that a released edit may keep allocated.
+const KEPT_SIZE_MAX: usize = 1024 * 1024;
 /// The inverse of a step holds at most so many elements, each of at most so many bytes.
 pub(in crate::store) const INVERTED_MAX: usize = 64;
 const INVERTED_SIZE_MAX: usize = 16 * 1024;
@@ -64,6 +66,15 @@ impl Edit {
 
     pub fn clear(&mut self) {
         self.0.clear();
+    }
+
+    /// Clears it, and frees its memory if that is much.
+    #[inline]
+    pub fn release(&mut self) {
+        self.0.clear();
+        if self.0.capacity() > KEPT_SIZE_MAX {
+            self.0 = Vec::new();
+        }
     }
 
     #[must_use]

@@ -13,9 +13,20 @@ use crate::{
         waiters::Wait,
     },
 };
-use base::proto::reply::ReplyWriter;
+use base::{buffer::Shared, proto::reply::ReplyWriter, record::Version};
 
 type Checked<T> = Result<T, CommandError<'static>>;
+
+/// An edit that is the last change of the entry, and is not applied yet.
+#[derive(Clone, Copy)]
+struct LoggedEdit {
+    /// The version and the expiry that it gives its key.
+    stamp: (Version, Option<u64>),
+    /// Where in the entry its steps begin.
+    steps_at: usize,
+    /// How many elements they remove or replace.
+    removed: usize,
+}
 
 /// Reading.
 impl<'a> Tx<'a> {
@@ -114,16 +125,17 @@ impl<'a> Tx<'a> {
 /// Changing. A collection without elements is deleted.
 impl Tx<'_> {
     /// Edits the collection that this command has looked up, or creates one with this head if there was none.
+    /// It uses up `edit`, as [`Tx::put_collection`] does.
     ///
     /// # Panics
     /// If the key is a string, or a rank is not in it.
     #[inline]
-    pub(crate) fn edit(&mut self, key: Key<'_>, head: Head, edit: &Edit) {
+    pub(crate) fn edit(&mut self, key: Key<'_>, head: Head, edit: &mut Edit) {
         match self.tables.edited(self.db, key) {
             _ if edit.is_empty() => {}
             // Elsewhere the command may have taken a key for absent that is only over.
             _ if !self.leads() => self.needs_leader = true,
-            Some(held) => self.edit_at((key, held), held.stamp.1, edit.steps()),
+            Some(held) => self.use_up((key, held), held.stamp.1, edit),
             None => {
                 assert!(self.tables.find(self.db, key).is_none(), "a string is edited");
                 self.put_collection(key, (head, None), edit);
@@ -136,30 +148,20 @@ impl Tx<'_> {
         &mut self,
         key: Key<'_>,
         (head, end): (Head, Option<u64>),
-        edit: &Edit,
+        edit: &mut Edit,
     ) {
         if edit.steps().effect_on(0).expect("its ranks are in the collection").len == 0 {
             self.delete(key);
             return;
         }
-        self.create(key, (head, end), edit.steps());
-    }
-
-    /// The same for steps that leave some elements.
-    #[inline]
-    pub(super) fn create(
-        &mut self,
-        key: Key<'_>,
-        (head, end): (Head, Option<u64>),
-        steps: Steps<'_>,
-    ) {
         let Some(version) = self.next_version() else { return };
         self.notify_if_new(key);
-        let (record, is_whole) = self.tables.create((self.db, key), head, (version, end), steps);
+        let (record, is_whole) =
+            self.tables.create((self.db, key), head, (version, end), edit.steps());
         Change::encode_put(self.db, record, self.changes);
         self.on_change(key);
         if !is_whole && let Some(held) = self.tables.edited(self.db, key) {
-            self.edit_at((key, held), end, steps);
+            self.use_up((key, held), end, edit);
         }
     }
 
@@ -168,11 +170,13 @@ impl Tx<'_> {
         let Some(held) = self.tables.record_of(self.db, from) else { return };
         let (source, end, is_collection) =
             ((self.db, from.bytes, Base::of(held.version)), held.expires_at_ms, held.is_collection);
-        let value = Tables::portable_value(&held).map(<[u8]>::to_vec);
+        let shared =
+            self.tables.find(self.db, from).and_then(|found| self.tables.share(self.db, found));
+        let copied = Tables::portable_value(&held).filter(|_| shared.is_none()).map(<[u8]>::to_vec);
         let own = std::mem::replace(&mut self.db, db);
-        match value {
+        match shared.as_ref().map(Shared::bytes).or(copied.as_deref()) {
             Some(value) => {
-                self.put_record((to, self.tables.find(db, to)), (&value, is_collection), end)
+                self.put_record((to, self.tables.find(db, to)), (value, is_collection), end)
             }
             None => {
                 self.notify_if_new(to);
@@ -186,20 +190,49 @@ impl Tx<'_> {
     #[inline]
     pub(super) fn edit_at(
         &mut self,
+        target: (Key<'_>, Edited),
+        end: Option<u64>,
+        steps: Steps<'_>,
+    ) {
+        if let Some(logged) = self.log_edit(target, end, steps) {
+            self.apply_logged(target, logged);
+        }
+    }
+
+    /// [`Tx::edit_at`] that frees a large edit before the collection grows, so that memory holds its elements once less.
+    #[inline]
+    fn use_up(&mut self, target: (Key<'_>, Edited), end: Option<u64>, edit: &mut Edit) {
+        if let Some(logged) = self.log_edit(target, end, edit.steps()) {
+            edit.release();
+            self.apply_logged(target, logged);
+        }
+    }
+
+    /// Appends an edit to the entry. Returns None if nothing is left to do, as when it has deleted the key instead.
+    #[inline(always)]
+    fn log_edit(
+        &mut self,
         (key, held): (Key<'_>, Edited),
         expires_at_ms: Option<u64>,
         steps: Steps<'_>,
-    ) {
+    ) -> Option<LoggedEdit> {
         let effect = steps.effect_on(held.len).expect("its ranks are in the collection");
         if effect.len == 0 {
-            return self.remove(key);
+            self.remove(key);
+            return None;
         }
-        let (db, base) = (self.db, Base::of(held.stamp.0));
-        let Some(version) = self.next_version() else { return };
+        let (db, base, version) = (self.db, Base::of(held.stamp.0), self.next_version()?);
         self.work.1 += steps.0.len();
-        self.tables.edit((db, key), held, (version, expires_at_ms), (steps.iter(), effect.removed));
         Change::Edit { db, version, key: key.bytes, base, expires_at_ms, steps }
             .encode(self.changes);
+        let steps_at = self.changes.len() - steps.0.len();
+        Some(LoggedEdit { stamp: (version, expires_at_ms), steps_at, removed: effect.removed })
+    }
+
+    #[inline(always)]
+    fn apply_logged(&mut self, (key, held): (Key<'_>, Edited), logged: LoggedEdit) {
+        let steps = Steps(&self.changes[logged.steps_at..]);
+        self.tables.edit((self.db, key), held, logged.stamp, (steps.iter(), logged.removed));
         self.on_change(key);
     }
 }

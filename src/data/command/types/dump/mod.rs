@@ -84,7 +84,7 @@ fn restore<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a
     };
     match built {
         _ if end.is_some_and(|end| end <= tx.wall_ms) => drop(tx.delete(key)),
-        Ok((head, edit)) => tx.put_collection(key, (head, end), &edit),
+        Ok((head, mut edit)) => tx.put_collection(key, (head, end), &mut edit),
         Err(string) => tx.put(key, &string, end),
     }
     reply.ok();

@@ -159,7 +159,7 @@ pub(super) fn lrem<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
     for run in found.chunk_by(|a, b| a + 1 == *b).rev() {
         edit.remove(run[0]..run[0] + run.len());
     }
-    tx.edit(key, LIST, &edit);
+    tx.edit(key, LIST, &mut edit);
     count(found.len(), reply)
 }
 

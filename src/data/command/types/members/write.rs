@@ -97,11 +97,11 @@ fn rewrite<'p>(
     all.extend(held.pairs());
     pairs.for_each(|pair| all.push(pair));
     let (head, all) = laid_out(kind, seed, all.into_iter());
-    let (added, edit) = (all.len() - held.len(), pushes(head, &all));
+    let (added, mut edit) = (all.len() - held.len(), pushes(head, &all));
     drop(all);
     // A set that has all these members already is not changed, as WATCH sees it.
     if added > 0 || kind == Kind::Hash {
-        tx.put_collection(key, (head, end), &edit);
+        tx.put_collection(key, (head, end), &mut edit);
     }
     added
 }

@@ -51,9 +51,9 @@ pub(super) fn store<'a, const HOW: u8>(
     look_up(tx, keys)?;
     let sets = operands::<HOW>(tx, keys);
     let pairs = result::<HOW>(&sets).map(|member| (member, &[][..]));
-    let (head, edit) = members::build(seed, Set, pairs);
+    let (head, mut edit) = members::build(seed, Set, pairs);
     let len = edit.steps().iter().count();
-    tx.put_collection(target, (head, None), &edit);
+    tx.put_collection(target, (head, None), &mut edit);
     count(len, reply)
 }
 

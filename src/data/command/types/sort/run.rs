@@ -62,7 +62,7 @@ pub(super) fn sort<'a, const MAY_STORE: bool>(
     };
     let mut edit = Edit::new();
     values.for_each(|value| edit.push(&[value.unwrap_or_default()]));
-    tx.put_collection(target, (Head::plain(Kind::List), None), &edit);
+    tx.put_collection(target, (Head::plain(Kind::List), None), &mut edit);
     count(len, reply)
 }
 

@@ -191,10 +191,10 @@ pub(crate) fn build_distinct<'m>(
 pub(crate) fn store<'a>(
     tx: &mut Tx<'_>,
     key: Key<'_>,
-    (len, (head, edit)): (usize, (Head, Edit)),
+    (len, (head, mut edit)): (usize, (Head, Edit)),
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
-    tx.put_collection(key, (head, None), &edit);
+    tx.put_collection(key, (head, None), &mut edit);
     count(len, reply)
 }
 

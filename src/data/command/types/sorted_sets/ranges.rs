@@ -144,6 +144,6 @@ pub(super) fn zremrange<'a, const BY: By>(
     let (some, head, mut edit) = (bounds.within(set), set.head(), Edit::new());
     remove_range(set, some.clone(), &mut edit);
     tx.charge(some.len(), 0);
-    tx.edit(key, head, &edit);
+    tx.edit(key, head, &mut edit);
     count(some.len(), reply)
 }

@@ -196,9 +196,9 @@ impl Claims {
                 changes.remove_pending(group, old);
             }
         }
-        let edit = changes.edit(Stream::again(tx, key));
+        let mut edit = changes.edit(Stream::again(tx, key));
         notify_of_visitor(tx, key, (word(args, 2), word(args, 3)));
-        tx.edit(key, STREAM, &edit);
+        tx.edit(key, STREAM, &mut edit);
         Ok(())
     }
 

@@ -63,10 +63,10 @@ pub(super) fn xreadgroup<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
     let delivery = Delivery { group, consumer, most, needs_ack, wall_ms: tx.wall_ms };
     let mut found = SmallVec::<[_; 2]>::new();
     for (key, behind) in delivery.check(tx, request)? {
-        let (edit, delivered) = delivery.deliver(Stream::again(tx, key), behind);
+        let (mut edit, delivered) = delivery.deliver(Stream::again(tx, key), behind);
         if delivered.is_some() || tx.memo().is_none() {
             notify_of_visitor(tx, key, (group, consumer));
-            tx.edit(key, STREAM, &edit);
+            tx.edit(key, STREAM, &mut edit);
         }
         found.extend(delivered.map(|delivered| (key, delivered)));
     }

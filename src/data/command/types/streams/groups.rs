@@ -34,8 +34,8 @@ pub(super) fn create<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
     }
     changes.put_facts(Facts { next_group: facts.next_group + 1, ..facts });
     changes.put_group(name, Group { number: facts.next_group, last_id, entries_read });
-    let edit = changes.edit(stream);
-    tx.edit(key, STREAM, &edit);
+    let mut edit = changes.edit(stream);
+    tx.edit(key, STREAM, &mut edit);
     reply.ok();
     Ok(())
 }
@@ -50,8 +50,8 @@ pub(super) fn set_id<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
     }
     let last_id = if id == b"$" { stream.facts().last_id } else { Id::parse_or_limit(id)? };
     changes.put_group(name, Group { last_id, entries_read, ..group });
-    let edit = changes.edit(stream);
-    tx.edit(key, STREAM, &edit);
+    let mut edit = changes.edit(stream);
+    tx.edit(key, STREAM, &mut edit);
     reply.ok();
     Ok(())
 }
@@ -60,8 +60,8 @@ pub(super) fn destroy<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>)
     let (key, name, mut changes) = (key(tx, args, 2)?, name(args, 3)?, Changes::default());
     let stream = existing(tx, key)?;
     let group = stream.group(name).inspect(|group| changes.remove_group(name, *group));
-    let edit = changes.edit(stream);
-    tx.edit(key, STREAM, &edit);
+    let mut edit = changes.edit(stream);
+    tx.edit(key, STREAM, &mut edit);
     count(group.is_some(), reply)
 }
 
@@ -77,8 +77,8 @@ pub(super) fn create_consumer<'a>(
     if is_new {
         changes.put_consumer(group, consumer, stream.visitor(group, consumer, wall_ms));
     }
-    let edit = changes.edit(stream);
-    tx.edit(key, STREAM, &edit);
+    let mut edit = changes.edit(stream);
+    tx.edit(key, STREAM, &mut edit);
     count(is_new, reply)
 }
 
@@ -94,8 +94,8 @@ pub(super) fn delete_consumer<'a>(
     let pending = stream.pending_count(group, Some(consumer));
     let mut changes = Changes::default();
     changes.remove_consumer((stream, group), consumer_name, consumer);
-    let edit = changes.edit(stream);
-    tx.edit(key, STREAM, &edit);
+    let mut edit = changes.edit(stream);
+    tx.edit(key, STREAM, &mut edit);
     tx.charge(pending, 0);
     count(pending, reply)
 }

@@ -37,8 +37,8 @@ pub(super) fn xack<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
             acknowledged += usize::from(changes.remove_pending(group, pending));
         }
     }
-    let edit = changes.edit(stream);
-    tx.edit(key, STREAM, &edit);
+    let mut edit = changes.edit(stream);
+    tx.edit(key, STREAM, &mut edit);
     count(acknowledged, reply)
 }
 

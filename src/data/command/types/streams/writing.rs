@@ -147,8 +147,8 @@ pub(super) fn xdel<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
     if deleted > 0 {
         changes.put_facts(facts);
     }
-    let edit = changes.edit(stream);
-    tx.edit(key, STREAM, &edit);
+    let mut edit = changes.edit(stream);
+    tx.edit(key, STREAM, &mut edit);
     count(deleted, reply)
 }
 
