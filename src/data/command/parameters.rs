@@ -27,6 +27,8 @@ pub const NOT_A_SIZE: &str =
 pub const SLOW_LOG_MAX: usize = 10_000;
 /// The lowest limit on the size of a value, a request or a reply, as in Redis.
 const SIZE_LIMIT_MIN: i64 = 1024 * 1024;
+/// What a request may write however low client-query-buffer-limit is. A short request can have a large result.
+const CHANGES_SIZE_MIN: usize = 64 * 1024 * 1024;
 /// The longest `script-timeout` in milliseconds: a day.
 const SCRIPT_TIMEOUT_MAX: i64 = 24 * 3_600_000;
 const IMMUTABLE: &str = "can't set immutable config";
@@ -146,6 +148,7 @@ impl Settings {
             // Configurations for Redis have higher values, and earlier releases accept them.
             Parameter::RequestSize => {
                 self.request_size_max = size(i64::MAX as usize)?.min(Limits::REQUEST_SIZE_CEILING);
+                self.requests.changes_size_max = (2 * self.request_size_max).max(CHANGES_SIZE_MIN);
             }
             Parameter::ScriptTimeout => {
                 self.requests.time_max = Millis(number(1, SCRIPT_TIMEOUT_MAX)? as u64);

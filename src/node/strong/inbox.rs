@@ -15,10 +15,8 @@ use base::{
 use data::{acl::User, tx::Requests};
 use raft::Index;
 
-/// Bytes that wait before nodes of other shards are told to send their requests again later.
-const CROWDED_SIZE: usize = 256 * 1024 * 1024;
-/// Bytes that wait before the link of a follower is closed, so that it sends its requests again: the largest request
-/// from each of four followers. A follower stops reading from its clients long before that.
+/// Bytes that may wait: four of the largest requests. Nodes stop reading from their clients long before that. Beyond it
+/// the link of a follower is closed, and a node of another shard is refused, so that both send their requests again.
 const SIZE_MAX: usize = 4 << 30;
 /// Users whose permissions stay parsed.
 const USERS_MAX: usize = 16;
@@ -91,7 +89,7 @@ impl Inbox {
         (is_behind, patience): (bool, Option<Patience>),
         bytes: &[u8],
     ) -> bool {
-        if self.size > SIZE_MAX {
+        if self.is_full() {
             return false;
         }
         self.taken.insert(tag.member, (tag.incarnation, tag.number));
@@ -99,7 +97,7 @@ impl Inbox {
     }
 
     pub(super) const fn is_full(&self) -> bool {
-        self.size > CROWDED_SIZE
+        self.size > SIZE_MAX
     }
 
     /// The same for requests that come only once.

@@ -32,7 +32,8 @@ pub(super) enum Message<'a> {
     Busy { term: Term },
     /// The leader may be silent for `span`. This replaces its earlier notices: see [`super::upgrade`].
     Holds { term: Term, span: Millis },
-    /// The leader is receiving a long message, behind which the heartbeats of its sender wait. It came with version 19.
+    /// The leader is receiving many bytes of requests, behind which the pings of their sender may wait.
+    /// It came with version 19.
     Receiving,
     /// A map that the leader should append.
     Suggest(&'a [u8]),

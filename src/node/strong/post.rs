@@ -18,6 +18,8 @@ pub(super) struct Post {
     /// Frames, by receiver and by whether they are answers.
     frames: BTreeMap<(NodeId, bool), Vec<u8>>,
     encoded: Vec<u8>,
+    /// By sender: bytes that have come since [`Post::has_received_much`] last returned true.
+    received: BTreeMap<NodeId, usize>,
     /// By sender: the beginning of a message. Only those on the sender's own link are long.
     begun: BTreeMap<NodeId, Vec<u8>>,
 }
@@ -66,6 +68,13 @@ impl Post {
             frames.clear();
             frames.shrink_to(KEPT_SIZE_MAX);
         }
+    }
+
+    /// Counts bytes from a member. Returns true each time that they add up to the size of a full frame.
+    pub(super) fn has_received_much(&mut self, from: NodeId, size: usize) -> bool {
+        let received = self.received.entry(from).or_default();
+        *received += size;
+        *received >= PART_SIZE_MAX && std::mem::take(received) > 0
     }
 
     /// A part of a message that is not its last. Returns false if the message is too long.

@@ -105,12 +105,14 @@ impl Engine {
         (from, is_answer): (NodeId, bool),
         (is_last, part): (bool, &[u8]),
     ) -> Result<Heard, &'static str> {
+        let is_request = !is_answer && self.raft.leads().is_some();
+        if is_request && !turn.is_mixed && self.post.has_received_much(from, part.len()) {
+            self.post.send(from, &Message::Receiving);
+        }
         if !is_last {
             self.raft.on_sign_of_life(turn.now.mono, from, turn.rng);
             if self.raft.leader() == Some(from) {
                 self.deadlines.on_progress(turn.now.mono);
-            } else if !turn.is_mixed {
-                self.post.send(from, &Message::Receiving);
             }
             return (!is_answer && self.post.on_part(from, part))
                 .then_some(Heard::Nothing)
