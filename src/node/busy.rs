@@ -82,6 +82,8 @@ impl Node {
         if is_member {
             self.be_patient(now.mono, Votes::from_iter([busy.member]));
             self.with_strong(now, |strong, turn| strong.on_busy(turn, busy.member, busy.request));
+            self.peers.busy_until = now.mono + self.setup.timing.silence;
+            self.postpone_for_member(now);
         }
         let is_of_shard = self
             .shards
@@ -100,14 +102,13 @@ impl Node {
         if let Some(shards) = &mut self.shards {
             shards.on_long_turn(now.mono);
         }
+        self.postpone_for_own_turn(now);
         self.postpone_deadlines(now);
     }
 
     /// This node, or one that it may be waiting for, has been busy until now. That time counts toward no deadline.
     fn postpone_deadlines(&mut self, now: Now) {
         self.strong.postpone(now.mono);
-        if let Some(shards) = &mut self.shards {
-            shards.postpone_requests(now.mono);
-        }
+        self.postpone_for_any_node(now);
     }
 }

@@ -13,6 +13,7 @@
 //! | `node` | the inputs and outputs of a driver |
 //! | `serving` | the bytes of clients |
 //! | `busy` | long turns, of this node and of others |
+//! | `postponing` | the deadlines that those turns delay |
 //! | `discovery` | the questions of clients that look for a node |
 //! | `dispatch` | the frames of peers ([`wire`]) |
 //! | `events` | what concerns several parts: a lost link, a new map, the loss of the vote |
@@ -83,6 +84,7 @@ mod loss;
 mod membership;
 mod node;
 mod peers;
+mod postponing;
 mod quorum;
 mod recovery;
 mod relays;

@@ -18,6 +18,8 @@ pub(crate) struct Relays {
     pub(crate) to: Option<NodeId>,
     last_id: u64,
     size: usize,
+    /// The last time at which a member was busy.
+    busy_at: Instant,
     /// Answers of database 2 that wait for a batch of this node's log.
     pub(crate) owed: VecDeque<(Batch, ReplyTo, Answer<'static>)>,
 }
@@ -46,9 +48,14 @@ impl Relays {
         !self.sent.is_empty()
     }
 
-    /// When the oldest operation came.
+    /// Since when the oldest operation has waited, not counting the time until a member was last busy.
     pub(crate) fn oldest(&self) -> Option<Instant> {
-        self.sent.values().next().or_else(|| self.waiting.front()).map(|relay| relay.since)
+        let oldest = self.sent.values().next().or_else(|| self.waiting.front());
+        oldest.map(|relay| relay.since.max(self.busy_at))
+    }
+
+    pub(crate) const fn postpone(&mut self, now: Instant) {
+        self.busy_at = now;
     }
 
     /// The next operation to send, with its id. Ids begin by `chance`, for

@@ -10,6 +10,9 @@ use data::command::op::Answer;
 pub(crate) const IN_DOUBT: Answer<'static> = Answer::Error(Cow::Borrowed(
     "INDOUBT the write may or may not take effect; read before you retry",
 ));
+/// The answer to a relayed write whose client may have been told that it is in doubt.
+pub(crate) const TOO_LATE: Answer<'static> =
+    Answer::Error(Cow::Borrowed("NOREPLICAS no majority answered in time; not written"));
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum ReplyTo {

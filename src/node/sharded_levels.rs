@@ -17,6 +17,9 @@ impl Node {
 
     /// Before the databases have their turn.
     pub(crate) fn begin_turn_of_levels(&mut self, now: Now) {
+        if self.shards.as_mut().is_some_and(|shards| shards.take_held_up()) {
+            self.postpone_for_any_node(now);
+        }
         let Some(next) = self.with_levels(now, Levels::begin_turn).flatten() else { return };
         let Some(committed) = self.strong.committed_layout().cloned() else { return };
         self.with_strong(now, |strong, turn| {

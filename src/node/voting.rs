@@ -23,7 +23,7 @@ use base::{
         planted, reached,
     },
     record::NodeId,
-    time::Instant,
+    time::{Instant, Millis},
 };
 use log::{Batch, History, Loss, Seq, Shortfall};
 
@@ -156,6 +156,11 @@ impl Voting {
     fn must_hear(&self, peers: &Peers) -> bool {
         let Hearing { history, has_lost, .. } = &self.hearing;
         history.has_past() && !has_lost && !peers.iter().all(|peer| peer.logs.heard)
+    }
+
+    /// This node has heard nobody for `span`, so it waits that much longer for its peers.
+    pub(crate) fn postpone(&mut self, span: Millis) {
+        self.hearing.until = self.hearing.until.map(|until| until + span);
     }
 
     pub(crate) const fn next_timer(&self) -> Option<Instant> {

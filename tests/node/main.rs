@@ -2,6 +2,7 @@
 
 mod access;
 mod bounded;
+mod busy_deadlines;
 mod cluster_port;
 mod dialogues;
 mod direct;

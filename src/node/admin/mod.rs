@@ -5,7 +5,7 @@ use crate::{
     peers::Peers,
     strong::Engine,
 };
-use base::time::Instant;
+use base::{limits::Timing, time::Instant};
 
 pub(crate) mod count;
 pub(crate) mod cross_slot;
@@ -60,6 +60,12 @@ impl Admin {
         let since = &mut self.stats.leaderless_since;
         *since =
             (!strong.is_serving()).then(|| since.filter(|_| peers.have_quorum()).unwrap_or(now));
+    }
+
+    /// A member has been busy until now, so an election that was not late yet is no problem.
+    pub(crate) fn postpone(&mut self, now: Instant, timing: &Timing) {
+        let was_in_time = |since: &&mut Instant| self.observer.turn_at() < **since + timing.request;
+        self.stats.leaderless_since.iter_mut().filter(was_in_time).for_each(|since| *since = now);
     }
 
     /// Notes whether this node has got what was written while it was away. From then on the streams of the peers

@@ -167,6 +167,11 @@ impl Observer {
         self.turn_at = now.mono;
     }
 
+    /// When the last turn began.
+    pub(crate) const fn turn_at(&self) -> Instant {
+        self.turn_at
+    }
+
     pub(crate) const fn on_handed(&mut self) {
         self.handed_at = Some(self.turn_at);
     }

@@ -174,6 +174,13 @@ impl Admission {
         }
     }
 
+    /// A member has been busy until now, so waiting clients get the full time again.
+    pub(crate) fn postpone(&mut self, now: Instant) {
+        if let Stage::Waiting { until: Some(until) } = &mut self.stage {
+            *until = now + self.patience;
+        }
+    }
+
     /// Goes on to the stage that follows from what is known now.
     pub(crate) fn look(&mut self, now: Instant, data: Data, peers: &[PeerUsers]) {
         self.has_users |= data == Data::Whole;

@@ -432,6 +432,11 @@ impl Connections {
         }
     }
 
+    /// This node has written nothing for `span`, so that time is not held against clients that don't read.
+    pub(crate) fn postpone(&mut self, span: Millis) {
+        self.slow_readers.iter_mut().for_each(|watch| watch.since = watch.since + span);
+    }
+
     pub(super) fn next_timer(&self) -> Option<Instant> {
         self.slow_readers.iter().map(|watched| watched.look_at).min()
     }

@@ -88,6 +88,11 @@ impl Locates {
         }
     }
 
+    /// A member has been busy until now, so all get the full time to answer again.
+    pub(crate) fn postpone(&mut self, now: Instant) {
+        self.open.values_mut().for_each(|locate| locate.until = now + PATIENCE);
+    }
+
     pub(crate) fn next_timer(&self) -> Option<Instant> {
         self.open.values().map(|locate| locate.until).min()
     }

@@ -72,6 +72,11 @@ impl Named {
         }
     }
 
+    /// A member has been busy until now, so all get the full time to answer again.
+    pub(crate) fn postpone(&mut self, now: Instant) {
+        self.open.values_mut().for_each(|open| open.until = now + PATIENCE);
+    }
+
     pub(super) fn next_timer(&self) -> Option<Instant> {
         self.open.values().next().map(|open| open.until)
     }

@@ -62,6 +62,11 @@ impl Strangers {
         }
     }
 
+    /// Gives all of them this much more time.
+    pub(crate) fn postpone(&mut self, span: Millis) {
+        self.queue.iter_mut().for_each(|stranger| stranger.until = stranger.until + span);
+    }
+
     /// Closes clients that had time enough to log in.
     pub(crate) fn close_late(&mut self, now: Now, table: &mut Connections) {
         while let Some(first) = self.queue.pop_front_if(|first| first.until <= now.mono) {

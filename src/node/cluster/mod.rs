@@ -60,6 +60,11 @@ impl ClusterPort {
         self.watch.next_timer()
     }
 
+    /// See [`Watch::postpone`].
+    pub(crate) fn postpone(&mut self, now: Instant) {
+        self.watch.postpone(now);
+    }
+
     /// The error for clients that come back after they were closed.
     pub(crate) fn refusal(&self) -> Option<&'static str> {
         self.watch.sends_away().then_some(report::CUT_OFF)

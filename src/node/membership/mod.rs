@@ -170,6 +170,11 @@ impl Membership {
         Some(std::mem::take(&mut self.requests))
     }
 
+    /// No request fails before this time.
+    pub(crate) fn postpone(&mut self, until: Instant) {
+        self.requests.iter_mut().for_each(|request| request.until = request.until.max(until));
+    }
+
     pub(crate) fn keep(&mut self, request: Request) {
         self.requests.push(request);
     }

@@ -440,6 +440,8 @@ pub(crate) struct Peers {
     pub(crate) all_know_shards: bool,
     /// The same for [`crate::wire::PROTOCOL_WITH_KEEPALIVE`].
     pub(crate) all_have_keepalive: bool,
+    /// Until then some peer counts as busy, by its last [`crate::Busy`] frame.
+    pub(crate) busy_until: Instant,
     all: Vec<Peer>,
     me: NodeId,
     pub(crate) clock: Clock,
@@ -474,6 +476,7 @@ impl Peers {
             all_are_newest: true,
             all_know_shards: true,
             all_have_keepalive: true,
+            busy_until: Instant::ZERO,
             all_are_upgraded: true,
             refuses_writes: false,
             has_shards: false,

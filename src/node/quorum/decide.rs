@@ -14,7 +14,7 @@ use crate::{
         task::{Replicating, Stage, Step, Task},
     },
     replica::Replica,
-    reply_to::ReplyTo,
+    reply_to::{ReplyTo, TOO_LATE},
     wire::{self, Frame, Watermark},
 };
 use base::{
@@ -32,9 +32,6 @@ use data::command::op::{Action, Answer, Held};
 pub(super) const INVALID_RECORD: Answer<'static> = Answer::Error(Cow::Borrowed(
     "ERR a member sent an invalid record of this key; nothing written",
 ));
-/// The answer to a relayed write whose client may have been told that it is in doubt.
-const TOO_LATE: Answer<'static> =
-    Answer::Error(Cow::Borrowed("NOREPLICAS no majority answered in time; not written"));
 /// What a fetch takes of the room for moving records: the size is not known before.
 const FETCH_SIZE: usize = 1024 * 1024;
 

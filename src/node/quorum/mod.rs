@@ -94,6 +94,8 @@ pub(crate) struct Quorum {
     /// Bytes of all tasks.
     size: usize,
     outcomes: Vec<(ReplyTo, Answer<'static>)>,
+    /// No task fails before this time, because a member has been busy.
+    postponed_to: Instant,
 }
 
 impl Quorum {
@@ -119,6 +121,7 @@ impl Quorum {
             charged: 0,
             size: 0,
             outcomes: Vec::new(),
+            postponed_to: Instant::ZERO,
         }
     }
 
@@ -291,7 +294,12 @@ impl Quorum {
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
-        self.tasks.iter().next().map(|task| task.deadline)
+        self.tasks.iter().next().map(|task| task.deadline.max(self.postponed_to))
+    }
+
+    /// A member has been busy until now, so all tasks get their full time again.
+    pub(crate) fn postpone(&mut self, now: Instant) {
+        self.postponed_to = now + self.timing.request;
     }
 
     /// Answers tasks whose time is over: nothing was written, or the write is in doubt if it has a

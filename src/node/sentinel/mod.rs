@@ -77,6 +77,11 @@ impl Sentinel {
     pub(crate) const fn next_timer(&self) -> Option<Instant> {
         self.watch.next_timer()
     }
+
+    /// See [`Watch::postpone`].
+    pub(crate) fn postpone(&mut self, now: Instant) {
+        self.watch.postpone(now);
+    }
 }
 
 /// The connections.

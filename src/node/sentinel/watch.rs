@@ -133,6 +133,13 @@ impl Watch {
         is_due && self.sends_away()
     }
 
+    /// A member has been busy until now, and may have held up the election. It gets its full time again.
+    pub(crate) fn postpone(&mut self, now: Instant) {
+        if !self.is_cut_off {
+            self.due = self.due.map(|_| now + self.patience);
+        }
+    }
+
     /// Whether this node has lost its leader, and has had none for too long.
     pub(crate) const fn sends_away(&self) -> bool {
         self.is_cut_off && self.announced.is_some()

@@ -245,6 +245,16 @@ impl Feeds {
         }
     }
 
+    /// A node has been busy until now. Shards that are not lost yet get their full time again.
+    pub(super) fn postpone(&mut self, now: Instant, timing: &Timing) {
+        for (_, feed) in self.all.iter_mut().filter(|(shard, _)| !self.outage.lost.contains(shard))
+        {
+            feed.lost_since = feed.lost_since.map(|_| now);
+            feed.owes_since = feed.owes_since.map(|_| now);
+        }
+        self.recent.changes.iter_mut().for_each(|(until, _)| *until = now + timing.request);
+    }
+
     /// No client listens.
     pub(super) fn drop_messages(&mut self, subscriptions: &Subscriptions) {
         self.idle_at = subscriptions.last_number();

@@ -112,7 +112,7 @@ pub(super) struct Role {
     pub(super) hosts: Option<Term>,
     /// The place of the leader among the members.
     pub(super) leader: Option<u8>,
-    /// The shard is making progress with a large request, although it commits nothing.
+    /// The shard is making progress with a large request or has a busy member, so it may commit nothing for a while.
     pub(super) is_held_up: bool,
     /// Of the writes that it acknowledges.
     pub(super) spread: Spread,

@@ -29,6 +29,8 @@ const UNTOLD: &str = "not all members of shard 0 have told whether requests need
 
 pub(super) struct Planner<'a> {
     pub(super) now: Instant,
+    /// A node has just been busy, so this one may not have had time to reach a cluster that is to join.
+    pub(super) was_busy_lately: bool,
     pub(super) relays: &'a BTreeMap<ShardId, Relay>,
     /// That of this node.
     pub(super) own: &'a State,
@@ -114,7 +116,7 @@ impl Planner<'_> {
             return Some(why);
         }
         let relay = self.relays.get(&shard.id)?;
-        let is_late = relay.lost_for(self.now)? >= JOIN_PATIENCE;
+        let is_late = relay.lost_for(self.now)? >= JOIN_PATIENCE && !self.was_busy_lately;
         let Some(state) = self.candidate(shard.id) else {
             let refusal = relay.refusal.clone().filter(|_| is_late || relay.state.is_none());
             return refusal.or_else(|| is_late.then(|| UNREACHED.to_owned()));

@@ -83,6 +83,10 @@ pub(crate) struct Shards {
     pub(super) needs_list: bool,
     /// From then on a state is news even if only its counts have changed.
     pub(super) review_at: Instant,
+    /// The last time at which a node was busy.
+    pub(super) busy_at: Instant,
+    /// A host has said in this turn that it is held up.
+    pub(super) has_held_up_host: bool,
     pub(super) actions: VecDeque<Action>,
 }
 
@@ -107,6 +111,8 @@ pub(crate) struct Outlook<'a> {
     pub(crate) all_have_users: bool,
     /// All members are in reach, and have compared their keys with this one.
     pub(crate) all_are_here: bool,
+    /// Another member is busy. The nodes of other shards get no Busy frames from it, so its leader tells them.
+    pub(crate) has_busy_member: bool,
     /// A shard that takes no keys of databases 1 and 2.
     pub(crate) obstacle: Option<(ShardId, Obstacle)>,
     pub(crate) all_know_shards: bool,
@@ -131,7 +137,7 @@ impl Outlook<'_> {
             token: layout.map_or(0, |layout| layout.token),
             hosts: strong.hosts(),
             leader: self.members.ids().position(|member| Some(member) == leader).map(|at| at as u8),
-            is_held_up: strong.replicates_pieces(),
+            is_held_up: strong.replicates_pieces() || self.has_busy_member,
             spread: Spread { others: self.members.quorum() as u8 - 1, is_synced: self.is_synced },
             lacks_users: layout
                 .map_or(!self.all_are_here, |own| own.is_joining() && !self.all_have_users),
@@ -204,6 +210,8 @@ impl Shards {
             has_news: false,
             needs_list: false,
             review_at: Instant::ZERO,
+            busy_at: Instant::ZERO,
+            has_held_up_host: false,
             actions: VecDeque::new(),
         }
     }

@@ -174,8 +174,17 @@ impl Shards {
         self.is_stirred = true;
     }
 
-    pub(crate) const fn postpone_requests(&mut self, now: Instant) {
+    /// A node has been busy until now, so whatever waits for a shard gets its full time again.
+    pub(crate) fn postpone(&mut self, now: Instant) {
+        self.busy_at = now;
         self.router.postpone(now);
+        self.feeds.postpone(now, &self.timing);
+        self.commons.postpone(now + self.timing.request);
+    }
+
+    /// Whether a host has said since the last call that it is held up.
+    pub(crate) fn take_held_up(&mut self) -> bool {
+        std::mem::take(&mut self.has_held_up_host)
     }
 
     pub(crate) fn has_old_guests(&self) -> bool {
@@ -265,6 +274,7 @@ impl Shards {
         match answer {
             Answer::State(state) => {
                 let is_known = is_of(&state, plan, shard);
+                self.has_held_up_host |= is_known && state.role.is_held_up;
                 // News cost work for each shard, and each shard answers pings.
                 if !relay.is_repeated(&state) || self.review_at <= now {
                     (self.has_news, self.review_at) = (true, now + self.timing.heartbeat);

@@ -75,6 +75,7 @@ impl Shards {
         let in_reach = strong.connected.with(Votes::from_iter(strong.raft.leader()));
         let planner = Planner {
             now: turn.now.mono,
+            was_busy_lately: turn.now.mono < self.busy_at + self.timing.request,
             relays: &self.relays,
             own,
             survey: &self.survey,

@@ -271,6 +271,7 @@ impl Engine {
     pub(crate) fn postpone(&mut self, now: Instant) {
         self.deadlines.postpone(now);
         self.guests.receipts.postpone(now);
+        self.guests.backlog.postpone(now);
     }
 
     /// This node's last turn was long. Returns until when the other members may be silent.

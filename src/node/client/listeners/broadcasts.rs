@@ -55,6 +55,11 @@ impl Broadcasts {
         open.chain(self.warns_at).min()
     }
 
+    /// A node has been busy until now, so the time for the leaders to confirm begins again.
+    pub(super) fn postpone(&mut self) {
+        self.open.values_mut().for_each(|open| open.until = None);
+    }
+
     /// `confirmed` gives the number by which all leaders in reach go. Returns those that are answered now, and those
     /// that must drop all keys.
     pub(super) fn run(

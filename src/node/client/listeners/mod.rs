@@ -135,6 +135,14 @@ impl Listeners {
         self.on_changed(strong);
     }
 
+    /// A node has been busy until now, so whatever waits for a log gets its full time again.
+    pub(crate) fn postpone(&mut self, now: Instant, timing: &Timing) {
+        let until = now + timing.request;
+        self.gives_up_at = self.gives_up_at.map(|at| at.max(until));
+        self.subscribers.put_off(until);
+        self.trackers.broadcasts.postpone();
+    }
+
     pub(super) fn note_timers(&self, due: &mut Earliest) {
         due.maybe(self.subscribers.next_timer());
         due.maybe(self.trackers.broadcasts.next_timer());

@@ -82,6 +82,13 @@ impl Branch {
         changes.chain(self.is_offer_due.then_some(self.quiet_until)).min()
     }
 
+    /// A script works without the first shard, so SCRIPT LOAD does not wait for a busy one.
+    pub(super) fn postpone(&mut self, until: Instant) {
+        let waits = |asked: &&mut Asked| !matches!(asked.change, Change::LoadScript(_));
+        self.changes.values_mut().filter(waits).for_each(|asked| asked.until = until);
+        self.offered.iter_mut().for_each(|(_, ends_at)| *ends_at = until);
+    }
+
     /// `roster` is the newest one that this node has heard of. Returns the changes that are over.
     pub(in crate::shards) fn run(
         &mut self,

@@ -62,6 +62,11 @@ impl Home {
         changes.chain(self.is_round_due.then_some(self.quiet_until)).min()
     }
 
+    pub(super) fn postpone(&mut self, until: Instant) {
+        let unlogged = self.changes.iter_mut().filter(|made| made.round.is_none());
+        unlogged.for_each(|made| made.until = until);
+    }
+
     /// This node does not lead the first shard. Its guests find that out by themselves.
     pub(in crate::shards) fn resign(&mut self) {
         if self.is_leading || !self.queries.is_empty() {

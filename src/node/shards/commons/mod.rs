@@ -24,6 +24,12 @@ pub(super) struct Commons {
 }
 
 impl Commons {
+    /// No change is given up before this time.
+    pub(super) fn postpone(&mut self, until: Instant) {
+        self.home.postpone(until);
+        self.branch.postpone(until);
+    }
+
     pub(super) fn next_timer(&self) -> Option<Instant> {
         self.home.next_timer().into_iter().chain(self.branch.next_timer()).min()
     }

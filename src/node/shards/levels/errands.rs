@@ -11,9 +11,14 @@ use super::{
     message::{Back, Outcome, Part, Question, TASKS_MAX, Task},
     whole::Whole,
 };
-use crate::{LinkId, recovery::refusal::Refusal, reply_to::ReplyTo, strong::Setback};
+use crate::{
+    LinkId,
+    recovery::refusal::Refusal,
+    reply_to::{ReplyTo, TOO_LATE},
+    strong::Setback,
+};
 use base::{
-    limits::RequestLimits,
+    limits::{RequestLimits, Timing},
     probe::{Flaw, flawed},
     record::{Db, Version},
     shards::ShardId,
@@ -38,6 +43,8 @@ pub(super) struct Errands {
     parts: BTreeMap<u64, Sent>,
     hosts: BTreeMap<ShardId, Host>,
     last_number: u64,
+    /// The last time at which a node was busy.
+    busy_at: Instant,
     /// Items, and their bytes.
     pub(super) load: (usize, usize),
     pub(super) answers: VecDeque<(ReplyTo, Answer<'static>)>,
@@ -189,6 +196,13 @@ impl Errands {
         due.get()
     }
 
+    /// A node has been busy until now. Parts whose line is lost still end on time: see [`Errands::watch_lines`].
+    pub(super) fn postpone(&mut self, now: Instant, timing: &Timing) {
+        self.busy_at = now;
+        let ends_at = now + timing.request + timing.heartbeat;
+        self.parts.values_mut().for_each(|sent| sent.ends_at = sent.ends_at.max(ends_at));
+    }
+
     fn answer(&mut self, item: &Item, answer: Answer<'static>) {
         self.load = (self.load.0 - 1, self.load.1 - item.job.size());
         self.answers.push_back((item.origin, answer));
@@ -256,7 +270,8 @@ impl Errands {
         (shard, why): (ShardId, fn(ShardId) -> String),
     ) {
         let now = bench.ctx.now.mono;
-        if *item.put_off_at.get_or_insert(now) + bench.shards.timing.request <= now {
+        let since = self.busy_at.max(*item.put_off_at.get_or_insert(now));
+        if since + bench.shards.timing.request <= now {
             errand.given_up = Some((shard, now));
         } else if errand.given_up.is_none_or(|(on, at)| on != shard || at <= item.since) {
             return errand.left.push(item);
@@ -319,7 +334,7 @@ impl Errands {
         self.clients.insert(client, errand);
     }
 
-    pub(super) fn on_back(&mut self, bench: &mut Bench<'_>, shard: ShardId, back: Back) {
+    pub(super) fn on_back(&mut self, bench: &mut Bench<'_>, shard: ShardId, mut back: Back) {
         let is_meant = self.parts.get(&back.number).is_some_and(|sent| sent.shard == shard);
         let Some(sent) = is_meant.then(|| self.parts.remove(&back.number)).flatten() else {
             return;
@@ -335,6 +350,9 @@ impl Errands {
                     .replica
                     .witness(bench.ctx.now, Version::at(back.clock, bench.members.me(), 0));
             }
+        }
+        if sent.at < self.busy_at {
+            refuse_late_writes(&sent.items, &mut back.outcomes);
         }
         let (mut outcomes, mut is_answered) = (back.outcomes.into_iter(), false);
         for mut item in sent.items {
@@ -406,6 +424,19 @@ impl Errand {
         let is_over = answer.size() > 0 && self.gathered.1 > RequestLimits::DEFAULT.reply_size_max;
         if is_over { Answer::Error(TOO_LARGE.into()) } else { answer }
     }
+}
+
+/// A host gives a write no version after the time that its part names, even if a busy node has caused the delay.
+/// This marks such writes as refused, so that they are sent again with the reads behind them. A write keeps its error
+/// if a later one may have taken effect.
+fn refuse_late_writes(items: &[Item], outcomes: &mut [Outcome]) {
+    let late = Outcome::Answer(TOO_LATE);
+    let may_have_written = |(item, outcome): (&Item, &Outcome)| {
+        !item.job.is_read() && *outcome != late && *outcome != Outcome::Refused
+    };
+    let last_written = items.iter().zip(&*outcomes).rposition(may_have_written);
+    let rest = outcomes.iter_mut().skip(last_written.map_or(0, |at| at + 1));
+    rest.skip_while(|outcome| **outcome != late).for_each(|outcome| *outcome = Outcome::Refused);
 }
 
 fn unreached(shard: ShardId) -> String {

@@ -48,6 +48,10 @@ impl Giving {
         Self { moving, line, stage, sent: 0, taken: None, patience, until }
     }
 
+    pub(super) fn postpone(&mut self, now: Instant) {
+        self.until = now + self.patience;
+    }
+
     pub(super) fn on_progress(&mut self, now: Instant, progress: Progress) {
         match (progress, &self.stage) {
             (_, Stage::Over(_) | Stage::Unannounced) => {}

@@ -116,6 +116,15 @@ impl Mover {
         }
     }
 
+    /// A node has been busy until now, so the attempt gets its full time again.
+    pub(super) fn postpone(&mut self, now: Instant) {
+        match &mut self.attempt {
+            Some(Attempt::Giving(giving)) => giving.postpone(now),
+            Some(Attempt::Taking(taking)) => taking.since = now,
+            None => {}
+        }
+    }
+
     /// Why this shard does not take these slots now.
     fn objection(
         &self,

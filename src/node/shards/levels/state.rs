@@ -12,6 +12,7 @@ use super::{
 };
 use crate::{LinkId, reply_to::ReplyTo, strong::Obstacle};
 use base::{
+    limits::Timing,
     probe::{Flaw, flawed},
     record::Db,
     shards::{self, Layout, ShardId, SlotSet},
@@ -153,6 +154,12 @@ impl Levels {
         }
         self.errands.watch_lines(bench);
         self.has_news |= self.mover.is_outdated(bench.strong);
+    }
+
+    /// A node has been busy until now, so requests and moves get their full time again.
+    pub(crate) fn postpone(&mut self, now: Instant, timing: &Timing) {
+        self.errands.postpone(now, timing);
+        self.mover.postpone(now);
     }
 
     pub(crate) fn next_timer(&self) -> Option<Instant> {

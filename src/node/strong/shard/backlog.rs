@@ -51,6 +51,8 @@ pub(crate) struct Backlog {
     pub(crate) last: Index,
     /// The entry that this leader has last named to a next owner. Listeners hear at once that they have passed it.
     pub(crate) last_release: Index,
+    /// The last time at which a node was busy. [`AGE_MAX`] counts from then at the earliest.
+    busy_at: Instant,
 }
 
 #[derive(Clone, Debug, Hash)]
@@ -127,6 +129,11 @@ impl Backlog {
         }
     }
 
+    /// A node has been busy until now, and may not have taken its messages.
+    pub(in crate::strong) const fn postpone(&mut self, now: Instant) {
+        self.busy_at = now;
+    }
+
     /// The last entry that has any.
     pub(crate) fn newest(&self) -> Index {
         self.kept.back().map_or(self.known_after, |kept| kept.index)
@@ -167,8 +174,9 @@ impl Backlog {
     }
 
     fn trim(&mut self, now: Instant) {
-        while let Some(old) =
-            self.kept.pop_front_if(|old| self.size > SIZE_MAX || old.at + AGE_MAX <= now)
+        while let Some(old) = self
+            .kept
+            .pop_front_if(|old| self.size > SIZE_MAX || old.at.max(self.busy_at) + AGE_MAX <= now)
         {
             self.size -= ENTRY_COST + old.notes.len();
             self.known_after = old.index;
@@ -194,7 +202,10 @@ mod tests {
             (backlog.read((Index(after), Index(4)), size_max, |_| count += 1).0, count)
         };
         assert_eq!([read(0, 1000), read(0, 1), read(2, 1000)], [(4, 2), (2, 1), (4, 1)]);
+        backlog.postpone(Instant::ZERO + Millis(1));
         backlog.trim(Instant::ZERO + AGE_MAX);
+        assert_eq!(backlog.known_after, Index(0));
+        backlog.trim(Instant::ZERO + Millis(1) + AGE_MAX);
         assert_eq!((backlog.known_after, backlog.last, backlog.size), (Index(3), Index(4), 0));
     }
 }

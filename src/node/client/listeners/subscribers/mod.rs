@@ -264,9 +264,11 @@ impl Subscribers {
         }
     }
 
-    /// The leader does long work.
+    /// No subscription, and no transaction that waits for its place in a log, is given up before this time.
     pub(super) fn put_off(&mut self, until: Instant) {
-        self.open.values_mut().for_each(|open| open.until = until);
+        self.open.values_mut().for_each(|open| open.until = open.until.max(until));
+        let held = self.announced.values_mut().filter_map(|of| of.held.as_mut());
+        held.for_each(|held| held.until = held.until.map(|at| at.max(until)));
     }
 
     /// Nobody knows whether the leader counts these clients, so they must begin anew.

@@ -1,0 +1,133 @@
+//! Busy time counts toward no deadline: what waits outside the strong databases while nodes are busy for a long time.
+
+use base::{limits::Timing, record::NodeId, time::Millis};
+use harness::cluster::Cluster;
+
+use crate::{stage::Stage, three::Three};
+
+/// Longer than every deadline of a request, and than a stop may take.
+const LONG: Millis = Millis(12_000);
+/// The route by which nodes dial shard 0. Those of the other shards follow it.
+const FIRST_ROUTE: u16 = 8192;
+
+/// The `busy` nodes take no turn for `span`, while their Busy frames reach those that have a link with them.
+fn keep_busy(cluster: &mut Cluster, busy: &[usize], span: Millis) {
+    let leaders = Vec::from_iter((0..cluster.len()).step_by(3).map(|at| cluster.leader_beside(at)));
+    let frozen = Vec::from_iter(busy.iter().map(|node| (*node, cluster.freeze(*node))));
+    let heartbeat = Timing::DEFAULT.heartbeat;
+    for _ in 0..span.0 / heartbeat.0 {
+        cluster.advance(heartbeat);
+        for (from, node) in &frozen {
+            let frame = node.as_ref().expect("it runs").busy_frame();
+            for to in 0..cluster.len() {
+                let Some((node, now)) = cluster.drive(to) else { continue };
+                if to / 3 == from / 3 || leaders.contains(&Some(to)) {
+                    node.handle_busy(now, None, &frame);
+                }
+                if leaders.contains(&Some(*from)) {
+                    node.handle_busy(now, Some(NodeId(FIRST_ROUTE + (from / 3) as u16)), &frame);
+                }
+            }
+        }
+    }
+    for (at, node) in frozen {
+        cluster.thaw(at, node);
+        let (node, now) = cluster.drive(at).expect("it runs");
+        node.handle_long_turn(now);
+    }
+}
+
+/// Sends a request without letting anything happen.
+fn begin(cluster: &mut Cluster, client: usize, request: &str) {
+    cluster.send(client, format!("{request}\r\n").as_bytes());
+}
+
+#[test]
+fn database_1_and_the_replicas_command_wait_for_busy_members() {
+    let mut three = Three::new();
+    let [writer, locator] = [0; 2].map(|node| three.cluster.connect(three.nodes[node]));
+    assert_eq!(three.say(writer, "SELECT 1"), "+OK");
+    assert_eq!(three.say(locator, "SELECT 2\r\nSET other 1"), "+OK +OK");
+    begin(&mut three.cluster, writer, "SET key value");
+    begin(&mut three.cluster, locator, "REPLICAS other");
+    keep_busy(&mut three.cluster, &three.nodes[1..], LONG);
+    assert_eq!([writer, locator].map(|client| three.cluster.peek_received(client)), [0, 0]);
+    assert_eq!(three.heard(writer, 100), "+OK");
+    let copies = three.heard(locator, 0);
+    assert!(copies.contains("localhost") && !copies.contains("unreachable"), "{copies}");
+}
+
+#[test]
+fn database_1_still_fails_in_time_once_the_busy_members_are_dead() {
+    let mut three = Three::new();
+    let writer = three.cluster.connect(three.nodes[0]);
+    assert_eq!(three.say(writer, "SELECT 1"), "+OK");
+    begin(&mut three.cluster, writer, "SET key value");
+    keep_busy(&mut three.cluster, &three.nodes[1..], LONG);
+    three.nodes[1..].iter().for_each(|node| three.cluster.crash(*node));
+    assert!(three.heard(writer, Timing::DEFAULT.request.0).starts_with("-NOREPLICAS"));
+}
+
+#[test]
+fn a_stopping_node_waits_for_its_busy_leader() {
+    let mut three = Three::new();
+    let client = three.cluster.connect(three.nodes[1]);
+    begin(&mut three.cluster, client, "SET key value");
+    three.cluster.deliver();
+    three.cluster.shut_down(three.nodes[1]);
+    keep_busy(&mut three.cluster, &three.nodes[..1], LONG);
+    assert!(!three.cluster.node(three.nodes[1]).expect("it runs").is_drained());
+    assert_eq!(three.heard(client, 100), "+OK");
+}
+
+#[test]
+fn a_long_turn_does_not_use_up_the_time_for_a_login() {
+    let mut three = Three::new();
+    let admin = three.cluster.connect(three.nodes[0]);
+    assert_eq!(three.say(admin, "ACL SETUSER default >secret"), "+OK");
+    let stranger = three.cluster.connect(three.nodes[0]);
+    three.cluster.advance(Millis(55_000));
+    keep_busy(&mut three.cluster, &three.nodes[..1], LONG);
+    three.cluster.advance(Millis(4000));
+    assert!(!three.cluster.is_closed(stranger));
+    three.cluster.advance(Millis(2000));
+    assert!(three.cluster.is_closed(stranger));
+}
+
+#[test]
+fn writes_to_the_quorum_database_of_a_busy_shard_succeed() {
+    for is_leader_busy in [true, false] {
+        let mut stage = Stage::balanced(2, 3);
+        let [node, _] = stage.followers(0);
+        let client = stage.send_in(1, node, "SET K3 first");
+        assert_eq!(stage.heard(client), "+OK");
+        stage.send_more(client, "SET K3 second;GET K3");
+        let busy = if is_leader_busy { vec![stage.leader(1)] } else { stage.followers(1).to_vec() };
+        keep_busy(&mut stage.cluster, &busy, LONG);
+        assert_eq!(stage.heard(client), "+OK second", "{is_leader_busy}");
+    }
+}
+
+#[test]
+fn a_strong_write_waits_for_the_busy_followers_of_another_shard() {
+    let mut stage = Stage::balanced(2, 3);
+    let client = stage.send(stage.followers(0)[0], "SET K3 new");
+    let busy = stage.followers(1);
+    keep_busy(&mut stage.cluster, &busy, LONG);
+    assert_eq!(stage.heard(client), "+OK");
+}
+
+#[test]
+fn a_change_of_users_and_a_subscription_wait_for_a_busy_first_shard() {
+    let mut stage = Stage::balanced(2, 3);
+    let [node, _] = stage.followers(1);
+    let admin = stage.send(node, "ACL SETUSER alice on");
+    let subscriber = stage.send(node, "SUBSCRIBE K0");
+    let busy = [stage.leader(0)];
+    keep_busy(&mut stage.cluster, &busy, LONG);
+    assert_eq!(stage.cluster.peek_received(subscriber), 0, "shard 0 does not know of it yet");
+    assert_eq!(stage.heard(admin), "+OK");
+    assert!(stage.heard(subscriber).starts_with("subscribe"));
+    assert_eq!(stage.ask(0, "PUBLISH K0 news"), ":1");
+    assert!(stage.heard(subscriber).ends_with("news"));
+}
