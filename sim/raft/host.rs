@@ -198,6 +198,9 @@ impl Host {
                 .raft
                 .entry(self.applied)
                 .ok_or("an entry was dropped before it was applied")?;
+            if entry.is_piece() && self.applied == self.raft.commit() {
+                return Err("only a part of a proposal is committed".to_owned());
+            }
             checker.on_committed(self.applied, entry, self.raft.term())?;
         }
         self.end_reads()?;

@@ -192,7 +192,9 @@ impl<'a> Storm<'a> {
                 let (delay, next) = (1 + self.rng.below(self.client_ms), self.anybody());
                 self.later(delay, next, Due::Client);
                 if self.world.hosts[at.index()].is_up {
-                    let event = pick(&mut self.rng, &[Event::Read, Event::Write]);
+                    let write =
+                        pick(&mut self.rng, &[Event::Write, Event::Write, Event::WriteInPieces]);
+                    let event = pick(&mut self.rng, &[Event::Read, write]);
                     self.world.apply(at, event, &mut self.rng)?;
                 }
             }

@@ -62,6 +62,8 @@ pub enum Event {
     /// It starts again with an empty disk and this mark.
     Wipe(Mark),
     Write,
+    /// A write whose proposal has three entries.
+    WriteInPieces,
     /// Its disk has what it was given.
     Written,
 }
@@ -129,9 +131,10 @@ impl World {
                 return self.deliver((NodeId(63), at), Packet::Message(stand), rng);
             }
             Event::Timeout => host.pass(Millis(3 * self.config.silence.0)),
-            Event::Write => {
+            Event::Write | Event::WriteInPieces => {
                 self.writes += 1;
-                host.raft.propose(self.writes.to_le_bytes().to_vec(), usize::MAX);
+                let piece_size = if matches!(event, Event::Write) { usize::MAX } else { 3 };
+                host.raft.propose(self.writes.to_le_bytes().to_vec(), piece_size);
             }
             Event::Written => drop(host.on_written(rng)),
         }

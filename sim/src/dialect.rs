@@ -1,7 +1,7 @@
 //! Encodes requests and decodes replies, in RESP and in the text protocol.
 
 use crate::{
-    case::{Condition, Dialect, Op, Part, Step},
+    case::{Condition, Dialect, FATAL_KEY, Op, Part, Step},
     history::Outcome,
 };
 
@@ -24,6 +24,9 @@ const IN_DOUBT: &str = "INDOUBT ";
 
 /// The error of a node without a majority or a leader.
 const NO_REPLICAS: &str = "NOREPLICAS ";
+
+/// The error for a request that is not retried, because it may be what stopped its leader.
+pub const SUSPECT: &str = "ERR the leader stopped while it was running this request";
 
 /// The error of INCR for other values than numbers.
 const NOT_NUMBER: &str = "ERR value is not an integer";
@@ -292,6 +295,7 @@ fn error(op: &Op, line: &str) -> Option<Outcome> {
     let refused = match op {
         Op::Save => line.contains(SAVE_ERROR),
         _ if line.starts_with(NO_REPLICAS) => true,
+        Op::Set { key, .. } if key == FATAL_KEY && line.starts_with(SUSPECT) => true,
         // A read from a majority may have to write back what it found, but needs no clock.
         _ => !op.is_read() && line.starts_with(CLOCK_ERROR),
     };

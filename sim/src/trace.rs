@@ -34,6 +34,7 @@ pub struct Event {
 #[repr(u8)]
 pub enum EventKind {
     Boot = 1,
+    Busy,
     Close,
     Closed,
     Dial,

@@ -13,7 +13,7 @@ use std::{collections::VecDeque, sync::Arc};
 use crate::entry::{Entry, Index, Payload, Position, Snapshot, Term};
 use base::{
     members::Map,
-    probe::{Mutant, planted},
+    probe::{Flaw, flawed},
 };
 
 #[derive(Clone, Debug, Hash)]
@@ -124,7 +124,7 @@ impl Log {
     pub(crate) fn before_pieces(&self, mut index: Index) -> Index {
         while index <= self.last_piece
             && self.entry(index).is_some_and(Entry::is_piece)
-            && !planted(Mutant::CommitsPiece)
+            && !flawed(Flaw::CommitsPiece)
         {
             index = index.previous();
         }

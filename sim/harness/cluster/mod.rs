@@ -27,6 +27,7 @@ use wires::Wires;
 use crate::MemoryLog;
 use base::{
     limits::{Limits, Timing},
+    record::NodeId,
     time::{Instant, Millis, Now},
 };
 use node::{
@@ -54,11 +55,14 @@ struct Pipe {
     closed: bool,
     /// The bytes that it still takes.
     room: usize,
+    /// The sender has dialed this route, and has asked for a keepalive connection beside the link.
+    keepalive: Option<NodeId>,
 }
 
 impl Pipe {
     const fn new(to: End) -> Self {
-        Self { to, bytes: VecDeque::new(), finished: false, closed: false, room: usize::MAX }
+        let bytes = VecDeque::new();
+        Self { to, bytes, finished: false, closed: false, room: usize::MAX, keepalive: None }
     }
 }
 

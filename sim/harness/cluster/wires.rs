@@ -3,7 +3,7 @@
 use super::{Cluster, End, Pipe};
 use base::members::{MemberAddress, Members};
 use base::{record::NodeId, time::Millis};
-use node::{Addresses, Origin};
+use node::{Addresses, Busy, Origin};
 use node::{LinkId, Node, turn::Transport};
 
 /// One node's view of the network during its turn.
@@ -113,6 +113,22 @@ impl Cluster {
         self.hosts[node].node = frozen;
     }
 
+    /// Delivers a frame of a node in a long turn, on each of its keepalive connections that no partition stalls.
+    pub fn send_busy(&mut self, from: usize, frame: &Busy) {
+        let receiver = |(end, pipe): (&End, &Pipe)| {
+            let (End::Node(sender, _), End::Node(to, _)) = (*end, pipe.to) else { return None };
+            let back = self.pipes.get(&pipe.to).filter(|back| !back.closed && !pipe.closed)?;
+            let passes = sender == from && !self.stalled.contains(&(from, to));
+            (passes && pipe.keepalive.or(back.keepalive).is_some()).then_some((to, back.keepalive))
+        };
+        for (to, route) in Vec::from_iter(self.pipes.iter().filter_map(receiver)) {
+            if let Some((node, now)) = self.drive(to) {
+                node.handle_busy(now, route, frame);
+                self.turn(to);
+            }
+        }
+    }
+
     /// From now on a client takes only so many more bytes.
     pub fn set_room(&mut self, client: usize, room: usize) {
         let mut pipes = self.pipes.iter_mut().filter(|(_, pipe)| pipe.to == End::Client(client));
@@ -130,6 +146,12 @@ impl Transport for Wires<'_> {
 
     fn set_route(&mut self, _: NodeId, address: &MemberAddress) {
         self.route = Some(address.port());
+    }
+
+    fn dial_keepalive(&mut self, link: LinkId, route: NodeId) {
+        if let Some(pipe) = self.cluster.pipes.get_mut(&End::Node(self.node, link)) {
+            pipe.keepalive = Some(route);
+        }
     }
 
     fn send(&mut self, link: LinkId, bytes: &[u8]) -> usize {

@@ -87,12 +87,8 @@ pub(super) struct TimingShape {
     skew_max: Millis,
     #[serde(with = "MillisShape")]
     request: Millis,
-    #[serde(with = "MillisShape", default = "default_progress")]
+    #[serde(with = "MillisShape")]
     progress: Millis,
     #[serde(with = "MillisShape")]
     drain: Millis,
-}
-
-const fn default_progress() -> Millis {
-    Timing::DEFAULT.progress
 }

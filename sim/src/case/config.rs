@@ -183,7 +183,11 @@ impl fmt::Display for Config {
             write!(f, "tombstones {} B, ", self.limits.tombstones_size_max)?;
         }
         write!(f, "silence {} ms, ", self.timing.silence.0)?;
-        write!(f, "requests {} ms, from {} ms on, ", self.timing.request.0, self.start_ms)?;
+        let Timing { request: Millis(request), progress: Millis(progress), .. } = self.timing;
+        write!(f, "requests {request} ms, progress {progress} ms, from {} ms on, ", self.start_ms)?;
+        if self.limits.entry_piece < Limits::DEFAULT.entry_piece {
+            write!(f, "pieces of {} B, ", self.limits.entry_piece)?;
+        }
         let Disks { batch_us: (fast, slow), everysec, segment_size } = self.disks;
         let fsync = if everysec { "everysec" } else { "always" };
         write!(f, "disks {fast}-{slow} us, fsync {fsync}, segments {segment_size} B, ")?;

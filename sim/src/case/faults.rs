@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use super::Command;
 
+/// The key of database 0 that the request of a [`FaultKind::FatalRequest`] sets.
+pub const FATAL_KEY: &str = "fatal";
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fault {
     pub when: When,
@@ -53,6 +56,10 @@ pub enum FaultKind {
     },
     /// All machines lose power at once.
     Blackout,
+    /// A turn of a node lasts as long as the fault. Only its `Busy` frames leave.
+    Busy {
+        node: usize,
+    },
     /// A wall clock jumps, and is corrected when the fault ends.
     ClockJump {
         node: usize,
@@ -85,6 +92,13 @@ pub enum FaultKind {
     },
     DiskFull {
         node: usize,
+    },
+    /// The leader that runs the write to [`FATAL_KEY`] is busy for a while, and then stops.
+    FatalRequest {
+        /// Gets the request from its client.
+        node: usize,
+        /// The leader stands still until the fault ends. Otherwise it crashes, and is started again.
+        freezes: bool,
     },
     /// A process is killed, and runs with the directory of an earlier cluster until the fault ends.
     ForeignDirectory {
@@ -120,6 +134,11 @@ pub enum FaultKind {
     /// A process is killed, and started at another address.
     Move {
         node: usize,
+    },
+    /// Each connection between this node and another one carries only so many bytes in each direction.
+    NarrowLinks {
+        node: usize,
+        bytes_per_ms: u64,
     },
     /// A node has an old secret of the cluster, so it can't prove that it is a member.
     OldSecret {
@@ -238,6 +257,7 @@ macro_rules! classes {
 classes! {
     BitRot => "bits rotten",
     Blackout => "blackouts",
+    Busy => "busy nodes",
     ClockJump => "clock jumps",
     ClocksSet => "clocks set",
     Clone => "clones",
@@ -249,6 +269,7 @@ classes! {
     CutWrite => "cut writes",
     Death => "dead machines",
     DiskFull => "full disks",
+    FatalRequest => "fatal requests",
     ForeignDirectory => "foreign directories",
     HalfOpen => "half-open links",
     Isolation => "isolations",
@@ -256,6 +277,7 @@ classes! {
     Absence => "long absences",
     MisdirectedWrite => "misdirected writes",
     Move => "moves",
+    NarrowLinks => "narrow links",
     OldSecret => "old secrets",
     OneWay => "one-way partitions",
     Partition => "partitions",
@@ -288,6 +310,7 @@ impl FaultClass {
                 | Self::SetBack
                 | Self::HalfOpen
                 | Self::Isolation
+                | Self::NarrowLinks
                 | Self::OldSecret
                 | Self::OneWay
                 | Self::Partition
@@ -322,6 +345,7 @@ impl FaultKind {
                 | Self::Blackout
                 | Self::ColdRestart { .. }
                 | Self::Death { .. }
+                | Self::FatalRequest { freezes: false, .. }
                 | Self::ForeignDirectory { .. }
                 | Self::Kill { .. }
                 | Self::Move { .. }
@@ -344,17 +368,20 @@ impl FaultKind {
             Self::Blackout | Self::ClocksSet { .. } | Self::SlowReader { .. } => Vec::new(),
             Self::Absence { node, .. }
             | Self::BitRot { node }
+            | Self::Busy { node }
             | Self::ClockJump { node, .. }
             | Self::Clone { node, .. }
             | Self::ColdRestart { node }
             | Self::Command { node, .. }
             | Self::Death { node, .. }
             | Self::DiskFull { node }
+            | Self::FatalRequest { node, .. }
             | Self::ForeignDirectory { node, .. }
             | Self::Isolation { node, .. }
             | Self::Kill { node }
             | Self::Misdirected { node, .. }
             | Self::Move { node }
+            | Self::NarrowLinks { node, .. }
             | Self::OldSecret { node }
             | Self::Pause { node }
             | Self::PowerLoss { node }
@@ -378,6 +405,7 @@ impl FaultKind {
             Self::Absence { .. } => FaultClass::Absence,
             Self::BitRot { .. } => FaultClass::BitRot,
             Self::Blackout => FaultClass::Blackout,
+            Self::Busy { .. } => FaultClass::Busy,
             Self::ClockJump { .. } => FaultClass::ClockJump,
             Self::ClocksSet { .. } => FaultClass::ClocksSet,
             Self::Clone { .. } => FaultClass::Clone,
@@ -385,12 +413,14 @@ impl FaultKind {
             Self::Command { .. } => FaultClass::Command,
             Self::Death { .. } => FaultClass::Death,
             Self::DiskFull { .. } => FaultClass::DiskFull,
+            Self::FatalRequest { .. } => FaultClass::FatalRequest,
             Self::ForeignDirectory { .. } => FaultClass::ForeignDirectory,
             Self::HalfOpen { .. } => FaultClass::HalfOpen,
             Self::Isolation { .. } => FaultClass::Isolation,
             Self::Kill { .. } => FaultClass::Kill,
             Self::Misdirected { .. } => FaultClass::MisdirectedWrite,
             Self::Move { .. } => FaultClass::Move,
+            Self::NarrowLinks { .. } => FaultClass::NarrowLinks,
             Self::OldSecret { .. } => FaultClass::OldSecret,
             Self::OneWay { .. } => FaultClass::OneWay,
             Self::Partition { .. } => FaultClass::Partition,
@@ -419,67 +449,81 @@ impl fmt::Display for Fault {
                 write!(f, "for {} ms when n{node} passes {hook} for time {nth}: ", self.for_ms)?;
             }
         }
-        match self.kind {
-            FaultKind::Absence { node, runs: false } => write!(f, "n{node} is down for long"),
-            FaultKind::Absence { node, runs: true } => write!(f, "n{node} is cut off for long"),
-            FaultKind::BitRot { node } => write!(f, "a bit flips on the disk of n{node}"),
-            FaultKind::Blackout => write!(f, "no node has power"),
-            FaultKind::ClockJump { node, by_ms } => {
+        self.kind.fmt(f)
+    }
+}
+
+impl fmt::Display for FaultKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::Absence { node, runs: false } => write!(f, "n{node} is down for long"),
+            Self::Absence { node, runs: true } => write!(f, "n{node} is cut off for long"),
+            Self::BitRot { node } => write!(f, "a bit flips on the disk of n{node}"),
+            Self::Blackout => write!(f, "no node has power"),
+            Self::Busy { node } => write!(f, "n{node} is busy"),
+            Self::ClockJump { node, by_ms } => {
                 write!(f, "the wall clock of n{node} jumps by {by_ms} ms")
             }
-            FaultKind::ClocksSet { by_ms } => write!(f, "all wall clocks jump by {by_ms} ms"),
-            FaultKind::Clone { node, .. } => write!(f, "a clone of n{node} runs"),
-            FaultKind::ForeignDirectory { node, .. } => {
+            Self::ClocksSet { by_ms } => write!(f, "all wall clocks jump by {by_ms} ms"),
+            Self::Clone { node, .. } => write!(f, "a clone of n{node} runs"),
+            Self::ForeignDirectory { node, .. } => {
                 write!(f, "n{node} has a foreign directory")
             }
-            FaultKind::SetBack { node } => {
+            Self::SetBack { node } => {
                 write!(f, "the disk of n{node} is set back by this time")
             }
-            FaultKind::ColdRestart { node } => write!(f, "n{node} is restarted with --cold-start"),
-            FaultKind::Command { node, command } => write!(f, "n{node} gets {command}"),
-            FaultKind::Death { node, .. } => write!(f, "n{node} is gone for good"),
-            FaultKind::DiskFull { node } => write!(f, "the disk of n{node} is full"),
-            FaultKind::HalfOpen { node, other } => {
+            Self::ColdRestart { node } => write!(f, "n{node} is restarted with --cold-start"),
+            Self::Command { node, command } => write!(f, "n{node} gets {command}"),
+            Self::Death { node, .. } => write!(f, "n{node} is gone for good"),
+            Self::DiskFull { node } => write!(f, "the disk of n{node} is full"),
+            Self::FatalRequest { node, freezes } => {
+                let verb = if freezes { "freezes" } else { "kills" };
+                write!(f, "a request to n{node} {verb} the leader that runs it")
+            }
+            Self::HalfOpen { node, other } => {
                 write!(f, "links of n{node} and n{other} end without n{other} being told")
             }
-            FaultKind::Isolation { node, way: Way::Both } => {
+            Self::Isolation { node, way: Way::Both } => {
                 write!(f, "n{node} and all other nodes are cut off from each other")
             }
-            FaultKind::Isolation { node, way: Way::In } => write!(f, "no node can reach n{node}"),
-            FaultKind::Isolation { node, way: Way::Out } => write!(f, "n{node} can reach no node"),
-            FaultKind::Kill { node } => write!(f, "n{node} is killed"),
-            FaultKind::Misdirected { node, twin: false } => {
+            Self::Isolation { node, way: Way::In } => write!(f, "no node can reach n{node}"),
+            Self::Isolation { node, way: Way::Out } => write!(f, "n{node} can reach no node"),
+            Self::Kill { node } => write!(f, "n{node} is killed"),
+            Self::Misdirected { node, twin: false } => {
                 write!(f, "the next write of n{node} lands somewhere else on its disk")
             }
-            FaultKind::Misdirected { node, twin: true } => {
+            Self::Misdirected { node, twin: true } => {
                 write!(f, "a write of n{node} lands on an earlier one of its size")
             }
-            FaultKind::Move { node } => write!(f, "n{node} moves to another address"),
-            FaultKind::OldSecret { node } => write!(f, "n{node} has an old secret"),
-            FaultKind::OneWay { from, to } => write!(f, "n{from} can't reach n{to}"),
-            FaultKind::Partition { a, b } => write!(f, "n{a} and n{b} are cut off from each other"),
-            FaultKind::Pause { node } => write!(f, "n{node} stands still"),
-            FaultKind::PowerLoss { node } => write!(f, "n{node} has no power"),
-            FaultKind::Reset { a, b } => write!(f, "links of n{a} and n{b} break"),
-            FaultKind::Shield { node } => write!(f, "no node can connect to n{node}"),
-            FaultKind::ShorterLog { node, cut: false, .. } => {
+            Self::Move { node } => write!(f, "n{node} moves to another address"),
+            Self::NarrowLinks { node, bytes_per_ms } => {
+                write!(f, "the links of n{node} carry {bytes_per_ms} B/ms")
+            }
+            Self::OldSecret { node } => write!(f, "n{node} has an old secret"),
+            Self::OneWay { from, to } => write!(f, "n{from} can't reach n{to}"),
+            Self::Partition { a, b } => write!(f, "n{a} and n{b} are cut off from each other"),
+            Self::Pause { node } => write!(f, "n{node} stands still"),
+            Self::PowerLoss { node } => write!(f, "n{node} has no power"),
+            Self::Reset { a, b } => write!(f, "links of n{a} and n{b} break"),
+            Self::Shield { node } => write!(f, "no node can connect to n{node}"),
+            Self::ShorterLog { node, cut: false, .. } => {
                 write!(f, "n{node} is killed, and its machine fails to write the rest of its log")
             }
-            FaultKind::ShorterLog { node, cut: true, forgotten } => {
+            Self::ShorterLog { node, cut: true, forgotten } => {
                 let word = if forgotten { ", which its machine forgets" } else { "" };
                 write!(f, "n{node} is killed, and its log is cut between two frames{word}")
             }
-            FaultKind::SlowDisk { node, by_ms } => {
+            Self::SlowDisk { node, by_ms } => {
                 write!(f, "the disk of n{node} takes {by_ms} ms longer")
             }
-            FaultKind::SlowLink { a, b, by_ms } => {
+            Self::SlowLink { a, b, by_ms } => {
                 write!(f, "messages between n{a} and n{b} take {by_ms} ms longer")
             }
-            FaultKind::SlowReader { client } => write!(f, "c{client} does not read"),
-            FaultKind::Stop { node } => write!(f, "n{node} gets SIGTERM"),
-            FaultKind::SyncFails { node } => write!(f, "the next sync of n{node} fails"),
-            FaultKind::Unreadable { node } => write!(f, "the disk of n{node} can't be read"),
-            FaultKind::Wipe { node } => write!(f, "n{node} has no power and gets an empty disk"),
+            Self::SlowReader { client } => write!(f, "c{client} does not read"),
+            Self::Stop { node } => write!(f, "n{node} gets SIGTERM"),
+            Self::SyncFails { node } => write!(f, "the next sync of n{node} fails"),
+            Self::Unreadable { node } => write!(f, "the disk of n{node} can't be read"),
+            Self::Wipe { node } => write!(f, "n{node} has no power and gets an empty disk"),
         }
     }
 }

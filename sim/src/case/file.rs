@@ -68,6 +68,9 @@ fn plain(case: &Value) -> Value {
     let all = |count: u64, one: Value| Value::Array((0..count).map(|_| one.clone()).collect());
     plain["config"]["clock_offsets_ms"] = all(nodes, json!(0));
     plain["config"]["clock_rates_ppm"] = all(nodes, json!(0));
+    // Older files have one timeout for all requests.
+    let request = [case, &plain].map(|of| of["config"]["timing"]["request"].as_u64());
+    plain["config"]["timing"]["progress"] = json!(request[0].or(request[1]));
     plain["config"]["core"] = (0..nodes).collect();
     plain["workload"]["dialects"] = all(clients, json!("Resp"));
     plain["workload"]["databases"] = all(clients, json!(0));

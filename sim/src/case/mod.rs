@@ -4,9 +4,10 @@
 //! latency of a message, and derives them from the same seed. A case knows nothing of simulators,
 //! so each can run it.
 
+use base::limits::Limits;
 pub use config::{Chop, Config, Disks};
 pub use draw::Size;
-pub use faults::{Fault, FaultClass, FaultKind, Way, When};
+pub use faults::{FATAL_KEY, Fault, FaultClass, FaultKind, Way, When};
 pub use members::Command;
 pub use messages::{Channel, Deed, Form, Manner, Mode, PARTY_DB, Party, Topic};
 pub use ops::{Abort, Condition, Op, Part};
@@ -127,9 +128,16 @@ impl Case {
         let asks = self.queues.iter().flat_map(|visit| &visit.asks);
         let values = ops.map(|op| size(op) as u64).chain(asks.map(Ask::size));
         let values = values.chain(self.deeds().map(Deed::size));
-        let window = self.config.window_bytes as u64;
+        let (mut window, mut trip_ms) =
+            (self.config.window_bytes as u64, 2 * self.config.slowest_ms());
+        let limits = &self.config.limits;
+        if limits.entry_piece < Limits::DEFAULT.entry_piece {
+            // Unlike a whole entry, the pieces of one wait for room in the window of entries.
+            window = window.min(limits.entries_window);
+            trip_ms += 2 * self.config.disks.batch_us.1 / 1000;
+        }
         // A full window needs a round trip.
-        let sending_ms = values.sum::<u64>() * 2 * self.config.slowest_ms() / window;
+        let sending_ms = values.sum::<u64>() * trip_ms / window;
         // While the clocks were ahead, a node may have removed an expired record that the others still keep.
         let is_set_back = !self.clocks_set_back().is_empty();
         let kept_ms = if is_set_back { self.config.timing.skew_max.0 } else { 0 };

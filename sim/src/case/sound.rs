@@ -1,7 +1,10 @@
 //! Clusters in which no request fails without a fault, and runs whose faults no client of another node may notice.
 
-use super::{Case, config::Config, faults::FaultClass};
-use base::limits::{Limits, Timing};
+use super::{Case, Fault, FaultClass, FaultKind, Op, config::Config};
+use base::{
+    limits::{Limits, Timing},
+    time::Millis,
+};
 
 /// The slowest message and batch of a sound cluster.
 pub(super) const SLOWEST_MS: u64 = 50;
@@ -34,8 +37,13 @@ impl Config {
 
     /// A request timeout that is longer than a stop, even if the other nodes have to notice it
     /// themselves.
-    pub(super) fn outlast_ms(&self) -> u64 {
+    fn outlast_ms(&self) -> u64 {
         3 * self.timing.silence.0 + 12 * self.slowest_ms() + 500
+    }
+
+    pub(super) fn let_requests_outlast_stops(&mut self) {
+        let timeout = Millis(self.outlast_ms());
+        (self.timing.request, self.timing.progress) = (timeout, timeout);
     }
 
     /// Whether no request fails without a fault.
@@ -43,7 +51,7 @@ impl Config {
         let Limits {
             output_pause, outbox_size_max, link_output, log_gathered_max, offer_size, ..
         } = self.limits;
-        let Timing { request, .. } = self.timing;
+        let Timing { request, progress, .. } = self.timing;
         let roomy =
             self.chop.is_none_or(|chop| chop.read_max >= PIECE_MIN && chop.write_max >= PIECE_MIN);
         self.nodes >= 3
@@ -57,7 +65,7 @@ impl Config {
             && (outbox_size_max >= 1 << 20 && log_gathered_max >= 64 << 20)
             && self.limits.requests_max == Limits::DEFAULT.requests_max
             && self.limits.entries_kept == Limits::DEFAULT.entries_kept
-            && request.0 >= self.outlast_ms()
+            && request.min(progress).0 >= self.outlast_ms()
     }
 }
 
@@ -73,7 +81,63 @@ impl Case {
     /// runs, and also if links break among their faults, or if there is no fault.
     pub fn served_from_ms(&self) -> Option<u64> {
         let classes = [&STOPS[..], &[FaultClass::Reset]].concat();
-        self.has_only_one_by_one(&classes).then(|| 2 * self.config.join_ms())
+        let is_served = self.has_only_one_by_one(&classes);
+        is_served.then(|| 2 * self.config.join_ms()).or_else(|| self.slowed_from_ms())
+    }
+
+    /// When the first fault begins, if the faults only make a sound cluster slow. From then on no request may fail.
+    pub fn slowed_from_ms(&self) -> Option<u64> {
+        let Timing { heartbeat, silence, request, progress, .. } = self.config.timing;
+        let only_slows = |fault: &Fault| match fault.kind {
+            // The first frame of a long turn may come two heartbeats after the last message.
+            FaultKind::Busy { .. } => 4 * heartbeat.0 <= silence.0,
+            FaultKind::NarrowLinks { bytes_per_ms, .. } => {
+                self.queues.is_empty()
+                    && self.parties.is_empty()
+                    && bytes_per_ms >= self.bytes_per_ms_min()
+            }
+            FaultKind::SlowDisk { .. } => true,
+            _ => false,
+        };
+        let first_ms = self.faults.iter().map(Fault::at_ms).min()??;
+        let is_slowed = self.faults.iter().all(only_slows)
+            && first_ms >= 2 * self.config.join_ms()
+            && progress.0 >= request.0 + self.stall_ms()
+            && self.config.is_sound()
+            && !self.changes_members()
+            && !self.classes().contains(&FaultClass::TornRequest);
+        is_slowed.then_some(first_ms)
+    }
+
+    /// The narrowest link that still carries several messages within the silence. Only whole messages, and parts of
+    /// 64 KiB, show a follower that its leader is alive.
+    pub(super) fn bytes_per_ms_min(&self) -> u64 {
+        let message = self.config.limits.entries_window + self.largest_value();
+        (3 * message).div_ceil(self.config.timing.silence.0)
+    }
+
+    pub(super) fn largest_value(&self) -> u64 {
+        let ops = self.workload.steps.iter().flat_map(|step| &step.ops);
+        ops.filter_map(Op::written).map(str::len).max().unwrap_or(0) as u64
+    }
+
+    /// For how long slow disks and narrow links may keep a sound cluster from showing progress.
+    pub(super) fn stall_ms(&self) -> u64 {
+        let stall_ms = |fault: &Fault| match fault.kind {
+            FaultKind::NarrowLinks { bytes_per_ms, .. } => {
+                self.config.window_bytes as u64 / bytes_per_ms.max(1)
+            }
+            FaultKind::SlowDisk { by_ms, .. } => 2 * by_ms,
+            _ => 0,
+        };
+        self.faults.iter().map(stall_ms).sum()
+    }
+
+    /// How much longer than usual a client waits where no request may fail, however slow it is.
+    pub fn slowed_by_ms(&self) -> u64 {
+        let ends = self.faults.iter().filter_map(|fault| Some(fault.at_ms()? + fault.for_ms));
+        let last_ms = ends.max().unwrap_or(0);
+        self.slowed_from_ms().map_or(0, |first_ms| last_ms - first_ms + self.stall_ms())
     }
 
     /// Whether a sound cluster has only such faults, and time to rest after each.

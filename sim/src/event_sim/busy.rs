@@ -46,11 +46,14 @@ impl World<'_> {
         let Some(id) = self.taker(&event) else { return Some(event) };
         let (now_us, host) = (self.net.now_us, &mut self.hosts[id]);
         // A paused node gets input of its links when it continues, except for links that it does
-        // not have yet.
-        let opens = matches!(event, Event::Accept(..) | Event::Refused(_) | Event::SynAck(..));
+        // not have yet, and for frames of busy nodes.
+        let is_kept = matches!(
+            event,
+            Event::Accept(..) | Event::Busy(..) | Event::Refused(_) | Event::SynAck(..)
+        );
         // Input that arrives when the turn ends is handled after the input that waits.
         let busy = now_us < host.work.until_us || !host.work.waiting.is_empty();
-        let waits = if host.paused { opens } else { busy };
+        let waits = if host.paused { is_kept } else { busy };
         if !waits {
             return Some(event);
         }
@@ -106,15 +109,17 @@ impl World<'_> {
             | Event::Disk(node, _)
             | Event::Image(node, _)
             | Event::Timer(node, _) => Some(*node),
-            Event::Pump(end) | Event::Room(end) => match self.net.ends[*end].owner {
-                Owner::Node { node, .. } => Some(node),
-                Owner::Client { .. }
-                | Owner::BackupClient { .. }
-                | Owner::Impostor { .. }
-                | Owner::Party { .. }
-                | Owner::QueueClient { .. }
-                | Owner::Nobody => None,
-            },
+            Event::Busy(end, _) | Event::Pump(end) | Event::Room(end) => {
+                match self.net.ends[*end].owner {
+                    Owner::Node { node, .. } => Some(node),
+                    Owner::Client { .. }
+                    | Owner::BackupClient { .. }
+                    | Owner::Impostor { .. }
+                    | Owner::Party { .. }
+                    | Owner::QueueClient { .. }
+                    | Owner::Nobody => None,
+                }
+            }
             Event::Refused(call) | Event::SynAck(call, _) => node(&call.from),
             Event::Arrive(..)
             | Event::Begin(_)
@@ -124,10 +129,12 @@ impl World<'_> {
             | Event::Free(_)
             | Event::GiveUp(..)
             | Event::Impostor(..)
+            | Event::Keepalive(..)
             | Event::Party(_)
             | Event::Respawn(..)
             | Event::Rest(..)
             | Event::Silence(..)
+            | Event::Succumb(..)
             | Event::Syn(_)
             | Event::Visit(..)
             | Event::Wake(_) => None,

@@ -41,6 +41,9 @@ impl World<'_> {
         else {
             return;
         };
+        if self.faults_on > 0 || !self.terms.is_empty() {
+            self.terms.insert(node.raft().term());
+        }
         match self.raft_log.look(id, node) {
             Ok(true) => self.disaster_loss.on_disaster_start(self.net.now_us),
             judged => self.note_claim(judged.map(drop)),

@@ -182,7 +182,8 @@ impl World<'_> {
         let (far, busy) = self.slows();
         let slow = far || busy || !self.must_serve_majorities(node, true);
         let waits = self.quiet && self.takes_few() && slow;
-        self.case.config.patience_ms() * if waits { Db::COUNT as u64 } else { 1 }
+        let usual_ms = self.case.config.patience_ms() * if waits { Db::COUNT as u64 } else { 1 };
+        usual_ms + self.slowed_by_ms
     }
 
     /// Whether messages are slow, and whether turns take time.
@@ -398,7 +399,7 @@ impl World<'_> {
             difference.filter(|_| settled).map_or(Ok(()), Err)
         });
         self.history = observed.history;
-        outcome
+        outcome.and_then(|()| oracle::slowness::check(self.case, &self.history, &self.terms))
     }
 
     /// When a node removes a tombstone, all other nodes must have applied it: each has it or

@@ -4,6 +4,7 @@ use super::{
     World,
     busy::Work,
     disk::Drive,
+    long_turns::LongTurn,
     net::{Call, Caller, EndId, Event, Net, Owner},
     stop::Phase,
 };
@@ -48,7 +49,9 @@ pub(super) struct Host {
     routes: Option<Members>,
     timer_us: Option<u64>,
     pub(super) work: Work,
+    /// It takes no turn, because its process is paused or its current turn is long.
     pub(super) paused: bool,
+    pub(super) long_turn: Option<LongTurn>,
     pub(super) phase: Phase,
     /// How many faults keep other nodes from connecting to it.
     pub(super) shields: u32,
@@ -193,6 +196,7 @@ impl World<'_> {
         self.hosts[id].drive.end_process(closes, &mut chance);
         let host = &mut self.hosts[id];
         (host.paused, host.phase, host.signalled) = (false, Phase::Serving, false);
+        host.long_turn = None;
         for end in self.hosts[id].ends() {
             if tells_peers {
                 self.net.close(end);
@@ -395,6 +399,10 @@ impl World<'_> {
             return;
         }
         let Some(mut node) = self.hosts[id].node.take() else { return };
+        if let Some(request) = self.run_into_fatal_request(id, &mut node) {
+            self.check_turn(id, node, (false, false));
+            return self.hang_in_fatal_request(request);
+        }
         let now = self.now(id);
         let at_once = self.may_log_at_once(id);
         let Host { links, freed, drive, routes, .. } = &mut self.hosts[id];
@@ -431,6 +439,7 @@ impl World<'_> {
             }
         }
         dials.into_iter().for_each(|peer| self.dial(id, peer.index()));
+        self.check_fatal_request(id, &node);
         self.check_turn(id, node, (spoken, unwanted));
         if self.node(id).is_some_and(Node::wants_to_stop) && self.hosts[id].phase == Phase::Serving
         {
@@ -506,6 +515,12 @@ impl Transport for Wires<'_> {
                 self.net.send(*end, bytes)
             }
             Some(None) | None => 0,
+        }
+    }
+
+    fn dial_keepalive(&mut self, link: LinkId, route: NodeId) {
+        if let Some(Some(end)) = self.links.get(link.index()) {
+            self.net.ends[*end].keepalive = Some(route);
         }
     }
 

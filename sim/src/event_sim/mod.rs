@@ -6,7 +6,7 @@
 //! a node reaches a hook.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
 };
 
@@ -45,8 +45,10 @@ mod client;
 mod damage;
 mod disk;
 mod ending;
+mod fatal;
 mod host;
 mod impostor;
+mod long_turns;
 mod members;
 mod nemesis;
 mod net;
@@ -90,6 +92,11 @@ struct World<'c> {
     /// Claims of nodes about majorities.
     majority_evidence: MajorityEvidence,
     absences: absences::Absences,
+    fatal: fatal::Fatal,
+    /// The terms in which nodes have been since the first fault began.
+    terms: BTreeSet<raft::Term>,
+    /// [`Case::slowed_by_ms`].
+    slowed_by_ms: u64,
     /// The data directories that nodes have voted with.
     directory_ids: DirectoryIds,
 
@@ -173,6 +180,9 @@ impl<'c> World<'c> {
             version_monotonicity: VersionMonotonicity::new(config.nodes),
             raft_log: RaftLog::default(),
             absences: absences::Absences::default(),
+            fatal: fatal::Fatal::new(case),
+            terms: BTreeSet::new(),
+            slowed_by_ms: case.slowed_by_ms(),
             majority_evidence: MajorityEvidence::default(),
             directory_ids: DirectoryIds::default(),
 
@@ -299,6 +309,7 @@ impl<'c> World<'c> {
                 }
             }
             Event::Begin(index) => self.begin_fault(index),
+            Event::Busy(end, frame) => self.receive_busy_frame(end, frame),
             Event::Closed(node, incarnation) => self.closed(node, incarnation),
             Event::Disk(node, incarnation) => self.disk_worked(node, incarnation),
             Event::End(index) => self.end_fault(index),
@@ -307,6 +318,7 @@ impl<'c> World<'c> {
             Event::GiveUp(client, token) => self.lose_patience(client, token),
             Event::Image(node, incarnation) => self.image_worked(node, incarnation),
             Event::Impostor(fault, input) => self.impostor_input(fault, input),
+            Event::Keepalive(node, fault) => self.send_busy_frames(node, fault),
             Event::Party(party) => self.wake_party(party),
             Event::Pump(end) => self.pump(end),
             Event::Refused(call) => match call.from {
@@ -332,6 +344,7 @@ impl<'c> World<'c> {
                 Owner::Nobody => {}
             },
             Event::Silence(client, session, wait) => self.backup_timed_out(client, session, wait),
+            Event::Succumb(node, fault) => self.succumb(node, fault),
             Event::Syn(call) => self.accept(call),
             Event::SynAck(call, end) => self.answer(call, end),
             Event::Timer(node, due_us) => self.timer(node, due_us),

@@ -83,6 +83,10 @@ impl World<'_> {
             FaultKind::Absence { node, runs: true } => self.isolate(node, Way::Both, Net::block),
             FaultKind::BitRot { node } => self.rot(node),
             FaultKind::Blackout => (0..self.hosts.len()).for_each(|node| self.go_down(node, false)),
+            FaultKind::Busy { node } => {
+                let has_begun = self.begin_long_turn(node, index, None);
+                self.fired[FaultClass::Busy as usize] -= u64::from(!has_begun);
+            }
             FaultKind::ClockJump { node, by_ms } => {
                 let host = &mut self.hosts[node];
                 host.offset_ms = host.base_offset_ms + by_ms;
@@ -101,6 +105,7 @@ impl World<'_> {
                 self.sync_if_idle(node);
                 self.hosts[node].drive.full += 1;
             }
+            FaultKind::FatalRequest { .. } => self.arm_fatal_request(index),
             FaultKind::ForeignDirectory { node, unnamed } => self.run_foreign(index, node, unnamed),
             FaultKind::HalfOpen { node, other } => self.cut(node, other, true),
             FaultKind::Isolation { node, way } => self.isolate(node, way, Net::block),
@@ -112,6 +117,9 @@ impl World<'_> {
             FaultKind::Move { node } => {
                 self.go_down(node, true);
                 self.relocate(node, index);
+            }
+            FaultKind::NarrowLinks { node, bytes_per_ms } => {
+                self.net.narrow.push((node, bytes_per_ms));
             }
             FaultKind::OldSecret { node } => {
                 self.hosts[node].old_secrets += 1;
@@ -147,6 +155,11 @@ impl World<'_> {
 
     fn pause(&mut self, node: usize) {
         self.note_away(node);
+        self.set_keepalive_paused(node, true);
+        self.stand_still(node);
+    }
+
+    pub(super) fn stand_still(&mut self, node: usize) {
         let host = &mut self.hosts[node];
         if !std::mem::replace(&mut host.paused, true) {
             host.drive.catch_up(self.net.now_us);
@@ -163,6 +176,7 @@ impl World<'_> {
             FaultKind::Absence { node, runs: false } => self.come_up(node),
             FaultKind::Absence { node, runs: true } => self.isolate(node, Way::Both, Net::unblock),
             FaultKind::Blackout => (0..self.hosts.len()).for_each(|node| self.come_up(node)),
+            FaultKind::Busy { node } => self.end_long_turn(node, index),
             FaultKind::ClockJump { node, .. } => {
                 let host = &mut self.hosts[node];
                 host.offset_ms = host.base_offset_ms;
@@ -176,6 +190,7 @@ impl World<'_> {
             | FaultKind::Reset { .. }
             | FaultKind::SyncFails { .. } => {}
             FaultKind::DiskFull { node } => self.hosts[node].drive.full -= 1,
+            FaultKind::FatalRequest { .. } => self.end_fatal_request(index),
             FaultKind::Isolation { node, way } => self.isolate(node, way, Net::unblock),
             FaultKind::Misdirected { node, .. } => self.restart_if_damaged(node),
             FaultKind::ColdRestart { node }
@@ -187,6 +202,9 @@ impl World<'_> {
             | FaultKind::Wipe { node } => self.come_up(node),
             FaultKind::SetBack { node } => self.set_back(index, node),
             FaultKind::ShorterLog { node, forgotten, .. } => self.end_shorter_log(node, forgotten),
+            FaultKind::NarrowLinks { node, bytes_per_ms } => {
+                self.net.narrow.retain(|narrow| *narrow != (node, bytes_per_ms));
+            }
             FaultKind::OldSecret { node } => self.hosts[node].old_secrets -= 1,
             FaultKind::Shield { node } => self.hosts[node].shields -= 1,
             FaultKind::OneWay { from, to } => self.net.unblock(from, to),
@@ -196,7 +214,8 @@ impl World<'_> {
             }
             FaultKind::Pause { node } => {
                 self.back(node);
-                self.wake_node(node);
+                self.set_keepalive_paused(node, false);
+                self.continue_if_free(node);
             }
             FaultKind::SlowDisk { node, by_ms } => {
                 self.hosts[node].drive.slower_us -= by_ms * 1000;

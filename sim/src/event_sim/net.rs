@@ -9,7 +9,8 @@ use crate::{
     case::{Case, Chop, Leaving},
     recording::Recording,
 };
-use base::record::Db;
+use base::record::{Db, NodeId};
+use node::Busy;
 use slab::Slab;
 use std::{
     cmp::Reverse,
@@ -18,6 +19,9 @@ use std::{
 
 /// Clients that check at the end whether a node serves: one per database.
 pub(super) const PROBES: usize = Db::COUNT;
+
+/// The most bytes that arrive at once through a narrow link.
+const PACKET_SIZE: usize = 1000;
 
 /// An index in [`Net::ends`].
 pub(super) type EndId = usize;
@@ -30,6 +34,8 @@ pub(super) enum Event {
     /// A segment arrives.
     Arrive(EndId, u64, Segment),
     Begin(usize),
+    /// A frame of a busy node arrives beside the link with this end.
+    Busy(EndId, Box<Busy>),
     /// A stopping node has closed its log.
     Closed(usize, u64),
     /// A log batch has reached the disk.
@@ -45,6 +51,8 @@ pub(super) enum Event {
     Image(usize, u64),
     /// For the impostor of this fault.
     Impostor(usize, Input),
+    /// A heartbeat has passed in the long turn that this node has because of this fault.
+    Keepalive(usize, usize),
     /// Something is due for a subscriber, a publisher or a client that caches keys.
     Party(usize),
     Pump(EndId),
@@ -57,6 +65,8 @@ pub(super) enum Event {
     Room(EndId),
     /// The timeout of a backup.
     Silence(usize, u64, u64),
+    /// This leader stops in the middle of the fatal request of this fault.
+    Succumb(usize, usize),
     /// A connection attempt arrives.
     Syn(Call),
     /// Its answer arrives.
@@ -167,6 +177,8 @@ pub(super) struct End {
     void: bool,
     /// The other side is a member that can't prove it.
     pub(super) unproved: bool,
+    /// The node here has dialed this route, and has asked for a keepalive connection beside the link.
+    pub(super) keepalive: Option<NodeId>,
     /// Something was read here.
     pub(super) was_read: bool,
     /// Arrived, but not read.
@@ -205,6 +217,9 @@ pub(super) struct Net {
     /// From host to host: the number of faults that hold messages back, and the extra latency.
     blocked: Vec<Vec<u32>>,
     slower_us: Vec<Vec<u64>>,
+    /// The nodes whose links to other nodes are narrow, each with its bytes per millisecond.
+    pub(super) narrow: Vec<(usize, u64)>,
+    nodes: usize,
     /// Hosts without power.
     pub(super) dark: Vec<bool>,
     pub(super) cut_writes: u64,
@@ -233,6 +248,8 @@ impl Net {
             chop: config.chop,
             blocked: vec![vec![0; hosts]; hosts],
             slower_us,
+            narrow: Vec::new(),
+            nodes: config.nodes,
             dark: vec![false; hosts],
             cut_writes: 0,
             cut_reads: 0,
@@ -365,10 +382,19 @@ impl Net {
                 }
             }
         }
-        if taken > 0 {
-            self.transmit(from, Segment::Bytes(bytes[..taken].to_vec()));
+        let size = if self.bytes_per_ms(from).is_some() { PACKET_SIZE } else { usize::MAX };
+        for packet in bytes[..taken].chunks(size) {
+            self.transmit(from, Segment::Bytes(packet.to_vec()));
         }
         taken
+    }
+
+    /// What the connection with this end carries in each direction, if a fault makes it narrow.
+    fn bytes_per_ms(&self, end: EndId) -> Option<u64> {
+        let places = [self.ends[end].place, self.caller(end)];
+        let joins_nodes = places.iter().all(|place| *place < self.nodes);
+        let narrow = self.narrow.iter().filter(|(node, _)| joins_nodes && places.contains(node));
+        narrow.map(|(_, bytes_per_ms)| (*bytes_per_ms).max(1)).min()
     }
 
     pub(super) fn transmit(&mut self, from: EndId, segment: Segment) {
@@ -390,7 +416,10 @@ impl Net {
 
     fn travel(&mut self, to: EndId, number: u64, segment: Segment) {
         let latency_us = self.latency_us(self.ends[to].other);
-        let at_us = (self.now_us + latency_us).max(self.ends[to].arrives_us + 1);
+        let mut at_us = (self.now_us + latency_us).max(self.ends[to].arrives_us + 1);
+        if let (Segment::Bytes(bytes), Some(bytes_per_ms)) = (&segment, self.bytes_per_ms(to)) {
+            at_us += bytes.len() as u64 * 1000 / bytes_per_ms;
+        }
         self.ends[to].arrives_us = at_us;
         self.schedule(at_us, Event::Arrive(to, number, segment));
     }

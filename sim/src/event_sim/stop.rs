@@ -45,7 +45,8 @@ impl World<'_> {
     /// What the oracle `handover` needs to know.
     pub(super) fn stops(&self) -> Stops {
         let (away, config) = (self.away.clone(), &self.case.config);
-        Stops { away, clients: config.clients, patience_us: config.patience_ms() * 1000 }
+        let patience_us = (config.patience_ms() + self.slowed_by_ms) * 1000;
+        Stops { away, clients: config.clients, patience_us }
     }
 
     pub(super) fn signal(&mut self, id: usize) {

@@ -27,6 +27,7 @@ pub mod queue;
 pub mod raft_log;
 pub mod scan;
 pub mod serial;
+pub mod slowness;
 pub mod strings;
 pub mod thin_air;
 pub mod version_monotonicity;

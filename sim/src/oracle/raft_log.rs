@@ -4,13 +4,14 @@
 //! - All members commit the same entry at an index, and have the same tables after it.
 //! - Equal versions of the tables have equal contents. So the tables of a leader that has undone changes, and of a
 //!   node that has started again or loaded a snapshot, equal those of a follower, which are a replay of the log.
+//! - The commit index never rests on a piece of a large request.
 //! - Terms leap, and committed entries may be lost, only in a disaster recovery start.
 
 use std::collections::BTreeMap;
 
 use base::record::Version;
 use node::Node;
-use raft::{Index, Position, Term};
+use raft::{Entry, Index, Position, Term};
 
 use super::{Failure, Kind};
 
@@ -50,6 +51,10 @@ impl RaftLog {
     /// Returns whether the node has just won the election of a disaster recovery start.
     pub fn look(&mut self, id: usize, node: &Node) -> Result<bool, Failure> {
         let raft = node.raft();
+        if raft.entry(raft.commit()).is_some_and(Entry::is_piece) {
+            let detail = format!("n{id} has committed only a part of a request, up to entry");
+            return Err(failure(&format!("{detail} {}", raft.commit().0)));
+        }
         let has_leapt = match raft.leads() {
             Some(term) if term >= self.first_term => self.on_leader(id, term, node)?,
             _ => false,

@@ -81,6 +81,8 @@ pub(super) struct Pace {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Fault {
+    /// It takes no turn, and its `Busy` frames go out.
+    Busy,
     /// Some links of a node break.
     Cut,
     /// It is cut off from its fellow members, and not from other shards.
@@ -108,7 +110,8 @@ pub(super) enum Fault {
 }
 
 impl Fault {
-    pub(super) const ALL: [Self; 15] = [
+    pub(super) const ALL: [Self; 16] = [
+        Self::Busy,
         Self::Cut,
         Self::Depose,
         Self::Doom,
@@ -131,6 +134,8 @@ impl Fault {
             matches!(self, Self::Depose | Self::Doom | Self::Outage | Self::PowerLoss | Self::Wipe);
         match mood {
             Mood::Quiet => false,
+            // It is drawn separately, together with small pieces.
+            _ if self == Self::Busy => false,
             Mood::Leaders => matches!(self, Self::Freeze | Self::Isolate | Self::Kill | Self::Stop),
             Mood::Rough => nodes >= 3 || !needs_fellows,
         }
@@ -149,10 +154,18 @@ impl Case {
             _ => Mood::Rough,
         };
         let (clusters, slots) = (chance.pick(&[2, 3, 3, 4]), chance.pick(&[4, 4, 4, 8, 8, 16, 70]));
-        let limits = draw_limits(chance, mood, slots);
+        let mut limits = draw_limits(chance, mood, slots);
         let fitting = Vec::from_iter(Fault::ALL.into_iter().filter(|kind| kind.fits(mood, nodes)));
         let share = chance.pick(&[20, 40, 100]);
         let some = Vec::from_iter(fitting.iter().copied().filter(|_| chance.percent(share)));
+        let mut faults = if some.is_empty() { fitting } else { some };
+        let long_work = &mut Chance::new(seed, "shard long work", 0);
+        if long_work.percent(40) {
+            limits.entry_piece = long_work.pick(&[60, 300]);
+        }
+        if mood != Mood::Quiet && long_work.percent(40) {
+            faults.push(Fault::Busy);
+        }
         let used_slots = slots.min(6) as usize;
         let twist = &mut Chance::new(seed, "shard twists", 0);
         let has_cluster_ports = twist.percent(40);
@@ -174,7 +187,7 @@ impl Case {
             width: chance.pick(&[8, 200, 200, 1000]),
             flushes: chance.pick(&[0, 10, 40]),
             commands: chance.between(4, 12),
-            faults: if some.is_empty() { fitting } else { some },
+            faults,
             aim: chance.pick(&[3, 10, 25]),
             gap: chance.pick(&[300, 1000, 5000]) * MS,
             strikes: STRIKES_MAX,
@@ -240,7 +253,8 @@ impl fmt::Display for Case {
         writeln!(f, "seed {seed}")?;
         writeln!(f, "  clusters  {clusters} of {nodes} nodes, {slots} slots")?;
         let (slice, kept) = (limits.checkpoint_slice, limits.entries_kept);
-        writeln!(f, "  limits    slices of {slice} bytes, {kept} bytes of entries kept")?;
+        write!(f, "  limits    slices of {slice} bytes, {kept} bytes of entries kept, ")?;
+        writeln!(f, "pieces of {} bytes", limits.entry_piece)?;
         let Pace { hop, late, torn } = pace;
         writeln!(f, "  network   {hop} us a hop, {late} % of steps late, {torn} % torn")?;
         writeln!(f, "  clients   {workers} with up to {depth} requests, {waiters} that wait")?;

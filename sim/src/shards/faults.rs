@@ -5,7 +5,10 @@ use super::{
     net::Net,
     watch::{Moment, Sighting},
 };
-use crate::chance::Chance;
+use crate::{
+    chance::Chance,
+    oracle::{Failure, Kind},
+};
 use harness::cluster::{Cluster, Wire};
 use node::Node;
 use raft::Mark;
@@ -17,6 +20,8 @@ const ACTIVE_MAX: usize = 4;
 const SPANS: [u64; 10] = [3, 10, 30, 100, 100, 300, 500, 600, 900, 2400];
 /// The same where only leaders fail: another one is elected, and has answered for what was open.
 const LEADER_SPAN: u64 = 1200 * MS;
+/// How long a node is busy, in milliseconds.
+const BUSY_SPANS: [u64; 4] = [150, 600, 2400, 5000];
 /// After that a node has caught up, and has found all leaders.
 const RECOVERY: u64 = 1000 * MS;
 /// After that the dials that a fault has swallowed are given up, and new ones have succeeded.
@@ -43,6 +48,8 @@ pub(super) struct Faults<'a> {
     pub(super) power_losses: Vec<u64>,
     pub(super) struck: BTreeMap<Fault, u64>,
     pub(super) aimed: BTreeMap<Moment, u64>,
+    /// A busy node was replaced as leader, where only leaders fail.
+    pub(super) failure: Option<Failure>,
 }
 
 /// A fault, and what ends with it.
@@ -59,6 +66,8 @@ struct Active {
     down: Vec<usize>,
     /// When a node that stops is gone.
     exits_at: Option<u64>,
+    /// When a busy node sends its next frame.
+    frame_at: Option<u64>,
 }
 
 impl<'a> Faults<'a> {
@@ -77,11 +86,18 @@ impl<'a> Faults<'a> {
             power_losses: vec![0; case.setup.nodes * case.setup.clusters],
             struck: BTreeMap::new(),
             aimed: BTreeMap::new(),
+            failure: None,
         }
     }
 
     pub(super) fn next_turn(&self) -> u64 {
-        self.active.iter().map(|active| active.until).fold(self.next_at, u64::min)
+        let ends = self.active.iter().map(|active| active.until);
+        ends.fold(self.next_at.min(self.next_frame()), u64::min)
+    }
+
+    /// When the next frame of a busy node is due.
+    pub(super) fn next_frame(&self) -> u64 {
+        self.active.iter().filter_map(|active| active.frame_at).min().unwrap_or(u64::MAX)
     }
 
     pub(super) const fn is_over(&self) -> bool {
@@ -219,7 +235,16 @@ impl<'a> Faults<'a> {
         if self.is_taken(node) || (needs_others && !self.is_sound(net, node)) {
             return false;
         }
-        let span = if is_gentle { LEADER_SPAN } else { self.chance.pick(&SPANS) * MS };
+        // A node that starts while another one is busy can't connect to it, and so gets none of its frames.
+        let meets_busy = self.active.iter().any(|it| [it.kind, kind].contains(&Fault::Busy));
+        if is_gentle && (meets_busy || (kind == Fault::Busy && self.replaced.is_some())) {
+            return false;
+        }
+        let span = match kind {
+            Fault::Busy => self.chance.pick(&BUSY_SPANS) * MS,
+            _ if is_gentle => LEADER_SPAN,
+            _ => self.chance.pick(&SPANS) * MS,
+        };
         let until = net.now() + span;
         net.tell(format_args!("fault {kind:?} at n{node} for {} ms", span / MS));
         *self.struck.entry(kind).or_default() += 1;
@@ -230,8 +255,10 @@ impl<'a> Faults<'a> {
             self.excuse(node, self.rests_until);
         }
         let (stalls, held, down) = (stalls(net, kind, (node, other)), Vec::new(), Vec::new());
+        let (frozen, exits_at) = (None, None);
+        let frame_at = (kind == Fault::Busy).then(|| net.now() + self.heartbeat());
         let mut active =
-            Active { kind, node, until, stalls, held, frozen: None, down, exits_at: None };
+            Active { kind, node, until, stalls, held, frozen, down, exits_at, frame_at };
         self.begin(net, &mut active);
         self.active.push(active);
         self.set_links(net);
@@ -259,7 +286,7 @@ impl<'a> Faults<'a> {
                 active.stalls.iter().for_each(|(from, to)| cluster.stall(*from, *to));
                 cut.into_iter().for_each(|wire| cluster.cut_wire(wire));
             }
-            Fault::Freeze => active.frozen = cluster.freeze(node),
+            Fault::Busy | Fault::Freeze => active.frozen = cluster.freeze(node),
             Fault::Kill | Fault::Outage | Fault::PowerLoss | Fault::Wipe => {
                 let spared = node + self.chance.between(1, 2) as usize;
                 let along = cluster.fellows(node).filter(|at| *at != spared && !self.is_taken(*at));
@@ -291,11 +318,13 @@ impl<'a> Faults<'a> {
                 net.cluster.crash(active.node);
             }
         }
+        self.send_busy_frames(net);
         let ended = Vec::from_iter(self.active.extract_if(.., |active| active.until <= now));
         let has_ended = !ended.is_empty();
         for Active { kind, node, frozen, down, .. } in ended {
             net.tell(format_args!("fault {kind:?} at n{node} ends"));
             match kind {
+                Fault::Busy => self.end_long_turn(net, node, frozen),
                 Fault::Doom | Fault::Stop => net.cluster.crash(node),
                 Fault::Freeze => net.cluster.thaw(node, frozen),
                 Fault::SlowDisk => net.cluster.stall_disk(node, false),
@@ -312,6 +341,35 @@ impl<'a> Faults<'a> {
             self.set_links(net);
         }
         has_ended
+    }
+
+    const fn heartbeat(&self) -> u64 {
+        self.case.setup.timing.heartbeat.0 * MS
+    }
+
+    fn send_busy_frames(&mut self, net: &mut Net) {
+        let (now, heartbeat) = (net.now(), self.heartbeat());
+        for active in &mut self.active {
+            if let Some(busy) = &active.frozen
+                && active.frame_at.is_some_and(|at| at <= now)
+            {
+                active.frame_at = Some(now + heartbeat);
+                net.cluster.send_busy(active.node, &busy.busy_frame());
+            }
+        }
+    }
+
+    fn end_long_turn(&mut self, net: &mut Net, node: usize, busy: Option<Node>) {
+        net.cluster.thaw(node, busy);
+        let term_of = |at: usize| net.cluster.node(at).map(|it| it.raft().term());
+        let highest = net.cluster.fellows(node).filter_map(term_of).max();
+        if self.case.mood == Mood::Leaders && highest > term_of(node) {
+            let detail = format!("there was an election while n{node} was busy");
+            self.failure.get_or_insert(Failure::new(Kind::Liveness, "slowness", &detail));
+        }
+        if let Some((at, now)) = net.cluster.drive(node) {
+            at.handle_long_turn(now);
+        }
     }
 
     fn set_links(&self, net: &mut Net) {

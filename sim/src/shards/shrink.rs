@@ -8,12 +8,13 @@ use super::{
     case::{Case, Mood},
     world::run,
 };
+use base::limits::Limits;
 
 /// The most runs of one shrinking.
 const RUNS_MAX: u32 = 200;
 
 /// Each takes something out of a case, and may be applied again.
-const STEPS: [fn(&mut Case); 18] = [
+const STEPS: [fn(&mut Case); 19] = [
     |case| case.strikes /= 2,
     |case| case.strikes = case.strikes.saturating_sub(1),
     |case| case.commands = case.commands.div_ceil(2),
@@ -24,6 +25,7 @@ const STEPS: [fn(&mut Case); 18] = [
     |case| case.has_scripts = false,
     |case| case.has_listeners = false,
     |case| case.setup.has_cluster_ports = false,
+    |case| case.setup.limits.entry_piece = Limits::DEFAULT.entry_piece,
     |case| case.flushes = 0,
     |case| case.waiters = 0,
     |case| case.workers /= 2,

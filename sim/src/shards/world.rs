@@ -92,6 +92,7 @@ pub fn run(case: &Case, is_loud: bool) -> Outcome {
             open: Vec::from_iter(0..case.setup.nodes),
         };
         let ran = world.begin().and_then(|()| world.work()).and_then(|()| world.end());
+        let ran = world.faults.failure.take().map_or(ran, Err);
         world.clients.abandon(world.net.now());
         // A violation of safety may be why the run did not end.
         let checked = world.clients.history.check(case);
@@ -366,7 +367,7 @@ impl World<'_> {
 
     /// One in which nothing new begins.
     fn round(&mut self, limit: u64) -> Result<(), Failure> {
-        self.net.round(limit);
+        self.net.round(limit.min(self.faults.next_frame()));
         for sighting in self.watch.look(&self.net.cluster)? {
             self.net.tell(format_args!("{sighting:?}"));
         }

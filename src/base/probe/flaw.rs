@@ -39,6 +39,12 @@ named! {
         DisasterReusesTerms => "disaster_reuses_terms",
         /// A request that passes a limit, or is to be run again, keeps its changes.
         HalfARequest => "half_a_request",
+        /// L13: the commit index stops on a piece of a large request, so that a snapshot can begin in its middle.
+        CommitsPiece => "commits_piece",
+        /// L13: a piece of a large request is applied as soon as it is committed, although the rest may never come.
+        AppliesPiece => "applies_piece",
+        /// L14: a request that may have stopped its leader is run again by the next one.
+        RetriesSuspect => "retries_suspect",
         /// L8: a request joins a batch that is under way.
         JoinsAttempt => "joins_attempt",
         /// A transaction takes effect whatever became of what it watches.

@@ -20,12 +20,6 @@ named! {
         RetriesUncommitted => "retries_uncommitted",
         /// L7: requests are run again although a snapshot may have them.
         RetriesHidden => "retries_hidden",
-        /// L13: the commit index stops on a piece of a large request, so that a snapshot can begin in its middle.
-        CommitsPiece => "commits_piece",
-        /// L13: a piece of a large request is applied as soon as it is committed, although the rest may never come.
-        AppliesPiece => "applies_piece",
-        /// L14: a request that may have stopped its leader is run again by the next one.
-        RetriesSuspect => "retries_suspect",
         /// A transaction depends only on the first of the keys that it watches.
         WatchesOneKey => "watches_one_key",
         // Collections, and clients that wait for them.

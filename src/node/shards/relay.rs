@@ -16,7 +16,7 @@ use crate::{
 use base::{
     limits::Timing,
     members::MemberAddress,
-    probe::{Flaw, Mutant, flawed, planted},
+    probe::{Flaw, flawed},
     proto::Style,
     shards::Holding,
     time::{Instant, Millis},
@@ -94,7 +94,7 @@ struct Open {
 impl Open {
     /// What the client gets if the requests were not carried out. Without replies they are sent again.
     fn without_effect(&self) -> Replies {
-        let is_retried = !self.is_suspect || planted(Mutant::RetriesSuspect);
+        let is_retried = !self.is_suspect || flawed(Flaw::RetriesSuspect);
         if is_retried { Replies::default() } else { suspect_replies(self.count, self.style) }
     }
 }

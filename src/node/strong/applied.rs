@@ -8,7 +8,7 @@ use std::{collections::VecDeque, sync::Arc};
 
 use super::{founding::Founding, notes::Note};
 use base::{
-    probe::{Mutant, planted},
+    probe::{Flaw, Mutant, flawed, planted},
     record::Version,
     shards::{Layout, Slots},
 };
@@ -85,7 +85,7 @@ impl Applied {
                 return Err(Unreadable(at));
             }
             if let Payload::Piece(piece) = &entry.payload
-                && planted(Mutant::AppliesPiece)
+                && flawed(Flaw::AppliesPiece)
             {
                 tables.apply_all(piece.own(), |_, _| {});
             }

@@ -371,7 +371,7 @@ fn on_term_over(session: &mut Session) {
     if session.is_hidden && has_effect && !planted(Mutant::RetriesHidden) {
         session.attempt =
             Attempt::Over(Outcome::Failed { end: batch.requests.len(), is_in_doubt: true });
-    } else if session.is_suspect && !planted(Mutant::RetriesSuspect) {
+    } else if session.is_suspect && !flawed(Flaw::RetriesSuspect) {
         let (count, style) = (batch.requests.len() - batch.first, batch.requests.context.style);
         session.restart();
         session.replies = suspect_replies(count, style);

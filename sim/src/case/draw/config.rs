@@ -190,7 +190,6 @@ fn draw_timing(
     let (redial_max, repair) =
         (chance.between(redials.0, redials.1), chance.between(compares.0, compares.1));
     let timing = Timing {
-        progress: Timing::DEFAULT.progress,
         heartbeat: Millis(heartbeat),
         silence: Millis(silence),
         dial: Millis(chance.between(4 * slowest_ms.max(100), 4 * slowest_ms.max(100) + 1000)),
@@ -203,6 +202,7 @@ fn draw_timing(
         skew_max: Millis(chance.pick(&[6000, 60_000])),
         request: Millis(least + chance.pick(&[200, 500, 2000])),
         drain: Millis(2000),
+        ..Timing::DEFAULT
     };
     Timing { progress: timing.request, ..timing }
 }

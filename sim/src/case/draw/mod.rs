@@ -7,6 +7,7 @@ mod backups;
 mod brief;
 mod config;
 mod directories;
+mod long_work;
 mod members;
 mod messages;
 mod mixed;
@@ -50,7 +51,8 @@ impl Case {
         let sound = faults.rolling && rolling::has_only_stops(seed);
         // A scenario may have more roles than this size has nodes.
         let least = if size.nodes.is_some() && !faults.suits_any_case() { 2 } else { 1 };
-        let may_be_absent = faults.suits_any_case() && !brief::is_drawn(seed);
+        let suits_any_case = faults.suits_any_case();
+        let may_be_absent = suits_any_case && !brief::is_drawn(seed);
         let mut faults =
             faults.faults(seed, &Config { nodes: config.nodes.max(least), ..config.clone() });
         faults.retain(|fault| {
@@ -60,6 +62,8 @@ impl Case {
             };
             fault.kind.nodes().into_iter().chain(hooked).all(|node| node < config.nodes)
         });
+        let is_slowed = may_be_absent && long_work::replace_faults(seed, &mut config, &mut faults);
+        let (sound, may_be_absent) = (sound || is_slowed, may_be_absent && !is_slowed);
         let has_absences = may_be_absent && absences::add(seed, &mut config, &mut faults);
         let mut workload = Workload::draw(seed, &config, &faults);
         scans::add(seed, &mut config, &mut workload);
@@ -86,7 +90,19 @@ impl Case {
         let mut parties = messages::draw(seed, &config, &faults);
         parties.retain(|_| size.operations.is_none());
         let why = String::new();
-        Self { version: VERSION, why, seed, config, workload, queues, parties, faults }
+        let mut case =
+            Self { version: VERSION, why, seed, config, workload, queues, parties, faults };
+        // These add requests, so they are left out if the number of requests is given.
+        if size.operations.is_none() && is_slowed {
+            case.adapt_to_slowness();
+        } else if size.operations.is_none() && suits_any_case {
+            case.add_fatal_request();
+        }
+        if suits_any_case && !is_slowed {
+            case.add_slowness();
+        }
+        case.shrink_pieces();
+        case
     }
 }
 
@@ -147,7 +163,10 @@ mod tests {
             let case = Case::draw_sized(seed, size);
             let whole = Case::draw_sized(seed, Size { operations: None, ..size });
             assert_eq!(case.config.nodes, 3);
-            assert_eq!(case.workload.len(), whole.workload.len().min(60));
+            let drawn =
+                whole.workload.steps.iter().filter(|step| step.client < case.config.clients);
+            let drawn: usize = drawn.map(|step| step.ops.len()).sum();
+            assert_eq!(case.workload.len(), drawn.min(60));
         }
     }
 

@@ -49,7 +49,7 @@ pub(super) fn adapt(seed: u64, config: &mut Config) {
         make_sound(config, &mut chance);
         config.timing.silence = config.timing.silence.min(SILENCE_MAX);
         config.timing.heartbeat = config.timing.heartbeat.min(Millis(SILENCE_MAX.0 / 2));
-        config.timing.request = Millis(config.outlast_ms());
+        config.let_requests_outlast_stops();
     }
     let ends = faults(seed, config).into_iter();
     let ends = ends.filter_map(|fault| Some(fault.at_ms()? + fault.for_ms));
@@ -83,7 +83,7 @@ pub(super) fn make_sound(config: &mut Config, chance: &mut Chance) {
     let longer_ms = 4 * config.slowest_ms().saturating_sub(before_ms);
     let silence = Millis(config.timing.silence.0 - shorter_ms + longer_ms);
     config.timing.silence = silence;
-    config.timing.request = Millis(config.outlast_ms());
+    config.let_requests_outlast_stops();
 }
 
 pub(super) fn faults(seed: u64, config: &Config) -> Vec<Fault> {

@@ -1,0 +1,151 @@
+//! A request that stops whichever leader runs it, and the oracle that it stops only one.
+//!
+//! The request writes [`FATAL_KEY`]. The turn in which that key appears in a leader's tables is not completed, so
+//! nothing of it is sent or logged. The leader is busy for some heartbeats, and then crashes or freezes.
+
+use std::cell::RefCell;
+
+use base::record::Db;
+use node::{Busy, Node, RequestId};
+use raft::Term;
+
+use super::{World, net::Event, stop::Phase};
+use crate::{
+    case::{Case, FATAL_KEY, FaultClass, FaultKind},
+    oracle::{Failure, Kind},
+};
+
+const ORACLE: &str = "suspect";
+/// For how many heartbeats the leader is busy before it stops.
+const HEARTBEATS: u64 = 3;
+
+thread_local! {
+    /// The forwarded requests that a leader has run in its current turn.
+    static RUN: RefCell<Vec<RequestId>> = const { RefCell::new(Vec::new()) };
+}
+
+/// What has become of the request.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Fatal {
+    /// Its fault has not begun, or has ended before any leader ran it.
+    Harmless,
+    /// The fault with this index has begun.
+    Armed(usize),
+    Struck(Strike),
+    /// A leader has completed a turn with it, or the case has no such request.
+    Over,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Strike {
+    fault: usize,
+    leader: usize,
+    term: Term,
+    /// The node that got the request has received a frame that names it, while it was still in that term.
+    is_known: bool,
+}
+
+impl Fatal {
+    pub(super) fn new(case: &Case) -> Self {
+        if case.classes().contains(&FaultClass::FatalRequest) { Self::Harmless } else { Self::Over }
+    }
+
+    pub(super) fn on_frame(&mut self, receiver: &Node, frame: &Busy) {
+        if let (Self::Struck(strike), Some(request)) = (self, frame.request) {
+            let origin = (receiver.members().me(), receiver.incarnation());
+            strike.is_known |=
+                (request.member, request.origin) == origin && receiver.raft().term() == strike.term;
+        }
+    }
+
+    /// The long turn of this fault has ended, so its leader goes on with what it has run.
+    pub(super) const fn on_turn_completed(&mut self, fault: usize) {
+        if matches!(self, Self::Struck(strike) if strike.fault == fault) {
+            *self = Self::Over;
+        }
+    }
+}
+
+fn has_key(node: &Node) -> bool {
+    node.store().get(Db::STRONG, FATAL_KEY.as_bytes()).is_some()
+}
+
+impl World<'_> {
+    pub(super) const fn arm_fatal_request(&mut self, fault: usize) {
+        // The fault is counted when it stops a leader.
+        self.fired[FaultClass::FatalRequest as usize] -= 1;
+        if matches!(self.fatal, Fatal::Harmless) {
+            self.fatal = Fatal::Armed(fault);
+        }
+    }
+
+    /// Lets a leader run its requests. If the fatal one was among them, returns how `Busy` frames are to name it.
+    pub(super) fn run_into_fatal_request(
+        &mut self,
+        id: usize,
+        node: &mut Node,
+    ) -> Option<Option<RequestId>> {
+        let Fatal::Armed(fault) = self.fatal else { return None };
+        let FaultKind::FatalRequest { node: origin, .. } = self.case.faults[fault].kind else {
+            return None;
+        };
+        let host = &self.hosts[id];
+        node.raft().leads().filter(|_| host.phase == Phase::Serving && !host.paused)?;
+        node.set_request_watcher(|request| RUN.with_borrow_mut(|run| run.extend(request)));
+        RUN.take();
+        node.end_inputs(self.now(id));
+        let mut run = RUN.take();
+        run.retain(|request| request.member.index() == origin);
+        // Among several requests of that node, the simulator can't tell which one has written the key.
+        let is_clear = run.len() == usize::from(id != origin);
+        let term = node.raft().leads().filter(|_| is_clear && has_key(node))?;
+        self.fatal = Fatal::Struck(Strike { fault, leader: id, term, is_known: false });
+        Some(run.pop())
+    }
+
+    /// The leader does not get past the request.
+    pub(super) fn hang_in_fatal_request(&mut self, request: Option<RequestId>) {
+        let Fatal::Struck(Strike { fault, leader, .. }) = self.fatal else { return };
+        self.fired[FaultClass::FatalRequest as usize] += 1;
+        self.begin_long_turn(leader, fault, request);
+        let busy_us = HEARTBEATS * self.case.config.timing.heartbeat.0 * 1000 + 1;
+        self.net.schedule(self.net.now_us + busy_us, Event::Succumb(leader, fault));
+    }
+
+    /// The leader stops, unless the fault has ended before that.
+    pub(super) fn succumb(&mut self, leader: usize, fault: usize) {
+        if !self.is_kept_busy(leader, fault) {
+            return;
+        }
+        if matches!(self.case.faults[fault].kind, FaultKind::FatalRequest { freezes: true, .. }) {
+            self.set_keepalive_paused(leader, true);
+        } else {
+            self.end_incarnation(leader, true);
+            self.try_again(leader);
+        }
+    }
+
+    /// A leader that is still busy or frozen completes its turn.
+    pub(super) fn end_fatal_request(&mut self, fault: usize) {
+        match self.fatal {
+            Fatal::Armed(armed) if armed == fault => self.fatal = Fatal::Harmless,
+            Fatal::Struck(Strike { leader, .. }) if self.is_kept_busy(leader, fault) => {
+                self.set_keepalive_paused(leader, false);
+                self.end_long_turn(leader, fault);
+            }
+            _ => {}
+        }
+    }
+
+    /// After a completed turn: a request that is known to have stopped one leader must not have reached another.
+    pub(super) fn check_fatal_request(&mut self, id: usize, node: &Node) {
+        if matches!(self.fatal, Fatal::Over) || !has_key(node) {
+            return;
+        }
+        if let Fatal::Struck(Strike { leader, is_known: true, .. }) = self.fatal {
+            let detail = format!("n{id} ran the request that was known to have stopped n{leader}");
+            self.note_claim(Err(Failure::new(Kind::Safety, ORACLE, &detail)));
+        }
+        self.fatal = Fatal::Over;
+    }
+}

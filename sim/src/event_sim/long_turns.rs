@@ -1,0 +1,114 @@
+//! Turns that last longer than a heartbeat, and the `Busy` frames that a driver sends meanwhile.
+//!
+//! A node in a long turn stands still like a paused one. Its frames travel beside each link for which a node has asked
+//! for a keepalive connection, with the latency and the partitions of that link.
+
+use node::{Busy, RequestId};
+
+use super::{
+    World,
+    net::{EndId, Event, Owner},
+    stop::Phase,
+};
+use crate::trace::EventKind;
+
+#[derive(Debug)]
+pub(super) struct LongTurn {
+    /// The index of the fault that causes it.
+    fault: usize,
+    frame: Busy,
+    /// The process is paused too, so no frames are sent.
+    is_paused: bool,
+    /// The fault has ended during that pause.
+    is_over: bool,
+}
+
+impl World<'_> {
+    /// Returns false if the node can't begin a turn now.
+    pub(super) fn begin_long_turn(
+        &mut self,
+        id: usize,
+        fault: usize,
+        request: Option<RequestId>,
+    ) -> bool {
+        let host = &mut self.hosts[id];
+        let Some(node) = host.node.as_ref().filter(|_| !host.is_still()) else { return false };
+        let frame = Busy { request, ..node.busy_frame() };
+        host.long_turn = Some(LongTurn { fault, frame, is_paused: false, is_over: false });
+        self.stand_still(id);
+        self.plan_busy_frames(id, fault);
+        true
+    }
+
+    /// Whether this fault still keeps the node in a long turn.
+    pub(super) fn is_kept_busy(&self, id: usize, fault: usize) -> bool {
+        self.hosts[id].long_turn.as_ref().is_some_and(|turn| turn.fault == fault)
+    }
+
+    /// The fault has ended. Its turn ends too, unless the process is paused.
+    pub(super) fn end_long_turn(&mut self, id: usize, fault: usize) {
+        let turn = self.hosts[id].long_turn.as_mut();
+        if let Some(turn) = turn.filter(|turn| turn.fault == fault) {
+            turn.is_over = true;
+            self.continue_if_free(id);
+        }
+    }
+
+    /// A pause begins or ends for the whole process, and so for its keepalive thread.
+    pub(super) fn set_keepalive_paused(&mut self, id: usize, is_paused: bool) {
+        self.hosts[id].long_turn.iter_mut().for_each(|turn| turn.is_paused = is_paused);
+    }
+
+    /// Wakes a node that stands still, unless it is in a long turn that has yet to end.
+    pub(super) fn continue_if_free(&mut self, id: usize) {
+        let (now, host) = (self.now(id), &mut self.hosts[id]);
+        if let Some(turn) = host.long_turn.take_if(|turn| turn.is_over && !turn.is_paused) {
+            host.node.iter_mut().for_each(|node| node.handle_long_turn(now));
+            self.fatal.on_turn_completed(turn.fault);
+        }
+        if self.hosts[id].long_turn.is_none() {
+            self.wake_node(id);
+        }
+    }
+
+    fn plan_busy_frames(&mut self, id: usize, fault: usize) {
+        let at_us = self.net.now_us + self.case.config.timing.heartbeat.0 * 1000;
+        self.net.schedule(at_us, Event::Keepalive(id, fault));
+    }
+
+    /// A heartbeat has passed in a long turn.
+    pub(super) fn send_busy_frames(&mut self, id: usize, fault: usize) {
+        let turn = self.hosts[id].long_turn.as_ref();
+        let Some(turn) = turn.filter(|turn| turn.fault == fault) else { return };
+        let frame = turn.frame;
+        for end in if turn.is_paused { Vec::new() } else { self.hosts[id].ends() } {
+            let other = self.net.ends[end].other;
+            if [end, other].into_iter().any(|end| self.net.ends[end].keepalive.is_some()) {
+                let at_us = self.net.now_us + self.net.latency_us(end);
+                self.net.schedule(at_us, Event::Busy(other, Box::new(frame)));
+            }
+        }
+        self.plan_busy_frames(id, fault);
+    }
+
+    /// A frame has arrived beside the link with this end. A partition holds it back.
+    pub(super) fn receive_busy_frame(&mut self, end: EndId, frame: Box<Busy>) {
+        let Owner::Node { node: id, link } = self.net.ends[end].owner else { return };
+        let host = &self.hosts[id];
+        let is_open = host.holds(node::LinkId(link), end) && !self.net.ends[end].closed;
+        if !is_open || host.phase == Phase::Closing {
+            return;
+        }
+        if self.net.is_blocked(self.net.caller(end), id) {
+            let at_us = self.net.now_us + self.case.config.timing.heartbeat.0 * 1000;
+            return self.net.schedule(at_us, Event::Busy(end, frame));
+        }
+        let (now, route) = (self.now(id), self.net.ends[end].keepalive);
+        if let Some(node) = self.hosts[id].node.as_mut() {
+            self.fatal.on_frame(node, &frame);
+            node.handle_busy(now, route, &frame);
+        }
+        self.record(id, EventKind::Busy, link, &[]);
+        self.turn(id);
+    }
+}

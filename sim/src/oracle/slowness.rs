@@ -1,0 +1,47 @@
+//! Busy nodes, narrow links and slow disks make requests slow, and do not fail them.
+//!
+//! This holds for the cases that [`crate::case::Case::slowed_from_ms`] accepts. Unless a disk is slow, which lets a
+//! leader hand over, there is no election either.
+
+use std::collections::BTreeSet;
+
+use raft::Term;
+
+use super::{
+    Failure, Kind,
+    orderly_stop::{describe_entry, failed},
+};
+use crate::{
+    case::{Case, FaultClass, Op},
+    history::Entry,
+};
+
+const ORACLE: &str = "slowness";
+
+/// `terms` are those in which nodes have been since the first fault.
+pub fn check(case: &Case, history: &[Entry], terms: &BTreeSet<Term>) -> Result<(), Failure> {
+    let Some(from_ms) = case.slowed_from_ms() else { return Ok(()) };
+    let classes = case.classes();
+    let fail = |detail: &str| Err(Failure::new(Kind::Liveness, ORACLE, detail));
+    if terms.len() > 1 && !classes.contains(&FaultClass::SlowDisk) {
+        return fail(&format!("there was an election, though nodes were only slow: {terms:?}"));
+    }
+    // Database 1 has a fixed deadline, toward which only the time of busy nodes does not count.
+    let is_overloaded =
+        classes.contains(&FaultClass::NarrowLinks) || classes.contains(&FaultClass::SlowDisk);
+    let must_succeed = |entry: &&Entry| {
+        let uses_all_databases =
+            matches!(entry.op, Op::Backup { .. } | Op::FlushAll | Op::Save | Op::SetUser { .. });
+        (entry.db == 0 || !is_overloaded)
+            && !uses_all_databases
+            && entry.client < case.config.clients
+            && entry.start_us >= from_ms * 1000
+    };
+    match history.iter().filter(must_succeed).find(|entry| failed(entry)) {
+        Some(entry) => {
+            let (asked, db) = (describe_entry(entry), entry.db);
+            fail(&format!("{asked} in database {db}, though nodes were only slow"))
+        }
+        None => Ok(()),
+    }
+}
