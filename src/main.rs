@@ -10,6 +10,7 @@
 //!   sockets -> handle_open, _bytes, _eof, _close, _writable --+
 //!   clock   -> handle_timeout --------------------------------+-> Node
 //!   disk    -> handle_durable, _saved, _not_saved ------------+     |
+//!   Busy    -> handle_busy, handle_long_turn -----------------+     |
 //!   system  -> handle_measured, set_settings (reactor only) --+     |
 //!                                                                   v
 //!   finish_turn:  1. end_inputs                -> evictions; answers and frames into their links
@@ -17,6 +18,10 @@
 //!                 3. output, consume           -> sockets; replies that show what is not durable wait
 //!                 4. poll_action               -> dial, close
 //! ```
+//!
+//! A request runs to its end within one turn. If that takes long, the keepalive thread (`os/keepalive/`) sends
+//! [`node::Busy`] frames, and the nodes postpone their elections and deadlines (`node/busy.rs`). The reactor also
+//! lends the node a clock, which it reads to stop a script or a transaction at `script-timeout`.
 //!
 //! # The path of a SET in a strong database
 //!
@@ -28,8 +33,10 @@
 //! 4. The leader calls the command's function (`data/command/run/`) with a [`data::tx::Tx`]. That changes the table,
 //!    keeps the undo, and adds the change to the entry of this turn.
 //! 5. Raft sends the entry to the followers while the leader writes it to its own [`log`]. It is committed when a
-//!    majority has it on disk. Followers then apply its changes (`node/strong/applied.rs`).
+//!    majority has it on disk. Followers then apply its changes (`node/strong/applied.rs`). A large entry is split
+//!    into pieces, which are committed together.
 //! 6. `node/strong/settle.rs` releases the reply. A follower finds the reply to what it forwarded in the entry.
+//!    If the cluster makes no progress, `node/strong/deadlines.rs` decides when the request fails.
 //!
 //! # The path of a SET in databases 1 and 2
 //!
@@ -60,7 +67,7 @@
 //! | `raft` | consensus: elections, replication, read indexes, changes of the voters | keys, commands, links, files |
 //! | [`log`] | frames, segments, checkpoints, backups | commands, peers |
 //! | [`node`] | connections, peers, the strong databases, databases 1 and 2, members, what operators ask | the system |
-//! | [`os`] | the reactor, sockets, files, TLS, signals | the command line |
+//! | [`os`] | the reactor, the keepalive thread, sockets, files, TLS, signals | the command line |
 //! | this program | flags, the configuration file and the subcommands, in [`cli`] | |
 //!
 //! The proof is in the folder `sim`, and no part of the program: the simulators (`sim/src`), the exhaustive
@@ -79,6 +86,8 @@
 //! | strong databases | 0 and 3 to 15, which share one Raft log |
 //! | term | the time of at most one leader, by its number |
 //! | entry | of the Raft log: the changes of some requests, or a map |
+//! | piece | a part of a large entry, or of a large value in a checkpoint, snapshot, backup or slot move |
+//! | busy | of a node: alive, but in a turn that has lasted longer than a heartbeat |
 //! | shard | a cluster with a log of its own, which owns some of the slots of a larger one |
 //! | layout, plan | what a shard has logged about shards; the list of them, and where each slot should be |
 //! | guest, relay | a node that has a link to the leader of some shard; its end of that link |
