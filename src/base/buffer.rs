@@ -109,6 +109,11 @@ impl OutBuf {
         self.bytes.get(self.head..).unwrap_or_default()
     }
 
+    /// The pending bytes, for changes in place.
+    pub fn pending_mut(&mut self) -> &mut [u8] {
+        self.bytes.get_mut(self.head..).unwrap_or_default()
+    }
+
     pub const fn len(&self) -> usize {
         self.bytes.len() - self.head
     }

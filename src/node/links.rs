@@ -1,6 +1,10 @@
 //! Tables of open links, and the links between members.
 
-use crate::{LinkId, peers::clock, wire::Frame};
+use crate::{
+    LinkId,
+    peers::clock,
+    wire::{FRAME_SIZE_MAX, Frame, FrameStep, identities, opening},
+};
 use base::{
     buffer::OutBuf,
     record::NodeId,
@@ -23,7 +27,13 @@ pub(crate) struct PeerLink {
     pub(crate) opened_ms: u64,
     /// When the last bytes came from the other side.
     pub(crate) heard: Instant,
-    /// The last write left a part of `out` unwritten.
+    /// Bytes at the front of `out` that wait for no disk. They end between two frames.
+    cleared: usize,
+    /// Bytes behind those that are known to wait for the disk.
+    held: usize,
+    /// Since when the link has had output that waits for the disk.
+    held_since: Option<Instant>,
+    /// The last write left some of the cleared bytes unwritten.
     backed_up: bool,
     /// The link was backed up and has taken more bytes since [`PeerLink::last_sign`] was called.
     progressed: bool,
@@ -60,6 +70,9 @@ impl PeerLink {
             out: OutBuf::new(),
             opened_ms: clock::millis(now.mono),
             heard: now.mono,
+            cleared: 0,
+            held: 0,
+            held_since: None,
             backed_up: false,
             progressed: false,
             closing: false,
@@ -67,11 +80,45 @@ impl PeerLink {
         }
     }
 
+    /// All of `out`, since nothing has to wait for the disk.
+    pub(crate) fn release(&mut self) -> &[u8] {
+        (self.cleared, self.held, self.held_since) = (self.out.len(), 0, None);
+        self.out.pending()
+    }
+
+    /// The output while the bound on this node's versions is not durable. If that lasts for `patience`, heartbeats and
+    /// the messages of the strong databases go ahead, so that a slow disk does not make this node seem dead.
+    pub(crate) fn output_without_versions(&mut self, now: Instant, patience: Millis) -> &[u8] {
+        if !self.has_said_hello() || now < *self.held_since.get_or_insert(now) + patience {
+            return &[];
+        }
+        let (bytes, mut at) = (self.out.pending_mut(), self.cleared + self.held);
+        while let FrameStep::Complete { frame, consumed } =
+            Frame::next(&bytes[at..], FRAME_SIZE_MAX)
+        {
+            match frame {
+                // The other side needs these frames to understand the later ones.
+                Frame::Map { .. } | identities!() | opening!() => break,
+                Frame::Logged { .. }
+                | Frame::Ping { .. }
+                | Frame::Pong { .. }
+                | Frame::Strong { .. } => {
+                    bytes[self.cleared..at + consumed].rotate_right(consumed);
+                    self.cleared += consumed;
+                }
+                _ => self.held += consumed,
+            }
+            at += consumed;
+        }
+        &self.out.pending()[..self.cleared]
+    }
+
     /// The first `count` bytes of `out` are written.
     pub(crate) fn on_written(&mut self, count: usize) {
         self.progressed |= self.backed_up && count > 0;
         self.out.consume_of_peer(count);
-        self.backed_up = !self.out.is_empty();
+        self.cleared = self.cleared.saturating_sub(count);
+        self.backed_up = self.cleared > 0;
     }
 
     /// When the other side last showed that it is alive. That counts also if a backed-up link takes
@@ -247,5 +294,37 @@ impl<T> Table<T> {
             row.is_dirty = false;
         }
         Some(id)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PATIENCE: Millis = Millis(50);
+
+    fn encoded(frames: &[Frame<'_>]) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        frames.iter().for_each(|frame| frame.encode(&mut bytes));
+        bytes
+    }
+
+    #[test]
+    fn heartbeats_and_strong_messages_pass_versions_but_not_a_map() {
+        let (start, late) = (Instant::ZERO, Instant::ZERO + PATIENCE);
+        let side = Side::Dialed { to: NodeId(1), live: true };
+        let mut link = PeerLink::new(side, Now { mono: start, wall_ms: 0 });
+        let (ping, strong) =
+            (Frame::Ping { asked_ms: 7 }, Frame::Strong { is_last: true, part: b"entries" });
+        let (copy, map) = (Frame::Copy { record: b"version" }, Frame::Map { map: b"map" });
+        link.out.extend(&encoded(&[copy, ping, copy, strong, map, ping]));
+        assert_eq!(link.output_without_versions(start, PATIENCE), b"");
+
+        let ahead = encoded(&[ping, strong]);
+        assert_eq!(link.output_without_versions(late, PATIENCE), ahead);
+        link.on_written(3);
+        assert_eq!(link.output_without_versions(late, PATIENCE), &ahead[3..]);
+        link.on_written(ahead.len() - 3);
+        assert_eq!(link.release(), encoded(&[copy, copy, map, ping]));
     }
 }

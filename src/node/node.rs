@@ -27,7 +27,7 @@ use base::{
     members::{ClusterIdentity, Map, Members, Provenance},
     record::NodeId,
     rng::Rng,
-    time::{Instant, Now},
+    time::{Instant, Millis, Now},
 };
 use data::store::Store;
 use raft::Raft;
@@ -237,11 +237,16 @@ impl Node {
                 _ => self.clients.output(link),
             };
         }
-        if self.replica.group_commit.holds_peers() {
+        if self.replica.group_commit.holds_all_frames() {
             return [&[]; 3];
         }
+        if self.replica.group_commit.holds_peers() {
+            let (now, heartbeat) = (self.admin.observer.turn_at(), self.setup.timing.heartbeat);
+            let (open, patience) = (self.links.peer_mut(link), Millis(heartbeat.0 / 2));
+            return [open.map_or(&[], |it| it.output_without_versions(now, patience)), &[], &[]];
+        }
         self.peers.refill(&mut self.links, link, &self.replica.store, &self.setup.limits);
-        [self.links.peer(link).map_or(&[], |peer| peer.out.pending()), &[], &[]]
+        [self.links.peer_mut(link).map_or(&[], |open| open.release()), &[], &[]]
     }
 
     /// The first `count` bytes of the link's output are written.

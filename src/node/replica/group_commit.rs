@@ -6,7 +6,7 @@
 //! The streams to peers do not wait for the disk, so peers may see versions that are not durable here. No
 //! later incarnation may assign these again, or lower ones. So a bound above all new versions is made
 //! durable ahead of them. While there are versions above the durable bound, as when writes begin after a
-//! pause, nothing is sent to peers.
+//! pause, no frame that may have a version is sent to peers.
 //!
 //! Invariant: `durable < gathering.batch`, and if a batch is between them, the disk is writing it.
 
@@ -37,6 +37,8 @@ pub(crate) struct GroupCommit {
     bound_durable: u64,
     /// No peer may see the latest versions before this batch is durable.
     peers_wait: Batch,
+    /// No peer may get any frame before this batch is durable. It is at most `peers_wait`.
+    all_frames_wait: Batch,
     /// The batch must be synced, also with `--fsync everysec`.
     sync: bool,
     /// Bytes logged in this incarnation.
@@ -119,6 +121,7 @@ impl GroupCommit {
             bound_batch: Batch(0),
             bound_durable: 0,
             peers_wait: Batch(0),
+            all_frames_wait: Batch(0),
             sync: false,
             logged: 0,
             first: Seq(0),
@@ -167,6 +170,7 @@ impl GroupCommit {
     /// Adds an entry that is synced before peers hear anything more.
     pub(crate) fn log_before_talking(&mut self, entry: &Entry<'_>) {
         (self.sync, self.peers_wait) = (true, self.gathering.batch);
+        self.all_frames_wait = self.gathering.batch;
         entry.encode(&mut self.bytes);
     }
 
@@ -258,6 +262,11 @@ impl GroupCommit {
     }
 
     /// Whether nothing may be sent to peers now.
+    pub(crate) fn holds_all_frames(&self) -> bool {
+        self.all_frames_wait > self.durable
+    }
+
+    /// Whether no version may be sent to peers now.
     pub(crate) fn holds_peers(&self) -> bool {
         self.peers_wait > self.durable
     }
