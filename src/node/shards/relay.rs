@@ -31,7 +31,7 @@ pub(super) struct Relay {
     line: Line,
     /// The term of the leader at the other end, and the last entry that it has said is committed.
     leader: Option<(Term, Index)>,
-    /// Since when there is none.
+    /// Since when there is none, or when a follower last said that the leader is held up.
     lost_at: Instant,
     /// Until when its leader has said that it may be silent.
     notice_until: Instant,
@@ -319,6 +319,10 @@ impl Relay {
         }
         if state.role.is_held_up {
             self.deadlines.on_progress(now);
+            if is_known && hosts.is_none() && state.leader().is_some() {
+                // A busy leader answers no new link, but this follower knows that it is alive.
+                self.lost_at = now;
+            }
         }
         let is_new = std::mem::replace(&mut self.leader, hosts.map(|term| (term, state.committed)))
             .is_none();
