@@ -216,7 +216,8 @@ impl Batch<'_> {
 impl Summary {
     /// A class of faults that was expected to strike and never did. In a short batch only faults
     /// with a set time count: a node may never reach the hook that another fault waits for, nor
-    /// write and restart after a misdirected write, nor find the calm that a wrong directory needs.
+    /// write and restart after a misdirected write, nor find the calm that a wrong directory needs, nor
+    /// lead when a fatal request comes.
     pub fn idle_class(&self) -> Option<FaultClass> {
         let expected = if self.seeds < LONG_FROM { &self.due } else { &self.enabled };
         let counts = expected.iter().zip(self.fired);
@@ -257,6 +258,7 @@ impl Summary {
             let waits = matches!(
                 fault.kind,
                 FaultKind::Clone { .. }
+                    | FaultKind::FatalRequest { .. }
                     | FaultKind::ForeignDirectory { .. }
                     | FaultKind::Misdirected { .. }
                     | FaultKind::SetBack { .. }

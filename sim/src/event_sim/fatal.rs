@@ -5,7 +5,7 @@
 
 use std::cell::RefCell;
 
-use base::record::Db;
+use data::store::strong::StrongDb;
 use node::{Busy, Node, RequestId};
 use raft::Term;
 
@@ -67,7 +67,7 @@ impl Fatal {
 }
 
 fn has_key(node: &Node) -> bool {
-    node.store().get(Db::STRONG, FATAL_KEY.as_bytes()).is_some()
+    node.store().strong.get(StrongDb::FIRST, FATAL_KEY.as_bytes()).is_some()
 }
 
 impl World<'_> {

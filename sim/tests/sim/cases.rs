@@ -80,7 +80,7 @@ fn each_planted_bug_fails_its_regression_case() -> Result<(), String> {
     }
 }
 
-/// These flaws show that the oracles of queues, messages, caches and tombstones see what they should.
+/// These flaws show that the oracles of queues, messages, caches, tombstones and long requests see what they should.
 #[cfg(feature = "mutants")]
 #[test]
 fn each_flaw_with_a_regression_case_fails_it() {
@@ -105,6 +105,9 @@ fn each_flaw_with_a_regression_case_fails_it() {
         (Flaw::ForgetsTheSpared, "caches"),
         (Flaw::InvalidatesEarly, "caches"),
         (Flaw::KeepsRefusedPasses, "growth"),
+        (Flaw::AppliesPiece, "log"),
+        (Flaw::CommitsPiece, "log"),
+        (Flaw::RetriesSuspect, "suspect"),
     ] {
         let path = regressions::folder().join(format!("{}.json", flaw.name()));
         let case = regressions::read(&path).expect("a case");
